@@ -1,5 +1,14 @@
 // What every application uses.
-export { Arg, Handle, Job, JobDelivery, OnJobFailed, Sensitive } from './jobs/index.js';
+export {
+  Arg,
+  defineJob,
+  Handle,
+  Job,
+  JobDelivery,
+  JobHandler,
+  OnJobFailed,
+  Sensitive,
+} from './jobs/index.js';
 export { provideJobs } from './module/provide-jobs.js';
 export { provideSchedules } from './module/provide-schedules.js';
 export { KinetisQueueModule } from './module/kinetis-queue.module.js';
@@ -32,13 +41,22 @@ export type {
   ArgDeclaration,
   AsyncBackoff,
   Backoff,
+  ChunkHandlerFunction,
+  ChunkOptions,
   CompleteOptions,
+  DefinedJob,
+  DefinedJobClass,
+  DefineJobOptions,
   ExponentialBackoff,
   JobClass,
+  JobHandlerFunction,
+  JobHandlerOptions,
   JobInstance,
   JobMiddleware,
   JobOptions,
+  JobResult,
   OnJobFailedOptions,
+  PushableJob,
   StandardSchema,
   WithAsyncBackoff,
 } from './jobs/index.js';

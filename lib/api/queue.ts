@@ -25,12 +25,16 @@ import { TrackedJob, Tracker } from '../features/tracking/index.js';
 import { describeType } from '../internal/describe.js';
 import { strictOptions } from '../internal/options.js';
 import {
+  type AnyJobClass,
+  type DefinedJob,
   isJobClass,
   type JobClass,
-  type JobDefinition,
   jobDefinition,
+  type JobDefinition,
   JobDelivery,
   type JobInstance,
+  type JobResult,
+  type PushableJob,
 } from '../jobs/index.js';
 import {
   assertChainLength,
@@ -51,6 +55,9 @@ import {
   requestOf,
   requestsOfChain,
 } from '../queue/index.js';
+
+/** The jobs whose type `push()` infers. If it inferred every type, an object literal with plain data would compile. */
+type InferredJob = JobInstance | DefinedJob | { uniqueKey(): unknown };
 
 /** The options of `queue.find()`. */
 export interface FindOptions {
@@ -84,11 +91,11 @@ export class Queue {
   }
 
   /** Stores a job and returns its id. If another job in the queue has its unique key, `onDuplicate` decides. */
-  push<J extends JobInstance, const O extends PushOptions = Record<never, never>>(
-    job: J,
+  push<J extends InferredJob, const O extends PushOptions = Record<never, never>>(
+    job: J | PushableJob,
     options?: O,
   ): Promise<PushResult<J, O>>;
-  push(job: JobInstance, options: PushOptions = NO_OPTIONS): Promise<string | null> {
+  push(job: PushableJob, options: PushOptions = NO_OPTIONS): Promise<string | null> {
     const call = 'push()';
     // Not `async`, because a second async function would add a tenth to the cost of a push.
     try {
@@ -112,7 +119,7 @@ export class Queue {
    * is limited to 10,000 entries and 8 MiB. If any job is not stored, `PushManyException` has the outcome of each entry.
    */
   async pushMany(
-    entries: readonly PushEntry[],
+    entries: readonly PushEntry<PushableJob>[],
     options: PushManyOptions = NO_OPTIONS,
   ): Promise<(string | null)[]> {
     const requests = requestsOf('pushMany()', entries, options);
@@ -126,7 +133,10 @@ export class Queue {
    * Each job is stored when the previous one has succeeded, and its `delaySeconds` counts from then. A permanent failure
    * stops the chain until that job is retried. Steps cannot have a unique key.
    */
-  async chain(entries: readonly PushEntry[], options: PushManyOptions = NO_OPTIONS): Promise<string[]> {
+  async chain(
+    entries: readonly PushEntry<PushableJob>[],
+    options: PushManyOptions = NO_OPTIONS,
+  ): Promise<string[]> {
     const requests = requestsOf('chain()', entries, options);
     return pushChain(this.#routeAll('chain()', requests).pusher, requests);
   }
@@ -140,7 +150,9 @@ export class Queue {
   job<J extends JobInstance = JobInstance>(
     id: string,
     jobClass?: JobClass<J>,
-  ): TrackedJob<Awaited<ReturnType<J['handle']>>> {
+  ): TrackedJob<Awaited<ReturnType<J['handle']>>>;
+  job<J extends PushableJob>(id: string, jobClass?: JobClass<J>): TrackedJob<JobResult<J>>;
+  job(id: string, jobClass?: AnyJobClass): TrackedJob {
     const call = 'job()';
     parseArgument(`${call}: id`, JOB_ID, id);
     if (jobClass === undefined) return new TrackedJob(this.connection.feature(Tracker), id);
@@ -159,10 +171,15 @@ export class Queue {
     jobClass: JobClass<J>,
     options?: FindOptions,
   ): Promise<FoundJob<Awaited<ReturnType<J['handle']>>> | null>;
+  find<J extends PushableJob>(
+    uniqueKey: string,
+    jobClass: JobClass<J>,
+    options?: FindOptions,
+  ): Promise<FoundJob<JobResult<J>> | null>;
   find(uniqueKey: string, options?: FindOptions): Promise<FoundJob | null>;
   async find(
     uniqueKey: string,
-    second: JobClass | FindOptions = {},
+    second: AnyJobClass | FindOptions = {},
     third: FindOptions = {},
   ): Promise<FoundJob | null> {
     const call = 'find()';
@@ -178,8 +195,8 @@ export class Queue {
    * order, with null for each duplicate. The connection needs a state store.
    */
   batch(
-    entries: readonly BatchEntry[],
-    options?: BatchOptions,
+    entries: readonly BatchEntry<PushableJob>[],
+    options?: BatchOptions<PushableJob>,
   ): Promise<Batch & { readonly ids: readonly (string | null)[] }>;
   /**
    * Returns the handle of a batch or flow, without contacting a server. In a member or a callback, pass the delivery. That
@@ -189,8 +206,8 @@ export class Queue {
    */
   batch(id: string | JobDelivery): Batch;
   batch(
-    first: readonly BatchEntry[] | string | JobDelivery,
-    options: BatchOptions = {},
+    first: readonly BatchEntry<PushableJob>[] | string | JobDelivery,
+    options: BatchOptions<PushableJob> = {},
   ): Promise<Batch> | Batch {
     if (typeof first === 'string') return new Batch(this.connection, first);
     if (!(first instanceof JobDelivery))
@@ -209,8 +226,8 @@ export class Queue {
    * `delivery.results()`. `ids` has the jobs' ids by name. The connection needs a state store.
    */
   flow<Name extends string>(
-    jobs: Readonly<Record<Name, FlowEntry<NoInfer<Name>>>>,
-    options: FlowOptions = {},
+    jobs: Readonly<Record<Name, FlowEntry<NoInfer<Name>, PushableJob>>>,
+    options: FlowOptions<PushableJob> = {},
   ): Promise<Batch & { readonly ids: Readonly<Record<Name, string>> }> {
     return this.#createBatch(
       () => parseFlow(jobs, options),
@@ -277,7 +294,11 @@ function joinsOrReplaces({ options: { onDuplicate = 'drop' } }: PushRequest): bo
   return onDuplicate !== 'drop';
 }
 
-function requestsOf(method: string, entries: readonly PushEntry[], given: PushManyOptions): PushRequest[] {
+function requestsOf(
+  method: string,
+  entries: readonly PushEntry<PushableJob>[],
+  given: PushManyOptions,
+): PushRequest[] {
   if (!Array.isArray(entries)) {
     throw new InvalidQueueArgumentException(
       `${method}: the first argument must be an array of jobs, but got ${describeType(entries)}.`,
@@ -287,5 +308,7 @@ function requestsOf(method: string, entries: readonly PushEntry[], given: PushMa
   else assertJobCount(method, entries.length);
   const defaults = parseDefaults(method, given);
   if (method === 'chain()') return requestsOfChain(method, entries, defaults);
-  return Array.from(entries, (entry: PushEntry, index) => requestOf(`${method}[${index}]`, entry, defaults));
+  return Array.from(entries, (entry: PushEntry<PushableJob>, index) =>
+    requestOf(`${method}[${index}]`, entry, defaults),
+  );
 }

@@ -13,7 +13,7 @@ export interface ProviderRef {
 /** Resolves providers for one delivery. It opens a Nest context only when a provider is not a singleton. */
 export interface DeliveryScope {
   /**
-   * Resolves the parameters of `handle()` and calls it. It rejects with the error of the handler, of a provider's
+   * Resolves the handler's providers and calls it. It rejects with the error of the handler, of a provider's
    * constructor or of the application's ContextIdStrategy. It never throws synchronously.
    */
   handle(job: object): Promise<unknown>;
@@ -28,8 +28,18 @@ export interface DeliveryScope {
   dispose(): Promise<void>;
 }
 
+/** A handler that takes several jobs in one call. */
+export interface ChunkHandler {
+  readonly size: number;
+  readonly waitSeconds: number;
+  /** Returns the outcome of each job, in order. It never rejects. */
+  call(jobs: readonly object[], deliveries: readonly JobDelivery[]): Promise<PromiseSettledResult<unknown>[]>;
+}
+
 /** The worker's view of the Nest container. */
 export interface DeliveryScopes {
+  /** The jobs whose handlers take chunks. For such a job, `DeliveryScope.handle()` runs a chunk of one. */
+  readonly chunkHandlers?: ReadonlyMap<JobDefinition, ChunkHandler>;
   /** `definition` is null for an unknown job, whose `handle()` then rejects. Never throws. */
   open(definition: JobDefinition | null, delivery: JobDelivery): DeliveryScope;
   /** Returns a singleton, or undefined for any other provider. It serves events that belong to no delivery. */

@@ -12,13 +12,39 @@ import type { Backoff, SharedJobSettings } from './job-options.js';
 
 /* oxlint-disable typescript/no-explicit-any -- `unknown[]` would reject every typed constructor and handler */
 
-/** An instance of a job class. */
+/** An instance of a job class that has its own `handle()`. */
 export interface JobInstance {
   handle(...dependencies: any[]): unknown;
 }
 
-/** A job class. */
-export type JobClass<T extends JobInstance = JobInstance> = new (...args: any[]) => T;
+/** A decorator does not change a type, so this can only rule out classes, functions, lists and promises. */
+type JobWithoutHandle = object & {
+  readonly [Symbol.hasInstance]?: never;
+  readonly [Symbol.iterator]?: never;
+  readonly then?: never;
+};
+
+/** An instance of any job class, with or without `handle()`. */
+export type PushableJob = JobInstance | JobWithoutHandle;
+
+/** An instance of a class from `defineJob()`. */
+export interface DefinedJob<Data = unknown, Result = unknown> {
+  readonly data: Data;
+  /** Carries the type of the result. It does not exist at run time. */
+  readonly '~result'?: () => Result;
+}
+
+/** What a job's `handle()` returns, or else the result type that `defineJob()` names. */
+export type JobResult<J> = J extends JobInstance
+  ? Awaited<ReturnType<J['handle']>>
+  : J extends DefinedJob<unknown, infer Result>
+    ? Result
+    : unknown;
+
+/** A job class. `JobClass<PushableJob>` includes those without `handle()`. */
+export type JobClass<T extends PushableJob = JobInstance> = new (...args: any[]) => T;
+
+export type AnyJobClass = JobClass<PushableJob>;
 
 /** The options of `@OnJobFailed()`. */
 export interface OnJobFailedOptions {
@@ -28,7 +54,7 @@ export interface OnJobFailedOptions {
 
 /** What a job class declares, with the defaults of `JobOptions`. It refers to no application or provider. */
 export interface JobDefinition {
-  readonly target: JobClass;
+  readonly target: AnyJobClass;
   readonly name: string;
   /** False if the name is the class name, which a minifier may have shortened. */
   readonly explicitName?: boolean;
@@ -44,21 +70,27 @@ export interface JobDefinition {
   /** It is undefined if the connection decides. */
   readonly track?: TrackOption | undefined;
   /** Its result has not been validated. */
-  readonly group?: ((job: JobInstance) => unknown) | undefined;
+  readonly group?: ((job: PushableJob) => unknown) | undefined;
   readonly args: readonly ArgumentPlan[];
+  /** It is false if the class leaves its handler to a provider. */
+  readonly hasHandle: boolean;
   readonly inject: readonly unknown[] | null;
   /** It is null if the class has no `@OnJobFailed()` method. */
-  readonly onFailed?: OnJobFailedOptions | null;
+  readonly failedMethod: OnJobFailedOptions | null;
+  /** It is null until the class or any provider declares an `@OnJobFailed()` method for the job. */
+  onFailed: true | null;
 }
 
 const DEFINITION = 'kinetis-queue:job';
+const SUBCLASSES = 'kinetis-queue:job-subclasses';
 
-export function defineJob(
+export function storeDefinition(
   settings: SharedJobSettings,
-  fields: Omit<JobDefinition, keyof SharedJobSettings>,
+  fields: Omit<JobDefinition, keyof SharedJobSettings | 'onFailed'>,
 ): JobDefinition {
-  const definition = Object.freeze({
+  const definition: JobDefinition = Object.seal({
     ...fields,
+    onFailed: fields.failedMethod === null ? null : true,
     aliases: [...new Set(settings.aliases)].filter((alias) => alias !== fields.name),
     queue: settings.queue,
     connection: settings.connection ?? null,
@@ -75,9 +107,35 @@ export function defineJob(
   return definition;
 }
 
-/** A subclass of a job class is not a job unless it has its own `@Job()`. */
+type DefineSubclass = (subclass: AnyJobClass) => JobDefinition;
+
+/** Makes the direct subclasses of `base` jobs. They have no decorator, so each is defined on first use. */
+export function defineSubclasses(base: AnyJobClass, define: DefineSubclass): void {
+  Reflect.defineMetadata(SUBCLASSES, define, base);
+}
+
+function definerOf(target: Function): DefineSubclass | undefined {
+  return Reflect.getOwnMetadata(SUBCLASSES, Reflect.getPrototypeOf(target) ?? {}) as
+    DefineSubclass | undefined;
+}
+
+/** A subclass of a job class is not a job, unless it has its own `@Job()` or directly extends `defineJob()`. */
 export function isJobClass(target: unknown): boolean {
-  return typeof target === 'function' && Reflect.hasOwnMetadata(DEFINITION, target);
+  return (
+    typeof target === 'function' &&
+    (Reflect.hasOwnMetadata(DEFINITION, target) || definerOf(target) !== undefined)
+  );
+}
+
+/** Whether the value is an instance of a job class. */
+export function isJob(value: unknown): boolean {
+  const target = classOf(value);
+  return target !== Object && isJobClass(target);
+}
+
+/** The class is read from the prototype, because an argument may be named `constructor`. */
+function classOf(value: unknown): Function | undefined {
+  return typeof value === 'object' && value !== null ? Reflect.getPrototypeOf(value)?.constructor : undefined;
 }
 
 /** Returns the definition of a job class. Throws `JobDeclarationException` for anything else. */
@@ -85,7 +143,9 @@ export function jobDefinition(target: unknown): JobDefinition {
   if (typeof target !== 'function') {
     throw new JobDeclarationException(`Expected a job class, but got ${describeType(target)}.`);
   }
-  const definition = Reflect.getOwnMetadata(DEFINITION, target) as JobDefinition | undefined;
+  const definition =
+    (Reflect.getOwnMetadata(DEFINITION, target) as JobDefinition | undefined) ??
+    definerOf(target)?.(target as AnyJobClass);
   if (definition !== undefined) return definition;
   const inherited = Reflect.getMetadata(DEFINITION, target) as JobDefinition | undefined;
   const name = target.name === '' ? 'An anonymous class' : `Class ${target.name}`;
@@ -96,19 +156,17 @@ export function jobDefinition(target: unknown): JobDefinition {
 
 /** Returns the definition of a job instance. Throws `JobDeclarationException` for anything else. */
 export function jobDefinitionOf(job: unknown): JobDefinition {
-  // The class is read from the prototype, because an argument may be named `constructor`.
-  const target =
-    typeof job === 'object' && job !== null ? Reflect.getPrototypeOf(job)?.constructor : undefined;
+  const target = classOf(job);
   if (target !== undefined && target !== Object) return jobDefinition(target);
   const problem =
     typeof job === 'function' && isJobClass(job)
       ? `the class ${job.name} itself. Pass new ${job.name}(…).`
-      : `${describeType(job)}. Write a class with @Job() and a handle() method, and pass new ThatClass(…).`;
+      : `${describeType(job)}. Write a class with @Job() or defineJob(), and pass new ThatClass(…).`;
   throw new JobDeclarationException(`Expected an instance of a class that has @Job(), but got ${problem}`);
 }
 
 /** Returns the result of the job's `uniqueKey()` method, or null if it has none. Throws if the result is invalid. */
-export function uniqueKeyOf(job: JobInstance): string | null {
+export function uniqueKeyOf(job: PushableJob): string | null {
   const method: unknown = Reflect.get(job, 'uniqueKey');
   if (typeof method !== 'function') return null;
   const key: unknown = Reflect.apply(method, job, []);
@@ -116,7 +174,7 @@ export function uniqueKeyOf(job: JobInstance): string | null {
 }
 
 /** Returns the result of the job's `group` function, or null if it has none. Throws if the result is invalid. */
-export function groupOf({ name, group }: JobDefinition, job: JobInstance): string | null {
+export function groupOf({ name, group }: JobDefinition, job: PushableJob): string | null {
   if (group === undefined) return null;
   return parseArgument(`The result of the group function of ${name}`, GROUP, group(job) ?? null);
 }

@@ -102,6 +102,10 @@ export function decoratorOptions<const Entries extends v.ObjectEntries>(entries:
     return `has no option "${key}".${didYouMean(key, names)} The options are ${names.join(', ')}.`;
   };
   return v.pipe(
+    must(
+      'an object of options',
+      v.custom<object>((options) => typeof options === 'object' && options !== null),
+    ),
     v.custom<object>((options) => unknownKey(options as object) === undefined, message),
     v.transform((options) => options as v.InferInput<v.ObjectSchema<Entries, undefined>>),
     v.object(entries),
@@ -149,9 +153,11 @@ export const SHARED_JOB_OPTIONS = {
 
 export type SharedJobSettings = v.InferOutput<v.ObjectSchema<typeof SHARED_JOB_OPTIONS, undefined>>;
 
+export const INJECT = v.optional(must('an array of injection tokens', v.array(v.unknown())));
+
 export const JOB_OPTIONS = decoratorOptions({
   name: v.optional(STORED_NAME),
   ...SHARED_JOB_OPTIONS,
   args: v.optional(must('an array of property names', v.array(STORED_NAME))),
-  inject: v.optional(must('an array of injection tokens', v.array(v.unknown()))),
+  inject: INJECT,
 } satisfies EntriesOf<JobOptions>);

@@ -4,18 +4,28 @@ import { parseOptions } from '../internal/options.js';
 import type { DeclarationMismatch } from './arguments/arg.decorator.js';
 import { planConstructor } from './arguments/plan-constructor.js';
 import {
-  defineJob,
+  type AnyJobClass,
   isJobClass,
-  type JobClass,
+  type JobDefinition,
   type JobInstance,
   type OnJobFailedOptions,
+  storeDefinition,
 } from './job-definition.js';
+import type { JobDelivery } from './job-delivery.js';
 import { JOB_OPTIONS, type JobOptions, type WithAsyncBackoff } from './job-options.js';
+import {
+  type CheckedDecorator,
+  type JobClasses,
+  type JobOf,
+  markProviderMethod,
+  titleOf,
+} from './provider-marks.js';
 
 const ON_FAILED = 'kinetis-queue:on-job-failed';
 
 /**
- * Makes a class a job. Its instances can be pushed, and a worker runs them if `provideJobs()` registers the class.
+ * Makes a class a job. Its instances can be pushed, and a worker runs them if `provideJobs()` registers the class. A class
+ * without `handle()` is run and registered by a provider's method with `@JobHandler()`.
  *
  * Each constructor argument is read from the property that it is assigned to, and stored under that property's name. It
  * must be JSON data, a Date, a bigint, a Buffer or undefined, unless the parameter has `@Arg()`.
@@ -24,29 +34,40 @@ const ON_FAILED = 'kinetis-queue:on-job-failed';
  * @publicApi
  */
 export function Job<const O extends WithAsyncBackoff<JobOptions> = JobOptions>(options?: O) {
-  return <C extends JobClass>(target: C & JobCheck<C, O>): void => declareJob(target, options ?? {});
+  return <C extends AnyJobClass>(target: C & JobCheck<C, O>): void => declareJob(target, options ?? {});
 }
 
-function declareJob(target: JobClass, options: WithAsyncBackoff<JobOptions>): void {
+function declareJob(target: AnyJobClass, options: WithAsyncBackoff<JobOptions>): void {
   const title = `Job class ${target.name}`;
-  const prototype = target.prototype as object;
-  if (isJobClass(target)) throw new JobDeclarationException(`${title} has @Job() twice. Remove one.`);
+  if (isJobClass(target))
+    throw new JobDeclarationException(
+      `${title} has @Job() twice, or has @Job() and extends defineJob(). Remove one.`,
+    );
   const settings = parseOptions(`@Job() of ${target.name}`, JOB_OPTIONS, options, JobDeclarationException);
   const name = settings.name ?? target.name;
   if (name === '') {
     throw new JobDeclarationException("A job class has no name. Name the class, or use @Job({ name: '…' }).");
   }
-  if (typeof Reflect.get(prototype, 'handle') !== 'function') {
-    throw new JobDeclarationException(`${title} has no handle() method. Add one, and put @Handle() on it.`);
-  }
-  defineJob(settings, {
+  storeDefinition(settings, {
     target,
     name,
     explicitName: settings.name !== undefined,
     args: planConstructor(target, settings.args ?? null, { title, isJob: true, job: name, prefix: '' }),
-    inject: options.inject ?? null,
-    onFailed: (Reflect.getMetadata(ON_FAILED, prototype) as OnJobFailedOptions | undefined) ?? null,
+    ...ownMethodsOf(target, options.inject),
   });
+}
+
+/** Reads which of `handle()` and `failed()` a job class has. */
+export function ownMethodsOf(
+  target: AnyJobClass,
+  inject: readonly unknown[] | undefined,
+): Pick<JobDefinition, 'hasHandle' | 'inject' | 'failedMethod'> {
+  const prototype = target.prototype as object;
+  return {
+    hasHandle: typeof Reflect.get(prototype, 'handle') === 'function',
+    inject: inject ?? null,
+    failedMethod: (Reflect.getMetadata(ON_FAILED, prototype) as OnJobFailedOptions | undefined) ?? null,
+  };
 }
 
 /**
@@ -63,6 +84,17 @@ export function Handle() {
 }
 
 /**
+ * Marks a provider's method `(job, error, delivery)`. A worker calls it at most once, after the backend has recorded that a
+ * job of this class, or of a class in this list, failed permanently. It does not register the class.
+ *
+ * @throws JobDeclarationException if a class is not a job, or the method is static
+ * @publicApi
+ */
+export function OnJobFailed<C extends JobClasses>(
+  jobClass: C,
+  // oxlint-disable-next-line typescript/no-explicit-any -- the method may declare the error as Error or as unknown
+): CheckedDecorator<[job: JobOf<C>, error: any, delivery: JobDelivery], unknown>;
+/**
  * Marks the `failed(error, ...providers)` method of a job. A worker calls it at most once, after the backend has recorded
  * that the job failed permanently. Providers are injected as for `handle()`, and an error that it throws is only logged.
  * It is not called for a job that cannot be rebuilt, or on the `sync` backend.
@@ -70,10 +102,19 @@ export function Handle() {
  * @throws JobDeclarationException on any other method
  * @publicApi
  */
-export function OnJobFailed(options: OnJobFailedOptions = {}) {
-  return (prototype: object, method: 'failed', _descriptor: PropertyDescriptor): void => {
-    assertInstanceMethod('@OnJobFailed()', 'failed', prototype, method);
-    Reflect.defineMetadata(ON_FAILED, options, prototype);
+export function OnJobFailed(
+  options?: OnJobFailedOptions,
+): (prototype: object, method: 'failed', descriptor: PropertyDescriptor) => void;
+export function OnJobFailed(given: JobClasses | OnJobFailedOptions = {}) {
+  return (prototype: object, key: string | symbol): void => {
+    if (typeof given === 'function' || Array.isArray(given)) {
+      const subject = `@OnJobFailed() on ${titleOf(prototype, key)}`;
+      const marks = markProviderMethod(subject, prototype, given as JobClasses, { key, role: 'failed' });
+      for (const { definition } of marks) definition.onFailed = true;
+      return;
+    }
+    assertInstanceMethod('@OnJobFailed()', 'failed', prototype, key);
+    Reflect.defineMetadata(ON_FAILED, given, prototype);
   };
 }
 
@@ -87,12 +128,13 @@ function assertInstanceMethod(
   if (method === expected && !isStatic) return;
   throw new JobDeclarationException(
     `Class ${isStatic ? prototype.name : prototype.constructor.name}: ${decorator} must be on the instance method ` +
-      `${expected}(), but is on ${isStatic ? 'static ' : ''}${String(method)}(). Change the method, or remove ${decorator}.`,
+      `${expected}(), but is on ${isStatic ? 'static ' : ''}${String(method)}(). Change the method, or remove ${decorator}. ` +
+      `In a provider, use ${expected === 'handle' ? '@JobHandler' : '@OnJobFailed'}(TheJob).`,
   );
 }
 
 /** `unknown` if the options match the class, and otherwise a `DeclarationMismatch`. */
-type JobCheck<C extends JobClass, O> = KnownOptions<O, JobOptions, '@Job()'> &
+type JobCheck<C extends AnyJobClass, O> = KnownOptions<O, JobOptions, '@Job()'> &
   BackoffCheck<C, O> &
   GroupCheck<C, O> &
   InjectCheck<C, O>;
@@ -104,7 +146,7 @@ export type KnownOptions<O, Options, Decorator extends string> = [Exclude<keyof 
   : DeclarationMismatch<`${Decorator} has no option ${Exclude<keyof O, keyof Options> & string}`>;
 
 /** The third parameter of a backoff function is the job. */
-type BackoffCheck<C extends JobClass, O> = O extends {
+type BackoffCheck<C extends AnyJobClass, O> = O extends {
   readonly backoff: (attempt: number, error: unknown, job: infer J) => unknown;
 }
   ? InstanceType<C> extends J
@@ -112,13 +154,13 @@ type BackoffCheck<C extends JobClass, O> = O extends {
     : DeclarationMismatch<'the job that the backoff expects is another class'>
   : unknown;
 
-type GroupCheck<C extends JobClass, O> = O extends { readonly group: (job: infer J) => unknown }
+type GroupCheck<C extends AnyJobClass, O> = O extends { readonly group: (job: infer J) => unknown }
   ? InstanceType<C> extends J
     ? unknown
     : DeclarationMismatch<'the job that the group function expects is another class'>
   : unknown;
 
-type InjectCheck<C extends JobClass, O> = O extends {
+type InjectCheck<C extends AnyJobClass, O> = O extends {
   readonly inject: infer Tokens extends readonly unknown[];
 }
   ? number extends Tokens['length']
@@ -128,7 +170,7 @@ type InjectCheck<C extends JobClass, O> = O extends {
       : DeclarationMismatch<'inject needs one token for each parameter of handle()'>
   : unknown;
 
-type HandlerParameters<C extends JobClass> =
+type HandlerParameters<C extends AnyJobClass> =
   InstanceType<C> extends JobInstance ? Parameters<InstanceType<C>['handle']> : never;
 
 type TokensFit<Tokens extends readonly unknown[], P extends readonly unknown[]> = {

@@ -13,11 +13,11 @@ import {
 import { isNative, parseMethodParameters } from '../jobs/constructor/syntax.js';
 import {
   declaredCodec,
-  defineJob,
   encodeInstance,
   type JobDefinition,
   JobDelivery,
   rebuildJob,
+  storeDefinition,
 } from '../jobs/index.js';
 import { EMITTED_TYPES } from '../jobs/metadata.js';
 import type { EventClass, ListenerSettings } from './queued-event-options.js';
@@ -110,6 +110,7 @@ const ADVICE =
   'Emit plain data, or an instance of exactly the class that is the parameter\'s type (not from "import type"). ' +
   'Otherwise give the parameter an entry in @OnQueuedEvent(event, { types: [...] }): Object for a value that ' +
   'contains dates, bigints or buffers, or a codec for anything else.';
+const CHANGE_ADVICE = 'use the option "types" to give the parameter a codec that reads both forms';
 
 /**
  * Defines the job of one listener. Each listener has its own job class, so that it has its own name, options and
@@ -143,9 +144,9 @@ export function defineListenerJob(
     ...parameters.map((parameter) => planValue(id, parameter, settings.sensitive)),
   ];
   const group = settings.group && ((job: unknown) => settings.group?.(...valuesOf(job as object)));
-  return defineJob(
+  return storeDefinition(
     { ...settings, group },
-    { target, name: id, explicitName: true, args, inject: null, onFailed: null },
+    { target, name: id, explicitName: true, args, hasHandle: true, inject: null, failedMethod: null },
   );
 }
 
@@ -156,7 +157,7 @@ function planValue(id: string, parameter: ValueParameter, sensitive: boolean): A
   const { parts } = codec;
   const warning = parts?.flatMap((part) => part.warning ?? []).join(' ') || null;
   const plan = { property: name, parameter: name, sensitive, optional: true, warning, parts };
-  return planArgument({ ...plan, job: id, codec, advice: ADVICE });
+  return planArgument({ ...plan, job: id, codec, advice: ADVICE, changeAdvice: CHANGE_ADVICE });
 }
 
 type ValueCodec = Codec & Pick<ArgumentPlan, 'parts'>;

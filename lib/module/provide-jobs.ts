@@ -1,18 +1,18 @@
 import type { Provider } from '@nestjs/common';
 import { JobDeclarationException } from '../contract/index.js';
 import { jobDefinition } from '../jobs/job-definition.js';
-import type { JobClass } from '../jobs/index.js';
+import type { AnyJobClass } from '../jobs/index.js';
 import { listJob } from '../jobs/scope/index.js';
 
 /**
  * Registers jobs as providers: `providers: [Mailer, ...provideJobs(SendWelcomeEmail)]`. The parameters of `handle()` and of
  * an `@OnJobFailed()` method are resolved in this module, and boot fails if one cannot be. Only a worker needs this.
- * Pushing needs only the job class.
+ * Pushing needs only the job class, and `@JobHandler()` registers its job itself.
  *
  * @throws JobDeclarationException for a class that is undefined or lacks `@Job()`
  * @publicApi
  */
-export function provideJobs(...classes: readonly JobClass[]): Provider[] {
+export function provideJobs(...classes: readonly AnyJobClass[]): Provider[] {
   return classes.flatMap((target, index) => {
     if (target === undefined) {
       throw new JobDeclarationException(
@@ -21,6 +21,9 @@ export function provideJobs(...classes: readonly JobClass[]): Provider[] {
       );
     }
     const definition = jobDefinition(target);
-    return [listJob(definition), ...(definition.onFailed == null ? [] : [listJob(definition, 'failed')])];
+    return [
+      listJob(definition),
+      ...(definition.failedMethod === null ? [] : [listJob(definition, 'failed')]),
+    ];
   });
 }

@@ -1,5 +1,6 @@
 import type { Provider } from '@nestjs/common';
 import { DeclaredSchedule, type ScheduleDeclaration } from '../features/schedules/index.js';
+import type { PushableJob } from '../jobs/index.js';
 
 /**
  * Declares recurring jobs. The workers that load this module push one job for each due time, however many of them run.
@@ -9,7 +10,7 @@ import { DeclaredSchedule, type ScheduleDeclaration } from '../features/schedule
  * @throws QueueConfigurationException for an invalid schedule, here or at boot
  * @publicApi
  */
-export function provideSchedules(...schedules: readonly ScheduleDeclaration[]): Provider[] {
+export function provideSchedules(...schedules: readonly ScheduleDeclaration<PushableJob>[]): Provider[] {
   return schedules.map((declaration) => {
     const schedule = new DeclaredSchedule(declaration);
     return { provide: Symbol(`schedule ${schedule.name}`), useValue: schedule };

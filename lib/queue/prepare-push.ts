@@ -24,8 +24,8 @@ import {
   groupOf,
   type JobDefinition,
   jobDefinitionOf,
-  type JobInstance,
   jobTooLarge,
+  type PushableJob,
   SizeBudget,
   uniqueKeyOf,
 } from '../jobs/index.js';
@@ -48,7 +48,7 @@ export const STEP_BYTES = 150;
 
 /** A job to push, with its validated options. */
 export interface PushRequest {
-  readonly job: JobInstance;
+  readonly job: PushableJob;
   readonly definition: JobDefinition;
   readonly options: PushOptions;
   /** Begins an error message, such as "pushMany()[3]". */
@@ -87,7 +87,7 @@ export function definitionOfPushed(job: unknown, call: string): JobDefinition {
 }
 
 /** Validates one entry of a list. `defaults` are valid already. */
-export function requestOf(call: string, entry: PushEntry, defaults: PushOptions): PushRequest {
+export function requestOf(call: string, entry: PushEntry<PushableJob>, defaults: PushOptions): PushRequest {
   const job = hasOptions(entry) ? entry.job : entry;
   const definition = definitionOfPushed(job, call);
   const options = hasOptions(entry) ? parseEntryOptions(call, entry, defaults) : defaults;
@@ -95,7 +95,11 @@ export function requestOf(call: string, entry: PushEntry, defaults: PushOptions)
 }
 
 /** The `runAt` of a chain is its start, so the later steps do not inherit it. */
-export function requestsOfChain(call: string, steps: readonly PushEntry[], defaults: PushOptions) {
+export function requestsOfChain(
+  call: string,
+  steps: readonly PushEntry<PushableJob>[],
+  defaults: PushOptions,
+) {
   const { runAt: _, ...later } = defaults;
   return Array.from(steps, (step, index) =>
     requestOf(`${call}[${index}]`, step, index > 0 ? later : defaults),

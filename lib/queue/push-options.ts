@@ -19,7 +19,7 @@ import {
 import { describe } from '../internal/describe.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { type EntriesOf, must, oneOf, strictOptions } from '../internal/options.js';
-import { type JobInstance, STORED_BACKOFF } from '../jobs/index.js';
+import { isJob, type JobInstance, type PushableJob, STORED_BACKOFF } from '../jobs/index.js';
 
 /**
  * The options of one push. They take precedence over the options of `@Job()`.
@@ -90,12 +90,15 @@ export interface DebounceOptions {
 export type PushManyOptions = Omit<PushOptions, 'uniqueKey' | 'debounce'>;
 
 /** A job with its own options, for `pushMany` or `chain`. */
-export interface JobEntry<J extends JobInstance = JobInstance> extends Omit<PushOptions, 'debounce'> {
+export interface JobEntry<J extends PushableJob = JobInstance> extends Omit<PushOptions, 'debounce'> {
   readonly job: J;
 }
 
-/** One entry of `pushMany` or `chain`. */
-export type PushEntry = JobInstance | JobEntry;
+/** One entry of `pushMany` or `chain`. `PushEntry<PushableJob>` includes jobs without `handle()`. */
+export type PushEntry<J extends PushableJob = JobInstance> = BareJob<J> | JobEntry<J>;
+
+/** A job that is an entry by itself. An entry with invalid options must not pass as a job without `handle()`. */
+export type BareJob<J> = J extends JobInstance ? J : J & { readonly job?: never; readonly chain?: never };
 
 /** The job's id. It can be null only if the push has a unique key, and so can be dropped as a duplicate. */
 export type PushResult<J, O> = O extends { readonly onDuplicate: 'join' | 'replace' }
@@ -189,7 +192,11 @@ export function parseDefaults(call: string, options: PushManyOptions): PushOptio
 }
 
 /** Validates the options of an entry, and takes the omitted ones from the validated `defaults`. */
-export function parseEntryOptions(call: string, entry: JobEntry, defaults: PushOptions): PushOptions {
+export function parseEntryOptions(
+  call: string,
+  entry: JobEntry<PushableJob>,
+  defaults: PushOptions,
+): PushOptions {
   const own = parsePushOptions(call, entry, UNLISTED_IN_ENTRY);
   const options: Record<string, unknown> = { ...defaults };
   // Either option replaces the other's default.
@@ -232,12 +239,13 @@ export function assertSameTransaction(call: string, options: PushOptions, transa
   );
 }
 
-/** A job may have a property named `job` too, but it also has a `handle` method. */
-export function hasOptions(entry: PushEntry): entry is JobEntry {
+/** A job may have a property named `job` too. */
+export function hasOptions(entry: PushEntry<PushableJob>): entry is JobEntry<PushableJob> {
   return (
     typeof entry === 'object' &&
     entry !== null &&
     'job' in entry &&
-    typeof (entry as { handle?: unknown }).handle !== 'function'
+    typeof (entry as { handle?: unknown }).handle !== 'function' &&
+    !isJob(entry)
   );
 }

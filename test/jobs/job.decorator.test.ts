@@ -135,9 +135,7 @@ describe('@Job()', () => {
     },
   );
 
-  it('rejects a class without handle(), without a name, or decorated twice', () => {
-    class Idle {}
-    expect(() => Job()(Idle as never)).toThrow(mentions('Idle', 'handle()'));
+  it('rejects a class without a name, or decorated twice', () => {
     expect(() =>
       Job()(
         (() =>

@@ -3,10 +3,12 @@ import { InvalidQueueArgumentException, parseArgument } from '../../contract/ind
 import { describeType } from '../../internal/describe.js';
 import { didYouMean } from '../../internal/near-miss.js';
 import { BOOLEAN, must, positive } from '../../internal/options.js';
+import { isJob, type JobInstance, type PushableJob } from '../../jobs/index.js';
 import {
   assertChainLength,
   assertJobCount,
   assertKnownOptions,
+  type BareJob,
   hasOptions,
   type JobEntry,
   OPTION_NAMES,
@@ -32,12 +34,12 @@ const MAX_DEPENDENCIES = 100_000;
 const MAX_NAME_LENGTH = 200;
 
 /** Jobs that run one after another and count as one member. */
-export interface ChainEntry {
-  readonly chain: readonly PushEntry[];
+export interface ChainEntry<J extends PushableJob = JobInstance> {
+  readonly chain: readonly PushEntry<J>[];
 }
 
 /** A member or a callback: a job, a job with its options, or a chain. */
-export type BatchEntry = PushEntry | ChainEntry;
+export type BatchEntry<J extends PushableJob = JobInstance> = PushEntry<J> | ChainEntry<J>;
 
 /** When a job of a flow runs. */
 export interface FlowDependencies<Name extends string = string> {
@@ -48,15 +50,15 @@ export interface FlowDependencies<Name extends string = string> {
 }
 
 /** One job of a flow. */
-export type FlowEntry<Name extends string = string> =
-  Exclude<PushEntry, JobEntry> | ((JobEntry | ChainEntry) & FlowDependencies<Name>);
+export type FlowEntry<Name extends string = string, J extends PushableJob = JobInstance> =
+  BareJob<J> | ((JobEntry<J> | ChainEntry<J>) & FlowDependencies<Name>);
 
 /**
  * The options of `queue.flow()`. The push options among them are defaults for the members, but not for the callbacks.
  *
  * @publicApi
  */
-export interface FlowOptions extends PushManyOptions {
+export interface FlowOptions<J extends PushableJob = JobInstance> extends PushManyOptions {
   /** A label for lists and logs, of up to 200 characters. It need not be unique. */
   readonly name?: string;
   /** After this many seconds, an unfinished batch counts as failed. Its members still run. Defaults to one day. */
@@ -67,11 +69,11 @@ export interface FlowOptions extends PushManyOptions {
    */
   readonly retentionSeconds?: number;
   /** Pushed once, when every member has succeeded. */
-  readonly onSuccess?: BatchEntry;
+  readonly onSuccess?: BatchEntry<J>;
   /** Pushed once, when every member has ended and not all have succeeded, or at the deadline. */
-  readonly onFailure?: BatchEntry;
+  readonly onFailure?: BatchEntry<J>;
   /** Pushed once, when the batch first succeeds, fails or is cancelled. */
-  readonly onFinish?: BatchEntry;
+  readonly onFinish?: BatchEntry<J>;
 }
 
 /**
@@ -79,7 +81,7 @@ export interface FlowOptions extends PushManyOptions {
  *
  * @publicApi
  */
-export interface BatchOptions extends FlowOptions {
+export interface BatchOptions<J extends PushableJob = JobInstance> extends FlowOptions<J> {
   /** Keeps the batch open for `add()`. It cannot finish until you call `seal()`. Defaults to false. */
   readonly open?: boolean;
 }
@@ -119,13 +121,20 @@ const DEPENDENCIES = v.object({
   runAnyway: v.optional(BOOLEAN, false),
 });
 
-export function parseBatch(entries: readonly BatchEntry[], options: BatchOptions): BatchRequest {
+export function parseBatch(
+  entries: readonly BatchEntry<PushableJob>[],
+  options: BatchOptions<PushableJob>,
+): BatchRequest {
   const call = 'batch()';
   const { defaults, ...request } = parseBatchOptions(call, options);
   return { ...request, members: parseMembers(call, entries, defaults), flow: null };
 }
 
-export function parseMembers(call: string, entries: readonly BatchEntry[], defaults: PushOptions): Steps[] {
+export function parseMembers(
+  call: string,
+  entries: readonly BatchEntry<PushableJob>[],
+  defaults: PushOptions,
+): Steps[] {
   if (!Array.isArray(entries))
     throw invalid(`${call}: the first argument must be an array of jobs, but got ${describeType(entries)}.`);
   if (entries.length > MAX_MEMBERS_OF_CALL) {
@@ -135,10 +144,15 @@ export function parseMembers(call: string, entries: readonly BatchEntry[], defau
     );
   }
   assertJobCount(call, countJobs(entries));
-  return Array.from(entries, (entry: BatchEntry, index) => parseSteps(`${call}[${index}]`, entry, defaults));
+  return Array.from(entries, (entry: BatchEntry<PushableJob>, index) =>
+    parseSteps(`${call}[${index}]`, entry, defaults),
+  );
 }
 
-export function parseFlow(entries: Readonly<Record<string, FlowEntry>>, options: FlowOptions): BatchRequest {
+export function parseFlow(
+  entries: Readonly<Record<string, FlowEntry<string, PushableJob>>>,
+  options: FlowOptions<PushableJob>,
+): BatchRequest {
   const call = 'flow()';
   const { defaults, ...request } = parseBatchOptions(call, options);
   if (typeof entries !== 'object' || entries === null || Symbol.iterator in entries)
@@ -159,7 +173,7 @@ export function parseFlow(entries: Readonly<Record<string, FlowEntry>>, options:
   return { ...request, members, flow: { names: [...indexes.keys()], dependents } };
 }
 
-function parseBatchOptions(call: string, options: BatchOptions) {
+function parseBatchOptions(call: string, options: BatchOptions<PushableJob>) {
   if (typeof options !== 'object' || options === null)
     throw invalid(`${call}: options must be an object, but got ${describeType(options)}.`);
   const own = [
@@ -191,7 +205,7 @@ function parseBatchOptions(call: string, options: BatchOptions) {
   };
 }
 
-function parseSteps(call: string, entry: BatchEntry, defaults: PushOptions): Steps {
+function parseSteps(call: string, entry: BatchEntry<PushableJob>, defaults: PushOptions): Steps {
   if (!isChain(entry)) return [requestOf(call, entry, defaults)];
   const steps = stepsOf(entry);
   assertChainLength(call, steps.length, MAX_TEMPLATE_BYTES);
@@ -204,7 +218,7 @@ function parseSteps(call: string, entry: BatchEntry, defaults: PushOptions): Ste
   return requestsOfChain(`${call}.chain`, steps, defaults) as [PushRequest, ...PushRequest[]];
 }
 
-function stepsOf({ chain }: ChainEntry): readonly PushEntry[] {
+function stepsOf({ chain }: ChainEntry<PushableJob>): readonly PushEntry<PushableJob>[] {
   return Array.isArray(chain) ? chain : [];
 }
 
@@ -212,9 +226,11 @@ function countJobs(entries: readonly unknown[]): number {
   return entries.reduce((sum: number, entry) => sum + (isChain(entry) ? stepsOf(entry).length : 1), 0);
 }
 
-/** A job may have a property named `chain` too, but it also has a `handle` method. */
-function isChain(entry: unknown): entry is ChainEntry {
-  return typeof entry === 'object' && entry !== null && 'chain' in entry && !('handle' in entry);
+/** A job may have a property named `chain` too. */
+function isChain(entry: unknown): entry is ChainEntry<PushableJob> {
+  return (
+    typeof entry === 'object' && entry !== null && 'chain' in entry && !('handle' in entry) && !isJob(entry)
+  );
 }
 
 const NODE_OPTIONS = ['after', 'runAnyway', ...OPTION_NAMES];
@@ -222,13 +238,15 @@ const UNLISTED_IN_NODE = ['job', ...SINGLE_JOB_OPTIONS];
 
 interface FlowNode {
   readonly name: string;
-  readonly entry: BatchEntry;
+  readonly entry: BatchEntry<PushableJob>;
   readonly after: readonly string[];
   readonly runAnyway: boolean;
 }
 
 /** The dependencies are counted after each job, because all jobs may share one long list. */
-function parseNodes(entries: Readonly<Record<string, FlowEntry>>): Map<string, FlowNode> {
+function parseNodes(
+  entries: Readonly<Record<string, FlowEntry<string, PushableJob>>>,
+): Map<string, FlowNode> {
   const nodes = new Map<string, FlowNode>();
   let dependencies = 0;
   for (const [name, entry] of Object.entries(entries)) {
@@ -244,10 +262,14 @@ function parseNodes(entries: Readonly<Record<string, FlowEntry>>): Map<string, F
   return nodes;
 }
 
-function parseNode(name: string, given: FlowEntry): FlowNode {
+function parseNode(name: string, given: FlowEntry<string, PushableJob>): FlowNode {
   parseArgument('flow(): the name of a job', LABEL, name);
   if (!isChain(given) && !hasOptions(given)) return { name, entry: given, after: [], runAnyway: false };
-  const { after: _, runAnyway: __, ...entry } = given as (JobEntry | ChainEntry) & FlowDependencies;
+  const {
+    after: _,
+    runAnyway: __,
+    ...entry
+  } = given as (JobEntry<PushableJob> | ChainEntry<PushableJob>) & FlowDependencies;
   if (!isChain(entry)) assertKnownOptions(`flow().${name}`, entry, NODE_OPTIONS, UNLISTED_IN_NODE);
   const { after, runAnyway } = parseArgument(`flow().${name}`, DEPENDENCIES, given);
   return { name, entry, after: [...new Set(after)], runAnyway };

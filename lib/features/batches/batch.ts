@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument } from '../../contract/index.js';
 import { oneOf, strictOptions } from '../../internal/options.js';
+import type { PushableJob } from '../../jobs/index.js';
 import { NO_OPTIONS, parseDefaults, type PushManyOptions, type QueueConnection } from '../../queue/index.js';
 import { PAGE, type ResultOptions, type WatchOptions } from '../../state/index.js';
 import { type BatchEntry, parseMembers } from './batch-options.js';
@@ -121,7 +122,7 @@ export class Batch {
    * @throws UnknownBatchException, BatchClosedException, or PushManyException if only some members were stored and added
    */
   async add(
-    entries: readonly BatchEntry[],
+    entries: readonly BatchEntry<PushableJob>[],
     options: PushManyOptions = NO_OPTIONS,
   ): Promise<(string | null)[]> {
     const members = parseMembers('add()', entries, parseDefaults('add()', options));

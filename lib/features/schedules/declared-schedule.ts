@@ -1,6 +1,6 @@
 import { InvalidQueueArgumentException, QueueConfigurationException } from '../../contract/index.js';
 import { parseOptions } from '../../internal/options.js';
-import type { JobDefinition } from '../../jobs/index.js';
+import type { JobDefinition, PushableJob } from '../../jobs/index.js';
 import {
   checkPush,
   DEFAULT_CONNECTION,
@@ -26,11 +26,11 @@ export class DeclaredSchedule {
   readonly rules: Rules;
   /** Begins an error message. */
   readonly description: string;
-  readonly #declaration: ScheduleDeclaration;
+  readonly #declaration: ScheduleDeclaration<PushableJob>;
   readonly #options: PushOptions;
   #sample: PushRequest | null = null;
 
-  constructor(declaration: ScheduleDeclaration) {
+  constructor(declaration: ScheduleDeclaration<PushableJob>) {
     const Exception = QueueConfigurationException;
     this.name = parseOptions('provideSchedules()', DECLARATION, declaration, Exception).name;
     this.description = `The schedule "${this.name}"`;

@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import { NAME } from '../../contract/index.js';
 import { describe, describeType } from '../../internal/describe.js';
 import { type EntriesOf, integer, must, oneOf, parseOptions } from '../../internal/options.js';
-import type { JobInstance } from '../../jobs/index.js';
+import type { JobInstance, PushableJob } from '../../jobs/index.js';
 import {
   assertKnownOptions,
   errorText,
@@ -45,9 +45,9 @@ export interface ScheduleSettings extends Pick<
  *
  * @publicApi
  */
-export interface ScheduleOptions extends ScheduleSettings {
+export interface ScheduleOptions<J extends PushableJob = JobInstance> extends ScheduleSettings {
   /** It is serialized once, and a copy is pushed at each due time. */
-  readonly job: JobInstance;
+  readonly job: J;
 }
 
 /**
@@ -55,11 +55,11 @@ export interface ScheduleOptions extends ScheduleSettings {
  *
  * @publicApi
  */
-export interface ScheduleDeclaration extends ScheduleSettings {
+export interface ScheduleDeclaration<J extends PushableJob = JobInstance> extends ScheduleSettings {
   /** 1 to 200 printable ASCII characters. It identifies the schedule on its connection. */
   readonly name: string;
   /** Creates the job for a due time. It is also called once at boot, to check the job. */
-  readonly job: (scheduledAt: Date) => JobInstance;
+  readonly job: (scheduledAt: Date) => J;
   /** Defaults to the job's connection, or else to `default`. */
   readonly connection?: string;
 }
@@ -108,7 +108,7 @@ export const DECLARATION = v.object({
   name: SCHEDULE_NAME,
   job: must('a function that returns a job, as in () => new BuildReport()', v.function(), { secret: true }),
   connection: v.optional(NAME),
-} satisfies EntriesOf<Omit<ScheduleDeclaration, keyof ScheduleSettings>>);
+} satisfies EntriesOf<Omit<ScheduleDeclaration<PushableJob>, keyof ScheduleSettings>>);
 
 function isTimeZone(value: unknown): boolean {
   try {

@@ -86,9 +86,9 @@ export function Arg<const A extends ArgDeclaration | BigIntConstructor | AnyClas
     assertConstructorParameter('@Arg()', target, method, index);
     const where = `Class ${target.name}, constructor parameter ${index + 1}: @Arg()`;
     const codec = declaredCodec(where, declaration, ...nestedClasses);
-    mark(target, index, { codec });
+    markParameter(target, index, { codec });
     // Instances are stored by their properties, so a sensitive parameter of their class can only be hidden with the rest.
-    if (codec.classes?.some(hasSensitiveParameter)) mark(target, index, { sensitive: true });
+    if (codec.classes?.some(hasSensitiveParameter)) markParameter(target, index, { sensitive: true });
   };
 }
 
@@ -102,7 +102,7 @@ export function Arg<const A extends ArgDeclaration | BigIntConstructor | AnyClas
 export function Sensitive() {
   return (target: AnyClass, method: undefined, index: number): void => {
     assertConstructorParameter('@Sensitive()', target, method, index);
-    mark(target, index, { sensitive: true });
+    markParameter(target, index, { sensitive: true });
   };
 }
 
@@ -147,7 +147,8 @@ function whyUnsupported(declaration: unknown): string {
 }
 
 interface ParameterMarks {
-  readonly sensitive?: true;
+  readonly sensitive?: boolean;
+  readonly sensitiveFields?: readonly string[] | undefined;
   readonly codec?: Codec;
 }
 
@@ -158,13 +159,13 @@ export function parameterMarks(target: object): ReadonlyMap<number, ParameterMar
   return (Reflect.getOwnMetadata(MARKS, target) as Map<number, ParameterMarks> | undefined) ?? new Map();
 }
 
-function mark(target: object, index: number, marks: ParameterMarks): void {
+export function markParameter(target: object, index: number, marks: ParameterMarks): void {
   const all = new Map(parameterMarks(target));
   Reflect.defineMetadata(MARKS, all.set(index, { ...all.get(index), ...marks }), target);
 }
 
 function hasSensitiveParameter(type: Function): boolean {
   return classChain(type).some((each) =>
-    [...parameterMarks(each).values()].some(({ sensitive }) => sensitive),
+    [...parameterMarks(each).values()].some(({ sensitive, sensitiveFields }) => sensitive || sensitiveFields),
   );
 }

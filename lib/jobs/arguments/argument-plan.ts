@@ -16,6 +16,8 @@ export interface ArgumentPlan {
   readonly parameter: string;
   readonly codec: Codec;
   readonly sensitive: boolean;
+  /** The fields of the value that are sensitive, if only some are. */
+  readonly sensitiveFields?: readonly string[] | undefined;
   /** The parameter has a default, a `??` fallback or `@Optional()`, so a stored job may lack it. */
   readonly optional: boolean;
   /** A warning to log at boot. */
@@ -23,9 +25,9 @@ export interface ArgumentPlan {
   /** For an event instance, the plans of its constructor's arguments. */
   readonly parts?: readonly ArgumentPlan[] | undefined;
   /** Throws `UnserializableJobException` or `BudgetExceeded`. */
-  encode(value: unknown, budget: SizeBudget, undefinedArgs: string[]): WireValue;
+  encode(value: unknown, budget: SizeBudget, undefinedArgs: string[]): WireValue | undefined;
   /** Throws `JobReconstructionException`. */
-  decode(value: WireValue, undefinedArgs: readonly string[]): unknown;
+  decode(value: WireValue | undefined, undefinedArgs: readonly string[]): unknown;
 }
 
 interface ArgumentSettings extends Omit<ArgumentPlan, 'encode' | 'decode'> {
@@ -33,6 +35,8 @@ interface ArgumentSettings extends Omit<ArgumentPlan, 'encode' | 'decode'> {
   readonly job: string;
   /** Replaces the advice to use `@Arg()`, for a parameter on which it cannot be used. */
   readonly advice?: string;
+  /** Completes the sentence "If its type changed, …", for such a parameter. */
+  readonly changeAdvice?: string;
 }
 
 const ARG_ADVICE =
@@ -46,14 +50,16 @@ export function planArgument(settings: ArgumentSettings): ArgumentPlan {
     ...settings,
     encode(value, budget, undefinedArgs) {
       try {
-        return codec.encode(value, budget, undefinedArgs);
+        if (value !== undefined) return codec.encode(value, budget, undefinedArgs);
+        codec.whenMissing?.();
+        return undefined;
       } catch (error) {
         throw error instanceof BudgetExceeded ? error : pushError(settings, error, value);
       }
     },
     decode(value, undefinedArgs) {
       try {
-        return codec.decode(value, undefinedArgs);
+        return value === undefined ? codec.whenMissing?.() : codec.decode(value, undefinedArgs);
       } catch (error) {
         throw rebuildError(settings, error);
       }
@@ -83,17 +89,16 @@ function pushError(settings: ArgumentSettings, error: unknown, value: unknown): 
   return new UnserializableJobException(`${start}: ${property}${invalid.path} is ${invalid.problem}. ${fix}`);
 }
 
-function rebuildError({ job, property, sensitive, advice }: ArgumentSettings, error: unknown): unknown {
+function rebuildError({ job, property, sensitive, changeAdvice }: ArgumentSettings, error: unknown): unknown {
   const isInvalid = error instanceof InvalidValue;
   if (!isInvalid && !(sensitive && error instanceof JobReconstructionException)) return error;
   const details =
     isInvalid && !sensitive
       ? `: ${property}${error.path} is ${error.problem}.`
       : '. The details are hidden because it is sensitive.';
-  const option = advice === undefined ? '@Arg(codec)' : 'the option "types"';
   return new JobReconstructionException(
     error.reason,
     `Job ${job}: the stored argument "${property}" does not match the deployed code${details} If its type changed, ` +
-      `use ${option} to give the parameter a codec that reads both forms.`,
+      `${changeAdvice ?? 'use @Arg(codec) to give the parameter a codec that reads both forms'}.`,
   );
 }

@@ -10,6 +10,8 @@ import { copyWireValue, InvalidValue, toWireValue, wrongType } from './wire-valu
 export interface Codec {
   encode(value: unknown, budget: SizeBudget, undefinedArgs: string[]): WireValue;
   decode(value: WireValue, undefinedArgs: readonly string[]): unknown;
+  /** Returns the value that replaces undefined, or throws `InvalidValue`. Without it, undefined is always accepted. */
+  whenMissing?(): unknown;
   /** The classes that `@Arg()` lists. Set only by `taggedCodec()`. */
   readonly classes?: readonly Function[];
 }

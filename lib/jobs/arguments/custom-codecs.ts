@@ -38,10 +38,14 @@ interface SchemaIssue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
+export function isSchema(value: unknown): value is StandardSchema {
+  return typeof (value as Partial<StandardSchema> | null | undefined)?.['~standard']?.validate === 'function';
+}
+
 /** Returns the codec for an application's schema or `ArgCodec`, or null if the declaration is neither. */
 export function customCodec(declaration: unknown): Codec | null {
-  const given = declaration as Partial<StandardSchema & ArgCodec<unknown>> | null | undefined;
-  if (typeof given?.['~standard']?.validate === 'function') return schemaCodec(given as StandardSchema);
+  if (isSchema(declaration)) return schemaCodec(declaration);
+  const given = declaration as Partial<ArgCodec<unknown>> | null | undefined;
   const isCodec = typeof given?.encode === 'function' && typeof given.decode === 'function';
   return isCodec ? argCodec(given as ArgCodec<unknown>) : null;
 }
@@ -76,6 +80,20 @@ function schemaCodec(schema: StandardSchema): Codec {
       return encoded;
     },
     decode: (value) => validate(schema, copyWireValue(value)),
+  };
+}
+
+/** Like `schemaCodec()`, for values that `codec` stores. At the push, the schema sees the copy that a worker will see. */
+export function validatedCodec(schema: StandardSchema, codec: Codec): Codec {
+  const decode = (value: WireValue): unknown => validate(schema, codec.decode(value, []));
+  return {
+    encode(value, budget, undefinedArgs) {
+      const encoded = codec.encode(value, budget, undefinedArgs);
+      if (!budget.onlyMeasures) decode(encoded);
+      return encoded;
+    },
+    decode,
+    whenMissing: () => validate(schema, undefined),
   };
 }
 

@@ -125,6 +125,7 @@ function planParameter(
     parameter: subject.prefix + property,
     codec: codec ?? plainCodec,
     sensitive: marks.some((mark) => mark?.sensitive),
+    sensitiveFields: marks.find((mark) => mark?.sensitiveFields)?.sensitiveFields,
     optional:
       hasDefault ||
       sources.some(({ owner, index }) => ownMetadataList(OPTIONAL_PARAMETERS, owner).includes(index)),

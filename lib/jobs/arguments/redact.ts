@@ -1,9 +1,9 @@
-import type { WireObject } from '../../contract/index.js';
+import type { WireObject, WireValue } from '../../contract/index.js';
 import type { JobDefinition } from '../job-definition.js';
 import type { ArgumentPlan } from './argument-plan.js';
 import { bufferCodec } from './built-in-codecs.js';
-import { BUFFER_TAG } from './tagged-codec.js';
-import { copyWireValue, isWireObject } from './wire-value.js';
+import { BUFFER_TAG, TAG } from './tagged-codec.js';
+import { copyWireValue, isPlainObject, isWireObject } from './wire-value.js';
 
 export const REDACTED = '[redacted]';
 
@@ -27,10 +27,27 @@ function redact(plans: readonly ArgumentPlan[], args: WireObject): Record<string
     const plan = plans.find(({ property }) => property === name);
     if (plan === undefined || plan.sensitive) return REDACTED;
     const value = args[name];
+    if (plan.sensitiveFields !== undefined) return redactFields(copyWireValue(value), plan.sensitiveFields);
     if (plan.parts === undefined || value === null) return copyWireValue(value);
     return isWireObject(value) ? redact(plan.parts, value) : REDACTED;
   };
   return Object.fromEntries(Object.keys(args).map((name) => [name, show(name)]));
+}
+
+/** Returns an object without the values of `fields`. Any other value is hidden entirely, because its shape is unexpected. */
+export function redactFields(value: unknown, fields: readonly string[]): unknown {
+  if (!isPlainObject(value)) return REDACTED;
+  const show = (key: string, field: unknown): unknown =>
+    fields.includes(key) ? REDACTED : TAG.test(key) ? redactFields(field, fields) : field;
+  return Object.fromEntries(Object.entries(value).map(([key, field]) => [key, show(key, field)]));
+}
+
+/** Returns the values that `redactFields()` hides. */
+function fieldValues(value: WireValue | undefined, fields: readonly string[]): readonly unknown[] {
+  if (!isWireObject(value)) return [value];
+  return Object.entries(value).flatMap(([key, field]) =>
+    fields.includes(key) ? [field] : TAG.test(key) ? fieldValues(field, fields) : [],
+  );
 }
 
 /**
@@ -46,9 +63,10 @@ export function secretsOf(definition: JobDefinition | null, args: WireObject): r
 }
 
 function sensitiveValues(plans: readonly ArgumentPlan[], args: WireObject, all = false): readonly unknown[] {
-  return plans.flatMap(({ property, sensitive, codec, parts }) => {
+  return plans.flatMap(({ property, sensitive, sensitiveFields, codec, parts }) => {
     const value = Object.hasOwn(args, property) ? args[property] : undefined;
     const isSecret = all || sensitive;
+    if (!isSecret && sensitiveFields !== undefined) return fieldValues(value, sensitiveFields);
     const nested = parts !== undefined && isWireObject(value) ? sensitiveValues(parts, value, isSecret) : [];
     return isSecret ? [codec === bufferCodec ? { [BUFFER_TAG]: value } : value, ...nested] : nested;
   });

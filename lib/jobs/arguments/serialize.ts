@@ -59,7 +59,8 @@ export function encodeInstance(
   for (const plan of type.args) {
     const value = readArgument(type, plan, instance);
     budget.nextArgument();
-    if (value !== undefined) args[plan.property] = plan.encode(value, budget, undefinedArgs);
+    const encoded = plan.encode(value, budget, undefinedArgs);
+    if (encoded !== undefined) args[plan.property] = encoded;
     else if (!plan.optional) undefinedArgs.push(plan.parameter);
   }
   return args;
@@ -114,7 +115,7 @@ function decodeArguments(type: SerializableClass, { args, undefinedArgs = [] }: 
       used += 1;
       return plan.decode(value, undefinedArgs);
     }
-    if (plan.optional || undefinedArgs.includes(plan.parameter)) return undefined;
+    if (plan.optional || undefinedArgs.includes(plan.parameter)) return plan.decode(undefined, undefinedArgs);
     throw new JobReconstructionException(
       'missing-argument',
       `Job ${type.name}: the stored job has no argument "${plan.property}", but the deployed constructor requires ` +

@@ -22,7 +22,7 @@ const SCALARS = [
 ];
 
 /** `$object` wraps a plain object that has one of these keys itself, so that data is never read as a tag. */
-const TAG = /^\$(date|bigint|buffer|object|instance)$|^\$instance:/;
+export const TAG = /^\$(date|bigint|buffer|object|instance)$|^\$instance:/;
 
 /**
  * The codec of `@Arg(Object)` and `@Arg(SomeClass, …)`. It stores each Date, bigint, Buffer and instance of a listed

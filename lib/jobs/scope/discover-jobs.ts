@@ -13,6 +13,7 @@ import {
   ProviderIndex,
   type ProviderWrapper,
 } from './nest-container.js';
+import { planProviderMethods } from './provider-methods.js';
 
 /** One method of a job class that `provideJobs()` registered. */
 interface Listing {
@@ -81,7 +82,7 @@ export interface DiscoveredJobs {
  * Finds and plans the jobs of all modules. Call it after all providers were created, in `onModuleInit` or later.
  *
  * @throws UnresolvableJobParameterException that lists every parameter that cannot be injected
- * @throws JobDeclarationException if two modules register the same class
+ * @throws JobDeclarationException if two modules register the same class, or a job has two handlers
  */
 export function discoverJobs(modules: ModulesContainer): DiscoveredJobs {
   const listings = findListings(modules);
@@ -94,8 +95,17 @@ export function discoverJobs(modules: ModulesContainer): DiscoveredJobs {
   }
   const sources = new Set(componentsOf(modules).flatMap(({ wrapper }) => jobSourcesOf(prototypeOf(wrapper))));
   const derived = [...sources].map((source) => source(modules));
-  const plans = [...listings.map(planListing), ...derived.flatMap((each) => each.plans)];
-  const definitions = [...new Set(plans.map(({ definition }) => definition))];
+  const inProviders = planProviderMethods(modules);
+  const plans = [
+    ...listings
+      .filter(({ definition, method }) => method === 'failed' || definition.hasHandle)
+      .map(planListing),
+    ...inProviders,
+    ...inProviders.flatMap((plan) => planUnlistedFailed(plan, listings)),
+    ...derived.flatMap((each) => each.plans),
+  ];
+  const registered = [...listings, ...plans].filter(({ method }) => method === 'handle');
+  const definitions = [...new Set(registered.map(({ definition }) => definition))];
   const warnings = [
     ...derived.flatMap((each) => each.warnings),
     ...definitions.flatMap(({ args }) => args.flatMap(({ warning }) => warning ?? [])),
@@ -113,18 +123,42 @@ function findListings(modules: ModulesContainer): readonly ModuleListing[] {
   for (const { wrapper, host } of componentsOf(modules)) {
     const listing = (wrapper.metatype as { readonly [LISTING]?: Listing } | null)?.[LISTING];
     if (listing === undefined) continue;
-    const { target } = listing.definition;
+    const { target, hasHandle, failedMethod } = listing.definition;
     const earlier = found.filter(({ definition }) => definition.target === target);
     const other = earlier.find((each) => each.host !== host);
-    if (other !== undefined) {
+    if (other !== undefined && (hasHandle || failedMethod !== null)) {
       throw new JobDeclarationException(
-        `Job class ${target.name} is registered in both ${other.host.name} and ${host.name}. Its handle() can get ` +
+        `Job class ${target.name} is registered in both ${other.host.name} and ${host.name}. Its methods can get ` +
           'providers from only one module, so keep it in one provideJobs() call.',
       );
     }
     if (earlier.every(({ method }) => method !== listing.method)) found.push({ ...listing, wrapper, host });
   }
   return found;
+}
+
+/** Plans the `failed()` of a job that only `@JobHandler()` registers. No module is known that could inject providers. */
+function planUnlistedFailed(
+  { definition, wrapper, host }: MethodPlan,
+  listings: readonly Listing[],
+): MethodPlan[] {
+  if (definition.failedMethod === null || listings.some((each) => each.definition === definition)) return [];
+  const { parameters, problems } = readHandlerParameters(definition, 'failed');
+  if (problems.length === 0 && parameters.every(({ token }) => isDelivery(token)))
+    return [
+      new MethodPlan(
+        definition,
+        'failed',
+        parameters.map(() => 'delivery'),
+        wrapper,
+        host,
+      ),
+    ];
+  const { name } = definition.target;
+  throw new UnresolvableJobParameterException(
+    `The parameters of ${name}.failed() cannot be injected. Add provideJobs(${name}) to the module that has those ` +
+      `providers, or move the method to a provider with @OnJobFailed(${name}).`,
+  );
 }
 
 function planListing({ definition, method, parameters, wrapper, host }: ModuleListing): MethodPlan {

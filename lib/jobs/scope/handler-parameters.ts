@@ -39,6 +39,7 @@ export function readHandlerParameters(
   definition: JobDefinition,
   name: MethodName,
 ): { readonly parameters: readonly HandlerParameter[]; readonly problems: readonly string[] } {
+  if (name === 'handle' && !definition.hasHandle) return { parameters: [], problems: [] };
   const title = `${definition.target.name}.${name}()`;
   // The metadata of an overridden method does not apply to its override.
   let owner = definition.target.prototype as object | null;
@@ -63,7 +64,7 @@ export function readHandlerParameters(
 }
 
 function injectOptionOf(definition: JobDefinition, name: MethodName): readonly unknown[] | null {
-  return name === 'handle' ? definition.inject : (definition.onFailed?.inject ?? null);
+  return name === 'handle' ? definition.inject : (definition.failedMethod?.inject ?? null);
 }
 
 function fromInject(
@@ -136,7 +137,7 @@ function injectedToken(
   if (tokens.length !== 1) return tokens.every((each) => each === token) ? token : null;
   const other = name === 'handle' ? 'failed' : 'handle';
   const isInjected =
-    (other === 'handle' || definition.onFailed != null) && injectOptionOf(definition, other) === null;
+    (other === 'handle' || definition.failedMethod !== null) && injectOptionOf(definition, other) === null;
   const otherTypes = (isInjected && emittedTypes(prototype, other)) || [];
   if (index < METHODS[other].first || index >= otherTypes.length) return token;
   // Both methods have a parameter here. The token belongs to the one whose type does not identify a provider.

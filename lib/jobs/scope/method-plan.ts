@@ -1,10 +1,25 @@
-import type { JobDefinition } from '../job-definition.js';
+import type { ChunkHandler } from '../delivery-scope.js';
+import type { JobDefinition, JobInstance } from '../job-definition.js';
 import type { JobDelivery } from '../job-delivery.js';
 import type { MethodName } from './handler-parameters.js';
 import { isStatic, type NestModule, prototypeOf, type ProviderWrapper } from './nest-container.js';
 
 /** What a parameter gets: a provider, the delivery, or undefined for an optional provider that is missing. */
 type Source = ProviderWrapper | 'delivery' | undefined;
+
+/** The method that a plan calls. It belongs to the job, or to a provider among the arguments. */
+export interface Callee {
+  /** `error` is given only to an `@OnJobFailed()` method. */
+  call(job: object, args: readonly unknown[], error?: unknown): unknown;
+  readonly chunk?: ChunkHandler;
+}
+
+const OWN_METHODS: Record<MethodName, Callee> = {
+  handle: { call: (job, args) => (job as JobInstance).handle(...args) },
+  failed: {
+    call: (job, args, error) => (job as { failed(...args: unknown[]): unknown }).failed(error, ...args),
+  },
+};
 
 /** Says where the arguments of one method of a job come from. It is created at boot, when all providers are known. */
 export class MethodPlan {
@@ -21,6 +36,7 @@ export class MethodPlan {
     sources: readonly Source[],
     readonly wrapper: ProviderWrapper,
     host: NestModule,
+    readonly callee: Callee = OWN_METHODS[method],
   ) {
     this.host = wrapper.host ?? host;
     this.#sources = sources;

@@ -1,8 +1,8 @@
 import { type FactoryProvider, Scope } from '@nestjs/common';
 import { ContextIdFactory, type ModuleRef, type ModulesContainer, REQUEST } from '@nestjs/core';
-import { UnresolvableJobParameterException } from '../../contract/index.js';
-import type { DeliveryScope, DeliveryScopes, ProviderRef } from '../delivery-scope.js';
-import type { JobDefinition, JobInstance } from '../job-definition.js';
+import { JobDeclarationException, UnresolvableJobParameterException } from '../../contract/index.js';
+import type { ChunkHandler, DeliveryScope, DeliveryScopes, ProviderRef } from '../delivery-scope.js';
+import type { JobDefinition } from '../job-definition.js';
 import { JobDelivery } from '../job-delivery.js';
 import { DeliveryContext, disposeInstances } from './delivery-context.js';
 import type { MethodPlan } from './method-plan.js';
@@ -30,6 +30,7 @@ type JobPlans = Partial<Record<MethodPlan['method'], MethodPlan>>;
 
 export class NestDeliveryScopes implements DeliveryScopes {
   readonly index: ProviderIndex;
+  readonly chunkHandlers = new Map<JobDefinition, ChunkHandler>();
   readonly #plans = new Map<JobDefinition['target'], JobPlans>();
   readonly #moduleRef: ModuleRef;
   readonly #contextKey = requestContextKey();
@@ -44,7 +45,19 @@ export class NestDeliveryScopes implements DeliveryScopes {
     for (const plan of plans) {
       const { target } = plan.definition;
       this.#plans.set(target, { ...this.#plans.get(target), [plan.method]: plan });
+      if (plan.callee.chunk !== undefined) this.chunkHandlers.set(plan.definition, plan.callee.chunk);
     }
+  }
+
+  /** Throws `JobDeclarationException` if any of these jobs has no handler. Only a worker needs handlers. */
+  assertHandlers(definitions: readonly JobDefinition[]): void {
+    const missing = definitions.filter(({ target }) => this.#plans.get(target)?.handle === undefined);
+    if (missing.length === 0) return;
+    throw new JobDeclarationException(
+      `These jobs are registered, but have no handler: ${missing.map(({ name }) => name).join(', ')}. Give each a ` +
+        'handle() method, or import the module of the provider that has its @JobHandler(). If this application only ' +
+        'pushes a job, remove the job from provideJobs(…).',
+    );
   }
 
   open(definition: JobDefinition | null, delivery: JobDelivery): DeliveryScope {
@@ -115,11 +128,10 @@ class NestDeliveryScope implements DeliveryScope {
     const plan = this.#plans.handle;
     // It is not an async method, which would add promises to every delivery.
     try {
-      if (plan === undefined) throw notRegistered(this.#delivery.name);
-      const handler = job as JobInstance;
+      if (plan === undefined) throw noHandler(this.#delivery.name);
       const args = this.#argumentsOf(plan);
-      if (args instanceof Promise) return args.then((resolved) => handler.handle(...resolved));
-      return Promise.resolve(handler.handle(...args));
+      if (args instanceof Promise) return args.then((resolved) => plan.callee.call(job, resolved));
+      return Promise.resolve(plan.callee.call(job, args));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -129,7 +141,7 @@ class NestDeliveryScope implements DeliveryScope {
     const plan = this.#plans.failed;
     if (plan === undefined) return;
     const args = await this.#argumentsOf(plan);
-    await (job as { failed(error: unknown, ...dependencies: unknown[]): unknown }).failed(error, ...args);
+    await plan.callee.call(job, args, error);
   }
 
   async resolve(provider: ProviderRef): Promise<object> {
@@ -185,9 +197,9 @@ class NestDeliveryScope implements DeliveryScope {
   }
 }
 
-function notRegistered(name: string): Error {
+function noHandler(name: string): Error {
   return new UnresolvableJobParameterException(
-    `Job "${name}" is not registered in this application, so the parameters of handle() cannot be injected. Add ` +
-      'its class to provideJobs(…) in the module that has those providers.',
+    `Job "${name}" has no handler in this application. Add a provider with a @JobHandler() for it, or give its ` +
+      'class a handle() method and add it to provideJobs(…).',
   );
 }

@@ -3,13 +3,15 @@ import { type GroupName, InvalidQueueArgumentException, type StoredBackoff } fro
 import { describe } from '../../internal/describe.js';
 import {
   encodeArguments,
-  isJobClass,
+  isJob,
   type JobDefinition,
   jobDefinitionOf,
   type JobInstance,
+  type PushableJob,
   rebuildJob,
   redactArguments,
   REDACTED,
+  redactFields,
 } from '../../jobs/index.js';
 import { hashUniqueKey } from '../../queue/index.js';
 import type { PushRecord, RecordedPush } from './push-record.js';
@@ -53,7 +55,7 @@ export interface PushExpectation<J = AnyJob> {
  * @publicApi
  */
 export type PushMatch<J = AnyJob> =
-  (AnyJob extends J ? JobInstance : J) | PushExpectation<J> | ((job: J, push: RecordedPush) => boolean);
+  (AnyJob extends J ? PushableJob : J) | PushExpectation<J> | ((job: J, push: RecordedPush) => boolean);
 
 const KNOWN: readonly string[] = [
   'args',
@@ -80,19 +82,11 @@ export function testOf<J>(match: PushMatch<J>, target: JobDefinition | null, wha
   if (isJob(match)) {
     return (push, definition) =>
       jobDefinitionOf(match).target === definition.target &&
-      isDeepStrictEqual(encodeArguments(definition, match).args, push.args);
+      isDeepStrictEqual(encodeArguments(definition, match as object).args, push.args);
   }
   const expected = match as PushExpectation;
   checkExpectation(expected, target, what);
   return (push, definition) => meets(push, definition, expected);
-}
-
-/** An instance of a class with `@Job()`. */
-export function isJob(value: unknown): value is JobInstance {
-  if (typeof value !== 'object' || value === null) return false;
-  // Read it from the prototype, because an argument may be named `constructor`.
-  const prototype: unknown = Object.getPrototypeOf(value);
-  return typeof prototype === 'object' && prototype !== null && isJobClass(prototype.constructor);
 }
 
 function checkExpectation(expected: PushExpectation, target: JobDefinition | null, what: string): void {
@@ -191,7 +185,7 @@ export function describeMatch<J>(match: PushMatch<J> | undefined, target: JobDef
   if (match === undefined) return '';
   if (typeof match === 'function') return ' that the function accepts';
   if (isJob(match) && target !== null) {
-    return ` with the arguments (${shownArguments(redactArguments(target, encodeArguments(target, match).args))})`;
+    return ` with the arguments (${shownArguments(redactArguments(target, encodeArguments(target, match as object).args))})`;
   }
   if (isJob(match)) return ` with the arguments of a ${jobDefinitionOf(match).name}`;
   const { args, ...options } = match as PushExpectation;
@@ -204,9 +198,10 @@ export function describeMatch<J>(match: PushMatch<J> | undefined, target: JobDef
 
 /** Without a single class, any argument may be sensitive, so only names are shown. */
 function expectedArguments(args: object, target: JobDefinition | null): string {
-  const open = new Set(target?.args.filter(({ sensitive }) => !sensitive).map(({ property }) => property));
-  const entries = Object.entries(args).map(
-    ([name, value]) => `${name}: ${open.has(name) ? shown(value) : REDACTED}`,
-  );
+  const entries = Object.entries(args).map(([name, value]) => {
+    const plan = target?.args.find(({ property }) => property === name);
+    if (plan === undefined || plan.sensitive) return `${name}: ${REDACTED}`;
+    return `${name}: ${shown(plan.sensitiveFields ? redactFields(value, plan.sensitiveFields) : value)}`;
+  });
   return entries.join(', ');
 }

@@ -1,19 +1,21 @@
 import { AssertionError } from 'node:assert';
 import { isDeepStrictEqual } from 'node:util';
 import {
+  type AnyJobClass,
   encodeArguments,
+  isJob,
   type JobClass,
-  type JobDefinition,
   jobDefinition,
+  type JobDefinition,
   jobDefinitionOf,
   type JobInstance,
+  type PushableJob,
   rebuildJob,
 } from '../../jobs/index.js';
 import {
   type AnyJob,
   describeMatch,
   describePushes,
-  isJob,
   type PushMatch,
   type PushTest,
   testOf,
@@ -21,7 +23,7 @@ import {
 import type { PushRecord, RecordedPush } from './push-record.js';
 
 /** A job in a chain: its class, its name, or an instance with the expected arguments. */
-export type ChainedJob = JobClass | JobInstance | string;
+export type ChainedJob<J extends PushableJob = JobInstance> = JobClass<J> | J | string;
 
 /**
  * Assertions on the pushes of an application under test. A failed assertion throws an `AssertionError` that lists the
@@ -42,9 +44,9 @@ export class RecordedQueues {
   }
 
   /** Asserts that a job of this class or name was pushed on any connection. */
-  pushed<J extends JobInstance>(job: JobClass<J>, match?: PushMatch<J>): PushedJobs<J>;
+  pushed<J extends PushableJob>(job: JobClass<J>, match?: PushMatch<J>): PushedJobs<J>;
   pushed(job: string, match?: PushMatch): PushedJobs;
-  pushed<J>(job: JobClass | string, match?: PushMatch<J>): PushedJobs<J> {
+  pushed<J>(job: AnyJobClass | string, match?: PushMatch<J>): PushedJobs<J> {
     const named = this.#named(job);
     if (named.pushes.length === 0)
       throw unmet(`a push of ${named.title}, but got none`, this.#all(), this.pushed);
@@ -61,9 +63,9 @@ export class RecordedQueues {
   }
 
   /** Asserts that no such job was pushed. */
-  notPushed<J extends JobInstance>(job: JobClass<J>, match?: PushMatch<J>): void;
+  notPushed<J extends PushableJob>(job: JobClass<J>, match?: PushMatch<J>): void;
   notPushed(job: string, match?: PushMatch): void;
-  notPushed<J>(job: JobClass | string, match?: PushMatch<J>): void {
+  notPushed<J>(job: AnyJobClass | string, match?: PushMatch<J>): void {
     const named = this.#named(job);
     const { target } = named;
     const pushes = match === undefined ? named.pushes : accepted(named, testOf(match, target, 'notPushed()'));
@@ -80,7 +82,7 @@ export class RecordedQueues {
   }
 
   /** Asserts that exactly these jobs were pushed as one chain, in this order. A single push is a chain of one. */
-  chained(jobs: readonly ChainedJob[]): PushedJobs<AnyJob> {
+  chained(jobs: readonly ChainedJob<PushableJob>[]): PushedJobs<AnyJob> {
     const all = this.#all();
     const pushes = all.pushes.filter((push) => !push.followUp && isChainOf(push, jobs));
     return narrowed(all, pushes, `the chain ${jobs.map(nameOf).join(', then ')}`, this.chained);
@@ -95,7 +97,7 @@ export class RecordedQueues {
     return { record: this.#record, pushes: this.#record.pushes, target: null, title: 'a job' };
   }
 
-  #named(job: JobClass | string): Selection {
+  #named(job: AnyJobClass | string): Selection {
     const target = typeof job === 'string' ? this.#record.definitionOf(job) : jobDefinition(job);
     const title = typeof job === 'string' ? job : jobDefinition(job).name;
     // A schedule may have pushed a class that the application does not register.
@@ -105,18 +107,20 @@ export class RecordedQueues {
   }
 }
 
-function nameOf(job: ChainedJob): string {
+function nameOf(job: ChainedJob<PushableJob>): string {
   if (typeof job === 'string') return job;
   return (isJob(job) ? jobDefinitionOf(job) : jobDefinition(job)).name;
 }
 
-function isChainOf(push: RecordedPush, jobs: readonly ChainedJob[]): boolean {
+function isChainOf(push: RecordedPush, jobs: readonly ChainedJob<PushableJob>[]): boolean {
   const steps = [{ class: push.job, args: push.args }, ...push.chain];
   if (steps.length !== jobs.length) return false;
   return jobs.every((job, index) => {
     const step = steps[index];
     if (step?.class !== nameOf(job)) return false;
-    return !isJob(job) || isDeepStrictEqual(encodeArguments(jobDefinitionOf(job), job).args, step.args);
+    return (
+      !isJob(job) || isDeepStrictEqual(encodeArguments(jobDefinitionOf(job), job as object).args, step.args)
+    );
   });
 }
 

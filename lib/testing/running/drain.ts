@@ -56,6 +56,7 @@ const OPTIONS = v.object({
  * @throws AssertionError after more than `maxJobs` deliveries
  * @throws InvalidQueueArgumentException for an unknown connection, one that an in-app worker serves, or `delayed` on a
  * backend that cannot list jobs
+ * @throws JobDeclarationException if a registered job has no handler
  * @throws QueueNotAdministrableException if the backend cannot list queues
  * @throws QueueConfigurationException if the application has no queues
  * @publicApi
@@ -69,6 +70,7 @@ export async function drain(app: ApplicationUnderTest, options: DrainOptions = {
     assertNoWorker(app, connection);
     if (delayed) assertBrowsable(connection);
   }
+  application.jobs.scopes.assertHandlers(application.jobs.registry.definitions());
   const workers = connections.map((connection) => new ObservedWorker(application, connection, maxAttempts));
   const outcomes: JobOutcome[] = [];
   for (;;) {

@@ -26,7 +26,7 @@ import {
 } from '../../contract/index.js';
 import { Tracker } from '../../features/tracking/index.js';
 import { integer, must } from '../../internal/options.js';
-import { type JobDefinition, type JobInstance, rebuildJob } from '../../jobs/index.js';
+import { type JobDefinition, type PushableJob, rebuildJob } from '../../jobs/index.js';
 import { createConnection } from '../../module/features.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import {
@@ -81,20 +81,21 @@ const DELIVERY = v.object({
  * of the connection's backend apply.
  *
  * It throws the errors of a push, `JobReconstructionException` if a worker could not rebuild the job,
- * `JobDeclarationException` if no `provideJobs()` lists it, and `QueueConfigurationException` if the application has no
+ * `JobDeclarationException` if it is not registered or has no handler, and `QueueConfigurationException` if the application has no
  * queues.
  *
  * @publicApi
  */
 export async function runJob(
   app: ApplicationUnderTest,
-  job: JobInstance,
+  job: PushableJob,
   options: RunJobOptions = {},
 ): Promise<JobOutcome> {
   const call = 'runJob()';
   const application = applicationOf(app, call);
   const definition = definitionOfPushed(job, call);
   assertListed(application, definition);
+  application.jobs.scopes.assertHandlers([definition]);
   const { attempts = 1, deferrals = 0, waitedSeconds = 0, connection: name, schedule, ...push } = options;
   parseArgument(call, DELIVERY, { attempts, deferrals, waitedSeconds, schedule });
   if (schedule !== undefined) push.track = true;
@@ -119,8 +120,8 @@ function assertListed({ jobs }: QueueApplication, { name, target }: JobDefinitio
   if (listed?.target === target) return;
   const problem = listed === null ? 'is not registered' : 'has the name of another registered class';
   throw new JobDeclarationException(
-    `runJob(): ${name} ${problem}. Add it to provideJobs(…) in the module that has its dependencies, and import that ` +
-      'module in the test.',
+    `runJob(): ${name} ${problem}. Add it to provideJobs(…) in the module that has its dependencies, or give a ` +
+      'provider its @JobHandler(), and import that module in the test.',
   );
 }
 

@@ -27,6 +27,9 @@ export function define(target: JobClass, changes: Partial<JobDefinition> = {}): 
     timeoutSeconds: null,
     args: [],
     inject: null,
+    hasHandle: true,
+    failedMethod: null,
+    onFailed: null,
     ...changes,
   };
 }

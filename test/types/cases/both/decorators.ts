@@ -91,8 +91,8 @@ export class BackoffWithoutJob {
   handle(): void {}
 }
 
-// @ts-expect-error a job has a method handle()
-@Job()
+// @ts-expect-error there is no handle() to inject into
+@Job({ inject: [Mailer] })
 export class NoHandle {
   run(): void {}
 }

@@ -10,10 +10,6 @@ class SendMail {
   }
 }
 
-class Service {
-  run(): void {}
-}
-
 export const accepted: Promise<unknown>[] = [
   queue.push(new SendMail('a@b.c')),
   queue.push(new SendMail('a@b.c'), { delaySeconds: 30, maxAttempts: null, priority: -100 }),
@@ -25,10 +21,8 @@ export const accepted: Promise<unknown>[] = [
 
 // @ts-expect-error a class is no job: it must be an instance
 void queue.push(SendMail);
-// @ts-expect-error an empty object has no handle()
-void queue.push({});
-// @ts-expect-error another service has no handle()
-void queue.push(new Service());
+// @ts-expect-error data is no job
+void queue.push({ to: 'a@b.c' });
 // @ts-expect-error handle must be a method
 void queue.push({ handle: 'x' });
 // @ts-expect-error a string is no job
@@ -45,10 +39,10 @@ void queue.push(new SendMail('a@b.c'), { metadata: { tenant: 1 } });
 void queue.push(new SendMail('a@b.c'), { delay: 30 });
 // @ts-expect-error a class is no entry
 void queue.pushMany([SendMail]);
-// @ts-expect-error an entry's job must have handle()
-void queue.pushMany([{ job: new Service() }]);
-// @ts-expect-error an empty object is no entry
-void queue.pushMany([{}]);
+// @ts-expect-error an entry's job must be an instance
+void queue.pushMany([{ job: SendMail }]);
+// @ts-expect-error data is no entry
+void queue.pushMany([{ to: 'a@b.c' }]);
 // @ts-expect-error a unique key belongs to one entry
 void queue.pushMany([new SendMail('a@b.c')], { uniqueKey: 'a' });
 // @ts-expect-error no option is called delay

@@ -70,8 +70,6 @@ export function delayOf(outcome: JobOutcome): number {
 recordQueues(tested);
 // @ts-expect-error an instance is no class
 queues.pushed(mail);
-// @ts-expect-error another service is no job
-queues.pushed(Service);
 // @ts-expect-error an argument of another type
 queues.pushed(SendMail, { args: { to: 1 } });
 // @ts-expect-error no such argument
@@ -82,8 +80,6 @@ queues.pushed(SendMail, { args: { handle: () => undefined } });
 queues.pushed(SendMail, { delay: 30 });
 // @ts-expect-error the function is given a SendMail
 queues.pushed(SendMail, (job: Date) => job.getTime() > 0);
-// @ts-expect-error a chain is of jobs
-queues.chained([Service]);
 // @ts-expect-error a class is no job
 void runJob(app, SendMail);
 // @ts-expect-error attempts is a number

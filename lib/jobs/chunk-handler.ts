@@ -1,0 +1,84 @@
+import { types } from 'node:util';
+import * as v from 'valibot';
+import { JobDeclarationException } from '../contract/index.js';
+import { type EntriesOf, finite, integer, parseOptions } from '../internal/options.js';
+import type { ChunkHandler } from './delivery-scope.js';
+import type { JobResult } from './job-definition.js';
+import type { JobDelivery } from './job-delivery.js';
+import { decoratorOptions } from './job-options.js';
+
+/**
+ * How many jobs one call of a handler gets.
+ *
+ * @publicApi
+ */
+export interface ChunkOptions {
+  /** The most jobs in one call, from 1 to 10,000. */
+  readonly size: number;
+  /** How long a chunk that is not full waits for more jobs, from 0 to 60 seconds. Defaults to 1. */
+  readonly waitSeconds?: number;
+}
+
+/** One entry for each job, in order: an Error that fails it, or its result. If the jobs need no result, it can be nothing. */
+export type ChunkResults<J> =
+  readonly (JobResult<J> | Error)[] | (undefined extends JobResult<J> ? void : never);
+
+/** Handles several jobs in one call. If it throws, one attempt of each job fails. */
+export type ChunkHandlerFunction<J> = (
+  jobs: J[],
+  deliveries: JobDelivery[],
+) => ChunkResults<J> | PromiseLike<ChunkResults<J>>;
+
+export const CHUNK_OPTIONS = decoratorOptions({
+  size: integer(1, 10_000),
+  waitSeconds: v.optional(finite('a number of seconds from 0 to 60', 0, 60), 1),
+} satisfies EntriesOf<ChunkOptions>);
+
+/**
+ * Wraps a function that handles chunks. `subject` names it in error messages, such as "Indexer.index()".
+ *
+ * @throws JobDeclarationException if an option is invalid
+ */
+export function chunkHandler<J extends object>(
+  subject: string,
+  options: ChunkOptions,
+  handle: (jobs: J[], deliveries: JobDelivery[]) => unknown,
+): ChunkHandler {
+  return {
+    ...parseOptions(`${subject}: chunk`, CHUNK_OPTIONS, options, JobDeclarationException),
+    async call(jobs, deliveries) {
+      try {
+        const given = [...jobs] as J[];
+        const returned: unknown = await handle(given, [...deliveries]);
+        if (returned === undefined) return jobs.map(() => ({ status: 'fulfilled', value: undefined }));
+        if (!Array.isArray(returned)) throw wrongReturn(subject, 'returned a value that is not an array');
+        const outcomes = await Promise.allSettled(Array.from(returned, resultOf));
+        if (outcomes.length !== jobs.length)
+          throw wrongReturn(
+            subject,
+            `returned an array of length ${outcomes.length} for a chunk of ${jobs.length}`,
+          );
+        // After `jobs.sort()`, an error could fail the wrong job, and the job that failed would be lost.
+        if (given.some((job, index) => job !== jobs[index]))
+          throw wrongReturn(subject, 'reordered its array of jobs instead of a copy');
+        return outcomes;
+      } catch (reason) {
+        return jobs.map(() => ({ status: 'rejected', reason }));
+      }
+    },
+  };
+}
+
+/** The entry is awaited, so that returning `jobs.map(async …)` does not ack jobs that are still running. */
+async function resultOf(entry: unknown): Promise<unknown> {
+  const result: unknown = await entry;
+  // `instanceof` misses an error from another realm, as in Jest.
+  if (result instanceof Error || types.isNativeError(result)) throw result;
+  return result;
+}
+
+function wrongReturn(subject: string, problem: string): Error {
+  return new JobDeclarationException(
+    `${subject} ${problem}. Return nothing, or an array with an Error or a result for each job, in the original order.`,
+  );
+}
