@@ -113,7 +113,7 @@ export function defineJob(name: string, options: object = {}): DefinedJobClass<u
     sensitive: sensitive === true,
     sensitiveFields: Array.isArray(sensitive) && sensitive.length > 0 ? sensitive : undefined,
   };
-  const data = planArgument({
+  const plan = planArgument({
     ...marks,
     job: name,
     property: 'data',
@@ -129,7 +129,7 @@ export function defineJob(name: string, options: object = {}): DefinedJobClass<u
       target,
       name,
       explicitName: true,
-      args: [data],
+      args: [plan],
       ...ownMethodsOf(target, settings.inject),
     });
 

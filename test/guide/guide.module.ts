@@ -1,14 +1,13 @@
 import { Module } from '@nestjs/common';
 import { KinetisQueueModule, memory, provideJobs } from '@kinetis/nestjs-queue';
 import { CallPartner } from './call-partner.job.js';
-import { OrdersService } from './circular/orders.service.js';
-import { ShipOrder } from './circular/ship-order.job.js';
 import { HealthModule } from './health.module.js';
 import { ImportFile } from './import-file.job.js';
 import { JobWatch } from './job-watch.js';
 import { Journal } from './journal.js';
 import { NotifyPartner } from './notify-partner.job.js';
 import { BookOrder, SendReceipt } from './order.jobs.js';
+import { OrdersService } from './orders.service.js';
 import { Partner } from './partner.js';
 import { Receipts } from './receipts.js';
 import { RegisterCustomer } from './register-customer.job.js';
@@ -33,16 +32,7 @@ import { TenantMiddleware } from './tenant.middleware.js';
     Receipts,
     Support,
     TenantMiddleware,
-    ...provideJobs(
-      BookOrder,
-      SendReceipt,
-      CallPartner,
-      Greet,
-      ImportFile,
-      NotifyPartner,
-      RegisterCustomer,
-      ShipOrder,
-    ),
+    ...provideJobs(BookOrder, SendReceipt, CallPartner, Greet, ImportFile, NotifyPartner, RegisterCustomer),
   ],
 })
 export class GuideModule {}

@@ -5,7 +5,7 @@ import { sql } from '@kinetis/nestjs-queue/sql';
 import { afterEach, beforeEach, describe, expect, it, test } from 'vitest';
 import { waitFor } from '../support/eventually.js';
 import { CallPartner } from './call-partner.job.js';
-import { OrdersService } from './circular/orders.service.js';
+import { OrdersService } from './orders.service.js';
 import { GuideModule } from './guide.module.js';
 import { HealthModule } from './health.module.js';
 import { ImportFile } from './import-file.job.js';
@@ -94,7 +94,7 @@ describe('the examples in the docs', () => {
     await written('NotifyPartner failed: exhausted');
   });
 
-  it('run a job that injects the service that pushed it', async () => {
+  it('run a job in the service that pushed it', async () => {
     await app.get(OrdersService).place(5);
     await written('order 5 shipped');
   });

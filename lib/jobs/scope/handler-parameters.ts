@@ -31,7 +31,7 @@ type ParameterOrProblem = HandlerParameter | string;
  * `InstanceType<…>` is the same type, but no compiler emits the class for it.
  */
 const CIRCULAR_IMPORT_ADVICE =
-  'If the class and the job import each other, declare the parameter as ' +
+  'If the class and the job import each other, move the handler into the class with @JobHandler(), or declare the parameter as ' +
   '"@Inject(forwardRef(() => TheClass)) name: InstanceType<typeof TheClass>".';
 
 /** Reads what to inject into a job's method from its `inject` option, or from `@Inject()` and the emitted types. */

@@ -67,7 +67,7 @@ function assertOnlyOne({ definition, role }: ProviderMethod, methods: readonly P
 /** The method is looked up at each call, so that a test can spy on it. */
 function calleeOf({ key, role, chunk: options, title, wrapper }: ProviderMethod): Callee {
   const call = (provider: unknown, ...args: unknown[]): unknown =>
-    (provider as Record<typeof key, Function>)[key]!(...args);
+    Reflect.apply((provider as Record<typeof key, unknown>)[key] as Function, provider, args);
   if (role === 'failed') return { call: (job, args, error) => call(args[0], job, error, args[1]) };
   if (options === undefined) return { call: (job, args) => call(args[0], job, args[1]) };
   if (!isStatic(wrapper)) {

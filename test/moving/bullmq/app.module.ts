@@ -7,7 +7,7 @@ import { Mailer } from './mailer.js';
 import { AnnounceArticle, Articles, Publishing, RenderArticle } from './publish-article.js';
 import { Publish, Render } from './publish-video.js';
 import { Registrations } from './registrations.js';
-import { SendWelcome } from './send-welcome.job.js';
+import { MailProcessor } from './send-welcome.job.js';
 
 @Module({
   imports: [
@@ -26,11 +26,12 @@ import { SendWelcome } from './send-welcome.job.js';
   providers: [
     Articles,
     MailBridge,
+    MailProcessor,
     MailWatch,
     Mailer,
     Publishing,
     Registrations,
-    ...provideJobs(SendWelcome, RenderArticle, AnnounceArticle, Render, Publish),
+    ...provideJobs(RenderArticle, AnnounceArticle, Render, Publish),
   ],
 })
 export class AppModule {}

@@ -34,7 +34,7 @@ export class MailBridge {
 // #region job-of
 /** Chooses the job class by the name that was passed to `queue.add()`. */
 function jobOf({ name, data }: OldJob): SendWelcome {
-  if (name === 'welcome') return new SendWelcome(data.email, data.plan ?? 'free');
+  if (name === 'welcome') return new SendWelcome({ email: data.email, plan: data.plan ?? 'free' });
   throw new Error(`No job class for the name "${name}".`);
 }
 // #endregion

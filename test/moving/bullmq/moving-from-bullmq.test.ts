@@ -36,7 +36,7 @@ test('a registration is pushed once, with its delay and its priority', async () 
   expect(await registrations.register('ada@example.com')).toBe(true);
   expect(await registrations.register('ada@example.com')).toBe(false);
   queues
-    .pushed(SendWelcome, { args: { plan: 'free' } })
+    .pushed(SendWelcome, ({ data }) => data.plan === 'free')
     .pushedOn('mail')
     .with({ delaySeconds: 60, priority: 10, uniqueKey: 'welcome-ada@example.com' })
     .times(1);
@@ -47,7 +47,7 @@ test('a job that throws is retried after its backoff and emits its success', asy
   await app.get(Registrations).register('ada@example.com');
   await drain(app, { delayed: true });
   expect(app.get(Mailer).sent).toEqual(['ada@example.com (free)']);
-  expect(app.get(MailWatch).lines).toEqual(['SendWelcome ran in attempt 2']);
+  expect(app.get(MailWatch).lines).toEqual(['welcome ran in attempt 2']);
 });
 
 test('a job that never succeeds emits one permanent failure', async () => {
@@ -55,7 +55,7 @@ test('a job that never succeeds emits one permanent failure', async () => {
   await app.get(Registrations).register('ada@example.com');
   await drain(app, { delayed: true });
   expect(app.get(Mailer).sent).toEqual([]);
-  expect(app.get(MailWatch).lines).toEqual(['SendWelcome failed: exhausted']);
+  expect(app.get(MailWatch).lines).toEqual(['welcome failed: exhausted']);
 });
 
 test('the parent of a flow reads the results of its children', async () => {
@@ -75,7 +75,7 @@ test('the bridge pushes a job once, with its remaining attempts', async () => {
   await bridge.process(oldJob);
   await bridge.process(oldJob);
   queues
-    .pushed(SendWelcome, { args: { email: 'ada@example.com', plan: 'paid' } })
+    .pushed(SendWelcome, { args: { data: { email: 'ada@example.com', plan: 'paid' } } })
     .with({ maxAttempts: 2, metadata: { bullmqId: '7' } })
     .times(1);
   await drain(app, { delayed: true });

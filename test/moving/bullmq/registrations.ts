@@ -9,7 +9,7 @@ export class Registrations {
   /** Returns false if a welcome email for this address is already queued. */
   async register(email: string): Promise<boolean> {
     // #region push
-    const id = await this.queue.push(new SendWelcome(email, 'free'), {
+    const id = await this.queue.push(new SendWelcome({ email, plan: 'free' }), {
       delaySeconds: 60,
       priority: 10,
       uniqueKey: `welcome-${email}`,

@@ -1,17 +1,21 @@
-import { Handle, Job } from '@kinetis/nestjs-queue';
+import { Injectable } from '@nestjs/common';
+import { defineJob, JobHandler } from '@kinetis/nestjs-queue';
 import { Mailer } from './mailer.js';
 
 // #region job
-@Job({ queue: 'mail', maxAttempts: 3, backoff: { base: 1, factor: 2 } })
-export class SendWelcome {
-  constructor(
-    readonly email: string,
-    readonly plan: string,
-  ) {}
+export class SendWelcome extends defineJob<{ email: string; plan: string }>('welcome', {
+  queue: 'mail',
+  maxAttempts: 3,
+  backoff: { base: 1, factor: 2 },
+}) {}
 
-  @Handle()
-  async handle(mailer: Mailer): Promise<void> {
-    await mailer.welcome(this.email, this.plan);
+@Injectable()
+export class MailProcessor {
+  constructor(private readonly mailer: Mailer) {}
+
+  @JobHandler(SendWelcome)
+  async welcome(job: SendWelcome): Promise<void> {
+    await this.mailer.welcome(job.data.email, job.data.plan);
   }
 }
 // #endregion

@@ -25,10 +25,6 @@ class SendMail {
   }
 }
 
-class Service {
-  run(): void {}
-}
-
 const queues: RecordedQueues = recordQueues(builder);
 recordQueues(builder, { connections: ['default', 'ledger'] });
 

@@ -58,7 +58,7 @@ export const found: Promise<number | undefined> = queue.find(key, Sum).then((job
 export const mistyped: Promise<string | undefined> = queue.find(key, Sum).then((job) => job?.result());
 
 declare const plain: { readonly user: number };
-declare const keyed: { readonly user: number; uniqueKey(): string };
+declare const withKey: { readonly user: number; uniqueKey(): string };
 export const withoutHandle: Promise<string> = queue.push(plain);
 // @ts-expect-error a job without handle() can be a duplicate too
-export const keyedWithoutHandle: Promise<string> = queue.push(keyed);
+export const keyedWithoutHandle: Promise<string> = queue.push(withKey);
