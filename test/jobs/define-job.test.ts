@@ -27,6 +27,7 @@ class Anything extends defineJob<unknown>('anything') {}
 test.for([
   { at: new Date(5), nested: [{ big: 2n ** 70n, bytes: Buffer.from('ab') }] },
   { $date: 'text' },
+  { ['__proto__']: { at: new Date(5) } },
   'text',
   0,
   null,

@@ -64,12 +64,22 @@ function classOf(value: unknown): Function | null {
   return typeof type === 'function' && type.prototype === prototype ? type : null;
 }
 
+/** `value` must be a copy, because its plain objects are changed in place. A second copy would slow every delivery. */
 function revive(value: WireValue, classes: ReadonlyMap<string, Function>): unknown {
   if (Array.isArray(value)) return value.map((element: WireValue) => revive(element, classes));
   if (!isWireObject(value)) return value;
-  const entries = Object.entries(value);
-  const [tag = '', content = null] = entries[0] ?? [];
-  if (entries.length !== 1 || !TAG.test(tag)) return reviveInto({}, value, classes);
+  const keys = Object.keys(value);
+  const tag = keys.length === 1 ? keys[0] : undefined;
+  if (tag !== undefined && TAG.test(tag)) return reviveTagged(tag, value[tag] ?? null, classes);
+  for (const key of keys) {
+    const field = value[key];
+    // The property is an own one, so this is safe for `__proto__` too.
+    if (typeof field === 'object') (value as Record<string, unknown>)[key] = revive(field, classes);
+  }
+  return value;
+}
+
+function reviveTagged(tag: string, content: WireValue, classes: ReadonlyMap<string, Function>): unknown {
   const scalar = SCALARS.find((each) => each.tag === tag);
   if (scalar !== undefined) return scalar.codec.decode(content, []);
   const type = tag === '$object' ? Object : classes.get(tag);
