@@ -129,6 +129,22 @@ export class Holders {
     return holders.filter(({ status }) => status !== null && isActive(status));
   }
 
+  /**
+   * Returns `changed`, but with the stored last job if the new one had ended before it. A slow call can report a job long
+   * after its successor has run. The time of the push alone cannot tell, because an operator may retry an earlier job.
+   */
+  async keepLatest(stored: KeyState | null, changed: KeyState): Promise<KeyState> {
+    const [last, other] = [stored?.last, changed.last];
+    if (!last || !other || last.id === other.id || (other.pushedAt ?? 0) > (last.pushedAt ?? 0))
+      return changed;
+    const [{ value: later }, { value: earlier }] = await Promise.all([
+      this.readStatus(last.id),
+      this.readStatus(other.id),
+    ]);
+    const isOvertaken = (earlier?.finishedAt ?? Infinity) < (later?.finishedAt ?? later?.startedAt ?? 0);
+    return isOvertaken ? { ...changed, last } : changed;
+  }
+
   /** Cancels and removes a holder unless it is running. Returns whether it has let go of its key. */
   async evict({ id, status, stored }: Holder): Promise<boolean> {
     // The next delivery of a job that has committed `complete()` records its success.

@@ -40,6 +40,8 @@ export interface SentJob {
 
 export interface LastJob {
   readonly id: string;
+  /** By the producer's clock. */
+  readonly pushedAt?: number;
   /** Set once the job has ended. The record then lasts as long as the job's status. */
   readonly end?: { readonly state: FinishedJobState; readonly keepSeconds: number };
 }
@@ -96,13 +98,13 @@ export function isWanted(track: Tracking | null | undefined): boolean {
   return Boolean(track) && !track?.isTemporary;
 }
 
-export function withLast(state: KeyState, { id, track }: JobBody): KeyState {
-  return isWanted(track) ? { ...state, last: { id } } : state;
+export function withLast(state: KeyState, { id, track, pushedAt }: JobBody): KeyState {
+  return isWanted(track) ? { ...state, last: { id, pushedAt: Date.parse(pushedAt) } } : state;
 }
 
 export function withEnd(state: KeyState, id: string, end: NonNullable<LastJob['end']>): KeyState {
   const sent = state.sent.filter((each) => each.id !== id);
-  return { ...state, sent, last: state.last?.id === id ? { id, end } : state.last };
+  return { ...state, sent, last: state.last?.id === id ? { ...state.last, end } : state.last };
 }
 
 /** The groups in which the keys of a queue are listed: with a `next` job, with only `sent` jobs, or by their last job's end. */

@@ -56,7 +56,7 @@ export class KeyRuns implements Feature {
         : undefined;
     if (job.body.key !== undefined || !(verdict.action in ENDS) || RECORD.get(delivery)) return undefined;
     return this.#parts.nextJobs.records
-      .update(key, (state) => arrived(state, job), ABSENT)
+      .update(key, (state) => this.#noteArrival(state, job), ABSENT)
       .then(
         (view) => void RECORD.set(delivery, view),
         (error: unknown) => void this.#outages.log(delivery, error),
@@ -131,6 +131,11 @@ export class KeyRuns implements Feature {
     return { action: 'discard', error };
   }
 
+  #noteArrival(stored: KeyState | null, job: QueuedJob, now?: number): Promise<KeyState> | undefined {
+    const changed = arrived(stored, job, now);
+    return changed && this.#parts.holders.keepLatest(stored, changed);
+  }
+
   #trackedKeyOf(job: QueuedJob): string | null {
     return job.body.track === undefined || !this.#parts.connection.hasStateStore ? null : keyOf(job);
   }
@@ -146,7 +151,7 @@ export class KeyRuns implements Feature {
     const [view, hadIntents] = await Promise.all([
       nextJobs.records.update(
         key,
-        (state, { now }) => arrived(state, job, now),
+        (state, { now }) => this.#noteArrival(state, job, now),
         isInStateStore ? undefined : ABSENT,
       ),
       intents.applyAll(key),

@@ -123,13 +123,16 @@ export class Keys implements WorkerFeature, KeyStore {
   }
 
   recordEnd(job: QueuedJob, end: JobEnd): Promise<unknown> | undefined {
-    const { connection, tracker, nextJobs } = this.#parts;
+    const { connection, tracker, holders, nextJobs } = this.#parts;
     const key = keyOf(job);
     if (key === null || job.body.track === undefined || !connection.hasStateStore) return undefined;
     // A job that fails without a delivery was rejected, so it never had its key.
     const isHolder = job.body.key === undefined && (end.state !== 'failed' || job.handle !== null);
-    return nextJobs.records.update(key, (stored) => {
-      const state = isHolder && !stored?.next ? withLast(stored ?? UNUSED_KEY, job.body) : stored;
+    return nextJobs.records.update(key, async (stored) => {
+      const state =
+        isHolder && !stored?.next
+          ? await holders.keepLatest(stored, withLast(stored ?? UNUSED_KEY, job.body))
+          : stored;
       return (
         state && withEnd(state, job.id, { state: end.state, keepSeconds: tracker.records.retentionOf(job) })
       );

@@ -195,6 +195,50 @@ describe.for([
     expect((await site.queue.find('k'))?.id).toBe(id);
   });
 
+  it.for([
+    [
+      'replacement',
+      (name: string) => name === 'store',
+      (late: FeatureFixture) => push(late, 'late', REPLACE),
+    ],
+    ['cancellation', writesKey, (late: FeatureFixture, id: string) => late.queue.job(id).cancel()],
+    [
+      'delivery',
+      (name: string) => name === 'state.write',
+      (late: FeatureFixture) => late.worker().processNext(1),
+    ],
+  ] as const)(
+    'finds the job that ran last, after the slow %s of an earlier one',
+    async ([, isSlow, call]) => {
+      const site = await open();
+      const old = await push(site, 'old', { track: true });
+      const held = deferred();
+      const calling = call(site.process(before(isSlow, () => held.promise)), old);
+      await sleep(100);
+      const id = await push(site, 'new', REPLACE);
+      await sleep(100);
+      await site.skip(12);
+      expect(await site.runAll()).toEqual(['new']);
+      held.resolve();
+      await calling;
+      expect(await site.runAll()).toEqual(['new']);
+      expect((await site.queue.find('k'))?.id).toBe(id);
+    },
+  );
+
+  it('finds an earlier job that an operator has retried after a later one', async () => {
+    const site = await open();
+    site.handler = () => site.runs.length === 1 && Promise.reject(new Error('No.'));
+    const id = await push(site, 'old', JOIN);
+    await site.runAll();
+    await sleep(100);
+    await push(site, 'new', JOIN);
+    await site.runAll();
+    await site.admin.failed.retry(id);
+    expect(await site.runAll()).toEqual(['old', 'new', 'old']);
+    expect((await site.queue.find('k'))?.id).toBe(id);
+  });
+
   it('finds a failed job for as long as the history keeps it', async () => {
     const site = await open();
     site.handler = (_, { label }) => label === 'failing' && Promise.reject(new Error('No.'));
