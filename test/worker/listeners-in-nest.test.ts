@@ -17,14 +17,14 @@ import {
 import { Queue } from '../../lib/api/index.js';
 import { eventually } from '../support/eventually.js';
 
-const told: string[] = [];
+const calls: string[] = [];
 let deliveriesSeen: JobDelivery[] = [];
 
 @Injectable()
 class StaticAudit {
   @OnJobEvent(JobSucceeded, JobMalformed)
   note(event: JobSucceeded | JobMalformed): void {
-    told.push(`static ${event.constructor.name}`);
+    calls.push(`static ${event.constructor.name}`);
   }
 }
 
@@ -34,12 +34,12 @@ class PerDeliveryAudit {
 
   @OnJobEvent(JobStarted, JobSucceeded, JobMalformed)
   note(event: JobStarted | JobSucceeded | JobMalformed): void {
-    told.push(`per delivery ${event.constructor.name}`);
+    calls.push(`per delivery ${event.constructor.name}`);
     deliveriesSeen.push(this.delivery);
   }
 
   [Symbol.dispose](): void {
-    told.push('disposed');
+    calls.push('disposed');
   }
 }
 
@@ -47,7 +47,7 @@ class PerDeliveryAudit {
 class Noted {
   @Handle()
   handle(delivery: JobDelivery): void {
-    told.push(`handled ${delivery.name}`);
+    calls.push(`handled ${delivery.name}`);
   }
 }
 
@@ -63,13 +63,13 @@ class Noted {
 class NotedModule {}
 
 test('listeners of every scope are called in the delivery, one instance for all its events, disposed at its end', async () => {
-  told.length = 0;
+  calls.length = 0;
   deliveriesSeen = [];
   const app = await NestFactory.createApplicationContext(NotedModule, { logger: false });
   try {
     await app.get(Queue).push(new Noted());
-    await eventually('the delivery to be over', () => told.includes('disposed'));
-    expect(told).toEqual([
+    await eventually('the delivery to be over', () => calls.includes('disposed'));
+    expect(calls).toEqual([
       'per delivery JobStarted',
       'handled Noted',
       'static JobSucceeded',
@@ -83,16 +83,16 @@ test('listeners of every scope are called in the delivery, one instance for all 
 });
 
 test('a malformed item is reported to static listeners, and to no other', async () => {
-  told.length = 0;
+  calls.length = 0;
   const app = await NestFactory.createApplicationContext(NotedModule, { logger: false });
   try {
     const { backend } = app.get(Queue).connection;
     const header = newHeader({ leaseSeconds: null, priority: 0, uniqueKey: null });
     await backend.store([{ id: 'x', queue: 'default', header, body: '{', delaySeconds: 0 }]);
     await app.get(Queue).push(new Noted());
-    await eventually('the job behind it to be over', () => told.includes('disposed'));
-    expect(told).toContain('static JobMalformed');
-    expect(told).not.toContain('per delivery JobMalformed');
+    await eventually('the job behind it to be over', () => calls.includes('disposed'));
+    expect(calls).toContain('static JobMalformed');
+    expect(calls).not.toContain('per delivery JobMalformed');
   } finally {
     await app.close();
   }

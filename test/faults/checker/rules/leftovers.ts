@@ -57,10 +57,14 @@ function diedFailing({ byId, faults }: Evidence, id: string): boolean {
 /** P7: malformed messages are reported. */
 export const malformed: Rule = ({ entries, faults }) => {
   const stored = faults.filter(({ line }) => line.fault === 'poisoned' && line.detail === 'malformed').length;
-  const told = entries.filter(({ kind }) => kind === 'malformed').length;
-  if (told >= stored) return [];
+  const reported = entries.filter(({ kind }) => kind === 'malformed').length;
+  if (reported >= stored) return [];
   return [
-    violation('P7', 'malformed-unseen', `${stored} malformed items were stored but ${told} were reported`),
+    violation(
+      'P7',
+      'malformed-unseen',
+      `${stored} malformed items were stored but ${reported} were reported`,
+    ),
   ];
 };
 
