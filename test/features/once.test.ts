@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { QueueSchedules } from '../../lib/api/index.js';
 import { ConnectionFailed } from '../../lib/contract/index.js';
 import { sleep } from '../../lib/internal/time.js';
+import type { PushOptions } from '../../lib/queue/index.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { firedBy } from '../support/feature-fixture.js';
 import { job, jobs, openSite, slow } from '../support/site.js';
@@ -196,5 +197,46 @@ describe('batch() during a close', () => {
     const calling =
       call === 'batch' ? queue.batch([job()]) : (await queue.batch([], { open: true })).add([job()]);
     await expect(calling).rejects.toMatchObject({ code: 'QUEUE_OUTCOME_UNKNOWN' });
+  });
+});
+
+describe('a job whose claim ends while the state store is slow', () => {
+  const replace = { uniqueKey: 'doc', onDuplicate: 'replace' } as const;
+
+  /** Delivers a job to a worker that gets no response to its writes until the returned function is called. */
+  async function stall(options: PushOptions) {
+    const site = await openSite({ unique: false, browse: false });
+    const id = await site.queue.push(job('old'), options);
+    await site.skip(2);
+    const held = deferred();
+    const late = site.process(async (name, call) => {
+      const response = await call();
+      if (name === 'state.write') await held.promise;
+      return response;
+    });
+    const delivering = late.worker().processNext(1);
+    await sleep(12_000);
+    return { site, id, resume: () => (held.resolve(), delivering.then(() => site.skip(60))) };
+  }
+
+  describe.for([
+    ['unique', replace],
+    ['debounce', { debounce }],
+  ] as const)('with a %s key', ([, options]) => {
+    it('does not start after its successor', async () => {
+      const { site, resume } = await stall(options);
+      await site.queue.push(job('new'), options);
+      await site.skip(2);
+      expect(await site.runAll()).toEqual(['new']);
+      await resume();
+      expect(await site.runAll()).toEqual(['new']);
+    });
+
+    it('runs once if it has no successor', async () => {
+      const { site, id, resume } = await stall(options);
+      await resume();
+      expect(await site.runAll()).toEqual(['old']);
+      expect(await site.queue.job(id as string).status()).toMatchObject({ state: 'succeeded', attempts: 1 });
+    });
   });
 });

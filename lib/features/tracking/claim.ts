@@ -17,7 +17,7 @@ import { repeatedFailure } from './recorded-failure.js';
 /** The length of a claim if neither the backend nor the job has a lease. */
 const DEFAULT_CLAIM_SECONDS = 30;
 /** Claims are renewed after a poll, so a shorter one could expire between two polls. */
-const SHORTEST_CLAIM_MS = 4 * POLL_MS;
+export const SHORTEST_CLAIM_MS = 4 * POLL_MS;
 /** A claim is renewed when this share of it has passed. */
 const RENEW_AFTER = 1 / 3;
 /** `progress()` waits for its write for this long at most, so that an outage does not hold up the job. */

@@ -74,7 +74,7 @@ export const featureMutants: SourceMutants = {
     caughtBy: caughtBy('batches/outages', 'of the queue delays a released job and a callback'),
   },
   'a debounce starts a job while another one of its key runs': {
-    patches: [code('features/debounce/debouncer', 'return running && (await', 'return undefined && (await')],
+    patches: [code('features/debounce/debouncer', 'if (!running) return', 'if (true) return')],
     caughtBy: caughtBy('once', 'of a debounce key, if an operator retries an old one'),
   },
   'a debounce ignores the claim of a cancelled job': {
@@ -98,8 +98,12 @@ export const featureMutants: SourceMutants = {
     patches: [code('features/keys/key-runs', 'if (!next?.replaces ||', 'if (true ||')],
     caughtBy: caughtBy('keys/transactions', 'leaves the old job untouched after a rollback'),
   },
+  'a job starts although its claim has ended': {
+    patches: [code('features/tracking/outages', 'delivery.durationMs < SHORTEST_CLAIM_MS', 'true')],
+    caughtBy: caughtBy('once', 'does not start after its successor'),
+  },
   'a late job runs alongside the holder of its key': {
-    patches: [code('features/keys/key-runs', 'return running ? this', 'return false ? this')],
+    patches: [code('features/keys/key-runs', 'if (running) return', 'if (false) return')],
     caughtBy: caughtBy('keys/logic', 'never runs a late job alongside the new one'),
   },
 };
