@@ -92,11 +92,14 @@ export const featureMutants: SourceMutants = {
   },
   'a replacement evicts a holder that is running': {
     patches: [code('features/keys/holders', 'view !== null && claimLeftMs(view) > 0', 'false')],
-    caughtBy: caughtBy('keys/logic', 'runs the last replacement once after a running job'),
+    caughtBy: caughtBy('keys/logic', 'runs the last replacement once after a running job (tracked: true)'),
   },
   'a job is retried after it was replaced': {
     patches: [code('features/keys/key-runs', 'if (!next?.replaces ||', 'if (true ||')],
-    caughtBy: caughtBy('keys/transactions', 'leaves the old job untouched after a rollback'),
+    caughtBy: caughtBy(
+      'keys/races',
+      'does not retry an untracked job that another process replaced while it ran',
+    ),
   },
   'a job starts although its claim has ended': {
     patches: [code('features/tracking/outages', 'delivery.durationMs < SHORTEST_CLAIM_MS', 'true')],
@@ -104,6 +107,9 @@ export const featureMutants: SourceMutants = {
   },
   'a late job runs alongside the holder of its key': {
     patches: [code('features/keys/key-runs', 'if (running) return', 'if (false) return')],
-    caughtBy: caughtBy('keys/logic', 'never runs a late job alongside the new one'),
+    caughtBy: caughtBy(
+      'keys/logic',
+      'frees the key of a purged job after its expiry, and never runs a late job alongside the new one',
+    ),
   },
 };
