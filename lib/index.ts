@@ -16,10 +16,12 @@ export { getQueueToken, InjectQueue } from './module/queue-token.js';
 export { runWorker } from './module/worker/run-worker.js';
 export { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from './api/index.js';
 export { QueueSchedules } from './api/index.js';
+export { QueueWorkers } from './module/worker/queue-workers.js';
 export { memory } from './backends/memory/memory.js';
 export { sync } from './backends/sync/sync.js';
 
 // Less common features.
+export { connectQueue } from './module/connect-queue.js';
 export {
   JobDeferred,
   JobFailedPermanently,
@@ -133,7 +135,9 @@ export type {
 } from './module/queue-module-options.js';
 export type { QueueFacade, QueueToken } from './module/queue-token.js';
 export type { RunWorkerOptions } from './module/worker/run-worker.js';
-export type { WorkerExitCode } from './worker/index.js';
+export type { ConnectQueueOptions, QueueClient } from './module/connect-queue.js';
+export type { RunningWorker } from './module/worker/running-worker.js';
+export type { WorkerExitCode, WorkerResult } from './worker/index.js';
 
 // For custom backends and telemetry.
 export {

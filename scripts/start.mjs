@@ -122,7 +122,11 @@ async function main() {
         `Try   curl -d name=Ada -d email=ada@example.com ${address}/registrations\n` +
         `The worker prints a line for each job; mails go to ${outbox}. Ctrl-C ends both.\n`,
     );
-    children.start('The worker', ['dist/worker.js', '--queue=mail,reports,imports,statistics'], 'inherit');
+    children.start(
+      'The worker',
+      ['dist/worker.js', '--queue=mail,reports,imports,statistics', '--concurrency-per-queue=1'],
+      'inherit',
+    );
   });
   return ended;
 }

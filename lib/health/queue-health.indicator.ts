@@ -10,7 +10,7 @@ import {
 import { outboxOf } from '../features/outbox/index.js';
 import { within } from '../internal/deadline.js';
 import { checkPeer, type Peer } from '../internal/peer.js';
-import { InAppWorker } from '../module/worker/in-app-worker.js';
+import { QueueApplication } from '../module/queue-application.js';
 import { ConnectionDirectory, type QueueConnection, safeError } from '../queue/index.js';
 import {
   BACKLOG_CHECK,
@@ -127,11 +127,11 @@ export class QueueHealthIndicator {
   }
 
   /**
-   * Down when the in-app worker has stopped, or when there is none. Use it for liveness: a stopped worker does not end
-   * the process, and only a restart starts it again.
+   * Down when a worker of this application has failed, or when it never had one. Use it for liveness: a failed worker does
+   * not end the process, and only a restart starts it again.
    */
   workerCheck<const Key extends string>(key: Key): HealthResult<Key> {
-    const { running, result } = this.#moduleRef.get(InAppWorker, { strict: false });
+    const { running, result } = this.#moduleRef.get(QueueApplication, { strict: false }).workers;
     if (running) return up(key, {});
     if (result !== null)
       return down(key, { exitCode: result.exitCode, message: 'The worker has stopped. Check the logs.' });

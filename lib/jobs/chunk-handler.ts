@@ -69,6 +69,13 @@ export function chunkHandler<J extends object>(
   };
 }
 
+/** Runs a chunk of one job. */
+export async function callAlone(handler: ChunkHandler, job: object, delivery: JobDelivery): Promise<unknown> {
+  const [outcome] = await handler.call([job], [delivery]);
+  if (outcome?.status === 'rejected') throw outcome.reason;
+  return outcome?.value;
+}
+
 /** The entry is awaited, so that returning `jobs.map(async …)` does not ack jobs that are still running. */
 async function resultOf(entry: unknown): Promise<unknown> {
   const result: unknown = await entry;

@@ -17,6 +17,8 @@ export interface DeliveryScope {
    * constructor or of the application's ContextIdStrategy. It never throws synchronously.
    */
   handle(job: object): Promise<unknown>;
+  /** Whether `failed()` has a method to call. */
+  readonly handlesFailure?: boolean | undefined;
   /** Like `handle()`, for the job's `@OnJobFailed()` method. It does nothing if the job has none. */
   failed?(job: object, error: unknown): Promise<void>;
   /** Returns the singleton, the tenant's instance or this delivery's instance. It rejects after `dispose()`. */
@@ -40,6 +42,8 @@ export interface ChunkHandler {
 export interface DeliveryScopes {
   /** The jobs whose handlers take chunks. For such a job, `DeliveryScope.handle()` runs a chunk of one. */
   readonly chunkHandlers?: ReadonlyMap<JobDefinition, ChunkHandler>;
+  /** Throws if one of the jobs has no handler. */
+  assertHandlers?(definitions: readonly JobDefinition[]): void;
   /** `definition` is null for an unknown job, whose `handle()` then rejects. Never throws. */
   open(definition: JobDefinition | null, delivery: JobDelivery): DeliveryScope;
   /** Returns a singleton, or undefined for any other provider. It serves events that belong to no delivery. */

@@ -77,8 +77,6 @@ export interface JobDefinition {
   readonly inject: readonly unknown[] | null;
   /** It is null if the class has no `@OnJobFailed()` method. */
   readonly failedMethod: OnJobFailedOptions | null;
-  /** It is null until the class or any provider declares an `@OnJobFailed()` method for the job. */
-  onFailed: true | null;
 }
 
 const DEFINITION = 'kinetis-queue:job';
@@ -86,11 +84,10 @@ const SUBCLASSES = 'kinetis-queue:job-subclasses';
 
 export function storeDefinition(
   settings: SharedJobSettings,
-  fields: Omit<JobDefinition, keyof SharedJobSettings | 'onFailed'>,
+  fields: Omit<JobDefinition, keyof SharedJobSettings>,
 ): JobDefinition {
-  const definition: JobDefinition = Object.seal({
+  const definition: JobDefinition = Object.freeze({
     ...fields,
-    onFailed: fields.failedMethod === null ? null : true,
     aliases: [...new Set(settings.aliases)].filter((alias) => alias !== fields.name),
     queue: settings.queue,
     connection: settings.connection ?? null,

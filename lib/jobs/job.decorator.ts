@@ -109,8 +109,7 @@ export function OnJobFailed(given: JobClasses | OnJobFailedOptions = {}) {
   return (prototype: object, key: string | symbol): void => {
     if (typeof given === 'function' || Array.isArray(given)) {
       const subject = `@OnJobFailed() on ${titleOf(prototype, key)}`;
-      const marks = markProviderMethod(subject, prototype, given as JobClasses, { key, role: 'failed' });
-      for (const { definition } of marks) definition.onFailed = true;
+      markProviderMethod(subject, prototype, given as JobClasses, { key, role: 'failed' });
       return;
     }
     assertInstanceMethod('@OnJobFailed()', 'failed', prototype, key);

@@ -52,7 +52,7 @@ export function markProviderMethod(
   prototype: object,
   classes: JobClasses,
   mark: Omit<ProviderMark, 'definition'>,
-): readonly ProviderMark[] {
+): void {
   const invalid = (problem: string): Error => new JobDeclarationException(`${subject} ${problem}`);
   const isGetter = Reflect.getOwnPropertyDescriptor(prototype, mark.key)?.get !== undefined;
   if (typeof prototype === 'function' || isGetter || typeof Reflect.get(prototype, mark.key) !== 'function')
@@ -67,7 +67,6 @@ export function markProviderMethod(
     return { ...mark, definition: jobDefinition(target) };
   });
   Reflect.defineMetadata(MARKS, [...ownMetadataList(MARKS, prototype), ...marks], prototype);
-  return marks;
 }
 
 /** Includes the marks of superclasses, except for methods that the class marks again. */

@@ -11,6 +11,7 @@ import {
   CONNECTIONS_CLASS,
   exportedTokens,
   queueProviders,
+  WORKER_SETTING,
 } from './queue-providers.js';
 import type {
   QueueConnectionsFactory,
@@ -87,6 +88,7 @@ const KNOWN_OPTIONS = [
   'useExisting',
   'useFactory',
   'worker',
+  'workerFactory',
 ];
 
 function register(
@@ -104,15 +106,14 @@ function register(
     const advice = didYouMean(unknown, KNOWN_OPTIONS) || ' Remove it.';
     throw invalid(`the option "${unknown}" is unknown.${advice}`);
   }
-  const { captureMetadata, middleware = [], telemetry, worker, isGlobal = true } = options;
+  const { captureMetadata, middleware = [], telemetry, isGlobal = true } = options;
   const providers = queueProviders({
     connections,
     fromEnvironment,
     captureMetadata,
     middleware,
     telemetry,
-    worker,
-  });
+  }).concat(workerProvider(options));
   // Nest reads these while it scans, when every file of the application has been loaded.
   const all = () => [...factories, ...providers, ...unknownConnectionProviders(connections)];
   return {
@@ -127,6 +128,32 @@ function register(
     get exports() {
       return exportedTokens(all());
     },
+  };
+}
+
+interface WorkerSource extends QueueModuleSettings {
+  readonly inject?: readonly QueueInjection[];
+  readonly useClass?: unknown;
+  readonly useExisting?: QueueInjection;
+  readonly workerFactory?: (...dependencies: unknown[]) => unknown;
+}
+
+function workerProvider({
+  worker,
+  workerFactory,
+  inject = [],
+  useClass,
+  useExisting,
+}: WorkerSource): Provider {
+  if (workerFactory === undefined) return { provide: WORKER_SETTING, useValue: { worker } };
+  if (typeof workerFactory !== 'function')
+    throw invalid('workerFactory must be a function. Pass fixed options as worker.');
+  if (worker !== undefined) throw invalid('both worker and workerFactory are set. Remove one.');
+  const instance = useClass === undefined ? useExisting : CONNECTIONS_CLASS;
+  return {
+    provide: WORKER_SETTING,
+    inject: instance === undefined ? [...inject] : [instance],
+    useFactory: async (...dependencies: unknown[]) => ({ worker: await workerFactory(...dependencies) }),
   };
 }
 

@@ -6,21 +6,12 @@ import {
   type Type,
 } from '@nestjs/common';
 import { type ModuleRef, ModulesContainer } from '@nestjs/core';
-import {
-  type BackendContext,
-  DuplicateQueueModuleException,
-  JobDeclarationException,
-  type NewJob,
-  type QueueBackend,
-  QueueConfigurationException,
-  type QueueTelemetry,
-  type StopObserving,
-} from '../contract/index.js';
+import { DuplicateQueueModuleException, QueueConfigurationException } from '../contract/index.js';
 import { markedListeners } from '../events/index.js';
 import { DeclaredSchedule, Scheduler } from '../features/schedules/index.js';
 import { describe } from '../internal/describe.js';
 import { didYouMean } from '../internal/near-miss.js';
-import { type JobDefinition, type JobMiddleware, JobRegistry, type ProviderRef } from '../jobs/index.js';
+import { type JobMiddleware, JobRegistry, type ProviderRef } from '../jobs/index.js';
 import {
   checkNest,
   componentsOf,
@@ -28,38 +19,20 @@ import {
   NestDeliveryScopes,
   prototypeOf,
 } from '../jobs/scope/index.js';
-import {
-  type CaptureMetadata,
-  ConnectionDirectory,
-  DEFAULT_CONNECTION,
-  errorText,
-  type QueueConnection,
-  type QueueConnectionOptions,
-  type QueueReporter,
-} from '../queue/index.js';
-import { InlineRunner, type JobEventListener } from '../worker/index.js';
+import type { QueueConnection } from '../queue/index.js';
+import type { JobEventListener } from '../worker/index.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
-import {
-  assertBackend,
-  assertConnectionNames,
-  assertFactories,
-  invalid,
-  unknownConnection,
-} from './connections.js';
+import { assertConnectionNames, invalid, unknownConnection } from './connections.js';
 import { applicationReader, environmentNames } from './environment-connections.js';
-import { createConnection, linkConnections } from './features.js';
 import { mikroOrmContext } from './mikro-orm-context.js';
-import type { InAppWorkerOptions } from './queue-module-options.js';
+import { QueueRuntime, type RuntimeSettings } from './queue-runtime.js';
 import { assertKnownConnections } from './queue-token.js';
+import { NestWorkerLogger } from './worker/default-logger.js';
 
-export interface QueueApplicationSettings {
-  readonly connections: readonly string[];
+export interface QueueApplicationSettings extends RuntimeSettings {
   /** True if environment variables configure the connections. */
   readonly fromEnvironment: boolean;
-  readonly captureMetadata: CaptureMetadata | undefined;
   readonly middleware: readonly Type<JobMiddleware>[];
-  readonly telemetry: QueueTelemetry | undefined;
-  readonly worker: InAppWorkerOptions | readonly InAppWorkerOptions[] | undefined;
 }
 
 export interface ApplicationJobs {
@@ -71,23 +44,19 @@ export interface ApplicationJobs {
 }
 
 /** The state that the queues of one application share. It is a provider, so two applications in a process share nothing. */
-export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown {
-  readonly connections = new ConnectionDirectory();
-  readonly reporter: QueueReporter;
-  readonly settings: QueueApplicationSettings;
+export class QueueApplication
+  extends QueueRuntime<QueueApplicationSettings>
+  implements OnModuleInit, BeforeApplicationShutdown
+{
   readonly #moduleRef: ModuleRef;
   readonly #modules: ModulesContainer;
-  readonly #logger = new Logger('KinetisQueue');
-  readonly #inlineRunners = new Map<string, InlineRunner>();
   readonly #schedules: readonly DeclaredSchedule[];
   #jobs: ApplicationJobs | null = null;
-  readonly #stopObserving: StopObserving[] = [];
 
   constructor(moduleRef: ModuleRef, settings: QueueApplicationSettings) {
-    this.settings = settings;
+    super(settings, new Logger('KinetisQueue'), new NestWorkerLogger());
     this.#moduleRef = moduleRef;
     this.#modules = moduleRef.get(ModulesContainer, { strict: false });
-    this.reporter = reporterOf(this.#logger);
     this.#assertSingle();
     assertConnectionNames(settings.connections);
     assertKnownConnections(this.#modules, settings.connections);
@@ -102,56 +71,25 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
   async onModuleInit(): Promise<void> {
     await checkNest(this.#modules, this.#moduleRef);
     this.#jobs ??= this.#discover();
-    this.#assertStateStores();
+    for (const definition of this.jobs.registry.definitions()) this.assertStateStore(definition);
     this.#warnOfMisspelledLimits();
     for (const schedule of this.#schedules) await schedule.check(this.connections.get(schedule.connection));
     this.#logEnvironment();
   }
 
   /** Runs after every `onModuleDestroy`, which may still push, and before the application's databases close. */
-  async beforeApplicationShutdown(): Promise<void> {
-    for (const stop of this.#stopObserving) stop();
-    await Promise.all(this.connections.all().map((connection) => connection.closeFeatures()));
-    for (const { name, backend } of this.connections.inClosingOrder()) {
-      try {
-        await backend.close();
-      } catch (error) {
-        this.reporter.error(`The connection "${name}" could not be closed.`, error);
-      }
-    }
+  beforeApplicationShutdown(): Promise<void> {
+    return this.closeConnections();
   }
 
-  /** Creates the backend of every connection. Each one connects on first use. */
-  async openConnections(factories: unknown): Promise<ConnectionDirectory> {
-    assertFactories(this.settings.connections, factories);
-    for (const [name, factory] of Object.entries(factories)) {
-      const backend: unknown = await factory(this.backendContext(name));
-      assertBackend(name, backend);
-      this.addConnection(createConnection(this.connectionOptions(name, backend)));
-    }
-    linkConnections(this.connections);
-    return this.connections;
-  }
-
-  addConnection(connection: QueueConnection): void {
-    this.connections.add(connection);
+  override addConnection(connection: QueueConnection): void {
+    super.addConnection(connection);
     for (const schedule of this.#schedules)
       if (schedule.connection === connection.name) connection.feature(Scheduler).declare(schedule);
-    this.#stopObserving.push(connection.telemetry.openConnection(connection));
   }
 
-  backendContext(connection: string): BackendContext {
-    return {
-      connection,
-      resolve: <T>(token: unknown) => this.#moduleRef.get<T>(token as InjectionToken, { strict: false }),
-      runInline: (job) => this.#runInline(connection, job),
-      warn: (message) => this.#logger.warn(message),
-    };
-  }
-
-  connectionOptions(name: string, backend: QueueBackend): QueueConnectionOptions {
-    const { captureMetadata, telemetry } = this.settings;
-    return { name, backend, reporter: this.reporter, captureMetadata, telemetry };
+  protected resolve<T>(token: unknown): T {
+    return this.#moduleRef.get<T>(token as InjectionToken, { strict: false });
   }
 
   /** What a worker needs of the application. Each delivery runs in a fresh ORM context. */
@@ -160,44 +98,20 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
     return { ...this.jobs, telemetry, ...mikroOrmContext(this.#modules, options) };
   }
 
-  #runInline(connection: string, job: NewJob): Promise<void> {
-    let runner = this.#inlineRunners.get(connection);
-    if (runner === undefined) {
-      const dependencies = this.workerDependencies({ joinsTransaction: true });
-      runner = new InlineRunner({ ...dependencies, connection, logger: this.#logger });
-      this.#inlineRunners.set(connection, runner);
-    }
-    return runner.run(job);
-  }
-
   #discover(): ApplicationJobs {
     const jobs = discoverJobs(this.#modules);
     const registry = new JobRegistry();
     for (const definition of jobs.definitions) {
-      this.#assertConnection(definition);
+      this.assertConnection(definition);
       registry.add(definition);
     }
-    for (const warning of jobs.warnings) this.#logger.warn(warning);
+    for (const warning of jobs.warnings) this.logger.warn(warning);
     return {
       registry,
       scopes: new NestDeliveryScopes(this.#modules, this.#moduleRef, jobs.plans),
       listeners: discoverListeners(this.#modules),
       middleware: findMiddleware(this.#modules, this.settings.middleware),
     };
-  }
-
-  #assertConnection({ name, connection }: JobDefinition): void {
-    const { connections } = this.settings;
-    if (connection === null || connections.includes(connection)) return;
-    throw new JobDeclarationException(unknownConnection(`Job ${name} uses`, connection, connections));
-  }
-
-  #assertStateStores(): void {
-    for (const { name, track, connection: declared } of this.jobs.registry.definitions()) {
-      if (!track) continue;
-      const connection = this.connections.get(declared ?? DEFAULT_CONNECTION);
-      if (connection.backend.capabilities.delivers) connection.state(`The tracked job ${name}`);
-    }
   }
 
   /** A push can name any queue, and another application can have its jobs, so only a near miss is reported. */
@@ -209,7 +123,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
       for (const queue of listed.filter((each) => !used.includes(each))) {
         const advice = didYouMean(queue, unlimited);
         if (advice !== '')
-          this.#logger.warn(
+          this.logger.warn(
             `The limits of ${description} list the queue "${queue}", which no job declares.${advice}`,
           );
       }
@@ -223,10 +137,10 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
     // An application with connections in code may still describe them in the environment, for the CLI.
     const names = fromEnvironment ? connections : [...connections, ...environmentNames(process.env)];
     const { used, warnings, ignored } = inspectEnvironment(process.env, names, hasMikroOrm);
-    if (fromEnvironment) this.#logger.log(`Read the connections from the environment: ${used.join(', ')}.`);
-    for (const warning of warnings) this.#logger.warn(warning);
+    if (fromEnvironment) this.logger.log(`Read the connections from the environment: ${used.join(', ')}.`);
+    for (const warning of warnings) this.logger.warn(warning);
     if (ignored.length > 0)
-      this.#logger.debug(`Ignored variables that the platform sets: ${ignored.join(', ')}.`);
+      this.logger.debug(`Ignored variables that the platform sets: ${ignored.join(', ')}.`);
   }
 
   #assertSingle(): void {
@@ -237,15 +151,6 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
         'root module, with all connections.',
     );
   }
-}
-
-function reporterOf(logger: Logger): QueueReporter {
-  const withError = (message: string, error: unknown) =>
-    error === undefined ? message : `${message} ${errorText(error).message}`;
-  return {
-    warn: (message, error) => logger.warn(withError(message, error)),
-    error: (message, error) => logger.error(withError(message, error), errorText(error).stack),
-  };
 }
 
 function discoverListeners(modules: ModulesContainer): readonly JobEventListener[] {

@@ -73,6 +73,14 @@ export type ConnectionNames<Names extends readonly string[]> = 'default' extends
   ? Names
   : readonly ['the connection "default" is missing'];
 
+/** The value of `worker`, or false or undefined for no worker. */
+type WorkerSetting = QueueModuleSettings['worker'] | false;
+
+interface WorkerFromInstance {
+  /** Returns the option `worker`, or false for none. It gets the instance of `useClass` or `useExisting`. */
+  workerFactory?(factory: unknown): Promise<WorkerSetting> | WorkerSetting;
+}
+
 interface AsyncBase<Names extends readonly string[]> extends QueueModuleSettings {
   /** The names of the connections. Each one becomes a provider, so they are needed before the factory runs. */
   readonly connections: Names & ConnectionNames<Names>;
@@ -84,23 +92,25 @@ interface ByFactory<
   Tokens extends readonly QueueInjection[],
   Given,
 > extends AsyncBase<Names> {
-  /** Providers that `useFactory` gets, in order. */
+  /** Providers that `useFactory` and `workerFactory` get, in order. */
   readonly inject?: Tokens;
   useFactory(
     ...dependencies: InjectedValues<NoInfer<Tokens>>
   ): Promise<ExactConnections<Names, Given>> | ExactConnections<Names, Given>;
+  /** Returns the option `worker`, or false for none. */
+  workerFactory?(...dependencies: InjectedValues<NoInfer<Tokens>>): Promise<WorkerSetting> | WorkerSetting;
   readonly useClass?: never;
   readonly useExisting?: never;
 }
 
-interface ByClass<Names extends readonly string[]> extends AsyncBase<Names> {
+interface ByClass<Names extends readonly string[]> extends AsyncBase<Names>, WorkerFromInstance {
   readonly useClass: Type<QueueConnectionsFactory<Names[number]>>;
   readonly inject?: never;
   readonly useFactory?: never;
   readonly useExisting?: never;
 }
 
-interface ByExisting<Names extends readonly string[]> extends AsyncBase<Names> {
+interface ByExisting<Names extends readonly string[]> extends AsyncBase<Names>, WorkerFromInstance {
   readonly useExisting: Type<QueueConnectionsFactory<Names[number]>> | string | symbol;
   readonly inject?: never;
   readonly useFactory?: never;
@@ -133,6 +143,8 @@ export interface InAppWorkerOptions {
   readonly queues?: readonly string[];
   /** How many jobs run at once. Defaults to 1, or to the sum of the concurrencies in `queues`. */
   readonly concurrency?: number;
+  /** Gives each queue this many slots of its own, so that no queue waits for another. A number in `queues` wins. */
+  readonly concurrencyPerQueue?: number;
   /**
    * How many jobs may be reserved beyond the free slots, which speeds up short jobs. If the process crashes, those jobs wait
    * for their leases to expire and lose an attempt. Defaults to 0.

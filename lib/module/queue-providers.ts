@@ -5,6 +5,7 @@ import { jobDeliveryProvider, scopeProbeProviders } from '../jobs/scope/index.js
 import { ConnectionDirectory, DEFAULT_CONNECTION } from '../queue/index.js';
 import { QueueApplication, type QueueApplicationSettings } from './queue-application.js';
 import { getQueueToken } from './queue-token.js';
+import { QueueWorkers } from './worker/queue-workers.js';
 
 /** The backend factories of the application, by connection name. */
 export const CONNECTION_FACTORIES = Symbol('kinetis-queue:connection-factories');
@@ -14,6 +15,9 @@ export const CONNECTIONS_CLASS = Symbol('kinetis-queue:connections-class');
 
 /** The options of the module, other than its backends. */
 export const QUEUE_SETTINGS = Symbol('kinetis-queue:settings');
+
+/** An object with the option `worker`, which may come from a factory. */
+export const WORKER_SETTING = Symbol('kinetis-queue:worker-setting');
 
 /** The providers that `forRoot()` and `forRootAsync()` have in common. */
 export function queueProviders(settings: QueueApplicationSettings): Provider[] {
@@ -31,6 +35,11 @@ export function queueProviders(settings: QueueApplicationSettings): Provider[] {
       useFactory: (application: QueueApplication, factories: unknown) =>
         application.openConnections(factories),
     },
+    {
+      provide: QueueWorkers,
+      inject: [QueueApplication],
+      useFactory: ({ workers }: QueueApplication) => new QueueWorkers(workers),
+    },
     jobDeliveryProvider,
     ...scopeProbeProviders,
     // "default" is always included, so that a missing one gets our error and not Nest's.
@@ -41,6 +50,7 @@ export function queueProviders(settings: QueueApplicationSettings): Provider[] {
 const INTERNAL: ReadonlySet<unknown> = new Set([
   QueueApplication,
   QUEUE_SETTINGS,
+  WORKER_SETTING,
   CONNECTION_FACTORIES,
   CONNECTIONS_CLASS,
   ...scopeProbeProviders.map(({ provide }) => provide),

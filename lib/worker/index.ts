@@ -3,4 +3,3 @@ export * from './inline-runner.js';
 export * from './options.js';
 export * from './queue-worker.js';
 export { errorFields, WorkerLog, type WorkerLogger } from './report/log.js';
-export * from './worker-group.js';

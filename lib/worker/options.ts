@@ -1,18 +1,25 @@
 import type { QueueTelemetry } from '../contract/index.js';
 import type { MarkedListener } from '../events/index.js';
-import type { DeliveryScopes, JobRegistry, ProviderRef } from '../jobs/index.js';
-import type { Feature, HeldDelivery, QueueConnection } from '../queue/index.js';
+import type { DeliveryScopes, JobDefinition, JobRegistry, ProviderRef } from '../jobs/index.js';
+import { DEFAULT_CONNECTION, type Feature, type HeldDelivery, type QueueConnection } from '../queue/index.js';
 import type { WorkerLog, WorkerLogger } from './report/log.js';
 
-/** The validated options of a worker. `lib/module/configuration` has their schemas, defaults and descriptions. */
-export interface WorkerOptions {
-  readonly name: string;
+/** The options that can change while a worker runs. Read them when they are needed, and keep no copy. */
+export interface LiveOptions {
   readonly queues: readonly string[];
-  /** The user gave no list of queues, so their order is not a priority. */
-  readonly queuesTakeTurns?: boolean;
   readonly concurrency: number;
   /** The queues that have their own concurrency within the total. */
-  readonly concurrencyByQueue?: ReadonlyMap<string, number>;
+  readonly concurrencyByQueue?: ReadonlyMap<string, number> | undefined;
+  /** The total that the user allows, if `concurrency` is only the sum of the queues. */
+  readonly maxConcurrency?: number;
+  readonly isPaused?: boolean;
+}
+
+/** The validated options of a worker. `lib/module/configuration` has their schemas, defaults and descriptions. */
+export interface WorkerOptions extends LiveOptions {
+  readonly name: string;
+  /** The user gave no list of queues, so their order is not a priority. */
+  readonly queuesTakeTurns?: boolean;
   /** The most jobs that may be reserved beyond the free slots. */
   readonly prefetch?: number;
   readonly maxAttempts: number;
@@ -79,6 +86,7 @@ export interface WorkerDependencies {
  */
 export type WorkerExitCode = 0 | 1 | 64 | 69 | 70;
 
+/** How a worker ended. */
 export interface WorkerResult {
   readonly exitCode: WorkerExitCode;
   /** For the last log entry. */
@@ -86,15 +94,21 @@ export interface WorkerResult {
   readonly error?: unknown;
 }
 
+/** The registered jobs of a connection. */
+export function jobsOn(
+  registry: JobRegistry,
+  connectionName: string,
+  defaultName = DEFAULT_CONNECTION,
+): JobDefinition[] {
+  return registry.definitions().filter(({ connection }) => (connection ?? defaultName) === connectionName);
+}
+
 /**
  * Returns the queues that a worker watches by default: those of the connection's registered jobs, alphabetically, with
  * `default` last. A job that declares no connection belongs to `defaultName`.
  */
 export function watchedQueues(registry: JobRegistry, connectionName: string, defaultName: string): string[] {
-  const queues = new Set<string>();
-  for (const definition of registry.definitions()) {
-    if ((definition.connection ?? defaultName) === connectionName) queues.add(definition.queue);
-  }
+  const queues = new Set(jobsOn(registry, connectionName, defaultName).map(({ queue }) => queue));
   const hasDefault = queues.delete('default');
   return [...[...queues].sort(), ...(hasDefault ? ['default'] : [])];
 }

@@ -12,6 +12,7 @@ import { endsWithin, LONGEST_TIMER_MS } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
 import { type Feature, TelemetryGuard } from '../queue/index.js';
+import { Chunks } from './chunks/chunks.js';
 import { skipCompleted } from './delivery/completion.js';
 import { byHook, Delivery, type DeliveryContext } from './delivery/delivery.js';
 import { SettlementSender } from './delivery/settlement.js';
@@ -27,7 +28,9 @@ import { crashLimit } from './hooks/crash-limit.js';
 import { failedJobHook } from './hooks/failed-job-hook.js';
 import { pausedQueues } from './hooks/paused-queues.js';
 import { runTimers } from './hooks/run-timers.js';
+import { starvedQueues } from './hooks/starved-queues.js';
 import type {
+  LiveOptions,
   WorkerContext,
   WorkerDependencies,
   WorkerFeature,
@@ -54,7 +57,10 @@ const ABANDONED =
  */
 export class QueueWorker {
   readonly #context: DeliveryContext;
+  /** All parts of the worker share this object, and see a change in it. */
   readonly #options: WorkerOptions;
+  readonly #wantedPrefetch: number;
+  readonly #chunks: Chunks;
   readonly #log: WorkerLog;
   readonly #slots: Slots;
   readonly #watchdog: Watchdog;
@@ -71,8 +77,11 @@ export class QueueWorker {
   #result: Promise<WorkerResult> | null = null;
   /** The result of the first error that stopped the worker. */
   #failure: WorkerResult | null = null;
+  #stopObserving: (() => void) | undefined;
   #shutdownTimer: NodeJS.Timeout | undefined;
   #forcedStop: Promise<void> | null = null;
+  /** No job may start any more. */
+  #isEndingEarly = false;
   #endEarly: (result: WorkerResult) => void = () => undefined;
   /** Ends the run while handlers are still running. */
   readonly #earlyResult = new Promise<WorkerResult>((resolve) => (this.#endEarly = resolve));
@@ -81,9 +90,8 @@ export class QueueWorker {
     const { connection, registry, logger, telemetry } = dependencies;
     const { backend } = connection;
     const log = new WorkerLog(logger, connection.name, given.name);
-    const reason = given.prefetch ? whyNoPrefetch(connection, given) : null;
-    if (reason !== null) log.worker('warn', 'worker.prefetch-off', { reason });
-    const options = reason === null ? given : { ...given, prefetch: 0 };
+    const options = { ...given };
+    this.#wantedPrefetch = given.prefetch ?? 0;
     this.#options = options;
     this.#log = log;
     this.#order = options.queues;
@@ -91,7 +99,14 @@ export class QueueWorker {
     // Each queue with limits listens to both, and each poll that waits listens to the first.
     setMaxListeners(0, this.#stopping.signal, this.#stopped.signal);
     this.#slots = new Slots(backend, options);
-    this.#watchdog = new Watchdog(() => this.#slots.all().concat(this.#waiting?.all() ?? []), log);
+    this.#chunks = new Chunks(dependencies, options, this.#slots, {
+      run: (delivery) => this.#deliver(delivery).catch(this.#context.onInternalError),
+      requeue: this.#requeueUnstarted,
+      restartFetching: async () => this.#fetchLoop?.restart(() => this.#setPrefetch()),
+      inOwnContext: (work) => this.#inOwnContext(work),
+    });
+    const unstarted = (): readonly Delivery[] => this.#chunks.all().concat(this.#waiting?.all() ?? []);
+    this.#watchdog = new Watchdog(() => this.#slots.all().concat(unstarted()), log);
     const worker: WorkerContext = {
       options,
       registry,
@@ -105,9 +120,13 @@ export class QueueWorker {
       ...(dependencies.features ?? []),
       skipCompleted(log),
       crashLimit(options.crashAllowance, backend.capabilities, log),
+      this.#chunks,
       failedJobHook(log),
       runTimers(connection, log),
       pausedQueues(backend, options.queues, log),
+      starvedQueues(connection, worker, this.#slots, (queue) =>
+        unstarted().some(({ job }) => job.queue === queue),
+      ),
     ];
     this.#context = {
       ...dependencies,
@@ -123,6 +142,7 @@ export class QueueWorker {
       onAbandoned: () => this.#checkAbandoned(),
       onInternalError: (error) => this.#fail('a settlement had an internal error', error),
     };
+    this.#setPrefetch();
   }
 
   /** For health checks. */
@@ -177,14 +197,37 @@ export class QueueWorker {
     return (this.#result ??= inCleanContext(() => this.#run()));
   }
 
+  /** Interrupts no job. Once it has resolved, no job starts that the new options do not allow. */
+  async change(changes: LiveOptions): Promise<void> {
+    const apply = (): void => {
+      Object.assign(this.#options, changes);
+      this.#slots.resized();
+      this.#setPrefetch();
+      if (this.#fetchLoop === null || this.stopping) return;
+      const { queues, concurrency, isPaused: paused = false } = changes;
+      this.#log.worker('log', 'worker.changed', { queues, concurrency, paused });
+      this.#observeQueues();
+    };
+    if (this.#fetchLoop === null) return apply();
+    await this.#fetchLoop.restart(apply);
+    await this.#fetchLoop.releaseSurplus();
+    if (this.#slots.abandoned > 0) this.#checkAbandoned();
+  }
+
+  /** Lets the running jobs finish, however long they take. */
+  stopFetching(): void {
+    this.#stopping.abort();
+  }
+
   /** Stops fetching and lets the running jobs finish. After `shutdownTimeoutSeconds` the stop is forced. */
   stop(): void {
+    // This starts the partial chunks, which the log must list too.
+    this.#stopping.abort();
     const isFirst = this.#shutdownTimer === undefined && this.#forcedStop === null;
     if (isFirst && this.#slots.size > 0 && !this.#stopped.signal.aborted) {
       const forcedInSeconds = this.#options.shutdownTimeoutSeconds;
       this.#log.worker('log', 'worker.draining', { running: this.#slots.jobs(), forcedInSeconds });
     }
-    this.#stopping.abort();
     this.#startShutdownTimer();
   }
 
@@ -196,20 +239,37 @@ export class QueueWorker {
     return (this.#forcedStop ??= this.#force());
   }
 
+  #setPrefetch(): void {
+    if (this.#wantedPrefetch === 0) return;
+    const options = this.#options;
+    const reason = whyNoPrefetch(
+      this.#context.connection,
+      options,
+      (queue) => this.#chunks.queue(queue) !== undefined,
+    );
+    if (reason !== null && options.prefetch) this.#log.worker('warn', 'worker.prefetch-off', { reason });
+    Object.assign(options, { prefetch: reason === null ? this.#wantedPrefetch : 0 });
+  }
+
+  #observeQueues(): void {
+    this.#stopObserving?.();
+    this.#stopObserving = this.#context.telemetry.startWorker(this.#context.connection, this.#options.queues);
+  }
+
   async #run(): Promise<WorkerResult> {
-    const { connection, telemetry, sender } = this.#context;
-    const { queues, concurrency } = this.#options;
-    if (parseArgument('run(): queues', QUEUE_NAMES, queues).length === 0) {
+    const { connection, sender } = this.#context;
+    const { queues, concurrency, queuesTakeTurns } = this.#options;
+    if (parseArgument('run(): queues', QUEUE_NAMES, queues).length === 0 && !queuesTakeTurns) {
       throw new InvalidQueueArgumentException('run(): queues must have at least one name.');
     }
     connection.assertDelivers();
     this.#log.worker('log', 'worker.started', { queues, concurrency });
-    const stopObserving = telemetry.startWorker(connection, queues);
+    this.#observeQueues();
     const drained = await Promise.race([this.#fetchAndDrain(), this.#earlyResult]);
     // A forced stop stays forced, even if all the aborted handlers ended in time.
     const result = this.#forcedStop === null ? drained : await this.#earlyResult;
     this.#stopped.abort();
-    stopObserving();
+    this.#stopObserving?.();
     this.#stopping.abort();
     this.#watchdog.stop();
     sender.stop();
@@ -223,15 +283,12 @@ export class QueueWorker {
   async #fetchAndDrain(): Promise<WorkerResult> {
     const { connection, options, features } = this.#context;
     const limits = new RunLimits(options);
-    const waiting = new WaitingArea(this.#slots, options, connection.backend.capabilities, {
+    const waiting = new WaitingArea(this.#slots, this.#chunks, options, connection.backend.capabilities, {
       run: (delivery) => {
         limits.take();
         this.#deliver(delivery).catch(this.#context.onInternalError);
       },
-      requeue: (delivery, reason) => {
-        delivery.onFree?.();
-        return this.#background.track(this.#requeue(delivery, reason));
-      },
+      requeue: this.#requeueUnstarted,
     });
     const context: FetchContext = {
       connection,
@@ -240,9 +297,14 @@ export class QueueWorker {
       waiting,
       features,
       slots: this.#slots,
+      chunks: this.#chunks,
       signal: this.#stopping.signal,
       start: (item, reservedAt, onFree) => {
-        if (item instanceof QueuedJob) return waiting.add(this.#receive(item, reservedAt, onFree));
+        if (item instanceof QueuedJob) {
+          const delivery = this.#receive(item, reservedAt, onFree);
+          const mayGather = limits.remaining > 0 && !this.#isEndingEarly;
+          return mayGather && this.#chunks.add(delivery) ? limits.take() : waiting.add(delivery);
+        }
         limits.take();
         onFree?.();
         // An internal error stops the worker, but the rest of its batch still runs.
@@ -289,7 +351,7 @@ export class QueueWorker {
     this.#slots.add(delivery);
     try {
       // A job that was reserved during a forced stop does not start.
-      if (this.#forcedStop === null) await this.#inOwnContext(() => delivery.run());
+      if (!this.#isEndingEarly) await this.#inOwnContext(() => delivery.run());
       else await this.#inOwnContext(() => delivery.requeue(new Error(FORCED_TO_STOP)));
     } finally {
       this.#slots.remove(delivery);
@@ -302,6 +364,11 @@ export class QueueWorker {
       return this.#context.reporter.malformed(error);
     });
   }
+
+  readonly #requeueUnstarted = (delivery: Delivery, reason: string): Promise<void> => {
+    delivery.onFree?.();
+    return this.#background.track(this.#requeue(delivery, reason));
+  };
 
   async #requeue(delivery: Delivery, reason: string): Promise<void> {
     try {
@@ -318,7 +385,7 @@ export class QueueWorker {
   }
 
   async #idle(): Promise<void> {
-    await this.#slots.empty();
+    await this.#slots.empty(() => this.#chunks.hasReady);
     await this.#background.ended();
     await this.#finishFeatures();
   }
@@ -356,6 +423,7 @@ export class QueueWorker {
   }
 
   async #force(): Promise<void> {
+    this.#isEndingEarly = true;
     this.#stopping.abort();
     this.#context.sender.stop();
     const error = new Error(FORCED_TO_STOP);
@@ -370,6 +438,8 @@ export class QueueWorker {
 
   /** Requeues the jobs that a broker pushed and that have not started, then waits for `rest`. The wait is bounded. */
   async #requeueArrivals(rest: () => Promise<void>): Promise<void> {
+    this.#isEndingEarly = true;
+    void this.#chunks.requeueReady(FORCED_TO_STOP, () => true);
     await endsWithin(FORCED_STOP_WAIT_MS, Promise.resolve(this.#fetchLoop?.requeueArrivals()).then(rest));
   }
 }

@@ -20,8 +20,10 @@ class SendWelcomeEmail {
 }
 
 @Module({
-  // `worker: {}` runs the jobs in this process.
-  imports: [KinetisQueueModule.forRoot({ connections: { default: memory() }, worker: {} })],
+  // `worker` runs the jobs in this process.
+  imports: [
+    KinetisQueueModule.forRoot({ connections: { default: memory() }, worker: { concurrencyPerQueue: 1 } }),
+  ],
   providers: [Mailer, ...provideJobs(SendWelcomeEmail)],
 })
 class AppModule {}

@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type SettleOutcome, TransactionRequiredException } from '../../lib/contract/index.js';
 import { KinetisQueueModule, provideJobs } from '../../lib/index.js';
-import { InAppWorker } from '../../lib/module/worker/in-app-worker.js';
+import { QueueApplication } from '../../lib/module/queue-application.js';
 import { Queue } from '../../lib/api/index.js';
 import { sql } from '../../lib/sql.js';
 import { History } from '../support/apps/history.js';
@@ -133,7 +133,7 @@ describe('100 transactions of an application, half of them rolled back, that pus
     await opened(queue);
     await transactAll(queue);
     await expectTheCommittedHalf(queue);
-    expect(app.get(InAppWorker, { strict: false }).running).toBe(true);
+    expect(app.get(QueueApplication, { strict: false }).workers.running).toBe(true);
   });
 });
 
@@ -178,6 +178,9 @@ describe('a push without `transaction` while a transaction of the application is
     await queue.push(new Order(4));
     await fixture.seen('JobSucceeded', 3);
     expect(fixture.lines('start').map(({ n }) => n)).toEqual([1, 3, 4]);
-    expect(app.get(InAppWorker, { strict: false })).toMatchObject({ running: true, result: null });
+    expect(app.get(QueueApplication, { strict: false }).workers).toMatchObject({
+      running: true,
+      result: null,
+    });
   });
 });

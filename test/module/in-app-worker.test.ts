@@ -19,7 +19,7 @@ import {
   sync,
 } from '../../lib/index.js';
 import { Queue } from '../../lib/api/index.js';
-import { InAppWorker } from '../../lib/module/worker/in-app-worker.js';
+import { QueueApplication } from '../../lib/module/queue-application.js';
 import { eventually } from '../support/eventually.js';
 import { Gate, Journal, Mail, Note, Slow } from './support/jobs.js';
 import { mentions } from '../support/mentions.js';
@@ -124,7 +124,7 @@ describe('the worker inside the application', () => {
       return backend;
     };
     const app = await application({}, broken);
-    const worker = app.get(InAppWorker, { strict: false });
+    const worker = app.get(QueueApplication, { strict: false }).workers;
     await eventually('the worker to stop', () => !worker.running);
     expect(worker.result).toMatchObject({ exitCode: 70 });
     await app.close();
@@ -134,7 +134,7 @@ describe('the worker inside the application', () => {
 
   test('is not started where a push runs its job', async () => {
     const app = await application({}, sync());
-    expect(app.get(InAppWorker, { strict: false }).running).toBe(false);
+    expect(app.get(QueueApplication, { strict: false }).workers.running).toBe(false);
     await app.close();
   });
 

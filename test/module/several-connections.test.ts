@@ -14,7 +14,7 @@ import {
   type QueueModuleOptions,
 } from '../../lib/index.js';
 import { Queue } from '../../lib/api/index.js';
-import { InAppWorker } from '../../lib/module/worker/in-app-worker.js';
+import { QueueApplication } from '../../lib/module/queue-application.js';
 import { drain } from '../../lib/testing.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { mentions } from '../support/mentions.js';
@@ -160,7 +160,7 @@ describe('a list of workers inside the application', () => {
 
   test('keeps the other workers running when one fails, and reports the failure', async () => {
     const app = await boot([{}, { connection: 'ledger' }], failing(new RangeError('a bug')));
-    const workers = app.get(InAppWorker, { strict: false });
+    const workers = app.get(QueueApplication, { strict: false }).workers;
     await eventually('the failure', () => !workers.running);
     await app.get(Queue).push(new Mail('mail'));
     await app.get(Journal).has(1);

@@ -16,7 +16,7 @@ import { TenantStrategy } from './tenant.strategy.js';
       connections: { default: memory() },
       captureMetadata: captureTenant,
       middleware: [DeliveryTenant],
-      worker: {},
+      worker: { concurrencyPerQueue: 1 },
     }),
     // #endregion
   ],

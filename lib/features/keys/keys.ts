@@ -51,8 +51,8 @@ import { rescheduleInRecord } from './reschedule.js';
 export class Keys implements WorkerFeature, KeyStore {
   readonly #parts: KeyParts;
   readonly #pushes: KeyedPushes;
-  /** The queues of this process's workers. */
-  readonly #queues = new Set<string>();
+  /** The options of this process's workers. */
+  readonly #workers = new Set<WorkerContext['options']>();
 
   constructor(connection: QueueConnection, tracker: Tracker) {
     const holders = new Holders(connection, tracker);
@@ -118,7 +118,8 @@ export class Keys implements WorkerFeature, KeyStore {
   }
 
   inWorker(worker: WorkerContext): Feature {
-    for (const queue of worker.options.queues) this.#queues.add(queue);
+    this.#workers.add(worker.options);
+    worker.stopped.addEventListener('abort', () => this.#workers.delete(worker.options));
     return new KeyRuns(this.#parts, worker);
   }
 
@@ -212,7 +213,7 @@ export class Keys implements WorkerFeature, KeyStore {
         next: { ...state.next, dueAt: state.next.dueAt - (record.updatedAt - now) },
       };
     };
-    for (const queue of this.#queues)
+    for (const queue of new Set([...this.#workers].flatMap(({ queues }) => queues)))
       await records.forEach(groupOf(queue, 'waiting'), (key, view) => records.update(key, repair, view));
   }
 }

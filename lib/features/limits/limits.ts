@@ -86,11 +86,12 @@ export class Limits implements WorkerFeature {
  */
 function sharedLimits(
   connection: QueueConnection,
-  { options: { queues, concurrency }, log, stopping, stopped }: WorkerContext,
+  { options, log, stopping, stopped }: WorkerContext,
 ): Feature {
   const { backend, settings } = connection;
-  const limited = queues.filter((queue) => limitsOf(settings.limits, queue) !== undefined);
-  if (limited.length === 0) return {};
+  if (Object.keys(settings.limits).length === 0) return {};
+  const isLimited = (queue: string): boolean => limitsOf(settings.limits, queue) !== undefined;
+  const limited = (): string[] => options.queues.filter(isLimited);
   if (hasGroups(backend)) {
     const refunded = new Set<string>();
     const renew = async (queue: string): Promise<void> => {
@@ -98,9 +99,9 @@ function sharedLimits(
       await backend.renewLimits?.(queue);
     };
     return {
-      periodicTask: (signal) => renewAll(limited, signal, renew),
+      periodicTask: (signal) => renewAll(limited(), signal, renew),
       afterRun: onDropped(({ job }) => {
-        if (!limited.includes(job.queue)) return;
+        if (!isLimited(job.queue)) return;
         refunded.add(job.queue);
         backend.refundStart?.(job.handle);
       }),
@@ -112,7 +113,9 @@ function sharedLimits(
   const byQueue = new Map<string, QueuePermits>();
   return {
     /** An outage does not keep the worker from starting, because its other queues need no store. */
-    beforeStart: () => stored.records.client.store.connect().catch(ignoreOutage),
+    async beforeStart() {
+      if (limited().length > 0) await stored.records.client.store.connect().catch(ignoreOutage);
+    },
     fetchLimit(queue, wake) {
       const limits = limitsOf(settings.limits, queue);
       if (limits === undefined) return undefined;
@@ -121,7 +124,10 @@ function sharedLimits(
         stopped,
         limits,
         leaseMs: Math.ceil((backend.leaseSeconds ?? DEFAULT_LEASE_SECONDS) * 1_000),
-        waitingSlots: queues.length === 1 ? concurrency : Math.floor(concurrency / (limited.length + 1)),
+        get waitingSlots() {
+          const { queues, concurrency } = options;
+          return queues.length === 1 ? concurrency : Math.floor(concurrency / (limited().length + 1));
+        },
         requeueCosts: !backend.capabilities.freeDeferral,
         propose: (isFirst) => stored.propose(queue, limits, isFirst),
         acquire: (request) => stored.acquire(queue, request),
@@ -133,7 +139,7 @@ function sharedLimits(
       return permits;
     },
     beforeRun: (delivery) => byQueue.get(delivery.job.queue)?.start(delivery),
-    periodicTask: (signal) => renewAll(limited, signal, (queue) => byQueue.get(queue)?.renew()),
+    periodicTask: (signal) => renewAll(limited(), signal, (queue) => byQueue.get(queue)?.renew()),
     afterRun: onDropped((delivery) => byQueue.get(delivery.job.queue)?.refund(delivery)),
   };
 }

@@ -97,13 +97,13 @@ const DELETE_LIMIT = 1_000;
 /** A worker's share of the retention: it trims the history of its own queues, and removes expired records of any kind. */
 export class HistorySweeper {
   readonly #records: JobRecords;
-  readonly #queues: readonly string[];
+  readonly #worker: { readonly queues: readonly string[] };
   readonly #grown = new Set<string>();
   #sweptAt = -Infinity;
 
-  constructor(records: JobRecords, queues: readonly string[]) {
+  constructor(records: JobRecords, worker: { readonly queues: readonly string[] }) {
     this.#records = records;
-    this.#queues = queues;
+    this.#worker = worker;
   }
 
   noteFinished(queue: string): void {
@@ -114,7 +114,7 @@ export class HistorySweeper {
   async sweep(): Promise<number> {
     const { client } = this.#records;
     const isDue = performance.now() - this.#sweptAt >= SWEEP_MS;
-    const queues = isDue ? this.#queues : [...this.#grown];
+    const queues = isDue ? new Set([...this.#worker.queues, ...this.#grown]) : [...this.#grown];
     this.#grown.clear();
     const hasMoreExpired = isDue && (await client.store.removeExpired(DELETE_LIMIT)) >= DELETE_LIMIT;
     let hasMore = hasMoreExpired;

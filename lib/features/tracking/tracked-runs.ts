@@ -47,7 +47,7 @@ export class TrackedRuns implements Feature {
     this.#records = records;
     this.#worker = worker;
     this.#outages = new Outages(connection, worker);
-    this.#sweeper = connection.hasStateStore ? new HistorySweeper(records, worker.options.queues) : null;
+    this.#sweeper = connection.hasStateStore ? new HistorySweeper(records, worker.options) : null;
     this.#claimOptions = {
       renews: worker.options.renewLeases || !capabilities.extend,
       capabilities,

@@ -137,6 +137,10 @@ class NestDeliveryScope implements DeliveryScope {
     }
   }
 
+  get handlesFailure(): boolean {
+    return this.#plans.failed !== undefined;
+  }
+
   async failed(job: object, error: unknown): Promise<void> {
     const plan = this.#plans.failed;
     if (plan === undefined) return;

@@ -1,6 +1,6 @@
 import type { ModulesContainer } from '@nestjs/core';
 import { JobDeclarationException } from '../../contract/index.js';
-import { chunkHandler } from '../chunk-handler.js';
+import { callAlone, chunkHandler } from '../chunk-handler.js';
 import type { JobDelivery } from '../job-delivery.js';
 import { type ProviderMark, providerMarks, titleOf } from '../provider-marks.js';
 import { type Callee, MethodPlan } from './method-plan.js';
@@ -77,12 +77,5 @@ function calleeOf({ key, role, chunk: options, title, wrapper }: ProviderMethod)
     );
   }
   const chunk = chunkHandler(title, options, (jobs, deliveries) => call(wrapper.instance, jobs, deliveries));
-  return {
-    chunk,
-    async call(job, args) {
-      const [outcome] = await chunk.call([job], [args[1] as JobDelivery]);
-      if (outcome?.status === 'rejected') throw outcome.reason;
-      return outcome?.value;
-    },
-  };
+  return { chunk, call: (job, args) => callAlone(chunk, job, args[1] as JobDelivery) };
 }

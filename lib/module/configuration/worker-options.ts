@@ -1,9 +1,12 @@
 import * as v from 'valibot';
-import { NAME_PATTERN } from '../../contract/index.js';
+import { NAME_PATTERN, QueueConfigurationException } from '../../contract/index.js';
+import { describe } from '../../internal/describe.js';
+import { didYouMean } from '../../internal/near-miss.js';
 import { finite, integer, must, positive } from '../../internal/options.js';
 import { DEFAULT_CONNECTION } from '../../queue/index.js';
 import { exitCodeHelp, HELP_FLAG, helpColumns, helpRow } from './flags.js';
 import {
+  checkOption,
   COUNT,
   type Given,
   listOf,
@@ -59,6 +62,14 @@ export const WORKER_OPTIONS = {
     summary: 'How many jobs run at the same time on each connection.',
     default: 1,
     defaultText: '1, or the sum of the concurrencies of the queues',
+  },
+  concurrencyPerQueue: {
+    ...COUNT,
+    flag: 'concurrency-per-queue',
+    variable: 'QUEUE_CONCURRENCY_PER_QUEUE',
+    inModule: true,
+    summary: 'Gives each queue this many slots of its own, so that no queue waits for another.',
+    defaultText: 'the queues share their slots',
   },
   prefetch: {
     ...numeric(integer(0, 10_000)),
@@ -170,8 +181,37 @@ export const WORKER_OPTIONS = {
 
 export type GivenWorkerOptions = Given<typeof WORKER_OPTIONS>;
 
-export function readWorkerEnvironment(environment: Environment): GivenWorkerOptions {
-  return new Variables(environment).readAll(WORKER_OPTIONS);
+export function readWorkerEnvironment(
+  environment: Environment,
+  except: readonly (keyof GivenWorkerOptions)[] = [],
+): GivenWorkerOptions {
+  const given = { ...new Variables(environment).readAll(WORKER_OPTIONS) };
+  for (const key of except) delete given[key];
+  return given;
+}
+
+const IN_APP_OPTIONS: ReadonlyMap<string, Option> = new Map(
+  Object.entries(WORKER_OPTIONS).filter(([, option]: [string, Option]) => option.inModule),
+);
+
+/** Validates the options of a worker inside the application. `path` begins an error message. */
+export function checkWorkerOptions(path: string, options: unknown): GivenWorkerOptions {
+  if (typeof options !== 'object' || options === null) {
+    throw new QueueConfigurationException(
+      `${path} must be an object of worker options, but got ${describe(options)}.`,
+    );
+  }
+  const given: Record<string, unknown> = {};
+  for (const [key, value] of Object.entries(options)) {
+    const option = IN_APP_OPTIONS.get(key);
+    if (option === undefined) {
+      throw new QueueConfigurationException(
+        `${path}: unknown option ${key}.${didYouMean(key, IN_APP_OPTIONS.keys())}`,
+      );
+    }
+    if (value !== undefined) given[key] = checkOption(option, `${path}.${key}`, value);
+  }
+  return given;
 }
 
 export function workerHelp(): string {

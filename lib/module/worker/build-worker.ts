@@ -1,10 +1,13 @@
 import { hostname } from 'node:os';
-import { firstRepeated, QueueConfigurationException } from '../../contract/index.js';
+import { firstRepeated, limitsOf, QueueConfigurationException } from '../../contract/index.js';
 import { Scheduler } from '../../features/schedules/index.js';
-import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
+import { type ConnectionDirectory, DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
 import {
+  jobsOn,
+  type LiveOptions,
   QueueWorker,
   watchedQueues,
+  type WorkerDependencies,
   WorkerLog,
   type WorkerLogger,
   type WorkerOptions,
@@ -12,11 +15,28 @@ import {
 import { withDefaults } from '../configuration/option.js';
 import { type GivenWorkerOptions, QUEUE_ENTRY, WORKER_OPTIONS } from '../configuration/worker-options.js';
 import { quoted } from '../connections.js';
-import type { QueueApplication } from '../queue-application.js';
+
+export type HostDependencies = Omit<WorkerDependencies, 'connection' | 'logger'>;
+
+/** What workers need of their application. */
+export interface WorkerHost {
+  readonly connections: ConnectionDirectory;
+  readonly settings: { readonly connections: readonly string[] };
+  readonly jobs: Pick<WorkerDependencies, 'registry' | 'scopes'>;
+  workerDependencies(options: { readonly joinsTransaction: boolean }): HostDependencies;
+}
+
+/** The queues of a worker in their order, and the concurrencies that the user gave. */
+export interface SlotPlan {
+  readonly queues: ReadonlyMap<string, number | undefined>;
+  readonly total: number | undefined;
+  readonly perQueue: number | undefined;
+}
 
 export interface WorkerPlan {
   readonly connection: QueueConnection;
   readonly options: WorkerOptions;
+  readonly slots: SlotPlan;
   /** Queues that the connection's jobs name, but that this worker does not watch. */
   readonly unwatched: readonly string[];
 }
@@ -35,16 +55,18 @@ interface QueueEntry {
   readonly concurrency: number | undefined;
 }
 
+export function entryOf(text: string, defaultConnection: string): QueueEntry {
+  const [, connection = defaultConnection, queue = text, concurrency] = QUEUE_ENTRY.exec(text) ?? [];
+  return { connection, queue, concurrency: concurrency === undefined ? undefined : Number(concurrency) };
+}
+
 /**
  * Plans a worker for each connection that the options name. A queue without a connection belongs to the first of
  * `connection`. Throws `QueueConfigurationException` if a worker has nothing to watch.
  */
-export function planWorkers(application: QueueApplication, given: GivenWorkerOptions): WorkerPlan[] {
+export function planWorkers(host: WorkerHost, given: GivenWorkerOptions): WorkerPlan[] {
   const listed = connectionOf(given).split(/, */);
-  const entries = (given.queues ?? []).map((text): QueueEntry => {
-    const [, connection = listed[0] as string, queue = text, concurrency] = QUEUE_ENTRY.exec(text) ?? [];
-    return { connection, queue, concurrency: concurrency === undefined ? undefined : Number(concurrency) };
-  });
+  const entries = (given.queues ?? []).map((text) => entryOf(text, listed[0] as string));
   const usesListed = given.connection !== undefined || entries.length === 0;
   const names = new Set([...(usesListed ? listed : []), ...entries.map(({ connection }) => connection)]);
   if (given.once === true && names.size > 1) {
@@ -58,84 +80,117 @@ export function planWorkers(application: QueueApplication, given: GivenWorkerOpt
         'QUEUE_CRASH_ALLOWANCE, or turn prefetch off.',
     );
   }
-  return [...names].map((name) => planWorker(application, given, name, entries));
+  return [...names].map((name) => planWorker(host, given, name, entries));
 }
 
 function planWorker(
-  application: QueueApplication,
+  host: WorkerHost,
   given: GivenWorkerOptions,
   name: string,
   allEntries: readonly QueueEntry[],
 ): WorkerPlan {
   const entries = allEntries.filter(({ connection }) => connection === name);
-  if (!application.settings.connections.includes(name)) {
+  if (!host.settings.connections.includes(name)) {
     throw new QueueConfigurationException(
-      `The worker's connection "${name}" does not exist. Use one of ${quoted(application.settings.connections)} in ` +
+      `The worker's connection "${name}" does not exist. Use one of ${quoted(host.settings.connections)} in ` +
         '--connection, QUEUE_CONNECTION_NAME or worker.connection, and before the "/" of a queue.',
     );
   }
-  const connection = application.connections.get(name);
-  const { registry } = application.jobs;
+  const connection = host.connections.get(name);
+  const { registry } = host.jobs;
   // A schedule may push a registered job to a queue that no job class names.
   const scheduled = [...connection.feature(Scheduler).declared.values()]
     .filter(({ definition }) => registry.definitions().includes(definition))
     .map(({ queue }) => queue);
   const listed = [...new Set([...watchedQueues(registry, name, DEFAULT_CONNECTION), ...scheduled])];
-  const queues = entries.length === 0 ? listed : entries.map(({ queue }) => queue);
+  const startsEmpty = given.queues?.length === 0;
+  const queues = entries.length === 0 && !startsEmpty ? listed : entries.map(({ queue }) => queue);
   const repeated = firstRepeated(queues);
   if (repeated !== undefined) {
     throw new QueueConfigurationException(
       `The worker lists the queue "${repeated}" of the connection "${name}" twice. Remove one.`,
     );
   }
-  if (queues.length === 0) {
+  if (queues.length === 0 && !startsEmpty) {
     throw new QueueConfigurationException(
       `The worker has no queue to watch, because no job of the connection "${name}" is registered. Add ` +
-        'provideJobs(…) to the module that has the dependencies of your jobs, or name queues with --queue.',
+        'provideJobs(…) to the module that has the dependencies of your jobs, or name queues with --queue. With ' +
+        'connectQueue(), call handle() first.',
     );
   }
   // Every poll begins with a reserve, so a shorter timeout would undo the backend's longer wait.
   const idlePollSeconds = given.once === true ? 0 : (connection.backend.idlePollSeconds ?? 0);
+  const slots = {
+    queues: new Map(queues.map((queue, index) => [queue, entries[index]?.concurrency])),
+    total: given.concurrency,
+    perQueue: given.concurrencyPerQueue,
+  };
   return {
     connection,
+    slots,
     unwatched: listed.filter((queue) => !queues.includes(queue)),
     options: {
       ...withDefaults(WORKER_OPTIONS, given),
-      ...concurrencyOf(entries, given.concurrency),
+      ...liveOptionsOf(slots),
       pollTimeoutSeconds:
         given.pollTimeoutSeconds ?? Math.max(WORKER_OPTIONS.pollTimeoutSeconds.default, idlePollSeconds),
-      queues,
       queuesTakeTurns: entries.length === 0,
       name: workerNameOf(given),
     },
   };
 }
 
-/** Without a total, a queue without a number gets the default concurrency. With one, it may use all of it. */
-function concurrencyOf(entries: readonly QueueEntry[], total: number | undefined) {
-  if (entries.every(({ concurrency }) => concurrency === undefined)) return {};
-  const fallback = total ?? WORKER_OPTIONS.concurrency.default;
-  const concurrencyByQueue = new Map(
-    entries.map(({ queue, concurrency = fallback }) => [queue, concurrency]),
-  );
+/** A queue without a number gets `perQueue`. Failing that, it may use the whole total, or gets the default concurrency. */
+export function liveOptionsOf({ queues: given, total, perQueue }: SlotPlan): LiveOptions {
+  const queues = [...given.keys()];
+  const maxConcurrency = total ?? Infinity;
+  const shared = total ?? WORKER_OPTIONS.concurrency.default;
+  if ([...given.values()].every((own) => (own ?? perQueue) === undefined))
+    return { queues, concurrency: shared, maxConcurrency, concurrencyByQueue: undefined };
+  const concurrencyByQueue = new Map(queues.map((queue) => [queue, given.get(queue) ?? perQueue ?? shared]));
   const sum = [...concurrencyByQueue.values()].reduce((a, b) => a + b);
-  return { concurrency: Math.min(total ?? sum, sum), concurrencyByQueue };
+  return { queues, concurrency: Math.min(maxConcurrency, sum), maxConcurrency, concurrencyByQueue };
+}
+
+/** Throws if a job on one of the queues has a chunk handler that could not keep its promises. */
+export function assertChunksAllowed(
+  { jobs }: WorkerHost,
+  { connection, options }: WorkerPlan,
+  queues: readonly string[],
+): void {
+  for (const job of jobsOn(jobs.registry, connection.name)) {
+    if (!jobs.scopes.chunkHandlers?.has(job) || !queues.includes(job.queue)) continue;
+    if (limitsOf(connection.settings.limits, job.queue)?.perGroup?.ordered) {
+      throw new QueueConfigurationException(
+        `The handler of ${job.name} takes chunks, but the groups of its queue "${job.queue}" are ordered, so their jobs ` +
+          'run one at a time. Remove `chunk` or `ordered`, or move the job to another queue.',
+      );
+    }
+    if (options.crashAllowance === 0) {
+      throw new QueueConfigurationException(
+        `The handler of ${job.name} takes chunks. With a crash allowance of 0, one job that crashes the worker would ` +
+          'fail its whole chunk. Raise crashAllowance or QUEUE_CRASH_ALLOWANCE.',
+      );
+    }
+  }
 }
 
 /** Workers that share `stopping` stop fetching together. */
 export function buildWorker(
-  application: QueueApplication,
+  host: WorkerHost,
   plan: WorkerPlan,
   logger: WorkerLogger,
   stopping?: AbortController,
 ): QueueWorker {
   const { connection, options, unwatched } = plan;
+  host.jobs.scopes.assertHandlers?.(host.jobs.registry.definitions());
+  assertChunksAllowed(host, plan, options.queues);
   if (unwatched.length > 0) {
     new WorkerLog(logger, connection.name, options.name).worker('warn', 'worker.unwatched-queues', {
       reason: 'Registered jobs use these queues, but this worker does not watch them.',
       queues: unwatched,
     });
   }
-  const dependencies = application.workerDependencies({ joinsTransaction: false });
+  const dependencies = host.workerDependencies({ joinsTransaction: false });
   return new QueueWorker({ ...dependencies, connection, logger, stopping }, options);
 }

@@ -1,12 +1,20 @@
 import { inspect } from 'node:util';
-import { ConsoleLogger, Logger, type LogLevel } from '@nestjs/common';
+import { ConsoleLogger, Logger, type LoggerService, type LogLevel } from '@nestjs/common';
 import { printable } from '../../internal/describe.js';
 import { DEFAULT_CONNECTION } from '../../queue/index.js';
 
 /** Passes a worker's entries to the application's logger, which can be replaced at any time. */
 export class NestWorkerLogger extends Logger {
-  constructor() {
+  readonly #target: LoggerService | undefined;
+
+  /** `target` is for a process without an application. */
+  constructor(target?: LoggerService) {
     super('QueueWorker');
+    this.#target = target;
+  }
+
+  override get localInstance(): LoggerService {
+    return this.#target ?? super.localInstance;
   }
 
   /** A `debug` method other than Nest's may ignore the levels, so it gets every entry. */

@@ -14,13 +14,7 @@ import {
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
-import {
-  type WorkerExitCode,
-  WorkerGroup,
-  WorkerHealthServer,
-  WorkerLog,
-  type WorkerResult,
-} from '../../worker/index.js';
+import { type WorkerExitCode, WorkerHealthServer, WorkerLog } from '../../worker/index.js';
 import { readFlags } from '../configuration/flags.js';
 import { inspectEnvironment } from '../configuration/inspect-environment.js';
 import {
@@ -31,9 +25,10 @@ import {
 } from '../configuration/worker-options.js';
 import { environmentNames } from '../environment-connections.js';
 import { QueueApplication } from '../queue-application.js';
-import { buildWorker, connectionOf, planWorkers, workerNameOf } from './build-worker.js';
+import { connectionOf, planWorkers, workerNameOf } from './build-worker.js';
 import { defaultLogger, NestWorkerLogger } from './default-logger.js';
 import { type ApplicationModule, WorkerDrain, WorkerRootModule } from './shutdown-order.js';
+import type { WorkerGroup } from './worker-group.js';
 
 /**
  * Options of `runWorker()`.
@@ -124,6 +119,8 @@ class WorkerProcess {
   readonly #logger = new NestWorkerLogger();
   readonly #log: WorkerLog;
   #worker: WorkerGroup | null = null;
+  /** When a worker of the flags stops fetching, they all do, so the process restarts instead of serving only some queues. */
+  readonly #stopping = new AbortController();
   #drain: WorkerDrain | null = null;
   #stopped = false;
   #forced = false;
@@ -157,10 +154,10 @@ class WorkerProcess {
       this.#drain = drain;
       await this.#options.configure?.(app);
       this.#flushLogs();
-      const result = await this.#work(app, drain);
+      const exitCode = await this.#work(app, drain);
       await this.#close(app);
       // A second signal can arrive between the end of the worker and the start of the close.
-      return this.#forced && result.exitCode === 0 ? 1 : result.exitCode;
+      return this.#forced && exitCode === 0 ? 1 : exitCode;
     } catch (error) {
       const exitCode = exitCodeOf(error);
       this.#flushLogs();
@@ -182,34 +179,39 @@ class WorkerProcess {
     if (bufferLogs) Logger.attachBuffer();
     const { used } = inspectEnvironment(env, environmentNames(env));
     this.#log.worker('log', 'worker.environment', { variables: used });
-    return NestFactory.createApplicationContext(WorkerRootModule.around(this.#module), {
+    const root = WorkerRootModule.around(this.#module, (application) => this.#addWorkers(application));
+    return NestFactory.createApplicationContext(root, {
       logger,
       bufferLogs,
       abortOnError: false,
     });
   }
 
-  async #work(app: INestApplicationContext, drain: WorkerDrain): Promise<WorkerResult> {
-    const application = queueApplicationOf(app);
+  #addWorkers(application: QueueApplication): void {
+    const { workers } = application;
     const plans = planWorkers(application, this.#given);
-    const served = plans.map(({ connection }) => connection);
-    for (const connection of served) connection.assertDelivers();
+    for (const { connection } of plans) connection.assertDelivers();
+    workers.add(plans, this.#stopping);
+    this.#stopping.signal.addEventListener('abort', () => workers.stopFetching());
+    // The restart must not wait for longer than the shutdown timeout.
+    workers.onFailure = () => void workers.stop();
+  }
+
+  async #work(app: INestApplicationContext, drain: WorkerDrain): Promise<WorkerExitCode> {
+    const application = queueApplicationOf(app);
+    const { workers, connections } = application;
+    const served = workers.all().map(({ connection }) => connections.get(connection));
     this.#warnOfUnserved(application, served);
     this.#warnOfSchedules(app);
-    const worker = new WorkerGroup((stopping) =>
-      plans.map((plan) => buildWorker(application, plan, this.#logger, stopping)),
-    );
     const leases = served.map(({ backend }) => backend.leaseSeconds ?? LIVE_WITHIN_SECONDS);
-    const health = await this.#listen(worker, Math.max(...leases));
+    const health = await this.#listen(workers, Math.max(...leases));
     try {
-      this.#worker = worker;
-      const running = worker.run();
-      drain.before = () => {
-        worker.stop();
-        return running;
-      };
-      if (this.#stopped) worker.stop();
-      return await running;
+      this.#worker = workers;
+      workers.start();
+      drain.before = () => workers.stop();
+      if (this.#stopped) void workers.stop();
+      await workers.ended();
+      return workers.failure?.exitCode ?? 0;
     } finally {
       await health?.close();
     }
@@ -268,7 +270,7 @@ class WorkerProcess {
   #stop(signal: NodeJS.Signals): void {
     this.#stopped = true;
     this.#log.worker('log', 'worker.stopping', { signal });
-    this.#worker?.stop();
+    void this.#worker?.stop();
   }
 
   #force(signal: NodeJS.Signals): void {

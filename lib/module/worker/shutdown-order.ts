@@ -9,15 +9,16 @@ import {
 } from '@nestjs/common';
 import { ModuleRef, ModulesContainer } from '@nestjs/core';
 import { unsupportedNest } from '../../jobs/scope/index.js';
+import type { QueueApplication } from '../queue-application.js';
 
 /** Closer than the root module, whose distance is 1. */
 export const BEFORE_ALL_OTHERS = -1;
 /**
- * The distance of a global module since Nest 11. Every version initializes the farthest module first. Nest 11 and later
+ * Farther than a global module. Every version initializes the farthest module first. Nest 11 and later
  * shut down in the reverse order, but Nest 10 starts with the farthest module again. So whatever must happen first in a
  * shutdown needs a hook at both ends.
  */
-export const FARTHEST = Number.MAX_VALUE;
+export const FARTHEST = Infinity;
 
 const ORDER_HOOKS = 'stop its worker before the providers that jobs use';
 
@@ -101,10 +102,13 @@ class EndModule implements OnModuleDestroy, OnApplicationShutdown {
 class WorkerFarthestModule extends EndModule {
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef, @Inject(WorkerDrain) drain: WorkerDrain) {
     super(drain);
-    // Beyond the global modules.
-    claimDistance(moduleRef, WorkerFarthestModule, Infinity);
+    claimDistance(moduleRef, WorkerFarthestModule, FARTHEST);
   }
 }
+
+export type AddWorkers = (application: QueueApplication) => void;
+/** Provides the function that adds the workers of the process's flags. */
+export const ADD_PROCESS_WORKERS = Symbol('kinetis-queue:add-process-workers');
 
 /** The root module of a worker process. It makes the worker drain before any provider of the application is destroyed. */
 @Module({})
@@ -114,8 +118,12 @@ export class WorkerRootModule extends EndModule {
     super(drain);
   }
 
-  static around(application: ApplicationModule): DynamicModule {
-    return { module: WorkerRootModule, imports: [application, WorkerFarthestModule] };
+  static around(application: ApplicationModule, addWorkers: AddWorkers): DynamicModule {
+    return {
+      module: WorkerRootModule,
+      imports: [application, WorkerFarthestModule],
+      providers: [{ provide: ADD_PROCESS_WORKERS, useValue: addWorkers }],
+    };
   }
 }
 

@@ -19,6 +19,7 @@ import {
   CONNECTIONS_CLASS,
   facadesOf,
   QUEUE_SETTINGS,
+  WORKER_SETTING,
 } from '../../module/queue-providers.js';
 import {
   ConnectionDirectory,
@@ -69,6 +70,7 @@ export function recordQueues(builder: TestingBuilder, options: RecordQueuesOptio
       new QueueApplication(moduleRef, underTest(settings, added)),
   });
   builder.overrideProvider(CONNECTION_FACTORIES).useValue({});
+  builder.overrideProvider(WORKER_SETTING).useValue({});
   builder.overrideProvider(CONNECTIONS_CLASS).useValue({});
   builder.overrideProvider(ConnectionDirectory).useFactory({
     inject: [QueueApplication],
@@ -86,6 +88,7 @@ async function openRecorded(
   record: PushRecord,
   { track = false, limits = {} }: RecordQueuesOptions,
 ): Promise<ConnectionDirectory> {
+  application.workers.runsJobs = false;
   const factory = memory({ clock: record.clock, stateStore: true, track, limits });
   for (const name of application.settings.connections) {
     const store = (await factory(application.backendContext(name))) as MemoryBackend;
@@ -96,7 +99,7 @@ async function openRecorded(
   return application.connections;
 }
 
-/** Turns off the in-app worker and the environment. */
+/** Turns off the environment. */
 function underTest(settings: QueueApplicationSettings, added: readonly string[]): QueueApplicationSettings {
   const { fromEnvironment, connections } = settings;
   const unknown = added.filter((name) => !connections.includes(name));
@@ -110,7 +113,6 @@ function underTest(settings: QueueApplicationSettings, added: readonly string[])
     ...settings,
     connections: [...connections, ...unknown],
     fromEnvironment: false,
-    worker: undefined,
   };
 }
 

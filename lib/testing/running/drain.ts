@@ -11,7 +11,6 @@ import {
 import { outboxOf, Relay } from '../../features/outbox/index.js';
 import { type EntriesOf, unknownOptions } from '../../internal/options.js';
 import type { QueueApplication } from '../../module/queue-application.js';
-import { InAppWorker } from '../../module/worker/in-app-worker.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { RecordedConnection } from '../recorded/record-queues.js';
 import {
@@ -67,7 +66,7 @@ export async function drain(app: ApplicationUnderTest, options: DrainOptions = {
   for (const warning of unknownOptions('drain()', OPTIONS, options)) application.reporter.warn(warning);
   const connections = connectionsOf(application, options.connection);
   for (const connection of connections) {
-    assertNoWorker(app, connection);
+    assertNoWorker(application, connection);
     if (delayed) assertBrowsable(connection);
   }
   application.jobs.scopes.assertHandlers(application.jobs.registry.definitions());
@@ -121,8 +120,8 @@ async function relayOutbox(connection: QueueConnection): Promise<void> {
 }
 
 /** Both would take jobs, which would make the test flaky. */
-function assertNoWorker(app: ApplicationUnderTest, { name }: QueueConnection): void {
-  if (!(app.get(InAppWorker, { strict: false }) as InAppWorker).serves(name)) return;
+function assertNoWorker({ workers }: QueueApplication, { name }: QueueConnection): void {
+  if (!workers.all().some(({ connection, isStarted }) => isStarted && connection === name)) return;
   throw new InvalidQueueArgumentException(
     `drain(): an in-app worker already serves the connection "${name}". Use recordQueues(), or leave out the ` +
       "module's `worker` option in this test.",

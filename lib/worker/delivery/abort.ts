@@ -30,6 +30,11 @@ export class AbortState {
     return this.#controller.signal;
   }
 
+  get reason(): Error | null {
+    this.#noteLoss();
+    return this.#reason;
+  }
+
   /** Why the worker asked the handler to end, if that is not the job's fault. */
   get interruption(): 'forced-stop' | 'lease-lost' | null {
     this.#noteLoss();

@@ -16,6 +16,7 @@ import {
 } from '../../jobs/index.js';
 import type { Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
 import { EarlierResult } from '../../queue/reported-value.js';
+import type { Chunk } from '../chunks/chunk.js';
 import type { WorkerDependencies, WorkerOptions } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { endSpan, type Reporter } from '../report/reporter.js';
@@ -92,6 +93,8 @@ export class Delivery implements HeldDelivery {
   /** The place of the delivery in `Slots`, or -1 while it has none. */
   slot = -1;
   hasFreedSlot = false;
+  /** The deliveries with which it shares its slot and its handler's call. */
+  chunk: Chunk | null = null;
   readonly #context: DeliveryContext;
   readonly #abort: AbortState;
   #state: State = 'reserved';
@@ -113,6 +116,12 @@ export class Delivery implements HeldDelivery {
       this.handling = Promise.resolve(new EarlierResult(job.body.completed));
     if (!connection.backend.capabilities.extend || job.leaseSeconds === null) return;
     this.lease = new Lease(this, job.leaseSeconds * 1_000, reservedAt, context);
+  }
+
+  /** Call before `run()` if the delivery had to wait. A handler may have blocked the event loop, and the watchdog with it. */
+  takeSlot(now: number): void {
+    if (now >= this.dueAt) this.check(now);
+    this.startedAt = now;
   }
 
   /** Resolves when the handler has ended, whatever it did. Rejects only with an internal error. */
@@ -179,16 +188,16 @@ export class Delivery implements HeldDelivery {
     try {
       if (scope === null) return Promise.resolve(this.#reportStart()).then(() => scopeFailure, threw);
       const running = middleware?.length
-        ? throughMiddleware(middleware, scope, view, () => this.#start(scope))
-        : this.#start(scope);
+        ? throughMiddleware(middleware, scope, view, () => this.#start(scope, view))
+        : this.#start(scope, view);
       return running.then(didNotThrow, threw);
     } catch (error) {
       return Promise.resolve({ error });
     }
   }
 
-  #start(scope: DeliveryScope): Promise<unknown> {
-    return this.#reportStart()?.then(() => this.#handle(scope)) ?? this.#handle(scope);
+  #start(scope: DeliveryScope, view: JobDelivery): Promise<unknown> {
+    return this.#reportStart()?.then(() => this.#handle(scope, view)) ?? this.#handle(scope, view);
   }
 
   #reportStart(): Promise<void> | undefined {
@@ -197,10 +206,11 @@ export class Delivery implements HeldDelivery {
     return this.#context.reporter.started(this);
   }
 
-  #handle(scope: DeliveryScope): Promise<unknown> {
+  #handle(scope: DeliveryScope, view: JobDelivery): Promise<unknown> {
     this.#assertMayStart();
     const instance = rebuild(this.definition, this.job);
     this.instance = instance;
+    if (this.chunk !== null) return (this.handling = this.chunk.join(this, instance, view));
     return this.withinSpan(() => (this.handling = scope.handle(instance)));
   }
 
@@ -262,6 +272,7 @@ export class Delivery implements HeldDelivery {
   }
 
   #decideAndSend(verdict: Verdict): Promise<void> {
+    this.chunk?.stopWaitingFor(this);
     return this.#completion?.decide(verdict).then((decided) => this.#send(decided)) ?? this.#send(verdict);
   }
 
@@ -311,6 +322,16 @@ export class Delivery implements HeldDelivery {
 
   get signal(): AbortSignal {
     return this.#abort.signal;
+  }
+
+  get abortReason(): Error | null {
+    return this.#abort.reason;
+  }
+
+  /** It has a slot, and its handler is yet to be called. */
+  get isStarting(): boolean {
+    if (this.#state !== 'running') return this.#state === 'reserved';
+    return this.instance === null || this.chunk?.hasUncalledJobs === true;
   }
 
   get isForcedToStop(): boolean {

@@ -157,7 +157,7 @@ export function rebuild(definition: JobDefinition | null, job: QueuedJob): objec
   if (definition !== null) return rebuildJob(definition, job.body);
   throw new JobReconstructionException(
     'unknown-class',
-    `No job with the name or alias "${job.class}" is registered. Add its class to provideJobs(…) in a module that the ` +
+    `No job with the name or alias "${job.class}" is registered. Add its class to provideJobs(…) or @JobHandler(…) in a module that the ` +
       `worker imports. If the class was renamed, give it @Job({ aliases: ['${job.class}'] }).`,
   );
 }

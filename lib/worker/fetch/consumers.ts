@@ -18,7 +18,10 @@ const LONGEST_WAIT_MS = 1_000;
 const POLL_SIZE = 20;
 /** The pace of a queue is judged by this many jobs. */
 const SAMPLE_SIZE = 10;
+/** How often an empty queue is polled while more jobs for a chunk are expected. */
+const CHUNK_POLL_MS = 50;
 
+const fillsChunks = ({ chunked }: Source): boolean => chunked?.isActive === true;
 const hasConsumer = ({ consumer }: Source): boolean => consumer !== null;
 const isActive = ({ activeAt }: Source, now: number): boolean => now - activeAt < ACTIVE_MS;
 
@@ -39,27 +42,36 @@ export class Consumers {
   #passed = 0;
   /** The only queue's consumer is being opened. */
   #isOpening = false;
+  /** Jobs from before a change still run. A new consumer would not count them, so even a single queue is polled first. */
+  #hasEarlierJobs = false;
   #nextRoundAt = 0;
   #startedJobAt = 0;
 
   constructor(context: FetchContext, sources: Sources) {
-    const { connection, options, waiting } = context;
     this.#context = context;
     this.#sources = sources;
+    this.readOptions();
+  }
+
+  /** Call it while there is no consumer. */
+  readOptions(): void {
+    const { connection, options, waiting, slots } = this.#context;
+    this.#hasEarlierJobs = slots.size > 0 && canConsumeSeveral(connection.backend);
     const canUse = this.#only === null ? canConsumeSeveral : canConsume;
     this.isFinished =
-      !canUse(connection.backend) || options.once || sources.all.every((each) => each.needsPermits);
+      !canUse(connection.backend) || options.once || this.#sources.all.every((each) => each.needsPermits);
     if (!this.isFinished) waiting.mayStart = (delivery) => this.isFinished || this.#mayStart(delivery);
   }
 
   /** Stops consumers, polls and opens consumers as needed, or waits until there is more to do. */
   async next(): Promise<void> {
-    const { signal, waiting } = this.#context;
+    const { signal, waiting, slots } = this.#context;
     await this.#stop(this.#unwanted());
     // The other consumers kept delivering meanwhile.
     if (this.#sources.hasFailed || (this.#isNearLimit && this.#hasConsumers)) return;
     this.isFinished = this.#isNearLimit && waiting.size === 0;
     if (signal.aborted || this.isFinished || waiting.isPaused) return;
+    this.#hasEarlierJobs &&= slots.size + waiting.size > 0 || this.#hasConsumers;
     const only = this.#only;
     await (only === null ? this.#checkQueues() : this.#keepConsuming(only));
   }
@@ -83,7 +95,7 @@ export class Consumers {
 
   get #only(): Source | null {
     const { all } = this.#sources;
-    return all.length === 1 && all[0]?.isLimited === false ? all[0] : null;
+    return all.length === 1 && all[0]?.isLimited === false && !this.#hasEarlierJobs ? all[0] : null;
   }
 
   get #hasConsumers(): boolean {
@@ -164,7 +176,7 @@ export class Consumers {
 
   #mayHaveJobs(source: Source, now: number): boolean {
     const mayHave = hasConsumer(source) ? isActive(source, now) : source.needsPoll(now);
-    return mayHave && this.#context.slots.roomFor(source.name) > 0;
+    return mayHave && source.room > 0;
   }
 
   /** The sources whose consumers must stop. */
@@ -180,7 +192,9 @@ export class Consumers {
     const stuck = new Set(
       waiting.all().flatMap(({ startedAt, job }) => (startedAt < arrivedBy ? job.queue : [])),
     );
-    return all.filter((source) => stuck.has(source.name) || this.#needsResizing(source, now));
+    return all.filter(
+      (source) => stuck.has(source.name) || fillsChunks(source) || this.#needsResizing(source, now),
+    );
   }
 
   /** The queues about which the worker must ask the broker now, in order. */
@@ -198,13 +212,15 @@ export class Consumers {
     return due.slice(0, due.findLastIndex((source) => !hasConsumer(source)) + 1);
   }
 
-  #pollSize({ name }: Source): number {
+  #pollSize(source: Source): number {
     const { slots, waiting, limits, options } = this.#context;
     // The consumers of other queues may never leave a slot free, so a job of this queue waits in line with theirs.
     const joinsLine =
-      options.queuesTakeTurns && this.#hasConsumers && !waiting.all().some(({ job }) => job.queue === name);
+      options.queuesTakeTurns &&
+      this.#hasConsumers &&
+      !waiting.all().some(({ job }) => job.queue === source.name);
     const free = Math.max(slots.free, joinsLine ? 1 : 0);
-    return Math.min(free, slots.roomFor(name), limits.remaining, POLL_SIZE);
+    return Math.min(source.jobsFor(Math.min(free, source.room, POLL_SIZE)), limits.remaining);
   }
 
   /** Checks the queues until one has a backlog, and then opens consumers. */
@@ -250,6 +266,7 @@ export class Consumers {
     // An empty queue does not end the outage of a later one.
     if (count > 0) this.#sources.responded();
     else if (source.needsPermits) source.rest(source.idlePollMs < Infinity ? source.idlePollMs : REST_MS);
+    else if (fillsChunks(source)) source.rest(CHUNK_POLL_MS);
     const arrivedAt = performance.now();
     source.start(result, () => {
       source.activeAt = performance.now();
@@ -275,7 +292,11 @@ export class Consumers {
     if (signal.aborted || this.#isNearLimit || waiting.isPaused) return;
     const open = (source: Source): Promise<void> =>
       source.consume(this.#wantedWindow, this.#receiver(source), this.#sources.fail);
-    await Promise.all(sources.filter((source) => !hasConsumer(source) && !source.needsPermits).map(open));
+    await Promise.all(
+      sources
+        .filter((source) => !hasConsumer(source) && !source.needsPermits && !fillsChunks(source))
+        .map(open),
+    );
   }
 
   /** The loop is woken only if a consumer may have to change. */
@@ -285,7 +306,7 @@ export class Consumers {
     return (item, arrivedAt) => {
       markActive?.();
       this.#context.start(item, arrivedAt, markActive);
-      if (this.#isNearLimit || this.#context.waiting.isPaused) this.#sources.wake();
+      if (this.#isNearLimit || this.#context.waiting.isPaused || fillsChunks(source)) this.#sources.wake();
       else if (!isOnly) this.#sources.wakeBy(arrivedAt + CHECK_MS);
       else if (this.#needsResizing(source, arrivedAt)) this.#sources.wake();
     };

@@ -14,6 +14,10 @@ import type { FetchContext } from './source.js';
 import { Sources } from './sources.js';
 
 const RECONNECT_BACKOFF = { firstMs: 100, longestMs: 10_000, jitter: true };
+/** How long a pause waits for jobs that have a slot to reach their handlers, and how often it looks. */
+const STARTING = { waitMs: 2_000, checkMs: 5 };
+
+const CHANGED = 'The worker was paused or resized, or stopped watching the queue, before the job started.';
 
 /** Connects, fetches jobs while there are free slots, and waits out outages of the server. */
 export class FetchLoop {
@@ -24,6 +28,9 @@ export class FetchLoop {
   /** Fetches in place of the poller until the run is near its end, if the broker pushes. */
   readonly #consumers: Consumers;
   #iteratedAt = performance.now();
+  readonly #changes: (() => void)[] = [];
+  /** Polls or consumers may be in flight. It is false while the loop connects or waits out an outage. */
+  #isFetching = false;
   #isConnected = false;
   #failures = 0;
   #failingSince = 0;
@@ -49,7 +56,7 @@ export class FetchLoop {
   }
 
   get isReachable(): boolean {
-    return this.#isConnected && this.#failures === 0;
+    return this.#isConnected && (this.#failures === 0 || this.#sources.all.length === 0);
   }
 
   /** Returns why the fetching ended. Jobs may still be running. */
@@ -59,12 +66,41 @@ export class FetchLoop {
     const closing = this.#close();
     waiting.close(this.#consumers.isFinished || signal.aborted ? 'start' : 'requeue');
     await closing;
+    this.#applyChanges();
     try {
       this.#sources.throwFailure();
       return result;
     } catch (error) {
       return result.exitCode !== 0 || error instanceof QueueServerException ? result : resultOfError(error);
     }
+  }
+
+  /** Calls `change` when no poll or consumer is in flight, so their jobs still get the slots that they were fetched for. */
+  restart(change?: () => void): Promise<void> {
+    return new Promise((resolve) => {
+      this.#changes.push(() => resolve(change?.()));
+      this.#sources.isChanging = true;
+      void this.#poller.close();
+      if (this.#isFetching) this.#sources.wake();
+      else this.#applyChanges();
+    });
+  }
+
+  /** Requeues the jobs that a change has left without a slot. Afterwards, no job starts from a queue that is not fetched. */
+  async releaseSurplus(): Promise<void> {
+    const { connection, options, waiting, chunks, slots } = this.#context;
+    const isDropped = (queue: string): boolean =>
+      options.isPaused === true || !options.queues.includes(queue);
+    const holdsNone = !options.prefetch && connection.backend.capabilities.freeDeferral;
+    for (const { name, lastWait } of this.#sources.known.values()) if (isDropped(name)) await lastWait;
+    chunks.flush(isDropped);
+    await waiting.requeueQueues(CHANGED, (queue) => holdsNone || isDropped(queue));
+    slots.wake();
+    const starting = () => slots.all().filter((each) => each.isStarting && isDropped(each.job.queue));
+    const deadline = performance.now() + STARTING.waitMs;
+    while (starting().length > 0 && performance.now() < deadline) await sleep(STARTING.checkMs);
+    // A job in its middleware counts as running. That middleware may be the caller.
+    for (const delivery of starting()) if (delivery.state === 'reserved') delivery.stop(new Error(CHANGED));
   }
 
   /** Requeues the jobs that wait for a slot or still arrive. Resolves when a broker pushes no more. */
@@ -76,7 +112,7 @@ export class FetchLoop {
   /** Call when the worker's jobs have ended. */
   async closeLimits(): Promise<void> {
     await Promise.all(
-      this.#sources.all.flatMap(({ limits }) => limits.map(async (limit) => limit.close?.())),
+      [...this.#sources.known.values()].flatMap(({ limits }) => limits.map(async (limit) => limit.close?.())),
     );
   }
 
@@ -86,6 +122,16 @@ export class FetchLoop {
 
   async #close(): Promise<void> {
     await Promise.all([this.#consumers.stop(), this.#poller.close()]);
+  }
+
+  #applyChanges(): void {
+    this.#isFetching = false;
+    if (this.#changes.length === 0) return;
+    for (const change of this.#changes.splice(0)) change();
+    this.#sources.readOptions();
+    this.#context.waiting.readOptions();
+    this.#consumers.readOptions();
+    this.#poller.reopen();
   }
 
   async #loop(onConnected: () => void): Promise<WorkerResult> {
@@ -126,12 +172,15 @@ export class FetchLoop {
   /** Returns why the run must end, or null. */
   async #fetch(): Promise<string | null> {
     const { options, limits, slots, waiting, signal } = this.#context;
+    this.#isFetching = true;
     await slots.beforePoll();
     if (signal.aborted) return null;
-    if (this.#sources.hasFailed) {
+    if (this.#sources.hasFailed || this.#sources.isChanging) {
       // The requests in flight may fail too, which is the same failure.
       await Promise.all([this.#consumers.stop(), this.#poller.finish('all')]);
+      this.#applyChanges();
       this.#sources.throwFailure();
+      return null;
     }
     const reached = limits.reached();
     if (reached !== null) return reached;
@@ -139,6 +188,8 @@ export class FetchLoop {
     if (waiting.isPaused) {
       await Promise.all([this.#consumers.endPrefetch(), this.#poller.finish('prefetching')]);
       await waiting.resume();
+    } else if (this.#sources.all.length === 0) {
+      await this.#sources.wait(this.#iteratedAt, this.#iteratedAt + limits.pollMs);
     } else {
       await this.#fetcher.next();
     }

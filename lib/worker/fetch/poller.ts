@@ -14,6 +14,8 @@ interface Poll {
   readonly group: Group;
   /** How many jobs it may return. */
   limit: number;
+  /** The most slots that they take, if that is fewer. */
+  readonly slots?: number;
   /** How long it waits for jobs. Only a poll of all queues waits, and only one at a time. */
   readonly timeoutMs: number;
   /** It may return more jobs than there are free slots. */
@@ -22,6 +24,8 @@ interface Poll {
 }
 
 const namesOf = (group: Group): string[] => group.map(({ name }) => name);
+
+const slotsOf = ({ limit, slots = limit }: Poll): number => Math.min(limit, slots);
 
 const MAX_POLLS_IN_FLIGHT = 2;
 /** Requests are billed, so a queue that rejected a long poll rests for this long. */
@@ -41,9 +45,9 @@ export class Poller {
   readonly #log: WorkerLog;
   readonly #startedAt = performance.now();
   readonly #waitsInFlight = new InFlight();
-  readonly #closed = new AbortController();
+  #closed = new AbortController();
   /** Aborts at a stop, or when the waits hold up the last jobs of the run. */
-  readonly #waitsEnded = new AbortController();
+  #waitsEnded = new AbortController();
   readonly #polls: Poll[] = [];
   #waits = 0;
   /** Null if no source is limited. */
@@ -94,6 +98,13 @@ export class Poller {
     this.#closed.abort();
     this.#waitsEnded.abort();
     await Promise.all([this.finish('all'), this.#waitsInFlight.ended()]);
+  }
+
+  /** Undoes `close()`. The waits that it has ended are not repeated. */
+  reopen(): void {
+    this.#closed = new AbortController();
+    this.#waitsEnded = new AbortController();
+    setMaxListeners(0, this.#waitsEnded.signal);
   }
 
   /** With several long polls, a job may have to wait for a slot, and its lease must be renewed meanwhile. */
@@ -168,18 +179,23 @@ export class Poller {
   #pollGroups(groups: readonly Group[], now: number): void {
     const { slots, waiting, options } = this.#context;
     if (this.#isNearLimit) this.#waitsEnded.abort();
+    // A job whose own queue is full cannot use a free slot.
+    const promised = waiting.next === undefined ? 0 : waiting.size;
     for (const group of groups) {
-      const free = Math.min(slots.free - waiting.size - this.#expected, this.#unclaimed);
+      const claimed = this.#polls.reduce((sum, poll) => sum + slotsOf(poll), promised);
+      const free = Math.min(slots.free - claimed, this.#unclaimed);
       if (free <= 0) return;
       const first = group[0] as Source;
-      const room = slots.roomFor(first.name);
+      const { room } = first;
       let poll = this.#polls.find((each) => each.group.includes(first));
       if (poll === undefined && room > 0 && first.needsPoll(now)) {
-        this.#send((poll = { group, limit: Math.min(free, room), timeoutMs: 0, prefetches: false }));
+        const wanted = Math.min(free, room);
+        const limit = Math.min(first.jobsFor(wanted), this.#unclaimed);
+        this.#send((poll = { group, limit, slots: wanted, timeoutMs: 0, prefetches: false }));
         this.#sources.endTurn((source) => group.includes(source));
       }
       // It may want the other slots too when its poll returns.
-      if (poll !== undefined && poll.limit < room && !first.isBlocked && !options.queuesTakeTurns) return;
+      if (poll !== undefined && slotsOf(poll) < room && !first.isBlocked && !options.queuesTakeTurns) return;
     }
   }
 
@@ -204,7 +220,8 @@ export class Poller {
     if (result !== null) this.#received(poll, result);
     this.#polls.splice(this.#polls.indexOf(poll), 1);
     // The server works on the next poll while these jobs run.
-    const mayPoll = this.#groups === null && !waiting.isPaused && !this.#sources.hasFailed;
+    const mayPoll =
+      this.#groups === null && !waiting.isPaused && !this.#sources.hasFailed && !this.#sources.isChanging;
     if (mayPoll && this.#hasBacklog && slots.fetchesAhead) this.#pollTogether(count);
     if (result !== null) first.start(result);
     this.#sources.wake();
@@ -250,7 +267,7 @@ export class Poller {
   #rest(group: Group): void {
     const mayWait = this.#mayWait && this.#unclaimed > 0;
     const restMs = Math.min((group[0] as Source).idlePollMs, mayWait ? Infinity : REST_MS);
-    if (restMs === Infinity) void this.#waitsInFlight.track(this.#wait(group));
+    if (restMs === Infinity) (group[0] as Source).lastWait = this.#waitsInFlight.track(this.#wait(group));
     else for (const source of group) source.rest(Math.min(restMs, this.#context.limits.pollMs));
   }
 
@@ -267,7 +284,13 @@ export class Poller {
       do {
         const timeoutMs = this.#longPolls ? limits.longPollMs : Math.max(limits.pollMs, 1);
         result = await first.fetch(1, (limit) => connection.wait(queues, { limit, timeoutMs, signal }));
-      } while (result?.items.length === 0 && this.#longPolls && slots.free > 0 && this.#mayWait);
+      } while (
+        result?.items.length === 0 &&
+        this.#longPolls &&
+        slots.free > 0 &&
+        !signal.aborted &&
+        !this.#isNearLimit
+      );
       if (result !== null) first.start(result);
     } catch (error) {
       const isOneOfSeveral = this.#groups === null && this.#sources.all.length > 1;

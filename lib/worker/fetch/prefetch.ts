@@ -6,38 +6,42 @@ import type { WorkerOptions } from '../options.js';
 const PERIOD_MS = 1_000;
 
 /** Says why the worker cannot prefetch, or returns null. */
-export function whyNoPrefetch({ backend, settings }: QueueConnection, options: WorkerOptions): string | null {
+export function whyNoPrefetch(
+  { backend, settings }: QueueConnection,
+  options: WorkerOptions,
+  hasChunks: (queue: string) => boolean,
+): string | null {
   if (!backend.capabilities.freeDeferral) return `requeueing a job spends an attempt on "${backend.driver}"`;
   if (backend.capabilities.extend && !options.renewLeases) return 'the worker does not renew leases';
   const limited = options.queues.find(
     (queue) =>
+      hasChunks(queue) ||
       limitsOf(settings.limits, queue) !== undefined ||
       (options.concurrencyByQueue?.get(queue) ?? Infinity) < options.concurrency,
   );
-  return limited === undefined ? null : `the queue "${limited}" has limits or its own concurrency`;
+  return limited === undefined ? null : `the queue "${limited}" has limits, chunks or its own concurrency`;
 }
 
 /** How many jobs a worker may reserve beyond its free slots. It follows the pace of the handlers, so slow ones get none. */
 export class PrefetchWindow {
-  readonly #max: number;
-  readonly #concurrency: number;
+  readonly #options: WorkerOptions;
   #periodEndsAt = 0;
   #started = 0;
   #startedBefore = 0;
   /** The queue is delivering jobs that may crash the worker. */
   isSuspended = false;
 
-  constructor({ prefetch = 0, concurrency }: WorkerOptions) {
-    this.#max = prefetch;
-    this.#concurrency = concurrency;
+  constructor(options: WorkerOptions) {
+    this.#options = options;
   }
 
   get size(): number {
-    if (this.#max === 0 || this.isSuspended) return 0;
+    const { prefetch = 0, concurrency } = this.#options;
+    if (prefetch === 0 || this.isSuspended) return 0;
     this.#advance(performance.now());
     // Filling the slots once says nothing about the pace.
-    const pace = Math.max(this.#started, this.#startedBefore) - this.#concurrency;
-    return Math.max(0, Math.min(this.#max, pace));
+    const pace = Math.max(this.#started, this.#startedBefore) - concurrency;
+    return Math.max(0, Math.min(prefetch, pace));
   }
 
   countStart(now: number): void {

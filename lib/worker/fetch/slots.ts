@@ -6,7 +6,7 @@ import type { RunningJob } from '../health-server.js';
 import type { WorkerOptions } from '../options.js';
 
 /**
- * The deliveries that a worker has started, and how many more it may start.
+ * The deliveries that a worker has started, and how many more it may start. The deliveries of a chunk share one slot.
  *
  * If the backend applies a settlement before any later reserve, a slot is free as soon as its settlement is sent. The worker
  * then fetches ahead (ADRs 0022 and 0024). With prefetch, slots are freed that early on every backend.
@@ -16,8 +16,12 @@ export class Slots {
   readonly #options: WorkerOptions;
   /** Not a set: a set that grows and shrinks keeps finished deliveries alive through minor garbage collections. */
   readonly #held: Delivery[] = [];
-  /** How many of the held deliveries have freed their slots already. */
-  #freedEarly = 0;
+  /** The slots of the held deliveries, and those of them that were not freed early. */
+  #taken = 0;
+  #used = 0;
+  readonly #byQueue = new Map<string, { used: number; starts: number }>();
+  /** A queue may still run more jobs than its new concurrency allows. */
+  #isShrinking = false;
   readonly #listeners: (() => void)[] = [];
   /** Gives free slots to the jobs that wait for one. */
   fill: (() => void) | undefined;
@@ -34,14 +38,27 @@ export class Slots {
   }
 
   get abandoned(): number {
-    return this.#held.filter(({ state }) => state === 'abandoned').length;
+    return this.#abandonedSlots().length;
   }
 
   /** How many more jobs could start now. */
   get free(): number {
     const { concurrency, prefetch = 0 } = this.#options;
     // Unconfirmed settlements are bounded. If they stall, all of their jobs run again after a crash.
-    return concurrency - this.#held.length + Math.min(this.#freedEarly, concurrency + prefetch);
+    const freedEarly = Math.min(this.#taken - this.#used, concurrency + prefetch);
+    return concurrency - this.#taken + freedEarly + (this.#isShrinking ? this.#surplus() : 0);
+  }
+
+  /** Call when the queues or their concurrencies have changed. */
+  resized(): void {
+    this.#isShrinking = true;
+    const kept = new Set([...this.#options.queues, ...this.#held.map(({ job }) => job.queue)]);
+    for (const queue of this.#byQueue.keys()) if (!kept.has(queue)) this.#byQueue.delete(queue);
+  }
+
+  /** Rises whenever a job of the queue takes a slot. */
+  startsOf(queue: string): number {
+    return this.#byQueue.get(queue)?.starts ?? 0;
   }
 
   /** How many jobs of the queue may run at a time. */
@@ -54,10 +71,7 @@ export class Slots {
   roomFor(queue: string): number {
     const own = this.concurrencyOf(queue);
     if (own >= this.#options.concurrency) return Infinity;
-    return this.#held.reduce(
-      (room, each) => (each.job.queue === queue && !each.hasFreedSlot ? room - 1 : room),
-      own,
-    );
+    return own - (this.#byQueue.get(queue)?.used ?? 0);
   }
 
   all(): readonly Delivery[] {
@@ -66,7 +80,7 @@ export class Slots {
 
   /** Returns a queue whose own slots are all held by abandoned handlers. */
   abandonedQueue(): string | undefined {
-    const queues = this.#held.filter(({ state }) => state === 'abandoned').map(({ job }) => job.queue);
+    const queues = this.#abandonedSlots();
     return queues.find(
       (queue) => queues.filter((each) => each === queue).length >= this.concurrencyOf(queue),
     );
@@ -84,6 +98,8 @@ export class Slots {
 
   add(delivery: Delivery): void {
     delivery.slot = this.#held.push(delivery) - 1;
+    if (delivery.chunk === null || (delivery.chunk.held += 1) === 1) this.#taken += 1;
+    this.#use(delivery, 1);
   }
 
   /** Fills the gap with the last delivery, because prefetch may hold thousands. */
@@ -93,12 +109,15 @@ export class Slots {
       this.#held[delivery.slot] = last;
       last.slot = delivery.slot;
     }
-    this.settlementFailed(delivery);
+    if (delivery.chunk === null || (delivery.chunk.held -= 1) === 0) this.#taken -= 1;
+    if (!delivery.hasFreedSlot) this.#use(delivery, -1);
+    delivery.hasFreedSlot = false;
     this.#onFreed(delivery);
   }
 
-  async empty(): Promise<void> {
-    while (this.#held.length > 0) await new Promise<void>((resolve) => this.#listeners.push(resolve));
+  async empty(hasMore: () => boolean): Promise<void> {
+    while (this.#held.length > 0 || hasMore())
+      await new Promise<void>((resolve) => this.#listeners.push(resolve));
   }
 
   /** Read each time, because a backend may know it only after connecting. */
@@ -125,13 +144,13 @@ export class Slots {
     const isEarly = this.#options.prefetch ? delivery.job.attempts === 1 : this.fetchesAhead;
     if (!isEarly) return;
     delivery.hasFreedSlot = true;
-    this.#freedEarly += 1;
+    this.#use(delivery, -1);
     this.#onFreed(delivery);
   }
 
   /** The settlement will be repeated, so the delivery needs its slot again. */
   settlementFailed(delivery: Delivery): void {
-    if (delivery.hasFreedSlot) this.#freedEarly -= 1;
+    if (delivery.hasFreedSlot) this.#use(delivery, 1);
     delivery.hasFreedSlot = false;
   }
 
@@ -140,6 +159,34 @@ export class Slots {
     this.fill?.();
     this.onFree?.();
     if (this.#listeners.length > 0) for (const resolve of this.#listeners.splice(0)) resolve();
+  }
+
+  #use({ chunk, job }: Delivery, change: 1 | -1): void {
+    // The first job of a chunk takes the slot, and the last one frees it.
+    if (chunk !== null && (chunk.unsettled += change) !== Math.max(change, 0)) return;
+    let queue = this.#byQueue.get(job.queue);
+    if (queue === undefined) this.#byQueue.set(job.queue, (queue = { used: 0, starts: 0 }));
+    this.#used += change;
+    queue.used += change;
+    if (change > 0) queue.starts += 1;
+  }
+
+  /** The running jobs beyond their queue's own concurrency. They must not take the slots of the other queues. */
+  #surplus(): number {
+    const { concurrency, maxConcurrency = concurrency, queues } = this.#options;
+    let surplus = 0;
+    for (const [queue, { used }] of this.#byQueue)
+      surplus += Math.max(0, used - (queues.includes(queue) ? this.concurrencyOf(queue) : 0));
+    surplus = Math.min(surplus, maxConcurrency - concurrency);
+    this.#isShrinking = surplus > 0;
+    return surplus;
+  }
+
+  /** The queue of each slot in which only abandoned deliveries are left. */
+  #abandonedSlots(): string[] {
+    const slots = new Map(this.#held.map((each) => [each.chunk ?? each, each.job.queue]));
+    for (const each of this.#held) if (each.state !== 'abandoned') slots.delete(each.chunk ?? each);
+    return [...slots.values()];
   }
 
   #onFreed(delivery: Delivery): void {

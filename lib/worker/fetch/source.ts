@@ -1,5 +1,7 @@
 import type { Consumption } from '../../contract/index.js';
 import type { Feature, FetchLimit, PollResult, QueueConnection, ReserveResult } from '../../queue/index.js';
+import type { ChunkedQueue } from '../chunks/chunked-queue.js';
+import type { Chunks } from '../chunks/chunks.js';
 import type { WorkerOptions } from '../options.js';
 import type { RunLimits } from './run-limits.js';
 import type { Slots } from './slots.js';
@@ -12,6 +14,7 @@ export interface FetchContext {
   readonly features: readonly Feature[];
   readonly slots: Slots;
   readonly waiting: WaitingArea;
+  readonly chunks: Chunks;
   readonly limits: RunLimits;
   /** Ends the fetching. Jobs that were reserved by then still start if they have a slot. */
   readonly signal: AbortSignal;
@@ -38,6 +41,10 @@ export class Source {
   readonly limits: readonly FetchLimit[];
   /** A wait on the backend is in flight. */
   isWaiting = false;
+  /** Resolves when the job of its latest wait has arrived. */
+  lastWait: Promise<void> | undefined;
+  /** Set if it has jobs for chunks. */
+  chunked: ChunkedQueue | undefined;
   /** A limit granted fewer permits than were wanted, and nothing has changed since. */
   isBlocked = false;
   restedAt = -Infinity;
@@ -71,7 +78,18 @@ export class Source {
   /** A reserve has one limit for all its queues, so such a queue is polled on its own. */
   get isLimited(): boolean {
     const { slots, options } = this.#context;
-    return this.needsPermits || slots.concurrencyOf(this.name) < options.concurrency;
+    return (
+      this.needsPermits || this.chunked !== undefined || slots.concurrencyOf(this.name) < options.concurrency
+    );
+  }
+
+  /** How many more slots its jobs may take. */
+  get room(): number {
+    return this.chunked?.isBlocked ? 0 : this.#context.slots.roomFor(this.name);
+  }
+
+  jobsFor(slots: number): number {
+    return slots > 0 && this.chunked !== undefined ? this.chunked.jobsFor(slots) : slots;
   }
 
   /** How long it rests while its queue is empty, or Infinity if it may wait on the backend. */

@@ -4,8 +4,12 @@ import { type FetchContext, Source } from './source.js';
 
 /** The sources of a run. Their polls and consumers work in the background, and report to the fetch loop through here. */
 export class Sources {
-  /** In the order in which they are offered free slots. */
-  all: readonly Source[];
+  /** In the order in which they are offered free slots. A paused worker has none. */
+  all: readonly Source[] = [];
+  /** Also those that are not fetched any more, but may still have permits or a long poll. */
+  readonly known = new Map<string, Source>();
+  /** The fetch loop must end all polls and consumers, and then call `readOptions()`. */
+  isChanging = false;
   readonly #context: FetchContext;
   readonly #onResponse: () => void;
   readonly #wakeup = new Wakeup();
@@ -14,9 +18,28 @@ export class Sources {
   #wakesAt = 0;
 
   constructor(context: FetchContext, onResponse: () => void) {
-    this.all = context.options.queues.map((name) => new Source(name, context, this.wake));
     this.#context = context;
     this.#onResponse = onResponse;
+    this.readOptions();
+  }
+
+  readOptions(): void {
+    const { options, chunks } = this.#context;
+    const names = new Set(options.isPaused ? [] : options.queues);
+    for (const [name, { needsPermits, isWaiting }] of this.known)
+      if (!names.has(name) && !needsPermits && !isWaiting) this.known.delete(name);
+    // Queues keep their turns, or frequent changes would favour the first.
+    const turns = options.queuesTakeTurns
+      ? this.all.map(({ name }) => name).filter((name) => names.has(name))
+      : [];
+    this.all = [...new Set([...turns, ...names])].map((name) => {
+      const source = this.known.get(name) ?? new Source(name, this.#context, this.wake);
+      this.known.set(name, source);
+      source.chunked = chunks.queue(name);
+      source.restsUntil = 0;
+      return source;
+    });
+    this.isChanging = false;
   }
 
   /** A list that the user gave is a strict priority. Otherwise queues move behind the others, so that none starves. */
@@ -50,7 +73,7 @@ export class Sources {
 
   /** Waits until `wake()`, the end of a source's rest, or the deadline. */
   wait(now: number, deadline: number): Promise<void> {
-    if (this.hasFailed || this.#context.signal.aborted) return Promise.resolve();
+    if (this.hasFailed || this.isChanging || this.#context.signal.aborted) return Promise.resolve();
     this.#wakesAt = deadline;
     for (const { restsUntil } of this.all)
       if (restsUntil > now && restsUntil < this.#wakesAt) this.#wakesAt = restsUntil;

@@ -1,5 +1,6 @@
 import type { Capabilities } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
+import type { Chunks } from '../chunks/chunks.js';
 import type { Delivery } from '../delivery/delivery.js';
 import type { WorkerOptions } from '../options.js';
 import { PrefetchWindow } from './prefetch.js';
@@ -37,9 +38,10 @@ export class WaitingArea {
   readonly #options: WorkerOptions;
   readonly #capabilities: Capabilities;
   readonly #actions: Actions;
-  readonly #prefetches: boolean;
+  readonly #chunks: Chunks;
+  #prefetches = false;
   /** Empty if the queues take turns. */
-  readonly #ranks: ReadonlyMap<string, number>;
+  #ranks: ReadonlyMap<string, number> = new Map();
   #waiting: Delivery[] = [];
   #isPaused = false;
   #isStarting = false;
@@ -48,17 +50,31 @@ export class WaitingArea {
   #expiry: NodeJS.Timeout | undefined;
   #sliceEndsAt: number | null = null;
 
-  constructor(slots: Slots, options: WorkerOptions, capabilities: Capabilities, actions: Actions) {
+  constructor(
+    slots: Slots,
+    chunks: Chunks,
+    options: WorkerOptions,
+    capabilities: Capabilities,
+    actions: Actions,
+  ) {
     this.prefetch = new PrefetchWindow(options);
     this.#slots = slots;
     this.#options = options;
     this.#capabilities = capabilities;
     this.#actions = actions;
-    this.#prefetches = (options.prefetch ?? 0) > 0;
-    if (this.#prefetches) this.longestWaitMs = LONGEST_WAIT_MS;
-    else if (!capabilities.freeDeferral) this.longestWaitMs = LONGEST_COSTLY_WAIT_MS;
-    this.#ranks = new Map(options.queuesTakeTurns ? [] : options.queues.map((queue, rank) => [queue, rank]));
+    this.#chunks = chunks;
+    this.readOptions();
     slots.fill = () => this.startWaiting();
+  }
+
+  readOptions(): void {
+    const { prefetch = 0, queues, queuesTakeTurns } = this.#options;
+    this.#prefetches = prefetch > 0;
+    if (!this.#capabilities.freeDeferral) this.longestWaitMs = LONGEST_COSTLY_WAIT_MS;
+    // A poll for a chunk may return other jobs.
+    else if (this.#prefetches || queues.some((each) => this.#chunks.queue(each)))
+      this.longestWaitMs = LONGEST_WAIT_MS;
+    this.#ranks = new Map(queuesTakeTurns ? [] : queues.map((queue, rank) => [queue, rank]));
   }
 
   get size(): number {
@@ -100,7 +116,10 @@ export class WaitingArea {
   startWaiting(): void {
     if (this.#isStarting) return;
     this.#isStarting = true;
+    // Chunks and single jobs get slots in the order in which they began to wait for one.
+    if (this.#chunks.hasReady) this.#chunks.startReady(this.next?.startedAt ?? Infinity);
     this.#startWhileFree();
+    if (this.#chunks.hasReady) this.#chunks.startReady(Infinity);
     this.#isStarting = false;
   }
 
@@ -114,9 +133,7 @@ export class WaitingArea {
       if (delivery === this.#waiting[0]) this.#waiting.shift();
       else this.#waiting.splice(this.#waiting.indexOf(delivery), 1);
       if (dropIfLost(delivery)) continue;
-      // A handler may have blocked the event loop, and the watchdog with it.
-      if (now >= delivery.dueAt) delivery.check(now);
-      delivery.startedAt = now;
+      delivery.takeSlot(now);
       if (this.#prefetches) this.prefetch.countStart(now);
       this.#actions.run(delivery);
     }
@@ -140,10 +157,19 @@ export class WaitingArea {
    */
   close(arrivals: 'start' | 'requeue'): void {
     if (this.#afterClose !== 'requeue') this.#afterClose = arrivals;
+    this.#chunks.close();
     this.startWaiting();
     if (this.#afterClose === 'start' && !this.#capabilities.freeDeferral) return;
     clearTimeout(this.#expiry);
     void this.#requeue(STOPPED, () => true);
+  }
+
+  /** Requeues the jobs and chunks of the matching queues that wait for a slot. */
+  async requeueQueues(reason: string, matches: (queue: string) => boolean): Promise<void> {
+    await Promise.all([
+      this.#requeue(reason, ({ job }) => matches(job.queue)),
+      this.#chunks.requeueReady(reason, matches),
+    ]);
   }
 
   /** Until it has used up its attempts, a job that crashes its workers looks like any job that is retried. */

@@ -16,7 +16,8 @@ export function failedJobHook(log: WorkerLog): Feature {
   return {
     afterSettle(delivery, verdict) {
       const { definition } = delivery;
-      if (verdict.action !== 'fail' || definition?.onFailed == null) return undefined;
+      if (verdict.action !== 'fail' || definition === null || !delivery.scope?.handlesFailure)
+        return undefined;
       return delivery.withinSpan(() => call(delivery, definition, verdict.error));
     },
   };

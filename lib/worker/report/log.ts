@@ -48,6 +48,8 @@ const WORKER_MESSAGES = {
   'worker.environment': 'The worker read its environment variables',
   'worker.health': 'The health port is open',
   'worker.started': 'The worker started',
+  'worker.changed': 'The worker was paused, resumed or given other queues or slots',
+  'worker.queue-starved': 'Jobs wait because other queues hold every slot',
   'worker.slots-blocked': 'Every slot is busy while this process waits for jobs that need one',
   'worker.prefetch-off': 'The worker does not prefetch',
   'worker.queues-paused': 'Some queues are paused',

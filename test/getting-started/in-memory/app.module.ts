@@ -5,7 +5,10 @@ import { AppService } from './app.service.js';
 import { MailModule } from './mail/mail.module.js';
 
 @Module({
-  imports: [MailModule, KinetisQueueModule.forRoot({ connections: { default: memory() }, worker: {} })],
+  imports: [
+    MailModule,
+    KinetisQueueModule.forRoot({ connections: { default: memory() }, worker: { concurrencyPerQueue: 1 } }),
+  ],
   controllers: [AppController],
   providers: [AppService],
 })

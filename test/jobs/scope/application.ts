@@ -29,7 +29,6 @@ export function define(target: JobClass, changes: Partial<JobDefinition> = {}): 
     inject: null,
     hasHandle: true,
     failedMethod: null,
-    onFailed: null,
     ...changes,
   };
 }

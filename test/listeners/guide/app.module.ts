@@ -11,7 +11,7 @@ import { WelcomeMails } from './welcome-mails.js';
   // #region imports
   imports: [
     EventEmitterModule.forRoot({ wildcard: true }),
-    KinetisQueueModule.forRoot({ connections: { default: memory() }, worker: {} }),
+    KinetisQueueModule.forRoot({ connections: { default: memory() }, worker: { concurrencyPerQueue: 1 } }),
     KinetisQueueListenersModule,
   ],
   // #endregion

@@ -1,0 +1,80 @@
+import * as v from 'valibot';
+import { JobDeclarationException } from '../contract/index.js';
+import { must, parseOptions, strictOptions } from '../internal/options.js';
+import {
+  callAlone,
+  CHUNK_OPTIONS,
+  chunkHandler,
+  type ChunkHandlerFunction,
+  type ChunkOptions,
+} from './chunk-handler.js';
+import type { ChunkHandler, DeliveryScope, DeliveryScopes } from './delivery-scope.js';
+import type { JobClass, JobDefinition, PushableJob } from './job-definition.js';
+import type { JobDelivery } from './job-delivery.js';
+import type { JobHandlerFunction } from './job-handler.decorator.js';
+import { JobRegistry } from './job-registry.js';
+
+interface FailureOption<J> {
+  /** Called after the job has failed permanently, like an `@OnJobFailed()` method. */
+  readonly onFailed?: (job: J, error: unknown, delivery: JobDelivery) => unknown;
+}
+
+export interface RegisterHandler {
+  <J extends PushableJob>(
+    jobClass: JobClass<J>,
+    handler: ChunkHandlerFunction<NoInfer<J>>,
+    options: FailureOption<J> & { readonly chunk: ChunkOptions },
+  ): void;
+  <J extends PushableJob>(
+    jobClass: JobClass<J>,
+    handler: JobHandlerFunction<NoInfer<J>>,
+    options?: FailureOption<J> & { readonly chunk?: undefined },
+  ): void;
+}
+
+type AnyFunction = (...given: unknown[]) => unknown;
+
+const FUNCTION = must('a function', v.function());
+const OPTIONS = strictOptions({ chunk: v.optional(CHUNK_OPTIONS), onFailed: v.optional(FUNCTION) });
+
+/** The handlers of a process without a Nest container. */
+export class FunctionHandlers implements DeliveryScopes {
+  readonly registry = new JobRegistry();
+  readonly chunkHandlers = new Map<JobDefinition, ChunkHandler>();
+  readonly #functions = new Map<
+    JobDefinition | null,
+    { handle: AnyFunction; onFailed: AnyFunction | undefined }
+  >();
+
+  add(definition: JobDefinition, handler: unknown, options: unknown): void {
+    const subject = `The handler of ${definition.name}`;
+    const handle = parseOptions(subject, FUNCTION, handler, JobDeclarationException);
+    const { chunk, onFailed } = parseOptions(subject, OPTIONS, options, JobDeclarationException);
+    if (this.#functions.has(definition))
+      throw new JobDeclarationException(`${subject} is already registered. Call handle() once for each job.`);
+    if (definition.failedMethod !== null && onFailed === undefined) {
+      throw new JobDeclarationException(
+        `${subject} needs the option onFailed, because only a Nest application calls the job's @OnJobFailed() method.`,
+      );
+    }
+    this.registry.add(definition);
+    this.#functions.set(definition, { handle, onFailed });
+    if (chunk !== undefined) this.chunkHandlers.set(definition, chunkHandler(subject, chunk, handle));
+  }
+
+  open(definition: JobDefinition | null, delivery: JobDelivery): DeliveryScope {
+    const functions = this.#functions.get(definition);
+    return {
+      handle: async (job) => {
+        if (functions === undefined)
+          throw new TypeError(`Internal error: the job ${delivery.name} has no handler.`);
+        const chunk = this.chunkHandlers.get(definition as JobDefinition);
+        return chunk === undefined ? functions.handle(job, delivery) : callAlone(chunk, job, delivery);
+      },
+      handlesFailure: functions?.onFailed !== undefined,
+      failed: async (job, error) => void (await functions?.onFailed?.(job, error, delivery)),
+      resolve: ({ name }) => Promise.reject(new TypeError(`Internal error: there is no provider ${name}.`)),
+      dispose: async () => undefined,
+    };
+  }
+}

@@ -1,0 +1,136 @@
+import type { LoggerService } from '@nestjs/common';
+import * as v from 'valibot';
+import { ClearableQueue, Queue, QueueAdmin, QueueSchedules } from '../api/index.js';
+import { type BackendFactory, QueueConfigurationException, type QueueTelemetry } from '../contract/index.js';
+import { type EntriesOf, must, parseOptions, strictOptions } from '../internal/options.js';
+import { FunctionHandlers, type RegisterHandler } from '../jobs/function-handlers.js';
+import { jobDefinition } from '../jobs/index.js';
+import { type CaptureMetadata, DEFAULT_CONNECTION } from '../queue/index.js';
+import { assertConnectionNames } from './connections.js';
+import type { QueueConnections } from './queue-module-options.js';
+import { QueueRuntime } from './queue-runtime.js';
+import type { HostDependencies } from './worker/build-worker.js';
+import { defaultLogger, NestWorkerLogger } from './worker/default-logger.js';
+import { QueueWorkers } from './worker/queue-workers.js';
+
+/**
+ * Options of `connectQueue()`.
+ *
+ * @publicApi
+ */
+export interface ConnectQueueOptions {
+  /** A logger such as `console`, or false for none. Defaults to the format of a worker process, without debug entries. */
+  readonly logger?: LoggerService | false;
+  /** Called at each push. It returns metadata that is stored with the job. */
+  readonly captureMetadata?: CaptureMetadata;
+  /** Hooks around pushes and deliveries. */
+  readonly telemetry?: QueueTelemetry;
+}
+
+/**
+ * The classes that a Nest application would inject. Reading one that the backend does not support throws.
+ *
+ * @publicApi
+ */
+export interface QueueClient {
+  readonly queue: Queue;
+  readonly admin: QueueAdmin;
+  readonly clearable: ClearableQueue;
+  readonly schedules: QueueSchedules;
+  readonly workers: QueueWorkers;
+  /** Registers a function as the handler of a job class, for all workers of this client. */
+  readonly handle: RegisterHandler;
+  /** Stops the workers gracefully, and then closes the connections. */
+  close(): Promise<void>;
+}
+
+const CALL = 'connectQueue()';
+const SECRET = { secret: true };
+const BACKENDS = must(
+  'a backend such as redis({ url }), or an object of backends that has `default`',
+  v.objectWithRest({ default: v.function() }, v.function()),
+  SECRET,
+);
+const LOGGER = v.object({ log: v.function(), warn: v.function(), error: v.function() });
+const OPTIONS = strictOptions({
+  logger: v.optional(
+    must('false, or an object with log(), warn() and error()', v.union([v.literal(false), LOGGER])),
+  ),
+  captureMetadata: v.optional(must('a function', v.function())),
+  telemetry: v.optional(v.unknown()),
+} satisfies EntriesOf<ConnectQueueOptions>);
+
+/**
+ * Opens a backend in a process without a Nest application. It connects on first use. Pass several by name if the default
+ * one has its state store or outbox on another.
+ *
+ * @example const client = await connectQueue(redis({ url }));
+ * @publicApi
+ */
+export async function connectQueue(
+  backend: BackendFactory | QueueConnections,
+  options: ConnectQueueOptions = {},
+): Promise<QueueClient> {
+  const factories = typeof backend === 'function' ? { default: backend } : backend;
+  parseOptions(`${CALL}: backend`, BACKENDS, factories, QueueConfigurationException);
+  parseOptions(CALL, OPTIONS, options, QueueConfigurationException);
+  const connections = Object.keys(factories);
+  assertConnectionNames(connections);
+  const { captureMetadata, telemetry } = options;
+  const logger = new NestWorkerLogger(loggerOf(options));
+  const runtime = new StandaloneRuntime({ connections, captureMetadata, telemetry }, logger, logger);
+  try {
+    await runtime.openConnections(factories);
+  } catch (error) {
+    await runtime.closeConnections();
+    throw error;
+  }
+  runtime.workers.open();
+  runtime.workers.start();
+  const queue = new Queue(runtime.connections.get(DEFAULT_CONNECTION), runtime.connections);
+  let closing: Promise<void> | undefined;
+  return {
+    queue,
+    get admin() {
+      return new QueueAdmin(queue);
+    },
+    get clearable() {
+      return new ClearableQueue(queue);
+    },
+    get schedules() {
+      return new QueueSchedules(queue);
+    },
+    workers: new QueueWorkers(runtime.workers),
+    handle: runtime.handle.bind(runtime),
+    close: () => (closing ??= runtime.workers.stop().then(() => runtime.closeConnections())),
+  };
+}
+
+function loggerOf({ logger }: ConnectQueueOptions): LoggerService {
+  if (logger) return logger;
+  const created = defaultLogger();
+  created.setLogLevels(logger === false ? [] : ['log', 'warn', 'error']);
+  return created;
+}
+
+class StandaloneRuntime extends QueueRuntime {
+  readonly #handlers = new FunctionHandlers();
+  readonly jobs = { registry: this.#handlers.registry, scopes: this.#handlers };
+
+  handle(target: unknown, handler: unknown, options: unknown = {}): void {
+    const definition = jobDefinition(target);
+    this.assertConnection(definition);
+    this.assertStateStore(definition);
+    this.#handlers.add(definition, handler, options);
+  }
+
+  workerDependencies(): HostDependencies {
+    return { ...this.jobs, listeners: [], telemetry: this.settings.telemetry ?? null };
+  }
+
+  protected resolve(): never {
+    throw new QueueConfigurationException(
+      `${CALL}: the backend asks for a Nest provider, but there is no application. Give it its connection settings.`,
+    );
+  }
+}

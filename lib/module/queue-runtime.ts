@@ -1,0 +1,130 @@
+import type { Logger } from '@nestjs/common';
+import {
+  type BackendContext,
+  JobDeclarationException,
+  type NewJob,
+  type QueueBackend,
+  type QueueTelemetry,
+  type StopObserving,
+} from '../contract/index.js';
+import type { JobDefinition } from '../jobs/index.js';
+import {
+  type CaptureMetadata,
+  ConnectionDirectory,
+  DEFAULT_CONNECTION,
+  errorText,
+  type QueueConnection,
+  type QueueConnectionOptions,
+  type QueueReporter,
+} from '../queue/index.js';
+import { InlineRunner } from '../worker/index.js';
+import { assertBackend, assertFactories, unknownConnection } from './connections.js';
+import { createConnection, linkConnections } from './features.js';
+import type { HostDependencies, WorkerHost } from './worker/build-worker.js';
+import type { NestWorkerLogger } from './worker/default-logger.js';
+import { WorkerGroup } from './worker/worker-group.js';
+
+export interface RuntimeSettings {
+  readonly connections: readonly string[];
+  readonly captureMetadata: CaptureMetadata | undefined;
+  readonly telemetry: QueueTelemetry | undefined;
+}
+
+/** The connections and workers of a Nest application, or of `connectQueue()`. */
+export abstract class QueueRuntime<Settings extends RuntimeSettings = RuntimeSettings> implements WorkerHost {
+  readonly connections = new ConnectionDirectory();
+  readonly workers: WorkerGroup;
+  readonly reporter: QueueReporter;
+  readonly settings: Settings;
+  protected readonly logger: Logger;
+  readonly #inlineRunners = new Map<string, InlineRunner>();
+  readonly #stopObserving: StopObserving[] = [];
+
+  constructor(settings: Settings, logger: Logger, workerLogger: NestWorkerLogger) {
+    this.settings = settings;
+    this.logger = logger;
+    this.reporter = reporterOf(logger);
+    this.workers = new WorkerGroup(this, workerLogger);
+  }
+
+  abstract readonly jobs: WorkerHost['jobs'];
+
+  abstract workerDependencies(options: { readonly joinsTransaction: boolean }): HostDependencies;
+
+  /** See `BackendContext.resolve`. */
+  protected abstract resolve<T>(token: unknown): T;
+
+  /** Creates the backend of every connection. Each one connects on first use. */
+  async openConnections(factories: unknown): Promise<ConnectionDirectory> {
+    assertFactories(this.settings.connections, factories);
+    for (const [name, factory] of Object.entries(factories)) {
+      const backend: unknown = await factory(this.backendContext(name));
+      assertBackend(name, backend);
+      this.addConnection(createConnection(this.connectionOptions(name, backend)));
+    }
+    linkConnections(this.connections);
+    return this.connections;
+  }
+
+  addConnection(connection: QueueConnection): void {
+    this.connections.add(connection);
+    this.#stopObserving.push(connection.telemetry.openConnection(connection));
+  }
+
+  async closeConnections(): Promise<void> {
+    for (const stop of this.#stopObserving) stop();
+    await Promise.all(this.connections.all().map((connection) => connection.closeFeatures()));
+    for (const { name, backend } of this.connections.inClosingOrder()) {
+      try {
+        await backend.close();
+      } catch (error) {
+        this.reporter.error(`The connection "${name}" could not be closed.`, error);
+      }
+    }
+  }
+
+  backendContext(connection: string): BackendContext {
+    return {
+      connection,
+      resolve: <T>(token: unknown) => this.resolve<T>(token),
+      runInline: (job) => this.#runInline(connection, job),
+      warn: (message) => this.logger.warn(message),
+    };
+  }
+
+  connectionOptions(name: string, backend: QueueBackend): QueueConnectionOptions {
+    const { captureMetadata, telemetry } = this.settings;
+    return { name, backend, reporter: this.reporter, captureMetadata, telemetry };
+  }
+
+  protected assertConnection({ name, connection }: JobDefinition): void {
+    const { connections } = this.settings;
+    if (connection === null || connections.includes(connection)) return;
+    throw new JobDeclarationException(unknownConnection(`Job ${name} uses`, connection, connections));
+  }
+
+  protected assertStateStore({ name, track, connection: declared }: JobDefinition): void {
+    if (!track) return;
+    const connection = this.connections.get(declared ?? DEFAULT_CONNECTION);
+    if (connection.backend.capabilities.delivers) connection.state(`The tracked job ${name}`);
+  }
+
+  #runInline(connection: string, job: NewJob): Promise<void> {
+    let runner = this.#inlineRunners.get(connection);
+    if (runner === undefined) {
+      const dependencies = this.workerDependencies({ joinsTransaction: true });
+      runner = new InlineRunner({ ...dependencies, connection, logger: this.logger });
+      this.#inlineRunners.set(connection, runner);
+    }
+    return runner.run(job);
+  }
+}
+
+function reporterOf(logger: Logger): QueueReporter {
+  const withError = (message: string, error: unknown) =>
+    error === undefined ? message : `${message} ${errorText(error).message}`;
+  return {
+    warn: (message, error) => logger.warn(withError(message, error)),
+    error: (message, error) => logger.error(withError(message, error), errorText(error).stack),
+  };
+}

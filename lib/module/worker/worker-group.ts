@@ -1,0 +1,148 @@
+import { QueueConfigurationException } from '../../contract/index.js';
+import type { WorkerResult, WorkerStatus } from '../../worker/index.js';
+import { buildWorker, type WorkerHost, type WorkerPlan } from './build-worker.js';
+import type { NestWorkerLogger } from './default-logger.js';
+import { ManagedWorker } from './running-worker.js';
+
+/** All workers of one application: those of its options or flags, and those that `QueueWorkers` has started. */
+export class WorkerGroup {
+  readonly host: WorkerHost;
+  /** False under `recordQueues()`, where a worker accepts every call but takes no job. */
+  runsJobs = true;
+  /** Called when a worker has ended with a failure. */
+  onFailure: (() => void) | undefined;
+  readonly #logger: NestWorkerLogger;
+  readonly #workers = new Set<ManagedWorker>();
+  /** A failure counts until the application calls `stop()` on that worker. */
+  readonly #failures = new Map<ManagedWorker, WorkerResult>();
+  #phase: 'creating' | 'booting' | 'running' | 'closing' = 'creating';
+  #addDeclared: (() => void) | undefined;
+  #lastResult: WorkerResult | null = null;
+  #hasRun = false;
+
+  constructor(host: WorkerHost, logger: NestWorkerLogger) {
+    this.host = host;
+    this.#logger = logger;
+  }
+
+  /** The first failure of a worker. */
+  get failure(): WorkerResult | null {
+    return [...this.#failures.values()][0] ?? null;
+  }
+
+  /** Why the workers are not healthy, unless there never was one. Workers that the application stops are no fault. */
+  get result(): WorkerResult | null {
+    return this.failure ?? (this.#phase === 'closing' ? this.#lastResult : null);
+  }
+
+  get running(): boolean {
+    return this.#hasRun && this.result === null;
+  }
+
+  /** The group is as healthy as its least healthy worker. */
+  get status(): WorkerStatus {
+    const all = [...this.#workers].filter(({ isStarted }) => isStarted).map(({ worker }) => worker.status);
+    const fetching = all.filter(({ stopping }) => !stopping);
+    const jobs = all.flatMap((status) => status.jobs).sort((a, b) => b.runningSeconds - a.runningSeconds);
+    return {
+      sinceLastTurnMs: Math.max(0, ...all.map(({ sinceLastTurnMs }) => sinceLastTurnMs)),
+      pollTimeoutSeconds: Math.max(0, ...all.map(({ pollTimeoutSeconds }) => pollTimeoutSeconds)),
+      reached: fetching.length > 0 && fetching.every(({ reached }) => reached),
+      stopping: this.#phase === 'closing',
+      running: jobs.length,
+      jobs,
+    };
+  }
+
+  /** Call when all providers exist. `addDeclared` adds the workers of the options or flags when they are first needed. */
+  open(addDeclared?: () => void): void {
+    if (this.#phase === 'creating') this.#phase = 'booting';
+    this.#addDeclared = addDeclared;
+  }
+
+  /** The workers that have not ended. */
+  all(): readonly ManagedWorker[] {
+    this.#addDeclared?.();
+    this.#addDeclared = undefined;
+    return [...this.#workers];
+  }
+
+  /** `call` begins the error message. */
+  assertOpen(call: string): void {
+    if (this.#phase === 'closing')
+      throw new QueueConfigurationException(
+        `${call}: the application is shutting down, so no worker can start.`,
+      );
+    if (this.#phase !== 'creating') return;
+    throw new QueueConfigurationException(
+      `${call}: the application is not initialized yet. Call it in onModuleInit() or later, and in a test after app.init().`,
+    );
+  }
+
+  /** All are built before any starts, so that an error leaves no worker running. */
+  add(plans: readonly WorkerPlan[], stopping?: AbortController): ManagedWorker[] {
+    const added = plans.map((plan) => {
+      const worker: ManagedWorker = new ManagedWorker(
+        buildWorker(this.host, plan, this.#logger, stopping),
+        plan,
+        {
+          host: this.host,
+          logger: this.#logger,
+          ended: (result) => this.#ended(worker, result),
+          dismissed: () => this.#failures.delete(worker),
+        },
+      );
+      return worker;
+    });
+    for (const worker of added) this.#workers.add(worker);
+    if (this.#phase === 'running') for (const worker of added) this.#start(worker);
+    return added;
+  }
+
+  /** Starts the workers that were added during the boot. Later ones start at once. */
+  start(): void {
+    const workers = this.all();
+    if (this.#phase !== 'booting') return;
+    this.#phase = 'running';
+    for (const worker of workers) this.#start(worker);
+  }
+
+  /** Rejects further workers. The running jobs have no time limit until `stop()`. */
+  stopFetching(): void {
+    this.#phase = 'closing';
+    for (const { worker } of this.#workers) worker.stopFetching();
+  }
+
+  /** Also waits for the workers that start meanwhile. */
+  async ended(): Promise<void> {
+    for (const { isStarted, ended } of this.#workers) if (isStarted) await ended;
+  }
+
+  async stop(): Promise<void> {
+    this.#phase = 'closing';
+    await Promise.all([...this.#workers].map((worker) => worker.drain()));
+  }
+
+  async forceStop(): Promise<void> {
+    await Promise.all([...this.#workers].map(({ worker }) => worker.forceStop()));
+  }
+
+  #start(worker: ManagedWorker): void {
+    if (!this.host.connections.get(worker.connection).backend.capabilities.delivers) {
+      this.#logger.warn(
+        `No worker is started, because the connection "${worker.connection}" runs each job inside its push.`,
+      );
+    } else if (this.runsJobs) {
+      this.#hasRun = true;
+      void worker.run();
+    }
+  }
+
+  #ended(worker: ManagedWorker, result: WorkerResult): void {
+    this.#workers.delete(worker);
+    if (worker.isStarted) this.#lastResult = result;
+    if (result.exitCode === 0 || (worker.isDismissed && this.#phase !== 'closing')) return;
+    this.#failures.set(worker, result);
+    this.onFailure?.();
+  }
+}

@@ -1,0 +1,110 @@
+import { setDeadline } from '../../internal/deadline.js';
+import type { ChunkHandler, JobDelivery } from '../../jobs/index.js';
+
+/** The bounds on how long a call waits for jobs that are still in their hooks or middleware. */
+const STRAGGLER_MS = { shortest: 100, longest: 1_000 };
+
+/** What a chunk needs of a `Delivery`. */
+interface Member {
+  readonly abortReason: Error | null;
+}
+
+interface Entry {
+  readonly job: object;
+  readonly view: JobDelivery;
+  resolve(result: unknown): void;
+  reject(error: unknown): void;
+}
+
+export interface ChunkSettings {
+  readonly handler: ChunkHandler;
+  readonly timeoutSeconds: number | null;
+  /** The call belongs to none of its jobs, so it must not see their `AsyncLocalStorage` stores. */
+  inOwnContext<T>(work: () => T): T;
+}
+
+/**
+ * Deliveries that have started together in one slot. Each passes its own hooks and middleware, and then waits here for the
+ * others. A middleware may admit only a few jobs at a time, so that wait is bounded, and later jobs get a later call.
+ */
+export class Chunk {
+  /** `Slots` counts here the members that it holds, and those of them that still need the slot. */
+  held = 0;
+  unsettled = 0;
+  readonly #settings: ChunkSettings;
+  readonly #members: readonly Member[];
+  readonly #awaited: Set<Member>;
+  readonly #entries = new Map<Member, Entry>();
+  #isCalling = false;
+  #isOverdue = false;
+  #cancelDeadline: (() => void) | undefined;
+
+  constructor(members: readonly Member[], settings: ChunkSettings) {
+    this.#members = members;
+    this.#awaited = new Set(members);
+    this.#settings = settings;
+  }
+
+  get hasUncalledJobs(): boolean {
+    return this.#entries.size > 0;
+  }
+
+  /** Settles with the job's own outcome of the call. */
+  join(member: Member, job: object, view: JobDelivery): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      this.#entries.set(member, { job, view, resolve, reject });
+      this.#awaited.delete(member);
+      this.#callIfDue();
+    });
+  }
+
+  stopWaitingFor(member: Member): void {
+    if (this.#awaited.delete(member)) this.#callIfDue();
+  }
+
+  #callIfDue(): void {
+    if (this.#entries.size === 0) return;
+    if (this.#awaited.size === 0 || this.#isOverdue) {
+      if (!this.#isCalling) void this.#settings.inOwnContext(() => this.#call());
+      return;
+    }
+    this.#cancelDeadline ??= setDeadline(this.#stragglerMs, () => {
+      this.#isOverdue = true;
+      this.#callIfDue();
+    });
+  }
+
+  /** The timeouts of the jobs that wait are already running. */
+  get #stragglerMs(): number {
+    const { handler, timeoutSeconds } = this.#settings;
+    const wantedMs = Math.max(handler.waitSeconds * 1_000, STRAGGLER_MS.shortest);
+    return Math.min(wantedMs, STRAGGLER_MS.longest, ((timeoutSeconds ?? Infinity) * 1_000) / 4);
+  }
+
+  async #call(): Promise<void> {
+    this.#cancelDeadline?.();
+    this.#cancelDeadline = undefined;
+    this.#isOverdue = false;
+    const entries: Entry[] = [];
+    // In the order of the queue, whichever job passed its hooks first.
+    for (const member of this.#members) {
+      const entry = this.#entries.get(member);
+      if (entry === undefined) continue;
+      if (member.abortReason === null) entries.push(entry);
+      else entry.reject(member.abortReason);
+    }
+    this.#entries.clear();
+    if (entries.length === 0) return;
+    this.#isCalling = true;
+    const outcomes = await this.#settings.handler.call(
+      entries.map(({ job }) => job),
+      entries.map(({ view }) => view),
+    );
+    this.#isCalling = false;
+    outcomes.forEach((outcome, index) => {
+      if (outcome.status === 'fulfilled') entries[index]?.resolve(outcome.value);
+      else entries[index]?.reject(outcome.reason);
+    });
+    this.#callIfDue();
+  }
+}

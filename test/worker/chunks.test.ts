@@ -1,0 +1,219 @@
+import { describe, expect, it, vi } from 'vitest';
+import { DeferJobException, type JobDelivery, QueueConfigurationException } from '../../lib/index.js';
+import { sleep } from '../../lib/internal/time.js';
+import { deferred, eventually, waitFor } from '../support/eventually.js';
+import { memoryServers, type Servers } from '../support/feature-fixture.js';
+import { describeOnEachSite } from '../support/feature-sites.js';
+import { msUntil, useVirtualTime } from '../support/time.js';
+import { newJob, openClient, range } from '../support/worker/client.js';
+
+type Handler = (numbers: number[], deliveries: JobDelivery[]) => unknown;
+
+async function setUp(
+  servers: Servers,
+  { size = 10, waitSeconds = 60, Job = newJob(), ...features } = {},
+  handler: Handler = () => undefined,
+) {
+  const opened = await openClient(servers, features);
+  const calls: number[][] = [];
+  const record = (jobs, deliveries) => {
+    calls.push(jobs.map(({ data }) => data.n));
+    return handler(calls.at(-1), deliveries);
+  };
+  opened.client.handle(Job, record, { chunk: { size, waitSeconds } });
+  const logged = (event: string, count: number) =>
+    eventually(`${count} of ${event}`, () => opened.log.event(event).length >= count);
+  const sizes = () => calls.map(({ length }) => length);
+  return { ...opened, workers: opened.client.workers, Job, calls, sizes, logged };
+}
+
+describeOnEachSite('chunks', (servers) => {
+  it('settle each job on its own, and take one slot each', async () => {
+    const { client, Job, push, gate, calls, sizes, logged, log } = await setUp(
+      servers,
+      {},
+      async (numbers) => {
+        await gate.promise;
+        return numbers.map((n) => (n === 3 ? new Error('no') : n * 2));
+      },
+    );
+    const ids = await push(Job, range(30), { track: true, maxAttempts: 2, backoff: 600 });
+    await client.workers.start({ concurrency: 2 });
+    await eventually('two calls', () => calls.length === 2);
+    await waitFor('the rest to wait', async () => (await servers.jobs.count(Job.queue)).ready === 10);
+    gate.resolve();
+    await Promise.all([logged('job.succeeded', 29), logged('job.released', 1)]);
+    expect(sizes()).toEqual([10, 10, 10]);
+    expect(log.event('job.released')).toMatchObject([{ id: ids[3], attempts: 1 }]);
+    expect(await client.queue.job(ids[7]).result()).toBe(14);
+  });
+
+  it('fill up on a queue that only the push names, and run partially at shutdown', async () => {
+    const { workers, Job, push, sizes, logged, log } = await setUp(servers, { size: 4 });
+    const { queue } = newJob();
+    const worker = await workers.start({ queues: [queue] });
+    for (const n of range(6)) await push(Job, [n], { queue });
+    await logged('job.succeeded', 4);
+    await waitFor('the rest to arrive', async () => (await servers.jobs.count(queue)).ready === 0);
+    await worker.stop();
+    expect(sizes()).toEqual([4, 2]);
+    expect(log.event('job.succeeded')).toHaveLength(6);
+  });
+});
+
+describe('a chunk', () => {
+  useVirtualTime();
+
+  it('waits from its first job, without a slot and outside the timeout and the lease', async () => {
+    const Job = newJob({ timeoutSeconds: 1, leaseSeconds: 1 });
+    const { client, push, calls, logged } = await setUp(await memoryServers(), { Job, waitSeconds: 2 });
+    const Plain = newJob({ queue: Job.queue });
+    client.handle(Plain, () => void calls.push([]));
+    await client.workers.start();
+    await push(Job, [1]);
+    await sleep(1_500);
+    await Promise.all([push(Plain, [0]), push(Job, [2])]);
+    expect(await msUntil(logged('job.succeeded', 3))).toBeCloseTo(500, -2);
+    expect(calls).toEqual([[], [1, 2]]);
+  });
+
+  it('fails one attempt of each job if the handler throws, and is retried as a chunk', async () => {
+    const { workers, Job, push, sizes, logged, log } = await setUp(
+      await memoryServers(),
+      { waitSeconds: 0 },
+      () => Promise.reject(new Error('no')),
+    );
+    await push(Job, range(10), { maxAttempts: 2 });
+    await workers.start();
+    await logged('job.failed', 10);
+    expect(sizes()).toEqual([10, 10]);
+    expect(log.event('job.failed')).toMatchObject(range(10).map(() => ({ attempts: 2 })));
+  });
+
+  it('goes on when jobs are cancelled, deferred or lose their leases', async () => {
+    let lost;
+    const intercept = async (name, call, [settlements]) => {
+      const result = await call();
+      if (name === 'reserve') lost ??= result[2]?.receipt;
+      return name === 'settle'
+        ? result.map((each, index) => (settlements[index].receipt === lost ? { status: 'stale' } : each))
+        : result;
+    };
+    const aborted = deferred<boolean[]>();
+    const options = { Job: newJob({ leaseSeconds: 3 }), size: 5, intercept };
+    const { client, Job, push, calls, logged, log } = await setUp(
+      await memoryServers(),
+      options,
+      async (numbers, deliveries) => {
+        await client.queue.job(ids[1]).cancel();
+        await eventually('two aborts', () => deliveries[0].signal.aborted && deliveries[1].signal.aborted);
+        aborted.resolve(deliveries.map(({ signal }) => signal.aborted));
+        return numbers.map((n) => n === 3 && new DeferJobException(600));
+      },
+    );
+    const ids = await push(Job, range(4), { track: true });
+    await client.workers.start();
+    await sleep(20);
+    await client.queue.job(ids[0]).cancel();
+    const [id] = await push(Job, [4]);
+    expect(await aborted.promise).toEqual([true, true, false, false]);
+    await Promise.all([
+      logged('job.cancelled', 2),
+      logged('job.deferred', 1),
+      logged('job.settlement-lost', 1),
+    ]);
+    expect(calls).toEqual([[1, 2, 3, 4]]);
+    expect(log.event('job.succeeded')).toMatchObject([{ id }]);
+  });
+
+  it('never mixes groups, and holds few jobs however many groups wait', async () => {
+    const servers = await memoryServers();
+    const { workers, Job, push, calls, logged, gate } = await setUp(
+      servers,
+      { waitSeconds: 0.1 },
+      () => gate.promise,
+    );
+    for (const group of range(50)) await push(Job, range(3, group * 10), { group });
+    await workers.start();
+    await sleep(200);
+    expect((await servers.jobs.count(Job.queue)).reserved).toBeLessThanOrEqual(30);
+    gate.resolve();
+    await logged('job.succeeded', 150);
+    for (const call of calls) expect(new Set(call.map((n) => Math.floor(n / 10))).size).toBe(1);
+  });
+
+  it('waits for no more jobs than a limit allows', async () => {
+    const Job = newJob();
+    const servers = await memoryServers({ limits: { [Job.queue]: { concurrency: 3 } } });
+    const { workers, push, sizes, logged } = await setUp(servers, { Job });
+    await push(Job, range(9));
+    await workers.start({ concurrency: 2 });
+    await logged('job.succeeded', 9);
+    expect(sizes()).toEqual([3, 3, 3]);
+  });
+
+  it.each([
+    ['runs after it at shutdown', 'stop', [[1]]],
+    ['is requeued by a pause', 'pause', []],
+  ])('whose slot another job has taken %s', async (_, method, expected) => {
+    const servers = await memoryServers();
+    const { client, Job, push, calls, gate } = await setUp(servers);
+    const Plain = newJob();
+    client.handle(Plain, () => gate.promise);
+    await Promise.all([push(Job, [1]), push(Plain, [2])]);
+    const worker = await client.workers.start({ queues: [Job.queue, Plain.queue] });
+    await sleep(20);
+    await Promise.all([worker[method](), sleep(20).then(gate.resolve)]);
+    await worker.stop();
+    expect(calls).toEqual(expected);
+    expect(await servers.jobs.count(Job.queue)).toMatchObject({ ready: 1 - expected.length, reserved: 0 });
+  });
+
+  it('counts as one abandoned slot when it ignores its timeout', async () => {
+    const { workers, Job, push, logged, gate } = await setUp(
+      await memoryServers(),
+      { Job: newJob({ timeoutSeconds: 0.1 }) },
+      ([first]) => (first === 0 ? gate.promise : undefined),
+    );
+    await push(Job, range(10));
+    const worker = await workers.start({ concurrency: 2, timeoutGraceSeconds: 0 });
+    await logged('job.failed', 10);
+    await push(Job, range(10, 10));
+    await logged('job.succeeded', 10);
+    expect(workers.list()).toEqual([worker]);
+  });
+
+  it.each([1, 4])(
+    'leaves only the job that crashes its workers at the crash limit (concurrency %i)',
+    async (concurrency) => {
+      const [servers, Job, done] = [await memoryServers(), newJob({ leaseSeconds: 1 }), new Set()];
+      for (const round of range(5)) {
+        let isDead = false;
+        const intercept = (_, call) => (isDead ? new Promise(() => {}) : call());
+        const { client, push, logged } = await setUp(
+          servers,
+          { Job, waitSeconds: 0.05, intercept },
+          (numbers) => {
+            isDead ||= numbers.includes(4);
+            if (!isDead) for (const n of numbers) done.add(n);
+          },
+        );
+        if (round === 0) await push(Job, range(25));
+        await client.workers.start({ concurrency, shutdownTimeoutSeconds: 0 });
+        await (round < 4 ? eventually('the crash', () => isDead) : logged('job.failed', 1));
+        if (round === 4) await eventually('the other jobs', () => done.size === 24);
+        await Promise.all([client.close(), vi.advanceTimersByTimeAsync(3_000)]);
+      }
+      expect(await servers.jobs.count(Job.queue)).toMatchObject({ failed: 1, ready: 0 });
+    },
+  );
+
+  it.each([
+    ['ordered groups', { perGroup: { concurrency: 1, ordered: true } }, {}],
+    ['no crash allowance', {}, { crashAllowance: 0 }],
+  ])('is rejected with %s', async (_, limits, options) => {
+    const Job = newJob();
+    const { workers } = await setUp(await memoryServers({ limits: { [Job.queue]: limits } }), { Job });
+    await expect(workers.start(options)).rejects.toThrow(QueueConfigurationException);
+  });
+});
