@@ -1,6 +1,7 @@
 // The whole package: a Nest application, a job class with an injected provider, a listener for each success, and a log
 // line for each success that is built and discarded. Debug lines are off.
 import 'reflect-metadata';
+import { setTimeout as pause } from 'node:timers/promises';
 import { Inject, Injectable, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import * as lib from '../../../dist/lib/index.js';
@@ -53,6 +54,24 @@ function jobOver(provider) {
 
 const JOBS = { static: jobOver(Static), scoped: jobOver(Scoped) };
 
+const ChunkedInvoice = lib.defineJob('bench.chunked-invoice');
+
+function chunkProcessor({ size, callMs }) {
+  class Processor extends Static {
+    async send(jobs) {
+      for (const { data } of jobs) this.handled(data);
+      await pause(callMs);
+    }
+  }
+  const { prototype } = Processor;
+  lib.JobHandler(ChunkedInvoice, { chunk: { size } })(
+    prototype,
+    'send',
+    Object.getOwnPropertyDescriptor(prototype, 'send'),
+  );
+  return Processor;
+}
+
 /** A memory backend lives in one process, so the pushing application stays open and shares it with the worker. */
 async function connectionOf({ name, options }, features) {
   if (name !== 'memory') {
@@ -63,9 +82,11 @@ async function connectionOf({ name, options }, features) {
   return { backend: () => store, isShared: true };
 }
 
-export async function open(where, { scoped = false, tracked = false, queues, prefetch, fanOut }) {
+export async function open(where, { scoped = false, tracked = false, queues, prefetch, fanOut, chunk }) {
   const SendInvoice = scoped ? JOBS.scoped : JOBS.static;
-  const job = ({ invoice, address, at, note }) => new SendInvoice(invoice, address, at, note);
+  const job = chunk
+    ? (payload) => new ChunkedInvoice(payload)
+    : ({ invoice, address, at, note }) => new SendInvoice(invoice, address, at, note);
   const { backend, isShared } = await connectionOf(
     where.ours,
     tracked ? TRACKED : fanOut ? { stateStore: true } : {},
@@ -81,7 +102,7 @@ export async function open(where, { scoped = false, tracked = false, queues, pre
         Static,
         Scoped,
         Listener,
-        ...provideJobs(SendInvoice),
+        ...(chunk ? [chunkProcessor(chunk)] : provideJobs(SendInvoice)),
       ],
     };
     return NestFactory.createApplicationContext(module, { logger: SILENT });

@@ -4,7 +4,7 @@ import { esmPeer } from '../../peers.mjs';
 
 const { PgBoss } = await esmPeer('pg-boss');
 
-export async function open({ url }, { fanOut, groupOf }) {
+export async function open({ url }, { fanOut, groupOf, chunk }) {
   const boss = new PgBoss({ connectionString: url, max: 20, useListenNotify: true });
   boss.on('error', console.error);
   await boss.start();
@@ -30,10 +30,12 @@ export async function open({ url }, { fanOut, groupOf }) {
         burstWhenBatchFull: true,
         pollingIntervalSeconds: 0.5,
         ...(groupOf && { groupConcurrency: 1, notifyPollingIntervalSeconds: 0.5 }),
+        ...(chunk && { batchSize: chunk.size, localConcurrency: concurrency }),
         ...(fanOut && { notifyPollingIntervalSeconds: 0.5 }),
       };
       const worker = await boss.work('bench', options, async (jobs) => {
         await Promise.all(jobs.map(({ data }) => onJob(data)));
+        if (chunk) await pause(chunk.callMs);
       });
       if (fanOut) void resolveFlows(boss, worker);
     },
