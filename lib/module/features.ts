@@ -4,7 +4,7 @@ import { Keys } from '../features/keys/index.js';
 import { Limits } from '../features/limits/index.js';
 import { linkOutbox, relayOutbox } from '../features/outbox/index.js';
 import { Scheduler } from '../features/schedules/index.js';
-import { Tracker, warnOfBlockedSlots } from '../features/tracking/index.js';
+import { confirmClaims, Tracker, warnOfBlockedSlots } from '../features/tracking/index.js';
 import { type ConnectionDirectory, QueueConnection, type QueueConnectionOptions } from '../queue/index.js';
 import type { WorkerFeature } from '../worker/index.js';
 
@@ -22,6 +22,7 @@ export function allFeatures(connection: QueueConnection): WorkerFeature[] {
     // A debounced or keyed job holds its claim before it looks at those of the others, so two can never both start.
     new Debouncer(connection, tracker),
     new Keys(connection, tracker),
+    confirmClaims(connection, tracker),
     new Scheduler(connection),
     relayOutbox(connection),
     warnOfBlockedSlots(connection),

@@ -219,6 +219,13 @@ describe('a job whose claim ends while the state store is slow', () => {
     return { site, id, resume: () => (held.resolve(), delivering.then(() => site.skip(60))) };
   }
 
+  it('does not start if it was cancelled meanwhile, because a schedule may have moved on', async () => {
+    const { site, id, resume } = await stall({ track: true });
+    await site.queue.job(id as string).cancel();
+    await resume();
+    expect(await site.runAll()).toEqual([]);
+  });
+
   describe.for([
     ['unique', replace],
     ['debounce', { debounce }],

@@ -112,7 +112,7 @@ export class Debouncer implements WorkerFeature {
   inWorker(worker: WorkerContext): Feature {
     const outages = new Outages(this.#connection, worker);
     return {
-      beforeRun: (delivery) => delivery.job.body.debounce && this.#takeTurn(delivery, outages),
+      beforeRun: ({ job }) => job.body.debounce && this.#takeTurn(job, outages),
       afterSettle: (delivery, verdict) => delivery.job.body.debounce && this.#afterSettle(delivery, verdict),
     };
   }
@@ -252,8 +252,7 @@ export class Debouncer implements WorkerFeature {
    * Returns a verdict unless the job, which holds its claim, is the only one of its key that can run. The earlier jobs are
    * cancelled. A job that an operator has retried is no longer in the record, and returns to it as the oldest.
    */
-  async #takeTurn(delivery: HeldDelivery, outages: Outages): Promise<Verdict | undefined> {
-    const { id, body } = delivery.job;
+  async #takeTurn({ id, body }: QueuedJob, outages: Outages): Promise<Verdict | undefined> {
     const { key = '', replaces = [] } = body.debounce ?? {};
     try {
       const { value } = await this.records.update(key, (state) => {
@@ -276,9 +275,8 @@ export class Debouncer implements WorkerFeature {
         ),
       ]);
       const running = others.find((view) => claimLeftMs(view) > 0);
-      if (!running) return await outages.yieldIfUnclaimed(delivery, this.#tracker.records);
       // A retried job and a newer one may both yield, so the newer one waits longer.
-      return await outages.yieldTo(running, 'debounce key', value?.retried?.length ? place : 0);
+      return running && (await outages.yieldTo(running, 'debounce key', value?.retried?.length ? place : 0));
     } catch (error) {
       return outages.requeue(error);
     }

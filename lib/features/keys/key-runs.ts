@@ -146,7 +146,7 @@ export class KeyRuns implements Feature {
    */
   async #takeTurn(delivery: HeldDelivery, key: string): Promise<Verdict | undefined> {
     const { job } = delivery;
-    const { nextJobs, holders, intents, tracker } = this.#parts;
+    const { nextJobs, holders, intents } = this.#parts;
     const isInStateStore = job.body.key !== undefined;
     const [view, hadIntents] = await Promise.all([
       nextJobs.records.update(
@@ -167,8 +167,7 @@ export class KeyRuns implements Feature {
     if (leftMs > 0) return this.#outages.requeue(new Error('The job was rescheduled.'), leftMs / 1_000);
     const others = await holders.inRecord({ sent: sent.filter(({ id }) => id !== job.id) });
     const running = others.map(({ status }) => status).find((status) => status && claimLeftMs(status) > 0);
-    if (running) return this.#outages.yieldTo(running, 'unique key', place);
-    return this.#outages.yieldIfUnclaimed(delivery, tracker.records);
+    return running ? this.#outages.yieldTo(running, 'unique key', place) : undefined;
   }
 }
 

@@ -1,4 +1,5 @@
 export * from './blocked-slots.js';
+export * from './confirm-claims.js';
 export * from './job-history.js';
 export * from './job-record.js';
 export * from './job-records.js';

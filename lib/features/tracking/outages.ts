@@ -3,9 +3,7 @@ import { QueueServerException } from '../../contract/index.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { errorText, type HeldDelivery, type QueueConnection, type Verdict } from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
-import { SHORTEST_CLAIM_MS } from './claim.js';
-import { stateIn, type StatusView } from './job-record.js';
-import type { JobRecords } from './job-records.js';
+import type { StatusView } from './job-record.js';
 
 /** How long a job waits in its queue after the state store failed. */
 const OUTAGE_DELAY_SECONDS = 5;
@@ -65,16 +63,6 @@ export class Outages {
     const seconds = Math.max(1, Math.round((Date.now() - (running.value?.startedAt ?? 0)) / 2_000));
     const reason = new Error(`Another job with the same ${key} is still running.`);
     return this.requeue(reason, Math.min(seconds, LONGEST_YIELD_SECONDS) + extraSeconds);
-  }
-
-  /**
-   * Requeues a job whose claim has ended before its start, because a later job of its key may have run in the meantime.
-   * Only a delivery that has been slow enough for that causes a request.
-   */
-  async yieldIfUnclaimed(delivery: HeldDelivery, records: JobRecords): Promise<Verdict | undefined> {
-    if (delivery.durationMs < SHORTEST_CLAIM_MS) return undefined;
-    if (stateIn(await records.read(delivery.job.id)) === 'running') return undefined;
-    return this.requeue(new Error("The job's claim ended before the job could start."));
   }
 
   log({ job }: HeldDelivery, error: unknown): void {

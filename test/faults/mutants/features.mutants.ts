@@ -74,7 +74,7 @@ export const featureMutants: SourceMutants = {
     caughtBy: caughtBy('batches/outages', 'of the queue delays a released job and a callback'),
   },
   'a debounce starts a job while another one of its key runs': {
-    patches: [code('features/debounce/debouncer', 'if (!running) return', 'if (true) return')],
+    patches: [code('features/debounce/debouncer', 'return running && (await', 'return undefined && (await')],
     caughtBy: caughtBy('once', 'of a debounce key, if an operator retries an old one'),
   },
   'a debounce ignores the claim of a cancelled job': {
@@ -102,11 +102,11 @@ export const featureMutants: SourceMutants = {
     ),
   },
   'a job starts although its claim has ended': {
-    patches: [code('features/tracking/outages', 'delivery.durationMs < SHORTEST_CLAIM_MS', 'true')],
+    patches: [code('features/tracking/confirm-claims', 'delivery.durationMs < SHORTEST_CLAIM_MS', 'true')],
     caughtBy: caughtBy('once', 'does not start after its successor'),
   },
   'a late job runs alongside the holder of its key': {
-    patches: [code('features/keys/key-runs', 'if (running) return', 'if (false) return')],
+    patches: [code('features/keys/key-runs', 'return running ? this', 'return false ? this')],
     caughtBy: caughtBy(
       'keys/logic',
       'frees the key of a purged job after its expiry, and never runs a late job alongside the new one',
