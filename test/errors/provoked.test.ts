@@ -156,11 +156,11 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
   JobDeclarationException: {
     by: () =>
       thrownBy(() => {
-        class NoHandler {}
-        Job()(NoHandler as never);
+        class Urgent {}
+        Job({ priority: 101 })(Urgent);
       }),
     code: 'JOB_DECLARATION',
-    names: ['NoHandler', 'handle'],
+    names: ['Urgent', 'priority'],
   },
   JobMiddlewareException: {
     by: async () => {

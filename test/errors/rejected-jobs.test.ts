@@ -13,7 +13,6 @@ const EXPECTED: Readonly<Record<string, Readonly<Record<string, readonly string[
     private: ['SendMail', '#address'],
     destructured: ['SendMail', 'destructur'],
     'class-typed': ['Welcome', 'user', 'User'],
-    'no-handle': ['SendMail', 'handle'],
     'unknown-option': ['SendMail', 'attempts', 'maxAttempts'],
     'same-name': ['SendMail', 'SendNewsletter', 'mail.send'],
   },

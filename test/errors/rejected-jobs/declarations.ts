@@ -9,16 +9,6 @@ class User {
 
 /** Refused when the class is decorated. */
 export const declarations: Examples = {
-  'no-handle': () => {
-    // #region no-handle
-    // @ts-expect-error The compiler says it too.
-    @Job()
-    class SendMail {
-      constructor(readonly address: string) {}
-    }
-    // #endregion
-    return SendMail;
-  },
   'not-assigned': () => {
     // #region not-assigned
     @Job()
