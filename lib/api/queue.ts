@@ -147,11 +147,15 @@ export class Queue {
    *
    * @throws QueueConfigurationException if the connection has no state store
    */
-  job<J extends JobInstance = JobInstance>(
+  job<J extends JobInstance = JobInstance, _ extends PushableJob = PushableJob>(
     id: string,
     jobClass?: JobClass<J>,
   ): TrackedJob<Awaited<ReturnType<J['handle']>>>;
-  job<J extends PushableJob>(id: string, jobClass?: JobClass<J>): TrackedJob<JobResult<J>>;
+  // With different type parameters, TypeScript would not infer the parameters of a test double.
+  job<_ extends JobInstance = JobInstance, J extends PushableJob = PushableJob>(
+    id: string,
+    jobClass?: JobClass<J>,
+  ): TrackedJob<JobResult<J>>;
   job(id: string, jobClass?: AnyJobClass): TrackedJob {
     const call = 'job()';
     parseArgument(`${call}: id`, JOB_ID, id);

@@ -101,13 +101,13 @@ export type PushEntry<J extends PushableJob = JobInstance> = BareJob<J> | JobEnt
 export type BareJob<J> = J extends JobInstance ? J : J & { readonly job?: never; readonly chain?: never };
 
 /** The job's id. It can be null only if the push has a unique key, and so can be dropped as a duplicate. */
-export type PushResult<J, O> = O extends { readonly onDuplicate: 'join' | 'replace' }
-  ? string
-  : J extends { uniqueKey(): string }
-    ? string | null
-    : 'uniqueKey' extends keyof O
-      ? string | null
-      : string;
+export type PushResult<J, O> = J extends { uniqueKey(): string }
+  ? KeyedResult<NoInfer<O>>
+  : 'uniqueKey' extends keyof O
+    ? KeyedResult<NoInfer<O>>
+    : string;
+
+type KeyedResult<O> = O extends { readonly onDuplicate: 'join' | 'replace' } ? string : string | null;
 
 const PUSH_OPTIONS = v.object({
   queue: v.optional(NAME),
