@@ -114,7 +114,7 @@ function planWorker(
   if (queues.length === 0 && !startsEmpty) {
     throw new QueueConfigurationException(
       `The worker has no queue to watch, because no job of the connection "${name}" is registered. Add ` +
-        'provideJobs(…) to the module that has the dependencies of your jobs, or name queues with --queue. With ' +
+        '@JobHandler(…) or provideJobs(…) to the module that has the dependencies of your jobs, or name queues with --queue. With ' +
         'connectQueue(), call handle() first.',
     );
   }

@@ -23,6 +23,18 @@ export const workerMutants: SourceMutants = {
     ),
     alsoCaughtBy: { scenario: 'worker-killed', target: 'redis', seed: 1, rules: ['lost'] },
   },
+  'a paused worker keeps the jobs that wait for a slot': {
+    patches: [code('fetch/fetch-loop', 'holdsNone || isDropped(queue)', 'false')],
+    caughtBy: caughtBy('chunks', 'whose slot another job has taken is requeued by a pause'),
+  },
+  'a pause does not wait for jobs that are about to start': {
+    patches: [code('fetch/fetch-loop', 'each.isStarting &&', 'false &&')],
+    caughtBy: caughtBy('changes', 'let no job start after a pause when state.write takes 500 ms'),
+  },
+  'a chunk mixes groups': {
+    patches: [code('chunks/chunks', "group ?? ''", "''")],
+    caughtBy: caughtBy('chunks', 'never mixes groups, and holds few jobs however many groups wait'),
+  },
   'a worker settles twice': {
     patches: [
       code(
@@ -79,8 +91,8 @@ export const workerMutants: SourceMutants = {
     patches: [
       code(
         'queue-worker',
-        'if (item instanceof QueuedJob) return waiting',
-        'if (this.stopping) return;\n        if (item instanceof QueuedJob) return waiting',
+        'if (item instanceof QueuedJob) {',
+        'if (this.stopping) return;\n        if (item instanceof QueuedJob) {',
       ),
     ],
     caughtBy: caughtBy('stop', 'what a reserve in flight brings after a stop still runs'),
@@ -152,8 +164,8 @@ export const workerMutants: SourceMutants = {
     patches: [
       code(
         'fetch/fetch-loop',
-        'if (this.#sources.hasFailed) {',
-        'if (this.#sources.hasFailed) {\n      (waiting.all() as unknown[]).length = 0;',
+        'if (this.#sources.hasFailed || this.#sources.isChanging) {',
+        'if (this.#sources.hasFailed || this.#sources.isChanging) {\n      (waiting.all() as unknown[]).length = 0;',
       ),
     ],
     caughtBy: caughtBy(
