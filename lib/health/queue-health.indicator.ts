@@ -127,8 +127,8 @@ export class QueueHealthIndicator {
   }
 
   /**
-   * Down when a worker of this application has failed, or when it never had one. Use it for liveness: a failed worker does
-   * not end the process, and only a restart starts it again.
+   * Down when a worker of this application has failed, or when none was started and `workerFactory` did not return false. Use
+   * it for liveness: a failed worker does not end the process, and only a restart starts it again.
    */
   workerCheck<const Key extends string>(key: Key): HealthResult<Key> {
     const { running, result } = this.#moduleRef.get(QueueApplication, { strict: false }).workers;

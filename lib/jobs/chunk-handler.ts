@@ -21,7 +21,8 @@ export interface ChunkOptions {
 
 /** One entry for each job, in order: an Error that fails it, or its result. If the jobs need no result, it can be nothing. */
 export type ChunkResults<J> =
-  readonly (JobResult<J> | Error)[] | (undefined extends JobResult<J> ? void : never);
+  | readonly (JobResult<J> | Error | PromiseSettledResult<JobResult<J>>)[]
+  | (undefined extends JobResult<J> ? void : never);
 
 /** Handles several jobs in one call. If it throws, one attempt of each job fails. */
 export type ChunkHandlerFunction<J> = (
@@ -78,10 +79,21 @@ export async function callAlone(handler: ChunkHandler, job: object, delivery: Jo
 
 /** The entry is awaited, so that returning `jobs.map(async …)` does not ack jobs that are still running. */
 async function resultOf(entry: unknown): Promise<unknown> {
-  const result: unknown = await entry;
+  let result: unknown = await entry;
+  if (isSettled(result)) {
+    if (result.status === 'rejected') throw result.reason;
+    result = result.value;
+  }
   // `instanceof` misses an error from another realm, as in Jest.
   if (result instanceof Error || types.isNativeError(result)) throw result;
   return result;
+}
+
+/** An entry of `Promise.allSettled()`. If it counted as a result, a job that failed would be lost. */
+function isSettled(entry: unknown): entry is PromiseSettledResult<unknown> {
+  const status = (entry as { readonly status?: unknown } | null | undefined)?.status;
+  if (status !== 'rejected' && status !== 'fulfilled') return false;
+  return Object.keys(entry as object).join() === (status === 'rejected' ? 'status,reason' : 'status,value');
 }
 
 function wrongReturn(subject: string, problem: string): Error {

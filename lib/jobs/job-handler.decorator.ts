@@ -56,6 +56,11 @@ export function JobHandler<C extends JobClasses>(
 export function JobHandler(jobClass: JobClasses, options: JobHandlerOptions = {}) {
   return (prototype: object, key: string | symbol): void => {
     const subject = `@JobHandler() on ${titleOf(prototype, key)}`;
+    if ('concurrency' in Object(options)) {
+      throw new JobDeclarationException(
+        `${subject} has no option "concurrency". Set it on the worker, as in queues: ['mail:5'] or --queue=mail:5.`,
+      );
+    }
     const { chunk } = parseOptions(subject, OPTIONS, options, JobDeclarationException);
     markProviderMethod(subject, prototype, jobClass, { key, role: 'handle', chunk });
   };

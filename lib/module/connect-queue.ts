@@ -6,6 +6,7 @@ import { type EntriesOf, must, parseOptions, strictOptions } from '../internal/o
 import { FunctionHandlers, type RegisterHandler } from '../jobs/function-handlers.js';
 import { jobDefinition } from '../jobs/index.js';
 import { type CaptureMetadata, DEFAULT_CONNECTION } from '../queue/index.js';
+import { jobsOn } from '../worker/index.js';
 import { assertConnectionNames } from './connections.js';
 import type { QueueConnections } from './queue-module-options.js';
 import { QueueRuntime } from './queue-runtime.js';
@@ -121,7 +122,18 @@ class StandaloneRuntime extends QueueRuntime {
     const definition = jobDefinition(target);
     this.assertConnection(definition);
     this.assertStateStore(definition);
+    const { queue } = definition;
+    const connection = definition.connection ?? DEFAULT_CONNECTION;
+    const isNewQueue = jobsOn(this.jobs.registry, connection).every((job) => job.queue !== queue);
     this.#handlers.add(definition, handler, options);
+    for (const worker of this.workers.all()) {
+      if (!isNewQueue || !worker.followsJobs || worker.connection !== connection) continue;
+      worker
+        .watch(queue)
+        .catch((error: unknown) =>
+          this.reporter.error(`The worker cannot watch the queue "${queue}".`, error),
+        );
+    }
   }
 
   workerDependencies(): HostDependencies {

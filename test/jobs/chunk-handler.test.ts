@@ -24,6 +24,14 @@ test('an Error fails only its job, and anything else is a result', async () => {
   ]);
 });
 
+test('the entries of Promise.allSettled() are outcomes, and not results', async () => {
+  const payment = { status: 'rejected', reason: 'no funds', id: 7 };
+  expect(await call(() => Promise.allSettled([Promise.reject('no'), payment]))).toEqual([
+    rejected('no'),
+    fulfilled(payment),
+  ]);
+});
+
 test('a throw fails every job', async () => {
   expect(
     await call(() => {

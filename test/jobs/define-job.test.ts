@@ -126,3 +126,14 @@ test.for([
 ])('invalid declaration %# is rejected', ([name, options]) =>
   expect(() => defineJob(name, options)).toThrow(JobDeclarationException),
 );
+
+test('an error names the fields that the schema declares, and no other key', () => {
+  const Invite = defineJob('invite', {
+    schema: v.object({ guest: v.object({ scores: v.record(v.string(), v.number()) }) }),
+  });
+  const encode = () =>
+    encodeArguments(jobDefinition(Invite), new Invite({ guest: { scores: { hunter2: 'x' } } }));
+
+  expect(encode).toThrow('data.guest.scores.{0}');
+  expect(encode).not.toThrow('hunter2');
+});

@@ -156,7 +156,7 @@ describe('QueueWorkers', () => {
 });
 
 it.each([
-  [{ concurrencyPerQueue: 2 }, [4]],
+  [{ concurrencyPerQueue: '2' }, [4]],
   [false, []],
 ])('takes the worker %j from ConfigService', async (worker, expected) => {
   const module = KinetisQueueModule.forRootAsync({
@@ -166,7 +166,8 @@ it.each([
     useFactory: () => ({ default: memory() }),
     workerFactory: async (config) => config.get('worker'),
   });
-  const { workers } = await boot(moduleOf([module]));
+  const { app, workers } = await boot(moduleOf([module]));
+  expect(app.get(QueueHealthIndicator).workerCheck('worker').worker.status).toBe('up');
   expect(workers.list().map(({ concurrency }) => concurrency)).toEqual(expected);
 });
 
@@ -202,14 +203,15 @@ it('wraps each job of a chunk in middleware, also if that holds a job back until
 });
 
 describe('connectQueue()', () => {
-  it('reports a permanent failure, and starts no worker after close()', async () => {
+  it('accepts a handler after the start, reports a permanent failure, and starts no worker after close()', async () => {
     const [client, failed, error] = [
       await connectQueue(memory(), { logger: false }),
       deferred(),
       new Error('no'),
     ];
-    client.handle(Double, () => Promise.reject(error), { onFailed: (...given) => failed.resolve(given) });
+    client.handle(Note, () => undefined);
     await client.workers.start();
+    client.handle(Double, () => Promise.reject(error), { onFailed: (...given) => failed.resolve(given) });
     const id = await client.queue.push(new Double(1));
     expect(await failed.promise).toMatchObject([{ data: 1 }, error, { id }]);
     await client.close();

@@ -208,6 +208,8 @@ describe('a queue behind a long job of another queue', () => {
     await client.admin.pause('paused');
     await push(B, [3], { queue: 'paused' });
     await push(B, [4]);
+    await vi.advanceTimersByTimeAsync(13_000);
+    expect(log.event('worker.queue-starved')).toHaveLength(1);
     await vi.advanceTimersByTimeAsync(60_000);
     expect(log.event('worker.queue-starved')).toMatchObject([{ queues: [B.queue], heldBy: [A.queue] }]);
   });

@@ -8,7 +8,8 @@ const BLOCKED_MS = 5_000;
 
 const ADVICE =
   'If handlers await result(), wait() or watch() of jobs that need their slots, they wait until their timeout. Use ' +
-  'queue.flow() or a chain, or run the awaited jobs in other workers.';
+  'queue.flow() or a chain, or run the awaited jobs in other workers. If those are on another queue, give it its own ' +
+  'slots with concurrencyPerQueue.';
 
 /**
  * Warns once if handlers seem to hold every slot while they wait for jobs that need one. A wait does not know its caller, so

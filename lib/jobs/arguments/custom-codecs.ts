@@ -85,7 +85,7 @@ function schemaCodec(schema: StandardSchema): Codec {
 
 /** Like `schemaCodec()`, for values that `codec` stores. At the push, the schema sees the copy that a worker will see. */
 export function validatedCodec(schema: StandardSchema, codec: Codec): Codec {
-  const decode = (value: WireValue): unknown => validate(schema, codec.decode(value, []));
+  const decode = (value: WireValue): unknown => validate(schema, codec.decode(value, []), true);
   return {
     encode(value, budget, undefinedArgs) {
       const encoded = codec.encode(value, budget, undefinedArgs);
@@ -97,7 +97,7 @@ export function validatedCodec(schema: StandardSchema, codec: Codec): Codec {
   };
 }
 
-function validate(schema: StandardSchema, value: unknown): unknown {
+function validate(schema: StandardSchema, value: unknown, namesFields = false): unknown {
   const result = callApplication('schema', () => schema['~standard'].validate(value));
   if ('then' in result) {
     // An unhandled rejection would end the process.
@@ -111,18 +111,25 @@ function validate(schema: StandardSchema, value: unknown): unknown {
     `rejected by its schema (${count})`,
     'Pass a value that the schema accepts.',
   );
-  throw invalid.within(pathOf(result.issues[0], value));
+  throw invalid.within(pathOf(result.issues[0], value, namesFields ? schema : undefined));
 }
 
-/** Converts an issue's path to positions. It ends at the first key that is missing. */
-function pathOf(issue: SchemaIssue | undefined, value: unknown): string {
+/**
+ * Converts an issue's path to positions, because a key may be a secret. It ends at the first key that is missing. A field
+ * that an object schema of Zod or Valibot declares is part of the code, so it is named.
+ */
+function pathOf(issue: SchemaIssue | undefined, value: unknown, schema: unknown): string {
   let path = '';
   let current = value;
   for (const step of issue?.path ?? []) {
     const key = typeof step === 'object' ? step.key : step;
-    if (typeof current !== 'object' || current === null || !Object.hasOwn(current, key)) break;
-    path += Array.isArray(current) ? `[${String(key)}]` : `.{${Object.keys(current).indexOf(String(key))}}`;
-    current = Reflect.get(current, key);
+    const { shape, entries = shape } = Object(schema) as { shape?: unknown; entries?: unknown };
+    schema = Object.hasOwn(Object(entries), key) ? Reflect.get(Object(entries), key) : undefined;
+    if (schema !== undefined) path += `.${String(key)}`;
+    else if (typeof current !== 'object' || current === null || !Object.hasOwn(current, key)) break;
+    else
+      path += Array.isArray(current) ? `[${String(key)}]` : `.{${Object.keys(current).indexOf(String(key))}}`;
+    current = Reflect.get(Object(current), key);
   }
   return path;
 }

@@ -14,6 +14,7 @@ import {
   numeric,
   type Option,
   type OptionTable,
+  readOption,
   SECONDS,
   SWITCH,
   TRUE_OR_FALSE,
@@ -209,7 +210,9 @@ export function checkWorkerOptions(path: string, options: unknown): GivenWorkerO
         `${path}: unknown option ${key}.${didYouMean(key, IN_APP_OPTIONS.keys())}`,
       );
     }
-    if (value !== undefined) given[key] = checkOption(option, `${path}.${key}`, value);
+    // `ConfigService` returns the text of a variable.
+    if (typeof value === 'string') given[key] = readOption(option, `${path}.${key}`, value);
+    else if (value !== undefined) given[key] = checkOption(option, `${path}.${key}`, value);
   }
   return given;
 }

@@ -55,7 +55,9 @@ class InAppWorkerFarthestModule implements OnModuleInit, OnModuleDestroy {
           'The in-app worker is not started, because this process is already a worker.',
         );
       this.#moduleRef.get<AddWorkers>(ADD_PROCESS_WORKERS, ANYWHERE)(application);
-    } else if (worker !== undefined && worker !== false) {
+    } else if (worker === false) {
+      application.workers.isConfigured = true;
+    } else if (worker !== undefined) {
       application.workers.add(checkInAppOptions(worker).flatMap((given) => planWorkers(application, given)));
     }
   }

@@ -81,6 +81,12 @@ export class ManagedWorker implements RunningWorker {
     return [...this.#slots.queues.keys()];
   }
 
+  /** It was started without a list of queues, so it has those of the registered jobs. */
+  get followsJobs(): boolean {
+    const { queuesTakeTurns = false, queues } = this.#plan.options;
+    return queuesTakeTurns && queues.length > 0 && !this.worker.stopping;
+  }
+
   get concurrency(): number {
     return liveOptionsOf(this.#slots).concurrency;
   }

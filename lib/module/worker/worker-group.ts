@@ -9,6 +9,8 @@ export class WorkerGroup {
   readonly host: WorkerHost;
   /** False under `recordQueues()`, where a worker accepts every call but takes no job. */
   runsJobs = true;
+  /** A worker was started, or the option says that this process has none. */
+  isConfigured = false;
   /** Called when a worker has ended with a failure. */
   onFailure: (() => void) | undefined;
   readonly #logger: NestWorkerLogger;
@@ -18,7 +20,6 @@ export class WorkerGroup {
   #phase: 'creating' | 'booting' | 'running' | 'closing' = 'creating';
   #addDeclared: (() => void) | undefined;
   #lastResult: WorkerResult | null = null;
-  #hasRun = false;
 
   constructor(host: WorkerHost, logger: NestWorkerLogger) {
     this.host = host;
@@ -36,7 +37,7 @@ export class WorkerGroup {
   }
 
   get running(): boolean {
-    return this.#hasRun && this.result === null;
+    return this.isConfigured && this.result === null;
   }
 
   /** The group is as healthy as its least healthy worker. */
@@ -132,9 +133,9 @@ export class WorkerGroup {
       this.#logger.warn(
         `No worker is started, because the connection "${worker.connection}" runs each job inside its push.`,
       );
-    } else if (this.runsJobs) {
-      this.#hasRun = true;
-      void worker.run();
+    } else {
+      this.isConfigured = true;
+      if (this.runsJobs) void worker.run();
     }
   }
 

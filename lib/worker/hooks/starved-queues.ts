@@ -2,11 +2,11 @@ import { type Feature, ignoreOutage, type QueueConnection } from '../../queue/in
 import type { Slots } from '../fetch/slots.js';
 import type { WorkerContext } from '../options.js';
 
-const CHECK_MS = 5_000;
+const CHECK_MS = 2_000;
 const LONG_WAIT_MS = 10_000;
 /** Bounds the requests of a busy worker whose other queues are merely empty. */
-const COUNTS_PER_CHECK = 5;
-const LONGEST_RECOUNT_MS = 60_000;
+const COUNTS_PER_CHECK = 3;
+const LONGEST_RECOUNT_MS = 30_000;
 
 const ADVICE =
   'Give each queue its own slots with concurrencyPerQueue or --concurrency-per-queue, and set no lower total concurrency.';
@@ -16,7 +16,8 @@ interface Stall {
   readonly starts: number;
   readonly since: number;
   countAt: number;
-  hadJobs: boolean;
+  /** Since when jobs have been found waiting. */
+  seenAt: number | null;
 }
 
 /** Warns once if a queue's jobs wait long only because other queues hold every slot. */
@@ -31,11 +32,12 @@ export function starvedQueues(
   async function isStarved(queue: string, stall: Stall, now: number): Promise<boolean> {
     const { ready, paused, oldestReadySeconds } = await connection.backend.count(queue);
     const hasJobs = holdsJobOf(queue) || (ready > 0 && !paused);
+    stall.seenAt = hasJobs ? (stall.seenAt ?? now) : null;
     // A broker does not report the age of a job.
-    const isLong = oldestReadySeconds === null ? stall.hadJobs : oldestReadySeconds * 1_000 >= LONG_WAIT_MS;
-    stall.hadJobs = hasJobs;
-    stall.countAt = now + (hasJobs ? LONG_WAIT_MS : Math.min(now - stall.since, LONGEST_RECOUNT_MS));
-    return hasJobs && isLong && !(await connection.limitStatus(queue, 1))?.heldBy;
+    const ageMs = Math.max((oldestReadySeconds ?? 0) * 1_000, now - (stall.seenAt ?? now));
+    const leftMs = LONG_WAIT_MS - Math.min(ageMs, now - stall.since + CHECK_MS);
+    stall.countAt = now + (hasJobs && leftMs > 0 ? leftMs : Math.min(now - stall.since, LONGEST_RECOUNT_MS));
+    return hasJobs && leftMs <= 0 && !(await connection.limitStatus(queue, 1))?.heldBy;
   }
 
   return {
@@ -49,7 +51,7 @@ export function starvedQueues(
         const [stall, starts] = [stalls.get(queue), slots.startsOf(queue)];
         return stall?.starts === starts
           ? stall
-          : { starts, since: now, countAt: now + CHECK_MS, hadJobs: false };
+          : { starts, since: now, countAt: now + CHECK_MS, seenAt: null };
       };
       stalls = new Map(shutOut.map((queue) => [queue, stallOf(queue)]));
       const due = [...stalls].filter(([, { countAt }]) => countAt <= now + CHECK_MS / 2);
