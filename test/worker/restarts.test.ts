@@ -33,6 +33,8 @@ describeOnEachSite('starting and stopping workers', (servers, backend) => {
       }
       await worker.stop();
     }
+    // Node reports cleared timers in the next iteration of the event loop.
+    await new Promise((resolve) => setImmediate(resolve));
     expect(resources() - before).toBeLessThan(POOL_GROWTH);
     expect(warnings).toEqual([]);
   });
