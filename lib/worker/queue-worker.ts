@@ -102,6 +102,7 @@ export class QueueWorker {
     this.#chunks = new Chunks(dependencies, options, this.#slots, {
       run: (delivery) => this.#deliver(delivery).catch(this.#context.onInternalError),
       requeue: this.#requeueUnstarted,
+      requeueWaiting: async (reason, matches) => this.#waiting?.requeue(reason, matches),
       restartFetching: async () => this.#fetchLoop?.restart(() => this.#setPrefetch()),
       inOwnContext: (work) => this.#inOwnContext(work),
     });
@@ -403,13 +404,19 @@ export class QueueWorker {
   /** A worker whose slots are all held by abandoned handlers cannot work, so it ends. The same goes for one queue's slots. */
   #checkAbandoned(): void {
     const queue = this.#slots.abandonedQueue();
-    if (this.#slots.abandoned >= this.#options.concurrency) {
+    const { areAllAbandoned } = this.#slots;
+    // After a lower concurrency, other jobs may still be running.
+    if (
+      areAllAbandoned &&
+      this.#slots.all().every((each) => each.state === 'abandoned' || each.hasFreedSlot)
+    ) {
       this.#stopping.abort();
       void this.#requeueArrivals(() => this.#background.ended()).then(() => {
         this.#endEarly(this.#failure ?? { exitCode: 1, reason: `all slots ${ABANDONED}` });
       });
-    } else if (queue !== undefined) {
-      this.#failure ??= { exitCode: 1, reason: `all slots of the queue "${queue}" ${ABANDONED}` };
+    } else if (areAllAbandoned || queue !== undefined) {
+      const slots = areAllAbandoned ? 'all slots' : `all slots of the queue "${queue}"`;
+      this.#failure ??= { exitCode: 1, reason: `${slots} ${ABANDONED}` };
       this.stop();
     } else if (this.stopping) {
       this.#startShutdownTimer();

@@ -165,6 +165,35 @@ describe('changes to a worker', () => {
     expect(started.map(({ n }) => n)).toEqual([2, 3]);
   });
 
+  it('start no handler beyond a lower concurrency while claims are slow', async () => {
+    const intercept = (name, call) => (name === 'state.write' ? sleep(50).then(call) : call());
+    const { workers, A, push, started, ready } = await setUp(await memoryServers(), { intercept });
+    await push(A, range(20), { track: true });
+    const worker = await workers.start({ concurrency: 8 });
+    await ready(A.queue, 12);
+    await worker.setConcurrency(1);
+    expect(started).toHaveLength(8);
+  });
+
+  it.each([
+    ['lowered', 0],
+    ['unwatched', 1],
+  ])('let other jobs finish when the queue of an abandoned handler is %s', async (how, left) => {
+    const { workers, A, B, push, finish, log } = await setUp(await memoryServers(), {}, [
+      newJob({ timeoutSeconds: 0.01 }),
+      newJob(),
+    ]);
+    await Promise.all([push(A, [1]), push(B, [2])]);
+    const worker = await workers.start({ queues: [`${A.queue}:4`, B.queue], timeoutGraceSeconds: 0 });
+    await eventually('the timeout', () => log.event('job.failed').length > 0);
+    await (how === 'lowered' ? worker.setConcurrency(1) : worker.unwatch(A.queue));
+    await sleep(1_100);
+    expect(log.event('worker.stopped')).toEqual([]);
+    finish();
+    await eventually('the other job', () => log.event('job.succeeded').length > 0);
+    expect(workers.list()).toHaveLength(left);
+  });
+
   it('follow the last call, and reject what would have no effect', async () => {
     const { workers } = await setUp(await memoryServers());
     const worker = await workers.start({ queues: ['a'], concurrency: 2 });

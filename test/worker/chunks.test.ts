@@ -27,7 +27,7 @@ async function setUp(
   return { ...opened, workers: opened.client.workers, Job, calls, sizes, logged };
 }
 
-describeOnEachSite('chunks', (servers) => {
+describeOnEachSite('chunks', (servers, backend) => {
   it('settle each job on its own, and take one slot each', async () => {
     const { client, Job, push, gate, calls, sizes, logged, log } = await setUp(
       servers,
@@ -46,6 +46,16 @@ describeOnEachSite('chunks', (servers) => {
     expect(sizes()).toEqual([10, 10, 10]);
     expect(log.event('job.released')).toMatchObject([{ id: ids[3], attempts: 1 }]);
     expect(await client.queue.job(ids[7]).result()).toBe(14);
+  });
+
+  it.runIf(backend === 'sqs')('stay together after a deferral', async () => {
+    const { workers, Job, push, sizes, logged } = await setUp(servers, {}, () =>
+      sizes().length === 1 ? Promise.reject(new DeferJobException(0)) : undefined,
+    );
+    await push(Job, range(10));
+    await workers.start();
+    await logged('job.succeeded', 10);
+    expect(sizes()).toEqual([10, 10]);
   });
 
   it('fill up on a queue that only the push names, and run partially at shutdown', async () => {
@@ -183,25 +193,81 @@ describe('a chunk', () => {
     expect(workers.list()).toEqual([worker]);
   });
 
-  it.each([1, 4])(
-    'leaves only the job that crashes its workers at the crash limit (concurrency %i)',
-    async (concurrency) => {
-      const [servers, Job, done] = [await memoryServers(), newJob({ leaseSeconds: 1 }), new Set()];
-      for (const round of range(5)) {
+  it('costs the others no attempt if the handler ends on the signal of a cancelled job', async () => {
+    const { client, Job, push, calls, logged } = await setUp(
+      await memoryServers(),
+      { waitSeconds: 0 },
+      async ([first], [{ id, signal }]) => {
+        if (first !== 0) return;
+        await client.queue.job(id).cancel();
+        await sleep(60_000, signal);
+        signal.throwIfAborted();
+      },
+    );
+    await push(Job, range(3), { track: true });
+    await client.workers.start();
+    await logged('job.succeeded', 2);
+    expect(calls).toEqual([
+      [0, 1, 2],
+      [1, 2],
+    ]);
+  });
+
+  it('does not wait when several groups have used up the limit of their queue', async () => {
+    const Job = newJob();
+    const { workers, push, logged } = await setUp(
+      await memoryServers({ limits: { [Job.queue]: { concurrency: 10 } } }),
+      { Job },
+    );
+    for (const group of range(2)) await push(Job, range(30), { group });
+    await workers.start();
+    expect(await msUntil(logged('job.succeeded', 50))).toBeLessThan(1_000);
+  });
+
+  it('that was abandoned does not hold up a redelivered job', async () => {
+    const [servers, Job] = [await memoryServers(), newJob({ timeoutSeconds: 0.1, leaseSeconds: 1 })];
+    const { workers, push, gate, logged, calls } = await setUp(servers, { Job, waitSeconds: 0 }, ([n]) =>
+      n === 1 ? gate.promise : undefined,
+    );
+    await push(Job, [0, 1]);
+    await servers.jobs.reserve([Job.queue], 1);
+    await workers.start({ concurrency: 2, timeoutGraceSeconds: 0 });
+    await logged('job.succeeded', 1);
+    expect(calls).toEqual([[1], [0]]);
+  });
+
+  it.each([
+    { concurrency: 1, maxAttempts: 1, isPlain: false },
+    { concurrency: 4, maxAttempts: 1, isPlain: false },
+    { concurrency: 4, maxAttempts: 3, isPlain: false },
+    { concurrency: 1, maxAttempts: 1, isPlain: true },
+  ])(
+    'leaves only the job that crashes its workers at the crash limit: %j',
+    async ({ concurrency, maxAttempts, isPlain }) => {
+      const [servers, Job, Plain] = [
+        await memoryServers(),
+        newJob({ leaseSeconds: 1 }),
+        newJob({ leaseSeconds: 1 }),
+      ];
+      const done = new Set();
+      const crashes = maxAttempts + 3;
+      for (const round of range(crashes + 1)) {
         let isDead = false;
         const intercept = (_, call) => (isDead ? new Promise(() => {}) : call());
-        const { client, push, logged } = await setUp(
-          servers,
-          { Job, waitSeconds: 0.05, intercept },
-          (numbers) => {
-            isDead ||= numbers.includes(4);
-            if (!isDead) for (const n of numbers) done.add(n);
-          },
-        );
-        if (round === 0) await push(Job, range(25));
+        const run = (numbers) => {
+          isDead ||= numbers.includes(4);
+          if (!isDead) for (const n of numbers) done.add(n);
+        };
+        const { client, push, logged } = await setUp(servers, { Job, waitSeconds: 0.05, intercept }, run);
+        client.handle(Plain, ({ data }) => run([data.n]));
+        if (round === 0) {
+          await push(Job, range(4));
+          await push(isPlain ? Plain : Job, [4], { maxAttempts, queue: Job.queue });
+          await push(Job, range(20, 5));
+        }
         await client.workers.start({ concurrency, shutdownTimeoutSeconds: 0 });
-        await (round < 4 ? eventually('the crash', () => isDead) : logged('job.failed', 1));
-        if (round === 4) await eventually('the other jobs', () => done.size === 24);
+        await (round < crashes ? eventually('the crash', () => isDead) : logged('job.failed', 1));
+        if (round === crashes) await eventually('the other jobs', () => done.size === 24);
         await Promise.all([client.close(), vi.advanceTimersByTimeAsync(3_000)]);
       }
       expect(await servers.jobs.count(Job.queue)).toMatchObject({ failed: 1, ready: 0 });

@@ -1,5 +1,7 @@
+import { DeferJobException } from '../../contract/index.js';
 import { setDeadline } from '../../internal/deadline.js';
 import type { ChunkHandler, JobDelivery } from '../../jobs/index.js';
+import { readable } from '../delivery/verdict.js';
 
 /** The bounds on how long a call waits for jobs that are still in their hooks or middleware. */
 const STRAGGLER_MS = { shortest: 100, longest: 1_000 };
@@ -7,9 +9,11 @@ const STRAGGLER_MS = { shortest: 100, longest: 1_000 };
 /** What a chunk needs of a `Delivery`. */
 interface Member {
   readonly abortReason: Error | null;
+  isInterruptedBy(error: Error): boolean;
 }
 
 interface Entry {
+  readonly member: Member;
   readonly job: object;
   readonly view: JobDelivery;
   resolve(result: unknown): void;
@@ -45,14 +49,14 @@ export class Chunk {
     this.#settings = settings;
   }
 
-  get hasUncalledJobs(): boolean {
-    return this.#entries.size > 0;
+  isWaiting(member: Member): boolean {
+    return this.#entries.has(member);
   }
 
   /** Settles with the job's own outcome of the call. */
   join(member: Member, job: object, view: JobDelivery): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      this.#entries.set(member, { job, view, resolve, reject });
+      this.#entries.set(member, { member, job, view, resolve, reject });
       this.#awaited.delete(member);
       this.#callIfDue();
     });
@@ -101,10 +105,32 @@ export class Chunk {
       entries.map(({ view }) => view),
     );
     this.#isCalling = false;
+    const isInterrupted = this.#wasInterrupted(outcomes);
     outcomes.forEach((outcome, index) => {
-      if (outcome.status === 'fulfilled') entries[index]?.resolve(outcome.value);
-      else entries[index]?.reject(outcome.reason);
+      const { member, resolve, reject } = entries[index] as Entry;
+      if (outcome.status === 'fulfilled') return resolve(outcome.value);
+      const isBystander = isInterrupted && member.abortReason === null && !interrupts(outcome.reason, member);
+      reject(isBystander ? new DeferJobException(0) : outcome.reason);
     });
     this.#callIfDue();
   }
+
+  /** The whole call failed because one job was cancelled or lost its lease. That must not cost the others an attempt. */
+  #wasInterrupted(outcomes: readonly PromiseSettledResult<unknown>[]): boolean {
+    const [first] = outcomes;
+    return (
+      first?.status === 'rejected' &&
+      outcomes.every((each) => each.status === 'rejected' && each.reason === first.reason) &&
+      this.#members.some((member) => interrupts(first.reason, member))
+    );
+  }
+}
+
+/** Node's `AbortError` has the signal's reason as its cause. */
+function interrupts(thrown: unknown, member: Member): boolean {
+  const error = readable(thrown);
+  if (!(error instanceof Error)) return false;
+  return (
+    member.isInterruptedBy(error) || (error.cause instanceof Error && member.isInterruptedBy(error.cause))
+  );
 }

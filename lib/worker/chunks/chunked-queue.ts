@@ -1,15 +1,10 @@
-import { intervalMs, type LimitSettings } from '../../contract/index.js';
-import { InFlight } from '../../internal/in-flight.js';
+import { hasGroups, intervalMs, limitsOf, type LimitSettings } from '../../contract/index.js';
 import type { ChunkHandler } from '../../jobs/index.js';
+import type { QueueConnection } from '../../queue/index.js';
 import type { Delivery } from '../delivery/delivery.js';
 
 /** More jobs are expected for this long after one has arrived. */
 const ACTIVE_MS = 1_000;
-
-/** A job that throws fails at its max attempts, so a later attempt means that a worker crashed while it held the job. */
-export function isSuspect({ job, maxAttempts }: Delivery): boolean {
-  return job.attempts > Math.max(maxAttempts, 1);
-}
 
 /** What a worker knows about a queue that has jobs for chunks, and how many jobs it therefore fetches at a time. */
 export class ChunkedQueue {
@@ -23,16 +18,26 @@ export class ChunkedQueue {
   hasSuspects = false;
   /** Its last chunk found no slot. The next one does not wait to fill, or it could lose the slot again. */
   isOverdue = false;
-  /** The started jobs, except the isolated one. */
-  readonly running = new InFlight();
+  readonly #longestRateWaitSeconds: number;
   readonly #limits: LimitSettings | undefined;
   #size = 1;
   /** How many jobs for chunks have arrived since any other job. Others would wait for a slot each, so they are fetched sparingly. */
   #streak = Infinity;
   #activeUntil = 0;
 
-  constructor(limits: LimitSettings | undefined) {
-    this.#limits = limits;
+  constructor({ settings, backend }: QueueConnection, name: string) {
+    this.#limits = limitsOf(settings.limits, name);
+    // On a broker, jobs wait for the rate after their chunk has started, and its call waits only briefly.
+    this.#longestRateWaitSeconds = hasGroups(backend) ? Infinity : 1;
+  }
+
+  get isIsolating(): boolean {
+    return this.isolated !== null && this.isolated.state !== 'abandoned';
+  }
+
+  /** Whether a partial chunk must start, because the queue's limit admits no more jobs, or many groups each have one. */
+  isCrowded(slots: number): boolean {
+    return this.gathering >= Math.min(this.#limits?.concurrency ?? Infinity, (slots + 1) * this.#size + 1);
   }
 
   /** A broker's consumer would stop delivering before the chunk is full, so an active queue is polled. */
@@ -41,7 +46,7 @@ export class ChunkedQueue {
   }
 
   get isBlocked(): boolean {
-    return this.ready > 0 || this.isolated !== null;
+    return this.ready > 0 || this.isIsolating;
   }
 
   /** How many jobs to fetch for that many free slots. */
@@ -64,8 +69,9 @@ export class ChunkedQueue {
 
   /** Limits count jobs, so a chunk does not wait for more than they allow. */
   sizeOf({ size, waitSeconds }: ChunkHandler, isGrouped: boolean): number {
+    const waitMs = Math.min(waitSeconds, this.#longestRateWaitSeconds) * 1_000;
     const allowedBy = ({ concurrency = Infinity, rate }: Omit<LimitSettings, 'perGroup'> = {}): number =>
-      Math.min(concurrency, rate ? rate.burst + Math.floor((waitSeconds * 1_000) / intervalMs(rate)) : size);
+      Math.min(concurrency, rate ? rate.burst + Math.floor(waitMs / intervalMs(rate)) : size);
     return Math.min(size, allowedBy(this.#limits), isGrouped ? allowedBy(this.#limits?.perGroup) : size);
   }
 }

@@ -1,31 +1,31 @@
-import { limitsOf } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
-import { unlessAborted } from '../../internal/time.js';
+import { InFlight } from '../../internal/in-flight.js';
+import { sleep, unlessAborted } from '../../internal/time.js';
 import type { ChunkHandler } from '../../jobs/index.js';
-import { DeliveryData, type Feature, type HeldDelivery, type Verdict } from '../../queue/index.js';
+import type { Feature, HeldDelivery } from '../../queue/index.js';
 import type { Delivery } from '../delivery/delivery.js';
-import { requeue } from '../delivery/verdict.js';
 import type { Slots } from '../fetch/slots.js';
 import { jobsOn, type WorkerDependencies, type WorkerOptions } from '../options.js';
 import { Chunk, type ChunkSettings } from './chunk.js';
-import { ChunkedQueue, isSuspect } from './chunked-queue.js';
+import { ChunkedQueue } from './chunked-queue.js';
 
 /** A chunk is requeued after this long without a slot, because another worker may be idle. */
 const LONGEST_WAIT_MS = 30_000;
 /** During a shutdown, a chunk waits for a slot for this share of the timeout. The rest is for running it. */
 const SHUTDOWN_SHARE = 1 / 2;
+/** How often a suspect checks whether the other chunks of its queue have ended. */
+const ISOLATION_CHECK_MS = 10;
 
 const NO_SLOT = "The job's chunk waited too long for a slot.";
 const NEXT_TO_SUSPECT = 'The job was reserved with a redelivered job that may crash the worker.';
-
-/** Ends a delivery's part in `ChunkedQueue.running`. */
-const LEAVE = new DeliveryData<() => void>();
 
 interface Actions extends Pick<ChunkSettings, 'inOwnContext'> {
   /** Must add the delivery to the slots at once. Resolves when it has left them, and never rejects. */
   run(delivery: Delivery): Promise<void>;
   /** Never rejects. */
   requeue(delivery: Delivery, reason: string): Promise<void>;
+  /** Requeues single jobs that wait for a slot. */
+  requeueWaiting(reason: string, matches: (delivery: Delivery) => boolean): Promise<unknown>;
   /** Resolves when the polls in flight have ended. The next ones follow the state of the chunked queues. */
   restartFetching(): Promise<void>;
 }
@@ -40,6 +40,8 @@ interface Gathering {
   readonly members: Delivery[];
   /** Since when it waits for a slot. It is null while it waits for more jobs. */
   readyAt: number | null;
+  /** The first member that may crash the worker. */
+  suspect?: Delivery;
   timer?: NodeJS.Timeout;
 }
 
@@ -53,6 +55,7 @@ export class Chunks implements Feature {
   /** The chunks that accept more jobs. */
   readonly #open = new Map<string, Gathering>();
   readonly #ready: Gathering[] = [];
+  readonly #requeues = new InFlight();
   #isClosed = false;
 
   constructor(dependencies: WorkerDependencies, options: WorkerOptions, slots: Slots, actions: Actions) {
@@ -95,11 +98,13 @@ export class Chunks implements Feature {
     if (gathering.readyAt === null) queue.gathering += 1;
     const isFull = gathering.members.length >= gathering.size;
     if (isFull) this.#open.delete(gathering.key);
-    queue.hasSuspects ||= isSuspect(delivery);
+    if (this.#isSuspect(delivery)) {
+      gathering.suspect ??= delivery;
+      queue.hasSuspects = true;
+    }
     if (isFull || this.#isClosed || handler.waitSeconds === 0 || queue.hasSuspects || queue.isOverdue)
       this.#makeReady(gathering);
-    // Many groups would otherwise make the worker hold a partial chunk of each.
-    else if (queue.gathering > (this.#slots.concurrencyOf(job.queue) + 1) * handler.size)
+    else if (queue.isCrowded(this.#slots.concurrencyOf(job.queue)))
       this.#makeReady(this.#fullestOf(gathering));
     return true;
   }
@@ -111,7 +116,10 @@ export class Chunks implements Feature {
   /** Gives free slots to the chunks that were ready by that time. */
   startReady(readyBy: number): void {
     while (this.#slots.free > 0) {
-      const next = this.#ready.find(({ name, queue }) => !queue.isolated && this.#slots.roomFor(name) > 0);
+      const startable = this.#ready.filter(
+        ({ name, queue }) => !queue.isIsolating && this.#slots.roomFor(name) > 0,
+      );
+      const next = startable.find(({ suspect }) => suspect !== undefined) ?? startable[0];
       if (next === undefined || (next.readyAt as number) > readyBy) return;
       this.#start(next);
     }
@@ -138,29 +146,54 @@ export class Chunks implements Feature {
   }
 
   /** Runs a suspect alone. It comes after tracking, because on some backends only the job's record counts crashes. */
-  beforeRun(held: HeldDelivery): Promise<undefined> | Verdict | undefined {
+  beforeRun(held: HeldDelivery): Promise<undefined> | undefined {
+    if (this.#queues.size === 0) return undefined;
     const delivery = held as Delivery;
-    if (delivery.chunk === null) return undefined;
-    const queue = this.queue(delivery.job.queue) as ChunkedQueue;
-    if (queue.isolated !== null) return isSuspect(delivery) ? requeue(new Error(NEXT_TO_SUSPECT)) : undefined;
-    queue.hasSuspects = isSuspect(delivery);
-    if (!queue.hasSuspects) return undefined;
-    queue.isolated = delivery;
-    delivery.chunk.stopWaitingFor(delivery);
-    return unlessAborted(this.#isolate(delivery, queue), delivery.signal).then(() => undefined);
+    const queue = delivery.chunk === null ? undefined : this.queue(delivery.job.queue);
+    const isSuspect = this.#isSuspect(delivery);
+    if (queue !== undefined) queue.hasSuspects = isSuspect;
+    if (!isSuspect) return undefined;
+    const isolating = queue === undefined ? this.#requeueSuspects() : this.#isolate(delivery, queue);
+    return unlessAborted(isolating, delivery.signal).then(() => undefined);
   }
 
-  /** Resolves when the worker holds no other job for a chunk of this queue, so a crash costs none of them an attempt. */
+  /**
+   * A job that throws fails at its max attempts, so a later attempt means that a worker crashed while it held the job. Where
+   * a deferral counts as an attempt too, a few more are no sign of that.
+   */
+  readonly #isSuspect = ({ job, maxAttempts }: Delivery): boolean => {
+    const { freeDeferral, countsCrashes } = this.#dependencies.connection.backend.capabilities;
+    return (
+      job.attempts >
+      Math.max(maxAttempts, 1) + (freeDeferral || countsCrashes ? 0 : this.#options.crashAllowance)
+    );
+  };
+
+  /** Resolves when no other chunk of the queue runs. Neither side of a crash can then cost the other an attempt. */
   async #isolate(suspect: Delivery, queue: ChunkedQueue): Promise<void> {
-    LEAVE.get(suspect)?.();
+    const isNeighbour = (each: Delivery): boolean =>
+      each !== suspect && each.chunk !== null && each.job.queue === suspect.job.queue;
+    const neighbours = this.#slots.all().filter(isNeighbour);
+    queue.isolated = suspect;
+    for (const each of neighbours) if (each.isStarting) each.stop(new Error(NEXT_TO_SUSPECT));
+    suspect.chunk?.stopWaitingFor(suspect);
+    await this.#requeueSuspects();
+    const isBusy = (): boolean =>
+      neighbours.some(({ state }) => state !== 'settled' && state !== 'abandoned');
+    while (isBusy() && (await sleep(ISOLATION_CHECK_MS, suspect.signal)));
+  }
+
+  /** A poll for a chunk returns all jobs of a crashed worker at once. They must be safely back before one of them runs. */
+  async #requeueSuspects(): Promise<void> {
     await this.#actions.restartFetching();
-    const others = this.#gatherings().filter((gathering) => gathering.queue === queue);
-    await Promise.all(others.map((gathering) => this.#requeue(gathering, NEXT_TO_SUSPECT)));
-    await queue.running.ended();
+    for (const each of this.#gatherings())
+      if (each.suspect !== undefined) void this.#requeue(each, NEXT_TO_SUSPECT);
+    void this.#requeues.track(this.#actions.requeueWaiting(NEXT_TO_SUSPECT, this.#isSuspect));
+    await this.#requeues.ended();
   }
 
   #addQueue(name: string): void {
-    this.#queues.set(name, new ChunkedQueue(limitsOf(this.#dependencies.connection.settings.limits, name)));
+    this.#queues.set(name, new ChunkedQueue(this.#dependencies.connection, name));
   }
 
   #gatherings(): readonly Gathering[] {
@@ -211,32 +244,33 @@ export class Chunks implements Feature {
   }
 
   #start(gathering: Gathering): void {
-    const { members, queue, handler } = gathering;
+    const { queue, handler, suspect } = gathering;
+    const members = suspect === undefined ? gathering.members : [suspect];
     const timeoutSeconds = members[0]?.definition?.timeoutSeconds ?? null;
     const chunk = new Chunk(members, { handler, timeoutSeconds, inOwnContext: this.#actions.inOwnContext });
     const now = performance.now();
-    let running = members.length;
-    let end: () => void;
-    void queue.running.track(new Promise<void>((resolve) => (end = resolve)));
-    const leave = (): void => void ((running -= 1) === 0 && end());
-    this.#remove(gathering);
+    if (suspect === undefined) this.#remove(gathering);
+    else void this.#requeue(gathering, NEXT_TO_SUSPECT, suspect);
+    queue.isolated = suspect ?? null;
     queue.isOverdue = false;
     for (const delivery of members) {
       delivery.chunk = chunk;
-      LEAVE.set(delivery, leave);
       delivery.takeSlot(now);
       void this.#actions.run(delivery).then(() => {
         chunk.stopWaitingFor(delivery);
-        if (queue.isolated !== delivery) return leave();
+        if (queue.isolated !== delivery) return;
         queue.isolated = null;
         this.#slots.wake();
       });
     }
   }
 
-  #requeue(gathering: Gathering, reason: string): Promise<unknown> {
+  #requeue(gathering: Gathering, reason: string, kept?: Delivery): Promise<unknown> {
     this.#remove(gathering);
-    return Promise.all(gathering.members.map((delivery) => this.#actions.requeue(delivery, reason)));
+    const leaving = gathering.members.filter((delivery) => delivery !== kept);
+    return this.#requeues.track(
+      Promise.all(leaving.map((delivery) => this.#actions.requeue(delivery, reason))),
+    );
   }
 
   #remove(gathering: Gathering): void {

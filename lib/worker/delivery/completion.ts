@@ -55,6 +55,8 @@ interface Context {
  * decides whether the job has succeeded, whatever the handler does (ADR 0049).
  */
 export class Completion {
+  /** The error of the last call that could not mark the job. */
+  refusal: Error | undefined;
   readonly #delivery: Completed;
   readonly #context: Context;
   readonly #ended = new AbortController();
@@ -89,10 +91,11 @@ export class Completion {
       this.#mustRequeue = outcome === 'contested';
       signal.throwIfAborted();
       if (outcome !== true) {
-        throw new LeaseLostException(
+        this.refusal = new LeaseLostException(
           `complete(): ${describeJob(job)} has lost its lease, is being cancelled or was already completed. Let this ` +
             'error roll the transaction back. If leases expire often, raise leaseSeconds.',
         );
+        throw this.refusal;
       }
     } finally {
       this.#callsInFlight -= 1;

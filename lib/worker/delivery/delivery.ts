@@ -328,10 +328,15 @@ export class Delivery implements HeldDelivery {
     return this.#abort.reason;
   }
 
+  /** Whether the error reports that this job was cancelled or has lost its lease. */
+  isInterruptedBy(error: Error): boolean {
+    return this.timeout === null && (error === this.abortReason || error === this.#completion?.refusal);
+  }
+
   /** It has a slot, and its handler is yet to be called. */
   get isStarting(): boolean {
     if (this.#state !== 'running') return this.#state === 'reserved';
-    return this.instance === null || this.chunk?.hasUncalledJobs === true;
+    return this.instance === null || this.chunk?.isWaiting(this) === true;
   }
 
   get isForcedToStop(): boolean {

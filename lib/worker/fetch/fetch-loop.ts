@@ -14,7 +14,7 @@ import type { FetchContext } from './source.js';
 import { Sources } from './sources.js';
 
 const RECONNECT_BACKOFF = { firstMs: 100, longestMs: 10_000, jitter: true };
-/** How long a pause waits for jobs that have a slot to reach their handlers, and how often it looks. */
+/** How long a change waits for jobs that have a slot to reach their handlers, and how often it looks. */
 const STARTING = { waitMs: 2_000, checkMs: 5 };
 
 const CHANGED = 'The worker was paused or resized, or stopped watching the queue, before the job started.';
@@ -86,7 +86,7 @@ export class FetchLoop {
     });
   }
 
-  /** Requeues the jobs that a change has left without a slot. Afterwards, no job starts from a queue that is not fetched. */
+  /** Requeues the jobs that a change has left without a slot. Afterwards, no job starts that the change forbids. */
   async releaseSurplus(): Promise<void> {
     const { connection, options, waiting, chunks, slots } = this.#context;
     const isDropped = (queue: string): boolean =>
@@ -94,9 +94,16 @@ export class FetchLoop {
     const holdsNone = !options.prefetch && connection.backend.capabilities.freeDeferral;
     for (const { name, lastWait } of this.#sources.known.values()) if (isDropped(name)) await lastWait;
     chunks.flush(isDropped);
-    await waiting.requeueQueues(CHANGED, (queue) => holdsNone || isDropped(queue));
+    const isSurplus = (queue: string): boolean => holdsNone || isDropped(queue);
+    await Promise.all([
+      waiting.requeue(CHANGED, ({ job }) => isSurplus(job.queue)),
+      chunks.requeueReady(CHANGED, isSurplus),
+    ]);
     slots.wake();
-    const starting = () => slots.all().filter((each) => each.isStarting && isDropped(each.job.queue));
+    const starting = () =>
+      slots
+        .all()
+        .filter((each) => each.isStarting && (isDropped(each.job.queue) || slots.isOverfull(each.job.queue)));
     const deadline = performance.now() + STARTING.waitMs;
     while (starting().length > 0 && performance.now() < deadline) await sleep(STARTING.checkMs);
     // A job in its middleware counts as running. That middleware may be the caller.

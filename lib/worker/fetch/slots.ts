@@ -78,9 +78,23 @@ export class Slots {
     return [...this.#held];
   }
 
-  /** Returns a queue whose own slots are all held by abandoned handlers. */
+  /** More jobs run than a lowered concurrency allows. */
+  isOverfull(queue: string): boolean {
+    return this.free < 0 || (this.#byQueue.get(queue)?.used ?? 0) > this.concurrencyOf(queue);
+  }
+
+  /** Abandoned handlers hold every slot that the watched queues could use. */
+  get areAllAbandoned(): boolean {
+    const { queues, concurrency, maxConcurrency = concurrency } = this.#options;
+    const all = this.#abandonedSlots();
+    return (
+      all.length >= maxConcurrency || all.filter((queue) => queues.includes(queue)).length >= concurrency
+    );
+  }
+
+  /** Returns a watched queue whose own slots are all held by abandoned handlers. */
   abandonedQueue(): string | undefined {
-    const queues = this.#abandonedSlots();
+    const queues = this.#abandonedSlots().filter((queue) => this.#options.queues.includes(queue));
     return queues.find(
       (queue) => queues.filter((each) => each === queue).length >= this.concurrencyOf(queue),
     );

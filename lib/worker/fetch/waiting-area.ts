@@ -146,7 +146,7 @@ export class WaitingArea {
   async resume(): Promise<void> {
     let suspects = 0;
     const { concurrency } = this.#options;
-    await this.#requeue(REDELIVERED, (each) => this.#isSuspect(each) && (suspects += 1) > concurrency);
+    await this.requeue(REDELIVERED, (each) => this.#isSuspect(each) && (suspects += 1) > concurrency);
     this.#isPaused = false;
     this.startWaiting();
   }
@@ -161,15 +161,7 @@ export class WaitingArea {
     this.startWaiting();
     if (this.#afterClose === 'start' && !this.#capabilities.freeDeferral) return;
     clearTimeout(this.#expiry);
-    void this.#requeue(STOPPED, () => true);
-  }
-
-  /** Requeues the jobs and chunks of the matching queues that wait for a slot. */
-  async requeueQueues(reason: string, matches: (queue: string) => boolean): Promise<void> {
-    await Promise.all([
-      this.#requeue(reason, ({ job }) => matches(job.queue)),
-      this.#chunks.requeueReady(reason, matches),
-    ]);
+    void this.requeue(STOPPED, () => true);
   }
 
   /** Until it has used up its attempts, a job that crashes its workers looks like any job that is retried. */
@@ -200,7 +192,7 @@ export class WaitingArea {
   /** Requeues the jobs that have waited too long, and sets one timer for the rest. */
   #expire(longestWaitMs: number): void {
     const arrivedBy = performance.now() - longestWaitMs;
-    void this.#requeue(WAITED_TOO_LONG, ({ startedAt }) => startedAt <= arrivedBy);
+    void this.requeue(WAITED_TOO_LONG, ({ startedAt }) => startedAt <= arrivedBy);
     const oldest = this.#waiting.reduce((first, { startedAt }) => Math.min(first, startedAt), Infinity);
     const again = (): void => {
       this.#expire(longestWaitMs);
@@ -209,7 +201,7 @@ export class WaitingArea {
     this.#expiry = oldest === Infinity ? undefined : setTimeout(again, Math.ceil(oldest - arrivedBy)).unref();
   }
 
-  #requeue(reason: string, matches: (delivery: Delivery) => boolean): Promise<unknown> {
+  requeue(reason: string, matches: (delivery: Delivery) => boolean): Promise<unknown> {
     const leaving: Delivery[] = [];
     const staying: Delivery[] = [];
     for (const delivery of this.#waiting) {
