@@ -1,10 +1,13 @@
-import { defineJob } from '@kinetis/nestjs-queue';
+import { defineJob, Job } from '@kinetis/nestjs-queue';
 
 /** One member of the batch. `text` looks like "Ada,ada@example.com". */
-export class ImportLine extends defineJob<{ line: number; text: string }>('ImportLine', {
-  queue: 'imports',
-  maxAttempts: 3,
-}) {}
+@Job({ queue: 'imports', maxAttempts: 3 })
+export class ImportLine {
+  constructor(
+    readonly line: number,
+    readonly text: string,
+  ) {}
+}
 
 /** The callback of the batch. It runs once, however the import ends. */
 export class SendImportSummary extends defineJob('SendImportSummary', { queue: 'mail', maxAttempts: 5 }) {}

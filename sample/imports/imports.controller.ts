@@ -33,8 +33,8 @@ export class ImportsController {
   async start(@Body() body?: { lines?: unknown }): Promise<{ batch: string }> {
     const lines = typeof body?.lines === 'string' ? body.lines.split(/\r?\n/) : [];
     const jobs = lines
-      .map((text, index) => new ImportLine({ line: index + 1, text }))
-      .filter(({ data }) => data.text.trim() !== '');
+      .map((text, index) => new ImportLine(index + 1, text))
+      .filter(({ text }) => text.trim() !== '');
     if (jobs.length === 0 || jobs.length > MAX_LINES)
       throw new BadRequestException(`Expected "lines" to have 1 to ${MAX_LINES} lines.`);
     const batch = await this.queue.batch(jobs, { name: BATCH_NAME, onFinish: new SendImportSummary() });

@@ -16,12 +16,12 @@ export class ImportsProcessor {
   ) {}
 
   @JobHandler(ImportLine)
-  async importLine({ data }: ImportLine, delivery: JobDelivery): Promise<void> {
+  async importLine({ line, text }: ImportLine, delivery: JobDelivery): Promise<void> {
     // The pause stands in for slow work, so that there is progress to watch.
     await setTimeout(100, undefined, { signal: delivery.signal });
-    const [name = '', email = ''] = data.text.split(',').map((cell) => cell.trim());
+    const [name = '', email = ''] = text.split(',').map((cell) => cell.trim());
     if (name === '' || !email.includes('@'))
-      throw new FailJobException(`Line ${data.line} needs a name, a comma and an email address.`);
+      throw new FailJobException(`Line ${line} needs a name, a comma and an email address.`);
     await this.orm.em.transactional(async (transaction) => {
       await transaction.insert(Registration, { name, email, registeredAt: new Date() });
       // The row and the job's success commit together, so a crash cannot import a line twice.
