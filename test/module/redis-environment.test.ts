@@ -27,7 +27,8 @@ import { keysOf, plainClient } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
 import { Eavesdropper } from '../security/support/eavesdropper.js';
 import { Journal, Note } from './support/jobs.js';
-import { LogLines, start } from './support/run.js';
+import { LogLines } from '../support/log-lines.js';
+import { start } from './support/run.js';
 import { mentions } from '../support/mentions.js';
 
 beforeEach(() => {

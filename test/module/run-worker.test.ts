@@ -21,7 +21,8 @@ import { Queue } from '../../lib/api/index.js';
 import { eventually, waitFor } from '../support/eventually.js';
 import { withTimersStopped } from '../support/time.js';
 import { Gate, Journal, Mail, Note, Slow } from './support/jobs.js';
-import { LogLines, type Run, start } from './support/run.js';
+import { LogLines } from '../support/log-lines.js';
+import { type Run, start } from './support/run.js';
 import { mentions } from '../support/mentions.js';
 
 @Injectable()

@@ -19,7 +19,7 @@ import {
 } from '../../lib/index.js';
 import { Queue, QueueAdmin } from '../../lib/api/index.js';
 import { TelemetryFixture } from '../telemetry/support/telemetry-fixture.js';
-import { LogLines } from '../module/support/run.js';
+import { LogLines } from '../support/log-lines.js';
 import { waitFor } from '../support/eventually.js';
 import { everythingIn, spellingsOf } from './support/said.js';
 import { testedStores, type TestStore } from './support/stores.js';

@@ -1,29 +1,6 @@
-import type { INestApplicationContext, LoggerService } from '@nestjs/common';
+import type { INestApplicationContext } from '@nestjs/common';
 import { runWorker } from '../../../lib/index.js';
-
-/** Keeps what a worker process logs. */
-export class LogLines implements LoggerService {
-  readonly lines: { level: string; message: unknown }[] = [];
-  readonly log = (message: unknown): void => this.#keep('log', message);
-  readonly warn = (message: unknown): void => this.#keep('warn', message);
-  readonly error = (message: unknown): void => this.#keep('error', message);
-  readonly debug = (message: unknown): void => this.#keep('debug', message);
-  readonly verbose = (message: unknown): void => this.#keep('verbose', message);
-  readonly fatal = (message: unknown): void => this.#keep('fatal', message);
-
-  /** The objects that the worker logged for one event. */
-  event(name: string): Record<string, unknown>[] {
-    return this.lines.flatMap(({ message }) =>
-      typeof message === 'object' && message !== null && 'event' in message && message.event === name
-        ? [message as Record<string, unknown>]
-        : [],
-    );
-  }
-
-  #keep(level: string, message: unknown): void {
-    this.lines.push({ level, message });
-  }
-}
+import { LogLines } from '../../support/log-lines.js';
 
 export interface Run {
   readonly ended: Promise<number>;

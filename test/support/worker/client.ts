@@ -6,7 +6,7 @@ import {
   type QueueBackend,
   type StateStoreBackend,
 } from '../../../lib/index.js';
-import { LogLines } from '../../module/support/run.js';
+import { LogLines } from '../log-lines.js';
 import { deferred } from '../eventually.js';
 import { type FeatureFixtureOptions, type Servers, wrap } from '../feature-fixture.js';
 
