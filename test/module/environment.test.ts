@@ -209,9 +209,10 @@ describe('the report on the environment', () => {
       .compile();
     await app.init();
     await app.close();
-    expect(warn.mock.calls.map(([message]) => message)).toEqual([
-      expect.stringContaining('QUEUE_CONCURENCY'),
-    ]);
+    // Nest 10 adds a warning of its own when the machine is slow.
+    expect(
+      warn.mock.calls.map(([message]) => message).filter((message) => !message.includes('to serialize')),
+    ).toEqual([expect.stringContaining('QUEUE_CONCURENCY')]);
   });
 
   test("a platform's variables are ignored", () => {
