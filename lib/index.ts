@@ -114,6 +114,22 @@ export type {
   TrackedJob,
   TrackedJobState,
 } from './features/tracking/index.js';
+export type {
+  JobAttempt,
+  JobDetails,
+  JobEventsOptions,
+  JobLog,
+  JobOutcomeEvent,
+} from './features/tracking/index.js';
+export type {
+  MetricsOptions,
+  MetricsPoint,
+  OutcomeCounts,
+  Percentiles,
+  QueueMetrics,
+  RunningJobInfo,
+  WorkerInfo,
+} from './features/monitoring/index.js';
 export type { FoundJob } from './features/keys/index.js';
 export type { ResultOptions, WatchOptions } from './state/index.js';
 export type {

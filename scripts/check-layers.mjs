@@ -22,6 +22,7 @@ const LAYERS = {
   queue: ['contract', 'jobs', 'state'],
   worker: ['contract', 'jobs', 'state', 'queue', 'events', ...NEST],
   'features/limits': FEATURE,
+  'features/monitoring': FEATURE,
   'features/outbox': FEATURE,
   'features/tracking': FEATURE,
   'features/batches': [...FEATURE, 'features/tracking'],

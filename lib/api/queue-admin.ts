@@ -17,7 +17,21 @@ import {
 import { Batches, BatchList } from '../features/batches/index.js';
 import { Keys } from '../features/keys/index.js';
 import { Limits } from '../features/limits/index.js';
-import { JobHistory, Tracker, trackingFailedJobs, trackingRemovals } from '../features/tracking/index.js';
+import {
+  type MetricsOptions,
+  Monitoring,
+  type QueueMetrics,
+  type WorkerInfo,
+} from '../features/monitoring/index.js';
+import {
+  jobEvents,
+  type JobEventsOptions,
+  JobHistory,
+  type JobOutcomeEvent,
+  Tracker,
+  trackingFailedJobs,
+  trackingRemovals,
+} from '../features/tracking/index.js';
 import { oneOf } from '../internal/options.js';
 import { deletionOptions, type QueueConnection, timeAgo } from '../queue/index.js';
 import type { Queue } from './queue.js';
@@ -39,6 +53,30 @@ export class QueueAdmin {
       const operations = 'keep failed jobs, browse jobs or pause queues';
       throw this.#unsupported('QueueAdmin', operations, backend.whyNot?.failedJobs);
     }
+  }
+
+  /** Lists the workers that have `monitoring`, oldest first. Throws `QueueConfigurationException` if it is off. */
+  workers(): Promise<WorkerInfo[]> {
+    return this.#connection.feature(Monitoring).workers();
+  }
+
+  /** Returns the throughput, failures, waits and run times of a queue. Throws `QueueConfigurationException` without `monitoring`. */
+  metrics(queue: string, options: MetricsOptions = {}): Promise<QueueMetrics> {
+    return this.#connection.feature(Monitoring).metrics(queue, options);
+  }
+
+  /** Deletes what `metrics()` returns for a queue. */
+  clearMetrics(queue: string): Promise<void> {
+    return this.#connection.feature(Monitoring).clear(queue);
+  }
+
+  /**
+   * Streams the outcomes of tracked jobs, at least once and in no particular order. It continues after an outage of the state
+   * store, and ends when the signal aborts or the connection closes.
+   */
+  events(options: JobEventsOptions): AsyncGenerator<JobOutcomeEvent, void, undefined> {
+    this.#connection.state('events()');
+    return jobEvents(this.#tracker.records, options);
   }
 
   /** The jobs that failed permanently. */

@@ -106,6 +106,7 @@ function decodeBody(body: Fields, version: number): JobBody {
       decodeStep(step, `body.chain[${index}]`, version),
     ),
   };
+  if (Number.isSafeInteger(body['readyAt'])) Object.assign(plain, { readyAt: body['readyAt'] });
   // Another producer may use the names of the remaining fields on a job of version 1.
   if (version < FEATURES_VERSION) return withFeatures(plain, body, 'body');
   const decoded = {
@@ -145,8 +146,9 @@ function decodeTracking(fields: Fields, at: string): { readonly track: Tracking 
   if (fields['track'] === undefined) return undefined;
   const track = record(fields['track'], `${at}.track`);
   if (track['isTemporary'] === true) return { track: { isTemporary: true } };
-  if (track['retentionSeconds'] === undefined) return { track: {} };
-  return { track: { retentionSeconds: positive(track, 'retentionSeconds', `${at}.track`) } };
+  const kept = track['args'] === true ? { args: true } : {};
+  if (track['retentionSeconds'] === undefined) return { track: kept };
+  return { track: { ...kept, retentionSeconds: positive(track, 'retentionSeconds', `${at}.track`) } };
 }
 
 function decodeGroup({ group }: Fields, at: string): { readonly group: string } | undefined {

@@ -116,6 +116,8 @@ export interface StoredResult {
 export interface Tracking {
   /** How long the status is kept after the job has finished. Defaults to the connection's `history.maxAgeSeconds`. */
   readonly retentionSeconds?: number | undefined;
+  /** The history keeps the job's arguments. */
+  readonly args?: boolean | undefined;
   /** The application did not ask for tracking. The status only serves the job's key, and has no result. */
   readonly isTemporary?: true | undefined;
 }
@@ -198,6 +200,8 @@ export interface JobBody extends StoredArguments, SharedFeatures {
   readonly schedule?: { readonly name: string; readonly at: number } | undefined;
   /** When the job becomes ready, in milliseconds since 1970 by the producer's clock. It is absent unless the job expires. */
   readonly dueAt?: number | undefined;
+  /** Like `dueAt`, for any job that is not ready at its push. It is only used to measure waits, so a worker may ignore it. */
+  readonly readyAt?: number | undefined;
   /** The attempt that committed `delivery.complete()`, and its result. The handler of such a job must not run again. */
   readonly completed?: ({ readonly attempts: number } & StoredResult) | undefined;
 }

@@ -21,6 +21,10 @@ export interface FeatureOptions {
   readonly outbox?: string | undefined;
   /** Tracks every job of this connection, unless the job or the push sets `track: false`. Defaults to false. */
   readonly track?: boolean;
+  /** Workers record themselves and a week of metrics in the state store. Nothing is written per job. Defaults to false. */
+  readonly monitoring?: boolean;
+  /** The version that the list of workers shows, such as a commit. Defaults to that of package.json in the working directory. */
+  readonly appVersion?: string | undefined;
   /** How long the status of a finished job is kept. The first limit that is reached applies. */
   readonly history?: HistoryOptions;
   /** Concurrency and rate limits by queue name. They hold across all workers. RabbitMQ and SQS need a `stateStore` for them. */
@@ -42,10 +46,20 @@ export interface HistoryOptions {
   readonly queues?: Readonly<Record<string, Omit<HistoryOptions, 'queues'>>>;
 }
 
-/** Whether a job is tracked. An object turns tracking on, and sets how many seconds the finished job's status is kept. */
-export type TrackOption = boolean | { readonly retentionSeconds?: number };
+/** Whether a job is tracked. An object turns tracking on. */
+export type TrackOption =
+  | boolean
+  | {
+      /** How many seconds the finished job's status is kept. */
+      readonly retentionSeconds?: number;
+      /** Keeps the job's arguments with its status, up to 256 KiB. Defaults to false. */
+      readonly args?: boolean;
+    };
 
-const TRACK_SETTINGS = strictOptions({ retentionSeconds: v.optional(POSITIVE_SECONDS) });
+const TRACK_SETTINGS = strictOptions({
+  retentionSeconds: v.optional(POSITIVE_SECONDS),
+  args: v.optional(BOOLEAN),
+});
 const TRACK_FLAG = must('true, false or an object such as { retentionSeconds: 3600 }', v.boolean());
 
 export const TRACK = v.lazy((input) =>
@@ -60,6 +74,8 @@ export const FEATURE_OPTIONS = {
   ),
   outbox: v.optional(must('the name of a SQL connection', v.custom<string>(isName))),
   track: v.optional(BOOLEAN, false),
+  monitoring: v.optional(BOOLEAN, false),
+  appVersion: v.optional(must('a string of at most 100 characters', v.pipe(v.string(), v.maxLength(100)))),
   history: v.optional(
     v.object({
       maxAgeSeconds: v.optional(POSITIVE_SECONDS, 24 * 3_600),

@@ -28,6 +28,8 @@ export interface JobDeliveryFields {
   complete?(options: CompleteOptions): Promise<void>;
   /** Stores the progress of a tracked job. */
   readonly onProgress?: ((value: unknown) => Promise<void>) | undefined;
+  /** Adds a line to the log of a tracked job. */
+  onLog?(line: string): void;
   /** Reads the results of the dependencies of a job in a flow. */
   readonly readResults?: (() => Promise<object>) | undefined;
   /** Pauses a group of the job's queue, or the whole queue if `group` is null. `call` begins an error message. */
@@ -184,6 +186,18 @@ export class JobDelivery {
       await this.#fields.onProgress?.(value);
     } catch (error) {
       this.#warn('job.progress-dropped', 'progress()', error);
+    }
+  }
+
+  /**
+   * Adds a line to the log of a tracked job, which `job show` and the dashboard display. The last 200 lines are kept, up to
+   * 16 KiB, with sensitive arguments redacted. It does not wait for the state store, and never throws.
+   */
+  log(line: string): void {
+    try {
+      this.#fields.onLog?.(line);
+    } catch (error) {
+      this.#warn('job.call-failed', 'log()', error);
     }
   }
 

@@ -200,8 +200,17 @@ export function readConnection(variables: Variables, reader: EnvironmentReader, 
 
 /** Only the history limits are inherited. A store that suits one connection may be impossible for another. */
 function readFeatures(variables: Variables): FeatureOptions {
-  const { stateStore, outbox, track, limits, uniqueKeyExpirySeconds, historyMaxAgeSeconds, historyMaxCount } =
-    CONNECTION_OPTIONS;
+  const {
+    stateStore,
+    outbox,
+    track,
+    monitoring,
+    appVersion,
+    limits,
+    uniqueKeyExpirySeconds,
+    historyMaxAgeSeconds,
+    historyMaxCount,
+  } = CONNECTION_OPTIONS;
   const maxAgeSeconds = readInherited(variables, historyMaxAgeSeconds);
   const maxCount = readInherited(variables, historyMaxCount);
   const history = {
@@ -209,7 +218,15 @@ function readFeatures(variables: Variables): FeatureOptions {
     ...(maxCount !== undefined && { maxCount }),
   };
   return {
-    ...variables.readAll({ stateStore, outbox, track, limits, uniqueKeyExpirySeconds }),
+    ...variables.readAll({
+      stateStore,
+      outbox,
+      track,
+      monitoring,
+      appVersion,
+      limits,
+      uniqueKeyExpirySeconds,
+    }),
     ...(Object.keys(history).length > 0 && { history }),
   };
 }

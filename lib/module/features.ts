@@ -2,6 +2,7 @@ import { admitMembers, Batches, recordMembers } from '../features/batches/index.
 import { Debouncer } from '../features/debounce/index.js';
 import { Keys } from '../features/keys/index.js';
 import { Limits } from '../features/limits/index.js';
+import { Monitoring } from '../features/monitoring/index.js';
 import { linkOutbox, relayOutbox } from '../features/outbox/index.js';
 import { Scheduler } from '../features/schedules/index.js';
 import { confirmClaims, Tracker, warnOfBlockedSlots } from '../features/tracking/index.js';
@@ -14,6 +15,8 @@ export function allFeatures(connection: QueueConnection): WorkerFeature[] {
   return [
     // A job that waits for a limit is not running yet, so it takes no claim.
     new Limits(connection),
+    // A run time ends before the writes of the later features.
+    new Monitoring(connection),
     // Tracking has the last word on the outcome of a member, so it comes between the two halves of batches.
     admitMembers(connection),
     tracker,

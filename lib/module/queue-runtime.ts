@@ -94,7 +94,14 @@ export abstract class QueueRuntime<Settings extends RuntimeSettings = RuntimeSet
 
   connectionOptions(name: string, backend: QueueBackend): QueueConnectionOptions {
     const { captureMetadata, telemetry } = this.settings;
-    return { name, backend, reporter: this.reporter, captureMetadata, telemetry };
+    return {
+      name,
+      backend,
+      reporter: this.reporter,
+      captureMetadata,
+      telemetry,
+      registry: () => this.jobs.registry,
+    };
   }
 
   protected assertConnection({ name, connection }: JobDefinition): void {

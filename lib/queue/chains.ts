@@ -1,4 +1,9 @@
-import { encodeEnvelope, InvalidQueueArgumentException, type QueuedJob } from '../contract/index.js';
+import {
+  encodeEnvelope,
+  InvalidQueueArgumentException,
+  type QueuedJob,
+  readyAfter,
+} from '../contract/index.js';
 import { asError } from './failure-of.js';
 import type { Feature, FollowUps, HeldDelivery, Verdict } from './feature.js';
 import { type CheckedPush, encodePush, type PushRequest } from './prepare-push.js';
@@ -62,7 +67,15 @@ export class Chains implements Feature {
     const metadata = { ...job.metadata, ...carrierOf(spans.shared), ...own };
     const dueAt = step.expiresInSeconds && Math.ceil(this.#now() + delaySeconds * 1_000);
     const envelope = encodeEnvelope(
-      { id, pushedAt: new Date().toISOString(), ...fields, metadata, chain, dueAt },
+      {
+        id,
+        pushedAt: new Date().toISOString(),
+        ...fields,
+        metadata,
+        chain,
+        dueAt,
+        readyAt: readyAfter(delaySeconds),
+      },
       { leaseSeconds, priority, uniqueKey: null },
     );
     let hasEnded = false;

@@ -80,7 +80,7 @@ function spellingsOf(secrets: readonly string[]): readonly string[] {
 }
 
 /** Databases reject NUL and lone surrogates, and recording a failure must never fail because of its text. */
-function storable(text: string, maxLength: number): string {
+export function storable(text: string, maxLength: number): string {
   return shorten(shorten(text, maxLength).replaceAll('\0', '\\0'), maxLength).toWellFormed();
 }
 

@@ -52,8 +52,9 @@ export interface Feature {
    * timeout has not started. A returned verdict skips the job's code and the remaining `beforeRun` hooks.
    */
   beforeRun?(delivery: HeldDelivery): Awaitable<Verdict | undefined>;
-  /** These three answer the methods of `JobDelivery`. The first feature that has the hook is called. */
+  /** These four answer the methods of `JobDelivery`. The first feature that has the hook is called. */
   onProgress?(delivery: HeldDelivery, value: unknown): Promise<void> | undefined;
+  onLog?(delivery: HeldDelivery, line: string): void;
   readResults?(delivery: HeldDelivery): Promise<object> | undefined;
   pauseFor?(call: string, queue: string, group: string | null, seconds: number): Promise<void>;
   /**

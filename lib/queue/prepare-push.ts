@@ -13,6 +13,7 @@ import {
   nowOn,
   type PushSpan,
   type QueueBackend,
+  readyAfter,
   type Tracking,
   UnserializableJobException,
 } from '../contract/index.js';
@@ -241,6 +242,7 @@ export function encodePush(
       backoff: push.options.backoff,
       expiresInSeconds: push.expiresInSeconds,
       dueAt: push.dueAt,
+      readyAt: readyAfter(push.delaySeconds),
     },
     { leaseSeconds: definition.leaseSeconds, priority: push.priority, uniqueKey: push.uniqueKey },
   );

@@ -30,6 +30,7 @@ import {
   type WaitOptions,
 } from '../contract/index.js';
 import { parseOptions } from '../internal/options.js';
+import type { JobRegistry } from '../jobs/index.js';
 import { StateClient } from '../state/state-client.js';
 import { Timers } from '../state/timers.js';
 import { Chains } from './chains.js';
@@ -60,6 +61,8 @@ export interface QueueConnectionOptions {
   readonly reporter: QueueReporter;
   readonly captureMetadata?: CaptureMetadata | undefined;
   readonly telemetry?: QueueTelemetry | undefined;
+  /** Returns the application's job classes. The CLI has none. */
+  readonly registry?: () => JobRegistry;
   /** Creates the features, in the order of their hooks. They cannot call `feature()` yet. */
   readonly features?: (connection: QueueConnection) => readonly Feature[];
 }
@@ -75,6 +78,7 @@ export class QueueConnection implements ObservedConnection {
   readonly settings: FeatureSettings;
   readonly timers: Timers;
   readonly reporter: QueueReporter;
+  readonly registry: QueueConnectionOptions['registry'];
   /** Set before anything is pushed. */
   staging: Staging | null = null;
   /** Set while the features are created. */
@@ -90,6 +94,7 @@ export class QueueConnection implements ObservedConnection {
     this.name = name;
     this.backend = backend;
     this.reporter = reporter;
+    this.registry = options.registry;
     this.timers = new Timers(name, () => this.state('A timer'));
     this.settings = parseOptions(
       `connections.${name}: featureOptions`,

@@ -94,7 +94,7 @@ function withinLimit(value: WireValue, limit: number): WireValue {
 }
 
 /** Turns a copy that the codec has checked into JSON data, with `[redacted]` in place of each secret. */
-function displayed(value: unknown, redact: Redact): WireValue {
+export function displayed(value: unknown, redact: Redact): WireValue {
   if (typeof value === 'string' || typeof value === 'bigint') return redact(String(value));
   if (typeof value !== 'object' || value === null) return value as WireValue;
   if (Array.isArray(value)) return value.map((each: unknown) => displayed(each, redact));

@@ -40,10 +40,11 @@ export function newJobOf({ queue, header, body, delaySeconds = 0 }: JobTemplate)
   return { id: body.id, queue, header, body: JSON.stringify(body), delaySeconds, group: body.group };
 }
 
-/** Returns a job with the due time from which its expiry counts, or without one. A job that has no expiry stays as it is. */
+/** Returns a job with the due time from which its wait and its expiry count, or without one. */
 export function dueAtTime(template: JobTemplate, at: number | null): JobTemplate {
-  if (template.body.expiresInSeconds === undefined) return template;
-  return { ...template, body: { ...template.body, dueAt: at === null ? undefined : Math.ceil(at) } };
+  const readyAt = at === null ? undefined : Math.ceil(at);
+  const dueAt = template.body.expiresInSeconds === undefined ? undefined : readyAt;
+  return { ...template, body: { ...template.body, dueAt, readyAt } };
 }
 
 /** Whether the push must be repeated. Any other job was stored, was a duplicate, or has ended as failed. */

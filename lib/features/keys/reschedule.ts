@@ -1,6 +1,6 @@
 import { nowOn, QueueNotAdministrableException } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
-import { staysPending, TIMER_LEASE_MS } from '../../state/index.js';
+import { dueAtTime, staysPending, TIMER_LEASE_MS } from '../../state/index.js';
 import { type JobRecord, stateIn } from '../tracking/index.js';
 import { redeliveryTime } from './holders.js';
 import { idOf, keyIdOf, type KeyState, type SentJob } from './key-record.js';
@@ -27,10 +27,7 @@ export async function rescheduleInRecord(
       if (!state || !next || !isMoved) return undefined;
       const { template } = next;
       const delayMs = Math.ceil(delaySeconds * 1_000);
-      const body =
-        template.body.dueAt === undefined
-          ? template.body
-          : { ...template.body, dueAt: nowOn(parts.connection.backend) + delayMs };
+      const { body } = dueAtTime(template, nowOn(parts.connection.backend) + delayMs);
       const moved = { ...next, template: { ...template, body, delaySeconds }, dueAt: now + delayMs };
       return { ...state, next: moved, checkAt: Math.min(state.checkAt, now + TIMER_LEASE_MS) };
     });

@@ -10,6 +10,7 @@ import { randomText } from '../../internal/random.js';
 import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, type Redact, redactor, storedProgress } from '../../queue/index.js';
 import { NEW_VERSION, POLL_MS, type RecordChange, type RecordWatcher } from '../../state/index.js';
+import { failuresAfter, LogTail, STALLED } from './job-details.js';
 import { cancelled, claimLeftMs, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
 import type { JobRecords } from './job-records.js';
 import { repeatedFailure } from './recorded-failure.js';
@@ -24,6 +25,7 @@ const RENEW_AFTER = 1 / 3;
 const PROGRESS_WAIT_MS = 1_000;
 
 export interface ClaimOptions {
+  readonly worker: string;
   readonly renews: boolean;
   readonly capabilities: Capabilities;
   onError(delivery: HeldDelivery, error: unknown): void;
@@ -46,6 +48,7 @@ export class Claim implements RecordWatcher<StatusView> {
   /** The record that this run wrote when it took the claim. */
   #taken: JobRecord | null = null;
   #progress: WireValue | undefined;
+  #log: LogTail | undefined;
   #redact: Redact | undefined;
   #isProgressStored = true;
   #isWriting = false;
@@ -96,6 +99,9 @@ export class Claim implements RecordWatcher<StatusView> {
         error: found?.state === 'failed' ? undefined : found?.error,
         run: this.#run,
         claimMs: this.lengthMs,
+        worker: (completed && found?.worker) ?? this.#options.worker,
+        failures: found?.state === 'running' && !completed ? failuresAfter(found, STALLED) : found?.failures,
+        log: found?.log,
       };
     });
     if (!this.owns(record) || record?.state !== 'running') return record;
@@ -119,12 +125,21 @@ export class Claim implements RecordWatcher<StatusView> {
    */
   async progress(value: unknown): Promise<void> {
     if (this.#hasEnded) return;
-    const { job, definition } = this.#delivery;
-    this.#redact ??= redactor(secretsOf(definition, job.args));
-    this.#progress = storedProgress(job.class, value, this.#redact);
+    this.#progress = storedProgress(this.job.class, value, this.#redactor());
     this.#isProgressStored = false;
     if (this.#isWriting || this.#isFailing || performance.now() - this.#wroteAt < POLL_MS) return;
     await endsWithin(PROGRESS_WAIT_MS, this.#renew());
+  }
+
+  /** The next poll or the end of the run stores the line. */
+  log(line: string): void {
+    if (this.#hasEnded) return;
+    (this.#log ??= new LogTail(this.#taken?.log)).add(this.#delivery.job.attempts, this.#redactor()(line));
+    this.#isProgressStored = false;
+  }
+
+  #redactor(): Redact {
+    return (this.#redact ??= redactor(secretsOf(this.#delivery.definition, this.job.args)));
   }
 
   onView(view: StatusView): void {
@@ -176,7 +191,7 @@ export class Claim implements RecordWatcher<StatusView> {
       await this.#update((stored) => (this.#hasEnded ? undefined : this.#held(stored)));
       this.#isFailing = false;
     } catch (error) {
-      this.#isProgressStored = this.#progress === undefined;
+      this.#isProgressStored = this.#progress === undefined && this.#log === undefined;
       if (!this.#isFailing && !this.#hasEnded) this.#options.onError(this.#delivery, error);
       this.#isFailing = true;
     }
@@ -188,8 +203,9 @@ export class Claim implements RecordWatcher<StatusView> {
   #held(stored: JobRecord | null): JobRecord | undefined {
     const record = stored ?? this.#taken;
     if (record === null || !this.owns(record)) return undefined;
-    if (record.state === 'running') return { ...record, progress: this.#progress };
-    return record.state === 'cancelled' ? { ...record, claimMs: this.lengthMs } : undefined;
+    const log = this.#log?.stored() ?? record.log;
+    if (record.state === 'running') return { ...record, progress: this.#progress, log };
+    return record.state === 'cancelled' ? { ...record, claimMs: this.lengthMs, log } : undefined;
   }
 
   async #update(change: RecordChange<JobRecord>): Promise<JobRecord | null> {

@@ -1,5 +1,7 @@
 export * from './blocked-slots.js';
 export * from './confirm-claims.js';
+export * from './job-details.js';
+export * from './job-events.js';
 export * from './job-history.js';
 export * from './job-record.js';
 export * from './job-records.js';

@@ -1,8 +1,9 @@
 import * as v from 'valibot';
 import { NAME, parseArgument } from '../../contract/index.js';
-import { type EntriesOf, oneOf } from '../../internal/options.js';
+import { BOOLEAN, type EntriesOf, oneOf } from '../../internal/options.js';
 import { deletionOptions, timeAgo } from '../../queue/index.js';
 import { assertWritten, PAGE } from '../../state/index.js';
+import { detailsOf, type JobDetails } from './job-details.js';
 import {
   claimLeftMs,
   FINISHED_STATES,
@@ -17,6 +18,8 @@ export interface HistoryListOptions {
   readonly queue: string;
   /** Defaults to `succeeded`. */
   readonly state?: FinishedJobState;
+  /** Adds the fields of `JobDetails` to each job. Defaults to false. */
+  readonly details?: boolean;
   /** The size of a page. Defaults to 50. */
   readonly limit?: number;
   /** The cursor of the previous page. */
@@ -26,6 +29,7 @@ export interface HistoryListOptions {
 const LIST_OPTIONS = v.object({
   queue: NAME,
   state: v.optional(oneOf(...FINISHED_STATES), 'succeeded'),
+  details: v.optional(BOOLEAN, false),
   ...PAGE,
 } satisfies EntriesOf<HistoryListOptions>);
 
@@ -54,12 +58,16 @@ export class JobHistory {
   }
 
   /** Returns a page, newest first. `cursor` is null on the last page, and an earlier page may be short. */
-  async list(
-    options: HistoryListOptions,
-  ): Promise<{ readonly jobs: readonly JobStatus[]; readonly cursor: string | null }> {
-    const { queue, state, limit, cursor } = parseArgument('history.list()', LIST_OPTIONS, options);
+  async list(options: HistoryListOptions): Promise<{
+    readonly jobs: readonly (JobStatus & Partial<JobDetails>)[];
+    readonly cursor: string | null;
+  }> {
+    const { queue, state, limit, cursor, details } = parseArgument('history.list()', LIST_OPTIONS, options);
     const page = await this.#records.list(this.#records.groupOf(queue, state), limit, cursor);
-    return { jobs: page.views.flatMap((view) => statusOf(view.id, view) ?? []), cursor: page.cursor };
+    return {
+      jobs: page.views.flatMap((view) => (details ? detailsOf : statusOf)(view.id, view) ?? []),
+      cursor: page.cursor,
+    };
   }
 
   /** Returns the number of jobs in each state. An expired job may count until a worker removes it. */

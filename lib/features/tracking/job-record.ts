@@ -1,4 +1,11 @@
-import type { ChainStep, JobBody, StoredResult, Tracking, WireValue } from '../../contract/index.js';
+import type {
+  ChainStep,
+  JobBody,
+  StoredResult,
+  Tracking,
+  WireObject,
+  WireValue,
+} from '../../contract/index.js';
 import { isAhead, type RecordView } from '../../state/index.js';
 import type { FailedDelivery } from './recorded-failure.js';
 
@@ -10,6 +17,9 @@ export type TrackedJobState = 'waiting' | 'running' | FinishedJobState;
 
 /** How long `forget()` may take, after it has marked the later steps of a chain. */
 const FORGET_MS = 60_000;
+
+/** Every poll of a running job reads its record, so larger metadata is left out. */
+const MAX_METADATA_LENGTH = 4_096;
 
 export const FINISHED_STATES = ['succeeded', 'failed', 'cancelled'] as const;
 
@@ -43,7 +53,8 @@ export interface JobStatus<Result = unknown> {
 }
 
 /** The stored form of a status, as JSON. Times are milliseconds since 1970. */
-export interface JobRecord extends Tracking, StoredResult {
+export interface JobRecord
+  extends Omit<Tracking, 'args'>, StoredResult, Partial<Pick<JobBody, 'group' | 'batch' | 'schedule'>> {
   readonly state: TrackedJobState;
   readonly name: string;
   readonly queue: string;
@@ -71,6 +82,21 @@ export interface JobRecord extends Tracking, StoredResult {
   readonly debounceKey?: string | undefined;
   /** The hash of the job's unique key, while the record of that key may know the job. */
   readonly uniqueKey?: string | undefined;
+  // The remaining fields are only for display. A worker of 0.2.0 erases them.
+  /** The worker of the latest attempt, unless that attempt is in `failures`. */
+  readonly worker?: string | undefined;
+  readonly failures?: readonly StoredAttempt[] | undefined;
+  readonly log?: StoredLog | undefined;
+  readonly metadata?: JobBody['metadata'] | undefined;
+  /** They are exact, and are written when the job ends. */
+  readonly args?: WireObject | undefined;
+}
+
+export type StoredAttempt = Pick<JobRecord, 'attempts' | 'worker' | 'startedAt' | 'finishedAt' | 'error'>;
+
+export interface StoredLog {
+  readonly lines: readonly (readonly [at: number, attempt: number, text: string])[];
+  readonly dropped: number;
 }
 
 export type StatusView = RecordView<JobRecord>;
@@ -119,7 +145,8 @@ export function cancelled(record: JobRecord, view: StatusView): JobRecord {
 
 /** It has every field, because a spread that adds a field is many times slower than one that replaces it. */
 export function waitingRecord(
-  job: Pick<JobBody, 'class' | 'pushedAt' | 'track' | 'debounce' | 'key'>,
+  job: Pick<JobBody, 'class' | 'pushedAt' | 'track' | 'debounce' | 'key' | 'group' | 'batch' | 'schedule'> &
+    Pick<JobRecord, 'metadata'>,
   queue: string,
   delaySeconds = 0,
 ): JobRecord {
@@ -143,13 +170,28 @@ export function waitingRecord(
     debounceKey: job.debounce?.key,
     uniqueKey: job.key,
     isTemporary: job.track?.isTemporary,
+    group: job.group,
+    batch: job.batch,
+    schedule: job.schedule,
+    metadata: job.metadata && keptMetadata(job.metadata),
+    worker: undefined,
+    failures: undefined,
+    log: undefined,
+    args: undefined,
   };
+}
+
+function keptMetadata(metadata: JobBody['metadata']): JobRecord['metadata'] {
+  let length = 0;
+  for (const key in metadata) length += key.length + (metadata[key]?.length ?? 0);
+  return length > 0 && length <= MAX_METADATA_LENGTH ? metadata : undefined;
 }
 
 /** Returns the tracked ones of jobs that run one after another. Each waits for the delays of those before it too. */
 export function recordsOfSteps(
   steps: readonly (Pick<ChainStep, 'id' | 'class' | 'queue' | 'delaySeconds' | 'track'> &
-    Pick<JobBody, 'key'>)[],
+    Pick<JobBody, 'key' | 'group'> &
+    Pick<JobRecord, 'metadata'>)[],
   pushedAt: string,
 ): NewRecord[] {
   let delaySeconds = 0;

@@ -2,13 +2,14 @@ import * as v from 'valibot';
 import type { FeatureSettings, JobBody } from '../../contract/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { type RecordChange, Records, type Storage } from '../../state/index.js';
+import { keptArgs } from './job-details.js';
 import {
   finished,
-  type FinishedJobState,
   isFinished,
   type JobRecord,
   recordsOfSteps,
   stateIn,
+  type TrackedJobState,
   withClaimLeft,
 } from './job-record.js';
 
@@ -25,6 +26,8 @@ const SCHEMA = v.object({ state: v.string(), attempts: v.pipe(v.number(), v.inte
 export class JobRecords extends Records<JobRecord> {
   readonly #history: FeatureSettings['history'];
   readonly #connection: string;
+  /** A broker cannot list its jobs. Elsewhere a second list would only slow each write down. */
+  readonly #listsUnfinished: boolean;
 
   constructor(connection: QueueConnection) {
     // Job ids are unique everywhere, so connections that share a store share this kind. A moved job keeps its status.
@@ -37,14 +40,17 @@ export class JobRecords extends Records<JobRecord> {
       },
       storage: (record) => this.#storageOf(record),
     });
+    this.#listsUnfinished = !connection.backend.capabilities.browse;
     this.#history = connection.settings.history;
     this.#connection = connection.name;
   }
 
   /** Call when a cancelled job has left its queue. Its retention starts now. */
-  async dequeued(id: string): Promise<void> {
+  async dequeued(id: string, body?: JobBody): Promise<void> {
     await this.update(id, (record, view) =>
-      record?.isQueued ? { ...withClaimLeft(record, view), isQueued: undefined } : undefined,
+      record?.isQueued
+        ? { ...withClaimLeft(record, view), isQueued: undefined, args: body && keptArgs(body) }
+        : undefined,
     );
   }
 
@@ -86,25 +92,34 @@ export class JobRecords extends Records<JobRecord> {
     return { maxAgeSeconds: own?.maxAgeSeconds ?? maxAgeSeconds, maxCount: own?.maxCount ?? maxCount };
   }
 
-  /** The group in which the history of a queue is listed. */
-  groupOf(queue: string, state: FinishedJobState): string {
+  /** The group in which the jobs of a queue are listed. */
+  groupOf(queue: string, state: TrackedJobState): string {
     return `${this.#connection}:${queue}:${state}`;
   }
 
   #storageOf({
     state,
     queue,
+    pushedAt,
     finishedAt = 0,
     delaySeconds = 0,
     retentionSeconds,
     isQueued,
     isTemporary,
   }: JobRecord): Storage {
-    if (!isFinished(state) || isQueued) return { expires: keptFor(UNFINISHED_SECONDS + delaySeconds) };
+    if (!isFinished(state) || isQueued) {
+      const expires = keptFor(UNFINISHED_SECONDS + delaySeconds);
+      if (isQueued || !this.#listsUnfinished) return { expires };
+      return { expires, listed: { group: this.groupOf(queue, state), position: pushedAt || 0 } };
+    }
     if (isTemporary) return { expires: keptFor(TEMPORARY_SECONDS) };
     return {
       expires: keptFor(retentionSeconds ?? this.historyOf(queue).maxAgeSeconds),
-      listed: { group: this.groupOf(queue, state), position: -finishedAt },
+      // A cancelled job joins the history when it leaves its queue, and `events()` reads only the newest entries.
+      listed: {
+        group: this.groupOf(queue, state),
+        position: state === 'cancelled' ? -Date.now() : -finishedAt,
+      },
     };
   }
 }

@@ -95,7 +95,7 @@ async function removeWithChain(
   if (isTracked) await recordEnd();
   if (!(await place.removeJob(job.queue, job.id, search))) return false;
   // No record stops an untracked job, so a worker could have taken it until now, and its chain would have gone on.
-  await (isTracked ? tracker.finish(() => records.dequeued(job.id)) : recordEnd());
+  await (isTracked ? tracker.finish(() => records.dequeued(job.id, job.body)) : recordEnd());
   return true;
 }
 
@@ -191,7 +191,7 @@ export async function prepareRetry(
   if ((before.value?.state ?? 'failed') !== 'failed') return null;
   const markWaiting = (record: JobRecord | null) =>
     record?.state === before.value?.state && record?.run === before.value?.run
-      ? waitingRecord(body, queue)
+      ? { ...waitingRecord(body, queue), failures: record?.failures, log: record?.log }
       : undefined;
   return () => records.update(body.id, markWaiting, before).catch(() => undefined);
 }

@@ -7,6 +7,7 @@ import {
 } from '../../contract/index.js';
 import { exactResultOf } from '../../queue/index.js';
 import type { ResultOptions, WatchOptions } from '../../state/index.js';
+import { detailsOf, type JobDetails } from './job-details.js';
 import {
   cancelled,
   claimLeftMs,
@@ -43,6 +44,11 @@ export class TrackedJob<Result = unknown> {
   /** Returns null if the job is unknown: it was not tracked, or its retention has ended. */
   status(): Promise<JobStatus<Result> | null> {
     return this.#tracker.status(this.id);
+  }
+
+  /** Like `status()`, with the job's log, its attempts and any arguments that were kept. */
+  async details(): Promise<JobDetails<Result> | null> {
+    return detailsOf(this.id, await this.#records.find(this.id));
   }
 
   /**

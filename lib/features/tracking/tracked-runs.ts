@@ -1,4 +1,9 @@
-import { JobCancelledException, JobExpiredException, SchemaOutdatedException } from '../../contract/index.js';
+import {
+  type JobBody,
+  JobCancelledException,
+  JobExpiredException,
+  SchemaOutdatedException,
+} from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
   DEFAULT_CONNECTION,
@@ -15,6 +20,7 @@ import {
 } from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { Claim, type ClaimOptions } from './claim.js';
+import { failuresAfter, keptArgs } from './job-details.js';
 import { HistorySweeper } from './job-history.js';
 import { claimLeftMs, finished, isFinished, type JobRecord } from './job-record.js';
 import type { JobRecords } from './job-records.js';
@@ -49,6 +55,7 @@ export class TrackedRuns implements Feature {
     this.#outages = new Outages(connection, worker);
     this.#sweeper = connection.hasStateStore ? new HistorySweeper(records, worker.options) : null;
     this.#claimOptions = {
+      worker: worker.options.name,
       renews: worker.options.renewLeases || !capabilities.extend,
       capabilities,
       onError: (delivery, error) => this.#outages.log(delivery, error),
@@ -93,6 +100,14 @@ export class TrackedRuns implements Feature {
     return RUN.get(delivery)?.claim.progress(value);
   }
 
+  onLog(delivery: HeldDelivery, line: string): void {
+    const { track, class: name } = delivery.job.body;
+    if (track !== undefined && !track.isTemporary) return RUN.get(delivery)?.claim.log(String(line));
+    this.#connection.warnOnce(
+      `Job ${name} calls delivery.log(), but its lines are not kept. Add \`track: true\` to the job.`,
+    );
+  }
+
   /** An outage does not stop the commit, because `cancel()` also prevents it in the job's row. */
   async beforeCommit(delivery: HeldDelivery, read: ReadRecord): Promise<void> {
     const claim = RUN.get(delivery)?.claim;
@@ -118,7 +133,7 @@ export class TrackedRuns implements Feature {
         failedDelivery: { ...record.failedDelivery, isUnsettled: undefined },
       };
     const writing =
-      verdict.action === 'fail' ? this.#records.update(id, settled) : this.#records.dequeued(id);
+      verdict.action === 'fail' ? this.#records.update(id, settled) : this.#records.dequeued(id, body);
     return writing.then(
       () => undefined,
       (error: unknown) => this.#outages.log(delivery, error),
@@ -167,16 +182,23 @@ export class TrackedRuns implements Feature {
     const { job, definition } = delivery;
     const secrets = () => secretsOf(definition, job.args);
     const errorOf = (thrown: unknown) => summaryOf(thrown, secrets());
+    const args = this.#argsOf(job.body);
     if (verdict.action === 'succeed') {
       if (job.body.track?.isTemporary) return (running) => finished(running, 'succeeded');
       // A middleware may have swallowed the handler's error.
       const returned = await delivery.handling?.catch(() => undefined);
       try {
         const { result, exactResult } = storedResult(job.class, returned, secrets);
-        return (running) => ({ ...finished(running, 'succeeded'), result, exactResult, error: undefined });
+        return (running) => ({
+          ...finished(running, 'succeeded'),
+          result,
+          exactResult,
+          args,
+          error: undefined,
+        });
       } catch (error) {
         this.#worker.log.job('warn', 'job.result-dropped', job, null, { error: errorText(error).message });
-        return (running) => ({ ...finished(running, 'succeeded'), error: errorOf(error) });
+        return (running) => ({ ...finished(running, 'succeeded'), args, error: errorOf(error) });
       }
     }
     const discard = (running: JobRecord): JobRecord => ({
@@ -187,10 +209,14 @@ export class TrackedRuns implements Feature {
     if (verdict.action === 'fail') {
       const failedDelivery = { ...failedDeliveryOf(claim.job, verdict.cause), isUnsettled: true } as const;
       const hasExpired = delivery.instance === null && verdict.error instanceof JobExpiredException;
-      const unstarted = hasExpired && { attempts: 0, startedAt: undefined };
+      const unstarted = hasExpired && { attempts: 0, startedAt: undefined, failures: undefined };
+      const error = errorOf(verdict.error);
       return (running) => ({
         ...finished(running, 'failed'),
-        error: errorOf(verdict.error),
+        error,
+        args,
+        worker: undefined,
+        failures: failuresAfter(running, error, Date.now()),
         failedDelivery,
         ...unstarted,
       });
@@ -205,9 +231,21 @@ export class TrackedRuns implements Feature {
             ...running,
             state: 'waiting',
             delaySeconds,
+            worker: undefined,
+            failures:
+              action === 'retry' ? failuresAfter(running, errorOf(error), Date.now()) : running.failures,
             attempts: running.attempts - (isSpent ? 0 : 1),
             error: action === 'retry' || action === 'postpone' ? errorOf(error) : running.error,
           };
+  }
+
+  #argsOf(body: JobBody): JobRecord['args'] {
+    const args = keptArgs(body);
+    if (body.track?.args && args === undefined)
+      this.#connection.warnOnce(
+        `The history does not keep the arguments of a ${body.class} job, because they have more than 256 KiB.`,
+      );
+    return args;
   }
 
   /** Returns the verdict for a delivery whose job was decided, or is being run, by someone else. */

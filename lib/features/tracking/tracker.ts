@@ -187,8 +187,17 @@ function recordsOfPushes(pushes: readonly CheckedPush[], jobs: readonly NewJob[]
   }
   return chains.map((chain) =>
     recordsOfSteps(
-      chain.map(({ id, definition, queue, delaySeconds, track, uniqueKey }) => {
-        return { id, class: definition.name, queue, delaySeconds, track, key: uniqueKey ?? undefined };
+      chain.map(({ id, definition, queue, delaySeconds, track, uniqueKey, group, metadata }) => {
+        return {
+          id,
+          class: definition.name,
+          queue,
+          delaySeconds,
+          track,
+          group,
+          metadata,
+          key: uniqueKey ?? undefined,
+        };
       }),
       chain[0]?.pushedAt ?? '',
     ),

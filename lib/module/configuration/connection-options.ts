@@ -65,6 +65,18 @@ export const CONNECTION_OPTIONS = {
     summary: 'Track every job of the connection. It needs a state store.',
     defaultText: 'false',
   },
+  monitoring: {
+    ...TRUE_OR_FALSE,
+    variable: 'QUEUE_<NAME>_MONITORING',
+    summary: 'Record the workers and a week of metrics. It needs a state store.',
+    defaultText: 'false',
+  },
+  appVersion: {
+    schema: FEATURE_OPTIONS.appVersion.wrapped,
+    variable: 'QUEUE_<NAME>_APP_VERSION',
+    summary: 'The version of your application that the list of workers shows.',
+    defaultText: 'the version in package.json',
+  },
   historyMaxAgeSeconds: {
     ...SECONDS,
     variable: 'QUEUE_<NAME>_HISTORY_MAX_AGE_SECONDS',

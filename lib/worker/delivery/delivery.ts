@@ -403,6 +403,10 @@ export class Delivery implements HeldDelivery {
     await this.#feature('onProgress')?.onProgress?.(this, value);
   }
 
+  onLog(line: string): void {
+    this.#feature('onLog')?.onLog?.(this, line);
+  }
+
   async readResults(): Promise<object> {
     return this.#feature('readResults')?.readResults?.(this) ?? {};
   }

@@ -45,6 +45,7 @@ const WORKER_MESSAGES = {
   'timer.fired': 'A job that waited in the state store was pushed',
   'timer.failed': 'A job that waits in the state store could not be pushed',
   'worker.limits-unavailable': 'The limits of a queue cannot be checked, so its jobs wait',
+  'worker.monitoring-failed': 'The monitoring records could not be written, and jobs are not affected',
   'worker.environment': 'The worker read its environment variables',
   'worker.health': 'The health port is open',
   'worker.started': 'The worker started',

@@ -1,0 +1,3 @@
+export * from './metrics.js';
+export * from './monitoring.js';
+export * from './worker-record.js';

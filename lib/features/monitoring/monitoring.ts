@@ -1,0 +1,217 @@
+import * as v from 'valibot';
+import { NAME, parseArgument, QueueConfigurationException } from '../../contract/index.js';
+import { within } from '../../internal/deadline.js';
+import { type EntriesOf, positive, strictOptions } from '../../internal/options.js';
+import { randomText } from '../../internal/random.js';
+import { type Feature, inParts, type QueueConnection, variableOf } from '../../queue/index.js';
+import { Records } from '../../state/index.js';
+import { errorFields, type WorkerContext, type WorkerFeature } from '../../worker/index.js';
+import {
+  HOUR_MS,
+  type HourRecord,
+  METRICS_KEPT_MS,
+  metricsOf,
+  MINUTE_MS,
+  type QueueMetrics,
+} from './metrics.js';
+import { hourIdOf, Recorder } from './recorder.js';
+import {
+  Heartbeat,
+  TICK_MS,
+  type WorkerInfo,
+  workerInfoOf,
+  type WorkerRecord,
+  workerRecordType,
+  WORKERS_GROUP,
+} from './worker-record.js';
+
+/** A new worker merges early, so that its first jobs show soon. */
+const FIRST_MERGE_MS = 10_000;
+const STOP_WAIT_MS = 5_000;
+const QUEUES = 'queues';
+const MAX_QUEUES = 5_000;
+/** These records can have tens of kilobytes, and a large reply would block Redis. */
+const READ_SIZE = 25;
+
+/** The options of `QueueAdmin.metrics()`. Both are rounded up to whole minutes. */
+export interface MetricsOptions {
+  /** How far back to look, up to seven days. Defaults to one hour. */
+  readonly sinceSeconds?: number | undefined;
+  /** The length of each period. Defaults to a sixtieth of `sinceSeconds`. */
+  readonly stepSeconds?: number | undefined;
+}
+
+const PERIOD = positive('seconds', METRICS_KEPT_MS / 1_000);
+const METRICS_OPTIONS = strictOptions({
+  sinceSeconds: v.optional(PERIOD, 3_600),
+  stepSeconds: v.optional(PERIOD),
+} satisfies EntriesOf<MetricsOptions>);
+
+/** The records of one connection's workers and of the history of its queues. */
+export class Monitoring implements WorkerFeature {
+  readonly #connection: QueueConnection;
+  readonly #workers: Records<WorkerRecord>;
+  readonly #hours: Records<HourRecord>;
+  /** Each queue, with the last hour in which a worker watched it. Backends forget empty queues, and brokers list none. */
+  readonly #queues: Records<[string, number][]>;
+
+  constructor(connection: QueueConnection) {
+    const client = () => connection.state('Monitoring');
+    const kind = `monitoring:${connection.name}`;
+    const storage = () => ({ expires: { inMs: METRICS_KEPT_MS } });
+    const list = v.custom(Array.isArray);
+    this.#connection = connection;
+    this.#workers = new Records(client, workerRecordType(kind));
+    this.#hours = new Records(client, {
+      kind,
+      prefix: 'hour:',
+      schema: v.object({ minutes: v.object({}), jobs: list, merged: list }),
+      storage,
+    });
+    this.#queues = new Records(client, { kind, schema: v.array(v.tuple([NAME, v.number()])), storage });
+  }
+
+  get needsStateStore(): string | undefined {
+    return this.#connection.settings.monitoring ? 'The option `monitoring`' : undefined;
+  }
+
+  inWorker(worker: WorkerContext): Feature {
+    const { monitoring, appVersion } = this.#connection.settings;
+    if (!monitoring) return {};
+    const id = randomText(6, 'hex');
+    const heartbeat = new Heartbeat(this.#workers, id, worker, appVersion);
+    const recorder = new Recorder(this.#connection, this.#hours, id);
+    let warnedAt = -Infinity;
+    const warn = (error: unknown): void => {
+      if (worker.stopped.aborted || performance.now() - warnedAt < MINUTE_MS) return;
+      warnedAt = performance.now();
+      worker.log.worker('warn', 'worker.monitoring-failed', errorFields(error));
+    };
+    let noted = '';
+    const noteQueues = async (): Promise<void> => {
+      const { queues } = worker.options;
+      const outline = [hourOf(Date.now()), ...queues].join();
+      if (outline !== noted) await this.#noteQueues(queues);
+      noted = outline;
+    };
+    let mergeAt = performance.now() + FIRST_MERGE_MS;
+    const merge = async (): Promise<void> => {
+      mergeAt = Infinity;
+      await recorder
+        .sample(
+          worker.options.queues,
+          worker.running().map(({ job }) => job.queue),
+        )
+        .catch(warn);
+      if (!worker.stopped.aborted) await recorder.merge().catch(warn);
+      mergeAt = performance.now() + MINUTE_MS * (0.8 + Math.random() * 0.15);
+    };
+    return {
+      afterRun: (delivery) => recorder.measure(delivery),
+      afterSettle: (delivery, verdict) => recorder.count(delivery, verdict),
+      async periodicTask() {
+        // A slow count must not delay the heartbeat.
+        if (performance.now() >= mergeAt) void merge();
+        await Promise.all([noteQueues().catch(warn), heartbeat.tick().catch(warn)]);
+        return TICK_MS;
+      },
+      async beforeStop() {
+        const steps = [
+          recorder.merge().catch(() => recorder.merge()),
+          ...(worker.stopping.aborted ? [heartbeat.end()] : []),
+        ];
+        await Promise.all(steps.map((step) => within(STOP_WAIT_MS, step).catch(warn)));
+      },
+    };
+  }
+
+  /** A reader such as the CLI need not have the option itself. */
+  async isOn(): Promise<boolean> {
+    return (
+      this.#connection.hasStateStore &&
+      (this.#connection.settings.monitoring || (await this.queues()).length > 0)
+    );
+  }
+
+  /** Returns the queues that monitored workers have watched in the last week. */
+  async queues(): Promise<string[]> {
+    if (!this.#connection.hasStateStore) return [];
+    return (await this.#queues.read(QUEUES)).value?.map(([name]) => name) ?? [];
+  }
+
+  async workers(): Promise<WorkerInfo[]> {
+    await this.assertOn('The list of workers');
+    const workers: WorkerInfo[] = [];
+    for (let cursor: string | null | undefined; cursor !== null;) {
+      const page = await this.#workers.list(WORKERS_GROUP, READ_SIZE, cursor);
+      workers.push(...page.views.flatMap((view) => workerInfoOf(view.id, view) ?? []));
+      cursor = page.cursor;
+    }
+    return workers;
+  }
+
+  async metrics(queue: string, options: MetricsOptions): Promise<QueueMetrics> {
+    parseArgument('metrics(): queue', NAME, queue);
+    const { sinceSeconds, stepSeconds = sinceSeconds / 60 } = parseArgument(
+      'metrics()',
+      METRICS_OPTIONS,
+      options,
+    );
+    await this.assertOn('The history of a queue');
+    const to = wholeMinutes(Date.now() + 1);
+    const from = to - wholeMinutes(sinceSeconds * 1_000);
+    const hours = new Map<number, HourRecord>();
+    await forEachHour(from, async (hour) => {
+      const { value } = await this.#hours.read(hourIdOf(queue, hour));
+      if (value !== null) hours.set(hour, value);
+    });
+    return metricsOf(queue, hours, { from, to, stepMs: wholeMinutes(stepSeconds * 1_000) });
+  }
+
+  async clear(queue: string): Promise<void> {
+    parseArgument('clearMetrics(): queue', NAME, queue);
+    await forEachHour(Date.now() - METRICS_KEPT_MS - HOUR_MS, (hour) =>
+      this.#hours.update(hourIdOf(queue, hour), () => null),
+    );
+    const workers = (await this.isOn()) ? await this.workers() : [];
+    if (!workers.some(({ queues }) => queues.some(({ name }) => name === queue)))
+      await this.#queues.update(QUEUES, (stored) => stored?.filter(([name]) => name !== queue));
+  }
+
+  /** `subject` begins the error. */
+  async assertOn(subject: string): Promise<void> {
+    if (await this.isOn()) return;
+    const { name, description, hasStateStore } = this.#connection;
+    throw new QueueConfigurationException(
+      `${subject} needs monitoring, which is off for ${description}. Add \`monitoring: true\` to its options, or set ` +
+        `${variableOf(name, 'MONITORING')}=true, and restart the workers.` +
+        (hasStateStore ? '' : ` It also needs \`stateStore\` or ${variableOf(name, 'STATE_STORE')}.`),
+    );
+  }
+
+  async #noteQueues(queues: readonly string[]): Promise<void> {
+    const hour = hourOf(Date.now());
+    await this.#queues.update(QUEUES, (stored) => {
+      const seen = new Map(stored?.filter(([, last]) => last >= hour - hourOf(METRICS_KEPT_MS)));
+      if (queues.every((queue) => (seen.get(queue) ?? 0) >= hour)) return undefined;
+      for (const queue of queues) seen.set(queue, hour);
+      return [...seen].sort((a, b) => b[1] - a[1]).slice(0, MAX_QUEUES);
+    });
+  }
+}
+
+function hourOf(ms: number): number {
+  return Math.floor(ms / HOUR_MS);
+}
+
+function wholeMinutes(ms: number): number {
+  return Math.ceil(ms / MINUTE_MS) * MINUTE_MS;
+}
+
+async function forEachHour(from: number, visit: (hour: number) => Promise<unknown>): Promise<void> {
+  const hours = Array.from(
+    { length: hourOf(Date.now()) - hourOf(from) + 1 },
+    (_, index) => hourOf(from) + index,
+  );
+  for (const part of inParts(hours, { maxCount: READ_SIZE })) await Promise.all(part.map(visit));
+}

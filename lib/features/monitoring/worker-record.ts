@@ -1,0 +1,177 @@
+import { readFileSync } from 'node:fs';
+import { hostname } from 'node:os';
+import * as v from 'valibot';
+import { VERSION } from '../../internal/version.generated.js';
+import { storable } from '../../queue/index.js';
+import type { Records, RecordType, RecordView } from '../../state/index.js';
+import type { WorkerContext } from '../../worker/index.js';
+
+export const WORKERS_GROUP = 'workers';
+export const TICK_MS = 1_000;
+const BUSY_INTERVAL_MS = 5_000;
+const IDLE_INTERVAL_MS = 10_000;
+const SILENT_AFTER_MS = 25_000;
+const KEPT_MS = 50_000;
+const MAX_RUNNING = 100;
+const MAX_JOB_NAMES = 500;
+
+/** A job that had a slot when its worker last reported. */
+export interface RunningJobInfo {
+  readonly id: string;
+  readonly name: string;
+  readonly queue: string;
+  readonly attempts: number;
+  readonly startedAt: Date;
+}
+
+/**
+ * A worker with `monitoring`, as it last reported itself. It does so every 5 to 10 seconds.
+ *
+ * @publicApi
+ */
+export interface WorkerInfo {
+  /** Unlike the name, it is different for every start. */
+  readonly id: string;
+  readonly name: string;
+  readonly host: string;
+  readonly pid: number;
+  readonly packageVersion: string;
+  readonly appVersion: string | null;
+  /** A `silent` worker has missed two reports. It was killed, is blocked, or cannot reach the state store. */
+  readonly state: 'running' | 'paused' | 'stopping' | 'silent';
+  /** Each watched queue, with the most slots that it may use and the number of its running jobs. */
+  readonly queues: readonly { readonly name: string; readonly slots: number; readonly running: number }[];
+  readonly slots: number;
+  readonly running: number;
+  /** The 100 jobs that have run longest, longest first. */
+  readonly jobs: readonly RunningJobInfo[];
+  /** The names and aliases of its job classes, or null if it does not list them. */
+  readonly jobNames: readonly string[] | null;
+  /** The resident memory of its process. */
+  readonly memoryBytes: number;
+  /** The longest delay of a one-second timer since the previous report. */
+  readonly eventLoopDelayMs: number;
+  readonly startedAt: Date;
+  readonly seenAt: Date;
+}
+
+export interface WorkerRecord extends Omit<WorkerInfo, 'id' | 'jobs' | 'startedAt' | 'seenAt'> {
+  readonly startedAt: number;
+  readonly jobs: readonly (Omit<RunningJobInfo, 'startedAt'> & { readonly startedAt: number })[];
+}
+
+export function workerRecordType(kind: string): RecordType<WorkerRecord> {
+  const list = v.custom(Array.isArray);
+  return {
+    kind,
+    prefix: 'worker:',
+    schema: v.object({ name: v.string(), startedAt: v.number(), queues: list, jobs: list }),
+    storage: ({ startedAt }) => ({
+      expires: { inMs: KEPT_MS },
+      listed: { group: WORKERS_GROUP, position: startedAt },
+    }),
+  };
+}
+
+export function workerInfoOf(
+  id: string,
+  { value, record, now }: RecordView<WorkerRecord>,
+): WorkerInfo | null {
+  if (value === null || record === null) return null;
+  return {
+    id,
+    ...value,
+    state: now - record.updatedAt > SILENT_AFTER_MS ? 'silent' : value.state,
+    jobs: value.jobs.map((job) => ({ ...job, startedAt: new Date(job.startedAt) })),
+    startedAt: new Date(value.startedAt),
+    seenAt: new Date(record.updatedAt),
+  };
+}
+
+/** Keeps the record of one worker up to date. */
+export class Heartbeat {
+  readonly #startedAt = Date.now();
+  #view: RecordView<WorkerRecord> = { now: 0, record: null, value: null };
+  #written = { at: -Infinity, outline: '' };
+  #tickDueAt = Infinity;
+  #delayMs = 0;
+  #hasEnded = false;
+
+  constructor(
+    private readonly records: Records<WorkerRecord>,
+    private readonly id: string,
+    private readonly worker: WorkerContext,
+    private readonly appVersion: string | null = packageVersion(),
+  ) {}
+
+  /** Call it `TICK_MS` after the previous call has ended. A change of state is written at once. */
+  async tick(): Promise<void> {
+    const { options, running } = this.worker;
+    const now = performance.now();
+    this.#delayMs = Math.max(this.#delayMs, now - this.#tickDueAt);
+    const hasLongJob = running().some(({ durationMs }) => durationMs > TICK_MS / 2);
+    const outline = [this.#state, options.concurrency, hasLongJob, ...options.queues].join();
+    const intervalMs =
+      running().length > 0 || this.#view.value?.running ? BUSY_INTERVAL_MS : IDLE_INTERVAL_MS;
+    try {
+      if (this.#hasEnded || (outline === this.#written.outline && now - this.#written.at < intervalMs))
+        return;
+      this.#written = { at: now, outline };
+      this.#view = await this.records.update(this.id, () => this.#record(), this.#view);
+      this.#delayMs = 0;
+    } finally {
+      this.#tickDueAt = performance.now() + TICK_MS;
+    }
+  }
+
+  /** The updates of one record are applied in order, so a write in flight cannot bring it back. */
+  async end(): Promise<void> {
+    this.#hasEnded = true;
+    if (this.#written.outline !== '') await this.records.update(this.id, () => null);
+  }
+
+  get #state(): WorkerInfo['state'] {
+    if (this.worker.stopping.aborted) return 'stopping';
+    return this.worker.options.isPaused ? 'paused' : 'running';
+  }
+
+  #record(): WorkerRecord {
+    const { options, registry, running } = this.worker;
+    const jobs = running().map(({ job, durationMs }) => ({
+      id: job.id,
+      name: storable(job.class, 200),
+      queue: job.queue,
+      attempts: job.attempts,
+      startedAt: Math.round(Date.now() - durationMs),
+    }));
+    const names = registry.definitions().flatMap(({ name, aliases }) => [name, ...aliases]);
+    return {
+      name: options.name,
+      host: hostname(),
+      pid: process.pid,
+      packageVersion: VERSION,
+      appVersion: this.appVersion,
+      state: this.#state,
+      queues: options.queues.map((name) => ({
+        name,
+        slots: Math.min(options.concurrencyByQueue?.get(name) ?? Infinity, options.concurrency),
+        running: jobs.filter(({ queue }) => queue === name).length,
+      })),
+      slots: options.concurrency,
+      running: jobs.length,
+      jobs: jobs.sort((a, b) => a.startedAt - b.startedAt).slice(0, MAX_RUNNING),
+      jobNames: names.length > MAX_JOB_NAMES ? null : names,
+      memoryBytes: process.memoryUsage.rss(),
+      eventLoopDelayMs: Math.round(this.#delayMs),
+      startedAt: this.#startedAt,
+    };
+  }
+}
+
+function packageVersion(): string | null {
+  try {
+    return v.parse(v.string(), JSON.parse(readFileSync('package.json', 'utf8').trim()).version);
+  } catch {
+    return null;
+  }
+}

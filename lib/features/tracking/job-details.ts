@@ -1,0 +1,120 @@
+import type { JobBody, WireObject } from '../../contract/index.js';
+import { storable } from '../../queue/index.js';
+import {
+  type JobRecord,
+  type JobStatus,
+  statusOf,
+  type StatusView,
+  type StoredAttempt,
+  type StoredLog,
+} from './job-record.js';
+
+const MAX_LINES = 200;
+const MAX_LINE_LENGTH = 1_000;
+const MAX_LOG_LENGTH = 16_384;
+const MAX_FAILURES = 10;
+const MAX_ARGS_BYTES = 256 * 1_024;
+
+/** One attempt of a tracked job. */
+export interface JobAttempt {
+  /** It starts at 1 again after an operator's retry. */
+  readonly attempt: number;
+  readonly worker: string | null;
+  readonly startedAt: Date;
+  /** Null while the attempt runs, and if its worker crashed. */
+  readonly finishedAt: Date | null;
+  readonly error: JobStatus['error'];
+}
+
+/** The last lines that a job passed to `delivery.log()`, oldest first. */
+export interface JobLog {
+  readonly lines: readonly { readonly at: Date; readonly attempt: number; readonly text: string }[];
+  /** How many earlier lines were not kept. */
+  readonly dropped: number;
+}
+
+/**
+ * Everything that is recorded about a tracked job.
+ *
+ * @publicApi
+ */
+export interface JobDetails<Result = unknown> extends JobStatus<Result> {
+  readonly log: JobLog;
+  /** The last ten attempts that failed, and the current or successful one, oldest first. */
+  readonly attemptHistory: readonly JobAttempt[];
+  /** The stored arguments of a finished job with `track: { args: true }`, or null. They are not redacted. */
+  readonly args: WireObject | null;
+  /** It is empty if the job's metadata has more than 4 KiB. */
+  readonly metadata: Readonly<Record<string, string>>;
+  readonly group: string | null;
+}
+
+export function detailsOf<Result>(id: string, view: StatusView): JobDetails<Result> | null {
+  const { value: record } = view;
+  const status = statusOf<Result>(id, view);
+  if (record === null || status === null) return null;
+  const { log = { lines: [], dropped: 0 }, failures = [], args = null, metadata = {}, group = null } = record;
+  const error = record.state === 'running' && status.state === 'waiting' ? STALLED : null;
+  const attempts: readonly StoredAttempt[] =
+    record.worker === undefined ? failures : [...failures, { ...record, error }];
+  return {
+    ...status,
+    log: {
+      lines: log.lines.map(([at, attempt, text]) => ({ at: new Date(at), attempt, text })),
+      dropped: log.dropped,
+    },
+    attemptHistory: attempts.map((each) => ({
+      attempt: each.attempts,
+      worker: each.worker ?? null,
+      startedAt: new Date(each.startedAt ?? record.pushedAt),
+      finishedAt: each.finishedAt === undefined ? null : new Date(each.finishedAt),
+      error: each.error ?? null,
+    })),
+    args,
+    metadata,
+    group,
+  };
+}
+
+/** The error of an attempt whose claim expired. */
+export const STALLED = { name: 'Stalled', message: 'The worker crashed or stopped responding.' } as const;
+
+/** Returns the failed attempts, with the one that the record describes as the last. */
+export function failuresAfter(
+  { failures = [], attempts, worker, startedAt }: JobRecord,
+  { name, message }: NonNullable<JobStatus['error']>,
+  finishedAt?: number,
+): StoredAttempt[] {
+  const error = { name, message: storable(message, MAX_LINE_LENGTH) };
+  return [...failures, { attempts, worker, startedAt, finishedAt, error }].slice(-MAX_FAILURES);
+}
+
+/** Returns the arguments that the history keeps, if any. */
+export function keptArgs({ track, args }: JobBody): WireObject | undefined {
+  return track?.args && Buffer.byteLength(JSON.stringify(args)) <= MAX_ARGS_BYTES ? args : undefined;
+}
+
+/** The log of a running job. It continues that of the earlier attempts. */
+export class LogTail {
+  readonly #lines: StoredLog['lines'][number][];
+  #dropped: number;
+  #length: number;
+
+  constructor({ lines, dropped }: StoredLog = { lines: [], dropped: 0 }) {
+    this.#lines = [...lines];
+    this.#dropped = dropped;
+    this.#length = lines.reduce((sum, line) => sum + line[2].length, 0);
+  }
+
+  add(attempt: number, redacted: string): void {
+    const text = storable(redacted, MAX_LINE_LENGTH);
+    this.#lines.push([Date.now(), attempt, text]);
+    this.#length += text.length;
+    for (; this.#lines.length > MAX_LINES || this.#length > MAX_LOG_LENGTH; this.#dropped += 1)
+      this.#length -= this.#lines.shift()?.[2].length ?? 0;
+  }
+
+  stored(): StoredLog {
+    return { lines: [...this.#lines], dropped: this.#dropped };
+  }
+}
