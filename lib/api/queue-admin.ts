@@ -4,11 +4,15 @@ import {
   canPause,
   type ClearFilter,
   type ClearingBackend,
+  type GroupName,
+  type GroupStatus,
   isClearing,
   keepsFailedJobs,
   LIMIT,
+  type LimitsOverride,
   type LimitStatus,
   NAME,
+  ONE_GROUP,
   parseArgument,
   type PausingBackend,
   QueueNotAdministrableException,
@@ -33,7 +37,7 @@ import {
   trackingRemovals,
 } from '../features/tracking/index.js';
 import { oneOf } from '../internal/options.js';
-import { deletionOptions, type QueueConnection, timeAgo } from '../queue/index.js';
+import { type ClearScope, deletionOptions, type QueueConnection, timeAgo } from '../queue/index.js';
 import type { Queue } from './queue.js';
 import { FailedJobs, JobBrowser } from './stored-jobs.js';
 
@@ -126,6 +130,51 @@ export class QueueAdmin {
     return this.#connection.feature(Limits).status(queue, parseArgument('limits(): groups', LIMIT, groups));
   }
 
+  /**
+   * Overrides limits of a queue for all workers, until `resetLimits()`. The fields are merged into an earlier override.
+   * Omitted limits follow the configuration, and null lifts a limit. Running jobs finish.
+   */
+  async setLimits(queue: string, override: LimitsOverride): Promise<void> {
+    parseArgument('setLimits(): queue', NAME, queue);
+    await this.#connection.feature(Limits).set(queue, override);
+  }
+
+  /** Removes the override, so that the configured limits apply again. Paused groups stay paused. */
+  async resetLimits(queue: string): Promise<void> {
+    parseArgument('resetLimits(): queue', NAME, queue);
+    await this.#connection.feature(Limits).reset(queue);
+  }
+
+  /** Returns the counts of one group, and its own limit or pause that holds it back. */
+  async group(queue: string, group: NonNullable<GroupName>): Promise<GroupStatus> {
+    const { controls, name } = this.#group('group()', queue, group);
+    return controls.groupStatus(queue, name);
+  }
+
+  /** Stops all workers from fetching jobs of the group, until `resumeGroup()`. Pushes still work, and running jobs finish. */
+  async pauseGroup(queue: string, group: NonNullable<GroupName>): Promise<void> {
+    const { controls, name } = this.#group('pauseGroup()', queue, group);
+    await controls.pauseGroup(queue, name);
+  }
+
+  /** Ends the pause of a group, also a timed one. */
+  async resumeGroup(queue: string, group: NonNullable<GroupName>): Promise<void> {
+    const { controls, name } = this.#group('resumeGroup()', queue, group);
+    await controls.resumeGroup(queue, name);
+  }
+
+  /** Deletes the ready and delayed jobs of one group, and returns how many. A paused group stays paused. */
+  async clearGroup(queue: string, group: NonNullable<GroupName>): Promise<number> {
+    const { controls, name } = this.#group('clearGroup()', queue, group);
+    return clearWithHooks(this.#connection, queue, { group: name }, () => controls.clearGroup(queue, name));
+  }
+
+  #group(call: string, queue: string, group: GroupName) {
+    parseArgument(`${call}: queue`, NAME, queue);
+    const name = parseArgument(`${call}: group`, ONE_GROUP, group);
+    return { name, controls: this.#connection.feature(Limits).controls(call) };
+  }
+
   get #tracker(): Tracker {
     return this.#connection.feature(Tracker);
   }
@@ -187,19 +236,25 @@ export class ClearableQueue {
       ...(given.state !== undefined && { state: given.state }),
       ...(given.olderThanSeconds !== undefined && { pushedBefore: timeAgo(given.olderThanSeconds) }),
     };
-    // An outage of the state store must not keep an operator from clearing a queue.
-    const hooks = await Promise.allSettled(
-      this.#connection.features.map((feature) => feature.beforeClear?.(queue, filter)),
-    );
     const backend = this.#backend;
     const isFiltered = Object.keys(filter).length > 0;
-    const deleted = await (isFiltered ? backend.clearMatching?.(queue, filter) : backend.clear(queue));
-    await Promise.allSettled(this.#connection.features.map((feature) => feature.afterClear?.(queue, filter)));
-    return hooks.reduce(
-      (sum, hook) => sum + ((hook.status === 'fulfilled' && hook.value) || 0),
-      deleted ?? 0,
+    return clearWithHooks(this.#connection, queue, filter, () =>
+      isFiltered ? backend.clearMatching?.(queue, filter) : backend.clear(queue),
     );
   }
+}
+
+async function clearWithHooks(
+  { features }: QueueConnection,
+  queue: string,
+  scope: ClearScope,
+  clear: () => Promise<number> | undefined,
+): Promise<number> {
+  // An outage of the state store must not keep an operator from clearing a queue.
+  const hooks = await Promise.allSettled(features.map((feature) => feature.beforeClear?.(queue, scope)));
+  const deleted = await clear();
+  await Promise.allSettled(features.map((feature) => feature.afterClear?.(queue, scope)));
+  return hooks.reduce((sum, hook) => sum + ((hook.status === 'fulfilled' && hook.value) || 0), deleted ?? 0);
 }
 
 /** Throws `QueueNotClearableException` if the backend cannot apply the options. */

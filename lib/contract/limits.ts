@@ -84,6 +84,83 @@ export type Rate = v.InferOutput<typeof RATE>;
 /** `QueueLimits` with their defaults. */
 export type LimitSettings = v.InferOutput<typeof QUEUE_LIMITS>;
 
+/**
+ * Changes limits at run time. A field that is set wins over the configuration, and null lifts that limit.
+ *
+ * @publicApi
+ */
+export interface LimitsOverride {
+  readonly concurrency?: number | null | undefined;
+  readonly rate?: RateLimit | null | undefined;
+  readonly perGroup?: Omit<LimitsOverride, 'perGroup'> | undefined;
+}
+
+const OVERRIDDEN = { concurrency: v.nullish(integer(1)), rate: v.nullish(RATE) };
+
+export const LIMITS_OVERRIDE = v.pipe(
+  plainObject('an object such as { concurrency: 5 }'),
+  strictOptions({
+    ...OVERRIDDEN,
+    perGroup: v.optional(
+      v.pipe(plainObject('an object such as { concurrency: 1 }'), strictOptions(OVERRIDDEN)),
+    ),
+  } satisfies EntriesOf<LimitsOverride>),
+);
+
+/** `LimitsOverride` with its defaults. */
+export type Override = v.InferOutput<typeof LIMITS_OVERRIDE>;
+
+function without<Fields extends object>(unwanted: null | undefined, fields: Fields | undefined): Fields {
+  return Object.fromEntries(Object.entries(fields ?? {}).filter(([, value]) => value !== unwanted)) as Fields;
+}
+
+/** The result has no undefined field and no empty `perGroup`. */
+export function mergeOverride(earlier: Override | null, { perGroup: given, ...later }: Override): Override {
+  const perGroup = { ...earlier?.perGroup, ...without(undefined, given) };
+  return { ...earlier, ...without(undefined, later), ...(Object.keys(perGroup).length > 0 && { perGroup }) };
+}
+
+/** Returns the limits that apply. lib/backends/redis/scripts/parts/override.lua repeats the rules. */
+export function withOverride(
+  configured: LimitSettings | undefined,
+  override: Override | null,
+): LimitSettings | undefined {
+  if (override === null) return configured;
+  const { perGroup, ...limits } = without(null, mergeOverride(configured ?? null, override)) as LimitSettings;
+  if (perGroup === undefined) return limits;
+  // A deploy may add strict order after the override was set.
+  const order = perGroup.ordered ? { concurrency: 1 } : { ordered: false };
+  return { ...limits, perGroup: { ...without(null, perGroup), ...order } };
+}
+
+export function parseOverride(json: string | null): Override | null {
+  return JSON.parse(json ?? 'null') as Override | null;
+}
+
+/** Returns the optional fields of a backend's `LimitStatus`. */
+export function controlStatus(
+  configured: LimitSettings | undefined,
+  override: Override | null,
+  pausedGroups: readonly string[] = [],
+): Pick<LimitStatus, 'configured' | 'override' | 'pausedGroups'> {
+  return {
+    ...(override !== null && { configured: configured ?? null, override }),
+    ...(pausedGroups.length > 0 && { pausedGroups: pausedGroups.toSorted().slice(0, MAX_PAUSED_GROUPS) }),
+  };
+}
+
+/** The most groups in `LimitStatus.pausedGroups`. */
+export const MAX_PAUSED_GROUPS = 1_000;
+
+/** A pause until `resumeGroup()` is stored as a timed pause of about 30,000 years, which version 0.2.0 obeys too. */
+export const ENDLESS_PAUSE = 1e15;
+/** Any pause that ends after this time counts as endless. */
+export const ENDLESS_FROM = ENDLESS_PAUSE / 2;
+
+export function pauseStatus(pausedUntil: number): Pick<GroupStatus, 'isPausedUntilResumed'> {
+  return pausedUntil >= ENDLESS_FROM ? { isPausedUntilResumed: true } : {};
+}
+
 /** A queue may be named like a property of `Object.prototype`. */
 export function limitsOf(
   limits: Readonly<Record<string, LimitSettings>>,
@@ -103,13 +180,28 @@ export function isGroup(value: unknown): value is string {
 /** The name of a group, or null for none. It is case sensitive, and appears in `stats` and in telemetry. */
 export type GroupName = string | number | bigint | null;
 
+const NUMBER_AS_STRING = v.transform((name: unknown) =>
+  typeof name === 'bigint' || Number.isFinite(name) ? String(name) : name,
+);
+
 /** Converts a `GroupName` to the string that is stored. */
 export const GROUP: Schema<string | null> = v.pipe(
   v.unknown(),
-  v.transform((name) => (typeof name === 'bigint' || Number.isFinite(name) ? String(name) : name)),
+  NUMBER_AS_STRING,
   must(
     `a string of 1 to ${MAX_GROUP_LENGTH} characters without control characters, a number, or null`,
     v.custom<string | null>((name) => name === null || isGroup(name)),
+    { secret: true },
+  ),
+);
+
+/** `GROUP` without null. */
+export const ONE_GROUP: Schema<string> = v.pipe(
+  v.unknown(),
+  NUMBER_AS_STRING,
+  must(
+    `a string of 1 to ${MAX_GROUP_LENGTH} characters without control characters, or a number`,
+    v.custom<string>(isGroup),
     { secret: true },
   ),
 );
@@ -210,7 +302,7 @@ export function parseLimits(json: string | null): LimitSettings | undefined {
   return json === null ? undefined : (JSON.parse(json) as LimitSettings);
 }
 
-/** Why jobs that are ready cannot start. `paused` is a timed pause, and `order` is a job that waits for its retry. */
+/** Why jobs that are ready cannot start. `paused` is a timed pause or a paused group, and `order` is a job that waits for its retry. */
 export type LimitReason = 'concurrency' | 'rate' | 'paused' | 'order';
 
 /** The jobs of one group. */
@@ -221,6 +313,10 @@ export interface GroupStatus {
   readonly running: number;
   /** The limit that keeps the group's next job from starting, or null. */
   readonly heldBy: LimitReason | null;
+  /** Set if `QueueAdmin.pauseGroup()` has paused the group. Any other pause ends by itself. */
+  readonly isPausedUntilResumed?: true;
+  /** Set if more jobs wait than were counted. On SQL, `QueueAdmin.group()` stops at 100,000. */
+  readonly hasMoreWaiting?: true;
 }
 
 /**
@@ -237,6 +333,28 @@ export interface LimitStatus {
   readonly groups: number;
   /** The groups with the most waiting jobs, largest first. */
   readonly largestGroups: readonly GroupStatus[];
+  /** `limits` without the override. This field and the next two are absent if the connection cannot have an override. */
+  readonly configured?: QueueLimits | null;
+  /** What `QueueAdmin.setLimits()` has set, or null. */
+  readonly override?: LimitsOverride | null;
+  /** Up to 1,000 groups that `QueueAdmin.pauseGroup()` has paused, with or without jobs, sorted by name. */
+  readonly pausedGroups?: string[];
+}
+
+/**
+ * Changes the limits and groups of any queue at run time, for all connections. A change wakes the waiting workers.
+ * `limitStatus()` must report `override` and `configured` while there is an override, and `pausedGroups` while there are any.
+ */
+export interface LimitControls {
+  /** Atomically merges the fields into the queue's override, or removes the override if it gets null. */
+  override(queue: string, override: Override | null): Promise<void>;
+  /** Reserves nothing from the group until `resumeGroup()`, even if the group is empty in between. */
+  pauseGroup(queue: string, group: string): Promise<void>;
+  /** Also ends a timed pause. */
+  resumeGroup(queue: string, group: string): Promise<void>;
+  /** Like `clear()`, for the jobs of one group. */
+  clearGroup(queue: string, group: string): Promise<number>;
+  groupStatus(queue: string, group: string): Promise<GroupStatus>;
 }
 
 /** Pauses and reports the limits of queues. */
@@ -255,4 +373,6 @@ export interface Limiter {
    * for a delivery, before its settlement, and takes effect by this connection's next `reserve()` or `renewLimits()`.
    */
   refundStart?(receipt: Receipt): void;
+  /** Without it, `QueueAdmin` can neither override limits nor manage single groups. */
+  limitControls?(): LimitControls;
 }

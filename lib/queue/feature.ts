@@ -34,8 +34,8 @@ export interface Feature {
    */
   recordEnd?(job: QueuedJob, end: JobEnd): Awaitable<unknown>;
   /** Called before the ready and delayed jobs of a queue are deleted. It may return how many jobs it deleted itself. */
-  beforeClear?(queue: string, filter: ClearFilter): Promise<number | void>;
-  afterClear?(queue: string, filter: ClearFilter): Promise<void>;
+  beforeClear?(queue: string, filter: ClearScope): Promise<number | void>;
+  afterClear?(queue: string, filter: ClearScope): Promise<void>;
   /** Returns the limits of a queue for telemetry, or null if the connection has none for it. */
   limitStatus?(queue: string, largest: number): Promise<LimitStatus | null>;
   /** Called before the backends close. It finishes the calls in flight. */
@@ -190,4 +190,9 @@ export interface FollowUps {
   readonly jobs: readonly NewJob[];
   /** Ends the span of their push. Without an error, they were stored. Only the first call counts. */
   end(error?: unknown, status?: 'refused' | 'unknown'): void;
+}
+
+/** The jobs that are being cleared. A backend never gets `group` in a filter, because it might ignore the field. */
+export interface ClearScope extends ClearFilter {
+  readonly group?: string;
 }

@@ -14,6 +14,7 @@ import {
   type GroupingBackend,
   type JobReschedule,
   leaseSecondsOf,
+  type LimitControls,
   type LimitSettings,
   limitsOf,
   type LimitStatus,
@@ -174,6 +175,17 @@ export class MemoryBackend
 
   async limitStatus(queue: string, largest: number): Promise<LimitStatus> {
     return this.#queue(queue).limitStatus(largest, this.#clock.now());
+  }
+
+  limitControls(): LimitControls {
+    return {
+      override: async (queue, override) =>
+        this.#notifying(this.#queue(queue).override(override, this.#clock.now())),
+      pauseGroup: async (queue, group) => this.#queue(queue).pauseUntil(group, Infinity),
+      resumeGroup: async (queue, group) => this.#notifying(this.#queue(queue).resumeGroup(group)),
+      clearGroup: async (queue, group) => this.#notifying(this.#queue(queue).clearGroup(group)),
+      groupStatus: async (queue, group) => this.#queue(queue).groupStatus(group, this.#clock.now()),
+    };
   }
 
   refundStart(receipt: MemoryReceipt): void {

@@ -1,10 +1,13 @@
 import {
   afterRefund,
   afterStarts,
+  ENDLESS_FROM,
   type GroupStatus,
+  latestFullAt,
   type LimitReason,
   type LimitSettings,
   nextStartAt,
+  pauseStatus,
   type Rate,
   startsAllowed,
 } from '../../contract/index.js';
@@ -13,8 +16,8 @@ import { type MemoryEntry, ReadyJobs } from './memory-entry.js';
 
 /** The concurrency, the rate and the timed pause of a queue or of a group. */
 export class Limit {
-  readonly #concurrency: number;
-  readonly #rate: Rate | undefined;
+  #concurrency: number;
+  #rate: Rate | undefined;
   #fullAt = -Infinity;
   #pausedUntil = -Infinity;
   running = 0;
@@ -22,6 +25,16 @@ export class Limit {
   constructor(settings: Omit<LimitSettings, 'perGroup'> = {}) {
     this.#concurrency = settings.concurrency ?? Infinity;
     this.#rate = settings.rate;
+  }
+
+  change(settings: Omit<LimitSettings, 'perGroup'> | undefined, now: number): void {
+    this.#concurrency = settings?.concurrency ?? Infinity;
+    this.#rate = settings?.rate;
+    this.#fullAt = this.#rate ? Math.min(this.#fullAt, latestFullAt(this.#rate, now)) : -Infinity;
+  }
+
+  get pausedUntil(): number {
+    return this.#pausedUntil;
   }
 
   heldBy(now: number): Exclude<LimitReason, 'order'> | null {
@@ -53,6 +66,10 @@ export class Limit {
 
   pauseUntil(time: number): void {
     this.#pausedUntil = Math.max(this.#pausedUntil, time);
+  }
+
+  resume(): void {
+    this.#pausedUntil = -Infinity;
   }
 }
 
@@ -87,7 +104,7 @@ class Group {
  * start a job when its turn comes, it leaves the line, so a blocked group costs later reserves nothing.
  */
 export class MemoryGroups {
-  readonly #settings: LimitSettings['perGroup'];
+  #settings: LimitSettings['perGroup'];
   readonly #plain = new Group(undefined, new Limit());
   readonly #groups = new Map<string, Group>();
   readonly #line = new BinaryHeap<Group>((a, b) => (a.turn ?? 0) < (b.turn ?? 0));
@@ -159,6 +176,21 @@ export class MemoryGroups {
     this.#getInLine(group);
   }
 
+  resume(name: string): void {
+    const group = this.#groups.get(name);
+    if (group === undefined) return;
+    group.limit.resume();
+    this.#getInLine(group);
+  }
+
+  change(settings: LimitSettings['perGroup'], now: number): void {
+    this.#settings = settings;
+    for (const group of this.#groups.values()) {
+      group.limit.change(settings, now);
+      this.#getInLine(group);
+    }
+  }
+
   /** When `pop()` may next return a job. It is in the past if that is now. */
   nextStartAt(now: number): number {
     return this.#first(now) === undefined ? (this.#timers.peek()?.at ?? Infinity) : -Infinity;
@@ -185,13 +217,25 @@ export class MemoryGroups {
   status(now: number): GroupStatus[] {
     return [...this.#groups]
       .filter(([, { size }]) => size > 0)
-      .map(([group, { size, limit, holder }]) => ({
-        group,
-        waiting: size - limit.running,
-        running: limit.running,
-        heldBy: limit.heldBy(now) ?? (holder?.state === 'delayed' ? ('order' as const) : null),
-      }))
+      .map(([group]) => this.statusOf(group, now))
       .sort((a, b) => b.waiting - a.waiting);
+  }
+
+  statusOf(group: string, now: number): GroupStatus {
+    const { size, limit, holder } = this.#groups.get(group) ?? new Group(group, new Limit());
+    return {
+      group,
+      waiting: size - limit.running,
+      running: limit.running,
+      heldBy: limit.heldBy(now) ?? (holder?.state === 'delayed' ? 'order' : null),
+      ...pauseStatus(limit.pausedUntil),
+    };
+  }
+
+  pausedGroups(): string[] {
+    return [...this.#groups]
+      .filter(([, { limit }]) => limit.pausedUntil >= ENDLESS_FROM)
+      .map(([name]) => name);
   }
 
   /** Returns the first group in line that can start a job, after removing those ahead of it. */

@@ -2,17 +2,22 @@ import {
   type BrowsePage,
   type BrowseQuery,
   type ClearFilter,
+  controlStatus,
+  type GroupStatus,
   type HeaderChanges,
   type JobReschedule,
   type JobState,
   type LimitSettings,
   type LimitStatus,
+  mergeOverride,
   type NewJob,
+  type Override,
   pageOf,
   placeOfCursor,
   type QueueCounts,
   type StoredJob,
   wasPushedBefore,
+  withOverride,
 } from '../../contract/index.js';
 import { changeHeader, DelayedJobs, type MemoryEntry, type MemoryReceipt } from './memory-entry.js';
 import { Limit, MemoryGroups } from './memory-groups.js';
@@ -29,6 +34,7 @@ export class MemoryQueue {
   /** No lease ends before this time, so most polls need not check the reservations. */
   #nextExpiry = Infinity;
   #size = 0;
+  #override: Override | null = null;
   paused = false;
 
   constructor(settings?: LimitSettings) {
@@ -42,7 +48,7 @@ export class MemoryQueue {
   }
 
   get hasLimits(): boolean {
-    return this.#settings !== undefined;
+    return this.#settings !== undefined || this.#override !== null;
   }
 
   /** When the next job is due. It is in the past while a job can start, and `Infinity` when no job will be. */
@@ -150,13 +156,29 @@ export class MemoryQueue {
     else if (this.hasLimits) this.#limit.pauseUntil(time);
   }
 
+  resumeGroup(group: string): void {
+    this.#ready.resume(group);
+  }
+
+  override(override: Override | null, now: number): void {
+    this.#override = override && mergeOverride(this.#override, override);
+    const limits = withOverride(this.#settings, this.#override);
+    this.#limit.change(limits, now);
+    this.#ready.change(limits?.perGroup, now);
+  }
+
+  groupStatus(group: string, now: number): GroupStatus {
+    return this.#ready.statusOf(group, now);
+  }
+
   limitStatus(largest: number, now: number): LimitStatus {
     const groups = this.#ready.status(now);
     return {
-      limits: this.#settings ?? null,
+      limits: withOverride(this.#settings, this.#override) ?? null,
       heldBy: this.#limit.heldBy(now),
       groups: groups.length,
       largestGroups: groups.slice(0, largest),
+      ...controlStatus(this.#settings, this.#override, this.#ready.pausedGroups()),
     };
   }
 
@@ -202,6 +224,10 @@ export class MemoryQueue {
     );
     for (const entry of matching) this.discard(entry);
     return matching.length;
+  }
+
+  clearGroup(group: string): number {
+    return this.entries().filter((entry) => entry.group === group && this.discard(entry)).length;
   }
 
   /** The cursor is the `seq` of the last job on the page. */

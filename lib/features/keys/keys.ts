@@ -1,5 +1,4 @@
 import {
-  type ClearFilter,
   type FailedJobsBackend,
   InvalidQueueArgumentException,
   type NewJob,
@@ -8,6 +7,7 @@ import {
   type StoreOutcome,
 } from '../../contract/index.js';
 import {
+  type ClearScope,
   type Feature,
   hashUniqueKey,
   ignoreOutage,
@@ -140,11 +140,11 @@ export class Keys implements WorkerFeature, KeyStore {
     });
   }
 
-  beforeClear(queue: string, filter: ClearFilter): Promise<number> {
+  beforeClear(queue: string, filter: ClearScope): Promise<number> {
     return clearKeys(this.#parts, queue, filter);
   }
 
-  afterClear(queue: string, filter: ClearFilter): Promise<void> {
+  afterClear(queue: string, filter: ClearScope): Promise<void> {
     return freeClearedKeys(this.#parts, queue, filter);
   }
 

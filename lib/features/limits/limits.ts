@@ -1,13 +1,18 @@
 import {
   hasGroups,
   InvalidQueueArgumentException,
+  type LimitControls,
   type Limiter,
+  LIMITS_OVERRIDE,
   LIMITS_RENEWAL_MS,
   limitsOf,
+  type LimitsOverride,
   type LimitStatus,
+  mergeOverride,
   parseArgument,
   POSITIVE_SECONDS,
   QueueConfigurationException,
+  QueueNotAdministrableException,
 } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { type Feature, type HeldDelivery, ignoreOutage, type QueueConnection } from '../../queue/index.js';
@@ -54,7 +59,56 @@ export class Limits implements WorkerFeature {
 
   /** `largest` is the most groups to list. */
   async status(queue: string, largest: number): Promise<LimitStatus> {
-    return (await this.#limiter?.limitStatus(queue, largest)) ?? UNLIMITED;
+    const limiter = this.#limiter;
+    const status = (await limiter?.limitStatus(queue, largest)) ?? UNLIMITED;
+    if (limiter?.limitControls === undefined && !(limiter instanceof StoredLimits)) return status;
+    const { configured = status.limits, override = null, pausedGroups = [] } = status;
+    return { ...status, configured, override, pausedGroups };
+  }
+
+  async set(queue: string, given: LimitsOverride): Promise<void> {
+    const call = 'setLimits()';
+    const override = mergeOverride(null, parseArgument(call, LIMITS_OVERRIDE, given));
+    if (Object.keys(override).length === 0) {
+      throw new InvalidQueueArgumentException(
+        `${call}: no limit is set. Set concurrency, rate or perGroup, or call resetLimits() to return to the configuration.`,
+      );
+    }
+    const target = override.perGroup === undefined ? this.#overrides(call) : this.controls(call);
+    const { concurrency = 1 } = override.perGroup ?? {};
+    if (concurrency !== 1 && (await this.status(queue, 0)).limits?.perGroup?.ordered) {
+      throw new InvalidQueueArgumentException(
+        `${call}: the groups of the queue "${queue}" are ordered, so their concurrency must stay 1. Remove ` +
+          '`ordered: true` from the configuration first.',
+      );
+    }
+    await target.override(queue, override);
+  }
+
+  async reset(queue: string): Promise<void> {
+    await this.#overrides('resetLimits()').override(queue, null);
+  }
+
+  /** Throws if the backend has none. `call` begins the error message. */
+  controls(call: string): LimitControls {
+    const { backend, description } = this.#connection;
+    if (hasGroups(backend) && backend.limitControls !== undefined) return backend.limitControls();
+    throw new QueueNotAdministrableException(
+      hasGroups(backend)
+        ? `${call}: ${description} cannot manage limits and groups at run time. Add limitControls() to its backend.`
+        : `${call}: ${description} does not support groups. Move the queue to a SQL or Redis connection.`,
+    );
+  }
+
+  #overrides(call: string): Pick<LimitControls, 'override'> {
+    const { backend, hasStateStore, description } = this.#connection;
+    if (hasGroups(backend)) return this.controls(call);
+    if (hasStateStore && backend.capabilities.delivers) return new StoredLimits(this.#connection);
+    throw new QueueNotAdministrableException(
+      backend.capabilities.delivers
+        ? `${call}: ${description} has no state store for its limits. Set its option \`stateStore\`, and list the queue in \`limits\`.`
+        : `${call}: ${description} runs each job at its push, so it has no limits. Use a backend with workers.`,
+    );
   }
 
   /** Pauses a group, or the whole queue if `group` is null. `call` begins an error message. */
@@ -89,7 +143,9 @@ function sharedLimits(
   { options, log, stopping, stopped }: WorkerContext,
 ): Feature {
   const { backend, settings } = connection;
-  if (Object.keys(settings.limits).length === 0) return {};
+  // Any queue of a backend with groups may get a rate from an override.
+  if (Object.keys(settings.limits).length === 0)
+    return hasGroups(backend) ? { afterRun: onDropped(({ job }) => backend.refundStart?.(job.handle)) } : {};
   const isLimited = (queue: string): boolean => limitsOf(settings.limits, queue) !== undefined;
   const limited = (): string[] => options.queues.filter(isLimited);
   if (hasGroups(backend)) {
@@ -101,8 +157,7 @@ function sharedLimits(
     return {
       periodicTask: (signal) => renewAll(limited(), signal, renew),
       afterRun: onDropped(({ job }) => {
-        if (!isLimited(job.queue)) return;
-        refunded.add(job.queue);
+        if (isLimited(job.queue)) refunded.add(job.queue);
         backend.refundStart?.(job.handle);
       }),
       beforeStop: async () =>

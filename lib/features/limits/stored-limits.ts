@@ -3,37 +3,49 @@ import {
   type Acquired,
   acquirePermits,
   type AcquireRequest,
+  controlStatus,
   type Limiter,
+  LIMITS_OVERRIDE,
   type LimitSettings,
   limitsOf,
   type LimitStatus,
+  mergeOverride,
   NO_LIMITS,
   NO_PERMITS,
+  type Override,
   parseLimits,
   PERMITS_UNUSED_MS,
   proposeLimits,
+  QueueNotAdministrableException,
   statusOfPermits,
   type VersionedLimits,
+  withOverride,
 } from '../../contract/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 
 const SCHEMA = v.object({
-  limits: v.pipe(v.string(), v.parseJson()),
+  limits: v.nullable(v.pipe(v.string(), v.parseJson())),
+  override: v.nullish(LIMITS_OVERRIDE),
   version: v.number(),
   expiresAt: v.number(),
 });
 
+interface LimitsRecord extends VersionedLimits {
+  readonly override?: Override | null;
+}
+
 /** The queue-wide limits of a backend that cannot apply them itself. They and their permits are records of the state store (ADR 0045). */
 export class StoredLimits implements Limiter {
   /** The limits are not in the record of the permits, because version 0.2.0 rewrites that. */
-  readonly records: Records<VersionedLimits>;
+  readonly records: Records<LimitsRecord>;
   readonly #connection: QueueConnection;
 
   constructor(connection: QueueConnection) {
-    const storage = () => ({ expires: { inMs: PERMITS_UNUSED_MS } });
+    const storage = ({ override }: LimitsRecord) =>
+      override ? {} : { expires: { inMs: PERMITS_UNUSED_MS } };
     const type = { kind: `limits:${connection.name}`, prefix: 'limits:', schema: SCHEMA, storage };
-    this.records = new Records<VersionedLimits>(() => connection.state('The option `limits`'), type);
+    this.records = new Records<LimitsRecord>(() => connection.state('The option `limits`'), type);
     this.#connection = connection;
   }
 
@@ -47,7 +59,23 @@ export class StoredLimits implements Limiter {
       const next = proposeLimits(stored ?? NO_LIMITS, JSON.stringify(own), isFirst, now);
       return next === stored ? undefined : next;
     });
-    return parseLimits(value?.limits ?? null) ?? own;
+    return withOverride(parseLimits(value?.limits ?? null) ?? own, value?.override ?? null) ?? own;
+  }
+
+  /** See `LimitControls.override()`. The CLI does not know the application's limits, so a worker's stored entry counts too. */
+  async override(queue: string, override: Override | null): Promise<void> {
+    const { settings, description } = this.#connection;
+    const isListed = limitsOf(settings.limits, queue) !== undefined;
+    const { value } = await this.records.update(queue, (stored) => {
+      if (override === null) return stored?.limits ? { ...stored, override } : stored ? null : undefined;
+      if (stored === null && !isListed) return undefined;
+      return { ...(stored ?? NO_LIMITS), override: mergeOverride(stored?.override ?? null, override) };
+    });
+    if (override === null || isListed || value !== null) return;
+    throw new QueueNotAdministrableException(
+      `setLimits(): the queue "${queue}" is not in the limits of ${description}, so its workers would not notice the ` +
+        `override. Add \`limits: { '${queue}': {} }\` to the options of the connection, and deploy the workers.`,
+    );
   }
 
   async pauseFor(queue: string, _group: string | null, seconds: number): Promise<void> {
@@ -61,6 +89,12 @@ export class StoredLimits implements Limiter {
       this.records.read(queue),
     ]);
     const limits = parseLimits(value?.limits ?? null) ?? limitsOf(this.#connection.settings.limits, queue);
-    return { ...statusOfPermits(record, now, limits), groups: 0, largestGroups: [] };
+    const override = value?.override ?? null;
+    return {
+      ...statusOfPermits(record, now, withOverride(limits, override)),
+      groups: 0,
+      largestGroups: [],
+      ...controlStatus(limits, override),
+    };
   }
 }

@@ -1,11 +1,6 @@
-import {
-  canBrowse,
-  type ClearFilter,
-  QueueConfigurationException,
-  type StoreOutcome,
-} from '../../contract/index.js';
+import { canBrowse, QueueConfigurationException, type StoreOutcome } from '../../contract/index.js';
 import type { JobRegistry } from '../../jobs/index.js';
-import type { Feature, QueueConnection } from '../../queue/index.js';
+import { type ClearScope, type Feature, isInGroup, type QueueConnection } from '../../queue/index.js';
 import {
   CLOCK_TOLERANCE_MS,
   type RecordChange,
@@ -82,7 +77,7 @@ export class Scheduler implements WorkerFeature {
   }
 
   /** A deleted job would keep its status, and would block a schedule that waits for it. */
-  async beforeClear(queue: string, filter: ClearFilter): Promise<void> {
+  async beforeClear(queue: string, filter: ClearScope): Promise<void> {
     if (!this.#connection.hasStateStore) return;
     const tracker = this.#connection.feature(Tracker);
     await this.records.forEach(GROUP, async (_, { value: state }) => {
@@ -92,12 +87,17 @@ export class Scheduler implements WorkerFeature {
     });
   }
 
-  async #willBeCleared(id: string, queue: string, { state, pushedBefore }: ClearFilter): Promise<boolean> {
+  async #willBeCleared(
+    id: string,
+    queue: string,
+    { state, pushedBefore, group }: ClearScope,
+  ): Promise<boolean> {
     const { backend } = this.#connection;
     const view = await this.#connection.feature(Tracker).records.find(id);
     const { value: job, record, now } = view;
     if (job?.queue !== queue || record === null || !isActive(view)) return false;
     if (pushedBefore !== undefined && job.pushedAt >= pushedBefore.getTime()) return false;
+    if (group !== undefined && !(await isInGroup(backend, queue, id, group))) return false;
     if (state === undefined) return true;
     if (canBrowse(backend)) return (await backend.findJob(queue, id))?.state === state;
     const isDelayed = record.updatedAt + (job.delaySeconds ?? 0) * 1_000 > now;
