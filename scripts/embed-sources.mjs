@@ -66,8 +66,18 @@ function nextSerial(dialect) {
     : 'case when serial between 0 and 9007199254740990 then serial + 1 else serial end';
 }
 
+/**
+ * The SQL for `kinetis_override_mark(queue)`: the name of the row in `paused_queues` that marks a queue with an override
+ * (ADR 0064). MySQL's column has no room for a prefix and the longest name.
+ */
+function overrideMark(dialect, queue) {
+  return dialect === 'mysql'
+    ? `convert(concat('override/', sha2(${queue}, 256)) using ascii) collate ascii_bin`
+    : `('override/' || ${queue})`;
+}
+
 /** A file that has a condition for one of these also gives a second statement, whose name has this ending. */
-const VARIANTS = { grouped: 'Grouped', 'of queue': 'OfQueue' };
+const VARIANTS = { grouped: 'Grouped', 'of queue': 'OfQueue', 'of group': 'OfGroup' };
 
 /** Matches a comment that begins with `if`, some dialects or a variant, and a colon. Its text is used only for those. */
 const CONDITIONAL = /\/\*if ([a-z ]+): ([\s\S]*?)\*\//g;
@@ -81,6 +91,7 @@ function compile(dialect, statement, variant) {
     .replaceAll('kinetis_seq_is_given()', () => seqConditions[dialect])
     .replaceAll('kinetis_limit()', () => limits[dialect])
     .replaceAll('kinetis_next_serial()', () => nextSerial(dialect))
+    .replace(/kinetis_override_mark\((.+?)\)/g, (_, queue) => overrideMark(dialect, queue))
     // MySQL reserves this word.
     .replace(/(?<![\w.:`])rank\b/g, (word) => (dialect === 'mysql' ? '`rank`' : word))
     // These are GROUP_READY and GROUP_TIMED of lib/backends/sql/groups/group-row.ts.

@@ -1,12 +1,21 @@
 import type { Queue } from '../api/index.js';
-import { type GroupLimits, hasGroups, type LimitReason, type LimitStatus } from '../contract/index.js';
+import {
+  type GroupLimits,
+  type GroupStatus,
+  hasGroups,
+  type LimitReason,
+  type LimitsOverride,
+  type LimitStatus,
+  type RateLimit,
+} from '../contract/index.js';
 import { Limits } from '../features/limits/index.js';
 import { errorText } from '../queue/index.js';
 import type { Connections } from './connections.js';
 import type { NamedCounts } from './queue-counts.js';
 import { formatCount, formatTable, type Terminal } from './terminal.js';
 
-const LARGEST_GROUPS = 5;
+export const LARGEST_GROUPS = 5;
+const NAMED_PAUSED_GROUPS = 20;
 const CHECKED_GROUPS = 100;
 
 const REASONS: Record<LimitReason, string> = {
@@ -42,7 +51,7 @@ async function withLimits({ connection }: Queue, rows: readonly NamedCounts[]): 
     const status = await connection.feature(Limits).status(row.queue, LARGEST_GROUPS);
     // A limit holds nothing back while no job is ready.
     const heldBy = row.ready > 0 || status.heldBy === 'paused' ? status.heldBy : null;
-    const isPlain = status.limits === null && status.groups === 0;
+    const isPlain = status.limits === null && status.groups === 0 && !status.pausedGroups?.length;
     result.push(isPlain ? row : { ...row, limitStatus: { ...status, heldBy } });
   }
   return result;
@@ -65,20 +74,25 @@ export async function limitHolding(
 /** Returns a paragraph for each queue with limits or groups, to follow the table of counts. */
 export function limitReport(rows: readonly LimitedCounts[]): string {
   return rows
-    .map(({ queue, limitStatus }) => (limitStatus ? `\n\n${paragraph(queue, limitStatus)}` : ''))
+    .map(({ queue, limitStatus }) => (limitStatus ? `\n\n${formatLimits(queue, limitStatus)}` : ''))
     .join('');
 }
 
-function paragraph(queue: string, { limits, heldBy, groups, largestGroups }: LimitStatus): string {
+export function formatLimits(queue: string, status: LimitStatus): string {
+  const { limits, configured, override, heldBy, groups, largestGroups, pausedGroups = [] } = status;
   const perGroup = describe(limits?.perGroup).map((limit) => `${limit} per group`);
   const lines = [`${queue}: ${[...describe(limits ?? undefined), ...perGroup].join(', ') || 'no limits'}`];
+  lines.push(
+    ...overrideLines(override, configured, ''),
+    ...overrideLines(override?.perGroup, configured?.perGroup, ' per group'),
+  );
   if (heldBy !== null) lines.push(`held back by its ${REASONS[heldBy]}`);
   if (groups > 0) {
     const rows = largestGroups.map((each) => [
       each.group,
       formatCount(each.waiting),
       formatCount(each.running),
-      each.heldBy === null || each.waiting === 0 ? '' : REASONS[each.heldBy],
+      reasonOf(each),
     ]);
     const table = formatTable(
       [['group', 'waiting', 'running', 'held back by'], ...rows],
@@ -87,7 +101,36 @@ function paragraph(queue: string, { limits, heldBy, groups, largestGroups }: Lim
     lines.push(...table.split('\n'));
     if (groups > rows.length) lines.push(`and ${formatCount(groups - rows.length)} more`);
   }
+  if (pausedGroups.length > 0) {
+    const more = pausedGroups.length > NAMED_PAUSED_GROUPS ? ' and more (see --json)' : '';
+    lines.push(`paused groups: ${pausedGroups.slice(0, NAMED_PAUSED_GROUPS).join(', ')}${more}`);
+  }
   return lines.join('\n  ');
+}
+
+function reasonOf({ heldBy, waiting, isPausedUntilResumed }: GroupStatus): string {
+  if (isPausedUntilResumed) return 'pause';
+  return heldBy === null || waiting === 0 ? '' : REASONS[heldBy];
+}
+
+function overrideLines(
+  override: LimitsOverride | null | undefined,
+  configured: GroupLimits | null | undefined,
+  scope: string,
+): string[] {
+  return (['concurrency', 'rate'] as const)
+    .filter((name) => override?.[name] !== undefined)
+    .map(
+      (name) =>
+        `override of ${name}${scope}: ${formatLimit(override?.[name])} (configured: ${formatLimit(configured?.[name])})`,
+    );
+}
+
+function formatLimit(limit: RateLimit | number | null | undefined): string {
+  if (typeof limit === 'number') return formatCount(limit);
+  return limit
+    ? `${formatCount(limit.max)} every ${limit.perSeconds} s, burst ${formatCount(limit.burst ?? 1)}`
+    : 'none';
 }
 
 function describe({ concurrency, rate, ordered }: GroupLimits = {}): string[] {

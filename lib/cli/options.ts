@@ -42,7 +42,7 @@ export const FORCE = { ...SWITCH, flag: 'force', summary: 'Confirm the deletion,
 const UNIT_SECONDS = { d: 86_400, h: 3_600, m: 60, s: 1 };
 
 /** A number without a unit is rejected, because reading "7" as seconds would delete almost everything. */
-function secondsIn(age: unknown): number {
+export function secondsIn(age: unknown): number {
   const [, count, unit] = /^(\d+(?:\.\d+)?)([dhms])$/.exec(String(age)) ?? [];
   return Number(count) * UNIT_SECONDS[unit as keyof typeof UNIT_SECONDS];
 }

@@ -59,7 +59,7 @@ export async function warnOfSimilarQueues(
   await warnOfEmptyQueues(queue, rows, terminal, { onlyIfSimilar: true });
 }
 
-async function listQueues({ connection: { backend, name } }: Queue): Promise<readonly string[]> {
+export async function listQueues({ connection: { backend, name } }: Queue): Promise<readonly string[]> {
   if (!canListQueues(backend)) {
     throw new QueueConfigurationException(
       `The ${backend.driver} backend of the connection "${name}" cannot list its queues. Name them, as in --queue=mail,default.`,

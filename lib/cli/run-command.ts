@@ -22,6 +22,7 @@ import { doctorCommand } from './commands/doctor.js';
 import { FAILED_COMMANDS } from './commands/failed.js';
 import { historyClearCommand } from './commands/history.js';
 import { jobCancelCommand, jobRescheduleCommand, jobShowCommand } from './commands/jobs.js';
+import { LIMIT_COMMANDS } from './commands/limits.js';
 import { migrateCommand } from './commands/migrate.js';
 import { moveCommand } from './commands/move.js';
 import { clearCommand, pauseCommand, resumeCommand } from './commands/queues.js';
@@ -40,6 +41,7 @@ export const COMMANDS: readonly Command[] = [
   historyClearCommand,
   ...BATCH_COMMANDS,
   ...SCHEDULE_COMMANDS,
+  ...LIMIT_COMMANDS,
   pauseCommand,
   resumeCommand,
   clearCommand,

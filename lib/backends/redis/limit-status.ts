@@ -1,9 +1,15 @@
 import {
+  controlStatus,
+  ENDLESS_FROM,
   type GroupStatus,
   type LimitSettings,
   type LimitStatus,
+  MAX_PAUSED_GROUPS,
   parseLimits,
+  parseOverride,
+  pauseStatus,
   roomOf,
+  withOverride,
 } from '../../contract/index.js';
 import type { Keyspace } from './keyspace.js';
 
@@ -14,31 +20,38 @@ type Reply = [
   now: Buffer,
   stored: Buffer | null,
   applied: Buffer | null,
+  override: Buffer | null,
+  endlessTimers: Buffer[],
   groups: number,
   queue: Row,
   ...groups: Row[],
 ];
 
+/** With `only`, the list of the largest groups has just that group, even if it has no jobs. */
 export async function readLimitStatus(
   keyspace: Keyspace,
   queue: string,
   own: LimitSettings | undefined,
   largest: number,
+  only?: string,
 ): Promise<LimitStatus> {
-  const [time, stored, applied, groups, queueRow, ...rows] = await keyspace.run<Reply>('limitStatus', queue, [
-    largest,
-  ]);
+  const args = only === undefined ? [largest, MAX_PAUSED_GROUPS, ENDLESS_FROM] : [0, 0, ENDLESS_FROM, only];
+  const reply = await keyspace.run<Reply>('limitStatus', queue, args);
+  const [time, stored, applied, overridden, timers, groups, queueRow, ...rows] = reply;
   const now = Number(time);
-  const limits =
-    parseLimits(stored && String(stored)) ?? own ?? parseLimits(applied && String(applied)) ?? null;
+  const configured = parseLimits(stored && String(stored)) ?? own ?? parseLimits(applied && String(applied));
+  const override = parseOverride(overridden && String(overridden));
+  const limits = withOverride(configured, override) ?? null;
+  const pausedGroups = timers.flatMap((timer) => /^pause:(.+)/s.exec(String(timer))?.[1] ?? []);
   const statuses = rows.map((row): GroupStatus => {
-    const [name, jobs, running, holds] = row;
+    const [name, jobs, running, holds, , pausedUntil] = row;
     const isHeldInOrder = holds > 0 && limits?.perGroup?.ordered === true;
     return {
       group: String(name),
       waiting: Math.max(0, Number(jobs) - running),
       running,
       heldBy: heldBy(row, limits?.perGroup, now) ?? (isHeldInOrder ? 'order' : null),
+      ...pauseStatus(Number(pausedUntil)),
     };
   });
   return {
@@ -46,6 +59,7 @@ export async function readLimitStatus(
     heldBy: limits === null ? null : heldBy(queueRow, limits, now),
     groups,
     largestGroups: statuses.sort((a, b) => b.waiting - a.waiting).slice(0, largest),
+    ...controlStatus(configured, override, pausedGroups),
   };
 }
 

@@ -16,6 +16,7 @@ import {
   type GroupingBackend,
   type JobReschedule,
   type JobSearch,
+  type LimitControls,
   limitsOf,
   type LimitStatus,
   type ListingBackend,
@@ -45,6 +46,7 @@ import { diagnoseRedis, durabilityWarnings } from './diagnose.js';
 import { FailedJobs } from './failed-jobs.js';
 import { findByKey, findJob, listJobs, runOnJob } from './job-browser.js';
 import { Keyspace, notificationChannel, queueKey } from './keyspace.js';
+import { limitControls } from './limit-controls.js';
 import { readLimitStatus } from './limit-status.js';
 import { refOf } from './member.js';
 import { Notifications } from './notifications.js';
@@ -248,6 +250,8 @@ export class RedisBackend
   }
 
   refundStart(receipt: RedisReceipt): void {
+    if (!limitsOf(this.#settings.limits, receipt.queue) && !this.#reserves.isOverridden(receipt.queue))
+      return;
     this.#reserves.refundStart(receipt);
     this.#notifications.local.notify(receipt.queue);
   }
@@ -255,6 +259,10 @@ export class RedisBackend
   limitStatus(queue: string, largest: number): Promise<LimitStatus> {
     const limits = limitsOf(this.#settings.limits, queue);
     return translated('limitStatus()', readLimitStatus(this.#keyspace, queue, limits, largest));
+  }
+
+  limitControls(): LimitControls {
+    return limitControls(this.#keyspace, this.#settings, this.#notifications);
   }
 
   listFailed(query: FailedJobsQuery): Promise<FailedJobsPage> {
@@ -349,6 +357,7 @@ export class RedisBackend
 
   #freesPermit(settlement: Settlement): boolean {
     const { queue, group } = receiptOf(settlement);
+    if (this.#reserves.isOverridden(queue)) return settlement.operation !== 'extend';
     const limits = limitsOf(this.#settings.limits, queue);
     if (limits === undefined || settlement.operation === 'extend') return false;
     return (

@@ -28,7 +28,13 @@ const ONE_QUEUE_PER_SCRIPT = /CROSSSLOT|undeclared key/;
 type Acks = Batch<Settlement, SettleOutcome>;
 
 /** The result of scripts/reserve-many.lua. */
-type ManyReply = [waitMs: Buffer, stoppedAt: number, outcomes: number[][], jobs: [number, ...Buffer[]][]];
+type ManyReply = [
+  waitMs: Buffer,
+  stoppedAt: number,
+  outcomes: number[][],
+  jobs: [number, ...Buffer[]][],
+  overridden: number[],
+];
 
 /** Reserves jobs, from several queues in one request if the server allows it. A reserve carries the plain acks (ADR 0022). */
 export class Reserves {
@@ -40,6 +46,7 @@ export class Reserves {
   readonly #nextDueAt = new Map<string, number>();
   /** The queues in which a reserve has found groups or limits. They stay with the script that handles every queue. */
   readonly #limited = new Set<string>();
+  readonly #overridden = new Set<string>();
   /** The queues for which this connection has proposed its limits. */
   readonly #proposed = new Set<string>();
   /** For the next reserve of each queue, by group. The group '' is the whole queue. */
@@ -62,6 +69,11 @@ export class Reserves {
   /** The milliseconds until a delay or a lease ends in one of the queues, as of their last reserve. */
   untilDueMs(queues: readonly string[]): number {
     return Math.min(...queues.map((queue) => this.#nextDueAt.get(queue) ?? Infinity)) - performance.now();
+  }
+
+  /** Whether the queue's limits had an override at its last reserve. */
+  isOverridden(queue: string): boolean {
+    return this.#overridden.has(queue);
   }
 
   async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
@@ -126,6 +138,7 @@ export class Reserves {
       this.#settleWithoutReserve(queue, acks, error);
       throw error;
     }
+    this.#noteOverride(queue, isLimited && reply.pop() === 1);
     const end = reply.length - acks.length;
     resolveAll(acks, reply.slice(end).map(outcomeOf));
     if (Number.isNaN(Number(reply[0]))) {
@@ -159,7 +172,9 @@ export class Reserves {
       // The error may concern only a later queue, as a missing permission does.
       return this.#reserveFrom(queues[0] as string, limit, items);
     }
-    const [waitMs, stoppedAt, outcomes, jobs] = reply;
+    const [waitMs, stoppedAt, outcomes, jobs, overridden] = reply;
+    for (const [index] of jobs) this.#noteOverride(queues[index - 1] as string, overridden.includes(index));
+    for (const index of overridden) this.#noteOverride(queues[index - 1] as string, true);
     carried.forEach(({ queue, acks }, index) => {
       if (outcomes[index]?.length === acks.length) resolveAll(acks, outcomes[index].map(outcomeOf));
       else this.#settleWithoutReserve(queue, acks, null);
@@ -171,6 +186,12 @@ export class Reserves {
     // The queue's own script reports the error.
     await this.#reserveFrom(queues[stoppedAt - 1] as string, limit - (items.length - before), items);
     return stoppedAt;
+  }
+
+  /** When its override is gone, a queue tries the plain script again. */
+  #noteOverride(queue: string, hasOverride: boolean): void {
+    if (hasOverride) this.#overridden.add(queue);
+    else if (this.#overridden.delete(queue)) this.#limited.delete(queue);
   }
 
   /** The other settlements of the queue are sent first, because they may requeue jobs. */

@@ -16,6 +16,7 @@ import {
   type Finding,
   type GroupingBackend,
   type JobReschedule,
+  type LimitControls,
   type LimitStatus,
   type ListingBackend,
   type MigratingBackend,
@@ -48,6 +49,7 @@ import { all, first, isTrue, run, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FailedJobsPruner } from './failed-jobs-pruner.js';
 import { changeJob, hasGroupedJobs, listJobs } from './groups/grouped-jobs.js';
+import { limitControls } from './groups/limit-controls.js';
 import { SqlGroups } from './groups/sql-groups.js';
 import {
   asSqlReceipt,
@@ -280,14 +282,17 @@ export class SqlBackend
     return translated('limitStatus()', this.#groups.status(queue, largest));
   }
 
+  limitControls(): LimitControls {
+    return limitControls(this.#groups, this.#notifications, CLEAR_BATCH_SIZE);
+  }
+
   renewLimits(queue: string): Promise<void> {
     return translated('renewLimits()', this.#groups.renewLimits(queue));
   }
 
   refundStart(given: unknown): void {
     const receipt = asSqlReceipt(given);
-    this.#groups.refundStart(receipt);
-    this.#notifications.local.notify(receipt.queue);
+    if (this.#groups.refundStart(receipt)) this.#notifications.local.notify(receipt.queue);
   }
 
   async queues(): Promise<readonly string[]> {

@@ -1,6 +1,7 @@
-import { assertCanFilter, ClearableQueue, QueueAdmin } from '../../api/index.js';
-import type { QueueCounts } from '../../contract/index.js';
+import { assertCanFilter, ClearableQueue, type Queue, QueueAdmin } from '../../api/index.js';
+import { type GroupStatus, ONE_GROUP, type QueueCounts } from '../../contract/index.js';
 import { oneOf } from '../../internal/options.js';
+import { usageError } from '../../module/configuration/flags.js';
 import { assertForced, command, type CommandContext } from '../command.js';
 import {
   CONNECTION,
@@ -13,33 +14,54 @@ import {
 } from '../options.js';
 import { Progress } from '../progress.js';
 import { countQueues, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
-import { formatJobs } from '../terminal.js';
+import { formatJobs, type Terminal } from '../terminal.js';
 
-const options = { connection: CONNECTION, queues: queuesOption(REQUIRED) };
+const options = {
+  connection: CONNECTION,
+  queues: queuesOption(REQUIRED),
+  group: {
+    schema: ONE_GROUP,
+    flag: 'group',
+    takes: 'name',
+    summary: 'Apply only to this group of each queue.',
+    defaultText: 'the whole queue',
+  },
+};
 
 export const pauseCommand = command({
   name: 'pause',
-  summary: 'Pauses queues for all workers.',
-  details: ['Running jobs finish, and producers can still push. A queue stays paused across restarts.'],
+  summary: 'Pauses queues, or one of their groups, for all workers.',
+  details: ['Running jobs finish, and producers can still push. A pause lasts across restarts.'],
   options,
-  run: ({ queues }, context) => pauseOrResume('pause', required('queue', queues), context),
+  run: ({ queues, group }, context) => pauseOrResume('pause', required('queue', queues), group, context),
 });
 
 export const resumeCommand = command({
   name: 'resume',
-  summary: 'Resumes paused queues.',
+  summary: 'Resumes paused queues, or one of their groups.',
   options,
-  run: ({ queues }, context) => pauseOrResume('resume', required('queue', queues), context),
+  run: ({ queues, group }, context) => pauseOrResume('resume', required('queue', queues), group, context),
 });
 
 async function pauseOrResume(
   action: 'pause' | 'resume',
   names: readonly string[],
+  group: string | undefined,
   { terminal, connections }: CommandContext,
 ): Promise<0> {
   const state = action === 'pause' ? 'paused' : 'resumed';
   const queue = await connections.openJobs();
   const admin = new QueueAdmin(queue);
+  if (group !== undefined) {
+    for (const name of names) {
+      const before = await admin.group(name, group).catch(() => null);
+      await admin[`${action}Group`](name, group);
+      terminal.print(`${placeOf(name, group)}: ${state}`);
+      if (before !== null) warnOfEmptyGroup(name, before, terminal);
+    }
+    terminal.printJson({ connection: queue.name, group, [state]: names });
+    return 0;
+  }
   // The counts are only for the warning, so they neither delay nor prevent a pause.
   const count = () => countQueues(queue, names).catch(() => []);
   const before = action === 'resume' ? await count() : null;
@@ -58,7 +80,7 @@ async function pauseOrResume(
 
 export const clearCommand = command({
   name: 'clear',
-  summary: 'Deletes the ready and delayed jobs of queues.',
+  summary: 'Deletes the ready and delayed jobs of queues, or of one of their groups.',
   details: ['Running jobs and failed jobs are kept. To delete failed jobs, use `failed flush`.'],
   options: {
     ...options,
@@ -72,11 +94,15 @@ export const clearCommand = command({
     olderThan: olderThanOption('were pushed'),
     force: FORCE,
   },
-  async run({ queues, state, olderThan, force }, { terminal, connections, stop }) {
+  async run({ queues, state, olderThan, force, group }, context) {
+    const { terminal, connections, stop } = context;
     const names = required('queue', queues);
+    if (group !== undefined && (state ?? olderThan) !== undefined)
+      throw usageError('--group deletes all waiting jobs of the group. Remove --state and --older-than.');
     const queue = await connections.openJobs();
     // Schedules learn of the deleted jobs through the state store, but the command also works without it.
     await connections.openStateStore(queue.connection).catch(() => undefined);
+    if (group !== undefined) return clearGroup(queue, { names, group, force }, context);
     const clearable = new ClearableQueue(queue);
     const filter = { state, olderThanSeconds: olderThan?.seconds };
     assertCanFilter(queue.connection, filter);
@@ -107,3 +133,52 @@ export const clearCommand = command({
     return 1;
   },
 });
+
+async function clearGroup(
+  queue: Queue,
+  {
+    names,
+    group,
+    force,
+  }: { readonly names: readonly string[]; readonly group: string; readonly force: boolean },
+  { terminal, stop }: CommandContext,
+): Promise<0 | 1> {
+  const admin = new QueueAdmin(queue);
+  const rows = await Promise.all(names.map(async (name) => ({ name, ...(await admin.group(name, group)) })));
+  for (const row of rows) warnOfEmptyGroup(row.name, row, terminal);
+  const counted = rows.map(
+    (row) =>
+      `${row.hasMoreWaiting ? 'more than ' : ''}${formatJobs(row.waiting)} from ${placeOf(row.name, group)}`,
+  );
+  assertForced(force, counted.join(', '));
+  const cleared: { queue: string; removed: number }[] = [];
+  for (const { name, waiting, running, hasMoreWaiting } of rows) {
+    if (stop.aborted) break;
+    const progress = new Progress(terminal, name, hasMoreWaiting ? 0 : waiting);
+    const removed = await progress.track(
+      admin.clearGroup(name, group),
+      async () => (await admin.group(name, group)).waiting,
+    );
+    cleared.push({ queue: name, removed });
+    const kept = running > 0 ? `, and kept ${formatJobs(running)} that workers have reserved` : '';
+    terminal.print(`${placeOf(name, group)}: deleted ${formatJobs(removed)}${kept}`);
+  }
+  terminal.printJson({ connection: queue.name, group, cleared });
+  if (cleared.length === rows.length) return 0;
+  terminal.noteInterrupted(names.slice(0, cleared.length));
+  return 1;
+}
+
+function placeOf(queue: string, group: string): string {
+  return `group "${group}" of "${queue}"`;
+}
+
+/** Groups are not declared anywhere, so a misspelled name is a valid, empty group. */
+function warnOfEmptyGroup(
+  queue: string,
+  { group, waiting, running, heldBy }: GroupStatus,
+  terminal: Terminal,
+): void {
+  if (waiting + running === 0 && heldBy === null)
+    terminal.note(`warning: The ${placeOf(queue, group)} has no jobs. Check both names.`);
+}

@@ -4,6 +4,7 @@ import { type ConformanceCase, unmetNeeds } from './conformance-case.js';
 import { delayCases } from './delays.cases.js';
 import type { ConformanceHarness } from './harness.js';
 import { groupCases } from './groups.cases.js';
+import { limitControlCases } from './limit-controls.cases.js';
 import { limitCases } from './limits.cases.js';
 import { leaseCases } from './leases.cases.js';
 import { nameCases } from './names.cases.js';
@@ -62,6 +63,7 @@ export const conformanceCases: readonly ConformanceCase[] = [
   ...permitCases,
   ...groupCases,
   ...limitCases,
+  ...limitControlCases,
   ...optionalCases,
 ];
 

@@ -2,9 +2,10 @@
 -- KEYS: pending, delayed, leased, running, prioritized, bodies, place, paused, limits, timers, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes
 -- ARGV: limit, default lease in ms, token of this reserve, the connection's limits as JSON (or empty), a JSON object with
 -- `isFirst` and the `refunds` by group, then the tokens to acknowledge. Those come first, because they free permits.
--- Result: that of reserve.lua. The wait also ends when a rate or a pause lets a job start.
+-- Result: that of reserve.lua. The wait also ends when a rate or a pause lets a job start. One more value at the end
+-- is 1 if the queue has an override, or else 0.
 -- @types-first
--- @include locators-key, now, member, locate, ready, delivery, lease, groups, timers, stored-limits, limited, when-full
+-- @include locators-key, now, member, locate, ready, delivery, lease, groups, timers, override, stored-limits, limited, when-full
 run_when_full()
 local outcomes, answer = acknowledge_any(6, #ARGV), { '-1' }
 if string.find(table.concat(ARGV, '', 6), '\f', 1, true) then
@@ -13,4 +14,5 @@ if string.find(table.concat(ARGV, '', 6), '\f', 1, true) then
 end
 answer[1] = wait_until(lease_limited(tonumber(ARGV[1]), ARGV[4], answer, cjson.decode(ARGV[5])))
 for _, outcome in ipairs(outcomes) do answer[#answer + 1] = outcome end
+answer[#answer + 1] = override and 1 or 0
 return answer

@@ -5,21 +5,22 @@
 -- as JSON strings by index (or empty). Then for each queue with acknowledgements: its index, their number, and the tokens.
 -- Result: ms to wait as in reserve.lua. The index of the queue at which an error stopped the reserve (or 0). A list for each
 -- queue with acknowledgements, which has 1 or 0 for each, and is empty after an error. A list for each queue with jobs,
--- which has its index and three values for each job.
+-- which has its index and three values for each job. The indexes of the served queues that have an override.
 -- @include packed, queue-keys, now, member, locate, ready, delivery, lease, claim, when-full
 select_queue(1)
 run_when_full()
 local left = tonumber(ARGV[1])
 local limits_by_index = ARGV[5] ~= '' and cjson.decode(ARGV[5])
 local due_at, wakes_at = math.huge, math.huge
+local overridden = {}
 
 -- Lua creates every function anew in each run, so those for groups and limits wait until a queue needs them.
 local limited
 local function use_limited()
   select_group_keys()
   if not limited then
-    -- @include groups, timers, stored-limits, limited
-    limited = { acknowledge = acknowledge_any, lease = lease_limited }
+    -- @include groups, timers, override, stored-limits, limited
+    limited = { acknowledge = acknowledge_any, lease = lease_limited, override = function() return override end }
   end
   return limited
 end
@@ -54,6 +55,7 @@ local function lease_from(index, jobs)
     local lease = use_limited().lease
     read_group_sizes()
     wakes_at = math.min(wakes_at, lease(left, json, jobs))
+    if limited.override() then overridden[#overridden + 1] = index end
     -- A rate may let a job start at any time, and the other workers must poll to learn when.
     due_at = 0
   elseif PAUSED_SIZE == 0 then
@@ -82,8 +84,8 @@ end
 
 local leased = {}
 for index = 1, #KEYS do
-  if not pcall(serve, index, leased) then return { '-1', index, acknowledged, leased } end
+  if not pcall(serve, index, leased) then return { '-1', index, acknowledged, leased, overridden } end
   if left < 1 then break end
 end
 if ARGV[4] ~= '' and left > 0 then publish_claim(due_at) end
-return { wait_until(wakes_at), 0, acknowledged, leased }
+return { wait_until(wakes_at), 0, acknowledged, leased, overridden }

@@ -1,4 +1,13 @@
-import { intervalMs, latestFullAt, type Rate, type VersionedLimits } from '../../../contract/index.js';
+import {
+  ENDLESS_FROM,
+  intervalMs,
+  latestFullAt,
+  MAX_PAUSED_GROUPS,
+  type Override,
+  parseOverride,
+  type Rate,
+  type VersionedLimits,
+} from '../../../contract/index.js';
 import { isNameMismatch } from '../dialects/driver-errors.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import type { GroupStatements, SqlDialect } from '../dialects/sql-dialect.js';
@@ -78,6 +87,8 @@ export class GroupTable {
       now: Number(row['now']),
       own,
       stored,
+      override: parseOverride(textOrNull(row['override_limits'])),
+      overriddenAt: Number(row['overridden_at'] ?? 0),
       hasOwnRow: row['turn'] !== null,
       running: Number(row['running'] ?? 0),
       isPaused: isTrue(row['paused']),
@@ -191,6 +202,15 @@ export class GroupTable {
     return table.save([{ ...row, limits }]);
   }
 
+  /** The override is a row like that of `saveLimits()`, under another name that no queue can have. */
+  async saveOverride(override: Override | null, now: number): Promise<void> {
+    const queue = this.#queue;
+    const table = new GroupTable(this.#session, this.#dialect, 'override/');
+    await run(this.#session, override ? this.#sql.markOverride : this.#sql.unmarkOverride, { queue });
+    if (override === null) return table.drop([queue]);
+    return table.save([{ ...groupRowOf(queue, null), fullAt: now, limits: JSON.stringify(override) }]);
+  }
+
   async find(name: string): Promise<GroupRow> {
     const values = { queue: this.#queue, group: name };
     return groupRowOf(name, await first(this.#session, this.#sql.findGroup, values));
@@ -207,6 +227,17 @@ export class GroupTable {
   async drop(groups: readonly string[]): Promise<void> {
     if (groups.length === 0) return;
     await run(this.#session, this.#sql.drop, { queue: this.#queue, groups, given: JSON.stringify(groups) });
+  }
+
+  async pausedGroups(): Promise<string[]> {
+    const values = { queue: this.#queue, time: ENDLESS_FROM, limit: MAX_PAUSED_GROUPS };
+    return namesOf(await all(this.#session, this.#sql.pausedGroups, values));
+  }
+
+  /** Returns a row like those of `largest()`. It counts up to `limit` jobs in each state. */
+  async count(name: string, limit: number): Promise<SqlRow> {
+    const values = { queue: this.#queue, group: name, limit };
+    return { ...(await first(this.#session, this.#sql.oneGroup, values)), group_name: name };
   }
 
   largest(limit: number): Promise<readonly SqlRow[]> {

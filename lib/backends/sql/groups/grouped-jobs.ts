@@ -48,17 +48,19 @@ export async function changeJob(
   });
 }
 
-/** Deletes up to `limit` grouped jobs that are delayed or ready, and returns their number. */
+/** Deletes up to `limit` grouped jobs that are delayed or ready, and returns their number. `group` is a stored name, or null for all. */
 export async function clearGroupedJobs(
   session: SqlSession,
   { groupSql }: SqlDialect,
   queue: string,
   limit: number,
+  group: string | null,
 ): Promise<number> {
+  const clear = group === null ? groupSql.clear : groupSql.clearOfGroup;
   // Delayed jobs go first, because a reserve may make them ready in between.
-  const delayed = await run(session, groupSql.clear, { queue, state: 1, limit });
+  const delayed = await run(session, clear, { queue, group, state: 1, limit });
   if (delayed >= limit) return delayed;
-  return delayed + (await run(session, groupSql.clear, { queue, state: 0, limit: limit - delayed }));
+  return delayed + (await run(session, clear, { queue, group, state: 0, limit: limit - delayed }));
 }
 
 /** Whether the dialect's own statements are not enough for a settlement. */

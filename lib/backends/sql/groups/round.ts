@@ -10,6 +10,7 @@ import {
   type Refund,
   roomOf,
   type VersionedLimits,
+  withOverride,
 } from '../../../contract/index.js';
 import type { ReserveRequest } from '../dialects/sql-dialect.js';
 import type { SqlRow } from '../executor/sql-executor.js';
@@ -37,6 +38,8 @@ export interface RoundResult {
   readonly wakeInMs: number;
   /** True if the queue has neither limits nor groups now, so a plain reserve will do. */
   readonly isPlain: boolean;
+  /** It is absent if the round could not read the queue. */
+  readonly isOverridden?: boolean;
 }
 
 /** What a connection brings to a round. */
@@ -44,6 +47,8 @@ export interface Proposal {
   /** The limits in its configuration, as JSON. */
   readonly limits: string | null;
   readonly isFirst: boolean;
+  /** The queue is expected to have an override, which may limit its concurrency. */
+  readonly isOverridden?: boolean;
   /** By the stored name of the group. */
   readonly refunds: ReadonlyMap<string, Refund>;
 }
@@ -80,7 +85,7 @@ export class Round {
 
   private constructor(table: GroupTable, snapshot: Snapshot, proposal: Proposal) {
     const { limits, isFirst } = proposal;
-    const { now, own, stored } = snapshot;
+    const { now, own, stored, override } = snapshot;
     this.#table = table;
     this.#snapshot = snapshot;
     this.#proposal = proposal;
@@ -90,7 +95,7 @@ export class Round {
     // Version 0.2.0 sets groups aside by its own rate. If that is slower, the stored one is applied again now and then.
     if (limits !== null && now > this.#proposed.changedAt + LIMITS_LEASE_MS && this.#hasSlowerWorker)
       this.#proposed = { ...this.#proposed, changedAt: now };
-    this.#limits = limits === null ? undefined : parseLimits(this.#proposed.limits);
+    this.#limits = limits === null && override === null ? undefined : this.#applied(this.#proposed.limits);
     this.#isRefitted = fitToRate(own, this.#limits?.rate, now);
     // A job that is still due is locked by another transaction. Waking for it at once would spin.
     this.#wakeAt = Math.min(
@@ -100,9 +105,9 @@ export class Round {
   }
 
   static async begin(table: GroupTable, proposal: Proposal): Promise<Round> {
-    const counts = (limits: string | null): boolean => parseLimits(limits)?.concurrency !== undefined;
-    const round = new Round(table, await table.snapshot(counts(proposal.limits)), proposal);
-    if (round.#limits?.concurrency === undefined || counts(proposal.limits)) return round;
+    const counts = proposal.isOverridden === true || parseLimits(proposal.limits)?.concurrency !== undefined;
+    const round = new Round(table, await table.snapshot(counts), proposal);
+    if (round.#limits?.concurrency === undefined || counts) return round;
     return new Round(table, await table.snapshot(true), proposal);
   }
 
@@ -138,6 +143,10 @@ export class Round {
     return Round.begin(this.#table, { ...this.#proposal, isFirst: false, refunds: new Map() });
   }
 
+  #applied(configured: string | null): LimitSettings | undefined {
+    return withOverride(parseLimits(configured), this.#snapshot.override);
+  }
+
   get #hasSlowerWorker(): boolean {
     return groupIntervalMs(this.#snapshot.own.limits) > groupIntervalMs(this.#proposed.limits);
   }
@@ -149,7 +158,8 @@ export class Round {
   }
 
   get #isPlain(): boolean {
-    const { now, own, hasGroups } = this.#snapshot;
+    const { now, own, hasGroups, override } = this.#snapshot;
+    if (override !== null) return false;
     return this.#stored.limits === null && !hasGroups && !this.#mustCatchUp && expiresAt(own) <= now;
   }
 
@@ -182,7 +192,7 @@ export class Round {
     await this.#table.saveLimits(after);
     if (after.version === before.version && after.changedAt === before.changedAt) return;
     const [previous, perGroup] = [before.limits ?? own.limits, after.limits].map(
-      (json) => parseLimits(json)?.perGroup,
+      (json) => this.#applied(json)?.perGroup,
     );
     if (this.#hasSlowerWorker || JSON.stringify(previous) !== JSON.stringify(perGroup))
       await this.#table.applyRate(perGroup?.rate, now);
@@ -193,7 +203,8 @@ export class Round {
   async #refund(name: string, refund: Refund): Promise<void> {
     const { now, own } = this.#snapshot;
     const rate = name === WHOLE_QUEUE ? this.#limits?.rate : this.#limits?.perGroup?.rate;
-    if (rate === undefined || refund.since < this.#proposed.changedAt) return;
+    if (rate === undefined || refund.since < Math.max(this.#proposed.changedAt, this.#snapshot.overriddenAt))
+      return;
     const row = name === WHOLE_QUEUE ? own : await this.#table.find(name);
     row.fullAt = afterRefund(rate, row.fullAt, now, refund);
     if (row !== own) this.#keep(row, Math.min(row.dueAt, openAt(row, rate, now)));
@@ -329,7 +340,13 @@ export class Round {
     const opensAt = openAt(own, this.#limits?.rate, now);
     // While the whole queue must wait, the times of its groups do not matter.
     const wakeAt = this.#limits !== undefined && opensAt > now ? opensAt : this.#wakeAt;
-    return { rows, isBehind, wakeInMs: wakeAt - now, isPlain: this.#isPlain };
+    return {
+      rows,
+      isBehind,
+      wakeInMs: wakeAt - now,
+      isPlain: this.#isPlain,
+      isOverridden: this.#snapshot.override !== null,
+    };
   }
 }
 

@@ -2,13 +2,10 @@ import {
   addRefund,
   type GroupStatus,
   type JobBody,
-  type LimitSettings,
   limitsOf,
   type LimitStatus,
   type NewJob,
-  parseLimits,
   type Refund,
-  roomOf,
   SchemaOutdatedException,
 } from '../../../contract/index.js';
 import { deleteInBatches } from '../../../internal/batcher.js';
@@ -20,9 +17,10 @@ import { assertSchema, GROUPS_SCHEMA_VERSION } from '../migrations.js';
 import { Blocked, failedAs, translateError } from '../server-errors.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
-import { bounded, decodeGroup, encodeGroup, groupRowOf, WHOLE_QUEUE } from './group-row.js';
+import { bounded, encodeGroup, WHOLE_QUEUE } from './group-row.js';
 import { GroupTable } from './group-table.js';
 import { clearGroupedJobs, hasGroupedJobs } from './grouped-jobs.js';
+import { readGroupStatus, readLimitStatus } from './limit-status.js';
 import { type Proposal, Round, type RoundResult } from './round.js';
 
 /** How long a reserve works off arrivals and due jobs before it leases from the groups that it knows. */
@@ -41,6 +39,8 @@ class Watched {
   last: Promise<unknown> = Promise.resolve();
   /** True if the last reserve found nothing. The next one then checks for work before it takes the lock. */
   isIdle = true;
+  /** True if the last reserve found an override of the limits. */
+  isOverridden = false;
   /** When a waiting worker must reserve again, on the clock of `performance.now()`. */
   wakeAt = Infinity;
   /** For the next round, by the stored name of the group. */
@@ -73,6 +73,7 @@ export class SqlGroups {
 
   /** Whether a job may be waiting for one of this queue's reservations to end. */
   readonly limitsConcurrency = (queue: string): boolean => {
+    if (this.#watched.get(queue)?.isOverridden) return true;
     const limits = limitsOf(this.#limits, queue);
     return (limits?.concurrency ?? limits?.perGroup?.concurrency) !== undefined;
   };
@@ -145,23 +146,38 @@ export class SqlGroups {
     await this.#reserveInLine(queue, request, async () => undefined);
   }
 
-  refundStart({ queue, start }: SqlReceipt): void {
-    if (start === undefined) return;
+  /** Returns false if the queue has no limits. */
+  refundStart({ queue, start }: SqlReceipt): boolean {
+    if (start === undefined || !(limitsOf(this.#limits, queue) || this.#watched.get(queue)?.isOverridden))
+      return false;
     const watched = this.#watch(queue);
     for (const name of new Set([WHOLE_QUEUE, start.group]))
       watched.refunds.set(name, addRefund(watched.refunds.get(name), start.at));
+    return true;
   }
 
   async pauseFor(queue: string, group: string | null, seconds: number): Promise<void> {
-    await this.#assertTables();
-    await this.#locked(queue, async (table) => {
+    await this.change(queue, async (table) => {
       const { now, own } = await table.snapshot();
       const row = group === null ? own : await table.find(encodeGroup(group));
       row.pausedUntil = Math.max(row.pausedUntil, bounded(now + seconds * 1_000));
       if (group !== null) row.dueAt = Math.max(row.dueAt, row.pausedUntil);
       await table.save([row]);
     });
+  }
+
+  /** Changes the rows of a queue under its lock. */
+  async change(queue: string, work: (table: GroupTable) => Promise<void>): Promise<void> {
+    await this.#assertTables();
+    await this.#locked(queue, work);
     this.#watch(queue);
+  }
+
+  async groupStatus(queue: string, group: string): Promise<GroupStatus> {
+    await this.#assertTables();
+    return this.#client.session((session, dialect) =>
+      readGroupStatus(new GroupTable(session, dialect, queue), limitsOf(this.#limits, queue), group),
+    );
   }
 
   async status(queue: string, largest: number): Promise<LimitStatus> {
@@ -170,7 +186,7 @@ export class SqlGroups {
     else if ((await this.#version()) < GROUPS_SCHEMA_VERSION) return NO_GROUPS;
     try {
       return await this.#client.session((session, dialect) =>
-        statusOf(new GroupTable(session, dialect, queue), configured, largest),
+        readLimitStatus(new GroupTable(session, dialect, queue), configured, largest),
       );
     } catch (error) {
       if (configured !== undefined || !failedAs(error, 'schema', 'forbidden')) throw error;
@@ -181,13 +197,15 @@ export class SqlGroups {
   }
 
   /** Deletes the grouped jobs that wait, and returns their number. It removes the empty groups, as no worker may follow. */
-  async clear(queue: string, batchSize: number): Promise<number> {
+  async clear(queue: string, batchSize: number, group?: string): Promise<number> {
+    const name = group === undefined ? null : encodeGroup(group);
     if (!(await this.#client.session((session, dialect) => hasGroupedJobs(session, dialect, queue))))
       return 0;
     const cleared = await deleteInBatches(batchSize, (limit) =>
-      this.#client.session((session, dialect) => clearGroupedJobs(session, dialect, queue, limit)),
+      this.#client.session((session, dialect) => clearGroupedJobs(session, dialect, queue, limit, name)),
     );
-    await this.wakeAll(queue);
+    if (name === null) await this.wakeAll(queue);
+    else await this.#locked(queue, async (table) => table.wake([[name, 0]], (await table.snapshot()).now));
     const batch = async (table: GroupTable): Promise<boolean> => {
       // This may be a tool that does not know the limits, so it must not replace the stored ones.
       const { stored, own } = await table.snapshot();
@@ -243,6 +261,7 @@ export class SqlGroups {
     const proposal: Proposal = {
       limits: limits === undefined ? null : JSON.stringify(limits),
       isFirst: !this.#proposed.has(queue),
+      isOverridden: watched.isOverridden,
       refunds: watched.refunds,
     };
     // A round that fails may have been applied, so its refunds are not repeated.
@@ -260,6 +279,7 @@ export class SqlGroups {
         );
       });
       this.#proposed.add(queue);
+      watched.isOverridden = result.isOverridden === true;
       return result;
     } catch (error) {
       // Another worker has kept the lock for a second. This one goes on with its other queues.
@@ -284,32 +304,6 @@ export class SqlGroups {
     this.#hasTables = version >= GROUPS_SCHEMA_VERSION;
     return version;
   }
-}
-
-async function statusOf(
-  table: GroupTable,
-  configured: LimitSettings | undefined,
-  largest: number,
-): Promise<LimitStatus> {
-  const { now, own, stored, running } = await table.snapshot(true);
-  const limits = parseLimits(stored.limits) ?? configured ?? parseLimits(own.limits);
-  const rows = await table.largest(Math.max(largest, 1));
-  const groupOf = (row: SqlRow): GroupStatus => {
-    const { heldBy } = roomOf(groupRowOf('', row), limits?.perGroup, Number(row['running']), now);
-    const waitsForRetry = limits?.perGroup?.ordered === true && Number(row['holder_retry_in_ms']) > 0;
-    return {
-      group: decodeGroup(row['group_name']),
-      waiting: Number(row['waiting']),
-      running: Number(row['running']),
-      heldBy: heldBy !== 'paused' && waitsForRetry ? 'order' : heldBy,
-    };
-  };
-  return {
-    limits: limits ?? null,
-    heldBy: limits === undefined ? null : roomOf(own, limits, running, now).heldBy,
-    groups: Number(rows[0]?.['total'] ?? 0),
-    largestGroups: rows.slice(0, largest).map(groupOf),
-  };
 }
 
 /** Returns the queues before the first one that matches. */

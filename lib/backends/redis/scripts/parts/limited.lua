@@ -4,6 +4,8 @@
 local MOST_SKIPPED = 1000
 -- The limits of the queue, or false if it has none, and those of each group.
 local limits, per_group
+-- The queue's override as JSON, or false.
+local override
 
 -- Acknowledges the tokens from ARGV[first] to ARGV[last], with or without a group. Returns 1 for each, or 0 if it is stale.
 local function acknowledge_any(first, last)
@@ -20,10 +22,12 @@ local function acknowledge_any(first, last)
   return outcomes
 end
 
--- A connection without limits applies none. Returns true if the next reserve has more groups to move up.
+-- A connection without limits applies none, unless the queue has an override. Returns true if the next reserve has more
+-- groups to move up.
 local function use_limits(json, request)
   local stored = propose_limits(json ~= '' and json, request.isFirst)
-  limits = json ~= '' and cjson.decode(stored)
+  override = field('override')
+  limits = override and with_override(stored, override) or json ~= '' and cjson.decode(stored)
   per_group = limits and limits.perGroup or {}
   for group, refund in pairs(limits and request.refunds or {}) do
     refund_starts(group, (group == '' and limits or per_group).rate, refund)

@@ -44,10 +44,25 @@ local function advance_turn(group, rate)
   redis.call('ZADD', GROUP_TURNS, 'XX', 'LT', string.format('%.0f', math.ceil(math.max(now, opens_at) * 1000)), group)
 end
 
+-- A group at its concurrency has no turn, so a batch of those with permits is offered one. Returns true if more are left.
+local function sweep_permits()
+  local from = field('sweep-permits')
+  if not from then return false end
+  local permits = redis.call('ZRANGE', GROUP_PERMITS, from, '+', 'BYLEX', 'LIMIT', 0, 1000)
+  for _, permit in ipairs(permits) do
+    local group = group_of(permit)
+    if group then offer_turn(group) end
+  end
+  local last = permits[1000]
+  if last then redis.call('HSET', LIMITS, 'sweep-permits', '(' .. last) else redis.call('HDEL', LIMITS, 'sweep-permits') end
+  return last ~= nil
+end
+
 -- After a change of the limits, moves up a batch of the groups that wait, the latest first. Returns true if more are left.
 local function sweep_turns(rate)
   local from = field('sweep')
   if not from then return false end
+  if sweep_permits() then return true end
   local to = string.format('%.0f', now * 1000)
   local last = redis.call('ZREVRANGEBYSCORE', GROUP_TURNS, from, to, 'WITHSCORES', 'LIMIT', 999, 1)[2]
   for _, group in ipairs(redis.call('ZREVRANGEBYSCORE', GROUP_TURNS, from, last or to)) do advance_turn(group, rate) end
@@ -57,7 +72,7 @@ end
 
 -- See afterRefund(). A start that was granted under other limits had another price, and is not refunded.
 local function refund_starts(group, rate, refund)
-  if not rate or refund.since < tonumber(field('changed-at')) then return end
+  if not rate or refund.since < (tonumber(field('changed-at')) or 0) then return end
   local amount = math.max(0, refund.count * interval_of(rate) - math.max(0, now - refund.since))
   redis.call('ZADD', TIMERS, 'XX', string.format('%.17g', timer('rate', group) - amount), 'rate:' .. group)
   if group ~= '' then advance_turn(group, rate) end

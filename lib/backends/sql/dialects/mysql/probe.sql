@@ -1,6 +1,7 @@
 -- Checks, without a lock, whether each queue has work. Result: queue, ready, due, grouped, paused.
--- given: the queues as JSON. grouped: a job of a group is ready or due. It needs no column of version 3.
--- `due` and `grouped` are each true for at most one queue, although they may apply to more. A subquery for each queue could
+-- given: the queues as JSON. grouped: a job of a group is ready or due, or the queue has an override.
+-- It needs no table or column of version 3.
+-- `due` and `grouped` each find the jobs of at most one queue, although they may apply to more. A subquery for each queue could
 -- not use a range of the index, and would read all delayed jobs.
 select
   wanted.queue,
@@ -20,6 +21,6 @@ select
       jobs.queue in (:queues) and state = 2
       and due_at between kinetis_group_ready() and kinetis_group_timed() + kinetis_now()
     limit 1
-  ) as grouped,
+  ) or (select 1 from kinetis_queue_paused_queues marks where marks.queue = kinetis_override_mark(wanted.queue)) as grouped,
   (select 1 from kinetis_queue_paused_queues paused where paused.queue = wanted.queue) as paused
 from json_table(:given, '$[*]' columns (queue varchar(80) character set ascii collate ascii_bin path '$')) as wanted;

@@ -6,7 +6,7 @@
 -- onlyToken: replaces `tokens` if all acks are for the jobs of one reserve.
 -- watched: the queues in which to look for due and grouped jobs, as probe.sql does.
 -- Result: the rows of reserve.sql, and rows without `numbers`. One with a `body` means that an ack is stale, and lists
--- `seq:token` of the deleted jobs. One with a `queue` means that this queue has a due or grouped job.
+-- `seq:token` of the deleted jobs. One with a `queue` means that this queue has a due or grouped job, or an override.
 with
   gone as (
     delete from kinetis_queue_jobs
@@ -52,6 +52,10 @@ select * from taken
 union all
 select null, null, null, null, coalesce((select string_agg(seq || ':' || token, ',') from gone), '')
 where (select count(*) from gone) < cardinality((select :seq::bigint[]))
+union all
+select null, wanted.queue, null, null, null
+from unnest((select :watched::text[])) as wanted (queue)
+where (select 1 from kinetis_queue_paused_queues marks where marks.queue = kinetis_override_mark(wanted.queue)) = 1
 union all
 select null, wanted.queue, null, null, null
 from unnest((select :watched::text[])) as wanted (queue)

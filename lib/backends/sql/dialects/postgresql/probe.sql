@@ -1,5 +1,6 @@
 -- Checks, without a lock, whether each queue has work. Result: queue, ready, due, grouped, paused.
--- grouped: a job of a group is ready or due. It needs no column of version 3.
+-- grouped: a job of a group is ready or due, or the queue has an override.
+-- It needs no table or column of version 3.
 -- The orders make the planner use the indexes. With `exists` alone, it would expect an early match in a table scan.
 -- The redundant ranges are explained in reserve.sql.
 select
@@ -28,6 +29,7 @@ select
       and jobs.queue between wanted.queue and wanted.queue
     order by due_at
     limit 1
-  ) is not null as grouped,
+  ) is not null
+  or exists (select 1 from kinetis_queue_paused_queues marks where marks.queue = kinetis_override_mark(wanted.queue)) as grouped,
   exists (select 1 from kinetis_queue_paused_queues paused where paused.queue = wanted.queue) as paused
 from unnest(:queues::text[]) as wanted (queue);

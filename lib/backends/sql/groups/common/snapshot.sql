@@ -1,9 +1,10 @@
--- Returns what a reserve must know about a queue at one instant, with the queue's own row and its stored limits.
+-- Returns what a reserve must know about a queue at one instant, with the queue's own row, its stored limits and its override.
 -- counts: 1 to count the reserved jobs. next_job_at: when the first delay or lease of a grouped job ends.
 -- The orders make the planner use the indexes. The redundant ranges are explained in PostgreSQL's reserve.sql.
 select
   kinetis_now() as now, own.due_at, own.turn, own.full_at, own.paused_until, own.last_turn, own.limits,
   saved.limits as stored_limits, saved.turn as version, saved.full_at as changed_at, saved.paused_until as expires_at,
+  overrides.limits as override_limits, overrides.full_at as overridden_at,
   (select 1 from kinetis_queue_paused_queues where queue = :queue) as paused,
   (
     select 1 from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_ready) */
@@ -44,4 +45,5 @@ select
   end as running
 from (select 1 as one) as always
 left join kinetis_queue_groups own on own.group_name = '' and own.queue = :queue
-left join kinetis_queue_groups saved on saved.group_name = :queue and saved.queue = '';
+left join kinetis_queue_groups saved on saved.group_name = :queue and saved.queue = ''
+left join kinetis_queue_groups overrides on overrides.group_name = :queue and overrides.queue = 'override/';

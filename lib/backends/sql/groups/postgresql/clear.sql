@@ -2,7 +2,7 @@
 delete from kinetis_queue_jobs
 where seq = any (array(
   select seq from kinetis_queue_jobs
-  where group_state = :state and queue = :queue
+  where group_state = :state and queue = :queue /*if of group: and group_name = :group */
   order by group_name, rank desc, seq
   limit (select :limit::bigint)
   for update skip locked

@@ -1,0 +1,67 @@
+import {
+  controlStatus,
+  type GroupStatus,
+  type LimitSettings,
+  type LimitStatus,
+  parseLimits,
+  pauseStatus,
+  roomOf,
+  withOverride,
+} from '../../../contract/index.js';
+import type { SqlRow } from '../executor/sql-executor.js';
+import { decodeGroup, encodeGroup, groupRowOf } from './group-row.js';
+import type { GroupTable, Snapshot } from './group-table.js';
+
+/** A group has no counter, because pushes would wait for each other's lock on it. */
+const MOST_COUNTED = 100_000;
+
+/** `listed` is the queue's entry in the options of this connection. */
+export function configuredLimits(
+  { stored, own }: Snapshot,
+  listed?: LimitSettings,
+): LimitSettings | undefined {
+  return parseLimits(stored.limits) ?? listed ?? parseLimits(own.limits);
+}
+
+export async function readLimitStatus(
+  table: GroupTable,
+  listed: LimitSettings | undefined,
+  largest: number,
+): Promise<LimitStatus> {
+  const snapshot = await table.snapshot(true);
+  const { now, own, override, running, hasGroups } = snapshot;
+  const configured = configuredLimits(snapshot, listed);
+  const limits = withOverride(configured, override);
+  const rows = await table.largest(Math.max(largest, 1));
+  return {
+    limits: limits ?? null,
+    heldBy: limits === undefined ? null : roomOf(own, limits, running, now).heldBy,
+    groups: Number(rows[0]?.['total'] ?? 0),
+    largestGroups: rows.slice(0, largest).map((row) => groupOf(row, limits, now)),
+    ...controlStatus(configured, override, hasGroups ? (await table.pausedGroups()).map(decodeGroup) : []),
+  };
+}
+
+export async function readGroupStatus(
+  table: GroupTable,
+  listed: LimitSettings | undefined,
+  group: string,
+): Promise<GroupStatus> {
+  const snapshot = await table.snapshot();
+  const limits = withOverride(configuredLimits(snapshot, listed), snapshot.override);
+  const status = groupOf(await table.count(encodeGroup(group), MOST_COUNTED + 1), limits, snapshot.now);
+  return status.waiting > MOST_COUNTED ? { ...status, waiting: MOST_COUNTED, hasMoreWaiting: true } : status;
+}
+
+function groupOf(row: SqlRow, limits: LimitSettings | undefined, now: number): GroupStatus {
+  const state = groupRowOf('', row);
+  const { heldBy } = roomOf(state, limits?.perGroup, Number(row['running']), now);
+  const waitsForRetry = limits?.perGroup?.ordered === true && Number(row['holder_retry_in_ms']) > 0;
+  return {
+    group: decodeGroup(row['group_name']),
+    waiting: Number(row['waiting']),
+    running: Number(row['running']),
+    heldBy: heldBy !== 'paused' && waitsForRetry ? 'order' : heldBy,
+    ...pauseStatus(state.pausedUntil),
+  };
+}

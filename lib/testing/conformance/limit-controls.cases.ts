@@ -1,0 +1,152 @@
+import type { LimitControls, QueueLimits } from '../../contract/index.js';
+import { CLOCK, type ConformanceCase, type Needs, runInSession } from './conformance-case.js';
+import { at, expectSame } from './expect.js';
+import { expectStarts, groupsOf, pauseFor, pushGrouped } from './groups.cases.js';
+import type { Session } from './session.js';
+
+/** Declares a case that a backend without the optional method `limitControls()` passes. */
+function controlled(
+  title: string,
+  limits: QueueLimits | undefined,
+  body: (s: Session, controls: LimitControls) => Promise<void>,
+  needs: Needs = {},
+): ConformanceCase {
+  const run = async (s: Session): Promise<void> => {
+    const controls = groupsOf(s).limitControls?.();
+    if (controls !== undefined) await body(s, controls);
+  };
+  return {
+    title: `limits: ${title}`,
+    needs: { delivers: true, groups: true, ...needs },
+    run: (harness) => runInSession(harness, run, limits),
+  };
+}
+
+const DAILY = { max: 1, perSeconds: 86_400, burst: 1 };
+const statusOf = (s: Session) => groupsOf(s).limitStatus(s.queue, 1);
+
+export const limitControlCases = [
+  ...[null, 'a'].flatMap((group) => {
+    const scope = group === null ? 'a queue' : 'a group';
+    const scoped = <Limits>(limits: Limits) => (group === null ? limits : { perGroup: limits });
+    return [
+      controlled(
+        `an override limits ${scope} without limits, and counts its running jobs`,
+        undefined,
+        async (s, controls) => {
+          await s.pushAll(['1', '2', '3', '4', '5'], { group });
+          await s.take();
+          await controls.override(s.queue, scoped({ concurrency: 2 }));
+          await expectStarts(s, '2');
+          await controls.override(s.queue, scoped({ concurrency: 3 }));
+          await expectStarts(s, '3');
+          await controls.override(s.queue, null);
+          await expectStarts(s, '4', '5');
+          expectSame((await statusOf(s)).limits, null, 'the limits after a reset');
+        },
+      ),
+      controlled(
+        `an override raises and lifts a used rate of ${scope}`,
+        scoped({ rate: DAILY }),
+        async (s, controls) => {
+          await s.pushAll(['1', '2', '3', '4'], { group });
+          await expectStarts(s, '1');
+          await controls.override(s.queue, scoped({ rate: { ...DAILY, perSeconds: s.delaySeconds } }));
+          await s.expectNothing('the new rate is used up');
+          await s.passDelay();
+          await expectStarts(s, '2');
+          await controls.override(s.queue, scoped({ rate: null }));
+          await expectStarts(s, '3', '4');
+        },
+        CLOCK,
+      ),
+    ];
+  }),
+
+  controlled(
+    'overrides are merged, and other limits follow the configuration',
+    { concurrency: 1, rate: DAILY },
+    async (s, controls) => {
+      const parts = [{ concurrency: null }, { perGroup: { concurrency: 2 } }, { perGroup: { rate: DAILY } }];
+      await Promise.all(parts.map((part) => controls.override(s.queue, part)));
+      const { limits, configured, override } = await statusOf(s);
+      const perGroup = { concurrency: 2, rate: DAILY };
+      expectSame(override, { concurrency: null, perGroup }, 'the override');
+      expectSame(configured, { concurrency: 1, rate: DAILY }, 'the configured limits');
+      expectSame(limits, { rate: DAILY, perGroup: { ...perGroup, ordered: false } }, 'the limits');
+      await pushGrouped(s, '-1', '-2');
+      await expectStarts(s, '-1');
+    },
+  ),
+
+  controlled(
+    'an ordered group keeps its order under an override, and clearGroup() frees it',
+    { perGroup: { concurrency: 1, ordered: true } },
+    async (s, controls) => {
+      await controls.override(s.queue, { perGroup: { concurrency: 5 } });
+      await pushGrouped(s, 'a1', 'a2');
+      await s.settler.release(at(await expectStarts(s, 'a1'), 0), { delaySeconds: s.delaySeconds });
+      await s.expectNothing('the first job waits for its retry');
+      expectSame((await controls.groupStatus(s.queue, 'a')).heldBy, 'order', 'what holds back the group');
+      expectSame(await controls.clearGroup(s.queue, 'a'), 2, 'the number of cleared jobs');
+      await pushGrouped(s, 'a3');
+      await expectStarts(s, 'a3');
+    },
+  ),
+
+  controlled(
+    'a group stays paused until it is resumed, also while it is empty',
+    undefined,
+    async (s, controls) => {
+      const other = 'Zoë / 100%';
+      await pushGrouped(s, 'a1', 'b1', '-1');
+      for (const group of ['a', other]) await controls.pauseGroup(s.queue, group);
+      for (const group of ['a', 'c']) await pauseFor(s, group);
+      await expectStarts(s, '-1', 'b1');
+      await controls.clearGroup(s.queue, 'a');
+      await controls.override(s.queue, { perGroup: { rate: DAILY } });
+      await controls.override(s.queue, null);
+      expectSame((await statusOf(s)).pausedGroups, [other, 'a'], 'the paused groups');
+      await s.passDelay();
+      await s.expectNothing('no job is left');
+      await pushGrouped(s, 'a2');
+      await s.expectNothing('the group is paused');
+      const paused = { group: 'a', waiting: 1, running: 0, heldBy: 'paused', isPausedUntilResumed: true };
+      expectSame(await controls.groupStatus(s.queue, 'a'), paused, 'the paused group');
+      for (const group of ['a', other]) await controls.resumeGroup(s.queue, group);
+      await expectStarts(s, 'a2');
+      expectSame((await statusOf(s)).pausedGroups ?? [], [], 'the paused groups');
+    },
+    CLOCK,
+  ),
+
+  controlled(
+    'clearGroup() removes only the waiting jobs of its group, and frees their keys',
+    undefined,
+    async (s, controls) => {
+      await pushGrouped(s, 'a0');
+      await s.take();
+      await pushGrouped(s, '-1');
+      const texts = Array.from({ length: 250 }, (_, index) => String(index));
+      for (const group of ['ab', 'a', 'A']) {
+        await s.push(group, { group, uniqueKey: group });
+        await s.pushAll(texts, { group, delaySeconds: s.delaySeconds });
+      }
+      await s.pushAll(texts, { group: 'a' });
+      expectSame(await controls.clearGroup(s.queue, 'a'), 501, 'the number of cleared jobs');
+      for (const [group, waiting, running] of [
+        ['a', 0, 1],
+        ['ab', 251, 0],
+        ['none', 0, 0],
+      ] as const)
+        expectSame(
+          await controls.groupStatus(s.queue, group),
+          { group, waiting, running, heldBy: null },
+          'the group',
+        );
+      await s.push('again', { group: 'a', uniqueKey: 'a' });
+      await expectStarts(s, '-1', 'A', 'ab', 'again');
+    },
+    { unique: true },
+  ),
+];
