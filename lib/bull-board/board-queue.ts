@@ -1,5 +1,13 @@
-import { canBrowse, keepsFailedJobs, type QueueBackend, type QueueCounts } from '../contract/index.js';
+import {
+  canBrowse,
+  hasGroups,
+  keepsFailedJobs,
+  limitsOf,
+  type QueueBackend,
+  type QueueCounts,
+} from '../contract/index.js';
 import { type BrowsedJob, ClearableQueue, type FailedJob, type Queue, QueueAdmin } from '../api/index.js';
+import { Limits } from '../features/limits/index.js';
 import { BoardError, type BoardGuard, readRange } from './board-guard.js';
 
 /** How many jobs a bulk action lists at a time. */
@@ -38,6 +46,16 @@ export class BoardQueue {
       .refresh(() => this.#facade.counts(this.name))
       .finally(() => (this.#counting = null));
     return this.#counting;
+  }
+
+  /** The limit that the workers apply, or this application's during an outage. A broker has it in its state store. */
+  async concurrency(storeGuard = this.guard): Promise<number | null> {
+    const { connection } = this.#facade;
+    const guard = hasGroups(this.backend) ? this.guard : storeGuard;
+    const status = await guard.read(() => connection.feature(Limits).status(this.name, 1));
+    return (
+      (status === null ? limitsOf(connection.settings.limits, this.name) : status.limits)?.concurrency ?? null
+    );
   }
 
   /** Returns the jobs from position `start` up to `until`, or none if the backend cannot list them. */

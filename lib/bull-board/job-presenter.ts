@@ -52,7 +52,9 @@ export class JobPresenter {
       ...(stored.state === 'reserved' &&
         status?.state === 'running' && { processedOn: Number(status.startedAt) }),
       returnvalue: null,
-      ...(isFailed ? this.#failure(stored, definition) : { failedReason: '', stacktrace: [] }),
+      ...(isFailed
+        ? this.#failure(stored, definition)
+        : { failedReason: '', stacktrace: this.#earlierErrors(stored, status, definition) }),
     };
   }
 
@@ -129,6 +131,27 @@ export class JobPresenter {
     if (batch.name !== undefined)
       return { flow: batch.id, node: truncateText(batch.name, this.#maxTextLength) };
     return batch.index === undefined ? { callbackOf: batch.id } : { batch: batch.id };
+  }
+
+  /** Only the status of a tracked job has the error of an attempt that is retried. */
+  #earlierErrors(
+    { job }: StoredJob,
+    status: JobStatus | undefined,
+    definition: JobDefinition | null,
+  ): string[] {
+    if (job === null || job.attempts <= 1) return [];
+    if (!status?.error) {
+      const advice = status === undefined ? ' To see such errors here, set `track: true` on the job.' : '';
+      return [`Attempt ${job.attempts - 1} failed or was interrupted. See the worker's log.${advice}`];
+    }
+    const failure = {
+      cause: 'fatal',
+      error: status.error.name,
+      message: status.error.message,
+      stack: null,
+    } as const;
+    const { error, message } = redactAgain(failure, secretsOf(definition, job.args));
+    return [truncateText(`${error}: ${message}`, this.#maxTextLength)];
   }
 
   #failure({ job, failure, failedAt }: FailedJob, definition: JobDefinition | null) {

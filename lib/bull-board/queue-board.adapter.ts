@@ -16,8 +16,8 @@ import type { BoardState } from './board-state.js';
 import type { JobPresenter } from './job-presenter.js';
 
 const MAX_PAGE_SIZE = 200;
-/** Lists are read with cursors, so a page costs as much as all pages before it. Later jobs are not shown. */
-const MAX_POSITION = 5_000;
+/** Lists are read with cursors, so a page costs as much as all pages before it. A later page shows a notice. */
+const MAX_POSITION = 10_000;
 
 const TABS = ['active', 'waiting', 'completed', 'failed', 'delayed'] as const;
 /** The states of stored and of tracked jobs, and Bull Board's names for them. */
@@ -118,6 +118,10 @@ export class QueueBoardAdapter extends BaseAdapter {
   override async getJobs(statuses: JobStatus[], start = 0, end = Infinity): Promise<QueueJob[]> {
     const until = Math.min(end + 1, start + MAX_PAGE_SIZE, MAX_POSITION);
     const tabs = TABS.filter((tab) => statuses.includes(tab));
+    if (start >= MAX_POSITION) {
+      const counts = await this.getJobCounts();
+      return tabs.filter((tab) => counts[tab] > start).map(noticeOf);
+    }
     return (await Promise.all(tabs.map((tab) => this.#jobsOf(tab, start, until)))).flat();
   }
 
@@ -134,6 +138,7 @@ export class QueueBoardAdapter extends BaseAdapter {
   override pause = () => this.#queue.setPaused(true);
   override resume = () => this.#queue.setPaused(false);
   override empty = () => this.#queue.clear();
+  override getGlobalConcurrency = () => this.#queue.concurrency(this.#state?.guard);
 
   override getJobSchedulers = async () =>
     ((await this.#state?.schedules()) ?? []).map((each) => this.#presenter.presentSchedule(each));
@@ -146,8 +151,7 @@ export class QueueBoardAdapter extends BaseAdapter {
     'The dashboard cannot delete a queue. Empty it, and clean its failed jobs.',
   );
   override getMetrics = rejectWith('The dashboard has no metrics. Use @kinetis/nestjs-queue/opentelemetry.');
-  override setGlobalConcurrency = rejectWith('Concurrency is set for each worker. Use --concurrency.');
-  override getGlobalConcurrency = async () => null;
+  override setGlobalConcurrency = rejectWith('The dashboard cannot change limits. See docs/limits.md.');
   override getRedisInfo = async () => null;
   override getJobLogs = async () => [];
   override updateJobScheduler = async () => 'not-found' as const;
@@ -214,6 +218,30 @@ export class QueueBoardAdapter extends BaseAdapter {
     this.#lastRetry = retry.catch(() => undefined);
     return retry;
   }
+}
+
+/** For an empty page, Bull Board would say that there are no jobs. It has no other way to show a message there. */
+function noticeOf(tab: (typeof TABS)[number]): QueueJob {
+  const reject = rejectWith('This is a notice, and not a job.');
+  return {
+    opts: {},
+    toJSON: () => ({
+      id: 'notice',
+      name: `Only the first ${MAX_POSITION} ${tab} jobs are listed`,
+      data: 'This page has jobs, but reading it would be slow. Go to an earlier page, or use the CLI.',
+      timestamp: Date.now(),
+      attemptsMade: 0,
+      progress: 0,
+      opts: {},
+      returnvalue: null,
+      failedReason: '',
+      stacktrace: [],
+    }),
+    getState: async () => tab,
+    retry: reject,
+    remove: reject,
+    promote: reject,
+  };
 }
 
 function rejectWith(message: string): () => Promise<never> {
