@@ -67,6 +67,8 @@ export type {
   BatchEntry,
   BatchList,
   BatchListOptions,
+  BatchNode,
+  BatchNodeState,
   BatchOptions,
   BatchPageOptions,
   BatchReason,
@@ -137,7 +139,9 @@ export type {
   OverlapPolicy,
   ScheduleDeclaration,
   ScheduleOptions,
+  ScheduleRun,
 } from './features/schedules/index.js';
+export type { Demand, DemandOptions, QueueDemand } from './features/demand/index.js';
 export type { Schedule, ScheduleListOptions, SchedulePage } from './api/index.js';
 export type { MemoryClock } from './backends/memory/memory-backend.js';
 export type { MemoryOptions } from './backends/memory/memory.js';

@@ -27,6 +27,7 @@ const LAYERS = {
   'features/tracking': FEATURE,
   'features/batches': [...FEATURE, 'features/tracking'],
   'features/debounce': [...FEATURE, 'features/tracking'],
+  'features/demand': [...FEATURE, 'features'],
   'features/keys': [...FEATURE, 'features/tracking'],
   'features/schedules': [...FEATURE, 'features/tracking', 'cron-parser'],
   api: ['contract', 'jobs', 'state', 'queue', 'features'],

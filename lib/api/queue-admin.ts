@@ -18,7 +18,8 @@ import {
   QueueNotAdministrableException,
   QueueNotClearableException,
 } from '../contract/index.js';
-import { Batches, BatchList } from '../features/batches/index.js';
+import { BatchList } from '../features/batches/index.js';
+import { type Demand, DemandMeter, type DemandOptions } from '../features/demand/index.js';
 import { Keys } from '../features/keys/index.js';
 import { Limits } from '../features/limits/index.js';
 import {
@@ -39,11 +40,12 @@ import {
 import { oneOf } from '../internal/options.js';
 import { type ClearScope, deletionOptions, type QueueConnection, timeAgo } from '../queue/index.js';
 import type { Queue } from './queue.js';
+import { QueueSchedules } from './queue-schedules.js';
 import { FailedJobs, JobBrowser } from './stored-jobs.js';
 
 /**
  * Manages failed jobs, browses stored and finished jobs, and pauses and resumes queues. An operation that the backend does
- * not support throws `QueueNotAdministrableException`. So does injecting this class, if the backend supports none of them.
+ * not support throws `QueueNotAdministrableException`. So does injecting this class, if the backend stores no jobs.
  *
  * @publicApi
  */
@@ -53,7 +55,8 @@ export class QueueAdmin {
   constructor(queue: Queue) {
     this.#connection = queue.connection;
     const { backend, hasStateStore } = this.#connection;
-    if (!keepsFailedJobs(backend) && !canBrowse(backend) && !canPause(backend) && !hasStateStore) {
+    const canManage = keepsFailedJobs(backend) || canBrowse(backend) || canPause(backend) || hasStateStore;
+    if (!canManage && !backend.capabilities.delivers) {
       const operations = 'keep failed jobs, browse jobs or pause queues';
       throw this.#unsupported('QueueAdmin', operations, backend.whyNot?.failedJobs);
     }
@@ -109,7 +112,20 @@ export class QueueAdmin {
   /** The batches and flows. Throws `QueueConfigurationException` if the connection has no state store. */
   get batches(): BatchList {
     this.#connection.state('batches');
-    return new BatchList(this.#connection.feature(Batches).records);
+    return new BatchList(this.#connection);
+  }
+
+  /** The schedules. Throws `QueueConfigurationException` if the connection has no state store. */
+  get schedules(): QueueSchedules {
+    return new QueueSchedules({ connection: this.#connection } as Queue);
+  }
+
+  /**
+   * Returns the work that could start now plus the running jobs, for an autoscaler. It needs no worker. It rejects if a
+   * server cannot be read, so an outage never looks like an empty queue.
+   */
+  demand(options: DemandOptions = {}): Promise<Demand> {
+    return this.#connection.feature(DemandMeter).read(options);
   }
 
   /** Stops all workers from fetching jobs of the queue. Pushes still work, and running jobs finish. */

@@ -13,6 +13,7 @@ import {
   SCHEDULE_NAME,
   type ScheduleOptions,
   Scheduler,
+  type ScheduleRun,
   type ScheduleState,
   type ScheduleView,
   stateIn,
@@ -56,6 +57,8 @@ export interface Schedule {
   /** The due time of the latest job. */
   readonly lastRunAt: Date | null;
   readonly lastJobId: string | null;
+  /** The latest ten jobs and their outcomes, newest first. */
+  readonly recentRuns: readonly ScheduleRun[];
   /** When a worker last declared a schedule from code. Running workers update it every minute. */
   readonly lastSeenAt: Date | null;
   /** Why the latest job could not be pushed, or why the schedule cannot be read. */
@@ -129,13 +132,13 @@ export class QueueSchedules {
       }
       return withPlan(state, plan, template, now);
     });
-    return scheduleOf(name, view);
+    return this.#withRuns(name, view);
   }
 
   /** Returns null if there is no such schedule. */
   async get(name: string): Promise<Schedule | null> {
     const view = await this.#read('get()', name);
-    return view.record && scheduleOf(name, view);
+    return view.record && this.#withRuns(name, view);
   }
 
   /** Returns a page of all schedules, including those that other processes declare in code. */
@@ -144,7 +147,7 @@ export class QueueSchedules {
     if (cursor === undefined) await this.#scheduler.register();
     const page = await this.#scheduler.records.list(GROUP, limit, cursor);
     return {
-      schedules: await Promise.all(page.views.map((view) => scheduleOf(view.id, view))),
+      schedules: await Promise.all(page.views.map((view) => this.#withRuns(view.id, view))),
       cursor: page.cursor,
     };
   }
@@ -176,6 +179,7 @@ export class QueueSchedules {
       existed = record !== null;
       return null;
     });
+    await this.#scheduler.runs.remove(name);
     return existed;
   }
 
@@ -221,6 +225,11 @@ export class QueueSchedules {
     return record !== null;
   }
 
+  async #withRuns(name: string, view: ScheduleView): Promise<Schedule> {
+    const recentRuns = view.value === null ? [] : await this.#scheduler.runs.list(name, view.value);
+    return { ...(await scheduleOf(name, view)), recentRuns };
+  }
+
   async #read(call: string, name: string): Promise<ScheduleView> {
     parseArgument(`${call}: name`, SCHEDULE_NAME, name);
     await this.#scheduler.register([name]);
@@ -228,7 +237,7 @@ export class QueueSchedules {
   }
 }
 
-async function scheduleOf(name: string, view: ScheduleView): Promise<Schedule> {
+async function scheduleOf(name: string, view: ScheduleView): Promise<Omit<Schedule, 'recentRuns'>> {
   try {
     const state = withTimesUpTo(view.now, stateIn(view) as ScheduleState);
     const { job, queue, cron, timeZone, everySeconds, missed, overlap, seenAt } = newestPlan(state);
@@ -255,7 +264,7 @@ async function scheduleOf(name: string, view: ScheduleView): Promise<Schedule> {
   }
 }
 
-const UNREADABLE: Omit<Schedule, 'name' | 'error'> = {
+const UNREADABLE: Omit<Schedule, 'name' | 'error' | 'recentRuns'> = {
   source: null,
   job: null,
   queue: null,

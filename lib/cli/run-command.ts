@@ -18,6 +18,7 @@ import { environmentNames } from '../module/environment-connections.js';
 import { errorText } from '../queue/index.js';
 import { type Command, type ExitCode, exitCodeOf } from './command.js';
 import { BATCH_COMMANDS } from './commands/batches.js';
+import { demandCommand } from './commands/demand.js';
 import { doctorCommand } from './commands/doctor.js';
 import { FAILED_COMMANDS } from './commands/failed.js';
 import { historyClearCommand } from './commands/history.js';
@@ -42,6 +43,7 @@ export const COMMANDS: readonly Command[] = [
   ...BATCH_COMMANDS,
   ...SCHEDULE_COMMANDS,
   ...LIMIT_COMMANDS,
+  demandCommand,
   pauseCommand,
   resumeCommand,
   clearCommand,

@@ -136,6 +136,11 @@ export interface StateStore {
    * at the same time never return the same record, and the cost does not grow with the records that are not due.
    */
   claimDue(kind: string, options: { readonly limit: number; readonly leaseMs: number }): Promise<DueRecords>;
+  /**
+   * Returns up to `limit` of the records that `claimDue()` would lease, and changes nothing. Without this method, they are
+   * claimed with a lease of no length.
+   */
+  readDue?(kind: string, limit: number): Promise<StateSnapshot<StateRecord>>;
   /** Returns a page of a group, in order. */
   list(
     kind: string,

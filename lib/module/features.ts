@@ -1,5 +1,6 @@
 import { admitMembers, Batches, recordMembers } from '../features/batches/index.js';
 import { Debouncer } from '../features/debounce/index.js';
+import { DemandMeter } from '../features/demand/index.js';
 import { Keys } from '../features/keys/index.js';
 import { Limits } from '../features/limits/index.js';
 import { Monitoring } from '../features/monitoring/index.js';
@@ -27,6 +28,7 @@ export function allFeatures(connection: QueueConnection): WorkerFeature[] {
     new Keys(connection, tracker),
     confirmClaims(connection, tracker),
     new Scheduler(connection),
+    new DemandMeter(connection),
     relayOutbox(connection),
     warnOfBlockedSlots(connection),
   ];

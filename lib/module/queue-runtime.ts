@@ -7,6 +7,7 @@ import {
   type QueueTelemetry,
   type StopObserving,
 } from '../contract/index.js';
+import { DemandMeter } from '../features/demand/index.js';
 import type { JobDefinition } from '../jobs/index.js';
 import {
   type CaptureMetadata,
@@ -17,7 +18,7 @@ import {
   type QueueConnectionOptions,
   type QueueReporter,
 } from '../queue/index.js';
-import { InlineRunner } from '../worker/index.js';
+import { InlineRunner, watchedQueues } from '../worker/index.js';
 import { assertBackend, assertFactories, unknownConnection } from './connections.js';
 import { createConnection, linkConnections } from './features.js';
 import type { HostDependencies, WorkerHost } from './worker/build-worker.js';
@@ -68,6 +69,8 @@ export abstract class QueueRuntime<Settings extends RuntimeSettings = RuntimeSet
 
   addConnection(connection: QueueConnection): void {
     this.connections.add(connection);
+    connection.feature(DemandMeter).registeredQueues = () =>
+      watchedQueues(this.jobs.registry, connection.name, DEFAULT_CONNECTION);
     this.#stopObserving.push(connection.telemetry.openConnection(connection));
   }
 

@@ -1,4 +1,9 @@
-import { type DueRecords, QueueServerException } from '../contract/index.js';
+import {
+  type DueRecords,
+  QueueServerException,
+  type StateRecord,
+  type StateSnapshot,
+} from '../contract/index.js';
 import type { StateClient, StateView } from './state-client.js';
 
 /** How long a worker has to handle a due record before another one takes over. */
@@ -101,6 +106,12 @@ export class Timers {
     ];
     const isBusy = records.length === 0 && (nextDueAt ?? Infinity) <= now;
     return { now, nextDueAt: isBusy ? now + BUSY_MS : (nextDueAt ?? Infinity), started };
+  }
+
+  /** Returns timers that are due, and leaves them to the workers. */
+  readDue(limit: number): Promise<StateSnapshot<StateRecord>> {
+    const { store } = this.#client();
+    return store.readDue?.(this.kind, limit) ?? store.claimDue(this.kind, { limit, leaseMs: 0 });
   }
 
   /** Passes a due record to its feature, and never rejects. The record of an unknown feature waits for a newer worker. */

@@ -81,11 +81,17 @@ describe.each(STORES)('on %s', (_, open) => {
       code: 0,
       json: {
         batch: { id, kind: 'flow', state: 'failed', reason: 'members-failed', failed: 1, skipped: 1 },
+        nodes: [{ state: 'failed' }, { name: 'publish', state: 'blocked', waitsFor: ['video'] }],
         failedMembers: [{ node: 'video', error: { message: 'No access with [redacted]' } }],
       },
     });
     const { out } = await text(`batch show --id=${id}`);
     expect(out).toContain('No access with');
+    expect(out).toMatch(/publish.*blocked.*video/);
+    const { nodesCursor } = (await json(`batch show --id=${id} --limit=1`)).json;
+    expect((await json(`batch show --id=${id} --nodes-cursor=${nodesCursor}`)).json).toMatchObject({
+      nodes: [{ name: 'publish' }],
+    });
     expect(out).not.toContain(SECRET);
     expect((await text(`batch cancel --id=${id}`)).code).toBe(1);
 

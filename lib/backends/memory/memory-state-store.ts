@@ -76,6 +76,14 @@ export class MemoryStateStore implements StateStore {
     };
   }
 
+  async readDue(kind: string, limit: number): Promise<StateSnapshot<StateRecord>> {
+    const now = this.#now();
+    const due = [...this.#kind(kind).entries.values()].filter(
+      ({ dueAt, expiresAt }) => dueAt <= now && expiresAt > now,
+    );
+    return { now, records: due.slice(0, limit).map(({ record }) => record) };
+  }
+
   async list(
     kind: string,
     group: string,

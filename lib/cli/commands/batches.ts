@@ -2,7 +2,7 @@ import { type Queue, QueueAdmin } from '../../api/index.js';
 import { ok, problem, warning } from '../../contract/findings.js';
 import type { Finding } from '../../contract/index.js';
 import { BATCH_STATES, type BatchStatus } from '../../features/batches/batch-record.js';
-import type { FailedMember } from '../../features/batches/index.js';
+import type { BatchNode, FailedMember } from '../../features/batches/index.js';
 import { oneOf } from '../../internal/options.js';
 import { TEXT } from '../../module/configuration/option.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
@@ -19,6 +19,7 @@ import {
 
 const COUNTS = ['total', 'pending', 'succeeded', 'failed', 'cancelled', 'skipped'] as const;
 const MAX_ERROR_WIDTH = 80;
+const MAX_NAMED_DEPENDENCIES = 5;
 /** How many batches of each state `doctor` reads, and how many findings it lists. */
 const MAX_CHECKED = 1_000;
 const MAX_FINDINGS = 10;
@@ -75,21 +76,57 @@ function rowOf(batch: BatchStatus): string[] {
 
 const showCommand = command({
   name: 'batch show',
-  summary: 'Shows the status of a batch or flow, and its failed members.',
+  summary: 'Shows the status of a batch or flow, its members and what they wait for.',
   details: ['Job arguments are not shown, and the worker has redacted sensitive values in the errors.'],
-  options: { ...options, ...pageOptions('failed members') },
-  async run({ id, ...flags }, context) {
+  options: {
+    ...options,
+    ...pageOptions('members and of failed members'),
+    nodesCursor: {
+      ...TEXT,
+      flag: 'nodes-cursor',
+      takes: 'cursor',
+      summary: 'Continue the list of all members. --cursor continues that of the failed ones.',
+      defaultText: 'the first page',
+    },
+  },
+  async run({ id, nodesCursor, ...flags }, context) {
     const { terminal } = context;
-    const { connection, batch, status } = await find(id, context);
+    const { connection, queue, batch, status } = await find(id, context);
     const { members, cursor } = await batch.failed(pageQuery(flags));
-    terminal.printJson({ connection, batch: status, failedMembers: members, cursor });
+    const page = await new QueueAdmin(queue).batches.nodes(
+      batch.id,
+      pageQuery({ ...flags, cursor: nodesCursor }),
+    );
+    const { nodes = [], cursor: next = null } = page ?? {};
+    terminal.printJson({
+      connection,
+      batch: status,
+      failedMembers: members,
+      cursor,
+      nodes,
+      nodesCursor: next,
+    });
     terminal.print(formatFields(status));
+    const titles = ['member', 'job', 'id', 'queue', 'state', 'detail'];
+    if (nodes.length > 0) terminal.print(`\n${formatTable([titles, ...nodes.map(nodeRowOf)])}`);
+    if (next !== null && !terminal.isJson) terminal.note(`More members: --nodes-cursor=${next}`);
     const rows = [['failed member', 'job', 'queue', 'attempts', 'error'], ...members.map(memberRowOf)];
     if (members.length > 0) terminal.print(`\n${formatTable(rows, ['attempts'])}`);
     terminal.noteNextPage(cursor);
     return 0;
   },
 });
+
+function nodeRowOf({ name, job, id, queue, state, waitsFor, error }: BatchNode): string[] {
+  const unnamed = waitsFor.length - MAX_NAMED_DEPENDENCIES;
+  const names =
+    waitsFor.slice(0, MAX_NAMED_DEPENDENCIES).join(', ') +
+    (unnamed > 0 ? ` and ${formatCount(unnamed)} more` : '');
+  const detail = error
+    ? formatErrorLine(error.name, error.message, MAX_ERROR_WIDTH)
+    : names && `waits for ${names}`;
+  return [name, job ?? UNKNOWN, id ?? UNKNOWN, queue ?? UNKNOWN, state, detail];
+}
 
 function memberRowOf({ id, name, node, queue, attempts, error }: FailedMember): string[] {
   const shown = formatErrorLine(error.name, error.message, MAX_ERROR_WIDTH);
@@ -160,7 +197,7 @@ async function find(flag: string | undefined, { connections }: CommandContext) {
   const queue = await connections.open('`batch`');
   const batch = queue.batch(id);
   const status = await batch.status();
-  if (status !== null) return { connection: queue.name, batch, status };
+  if (status !== null) return { connection: queue.name, queue, batch, status };
   throw new CommandRefusedException(
     `The connection "${queue.name}" has no batch or flow with this id, or its retention has ended. Run \`batch list\` ` +
       'to see the ids.',

@@ -8,7 +8,9 @@ import {
   CommandRefusedException,
 } from '../command.js';
 import { CONNECTION, FORCE, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
-import { formatTable, UNKNOWN } from '../terminal.js';
+import { formatErrorLine, formatFields, formatTable, UNKNOWN } from '../terminal.js';
+
+const MAX_ERROR_WIDTH = 80;
 
 const options = {
   connection: CONNECTION,
@@ -17,7 +19,7 @@ const options = {
 
 const listCommand = command({
   name: 'schedules list',
-  summary: 'Lists schedules with their next run times.',
+  summary: 'Lists schedules with their next run times and recent outcomes.',
   details: ['A schedule from code is listed once a worker that declares it has started. Times are in UTC.'],
   options: { connection: CONNECTION, ...pageOptions('schedules') },
   async run(flags, context) {
@@ -25,7 +27,17 @@ const listCommand = command({
     const { connection, schedules } = await open(context);
     const page = await schedules.list(pageQuery(flags));
     terminal.printJson({ connection, ...page });
-    const titles = ['name', 'job', 'queue', 'timing', 'source', 'next run', 'last run'];
+    const titles = [
+      'name',
+      'job',
+      'queue',
+      'timing',
+      'source',
+      'next run',
+      'last run',
+      'outcome',
+      'recent runs',
+    ];
     const rows = page.schedules.map(rowOf);
     terminal.print(rows.length === 0 ? 'no schedules' : formatTable([titles, ...rows]));
     if (terminal.isJson) return 0;
@@ -39,8 +51,38 @@ function rowOf(schedule: Schedule): string[] {
   const { name, job, queue, cron, timeZone, everySeconds, source, paused, nextRunAt, lastRunAt } = schedule;
   const timing = cron === null ? everySeconds && `every ${everySeconds} s` : `${cron} (${timeZone})`;
   const next = paused ? 'paused' : nextRunAt?.toISOString();
-  return [name, job, queue, timing, source, next, lastRunAt?.toISOString()].map((cell) => cell || UNKNOWN);
+  const states = schedule.recentRuns.map(({ state }) => state);
+  const counts = [...new Set(states)].map(
+    (state) => `${states.filter((each) => each === state).length} ${state}`,
+  );
+  const last = (schedule.recentRuns[0]?.scheduledAt ?? lastRunAt)?.toISOString();
+  return [name, job, queue, timing, source, next, last, states[0], counts.join(', ')].map(
+    (cell) => cell || UNKNOWN,
+  );
 }
+
+const showCommand = command({
+  name: 'schedules show',
+  summary: 'Shows a schedule and the outcomes of its last ten jobs.',
+  options,
+  async run(flags, context) {
+    const { terminal } = context;
+    const { connection, schedule } = await find(flags.name, context);
+    const { recentRuns, ...fields } = schedule;
+    terminal.printJson({ connection, schedule });
+    terminal.print(formatFields(fields));
+    const rows = recentRuns.map(({ id, scheduledAt, state, finishedAt, error }) => [
+      scheduledAt.toISOString(),
+      id,
+      state,
+      finishedAt?.toISOString() ?? UNKNOWN,
+      error === null ? '' : formatErrorLine(error.name, error.message, MAX_ERROR_WIDTH),
+    ]);
+    const titles = ['scheduled at', 'id', 'state', 'finished at', 'error'];
+    terminal.print(`\n${rows.length === 0 ? 'no runs yet' : formatTable([titles, ...rows])}`);
+    return 0;
+  },
+});
 
 const pauseCommand = switchCommand('pause', 'Stops a schedule from firing in all workers.');
 const resumeCommand = switchCommand('resume', 'Resumes a schedule at its next due time.');
@@ -101,7 +143,14 @@ const removeCommand = command({
   },
 });
 
-export const SCHEDULE_COMMANDS = [listCommand, pauseCommand, resumeCommand, runCommand, removeCommand];
+export const SCHEDULE_COMMANDS = [
+  listCommand,
+  showCommand,
+  pauseCommand,
+  resumeCommand,
+  runCommand,
+  removeCommand,
+];
 
 async function open({ connections }: CommandContext) {
   const queue = await connections.open('`schedules`');
@@ -113,7 +162,7 @@ async function find(flag: string | undefined, context: CommandContext) {
   const name = required('name', flag);
   const { connection, schedules } = await open(context);
   const schedule = await schedules.get(name);
-  if (schedule !== null) return { connection, schedules, name, source: schedule.source };
+  if (schedule !== null) return { connection, schedules, name, schedule, source: schedule.source };
   throw new CommandRefusedException(
     `The connection "${connection}" has no schedule "${name}". Run \`schedules list\` to see the names.`,
   );

@@ -30,6 +30,7 @@ import type { MemberReport } from './batch-progress.js';
 import type { BatchRecord, Callback } from './batch-record.js';
 import type { BatchRecords } from './batch-records.js';
 import { Batches } from './batches.js';
+import { labelPages, type MemberLabel } from './member-labels.js';
 import { chunkOf, MEMBER, MemberStates, type Tally } from './member-states.js';
 
 /** One call of the backend stays below the limits of `pushMany()`. A character has at most three bytes. */
@@ -91,7 +92,7 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
     const held = encoded.filter((_, index) => isHeld(index));
     const rejection = connection.backend.checkJobs?.(jobs);
     if (rejection) throw rejection;
-    const creation = { connection, records, id, request, queued, held, spans };
+    const creation = { connection, records, id, request, members, queued, held, spans };
     const outcomes = await (transaction === undefined ? storeBatch(creation) : storeInTransaction(creation));
     // A flow's jobs without dependencies come first, so the places of the outcomes are those of the members.
     return { outcomes, result: idsOf(members, outcomes) };
@@ -134,7 +135,11 @@ export async function addMembers(
       encode(pushes, { id, index: first + place }, spans, place, false),
     );
     const encoded = members.map((pushes, at) => ({ key: first + at, pushes, job: jobs[at] as NewJob }));
-    const outcomes = await push(connection, encoded, spans);
+    const labelling = [...labelPages(first, labelsOf(members))].map(([key, page]) =>
+      batches.records.parts(id, 'labels', batch).update(key, (stored) => [...(stored ?? []), ...page]),
+    );
+    // A member runs without its label.
+    const [outcomes] = await Promise.all([push(connection, encoded, spans), Promise.allSettled(labelling)]);
     await batches.apply(id, reportsOf(encoded, outcomes)).catch((error: unknown) => {
       throw outcomes.some(mayBeStored) ? partlyStored('add()', error) : error;
     });
@@ -159,6 +164,7 @@ interface Creation {
   readonly records: BatchRecords;
   readonly id: string;
   readonly request: BatchRequest;
+  readonly members: readonly Pushes[];
   readonly queued: readonly Encoded[];
   readonly held: readonly Encoded<number | Callback>[];
   readonly spans: PushSpans;
@@ -216,7 +222,7 @@ async function storeInTransaction(creation: Creation): Promise<readonly StoreOut
 }
 
 /** Returns a new batch that has the held jobs and the `stored` members, and the writes that create its parts. */
-function firstRecords({ records, id, request, held }: Creation, stored: readonly MemberReport[]) {
+function firstRecords({ records, id, request, members, held }: Creation, stored: readonly MemberReport[]) {
   const { flow, deadlineSeconds, retentionSeconds } = request;
   const tallies: Record<number, Tally> = {};
   const batch: BatchRecord = {
@@ -248,6 +254,8 @@ function firstRecords({ records, id, request, held }: Creation, stored: readonly
     ({ index, runAnyway, after }) => [index, Number(runAnyway), ...after] as const,
   );
   if (graph !== undefined) parts.push(records.parts(id, 'graph', batch).creationOf('0', graph));
+  for (const [key, page] of labelPages(0, labelsOf(members, flow?.names)))
+    parts.push(records.parts(id, 'labels', batch).creationOf(key, page));
   const chunks = new Map<number, MemberStates>();
   const waiting = flow?.dependents.map(({ index }) => ({ index, state: MEMBER.held })) ?? [];
   for (const { index, state } of [...stored, ...waiting]) {
@@ -326,6 +334,13 @@ function reportsOf(members: readonly Encoded[], outcomes: readonly StoreOutcome[
   return members
     .filter((_, place) => outcomes[place]?.status === 'applied')
     .map(({ key }) => ({ index: key, state: MEMBER.queued }));
+}
+
+function labelsOf(members: readonly Pushes[], names: readonly string[] = []): MemberLabel[] {
+  return members.map((pushes, index) => {
+    const [{ id, definition, queue }] = pushes;
+    return { id, job: definition.name, queue, isChain: pushes.length > 1, name: names[index] };
+  });
 }
 
 function idsOf(members: readonly Pushes[], outcomes: readonly StoreOutcome[]): MemberIds {

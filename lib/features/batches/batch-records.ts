@@ -52,6 +52,16 @@ export interface MemberResult extends StoredResult {
   readonly problem?: string | undefined;
 }
 
+/** Runs of neighbouring members that differ only in their ids and their names in a flow. */
+export type LabelPage = {
+  readonly first: number;
+  readonly job: string;
+  readonly queue: string;
+  readonly isChain: boolean;
+  readonly ids: string[];
+  readonly names: string[];
+}[];
+
 /** The records that belong to a batch, besides its own. They are numbered by member, by chunk or by page. */
 interface Parts {
   /** A callback or a job of a flow that has not been pushed yet. */
@@ -63,6 +73,7 @@ interface Parts {
   /** Lists of numbers, so that the largest graph fits into a record. */
   readonly graph: readonly (readonly [index: number, runAnyway: number, ...after: number[]])[];
   readonly states: string;
+  readonly labels: LabelPage;
 }
 
 const RESULT = v.object({ name: v.string() });
@@ -72,6 +83,7 @@ const PART_SCHEMAS: Readonly<Record<keyof Parts, v.GenericSchema>> = {
   results: v.record(v.string(), v.nullable(RESULT)),
   result: RESULT,
   graph: v.array(v.array(v.number())),
+  labels: v.array(v.object({ first: v.number(), ids: v.array(v.string()), names: v.array(v.string()) })),
   states: v.pipe(v.string(), v.regex(/^\d+:/)),
 };
 const SCHEMA = v.object({
@@ -235,11 +247,16 @@ export class BatchRecords extends Records<BatchRecord> {
     if (batch.removal !== undefined)
       return batch.removal === 'done' ? { expires } : { expires, due: afterLease };
     // An id begins with its time, so the newest batch is listed first.
-    const listed = { group: `batch:${batch.state}`, position: -Number.parseInt(id.slice(0, 12), 16) };
+    const listed = { group: `batch:${batch.state}`, position: -timeOfId(id) };
     if (dueCallbacks(batch).length > 0) return { expires, listed, due: afterLease };
     const at = batch.state === 'running' ? deadlineOf(batch) : this.removalAt(batch);
     return at === Infinity ? { expires, listed } : { expires, listed, due: { at } };
   }
+}
+
+/** When the id of a batch or a job was created, by the producer's clock. */
+export function timeOfId(id: string): number {
+  return Number.parseInt(id.slice(0, 12), 16);
 }
 
 /** Only failures are listed. The other parts share a group, through which they are removed. */

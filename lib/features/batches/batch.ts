@@ -1,9 +1,10 @@
 import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument } from '../../contract/index.js';
-import { oneOf, strictOptions } from '../../internal/options.js';
+import { must, oneOf, strictOptions } from '../../internal/options.js';
 import type { PushableJob } from '../../jobs/index.js';
 import { NO_OPTIONS, parseDefaults, type PushManyOptions, type QueueConnection } from '../../queue/index.js';
 import { PAGE, type ResultOptions, type WatchOptions } from '../../state/index.js';
+import { type BatchNode, MAX_NODES, NodeReader } from './batch-nodes.js';
 import { type BatchEntry, parseMembers } from './batch-options.js';
 import { addMembers, unknownBatch } from './batch-producer.js';
 import { PUSH_LIMIT } from './batch-progress.js';
@@ -41,7 +42,7 @@ export interface FailedMember {
   readonly failedAt: Date;
 }
 
-/** The options of `batch.failed()`. */
+/** The options of `batch.failed()` and `batches.nodes()`. */
 export interface BatchPageOptions {
   /** The size of a page. Defaults to 50. */
   readonly limit?: number;
@@ -56,6 +57,10 @@ export interface BatchListOptions extends BatchPageOptions {
 }
 
 const PAGE_OPTIONS = strictOptions(PAGE);
+const NODE_OPTIONS = strictOptions({
+  ...PAGE,
+  cursor: v.optional(must('the cursor of the previous page', v.pipe(v.string(), v.regex(/^\d{1,9}$/))), '0'),
+});
 const LIST_OPTIONS = strictOptions({ ...PAGE, state: v.optional(oneOf(...BATCH_STATES), 'running') });
 
 /**
@@ -256,10 +261,12 @@ export class Batch {
  */
 export class BatchList {
   readonly #records: BatchRecords;
+  readonly #connection: QueueConnection;
 
   /** @internal */
-  constructor(records: BatchRecords) {
-    this.#records = records;
+  constructor(connection: QueueConnection) {
+    this.#connection = connection;
+    this.#records = connection.feature(Batches).records;
   }
 
   /**
@@ -272,6 +279,25 @@ export class BatchList {
     const { state, limit, cursor } = parseArgument('batches.list()', LIST_OPTIONS, options);
     const page = await this.#records.list(`batch:${state}`, limit, cursor);
     return { batches: page.views.flatMap((view) => statusIn(view.id, view) ?? []), cursor: page.cursor };
+  }
+
+  /**
+   * Returns a page of up to 1,000 members with their states, each after its dependencies, or null if the batch is unknown.
+   * `cursor` is null on the last page, and an earlier page may be short.
+   */
+  async nodes(
+    id: string,
+    options: BatchPageOptions = {},
+  ): Promise<{ readonly nodes: readonly BatchNode[]; readonly cursor: string | null } | null> {
+    parseArgument('batches.nodes(): id', must('a string', v.string()), id);
+    const { limit, cursor } = parseArgument('batches.nodes()', NODE_OPTIONS, options);
+    const batch = batchIn(await this.#records.find(id));
+    if (batch === null) return null;
+    const start = Number(cursor);
+    const end = Math.min(start + Math.min(limit, MAX_NODES), batch.numbered);
+    const indexes = Array.from({ length: end - start }, (_, place) => start + place);
+    const nodes = await new NodeReader(this.#connection, id, batch).read(indexes);
+    return { nodes, cursor: end < batch.numbered ? String(end) : null };
   }
 
   /** Returns the number of batches in each state. An expired batch may count until a worker removes it. */

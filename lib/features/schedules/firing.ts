@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { canBrowse, type StoreOutcome } from '../../contract/index.js';
-import { errorText, type QueueConnection } from '../../queue/index.js';
+import { errorText, type QueueConnection, summaryOf } from '../../queue/index.js';
 import {
   dueAtTime,
   type JobTemplate,
@@ -12,7 +12,14 @@ import {
 } from '../../state/index.js';
 import { cancelUnlessRunning, claimLeftMs, isActive, Tracker } from '../tracking/index.js';
 import type { Rules } from './schedule-options.js';
-import { type ScheduleState, type Upcoming, withExtraJob } from './schedule-record.js';
+import {
+  type Firing,
+  type ScheduleState,
+  shortError,
+  type Upcoming,
+  withExtraJob,
+  withFiring,
+} from './schedule-record.js';
 import { lastDueTimes } from './timing.js';
 
 /** `missed: 'all'` drops the due times before this many. */
@@ -96,7 +103,8 @@ export function withJob(
     return { state: { ...withExtraJob(state, id, at), pending }, reports };
   } catch (error) {
     const failed = { event: 'schedule.failed', scheduledAt: isoOf(at), error } as const;
-    return { state: { ...state, error: textOf(error) }, reports: [...reports, failed] };
+    const noted = withFiring(state, failedFiring(id, at, error, now));
+    return { state: { ...noted, error: textOf(error) }, reports: [...reports, failed] };
   }
 }
 
@@ -163,22 +171,31 @@ export function afterPush(
 ): Step {
   const reports: Step['reports'][number][] = [];
   let error: string | null = null;
+  const unpushed: Firing[] = [];
   const pending = state.pending.filter((template) => {
     const { id, schedule } = template.body;
     const outcome = outcomes.get(id);
     if (outcome === undefined) return true;
     const firing = { id, scheduledAt: schedule && isoOf(schedule.at) };
     if (outcome.status === 'applied') reports.push({ event: 'schedule.fired', ...firing });
-    if (outcome.status === 'duplicate')
+    const at = schedule?.at ?? now;
+    if (outcome.status === 'duplicate') {
+      unpushed.push({ id, at, isDuplicate: true });
       reports.push({ event: 'schedule.skipped', ...firing, reason: 'another job has the same unique key' });
+    }
     if (!('error' in outcome)) return false;
     const isRetried = staysPending(outcome) && !isOverdue(template, now);
     const reason = isRetried ? 'The push is retried.' : 'The job has failed.';
     reports.push({ event: 'schedule.failed', ...firing, error: outcome.error, reason });
     error = textOf(outcome.error);
+    if (!isRetried) unpushed.push(failedFiring(id, at, outcome.error, now));
     return isRetried;
   });
-  return { state: { ...state, pending, error }, reports };
+  return { state: { ...unpushed.reduce(withFiring, state), pending, error }, reports };
+}
+
+function failedFiring(id: string, at: number, error: unknown, now: number): Firing {
+  return { id, at, failure: { error: shortError(summaryOf(error)), finishedAt: now } };
 }
 
 function skipped(at: number, reason: string): Step['reports'][number] {

@@ -13,11 +13,25 @@ import { EVERY_SECONDS, MISSED, OVERLAP, type Rules } from './schedule-options.j
 import { isSameTiming, type NextTime, nextTimeOf } from './timing.js';
 
 /** A schedule from code expires when no worker has declared it for this long. */
-const UNUSED_MS = 30 * 24 * 3_600_000;
+export const UNUSED_MS = 30 * 24 * 3_600_000;
 /** A timing that no worker has declared for this long belongs to a deployment that has ended. */
 const RETIRED_MS = 5 * 60_000;
 
 export const GROUP = 'all';
+export const RECENT_RUNS = 10;
+const MAX_ERROR_LENGTH = 1_000;
+
+type ErrorSummary = { readonly name: string; readonly message: string };
+
+/** A job that a schedule has decided on, and its due time. */
+export interface Firing {
+  readonly id: string;
+  readonly at: number;
+  /** The job could not be created, or the backend rejected it. */
+  readonly failure?: { readonly error: ErrorSummary; readonly finishedAt: number };
+  /** The job was dropped, because another had its unique key. */
+  readonly isDuplicate?: true;
+}
 
 /** What a schedule pushes, and when. */
 export interface Plan extends Rules {
@@ -47,6 +61,8 @@ export interface ScheduleState {
   /** The latest jobs, which `overlap` checks. The last one is the newest. */
   readonly jobIds: readonly string[];
   readonly lastRunAt: number | null;
+  /** The latest firings, oldest first. They are only displayed, because version 0.2.0 does not keep them up. */
+  readonly firings?: readonly Firing[];
   /** Why the latest firing pushed no job. */
   readonly error: string | null;
 }
@@ -77,6 +93,7 @@ const STATE = v.object({
   requested: v.nullable(v.object({ id: v.string(), at: TIME })),
   jobIds: v.array(v.string()),
   lastRunAt: v.nullable(TIME),
+  firings: v.optional(v.array(v.object({ id: v.string(), at: TIME }))),
   error: v.nullable(v.string()),
 });
 
@@ -156,7 +173,17 @@ const EMPTY: ScheduleState = {
 
 /** Adds a job that is not for a due time. The previous job may still run, so `overlap` must check both. */
 export function withExtraJob(state: ScheduleState, id: string, at: number): ScheduleState {
-  return { ...state, jobIds: [...state.jobIds.slice(-9), id], lastRunAt: at };
+  return { ...withFiring(state, { id, at }), jobIds: [...state.jobIds.slice(-9), id], lastRunAt: at };
+}
+
+/** Adds or replaces a firing. Only the latest duplicate is kept, so that duplicates do not hide the job that has their key. */
+export function withFiring(state: ScheduleState, firing: Firing): ScheduleState {
+  const others = (state.firings ?? []).filter(({ id, isDuplicate }) => id !== firing.id && !isDuplicate);
+  return { ...state, firings: [...others, firing].sort((a, b) => a.at - b.at).slice(-RECENT_RUNS) };
+}
+
+export function shortError({ name, message }: ErrorSummary): ErrorSummary {
+  return { name, message: message.slice(0, MAX_ERROR_LENGTH).toWellFormed() };
 }
 
 /**

@@ -1,4 +1,9 @@
-import { canBrowse, QueueConfigurationException, type StoreOutcome } from '../../contract/index.js';
+import {
+  canBrowse,
+  QueueConfigurationException,
+  type QueuedJob,
+  type StoreOutcome,
+} from '../../contract/index.js';
 import type { JobRegistry } from '../../jobs/index.js';
 import { type ClearScope, type Feature, isInGroup, type QueueConnection } from '../../queue/index.js';
 import {
@@ -23,6 +28,7 @@ import {
   upcomingOf,
   withTimesUpTo,
 } from './schedule-record.js';
+import { ScheduleRuns } from './schedule-runs.js';
 import { isSameTiming } from './timing.js';
 
 /** How often one of the workers records that a schedule is still declared. */
@@ -36,6 +42,7 @@ const SEEN_EVERY_MS = 60_000;
  */
 export class Scheduler implements WorkerFeature {
   readonly records: Records<ScheduleState>;
+  readonly runs: ScheduleRuns;
   readonly #connection: QueueConnection;
   readonly #declared = new Map<string, DeclaredSchedule>();
   /** For each declared schedule, what the last poll found. An unchanged record then needs no work until `until`. */
@@ -49,6 +56,7 @@ export class Scheduler implements WorkerFeature {
       () => connection.state('A schedule'),
       scheduleRecordType(connection.timers.kind),
     );
+    this.runs = new ScheduleRuns(connection, this.records);
     connection.timers.on('', async (name, view, report) =>
       this.#fire(name, await this.#push(name, this.records.viewOf(view), report), report),
     );
@@ -73,7 +81,13 @@ export class Scheduler implements WorkerFeature {
 
   inWorker({ registry }: WorkerContext): Feature {
     this.#registry = registry;
-    return {};
+    return {
+      afterSettle: ({ job }, verdict) => ('delaySeconds' in verdict ? undefined : this.runs.record(job)),
+    };
+  }
+
+  recordEnd(job: QueuedJob): Promise<void> | undefined {
+    return this.runs.record(job);
   }
 
   /** A deleted job would keep its status, and would block a schedule that waits for it. */

@@ -205,6 +205,18 @@ export const stateCases = [
     );
     expectSame(await records.claim(9), [], 'leased records');
   }),
+  stateCase('readDue(), if the store has it, returns due records and leaves them due', async (records) => {
+    const { store, kind } = records;
+    if (store.readDue === undefined) return;
+    await records.create(['leased'], () => ({ due: PAST }));
+    await records.claim(1);
+    await records.create(['expired', 'expired too'], () => ({ due: PAST, expires: PAST }));
+    await records.create(numbered(5), () => ({ due: { inMs: 0 } }));
+    await records.create(['later', 'never'], (index) => (index === 0 ? { due: { inMs: HOUR_MS } } : {}));
+    expectSame((await store.readDue(kind, 2)).records.length, 2, 'readDue() with a limit');
+    expectSame(namesOf((await store.readDue(kind, 9)).records).toSorted(), numbered(5), 'readDue()');
+    expectSame(await records.claim(9), numbered(5), 'claimDue() afterwards');
+  }),
   stateCase('a lease ends, and changes neither version nor time', async (records) => {
     await records.create(['a'], () => ({ due: PAST }));
     const before = (await records.store.read(records.kind, ['a'])).records;

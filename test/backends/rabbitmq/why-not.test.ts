@@ -49,9 +49,9 @@ it('clearing by age is rejected, and the error names what works', async () => {
   await expect(clearing).rejects.toMatchObject(naming('QUEUE_NOT_CLEARABLE', 'state'));
 });
 
-it('QueueAdmin is rejected when failed jobs are not kept, and the error names failedJobs', async () => {
+it('QueueAdmin.failed is rejected when failed jobs are not kept, and the error names failedJobs', async () => {
   const queue = await queueOf({ failedJobs: false });
-  expect(() => new QueueAdmin(queue)).toThrow(
+  expect(() => new QueueAdmin(queue).failed).toThrow(
     expect.objectContaining(naming('QUEUE_NOT_ADMINISTRABLE', 'failedJobs')),
   );
 });

@@ -24,7 +24,7 @@ describe.runIf(isTested('sqs'))('what SQS cannot do', () => {
 
   it('managing failed jobs is rejected, and the error says where they are', async () => {
     const { api } = await openSqs(emulator, { deadLetterQueue: 'dead' });
-    expect(() => new QueueAdmin(api)).toThrow(naming('QUEUE_NOT_ADMINISTRABLE', 'deadLetterQueue'));
+    expect(() => new QueueAdmin(api).failed).toThrow(naming('QUEUE_NOT_ADMINISTRABLE', 'deadLetterQueue'));
   });
 
   it.each([

@@ -109,6 +109,25 @@ export class RedisStateStore implements StateStore {
     return { now: timeOf(latest), records, nextDueAt: times.length === 0 ? null : Math.min(...times) };
   }
 
+  /** Expired records stay in the index until a worker runs, so it may take several pages. */
+  async readDue(kind: string, limit: number): Promise<StateSnapshot<StateRecord>> {
+    const records: StateRecord[] = [];
+    for (let after = ''; ;) {
+      const replies = await this.#shards.onAll<Buffer[]>('listDue', [kind, after, limit]);
+      const members = replies
+        .flatMap(({ reply }) => reply.map(String))
+        .sort()
+        .slice(0, limit);
+      if (members.length > 0)
+        records.push(
+          ...(await this.read(kind, members.map(nameIn))).records.filter((record) => record !== null),
+        );
+      if (members.length < limit || records.length >= limit)
+        return { now: timeOf(replies), records: records.slice(0, limit) };
+      after = (members.at(-1) as string).slice(kind.length + 1);
+    }
+  }
+
   async list(
     kind: string,
     group: string,

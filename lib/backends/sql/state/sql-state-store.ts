@@ -122,6 +122,12 @@ export class SqlStateStore implements JoiningStateStore {
     });
   }
 
+  readDue(kind: string, limit: number): Promise<StateSnapshot<StateRecord>> {
+    return this.#run(async (session, dialect) =>
+      snapshotOf(session, dialect, await all(session, dialect.sql.findDue, { kind, limit })),
+    );
+  }
+
   async list(
     kind: string,
     group: string,

@@ -99,6 +99,7 @@ describeOnEachDatabase('the cost of the state store', (driver) => {
           read: (store) => store.read(KIND, middle),
           list: (store) => store.list(KIND, 'g', { limit: 10, cursor: `0:${middle[0]}` }),
           create: (store) => store.write(fresh.map((name) => write(name, null, { due: PAST }))),
+          readDue: async (store) => store.readDue?.(KIND, 10),
           claimDue: (store) => store.claimDue(KIND, { limit: 10, leaseMs: 3_600_000 }),
           replace: (store) => store.write(fresh.map((name) => write(name, 'v1', { expires: PAST }))),
           removeExpired: (store) => store.removeExpired(10),

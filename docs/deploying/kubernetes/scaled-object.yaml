@@ -1,0 +1,18 @@
+apiVersion: keda.sh/v1alpha1
+kind: ScaledObject
+metadata:
+  name: shop-worker
+spec:
+  scaleTargetRef:
+    name: shop-worker
+  minReplicaCount: 0
+  maxReplicaCount: 20
+  pollingInterval: 15
+  cooldownPeriod: 300
+  triggers:
+    - type: metrics-api
+      metadata:
+        url: http://shop-web.default.svc:3000/internal/queue-demand
+        valueLocation: total
+        # The concurrency of one worker.
+        targetValue: '10'

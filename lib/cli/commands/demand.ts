@@ -1,0 +1,34 @@
+import { QueueAdmin } from '../../api/index.js';
+import { command } from '../command.js';
+import { CONNECTION, queuesOption } from '../options.js';
+import { formatCount, formatTable } from '../terminal.js';
+
+const COLUMNS = ['total', 'startable', 'running', 'held'] as const;
+const MAX_NAMED = 10;
+
+export const demandCommand = command({
+  name: 'demand',
+  summary: 'Shows the work that could start now, plus running jobs.',
+  details: [
+    'This is the figure for an autoscaler. It includes due schedules, debounced jobs and outbox rows, but not',
+    'the jobs that a pause or a limit holds back. A dash means that the backend cannot report the value.',
+  ],
+  options: { connection: CONNECTION, queues: queuesOption('all queues that have work') },
+  async run({ queues }, { terminal, connections }) {
+    const queue = await connections.open();
+    const demand = await new QueueAdmin(queue).demand({ queues });
+    const { total, background, dueSchedules } = demand;
+    terminal.printJson({ connection: queue.name, ...demand });
+    const rows = Object.entries(demand.queues).map(([name, row]) => [
+      name,
+      ...COLUMNS.map((column) => formatCount(row[column])),
+    ]);
+    if (background > 0) rows.push(['(background)', formatCount(background)]);
+    terminal.print(formatTable([['queue', ...COLUMNS], ...rows, ['total', formatCount(total)]], COLUMNS));
+    const more =
+      dueSchedules.length > MAX_NAMED ? ` and ${formatCount(dueSchedules.length - MAX_NAMED)} more` : '';
+    if (dueSchedules.length > 0)
+      terminal.print(`\ndue schedules: ${dueSchedules.slice(0, MAX_NAMED).join(', ')}${more}`);
+    return 0;
+  },
+});

@@ -1,0 +1,54 @@
+import type { JobTemplate } from '../../state/index.js';
+import type { BatchRecords, LabelPage } from './batch-records.js';
+
+/** The labels of this many neighbouring members share a record. */
+const PAGE_SIZE = 500;
+
+/** Says which job a member is. Only displays read it, and a producer of version 0.2.0 stores none. */
+export interface MemberLabel {
+  readonly id: string;
+  readonly job: string;
+  readonly queue: string;
+  readonly isChain: boolean;
+  /** The member's name in its flow. */
+  readonly name?: string | undefined;
+}
+
+export function labelOf({ queue, body }: JobTemplate): MemberLabel {
+  return { id: body.id, job: body.class, queue, isChain: body.chain.length > 0, name: body.batch?.name };
+}
+
+/** Packs the labels of the members from the number `first` on, by the key of their record. */
+export function labelPages(first: number, labels: readonly MemberLabel[]): Map<string, LabelPage> {
+  const pages = new Map<string, LabelPage>();
+  for (const [place, { id, job, queue, isChain, name }] of labels.entries()) {
+    const key = String(pageOf(first + place));
+    const page = pages.get(key) ?? [];
+    pages.set(key, page);
+    let run = page.at(-1);
+    if (run?.job !== job || run.queue !== queue || run.isChain !== isChain)
+      page.push((run = { first: first + place, job, queue, isChain, ids: [], names: [] }));
+    run.ids.push(id);
+    if (name !== undefined) run.names.push(name);
+  }
+  return pages;
+}
+
+/** Returns the stored labels of the given members and of their neighbours, by number. */
+export async function readLabels(
+  records: BatchRecords,
+  batchId: string,
+  indexes: readonly number[],
+): Promise<Map<number, MemberLabel>> {
+  const pages = await Promise.all(
+    [...new Set(indexes.map(pageOf))].map((key) => records.readPart(batchId, 'labels', key)),
+  );
+  const labels = new Map<number, MemberLabel>();
+  for (const { first, ids, names, ...shared } of pages.flatMap((page) => page ?? []))
+    for (const [place, id] of ids.entries()) labels.set(first + place, { id, name: names[place], ...shared });
+  return labels;
+}
+
+function pageOf(index: number): number {
+  return Math.floor(index / PAGE_SIZE);
+}

@@ -1,0 +1,51 @@
+import type { QueueConnection } from '../../queue/index.js';
+import { type StateView, TIMER_PREFIX, timerPrefix } from '../../state/index.js';
+import { DEBOUNCE, Debouncer } from '../debounce/index.js';
+import { KEY_PREFIX, partsOf } from '../keys/key-record.js';
+import { entryOf, outboxOf } from '../outbox/index.js';
+import type { DueSchedules } from '../schedules/index.js';
+
+/** How many due timers and outbox rows are read. One worker moves all of them to their queues, where they count in full. */
+const MAX_READ = 500;
+
+/** Work that is due, but in no queue until a worker puts it there. */
+export interface DueWork {
+  /** Null if it has no queue, or if that is not known. */
+  readonly queue: string | null;
+  readonly schedule?: string;
+}
+
+/** Stands for whatever was not read. */
+const MORE: DueWork = { queue: null };
+
+export async function dueTimers(connection: QueueConnection, schedules: DueSchedules): Promise<DueWork[]> {
+  if (!connection.hasStateStore) return [];
+  const { now, records } = await connection.timers.readDue(MAX_READ);
+  const work = records.length < MAX_READ ? [] : [MORE];
+  const ofSchedules = new Map<string, StateView>();
+  for (const record of records) {
+    if (record.name.startsWith(TIMER_PREFIX))
+      work.push({ queue: queueOf(connection, record.name, { now, record }) });
+    else ofSchedules.set(record.name, { now, record });
+  }
+  for (const [schedule, queue] of await schedules.find(ofSchedules)) work.push({ queue, schedule });
+  return work;
+}
+
+function queueOf(connection: QueueConnection, timer: string, view: StateView): string | null {
+  if (timer.startsWith(KEY_PREFIX)) return partsOf(timer.slice(KEY_PREFIX.length))[0];
+  if (!timer.startsWith(timerPrefix(DEBOUNCE))) return null;
+  const { value } = connection.feature(Debouncer).records.viewOf(view);
+  return (value?.pending ?? value?.waiting)?.template.queue ?? null;
+}
+
+export async function dueOutboxRows(connection: QueueConnection): Promise<DueWork[]> {
+  const outbox = outboxOf(connection);
+  if (outbox === null) return [];
+  const { backend, queue } = outbox;
+  const { ready, reserved, paused } = await backend.count(queue);
+  if (paused) return [];
+  const rows = ready === 0 ? [] : (await backend.listJobs({ queue, state: 'ready', limit: MAX_READ })).jobs;
+  const work = rows.map((row) => ({ queue: entryOf(row)?.queue ?? null }));
+  return rows.length < ready + (reserved ?? 0) ? [...work, MORE] : work;
+}

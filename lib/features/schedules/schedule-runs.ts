@@ -1,0 +1,116 @@
+import * as v from 'valibot';
+import { QueuedJob } from '../../contract/index.js';
+import type { QueueConnection } from '../../queue/index.js';
+import { Records } from '../../state/index.js';
+import { FINISHED_STATES, type FinishedJobState, type TrackedJobState, Tracker } from '../tracking/index.js';
+import { type Firing, RECENT_RUNS, type ScheduleState, shortError } from './schedule-record.js';
+
+/** Long enough for a yearly schedule. */
+const KEPT_MS = 400 * 24 * 3_600_000;
+
+/**
+ * One job of a schedule.
+ *
+ * @publicApi
+ */
+export interface ScheduleRun {
+  /** The job's id. */
+  readonly id: string;
+  /** Its due time, or the time of `runNow()`. */
+  readonly scheduledAt: Date;
+  /** `unknown` means that the job's status is gone and that no worker recorded its outcome. */
+  readonly state: TrackedJobState | 'unknown';
+  readonly finishedAt: Date | null;
+  /** Why the latest attempt failed, or why the job could not be pushed. Sensitive arguments are redacted. */
+  readonly error: { readonly name: string; readonly message: string } | null;
+}
+
+interface Outcome extends Pick<Firing, 'id' | 'at'>, Pick<ScheduleRun, 'error'> {
+  readonly state: FinishedJobState;
+  readonly finishedAt: number;
+}
+
+const OUTCOMES = v.array(
+  v.object({ id: v.string(), at: v.number(), state: v.picklist(FINISHED_STATES), finishedAt: v.number() }),
+);
+
+/** Returns the schedule that pushed a job. It takes a `QueuedJob`, which the `job` of a browsed or failed job also is. */
+export function scheduleNameOf(job: object | null): string | null {
+  return job instanceof QueuedJob ? (job.body.schedule?.name ?? null) : null;
+}
+
+/**
+ * Keeps the latest outcomes of each schedule for longer than the statuses of its jobs. They have their own record, because a
+ * write to the schedule would compete with its firing, and a worker of version 0.2.0 could erase them there.
+ */
+export class ScheduleRuns {
+  readonly #connection: QueueConnection;
+  readonly #schedules: Records<ScheduleState>;
+  readonly #outcomes: Records<readonly Outcome[]>;
+
+  constructor(connection: QueueConnection, schedules: Records<ScheduleState>) {
+    this.#connection = connection;
+    this.#schedules = schedules;
+    this.#outcomes = new Records<readonly Outcome[]>(() => schedules.client, {
+      kind: `runs:${connection.name}`,
+      schema: OUTCOMES,
+      storage: () => ({ expires: { inMs: KEPT_MS } }),
+    });
+  }
+
+  /** Copies the status of a scheduled job that has ended, and ignores other jobs. If that fails, the status still answers. */
+  record({ id, body: { schedule } }: QueuedJob): Promise<void> | undefined {
+    if (schedule === undefined || !this.#connection.hasStateStore) return undefined;
+    return this.#copy(schedule.name, id, schedule.at).catch(() => undefined);
+  }
+
+  async remove(name: string): Promise<void> {
+    await this.#outcomes.update(name, () => null);
+  }
+
+  /** Newest first. */
+  async list(name: string, schedule: ScheduleState): Promise<ScheduleRun[]> {
+    const { firings = [], jobIds, lastRunAt, pending } = schedule;
+    if (lastRunAt === null && firings.length === 0) return [];
+    const outcomes = (await this.#outcomes.read(name)).value ?? [];
+    // A worker of version 0.2.0 notes only its latest firing.
+    const last = jobIds.slice(-1).map((id) => ({ id, at: lastRunAt ?? 0 }));
+    const all = new Map<string, Firing>([...outcomes, ...last, ...firings].map((each) => [each.id, each]));
+    const runOf = async ({ id, at, failure }: Firing): Promise<ScheduleRun> => {
+      const kept =
+        outcomes.find((each) => each.id === id) ?? (failure && { state: 'failed' as const, ...failure });
+      // Only a success is final, because an operator can retry a failed job.
+      const status = kept?.state === 'succeeded' ? null : await this.#connection.feature(Tracker).status(id);
+      const known = status ?? kept;
+      return {
+        id,
+        scheduledAt: new Date(at),
+        state: known?.state ?? (pending.some(({ body }) => body.id === id) ? 'waiting' : 'unknown'),
+        finishedAt: known?.finishedAt ? new Date(known.finishedAt) : null,
+        error: known?.error ? shortError(known.error) : null,
+      };
+    };
+    return Promise.all(newest([...all.values()].filter(({ isDuplicate }) => !isDuplicate)).map(runOf));
+  }
+
+  async #copy(name: string, id: string, at: number): Promise<void> {
+    const [status, known] = await Promise.all([
+      this.#connection.feature(Tracker).status(id),
+      this.#outcomes.read(name),
+    ]);
+    if (!status?.finishedAt || status.state === 'waiting' || status.state === 'running') return;
+    // A job can outlive its schedule.
+    if (known.record === null && (await this.#schedules.read(name)).record === null) return;
+    const { state, finishedAt, error } = status;
+    const outcome = { id, at, state, finishedAt: finishedAt.getTime(), error: error && shortError(error) };
+    await this.#outcomes.update(
+      name,
+      (stored) => newest([outcome, ...(stored ?? []).filter((each) => each.id !== id)]),
+      known,
+    );
+  }
+}
+
+function newest<Run extends Firing>(runs: readonly Run[]): Run[] {
+  return runs.toSorted((a, b) => b.at - a.at).slice(0, RECENT_RUNS);
+}
