@@ -142,6 +142,24 @@ export type {
   ScheduleRun,
 } from './features/schedules/index.js';
 export type { Demand, DemandOptions, QueueDemand } from './features/demand/index.js';
+export type {
+  BulkOptions,
+  BulkResult,
+  DiagnoseOptions,
+  ExplainedJob,
+  FailedJobsSelection,
+  FailureGroup,
+  FailureSummary,
+  JobExplanation,
+  JobFilter,
+  JobQuery,
+  JobSearchOptions,
+  JobSearchPage,
+  JobSummary,
+  QueueFinding,
+  SearchState,
+  WaitReason,
+} from './api/index.js';
 export type { Schedule, ScheduleListOptions, SchedulePage } from './api/index.js';
 export type { MemoryClock } from './backends/memory/memory-backend.js';
 export type { MemoryOptions } from './backends/memory/memory.js';

@@ -1,3 +1,4 @@
+export * from './inspect/index.js';
 export * from './queue.js';
 export * from './queue-admin.js';
 export * from './queue-consumer.js';

@@ -7,6 +7,7 @@ import {
   type GroupName,
   type GroupStatus,
   isClearing,
+  JOB_ID,
   keepsFailedJobs,
   LIMIT,
   type LimitsOverride,
@@ -29,16 +30,33 @@ import {
   type WorkerInfo,
 } from '../features/monitoring/index.js';
 import {
+  delayOf,
   jobEvents,
   type JobEventsOptions,
   JobHistory,
   type JobOutcomeEvent,
+  type RescheduleOptions,
+  rescheduleStored,
+  TrackedJob,
   Tracker,
   trackingFailedJobs,
   trackingRemovals,
 } from '../features/tracking/index.js';
 import { oneOf } from '../internal/options.js';
 import { type ClearScope, deletionOptions, type QueueConnection, timeAgo } from '../queue/index.js';
+import {
+  diagnose,
+  type DiagnoseOptions,
+  explain,
+  type JobExplanation,
+  type JobQuery,
+  type JobSearchOptions,
+  type JobSearchPage,
+  knownQueues,
+  locate,
+  type QueueFinding,
+  search,
+} from './inspect/index.js';
 import type { Queue } from './queue.js';
 import { QueueSchedules } from './queue-schedules.js';
 import { FailedJobs, JobBrowser } from './stored-jobs.js';
@@ -60,6 +78,54 @@ export class QueueAdmin {
       const operations = 'keep failed jobs, browse jobs or pause queues';
       throw this.#unsupported('QueueAdmin', operations, backend.whyNot?.failedJobs);
     }
+  }
+
+  /** Returns the sorted names of the queues that have jobs, recent failures, registered job classes or monitored workers. */
+  queues(): Promise<string[]> {
+    return knownQueues(this.#connection);
+  }
+
+  /** Finds a job by its id or unique key, tracked or not, and says why it is not running. */
+  explain(job: string | JobQuery): Promise<JobExplanation> {
+    return explain(this.#connection, job);
+  }
+
+  /** Returns a page of the jobs that match, in any state. It never matches the value of a sensitive argument. */
+  search(options: JobSearchOptions = {}): Promise<JobSearchPage> {
+    return search(this.#connection, options);
+  }
+
+  /** Returns the queues that are paused, have no worker or have a backlog, each with its cause. */
+  diagnose(options: DiagnoseOptions = {}): Promise<QueueFinding[]> {
+    return diagnose(this.#connection, options);
+  }
+
+  /** Cancels a tracked job, or removes any other that is waiting. Returns false if it could not. `queue` shortens the search. */
+  async cancel(id: string, { queue }: Pick<JobQuery, 'queue'> = {}): Promise<boolean> {
+    const job = await this.#find('cancel()', id, queue);
+    if (job instanceof TrackedJob) return job.cancel();
+    if (job === null) return false;
+    if (await this.#connection.staging?.removeJob(job.queue, id)) return true;
+    return canBrowse(this.#connection.backend) && this.browse.remove(job.queue, id);
+  }
+
+  /** Gives a waiting job a new due time, tracked or not. Returns false if there is no such job. */
+  async reschedule(
+    id: string,
+    time: RescheduleOptions,
+    { queue }: Pick<JobQuery, 'queue'> = {},
+  ): Promise<boolean> {
+    const delaySeconds = delayOf(time);
+    const job = await this.#find('reschedule()', id, queue);
+    if (job instanceof TrackedJob) return job.reschedule(time);
+    return (job && (await rescheduleStored(this.#connection, job, delaySeconds))) ?? false;
+  }
+
+  async #find(call: string, id: string, queue: string | undefined) {
+    parseArgument(call, v.object({ id: JOB_ID, queue: v.optional(NAME) }), { id, queue });
+    if (this.#connection.hasStateStore && (await this.#tracker.status(id)))
+      return new TrackedJob(this.#tracker, id);
+    return (await locate(this.#connection, { id, queue, scanAll: true })).stored;
   }
 
   /** Lists the workers that have `monitoring`, oldest first. Throws `QueueConfigurationException` if it is off. */
@@ -91,9 +157,13 @@ export class QueueAdmin {
     const { backend, hasStateStore } = this.#connection;
     if (!keepsFailedJobs(backend))
       throw this.#unsupported('failed', 'keep failed jobs', backend.whyNot?.failedJobs);
-    if (!hasStateStore) return new FailedJobs(backend);
+    if (!hasStateStore) return new FailedJobs(backend, backend, this.#connection.registry);
     const changes = trackingFailedJobs(backend, this.#tracker);
-    return new FailedJobs(backend, this.#connection.feature(Keys).withKeys(backend, changes));
+    return new FailedJobs(
+      backend,
+      this.#connection.feature(Keys).withKeys(backend, changes),
+      this.#connection.registry,
+    );
   }
 
   /** The jobs that are ready, delayed or reserved. */

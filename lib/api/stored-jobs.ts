@@ -22,8 +22,24 @@ import {
 import { unwrapped } from '../features/outbox/index.js';
 import type { FailedJobChanges, Removal } from '../features/tracking/index.js';
 import { nearMiss } from '../internal/near-miss.js';
-import { oneOf } from '../internal/options.js';
-import { deletionOptions, jobIn, timeAgo } from '../queue/index.js';
+import { oneOf, strictOptions } from '../internal/options.js';
+import { deletionOptions, jobIn, type QueueConnection, timeAgo } from '../queue/index.js';
+import {
+  BULK_OPTIONS,
+  type BulkOptions,
+  type BulkResult,
+  type FailedJobsSelection,
+  FailedSelection,
+  failedSource,
+  type FailureSummary,
+  hasTerms,
+  JOB_FILTER,
+  type JobFilter,
+  matches,
+  scan,
+  SELECTION,
+  Summarizer,
+} from './inspect/index.js';
 
 const VIEW_FIELDS = [
   'id',
@@ -74,6 +90,8 @@ export interface FailedJobsFilter {
 
 /** The options of `failed.list()`. */
 export interface FailedJobsListOptions extends FailedJobsFilter {
+  /** Lists only the jobs that match. A page then reads about 10,000 jobs at most, so it may be short or empty. */
+  readonly filter?: JobFilter;
   /** The size of a page. Defaults to 50. */
   readonly limit?: number;
   /** The cursor of the previous page. It is not supported if the backend scans its failed jobs. */
@@ -100,6 +118,7 @@ export interface BrowseOptions {
 type Page<Job> = { readonly jobs: readonly Job[]; readonly cursor: string | null };
 
 const PAGE_SIZE = v.optional(LIMIT, 50);
+const FILTER = v.optional(strictOptions(JOB_FILTER), {});
 const ONE_JOB = v.object({ queue: NAME, id: JOB_ID });
 const FLUSH_OPTIONS = deletionOptions({ queue: v.optional(NAME) });
 /** A program may pass any object that has a `queue`. Only keys that look like another filter must be known. */
@@ -118,8 +137,14 @@ const BROWSE_QUERY = v.object({
 export class FailedJobs {
   readonly #backend: FailedJobsBackend;
   readonly #changes: FailedJobChanges;
+  readonly #registry: QueueConnection['registry'];
 
-  constructor(backend: FailedJobsBackend, changes: FailedJobChanges = backend) {
+  constructor(
+    backend: FailedJobsBackend,
+    changes: FailedJobChanges = backend,
+    registry?: QueueConnection['registry'],
+  ) {
+    this.#registry = registry;
     this.#changes = changes;
     this.#backend = backend;
   }
@@ -129,6 +154,16 @@ export class FailedJobs {
     const { queue, cursor } = options;
     const limit = parseArgument('failed.list(): limit', PAGE_SIZE, options.limit);
     this.#checkQueue('failed.list()', queue);
+    const filter = parseArgument('failed.list(): filter', FILTER, options.filter);
+    if (hasTerms(filter)) {
+      const summarizer = new Summarizer(this.#registry, filter.showArgs);
+      const sources = new Map([['failed', failedSource(this.#backend, queue)]]);
+      const result = await scan(sources, (job) => matches(summarizer.ofStored(job), filter), {
+        limit,
+        cursor,
+      });
+      return { jobs: result.found.map(failedJobOf), cursor: result.cursor };
+    }
     if (this.#scans && (limit > MAX_FAILED_SCAN || cursor !== undefined)) {
       const problem = cursor === undefined ? `limit must be at most ${MAX_FAILED_SCAN}` : 'omit cursor';
       throw new InvalidQueueArgumentException(
@@ -193,6 +228,34 @@ export class FailedJobs {
       `failed.flush(): the backend "${this.#backend.driver}" cannot delete failed jobs by age. List them, and call ` +
         'forget() for the old ones.',
     );
+  }
+
+  /** Groups the failed jobs by queue, job name and error. */
+  async summary(filter: FailedJobsSelection = {}): Promise<FailureSummary> {
+    return this.#select('failed.summary()', filter).summary();
+  }
+
+  /** Retries the failed jobs that match, oldest first. */
+  async retryMatching(filter: FailedJobsSelection, options: BulkOptions = {}): Promise<BulkResult> {
+    return this.#select('failed.retryMatching()', filter, options).change(async (id, queue) => {
+      const outcome = await this.#changes.retryFailed(id, queue);
+      return outcome === 'duplicate' ? outcome : outcome === 'retried';
+    }, options);
+  }
+
+  /** Deletes the failed jobs that match. */
+  async forgetMatching(filter: FailedJobsSelection, options: BulkOptions = {}): Promise<BulkResult> {
+    return this.#select('failed.forgetMatching()', filter, options).change(
+      (id, queue) => this.#changes.forgetFailed(id, queue),
+      options,
+    );
+  }
+
+  #select(call: string, given: FailedJobsSelection, options: BulkOptions = {}): FailedSelection {
+    const filter = parseArgument(call, SELECTION, given);
+    parseArgument(call, BULK_OPTIONS, options);
+    this.#checkQueue(call, filter.queue);
+    return new FailedSelection(this.#backend, this.#registry, filter);
   }
 
   get #scans(): boolean {

@@ -1,9 +1,8 @@
-import type { Queue } from '../api/index.js';
+import { LIMIT_NAMES, type Queue } from '../api/index.js';
 import {
   type GroupLimits,
   type GroupStatus,
   hasGroups,
-  type LimitReason,
   type LimitsOverride,
   type LimitStatus,
   type RateLimit,
@@ -16,14 +15,6 @@ import { formatCount, formatTable, type Terminal } from './terminal.js';
 
 export const LARGEST_GROUPS = 5;
 const NAMED_PAUSED_GROUPS = 20;
-const CHECKED_GROUPS = 100;
-
-const REASONS: Record<LimitReason, string> = {
-  concurrency: 'concurrency limit',
-  rate: 'rate limit',
-  paused: 'timed pause',
-  order: 'earlier job',
-};
 
 /** The status is absent for a queue that has neither limits nor groups. */
 export type LimitedCounts = NamedCounts & { readonly limitStatus?: LimitStatus };
@@ -57,20 +48,6 @@ async function withLimits({ connection }: Queue, rows: readonly NamedCounts[]): 
   return result;
 }
 
-/** Names the limit that holds back the ready jobs of a queue, if one does. Of many groups, only the largest are checked. */
-export async function limitHolding(
-  { connection }: Queue,
-  { queue, ready }: NamedCounts,
-): Promise<string | null> {
-  const { heldBy, groups, largestGroups } = await connection.feature(Limits).status(queue, CHECKED_GROUPS);
-  if (heldBy !== null) return `its ${REASONS[heldBy]}`;
-  const grouped = largestGroups.reduce((sum, { waiting }) => sum + waiting, 0);
-  const areHeld = largestGroups.every((group) => group.heldBy !== null || group.waiting === 0);
-  return areHeld && (grouped >= ready || groups > CHECKED_GROUPS)
-    ? 'the limits or pauses of their groups'
-    : null;
-}
-
 /** Returns a paragraph for each queue with limits or groups, to follow the table of counts. */
 export function limitReport(rows: readonly LimitedCounts[]): string {
   return rows
@@ -86,7 +63,7 @@ export function formatLimits(queue: string, status: LimitStatus): string {
     ...overrideLines(override, configured, ''),
     ...overrideLines(override?.perGroup, configured?.perGroup, ' per group'),
   );
-  if (heldBy !== null) lines.push(`held back by its ${REASONS[heldBy]}`);
+  if (heldBy !== null) lines.push(`held back by its ${LIMIT_NAMES[heldBy]}`);
   if (groups > 0) {
     const rows = largestGroups.map((each) => [
       each.group,
@@ -110,7 +87,7 @@ export function formatLimits(queue: string, status: LimitStatus): string {
 
 function reasonOf({ heldBy, waiting, isPausedUntilResumed }: GroupStatus): string {
   if (isPausedUntilResumed) return 'pause';
-  return heldBy === null || waiting === 0 ? '' : REASONS[heldBy];
+  return heldBy === null || waiting === 0 ? '' : LIMIT_NAMES[heldBy];
 }
 
 function overrideLines(

@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import type { JobFilter } from '../api/index.js';
 import { MAX_DELAY_SECONDS, NAME, NAME_PATTERN } from '../contract/index.js';
 import { must } from '../internal/options.js';
 import { usageError } from '../module/configuration/flags.js';
@@ -47,7 +48,7 @@ export function secondsIn(age: unknown): number {
   return Number(count) * UNIT_SECONDS[unit as keyof typeof UNIT_SECONDS];
 }
 
-const AGE = v.pipe(
+export const AGE = v.pipe(
   must(
     'a positive number with the unit s, m (minutes), h or d, such as 7d',
     v.custom<string>((age) => secondsIn(age) > 0 && secondsIn(age) <= MAX_DELAY_SECONDS),
@@ -96,6 +97,56 @@ export function pageOptions(items: string, scope = '') {
 
 export function pageQuery({ limit, cursor }: Settings<ReturnType<typeof pageOptions>>) {
   return { limit, ...(cursor !== undefined && { cursor }) };
+}
+
+export const SHOW_ARGS = {
+  ...SWITCH,
+  flag: 'show-args',
+  summary: 'Read argument values, including sensitive ones.',
+};
+
+const term = (flag: string, takes: string, summary: string) => ({
+  ...TEXT,
+  flag,
+  takes,
+  summary,
+  defaultText: 'any',
+});
+
+/** The flags of a `JobFilter`. */
+export const FILTER_OPTIONS = {
+  name: term('name', 'name', 'Select the jobs with this name.'),
+  group: term('group', 'name', 'Select the jobs of this group.'),
+  metadata: {
+    ...term('metadata', 'key=value', 'Select the jobs with this metadata entry. Can be repeated.'),
+    parse: (text: string) => [text],
+    schema: v.array(must('written as key=value', v.pipe(v.string(), v.regex(/^[^=]+=/)), { secret: true })),
+    repeatable: true,
+  },
+  error: term('error', 'text', 'Select the jobs whose error contains this text.'),
+  signature: term('signature', 'signature', 'Select the jobs of this row of `failed summary`.'),
+  text: term(
+    'text',
+    'text',
+    'Select the jobs that have this text in their name, group, metadata or error, or with --show-args in their arguments.',
+  ),
+  showArgs: SHOW_ARGS,
+} satisfies OptionTable;
+
+export function filterOf({
+  name,
+  group,
+  metadata,
+  error,
+  signature,
+  text,
+  showArgs,
+}: Settings<typeof FILTER_OPTIONS>): JobFilter {
+  const entries = metadata?.map((entry) => [
+    entry.slice(0, entry.indexOf('=')),
+    entry.slice(entry.indexOf('=') + 1),
+  ]);
+  return { name, group, metadata: entries && Object.fromEntries(entries), error, signature, text, showArgs };
 }
 
 export const REQUIRED = 'none (required)';

@@ -1,15 +1,7 @@
-import {
-  canListQueues,
-  keepsFailedJobs,
-  QueueConfigurationException,
-  type QueueCounts,
-} from '../contract/index.js';
+import { canListQueues, QueueConfigurationException, type QueueCounts } from '../contract/index.js';
 import { nearMiss } from '../internal/near-miss.js';
-import type { Queue } from '../api/index.js';
+import { type Queue, queuesWithFailures } from '../api/index.js';
 import type { Terminal } from './terminal.js';
-
-/** The queues of this many of the newest failed jobs are listed too. */
-const RECENT_FAILURES = 100;
 
 export interface NamedCounts extends QueueCounts {
   readonly queue: string;
@@ -59,16 +51,14 @@ export async function warnOfSimilarQueues(
   await warnOfEmptyQueues(queue, rows, terminal, { onlyIfSimilar: true });
 }
 
-export async function listQueues({ connection: { backend, name } }: Queue): Promise<readonly string[]> {
+export async function listQueues({ connection }: Queue): Promise<readonly string[]> {
+  const { backend, name } = connection;
   if (!canListQueues(backend)) {
     throw new QueueConfigurationException(
       `The ${backend.driver} backend of the connection "${name}" cannot list its queues. Name them, as in --queue=mail,default.`,
     );
   }
-  const withJobs = await backend.queues();
-  if (!keepsFailedJobs(backend) || backend.capabilities.failedJobs === 'scan') return withJobs;
-  const { jobs } = await backend.listFailed({ limit: RECENT_FAILURES });
-  return [...new Set([...withJobs, ...jobs.map((job) => job.queue)])].sort();
+  return [...new Set([...(await backend.queues()), ...(await queuesWithFailures(connection))])].sort();
 }
 
 export function waitingJobs({ ready, delayed }: Pick<QueueCounts, 'ready' | 'delayed'>): number {

@@ -22,9 +22,10 @@ import { demandCommand } from './commands/demand.js';
 import { doctorCommand } from './commands/doctor.js';
 import { FAILED_COMMANDS } from './commands/failed.js';
 import { historyClearCommand } from './commands/history.js';
-import { jobCancelCommand, jobRescheduleCommand, jobShowCommand } from './commands/jobs.js';
+import { jobCancelCommand, jobRescheduleCommand, jobSearchCommand, jobShowCommand } from './commands/jobs.js';
 import { LIMIT_COMMANDS } from './commands/limits.js';
 import { migrateCommand } from './commands/migrate.js';
+import { metricsClearCommand, workersCommand } from './commands/monitoring.js';
 import { moveCommand } from './commands/move.js';
 import { clearCommand, pauseCommand, resumeCommand } from './commands/queues.js';
 import { SCHEDULE_COMMANDS } from './commands/schedules.js';
@@ -35,11 +36,14 @@ import { type OutputStream, shellWord, Terminal } from './terminal.js';
 
 export const COMMANDS: readonly Command[] = [
   statsCommand,
+  workersCommand,
   ...FAILED_COMMANDS,
   jobShowCommand,
+  jobSearchCommand,
   jobCancelCommand,
   jobRescheduleCommand,
   historyClearCommand,
+  metricsClearCommand,
   ...BATCH_COMMANDS,
   ...SCHEDULE_COMMANDS,
   ...LIMIT_COMMANDS,

@@ -1,5 +1,8 @@
 import { printable } from '../internal/describe.js';
+import { UNKNOWN } from '../internal/format.js';
 import { quoted } from '../module/connections.js';
+
+export * from '../internal/format.js';
 
 export interface OutputStream {
   write(text: string): unknown;
@@ -51,32 +54,6 @@ export class Terminal {
   }
 }
 
-/** Stands for a value that the backend cannot report. */
-export const UNKNOWN = '–';
-
-export function formatCount(count: number | null): string {
-  return count === null ? UNKNOWN : count.toLocaleString('en-US');
-}
-
-export function formatJobs(count: number, state?: string): string {
-  return `${formatCount(count)} ${state === undefined ? '' : `${state} `}job${count === 1 ? '' : 's'}`;
-}
-
-/** Uses the largest unit that gives a number of at least 2. */
-export function formatAge(seconds: number | null): string {
-  if (seconds === null) return UNKNOWN;
-  if (seconds < 120) return `${Math.floor(seconds)} s`;
-  if (seconds < 120 * 60) return `${Math.floor(seconds / 60)} min`;
-  if (seconds < 48 * 3_600) return `${Math.floor(seconds / 3_600)} h`;
-  return `${formatCount(Math.floor(seconds / 86_400))} d`;
-}
-
-/** Shortens an error for a cell of a table. */
-export function formatErrorLine(name: string, message: string, width: number): string {
-  const [line = ''] = `${name}: ${message}`.split('\n', 1);
-  return line.length > width ? `${line.slice(0, width - 1)}…` : line;
-}
-
 /** Aligns rows in columns, one line each. The columns whose titles are in `numeric` are aligned to the right. */
 export function formatTable(table: readonly (readonly string[])[], numeric: readonly string[] = []): string {
   const rows = table.map((cells) => cells.map((cell) => printable(cell)));
@@ -98,11 +75,6 @@ function widthOf(text: string): number {
     (sum, { segment }) => sum + (WIDE.test(segment) ? 2 : 1),
     0,
   );
-}
-
-/** Quotes a name, so that a suggested command is safe to paste. */
-export function shellWord(text: string): string {
-  return /^[\w.:/@-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
 /** Prints one field per line, with the values aligned. */

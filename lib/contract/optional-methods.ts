@@ -137,6 +137,12 @@ export interface BrowsingBackend extends QueueBackend {
    * never removes a reservation, even an expired one.
    */
   removeJob(queue: string, id: string, search?: JobSearch): Promise<boolean>;
+  /**
+   * Like `findJob()` at a bounded cost, for a backend that has to scan. Returns undefined if it gave up.
+   *
+   * @internal
+   */
+  locateJob?(queue: string, id: string): Promise<StoredJob | null | undefined>;
   /** Makes a delayed job ready. Returns false if there is no such job. */
   promoteJob(queue: string, id: string): Promise<boolean>;
   /**

@@ -41,10 +41,25 @@ export interface OutboxCheckOptions extends ConnectionCheckOptions {
   readonly maxOldestSeconds?: number;
 }
 
+/**
+ * Options of `liveWorkersCheck()`.
+ *
+ * @publicApi
+ */
+export interface LiveWorkersCheckOptions extends ConnectionCheckOptions {
+  /** Defaults to `QueueAdmin.queues()`. */
+  readonly queues?: readonly string[];
+}
+
 export const CONNECTION_CHECK = v.object({
   connection: v.optional(must('the name of a connection', v.string()), DEFAULT_CONNECTION),
   timeoutMs: v.optional(positive('milliseconds', LONGEST_TIMER_MS), 1_000),
 } satisfies EntriesOf<ConnectionCheckOptions>);
+
+export const LIVE_WORKERS_CHECK = v.object({
+  ...CONNECTION_CHECK.entries,
+  queues: v.optional(must('an array of queue names', v.array(NAME))),
+} satisfies EntriesOf<LiveWorkersCheckOptions>);
 
 const LIMIT = v.optional(finite('a finite number of 0 or more', 0));
 

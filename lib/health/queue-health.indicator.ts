@@ -1,12 +1,14 @@
 import { Inject, Injectable, Module } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import * as terminus from '@nestjs/terminus';
+import { diagnose, knownQueues, workersOf } from '../api/index.js';
 import {
   InvalidQueueArgumentException,
   parseArgument,
   QueueConfigurationException,
   type QueueCounts,
 } from '../contract/index.js';
+import { Monitoring } from '../features/monitoring/index.js';
 import { outboxOf } from '../features/outbox/index.js';
 import { within } from '../internal/deadline.js';
 import { checkPeer, type Peer } from '../internal/peer.js';
@@ -18,6 +20,8 @@ import {
   type BacklogSettings,
   CONNECTION_CHECK,
   type ConnectionCheckOptions,
+  LIVE_WORKERS_CHECK,
+  type LiveWorkersCheckOptions,
   OUTBOX_CHECK,
   type OutboxCheckOptions,
 } from './check-options.js';
@@ -93,6 +97,44 @@ export class QueueHealthIndicator {
     throw new InvalidQueueArgumentException(
       `outboxCheck(): ${connection.description} has no outbox. Name the connection that has the \`outbox\` option.`,
     );
+  }
+
+  /**
+   * Down when a queue has ready jobs that do not move, and no live worker in any process. It needs `monitoring`, and is meant
+   * for alerts. It takes a second longer while it watches such a queue.
+   */
+  async liveWorkersCheck<const Key extends string>(
+    key: Key,
+    options: LiveWorkersCheckOptions = {},
+  ): Promise<HealthResult<Key>> {
+    const {
+      connection,
+      timeoutMs,
+      queues: named,
+    } = parseArgument('liveWorkersCheck()', LIVE_WORKERS_CHECK, options);
+    const checked = this.#connection(connection);
+    let queues: string[];
+    try {
+      const [workers, all] = await within(
+        timeoutMs,
+        Promise.all([checked.feature(Monitoring).workers(), named ?? knownQueues(checked)]),
+      );
+      const unwatched = all.filter((queue) => workersOf(queue, workers).length === 0);
+      const findings = await within(
+        timeoutMs + 1_000,
+        diagnose(checked, { queues: unwatched, observeSeconds: 1 }),
+      );
+      queues = findings.filter(({ cause }) => cause === 'no-worker').map(({ queue }) => queue);
+    } catch (error) {
+      if (error instanceof QueueConfigurationException && !checked.settings.monitoring) throw error;
+      return down(key, { connection, ...safeError(error) });
+    }
+    if (queues.length === 0) return up(key, { connection });
+    return down(key, {
+      connection,
+      queues,
+      message: `No monitored worker fetches the jobs of ${queues.join(', ')}.`,
+    });
   }
 
   async #checkBacklog<Key extends string>(

@@ -24,6 +24,10 @@ interface Listed {
   readonly job: StoredFailedJob;
 }
 
+function newestFirst(pages: readonly (readonly Listed[])[]): Listed[] {
+  return pages.flat().sort((a, b) => b.time - a.time || (a.job.queue < b.job.queue ? -1 : 1));
+}
+
 /** Each queue keeps its failed jobs in a hash and an index. A call without a queue merges all of them. */
 export class FailedJobs {
   readonly #keyspace: Keyspace;
@@ -38,10 +42,17 @@ export class FailedJobs {
   async list({ queue, limit, cursor }: FailedJobsQuery): Promise<FailedJobsPage> {
     const boundOf = boundsAfter(cursor);
     const queues = await this.#queuesOf(queue);
-    const pages = await Promise.all(queues.map((name) => this.#page(name, boundOf(name), limit + 1)));
-    const found = pages.flat().sort((a, b) => b.time - a.time || (a.job.queue < b.job.queue ? -1 : 1));
+    // Each queue first gives its likely share. Only one that may have more jobs of this page is read again.
+    const share = Math.min(limit + 1, Math.ceil((2 * limit) / queues.length) + 1);
+    const shares = await Promise.all(queues.map((name) => this.#page(name, boundOf(name), share)));
+    const oldest = newestFirst(shares)[limit]?.time ?? -Infinity;
+    const pages = shares.map((page) => {
+      const last = page.at(-1);
+      const mayHaveMore = share <= limit && last !== undefined && last.time >= oldest;
+      return mayHaveMore ? this.#page(last.job.queue, boundOf(last.job.queue), limit + 1) : page;
+    });
     return pageOf(
-      found,
+      newestFirst(await Promise.all(pages)),
       limit,
       ({ job }) => job,
       ({ time, job }) => `${time}:${job.queue}`,

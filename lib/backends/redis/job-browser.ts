@@ -15,6 +15,11 @@ import { readMember } from './member.js';
 /** How many values of each key a search for the `newest` jobs scans. */
 const NEWEST = 2_000;
 
+/** How many values of each key `locateJob()` scans, and how many it reads on each side of the place that it expects. */
+const LOCATE_DEPTH = 50_000;
+const NEIGHBOURS = 3_000;
+const NEIGHBOURS_PAGE = 200;
+
 /** A scan can miss a job that an older worker moves meanwhile. A key whose job was deleted by hand is never found. */
 const MOST_SCANS_FOR_KEY = 5;
 
@@ -52,10 +57,10 @@ export async function runOnJob<Reply = number>(
     queue,
     id,
     search,
-  }: { readonly queue: string; readonly id: string; readonly search?: JobSearch | undefined },
+  }: { readonly queue: string; readonly id: string; readonly search?: JobSearch | number | undefined },
   args: readonly Argument[] = [],
 ): Promise<Reply> {
-  const depth = search === 'newest' ? NEWEST : '';
+  const depth = typeof search === 'number' ? search : search === 'newest' ? NEWEST : '';
   for (let cursor = ''; ;) {
     const reply = await keyspace.run<Reply | Buffer>(script, queue, [id, depth, cursor, ...args]);
     if (!Buffer.isBuffer(reply)) return reply;
@@ -70,6 +75,35 @@ export async function findJob(
   search?: JobSearch,
 ): Promise<StoredJob | null> {
   return jobOf(queue, await runOnJob<Found>(keyspace, 'findJob', { queue, id, search }, ['']));
+}
+
+/** Ids begin with the time of their push, so a binary search finds most jobs of a backlog that is too long to scan. */
+export async function locateJob(
+  keyspace: Keyspace,
+  queue: string,
+  id: string,
+): Promise<StoredJob | null | undefined> {
+  const found = jobOf(
+    queue,
+    await runOnJob<Found>(keyspace, 'findJob', { queue, id, search: LOCATE_DEPTH }, ['']),
+  );
+  if (found !== null) return found;
+  const [ready = 0, delayed = 0, reserved = 0] = await keyspace.run<number[]>('count', queue);
+  if (ready + delayed + reserved <= LOCATE_DEPTH) return null;
+  const read = async (offset: number, limit: number) =>
+    (await listJobs(keyspace, { queue, state: 'ready', limit, cursor: String(offset) })).jobs;
+  let [low, high] = [0, ready];
+  while (high - low > NEIGHBOURS_PAGE) {
+    const middle = Math.floor((low + high) / 2);
+    const [job] = await read(middle, 1);
+    if (job !== undefined && job.id < id) low = middle;
+    else high = middle;
+  }
+  for (let offset = Math.max(0, low - NEIGHBOURS); offset < high + NEIGHBOURS; offset += NEIGHBOURS_PAGE) {
+    const job = (await read(offset, NEIGHBOURS_PAGE)).find((each) => each.id === id);
+    if (job !== undefined) return job;
+  }
+  return undefined;
 }
 
 export async function findByKey(

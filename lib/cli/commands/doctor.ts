@@ -1,24 +1,21 @@
-import { type Queue, QueueSchedules, type Schedule } from '../../api/index.js';
+import { diagnose, type Queue, QueueSchedules, type Schedule, whyFailing } from '../../api/index.js';
 import { ok, problem, warning } from '../../contract/findings.js';
 import {
   canDiagnose,
   canListQueues,
   type Finding,
   type QueueBackend,
-  type QueueCounts,
   QueueException,
   SchemaOutdatedException,
 } from '../../contract/index.js';
-import { isNamedLikeOutbox } from '../../features/outbox/index.js';
+import { Monitoring } from '../../features/monitoring/index.js';
 import { timingWarnings } from '../../features/schedules/index.js';
-import { sleep } from '../../internal/time.js';
 import { SECONDS } from '../../module/configuration/option.js';
-import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
+import type { QueueConnection } from '../../queue/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
-import { limitHolding } from '../limit-report.js';
 import { CONNECTION, queuesOption } from '../options.js';
-import { countQueues, type NamedCounts, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
-import { formatAge, formatJobs, formatTable, shellWord, type Terminal } from '../terminal.js';
+import { countQueues, warnOfEmptyQueues } from '../queue-counts.js';
+import { formatAge, formatTable, shellWord, type Terminal } from '../terminal.js';
 import { checkBatches } from './batches.js';
 import { checkOutbox } from './doctor-outbox.js';
 
@@ -156,24 +153,22 @@ async function checkQueues(
   observeSeconds: number,
 ): Promise<Finding[]> {
   const { backend } = queue.connection;
-  if (names === undefined && !canListQueues(backend)) {
+  if (!canListQueues(backend))
+    names ??= await queue.connection
+      .feature(Monitoring)
+      .queues()
+      .catch(() => []);
+  if (names?.length === 0) {
     const message = `no queue was checked, because the ${backend.driver} backend cannot list its queues`;
     return [warning('queues', message, 'name them, as in --queue=mail,default')];
   }
   const rows = await countQueues(queue, names);
   if (names !== undefined) await warnOfEmptyQueues(queue, rows, terminal, { onlyIfSimilar: true });
-  const flagsOf = (row: NamedCounts): string =>
-    `${queue.name === DEFAULT_CONNECTION ? '' : `--connection=${queue.name} `}--queue=${row.queue}`;
-  const findings = rows.filter(({ paused }) => paused).map((row) => pausedFinding(row, flagsOf(row)));
-  const late = rows.filter(
-    (row) => row.ready > 0 && !row.paused && (row.oldestReadySeconds ?? Infinity) >= waitedSeconds,
-  );
-  if (late.length > 0) await sleep(observeSeconds * 1_000);
-  for (const before of late) {
-    // A state store that fails has its own finding.
-    const limit = await limitHolding(queue, before).catch(() => null);
-    findings.push(...backlogFindings(before, await queue.counts(before.queue), limit, flagsOf(before)));
-  }
+  const findings = await diagnose(queue.connection, {
+    queues: rows.map((row) => row.queue),
+    waitedSeconds,
+    observeSeconds,
+  });
   if (findings.length > 0) return findings;
   return [
     ok('queues', rows.length === 0 ? 'no queue has jobs' : `no queue is stuck (${rows.length} checked)`),
@@ -194,52 +189,16 @@ function scheduleFindings(schedule: Schedule, waitedSeconds: number): Finding[] 
   const topic = `schedule ${name}`;
   if (error !== null) return [problem(topic, error, 'see Failures in docs/schedules.md')];
   const warnings = timingWarnings(schedule).map((text) => warning(topic, text));
+  const failing = whyFailing(schedule);
+  if (failing !== null) {
+    const level = failing.count > 1 ? problem : warning;
+    warnings.unshift(
+      level(topic, failing.message, `to see why, run npx kinetis-queue job show --id=${failing.id}`),
+    );
+  }
   const lateSeconds = nextRunAt === null ? 0 : (Date.now() - nextRunAt.getTime()) / 1_000;
   if (lateSeconds < waitedSeconds) return warnings;
   const message = `was due ${formatAge(lateSeconds)} ago, and no worker has fired it`;
   const fix = `start a worker that has it, or run npx kinetis-queue schedules remove --name=${shellWord(name)}`;
   return [warning(topic, message, fix), ...warnings];
-}
-
-function pausedFinding(row: NamedCounts, flags: string): Finding {
-  const waiting = waitingJobs(row);
-  return (waiting === 0 ? ok : warning)(
-    `queue ${row.queue}`,
-    `is paused, with ${formatJobs(waiting)} waiting`,
-    `to resume it, run npx kinetis-queue resume ${flags}`,
-  );
-}
-
-/** Workers do not register anywhere, so the only sign of one is that jobs are being fetched. */
-function backlogFindings(
-  before: NamedCounts,
-  after: QueueCounts,
-  limit: string | null,
-  flags: string,
-): Finding[] {
-  const { queue, ready, oldestReadySeconds } = before;
-  const topic = `queue ${queue}`;
-  const age = oldestReadySeconds === null ? '' : `, the oldest for ${formatAge(oldestReadySeconds)}`;
-  const backlog = `has ${formatJobs(ready)} waiting${age}`;
-  if (limit !== null) {
-    const fix = `to see the limits, run npx kinetis-queue stats ${flags}`;
-    return [warning(topic, `${backlog}, held back by ${limit}`, fix)];
-  }
-  const isMoving =
-    (before.reserved ?? 0) > 0 ||
-    (after.reserved ?? 0) > 0 ||
-    after.ready < ready ||
-    (after.oldestReadySeconds ?? 0) < (oldestReadySeconds ?? 0);
-  if (!isMoving) {
-    const fix = isNamedLikeOutbox(queue)
-      ? 'start a worker for the connection whose outbox this is'
-      : `start a worker for it: node dist/worker ${flags}`;
-    return [problem(topic, `${backlog}, and no worker is fetching them`, fix)];
-  }
-  // If the backend cannot report ages, a queue that moves counts as healthy.
-  if (oldestReadySeconds === null) return [];
-  const fix = isNamedLikeOutbox(queue)
-    ? 'run doctor for the connection whose outbox this is'
-    : `add workers for ${flags}, or raise their --concurrency`;
-  return [warning(topic, `${backlog}, and its workers are behind`, fix)];
 }

@@ -1,5 +1,5 @@
-import { type FailedJob, type FailedJobs, type Queue, QueueAdmin } from '../../api/index.js';
-import { NAME, QueueConfigurationException, type RetryOutcome } from '../../contract/index.js';
+import { type FailedJob, type FailedJobs, hasTerms, type Queue, QueueAdmin } from '../../api/index.js';
+import { NAME, type RetryOutcome } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { SWITCH } from '../../module/configuration/option.js';
 import { quoted } from '../../module/connections.js';
@@ -7,6 +7,8 @@ import { assertForced, command, type CommandContext } from '../command.js';
 import {
   CONNECTION,
   describeAge,
+  FILTER_OPTIONS,
+  filterOf,
   FORCE,
   IDS,
   olderThanOption,
@@ -18,6 +20,7 @@ import {
 import { Progress } from '../progress.js';
 import { warnOfEmptyQueues, warnOfSimilarQueues } from '../queue-counts.js';
 import { formatCount, formatErrorLine, formatFields, formatJobs, formatTable, UNKNOWN } from '../terminal.js';
+import { assertQueueNamed, changeMatching, DRY_RUN, summaryCommand } from './failed-matching.js';
 
 const MAX_ERROR_WIDTH = 60;
 const PAGE_SIZE = 100;
@@ -37,12 +40,9 @@ const BY_ID_OPTIONS = {
   ids: IDS,
 };
 
-/** Rejects a command without `--queue` if the backend can read the failed jobs of only one queue at a time. */
-function assertQueueNamed({ connection: { backend, name } }: Queue, flag: unknown): void {
-  if (flag !== undefined || backend.capabilities.failedJobs !== 'scan') return;
-  throw new QueueConfigurationException(
-    `The ${backend.driver} backend of the connection "${name}" stores failed jobs per queue. Name the queue, as in --queue=mail.`,
-  );
+function assertIdsAlone(ids: unknown, hasFilter: boolean): void {
+  if (ids !== undefined && hasFilter)
+    throw usageError('--id cannot be combined with a filter or with --dry-run.');
 }
 
 function inQueue(queue: string | undefined): { readonly queue?: string } {
@@ -57,6 +57,7 @@ const listCommand = command({
   ],
   options: {
     ...OPTIONS,
+    ...FILTER_OPTIONS,
     ...pageOptions('jobs', ', per queue if --queue is set'),
   },
   async run({ queues, ...flags }, { terminal, connections }) {
@@ -69,7 +70,10 @@ const listCommand = command({
     const jobs: FailedReport[] = [];
     let cursor: string | null = null;
     for (const name of queues ?? [undefined]) {
-      const page = await failed.list({ ...pageQuery(flags), ...inQueue(name) });
+      const query = { ...pageQuery(flags), ...inQueue(name), filter: filterOf(flags) };
+      let page = await failed.list(query);
+      while (page.jobs.length === 0 && page.cursor !== null)
+        page = await failed.list({ ...query, cursor: page.cursor });
       jobs.push(...page.jobs.map(reportOf));
       if (!hasSeveralQueues) cursor = page.cursor;
     }
@@ -160,9 +164,16 @@ const retryCommand = command({
     ...OPTIONS,
     ids: IDS,
     all: { ...SWITCH, flag: 'all', summary: 'Retry all failed jobs of the selected queues.' },
+    ...FILTER_OPTIONS,
+    dryRun: DRY_RUN,
   },
-  async run({ queues, ids, all }, context) {
-    if (all === (ids !== undefined)) throw usageError('Select the jobs with either --id or --all.');
+  async run({ queues, ids, all, dryRun, ...flags }, context) {
+    const filter = filterOf(flags);
+    assertIdsAlone(ids, hasTerms(filter) || dryRun);
+    if (hasTerms(filter) || (all && dryRun))
+      return changeMatching('retry', { queues, filter, dryRun }, context);
+    if (all === (ids !== undefined))
+      throw usageError('Select the jobs with either --id or --all, or with a filter such as --error.');
     if (!all && queues !== undefined && queues.length > 1)
       throw usageError('--id works with only one --queue.');
     const { terminal, connections } = context;
@@ -195,9 +206,15 @@ const retryCommand = command({
 
 const forgetCommand = command({
   name: 'failed forget',
-  summary: 'Deletes failed jobs by id.',
-  options: BY_ID_OPTIONS,
-  async run({ queue: name, ids }, { terminal, connections }) {
+  summary: 'Deletes failed jobs by id or by filter.',
+  details: ['A filter needs --force.'],
+  options: { ...BY_ID_OPTIONS, ...FILTER_OPTIONS, dryRun: DRY_RUN, force: FORCE },
+  async run({ queue: name, ids, dryRun, force, ...flags }, context) {
+    const { terminal, connections } = context;
+    const filter = filterOf(flags);
+    assertIdsAlone(ids, hasTerms(filter) || dryRun);
+    if (hasTerms(filter))
+      return changeMatching('forget', { queues: name ? [name] : undefined, filter, dryRun, force }, context);
     const wanted = required('id', ids);
     const queue = await connections.open();
     const { failed } = new QueueAdmin(queue);
@@ -235,7 +252,14 @@ const flushCommand = command({
   },
 });
 
-export const FAILED_COMMANDS = [listCommand, showCommand, retryCommand, forgetCommand, flushCommand];
+export const FAILED_COMMANDS = [
+  summaryCommand,
+  listCommand,
+  showCommand,
+  retryCommand,
+  forgetCommand,
+  flushCommand,
+];
 
 /** Processes the failed jobs of one queue after another, and shows the progress. Returns false if a signal stopped it. */
 async function forEachQueue(

@@ -1,13 +1,39 @@
 import * as v from 'valibot';
-import type { Queue } from '../../api/index.js';
+import {
+  type ExplainedJob,
+  type JobQuery,
+  type Queue,
+  QueueAdmin,
+  SEARCH_STATES,
+  searchStateOf,
+} from '../../api/index.js';
 import { DELAY_SECONDS, NAME, UNIQUE_KEY } from '../../contract/index.js';
 import type { TrackedJob } from '../../features/tracking/index.js';
-import { must } from '../../internal/options.js';
+import { must, oneOf } from '../../internal/options.js';
 import { usageError } from '../../module/configuration/flags.js';
-import { numeric, type Settings } from '../../module/configuration/option.js';
+import { numeric, type Settings, SWITCH } from '../../module/configuration/option.js';
 import { command } from '../command.js';
-import { CONNECTION, IDS } from '../options.js';
-import { formatFields } from '../terminal.js';
+import {
+  CONNECTION,
+  FILTER_OPTIONS,
+  filterOf,
+  IDS,
+  pageOptions,
+  queuesOption,
+  SHOW_ARGS,
+} from '../options.js';
+import { warnOfSimilarQueues } from '../queue-counts.js';
+import {
+  formatCount,
+  formatErrorLine,
+  formatFields,
+  formatJobs,
+  formatMs,
+  formatTable,
+  UNKNOWN,
+} from '../terminal.js';
+
+const SCAN_ALL = { ...SWITCH, flag: 'scan-all', summary: 'Search to the end, however long the queues are.' };
 
 const options = {
   connection: CONNECTION,
@@ -25,7 +51,7 @@ const options = {
     schema: NAME,
     flag: 'queue',
     takes: 'name',
-    summary: 'The queue of the keys.',
+    summary: 'The queue of the keys. For an id, it shortens the search.',
     defaultText: 'default',
   },
 };
@@ -34,55 +60,184 @@ const options = {
 interface Selected {
   /** The id, or which `--key` it was. A key is application data, so it is never printed. */
   readonly label: string;
+  readonly query: JobQuery;
   readonly job:
-    (Pick<TrackedJob, 'id' | 'status' | 'cancel' | 'reschedule'> & { readonly runAt?: Date | null }) | null;
+    | (Pick<TrackedJob, 'id' | 'cancel' | 'reschedule'> & {
+        status(): Promise<{ readonly state: string } | null>;
+      })
+    | null;
   readonly ifUnknown: string;
 }
 
-function assertSelects({ ids, keys, queue }: Settings<typeof options>): void {
+function assertSelects({ ids, keys }: Settings<typeof options>): void {
   if (ids === undefined && keys === undefined) throw usageError('--id or --key is required.');
-  if (queue !== undefined && keys === undefined)
-    throw usageError('--queue is only for --key. An id is enough by itself.');
 }
 
 async function* select(
   from: Queue,
-  { ids = [], keys = [], queue = 'default' }: Settings<typeof options>,
+  { ids = [], keys = [], queue: named }: Settings<typeof options>,
 ): AsyncGenerator<Selected> {
   for (const id of ids) {
-    const ifUnknown = 'no such job. It was not tracked on this connection, or its retention has ended.';
-    yield { label: id, job: from.job(id), ifUnknown };
+    const admin = new QueueAdmin(from);
+    const query = { id, queue: named };
+    const job: Selected['job'] = {
+      id,
+      status: async () => (await admin.explain(query)).job,
+      cancel: () => admin.cancel(id, query),
+      reschedule: (time) => admin.reschedule(id, time, query),
+    };
+    const ifUnknown =
+      'no such job. A job that has succeeded is kept only if it is tracked, and until its retention ends.';
+    yield { label: id, query, job, ifUnknown };
   }
+  const queue = named ?? 'default';
   for (const [index, key] of keys.entries()) {
     const job = await from.find(key, { queue });
     const ifUnknown = `no job of the queue "${queue}" has this key. For another queue, pass --queue.`;
-    yield { label: job?.id ?? `--key${keys.length > 1 ? ` number ${index + 1}` : ''}`, job, ifUnknown };
+    yield {
+      label: job?.id ?? `--key${keys.length > 1 ? ` number ${index + 1}` : ''}`,
+      query: { key, queue },
+      job,
+      ifUnknown,
+    };
   }
 }
 
 export const jobShowCommand = command({
   name: 'job show',
-  summary: 'Shows the state, progress and result of jobs by id or unique key.',
+  summary: 'Shows jobs by id or unique key, and says why they wait.',
   details: [
-    'An id finds only a tracked job. A key finds the job that has it, or else the last tracked job that had it.',
-    'Job arguments are not shown, and the worker has redacted sensitive values in everything else.',
+    'A tracked job also has its progress, result, attempts and log. A key finds the job that has it, or else the',
+    'last tracked job that had it. The CLI cannot tell which arguments are sensitive, so it shows none by default.',
   ],
-  options,
-  async run(given, { terminal, connections }) {
+  options: { ...options, showArgs: SHOW_ARGS, scanAll: SCAN_ALL },
+  async run({ showArgs, scanAll, ...given }, { terminal, connections }) {
     assertSelects(given);
-    const queue = await connections.open('`job show`');
-    const jobs: object[] = [];
+    const queue = await connections.open();
+    const jobs: ExplainedJob[] = [];
     let isAnyUnknown = false;
-    for await (const { label, job, ifUnknown } of select(queue, given)) {
-      const status = await job?.status();
-      if (status)
-        jobs.push({ ...status, result: status.result ?? null, ...(job?.runAt && { runAt: job.runAt }) });
-      else terminal.note(`${label}: ${ifUnknown}`);
-      isAnyUnknown ||= !status;
+    for await (const { label, query, ifUnknown } of select(queue, given)) {
+      const { job, notes } = await new QueueAdmin(queue).explain({ ...query, showArgs, scanAll });
+      if (job === null) terminal.note([`${label}: ${ifUnknown}`, ...notes].join(' '));
+      else {
+        jobs.push(job);
+        terminal.print(`${describeJob(job, notes)}\n`);
+      }
+      isAnyUnknown ||= job === null;
     }
     terminal.printJson({ connection: queue.name, jobs });
-    for (const job of jobs) terminal.print(`${formatFields(job)}\n`);
     return isAnyUnknown ? 1 : 0;
+  },
+});
+
+function describeJob(job: ExplainedJob, notes: readonly string[]): string {
+  const {
+    id,
+    name,
+    queue,
+    state,
+    reasons,
+    attemptHistory,
+    log,
+    failure,
+    chain,
+    isTracked,
+    metadata,
+    ...rest
+  } = job;
+  const attempts = attemptHistory?.map(({ attempt, worker, startedAt, finishedAt, error }) => [
+    String(attempt),
+    startedAt.toISOString(),
+    formatMs(finishedAt && Number(finishedAt) - Number(startedAt)),
+    worker ?? UNKNOWN,
+    error ? formatErrorLine(error.name, error.message, 100) : state,
+  ]);
+  const lines = log?.lines.map(({ at, attempt, text }) => [at.toISOString(), `#${attempt}`, text]);
+  const fields = {
+    id,
+    name,
+    queue,
+    state,
+    why: [...reasons.map(({ message }) => message), ...notes].join('\n'),
+    ...rest,
+    metadata: Object.keys(metadata).length > 0 ? metadata : null,
+    ...failure,
+    chain: chain.map((step) => `${step.name} (${step.id})`).join('\n'),
+    history: isTracked
+      ? formatTable(attempts ?? [])
+      : 'Attempts and logs are kept only for jobs with `track: true`.',
+    log:
+      (log?.dropped ? `(${formatCount(log.dropped)} earlier lines were dropped)\n` : '') +
+      formatTable(lines ?? []),
+  };
+  return formatFields(
+    Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null && value !== '')),
+  );
+}
+
+/** Without --scan-all, a search that has found nothing yet goes on for this long. */
+const SEARCH_MS = 5_000;
+
+export const jobSearchCommand = command({
+  name: 'job search',
+  summary: 'Finds jobs by unique key, name, group, metadata, error or text.',
+  details: ['It reads running, failed, finished, delayed and then ready jobs, and says where it stopped.'],
+  options: {
+    connection: CONNECTION,
+    queues: queuesOption('all known queues'),
+    states: {
+      parse: (text: string) => text.split(','),
+      schema: v.array(oneOf(...SEARCH_STATES)),
+      flag: 'state',
+      takes: 'states',
+      summary: `Comma-separated states: ${SEARCH_STATES.join(', ')}.`,
+      defaultText: 'all',
+    },
+    key: {
+      schema: UNIQUE_KEY,
+      flag: 'key',
+      takes: 'key',
+      summary: 'Select the job with this unique key.',
+      defaultText: 'any',
+    },
+    ...FILTER_OPTIONS,
+    scanAll: SCAN_ALL,
+    ...pageOptions('jobs'),
+  },
+  async run({ queues, states, key, scanAll, limit, cursor, ...flags }, { terminal, connections, stop }) {
+    const queue = await connections.open();
+    const query = { ...filterOf(flags), queues, states, key };
+    const admin = new QueueAdmin(queue);
+    const endsAt = performance.now() + SEARCH_MS;
+    const goesOn = (found: number): boolean =>
+      !stop.aborted && (scanAll ? found < limit : found === 0 && performance.now() < endsAt);
+    let page = await admin.search({ ...query, limit, cursor });
+    while (page.cursor !== null && goesOn(page.jobs.length)) {
+      const next = await admin.search({ ...query, limit: limit - page.jobs.length, cursor: page.cursor });
+      const notes = [...new Set([...page.notes, ...next.notes])];
+      page = { ...next, jobs: [...page.jobs, ...next.jobs], scanned: page.scanned + next.scanned, notes };
+    }
+    terminal.printJson({ connection: queue.name, ...page });
+    const rows = page.jobs.map((job) => [
+      job.id,
+      job.queue,
+      job.name ?? UNKNOWN,
+      searchStateOf(job),
+      job.group ?? '',
+      job.pushedAt?.toISOString() ?? UNKNOWN,
+      job.error ? formatErrorLine(job.error.name, job.error.message, 60) : '',
+    ]);
+    const titles = ['id', 'queue', 'name', 'state', 'group', 'pushed at', 'error'];
+    terminal.print(
+      rows.length === 0 ? `no match among ${formatJobs(page.scanned)}` : formatTable([titles, ...rows]),
+    );
+    if (rows.length === 0) await warnOfSimilarQueues(queue, queues, terminal);
+    if (terminal.isJson) return 0;
+    for (const note of page.notes) terminal.note(note);
+    if (page.stoppedAt !== null)
+      terminal.note(`The search stopped in the ${page.stoppedAt}, after ${formatJobs(page.scanned)}.`);
+    terminal.noteNextPage(page.cursor);
+    return 0;
   },
 });
 
@@ -95,7 +250,7 @@ export const jobCancelCommand = command({
   options,
   async run(given, { terminal, connections }) {
     assertSelects(given);
-    const queue = await connections.open('`job cancel`');
+    const queue = await connections.open();
     const jobs: { id: string | null; state: string | null }[] = [];
     for await (const { label, job, ifUnknown } of select(queue, given)) {
       const state = (await job?.cancel()) ? 'cancelled' : ((await job?.status())?.state ?? null);
@@ -137,7 +292,7 @@ export const jobRescheduleCommand = command({
     assertSelects(given);
     if ((runAt === undefined) === (delaySeconds === undefined))
       throw usageError('Pass either --run-at or --delay.');
-    const queue = await connections.open('`job reschedule`');
+    const queue = await connections.open();
     const jobs: { id: string | null; rescheduled: boolean }[] = [];
     for await (const { label, job, ifUnknown } of select(queue, given)) {
       const rescheduled =

@@ -4,9 +4,10 @@ import { usageError } from '../../module/configuration/flags.js';
 import { COUNT, SECONDS, SWITCH } from '../../module/configuration/option.js';
 import { command } from '../command.js';
 import { limitReport, openLimits } from '../limit-report.js';
-import { CONNECTION, queuesOption } from '../options.js';
+import { AGE, CONNECTION, queuesOption } from '../options.js';
 import { countQueues, type NamedCounts, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
 import { formatAge, formatCount, formatTable, type Terminal, UNKNOWN } from '../terminal.js';
+import { printHistory } from './monitoring.js';
 
 const DEFAULT_INTERVAL_SECONDS = 2;
 const CLEAR_SCREEN = '\x1b[H\x1b[2J';
@@ -38,6 +39,14 @@ export const statsCommand = command({
   options: {
     connection: CONNECTION,
     queues: queuesOption('all queues that have jobs or recent failures'),
+    since: {
+      schema: AGE,
+      flag: 'since',
+      takes: 'age',
+      summary:
+        'Show throughput, failures, and wait and run times for this long, such as 1h or 7d. It needs monitoring.',
+      defaultText: 'the current counts',
+    },
     watch: { ...SWITCH, flag: 'watch', summary: 'Keep refreshing the counts, and show rates.' },
     interval: {
       ...SECONDS,
@@ -52,10 +61,13 @@ export const statsCommand = command({
       defaultText: 'no limit',
     },
   },
-  async run({ queues, watch, interval, rounds }, { terminal, connections, stop }) {
+  async run({ queues, watch, interval, rounds, since }, context) {
+    const { terminal, connections, stop } = context;
+    if (since && watch) throw usageError('--since cannot be combined with --watch.');
     if (!watch && (interval ?? rounds) !== undefined) {
       throw usageError(`--${interval === undefined ? 'rounds' : 'interval'} works only with --watch.`);
     }
+    if (since) return printHistory(queues, since.seconds, context);
     const queue = await connections.openJobs();
     const source = await connections.openOutbox(queue.connection);
     const withLimits = await openLimits(queue, connections, terminal);

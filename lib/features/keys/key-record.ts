@@ -94,7 +94,7 @@ export function idOf(next: Pick<NextJob, 'template'> | null | undefined): string
 }
 
 /** Whether the application asked for this tracking. */
-export function isWanted(track: Tracking | null | undefined): boolean {
+export function isWanted(track: Pick<Tracking, 'isTemporary'> | null | undefined): boolean {
   return Boolean(track) && !track?.isTemporary;
 }
 

@@ -1,0 +1,241 @@
+// Finds out why the ready jobs of a queue wait. `doctor`, the health check and the dashboard all give this answer.
+import * as v from 'valibot';
+import { ok, problem, warning } from '../../contract/findings.js';
+import {
+  type Finding,
+  type LimitReason,
+  type LimitStatus,
+  NAME,
+  parseArgument,
+  type QueueCounts,
+} from '../../contract/index.js';
+import { Limits } from '../../features/limits/index.js';
+import { Monitoring, type WorkerInfo } from '../../features/monitoring/index.js';
+import { isNamedLikeOutbox } from '../../features/outbox/index.js';
+import { formatAge, formatJobs } from '../../internal/format.js';
+import { type EntriesOf, finite, must, strictOptions } from '../../internal/options.js';
+import { sleep } from '../../internal/time.js';
+import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
+import type { Schedule } from '../queue-schedules.js';
+import { knownQueues } from './known-queues.js';
+
+const CHECKED_GROUPS = 100;
+/** A limit is the cause of a backlog if it holds this share of it. */
+const HELD_SHARE = 0.8;
+/** A limit is not reached in the moment between two jobs, so it is read several times. */
+const LIMIT_SAMPLES = 4;
+
+export const LIMIT_NAMES: Readonly<Record<LimitReason, string>> = {
+  concurrency: 'concurrency limit',
+  rate: 'rate limit',
+  paused: 'timed pause',
+  order: 'earlier job',
+};
+
+/** The options of `QueueAdmin.diagnose()`. */
+export interface DiagnoseOptions {
+  /** Defaults to `QueueAdmin.queues()`. */
+  readonly queues?: readonly string[] | undefined;
+  /** A queue whose oldest ready job has waited this long has a backlog. Defaults to 60 seconds. */
+  readonly waitedSeconds?: number | undefined;
+  /** How long to watch whether the jobs of a suspect queue move. Defaults to 2 seconds. */
+  readonly observeSeconds?: number | undefined;
+}
+
+/** What is wrong with one queue. */
+export interface QueueFinding extends Finding {
+  readonly queue: string;
+  readonly cause: 'paused' | 'no-worker' | 'limit' | 'workers-busy' | 'slow-fetch';
+}
+
+const SECONDS = finite('a number of seconds from 0', 0);
+const OPTIONS = strictOptions({
+  queues: v.optional(must('an array of queue names', v.array(NAME))),
+  waitedSeconds: v.optional(SECONDS, 60),
+  observeSeconds: v.optional(SECONDS, 2),
+} satisfies EntriesOf<DiagnoseOptions>);
+
+/** Returns null if monitoring is off. */
+export async function monitoredWorkers(connection: QueueConnection): Promise<WorkerInfo[] | null> {
+  const monitoring = connection.feature(Monitoring);
+  return (await monitoring.isOn()) ? monitoring.workers() : null;
+}
+
+/** Returns the workers that are fetching from a queue. */
+export function workersOf(queue: string, workers: readonly WorkerInfo[]): WorkerInfo[] {
+  return workers.filter(
+    ({ state, queues }) => state === 'running' && queues.some(({ name }) => name === queue),
+  );
+}
+
+export function slotsFor(queue: string, workers: readonly WorkerInfo[]): { slots: number; free: number } {
+  const sum = { slots: 0, free: 0 };
+  for (const worker of workers) {
+    const { slots = 0, running = 0 } = worker.queues.find(({ name }) => name === queue) ?? {};
+    sum.slots += slots;
+    sum.free += Math.max(0, Math.min(slots - running, worker.slots - worker.running));
+  }
+  return sum;
+}
+
+export async function diagnose(
+  connection: QueueConnection,
+  options: DiagnoseOptions,
+): Promise<QueueFinding[]> {
+  const {
+    queues = await knownQueues(connection),
+    waitedSeconds,
+    observeSeconds,
+  } = parseArgument('diagnose()', OPTIONS, options);
+  // The counts still say a lot while the state store is down.
+  const isMonitored = await connection
+    .feature(Monitoring)
+    .isOn()
+    .catch(() => false);
+  const suspects: Pick<Observation, 'queue' | 'before' | 'isLate' | 'limits'>[] = [];
+  // One at a time, to add little load to a busy server.
+  for (const queue of queues) {
+    const before = await connection.counts(queue);
+    const isLate = (before.oldestReadySeconds ?? Infinity) >= waitedSeconds;
+    if (before.paused || (before.ready > 0 && (isLate || isMonitored)))
+      suspects.push({ queue, before, isLate, limits: [] });
+  }
+  const watched = suspects.filter(({ before }) => !before.paused);
+  for (let sample = 0; sample < LIMIT_SAMPLES && watched.length > 0; sample += 1) {
+    await sleep((observeSeconds * 1_000) / LIMIT_SAMPLES);
+    for (const { queue, limits } of watched)
+      if (sample === 0 || limits[0]?.limits)
+        limits.push(
+          await connection
+            .feature(Limits)
+            .status(queue, CHECKED_GROUPS)
+            .catch(() => null),
+        );
+  }
+  const all = isMonitored && watched.length > 0 ? await monitoredWorkers(connection).catch(() => null) : null;
+  const findings: QueueFinding[] = [];
+  for (const suspect of suspects) {
+    const { queue } = suspect;
+    const flags = `${connection.name === DEFAULT_CONNECTION ? '' : `--connection=${connection.name} `}--queue=${queue}`;
+    const workers = all && !isNamedLikeOutbox(queue) ? workersOf(queue, all) : null;
+    const finding = findingOf(
+      { ...suspect, after: await connection.counts(queue), workers, observeSeconds },
+      flags,
+    );
+    if (finding !== null) findings.push({ ...finding, queue });
+  }
+  return findings;
+}
+
+interface Observation {
+  readonly queue: string;
+  readonly before: QueueCounts;
+  readonly after: QueueCounts;
+  readonly observeSeconds: number;
+  readonly isLate: boolean;
+  readonly limits: (LimitStatus | null)[];
+  /** Null without monitoring. */
+  readonly workers: readonly WorkerInfo[] | null;
+}
+
+function findingOf(seen: Observation, flags: string): Omit<QueueFinding, 'queue'> | null {
+  const {
+    queue,
+    before: { ready, delayed, paused, oldestReadySeconds },
+    workers,
+  } = seen;
+  const topic = `queue ${queue}`;
+  if (paused) {
+    const waiting = ready + (delayed ?? 0);
+    const fix = `to resume it, run npx kinetis-queue resume ${flags}`;
+    return {
+      cause: 'paused',
+      ...(waiting === 0 ? ok : warning)(topic, `is paused, with ${formatJobs(waiting)} waiting`, fix),
+    };
+  }
+  const backlog = `has ${formatJobs(ready)} waiting${oldestReadySeconds === null ? '' : `, the oldest for ${formatAge(oldestReadySeconds)}`}`;
+  const limit = seen.limits.map((status) => status && limitHolding(status, ready)).find(Boolean);
+  const { slots, free } = slotsFor(queue, workers ?? []);
+  const missing = missingWorker(seen, Boolean(limit), free);
+  if (missing !== null) {
+    const fix = isNamedLikeOutbox(queue)
+      ? 'start a worker for the connection whose outbox this is'
+      : `start a worker for it: node dist/worker ${flags}`;
+    return { cause: 'no-worker', ...problem(topic, `${backlog}, and ${missing}`, fix) };
+  }
+  if (!seen.isLate) return null;
+  const isIdle = free > slots / 2;
+  if (limit || (isIdle && seen.limits[0]?.limits)) {
+    const fix = `to see the limits, run npx kinetis-queue stats ${flags}. More workers would not help.`;
+    return { cause: 'limit', ...warning(topic, `${backlog}, held back by ${limit ?? 'its limits'}`, fix) };
+  }
+  // If the backend cannot report ages, a queue that moves counts as healthy.
+  if (oldestReadySeconds === null) return null;
+  if (isIdle) {
+    const fix = "check the load of the server and the workers' event loops: npx kinetis-queue workers";
+    return {
+      cause: 'slow-fetch',
+      ...warning(topic, `${backlog}, although ${free} of ${slots} slots are free`, fix),
+    };
+  }
+  const fix = isNamedLikeOutbox(queue)
+    ? 'run doctor for the connection whose outbox this is'
+    : `add workers for ${flags}, or raise their --concurrency`;
+  return { cause: 'workers-busy', ...warning(topic, `${backlog}, and its workers are behind`, fix) };
+}
+
+/** A worker without monitoring writes no record, so a queue is down only if its jobs have also stopped moving. */
+function missingWorker(
+  { before, after, workers, limits, observeSeconds }: Observation,
+  isLimited: boolean,
+  free: number,
+): string | null {
+  if (after.ready < before.ready || (after.oldestReadySeconds ?? 0) < (before.oldestReadySeconds ?? 0))
+    return null;
+  if (workers === null)
+    return isLimited || before.reserved || after.reserved ? null : 'no worker is fetching them';
+  // Under a steady load the counts stay the same, but the oldest job does not get older.
+  const agedSeconds = (after.oldestReadySeconds ?? Infinity) - (before.oldestReadySeconds ?? 0);
+  if (agedSeconds < observeSeconds * 0.9 || (after.reserved ?? 0) > (before.reserved ?? 0)) return null;
+  if (workers.length === 0) return 'no monitored worker is fetching them';
+  // The record of a killed worker outlives it. A live one would have used its free slots by now.
+  const isIgnored =
+    free > 0 &&
+    after.reserved === 0 &&
+    (after.oldestReadySeconds ?? 0) >= 2 &&
+    !isLimited &&
+    !limits[0]?.limits;
+  return isIgnored ? 'its workers have free slots but fetch nothing, so they have probably just died' : null;
+}
+
+/** Names the limit that holds back most ready jobs of a queue, if one does. Of many groups, only the largest are checked. */
+function limitHolding({ heldBy, groups, largestGroups }: LimitStatus, ready: number): string | null {
+  if (heldBy !== null) return `its ${LIMIT_NAMES[heldBy]}`;
+  const held = largestGroups.filter((group) => group.heldBy !== null && group.waiting > 0);
+  const [first] = held;
+  const areAllHeld = groups > CHECKED_GROUPS && held.length === largestGroups.length;
+  if (
+    !first?.heldBy ||
+    (!areAllHeld && held.reduce((sum, { waiting }) => sum + waiting, 0) < ready * HELD_SHARE)
+  )
+    return null;
+  if (held.length > 1) return 'the limits or pauses of their groups';
+  return `the ${first.isPausedUntilResumed ? 'pause' : LIMIT_NAMES[first.heldBy]} of the group "${first.group}"`;
+}
+
+/** Describes the failures of a schedule's jobs since its last success, or returns null if there are none. */
+export function whyFailing({
+  recentRuns,
+  paused,
+}: Schedule): { readonly id: string; readonly count: number; readonly message: string } | null {
+  const ended = recentRuns.filter(({ state }) => state === 'failed' || state === 'succeeded');
+  const [last] = ended;
+  if (paused || last?.state !== 'failed') return null;
+  const success = ended.findIndex(({ state }) => state === 'succeeded');
+  const count = success < 0 ? ended.length : success;
+  return {
+    id: last.id,
+    count,
+    message: `is failing: its last ${count === 1 ? 'job' : formatJobs(count)} failed`,
+  };
+}

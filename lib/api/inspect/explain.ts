@@ -1,0 +1,162 @@
+import * as v from 'valibot';
+import {
+  type Failure,
+  JOB_ID,
+  type JobBody,
+  NAME,
+  parseArgument,
+  UNIQUE_KEY,
+  type WireValue,
+} from '../../contract/index.js';
+import { findNode } from '../../features/batches/index.js';
+import { Keys } from '../../features/keys/index.js';
+import type { WorkerInfo } from '../../features/monitoring/index.js';
+import { detailsOf, type JobAttempt, type JobLog } from '../../features/tracking/index.js';
+import { BOOLEAN, type EntriesOf, strictOptions } from '../../internal/options.js';
+import { displayed, jobIn, type QueueConnection } from '../../queue/index.js';
+import { monitoredWorkers } from './diagnose.js';
+import { fieldsOf, type JobSummary, Summarizer } from './job-summary.js';
+import { locate, type Located, summaryOfLocated } from './locate.js';
+import { type WaitReason, waitReasons } from './wait-reasons.js';
+
+/** Names a job by its id or by its unique key. */
+export interface JobQuery {
+  readonly id?: string | undefined;
+  readonly key?: string | undefined;
+  /** For a key it defaults to `default`. For an id it only shortens the search. */
+  readonly queue?: string | undefined;
+  /** See `JobFilter.showArgs`. */
+  readonly showArgs?: boolean | undefined;
+  /** On Redis, searches all of a very long queue for an untracked job. That takes seconds per million jobs. */
+  readonly scanAll?: boolean | undefined;
+}
+
+/**
+ * All that is known about a job, redacted for display. A null is not recorded for this job.
+ *
+ * @publicApi
+ */
+export interface ExplainedJob extends JobSummary {
+  /** Why a waiting job is not running, most important first. */
+  readonly reasons: readonly WaitReason[];
+  readonly isTracked: boolean;
+  readonly startedAt: Date | null;
+  /** The name of the worker that runs the job, or ran it last. */
+  readonly worker: string | null;
+  readonly progress: WireValue;
+  readonly result: WireValue;
+  readonly log: JobLog | null;
+  readonly attemptHistory: readonly JobAttempt[] | null;
+  /** It is set while the job is among the failed jobs, from where it can be retried. */
+  readonly failure: Pick<Failure, 'cause' | 'stack'> | null;
+  readonly batchId: string | null;
+  readonly schedule: string | null;
+  /** The jobs that follow in its chain. */
+  readonly chain: readonly { readonly id: string; readonly name: string; readonly queue: string }[];
+}
+
+/** The result of `QueueAdmin.explain()`. */
+export interface JobExplanation {
+  readonly job: ExplainedJob | null;
+  /** Sentences that say what could not be checked, and why. */
+  readonly notes: readonly string[];
+}
+
+const QUERY = v.pipe(
+  strictOptions({
+    id: v.optional(JOB_ID),
+    key: v.optional(UNIQUE_KEY),
+    queue: v.optional(NAME),
+    showArgs: v.optional(BOOLEAN),
+    scanAll: v.optional(BOOLEAN),
+  } satisfies EntriesOf<JobQuery>),
+  v.check(({ id, key }) => (id === undefined) !== (key === undefined), 'needs either id or key.'),
+);
+
+export async function explain(
+  connection: QueueConnection,
+  given: string | JobQuery,
+): Promise<JobExplanation> {
+  const query = parseArgument('explain()', QUERY, typeof given === 'object' ? given : { id: given });
+  const holder =
+    query.key === undefined ? null : await connection.feature(Keys).find(query.queue ?? 'default', query.key);
+  const id = query.id ?? holder?.id;
+  if (id === undefined) return { job: null, notes: [] };
+  const [located, workers] = await Promise.all([
+    locate(connection, { ...query, id, queue: holder?.queue ?? query.queue }),
+    monitoredWorkers(connection),
+  ]);
+  const summarizer = new Summarizer(connection.registry, query.showArgs);
+  const found = summaryOfLocated(located, summarizer) ?? runningSummary(connection, id, workers);
+  const mayBeBlocked =
+    connection.hasStateStore && !located.stored && (found?.state ?? 'waiting') === 'waiting';
+  const member = mayBeBlocked ? await findNode(connection, id) : null;
+  const summary =
+    found ?? (member && { ...fieldsOf(id, member.node.queue ?? 'default'), name: member.node.job });
+  if (summary === null) return { job: null, notes: located.notes };
+  const body = located.stored ? jobIn(located.stored)?.body : undefined;
+  const job = {
+    ...summary,
+    runAt: summary.runAt ?? holder?.runAt ?? null,
+    ...recorded(located, body, summarizer),
+  };
+  const isWaiting = job.state === 'waiting';
+  const reasons = isWaiting
+    ? await waitReasons(connection, { job, located, workers, node: member?.node })
+    : [];
+  const notes =
+    isWaiting && workers === null ? ['The workers were not checked, because `monitoring` is off.'] : [];
+  const batchId = job.batchId ?? member?.batch.id ?? null;
+  return {
+    job: { ...job, ...(job.state === 'running' && !job.worker && runOf(id, workers)), batchId, reasons },
+    notes,
+  };
+}
+
+function runOf(id: string, workers: readonly WorkerInfo[] | null) {
+  const runs = (workers ?? []).flatMap(({ name: worker, jobs }) =>
+    jobs.filter((job) => job.id === id).map((job) => ({ ...job, worker })),
+  );
+  return runs.sort((a, b) => Number(b.startedAt) - Number(a.startedAt))[0];
+}
+
+/** On a broker, only its worker knows of an untracked job. */
+function runningSummary(
+  { backend }: QueueConnection,
+  id: string,
+  workers: readonly WorkerInfo[] | null,
+): JobSummary | null {
+  const run = backend.capabilities.browse ? undefined : runOf(id, workers);
+  return run ? { ...fieldsOf(id, run.queue), state: 'running' } : null;
+}
+
+function recorded(
+  { id, status, stored }: Located,
+  body: JobBody | undefined,
+  summarizer: Summarizer,
+): Omit<ExplainedJob, keyof JobSummary | 'reasons'> {
+  const record = status?.value;
+  const details = status && !record?.isTemporary ? detailsOf(id, status) : null;
+  const redact = summarizer.redactorOf(body?.class ?? record?.name ?? null, body?.args ?? record?.args);
+  const failure = stored && 'failure' in stored ? stored.failure : null;
+  return {
+    isTracked: details !== null,
+    startedAt: details?.startedAt ?? null,
+    worker: details?.attemptHistory.at(-1)?.worker ?? null,
+    progress: displayed(details?.progress ?? null, redact),
+    result: displayed(details?.result ?? null, redact),
+    log: details && {
+      ...details.log,
+      lines: details.log.lines.map((line) => ({ ...line, text: redact(line.text) })),
+    },
+    attemptHistory:
+      details?.attemptHistory.map(({ error, ...attempt }) => ({
+        ...attempt,
+        error: error && { ...error, message: redact(error.message) },
+      })) ?? null,
+    failure: failure && { cause: failure.cause, stack: failure.stack && redact(failure.stack) },
+    batchId: (body ?? record)?.batch?.id ?? null,
+    schedule: (body ?? record)?.schedule?.name ?? null,
+    chain: body?.chain.map((step) => ({ id: step.id, name: step.class, queue: step.queue })) ?? [],
+  };
+}

@@ -1,0 +1,223 @@
+// A job as it may be shown, wherever it is stored. Filters see only this form, so they cannot reveal a secret.
+import { createHash } from 'node:crypto';
+import * as v from 'valibot';
+import {
+  type JobBody,
+  plainObject,
+  type StoredFailedJob,
+  type StoredJob,
+  type WireObject,
+} from '../../contract/index.js';
+import { unwrapped } from '../../features/outbox/index.js';
+import {
+  type JobRecord,
+  type JobStatus,
+  stateIn,
+  type StatusView,
+  type TrackedJobState,
+} from '../../features/tracking/index.js';
+import { BOOLEAN, type EntriesOf, must } from '../../internal/options.js';
+import { redactArguments, secretsOf } from '../../jobs/index.js';
+import { displayed, jobIn, type QueueConnection, type Redact, redactor } from '../../queue/index.js';
+
+/**
+ * A job for display, tracked or not. The values of its sensitive arguments are redacted everywhere.
+ *
+ * @publicApi
+ */
+export interface JobSummary {
+  readonly id: string;
+  /** Null if the stored job cannot be decoded. */
+  readonly name: string | null;
+  readonly queue: string;
+  readonly state: TrackedJobState;
+  /** How many attempts have started. */
+  readonly attempts: number;
+  readonly group: string | null;
+  readonly metadata: Readonly<Record<string, string>>;
+  /** Null if they were not kept, or if the job's class is unknown and `showArgs` is off. */
+  readonly args: WireObject | null;
+  readonly error: JobStatus['error'];
+  readonly pushedAt: Date | null;
+  /** When a delayed job becomes ready. */
+  readonly runAt: Date | null;
+  readonly finishedAt: Date | null;
+}
+
+/** Selects jobs. A job must match every field that is set. */
+export interface JobFilter {
+  /** The job's name. */
+  readonly name?: string | undefined;
+  readonly group?: string | undefined;
+  readonly metadata?: Readonly<Record<string, string>> | undefined;
+  /** A part of the error's name and message, in any case. */
+  readonly error?: string | undefined;
+  /** The `signature` of a row of `failed.summary()`. */
+  readonly signature?: string | undefined;
+  /** The job's id, or a part of its name, group, metadata, error or arguments, in any case. */
+  readonly text?: string | undefined;
+  /** Reads the arguments of jobs whose class is not registered in this process, although they may be sensitive. */
+  readonly showArgs?: boolean | undefined;
+}
+
+/** An empty filter would select every job for a deletion. */
+const TERM = v.optional(must('a non-empty string', v.pipe(v.string(), v.nonEmpty()), { secret: true }));
+
+export const JOB_FILTER = {
+  name: TERM,
+  group: TERM,
+  metadata: v.optional(
+    must(
+      'an object of one or more strings',
+      v.custom<Record<string, string>>(
+        (value) =>
+          v.is(plainObject('metadata'), value) &&
+          Object.keys(value as object).length > 0 &&
+          Object.values(value as object).every((each) => typeof each === 'string'),
+      ),
+      { secret: true },
+    ),
+  ),
+  error: TERM,
+  signature: TERM,
+  text: TERM,
+  showArgs: v.optional(BOOLEAN),
+} satisfies EntriesOf<JobFilter>;
+
+export function hasTerms({ name, group, metadata, error, signature, text }: JobFilter): boolean {
+  return (name ?? group ?? metadata ?? error ?? signature ?? text) !== undefined;
+}
+
+export function matches(
+  job: JobSummary,
+  { name, group, metadata = {}, error, signature, text }: JobFilter,
+): boolean {
+  const failure = job.error && `${job.error.name}: ${job.error.message}`;
+  return (
+    (name === undefined || job.name === name) &&
+    (group === undefined || job.group === group) &&
+    Object.entries(metadata).every(([key, value]) => job.metadata[key] === value) &&
+    (error === undefined || contains([failure, job.error && errorPatternOf(job)], error.toLowerCase())) &&
+    (signature === undefined || signatureOf(job) === signature) &&
+    (text === undefined ||
+      job.id === text ||
+      contains([job.name, job.group, failure, ownMetadata(job), job.args], text.toLowerCase()))
+  );
+}
+
+/** The random digits of a trace would match many numbers. */
+function ownMetadata({ metadata: { traceparent: _, ...own } }: JobSummary): object {
+  return own;
+}
+
+function contains(value: unknown, part: string): boolean {
+  if (typeof value !== 'object') return String(value).toLowerCase().includes(part);
+  return value !== null && Object.values(value).some((each) => contains(each, part));
+}
+
+/** Returns the first line of the error without what usually differs between jobs: numbers, ids and email addresses. */
+export function errorPatternOf({ error }: JobSummary): string {
+  const [line = ''] = (error?.message ?? '').slice(0, 200).toWellFormed().split('\n', 1);
+  const pattern = line.replaceAll(/[\w@+-]+(?:\.[\w@+-]+)*/g, (word, at: number) => {
+    const isStatus =
+      /^[45]\d\d$/.test(word) &&
+      /(^|status|code|http|smtp|error|with|responded|returned|answered)\W*$/i.test(line.slice(0, at));
+    return /[\d@]/.test(word) && !isStatus ? '*' : word;
+  });
+  return `${error?.name}: ${pattern}`;
+}
+
+export function signatureOf(job: JobSummary): string {
+  return createHash('sha256')
+    .update(`${job.name}\n${errorPatternOf(job)}`)
+    .digest('hex')
+    .slice(0, 12);
+}
+
+/** Turns stored jobs and records into summaries. */
+export class Summarizer {
+  constructor(
+    private readonly registry: QueueConnection['registry'],
+    private readonly showArgs = false,
+  ) {}
+
+  ofStored(stored: StoredJob | StoredFailedJob): JobSummary {
+    const job = jobIn(unwrapped(stored));
+    const summary = { ...fieldsOf(stored.id, stored.queue, job?.body), attempts: job?.attempts ?? 0 };
+    if ('failure' in stored) {
+      const error = { name: stored.failure.error, message: stored.failure.message };
+      return this.#redacted({ ...summary, state: 'failed', error, finishedAt: stored.failedAt });
+    }
+    if (stored.state === 'reserved') return this.#redacted({ ...summary, state: 'running' });
+    return this.#redacted({ ...summary, attempts: job?.header.attempts ?? 0, runAt: stored.dueAt });
+  }
+
+  /** For a job that waits in a record of the state store. */
+  ofBody(queue: string, body: JobBody, runAt: Date): JobSummary {
+    return this.#redacted({ ...fieldsOf(body.id, queue, body), runAt });
+  }
+
+  ofRecord(id: string, record: JobRecord, view: StatusView): JobSummary {
+    const {
+      name,
+      queue,
+      attempts,
+      group = null,
+      metadata = {},
+      args = null,
+      error = null,
+      finishedAt,
+    } = record;
+    return this.#redacted({
+      id,
+      name,
+      queue,
+      state: stateIn(view) ?? record.state,
+      attempts,
+      group,
+      metadata,
+      args,
+      error,
+      pushedAt: new Date(record.pushedAt),
+      runAt: null,
+      finishedAt: finishedAt === undefined ? null : new Date(finishedAt),
+    });
+  }
+
+  /** The worker has redacted what it stored, but an argument may have been marked as sensitive since then. */
+  redactorOf(name: string | null, args: WireObject | null | undefined): Redact {
+    const definition = this.registry?.().find(name ?? '');
+    return redactor(definition && args ? secretsOf(definition, args) : []);
+  }
+
+  #redacted(job: JobSummary): JobSummary {
+    if (job.args === null) return job;
+    const definition = this.registry?.().find(job.name ?? '');
+    if (!definition) return this.showArgs ? job : { ...job, args: null };
+    const { group, metadata, error } = job;
+    const texts = { group, metadata, error, args: redactArguments(definition, job.args) };
+    const redact = this.redactorOf(job.name, job.args);
+    return {
+      ...job,
+      ...Object.fromEntries(Object.entries(texts).map(([key, value]) => [key, displayed(value, redact)])),
+    };
+  }
+}
+
+/** The summary of a waiting job, before redaction. */
+export function fieldsOf(id: string, queue: string, body?: JobBody): JobSummary {
+  return {
+    id,
+    name: body?.class ?? null,
+    queue,
+    state: 'waiting',
+    attempts: 0,
+    group: body?.group ?? null,
+    metadata: body?.metadata ?? {},
+    args: body?.args ?? null,
+    error: null,
+    pushedAt: body ? new Date(body.pushedAt) : null,
+    runAt: null,
+    finishedAt: null,
+  };
+}

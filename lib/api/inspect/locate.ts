@@ -1,0 +1,110 @@
+import {
+  canBrowse,
+  ID_PATTERN,
+  keepsFailedJobs,
+  QueueNotAdministrableException,
+  type StoredFailedJob,
+  type StoredJob,
+} from '../../contract/index.js';
+import { debounceRecordType, type DebounceState } from '../../features/debounce/index.js';
+import { entryOf, outboxOf, unwrapped } from '../../features/outbox/index.js';
+import { type StatusView, Tracker } from '../../features/tracking/index.js';
+import type { QueueConnection } from '../../queue/index.js';
+import { Records } from '../../state/index.js';
+import type { JobSummary, Summarizer } from './job-summary.js';
+import { knownQueues } from './known-queues.js';
+
+/** What the servers of a connection have of one job. */
+export interface Located {
+  readonly id: string;
+  readonly status: StatusView | null;
+  readonly stored: StoredJob | StoredFailedJob | null;
+  readonly isInOutbox: boolean;
+  /** Why the job may exist although it was not found. */
+  readonly notes: readonly string[];
+}
+
+interface Wanted {
+  readonly id: string;
+  readonly queue?: string | undefined;
+  readonly scanAll?: boolean | undefined;
+}
+
+export function debounceRecords(connection: QueueConnection): Records<DebounceState> {
+  return new Records(() => connection.state('A debounced job'), debounceRecordType(connection.timers.kind));
+}
+
+/** Looks in the order in which a job moves, so that one that moves meanwhile is still found. */
+export async function locate(connection: QueueConnection, { id, queue, scanAll }: Wanted): Promise<Located> {
+  const readStatus = async () =>
+    connection.hasStateStore ? connection.feature(Tracker).records.find(id) : null;
+  const status = await readStatus();
+  const notes: string[] = [];
+  if (status?.value?.state === 'succeeded' || status?.value?.state === 'cancelled')
+    return { id, status, stored: null, isInOutbox: false, notes };
+  const staged = await findInOutbox(connection, id);
+  const stored =
+    staged ??
+    (await findInBackend(connection, { id, queue: status?.value?.queue ?? queue, scanAll }, status, notes));
+  return { id, status: await readStatus(), stored, isInOutbox: staged !== null, notes: stored ? [] : notes };
+}
+
+async function findInOutbox(connection: QueueConnection, id: string): Promise<StoredJob | null> {
+  const outbox = outboxOf(connection);
+  const row = outbox && (await outbox.backend.findJob(outbox.queue, id));
+  const entry = row && entryOf(row);
+  if (!row || !entry) return null;
+  return {
+    ...unwrapped(row),
+    queue: entry.queue,
+    ...(row.state === 'reserved' && { state: 'ready', dueAt: null }),
+  };
+}
+
+async function findInBackend(
+  connection: QueueConnection,
+  { id, queue, scanAll }: Wanted,
+  status: StatusView | null,
+  notes: string[],
+): Promise<Located['stored']> {
+  const { backend, driver } = connection;
+  const unlisted = (error: unknown): string[] => {
+    if (!(error instanceof QueueNotAdministrableException)) throw error;
+    notes.push(error.message);
+    return [];
+  };
+  const queues = queue === undefined ? await knownQueues(connection).catch(unlisted) : [queue];
+  if (canBrowse(backend)) {
+    const isBounded = !scanAll && backend.locateJob !== undefined && ID_PATTERN.test(id);
+    const found = await Promise.all(
+      queues.map((name) => (isBounded ? backend.locateJob?.(name, id) : backend.findJob(name, id))),
+    );
+    const job = found.find(Boolean);
+    if (job) return job;
+    for (const name of queues.filter((_, index) => found[index] === undefined))
+      notes.push(
+        `The queue "${name}" is so long that only a part of it was searched. Use scanAll or --scan-all.`,
+      );
+  } else if (!status?.value)
+    notes.push(`The ${driver} backend cannot look up a waiting job, unless the job is tracked.`);
+  if (!keepsFailedJobs(backend)) return null;
+  if (backend.capabilities.failedJobs !== 'scan') return backend.findFailed(id, queue);
+  // Reading a broker's failed jobs requeues them.
+  if (status?.value && status.value.state !== 'failed') return null;
+  for (const name of queues) {
+    const job = await backend.findFailed(id, name);
+    if (job !== null) return job;
+  }
+  return null;
+}
+
+/** The status knows best what has happened, and the stored job what was pushed. */
+export function summaryOfLocated({ id, status, stored }: Located, summarizer: Summarizer): JobSummary | null {
+  const queued = stored && summarizer.ofStored(stored);
+  if (!status?.value) return queued;
+  const tracked = summarizer.ofRecord(id, status.value, status);
+  if (queued === null) return tracked;
+  if (queued.state === 'failed' && tracked.state !== 'failed') return queued;
+  const { group, metadata, args, runAt } = queued;
+  return { ...tracked, group, metadata, args, runAt, error: queued.error ?? tracked.error };
+}

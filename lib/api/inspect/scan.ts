@@ -1,0 +1,111 @@
+import * as v from 'valibot';
+import {
+  type BrowsingBackend,
+  type FailedJobsBackend,
+  invalidCursor,
+  type JobState,
+  MAX_FAILED_SCAN,
+  type StoredFailedJob,
+  type StoredJob,
+} from '../../contract/index.js';
+
+/** Pages grow while their jobs are small, so that no request blocks the server for long. */
+const FIRST_PAGE_SIZE = 50;
+const MAX_PAGE_SIZE = 500;
+const PAGE_BYTES = 512 * 1_024;
+
+/** A search returns what it has after this much work. */
+const MAX_SCANNED = 10_000;
+const MAX_SCAN_MS = 400;
+
+export interface Scanned {
+  readonly id: string;
+  readonly body: { readonly length: number };
+}
+
+/** Reads one page of a list. */
+export type Source<Item extends Scanned> = (page: {
+  readonly limit: number;
+  readonly cursor?: string;
+}) => Promise<{ readonly jobs: readonly Item[]; readonly cursor: string | null }>;
+
+export function queuedSource(backend: BrowsingBackend, queue: string, state: JobState): Source<StoredJob> {
+  return (page) => backend.listJobs({ queue, state, ...page });
+}
+
+export function failedSource(backend: FailedJobsBackend, queue: string | undefined): Source<StoredFailedJob> {
+  const onlyPage = backend.capabilities.failedJobs === 'scan' && { limit: MAX_FAILED_SCAN };
+  return (page) => backend.listFailed({ ...(onlyPage || page), ...(queue !== undefined && { queue }) });
+}
+
+export async function* pagesOf<Item extends Scanned>(
+  source: Source<Item>,
+  limit = FIRST_PAGE_SIZE,
+  start?: string,
+) {
+  for (let cursor: string | null | undefined = start; cursor !== null;) {
+    const page: Awaited<ReturnType<Source<Item>>> = await source({
+      limit,
+      ...(cursor !== undefined && { cursor }),
+    });
+    yield { jobs: page.jobs, limit, cursor, next: page.cursor };
+    const bytes = page.jobs.reduce((sum, { body }) => sum + body.length, 1);
+    limit = Math.min(MAX_PAGE_SIZE, Math.ceil((PAGE_BYTES * Math.max(page.jobs.length, 1)) / bytes));
+    cursor = page.cursor;
+  }
+}
+
+/** A page of a source, and the last job of it that was looked at. */
+const PLACE = v.object({
+  source: v.string(),
+  limit: v.optional(v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(MAX_PAGE_SIZE))),
+  cursor: v.optional(v.string()),
+  after: v.optional(v.string()),
+});
+
+type Place = v.InferOutput<typeof PLACE>;
+
+function placeOf(cursor: string): Place {
+  try {
+    return v.parse(PLACE, JSON.parse(Buffer.from(cursor, 'base64url').toString()));
+  } catch {
+    throw invalidCursor();
+  }
+}
+
+/** Reads sources in the order of their keys, so a cursor stays valid when a source comes or goes. `stoppedAt` is a key. */
+export async function scan<Item extends Scanned>(
+  sources: ReadonlyMap<string, Source<Item>>,
+  isMatch: (item: Item) => boolean,
+  { limit, cursor }: { readonly limit: number; readonly cursor?: string | undefined },
+) {
+  const start = cursor === undefined ? { source: '' } : placeOf(cursor);
+  const endsAt = performance.now() + MAX_SCAN_MS;
+  const found: Item[] = [];
+  let scanned = 0;
+  const resultAt = (place: Place | null) => ({
+    found,
+    scanned,
+    cursor: place && Buffer.from(JSON.stringify(place)).toString('base64url'),
+    stoppedAt: place?.source ?? null,
+  });
+  // A slow server must not end a small search early.
+  const isDone = (): boolean =>
+    found.length >= limit ||
+    scanned >= MAX_SCANNED ||
+    (scanned > MAX_PAGE_SIZE && performance.now() > endsAt);
+  for (const [source, read] of [...sources].sort(([a], [b]) => (a < b ? -1 : 1))) {
+    if (source < start.source) continue;
+    if (isDone()) return resultAt({ source });
+    const from: Partial<Place> = source === start.source ? start : {};
+    for await (const { jobs, next, ...page } of pagesOf(read, from.limit, from.cursor)) {
+      for (const item of jobs.slice(jobs.findIndex(({ id }) => id === from.after) + 1)) {
+        scanned += 1;
+        if (isMatch(item) && found.push(item) >= limit && item !== jobs.at(-1))
+          return resultAt({ source, ...page, after: item.id });
+      }
+      if (next !== null && isDone()) return resultAt({ source, cursor: next });
+    }
+  }
+  return resultAt(null);
+}

@@ -1,0 +1,169 @@
+import {
+  type BrowsingBackend,
+  canBrowse,
+  hasGroups,
+  QueueNotAdministrableException,
+  type StoredJob,
+  UNSTARTED_MARK,
+} from '../../contract/index.js';
+import type { BatchNode } from '../../features/batches/index.js';
+import { Limits } from '../../features/limits/index.js';
+import type { WorkerInfo } from '../../features/monitoring/index.js';
+import { formatAge, formatCount, formatJobs } from '../../internal/format.js';
+import { jobIn, type QueueConnection } from '../../queue/index.js';
+import { LIMIT_NAMES, slotsFor, workersOf } from './diagnose.js';
+import type { JobSummary } from './job-summary.js';
+import { debounceRecords, type Located } from './locate.js';
+import { pagesOf, queuedSource } from './scan.js';
+
+const MAX_POSITION = 1_000;
+
+/** One reason why a job is not running. */
+export interface WaitReason {
+  /** Such as `delayed`, `paused` or `no-worker`. docs/monitoring.md lists them, and later versions may add more. */
+  readonly code: string;
+  readonly message: string;
+}
+
+interface Facts {
+  readonly job: JobSummary;
+  readonly located: Located;
+  readonly workers: readonly WorkerInfo[] | null;
+  readonly node: BatchNode | undefined;
+}
+
+const reason = (code: string, message: string): WaitReason[] => [{ code, message }];
+
+export async function waitReasons(connection: QueueConnection, facts: Facts): Promise<WaitReason[]> {
+  const { backend } = connection;
+  const {
+    job,
+    located: { stored },
+  } = facts;
+  const own = await ownReasons(connection, facts);
+  const isReady = own.length === 0;
+  const [{ paused, ready }, limits, position] = await Promise.all([
+    backend.count(job.queue),
+    limitReasons(connection, facts, isReady),
+    isReady && stored && 'state' in stored && canBrowse(backend) ? positionOf(backend, stored) : null,
+  ]);
+  const unknownPosition = isReady
+    ? reason(
+        'queued',
+        `It was sent to its queue, which has ${formatJobs(ready, 'ready')}. The ${backend.driver} backend cannot tell its position.`,
+      )
+    : [];
+  return [
+    ...own,
+    ...(paused ? reason('paused', `The queue "${job.queue}" is paused.`) : []),
+    ...limits,
+    ...workerReasons(facts, isReady),
+    ...(position ?? unknownPosition),
+  ];
+}
+
+/** What keeps the job from being ready in its queue. */
+async function ownReasons(connection: QueueConnection, { job, located, node }: Facts): Promise<WaitReason[]> {
+  const { stored, status, isInOutbox } = located;
+  const record = status?.value;
+  if (node?.waitsFor.length)
+    return reason('flow', `It waits for these jobs of its flow: ${node.waitsFor.join(', ')}.`);
+  if (isInOutbox)
+    return reason(
+      'outbox',
+      `It is in the outbox until ${job.runAt ? when(job.runAt) : 'a worker relays it'}.`,
+    );
+  if (stored && 'state' in stored && stored.state === 'reserved')
+    return reason(
+      'reserved',
+      `A worker has reserved it, but is not running it. If that worker has crashed, it is redelivered at ${when(stored.dueAt ?? new Date())}.`,
+    );
+  if (!stored && record?.debounceKey) {
+    const waiting = (await debounceRecords(connection).read(record.debounceKey)).value?.waiting;
+    if (waiting?.template.body.id === job.id)
+      return reason('debounced', `It is debounced until ${when(new Date(waiting.dueAt))}.`);
+  }
+  const recordedDueAt = (status?.record?.updatedAt ?? 0) + (record?.delaySeconds ?? 0) * 1_000;
+  const runAt = job.runAt ?? (!stored && recordedDueAt > (status?.now ?? 0) ? new Date(recordedDueAt) : null);
+  if (runAt !== null) {
+    if (Number(stored?.header?.graceRounds) % UNSTARTED_MARK > 0)
+      return reason(
+        'not-rebuilt',
+        `A worker could not rebuild it, because its class is unknown or has changed. It is tried again at ${when(runAt)}.`,
+      );
+    return job.attempts > 0
+      ? reason('backoff', `Attempt ${job.attempts} failed, and it is retried at ${when(runAt)}.`)
+      : reason('delayed', `It is delayed until ${when(runAt)}.`);
+  }
+  if (stored || !canBrowse(connection.backend)) return [];
+  const earlier = record?.uniqueKey
+    ? 'the running job that has its unique key'
+    : 'an earlier job of its chain';
+  return reason('not-queued', `It is not in its queue. It waits for ${earlier}, or its queue was cleared.`);
+}
+
+function when(time: Date): string {
+  return `${time.toISOString().replace(/\.\d+/, '')} (in ${formatAge(Math.max(0, time.getTime() - Date.now()) / 1_000)})`;
+}
+
+/** A limit that is reached now says nothing about a job that is due later, but a pause does. */
+async function limitReasons(
+  connection: QueueConnection,
+  { job, located }: Facts,
+  isReady: boolean,
+): Promise<WaitReason[]> {
+  const limits = connection.feature(Limits);
+  // The summary's group may be redacted.
+  const name = (located.stored && jobIn(located.stored)?.body.group) ?? job.group;
+  const { heldBy, largestGroups } = await limits.status(job.queue, 1);
+  let group = largestGroups.find((each) => each.group === name);
+  try {
+    if (name !== null && hasGroups(connection.backend))
+      group ??= await limits.controls('explain()').groupStatus(job.queue, name);
+  } catch (error) {
+    if (!(error instanceof QueueNotAdministrableException)) throw error;
+  }
+  const reasons =
+    isReady && heldBy ? reason('limit', `The queue is held back by its ${LIMIT_NAMES[heldBy]}.`) : [];
+  if (group?.isPausedUntilResumed)
+    return [...reason('group-paused', `Its group "${job.group}" is paused.`), ...reasons];
+  if (!isReady || !group?.heldBy) return reasons;
+  const message = `Its group "${job.group}" is held back by its ${LIMIT_NAMES[group.heldBy]}, with ${formatJobs(group.running, 'running')}.`;
+  return [...reasons, ...reason('group-limit', message)];
+}
+
+function workerReasons({ job: { queue, name }, workers }: Facts, isReady: boolean): WaitReason[] {
+  if (workers === null) return [];
+  const live = workersOf(queue, workers);
+  if (live.length === 0)
+    return reason('no-worker', `No monitored worker is fetching from the queue "${queue}".`);
+  if (name !== null && live.every(({ jobNames }) => jobNames?.includes(name) === false))
+    return reason('unknown-class', `No monitored worker of its queue has the job class ${name}.`);
+  const { slots, free } = slotsFor(queue, live);
+  return isReady && free === 0
+    ? reason('workers-busy', `Every slot for its queue is busy (${formatCount(slots)} in total).`)
+    : [];
+}
+
+/** SQL lists jobs by age, so a later one with a higher rank counts too. Groups take turns, so other groups do not count. */
+async function positionOf(backend: BrowsingBackend, stored: StoredJob): Promise<WaitReason[]> {
+  const group = jobIn(stored)?.body.group;
+  const rank = Number(stored.header?.rank);
+  let [ahead, scanned, isPassed] = [0, 0, false];
+  for await (const { jobs } of pagesOf(queuedSource(backend, stored.queue, 'ready'))) {
+    for (const other of jobs) {
+      isPassed ||= other.id === stored.id;
+      const lead = Number(other.header?.rank) - rank;
+      if ((lead > 0 || (lead === 0 && !isPassed)) && jobIn(other)?.body.group === group) ahead += 1;
+    }
+    if ((scanned += jobs.length) >= MAX_POSITION) break;
+  }
+  const place = group === undefined ? 'its queue' : 'its group';
+  if (ahead >= MAX_POSITION)
+    return reason('behind', `It is behind ${formatCount(MAX_POSITION)}+ jobs in ${place}.`);
+  if (!isPassed && scanned >= MAX_POSITION)
+    return reason('queued', `It is one of ${formatCount(MAX_POSITION)}+ ready jobs in its queue.`);
+  return ahead === 0
+    ? reason('next', `It is next in ${place}.`)
+    : reason('behind', `It is behind ${formatJobs(ahead)} in ${place}.`);
+}

@@ -1,0 +1,100 @@
+import { type FailureSummary, type JobFilter, type Queue, QueueAdmin } from '../../api/index.js';
+import { QueueConfigurationException } from '../../contract/index.js';
+import { COUNT, SWITCH } from '../../module/configuration/option.js';
+import { assertForced, command, type CommandContext, type ExitCode } from '../command.js';
+import { CONNECTION, FILTER_OPTIONS, filterOf, queuesOption } from '../options.js';
+import { Progress } from '../progress.js';
+import { warnOfSimilarQueues } from '../queue-counts.js';
+import { formatAge, formatCount, formatJobs, formatTable, secondsSince, UNKNOWN } from '../terminal.js';
+
+export const DRY_RUN = { ...SWITCH, flag: 'dry-run', summary: 'Only count the selected jobs.' };
+
+/** Rejects a command without `--queue` if the backend can read the failed jobs of only one queue at a time. */
+export function assertQueueNamed({ connection: { backend, name } }: Queue, flag: unknown): void {
+  if (flag !== undefined || backend.capabilities.failedJobs !== 'scan') return;
+  throw new QueueConfigurationException(
+    `The ${backend.driver} backend of the connection "${name}" stores failed jobs per queue. Name the queue, as in --queue=mail.`,
+  );
+}
+
+export const summaryCommand = command({
+  name: 'failed summary',
+  summary: 'Groups failed jobs by job name and error, most common first.',
+  details: ['Pass the signature of a row to `failed list`, `failed retry` or `failed forget`.'],
+  options: {
+    connection: CONNECTION,
+    queues: queuesOption('all queues'),
+    ...FILTER_OPTIONS,
+    limit: { ...COUNT, flag: 'limit', summary: 'The maximum number of rows to list.', default: 50 },
+  },
+  async run({ queues, limit, ...flags }, { terminal, connections }) {
+    const queue = await connections.openJobs();
+    const { failed } = new QueueAdmin(queue);
+    assertQueueNamed(queue, queues);
+    const parts: FailureSummary[] = [];
+    for (const name of queues ?? [undefined])
+      parts.push(await failed.summary({ ...filterOf(flags), queue: name }));
+    const groups = parts.flatMap((part) => part.groups).sort((a, b) => b.count - a.count);
+    const omitted = groups.splice(limit).length;
+    const scanned = parts.reduce((sum, part) => sum + part.scanned, 0);
+    const isComplete = parts.every((part) => part.isComplete);
+    terminal.printJson({ connection: queue.name, groups, omitted, scanned, isComplete });
+    const rows = groups.map((each) => [
+      formatCount(each.count),
+      each.signature,
+      each.queue,
+      each.name ?? UNKNOWN,
+      `${formatAge(secondsSince(each.lastFailedAt))} ago`,
+      each.error,
+    ]);
+    const titles = ['jobs', 'signature', 'queue', 'name', 'last failure', 'error'];
+    terminal.print(rows.length === 0 ? 'no failed jobs' : formatTable([titles, ...rows], ['jobs']));
+    if (rows.length === 0) await warnOfSimilarQueues(queue, queues, terminal);
+    if (omitted > 0) terminal.note(`${formatCount(omitted)} more rows are not listed. Raise --limit.`);
+    if (!isComplete) terminal.note(`This covers ${formatJobs(scanned, 'failed')}, and there are more.`);
+    return 0;
+  },
+});
+
+interface Selection {
+  readonly queues: readonly string[] | undefined;
+  readonly filter: JobFilter;
+  readonly dryRun: boolean;
+  readonly force?: boolean;
+}
+
+/** Runs `failed retry` or `failed forget` with a filter. */
+export async function changeMatching(
+  action: 'retry' | 'forget',
+  { queues, filter, dryRun, force = true }: Selection,
+  { terminal, connections, stop }: CommandContext,
+): Promise<ExitCode> {
+  const queue = await connections.open();
+  const { failed } = new QueueAdmin(queue);
+  assertQueueNamed(queue, queues);
+  const total = { matched: 0, changed: 0, duplicates: 0, isComplete: true };
+  for (const name of queues ?? [undefined]) {
+    let progress: Progress | undefined;
+    const onProgress = (done: number, of: number): void =>
+      (progress ??= new Progress(terminal, name ?? action, of)).update(done);
+    const options = { dryRun: dryRun || !force, onProgress, signal: stop };
+    const result = await failed[`${action}Matching`]({ ...filter, queue: name }, options).finally(() =>
+      progress?.end(),
+    );
+    for (const key of ['matched', 'changed', 'duplicates'] as const) total[key] += result[key];
+    total.isComplete &&= result.isComplete;
+  }
+  assertForced(force || dryRun, formatJobs(total.matched, 'failed'));
+  terminal.printJson({ connection: queue.name, dryRun, ...total });
+  const verb = action === 'retry' ? 'requeue' : 'delete';
+  terminal.print(
+    dryRun ? `would ${verb} ${formatJobs(total.matched)}` : `${verb}d ${formatJobs(total.changed)}`,
+  );
+  if (total.duplicates > 0)
+    terminal.print(`skipped ${formatJobs(total.duplicates)}, because other jobs have the same unique keys`);
+  if (!total.isComplete)
+    terminal.note(
+      `${stop.aborted ? 'Interrupted by a signal' : 'The backend can read only its oldest failed jobs'}. Run the command again to continue.`,
+    );
+  return total.isComplete && total.duplicates === 0 ? 0 : 1;
+}

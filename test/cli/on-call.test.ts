@@ -1,0 +1,70 @@
+import { expect, test } from 'vitest';
+import { eventually, waitFor } from '../support/eventually.js';
+import { newJob, openClient } from '../support/worker/client.js';
+import { commandLine, jsonOf } from './support/command-line.js';
+import { STORES } from './support/stores.js';
+
+test.each(STORES)('one command answers each question on %s', async (_, open) => {
+  const { backend, env: variables } = await open();
+  const env = { ...variables, QUEUE_STATE_STORE: 'true' };
+  const run = async (line: string) => (await jsonOf(line.split(' '), { env })) as { code: number; json: any };
+  const text = async (line: string) => (await commandLine(line.split(' '), { env })).out;
+  for (const line of ['workers', 'stats --since=1h'])
+    expect(await run(line)).toMatchObject({ code: 64, json: undefined });
+
+  const { client, push, gate } = await openClient(
+    { jobs: backend, state: backend },
+    { monitoring: true, appVersion: 'v7' },
+  );
+  const [Slow, Failing] = [newJob(), newJob({ track: true })];
+  client.handle(Slow, () => gate.promise);
+  client.handle(Failing, ({ data }, delivery) => {
+    delivery.log('calling the bank');
+    throw new Error(`order ${data.n} got HTTP ${data.n < 3 ? 503 : 404}`);
+  });
+  const [running, waiting] = await push(Slow, [1, 2], { metadata: { order: '4711' } });
+  const [failed] = await push(Failing, [1, 2]);
+  await client.schedules.upsert('nightly', { everySeconds: 86_400, job: new Failing({ n: 3 }) });
+  await client.schedules.runNow('nightly');
+  const worker = await client.workers.start({
+    queues: [`${Slow.queue}:1`, `${Failing.queue}:1`],
+    name: 'w1',
+  });
+  await waitFor('the failures', async () => (await backend.count(Failing.queue)).failed === 3);
+
+  await eventually(async () =>
+    expect((await run(`workers --jobs --queue=${Slow.queue}`)).json.jobs).toMatchObject([
+      { id: running, worker: 'w1' },
+    ]),
+  );
+  expect(await text('workers')).toContain('v7');
+  expect((await run(`job show --id=${waiting}`)).json.jobs).toMatchObject([
+    { args: null, reasons: [{ code: 'workers-busy' }, { code: 'next' }] },
+  ]);
+  expect(await text(`job show --id=${failed}`)).toContain('calling the bank');
+  expect((await run('job search --metadata=order=4711')).json.jobs).toMatchObject([
+    { id: running },
+    { id: waiting },
+  ]);
+  gate.resolve();
+  await waitFor('the slow jobs', async () => (await client.queue.size(Slow.queue)) === 0);
+  await worker.stop();
+  expect((await run(`stats --since=1h --queue=${Failing.queue}`)).json.queues).toMatchObject([
+    { total: { failed: 3 } },
+  ]);
+
+  const { groups } = (await run('failed summary')).json;
+  expect(groups).toMatchObject([{ count: 2 }, { count: 1 }]);
+  expect((await run('failed list --error=404')).json.jobs).toHaveLength(1);
+  expect((await run('failed retry --error=503 --dry-run')).json).toMatchObject({ matched: 2, changed: 0 });
+  expect((await run(`failed retry --signature=${groups[0].signature}`)).json).toMatchObject({ changed: 2 });
+  expect((await run('doctor --observe=0.05')).json.findings).toEqual(
+    expect.arrayContaining([
+      expect.objectContaining({ queue: Failing.queue, cause: 'no-worker' }),
+      expect.objectContaining({ topic: 'schedule nightly', level: 'warning' }),
+    ]),
+  );
+  expect((await run('failed forget --error=404')).code).toBe(1);
+  expect((await run('failed forget --error=404 --force')).json).toMatchObject({ changed: 1 });
+  expect((await run(`metrics clear --queue=${Failing.queue} --force`)).code).toBe(0);
+});
