@@ -120,7 +120,7 @@ export class QueueBoardAdapter extends BaseAdapter {
     const tabs = TABS.filter((tab) => statuses.includes(tab));
     if (start >= MAX_POSITION) {
       const counts = await this.getJobCounts();
-      return tabs.filter((tab) => counts[tab] > start).map(noticeOf);
+      return tabs.filter((tab) => (counts[tab] ?? 0) > start).map(noticeOf);
     }
     return (await Promise.all(tabs.map((tab) => this.#jobsOf(tab, start, until)))).flat();
   }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { eventually, waitFor } from '../support/eventually.js';
+import { waitFor } from '../support/eventually.js';
 import { newJob, openClient } from '../support/worker/client.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { STORES } from './support/stores.js';
@@ -32,11 +32,8 @@ test.each(STORES)('one command answers each question on %s', async (_, open) => 
   });
   await waitFor('the failures', async () => (await backend.count(Failing.queue)).failed === 3);
 
-  await eventually(async () =>
-    expect((await run(`workers --jobs --queue=${Slow.queue}`)).json.jobs).toMatchObject([
-      { id: running, worker: 'w1' },
-    ]),
-  );
+  const job = await waitFor('a report', async () => (await run(`workers --jobs --queue=${Slow.queue}`)).json.jobs[0]);
+  expect(job).toMatchObject({ id: running, worker: 'w1' });
   expect(await text('workers')).toContain('v7');
   expect((await run(`job show --id=${waiting}`)).json.jobs).toMatchObject([
     { args: null, reasons: [{ code: 'workers-busy' }, { code: 'next' }] },

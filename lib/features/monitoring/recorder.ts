@@ -56,8 +56,8 @@ export class Recorder {
     const { header, body } = job;
     const { bucket } = this.#tally(job.queue);
     observe(bucket.run, durationMs);
-    // An operator's retry resets the attempts, but not the serial.
-    if (header.attempts > 0 || header.serial > 0) return;
+    // An operator's retry resets the attempts, but not the serial. A lease and a new due time each count as a transition.
+    if (header.attempts > 0 || header.deferrals > 0 || header.serial > (job.leaseSeconds === null ? 0 : 2)) return;
     if (body.pushedAt !== this.#pushed.text)
       this.#pushed = { text: body.pushedAt, at: Date.parse(body.pushedAt) };
     observe(bucket.wait, now - durationMs - (body.readyAt ?? this.#pushed.at));

@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest';
 import { defineJob } from '../../../lib/index.js';
 import { sleep } from '../../../lib/internal/time.js';
+import { waitFor } from '../../support/eventually.js';
 import { memoryServers } from '../../support/feature-fixture.js';
 import { useVirtualTime } from '../../support/time.js';
 import { newJob, openClient, range } from '../../support/worker/client.js';
@@ -64,7 +65,7 @@ test('no filter finds the value of a sensitive argument, and no answer has it', 
       metadata: { copy: 'hunter2' },
     });
   await client.workers.start({});
-  await pass(1);
+  await waitFor('the failure', async () => (await client.queue.counts('default')).failed === 1);
   for (const filter of [{ text: 'hunter' }, { error: 'hunter' }, { metadata: { copy: 'hunter2' } }]) {
     expect((await client.admin.search({ ...filter, showArgs: true })).jobs).toEqual([]);
     expect((await client.admin.failed.list({ filter })).jobs).toEqual([]);
@@ -77,7 +78,7 @@ test('no filter finds the value of a sensitive argument, and no answer has it', 
 test('a search stops after a bounded scan, and its cursors reach each match once', async () => {
   const { client, push } = await openClient(await memoryServers());
   const Job = newJob();
-  await push(Job, range(11_000));
+  for (const _ of range(2)) await push(Job, range(5_500));
   const wanted = await push(Job, range(20), { metadata: { order: '4711' } });
   const query = { text: '4711', limit: 7 };
   let page = await client.admin.search(query);
@@ -108,10 +109,7 @@ test.each([
   'a backlog with 20 slots and $limit per group is caused by $cause (monitoring: $monitoring)',
   async ({ monitoring, limit, cause }) => {
     const Job = newJob();
-    const { client, push, gate } = await openClient(await memoryServers(), {
-      monitoring,
-      limits: { [Job.queue]: { perGroup: { concurrency: limit } } },
-    });
+    const { client, push, gate } = await openClient(await memoryServers({ monitoring, limits: { [Job.queue]: { perGroup: { concurrency: limit } } } }));
     client.handle(Job, () => gate.promise);
     await push(Job, range(100), { group: 'flood' });
     await push(Job, [1], { group: 'other', delaySeconds: 600 });

@@ -161,6 +161,7 @@ test('events() yields an outcome that is recorded late, and reports a gap when t
   await slowRun;
   expect((await events.next()).value).toMatchObject({ job: { id: first } });
   for (const n of range(30)) await fixture.push(String(n));
+  await waitFor('the jobs', () => fixture.begun.length === 40);
   await pass(10);
   expect((await events.next()).value).toEqual({ type: 'gap', queue: 'default' });
   await fixture.stop();
