@@ -43,7 +43,8 @@ const LAYERS = {
   telemetry: ['contract', 'queue', '@opentelemetry/api'],
   health: [...CORE, 'module', '@nestjs/terminus'],
   'bull-board': [...CORE, 'module', '@bull-board/api'],
-  cli: [...CORE, 'module'],
+  dashboard: CORE,
+  cli: [...CORE, 'module', 'dashboard'],
   testing: [...CORE, 'module', 'backends/memory'],
   'index.ts': [...CORE, 'module', 'backends/memory', 'backends/sync'],
 };

@@ -1,4 +1,4 @@
-// Turns the SQL and Lua sources and the version into git-ignored TypeScript modules, so that the library reads no file at
+// Turns the SQL, Lua and dashboard assets and the version into git-ignored TypeScript modules, so that the library reads no file at
 // run time and works in a bundle. A module is rewritten only when its text changes.
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
@@ -243,7 +243,15 @@ function embedVersion() {
   writeModule('version.generated.ts', source, 'package.json', join(root, 'lib', 'internal'));
 }
 
+function embedDashboardAssets() {
+  const folder = join(root, 'lib', 'dashboard', 'assets');
+  const assets = readdirSync(folder).map((file) => [file, readFileSync(join(folder, file), 'utf8')]);
+  const source = `export const ASSETS: ReadonlyMap<string, string> = new Map(${JSON.stringify(assets, null, 2)});\n`;
+  writeModule('assets.generated.ts', source, 'lib/dashboard/assets/', join(folder, '..'));
+}
+
 embedVersion();
+embedDashboardAssets();
 embedMigrations();
 embedFeatureStatements('state', 'STATE_STATEMENTS');
 embedFeatureStatements('groups', 'GROUP_STATEMENTS');

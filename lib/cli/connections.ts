@@ -46,6 +46,19 @@ export class Connections {
     return queue;
   }
 
+  /** Like `open()`, for every connection that the CLI can use, unless `--connection` names one. */
+  async openAll(): Promise<Queue[]> {
+    const queues: Queue[] = [];
+    for (const name of this.#options.connection ? [] : Object.keys(await this.#readFactories())) {
+      const connection = await this.#create(name, this.#options.warn);
+      if (!connection.backend.capabilities.durable) continue;
+      await this.openStateStore(connection);
+      await this.openOutbox(connection);
+      queues.push(new Queue(connection, this.#directory));
+    }
+    return queues.length > 0 ? queues : [await this.open()];
+  }
+
   /**
    * Opens a connection without its state store, so that a problem of the store does not block the command. Defaults to
    * `--connection`, then `QUEUE_CONNECTION_NAME`.

@@ -18,6 +18,7 @@ import { environmentNames } from '../module/environment-connections.js';
 import { errorText } from '../queue/index.js';
 import { type Command, type ExitCode, exitCodeOf } from './command.js';
 import { BATCH_COMMANDS } from './commands/batches.js';
+import { dashboardCommand } from './commands/dashboard.js';
 import { demandCommand } from './commands/demand.js';
 import { doctorCommand } from './commands/doctor.js';
 import { FAILED_COMMANDS } from './commands/failed.js';
@@ -54,6 +55,7 @@ export const COMMANDS: readonly Command[] = [
   moveCommand,
   migrateCommand,
   doctorCommand,
+  dashboardCommand,
 ];
 
 /** The parts of a process that a command uses. */

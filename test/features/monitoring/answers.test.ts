@@ -109,7 +109,13 @@ test.each([
   'a backlog with 20 slots and $limit per group is caused by $cause (monitoring: $monitoring)',
   async ({ monitoring, limit, cause }) => {
     const Job = newJob();
-    const { client, push, gate } = await openClient(await memoryServers({ monitoring, limits: { [Job.queue]: { perGroup: { concurrency: limit } } } }));
+    const { client, push, gate } = await openClient(
+      await memoryServers({
+        monitoring,
+        stateStore: true,
+        limits: { [Job.queue]: { perGroup: { concurrency: limit } } },
+      }),
+    );
     client.handle(Job, () => gate.promise);
     await push(Job, range(100), { group: 'flood' });
     await push(Job, [1], { group: 'other', delaySeconds: 600 });

@@ -1,0 +1,317 @@
+// Everything that the dashboard can change. The handler checks the origin and the permission before it runs any of it.
+import { type BulkOptions, type BulkResult, ClearableQueue } from '../api/index.js';
+import type { LimitsOverride } from '../contract/index.js';
+import { formatJobs } from '../internal/format.js';
+import { hidden } from './components.js';
+import { type Content, href, type Html, markup, type Params } from './html.js';
+import type { DashboardAction } from './options.js';
+import type { Site } from './site.js';
+import { Rejection, type Visit } from './visit.js';
+
+/** A change whose target has been looked up. */
+export interface Change {
+  /** The queues that it really affects, whatever the URL says. Null stands for the whole connection. */
+  readonly queues: readonly (string | null)[];
+  /** Returns the question of an action that `asks`, with the number of jobs. */
+  question?(): Promise<string>;
+  /** Counts the jobs that are left, for a change that cannot report its own progress. */
+  remaining?(): Promise<number>;
+  /** Returns a sentence about what happened. */
+  run(options: BulkOptions): Promise<string>;
+}
+
+export interface Action {
+  readonly label: string;
+  readonly permission: DashboardAction;
+  readonly asks?: true;
+  prepare(visit: Visit): Promise<Change>;
+}
+
+const FINAL = 'This cannot be undone.';
+
+async function outcome(changing: Promise<unknown>, message: string): Promise<string> {
+  const result = await changing;
+  if (result === 'duplicate')
+    throw new Rejection(409, 'The job stays failed, because another job has its unique key.');
+  if (result === false || result === null || result === 'missing')
+    throw new Rejection(
+      409,
+      'Nothing was changed, because its state no longer allows this. Go back to see it.',
+    );
+  return message;
+}
+
+function onJob(
+  message: string,
+  change: (visit: Visit, id: string, place: { queue: string }) => Promise<unknown>,
+  verb?: string,
+): Action['prepare'] {
+  return async (visit) => {
+    const { job } = await visit.site.admin.explain({
+      id: visit.required('id'),
+      queue: visit.params['queue'],
+    });
+    if (job === null) throw new Rejection(404, 'This job no longer exists.');
+    return {
+      queues: [job.queue],
+      question: async () =>
+        `${verb} 1 job${job.chain.length > 0 ? ` and the ${formatJobs(job.chain.length, 'later')} of its chain` : ''}? ${FINAL}`,
+      run: () => outcome(change(visit, job.id, { queue: job.queue }), message),
+    };
+  };
+}
+
+function onQueue(
+  message: string,
+  change: (visit: Visit, queue: string) => Promise<unknown>,
+): Action['prepare'] {
+  return async (visit) => {
+    const queue = visit.required('queue');
+    return { queues: [queue], run: () => outcome(change(visit, queue), message) };
+  };
+}
+
+function onSchedule(method: 'pause' | 'resume' | 'runNow', message: string): Action['prepare'] {
+  return async (visit) => {
+    const { schedules } = visit.site.admin;
+    const schedule = await schedules.get(visit.required('schedule'));
+    if (schedule === null) throw new Rejection(404, 'This schedule no longer exists.');
+    return { queues: [schedule.queue], run: () => outcome(schedules[method](schedule.name), message) };
+  };
+}
+
+function onFailures(method: 'retryMatching' | 'forgetMatching'): Action['prepare'] {
+  return async ({ site, filter, params }) => {
+    const queues = params['queue']?.split(',') ?? [];
+    if (queues.length === 0) throw new Rejection(400, 'The field "queue" is required.');
+    const isRetry = method === 'retryMatching';
+    const apply = async (options: BulkOptions) => {
+      const results: BulkResult[] = [];
+      for (const queue of queues)
+        results.push(await site.admin.failed[method]({ ...filter, queue }, options));
+      const sum = (key: 'matched' | 'changed' | 'duplicates'): number =>
+        results.reduce((total, each) => total + each[key], 0);
+      return { sum, isComplete: results.every((each) => each.isComplete) };
+    };
+    return {
+      queues,
+      async question() {
+        const jobs = `${formatJobs((await apply({ dryRun: true })).sum('matched'), 'failed')} of ${queues.join(', ')}`;
+        return isRetry ? `Retry ${jobs}?` : `Delete ${jobs}? ${FINAL}`;
+      },
+      async run(options) {
+        const { sum, isComplete } = await apply(options);
+        const skipped =
+          sum('duplicates') > 0
+            ? ` Skipped ${formatJobs(sum('duplicates'))} whose unique key is in use.`
+            : '';
+        return `${isRetry ? 'Retried' : 'Deleted'} ${formatJobs(sum('changed'))}.${skipped}${isComplete ? '' : ' More may match, so do it again.'}`;
+      },
+    };
+  };
+}
+
+async function clear(visit: Visit): Promise<Change> {
+  const {
+    site,
+    params: { group },
+  } = visit;
+  const queue = visit.required('queue');
+  return {
+    queues: [queue],
+    remaining: async () => (group ? (await site.admin.group(queue, group)).waiting : site.queue.size(queue)),
+    async question() {
+      const status = group ? await site.admin.group(queue, group) : null;
+      const jobs = `${status?.hasMoreWaiting ? 'more than ' : ''}${formatJobs(status?.waiting ?? (await site.queue.size(queue)), 'waiting')}`;
+      return `Delete ${jobs} of ${group ? `the group "${group}" in ` : ''}${queue}? Running and failed jobs are kept. ${FINAL}`;
+    },
+    run: async () =>
+      `Deleted ${formatJobs(await (group ? site.admin.clearGroup(queue, group) : new ClearableQueue(site.queue).clear(queue)))}.`,
+  };
+}
+
+function onBatch(method: 'retry' | 'cancel'): Action['prepare'] {
+  return async (visit) => {
+    const batch = visit.site.queue.batch(visit.required('id'));
+    const status = await batch.status();
+    if (status === null) throw new Rejection(404, 'This batch no longer exists.');
+    return {
+      queues: [null],
+      question: async () =>
+        method === 'retry'
+          ? `Retry ${formatJobs(status.failed, 'failed')}?`
+          : `Cancel ${formatJobs(status.pending, 'pending')}? ${FINAL}`,
+      run: async () =>
+        method === 'retry'
+          ? `Retried ${formatJobs(await batch.retry())}.`
+          : outcome(batch.cancel(), `The ${status.kind} was cancelled.`),
+    };
+  };
+}
+
+const UNIT_SECONDS: Readonly<Record<string, number>> = { s: 1, m: 60, min: 60, h: 3_600, d: 86_400 };
+
+function secondsIn(text: string): number {
+  const [, count, unit = ''] = /^(\d+(?:\.\d+)?)? *(s|m|min|h|d)$/.exec(text.trim()) ?? [];
+  return Number(count ?? 1) * (UNIT_SECONDS[unit] ?? NaN);
+}
+
+function delayOf(visit: Visit): number {
+  const seconds = secondsIn(visit.required('delay'));
+  if (Number.isNaN(seconds))
+    throw new Rejection(400, 'Write the delay with a unit, such as 90s, 30m, 12h or 7d.');
+  return seconds;
+}
+
+/** An empty field changes nothing. */
+function limitsOf(concurrency: string | undefined, rate: string | undefined): LimitsOverride {
+  const [, max, period = ''] = /^ *(\d+) *\/(.+)$/.exec(rate ?? '') ?? [];
+  const perSeconds = secondsIn(period);
+  if (
+    !/^ *(\d+|none) *$/.test(concurrency ?? 'none') ||
+    (rate && rate !== 'none' && Number.isNaN(perSeconds))
+  )
+    throw new Rejection(
+      400,
+      'Write a concurrency as a number, and a rate as in 100/1m. Write "none" to lift a limit.',
+    );
+  return {
+    ...(concurrency && { concurrency: concurrency.includes('none') ? null : Number(concurrency) }),
+    ...(rate && { rate: rate === 'none' ? null : { max: Number(max), perSeconds } }),
+  };
+}
+
+function setLimits({ site, params }: Visit, queue: string): Promise<void> {
+  const { concurrency, rate, groupConcurrency, groupRate } = params;
+  const perGroup = (groupConcurrency ?? groupRate) && { perGroup: limitsOf(groupConcurrency, groupRate) };
+  return site.admin.setLimits(queue, { ...limitsOf(concurrency, rate), ...perGroup });
+}
+
+export const ACTIONS = {
+  'retry-job': {
+    label: 'Retry',
+    permission: 'retry',
+    prepare: onJob('The job was retried.', ({ site }, ...job) => site.admin.failed.retry(...job)),
+  },
+  'delete-job': {
+    label: 'Delete',
+    permission: 'delete',
+    asks: true,
+    prepare: onJob('The job was deleted.', ({ site }, ...job) => site.admin.failed.forget(...job), 'Delete'),
+  },
+  'cancel-job': {
+    label: 'Cancel job',
+    permission: 'cancel',
+    asks: true,
+    prepare: onJob('The job was cancelled.', ({ site }, ...job) => site.admin.cancel(...job), 'Cancel'),
+  },
+  'run-job': {
+    label: 'Run now',
+    permission: 'reschedule',
+    prepare: onJob('The job is ready now.', ({ site }, id, place) =>
+      site.admin.reschedule(id, { delaySeconds: 0 }, place),
+    ),
+  },
+  'reschedule-job': {
+    label: 'Reschedule',
+    permission: 'reschedule',
+    prepare: onJob('The job was rescheduled.', (visit, id, place) =>
+      visit.site.admin.reschedule(id, { delaySeconds: delayOf(visit) }, place),
+    ),
+  },
+  'retry-failures': { label: 'Retry', permission: 'retry', asks: true, prepare: onFailures('retryMatching') },
+  'delete-failures': {
+    label: 'Delete',
+    permission: 'delete',
+    asks: true,
+    prepare: onFailures('forgetMatching'),
+  },
+  'pause-queue': {
+    label: 'Pause',
+    permission: 'pause',
+    prepare: onQueue('The queue is paused.', ({ site }, queue) => site.admin.pause(queue)),
+  },
+  'resume-queue': {
+    label: 'Resume',
+    permission: 'resume',
+    prepare: onQueue('The queue was resumed.', ({ site }, queue) => site.admin.resume(queue)),
+  },
+  'pause-group': {
+    label: 'Pause',
+    permission: 'pause',
+    prepare: onQueue('The group is paused.', (visit, queue) =>
+      visit.site.admin.pauseGroup(queue, visit.required('group')),
+    ),
+  },
+  'resume-group': {
+    label: 'Resume',
+    permission: 'resume',
+    prepare: onQueue('The group was resumed.', (visit, queue) =>
+      visit.site.admin.resumeGroup(queue, visit.required('group')),
+    ),
+  },
+  clear: { label: 'Clear', permission: 'clear', asks: true, prepare: clear },
+  'set-limits': {
+    label: 'Set limits',
+    permission: 'set-limits',
+    prepare: onQueue('The limits apply to all workers.', setLimits),
+  },
+  'reset-limits': {
+    label: 'Reset',
+    permission: 'set-limits',
+    prepare: onQueue('The configured limits apply again.', ({ site }, queue) =>
+      site.admin.resetLimits(queue),
+    ),
+  },
+  'pause-schedule': {
+    label: 'Pause',
+    permission: 'pause',
+    prepare: onSchedule('pause', 'The schedule is paused.'),
+  },
+  'resume-schedule': {
+    label: 'Resume',
+    permission: 'resume',
+    prepare: onSchedule('resume', 'The schedule was resumed.'),
+  },
+  'run-schedule': {
+    label: 'Run now',
+    permission: 'run',
+    prepare: onSchedule('runNow', 'Its job was pushed.'),
+  },
+  'retry-batch': { label: 'Retry failed jobs', permission: 'retry', asks: true, prepare: onBatch('retry') },
+  'cancel-batch': { label: 'Cancel jobs', permission: 'cancel', asks: true, prepare: onBatch('cancel') },
+} satisfies Record<string, Action>;
+
+/** Looks up the change that a request names, and throws unless its user may make it. */
+export async function prepareChange(
+  visit: Visit,
+): Promise<{ readonly action: Action; readonly change: Change }> {
+  if (visit.settings.readOnly) throw new Rejection(403, 'This dashboard is read-only.');
+  const action = new Map<string, Action>(Object.entries(ACTIONS)).get(visit.required('do'));
+  if (action === undefined) throw new Rejection(404, 'There is no such action.');
+  const change = await action.prepare(visit);
+  for (const queue of change.queues) await visit.assertMay(action.permission, visit.site, queue);
+  return { action, change };
+}
+
+export function isDestructive({ permission }: Action): boolean {
+  return ['delete', 'cancel', 'clear'].includes(permission);
+}
+
+/** Returns the form of an action, or nothing if the user may not use it. */
+export async function button(
+  visit: Visit,
+  site: Site,
+  name: keyof typeof ACTIONS,
+  target: Params,
+  { label, fields }: { readonly label?: string; readonly fields?: Content } = {},
+): Promise<Html | null> {
+  const action: Action = ACTIONS[name];
+  for (const queue of target['queue']?.split(',') ?? [null])
+    if (!(await visit.may(action.permission, site, queue))) return null;
+  const params = { do: name, connection: site.name, back: href(visit.params), ...target };
+  const submit = markup`<button class="${isDestructive(action) && 'danger'}">${label ?? action.label}</button>`;
+  return action.asks
+    ? markup`<form data-key="${name}">${hidden({ page: 'confirm', ...params })}${submit}</form>`
+    : markup`<form data-key="${name}" class="${fields ? 'fields' : ''}" method="post" action="${href(params)}">${fields}${submit}</form>`;
+}

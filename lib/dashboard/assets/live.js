@@ -1,0 +1,85 @@
+// Fetches the current page again and changes only what differs, so scrolling, focus and typed text stay as they are.
+const INTERVAL_MS = 2_000;
+const TIMEOUT_MS = 20_000;
+const SCROLL_KEY = 'kinetis-queue:scroll';
+
+const main = document.querySelector('main');
+const toggle = document.querySelector('#live');
+let isPaused = false;
+
+const keyOf = (node) => `${node.nodeName} ${node.getAttribute?.('data-key') ?? ''}`;
+
+function patch(current, fresh) {
+  if (current.isEqualNode(fresh)) return;
+  if (current.nodeType !== Node.ELEMENT_NODE) {
+    current.nodeValue = fresh.nodeValue;
+    return;
+  }
+  for (const name of current.getAttributeNames())
+    if (!fresh.hasAttribute(name) && name !== 'open') current.removeAttribute(name);
+  for (const { name, value } of fresh.attributes)
+    if (current.getAttribute(name) !== value) current.setAttribute(name, value);
+  const unused = [...current.childNodes];
+  const children = [...fresh.childNodes].map((child) => {
+    const index = unused.findIndex((node) => keyOf(node) === keyOf(child));
+    if (index < 0) return child;
+    patch(unused[index], child);
+    return unused.splice(index, 1)[0];
+  });
+  for (const node of unused) node.remove();
+  // An element that moves loses its focus and its scroll position, so text makes way for it.
+  children.forEach((child, index) => {
+    while (child.nodeType === Node.ELEMENT_NODE && current.childNodes[index]?.nodeType === Node.TEXT_NODE)
+      current.childNodes[index].remove();
+    if (current.childNodes[index] !== child) current.insertBefore(child, current.childNodes[index] ?? null);
+  });
+}
+
+function show(state) {
+  toggle.textContent = state;
+  toggle.dataset.state = state;
+}
+
+const isHeld = () => isPaused || document.hidden || !getSelection().isCollapsed;
+
+async function update() {
+  if (main.dataset.live !== 'true') return 'Refresh';
+  if (isHeld()) return 'Paused';
+  const url = location.origin + location.pathname + location.search;
+  const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  const fresh = new DOMParser()
+    .parseFromString(await response.text(), 'text/html')
+    .querySelector('main[data-live]');
+  if (fresh === null) return 'Disconnected';
+  if (isHeld()) return 'Paused';
+  const focused = document.activeElement;
+  patch(main, fresh);
+  if (focused !== document.activeElement) focused?.focus({ preventScroll: true });
+  return 'Live';
+}
+
+async function keepUpdating() {
+  show(await update().catch(() => 'Disconnected'));
+  setTimeout(keepUpdating, INTERVAL_MS);
+}
+
+toggle.hidden = false;
+toggle.addEventListener('click', () => {
+  if (['Refresh', 'Disconnected'].includes(toggle.dataset.state)) return location.reload();
+  isPaused = !isPaused;
+  show(isPaused ? 'Paused' : 'Live');
+});
+show(main.dataset.live === 'true' ? 'Live' : 'Refresh');
+setTimeout(keepUpdating, INTERVAL_MS);
+
+// A tab or a filter loads the same page again, which should not jump to its top.
+for (const [type, selector] of [
+  ['click', 'a[data-keeps-scroll]'],
+  ['submit', 'form[data-keeps-scroll]'],
+])
+  main.addEventListener(
+    type,
+    ({ target }) => target.closest(selector) && sessionStorage.setItem(SCROLL_KEY, scrollY),
+  );
+if (sessionStorage.getItem(SCROLL_KEY) !== null) scrollTo(0, Number(sessionStorage.getItem(SCROLL_KEY)));
+sessionStorage.removeItem(SCROLL_KEY);

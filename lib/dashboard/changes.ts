@@ -1,0 +1,142 @@
+import { endsWithin } from '../internal/deadline.js';
+import { printable } from '../internal/describe.js';
+import { randomText } from '../internal/random.js';
+import { type Change, isDestructive, prepareChange } from './actions.js';
+import { badge, card, empty, link, progress } from './components.js';
+import { href, markup, type Params } from './html.js';
+import type { Site } from './site.js';
+import { type DashboardLogger, type Page, Rejection, type Visit } from './visit.js';
+
+/** A change that takes longer continues in the background, and gets a page with its progress. */
+const QUICK_MS = 1_500;
+const STOP_WAIT_MS = 5_000;
+const MAX_TASKS = 200;
+
+/** Filters are left out of the log, because they may hold payload values. */
+const LOGGED = [
+  'id',
+  'schedule',
+  'group',
+  'signature',
+  'delay',
+  'concurrency',
+  'rate',
+  'groupConcurrency',
+  'groupRate',
+];
+
+interface Task {
+  readonly site: Site;
+  readonly change: Change;
+  done: number;
+  total: number;
+  result?: string | Rejection;
+  running?: Promise<void>;
+}
+
+/** The page from which a change was started. It is rebuilt from its query, so it cannot lead to another site. */
+export function backOf({ params }: Visit): Params {
+  return Object.fromEntries(new URLSearchParams(params['back']));
+}
+
+export async function confirmPage(visit: Visit): Promise<Page> {
+  const { action, change } = await prepareChange(visit);
+  if (!action.asks) throw new Rejection(404, 'There is no such page.');
+  visit.isLive = false;
+  const body = markup`<p class="question">${await change.question?.()}</p>
+    <form class="fields" method="post" action="${href(visit.params)}">
+      <button class="primary ${isDestructive(action) && 'danger'}">${action.label}</button>
+      <a class="button" href="${href(backOf(visit))}">Go back</a></form>`;
+  return { title: 'Are you sure?', body: card(action.label, body) };
+}
+
+/** Runs and logs the changes of one process. */
+export class Changes {
+  readonly #tasks = new Map<string, Task>();
+  readonly #closed = new AbortController();
+
+  constructor(private readonly logger: DashboardLogger) {}
+
+  /** Returns the page to show next. */
+  async start(visit: Visit, address: string | undefined): Promise<Params> {
+    const { site, params, settings } = visit;
+    const { change } = await prepareChange(visit);
+    const task: Task = { site, change, done: 0, total: (await change.remaining?.()) ?? 0 };
+    const id = randomText(12, 'base64url');
+    const fields = Object.fromEntries(LOGGED.map((name) => [name, params[name]]));
+    const entry = {
+      user: settings.userOf?.(visit.request),
+      address,
+      connection: site.name,
+      queues: change.queues,
+      ...fields,
+    };
+    const log = (text: string): void =>
+      this.logger.log(printable(`${params['do']} ${JSON.stringify(entry)}: ${text}`));
+    const run = async (): Promise<void> => {
+      const onProgress = (done: number, total: number): unknown => Object.assign(task, { done, total });
+      try {
+        task.result = await change.run({ onProgress, signal: this.#closed.signal });
+      } catch (error) {
+        task.result = visit.rejectionOf(error);
+      }
+      site.forget();
+      log(String(task.result));
+    };
+    for (const [old, { result }] of this.#tasks)
+      if (this.#tasks.size >= MAX_TASKS && result) this.#tasks.delete(old);
+    this.#tasks.set(id, task);
+    task.running = run();
+    await endsWithin(QUICK_MS, task.running);
+    if (task.result instanceof Rejection) throw task.result;
+    if (task.result !== undefined) return { ...backOf(visit), done: id };
+    log('It continues in the background.');
+    return { page: 'progress', id, back: params['back'] };
+  }
+
+  messageOf(id: string | undefined): string | undefined {
+    const result = this.#tasks.get(id ?? '')?.result;
+    return typeof result === 'string' ? result : undefined;
+  }
+
+  async progressPage(visit: Visit): Promise<Page> {
+    const id = visit.required('id');
+    const task = this.#tasks.get(id);
+    const actions = link(backOf(visit), 'Go back');
+    if (task === undefined)
+      return {
+        title: 'Progress',
+        actions,
+        body: card(
+          'Unknown',
+          empty('Another process runs this change, or this one has restarted. Go back to see the counts.'),
+        ),
+      };
+    const { site, change, result, total } = task;
+    if (result instanceof Rejection) throw result;
+    if (result !== undefined)
+      return {
+        title: 'Progress',
+        actions,
+        body: card(
+          'Finished',
+          markup`<p class="question" role="status">${badge('ok', 'done')} ${result}</p>`,
+        ),
+      };
+    const done = change.remaining
+      ? Math.max(0, total - (await site.cached(['task', id], change.remaining)))
+      : task.done;
+    const bar = total === 0 ? 'Finding the jobs…' : progress('Jobs', done, total);
+    return {
+      title: 'Progress',
+      lead: 'The change continues if you leave this page.',
+      actions,
+      body: card('Running', markup`<p class="question">${bar}</p>`),
+    };
+  }
+
+  async close(): Promise<void> {
+    this.#closed.abort();
+    await endsWithin(STOP_WAIT_MS, Promise.all([...this.#tasks.values()].map(({ running }) => running)));
+  }
+}

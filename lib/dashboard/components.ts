@@ -1,0 +1,174 @@
+import { formatAge, formatCount, UNKNOWN } from '../internal/format.js';
+import { truncate, truncateText } from '../queue/truncate.js';
+import { type Content, href, type Html, markup, type Params } from './html.js';
+import type { Site } from './site.js';
+import type { Visit } from './visit.js';
+
+const MAX_VALUE_LENGTH = 2_000;
+
+/** Each state has a symbol and its name, so that colour is never the only sign. */
+const TONES = [
+  ['good', '✓', ['succeeded', 'active', 'ok']],
+  ['bad', '✕', ['failed', 'problem', 'silent', 'unavailable']],
+  ['busy', '▸', ['running']],
+  ['warn', '!', ['warning', 'paused', 'stopping', 'blocked', 'held']],
+  ['idle', '–', ['cancelled']],
+] as const;
+
+export function toneOf(state: string): { readonly tone: string; readonly symbol: string } {
+  const [tone = 'idle', symbol = '○'] =
+    TONES.find(([, , states]) => states.some((each) => each === state)) ?? [];
+  return { tone, symbol };
+}
+
+export function badge(state: string, label = state): Html {
+  const { tone, symbol } = toneOf(state);
+  return markup`<span class="badge ${tone}"><span aria-hidden="true">${symbol}</span> ${label}</span>`;
+}
+
+export function link(params: Params, text: Content): Html {
+  return markup`<a href="${href(params)}">${text}</a>`;
+}
+
+export function queueLink(site: Site, queue: string, text: Content = queue, more: Params = {}): Html {
+  const url = href({ page: 'queue', connection: site.name, queue, ...more });
+  return markup`<a href="${url}${more['state'] && '#jobs'}">${text}</a>`;
+}
+
+export function jobParams(
+  site: Site,
+  { id, queue }: { readonly id: string; readonly queue: string | null },
+): Params {
+  return { page: 'job', connection: site.name, queue: queue ?? undefined, id };
+}
+
+export function jobLink(
+  site: Site,
+  job: { readonly id: string; readonly queue: string | null; readonly name: string | null },
+): Html {
+  return markup`${link(jobParams(site, job), nameOf(job))} <code class="quiet">…${job.id.slice(-6)}</code>`;
+}
+
+export function nameOf({ name }: { readonly name: string | null }): string {
+  return truncateText(name ?? '(malformed)', 120);
+}
+
+export function time(at: Date | null | undefined): Content {
+  if (!at || Number.isNaN(at.getTime())) return UNKNOWN;
+  const seconds = (Date.now() - at.getTime()) / 1_000;
+  const text =
+    Math.abs(seconds) < 1
+      ? 'just now'
+      : seconds > 0
+        ? `${formatAge(seconds)} ago`
+        : `in ${formatAge(-seconds)}`;
+  return markup`<time datetime="${at.toISOString()}" title="${at.toISOString()}">${text}</time>`;
+}
+
+/** Shows the parts of a message that are in backticks as code. */
+export function prose(message: string): Content {
+  return message.split('`').map((part, index) => (index % 2 === 1 ? markup`<code>${part}</code>` : part));
+}
+
+export function empty(message: string): Html {
+  return markup`<p class="empty">${prose(message)}</p>`;
+}
+
+export function notes(messages: readonly string[]): Content {
+  return messages.map((message) => markup`<p class="note">${prose(message)}</p>`);
+}
+
+export function bounded(value: unknown): ReturnType<typeof truncate> {
+  return truncate(value, MAX_VALUE_LENGTH);
+}
+
+export function pre(text: Content): Html {
+  return markup`<pre tabindex="0">${text}</pre>`;
+}
+
+/** The key lets a live update find the card again when others come or go. */
+export function card(title: string, body: Content, aside?: Content): Html {
+  return markup`<section class="card" data-key="${title}"><header><h2>${title}</h2>${aside}</header>${body}</section>`;
+}
+
+/** Shows an error in place of one part of a page, so that the other parts still show. */
+export function attempt(visit: Visit, load: () => Promise<Content>): Promise<Html> {
+  const explain = (error: unknown): Html => {
+    const { status, message } = visit.rejectionOf(error);
+    return status < 500 ? empty(message) : markup`<p class="empty">${badge('unavailable')} ${message}</p>`;
+  };
+  return load().then((content) => markup`${content}`, explain);
+}
+
+/** One card for each connection. */
+export function siteCards(visit: Visit, title: string, load: (site: Site) => Promise<Content>): Content {
+  return visit.selectedSites.map((site) =>
+    card(
+      visit.sites.length > 1 ? `${title} of ${site.name}` : title,
+      attempt(visit, () => load(site)),
+      markup`<span class="quiet">${site.connection.driver}</span>`,
+    ),
+  );
+}
+
+/** On a phone each row becomes a block, in which the first cell and the `wide` ones take a whole line. */
+export type Column<Row> = readonly [
+  title: string,
+  cell: (row: Row) => Content,
+  style?: 'number' | 'wide' | 'controls',
+];
+
+export function table<Row>(
+  rows: readonly Row[],
+  keyOf: (row: Row) => string,
+  columns: readonly Column<Row>[],
+): Html {
+  const head = columns.map(
+    ([title, , style]) => markup`<th scope="col" class="${style}"><span>${title}</span></th>`,
+  );
+  const cells = (row: Row): Content =>
+    columns.map(
+      ([title, cell, style]) => markup`<td class="${style}" data-label="${title}">${cell(row)}</td>`,
+    );
+  const body = rows.map((row) => markup`<tr data-key="${keyOf(row)}">${cells(row)}</tr>`);
+  return markup`<table><thead><tr>${head}</tr></thead><tbody>${body}</tbody></table>`;
+}
+
+/** Leaves out the entries that have no value. */
+export function facts(entries: Readonly<Record<string, Content>>, style: 'facts' | 'tiles' = 'facts'): Html {
+  const items = Object.entries(entries).map(
+    ([name, value]) => value && markup`<div><dt>${name}</dt><dd>${value}</dd></div>`,
+  );
+  return markup`<dl class="${style}" data-key="${style}">${items}</dl>`;
+}
+
+/** Links that set one parameter of the current page. */
+export function tabs(visit: Visit, name: string, values: readonly string[], current: string): Html {
+  const links = values.map((value) => {
+    const url = href({ ...visit.params, cursor: undefined, [name]: value });
+    return markup`<a href="${url}" aria-current="${String(value === current)}" data-keeps-scroll>${value}</a>`;
+  });
+  return markup`<nav class="tabs" aria-label="${name}">${links}</nav>`;
+}
+
+export function nextPage(visit: Visit, site: Site, cursor: string | null, label = 'Next page'): Content {
+  return (
+    cursor !== null &&
+    markup`<p class="note">${link({ ...visit.params, connection: site.name, cursor }, `${label} →`)}</p>`
+  );
+}
+
+export function field(label: string, name: string, value?: string, placeholder?: string): Html {
+  return markup`<label>${label}<input name="${name}" value="${value}" placeholder="${placeholder}" autocomplete="off"></label>`;
+}
+
+export function hidden(params: Params): Content {
+  return Object.entries(params).map(
+    ([name, value]) => value && markup`<input type="hidden" name="${name}" value="${value}">`,
+  );
+}
+
+export function progress(label: string, done: number, total: number): Html {
+  return markup`<span class="progress"><progress aria-label="${label}" value="${done}" max="${total || 1}"></progress>
+    ${formatCount(done)} of ${formatCount(total)}</span>`;
+}

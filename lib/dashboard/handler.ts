@@ -1,0 +1,172 @@
+import { createHash, timingSafeEqual } from 'node:crypto';
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { Queue } from '../api/index.js';
+import { ASSETS } from './assets.generated.js';
+import { backOf, Changes, confirmPage } from './changes.js';
+import { card, empty, link } from './components.js';
+import { href, type Params, render } from './html.js';
+import { layout } from './layout.js';
+import type { DashboardSettings } from './options.js';
+import { batchesPage, batchPage } from './pages/batches.js';
+import { failuresPage } from './pages/failures.js';
+import { jobPage } from './pages/job.js';
+import { overviewPage } from './pages/overview.js';
+import { queuePage } from './pages/queue.js';
+import { schedulesPage } from './pages/schedules.js';
+import { searchPage } from './pages/search.js';
+import { workersPage } from './pages/workers.js';
+import { Site } from './site.js';
+import { type DashboardLogger, type Page, Rejection, Visit } from './visit.js';
+
+const MAX_FORM_LENGTH = 65_536;
+const WARNING_INTERVAL_MS = 10_000;
+
+const HEADERS = {
+  'content-security-policy':
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; " +
+    "base-uri 'none'; frame-ancestors 'none'",
+  'x-content-type-options': 'nosniff',
+  'referrer-policy': 'same-origin',
+  'cache-control': 'no-store',
+};
+
+const ASSET_TYPES: Readonly<Record<string, string>> = {
+  css: 'text/css',
+  js: 'text/javascript',
+  svg: 'image/svg+xml',
+};
+
+export interface DashboardResponse {
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: string;
+}
+
+/** Serves the dashboard, whatever the framework. It ignores the path of a request. */
+export class Dashboard {
+  readonly #sites: readonly Site[];
+  readonly #changes: Changes;
+  readonly #pages = new Map<string, (visit: Visit) => Page | Promise<Page>>([
+    ['overview', overviewPage],
+    ['queue', queuePage],
+    ['search', searchPage],
+    ['failures', failuresPage],
+    ['job', jobPage],
+    ['batches', batchesPage],
+    ['batch', batchPage],
+    ['schedules', schedulesPage],
+    ['workers', workersPage],
+    ['confirm', confirmPage],
+    ['progress', (visit) => this.#changes.progressPage(visit)],
+  ]);
+  #warnedAt = -Infinity;
+
+  constructor(
+    queues: readonly Queue[],
+    private readonly settings: DashboardSettings,
+    private readonly logger: DashboardLogger,
+  ) {
+    this.#sites = queues
+      .filter(({ connection }) => connection.backend.capabilities.delivers)
+      .map((queue) => new Site(queue, settings.timeoutMs));
+    this.#changes = new Changes(logger);
+  }
+
+  /** `request` is passed to `authorize`, and `body` is the form if a framework has read it. Never rejects. */
+  async handle(
+    message: IncomingMessage,
+    request: unknown = message,
+    body?: unknown,
+  ): Promise<DashboardResponse> {
+    const { headers, method, url = '' } = message;
+    if (!hasPassword(headers, this.settings.password))
+      return respond(401, 'text/plain', 'The password is missing or wrong.', {
+        'www-authenticate': 'Basic realm="Queues", charset="UTF-8"',
+      });
+    const { done, asset = '', ...params } = paramsOf(new URLSearchParams(/\?.*/s.exec(url)?.[0]));
+    const content = ASSETS.get(asset);
+    if (content !== undefined)
+      return respond(200, ASSET_TYPES[asset.split('.')[1] ?? ''] ?? 'text/plain', content, {
+        'cache-control': 'private, max-age=86400',
+      });
+    const visitOf = (given: Params): Visit =>
+      new Visit(given, this.#sites, this.settings, request, this.#warn);
+    const visit = visitOf(params);
+    try {
+      if (method === 'POST') {
+        if (!isSameOrigin(headers))
+          throw new Rejection(403, 'A change must come from a page of this dashboard.');
+        const next = await this.#changes.start(
+          visitOf({ ...(await formOf(message, body)), ...params }),
+          message.socket.remoteAddress,
+        );
+        return respond(303, 'text/plain', '', { location: href(next) });
+      }
+      const page = await this.#pages.get(params['page'] ?? 'overview')?.(visit);
+      if (page === undefined) throw new Rejection(404, 'There is no such page.');
+      return respond(200, 'text/html', await render(layout(visit, page, this.#changes.messageOf(done))));
+    } catch (error) {
+      const { status, message: text } = visit.rejectionOf(error);
+      visit.isLive &&= method !== 'POST' && params['page'] !== 'confirm' && status >= 500;
+      const title = status >= 500 ? 'Unavailable' : status === 404 ? 'Not found' : 'Not possible';
+      const page = {
+        title,
+        actions: link(backOf(visit), 'Go back'),
+        body: card('What happened', empty(text)),
+      };
+      return respond(status, 'text/html', await render(layout(visit, page)));
+    }
+  }
+
+  /** Stops the long changes, before their connections close. */
+  onModuleDestroy(): Promise<void> {
+    return this.#changes.close();
+  }
+
+  /** During an outage, every refresh of every page has errors. */
+  readonly #warn = (message: string): void => {
+    if (performance.now() - this.#warnedAt < WARNING_INTERVAL_MS) return;
+    this.#warnedAt = performance.now();
+    this.logger.warn(message);
+  };
+}
+
+function respond(
+  status: number,
+  type: string,
+  body: string,
+  headers: DashboardResponse['headers'] = {},
+): DashboardResponse {
+  return { status, headers: { ...HEADERS, 'content-type': `${type}; charset=utf-8`, ...headers }, body };
+}
+
+/** A form sends its empty fields too. */
+function paramsOf(entries: Iterable<readonly [string, unknown]>): Params {
+  return Object.fromEntries(
+    [...entries].flatMap(([name, value]) =>
+      typeof value === 'string' && value !== '' ? [[name, value]] : [],
+    ),
+  );
+}
+
+async function formOf(message: IncomingMessage, body: unknown): Promise<Params> {
+  if (typeof body === 'string' || Buffer.isBuffer(body)) return paramsOf(new URLSearchParams(String(body)));
+  const parsed = Object.entries(body ?? {});
+  if (parsed.length > 0 || !message.readable) return paramsOf(parsed);
+  let text = '';
+  for await (const chunk of message) if (text.length <= MAX_FORM_LENGTH) text += String(chunk);
+  if (text.length > MAX_FORM_LENGTH) throw new Rejection(413, 'The form is too large.');
+  return paramsOf(new URLSearchParams(text));
+}
+
+function hasPassword({ authorization = '' }: IncomingHttpHeaders, password: string | undefined): boolean {
+  if (password === undefined) return true;
+  const given = Buffer.from(/^Basic (.+)$/i.exec(authorization)?.[1] ?? '', 'base64').toString();
+  const hash = (text: string): Buffer => createHash('sha256').update(text).digest();
+  return timingSafeEqual(hash(given.slice(given.indexOf(':') + 1)), hash(password));
+}
+
+/** Browsers send `Sec-Fetch-Site` only over HTTPS and to localhost. Elsewhere, a proxy must pass `Host` on unchanged. */
+function isSameOrigin({ 'sec-fetch-site': site, origin = '', host }: IncomingHttpHeaders): boolean {
+  return site === undefined ? URL.canParse(origin) && new URL(origin).host === host : site === 'same-origin';
+}

@@ -1,0 +1,133 @@
+import { BATCH_STATES, type BatchNode, type BatchStatus } from '../../features/batches/index.js';
+import { formatCount, formatErrorLine, UNKNOWN } from '../../internal/format.js';
+import { truncateText } from '../../queue/truncate.js';
+import { button } from '../actions.js';
+import { flowGraph } from '../charts.js';
+import {
+  badge,
+  card,
+  empty,
+  facts,
+  jobLink,
+  link,
+  nextPage,
+  progress,
+  siteCards,
+  table,
+  tabs,
+  time,
+} from '../components.js';
+import { type Content, markup } from '../html.js';
+import type { Site } from '../site.js';
+import { type Page, Rejection, type Visit } from '../visit.js';
+
+/** A flow is drawn if it fits on one page. */
+const PAGE_SIZE = 60;
+const RECENT_PER_STATE = 10;
+
+const titleOf = ({ name, kind, id }: BatchStatus): string => name ?? `${kind} …${id.slice(-6)}`;
+const bar = ({ total, succeeded }: BatchStatus): Content => progress('Succeeded jobs', succeeded, total);
+
+export function batchesPage(visit: Visit): Page {
+  const { cursor } = visit.params;
+  const chosen = BATCH_STATES.find((each) => each === visit.params['state']);
+  const body = siteCards(visit, 'Batches and flows', async (site) => {
+    await visit.assertMay('view', site, null);
+    const queries = chosen
+      ? [{ state: chosen, ...(cursor && { cursor }) }]
+      : BATCH_STATES.map((state) => ({ state, limit: RECENT_PER_STATE }));
+    const pages = await site.cached(['batches', queries], () =>
+      Promise.all(queries.map((query) => site.admin.batches.list(query))),
+    );
+    const batches = pages
+      .flatMap((page) => page.batches)
+      .sort((a, b) => Number(b.createdAt) - Number(a.createdAt));
+    const list = table(batches, ({ id }) => id, [
+      ['Name', (batch) => link({ page: 'batch', connection: site.name, id: batch.id }, titleOf(batch))],
+      ['Succeeded', bar, 'wide'],
+      ['State', ({ state }) => badge(state)],
+      ['Kind', ({ kind }) => kind],
+      ['Failed', ({ failed }) => formatCount(failed), 'number'],
+      ['Created', ({ createdAt }) => time(createdAt), 'number'],
+    ]);
+    return [
+      batches.length === 0
+        ? empty('There are none. Create one with `queue.batch()` or `queue.flow()`.')
+        : list,
+      chosen && nextPage(visit, site, pages[0]?.cursor ?? null),
+    ];
+  });
+  return {
+    title: 'Batches',
+    actions: tabs(visit, 'state', ['recent', ...BATCH_STATES], chosen ?? 'recent'),
+    body,
+  };
+}
+
+export async function batchPage(visit: Visit): Promise<Page> {
+  const {
+    site,
+    params: { cursor },
+  } = visit;
+  const id = visit.required('id');
+  await visit.assertMay('view', site, null);
+  const [batch, page] = await site.cached(['batch', id, cursor], () =>
+    Promise.all([
+      site.queue.batch(id).status(),
+      site.admin.batches.nodes(id, { limit: PAGE_SIZE, ...(cursor && { cursor }) }),
+    ]),
+  );
+  if (batch === null || page === null)
+    throw new Rejection(404, 'There is no such batch or flow, or its retention has ended.');
+  const nodes = await visit.visible(site, page.nodes);
+  const isDrawn = batch.kind === 'flow' && nodes.length > 0 && nodes.length === batch.total;
+  const counts = {
+    Pending: batch.pending,
+    Succeeded: batch.succeeded,
+    Failed: batch.failed,
+    Cancelled: batch.cancelled,
+    Skipped: batch.skipped,
+  };
+  const end = batch.finishedAt
+    ? ['finished ', time(batch.finishedAt)]
+    : ['deadline ', time(batch.deadlineAt)];
+  return {
+    title: titleOf(batch),
+    lead: [
+      badge(batch.state),
+      ` A ${batch.kind}${batch.sealed ? '' : ' that is still open'}, created `,
+      time(batch.createdAt),
+      ', ',
+      end,
+    ],
+    actions: [
+      batch.failed > 0 && batch.state !== 'cancelled' && button(visit, site, 'retry-batch', { id }),
+      batch.state !== 'cancelled' &&
+        (batch.pending > 0 || !batch.sealed) &&
+        button(visit, site, 'cancel-batch', { id }),
+    ],
+    body: [
+      facts(
+        Object.fromEntries(Object.entries(counts).map(([name, count]) => [name, formatCount(count)])),
+        'tiles',
+      ),
+      isDrawn && card('Graph', flowGraph(site, nodes)),
+      card('Jobs', [nodeTable(site, nodes), nextPage(visit, site, page.cursor)], bar(batch)),
+    ],
+  };
+}
+
+function nodeTable(site: Site, nodes: readonly BatchNode[]): Content {
+  return table(nodes, ({ name }) => name, [
+    [
+      'Node',
+      ({ name, error }) => [
+        name,
+        error && markup`<code class="preview">${formatErrorLine(error.name, error.message, 120)}</code>`,
+      ],
+    ],
+    ['Job', ({ id, queue, job }) => (id ? jobLink(site, { id, queue, name: job }) : UNKNOWN)],
+    ['State', ({ state }) => badge(state)],
+    ['Waits for', ({ waitsFor }) => truncateText(waitsFor.join(', '), 300) || UNKNOWN],
+  ]);
+}

@@ -1,0 +1,90 @@
+import type { FailureSummary } from '../../api/index.js';
+import { formatCount, formatJobs } from '../../internal/format.js';
+import { button } from '../actions.js';
+import { card, empty, nameOf, notes, queueLink, siteCards, table, time } from '../components.js';
+import { type Content, markup } from '../html.js';
+import type { Site } from '../site.js';
+import type { Page, Visit } from '../visit.js';
+import { filterForm } from './search.js';
+
+const MAX_ROWS = 50;
+
+export function failuresPage(visit: Visit): Page {
+  const { queue } = visit.params;
+  visit.isLive = !visit.selectedSites.some((site) => site.scansFailedJobs);
+  return {
+    title: 'Failures',
+    lead: `The jobs${queue ? ` of ${queue}` : ''} that failed permanently, by job and error.`,
+    body: [siteCards(visit, 'Errors', (site) => errors(visit, site)), card('Filter', filterForm(visit))],
+  };
+}
+
+/** Retries or deletes what the filter of the current page selects. */
+export function bulkButtons(visit: Visit, site: Site, queues: readonly string[]): Content {
+  const target = { ...visit.filterParams, queue: queues.join(',') };
+  const buttons = [
+    button(visit, site, 'retry-failures', target, { label: 'Retry all that match' }),
+    button(visit, site, 'delete-failures', target, { label: 'Delete all that match' }),
+  ];
+  return markup`<div class="note actions" data-key="bulk">${buttons}</div>`;
+}
+
+async function errors(visit: Visit, site: Site): Promise<Content> {
+  const {
+    filter,
+    filterParams,
+    params: { queue: named },
+  } = visit;
+  if (named !== undefined) await visit.assertMay('view', site, named);
+  const queues =
+    named === undefined && site.scansFailedJobs ? await visit.visible(site, await site.names()) : [named];
+  const parts: FailureSummary[] = [];
+  for (const queue of queues)
+    parts.push(
+      await site.cached(['failures', queue, filter], () => site.admin.failed.summary({ ...filter, queue })),
+    );
+  const groups = (
+    await visit.visible(
+      site,
+      parts.flatMap((part) => part.groups),
+    )
+  ).sort((a, b) => b.count - a.count);
+  const cut = notes(
+    parts
+      .filter((part) => !part.isComplete)
+      .map(({ scanned }) => `This covers ${formatJobs(scanned, 'failed')}, and there are more.`),
+  );
+  if (groups.length === 0) return [empty('No failed jobs were found.'), cut];
+  const list = table(groups.slice(0, MAX_ROWS), ({ queue, signature }) => queue + signature, [
+    [
+      'Job and error',
+      (row) => [
+        queueLink(site, row.queue, nameOf(row), {
+          ...filterParams,
+          state: 'failed',
+          signature: row.signature,
+        }),
+        markup`<code class="preview">${row.error}</code>`,
+      ],
+      'wide',
+    ],
+    ['Queue', ({ queue }) => queueLink(site, queue)],
+    ['Jobs', ({ count }) => formatCount(count), 'number'],
+    ['First', ({ firstFailedAt }) => time(firstFailedAt), 'number'],
+    ['Last', ({ lastFailedAt }) => time(lastFailedAt), 'number'],
+    [
+      'Actions',
+      ({ queue, signature }) =>
+        (['retry-failures', 'delete-failures'] as const).map((name) =>
+          button(visit, site, name, { ...filterParams, queue, signature }),
+        ),
+      'controls',
+    ],
+  ]);
+  const rest =
+    groups.length > MAX_ROWS &&
+    notes([
+      `${formatCount(groups.length - MAX_ROWS)} rarer errors are not listed. Use the filter to see them.`,
+    ]);
+  return [list, rest, cut, bulkButtons(visit, site, [...new Set(groups.map(({ queue }) => queue))])];
+}

@@ -1,0 +1,168 @@
+import { type ExplainedJob, searchStateOf } from '../../api/index.js';
+import type { JobAttempt } from '../../features/tracking/index.js';
+import { formatCount, formatMs } from '../../internal/format.js';
+import { button } from '../actions.js';
+import {
+  badge,
+  bounded,
+  card,
+  empty,
+  facts,
+  field,
+  jobLink,
+  link,
+  nameOf,
+  notes,
+  pre,
+  progress,
+  queueLink,
+  time,
+} from '../components.js';
+import { type Content, href, markup } from '../html.js';
+import type { Site } from '../site.js';
+import { type Page, Rejection, type Visit } from '../visit.js';
+
+const MAX_CHAIN = 50;
+
+export async function jobPage(visit: Visit): Promise<Page> {
+  const { site, params, settings } = visit;
+  const query = { id: visit.required('id'), queue: params['queue'], showArgs: settings.showArgs };
+  visit.isLive = !site.scansFailedJobs;
+  const { job, values, unknowns } = await site.cached(['job', query], async () => {
+    const found = await site.admin.explain(query);
+    // The cache must not keep megabytes of arguments.
+    return {
+      job: found.job && { ...found.job, args: null },
+      values: found.job && valuesOf(found.job),
+      unknowns: found.notes,
+    };
+  });
+  if (job === null)
+    throw new Rejection(
+      404,
+      [
+        'This job was not found. After it has succeeded, a job is kept only with `track: true`.',
+        ...unknowns,
+      ].join(' '),
+    );
+  await visit.assertMay('view', site, job.queue);
+  visit.isLive ||= job.isTracked && job.state !== 'failed';
+  const { id, queue, state, reasons, error, failure } = job;
+  const chain = await visit.visible(site, job.chain.slice(0, MAX_CHAIN));
+  // A job without a status has no page once it is gone.
+  const target = {
+    id,
+    queue,
+    ...(!job.isTracked && { back: href({ page: 'queue', connection: site.name, queue }) }),
+  };
+  const reschedule =
+    state === 'waiting' &&
+    button(
+      visit,
+      site,
+      'reschedule-job',
+      { id, queue },
+      { fields: field('Run in', 'delay', undefined, 'such as 30m') },
+    );
+  const stack =
+    failure?.stack && markup`<details><summary>Stack trace</summary>${pre(failure.stack)}</details>`;
+  return {
+    title: nameOf(job),
+    lead: [badge(job.runAt ? searchStateOf(job) : state), markup` <code>${id}</code>`],
+    actions: [
+      failure && [
+        job.name !== null && button(visit, site, 'retry-job', target),
+        button(visit, site, 'delete-job', target),
+      ],
+      state === 'waiting' && job.runAt && button(visit, site, 'run-job', target),
+      (state === 'waiting' || (state === 'running' && job.isTracked)) &&
+        button(visit, site, 'cancel-job', target),
+    ],
+    body: [
+      state === 'waiting' &&
+        card('Why it waits', [
+          markup`<ul class="list">${reasons.map(({ message }) => markup`<li>${message}</li>`)}</ul>`,
+          notes(unknowns),
+          reschedule,
+        ]),
+      error &&
+        card(state === 'failed' ? 'Error' : 'Last error', [pre(`${error.name}: ${error.message}`), stack]),
+      card('Details', details(site, job)),
+      markup`<div class="columns" data-key="values">${values}</div>`,
+      job.isTracked
+        ? markup`<div class="columns" data-key="runs">${card('Attempts', timeline(site, job))}${card('Log', log(job))}</div>`
+        : card(
+            'Attempts and log',
+            empty('Add `track: true` to this job to keep its attempts, log, progress and result.'),
+          ),
+      chain.length > 0 &&
+        card(
+          'Next in its chain',
+          markup`<ol class="list">${chain.map((step) => markup`<li>${jobLink(site, step)}</li>`)}</ol>`,
+        ),
+    ],
+  };
+}
+
+function valuesOf({ name, args, metadata, result, progress: reported }: ExplainedJob): Content {
+  const json = (value: unknown): Content => pre(JSON.stringify(bounded(value), null, 2));
+  const whyHidden =
+    name === null
+      ? 'The stored job cannot be decoded. It is hidden, because it may contain secrets.'
+      : 'A finished job keeps its arguments only with `track: { args: true }`. Those of a class that this process lacks may be sensitive, so they need `showArgs` or `--show-args`.';
+  const isPercent = typeof reported === 'number' && reported >= 0 && reported <= 100;
+  return [
+    card('Arguments', args === null ? empty(whyHidden) : json(args)),
+    Object.keys(metadata).length > 0 && card('Metadata', json(metadata)),
+    reported !== null &&
+      card(
+        'Progress',
+        isPercent ? markup`<p class="question">${progress('Progress', reported, 100)}</p>` : json(reported),
+      ),
+    result !== null && card('Result', json(result)),
+  ];
+}
+
+function workerLink(site: Site, name: string): Content {
+  return link({ page: 'workers', connection: site.name, name }, name);
+}
+
+function details(site: Site, job: ExplainedJob): Content {
+  const { queue, group, batchId, schedule, worker } = job;
+  return facts({
+    Queue: queueLink(site, queue),
+    Group: group && queueLink(site, queue, group, { group }),
+    Attempts: formatCount(job.attempts),
+    Cause: job.failure?.cause,
+    Pushed: time(job.pushedAt),
+    Due: job.runAt && time(job.runAt),
+    Started: job.startedAt && time(job.startedAt),
+    Finished: job.finishedAt && time(job.finishedAt),
+    Worker: worker && workerLink(site, worker),
+    'Batch or flow':
+      batchId && link({ page: 'batch', connection: site.name, id: batchId }, `…${batchId.slice(-6)}`),
+    Schedule: schedule && link({ page: 'schedules', connection: site.name, name: schedule }, schedule),
+  });
+}
+
+function timeline(site: Site, { attemptHistory, state, attempts }: ExplainedJob): Content {
+  if (!attemptHistory?.length)
+    return empty(attempts === 0 ? 'The job has not started yet.' : 'Its worker did not record the attempts.');
+  const item = ({ attempt, worker, startedAt, finishedAt, error }: JobAttempt): Content =>
+    markup`<li><strong>Attempt ${attempt}</strong> ${badge(error ? 'failed' : state)}
+      <div class="quiet">Started ${time(startedAt)}${worker && [' on ', workerLink(site, worker)]}${finishedAt && `, and took ${formatMs(Number(finishedAt) - Number(startedAt))}`}</div>
+      ${error && markup`<code>${error.name}: ${error.message}</code>`}</li>`;
+  return markup`<ol class="timeline">${attemptHistory.map(item)}</ol>`;
+}
+
+function log({ log: kept }: ExplainedJob): Content {
+  if (!kept?.lines.length) return empty('Call `delivery.log(line)` in the handler to see its lines here.');
+  const lines = kept.lines.map(
+    ({ at, attempt, text }) =>
+      markup`<span><span class="quiet">#${attempt} ${time(at)}</span>  ${text}\n</span>`,
+  );
+  return [
+    pre(lines),
+    kept.dropped > 0 && notes([`${formatCount(kept.dropped)} earlier lines were dropped.`]),
+  ];
+}

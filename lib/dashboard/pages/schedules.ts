@@ -1,0 +1,71 @@
+import type { Schedule } from '../../api/index.js';
+import { formatCount, formatErrorLine } from '../../internal/format.js';
+import { button } from '../actions.js';
+import {
+  badge,
+  empty,
+  jobParams,
+  nextPage,
+  queueLink,
+  siteCards,
+  table,
+  time,
+  toneOf,
+} from '../components.js';
+import { type Content, href, markup } from '../html.js';
+import type { Site } from '../site.js';
+import type { Page, Visit } from '../visit.js';
+
+export function schedulesPage(visit: Visit): Page {
+  const { name: wanted, cursor } = visit.params;
+  const body = siteCards(visit, 'Schedules', async (site) => {
+    const page = await site.cached(['schedules', wanted, cursor], async () => {
+      const { schedules } = site.admin;
+      return wanted
+        ? { schedules: [(await schedules.get(wanted)) ?? []].flat(), cursor: null }
+        : schedules.list(cursor ? { cursor } : {});
+    });
+    const rows = await visit.visible(site, page.schedules);
+    const controls = ({ name, queue, paused }: Schedule): Content =>
+      (['run-schedule', paused ? 'resume-schedule' : 'pause-schedule'] as const).map((action) =>
+        button(visit, site, action, { schedule: name, queue: queue ?? undefined }),
+      );
+    const list = table(rows, ({ name }) => name, [
+      [
+        'Schedule',
+        ({ name, job, queue }) =>
+          markup`<strong>${name}</strong><div class="quiet">${job} ${queue && ['in ', queueLink(site, queue)]}</div>`,
+      ],
+      [
+        'Timing',
+        ({ cron, timeZone, everySeconds }) =>
+          cron ? markup`<code>${cron}</code> ${timeZone}` : `every ${formatCount(everySeconds)} s`,
+      ],
+      ['Next', ({ paused, nextRunAt }) => (paused ? badge('paused') : time(nextRunAt))],
+      ['Last', ({ lastRunAt }) => time(lastRunAt)],
+      ['Recent jobs, newest first', (schedule) => outcomes(site, schedule), 'wide'],
+      ['Actions', controls, 'controls'],
+    ]);
+    return [
+      rows.length === 0 ? empty('No schedules were found. Declare one with `provideSchedules()`.') : list,
+      nextPage(visit, site, page.cursor),
+    ];
+  });
+  return { title: 'Schedules', body };
+}
+
+function outcomes(site: Site, { recentRuns, queue, error }: Schedule): Content {
+  const links = recentRuns.map(({ id, state, scheduledAt }) => {
+    const [{ tone, symbol }, label] = [toneOf(state), `${state}, due ${scheduledAt.toISOString()}`];
+    return markup`<a class="run ${tone}" href="${href(jobParams(site, { id, queue }))}" title="${label}" aria-label="${label}">${symbol}</a>`;
+  });
+  const last = recentRuns[0]?.error;
+  // The error of a push may name a host.
+  const problem = error
+    ? 'Its job could not be pushed. "kinetis-queue schedules list" says why.'
+    : last && formatErrorLine(last.name, last.message, 80);
+  return [
+    links.length === 0 ? 'None yet' : links,
+    problem && markup`<code class="preview">${problem}</code>`,
+  ];
+}

@@ -1,0 +1,130 @@
+import { type Queue, QueueAdmin, type QueueFinding } from '../api/index.js';
+import type { QueueCounts } from '../contract/index.js';
+import type { QueueMetrics, WorkerInfo } from '../features/monitoring/index.js';
+import { endsWithin, within } from '../internal/deadline.js';
+import type { QueueConnection } from '../queue/index.js';
+
+const FRESH_MS = 2_000;
+const SLOW_FRESH_MS = 10_000;
+/** A costly read is repeated less often, so that it keeps the server busy for at most a fifth of the time. */
+const REST_FACTOR = 5;
+/** A page waits this long for a new value before it takes the previous one, which may be this old. */
+const PATIENCE_MS = 40;
+const MAX_AGE_MS = 60_000;
+const MAX_ENTRIES = 2_000;
+const COUNTS_AT_ONCE = 4;
+
+interface Entry {
+  settled?: { readonly result: Promise<unknown>; readonly at: number; readonly freshUntil: number };
+  loading?: Promise<unknown> | undefined;
+}
+
+export interface QueueRow extends QueueCounts {
+  readonly queue: string;
+}
+
+/** One connection, with the reads that all viewers share. */
+export class Site {
+  readonly name: string;
+  readonly connection: QueueConnection;
+  readonly admin: QueueAdmin;
+  readonly #entries = new Map<string, Entry>();
+
+  constructor(
+    readonly queue: Queue,
+    private readonly timeoutMs: number,
+  ) {
+    this.name = queue.name;
+    this.connection = queue.connection;
+    this.admin = new QueueAdmin(queue);
+  }
+
+  /** Reading a broker's failed jobs requeues them, so a page that does it must not refresh itself. */
+  get scansFailedJobs(): boolean {
+    return this.connection.backend.capabilities.failedJobs === 'scan';
+  }
+
+  /** Errors are shared too, so an outage is shown and not hidden by an old value. */
+  async cached<Value>(
+    key: unknown,
+    load: () => Promise<Value>,
+    freshMs = FRESH_MS,
+    timeoutMs = this.timeoutMs,
+  ): Promise<Value> {
+    const name = JSON.stringify(key);
+    const entry = this.#entries.get(name) ?? {};
+    const now = performance.now();
+    this.#entries.delete(name);
+    for (const [oldest, { settled }] of this.#entries) {
+      if (this.#entries.size < MAX_ENTRIES && now - (settled?.at ?? now) < MAX_AGE_MS) break;
+      this.#entries.delete(oldest);
+    }
+    this.#entries.set(name, entry);
+    if (now >= (entry.settled?.freshUntil ?? 0)) {
+      entry.loading ??= refresh(entry, within(timeoutMs, Promise.resolve().then(load)), freshMs);
+      await (entry.settled && now - entry.settled.at < MAX_AGE_MS
+        ? endsWithin(PATIENCE_MS, entry.loading)
+        : entry.loading);
+    }
+    return entry.settled?.result as Promise<Value>;
+  }
+
+  /** Call it after a change, so that the next page shows it. */
+  forget(): void {
+    this.#entries.clear();
+  }
+
+  names(): Promise<string[]> {
+    return this.cached('names', () => this.admin.queues());
+  }
+
+  counts(queue: string): Promise<QueueCounts> {
+    return this.cached(['counts', queue], () => this.queue.counts(queue));
+  }
+
+  /** It leaves most of a connection pool to the application. */
+  rows(): Promise<QueueRow[]> {
+    return this.cached('rows', async () => {
+      const names = (await this.admin.queues()).entries();
+      const rows: QueueRow[] = [];
+      const count = async (): Promise<void> => {
+        for (const [index, queue] of names) rows[index] = { queue, ...(await this.queue.counts(queue)) };
+      };
+      await Promise.all(Array.from({ length: COUNTS_AT_ONCE }, count));
+      return rows;
+    });
+  }
+
+  metrics(queue: string, sinceSeconds = 3_600): Promise<QueueMetrics> {
+    return this.cached(
+      ['metrics', queue, sinceSeconds],
+      () => this.admin.metrics(queue, { sinceSeconds }),
+      SLOW_FRESH_MS,
+    );
+  }
+
+  workers(): Promise<WorkerInfo[]> {
+    return this.cached('workers', () => this.admin.workers());
+  }
+
+  /** A diagnosis watches the queues for a moment, so this returns null until the first one has ended. */
+  async findings(): Promise<QueueFinding[] | null> {
+    const diagnose = async (): Promise<QueueFinding[]> => {
+      const queues = (await this.rows())
+        .filter(({ ready, paused }) => ready > 0 || paused)
+        .map(({ queue }) => queue);
+      return this.admin.diagnose({ queues, observeSeconds: 1 });
+    };
+    const findings = this.cached('findings', diagnose, FRESH_MS, MAX_AGE_MS);
+    return (await endsWithin(2 * PATIENCE_MS, findings)) ? findings : null;
+  }
+}
+
+async function refresh(entry: Entry, result: Promise<unknown>, freshMs: number): Promise<void> {
+  const start = performance.now();
+  const [{ status }] = await Promise.allSettled([result]);
+  const at = performance.now();
+  const restMs = Math.min(Math.max(freshMs, (at - start) * REST_FACTOR), MAX_AGE_MS / 2);
+  entry.settled = { result, at, freshUntil: at + (status === 'fulfilled' ? restMs : FRESH_MS) };
+  entry.loading = undefined;
+}

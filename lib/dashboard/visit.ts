@@ -1,0 +1,132 @@
+import type { JobFilter } from '../api/index.js';
+import {
+  InvalidQueueArgumentException,
+  QueueConfigurationException,
+  QueueNotAdministrableException,
+  QueueNotClearableException,
+} from '../contract/index.js';
+import { DEFAULT_CONNECTION, errorText, safeError } from '../queue/index.js';
+import type { Content, Params } from './html.js';
+import type { DashboardAction, DashboardSettings } from './options.js';
+import type { Site } from './site.js';
+
+export interface DashboardLogger {
+  log(message: string): void;
+  warn(message: string): void;
+}
+
+export interface Page {
+  readonly title: string;
+  /** It is shown under the title. */
+  readonly lead?: Content;
+  readonly actions?: Content;
+  readonly body: Content;
+}
+
+/** A request that cannot be served. Its message is shown. */
+export class Rejection extends Error {
+  constructor(
+    readonly status: number,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+/** The messages of other errors may name hosts or users. */
+const EXPLAINED = [
+  InvalidQueueArgumentException,
+  QueueConfigurationException,
+  QueueNotAdministrableException,
+  QueueNotClearableException,
+];
+
+/** One request, and what its user may see and do. */
+export class Visit {
+  /** Whether the page refreshes itself. */
+  isLive = true;
+  readonly #decisions = new Map<string, Promise<boolean>>();
+
+  constructor(
+    readonly params: Params,
+    readonly sites: readonly Site[],
+    readonly settings: DashboardSettings,
+    readonly request: unknown,
+    private readonly warn: (message: string) => void,
+  ) {}
+
+  get site(): Site {
+    const site = this.sites.find(({ name }) => name === (this.params['connection'] ?? DEFAULT_CONNECTION));
+    if (site === undefined) throw new Rejection(404, 'There is no such connection.');
+    return site;
+  }
+
+  /** The connection that the URL names, or else all. */
+  get selectedSites(): readonly Site[] {
+    return this.params['connection'] === undefined ? this.sites : [this.site];
+  }
+
+  /** The parameters that `filter` reads. */
+  get filterParams(): Params {
+    const { name, group, error, signature, text, metadata } = this.params;
+    return { name, group, error, signature, text, metadata };
+  }
+
+  get filter(): JobFilter {
+    const { metadata, ...terms } = this.filterParams;
+    const [, key, value = ''] = /^([^=]+)=(.*)$/s.exec(metadata ?? '') ?? [];
+    if (metadata !== undefined && key === undefined)
+      throw new Rejection(400, 'Write the metadata as key=value.');
+    return {
+      ...terms,
+      ...(key !== undefined && { metadata: { [key]: value } }),
+      showArgs: this.settings.showArgs,
+    };
+  }
+
+  required(name: string): string {
+    const value = this.params[name];
+    if (value === undefined) throw new Rejection(400, `The field "${name}" is required.`);
+    return value;
+  }
+
+  /** Never rejects. An `authorize` that throws denies. */
+  may(action: DashboardAction, site: Site, queue: string | null): Promise<boolean> {
+    const { readOnly, authorize } = this.settings;
+    const decide = async (): Promise<boolean> =>
+      (action === 'view' || (!readOnly && (await this.may('view', site, queue)))) &&
+      (authorize === undefined || (await authorize(this.request, action, queue, site.name)) === true);
+    const deny = (error: unknown): false => {
+      this.warn(`authorize() threw, so the action was denied. ${errorText(error).message}`);
+      return false;
+    };
+    const key = JSON.stringify([action, site.name, queue]);
+    const decision = this.#decisions.get(key) ?? decide().catch(deny);
+    this.#decisions.set(key, decision);
+    return decision;
+  }
+
+  async assertMay(action: DashboardAction, site: Site, queue: string | null): Promise<void> {
+    if (!(await this.may(action, site, queue)))
+      throw new Rejection(403, `You are not allowed to ${action === 'view' ? 'see' : 'do'} this.`);
+  }
+
+  async visible<Item extends string | { readonly queue: string | null }>(
+    site: Site,
+    items: readonly Item[],
+  ): Promise<Item[]> {
+    const allowed = await Promise.all(
+      items.map((item) => this.may('view', site, typeof item === 'string' ? item : item.queue)),
+    );
+    return items.filter((_, index) => allowed[index]);
+  }
+
+  /** Returns what a page may say about an error, and logs the rest. */
+  rejectionOf(error: unknown): Rejection {
+    if (error instanceof Rejection) return error;
+    const { message } = errorText(error);
+    if (EXPLAINED.some((type) => error instanceof type)) return new Rejection(400, message);
+    this.warn(message);
+    return new Rejection(503, safeError(error).message);
+  }
+}
