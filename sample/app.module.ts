@@ -1,12 +1,15 @@
 import { Module } from '@nestjs/common';
 import { KinetisQueueModule } from '@kinetis/nestjs-queue';
+import { QueueDashboardModule } from '@kinetis/nestjs-queue/dashboard';
 import { sql } from '@kinetis/nestjs-queue/sql';
 import { DatabaseModule } from './database/database.module.js';
+import { DemoModule } from './demo/demo.module.js';
 import { HealthModule } from './health/health.module.js';
 import { HomeController } from './home.controller.js';
 import { ImportsModule } from './imports/imports.module.js';
 import { RegistrationsModule } from './registrations/registrations.module.js';
 import { ReportsModule } from './reports/reports.module.js';
+import { GENERATED_PASSWORD, readSettings } from './settings.js';
 import { StatisticsModule } from './statistics/statistics.module.js';
 
 @Module({
@@ -18,11 +21,21 @@ import { StatisticsModule } from './statistics/statistics.module.js';
         default: sql({
           stateStore: true,
           track: true,
+          monitoring: true,
           // However many workers run, they send at most 10 emails a second, and build each month's report once at a time.
-          limits: { mail: { rate: { max: 10, perSeconds: 1 } }, reports: { perGroup: { concurrency: 1 } } },
+          limits: {
+            mail: { rate: { max: 10, perSeconds: 1 } },
+            reports: { perGroup: { concurrency: 1 } },
+            webhooks: { perGroup: { concurrency: 2 } },
+          },
         }),
       },
     }),
+    QueueDashboardModule.registerAsync({
+      path: 'dashboard',
+      useFactory: () => ({ password: readSettings().boardPassword ?? GENERATED_PASSWORD }),
+    }),
+    DemoModule,
     RegistrationsModule,
     ReportsModule,
     ImportsModule,

@@ -1,20 +1,25 @@
 import { Controller, Get, Header } from '@nestjs/common';
+import { pageHead } from './page-head.js';
 
-const PAGE = `Kinetis Queue for NestJS: the sample application
-
-POST /registrations   email and name; stores a registration and sends a welcome mail by a job on the queue "mail"
-POST /reports         month (like 2026-11, this month without it); counts its registrations by a job on "reports"
-GET  /reports         a page that starts a report, shows its progress and can cancel it
-GET  /imports         a page that imports registrations as a batch, with a progress bar
-GET  /health/ready    200 while the queue's database answers (/health is the same)
-GET  /health/backlog  503 when more jobs wait than SAMPLE_BACKLOG_LIMIT
-GET  /queues          the queues and their jobs, behind SAMPLE_BOARD_PASSWORD or the password that the start printed
+const PAGE = `${pageHead('Kinetis Queue sample')}
+<section>
+  <p>Push a few minutes of work: webhooks for five tenants, failures, a batch, two flows and a schedule.</p>
+  <form method="post" action="demo"><button>Create some work</button> <a href="dashboard">Open the dashboard</a></form>
+  <p>The password is in the terminal, or in SAMPLE_BOARD_PASSWORD.</p>
+</section>
+<ul>
+  <li><a href="reports">Reports</a>: follow the progress of one job, and cancel it.
+  <li><a href="imports">Imports</a>: import registrations as a batch.
+  <li><code>POST /registrations</code> with <code>name</code> and <code>email</code> stores a row and sends a welcome email.
+  <li>Health checks: <a href="health/ready">ready</a> and <a href="health/backlog">backlog</a>.
+  <li><a href="queues">Bull Board</a> shows the same queues.
+</ul>
 `;
 
 @Controller()
 export class HomeController {
   @Get()
-  @Header('Content-Type', 'text/plain; charset=utf-8')
+  @Header('Content-Type', 'text/html; charset=utf-8')
   describe(): string {
     return PAGE;
   }

@@ -1,19 +1,17 @@
 import 'reflect-metadata';
-import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { NestFactory } from '@nestjs/core';
 import { QueueSchedules } from '@kinetis/nestjs-queue';
 import { AppModule } from './app.module.js';
-import { BOARD_PATH, mountBoard } from './board/mount-board.js';
+import { mountBoard } from './board/mount-board.js';
 import { BOARD_USER } from './board/password-guard.js';
-import { settingsOrExit } from './settings.js';
+import { GENERATED_PASSWORD, settingsOrExit } from './settings.js';
 import { STATISTICS_SCHEDULE } from './statistics/statistics.module.js';
 
 const { port, boardPassword } = settingsOrExit();
-// None that could be known: a password in the code would open every copy of the sample.
-const password = boardPassword ?? randomBytes(12).toString('base64url');
+const password = boardPassword ?? GENERATED_PASSWORD;
 // Without forceCloseConnections, a browser that keeps polling would keep the process from exiting.
 const app = await NestFactory.create(AppModule, { logger: ['warn', 'error'], forceCloseConnections: true });
 app.enableShutdownHooks(['SIGINT', 'SIGTERM'], { useProcessExit: true });
@@ -26,7 +24,7 @@ try {
   const address = `http://localhost:${(server.address() as AddressInfo).port}`;
   const shown = boardPassword === null ? password : 'as in SAMPLE_BOARD_PASSWORD';
   process.stdout.write(
-    `Listening on ${address}\nBoard ${address}${BOARD_PATH}  (user ${BOARD_USER}, password ${shown})\n`,
+    `Listening on ${address}\nThe dashboard asks for the user ${BOARD_USER} and the password ${shown}\n`,
   );
   // Run the schedule once now, so that the dashboard has a job to show before the next full minute.
   const schedules = await app.resolve(QueueSchedules);

@@ -1,3 +1,8 @@
+import { randomBytes } from 'node:crypto';
+
+/** A password in the code would open every copy of the sample. */
+export const GENERATED_PASSWORD = randomBytes(12).toString('base64url');
+
 /** What the sample reads from its environment. Paths are relative to the folder it is started in. */
 export interface SampleSettings {
   readonly port: number;
@@ -8,7 +13,7 @@ export interface SampleSettings {
   readonly reportDayMs: number;
   /** Above this many waiting jobs on a queue, /health/backlog answers 503. */
   readonly backlogLimit: number;
-  /** Opens the board at /queues; null: a new one at each start, which is printed. */
+  /** Opens the dashboard and Bull Board. If it is null, `GENERATED_PASSWORD` is used and printed. */
   readonly boardPassword: string | null;
 }
 

@@ -117,14 +117,16 @@ async function main() {
   onAddress(web, (address) => {
     const outbox = process.env.SAMPLE_OUTBOX_FILE ?? 'var/outbox.log';
     process.stdout.write(
-      `Open  ${address}  (health: ${address}/health/ready and ${address}/health/backlog)\n` +
-        `Watch ${address}/reports  (a report with live progress)\n` +
-        `Try   curl -d name=Ada -d email=ada@example.com ${address}/registrations\n` +
+      `Open  ${address}\n` +
         `The worker prints a line for each job; mails go to ${outbox}. Ctrl-C ends both.\n`,
     );
     children.start(
       'The worker',
-      ['dist/worker.js', '--queue=mail,reports,imports,statistics', '--concurrency-per-queue=1'],
+      [
+        'dist/worker.js',
+        '--queue=mail,reports,imports,statistics,webhooks:6,videos:2',
+        '--concurrency-per-queue=1',
+      ],
       'inherit',
     );
   });

@@ -1,0 +1,64 @@
+import { Controller, Module, Post, Redirect } from '@nestjs/common';
+import { provideJobs, Queue, QueueSchedules } from '@kinetis/nestjs-queue';
+import { DeliverWebhook, ProcessVideo } from './demo.jobs.js';
+
+/** One tenant floods the queue, and the others still get their turns. */
+const ORDERS_BY_TENANT = { acme: 600, globex: 90, initech: 40, hooli: 20, umbrella: 5 };
+
+@Controller('demo')
+class DemoController {
+  constructor(
+    private readonly queue: Queue,
+    private readonly schedules: QueueSchedules,
+  ) {}
+
+  /** Gives every page of the dashboard something to show. */
+  @Post()
+  @Redirect('dashboard', 303)
+  async create(): Promise<void> {
+    await this.schedules.upsert('nightly-trailer', {
+      cron: '0 3 * * *',
+      job: new ProcessVideo('trailer.avi', 1),
+    });
+    await this.schedules.runNow('nightly-trailer');
+    await this.publish('interview', 'interview.srt');
+    await this.publish('keynote', 'keynote.mp4');
+    let last = 4_200;
+    for (const [group, length] of Object.entries(ORDERS_BY_TENANT)) {
+      const entries = Array.from({ length }, () => (last += 1)).map((order) => ({
+        job: new DeliverWebhook(order, 'demo-signing-key'),
+        metadata: { order: String(order) },
+      }));
+      await this.queue.pushMany(entries, { group });
+    }
+    const clips = Array.from({ length: 80 }, (_, index) => new ProcessVideo(`clip-${index}.mp4`, 4));
+    await this.queue.batch(
+      clips.map((job) => ({ job, priority: -1 })),
+      { name: 'Encode the clips' },
+    );
+    await this.queue.chain([
+      { job: new ProcessVideo('premiere.mp4', 5), delaySeconds: 3_600 },
+      new DeliverWebhook(1, 'demo-signing-key'),
+    ]);
+    // No worker watches this queue.
+    await this.queue.push(new ProcessVideo('old.mp4', 1), { queue: 'archive' });
+  }
+
+  private async publish(name: string, subtitles: string): Promise<void> {
+    const step = (seconds: number): ProcessVideo => new ProcessVideo(`${name}.mp4`, seconds);
+    await this.queue.flow(
+      {
+        download: step(1),
+        thumbnail: { job: step(2), after: ['download'] },
+        encode: { job: step(12), after: ['download'] },
+        subtitles: { job: new ProcessVideo(subtitles, 3), after: ['download'] },
+        bundle: { job: step(5), after: ['encode', 'subtitles'] },
+        publish: { job: step(1), after: ['bundle', 'thumbnail'] },
+      },
+      { name: `Publish the ${name}` },
+    );
+  }
+}
+
+@Module({ controllers: [DemoController], providers: provideJobs(DeliverWebhook, ProcessVideo) })
+export class DemoModule {}

@@ -1,0 +1,163 @@
+import { once } from 'node:events';
+import { createServer, request } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import axe from 'axe-core';
+import type { Page } from 'playwright-core';
+import { expect, onTestFinished, test } from 'vitest';
+import { waitFor } from '../support/eventually.js';
+import { chromiumPath, startChromium } from '../support/processes/chromium.js';
+import { sampleFolder, SampleProcess } from '../support/processes/sample-process.js';
+import { Pay, startDashboard } from './support.js';
+
+const OPTIONS = { tags: ['release'], timeout: 400_000 };
+
+async function openPage(url: string) {
+  const path = chromiumPath();
+  if (path === null)
+    throw new Error('Chromium is not on the PATH. Install it, or set KINETIS_TEST_CHROMIUM.');
+  const page = await (
+    await startChromium(path)
+  ).newPage({ httpCredentials: { username: 'board', password: 'test' } });
+  page.setDefaultTimeout(90_000);
+  const errors: string[] = [];
+  page.on('pageerror', (error) => errors.push(error.message));
+  page.on('console', (message) => message.type() === 'error' && errors.push(message.text()));
+  await page.goto(url);
+  return { page, errors };
+}
+
+/** Checks the page in both themes and at phone width. */
+async function audit(page: Page) {
+  await page.waitForLoadState();
+  await page.evaluate(axe.source);
+  for (const [colorScheme, width] of [
+    ['light', 375],
+    ['dark', 1_280],
+    ['light', 1_280],
+  ] as const) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize({ width, height: 800 });
+    const { violations } = await page.evaluate<axe.AxeResults>('axe.run({ preload: false })');
+    const serious = violations.filter(({ impact }) => impact === 'serious' || impact === 'critical');
+    expect
+      .soft(
+        serious.map(({ id, nodes }) => `${id}: ${nodes[0]?.html}`),
+        page.url(),
+      )
+      .toEqual([]);
+    expect
+      .soft(await page.evaluate('document.documentElement.scrollWidth'), page.url())
+      .toBeLessThanOrEqual(width);
+  }
+}
+
+test('clicks answer the questions of an engineer on call, on accessible pages', OPTIONS, async () => {
+  const env = { ...(await sampleFolder()).env, SAMPLE_BOARD_PASSWORD: 'test' };
+  const { page, errors } = await openPage(
+    await new SampleProcess(env, 'scripts/start.mjs').printed(/(http:\/\/\S+)\s/),
+  );
+  const open = (name: string) => page.getByRole('link', { name, exact: true }).first().click();
+  const row = (hasText: string | RegExp) => page.locator('tbody tr', { hasText }).first();
+  const see = async (card: string, hasText: string | RegExp) =>
+    page.locator(`[data-key="${card}"]`, { hasText }).waitFor();
+  await page.getByRole('button').click();
+  await see('Needs attention', /archive/);
+  await audit(page);
+
+  // Is a worker alive, and what is it running?
+  await open('Workers');
+  await see('Workers', /running[^]*\d+\.\d+\.\d+/);
+  await see('Running jobs', 'ProcessVideo');
+  await audit(page);
+
+  // Which tenant is flooding, is it getting worse, and can it be stopped?
+  await open('Overview');
+  await open('webhooks');
+  await see('History', /succeeded [1-9]/);
+  expect(await page.locator('[data-key="Groups"] tbody tr').first().innerText()).toContain('acme');
+  await row('acme').getByRole('button', { name: 'Pause' }).click();
+  await see('Groups', 'paused');
+  await page.locator('[data-key="Limits"] summary').press('Enter');
+  await page.getByLabel('Concurrency', { exact: true }).fill('5');
+  await page.keyboard.press('Enter');
+  await see('Limits', /Concurrency5/);
+  await audit(page);
+
+  // Where is the job of order 4711, and why is it not running?
+  await page.getByRole('searchbox').fill('4711');
+  await page.keyboard.press('Enter');
+  await see('Filter', '');
+  await audit(page);
+  await open('DeliverWebhook');
+  await see('Why it waits', /acme.*paused/);
+  await audit(page);
+
+  // Which errors are common, and what happened in the attempts of such a job?
+  await open('Failures');
+  await row('503').getByRole('link').first().click();
+  await open('DeliverWebhook');
+  await see('Attempts', /Attempt 3/);
+  await see('Log', 'Posting order');
+  await audit(page);
+  await open('Failures');
+  await audit(page);
+  await row('503').getByRole('button', { name: 'Retry' }).click();
+  await see('Retry', /[1-9]/);
+  await audit(page);
+  await page.getByRole('button', { name: 'Retry' }).click();
+  await page.getByRole('status').waitFor();
+
+  // Did the schedule run, and where is the flow stuck?
+  await open('Schedules');
+  await row('nightly-trailer')
+    .getByRole('link', { name: /^failed/ })
+    .waitFor();
+  await audit(page);
+  await open('Batches');
+  await audit(page);
+  await open('Publish the interview');
+  await see('Graph', /subtitles\s*✕ failed/);
+  await row(/^bundle.*subtitles/).waitFor();
+  await audit(page);
+  expect(errors).toEqual([]);
+});
+
+test(
+  'behind a proxy that rewrites the path, updates keep scrolling, typing and selection',
+  OPTIONS,
+  async () => {
+    const { origin, queue } = await startDashboard();
+    const proxy = createServer((incoming, outgoing) => {
+      const { url = '', method, headers } = incoming;
+      if (!url.startsWith('/ops/jobs')) return void outgoing.writeHead(404).end();
+      const forwarded = request(
+        origin + url.replace('/ops/jobs', '/api/queues'),
+        { method, headers },
+        (response) => response.pipe(outgoing.writeHead(response.statusCode!, response.headers)),
+      );
+      incoming.pipe(forwarded).on('error', () => outgoing.destroy());
+    });
+    await once(proxy.listen(0, '127.0.0.1'), 'listening');
+    onTestFinished(() => proxy.close().closeAllConnections());
+    const { page, errors } = await openPage(
+      `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/ops/jobs`,
+    );
+    await page.getByRole('link', { name: 'pay' }).click();
+    await page.getByRole('button', { name: 'Pause', exact: true }).click();
+    await page.getByRole('status').waitFor();
+    await page.getByLabel('Job name').fill('half');
+    const scrolled = await page.evaluate('scrollY');
+    expect(scrolled).toBeGreaterThan(0);
+    await queue.push(new Pay('first-note'));
+    await page.getByText('first-note').waitFor();
+    await page.keyboard.type('-typed');
+    expect([await page.getByLabel('Job name').inputValue(), await page.evaluate('scrollY')]).toEqual([
+      'half-typed',
+      scrolled,
+    ]);
+    await page.getByText('first-note').selectText();
+    await waitFor('the updates to pause', async () => (await page.locator('#live').innerText()) === 'Paused');
+    expect(await page.evaluate('String(getSelection())')).toContain('first-note');
+    expect(errors).toEqual([]);
+  },
+);

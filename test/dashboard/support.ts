@@ -1,0 +1,79 @@
+import { Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { FastifyAdapter } from '@nestjs/platform-fastify';
+import { onTestFinished } from 'vitest';
+import { QueueDashboardModule } from '../../lib/dashboard.js';
+import {
+  type BackendFactory,
+  Handle,
+  Job,
+  JobDelivery,
+  KinetisQueueModule,
+  memory,
+  provideJobs,
+  Queue,
+  QueueAdmin,
+  QueueWorkers,
+  Sensitive,
+} from '../../lib/index.js';
+
+export const MARKUP = `"'><x-injected a=&b>`;
+
+@Job({ name: `Pay${MARKUP}`, queue: 'pay' })
+export class Pay {
+  constructor(
+    readonly note: string,
+    @Sensitive() readonly token: string = 'hunter2',
+  ) {}
+
+  @Handle()
+  handle(delivery: JobDelivery) {
+    delivery.log(`${this.note} ${this.token}`);
+    throw new Error(`${this.note} ${this.token}`);
+  }
+}
+
+type Params = Record<string, string>;
+
+/** Starts an application with a global prefix and the dashboard. */
+export async function startDashboard(
+  options: Parameters<typeof QueueDashboardModule.register>[0] = { allowAnonymous: true },
+  { platform = 'express', connections = {} as Record<string, BackendFactory> } = {},
+) {
+  @Module({
+    imports: [
+      KinetisQueueModule.forRoot({
+        connections: { default: memory({ stateStore: true, monitoring: true, track: true }), ...connections },
+      }),
+      QueueDashboardModule.register(options),
+    ],
+    providers: provideJobs(Pay),
+  })
+  class AppModule {}
+  const logged: unknown[] = [];
+  const log = (message: unknown, context: unknown) => context === 'QueueDashboard' && logged.push(message);
+  const settings = {
+    logger: { log, warn: log, error: log },
+    abortOnError: false,
+    forceCloseConnections: true,
+  };
+  const app = await (platform === 'fastify'
+    ? NestFactory.create(AppModule, new FastifyAdapter(), settings)
+    : NestFactory.create(AppModule, settings));
+  onTestFinished(() => app.close());
+  await app.setGlobalPrefix('api').listen(0, '127.0.0.1');
+  const origin = await app.getUrl();
+  const url = `${origin}/api/queues`;
+  const get = async (params: Params | string, init: RequestInit = {}) => {
+    const response = await fetch(`${url}?${new URLSearchParams(params)}`, { redirect: 'manual', ...init });
+    return {
+      status: response.status,
+      text: await response.text(),
+      location: response.headers.get('location'),
+    };
+  };
+  const post = (form: Params, headers: Params = { origin }) =>
+    get({}, { method: 'POST', headers, body: new URLSearchParams(form) });
+  const [queue, admin] = [app.get(Queue), await app.resolve(QueueAdmin)];
+  return { origin, url, get, post, queue, admin, logged, workers: app.get(QueueWorkers) };
+}
