@@ -6,9 +6,8 @@ await ensureLibrary();
 for (const name of Object.keys(process.env))
   if (/^(QUEUE_|DB_|DATABASE_URL$)/.test(name)) delete process.env[name];
 Object.assign(process.env, {
-  QUEUE_CONNECTION: 'sql',
+  QUEUE_CONNECTION: 'sqlite',
   QUEUE_STATE_STORE: 'true',
-  DB_CONNECTION: 'sqlite',
   DB_DATABASE: process.env.SAMPLE_DATABASE_FILE ?? 'var/sample.sqlite',
 });
 await import('../dist/lib/cli/bin.js');

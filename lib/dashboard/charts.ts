@@ -18,7 +18,16 @@ function pathOf(values: readonly (number | null)[], max: number): string {
   return steps.join('');
 }
 
-export function sparkline({ points, total }: QueueMetrics): Html {
+/** Workers have not reported most of the current minute, which would look like a drop. It is drawn only if it is all there is. */
+function reported(metrics: QueueMetrics): QueueMetrics {
+  const points = metrics.points.slice(0, -1);
+  return metrics.stepSeconds === 60 && points.some(({ runMs }) => runMs !== null)
+    ? { ...metrics, points }
+    : metrics;
+}
+
+export function sparkline(metrics: QueueMetrics): Html {
+  const { points, total } = reported(metrics);
   const values = points.map(({ succeeded, failed }) => succeeded + failed);
   const path = pathOf(values, Math.max(1, ...values));
   const label = `${formatJobs(total.succeeded)} succeeded and ${formatCount(total.failed)} failed in the last hour`;
@@ -28,11 +37,12 @@ export function sparkline({ points, total }: QueueMetrics): Html {
 
 export function chart(
   title: string,
-  { points, total }: QueueMetrics,
+  metrics: QueueMetrics,
   series: Series,
   format: (value: number | null) => string,
   tone = '',
 ): Html {
+  const { points, total } = reported(metrics);
   const lines = Object.values(series).map((valueOf) => points.map((point) => valueOf(point) ?? null));
   const highest = Math.max(2, ...lines.flat().map(Number));
   const unit = 2 * 10 ** Math.floor(Math.log10(highest / 2));

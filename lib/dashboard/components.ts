@@ -11,7 +11,7 @@ const TONES = [
   ['good', '✓', ['succeeded', 'active', 'ok']],
   ['bad', '✕', ['failed', 'problem', 'silent', 'unavailable']],
   ['busy', '▸', ['running']],
-  ['warn', '!', ['warning', 'paused', 'stopping', 'blocked', 'held']],
+  ['warn', '▲', ['warning', 'paused', 'stopping', 'blocked', 'held']],
   ['idle', '–', ['cancelled']],
 ] as const;
 

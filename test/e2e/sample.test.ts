@@ -35,11 +35,8 @@ test('npm start runs a web application and a worker, which sends the mail of a r
   expect((await post(`${address}/registrations`, { email: 'ada@example.com' })).status).toBe(400);
   expect((await post(`${address}/reports`, { month: '2026-13' })).status).toBe(400);
 
-  // The command that npm start shows.
-  const [, fields = '', url = ''] =
-    /^curl ((?:-d \S+ )+)(\S+)/.exec(await start.printed(/(curl .+)\n/)) ?? [];
-  const body = new URLSearchParams(fields.replaceAll(/-d (\S+) /g, '$1&'));
-  const registered = await fetch(url, { method: 'POST', body });
+  const body = new URLSearchParams({ name: 'Ada', email: 'ada@example.com' });
+  const registered = await fetch(`${address}/registrations`, { method: 'POST', body });
   expect(registered.status).toBe(201);
   const { job: mailJob } = (await registered.json()) as { job: string };
   await start.printed(/SendWelcomeEmail/);

@@ -128,6 +128,6 @@ function nodeTable(site: Site, nodes: readonly BatchNode[]): Content {
     ],
     ['Job', ({ id, queue, job }) => (id ? jobLink(site, { id, queue, name: job }) : UNKNOWN)],
     ['State', ({ state }) => badge(state)],
-    ['Waits for', ({ waitsFor }) => truncateText(waitsFor.join(', '), 300) || UNKNOWN],
+    ['Waits for', ({ waitsFor }) => truncateText(waitsFor.join(', '), 300)],
   ]);
 }
