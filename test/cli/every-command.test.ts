@@ -109,6 +109,7 @@ test.each([...STORES, ...BROKERS])(
     await failed('flush --older-than=1h --force', 0, { flushed: 0 });
     await failed('flush --force', 0, { flushed: 1 });
 
+    await run('demand --queue=imports', 0, { total: 1 });
     await run('clear --queue=imports', 1);
     const none = { cleared: [{ queue: 'imports', removed: 0 }] };
     await runUnless(isSqs, 'clear --queue=imports --state=delayed --force', 0, none);
@@ -129,7 +130,8 @@ test.each([...STORES, ...BROKERS])(
     // These need a state store. jobs-and-schedules.test.ts and batches.test.ts run them with one.
     for (const action of ['show', 'cancel', 'reschedule --delay=0'])
       await run(`job ${action} --id=${SECOND}`, 64);
-    for (const action of ['pause', 'resume', 'run', 'remove']) await run(`schedules ${action} --name=a`, 64);
+    for (const action of ['show', 'pause', 'resume', 'run', 'remove'])
+      await run(`schedules ${action} --name=a`, 64);
     await run('schedules list', 64);
     await run('history clear --queue=mail', 64);
     for (const action of ['show --id=a', 'cancel --id=a', 'retry --id=a', 'remove --id=a', 'list'])
