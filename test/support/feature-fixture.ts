@@ -25,8 +25,9 @@ export function wrap<T extends object>(target: T, members: object, intercept?: I
       if (Object.hasOwn(members, name)) return Reflect.get(members, name);
       const value: unknown = Reflect.get(target, name, target);
       if (typeof value !== 'function') return value;
-      // `checkJobs()` is synchronous, and contacts no server.
-      if (intercept === undefined || name === 'checkJobs') return value.bind(target);
+      // These methods are synchronous, and contact no server.
+      if (intercept === undefined || name === 'checkJobs' || name === 'limitControls')
+        return value.bind(target);
       return (...args: unknown[]) => intercept(prefix + String(name), () => value.apply(target, args), args);
     },
   });

@@ -214,6 +214,12 @@ describeOnEachServer('the grants of docs/sql.md', (driver) => {
       { operation: 'release', receipt: await nextOf(worker), changes: {}, delaySeconds: 100 },
     ]);
     await worker.pauseFor('mail', 'b', 1);
+    const controls = (await backendOf('operator')).limitControls();
+    for (const override of [{ concurrency: 1 }, { rate: null }, null])
+      await controls.override('mail', override);
+    for (const action of ['pauseGroup', 'clearGroup', 'resumeGroup'] as const)
+      await controls[action]('mail', 'c');
+    expect(await monitor.limitControls().groupStatus('mail', 'a')).toMatchObject({ waiting: 4 });
     for (const backend of [monitor, await backendOf('reader')]) {
       expect(await backend.count('mail')).toMatchObject({ ready: 2, delayed: 2 });
       expect((await backend.limitStatus('mail', 5)).largestGroups).toMatchObject([

@@ -74,6 +74,9 @@ function jobOperations(queue: Queue, admin: QueueAdmin) {
     pause: (name: string) => admin.pause(name),
     resume: (name: string) => admin.resume(name),
     limits: (name: string) => admin.limits(name),
+    /** Calls a method of `QueueAdmin` that the releases do not have. */
+    admin: (method: string, ...args: unknown[]): Promise<unknown> =>
+      Reflect.get(admin, method).apply(admin, args),
   };
 }
 

@@ -17,6 +17,7 @@ const LIMITS = {
   rated: { rate: { max: 1, perSeconds: 3_600 } },
   paused: {},
   resting: {},
+  overridden: {},
 };
 const GROUP_LIMITS = {
   ordered: { perGroup: { concurrency: 1, ordered: true } },

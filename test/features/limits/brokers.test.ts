@@ -46,6 +46,33 @@ describeOnEachSite(
       expect(most).toBe(3);
     });
 
+    it('follow an override from a process that does not list the queue, also after a deploy', async () => {
+      const { admin, queue: producer } = new FeatureFixture(servers);
+      await expect(admin.setLimits(queue, { rate: null })).rejects.toMatchObject({
+        code: 'QUEUE_NOT_ADMINISTRABLE',
+      });
+      await producer.pushMany(
+        [...'abc'].map((label) => new LabelledJob(label)),
+        { queue },
+      );
+      const first = process({ rate: { max: 1, perSeconds: 86_400 } });
+      first.start({ queues: [queue] });
+      await eventually('the first job', () => first.begun.length === 1);
+      await admin.setLimits(queue, { rate: { max: 100, perSeconds: 1 } });
+      await eventually('the other jobs', () => first.logged('job.succeeded').length === 3);
+      await first.stop();
+      const second = process({ concurrency: 2 });
+      await producer.push(new LabelledJob('d'), { queue });
+      second.start({ queues: [queue] });
+      await eventually('the next job', () => second.begun.length === 1);
+      expect(await admin.limits(queue)).toMatchObject({
+        limits: { concurrency: 2, rate: { max: 100 } },
+        configured: { concurrency: 2 },
+      });
+      await admin.resetLimits(queue);
+      expect((await admin.limits(queue)).limits).toEqual({ concurrency: 2 });
+    });
+
     it('start no job before the rate allows it, and spend no attempt', async () => {
       const starts: number[] = [];
       const attempts = new Set<number>();
