@@ -212,7 +212,8 @@ export class SqlGroups {
       const limits = stored.limits ?? own.limits;
       return (await Round.begin(table, { limits, isFirst: false, refunds: new Map() })).tidy();
     };
-    while (await this.#locked(queue, batch));
+    // Clearing one group does not work off the arrivals of all others.
+    while ((await this.#locked(queue, batch)) && name === null);
     return cleared;
   }
 
