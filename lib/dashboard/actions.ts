@@ -1,24 +1,15 @@
 // Everything that the dashboard can change. The handler checks the origin and the permission before it runs any of it.
-import { type BulkOptions, type BulkResult, ClearableQueue } from '../api/index.js';
+import { ClearableQueue } from '../api/index.js';
 import type { LimitsOverride } from '../contract/index.js';
 import { formatJobs } from '../internal/format.js';
-import { hidden } from './components.js';
+import { isNamedLikeOutbox, outboxOf } from '../features/outbox/index.js';
+import { within } from '../internal/deadline.js';
+import { onFailures } from './bulk.js';
+import { FINAL, hidden } from './components.js';
 import { type Content, href, type Html, markup, type Params } from './html.js';
 import type { DashboardAction } from './options.js';
 import type { Site } from './site.js';
-import { Rejection, type Visit } from './visit.js';
-
-/** A change whose target has been looked up. */
-export interface Change {
-  /** The queues that it really affects, whatever the URL says. Null stands for the whole connection. */
-  readonly queues: readonly (string | null)[];
-  /** Returns the question of an action that `asks`, with the number of jobs. */
-  question?(): Promise<string>;
-  /** Counts the jobs that are left, for a change that cannot report its own progress. */
-  remaining?(): Promise<number>;
-  /** Returns a sentence about what happened. */
-  run(options: BulkOptions): Promise<string>;
-}
+import { type Change, Rejection, type Visit } from './visit.js';
 
 export interface Action {
   readonly label: string;
@@ -26,8 +17,6 @@ export interface Action {
   readonly asks?: true;
   prepare(visit: Visit): Promise<Change>;
 }
-
-const FINAL = 'This cannot be undone.';
 
 async function outcome(changing: Promise<unknown>, message: string): Promise<string> {
   const result = await changing;
@@ -54,6 +43,10 @@ function onJob(
     if (job === null) throw new Rejection(404, 'This job no longer exists.');
     return {
       queues: [job.queue],
+      caveat:
+        verb === 'Cancel' && job.batchId
+          ? 'Its batch or flow will fail, and jobs that depend on it may be skipped.'
+          : null,
       question: async () =>
         `${verb} 1 job${job.chain.length > 0 ? ` and the ${formatJobs(job.chain.length, 'later')} of its chain` : ''}? ${FINAL}`,
       run: () => outcome(change(visit, job.id, { queue: job.queue }), message),
@@ -80,37 +73,6 @@ function onSchedule(method: 'pause' | 'resume' | 'runNow', message: string): Act
   };
 }
 
-function onFailures(method: 'retryMatching' | 'forgetMatching'): Action['prepare'] {
-  return async ({ site, filter, params }) => {
-    const queues = params['queue']?.split(',') ?? [];
-    if (queues.length === 0) throw new Rejection(400, 'The field "queue" is required.');
-    const isRetry = method === 'retryMatching';
-    const apply = async (options: BulkOptions) => {
-      const results: BulkResult[] = [];
-      for (const queue of queues)
-        results.push(await site.admin.failed[method]({ ...filter, queue }, options));
-      const sum = (key: 'matched' | 'changed' | 'duplicates'): number =>
-        results.reduce((total, each) => total + each[key], 0);
-      return { sum, isComplete: results.every((each) => each.isComplete) };
-    };
-    return {
-      queues,
-      async question() {
-        const jobs = `${formatJobs((await apply({ dryRun: true })).sum('matched'), 'failed')} of ${queues.join(', ')}`;
-        return isRetry ? `Retry ${jobs}?` : `Delete ${jobs}? ${FINAL}`;
-      },
-      async run(options) {
-        const { sum, isComplete } = await apply(options);
-        const skipped =
-          sum('duplicates') > 0
-            ? ` Skipped ${formatJobs(sum('duplicates'))} whose unique key is in use.`
-            : '';
-        return `${isRetry ? 'Retried' : 'Deleted'} ${formatJobs(sum('changed'))}.${skipped}${isComplete ? '' : ' More may match, so do it again.'}`;
-      },
-    };
-  };
-}
-
 async function clear(visit: Visit): Promise<Change> {
   const {
     site,
@@ -119,6 +81,9 @@ async function clear(visit: Visit): Promise<Change> {
   const queue = visit.required('queue');
   return {
     queues: [queue],
+    caveat: isNamedLikeOutbox(queue)
+      ? 'An outbox holds committed jobs of all queues. They would never reach the broker.'
+      : outboxOf(site.connection) && 'Jobs that are still in the outbox are kept.',
     remaining: async () => (group ? (await site.admin.group(queue, group)).waiting : site.queue.size(queue)),
     async question() {
       const status = group ? await site.admin.group(queue, group) : null;
@@ -289,7 +254,7 @@ export async function prepareChange(
   if (visit.settings.readOnly) throw new Rejection(403, 'This dashboard is read-only.');
   const action = new Map<string, Action>(Object.entries(ACTIONS)).get(visit.required('do'));
   if (action === undefined) throw new Rejection(404, 'There is no such action.');
-  const change = await action.prepare(visit);
+  const change = await within(visit.settings.timeoutMs, action.prepare(visit));
   for (const queue of change.queues) await visit.assertMay(action.permission, visit.site, queue);
   return { action, change };
 }

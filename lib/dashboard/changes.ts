@@ -1,16 +1,19 @@
-import { endsWithin } from '../internal/deadline.js';
+import { endsWithin, within } from '../internal/deadline.js';
 import { printable } from '../internal/describe.js';
+import { formatJobs } from '../internal/format.js';
 import { randomText } from '../internal/random.js';
-import { type Change, isDestructive, prepareChange } from './actions.js';
-import { badge, card, empty, link, progress } from './components.js';
+import { isDestructive, prepareChange } from './actions.js';
+import { badge, card, empty, link, notes, progress } from './components.js';
 import { href, markup, type Params } from './html.js';
 import type { Site } from './site.js';
-import { type DashboardLogger, type Page, Rejection, type Visit } from './visit.js';
+import { type Change, type DashboardLogger, type Page, Rejection, type Visit } from './visit.js';
 
 /** A change that takes longer continues in the background, and gets a page with its progress. */
 const QUICK_MS = 1_500;
 const STOP_WAIT_MS = 5_000;
 const MAX_TASKS = 200;
+/** A busy queue could never be cleared if it had to stay as the question found it. */
+const ALLOWED_GROWTH = 1.1;
 
 /** Filters are left out of the log, because they may hold payload values. */
 const LOGGED = [
@@ -39,15 +42,25 @@ export function backOf({ params }: Visit): Params {
   return Object.fromEntries(new URLSearchParams(params['back']));
 }
 
+async function remainingOf({ settings }: Visit, change: Change): Promise<number | undefined> {
+  return change.remaining && within(settings.timeoutMs, change.remaining());
+}
+
 export async function confirmPage(visit: Visit): Promise<Page> {
   const { action, change } = await prepareChange(visit);
   if (!action.asks) throw new Rejection(404, 'There is no such page.');
   visit.isLive = false;
-  const body = markup`<p class="question">${await change.question?.()}</p>
-    <form class="fields" method="post" action="${href(visit.params)}">
+  const form = { ...visit.params, asked: (await remainingOf(visit, change))?.toString() };
+  const question = await change.question?.((params) => Object.assign(form, params));
+  const body = markup`<p class="question">${question}</p>${change.caveat && notes([change.caveat])}
+    <form class="fields" method="post" action="${href(form)}">
       <button class="primary ${isDestructive(action) && 'danger'}">${action.label}</button>
       <a class="button" href="${href(backOf(visit))}">Go back</a></form>`;
-  return { title: 'Are you sure?', body: card(action.label, body) };
+  return {
+    title: 'Are you sure?',
+    lead: visit.sites.length > 1 && `This changes the connection ${visit.site.name}.`,
+    body: card(action.label, body),
+  };
 }
 
 /** Runs and logs the changes of one process. */
@@ -61,7 +74,12 @@ export class Changes {
   async start(visit: Visit, address: string | undefined): Promise<Params> {
     const { site, params, settings } = visit;
     const { change } = await prepareChange(visit);
-    const task: Task = { site, change, done: 0, total: (await change.remaining?.()) ?? 0 };
+    const task: Task = { site, change, done: 0, total: (await remainingOf(visit, change)) ?? 0 };
+    if (task.total > Number(params['asked']) * ALLOWED_GROWTH)
+      throw new Rejection(
+        409,
+        `Nothing was changed, because this now affects ${formatJobs(task.total)}, more than you confirmed. Go back and try again.`,
+      );
     const id = randomText(12, 'base64url');
     const fields = Object.fromEntries(LOGGED.map((name) => [name, params[name]]));
     const entry = {
@@ -126,7 +144,7 @@ export class Changes {
     const done = change.remaining
       ? Math.max(0, total - (await site.cached(['task', id], change.remaining)))
       : task.done;
-    const bar = total === 0 ? 'Finding the jobs…' : progress('Jobs', done, total);
+    const bar = total === 0 ? 'Waiting for the server…' : progress('Jobs', done, total);
     return {
       title: 'Progress',
       lead: 'The change continues if you leave this page.',

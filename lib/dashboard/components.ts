@@ -4,6 +4,8 @@ import { type Content, href, type Html, markup, type Params } from './html.js';
 import type { Site } from './site.js';
 import type { Visit } from './visit.js';
 
+export const FINAL = 'This cannot be undone.';
+
 const MAX_VALUE_LENGTH = 2_000;
 
 /** Each state has a symbol and its name, so that colour is never the only sign. */
@@ -145,7 +147,12 @@ export function facts(entries: Readonly<Record<string, Content>>, style: 'facts'
 /** Links that set one parameter of the current page. */
 export function tabs(visit: Visit, name: string, values: readonly string[], current: string): Html {
   const links = values.map((value) => {
-    const url = href({ ...visit.params, cursor: undefined, [name]: value });
+    const url = href({
+      ...visit.params,
+      cursor: undefined,
+      ...(name === 'state' && { signature: undefined }),
+      [name]: value,
+    });
     return markup`<a href="${url}" aria-current="${String(value === current)}" data-keeps-scroll>${value}</a>`;
   });
   return markup`<nav class="tabs" aria-label="${name}">${links}</nav>`;

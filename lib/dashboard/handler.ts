@@ -95,7 +95,10 @@ export class Dashboard {
     try {
       if (method === 'POST') {
         if (!isSameOrigin(headers))
-          throw new Rejection(403, 'A change must come from a page of this dashboard.');
+          throw new Rejection(
+            403,
+            'A change must come from a page of this dashboard. If it did, let your proxy pass on the Host header.',
+          );
         const next = await this.#changes.start(
           visitOf({ ...(await formOf(message, body)), ...params }),
           message.socket.remoteAddress,

@@ -1,7 +1,7 @@
 import { type Queue, QueueAdmin, type QueueFinding } from '../api/index.js';
 import type { QueueCounts } from '../contract/index.js';
 import type { QueueMetrics, WorkerInfo } from '../features/monitoring/index.js';
-import { endsWithin, within } from '../internal/deadline.js';
+import { DeadlineExceeded, endsWithin } from '../internal/deadline.js';
 import type { QueueConnection } from '../queue/index.js';
 
 const FRESH_MS = 2_000;
@@ -48,8 +48,7 @@ export class Site {
   async cached<Value>(
     key: unknown,
     load: () => Promise<Value>,
-    freshMs = FRESH_MS,
-    timeoutMs = this.timeoutMs,
+    { freshMs = FRESH_MS, timeoutMs = this.timeoutMs, allowsStale = true } = {},
   ): Promise<Value> {
     const name = JSON.stringify(key);
     const entry = this.#entries.get(name) ?? {};
@@ -61,8 +60,8 @@ export class Site {
     }
     this.#entries.set(name, entry);
     if (now >= (entry.settled?.freshUntil ?? 0)) {
-      entry.loading ??= refresh(entry, within(timeoutMs, Promise.resolve().then(load)), freshMs);
-      await (entry.settled && now - entry.settled.at < MAX_AGE_MS
+      entry.loading ??= refresh(entry, Promise.resolve().then(load), freshMs, timeoutMs);
+      await (allowsStale && entry.settled && now - entry.settled.at < MAX_AGE_MS
         ? endsWithin(PATIENCE_MS, entry.loading)
         : entry.loading);
     }
@@ -76,10 +75,6 @@ export class Site {
 
   names(): Promise<string[]> {
     return this.cached('names', () => this.admin.queues());
-  }
-
-  counts(queue: string): Promise<QueueCounts> {
-    return this.cached(['counts', queue], () => this.queue.counts(queue));
   }
 
   /** It leaves most of a connection pool to the application. */
@@ -96,11 +91,9 @@ export class Site {
   }
 
   metrics(queue: string, sinceSeconds = 3_600): Promise<QueueMetrics> {
-    return this.cached(
-      ['metrics', queue, sinceSeconds],
-      () => this.admin.metrics(queue, { sinceSeconds }),
-      SLOW_FRESH_MS,
-    );
+    return this.cached(['metrics', queue, sinceSeconds], () => this.admin.metrics(queue, { sinceSeconds }), {
+      freshMs: SLOW_FRESH_MS,
+    });
   }
 
   workers(): Promise<WorkerInfo[]> {
@@ -115,16 +108,38 @@ export class Site {
         .map(({ queue }) => queue);
       return this.admin.diagnose({ queues, observeSeconds: 1 });
     };
-    const findings = this.cached('findings', diagnose, FRESH_MS, MAX_AGE_MS);
+    const findings = this.cached('findings', diagnose, { timeoutMs: MAX_AGE_MS });
     return (await endsWithin(2 * PATIENCE_MS, findings)) ? findings : null;
   }
 }
 
-async function refresh(entry: Entry, result: Promise<unknown>, freshMs: number): Promise<void> {
+/** A read that is overdue still occupies the server, so its result is awaited instead of adding another read. */
+async function refresh(
+  entry: Entry,
+  result: Promise<unknown>,
+  freshMs: number,
+  timeoutMs: number,
+): Promise<void> {
   const start = performance.now();
-  const [{ status }] = await Promise.allSettled([result]);
-  const at = performance.now();
-  const restMs = Math.min(Math.max(freshMs, (at - start) * REST_FACTOR), MAX_AGE_MS / 2);
-  entry.settled = { result, at, freshUntil: at + (status === 'fulfilled' ? restMs : FRESH_MS) };
+  const settling = Promise.allSettled([result]).then(([{ status }]) => {
+    const at = performance.now();
+    const restMs = Math.min(Math.max(freshMs, (at - start) * REST_FACTOR), MAX_AGE_MS / 2);
+    return { result, at, freshUntil: at + (status === 'fulfilled' ? restMs : FRESH_MS) };
+  });
+  if (await endsWithin(timeoutMs, settling)) entry.settled = await settling;
+  else {
+    const at = performance.now();
+    const overdue = {
+      result: Promise.reject(new DeadlineExceeded(timeoutMs)),
+      at,
+      freshUntil: at + MAX_AGE_MS / 2,
+    };
+    overdue.result.catch(() => undefined);
+    entry.settled = overdue;
+    void settling.then((late) => {
+      if (entry.settled === overdue)
+        entry.settled = { ...late, freshUntil: Math.min(late.freshUntil, late.at + SLOW_FRESH_MS) };
+    });
+  }
   entry.loading = undefined;
 }

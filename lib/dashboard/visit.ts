@@ -1,4 +1,4 @@
-import type { JobFilter } from '../api/index.js';
+import type { BulkOptions, JobFilter } from '../api/index.js';
 import {
   InvalidQueueArgumentException,
   QueueConfigurationException,
@@ -21,6 +21,20 @@ export interface Page {
   readonly lead?: Content;
   readonly actions?: Content;
   readonly body: Content;
+}
+
+/** A change whose target has been looked up. */
+export interface Change {
+  /** The queues that it really affects, whatever the URL says. Null stands for the whole connection. */
+  readonly queues: readonly (string | null)[];
+  /** Returns the question of an action that `asks`, with the number of jobs. `remember` adds fields to its form. */
+  question?(remember: (params: Params) => void): Promise<string>;
+  /** It is shown under the question. */
+  readonly caveat?: string | null;
+  /** Counts the jobs that are left, for a change that cannot report its own progress. */
+  remaining?(): Promise<number>;
+  /** Returns a sentence about what happened. */
+  run(options: BulkOptions): Promise<string>;
 }
 
 /** A request that cannot be served. Its message is shown. */
@@ -82,6 +96,11 @@ export class Visit {
       ...(key !== undefined && { metadata: { [key]: value } }),
       showArgs: this.settings.showArgs,
     };
+  }
+
+  /** A page that does not update itself would keep an outdated value, so it waits for the new one. */
+  read<Value>(site: Site, key: unknown, load: () => Promise<Value>): Promise<Value> {
+    return site.cached(key, load, { allowsStale: this.isLive });
   }
 
   required(name: string): string {

@@ -20,6 +20,8 @@ const CHANGES_AT_ONCE = 10;
 export interface FailedJobsSelection extends JobFilter {
   /** Defaults to all queues. It is required on RabbitMQ. */
   readonly queue?: string | undefined;
+  /** Leaves out later failures. Pass a `lastFailedAt` of the summary to change only the jobs that it counted. */
+  readonly failedUntil?: Date | undefined;
 }
 
 /** The failed jobs of one queue that have the same name and nearly the same error. */
@@ -68,6 +70,7 @@ export interface BulkResult {
 export const SELECTION = strictOptions({
   ...JOB_FILTER,
   queue: v.optional(NAME),
+  failedUntil: v.optional(must('a valid Date', v.date())),
 } satisfies EntriesOf<FailedJobsSelection>);
 
 export const BULK_OPTIONS = strictOptions({
@@ -143,6 +146,7 @@ export class FailedSelection {
     let scanned = 0;
     for await (const { jobs, next } of pagesOf(failedSource(this.backend, this.filter.queue))) {
       for (const stored of jobs) {
+        if (this.filter.failedUntil && stored.failedAt > this.filter.failedUntil) continue;
         const job = summarizer.ofStored(stored);
         if (matches(job, this.filter)) visit(job, stored.failedAt);
       }

@@ -41,7 +41,9 @@ async function errors(visit: Visit, site: Site): Promise<Content> {
   const parts: FailureSummary[] = [];
   for (const queue of queues)
     parts.push(
-      await site.cached(['failures', queue, filter], () => site.admin.failed.summary({ ...filter, queue })),
+      await visit.read(site, ['failures', queue, filter], () =>
+        site.admin.failed.summary({ ...filter, queue }),
+      ),
     );
   const groups = (
     await visit.visible(

@@ -28,7 +28,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
   const { site, params, settings } = visit;
   const query = { id: visit.required('id'), queue: params['queue'], showArgs: settings.showArgs };
   visit.isLive = !site.scansFailedJobs;
-  const { job, values, unknowns } = await site.cached(['job', query], async () => {
+  const { job, values, unknowns } = await visit.read(site, ['job', query], async () => {
     const found = await site.admin.explain(query);
     // The cache must not keep megabytes of arguments.
     return {
@@ -104,12 +104,12 @@ export async function jobPage(visit: Visit): Promise<Page> {
   };
 }
 
-function valuesOf({ name, args, metadata, result, progress: reported }: ExplainedJob): Content {
+function valuesOf({ name, args, metadata, result, finishedAt, progress: reported }: ExplainedJob): Content {
   const json = (value: unknown): Content => pre(JSON.stringify(bounded(value), null, 2));
   const whyHidden =
     name === null
       ? 'The stored job cannot be decoded. It is hidden, because it may contain secrets.'
-      : 'A finished job keeps its arguments only with `track: { args: true }`. Those of a class that this process lacks may be sensitive, so they need `showArgs` or `--show-args`.';
+      : `${finishedAt ? 'A finished job keeps its arguments only with `track: { args: true }`.' : 'Arguments cannot be read while a job is in RabbitMQ or SQS, or not yet in its queue.'} Those of a class that this process lacks may be sensitive, so they need \`showArgs\` or \`--show-args\`.`;
   const isPercent = typeof reported === 'number' && reported >= 0 && reported <= 100;
   return [
     card('Arguments', args === null ? empty(whyHidden) : json(args)),

@@ -34,6 +34,7 @@ export function overviewPage(visit: Visit): Page {
       attempt(visit, () => attention(visit)),
     ),
     siteCards(visit, 'Queues', (site) => queues(visit, site)),
+    visit.selectedSites.map((site) => outboxCard(visit, site)),
   ];
   return { title: 'Overview', body };
 }
@@ -125,13 +126,42 @@ async function failingSchedules(visit: Visit, site: Site): Promise<Concern[]> {
   });
 }
 
-async function stuckOutbox(visit: Visit, site: Site): Promise<Concern[]> {
+async function readOutbox(visit: Visit, site: Site) {
   const outbox = outboxOf(site.connection);
-  if (outbox === null || !(await visit.may('view', site, null))) return [];
-  const { ready, failed, oldestReadySeconds } = await site.cached('outbox', () => outbox.counts());
+  if (outbox === null || !(await visit.may('view', site, null))) return null;
+  const home = visit.sites.find(({ name }) => name === outbox.name);
+  const isShown = home && (await visit.may('view', home, outbox.queue));
+  const text = `outbox of ${site.name}`;
+  return {
+    ...(await site.cached('outbox', () => outbox.counts())),
+    link: (state: string): Content => (isShown ? queueLink(home, outbox.queue, text, { state }) : text),
+  };
+}
+
+/** No queue counts these jobs, and their number matters most while the broker is down. */
+function outboxCard(visit: Visit, site: Site): Content {
+  const describe = async (): Promise<Content> => {
+    const outbox = await readOutbox(visit, site);
+    return (
+      outbox &&
+      markup`<p class="note">The ${outbox.link('all')} has ${formatJobs(outbox.ready)} to relay now, and ${formatCount(outbox.delayed)} for later.</p>`
+    );
+  };
+  return (
+    outboxOf(site.connection) &&
+    visit
+      .may('view', site, null)
+      .then((may) => may && card(`Outbox of ${site.name}`, attempt(visit, describe)))
+  );
+}
+
+async function stuckOutbox(visit: Visit, site: Site): Promise<Concern[]> {
+  const outbox = await readOutbox(visit, site);
+  if (outbox === null) return [];
+  const { ready, failed, oldestReadySeconds } = outbox;
   const concern = (state: string, text: string): Concern => ({
     level: 'problem',
-    text: markup`The ${link({ page: 'queue', connection: outbox.name, queue: outbox.queue, state }, `outbox of ${site.name}`)} ${text}`,
+    text: markup`The ${outbox.link(state)} ${text}`,
   });
   const stuck = `has ${formatJobs(ready)} waiting, the oldest for ${formatAge(oldestReadySeconds)}. Check its workers and its server.`;
   return [

@@ -33,7 +33,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
   visit.isLive = !(site.scansFailedJobs && states.includes('failed'));
   const [range = 'hour', seconds] = Object.entries(RANGES).find(([name]) => name === params['range']) ?? [];
   const status = () =>
-    site.cached(['limits', queue], () => site.admin.limits(queue, { groups: LARGEST_GROUPS }));
+    visit.read(site, ['limits', queue], () => site.admin.limits(queue, { groups: LARGEST_GROUPS }));
   const history = card(
     'History',
     attempt(visit, () => charts(site, queue, seconds)),
@@ -51,7 +51,11 @@ export async function queuePage(visit: Visit): Promise<Page> {
       )
     }</div>`;
   const list = attempt(visit, () => jobList(visit, site, { queues: [queue], states }));
-  const { ready, reserved, delayed, failed, oldestReadySeconds, paused } = await site.counts(queue);
+  const { ready, reserved, delayed, failed, oldestReadySeconds, paused } = await visit.read(
+    site,
+    ['counts', queue],
+    () => site.queue.counts(queue),
+  );
   const bulk =
     state === 'failed' && keepsFailedJobs(backend) && failed !== 0 && bulkButtons(visit, site, [queue]);
   const jobs = card('Jobs', [filterForm(visit), list, bulk], tabs(visit, 'state', STATES, state));

@@ -30,10 +30,10 @@ export function searchPage(visit: Visit): Page {
   visit.isLive = false;
   const results = siteCards(visit, 'Jobs', async (site) => {
     const { text, cursor } = visit.params;
-    const queues = await visit.visible(site, await site.names());
+    const queues = await visit.visible(site, await visit.read(site, 'names', () => site.admin.queues()));
     const exact =
       text && !cursor
-        ? await site.cached(['exact', text, queues], () => exactMatches(site, text.trim(), queues))
+        ? await visit.read(site, ['exact', text, queues], () => exactMatches(site, text.trim(), queues))
         : [];
     return jobList(visit, site, { queues }, await visit.visible(site, exact));
   });
@@ -49,9 +49,10 @@ async function exactMatches({ admin }: Site, text: string, queues: readonly stri
 }
 
 export function filterForm({ params }: Visit): Html {
-  const { text, name, group, metadata, error, cursor: _, ...kept } = params;
+  const { text, name, group, metadata, error, signature, cursor: _, ...kept } = params;
   return markup`<form class="fields" data-key="filter" data-keeps-scroll>${hidden(kept)}${field('Text', 'text', text)}${field('Job name', 'name', name)}
-    ${field('Group', 'group', group)}${field('Metadata', 'metadata', metadata, 'key=value')}${field('Error', 'error', error)}<button>Filter</button></form>`;
+    ${field('Group', 'group', group)}${field('Metadata', 'metadata', metadata, 'key=value')}${field('Error', 'error', error)}
+    ${signature && field('Error signature', 'signature', signature)}<button>Filter</button></form>`;
 }
 
 type JobRow = ReturnType<typeof rowOf>;
@@ -82,7 +83,7 @@ export async function jobList(
   first: readonly JobRow[] = [],
 ): Promise<Content> {
   const query = { ...visit.filter, ...scope, limit: PAGE_SIZE, cursor: visit.params['cursor'] };
-  const page = await site.cached(['jobs', query], async () => {
+  const page = await visit.read(site, ['jobs', query], async () => {
     const found = await site.admin.search(query);
     return { ...found, jobs: found.jobs.map(rowOf) };
   });
