@@ -4,11 +4,13 @@ import { ASSETS } from '../../lib/dashboard/assets.generated.js';
 import { ACTIONS } from '../../lib/dashboard/actions.js';
 import { type BackendFactory, ConnectionFailed, memory } from '../../lib/index.js';
 import { commandLine } from '../cli/support/command-line.js';
+import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { failJob } from '../cli/support/fail-job.js';
 import { sqliteStore } from '../cli/support/sqlite-store.js';
 import { newJob } from '../support/backends/jobs.js';
 import { deferred, waitFor } from '../support/eventually.js';
 import { type Interceptor, wrap } from '../support/feature-fixture.js';
+import { temporaryFile } from '../support/sql/files.js';
 import { MARKUP, Pay, startDashboard } from './support.js';
 
 const basic = (password: string) => ({ authorization: `Basic ${btoa(`any:${password}`)}` });
@@ -207,5 +209,20 @@ test.each([false, true])(
     expect([page.status, (await page.text()).includes('hunter2')]).toEqual([200, showsArgs]);
     stop.abort();
     expect((await result).code).toBe(0);
+  },
+);
+
+test.each([true, false])(
+  'the overview has the outbox, with a link if its connection is shown (%s)',
+  async (isShown) => {
+    const connection = { driver: 'sqlite', file: await temporaryFile() } as const;
+    await migrateSqlQueue(connection);
+    const { get } = await startDashboard(
+      { allowAnonymous: true, connections: isShown ? ['default', 'db'] : ['default'] },
+      { connections: { default: memory({ outbox: 'db' }), db: sql({ connection }) } },
+    );
+    const { text } = await get({});
+    expect([text.includes('outbox'), text.includes('connection=db')]).toEqual([true, isShown]);
+    expect((await get({ page: 'confirm', do: 'clear', queue: 'pay' })).text).toContain('outbox');
   },
 );
