@@ -39,6 +39,7 @@ function onJob(
     const { job } = await visit.site.admin.explain({
       id: visit.required('id'),
       queue: visit.params['queue'],
+      scanAll: 'scanAll' in visit.params,
     });
     if (job === null) throw new Rejection(404, 'This job no longer exists.');
     return {
@@ -274,7 +275,8 @@ export async function button(
   const action: Action = ACTIONS[name];
   for (const queue of target['queue']?.split(',') ?? [null])
     if (!(await visit.may(action.permission, site, queue))) return null;
-  const params = { do: name, connection: site.name, back: href(visit.params), ...target };
+  const { scanAll } = visit.params;
+  const params = { do: name, scanAll, connection: site.name, back: href(visit.params), ...target };
   const submit = markup`<button class="${isDestructive(action) && 'danger'}">${label ?? action.label}</button>`;
   return action.asks
     ? markup`<form data-key="${name}">${hidden({ page: 'confirm', ...params })}${submit}</form>`

@@ -226,3 +226,21 @@ test.each([true, false])(
     expect((await get({ page: 'confirm', do: 'clear', queue: 'pay' })).text).toContain('outbox');
   },
 );
+
+test('a job deep in a long queue opens after a full scan, and a hidden queue is not named', async () => {
+  const backend: BackendFactory = async (context) =>
+    wrap(Object.assign(await memory()(context), { locateJob: async () => undefined }), {}, (_, call) =>
+      call(),
+    );
+  const { get, post, queue } = await startDashboard(
+    { allowAnonymous: true, authorize: (_request, _action, name) => name === 'pay' },
+    { connections: { default: backend } },
+  );
+  const id = (await queue.push(new Pay('deep')))!;
+  await queue.push(new Pay('a'), { queue: 'payroll' });
+  expect((await get({ page: 'job', id })).text).not.toContain('payroll');
+  expect((await get({ page: 'job', id, queue: 'pay' })).text).toContain('scanAll=true');
+  const target = { id, queue: 'pay', scanAll: 'true' };
+  expect((await get({ page: 'job', ...target })).text).toContain('name="scanAll"');
+  expect((await post({ do: 'cancel-job', ...target })).status).toBe(303);
+});

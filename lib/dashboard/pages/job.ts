@@ -26,8 +26,9 @@ const MAX_CHAIN = 50;
 
 export async function jobPage(visit: Visit): Promise<Page> {
   const { site, params, settings } = visit;
-  const query = { id: visit.required('id'), queue: params['queue'], showArgs: settings.showArgs };
-  visit.isLive = !site.scansFailedJobs;
+  const scanAll = 'scanAll' in params;
+  const query = { scanAll, id: visit.required('id'), queue: params['queue'], showArgs: settings.showArgs };
+  visit.isLive = !site.scansFailedJobs && !scanAll;
   const { job, values, unknowns } = await visit.read(site, ['job', query], async () => {
     const found = await site.admin.explain(query);
     // The cache must not keep megabytes of arguments.
@@ -37,14 +38,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
       unknowns: found.notes,
     };
   });
-  if (job === null)
-    throw new Rejection(
-      404,
-      [
-        'This job was not found. After it has succeeded, a job is kept only with `track: true`.',
-        ...unknowns,
-      ].join(' '),
-    );
+  if (job === null) return notFound(visit, unknowns);
   await visit.assertMay('view', site, job.queue);
   visit.isLive ||= job.isTracked && job.state !== 'failed';
   const { id, queue, state, reasons, error, failure } = job;
@@ -101,6 +95,18 @@ export async function jobPage(visit: Visit): Promise<Page> {
           markup`<ol class="list">${chain.map((step) => markup`<li>${jobLink(site, step)}</li>`)}</ol>`,
         ),
     ],
+  };
+}
+
+/** The notes about long queues are not shown, because they may name queues that the user may not see. */
+function notFound({ params }: Visit, unknowns: readonly string[]): Page {
+  const message = 'This job was not found. After it has succeeded, a job is kept only with `track: true`.';
+  if (!unknowns.some((note) => note.includes('scanAll')))
+    throw new Rejection(404, [message, ...unknowns].join(' '));
+  return {
+    title: 'Not found',
+    actions: link({ ...params, scanAll: 'true' }, 'Search all jobs'),
+    body: card('What happened', empty(`${message} Only a part of a long queue was searched.`)),
   };
 }
 
