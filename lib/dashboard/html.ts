@@ -4,7 +4,7 @@ export type Content =
 
 export class Html {
   constructor(
-    readonly markup: readonly string[],
+    readonly strings: readonly string[],
     readonly values: readonly Content[],
   ) {}
 }
@@ -19,7 +19,7 @@ export async function render(content: Content): Promise<string> {
   let text = '';
   const add = (value: Content): void => {
     if (value instanceof Html) {
-      for (const [index, part] of value.markup.entries()) {
+      for (const [index, part] of value.strings.entries()) {
         text += part;
         add(value.values[index]);
       }

@@ -128,7 +128,7 @@ export class FailedSelection {
     // Two scans of a broker's queue would hide jobs from each other.
     for (const part of this.#scans
       ? inParts(jobs, { maxCount: 1 })
-      : inParts(jobs.reverse(), { maxCount: CHANGES_AT_ONCE })) {
+      : inParts(jobs.toReversed(), { maxCount: CHANGES_AT_ONCE })) {
       if (signal?.aborted) return { ...result, isComplete: false };
       for (const outcome of await Promise.all(part.map((job) => apply(...job))))
         if (outcome) result[outcome === true ? 'changed' : 'duplicates'] += 1;

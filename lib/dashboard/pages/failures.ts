@@ -30,11 +30,8 @@ export function bulkButtons(visit: Visit, site: Site, queues: readonly string[])
 }
 
 async function errors(visit: Visit, site: Site): Promise<Content> {
-  const {
-    filter,
-    filterParams,
-    params: { queue: named },
-  } = visit;
+  const { filter, filterParams } = visit;
+  const named = visit.params['queue'];
   if (named !== undefined) await visit.assertMay('view', site, named);
   const queues =
     named === undefined && site.scansFailedJobs ? await visit.visible(site, await site.names()) : [named];

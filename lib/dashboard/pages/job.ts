@@ -24,12 +24,12 @@ import { type Page, Rejection, type Visit } from '../visit.js';
 
 const MAX_CHAIN = 50;
 
-export async function jobPage(visit: Visit): Promise<Page> {
+function readJob(visit: Visit) {
   const { site, params, settings } = visit;
   const scanAll = 'scanAll' in params;
   const query = { scanAll, id: visit.required('id'), queue: params['queue'], showArgs: settings.showArgs };
   visit.isLive = !site.scansFailedJobs && !scanAll;
-  const { job, values, unknowns } = await visit.read(site, ['job', query], async () => {
+  return visit.read(site, ['job', query], async () => {
     const found = await site.admin.explain(query);
     // The cache must not keep megabytes of arguments.
     return {
@@ -38,6 +38,11 @@ export async function jobPage(visit: Visit): Promise<Page> {
       unknowns: found.notes,
     };
   });
+}
+
+export async function jobPage(visit: Visit): Promise<Page> {
+  const { site } = visit;
+  const { job, values, unknowns } = await readJob(visit);
   if (job === null) return notFound(visit, unknowns);
   await visit.assertMay('view', site, job.queue);
   visit.isLive ||= job.isTracked && job.state !== 'failed';
@@ -89,11 +94,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
             'Attempts and log',
             empty('Add `track: true` to this job to keep its attempts, log, progress and result.'),
           ),
-      chain.length > 0 &&
-        card(
-          'Next in its chain',
-          markup`<ol class="list">${chain.map((step) => markup`<li>${jobLink(site, step)}</li>`)}</ol>`,
-        ),
+      chainCard(site, chain),
     ],
   };
 }
@@ -127,6 +128,11 @@ function valuesOf({ name, args, metadata, result, finishedAt, progress: reported
       ),
     result !== null && card('Result', json(result)),
   ];
+}
+
+function chainCard(site: Site, chain: ExplainedJob['chain']): Content {
+  const items = chain.map((step) => markup`<li>${jobLink(site, step)}</li>`);
+  return chain.length > 0 && card('Next in its chain', markup`<ol class="list">${items}</ol>`);
 }
 
 function workerLink(site: Site, name: string): Content {
