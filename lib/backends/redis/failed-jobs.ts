@@ -42,17 +42,18 @@ export class FailedJobs {
   async list({ queue, limit, cursor }: FailedJobsQuery): Promise<FailedJobsPage> {
     const boundOf = boundsAfter(cursor);
     const queues = await this.#queuesOf(queue);
-    // Each queue first gives its likely share. Only one that may have more jobs of this page is read again.
+    // Each queue first gives its likely share. It is read further only if all of that is on the page.
     const share = Math.min(limit + 1, Math.ceil((2 * limit) / queues.length) + 1);
     const shares = await Promise.all(queues.map((name) => this.#page(name, boundOf(name), share)));
-    const oldest = newestFirst(shares)[limit]?.time ?? -Infinity;
-    const pages = shares.map((page) => {
-      const last = page.at(-1);
-      const mayHaveMore = share <= limit && last !== undefined && last.time >= oldest;
-      return mayHaveMore ? this.#page(last.job.queue, boundOf(last.job.queue), limit + 1) : page;
-    });
+    let found = newestFirst(shares);
+    const ends = new Set(share > limit ? [] : shares.map((page) => page.at(-1)));
+    for (let index = 0; index < Math.min(limit, found.length); index += 1) {
+      const last = found[index] as Listed;
+      if (ends.has(last))
+        found = newestFirst([found, await this.#page(last.job.queue, `(${last.time}`, limit - index)]);
+    }
     return pageOf(
-      newestFirst(await Promise.all(pages)),
+      found,
       limit,
       ({ job }) => job,
       ({ time, job }) => `${time}:${job.queue}`,

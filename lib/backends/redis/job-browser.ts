@@ -82,14 +82,12 @@ export async function locateJob(
   keyspace: Keyspace,
   queue: string,
   id: string,
+  depth = LOCATE_DEPTH,
 ): Promise<StoredJob | null | undefined> {
-  const found = jobOf(
-    queue,
-    await runOnJob<Found>(keyspace, 'findJob', { queue, id, search: LOCATE_DEPTH }, ['']),
-  );
+  const found = jobOf(queue, await runOnJob<Found>(keyspace, 'findJob', { queue, id, search: depth }, ['']));
   if (found !== null) return found;
   const [ready = 0, delayed = 0, reserved = 0] = await keyspace.run<number[]>('count', queue);
-  if (ready + delayed + reserved <= LOCATE_DEPTH) return null;
+  if (ready + delayed + reserved <= depth) return null;
   const read = async (offset: number, limit: number) =>
     (await listJobs(keyspace, { queue, state: 'ready', limit, cursor: String(offset) })).jobs;
   let [low, high] = [0, ready];
@@ -99,8 +97,12 @@ export async function locateJob(
     if (job !== undefined && job.id < id) low = middle;
     else high = middle;
   }
-  for (let offset = Math.max(0, low - NEIGHBOURS); offset < high + NEIGHBOURS; offset += NEIGHBOURS_PAGE) {
-    const job = (await read(offset, NEIGHBOURS_PAGE)).find((each) => each.id === id);
+  for (let distance = 0; distance <= NEIGHBOURS; distance += NEIGHBOURS_PAGE) {
+    const offsets = [low + distance, low - distance - NEIGHBOURS_PAGE].filter(
+      (offset) => offset > -NEIGHBOURS_PAGE && offset < ready,
+    );
+    const pages = await Promise.all(offsets.map((offset) => read(Math.max(0, offset), NEIGHBOURS_PAGE)));
+    const job = pages.flat().find((each) => each.id === id);
     if (job !== undefined) return job;
   }
   return undefined;

@@ -9,8 +9,8 @@ import { isTested } from '../../support/servers.js';
 
 const failure = { cause: 'fatal', error: 'Error', message: 'no', stack: null } as const;
 
-async function failReady(backend: FailedJobsBackend): Promise<void> {
-  const items = await backend.reserve(['mail'], 1_000);
+async function failReady(backend: FailedJobsBackend, queue = 'mail'): Promise<void> {
+  const items = await backend.reserve([queue], 1_000);
   const outcomes = await backend.settle(
     items.map(({ receipt }) => ({ operation: 'fail', receipt, failure })),
   );
@@ -40,6 +40,26 @@ for (const name of ['memory', 'redis']) {
       expect(warnings).toHaveLength(1);
       await backend.close();
       expect(warnings.reduce((sum, warning) => sum + Number(/\d+/.exec(warning)?.[0]), 0)).toBe(5);
+    });
+
+    it('of several queues are each listed once and newest first, however unevenly they are spread', async () => {
+      const { backend, ids } = await failJobs(1);
+      for (const queue of `abcdefabc${'a'.repeat(25)}${'bc'.repeat(12)}fed`) {
+        const job = newJob({ queue });
+        await backend.store([job]);
+        await failReady(backend, queue);
+        ids.unshift(job.id);
+      }
+      for (const limit of [1, 3, 10, 31, 61, 62, 100]) {
+        let page = await backend.listFailed({ limit });
+        const listed = [...page.jobs];
+        while (page.cursor !== null) {
+          expect(page.jobs).toHaveLength(limit);
+          page = await backend.listFailed({ limit, cursor: page.cursor });
+          listed.push(...page.jobs);
+        }
+        expect(listed.map(({ id }) => id)).toEqual(ids);
+      }
     });
 
     it('are all kept if both limits are Infinity', async () => {

@@ -1,12 +1,13 @@
 import type { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { findJob, runOnJob } from '../../../lib/backends/redis/job-browser.js';
+import { findJob, locateJob, runOnJob } from '../../../lib/backends/redis/job-browser.js';
 import { Keyspace, queueKey } from '../../../lib/backends/redis/keyspace.js';
 import { Tracker } from '../../../lib/features/tracking/index.js';
 import { isQueued } from '../../../lib/queue/index.js';
 import { FeatureFixture, wrap } from '../../support/feature-fixture.js';
 import { newJob, newPrefix, openRedis } from '../../support/redis/queue.js';
 import { isTested } from '../../support/servers.js';
+import { WorkerFixture } from '../../support/worker/worker-fixture.js';
 
 const uniqueKey = 'a'.repeat(64);
 
@@ -45,6 +46,19 @@ describe.runIf(isTested('redis'))('the search for a job', () => {
     const id = jobs[0]?.id as string;
     const keyspace = keyspaceWith(client, prefix, () => backend.promoteJob('mail', id));
     expect(await runOnJob(keyspace, script, { queue: 'mail', id }, args)).toBe(1);
+  });
+
+  it('locates a job beyond the depth of its scan, and tells a missing job from one that it may have missed', async () => {
+    const { prefix, client } = newPrefix();
+    const fixture = new WorkerFixture(await openRedis({ prefix }));
+    const keyspace = keyspaceWith(client, prefix, async () => undefined);
+    const locate = (id: string | null) => locateJob(keyspace, 'default', String(id), 100);
+    const delayed = await fixture.push('a', { delaySeconds: 600 });
+    expect(await locate('0'.repeat(32))).toBeNull();
+    const ids = await Promise.all(Array.from({ length: 8_000 }, () => fixture.push('a')));
+    for (const id of [delayed, ...[0, 199, 4_000, 7_800, 7_999].map((index) => ids[index]!)])
+      expect(await locate(id)).toMatchObject({ id });
+    expect(await locate('0'.repeat(32))).toBeUndefined();
   });
 
   it('gives up after the newest jobs of a backlog if it is asked to', async () => {

@@ -25,9 +25,17 @@ local function begins_in(size)
   return limit > 0
 end
 
+-- Reads from the section of `size` values that starts at the score `from`. The LIMIT of ZRANGEBYSCORE would walk the offset.
+local function part_of(key, from, size, offset, ...)
+  if offset >= size then return {} end
+  local first = redis.call('ZCARD', key) - redis.call('ZCOUNT', key, from, '+inf')
+  return redis.call('ZRANGE', key, first + offset, first + math.min(offset + limit, size) - 1, ...)
+end
+
 local function by_score(key, from, to, shows_due)
-  if not begins_in(redis.call('ZCOUNT', key, from, to)) then return end
-  local found = redis.call('ZRANGEBYSCORE', key, from, to, 'WITHSCORES', 'LIMIT', skip, limit)
+  local size = redis.call('ZCOUNT', key, from, to)
+  if not begins_in(size) then return end
+  local found = part_of(key, from, size, skip, 'WITHSCORES')
   for i = 1, #found, 2 do add(member_in(key, found[i]), shows_due and found[i + 1] or '') end
   skip = 0
 end
@@ -37,7 +45,7 @@ if ARGV[1] == 'ready' then
   local listed, timed = redis.call('LLEN', PENDING), redis.call('ZCOUNT', PRIORITIZED, '0', '(' .. AFTER_TIMED)
   if begins_in(listed + timed) then
     local merged = math.max(skip - listed, math.min(tonumber(ARGV[4]), skip, timed))
-    local sorted = redis.call('ZRANGEBYSCORE', PRIORITIZED, '0', '(' .. AFTER_TIMED, 'LIMIT', merged, limit)
+    local sorted = part_of(PRIORITIZED, '0', timed, merged)
     local members, counts = merge(sorted, redis.call('LRANGE', PENDING, merged - skip - limit, merged - skip - 1), limit)
     for i, member in ipairs(members) do add(member, merged + counts[i]) end
     skip = 0

@@ -16,16 +16,29 @@ export async function hasGroupedJobs(
   return (await first(session, dialect.groupSql.hasJobs, { queue })) !== null;
 }
 
-/** Returns the jobs after `seq`. */
+/** How many positions per job of a page are read by the primary key. */
+const NEARBY = 20;
+
+/**
+ * Returns the jobs after `seq`. No index has a queue's jobs in that order, so a page can cost as much as a count. The next
+ * page of a long queue is usually close to the previous one, where it is cheap to find.
+ */
 export async function listJobs(
   session: SqlSession,
   dialect: SqlDialect,
   page: { queue: string; state: JobState; seq: number; limit: number },
 ): Promise<readonly SqlRow[]> {
+  const values = { ...page, state: JOB_STATES.indexOf(page.state) };
+  if (page.seq > 0) {
+    const rows = await all(session, dialect.groupSql.browseNearby, {
+      ...values,
+      last: page.seq + NEARBY * page.limit,
+    });
+    if (rows.length === page.limit) return rows;
+  }
   const plain = page.state === 'ready' ? dialect.sql.browseReady : dialect.sql.browseWaiting;
   const statement = (await hasGroupedJobs(session, dialect, page.queue)) ? dialect.groupSql.browse : plain;
-
-  return all(session, statement, { ...page, state: JOB_STATES.indexOf(page.state) });
+  return all(session, statement, values);
 }
 
 /** Removes or promotes a job. The group of a removed job is woken, because the job may have held it. */
