@@ -13,6 +13,7 @@ export function resultsOf(health: QueueHealthIndicator): QueueHealthIndicator {
     connectionCheck: (key, options) => health.connectionCheck(key, options).catch(resultIn),
     backlogCheck: (key, options) => health.backlogCheck(key, options).catch(resultIn),
     outboxCheck: (key, options) => health.outboxCheck(key, options).catch(resultIn),
+    liveWorkersCheck: (key, options) => health.liveWorkersCheck(key, options).catch(resultIn),
     workerCheck(key) {
       try {
         return health.workerCheck(key);

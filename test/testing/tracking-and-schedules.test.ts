@@ -49,7 +49,9 @@ class CancelsItself {
 
 @Job({ track: true, maxAttempts: 3 })
 class Throws {
-  handle(): void {
+  @Handle()
+  handle(delivery: JobDelivery): void {
+    delivery.log('trying');
     throw new Error('no');
   }
 }
@@ -120,6 +122,14 @@ test.each([
   expect(await runJob(app, new Throws(), { attempts: 3 })).toMatchObject({
     outcome: 'failed',
     status: { state: 'failed', error: { message: 'no' } },
+  });
+});
+
+test('runJob() returns the lines that a tracked job logged', async () => {
+  const { app } = await compile([]);
+  expect((await runJob(app, new Throws(), { attempts: 2 })).log).toMatchObject({
+    lines: [{ attempt: 2, text: 'trying' }],
+    dropped: 0,
   });
 });
 

@@ -24,6 +24,8 @@ const CHECKED_GROUPS = 100;
 const HELD_SHARE = 0.8;
 /** A limit is not reached in the moment between two jobs, so it is read several times. */
 const LIMIT_SAMPLES = 4;
+/** An idle worker fetches a new job within this time. */
+const FETCH_MS = 2_000;
 
 export const LIMIT_NAMES: Readonly<Record<LimitReason, string>> = {
   concurrency: 'concurrency limit',
@@ -113,18 +115,40 @@ export async function diagnose(
         );
   }
   const all = isMonitored && watched.length > 0 ? await monitoredWorkers(connection).catch(() => null) : null;
+  const counted = new Map<string, QueueCounts>();
+  const countAgain = async (queue: string): Promise<QueueCounts> => {
+    const counts = counted.get(queue) ?? (await connection.counts(queue));
+    counted.set(queue, counts);
+    return counts;
+  };
   const findings: QueueFinding[] = [];
   for (const suspect of suspects) {
     const { queue } = suspect;
     const flags = `${connection.name === DEFAULT_CONNECTION ? '' : `--connection=${connection.name} `}--queue=${queue}`;
     const workers = all && !isNamedLikeOutbox(queue) ? workersOf(queue, all) : null;
-    const finding = findingOf(
-      { ...suspect, after: await connection.counts(queue), workers, observeSeconds },
-      flags,
-    );
+    const after = suspect.before.paused ? suspect.before : await countAgain(queue);
+    const isIgnored = workers !== null && (await areIgnoring(queue, workers, countAgain));
+    const finding = findingOf({ ...suspect, after, workers, isIgnored, observeSeconds }, flags);
     if (finding !== null) findings.push({ ...finding, queue });
   }
   return findings;
+}
+
+/**
+ * The record of a killed worker outlives it. A live one would have used its free slots by now, on this queue or on a more
+ * important one, or would have reported since.
+ */
+async function areIgnoring(
+  queue: string,
+  workers: readonly WorkerInfo[],
+  count: (queue: string) => Promise<QueueCounts>,
+): Promise<boolean> {
+  if (slotsFor(queue, workers).free === 0) return false;
+  const overdueMs = ((await count(queue)).oldestReadySeconds ?? 0) * 1_000 - FETCH_MS;
+  if (overdueMs < 0 || workers.some(({ seenAt }) => Date.now() - Number(seenAt) < overdueMs)) return false;
+  for (const name of new Set(workers.flatMap(({ queues }) => queues.map((each) => each.name))))
+    if ((await count(name)).reserved !== 0) return false;
+  return true;
 }
 
 interface Observation {
@@ -133,6 +157,7 @@ interface Observation {
   readonly after: QueueCounts;
   readonly observeSeconds: number;
   readonly isLate: boolean;
+  readonly isIgnored: boolean;
   readonly limits: (LimitStatus | null)[];
   /** Null without monitoring. */
   readonly workers: readonly WorkerInfo[] | null;
@@ -141,11 +166,11 @@ interface Observation {
 function findingOf(seen: Observation, flags: string): Omit<QueueFinding, 'queue'> | null {
   const {
     queue,
-    before: { ready, delayed, paused, oldestReadySeconds },
+    before: { ready, delayed, oldestReadySeconds },
     workers,
   } = seen;
   const topic = `queue ${queue}`;
-  if (paused) {
+  if (seen.after.paused) {
     const waiting = ready + (delayed ?? 0);
     const fix = `to resume it, run npx kinetis-queue resume ${flags}`;
     return {
@@ -153,10 +178,11 @@ function findingOf(seen: Observation, flags: string): Omit<QueueFinding, 'queue'
       ...(waiting === 0 ? ok : warning)(topic, `is paused, with ${formatJobs(waiting)} waiting`, fix),
     };
   }
+  if (seen.after.ready === 0 || (workers === null && !seen.isLate)) return null;
   const backlog = `has ${formatJobs(ready)} waiting${oldestReadySeconds === null ? '' : `, the oldest for ${formatAge(oldestReadySeconds)}`}`;
   const limit = seen.limits.map((status) => status && limitHolding(status, ready)).find(Boolean);
   const { slots, free } = slotsFor(queue, workers ?? []);
-  const missing = missingWorker(seen, Boolean(limit), free);
+  const missing = missingWorker(seen, Boolean(limit));
   if (missing !== null) {
     const fix = isNamedLikeOutbox(queue)
       ? 'start a worker for the connection whose outbox this is'
@@ -186,9 +212,8 @@ function findingOf(seen: Observation, flags: string): Omit<QueueFinding, 'queue'
 
 /** A worker without monitoring writes no record, so a queue is down only if its jobs have also stopped moving. */
 function missingWorker(
-  { before, after, workers, limits, observeSeconds }: Observation,
+  { before, after, workers, limits, isIgnored, observeSeconds }: Observation,
   isLimited: boolean,
-  free: number,
 ): string | null {
   if (after.ready < before.ready || (after.oldestReadySeconds ?? 0) < (before.oldestReadySeconds ?? 0))
     return null;
@@ -198,14 +223,9 @@ function missingWorker(
   const agedSeconds = (after.oldestReadySeconds ?? Infinity) - (before.oldestReadySeconds ?? 0);
   if (agedSeconds < observeSeconds * 0.9 || (after.reserved ?? 0) > (before.reserved ?? 0)) return null;
   if (workers.length === 0) return 'no monitored worker is fetching them';
-  // The record of a killed worker outlives it. A live one would have used its free slots by now.
-  const isIgnored =
-    free > 0 &&
-    after.reserved === 0 &&
-    (after.oldestReadySeconds ?? 0) >= 2 &&
-    !isLimited &&
-    !limits[0]?.limits;
-  return isIgnored ? 'its workers have free slots but fetch nothing, so they have probably just died' : null;
+  return isIgnored && !isLimited && !limits[0]?.limits
+    ? 'its workers have free slots but fetch nothing, so they have probably just died'
+    : null;
 }
 
 /** Names the limit that holds back most ready jobs of a queue, if one does. Of many groups, only the largest are checked. */

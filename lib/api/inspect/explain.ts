@@ -17,7 +17,7 @@ import { displayed, jobIn, type QueueConnection } from '../../queue/index.js';
 import { monitoredWorkers } from './diagnose.js';
 import { fieldsOf, type JobSummary, Summarizer } from './job-summary.js';
 import { locate, type Located, summaryOfLocated } from './locate.js';
-import { type WaitReason, waitReasons } from './wait-reasons.js';
+import { type WaitReason, waitReasons, when } from './wait-reasons.js';
 
 /** Names a job by its id or by its unique key. */
 export interface JobQuery {
@@ -107,15 +107,25 @@ export async function explain(
   const notes =
     isWaiting && workers === null ? ['The workers were not checked, because `monitoring` is off.'] : [];
   const batchId = job.batchId ?? member?.batch.id ?? null;
-  return {
-    job: { ...job, ...(job.state === 'running' && !job.worker && runOf(id, workers)), batchId, reasons },
-    notes,
-  };
+  const run = job.state === 'running' && !job.worker ? runOf(id, workers, job.attempts) : undefined;
+  const live = workers?.filter(({ state }) => state !== 'silent');
+  const isConfirmed = job.worker
+    ? live?.some(({ name }) => name === job.worker)
+    : runOf(id, live ?? null, job.attempts);
+  if (job.state === 'running' && live && !isConfirmed) notes.push(doubtOf(located));
+  return { job: { ...job, ...run, batchId, reasons }, notes };
 }
 
-function runOf(id: string, workers: readonly WorkerInfo[] | null) {
+/** The job of a crashed worker looks like a running one until its lease ends. */
+function doubtOf({ stored }: Located): string {
+  const time = stored && 'dueAt' in stored && stored.dueAt ? ` at ${when(stored.dueAt)}` : '';
+  return `A worker has reserved it, but no live monitored worker has reported it. If its worker has crashed, it is redelivered${time}.`;
+}
+
+/** The record of a killed worker may still list an attempt before `attempts`. */
+function runOf(id: string, workers: readonly WorkerInfo[] | null, attempts = 0) {
   const runs = (workers ?? []).flatMap(({ name: worker, jobs }) =>
-    jobs.filter((job) => job.id === id).map((job) => ({ ...job, worker })),
+    jobs.filter((job) => job.id === id && job.attempts >= attempts).map((job) => ({ ...job, worker })),
   );
   return runs.sort((a, b) => Number(b.startedAt) - Number(a.startedAt))[0];
 }

@@ -9,10 +9,13 @@ import {
 import { debounceRecordType, type DebounceState } from '../../features/debounce/index.js';
 import { entryOf, outboxOf, unwrapped } from '../../features/outbox/index.js';
 import { type StatusView, Tracker } from '../../features/tracking/index.js';
-import type { QueueConnection } from '../../queue/index.js';
+import { inParts, type QueueConnection } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import type { JobSummary, Summarizer } from './job-summary.js';
 import { knownQueues } from './known-queues.js';
+
+/** Redis runs the scans that arrive together without a break. */
+const QUEUES_AT_ONCE = 10;
 
 /** What the servers of a connection have of one job. */
 export interface Located {
@@ -52,8 +55,13 @@ export async function locate(connection: QueueConnection, { id, queue, scanAll }
 async function findInOutbox(connection: QueueConnection, id: string): Promise<StoredJob | null> {
   const outbox = outboxOf(connection);
   const row = outbox && (await outbox.backend.findJob(outbox.queue, id));
-  const entry = row && entryOf(row);
-  if (!row || !entry) return null;
+  return row ? stagedJobOf(row) : null;
+}
+
+/** Returns the job in a row of the outbox. It is still waiting while a relay holds that row. */
+export function stagedJobOf(row: StoredJob): StoredJob | null {
+  const entry = entryOf(row);
+  if (!entry) return null;
   return {
     ...unwrapped(row),
     queue: entry.queue,
@@ -76,15 +84,17 @@ async function findInBackend(
   const queues = queue === undefined ? await knownQueues(connection).catch(unlisted) : [queue];
   if (canBrowse(backend)) {
     const isBounded = !scanAll && backend.locateJob !== undefined && ID_PATTERN.test(id);
-    const found = await Promise.all(
-      queues.map((name) => (isBounded ? backend.locateJob?.(name, id) : backend.findJob(name, id))),
-    );
-    const job = found.find(Boolean);
-    if (job) return job;
-    for (const name of queues.filter((_, index) => found[index] === undefined))
-      notes.push(
-        `The queue "${name}" is so long that only a part of it was searched. Use scanAll or --scan-all.`,
+    for (const part of inParts(queues, { maxCount: QUEUES_AT_ONCE })) {
+      const found = await Promise.all(
+        part.map((name) => (isBounded ? backend.locateJob?.(name, id) : backend.findJob(name, id))),
       );
+      const job = found.find(Boolean);
+      if (job) return job;
+      for (const name of part.filter((_, index) => found[index] === undefined))
+        notes.push(
+          `The queue "${name}" is so long that only a part of it was searched. Use scanAll or --scan-all.`,
+        );
+    }
   } else if (!status?.value)
     notes.push(`The ${driver} backend cannot look up a waiting job, unless the job is tracked.`);
   if (!keepsFailedJobs(backend)) return null;

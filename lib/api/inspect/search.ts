@@ -13,7 +13,7 @@ import {
 import { DEBOUNCE } from '../../features/debounce/index.js';
 import { Keys } from '../../features/keys/index.js';
 import { Monitoring } from '../../features/monitoring/index.js';
-import { entryOf, outboxOf } from '../../features/outbox/index.js';
+import { outboxOf } from '../../features/outbox/index.js';
 import { type TrackedJobState, Tracker } from '../../features/tracking/index.js';
 import { formatCount } from '../../internal/format.js';
 import { type EntriesOf, must, oneOf, strictOptions } from '../../internal/options.js';
@@ -21,7 +21,7 @@ import type { QueueConnection } from '../../queue/index.js';
 import { PAGE, type Records, type RecordView } from '../../state/index.js';
 import { JOB_FILTER, type JobFilter, type JobSummary, matches, Summarizer } from './job-summary.js';
 import { knownQueues } from './known-queues.js';
-import { debounceRecords, locate, summaryOfLocated } from './locate.js';
+import { debounceRecords, locate, stagedJobOf, summaryOfLocated } from './locate.js';
 import { failedSource, queuedSource, scan, type Scanned, type Source } from './scan.js';
 
 /** In the order of a search. A backlog can be the longest list by far, so it comes last. */
@@ -139,6 +139,11 @@ class Lists {
     const outbox = outboxOf(this.connection);
     if (outbox && (state === 'ready' || state === 'delayed'))
       add('in the outbox', this.#stored(queuedSource(outbox.backend, outbox.queue, state), true));
+    if (outbox && state === 'ready')
+      add(
+        'in the relay of the outbox',
+        this.#stored(queuedSource(outbox.backend, outbox.queue, 'reserved'), true),
+      );
     if (state !== 'delayed' || !hasStateStore) return;
     const debounced = recordSource(
       debounceRecords(this.connection),
@@ -174,8 +179,8 @@ class Lists {
     return async (page) => {
       const { jobs, cursor } = await source(page);
       const entries = jobs.map((stored) => {
-        const queue = (isOutbox && entryOf(stored)?.queue) || stored.queue;
-        return { id: stored.id, body: stored.body, job: this.summarizer.ofStored({ ...stored, queue }) };
+        const job = (isOutbox && 'state' in stored && stagedJobOf(stored)) || stored;
+        return { id: stored.id, body: stored.body, job: this.summarizer.ofStored(job) };
       });
       return { jobs: entries, cursor };
     };

@@ -102,7 +102,7 @@ async function ownReasons(connection: QueueConnection, { job, located, node }: F
   return reason('not-queued', `It is not in its queue. It waits for ${earlier}, or its queue was cleared.`);
 }
 
-function when(time: Date): string {
+export function when(time: Date): string {
   return `${time.toISOString().replace(/\.\d+/, '')} (in ${formatAge(Math.max(0, time.getTime() - Date.now()) / 1_000)})`;
 }
 
@@ -158,11 +158,15 @@ async function positionOf(backend: BrowsingBackend, stored: StoredJob): Promise<
     }
     if ((scanned += jobs.length) >= MAX_POSITION) break;
   }
-  const place = group === undefined ? 'its queue' : 'its group';
+  let place = group === undefined ? 'its queue' : 'its group';
   if (ahead >= MAX_POSITION)
     return reason('behind', `It is behind ${formatCount(MAX_POSITION)}+ jobs in ${place}.`);
   if (!isPassed && scanned >= MAX_POSITION)
     return reason('queued', `It is one of ${formatCount(MAX_POSITION)}+ ready jobs in its queue.`);
+  if (!isPassed)
+    return reason('reserved', 'It has just left the ready jobs, probably because a worker has reserved it.');
+  if (scanned >= MAX_POSITION)
+    place += `, unless a job after the first ${formatCount(MAX_POSITION)} has a higher priority`;
   return ahead === 0
     ? reason('next', `It is next in ${place}.`)
     : reason('behind', `It is behind ${formatJobs(ahead)} in ${place}.`);

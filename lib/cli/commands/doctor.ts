@@ -14,7 +14,7 @@ import { SECONDS } from '../../module/configuration/option.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
 import { CONNECTION, queuesOption } from '../options.js';
-import { countQueues, warnOfEmptyQueues } from '../queue-counts.js';
+import { listQueues, warnOfSimilarQueues } from '../queue-counts.js';
 import { formatAge, formatTable, shellWord, type Terminal } from '../terminal.js';
 import { checkBatches } from './batches.js';
 import { checkOutbox } from './doctor-outbox.js';
@@ -162,16 +162,12 @@ async function checkQueues(
     const message = `no queue was checked, because the ${backend.driver} backend cannot list its queues`;
     return [warning('queues', message, 'name them, as in --queue=mail,default')];
   }
-  const rows = await countQueues(queue, names);
-  if (names !== undefined) await warnOfEmptyQueues(queue, rows, terminal, { onlyIfSimilar: true });
-  const findings = await diagnose(queue.connection, {
-    queues: rows.map((row) => row.queue),
-    waitedSeconds,
-    observeSeconds,
-  });
+  await warnOfSimilarQueues(queue, names, terminal);
+  const queues = names ?? (await listQueues(queue));
+  const findings = await diagnose(queue.connection, { queues, waitedSeconds, observeSeconds });
   if (findings.length > 0) return findings;
   return [
-    ok('queues', rows.length === 0 ? 'no queue has jobs' : `no queue is stuck (${rows.length} checked)`),
+    ok('queues', queues.length === 0 ? 'no queue has jobs' : `no queue is stuck (${queues.length} checked)`),
   ];
 }
 

@@ -1,5 +1,5 @@
 import { type FailureSummary, type JobFilter, type Queue, QueueAdmin } from '../../api/index.js';
-import { QueueConfigurationException } from '../../contract/index.js';
+import { MAX_FAILED_SCAN, QueueConfigurationException } from '../../contract/index.js';
 import { COUNT, SWITCH } from '../../module/configuration/option.js';
 import { assertForced, command, type CommandContext, type ExitCode } from '../command.js';
 import { CONNECTION, FILTER_OPTIONS, filterOf, queuesOption } from '../options.js';
@@ -8,6 +8,8 @@ import { warnOfSimilarQueues } from '../queue-counts.js';
 import { formatAge, formatCount, formatJobs, formatTable, secondsSince, UNKNOWN } from '../terminal.js';
 
 export const DRY_RUN = { ...SWITCH, flag: 'dry-run', summary: 'Only count the selected jobs.' };
+
+export const ONLY_OLDEST = `The backend can read only the oldest ${formatCount(MAX_FAILED_SCAN)} failed jobs of a queue. Later ones are reached once those are retried or forgotten.`;
 
 /** Rejects a command without `--queue` if the backend can read the failed jobs of only one queue at a time. */
 export function assertQueueNamed({ connection: { backend, name } }: Queue, flag: unknown): void {
@@ -93,8 +95,6 @@ export async function changeMatching(
   if (total.duplicates > 0)
     terminal.print(`skipped ${formatJobs(total.duplicates)}, because other jobs have the same unique keys`);
   if (!total.isComplete)
-    terminal.note(
-      `${stop.aborted ? 'Interrupted by a signal' : 'The backend can read only its oldest failed jobs'}. Run the command again to continue.`,
-    );
+    terminal.note(stop.aborted ? 'Interrupted by a signal. Run the command again to continue.' : ONLY_OLDEST);
   return total.isComplete && total.duplicates === 0 ? 0 : 1;
 }

@@ -1,5 +1,5 @@
 import { type FailedJob, type FailedJobs, hasTerms, type Queue, QueueAdmin } from '../../api/index.js';
-import { NAME, type RetryOutcome } from '../../contract/index.js';
+import { MAX_FAILED_SCAN, NAME, type RetryOutcome } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { SWITCH } from '../../module/configuration/option.js';
 import { quoted } from '../../module/connections.js';
@@ -20,7 +20,7 @@ import {
 import { Progress } from '../progress.js';
 import { warnOfEmptyQueues, warnOfSimilarQueues } from '../queue-counts.js';
 import { formatCount, formatErrorLine, formatFields, formatJobs, formatTable, UNKNOWN } from '../terminal.js';
-import { assertQueueNamed, changeMatching, DRY_RUN, summaryCommand } from './failed-matching.js';
+import { assertQueueNamed, changeMatching, DRY_RUN, ONLY_OLDEST, summaryCommand } from './failed-matching.js';
 
 const MAX_ERROR_WIDTH = 60;
 const PAGE_SIZE = 100;
@@ -75,6 +75,9 @@ const listCommand = command({
       while (page.jobs.length === 0 && page.cursor !== null)
         page = await failed.list({ ...query, cursor: page.cursor });
       jobs.push(...page.jobs.map(reportOf));
+      const isPartial = hasTerms(query.filter) && queue.connection.backend.capabilities.failedJobs === 'scan';
+      if (isPartial && Number((await queue.counts(String(name))).failed) > MAX_FAILED_SCAN)
+        terminal.note(ONLY_OLDEST);
       if (!hasSeveralQueues) cursor = page.cursor;
     }
     terminal.printJson({ connection: queue.name, jobs, cursor });

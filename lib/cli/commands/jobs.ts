@@ -114,13 +114,13 @@ export const jobShowCommand = command({
   async run({ showArgs, scanAll, ...given }, { terminal, connections }) {
     assertSelects(given);
     const queue = await connections.open();
-    const jobs: ExplainedJob[] = [];
+    const jobs: (ExplainedJob & { readonly notes: readonly string[] })[] = [];
     let isAnyUnknown = false;
     for await (const { label, query, ifUnknown } of select(queue, given)) {
       const { job, notes } = await new QueueAdmin(queue).explain({ ...query, showArgs, scanAll });
       if (job === null) terminal.note([`${label}: ${ifUnknown}`, ...notes].join(' '));
       else {
-        jobs.push(job);
+        jobs.push({ ...job, notes });
         terminal.print(`${describeJob(job, notes)}\n`);
       }
       isAnyUnknown ||= job === null;

@@ -110,7 +110,7 @@ export async function printHistory(
   return 0;
 }
 
-function historyTable({ queue, points, total }: QueueMetrics): string {
+function historyTable({ queue, points, total, stepSeconds, monitoredSince }: QueueMetrics): string {
   if (!total.runMs && total.depth === null && total.failed + total.cancelled === 0)
     return `${queue}: no monitored worker has reported a job in this time`;
   const titles = [
@@ -130,7 +130,12 @@ function historyTable({ queue, points, total }: QueueMetrics): string {
     ...[waitMs, runMs].flatMap((each) => [each?.p50, each?.p95, each?.p99].map(formatMs)),
     formatCount(depth),
   ];
-  const rows = points.map((point) => [`${point.from.toISOString().slice(0, 16)}Z`, ...cells(point)]);
+  const isUnknown = ({ from, runMs }: MetricsPoint): boolean =>
+    !runMs && Number(from) + stepSeconds * 1_000 <= Number(monitoredSince);
+  const rows = points.map((point) => [
+    `${point.from.toISOString().slice(0, 16)}Z`,
+    ...(isUnknown(point) ? titles.map(() => UNKNOWN) : cells(point)),
+  ]);
   return formatTable([[queue, ...titles], ...rows, ['total', ...cells(total)]], titles);
 }
 

@@ -227,7 +227,9 @@ export class Debouncer implements WorkerFeature {
       if (joins) this.#warnOfOtherClass(waitingClass, template.body.class);
       if (!joins && created === null) {
         const record = { ...waitingRecord(template.body, template.queue, seconds), debounceKey: hash };
-        await this.#tracker.create([{ id: template.body.id, record }]);
+        await this.#tracker.create([
+          { id: template.body.id, record: this.#tracker.redacted(record, template.body) },
+        ]);
         created = template.body.id;
       }
       cancelled = joins ? null : (waitingId ?? null);

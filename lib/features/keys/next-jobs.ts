@@ -19,7 +19,6 @@ import {
   type JobRecord,
   removeCancelled,
   type Tracker,
-  waitingRecordOf,
 } from '../tracking/index.js';
 import { hasEnded, type Holder, type Holders, isLeftOver, type ReadStatus } from './holders.js';
 import {
@@ -256,7 +255,7 @@ export class NextJobs {
         : holders.inBackend(key).then((each) => (each ? [each] : [])),
     ]);
     if (own === null)
-      await this.#tracker.create([{ id: body.id, record: waitingRecordOf(newJobOf(next.template)) }]);
+      await this.#tracker.create([{ id: body.id, record: this.#tracker.recordOf(newJobOf(next.template)) }]);
     const isCancelled = own?.state === 'cancelled';
     if (isCancelled && next.sendingUntil !== undefined) return 'cancelled';
     if (!isCancelled && own !== null && (own.startedAt !== undefined || isFinished(own.state)))

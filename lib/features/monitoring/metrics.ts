@@ -42,6 +42,8 @@ export interface MetricsPoint extends Readonly<OutcomeCounts> {
  */
 export interface QueueMetrics {
   readonly queue: string;
+  /** Nothing was counted before this time, so an earlier zero means unknown. Null if no monitored worker has watched the queue. */
+  readonly monitoredSince: Date | null;
   readonly stepSeconds: number;
   readonly total: MetricsPoint;
   /** Oldest first. The last period is not over yet. */
@@ -69,6 +71,8 @@ export interface HourRecord {
   readonly jobs: readonly [string, OutcomeCounts][];
   /** The last merge of each worker, so that one whose outcome was unknown can be repeated. */
   readonly merged: readonly (readonly [worker: string, serial: number])[];
+  /** The last minute since 1970 in which a worker took on measuring the depth. */
+  readonly sampled?: number;
 }
 
 export function emptyBucket(): Bucket {
@@ -110,7 +114,7 @@ export function metricsOf(
   queue: string,
   hours: ReadonlyMap<number, HourRecord>,
   { from, to, stepMs }: Record<'from' | 'to' | 'stepMs', number>,
-): QueueMetrics {
+): Omit<QueueMetrics, 'monitoredSince'> {
   const buckets = Array.from({ length: Math.ceil((to - from) / stepMs) }, emptyBucket);
   const jobs: JobTotals = new Map();
   for (const [hour, record] of hours) {

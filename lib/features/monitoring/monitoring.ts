@@ -52,8 +52,8 @@ export class Monitoring implements WorkerFeature {
   readonly #connection: QueueConnection;
   readonly #workers: Records<WorkerRecord>;
   readonly #hours: Records<HourRecord>;
-  /** Each queue, with the last hour in which a worker watched it. Backends forget empty queues, and brokers list none. */
-  readonly #queues: Records<[string, number][]>;
+  /** When workers watched each queue. Backends forget empty queues, and brokers list none. */
+  readonly #queues: Records<[queue: string, lastHour: number, sinceMs: number][]>;
 
   constructor(connection: QueueConnection) {
     const client = () => connection.state('Monitoring');
@@ -68,7 +68,11 @@ export class Monitoring implements WorkerFeature {
       schema: v.object({ minutes: v.object({}), jobs: list, merged: list }),
       storage,
     });
-    this.#queues = new Records(client, { kind, schema: v.array(v.tuple([NAME, v.number()])), storage });
+    this.#queues = new Records(client, {
+      kind,
+      schema: v.array(v.tuple([NAME, v.number(), v.number()])),
+      storage,
+    });
   }
 
   get needsStateStore(): string | undefined {
@@ -165,7 +169,11 @@ export class Monitoring implements WorkerFeature {
       const { value } = await this.#hours.read(hourIdOf(queue, hour));
       if (value !== null) hours.set(hour, value);
     });
-    return metricsOf(queue, hours, { from, to, stepMs: wholeMinutes(stepSeconds * 1_000) });
+    const since = (await this.#queues.read(QUEUES)).value?.find(([name]) => name === queue)?.[2];
+    return {
+      ...metricsOf(queue, hours, { from, to, stepMs: wholeMinutes(stepSeconds * 1_000) }),
+      monitoredSince: since === undefined ? null : new Date(since),
+    };
   }
 
   async clear(queue: string): Promise<void> {
@@ -174,8 +182,11 @@ export class Monitoring implements WorkerFeature {
       this.#hours.update(hourIdOf(queue, hour), () => null),
     );
     const workers = (await this.isOn()) ? await this.workers() : [];
-    if (!workers.some(({ queues }) => queues.some(({ name }) => name === queue)))
-      await this.#queues.update(QUEUES, (stored) => stored?.filter(([name]) => name !== queue));
+    const isWatched = workers.some(({ queues }) => queues.some(({ name }) => name === queue));
+    await this.#queues.update(QUEUES, (stored) => {
+      const others = stored?.filter(([name]) => name !== queue);
+      return isWatched ? [[queue, hourOf(Date.now()), Date.now()], ...(others ?? [])] : others;
+    });
   }
 
   /** `subject` begins the error. */
@@ -192,10 +203,11 @@ export class Monitoring implements WorkerFeature {
   async #noteQueues(queues: readonly string[]): Promise<void> {
     const hour = hourOf(Date.now());
     await this.#queues.update(QUEUES, (stored) => {
-      const seen = new Map(stored?.filter(([, last]) => last >= hour - hourOf(METRICS_KEPT_MS)));
-      if (queues.every((queue) => (seen.get(queue) ?? 0) >= hour)) return undefined;
-      for (const queue of queues) seen.set(queue, hour);
-      return [...seen].sort((a, b) => b[1] - a[1]).slice(0, MAX_QUEUES);
+      const kept = stored?.filter(([, last]) => last >= hour - hourOf(METRICS_KEPT_MS));
+      const seen = new Map(kept?.map((entry) => [entry[0], entry]));
+      if (queues.every((queue) => (seen.get(queue)?.[1] ?? 0) >= hour)) return undefined;
+      for (const queue of queues) seen.set(queue, [queue, hour, seen.get(queue)?.[2] ?? Date.now()]);
+      return [...seen.values()].sort((a, b) => b[1] - a[1]).slice(0, MAX_QUEUES);
     });
   }
 }

@@ -57,7 +57,8 @@ export class Recorder {
     const { bucket } = this.#tally(job.queue);
     observe(bucket.run, durationMs);
     // An operator's retry resets the attempts, but not the serial. A lease and a new due time each count as a transition.
-    if (header.attempts > 0 || header.deferrals > 0 || header.serial > (job.leaseSeconds === null ? 0 : 2)) return;
+    if (header.attempts > 0 || header.deferrals > 0 || header.serial > (job.leaseSeconds === null ? 0 : 2))
+      return;
     if (body.pushedAt !== this.#pushed.text)
       this.#pushed = { text: body.pushedAt, at: Date.parse(body.pushedAt) };
     observe(bucket.wait, now - durationMs - (body.readyAt ?? this.#pushed.at));
@@ -81,18 +82,26 @@ export class Recorder {
     const idle = watched.filter((queue) => !busy.has(queue));
     const minute = Math.floor(Date.now() / MINUTE_MS);
     const queues = [...busy, ...idle.splice((this.#turn += 1) % idle.length, 1)];
-    const views = await Promise.all(
-      queues.map((queue) => this.hours.read(hourIdOf(queue, Math.floor(minute / 60)))),
-    );
+    const turns = await Promise.all(queues.map((queue) => this.#takesTurn(queue, minute, busy.has(queue))));
     this.#backlogged.clear();
     for (const [index, queue] of queues.entries()) {
-      if (views[index]?.value?.minutes[minute % 60]?.depth !== undefined) continue;
+      if (!turns[index]) continue;
       const { ready, oldestReadySeconds } = await this.connection.backend.count(queue);
       if (ready > 0 && watched.includes(queue)) this.#backlogged.add(queue);
       if (ready === 0 && !busy.has(queue)) continue;
       this.#minute = Math.max(this.#minute, minute);
       Object.assign(this.#tally(queue).bucket, { depth: ready, oldest: oldestReadySeconds ?? undefined });
     }
+  }
+
+  /** Counting a long queue is slow on SQL, so its turn is claimed first. Otherwise a whole fleet would count it at once. */
+  async #takesTurn(queue: string, minute: number, claims: boolean): Promise<boolean> {
+    let isFree = false;
+    await this.hours.update(hourIdOf(queue, Math.floor(minute / 60)), (stored) => {
+      isFree = stored?.sampled !== minute && stored?.minutes[minute % 60]?.depth === undefined;
+      return isFree && claims ? { minutes: {}, jobs: [], merged: [], ...stored, sampled: minute } : undefined;
+    });
+    return isFree;
   }
 
   /** Counts that could not be merged stay for the next call. Calls may overlap. */

@@ -10,7 +10,8 @@ export const WORKERS_GROUP = 'workers';
 export const TICK_MS = 1_000;
 const BUSY_INTERVAL_MS = 5_000;
 const IDLE_INTERVAL_MS = 10_000;
-const SILENT_AFTER_MS = 25_000;
+/** A worker is silent this long after its second missed report. */
+const GRACE_MS = 5_000;
 const KEPT_MS = 50_000;
 const MAX_RUNNING = 100;
 const MAX_JOB_NAMES = 500;
@@ -78,10 +79,11 @@ export function workerInfoOf(
   { value, record, now }: RecordView<WorkerRecord>,
 ): WorkerInfo | null {
   if (value === null || record === null) return null;
+  const intervalMs = value.running > 0 ? BUSY_INTERVAL_MS : IDLE_INTERVAL_MS;
   return {
     id,
     ...value,
-    state: now - record.updatedAt > SILENT_AFTER_MS ? 'silent' : value.state,
+    state: now - record.updatedAt > 2 * intervalMs + GRACE_MS ? 'silent' : value.state,
     jobs: value.jobs.map((job) => ({ ...job, startedAt: new Date(job.startedAt) })),
     startedAt: new Date(value.startedAt),
     seenAt: new Date(record.updatedAt),
@@ -92,7 +94,7 @@ export function workerInfoOf(
 export class Heartbeat {
   readonly #startedAt = Date.now();
   #view: RecordView<WorkerRecord> = { now: 0, record: null, value: null };
-  #written = { at: -Infinity, outline: '' };
+  #written = { at: -Infinity, outline: '', hasLongJob: false };
   #tickDueAt = Infinity;
   #delayMs = 0;
   #hasEnded = false;
@@ -104,19 +106,19 @@ export class Heartbeat {
     private readonly appVersion: string | null = packageVersion(),
   ) {}
 
-  /** Call it `TICK_MS` after the previous call has ended. A change of state is written at once. */
+  /** Call it `TICK_MS` after the previous call has ended. A change of state and the first long job are written at once. */
   async tick(): Promise<void> {
     const { options, running } = this.worker;
     const now = performance.now();
     this.#delayMs = Math.max(this.#delayMs, now - this.#tickDueAt);
     const hasLongJob = running().some(({ durationMs }) => durationMs > TICK_MS / 2);
-    const outline = [this.#state, options.concurrency, hasLongJob, ...options.queues].join();
+    const outline = [this.#state, options.concurrency, ...options.queues].join();
     const intervalMs =
       running().length > 0 || this.#view.value?.running ? BUSY_INTERVAL_MS : IDLE_INTERVAL_MS;
+    const hasChanged = outline !== this.#written.outline || (hasLongJob && !this.#written.hasLongJob);
     try {
-      if (this.#hasEnded || (outline === this.#written.outline && now - this.#written.at < intervalMs))
-        return;
-      this.#written = { at: now, outline };
+      if (this.#hasEnded || (!hasChanged && now - this.#written.at < intervalMs)) return;
+      this.#written = { at: now, outline, hasLongJob };
       this.#view = await this.records.update(this.id, () => this.#record(), this.#view);
       this.#delayMs = 0;
     } finally {

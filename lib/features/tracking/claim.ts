@@ -10,7 +10,7 @@ import { randomText } from '../../internal/random.js';
 import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, type Redact, redactor, storedProgress } from '../../queue/index.js';
 import { NEW_VERSION, POLL_MS, type RecordChange, type RecordWatcher } from '../../state/index.js';
-import { failuresAfter, LogTail, STALLED } from './job-details.js';
+import { failuresAfter, LogTail, STALLED, withoutSecrets } from './job-details.js';
 import { cancelled, claimLeftMs, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
 import type { JobRecords } from './job-records.js';
 import { repeatedFailure } from './recorded-failure.js';
@@ -77,9 +77,9 @@ export class Claim implements RecordWatcher<StatusView> {
 
   /** Takes the claim, unless the job has ended or is claimed by another run. Returns the record. */
   async take(): Promise<JobRecord | null> {
-    const { job } = this.#delivery;
+    const { job, definition } = this.#delivery;
     const record = await this.#update((stored, view) => {
-      const fresh = waitingRecord(job.body, job.queue);
+      const fresh = withoutSecrets(waitingRecord(job.body, job.queue), definition, () => job.args);
       const found = view.record?.version === NEW_VERSION ? fresh : stored;
       const { completed } = job.body;
       const isCancelled = found?.state === 'cancelled' && completed === undefined;

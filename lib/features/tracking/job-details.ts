@@ -1,5 +1,6 @@
 import type { JobBody, WireObject } from '../../contract/index.js';
-import { storable } from '../../queue/index.js';
+import { type JobDefinition, secretsOf } from '../../jobs/index.js';
+import { displayed, redactor, storable } from '../../queue/index.js';
 import {
   type JobRecord,
   type JobStatus,
@@ -44,7 +45,7 @@ export interface JobDetails<Result = unknown> extends JobStatus<Result> {
   readonly attemptHistory: readonly JobAttempt[];
   /** The stored arguments of a finished job with `track: { args: true }`, or null. They are not redacted. */
   readonly args: WireObject | null;
-  /** It is empty if the job's metadata has more than 4 KiB. */
+  /** Like `group`, it is redacted. It is empty if the job's metadata has more than 4 KiB. */
   readonly metadata: Readonly<Record<string, string>>;
   readonly group: string | null;
 }
@@ -92,6 +93,26 @@ export function failuresAfter(
 /** Returns the arguments that the history keeps, if any. */
 export function keptArgs({ track, args }: JobBody): WireObject | undefined {
   return track?.args && Buffer.byteLength(JSON.stringify(args)) <= MAX_ARGS_BYTES ? args : undefined;
+}
+
+/** A record outlives its job's arguments, so a reader could no longer tell a sensitive value in its metadata or group. */
+export function withoutSecrets(
+  record: JobRecord,
+  definition: JobDefinition | null | undefined,
+  args: () => WireObject,
+): JobRecord {
+  const { group, metadata } = record;
+  if (
+    (group ?? metadata) === undefined ||
+    !definition?.args.some((plan) => plan.sensitive || plan.sensitiveFields || plan.parts)
+  )
+    return record;
+  const redact = redactor(secretsOf(definition, args()));
+  return {
+    ...record,
+    group: group && redact(group),
+    metadata: displayed(metadata, redact) as JobRecord['metadata'],
+  };
 }
 
 /** The log of a running job. It continues that of the earlier attempts. */

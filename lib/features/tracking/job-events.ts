@@ -87,7 +87,12 @@ class HistoryReader {
     const readsOverlap = now - this.#overlapReadAt >= OVERLAP_POLL_MS;
     const { fresh, hasMetEarlier } = await this.#read(readsOverlap);
     const { maxAgeSeconds, maxCount } = this.records.historyOf(this.queue);
-    const hasGap = !hasMetEarlier && (fresh.size >= maxCount || now - this.#polledAt > maxAgeSeconds * 1_000);
+    // A full list may also have been trimmed between two pages.
+    const isFull = async (): Promise<boolean> =>
+      fresh.size >= maxCount ||
+      (fresh.size >= FIRST_PAGE_SIZE &&
+        (await this.records.client.store.count(this.records.kind, this.#group)) >= maxCount);
+    const hasGap = !hasMetEarlier && (now - this.#polledAt > maxAgeSeconds * 1_000 || (await isFull()));
     this.#polledAt = now;
     for (const [key, { at }] of fresh) this.#seen.set(key, at);
     if (readsOverlap) {
@@ -99,12 +104,19 @@ class HistoryReader {
     return hasGap ? [{ type: 'gap', queue: this.queue }, ...events] : events;
   }
 
+  get #group(): string {
+    return this.records.groupOf(this.queue, this.state);
+  }
+
   async #read(readsOverlap: boolean) {
     const fresh = new Map<string, { readonly at: number; readonly job: JobStatus }>();
-    const group = this.records.groupOf(this.queue, this.state);
     let hasMetEarlier = false;
     for (let cursor: string | null | undefined; cursor !== null;) {
-      const page = await this.records.list(group, cursor === undefined ? FIRST_PAGE_SIZE : PAGE_SIZE, cursor);
+      const page = await this.records.list(
+        this.#group,
+        cursor === undefined ? FIRST_PAGE_SIZE : PAGE_SIZE,
+        cursor,
+      );
       cursor = page.cursor;
       for (const view of page.views) {
         const job = statusOf(view.id, view);

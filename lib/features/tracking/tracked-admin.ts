@@ -191,7 +191,15 @@ export async function prepareRetry(
   if ((before.value?.state ?? 'failed') !== 'failed') return null;
   const markWaiting = (record: JobRecord | null) =>
     record?.state === before.value?.state && record?.run === before.value?.run
-      ? { ...waitingRecord(body, queue), failures: record?.failures, log: record?.log }
+      ? {
+          ...waitingRecord(body, queue),
+          ...(record && {
+            failures: record.failures,
+            log: record.log,
+            metadata: record.metadata,
+            group: record.group,
+          }),
+        }
       : undefined;
   return () => records.update(body.id, markWaiting, before).catch(() => undefined);
 }

@@ -11,6 +11,7 @@ import {
 } from '../../queue/index.js';
 import { assertWritten, NEW_VERSION, type PushTarget } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
+import { withoutSecrets } from './job-details.js';
 import {
   claimLeftMs,
   finished,
@@ -87,6 +88,17 @@ export class Tracker implements WorkerFeature, PushTarget {
     return this.create(byJob.filter((_, index) => outcomes[index]?.status === 'applied').flat(), transaction);
   }
 
+  /** Returns the first record of a job that is already encoded. */
+  recordOf({ queue, header, body: text, delaySeconds }: NewJob): JobRecord {
+    const body = { ...(JSON.parse(text) as JobBody), key: header.uniqueKey ?? undefined };
+    return this.redacted(waitingRecord(body, queue, delaySeconds), body);
+  }
+
+  /** If this process lacks the job's class, the first delivery redacts the record. */
+  redacted(record: JobRecord, { args }: JobBody): JobRecord {
+    return withoutSecrets(record, this.connection.registry?.().find(record.name), () => args);
+  }
+
   /** Creates the records that do not exist yet. It throws if the state store fails. */
   async create(created: readonly NewRecord[], transaction?: unknown): Promise<readonly StateOutcome[]> {
     const records = this.records;
@@ -103,7 +115,7 @@ export class Tracker implements WorkerFeature, PushTarget {
    * meantime counts as `applied` and is not stored again. It throws if the state store fails, and has then stored no job.
    */
   async push(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
-    const created = await this.create(jobs.map((job) => ({ id: job.id, record: waitingRecordOf(job) })));
+    const created = await this.create(jobs.map((job) => ({ id: job.id, record: this.recordOf(job) })));
     const isNew = created.map((each) => {
       if (each.status !== 'conflict' || (each.current?.version ?? NEW_VERSION) === NEW_VERSION) return true;
       // A job that ended without a delivery may never have been stored, and its batch would wait for it.
@@ -127,7 +139,7 @@ export class Tracker implements WorkerFeature, PushTarget {
 
   async reject(job: NewJob, error: Error): Promise<void> {
     await this.records.update(job.id, (stored) => {
-      const record = stored ?? waitingRecordOf(job);
+      const record = stored ?? this.recordOf(job);
       return record.state === 'waiting'
         ? { ...finished(record, 'failed'), error: summaryOf(error) }
         : undefined;
@@ -165,9 +177,9 @@ export class Tracker implements WorkerFeature, PushTarget {
   }
 }
 
-export function waitingRecordOf({ queue, header, body, delaySeconds }: NewJob): JobRecord {
-  const key = header.uniqueKey ?? undefined;
-  return waitingRecord({ ...(JSON.parse(body) as JobBody), key }, queue, delaySeconds);
+function argsOfStep(job: NewJob, id: string): JobBody['args'] {
+  const body = JSON.parse(job.body) as JobBody;
+  return (body.chain?.find((step) => step.id === id) ?? body).args;
 }
 
 function isTracked({ track }: CheckedPush): boolean {
@@ -185,7 +197,7 @@ function recordsOfPushes(pushes: readonly CheckedPush[], jobs: readonly NewJob[]
     if (push.id === jobs[chains.length]?.id) chains.push([push]);
     else chains.at(-1)?.push(push);
   }
-  return chains.map((chain) =>
+  return chains.map((chain, index) =>
     recordsOfSteps(
       chain.map(({ id, definition, queue, delaySeconds, track, uniqueKey, group, metadata }) => {
         return {
@@ -200,6 +212,9 @@ function recordsOfPushes(pushes: readonly CheckedPush[], jobs: readonly NewJob[]
         };
       }),
       chain[0]?.pushedAt ?? '',
-    ),
+    ).map(({ id, record }) => {
+      const definition = chain.find((push) => push.id === id)?.definition;
+      return { id, record: withoutSecrets(record, definition, () => argsOfStep(jobs[index] as NewJob, id)) };
+    }),
   );
 }

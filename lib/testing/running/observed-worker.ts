@@ -11,7 +11,7 @@ import {
   JobSettlementUnknown,
   JobSucceeded,
 } from '../../events/index.js';
-import { type JobStatus, Tracker } from '../../features/tracking/index.js';
+import { detailsOf, type JobLog, type JobStatus, Tracker } from '../../features/tracking/index.js';
 import { statusOf } from '../../features/tracking/job-record.js';
 import type { DeliveryScope, DeliveryScopes, ProviderRef } from '../../jobs/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
@@ -47,6 +47,8 @@ interface DeliveredJob {
   readonly attempts: number;
   /** The status after this delivery, with the progress and the exact result. Absent unless the job is tracked. */
   readonly status?: JobStatus;
+  /** The lines of `delivery.log()`, as they are stored. Absent unless a tracked job has logged. */
+  readonly log?: JobLog;
 }
 
 /**
@@ -114,8 +116,13 @@ export class ObservedWorker {
         ? await this.connection.feature(Tracker).records.read(outcome.id)
         : null;
     const status = view && statusOf(outcome.id, view);
+    const log = view?.value?.log && detailsOf(outcome.id, view)?.log;
     return status
-      ? { ...outcome, status: { ...status, result: exactResultOf(status.name, view?.value ?? {}) } }
+      ? {
+          ...outcome,
+          ...(log && { log }),
+          status: { ...status, result: exactResultOf(status.name, view?.value ?? {}) },
+        }
       : outcome;
   }
 }
