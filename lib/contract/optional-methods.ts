@@ -45,6 +45,12 @@ export function canListQueues(backend: QueueBackend): backend is ListingBackend 
 export interface PausingBackend extends QueueBackend {
   pauseQueue(queue: string): Promise<void>;
   resumeQueue(queue: string): Promise<void>;
+  /**
+   * Returns `paused` of `count()`, for a backend that is slow to count a long queue.
+   *
+   * @internal
+   */
+  readPause?(queue: string): Promise<boolean>;
 }
 
 export function canPause(backend: QueueBackend): backend is PausingBackend {
@@ -142,7 +148,7 @@ export interface BrowsingBackend extends QueueBackend {
    *
    * @internal
    */
-  locateJob?(queue: string, id: string): Promise<StoredJob | null | undefined>;
+  locateJob?(queue: string, id: string, isQuick: boolean): Promise<StoredJob | null | undefined>;
   /** Makes a delayed job ready. Returns false if there is no such job. */
   promoteJob(queue: string, id: string): Promise<boolean>;
   /**

@@ -43,6 +43,8 @@ describe.each(STORES)('on %s', (_, open) => {
     expect(lonely.about('queue mail')).toEqual([
       {
         topic: 'queue mail',
+        queue: 'mail',
+        cause: 'no-worker',
         level: 'problem',
         message: expect.stringMatching(mentions(2)),
         mend: expect.stringContaining('--queue=mail'),
@@ -65,6 +67,8 @@ describe.each(STORES)('on %s', (_, open) => {
     expect(about('queue mail')).toEqual([
       {
         topic: 'queue mail',
+        queue: 'mail',
+        cause: 'paused',
         level: 'warning',
         message: expect.stringMatching(mentions('paused', 1)),
         mend: expect.stringContaining('resume --queue=mail'),

@@ -97,6 +97,7 @@ test.each([...STORES, ...BROKERS])(
     const failed = (line: string, code: number, json?: object) =>
       runUnless(isSqs, `failed ${line} --queue=reports`, code, json);
     await failed('list', 0, { jobs });
+    await failed('summary', 0, { groups: [{ count: 3 }] });
     await failed(`show --id=${SECOND}`, 0, {
       jobs: [{ id: SECOND, argumentBytes: { month: 9, apiKey: 11 } }],
     });
@@ -127,9 +128,16 @@ test.each([...STORES, ...BROKERS])(
     await runUnless(hasNoTables, 'migrate --check', 0, { isCurrent: true });
     await runUnless(hasNoTables, 'migrate', 0, { connection: 'default' });
 
-    // These need a state store. jobs-and-schedules.test.ts and batches.test.ts run them with one.
     for (const action of ['show', 'cancel', 'reschedule --delay=0'])
-      await run(`job ${action} --id=${SECOND}`, 64);
+      await run(`job ${action} --id=${THIRD} --queue=reports`, 1, {});
+    await run('job search --text=nowhere --queue=reports', 0, { jobs: [] });
+
+    await run('limits show --queue=mail', 0, {});
+    // The tests of these commands run them with valid flags.
+    for (const line of ['limits set', 'limits reset', 'dashboard --port=none']) await run(line, 64);
+
+    // These need a state store. jobs-and-schedules.test.ts and batches.test.ts run them with one.
+    for (const line of ['workers', 'metrics clear --queue=mail --force']) await run(line, 64);
     for (const action of ['show', 'pause', 'resume', 'run', 'remove'])
       await run(`schedules ${action} --name=a`, 64);
     await run('schedules list', 64);

@@ -142,7 +142,7 @@ export class FailedSelection {
   }
 
   async #forEach(visit: (job: JobSummary, failedAt: Date) => unknown, stops: (scanned: number) => boolean) {
-    const summarizer = new Summarizer(this.registry, this.filter.showArgs);
+    const summarizer = new Summarizer(this.registry, this.filter.showArgs, this.filter.text !== undefined);
     let scanned = 0;
     for await (const { jobs, next } of pagesOf(failedSource(this.backend, this.filter.queue))) {
       for (const stored of jobs) {

@@ -139,6 +139,7 @@ export class Summarizer {
   constructor(
     private readonly registry: QueueConnection['registry'],
     private readonly showArgs = false,
+    private readonly needsArgs = true,
   ) {}
 
   ofStored(stored: StoredJob | StoredFailedJob): JobSummary {
@@ -195,11 +196,13 @@ export class Summarizer {
     const definition = this.registry?.().find(job.name ?? '');
     if (!definition) return this.showArgs ? job : { ...job, args: null };
     const { group, metadata, error } = job;
-    const texts = { group, metadata, error, args: redactArguments(definition, job.args) };
     const redact = this.redactorOf(job.name, job.args);
     return {
       ...job,
-      ...Object.fromEntries(Object.entries(texts).map(([key, value]) => [key, displayed(value, redact)])),
+      group: group && redact(group),
+      metadata: displayed(metadata, redact) as JobSummary['metadata'],
+      error: error && { name: redact(error.name), message: redact(error.message) },
+      args: this.needsArgs ? (displayed(redactArguments(definition, job.args), redact) as WireObject) : null,
     };
   }
 }

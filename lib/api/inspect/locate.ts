@@ -83,18 +83,18 @@ async function findInBackend(
   };
   const queues = queue === undefined ? await knownQueues(connection).catch(unlisted) : [queue];
   if (canBrowse(backend)) {
-    const isBounded = !scanAll && backend.locateJob !== undefined && ID_PATTERN.test(id);
-    for (const part of inParts(queues, { maxCount: QUEUES_AT_ONCE })) {
-      const found = await Promise.all(
-        part.map((name) => (isBounded ? backend.locateJob?.(name, id) : backend.findJob(name, id))),
-      );
-      const job = found.find(Boolean);
-      if (job) return job;
-      for (const name of part.filter((_, index) => found[index] === undefined))
-        notes.push(
-          `The queue "${name}" is so long that only a part of it was searched. Use scanAll or --scan-all.`,
-        );
+    const locateJob = !scanAll && ID_PATTERN.test(id) ? backend.locateJob?.bind(backend) : undefined;
+    let found = await findIn(queues, (name) => locateJob?.(name, id, true) ?? backend.findJob(name, id));
+    if (locateJob && Array.isArray(found) && found.length > 0) {
+      const failed = keepsFailedJobs(backend) ? await backend.findFailed(id, queue) : null;
+      if (failed !== null) return failed;
+      found = await findIn(found, (name) => locateJob(name, id, false));
     }
+    if (!Array.isArray(found)) return found;
+    for (const name of found)
+      notes.push(
+        `The queue "${name}" is so long that only a part of it was searched. Use scanAll or --scan-all.`,
+      );
   } else if (!status?.value)
     notes.push(`The ${driver} backend cannot look up a waiting job, unless the job is tracked.`);
   if (!keepsFailedJobs(backend)) return null;
@@ -106,6 +106,21 @@ async function findInBackend(
     if (job !== null) return job;
   }
   return null;
+}
+
+/** Returns the job, or else the queues in which `find` gave up. */
+async function findIn(
+  queues: readonly string[],
+  find: (queue: string) => Promise<StoredJob | null | undefined>,
+): Promise<StoredJob | string[]> {
+  const unsure: string[] = [];
+  for (const part of inParts(queues, { maxCount: QUEUES_AT_ONCE })) {
+    const found = await Promise.all(part.map(find));
+    const job = found.find(Boolean);
+    if (job) return job;
+    unsure.push(...part.filter((_, index) => found[index] === undefined));
+  }
+  return unsure;
 }
 
 /** The status knows best what has happened, and the stored job what was pushed. */

@@ -1,6 +1,7 @@
 import {
   type BrowsingBackend,
   canBrowse,
+  canPause,
   hasGroups,
   QueueNotAdministrableException,
   type StoredJob,
@@ -42,17 +43,19 @@ export async function waitReasons(connection: QueueConnection, facts: Facts): Pr
   } = facts;
   const own = await ownReasons(connection, facts);
   const isReady = own.length === 0;
-  const [{ paused, ready }, limits, position] = await Promise.all([
-    backend.count(job.queue),
+  const [paused, limits, position] = await Promise.all([
+    canPause(backend) &&
+      (backend.readPause?.(job.queue) ?? backend.count(job.queue).then((counts) => counts.paused)),
     limitReasons(connection, facts, isReady),
     isReady && stored && 'state' in stored && canBrowse(backend) ? positionOf(backend, stored) : null,
   ]);
-  const unknownPosition = isReady
-    ? reason(
-        'queued',
-        `It was sent to its queue, which has ${formatJobs(ready, 'ready')}. The ${backend.driver} backend cannot tell its position.`,
-      )
-    : [];
+  const unknownPosition =
+    isReady && position === null
+      ? reason(
+          'queued',
+          `It was sent to its queue, which has ${formatJobs((await backend.count(job.queue)).ready, 'ready')}. The ${backend.driver} backend cannot tell its position.`,
+        )
+      : [];
   return [
     ...own,
     ...(paused ? reason('paused', `The queue "${job.queue}" is paused.`) : []),

@@ -16,8 +16,8 @@ import { readMember } from './member.js';
 const NEWEST = 2_000;
 
 /** How many values of each key `locateJob()` scans, and how many it reads on each side of the place that it expects. */
-const LOCATE_DEPTH = 50_000;
-const NEIGHBOURS = 3_000;
+const THOROUGH = { depth: 50_000, neighbours: 3_000 };
+export const QUICK = { depth: 1_000, neighbours: 200 };
 const NEIGHBOURS_PAGE = 200;
 
 /** A scan can miss a job that an older worker moves meanwhile. A key whose job was deleted by hand is never found. */
@@ -82,7 +82,7 @@ export async function locateJob(
   keyspace: Keyspace,
   queue: string,
   id: string,
-  depth = LOCATE_DEPTH,
+  { depth, neighbours } = THOROUGH,
 ): Promise<StoredJob | null | undefined> {
   const found = jobOf(queue, await runOnJob<Found>(keyspace, 'findJob', { queue, id, search: depth }, ['']));
   if (found !== null) return found;
@@ -97,7 +97,7 @@ export async function locateJob(
     if (job !== undefined && job.id < id) low = middle;
     else high = middle;
   }
-  for (let distance = 0; distance <= NEIGHBOURS; distance += NEIGHBOURS_PAGE) {
+  for (let distance = 0; distance <= neighbours; distance += NEIGHBOURS_PAGE) {
     const offsets = [low + distance, low - distance - NEIGHBOURS_PAGE].filter(
       (offset) => offset > -NEIGHBOURS_PAGE && offset < ready,
     );

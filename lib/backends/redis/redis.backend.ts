@@ -44,7 +44,7 @@ import { clearMatching } from './clear-matching.js';
 import { RedisConnection } from './connection.js';
 import { diagnoseRedis, durabilityWarnings } from './diagnose.js';
 import { FailedJobs } from './failed-jobs.js';
-import { findByKey, findJob, listJobs, locateJob, runOnJob } from './job-browser.js';
+import { findByKey, findJob, listJobs, locateJob, QUICK, runOnJob } from './job-browser.js';
 import { Keyspace, notificationChannel, queueKey } from './keyspace.js';
 import { limitControls } from './limit-controls.js';
 import { readLimitStatus } from './limit-status.js';
@@ -297,8 +297,8 @@ export class RedisBackend
     return translated('browse()', listJobs(this.#keyspace, query));
   }
 
-  locateJob(queue: string, id: string): Promise<StoredJob | null | undefined> {
-    return translated('browse()', locateJob(this.#keyspace, queue, id));
+  locateJob(queue: string, id: string, isQuick: boolean): Promise<StoredJob | null | undefined> {
+    return translated('browse()', locateJob(this.#keyspace, queue, id, isQuick ? QUICK : undefined));
   }
 
   findJob(queue: string, id: string, search?: JobSearch): Promise<StoredJob | null> {

@@ -303,6 +303,10 @@ export class SqlBackend
     await this.#write('pause()', 'pause', { queue });
   }
 
+  async readPause(queue: string): Promise<boolean> {
+    return (await this.#read('explain()', 'isPaused', { queue })).length > 0;
+  }
+
   async resumeQueue(queue: string): Promise<void> {
     await this.#write('resume()', 'resume', { queue });
     this.#notifications.notify(queue);

@@ -100,7 +100,7 @@ class HistoryReader {
       this.from = Math.max(this.from, now - this.overlapMs);
       for (const [key, at] of this.#seen) if (at < this.from) this.#seen.delete(key);
     }
-    const events = [...fresh.values()].reverse().map(({ job }) => ({ type: this.state, job }));
+    const events = [...fresh.values()].toReversed().map(({ job }) => ({ type: this.state, job }));
     return hasGap ? [{ type: 'gap', queue: this.queue }, ...events] : events;
   }
 

@@ -52,7 +52,8 @@ describe.runIf(isTested('redis'))('the search for a job', () => {
     const { prefix, client } = newPrefix();
     const fixture = new WorkerFixture(await openRedis({ prefix }));
     const keyspace = keyspaceWith(client, prefix, async () => undefined);
-    const locate = (id: string | null) => locateJob(keyspace, 'default', String(id), 100);
+    const locate = (id: string | null) =>
+      locateJob(keyspace, 'default', String(id), { depth: 100, neighbours: 3_000 });
     const delayed = await fixture.push('a', { delaySeconds: 600 });
     expect(await locate('0'.repeat(32))).toBeNull();
     const ids = await Promise.all(Array.from({ length: 8_000 }, () => fixture.push('a')));

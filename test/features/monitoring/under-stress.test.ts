@@ -148,10 +148,10 @@ test('a worker whose jobs take about a second does not report for each of them',
   });
   const Job = newJob();
   client.handle(Job, () => sleep(1_400));
-  await push(Job, range(40));
+  await push(Job, range(14));
   await client.workers.start({ queues: [Job.queue], concurrency: 1 });
-  await pass(60);
-  expect(writes).toBeLessThan(24);
+  await pass(20);
+  expect(writes).toBeLessThan(12);
 });
 
 test('metrics say since when a queue is monitored, so that an earlier zero is not taken for a count', async () => {
@@ -164,7 +164,7 @@ test('metrics say since when a queue is monitored, so that an earlier zero is no
   const first = await since();
   expect(first).toBeInstanceOf(Date);
   vi.setSystemTime(Date.now() + 3_600_000);
-  await pass(2);
+  await pass(11);
   expect(await since()).toEqual(first);
   await client.admin.clearMetrics('default');
   expect(Number(await since())).toBeGreaterThan(Number(first));

@@ -144,7 +144,11 @@ describe('a result', () => {
     let isDown = false;
     const { queue, fixture, runAll, skip } = await open({
       intercept: (name, call, args) =>
-        isDown && name === 'state.write' && JSON.stringify(args).includes('\\"index\\"')
+        isDown &&
+        name === 'state.write' &&
+        JSON.stringify((args[0] as { kind: string }[]).filter(({ kind }) => kind !== 'job')).includes(
+          '\\"index\\"',
+        )
           ? Promise.reject(new Error('Down.'))
           : call(),
     });

@@ -12,6 +12,9 @@ from (
   select state, due_at from kinetis_queue_jobs
   where queue = :queue and state > 0 and (state = 1 or due_at < kinetis_group_ready())
   union all
-  select group_state, due_at % kinetis_group_ready() from kinetis_queue_jobs
-  where group_state in (0, 1, 2) and queue = :queue
+  select group_state, due_at % kinetis_group_ready() from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
+  where queue = :queue and state > 0 and state = 2 and due_at >= kinetis_group_timed()
+  union all
+  select 0, due_at - kinetis_group_ready() from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
+  where queue = :queue and state > 0 and state = 2 and due_at >= kinetis_group_ready() and due_at < kinetis_group_timed()
 ) as jobs;
