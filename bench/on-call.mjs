@@ -42,6 +42,7 @@ if (flags.help || !isValid) {
 // An interrupted run still deletes what it stored.
 const interruption = new AbortController();
 const { signal } = interruption;
+const interrupted = once(signal, 'abort');
 for (const name of ['SIGINT', 'SIGTERM']) process.once(name, () => interruption.abort());
 
 const results = [];
@@ -89,7 +90,7 @@ async function* drain(connect, store) {
       const drained = new Promise((resolve) => (onJob = () => void ((left -= 1) === 0 && resolve())));
       const [startedAt, cpu] = [performance.now(), process.cpuUsage()];
       const worker = await sides[side].workers.start({ concurrency: 50 });
-      await drained;
+      await Promise.race([drained, interrupted]);
       const { user, system } = process.cpuUsage(cpu);
       costs[side] = { time: performance.now() - startedAt, 'CPU time': user + system };
       await worker.stop();
