@@ -149,9 +149,10 @@ test('a worker whose jobs take about a second does not report for each of them',
   const Job = newJob();
   client.handle(Job, () => sleep(1_400));
   await push(Job, range(14));
-  await client.workers.start({ queues: [Job.queue], concurrency: 1 });
+  const worker = await client.workers.start({ queues: [Job.queue], concurrency: 1 });
   await pass(20);
-  expect(writes).toBeLessThan(12);
+  expect.soft(writes).toBeLessThan(12);
+  await worker.stop();
 });
 
 test('metrics say since when a queue is monitored, so that an earlier zero is not taken for a count', async () => {
