@@ -1,10 +1,12 @@
-// What monitoring costs, whether its totals are exact, and how fast the commands for the engineer on call respond.
+// What monitoring costs, whether its totals are exact, and how fast the commands and the dashboard respond.
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
+import { Dashboard } from '../dist/lib/dashboard/handler.js';
+import { dashboardSettings } from '../dist/lib/dashboard/options.js';
 import { clientOf, pushOrders, reportWorkers, seed, STORES } from './support/busy-system.mjs';
-import { queriesOf } from './support/on-call-queries.mjs';
+import { pagesOf, queriesOf } from './support/on-call-queries.mjs';
 
 const PARTS = { drain, idle, totals, queries };
 const SIZES = { waiting: 1_000_000, drained: 20_000, counted: 100_000, 'idle-seconds': 60, rounds: 5 };
@@ -52,7 +54,7 @@ for (const backend of backends) {
     const clients = [];
     const connect = async (options) => clients[clients.push(await clientOf(store.backend, options)) - 1];
     try {
-      for await (const result of PARTS[part](connect, store)) report({ backend, ...result });
+      for await (const result of PARTS[part](connect, store, backend)) report({ backend, ...result });
     } finally {
       await Promise.allSettled(clients.map((client) => client.close()));
       await store.close();
@@ -168,7 +170,7 @@ async function* totals(connect, store) {
 }
 
 /** SLOWLOG also counts the time in which Redis had no CPU, so each query gets the median of its rounds. */
-async function* queries(connect, store) {
+async function* queries(connect, store, backend) {
   const client = await connect();
   const system = await seed(client, { jobs: sizes.waiting, signal });
   await store.analyze();
@@ -189,8 +191,29 @@ async function* queries(connect, store) {
       if (median(blocks) > slowest.value)
         slowest = { name: `slowest request (${name})`, value: median(blocks) };
     }
+    if (['redis', 'postgres'].includes(backend)) yield* pages(client, system);
   } finally {
     await stopReports();
   }
   if (store.slowestMs) yield { ...slowest, unit: 'ms', most: 20 };
+}
+
+/** The overview fills the cache of counts. The first view of another page reads all else, and later views share that. */
+async function* pages({ queue }, system) {
+  const dashboard = new Dashboard([queue], dashboardSettings({ allowAnonymous: true }), console);
+  const view = async (query) => {
+    const startedAt = performance.now();
+    const { status, body } = await dashboard.handle({ method: 'GET', url: `/?${query}`, headers: {} });
+    if (status !== 200 || body.includes('unavailable')) throw new Error(`The page "${query}" failed.`);
+    return performance.now() - startedAt;
+  };
+  await view('');
+  await sleep(5_000);
+  for (const [name, query] of Object.entries(pagesOf(system))) {
+    const times = [];
+    for (; times.length <= sizes.rounds; await sleep(500, undefined, { signal }))
+      times.push(await view(query));
+    yield { name: `page ${name}, first view`, value: times.shift(), unit: 'ms', most: 300 };
+    yield { name: `page ${name}, later views`, value: median(times), unit: 'ms', most: 300 };
+  }
 }

@@ -31,3 +31,16 @@ export function queriesOf({ admin, queue }, { queues, ids }) {
     demand: () => admin.demand({ maxAgeSeconds: 0 }),
   };
 }
+
+/** The pages of the dashboard, as queries. */
+export function pagesOf({ queues: [flooded, grouped], ids }) {
+  return {
+    overview: '',
+    queue: `page=queue&queue=${flooded}`,
+    'queue with groups': `page=queue&queue=${grouped}&range=week`,
+    job: `page=job&queue=${flooded}&id=${ids.ready}`,
+    ...Object.fromEntries(
+      ['failures', 'workers', 'batches', 'schedules'].map((page) => [page, `page=${page}`]),
+    ),
+  };
+}

@@ -1,6 +1,6 @@
 import type { BatchNode } from '../features/batches/index.js';
 import type { MetricsPoint, QueueMetrics } from '../features/monitoring/index.js';
-import { formatCount, formatJobs } from '../internal/format.js';
+import { formatCount, formatJobs, UNKNOWN } from '../internal/format.js';
 import { jobParams, time, toneOf } from './components.js';
 import { type Content, href, type Html, markup } from './html.js';
 import type { Site } from './site.js';
@@ -18,21 +18,30 @@ function pathOf(values: readonly (number | null)[], max: number): string {
   return steps.join('');
 }
 
-/** Workers have not reported most of the current minute, which would look like a drop. It is drawn only if it is all there is. */
-function reported(metrics: QueueMetrics): QueueMetrics {
-  const points = metrics.points.slice(0, -1);
-  return metrics.stepSeconds === 60 && points.some(({ runMs }) => runMs !== null)
-    ? { ...metrics, points }
-    : metrics;
+/** Leaves out the time before monitoring began, and the current minute. Most of it is not reported yet, which would look like a drop. */
+function reported({
+  points: all,
+  total,
+  stepSeconds,
+  monitoredSince,
+}: QueueMetrics): Pick<QueueMetrics, 'points' | 'total'> {
+  const first = all.findIndex(
+    ({ from, runMs }) =>
+      runMs !== null || Number(from) + stepSeconds * 1_000 > (monitoredSince?.getTime() ?? Infinity),
+  );
+  const points = first < 0 ? [] : all.slice(first);
+  const whole = points.slice(0, -1);
+  return { total, points: stepSeconds === 60 && whole.some(({ runMs }) => runMs !== null) ? whole : points };
 }
 
-export function sparkline(metrics: QueueMetrics): Html {
+export function sparkline(metrics: QueueMetrics): Content {
   const { points, total } = reported(metrics);
+  if (points.length === 0) return UNKNOWN;
   const values = points.map(({ succeeded, failed }) => succeeded + failed);
   const path = pathOf(values, Math.max(1, ...values));
   const label = `${formatJobs(total.succeeded)} succeeded and ${formatCount(total.failed)} failed in the last hour`;
   return markup`<svg class="sparkline" role="img" viewBox="0 0 ${values.length} 100" preserveAspectRatio="none">
-    <title>${label}</title><path class="area" d="${path}V100H0Z"/><path class="line" d="${path}"/></svg>`;
+    <title>${label}</title><path class="area" d="${path}V100H.5Z"/><path class="line" d="${path}"/></svg>`;
 }
 
 export function chart(
@@ -59,10 +68,10 @@ export function chart(
     <div class="y-axis"><span>${format(max)}</span><span>${format(max / 2)}</span><span>0</span></div>
     <svg role="img" aria-label="${title}: ${describe(total).join(', ')}" viewBox="0 0 ${points.length} 100" preserveAspectRatio="none">
       <path class="grid" d="M0 0H${points.length}M0 50H${points.length}M0 100H${points.length}"/>
-      <path class="area" d="${!first.includes(null) && `${pathOf(first, max)}V100H0Z`}"/>
+      <path class="area" d="${!first.includes(null) && `${pathOf(first, max)}V100H.5Z`}"/>
       ${lines.map((values, index) => markup`<path class="line series-${index}" d="${pathOf(values, max)}"/>`)}${tips}
     </svg>
-    <div class="x-axis">${time(total.from)}<span>now</span></div>
+    <div class="x-axis">${time(points[0]?.from)}<span>now</span></div>
   </figure>`;
 }
 

@@ -83,7 +83,7 @@ export class Site {
       const names = (await this.admin.queues()).entries();
       const rows: QueueRow[] = [];
       const count = async (): Promise<void> => {
-        for (const [index, queue] of names) rows[index] = { queue, ...(await this.queue.counts(queue)) };
+        for (const [index, queue] of names) rows[index] = { queue, ...(await this.counts(queue, false)) };
       };
       await Promise.all(Array.from({ length: COUNTS_AT_ONCE }, count));
       return rows;

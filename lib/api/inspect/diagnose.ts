@@ -245,7 +245,7 @@ function limitHolding({ heldBy, groups, largestGroups }: LimitStatus, ready: num
 
 /** Describes the failures of a schedule's jobs since its last success, or returns null if there are none. */
 export function whyFailing({
-  recentRuns,
+  recentRuns = [],
   paused,
 }: Schedule): { readonly id: string; readonly count: number; readonly message: string } | null {
   const ended = recentRuns.filter(({ state }) => state === 'failed' || state === 'succeeded');

@@ -51,11 +51,11 @@ function rowOf(schedule: Schedule): string[] {
   const { name, job, queue, cron, timeZone, everySeconds, source, paused, nextRunAt, lastRunAt } = schedule;
   const timing = cron === null ? everySeconds && `every ${everySeconds} s` : `${cron} (${timeZone})`;
   const next = paused ? 'paused' : nextRunAt?.toISOString();
-  const states = schedule.recentRuns.map(({ state }) => state);
+  const states = (schedule.recentRuns ?? []).map(({ state }) => state);
   const counts = [...new Set(states)].map(
     (state) => `${states.filter((each) => each === state).length} ${state}`,
   );
-  const last = (schedule.recentRuns[0]?.scheduledAt ?? lastRunAt)?.toISOString();
+  const last = (schedule.recentRuns?.[0]?.scheduledAt ?? lastRunAt)?.toISOString();
   return [name, job, queue, timing, source, next, last, states[0], counts.join(', ')].map(
     (cell) => cell || UNKNOWN,
   );
@@ -68,7 +68,7 @@ const showCommand = command({
   async run(flags, context) {
     const { terminal } = context;
     const { connection, schedule } = await find(flags.name, context);
-    const { recentRuns, ...fields } = schedule;
+    const { recentRuns = [], ...fields } = schedule;
     terminal.printJson({ connection, schedule });
     terminal.print(formatFields(fields));
     const rows = recentRuns.map(({ id, scheduledAt, state, finishedAt, error }) => [

@@ -82,6 +82,8 @@ export async function queuePage(visit: Visit): Promise<Page> {
 
 async function charts(site: Site, queue: string, seconds: number | undefined): Promise<Content> {
   const metrics = await site.metrics(queue, seconds);
+  if (metrics.monitoredSince === null && metrics.total.runMs === null)
+    return empty('No worker with `monitoring: true` has watched this queue, so it has no history.');
   const per = metrics.stepSeconds === 60 ? 'per minute' : `per ${metrics.stepSeconds / 60} min`;
   const times = (title: string, key: 'waitMs' | 'runMs'): Content =>
     chart(

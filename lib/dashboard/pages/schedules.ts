@@ -54,7 +54,7 @@ export function schedulesPage(visit: Visit): Page {
   return { title: 'Schedules', body };
 }
 
-function outcomes(site: Site, { recentRuns, queue, error }: Schedule): Content {
+function outcomes(site: Site, { recentRuns = [], queue, error }: Schedule): Content {
   const links = recentRuns.map(({ id, state, scheduledAt }) => {
     const [{ tone, symbol }, label] = [toneOf(state), `${state}, due ${scheduledAt.toISOString()}`];
     return markup`<a class="run ${tone}" href="${href(jobParams(site, { id, queue }))}" title="${label}" aria-label="${label}">${symbol}</a>`;
