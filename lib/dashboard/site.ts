@@ -83,7 +83,11 @@ export class Site {
       const names = (await this.admin.queues()).entries();
       const rows: QueueRow[] = [];
       const count = async (): Promise<void> => {
-        for (const [index, queue] of names) rows[index] = { queue, ...(await this.counts(queue, false)) };
+        for (const [index, queue] of names)
+          rows[index] = {
+            queue,
+            ...(await this.cached(['counts', queue], () => this.queue.counts(queue), { allowsStale: false })),
+          };
       };
       await Promise.all(Array.from({ length: COUNTS_AT_ONCE }, count));
       return rows;
