@@ -52,7 +52,7 @@ export interface Schedule {
   readonly missed: MissedPolicy | null;
   readonly overlap: OverlapPolicy | null;
   readonly paused: boolean;
-  /** The next due time, or null while the schedule is paused. A past time means that no worker has fired it yet. */
+  /** The next due time, or null if the schedule is paused or has ended. A past time means that no worker has fired it yet. */
   readonly nextRunAt: Date | null;
   /** The due time of the latest job. */
   readonly lastRunAt: Date | null;
@@ -132,6 +132,7 @@ export class QueueSchedules {
       }
       return withPlan(state, plan, template, now);
     });
+    this.#connection.timers.changed();
     return this.#withRuns(name, view);
   }
 
@@ -241,6 +242,7 @@ async function scheduleOf(name: string, view: ScheduleView): Promise<Omit<Schedu
   try {
     const state = withTimesUpTo(view.now, stateIn(view) as ScheduleState);
     const { job, queue, cron, timeZone, everySeconds, missed, overlap, seenAt } = newestPlan(state);
+    const next = state.paused ? Infinity : (await upcomingOf(name, state)).first;
     const isDeclared = state.template === null;
     return {
       name,
@@ -253,7 +255,7 @@ async function scheduleOf(name: string, view: ScheduleView): Promise<Omit<Schedu
       missed,
       overlap,
       paused: state.paused,
-      nextRunAt: state.paused ? null : new Date((await upcomingOf(name, state)).first),
+      nextRunAt: next === Infinity ? null : new Date(next),
       lastRunAt: state.lastRunAt === null ? null : new Date(state.lastRunAt),
       lastJobId: state.jobIds.at(-1) ?? null,
       lastSeenAt: isDeclared ? new Date(seenAt) : null,

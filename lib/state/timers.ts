@@ -66,6 +66,8 @@ export class Timers {
    * and with `isCertain` false at the first poll.
    */
   readonly onClockBack: ((isCertain: boolean) => Promise<void>)[] = [];
+  /** Each makes a worker of this process poll soon. */
+  readonly onChange = new Set<() => void>();
   readonly #client: () => StateClient;
   readonly #handlers = new Map<string, TimerHandler>();
   readonly #runningWatched = new Set<string>();
@@ -81,6 +83,11 @@ export class Timers {
   /** `prefix` is from `timerPrefix()`, or empty for the names without one. */
   on(prefix: string, handler: TimerHandler): void {
     this.#handlers.set(prefix, handler);
+  }
+
+  /** Call after a write that may be due before the next poll. */
+  changed(): void {
+    for (const listener of this.onChange) listener();
   }
 
   /** Starts the timers that are due, unless the signal has aborted. It throws if the store cannot be polled. */

@@ -14,6 +14,7 @@ import { cancelUnlessRunning, claimLeftMs, isActive, Tracker } from '../tracking
 import type { Rules } from './schedule-options.js';
 import {
   type Firing,
+  runsLeft,
   type ScheduleState,
   shortError,
   type Upcoming,
@@ -68,8 +69,13 @@ export async function decideDue(
   { first, next }: Upcoming,
   now: number,
 ): Promise<Step> {
-  const { missed, overlap } = schedule.rules;
-  const times = lastDueTimes(next, first, now, missed === 'all' && overlap === 'allow' ? MAX_MISSED : 1);
+  const { missed, overlap, endAt = now } = schedule.rules;
+  const times = lastDueTimes(
+    next,
+    first,
+    Math.min(now, endAt),
+    missed === 'all' && overlap === 'allow' ? MAX_MISSED : 1,
+  );
   const [oldest = first] = times;
   const reports = oldest > first ? [skipped(first, `the due times before ${isoOf(oldest)} were missed`)] : [];
   const drop = (reason: string): Step => ({
@@ -82,7 +88,7 @@ export async function decideDue(
 
   let step: Step = { state, reports };
   let bytes = 0;
-  for (const at of times.slice(0, MAX_PENDING)) {
+  for (const at of times.slice(0, Math.min(MAX_PENDING, runsLeft(state, schedule.rules)))) {
     const id = firingId(connection.name, schedule.name, at);
     step = withJob({ ...step, state: { ...step.state, cursor: at, jobIds: [] } }, schedule, { id, at }, now);
     bytes += Buffer.byteLength(JSON.stringify(step.state.pending.at(-1) ?? null));

@@ -1,7 +1,8 @@
+import { isDate } from 'node:util/types';
 import * as v from 'valibot';
 import { NAME } from '../../contract/index.js';
 import { describe, describeType } from '../../internal/describe.js';
-import { type EntriesOf, integer, must, oneOf, parseOptions } from '../../internal/options.js';
+import { type EntriesOf, finite, integer, must, oneOf, parseOptions } from '../../internal/options.js';
 import type { JobInstance, PushableJob } from '../../jobs/index.js';
 import {
   assertKnownOptions,
@@ -29,8 +30,14 @@ export interface ScheduleSettings extends Pick<
   readonly cron?: string;
   /** The IANA time zone of `cron`, such as "Europe/Berlin". Defaults to UTC. */
   readonly timeZone?: string;
-  /** An interval in whole seconds. The first job is due one interval after the schedule was first stored. */
+  /** An interval in seconds, rounded to a millisecond. The first job is due one interval after the schedule was first stored. */
   readonly everySeconds?: number;
+  /** Nothing is due before this time. An interval counts from it, so it is the first due time unless it has passed. */
+  readonly startAt?: Date;
+  /** Nothing is due after this time. */
+  readonly endAt?: Date;
+  /** The schedule ends after this many jobs, including those of `runNow()`. There is no limit by default. */
+  readonly maxRuns?: number;
   /**
    * After downtime, `once` pushes a job for the latest due time, and `all` pushes one for each of the latest 1,000.
    * `skip` drops a due time that is more than 60 seconds old. Defaults to `once`.
@@ -83,7 +90,14 @@ export const SCHEDULE_NAME = must(
 export const MISSED = oneOf('skip', 'once', 'all');
 export const OVERLAP = oneOf('allow', 'skip');
 /** At most about 100 years. */
-export const EVERY_SECONDS = integer(1, 3_200_000_000);
+export const EVERY_SECONDS = finite('a number of seconds from 0.001 to 3200000000', 0.001, 3_200_000_000);
+const TIME = v.pipe(
+  must(
+    'a valid Date',
+    v.custom<Date>((value) => isDate(value) && value.getTime() >= 0 && value.getTime() <= 8e15),
+  ),
+  v.transform((date) => date.getTime()),
+);
 
 const PUSH_KEYS = [
   'queue',
@@ -100,6 +114,9 @@ const RULES = v.object({
   cron: v.optional(must('a cron pattern such as "0 3 * * *"', v.string())),
   timeZone: v.optional(must('an IANA time zone such as "Europe/Berlin"', v.custom<string>(isTimeZone))),
   everySeconds: v.optional(EVERY_SECONDS),
+  startAt: v.optional(TIME),
+  endAt: v.optional(TIME),
+  maxRuns: v.optional(integer(0)),
   missed: v.optional(MISSED, 'once'),
   overlap: v.optional(OVERLAP, 'allow'),
 } satisfies EntriesOf<Omit<ScheduleSettings, (typeof PUSH_KEYS)[number]>>);

@@ -46,7 +46,10 @@ export interface Plan extends Rules {
 
 /** The stored form of a schedule. Times are milliseconds since 1970 on the store's clock. */
 export interface ScheduleState {
-  readonly v: 1;
+  /** It is 2 if a plan has bounds, so that a version which would ignore them leaves the schedule alone. */
+  readonly v: 1 | 2;
+  /** How many jobs the schedule has created. */
+  readonly runs?: number;
   /** The last one is the newest. In a rolling deploy, a schedule from code has one plan for each timing. */
   readonly plans: readonly Plan[];
   /** The job of a run-time schedule, or null for a schedule from code. */
@@ -69,13 +72,17 @@ export interface ScheduleState {
 
 const TIME = v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(8e15));
 const STATE = v.object({
-  v: v.literal(1),
+  v: v.picklist([1, 2]),
+  runs: v.optional(v.number()),
   plans: v.pipe(
     v.array(
       v.object({
         cron: v.nullable(v.string()),
         timeZone: v.nullable(v.string()),
         everySeconds: v.nullable(EVERY_SECONDS),
+        startAt: v.optional(TIME),
+        endAt: v.optional(TIME),
+        maxRuns: v.optional(v.number()),
         missed: MISSED,
         overlap: OVERLAP,
         job: v.string(),
@@ -129,6 +136,7 @@ export function newestPlan({ plans }: ScheduleState): Plan {
 
 /** The due times of one plan that are still to be handled. */
 export interface Upcoming {
+  /** Infinity if the schedule has ended. */
   readonly first: number;
   readonly next: NextTime;
 }
@@ -139,7 +147,12 @@ export async function upcomingOf(
   plan = newestPlan(state),
 ): Promise<Upcoming> {
   const next = await nextTimeOf(name, plan);
-  return { first: next(Math.max(state.cursor, plan.since)), next };
+  const first = next(Math.max(state.cursor, plan.since, (plan.startAt ?? 0) - 1));
+  return { first: first > (plan.endAt ?? Infinity) || runsLeft(state, plan) <= 0 ? Infinity : first, next };
+}
+
+export function runsLeft({ runs = 0 }: ScheduleState, { maxRuns = Infinity }: Rules): number {
+  return maxRuns - runs;
 }
 
 /** Stores a plan in a schedule, which may be new. An unchanged timing keeps its place and its missed times. */
@@ -155,7 +168,8 @@ export function withPlan(
   const isShared = template === null && state.template === null;
   const kept = state.plans.filter((each) => each === same || (isShared && each.seenAt > now - RETIRED_MS));
   const plans = same === undefined ? [...kept, plan] : kept.map((each) => (each === same ? plan : each));
-  return { ...state, plans, template };
+  const isBounded = plans.some((each) => (each.startAt ?? each.endAt ?? each.maxRuns) !== undefined);
+  return { ...state, v: isBounded ? 2 : 1, plans, template };
 }
 
 const EMPTY: ScheduleState = {
@@ -173,7 +187,12 @@ const EMPTY: ScheduleState = {
 
 /** Adds a job that is not for a due time. The previous job may still run, so `overlap` must check both. */
 export function withExtraJob(state: ScheduleState, id: string, at: number): ScheduleState {
-  return { ...withFiring(state, { id, at }), jobIds: [...state.jobIds.slice(-9), id], lastRunAt: at };
+  return {
+    ...withFiring(state, { id, at }),
+    jobIds: [...state.jobIds.slice(-9), id],
+    lastRunAt: at,
+    runs: (state.runs ?? 0) + 1,
+  };
 }
 
 /** Adds or replaces a firing. Only the latest duplicate is kept, so that duplicates do not hide the job that has their key. */
@@ -195,5 +214,6 @@ async function storageOf(state: ScheduleState, name: string): Promise<Storage> {
   const expiry = state.template === null ? { expires: { inMs: UNUSED_MS } } : {};
   if (state.pending.length > 0) return { ...put, ...expiry, due: { inMs: TIMER_LEASE_MS } };
   if (state.template === null || state.paused) return { ...put, ...expiry };
-  return { ...put, due: { at: (await upcomingOf(name, state)).first } };
+  const { first } = await upcomingOf(name, state);
+  return first === Infinity ? put : { ...put, due: { at: first } };
 }

@@ -9,23 +9,32 @@ export interface TimingRule {
   readonly cron: string | null;
   readonly timeZone: string | null;
   readonly everySeconds: number | null;
+  /** These three are absent unless they are set. */
+  readonly startAt?: number | undefined;
+  readonly endAt?: number | undefined;
+  readonly maxRuns?: number | undefined;
 }
 
 /** Returns the first due time after the given one. Times are milliseconds since 1970. */
 export type NextTime = (after: number) => number;
 
 export function isSameTiming(a: TimingRule, b: TimingRule): boolean {
-  return a.cron === b.cron && a.timeZone === b.timeZone && a.everySeconds === b.everySeconds;
+  return (
+    a.cron === b.cron &&
+    a.timeZone === b.timeZone &&
+    a.everySeconds === b.everySeconds &&
+    a.startAt === b.startAt
+  );
 }
 
-/** An interval counts from `since`. The name gives `H` in a pattern the same value in every process. */
+/** An interval counts from `startAt`, or else from `since`. The name gives `H` in a pattern the same value in every process. */
 export async function nextTimeOf(
   name: string,
   rule: TimingRule & { readonly since: number },
 ): Promise<NextTime> {
-  const { cron, timeZone, everySeconds, since } = rule;
+  const { cron, timeZone, everySeconds, startAt: since = rule.since } = rule;
   if (everySeconds === null) return cachedCronTimes(name, cron ?? '', timeZone ?? 'UTC');
-  const everyMs = everySeconds * 1_000;
+  const everyMs = Math.round(everySeconds * 1_000);
   return (after) => since + (Math.floor((after - since) / everyMs) + 1) * everyMs;
 }
 

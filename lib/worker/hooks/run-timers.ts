@@ -7,6 +7,8 @@ import { errorFields, type WorkerLog } from '../report/log.js';
 
 /** How soon a worker notices a timer that another process has created or changed. */
 const POLL_MS = 1_000;
+/** The same for a schedule that this process has changed. */
+const CHANGE_MS = 50;
 const OUTAGE_BACKOFF = { firstMs: 1_000, longestMs: 30_000, jitter: true };
 
 const LEVELS = {
@@ -41,6 +43,11 @@ async function pollUntilAborted(timers: Timers, started: InFlight, log: WorkerLo
   const wakeup = new Wakeup();
   signal.addEventListener('abort', wakeup.wake);
   let pollAt = 0;
+  const pollSoon = (): void => {
+    pollAt = Math.min(pollAt, performance.now() + CHANGE_MS);
+    wakeup.wake();
+  };
+  timers.onChange.add(pollSoon);
   for (let failures = 0; !signal.aborted;) {
     const polledAt = performance.now();
     pollAt = polledAt + POLL_MS;
@@ -63,4 +70,5 @@ async function pollUntilAborted(timers: Timers, started: InFlight, log: WorkerLo
     do await wakeup.wait(signal.aborted ? 0 : Math.max(Math.ceil(pollAt - performance.now()), 0));
     while (!signal.aborted && performance.now() < pollAt);
   }
+  timers.onChange.delete(pollSoon);
 }
