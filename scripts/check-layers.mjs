@@ -45,6 +45,7 @@ const LAYERS = {
   'bull-board': [...CORE, 'module', '@bull-board/api'],
   dashboard: CORE,
   cli: [...CORE, 'module', 'dashboard'],
+  bullmq: [...CORE, 'module', 'backends/redis'],
   testing: [...CORE, 'module', 'backends/memory'],
   'index.ts': [...CORE, 'module', 'backends/memory', 'backends/sync'],
 };

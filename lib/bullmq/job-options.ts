@@ -1,0 +1,130 @@
+import * as v from 'valibot';
+import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
+import { BOOLEAN, finite, integer, must } from '../internal/options.js';
+
+/** How many finished jobs are kept, and for how many seconds. `limit` bounds one removal by age. */
+export type KeepJobs = { count: number } | { age: number; count?: number; limit?: number };
+
+/** The wait before a retry. Any other `type` selects the worker's `settings.backoffStrategy`. */
+export interface BackoffOptions {
+  type: 'fixed' | 'exponential' | (string & {});
+  delay?: number;
+  jitter?: number;
+}
+
+/** Drops a job while another has this `id`: for `ttl` milliseconds, or else until that job has finished. */
+export interface DeduplicationOptions {
+  id: string;
+  ttl?: number;
+  extend?: boolean;
+  replace?: boolean;
+  reschedule?: boolean;
+}
+
+/** The options that a queue can give to all its jobs. Times are milliseconds. */
+export interface DefaultJobOptions {
+  timestamp?: number;
+  /** 1 runs before 2. A job without a priority runs before both. */
+  priority?: number;
+  delay?: number;
+  attempts?: number;
+  backoff?: number | BackoffOptions;
+  removeOnComplete?: boolean | number | KeepJobs;
+  removeOnFail?: boolean | number | KeepJobs;
+  keepLogs?: number;
+  stackTraceLimit?: number;
+  sizeLimit?: number;
+}
+
+/** The options of one job. */
+export interface JobsOptions extends DefaultJobOptions {
+  jobId?: string;
+  deduplication?: DeduplicationOptions;
+  /** An open database transaction. The job is stored only if it commits. BullMQ has no such option. */
+  transaction?: unknown;
+}
+
+/** The options of the jobs of a job scheduler. */
+export type JobSchedulerTemplateOptions = Omit<DefaultJobOptions, 'delay'>;
+
+/** When a job scheduler is due. Set either `pattern` or `every`. */
+export interface RepeatOptions {
+  pattern?: string;
+  /** Defaults to the zone of this process. */
+  tz?: string;
+  every?: number;
+  offset?: number;
+  limit?: number;
+  startDate?: Date | string | number;
+  endDate?: Date | string | number;
+  immediately?: boolean;
+}
+
+/** The largest `priority`. */
+export const PRIORITY_LIMIT = 2 ** 21 - 1;
+
+export const USE_FLOWS = 'Use queue.flow() of the native API (docs/batches.md).';
+
+const UNSUPPORTED = Object.entries({
+  lifo: 'Give the other jobs a priority, which makes them run later.',
+  repeat: 'Use upsertJobScheduler(), as in BullMQ 6.',
+  debounce: 'Use deduplication, as in BullMQ 6.',
+  telemetry: 'Use the telemetry of native jobs (docs/observability.md).',
+  parent: USE_FLOWS,
+  failParentOnFailure: USE_FLOWS,
+  continueParentOnFailure: USE_FLOWS,
+  ignoreDependencyOnFailure: USE_FLOWS,
+  removeDependencyOnFailure: USE_FLOWS,
+});
+
+const AMOUNT = v.nullish(finite('a number of 0 or more', 0));
+const TIME = v.nullish(finite('a number of milliseconds', -Infinity));
+const KEEP = must(
+  'true, false, a count or { age, count }',
+  v.union([BOOLEAN, v.number(), v.object({ age: AMOUNT, count: v.nullish(v.number()), limit: AMOUNT })]),
+);
+const BACKOFF = v.object({ type: v.string(), delay: AMOUNT, jitter: v.nullish(finite('from 0 to 1', 0, 1)) });
+const DEDUPLICATION = v.object({ id: v.union([v.pipe(v.string(), v.nonEmpty()), v.number()]), ttl: TIME });
+const OPTIONS = v.object({
+  jobId: v.nullish(must('a string', v.string(), { secret: true })),
+  timestamp: TIME,
+  delay: TIME,
+  priority: v.nullish(integer(0, PRIORITY_LIMIT)),
+  attempts: v.nullish(must('a number', v.number())),
+  backoff: v.nullish(must('milliseconds or { type, delay, jitter }', v.union([AMOUNT, BACKOFF]))),
+  deduplication: v.nullish(must('an object with an id', DEDUPLICATION, { secret: true })),
+  removeOnComplete: v.nullish(KEEP),
+  removeOnFail: v.nullish(KEEP),
+});
+
+export function unsupported(what: string, alternative: string): Error {
+  return new InvalidQueueArgumentException(
+    `${what} is not supported by @kinetis/nestjs-queue/bullmq. ${alternative}`,
+  );
+}
+
+/** Returns the options as `job.opts` shows them. An application's own keys stay, as they do in BullMQ. */
+export function checkedOptions(call: string, given: JobsOptions): JobsOptions {
+  parseArgument(call, OPTIONS, given);
+  for (const [name, alternative] of UNSUPPORTED)
+    if (Reflect.get(given, name)) throw unsupported(`${call}: the option ${name}`, alternative);
+  if (given.deduplication && Reflect.get(given.deduplication, 'keepLastIfActive'))
+    throw unsupported(`${call}: keepLastIfActive`, "Push a native job with onDuplicate: 'replace'.");
+  const opts = { attempts: 0, ...given };
+  if ('transaction' in opts) delete opts.transaction;
+  if (typeof opts.backoff === 'number') opts.backoff = { type: 'fixed', delay: opts.backoff };
+  // JSON would turn Infinity into null.
+  if (opts.attempts > Number.MAX_SAFE_INTEGER) opts.attempts = Number.MAX_SAFE_INTEGER;
+  return opts;
+}
+
+export interface Keep {
+  readonly count?: number;
+  readonly age?: number;
+  readonly limit?: number;
+}
+
+export function keepOf(option: DefaultJobOptions['removeOnComplete']): Keep {
+  if (typeof option === 'number') return { count: option };
+  return option === true ? { count: 0 } : option || {};
+}
