@@ -168,6 +168,11 @@ export interface BrowsingBackend extends QueueBackend {
    */
   rescheduleJob?(queue: string, id: string, change: JobReschedule): Promise<boolean>;
   /**
+   * Counts the ready jobs with a negative priority. It may leave out grouped jobs, and due ones that no reserve has seen.
+   * Without it, such jobs are counted with `listJobs()`.
+   */
+  countLowPriority?(queue: string): Promise<number>;
+  /**
    * Returns the id of the job that holds a unique key. It is for a backend whose `findJob()` can miss a job that moves.
    *
    * @internal

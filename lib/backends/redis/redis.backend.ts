@@ -309,6 +309,10 @@ export class RedisBackend
     return translated('find()', findByKey(this.#keyspace, queue, uniqueKey));
   }
 
+  countLowPriority(queue: string): Promise<number> {
+    return translated('counts()', this.#keyspace.run<number>('countLowPriority', queue));
+  }
+
   async uniqueKeyHolder(queue: string, uniqueKey: string): Promise<string | null> {
     const reading = this.#connection.send('hget', [
       queueKey(this.#settings.prefix, queue, 'unique'),

@@ -365,6 +365,13 @@ export class SqlBackend
     return row && foundJobOf(row);
   }
 
+  async countLowPriority(queue: string): Promise<number> {
+    const row = await this.#run('counts()', (session, { sql }) =>
+      first(session, sql.countLowPriority, { queue }),
+    );
+    return Number(row?.['jobs']);
+  }
+
   removeJob(queue: string, id: string): Promise<boolean> {
     return this.#changeJob('remove', queue, id);
   }

@@ -20,6 +20,7 @@ const NEEDS = {
   findByKey: { browse: true, unique: true },
   rescheduleJob: { browse: true, unique: true },
   clearMatching: { browse: true, unique: true, clear: true },
+  countLowPriority: { browse: true },
   flushFailedBefore: { failedJobs: 'yes' },
 } satisfies Record<string, Needs>;
 
@@ -62,6 +63,11 @@ async function retryLater(s: Session, text: string): Promise<string> {
 }
 
 export const optionalCases = [
+  optional('countLowPriority', 'counts the ready jobs below priority 0', async (s, backend) => {
+    for (const priority of [1, 0, -1, -100]) await s.push('ready', { priority });
+    await s.push('delayed', { priority: -1, ...HOUR });
+    expectSame(await backend.countLowPriority(s.queue), 2, 'the count');
+  }),
   ...alsoGrouped('findByKey', 'follows the holder through its states', async (s, backend, group) => {
     const key = hashUniqueKey('k');
     const id = await s.push('a', { uniqueKey: 'k', group, ...HOUR });
