@@ -11,6 +11,8 @@ export interface SourceJob {
   readonly name: string;
   readonly data: unknown;
   readonly opts?: JobsOptions | undefined;
+  /** When the job was added. Defaults to the time of its push. */
+  readonly timestamp?: number | undefined;
   /** These two are for a job that BullMQ has stored. It keeps its id, which becomes its unique key. */
   readonly id?: string | undefined;
   readonly attemptsMade?: number | undefined;
@@ -19,6 +21,7 @@ export interface SourceJob {
 /** What the metadata says about a job. */
 export interface Label {
   readonly opts: JobsOptions;
+  readonly timestamp?: number | undefined;
   /** Without it, the job shows its native id. */
   readonly id?: string | undefined;
   /** Set if the name cannot be that of a class. */
@@ -110,6 +113,7 @@ export function storedJobOf(
   const isPlain = mayBePlain && leavesNothing(opts, id);
   const label: Label = {
     opts,
+    timestamp: source.timestamp,
     id,
     name: isClassName ? undefined : String(name ?? ''),
     attemptsMade: attemptsMade || undefined,
@@ -198,6 +202,6 @@ export function classOf(name: string): DefinedJobClass<unknown> {
   let found = classes.get(name);
   if (found !== undefined) return found;
   if (classes.size >= MAX_CLASSES) classes.clear();
-  classes.set(name, (found = defineJob<unknown>(name)));
+  classes.set(name, (found = defineJob<unknown>(name, { track: { args: true } })));
   return found;
 }

@@ -98,7 +98,11 @@ export const FEATURE_SETTINGS = v.object(FEATURE_OPTIONS);
 /** `FeatureOptions` with their defaults. */
 export type FeatureSettings = v.InferOutput<typeof FEATURE_SETTINGS>;
 
+/** The options of each backend as the application gave them, without the defaults. */
+export const GIVEN_FEATURES = new WeakMap<object, FeatureOptions>();
+
 /** Passes the feature options of a backend function on to its connection. */
 export function withFeatures<Backend extends object>(backend: Backend, options: FeatureOptions): Backend {
+  GIVEN_FEATURES.set(backend, options);
   return Object.assign(backend, { featureOptions: v.parse(FEATURE_SETTINGS, options) });
 }

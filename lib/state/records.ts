@@ -142,6 +142,11 @@ export class Records<Value> {
     return Object.fromEntries(await Promise.all(counts)) as Record<Key, number>;
   }
 
+  /** Deletes all but the first `keep` records of a group. */
+  async trim(group: string, keep: number): Promise<void> {
+    while ((await this.client.store.trim(this.kind, group, { keep, limit: PAGE_SIZE })) >= PAGE_SIZE);
+  }
+
   /** Visits a whole group, one page at a time. */
   async forEach(group: string, visit: (id: string, view: RecordView<Value>) => unknown): Promise<void> {
     for (let cursor: string | null | undefined; cursor !== null;) {

@@ -21,6 +21,7 @@ import { isAhead } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   type FailedJobChanges,
+  type FinishedJobState,
   isFinished,
   type JobRecord,
   stateIn,
@@ -107,6 +108,18 @@ export class Keys implements WorkerFeature, KeyStore {
         return found && new FoundJob(this.#parts, queue, found);
       view = latest;
     }
+  }
+
+  /** Call when the status of a key's last job was deleted. The key's record would stay for the whole retention. */
+  async forgetLast(queue: string, uniqueKey: string, id: string): Promise<void> {
+    await this.#parts.nextJobs.records.update(keyIdOf(queue, hashUniqueKey(uniqueKey)), (state) =>
+      state?.last?.id === id ? { ...state, last: undefined } : undefined,
+    );
+  }
+
+  /** Call when the history of a queue was trimmed to `keep` jobs. */
+  trim(queue: string, state: FinishedJobState, keep: number): Promise<void> {
+    return this.#parts.nextJobs.records.trim(groupOf(queue, state), keep);
   }
 
   retake(job: NewJob): Promise<boolean> {

@@ -56,7 +56,7 @@ export function jobOf(schedule: Fireable, id: string, at: number, now: number): 
 }
 
 /** Every process derives the same id for a due time. Like other ids, it begins with the time. */
-function firingId(connection: string, name: string, at: number): string {
+export function firingId(connection: string, name: string, at: number): string {
   const hash = createHash('sha256').update(`${connection}\n${name}\n${at}`).digest('hex');
   return at.toString(16).padStart(12, '0') + hash.slice(0, 20);
 }

@@ -21,6 +21,11 @@ export class QueueWorkers {
     this.#group = group;
   }
 
+  /** @internal */
+  get host(): WorkerGroup['host'] {
+    return this.#group.host;
+  }
+
   /**
    * Starts a worker for one connection, without waiting for the server. During the boot, the worker takes its first job when
    * all providers are ready. With `queues: []` it waits for `watch()`, and its queues take turns.

@@ -1,0 +1,30 @@
+export type { ConnectionOptions, QueueBaseOptions, RedisOptions } from './bullmq/connection.js';
+export { DelayedError, RateLimitError, UnrecoverableError, WaitingError } from './bullmq/errors.js';
+export { Job, type RetryOptions } from './bullmq/job.js';
+export {
+  type BackoffOptions,
+  type JobsOptions as BaseJobOptions,
+  type JobsOptions as BulkJobOptions,
+  type DeduplicationOptions,
+  type DefaultJobOptions,
+  type JobSchedulerTemplateOptions,
+  type JobsOptions,
+  type KeepJobs,
+  PRIORITY_LIMIT,
+  type RepeatOptions,
+} from './bullmq/job-options.js';
+export type { Job as MinimalJob } from './bullmq/job.js';
+export { NativeHandlers } from './bullmq/native-handlers.js';
+export { useKinetisQueue } from './bullmq/nest.js';
+export { Queue, type QueueListener, type QueueOptions } from './bullmq/queue.js';
+export { QueueEvents, type QueueEventsListener, type QueueEventsOptions } from './bullmq/queue-events.js';
+export type { JobSchedulerJson } from './bullmq/schedulers.js';
+export type { FinishedStatus, JobProgress, JobState, JobType } from './bullmq/store.js';
+export { FlowProducer } from './bullmq/unsupported.js';
+export { Worker, type WorkerListener } from './bullmq/worker.js';
+export type {
+  BackoffStrategy,
+  Processor,
+  RateLimiterOptions,
+  WorkerOptions,
+} from './bullmq/worker-options.js';

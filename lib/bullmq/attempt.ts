@@ -1,0 +1,184 @@
+import { DeferJobException, FailJobException, type QueuedJob } from '../contract/index.js';
+import type { JobDelivery } from '../jobs/index.js';
+import { errorText, failureOf } from '../queue/index.js';
+import { isNamed, UnrecoverableError } from './errors.js';
+import { type Entry, entryOfBody } from './find-jobs.js';
+import { type Keep, keepOf } from './job-options.js';
+import { type Activity, type Job, jobOf, lastFitting } from './job.js';
+import type { QueueBase } from './queue-base.js';
+import type { FinishedStatus, Notes, Store } from './store.js';
+import type { Processor, WorkerOptions } from './worker-options.js';
+
+/** What an attempt needs of its `Worker`. */
+export type Owner = QueueBase & {
+  readonly id: string;
+  readonly opts: WorkerOptions;
+  readonly concurrency: number;
+};
+
+const MAX_TRACE_BYTES = 128 * 1_024;
+const MAX_REASON_LENGTH = 16_384;
+let tokens = 0;
+
+/** One delivery to a processor. It counts attempts as BullMQ does, and throws what makes the native worker agree. */
+export class Attempt implements Activity {
+  readonly entry: Entry;
+  view: JobDelivery | undefined;
+  /** Undefined until the processor is called, and so for a native handler. */
+  job: Job | undefined;
+  notes: Notes = {};
+  hasNotes = false;
+  dueAt: number | undefined;
+  /** The result as JSON. */
+  result = 'null';
+  /** `retryMs` is null if the job fails permanently. */
+  failure: { readonly error: unknown; readonly retryMs: number | null } | undefined;
+  controller: AbortController | undefined;
+  /** Ends the attempt without waiting for its processor. */
+  abandon: (() => void) | undefined;
+  #isAbandoned = false;
+
+  constructor(
+    private readonly owner: Owner,
+    private readonly store: Store,
+    private readonly delivered: QueuedJob,
+  ) {
+    this.entry = entryOfBody(delivered.body, 'active');
+  }
+
+  keep(state: FinishedStatus): Keep {
+    const option = state === 'failed' ? 'removeOnFail' : 'removeOnComplete';
+    return keepOf(this.entry.label.opts[option] ?? this.owner.opts[option]);
+  }
+
+  run(processor: Processor, data: unknown): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      this.abandon = () => {
+        this.#isAbandoned = true;
+        reject(new Error('The worker was closed.'));
+      };
+      this.#run(processor, data).then(resolve, reject);
+    });
+  }
+
+  async #run(processor: Processor, data: unknown): Promise<unknown> {
+    const { owner, entry } = this;
+    const stalls = this.delivered.attempts - 1 - (this.notes.spent ?? 0);
+    if (stalls > 0) await this.#recordStalls(stalls);
+    const job = (this.job = jobOf(owner, entry, this.notes, entry.label.isText ? undefined : data));
+    job.processedOn = Date.now();
+    job.processedBy = owner.opts.name;
+    job.token = `${owner.id}:${(tokens += 1)}`;
+    job.setActivity(this);
+    const signal = processor.length > 2 ? this.#signal() : undefined;
+    owner.emit('active', job, 'waiting');
+    try {
+      this.#assertMayStart(job, stalls);
+      const returned: unknown = await processor(job, job.token, signal);
+      if (this.dueAt === undefined) {
+        this.result = JSON.stringify(returned) ?? 'null';
+        job.returnvalue = returned;
+        return entry.isTracked ? JSON.parse(this.result) : undefined;
+      }
+    } catch (error) {
+      if (this.#isAbandoned) throw error;
+      if (isNamed(error, 'RateLimitError')) this.dueAt ??= 0;
+      else if (error instanceof DeferJobException) this.dueAt = Date.now() + error.seconds * 1_000;
+      else if (this.dueAt === undefined) throw await this.#fail(job, error);
+      else if (!isNamed(error, 'DelayedError') && !isNamed(error, 'WaitingError')) owner.report(error);
+    } finally {
+      job.setActivity(undefined);
+    }
+    const delay = Math.max(this.dueAt - Date.now(), 0);
+    await this.#note(job, { delay, spent: this.#spentByDeferral });
+    throw new DeferJobException(delay / 1_000);
+  }
+
+  #signal(): AbortSignal {
+    const controller = (this.controller = new AbortController());
+    const native = this.view?.signal;
+    native?.addEventListener('abort', () => controller.abort(native.reason));
+    return controller.signal;
+  }
+
+  async #recordStalls(stalls: number): Promise<void> {
+    const { attemptsStarted = this.entry.label.attemptsMade ?? 0, stalledCounter = 0 } = this.notes;
+    const counters = { attemptsStarted: attemptsStarted + stalls, stalledCounter: stalledCounter + stalls };
+    this.notes = { ...this.notes, ...counters, spent: this.delivered.attempts - 1 };
+    await this.#write(this.notes);
+    this.owner.emit('stalled', this.entry.id, 'active');
+  }
+
+  #assertMayStart(job: Job, stalls: number): void {
+    const { maxStalledCount = 1, maxStartedAttempts } = this.owner.opts;
+    const { attempts, maxAttempts } = this.delivered;
+    // The failed attempts of a native worker look like stalls, so a job may always use its own attempts.
+    if (stalls > 0 && job.stalledCounter > maxStalledCount && attempts > (maxAttempts ?? 1))
+      throw new UnrecoverableError('job stalled more than allowable limit');
+    if (maxStartedAttempts && job.attemptsStarted > maxStartedAttempts)
+      throw new UnrecoverableError('job started more than allowable limit');
+  }
+
+  /** Returns what to throw to the native worker. */
+  async #fail(job: Job, error: unknown): Promise<unknown> {
+    const { attempts, maxAttempts } = this.delivered;
+    const { message, stack } = Object(error) as Partial<Error>;
+    const { stackTraceLimit = Infinity } = job.opts;
+    const traces = [...(job.stacktrace ?? []), ...(typeof stack === 'string' ? [stack] : [])];
+    job.failedReason =
+      typeof message === 'string' ? message.slice(0, MAX_REASON_LENGTH) : errorText(error).message;
+    const retryMs = await this.#retryMs(job, error).catch(
+      (thrown: unknown) => (this.owner.report(thrown), null),
+    );
+    this.failure = { error, retryMs };
+    job.stacktrace =
+      stackTraceLimit === 0 ? [] : lastFitting(traces.slice(-stackTraceLimit), MAX_TRACE_BYTES);
+    job.attemptsMade += 1;
+    job.delay = retryMs ?? 0;
+    const notes = { failedReason: job.failedReason, stacktrace: job.stacktrace, delay: job.delay };
+    const isNativeLast = attempts >= (maxAttempts ?? 1);
+    if (retryMs !== null) {
+      // A crash spends a native attempt, but none of BullMQ's.
+      await this.#note(job, { ...notes, spent: isNativeLast ? this.#spentByDeferral : attempts });
+      return isNativeLast ? new DeferJobException(retryMs / 1_000) : error;
+    }
+    if (this.keep('failed').count !== 0)
+      await this.#note(job, { ...notes, spent: 0, end: { state: 'failed', at: Date.now() } });
+    if (isNativeLast) return error;
+    return Object.assign(new FailJobException(job.failedReason), {
+      name: failureOf(error, 'fatal').error,
+      stack,
+    });
+  }
+
+  async #retryMs(job: Job, error: unknown): Promise<number | null> {
+    const { attempts, backoff } = job.opts;
+    const isFatal = isNamed(error, 'UnrecoverableError') || error instanceof FailJobException;
+    if (isFatal || job.attemptsMade + 1 >= (attempts ?? 0)) return null;
+    if (!backoff || typeof backoff === 'number') return 0;
+    const { type, delay = 0, jitter = 0 } = backoff;
+    const factor = type === 'fixed' ? 1 : 2 ** Math.min(job.attemptsMade, 64);
+    if (type === 'fixed' || type === 'exponential')
+      return Math.round(delay * factor * (1 - jitter * Math.random()));
+    const strategy = this.owner.opts.settings?.backoffStrategy;
+    if (strategy === undefined)
+      throw new Error(`Unknown backoff strategy ${type}. Give the Worker a settings.backoffStrategy.`);
+    const ms = await strategy(job.attemptsMade + 1, type, error as Error, job);
+    return ms === -1 ? null : Math.max(Number(ms) || 0, 0);
+  }
+
+  get #spentByDeferral(): number {
+    return this.delivered.attempts - Number(this.store.connection.backend.capabilities.freeDeferral);
+  }
+
+  #note({ attemptsMade, attemptsStarted, processedOn }: Job, notes: Notes): Promise<unknown> {
+    return this.#write({ attemptsMade, attemptsStarted, processedOn, end: undefined, ...notes });
+  }
+
+  /** If the write fails, the next delivery counts this attempt as a stall. */
+  async #write(notes: Notes): Promise<void> {
+    if (this.#isAbandoned) return;
+    this.hasNotes = true;
+    await this.store.annotate(this.entry.nativeId, () => notes).catch(this.owner.report);
+  }
+}

@@ -1,0 +1,209 @@
+import { sleep } from '../internal/time.js';
+import {
+  type DefinedJob,
+  type DeliveryScope,
+  type DeliveryScopes,
+  type JobDefinition,
+  jobDefinition,
+  type JobDelivery,
+  JobRegistry,
+} from '../jobs/index.js';
+import type { HostDependencies } from '../module/worker/build-worker.js';
+import { DeliveryData, errorText, type Feature, type HeldDelivery, type Verdict } from '../queue/index.js';
+import { checkedDelay } from '../worker/delivery/verdict.js';
+import { Attempt, type Owner } from './attempt.js';
+import { jobOf } from './job.js';
+import { OutcomeWriter } from './outcomes.js';
+import { deleteRecords, Retention } from './remove-jobs.js';
+import type { FinishedStatus, Store } from './store.js';
+import { classOf } from './stored-job.js';
+import type { Processor } from './worker-options.js';
+
+const ATTEMPT = new DeliveryData<Attempt>();
+const OUTAGE_WAIT_MS = 1_000;
+
+export interface AttemptsOptions {
+  readonly processor: Processor;
+  /** The handlers, middleware and listeners of the application, if it has `NativeHandlers`. */
+  readonly native: HostDependencies | undefined;
+  /** Stops the worker from fetching for this long. */
+  hold(ms: number): void;
+  onEnd(): void;
+}
+
+/** Gives every name a definition, because a processor takes jobs of any name. */
+class AnyName extends JobRegistry {
+  readonly fallback = jobDefinition(classOf('unnamed'));
+
+  constructor(
+    private readonly queue: string,
+    private readonly native: JobRegistry | undefined,
+  ) {
+    super();
+  }
+
+  override find(name: string): JobDefinition {
+    const own = this.native?.find(name);
+    return own?.queue === this.queue ? own : this.fallback;
+  }
+}
+
+/** Connects a native worker to a processor, and emits BullMQ's events. */
+export class Attempts implements Feature, DeliveryScopes {
+  readonly registry: AnyName;
+  readonly outcomes: OutcomeWriter;
+  /** The attempts whose last event is still to come. */
+  readonly running = new Set<Attempt>();
+  /** The native worker frees a slot before the outcome is confirmed. The next job waits here, so that events stay in order. */
+  readonly #waiting = new Map<Attempt, () => void>();
+  /** From `beforeRun()` until `open()`, by id. A job whose lease was lost can be there twice. */
+  readonly #opening = new Map<string, Attempt[]>();
+  readonly #retention: Retention;
+  #finishedAt = 0;
+
+  constructor(
+    private readonly owner: Owner,
+    private readonly store: Store,
+    private readonly options: AttemptsOptions,
+  ) {
+    this.registry = new AnyName(store.queue, options.native?.registry);
+    this.outcomes = new OutcomeWriter(store, owner.report);
+    this.#retention = new Retention(store);
+  }
+
+  beforeRun(delivery: HeldDelivery): Promise<Verdict | undefined> | undefined {
+    const { job } = delivery;
+    const attempt = new Attempt(this.owner, this.store, job);
+    ATTEMPT.set(delivery, attempt);
+    if (!this.#opening.get(job.id)?.push(attempt)) this.#opening.set(job.id, [attempt]);
+    const isFull = this.running.size >= this.owner.concurrency;
+    const room = isFull
+      ? new Promise<undefined>((resolve) => this.#waiting.set(attempt, resolve as () => void))
+      : undefined;
+    if (!isFull) this.running.add(attempt);
+    const isNew = job.header.serial <= 1 && this.store.browser !== null && !attempt.entry.label.opts.delay;
+    return isNew && !this.owner.opts.limiter ? room : this.#prepare(attempt, isNew, room);
+  }
+
+  async #prepare(
+    attempt: Attempt,
+    isNew: boolean,
+    room: Promise<void> | undefined,
+  ): Promise<Verdict | undefined> {
+    const { limiter } = this.owner.opts;
+    await room;
+    try {
+      const [notes, waitMs] = await Promise.all([
+        isNew ? null : this.store.notes.read(attempt.entry.nativeId),
+        limiter ? this.store.takeStart(limiter.max, limiter.duration) : 0,
+      ]);
+      attempt.notes = notes?.value ?? {};
+      attempt.hasNotes = Boolean(notes?.record);
+      if (waitMs === 0) return undefined;
+      this.options.hold(waitMs);
+      return { action: 'requeue', error: new Error('The limiter has no start left.'), delaySeconds: 0 };
+    } catch (error) {
+      this.owner.report(error);
+      this.options.hold(OUTAGE_WAIT_MS);
+      return { action: 'requeue', error, delaySeconds: 0 };
+    }
+  }
+
+  open(definition: JobDefinition | null, view: JobDelivery): DeliveryScope {
+    const candidates = this.#opening.get(view.id);
+    const attempt = candidates?.shift();
+    if (candidates?.length === 0) this.#opening.delete(view.id);
+    if (attempt !== undefined) attempt.view = view;
+    const isNative = definition !== this.registry.fallback;
+    const scope = this.options.native?.scopes.open(isNative ? definition : null, view);
+    return {
+      handle: (job) =>
+        isNative
+          ? this.#runNative(attempt as Attempt, scope as DeliveryScope, job)
+          : (attempt as Attempt).run(this.options.processor, (job as DefinedJob).data),
+      handlesFailure: scope?.handlesFailure,
+      failed: async (job, error) => scope?.failed?.(job, error),
+      resolve: (provider) => (scope as DeliveryScope).resolve(provider),
+      dispose: async () => {
+        this.running.delete(attempt as Attempt);
+        this.admit();
+        this.options.onEnd();
+        await scope?.dispose();
+      },
+    };
+  }
+
+  async #runNative(attempt: Attempt, scope: DeliveryScope, job: object): Promise<unknown> {
+    const returned = await scope.handle(job);
+    try {
+      attempt.result =
+        JSON.stringify(returned, (_, each) => (typeof each === 'bigint' ? String(each) : each)) ?? 'null';
+    } catch (error) {
+      this.owner.report(error);
+    }
+    return returned;
+  }
+
+  staticInstance: NonNullable<DeliveryScopes['staticInstance']> = (provider) =>
+    this.options.native?.scopes.staticInstance?.(provider);
+
+  /** Lets waiting attempts start, as far as the concurrency allows. */
+  admit(): void {
+    for (const [attempt, start] of this.#waiting) {
+      if (this.running.size >= this.owner.concurrency) return;
+      this.#waiting.delete(attempt);
+      this.running.add(attempt);
+      start();
+    }
+  }
+
+  afterRun(delivery: HeldDelivery, verdict: Verdict): Verdict | undefined {
+    this.#finishedAt = Date.now();
+    const retryMs = ATTEMPT.get(delivery)?.failure?.retryMs;
+    if (verdict.action !== 'retry' || !retryMs) return undefined;
+    const longest = this.store.connection.backend.capabilities.maxReleaseDelaySeconds;
+    return { ...verdict, ...checkedDelay(retryMs / 1_000, longest, 'The backoff') };
+  }
+
+  afterSettle(delivery: HeldDelivery, verdict: Verdict): Promise<void> | undefined {
+    // Tracking skips a job that has its outcome already, or that was removed.
+    const attempt = ATTEMPT.get(delivery) ?? new Attempt(this.owner, this.store, delivery.job);
+    if (verdict.action === 'discard')
+      return deleteRecords(this.store, attempt.entry, 'cancelled').catch(this.owner.report);
+    if (verdict.action !== 'succeed' && verdict.action !== 'fail') {
+      if (attempt.failure) this.owner.emit('failed', attempt.job, attempt.failure.error, 'active');
+      return undefined;
+    }
+    const state = verdict.action === 'fail' ? 'failed' : 'completed';
+    if (verdict.action === 'fail' && attempt.failure === undefined) {
+      attempt.failure = { error: verdict.error, retryMs: null };
+      if (delivery.definition === this.registry.fallback)
+        attempt.job ??= jobOf(this.owner, attempt.entry, attempt.notes);
+    }
+    const announce = (): undefined =>
+      void (delivery.isSkipped && state === 'completed' ? null : this.#announce(attempt, state));
+    const keep = attempt.keep(state);
+    const removing = this.#retention.after(
+      attempt.entry,
+      state,
+      keep,
+      attempt.hasNotes || delivery.isSkipped,
+    );
+    if (removing === undefined) return announce();
+    return removing.catch(this.owner.report).then(async () => {
+      announce();
+      // The history orders jobs by milliseconds, so a tie could make it drop the newer one.
+      if (keep.count && this.owner.concurrency === 1 && Date.now() === this.#finishedAt) await sleep(1);
+    });
+  }
+
+  #announce({ job, entry, result, failure }: Attempt, state: FinishedStatus): void {
+    const text = state === 'completed' ? result : (job?.failedReason ?? errorText(failure?.error).message);
+    this.outcomes.add([state, entry.id, text, entry.isTracked ? entry.nativeId : null]);
+    if (job === undefined) return;
+    job.finishedOn = Date.now();
+    if (state === 'completed') job.attemptsMade += 1;
+    else job.failedReason = text;
+    this.owner.emit(state, job, state === 'completed' ? job.returnvalue : failure?.error, 'active');
+  }
+}

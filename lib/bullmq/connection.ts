@@ -1,0 +1,93 @@
+import { redis } from '../backends/redis/redis.backend.js';
+import { type BackendFactory, GIVEN_FEATURES, hasStateStore, MAX_DELAY_SECONDS } from '../contract/index.js';
+import { connectQueue, type QueueClient } from '../module/connect-queue.js';
+import type { QueueConnections } from '../module/queue-module-options.js';
+import { unsupported } from './job-options.js';
+import { warnOnce } from './unsupported.js';
+
+/** The default type of data and results. Programs that are written for BullMQ rely on it being `any`. */
+// oxlint-disable-next-line typescript/no-explicit-any
+export type Untyped = any;
+
+/** Options of ioredis, with an optional `url`. */
+export interface RedisOptions {
+  url?: string;
+  host?: string;
+  port?: number;
+  retryStrategy?: (times: number) => number | void | null;
+  [option: string]: Untyped;
+}
+
+/** Redis settings, an ioredis client, a backend such as `sql({ url })`, or backends by name as for `connectQueue()`. */
+export type ConnectionOptions = RedisOptions | BackendFactory | QueueConnections;
+
+/** The options that `Queue`, `Worker` and `QueueEvents` share. */
+export interface QueueBaseOptions {
+  connection: ConnectionOptions;
+  /** Separates queues of the same name. It becomes a part of the queue's native name. */
+  prefix?: string;
+  skipVersionCheck?: boolean;
+  skipWaitingForReady?: boolean;
+}
+
+export interface SharedClient {
+  readonly opening: Promise<QueueClient>;
+  users: number;
+  release(): Promise<void>;
+}
+
+const DEFAULT_LOCK_MS = 30_000;
+/** The options of each job decide what is removed. */
+const KEEP_ALL = { maxAgeSeconds: MAX_DELAY_SECONDS, maxCount: 2 ** 31 - 1 };
+const clients = new WeakMap<object, Map<number, SharedClient>>();
+
+export function isBackend(connection: ConnectionOptions): connection is BackendFactory | QueueConnections {
+  return typeof connection === 'function' || typeof connection['default'] === 'function';
+}
+
+/** Objects that have the same `connection` share one client. The last `release()` closes it. */
+export function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK_MS): SharedClient {
+  const byLock = clients.get(connection) ?? new Map<number, SharedClient>();
+  const key = isBackend(connection) ? 0 : lockMs;
+  const shared: SharedClient = byLock.get(key) ?? {
+    opening: open(isBackend(connection) ? connection : redisOf(connection, lockMs)),
+    users: 0,
+    async release() {
+      const client = await shared.opening.catch(() => null);
+      shared.users -= 1;
+      // The jobs in memory must outlive the Queue that added them.
+      if (shared.users > 0 || client?.queue.connection.backend.capabilities.durable === false) return;
+      byLock.delete(key);
+      await client?.close();
+    },
+  };
+  shared.users += 1;
+  clients.set(connection, byLock.set(key, shared));
+  return shared;
+}
+
+function redisOf(connection: RedisOptions, lockMs: number): BackendFactory {
+  const settings = { leaseSeconds: lockMs / 1_000, failedJobs: KEEP_ALL };
+  if (typeof connection['defineCommand'] === 'function')
+    return redis({ ...settings, client: connection as never });
+  if (typeof connection['connect'] === 'function' || 'connectionString' in connection)
+    throw unsupported(
+      'This connection',
+      'Pass Redis settings, an ioredis client or a backend such as sql({ url }).',
+    );
+  const { url, skipVersionCheck: _, ...options } = connection;
+  return redis({ ...settings, options, ...(url && { url }) });
+}
+
+async function open(given: BackendFactory | QueueConnections): Promise<QueueClient> {
+  const factories = typeof given === 'function' ? { default: given } : given;
+  const withState: BackendFactory = async (context) => {
+    const backend = await (factories['default'] as BackendFactory)(context);
+    const { history } = GIVEN_FEATURES.get(backend) ?? backend.featureOptions ?? {};
+    const stateStore = backend.featureOptions?.stateStore || hasStateStore(backend);
+    const featureOptions = { ...backend.featureOptions, stateStore, history: { ...KEEP_ALL, ...history } };
+    return Object.assign(backend, { featureOptions });
+  };
+  const logger = { log: () => undefined, warn: warnOnce, error: warnOnce };
+  return connectQueue({ ...factories, default: withState }, { logger });
+}

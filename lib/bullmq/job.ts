@@ -1,0 +1,424 @@
+import {
+  DELAY_SECONDS,
+  InvalidQueueArgumentException,
+  keepsFailedJobs,
+  parseArgument,
+} from '../contract/index.js';
+import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
+import type { JobDelivery } from '../jobs/index.js';
+import type { Untyped } from './connection.js';
+import { missingJob, wrongState } from './errors.js';
+import { type Entry, findJob, hasEnded } from './find-jobs.js';
+import { type JobsOptions, unsupported, USE_FLOWS } from './job-options.js';
+import type { QueueBase } from './queue-base.js';
+import type { QueueEvents } from './queue-events.js';
+import { deleteJob, releaseOriginal, removeJob } from './remove-jobs.js';
+import type { FinishedStatus, JobProgress, JobState, Notes, Store } from './store.js';
+import { storedJobOf } from './stored-job.js';
+import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
+import { waitForJob } from './wait-for-job.js';
+
+/** The options of `job.retry()`. */
+export interface RetryOptions {
+  resetAttemptsMade?: boolean;
+  resetAttemptsStarted?: boolean;
+}
+
+/** What a job shares with its worker while the processor runs. */
+export interface Activity {
+  readonly entry: Entry;
+  view: JobDelivery | undefined;
+  hasNotes: boolean;
+  /** The job is requeued for this time when its processor has ended. */
+  dueAt: number | undefined;
+}
+
+const MAX_LOG_BYTES = 256 * 1_024;
+const MAX_PROGRESS_BYTES = 256 * 1_024;
+const DATA = taggedCodec([]);
+
+/**
+ * A job as BullMQ shows it. The fields describe it when it was read, and the methods ask again.
+ *
+ * @publicApi
+ */
+export class Job<
+  Data = Untyped,
+  Result = Untyped,
+  Name extends string = string,
+  Progress extends JobProgress = JobProgress,
+> {
+  progress = 0 as Progress;
+  returnvalue = null as Result;
+  stacktrace: string[] | null = null;
+  delay: number;
+  priority: number;
+  timestamp: number;
+  attemptsStarted = 0;
+  attemptsMade = 0;
+  stalledCounter = 0;
+  failedReason!: string;
+  finishedOn?: number | undefined;
+  processedOn?: number | undefined;
+  processedBy?: string | undefined;
+  deduplicationId?: string | undefined;
+  repeatJobKey?: string | undefined;
+  token?: string | undefined;
+  readonly queueQualifiedName: string;
+  readonly #queue: QueueBase;
+  #activity: Activity | undefined;
+
+  constructor(
+    queue: QueueBase,
+    public name: Name,
+    public data: Data,
+    public opts: JobsOptions = {},
+    public id?: string,
+  ) {
+    this.#queue = queue;
+    this.delay = opts.delay as number;
+    this.priority = opts.priority ?? 0;
+    this.timestamp = opts.timestamp || Date.now();
+    this.deduplicationId = opts.deduplication?.id;
+    this.queueQualifiedName = queue.qualifiedName;
+  }
+
+  static fromId<Data = Untyped, Result = Untyped, Name extends string = string>(
+    queue: QueueBase,
+    id: string,
+  ): Promise<Job<Data, Result, Name> | undefined> {
+    return queue.call(async (store) => {
+      const entry = await findJob(store, id);
+      return entry === null ? undefined : ((await loadJob(queue, store, entry)) as Job<Data, Result, Name>);
+    });
+  }
+
+  static create<Data, Added>(
+    queue: { add(name: string, data: Data, opts?: JobsOptions): Promise<Added> },
+    name: string,
+    data: Data,
+    opts?: JobsOptions,
+  ): Promise<Added> {
+    return queue.add(name, data, opts);
+  }
+
+  get queueName(): string {
+    return this.#queue.name;
+  }
+
+  get prefix(): string {
+    return this.queueQualifiedName.slice(0, -this.queueName.length - 1);
+  }
+
+  /** @internal */
+  setActivity(activity: Activity | undefined): void {
+    this.#activity = activity;
+  }
+
+  toJSON(): { [Key in keyof Job as Job[Key] extends Function ? never : Key]: this[Key] } {
+    return Object.assign({}, this) as never;
+  }
+
+  /** Like `toJSON()`, with the data, the result and the stack traces as strings of JSON. */
+  asJSON() {
+    const { id = '', name, opts, progress, attemptsMade, attemptsStarted, stalledCounter, timestamp } = this;
+    const { processedOn, finishedOn, repeatJobKey, deduplicationId } = this;
+    const counters = {
+      progress,
+      attemptsMade,
+      attemptsStarted,
+      stalledCounter,
+      timestamp,
+      processedOn,
+      finishedOn,
+    };
+    return {
+      id,
+      name,
+      opts,
+      repeatJobKey,
+      deduplicationId,
+      ...counters,
+      data: JSON.stringify(this.data === undefined ? {} : this.data),
+      failedReason: JSON.stringify(this.failedReason),
+      stacktrace: JSON.stringify(this.stacktrace),
+      returnvalue: JSON.stringify(this.returnvalue),
+    };
+  }
+
+  async getState(): Promise<JobState | 'unknown'> {
+    if (this.#activity?.dueAt !== undefined) return this.#activity.dueAt > 0 ? 'delayed' : 'waiting';
+    const entry = await this.#queue.call((store) => findJob(store, this.id));
+    // The next job of a scheduler is stored only when it is due.
+    const isUpcoming = this.repeatJobKey !== undefined && this.timestamp + this.delay > Date.now();
+    return entry?.state ?? (isUpcoming ? 'delayed' : 'unknown');
+  }
+
+  async isCompleted(): Promise<boolean> {
+    return (await this.getState()) === 'completed';
+  }
+
+  async isFailed(): Promise<boolean> {
+    return (await this.getState()) === 'failed';
+  }
+
+  async isDelayed(): Promise<boolean> {
+    return (await this.getState()) === 'delayed';
+  }
+
+  async isActive(): Promise<boolean> {
+    return (await this.getState()) === 'active';
+  }
+
+  async isWaiting(): Promise<boolean> {
+    return (await this.getState()) === 'waiting';
+  }
+
+  async isWaitingChildren(): Promise<boolean> {
+    return false;
+  }
+
+  async updateProgress(progress: Progress): Promise<void> {
+    await this.storeProgress(progress);
+    this.#queue.emit('progress', this, progress);
+  }
+
+  /** @internal */
+  async storeProgress(progress: Progress): Promise<void> {
+    const text = JSON.stringify(progress) ?? '0';
+    assertFits('updateProgress()', text, MAX_PROGRESS_BYTES);
+    this.progress = progress;
+    void this.#activity?.view?.progress(JSON.parse(text));
+    await this.#annotate('updateProgress', () => ({ progress: JSON.parse(text) as JobProgress }));
+  }
+
+  /** Returns the number of lines. The oldest are dropped beyond `keepLogs` or 256 KiB. */
+  async log(line: string): Promise<number> {
+    assertFits('log()', JSON.stringify([String(line)]), MAX_LOG_BYTES);
+    if (this.#activity?.entry.isTracked) this.#activity.view?.log(String(line));
+    let count = 0;
+    await this.#annotate('addLog', (notes) => {
+      const logs = lastFitting(
+        [...(notes.logs ?? []), String(line)].slice(-(this.opts.keepLogs ?? 0)),
+        MAX_LOG_BYTES,
+      );
+      count = logs.length;
+      return { logs };
+    });
+    return count;
+  }
+
+  async clearLogs(keepLogs = 0): Promise<void> {
+    await this.#annotate('clearLogs', ({ logs = [] }) => ({
+      logs: keepLogs > 0 ? logs.slice(-keepLogs) : [],
+    }));
+  }
+
+  async remove(_options?: { removeChildren?: boolean }): Promise<void> {
+    if (this.repeatJobKey !== undefined && this.attemptsStarted === 0 && (await this.isDelayed()))
+      throw new Error(`Job ${this.id} belongs to a job scheduler. Call removeJobScheduler() instead.`);
+    if (!(await this.#queue.call((store) => removeById(store, this.id))))
+      throw new Error(`Job ${this.id} could not be removed because it is locked by another worker`);
+    this.#queue.emit('removed', this);
+  }
+
+  removeDeduplicationKey(): Promise<boolean> {
+    return this.#queue.call((store) => releaseOriginal(store, { id: this.id ?? '', label: this }));
+  }
+
+  /** Runs a finished job again. Its attempts keep counting, unless you reset them. */
+  async retry(state: FinishedStatus = 'failed', options: RetryOptions = {}): Promise<void> {
+    await this.#change(state, 'reprocessJob', (store, entry) => retryJob(store, entry, options));
+    Object.assign(
+      this,
+      { failedReason: null, finishedOn: null, processedOn: null, returnvalue: null },
+      resetsOf(options),
+    );
+  }
+
+  async promote(): Promise<void> {
+    await this.#change('delayed', 'promote', (store, entry) => delayJob(store, entry, 0));
+    this.delay = 0;
+  }
+
+  /** The delay counts from now. */
+  async changeDelay(delay: number): Promise<void> {
+    await this.#change('delayed', 'changeDelay', (store, entry) => delayJob(store, entry, delay));
+    this.delay = delay;
+  }
+
+  /** Call it in the processor, and then throw `DelayedError`. The job moves when the processor has ended. */
+  async moveToDelayed(timestamp: number, _token?: string): Promise<void> {
+    if (!Number.isFinite(timestamp))
+      throw new InvalidQueueArgumentException(
+        'moveToDelayed(): pass the due time in milliseconds since 1970.',
+      );
+    if (this.#activity === undefined) {
+      const error = unsupported(
+        'Moving a job outside its processor',
+        'Call it on the job that the processor got.',
+      );
+      return this.#change('active', 'moveToDelayed', () => Promise.reject(error));
+    }
+    this.#activity.dueAt = timestamp;
+    this.delay = Math.max(timestamp - Date.now(), 0);
+  }
+
+  /** Like `moveToDelayed()` without a delay. Throw `WaitingError` afterwards. */
+  async moveToWait(token?: string): Promise<number> {
+    await this.moveToDelayed(0, token);
+    return 0;
+  }
+
+  /** Returns the job's result, or rejects with the reason of its failure or after `ttl` milliseconds. */
+  waitUntilFinished(queueEvents: QueueEvents, ttl?: number): Promise<Result> {
+    return waitForJob(this.#queue, this, queueEvents, ttl) as Promise<Result>;
+  }
+
+  #annotate(operation: string, change: (notes: Notes) => Notes): Promise<unknown> {
+    const activity = this.#activity;
+    if (activity !== undefined) activity.hasNotes = true;
+    return this.#queue.call(async (store) => {
+      const entry = activity?.entry ?? (await findJob(store, this.id));
+      if (entry === null) throw missingJob(this.id, operation);
+      const end = hasEnded(entry.state) ? { state: entry.state, at: entry.at ?? Date.now() } : undefined;
+      return store.annotate(entry.nativeId, (notes) => ({ ...change(notes), end }));
+    });
+  }
+
+  #change(
+    state: JobState,
+    operation: string,
+    apply: (store: Store, entry: Entry) => Promise<boolean>,
+  ): Promise<void> {
+    return this.#queue.call(async (store) => {
+      const entry = await findJob(store, this.id);
+      if (entry === null && operation !== 'promote') throw missingJob(this.id, operation);
+      if (entry?.state !== state || !(await apply(store, entry))) throw wrongState(this.id, state, operation);
+    });
+  }
+}
+
+rejectMembers(Job, {
+  'updateData() update()': 'Keep what a later attempt needs with updateProgress(), or add a new job.',
+  'changePriority()': 'Remove the job, and add it again.',
+  discard: 'Throw UnrecoverableError.',
+  'extendLock()': 'The worker renews its locks. Set lockDuration for longer ones.',
+  'moveToCompleted() moveToFailed()': USE_PROCESSOR,
+  'moveToWaitingChildren() getChildrenValues() getDependencies() getDependenciesCount()': USE_FLOWS,
+  'getIgnoredChildrenFailures() getFailedChildrenValues() removeChildDependency() removeUnprocessedChildren()':
+    USE_FLOWS,
+});
+
+function assertFits(call: string, text: string, maxBytes: number): void {
+  if (Buffer.byteLength(text) <= maxBytes) return;
+  throw new InvalidQueueArgumentException(
+    `${call}: the value has more than ${maxBytes} bytes. Store it elsewhere and pass a reference.`,
+  );
+}
+
+/** Drops the first lines until the JSON of the rest has at most `maxBytes`. */
+export function lastFitting(lines: string[], maxBytes: number): string[] {
+  let bytes = Buffer.byteLength(JSON.stringify(lines));
+  while (bytes > maxBytes) bytes -= Buffer.byteLength(JSON.stringify(lines.shift())) + 1;
+  return lines;
+}
+
+function dataOf({ args, label }: Entry): unknown {
+  const stored = args?.['data'];
+  if (stored === undefined) return args;
+  return label.isText ? JSON.parse(stored as string) : DATA.decode(stored, []);
+}
+
+/** `data` saves decoding it again. */
+export function jobOf(queue: QueueBase, entry: Entry, notes: Notes, data = dataOf(entry)): Job {
+  const { label, state } = entry;
+  const job = new Job<Untyped, Untyped, string>(queue, label.name ?? entry.name, data, label.opts, entry.id);
+  const made = notes.attemptsMade ?? label.attemptsMade ?? 0;
+  job.timestamp = label.opts.timestamp || label.timestamp || entry.pushedAt;
+  job.repeatJobKey = label.scheduler?.id;
+  job.delay = state === 'delayed' ? (notes.delay ?? label.opts.delay ?? 0) : 0;
+  job.progress = notes.progress ?? 0;
+  job.stacktrace = notes.stacktrace?.slice() ?? [];
+  job.failedReason = notes.failedReason as string;
+  job.stalledCounter = notes.stalledCounter ?? 0;
+  job.attemptsMade = made + Number(state === 'completed');
+  job.attemptsStarted = (notes.attemptsStarted ?? made) + Number(state === 'completed' || state === 'active');
+  return job;
+}
+
+export async function loadJob(queue: QueueBase, store: Store, entry: Entry): Promise<Job> {
+  const { nativeId, state, failure } = entry;
+  const [{ value: notes }, status] = await Promise.all([
+    store.notes.read(nativeId),
+    entry.status ?? (entry.isTracked ? store.statuses.read(nativeId) : null),
+  ]);
+  const record = status?.value;
+  const job = jobOf(queue, entry, notes ?? {});
+  job.processedOn =
+    (state === 'active' || hasEnded(state) ? record?.startedAt : undefined) ?? notes?.processedOn;
+  if (hasEnded(state)) job.finishedOn = entry.at;
+  if (state === 'completed') job.returnvalue = record?.result ?? null;
+  // A native handler writes no notes.
+  if (state === 'failed' && notes?.failedReason === undefined) {
+    job.failedReason = (failure ?? record?.error)?.message ?? '';
+    job.stacktrace = failure?.stack ? [failure.stack] : [];
+    job.attemptsMade = job.attemptsStarted = notes?.attemptsMade ?? record?.attempts ?? 1;
+  }
+  if (entry.args === undefined)
+    Object.defineProperty(job, 'data', { enumerable: false, get: throwWithoutData });
+  return job;
+}
+
+function throwWithoutData(): never {
+  throw unsupported(
+    'Reading the data of this job',
+    'It waits in a broker or an outbox, or it finished with more than 256 KiB. Read the data in the processor.',
+  );
+}
+
+/** Returns false if the job is active. */
+export async function removeById(store: Store, id: string | undefined): Promise<boolean> {
+  const entry = await findJob(store, id);
+  if (entry === null || (await removeJob(store, entry))) return true;
+  const moved = await findJob(store, id);
+  return moved === null || removeJob(store, moved);
+}
+
+function resetsOf({ resetAttemptsMade, resetAttemptsStarted }: RetryOptions): Notes {
+  return {
+    ...(resetAttemptsMade && { attemptsMade: 0 }),
+    ...(resetAttemptsStarted && { attemptsStarted: 0 }),
+  };
+}
+
+export async function retryJob(store: Store, entry: Entry, options: RetryOptions = {}): Promise<boolean> {
+  const { client, queue, connection } = store;
+  const { id, nativeId, label, state } = entry;
+  const cleared = { failedReason: undefined, processedOn: undefined, end: undefined, spent: 0 };
+  const notes = await store.annotate(nativeId, () => ({ ...cleared, ...resetsOf(options) }));
+  if (state === 'failed' && keepsFailedJobs(connection.backend))
+    return (await client.admin.failed.retry(nativeId, { queue })) === 'retried';
+  // Only its status is left of the job, so a new one takes over its id.
+  if (entry.args === undefined) throwWithoutData();
+  const made = (notes.attemptsMade ?? label.attemptsMade ?? 0) + Number(state === 'completed');
+  const source = { id, name: label.name ?? entry.name, data: dataOf(entry), opts: label.opts };
+  const form = storedJobOf(queue, { ...source, attemptsMade: options.resetAttemptsMade ? 0 : made });
+  const pushed = await client.queue.push(form.job, { ...form.options, delaySeconds: 0 });
+  return pushed !== null && deleteJob(store, entry);
+}
+
+export async function delayJob(
+  store: Store,
+  { nativeId, isTracked }: Entry,
+  delay: number,
+): Promise<boolean> {
+  const change = {
+    delaySeconds: parseArgument('changeDelay(): delay', DELAY_SECONDS, Math.max(delay, 0) / 1_000),
+  };
+  const isMoved = await (isTracked
+    ? store.client.queue.job(nativeId).reschedule(change)
+    : store.browser?.rescheduleJob?.(store.queue, nativeId, change));
+  if (isMoved && delay > 0) await store.annotate(nativeId, () => ({ delay }));
+  return isMoved === true;
+}

@@ -1,0 +1,137 @@
+import { EventEmitter } from 'node:events';
+import { InvalidQueueArgumentException, QueueServerException } from '../contract/index.js';
+import { InFlight } from '../internal/in-flight.js';
+import { backoffMs, sleep } from '../internal/time.js';
+import { type QueueBaseOptions, shareClient, type SharedClient, type Untyped } from './connection.js';
+import { unsupported } from './job-options.js';
+import { Store } from './store.js';
+import { queueNameOf } from './stored-job.js';
+import { rejectMembers, USE_MONITORING } from './unsupported.js';
+
+/** The last three ask for what these classes do anyway. */
+export const BASE_OPTIONS = [
+  'connection',
+  'prefix',
+  'sharedConnection',
+  'skipVersionCheck',
+  'skipWaitingForReady',
+];
+
+const RECONNECT = { firstMs: 200, longestMs: 5_000 };
+
+type Listener = (...args: Untyped[]) => void;
+
+/** The name, the connection and the events of a `Queue`, a `Worker` or a `QueueEvents`. */
+export abstract class QueueBase<
+  Events extends Record<keyof Events, Listener> = Untyped,
+> extends EventEmitter {
+  readonly name: string;
+  readonly qualifiedName: string;
+  /** The name of the queue in the CLI, the dashboard and `defineJob()`. */
+  readonly nativeName: string;
+  closing: Promise<void> | undefined;
+  /** @internal */
+  readonly stopping = new AbortController();
+  readonly #shared: SharedClient;
+  readonly #store: Promise<Store>;
+  readonly #calls = new InFlight();
+  #isClosed = false;
+
+  constructor(name: string, opts: QueueBaseOptions, lockMs?: number) {
+    super();
+    if (typeof name !== 'string' || name === '')
+      throw new InvalidQueueArgumentException('Queue name must be provided');
+    if (name.includes(':')) throw new InvalidQueueArgumentException('Queue name cannot contain :');
+    if (Reflect.get(opts, 'telemetry')) throw unsupported('The option telemetry', USE_MONITORING);
+    if (Reflect.get(opts, 'settings')?.repeatStrategy)
+      throw unsupported('repeatStrategy', 'Use a cron pattern or every.');
+    if (typeof opts.connection === 'string') throw unsupported('A string as connection', 'Pass { url }.');
+    const prefix = opts.prefix ?? 'bull';
+    this.name = name;
+    this.qualifiedName = `${prefix}:${name}`;
+    this.nativeName = queueNameOf(name, prefix);
+    this.#shared = shareClient(opts.connection ?? {}, lockMs);
+    this.#store = this.#shared.opening.then((client) => new Store(client, this.nativeName));
+    // Every call rejects with this error.
+    this.#store.catch(() => undefined);
+  }
+
+  override on<Name extends keyof Events>(event: Name, listener: Events[Name]): this;
+  override on(event: never, listener: Listener): this;
+  override on(event: string, listener: Listener): this {
+    return super.on(event, listener);
+  }
+
+  override once<Name extends keyof Events>(event: Name, listener: Events[Name]): this;
+  override once(event: never, listener: Listener): this;
+  override once(event: string, listener: Listener): this {
+    return super.once(event, listener);
+  }
+
+  /** Never throws. The error of a listener becomes an `error` event, which is printed if nothing listens. */
+  override emit(event: string | symbol, ...args: unknown[]): boolean {
+    try {
+      return super.emit(event, ...args);
+    } catch (error) {
+      if (event !== 'error') return this.emit('error', error);
+      // oxlint-disable-next-line no-console -- BullMQ's classes have no logger
+      console.error(error);
+      return false;
+    }
+  }
+
+  /** Waits for the server, and emits `error` for each failed try. */
+  waitUntilReady(): Promise<void> {
+    return this.call(async ({ connection, statuses }) => {
+      for (let failures = 1; ; failures += 1) {
+        try {
+          await connection.backend.connect();
+          return await statuses.client.store.connect();
+        } catch (error) {
+          if (!(error instanceof QueueServerException)) throw error;
+          this.emit('error', error);
+          if (!(await sleep(backoffMs(failures, RECONNECT), this.stopping.signal))) throw error;
+        }
+      }
+    });
+  }
+
+  /** Waits for the calls in flight, and closes the connection unless another object shares it. */
+  close(): Promise<void> {
+    return (this.closing ??= this.release());
+  }
+
+  disconnect(): Promise<void> {
+    return this.close();
+  }
+
+  /** @internal */
+  call<T>(work: (store: Store) => T | Promise<T>): Promise<T> {
+    if (this.#isClosed) return Promise.reject(new Error('Connection is closed.'));
+    return this.#calls.track(this.#store.then(work));
+  }
+
+  /** @internal */
+  readonly report = (error: unknown): void => void this.emit('error', error);
+
+  protected async release(): Promise<void> {
+    this.#isClosed = true;
+    this.stopping.abort();
+    await this.#calls.ended();
+    await this.#shared.release();
+  }
+
+  /** Makes it an error to listen for an event that would never come. */
+  protected rejectEvents(names: readonly string[], alternative: string): void {
+    super.on('newListener', (event: string) => {
+      if (names.includes(event))
+        throw unsupported(`The event "${event}" of ${this.constructor.name}`, alternative);
+    });
+  }
+}
+
+rejectMembers(QueueBase, {
+  'client backend getBackend toKey redisVersion':
+    'Open your own Redis client, and read jobs through the Queue.',
+  'jobScheduler repeat': 'Use queue.upsertJobScheduler() and its related methods.',
+});

@@ -1,0 +1,208 @@
+import { parseArgument } from '../contract/index.js';
+import { oneOf } from '../internal/options.js';
+import { holderOf } from './add-jobs.js';
+import type { Untyped } from './connection.js';
+import { countJobs, type Entry, findJob, firstJobs, pagesOf, rangeOf } from './find-jobs.js';
+import { Job, loadJob } from './job.js';
+import { QueueBase } from './queue-base.js';
+import { listSchedulers } from './schedulers.js';
+import type { JobState, JobType, Store } from './store.js';
+import { digestOf } from './stored-job.js';
+
+const STATES = [
+  'active',
+  'completed',
+  'delayed',
+  'failed',
+  'prioritized',
+  'waiting',
+  'waiting-children',
+] as const;
+const TYPE = oneOf(...STATES, 'wait', 'paused', 'repeat');
+
+/** As in BullMQ 6, the jobs of a paused queue are `waiting`. The other types become a state that no job has. */
+export function stateOf(type: JobType): JobState {
+  parseArgument('The type of jobs', TYPE, type);
+  if (type === 'paused' || type === 'repeat') return 'waiting-children';
+  return type === 'wait' ? 'waiting' : type;
+}
+
+async function entriesOf(
+  store: Store,
+  types: readonly JobType[],
+  start: number,
+  end: number,
+  asc: boolean,
+): Promise<Entry[]> {
+  const count = start < 0 || end < 0 ? Infinity : end + 1;
+  const states = new Set(types.length === 0 ? STATES : types.map(stateOf));
+  const lists = await Promise.all([...states].map((state) => firstJobs(store, state, count, asc)));
+  return [
+    ...new Map(lists.flatMap((list) => rangeOf(list, start, end)).map((entry) => [entry.id, entry])).values(),
+  ];
+}
+
+/** The methods of `Queue` that change nothing. */
+export abstract class QueueGetters<
+  JobOfQueue,
+  Events extends Record<keyof Events, Untyped>,
+> extends QueueBase<Events> {
+  getJob(jobId: string): Promise<JobOfQueue | undefined> {
+    return Job.fromId(this, jobId) as Promise<JobOfQueue | undefined>;
+  }
+
+  getJobState(jobId: string): Promise<JobState | 'unknown'> {
+    return this.call(async (store) => (await findJob(store, jobId))?.state ?? 'unknown');
+  }
+
+  /** The range includes `end`, and applies to each type. */
+  getJobs(types?: JobType[] | JobType, start = 0, end = -1, asc = false): Promise<JobOfQueue[]> {
+    return this.call(async (store) => {
+      const entries = await entriesOf(store, [types ?? []].flat(), Number(start), Number(end), asc);
+      return Promise.all(entries.map((entry) => loadJob(this, store, entry))) as Promise<JobOfQueue[]>;
+    });
+  }
+
+  getRanges(types: JobType[], start = 0, end = 1, asc = false): Promise<string[]> {
+    return this.call(async (store) => (await entriesOf(store, types, start, end, asc)).map(({ id }) => id));
+  }
+
+  getJobCounts(...given: JobType[]): Promise<Record<string, number>> {
+    return this.call(async (store) => {
+      const types: readonly JobType[] = given.length === 0 ? STATES : given.flat();
+      const counts = await countJobs(store, types.map(stateOf));
+      if (types.includes('repeat'))
+        counts[types.indexOf('repeat')] = (await listSchedulers(this, store)).length;
+      return Object.fromEntries(types.map((type, index) => [type, counts[index] ?? 0]));
+    });
+  }
+
+  async getJobCountByTypes(...types: JobType[]): Promise<number> {
+    return Object.values(await this.getJobCounts(...types)).reduce((sum, count) => sum + count, 0);
+  }
+
+  /** Counts the jobs that are yet to start. */
+  count(): Promise<number> {
+    return this.getJobCountByTypes('waiting', 'prioritized', 'delayed');
+  }
+
+  /** It reads all waiting jobs. */
+  getCountsPerPriority(priorities: number[]): Promise<Record<string, number>> {
+    return this.call(async (store) => {
+      const counts = new Map([[0, (await countJobs(store, ['waiting']))[0]]]);
+      for await (const page of pagesOf(store, 'prioritized')) {
+        for (const priority of page.map(({ label }) => label.opts.priority ?? 0))
+          counts.set(priority, (counts.get(priority) ?? 0) + 1);
+      }
+      return Object.fromEntries(priorities.map((priority) => [priority, counts.get(priority) ?? 0]));
+    });
+  }
+
+  getDelayed(start = 0, end = -1): Promise<JobOfQueue[]> {
+    return this.getJobs('delayed', start, end, true);
+  }
+
+  /** With a `timestamp`, it counts the jobs that are due before then. */
+  getDelayedCount(timestamp?: number): Promise<number> {
+    if (timestamp === undefined) return this.getJobCountByTypes('delayed');
+    return this.call(
+      async (store) =>
+        (await firstJobs(store, 'delayed', Infinity, true, ({ at = 0 }) => at < timestamp)).length,
+    );
+  }
+
+  getWaiting(start = 0, end = -1): Promise<JobOfQueue[]> {
+    return this.getJobs('waiting', start, end, true);
+  }
+
+  getWaitingCount(): Promise<number> {
+    return this.getJobCountByTypes('waiting');
+  }
+
+  getPrioritized(start = 0, end = -1): Promise<JobOfQueue[]> {
+    return this.getJobs('prioritized', start, end, true);
+  }
+
+  getPrioritizedCount(): Promise<number> {
+    return this.getJobCountByTypes('prioritized');
+  }
+
+  getActive(start = 0, end = -1): Promise<JobOfQueue[]> {
+    return this.getJobs('active', start, end, true);
+  }
+
+  getActiveCount(): Promise<number> {
+    return this.getJobCountByTypes('active');
+  }
+
+  getCompleted(start = 0, end = -1): Promise<JobOfQueue[]> {
+    return this.getJobs('completed', start, end);
+  }
+
+  getCompletedCount(): Promise<number> {
+    return this.getJobCountByTypes('completed');
+  }
+
+  getFailed(start = 0, end = -1): Promise<JobOfQueue[]> {
+    return this.getJobs('failed', start, end);
+  }
+
+  getFailedCount(): Promise<number> {
+    return this.getJobCountByTypes('failed');
+  }
+
+  getWaitingChildren(start = 0, end = -1): Promise<JobOfQueue[]> {
+    return this.getJobs('waiting-children', start, end, true);
+  }
+
+  getWaitingChildrenCount(): Promise<number> {
+    return this.getJobCountByTypes('waiting-children');
+  }
+
+  getJobLogs(jobId: string, start = 0, end = -1, asc = true): Promise<{ logs: string[]; count: number }> {
+    return this.call(async (store) => {
+      const entry = await findJob(store, jobId);
+      const logs = (entry && (await store.notes.read(entry.nativeId)).value?.logs) ?? [];
+      return { logs: rangeOf(asc ? logs : logs.toReversed(), start, end), count: logs.length };
+    });
+  }
+
+  getDeduplicationJobId(id: string): Promise<string | null> {
+    return this.call(async (store) => {
+      const { value, now } = await store.originals.read(digestOf(id));
+      return holderOf(store, value, now);
+    });
+  }
+
+  isPaused(): Promise<boolean> {
+    return this.call(async ({ client, queue }) => (await client.queue.counts(queue)).paused);
+  }
+
+  isMaxed(): Promise<boolean> {
+    return Promise.all([this.getActiveCount(), this.getGlobalConcurrency()]).then(
+      ([active, most]) => active >= (most ?? Infinity),
+    );
+  }
+
+  getGlobalConcurrency(): Promise<number | null> {
+    return this.call(
+      async ({ client, queue }) => (await client.admin.limits(queue)).override?.concurrency ?? null,
+    );
+  }
+
+  getGlobalRateLimit(): Promise<{ max: number; duration: number } | null> {
+    return this.call(async ({ client, queue }) => {
+      const rate = (await client.admin.limits(queue)).override?.rate;
+      return rate ? { max: rate.max, duration: Math.round(rate.perSeconds * 1_000) } : null;
+    });
+  }
+
+  /** Returns the milliseconds that are left of the window of the workers' `limiter`. */
+  getRateLimitTtl(maxJobs?: number): Promise<number> {
+    return this.call(async (store) => {
+      const { value, now } = await store.windows.read('');
+      if (value === null) return maxJobs ? 0 : -2;
+      return value.starts >= (maxJobs ?? 0) ? value.until - now : 0;
+    });
+  }
+}

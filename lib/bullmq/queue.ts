@@ -1,0 +1,283 @@
+import { canPause, InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
+import { finite } from '../internal/options.js';
+import type { Records } from '../state/index.js';
+import { Adder, assertAddable } from './add-jobs.js';
+import type { QueueBaseOptions, Untyped } from './connection.js';
+import { type Entry, firstJobs, hasEnded, rangeOf } from './find-jobs.js';
+import {
+  type DefaultJobOptions,
+  type JobSchedulerTemplateOptions,
+  type JobsOptions,
+  type RepeatOptions,
+  unsupported,
+  USE_FLOWS,
+} from './job-options.js';
+import { delayJob, Job, removeById, retryJob } from './job.js';
+import { BASE_OPTIONS } from './queue-base.js';
+import { QueueGetters, stateOf } from './queue-getters.js';
+import { deleteRest, drain, inParts, removeJob } from './remove-jobs.js';
+import { findScheduler, type JobSchedulerJson, listSchedulers, upsertScheduler } from './schedulers.js';
+import type { FinishedStatus, JobProgress, JobType } from './store.js';
+import { digestOf, scheduleNameOf, type SourceJob, storedJobOf } from './stored-job.js';
+import { rejectMembers, USE_MONITORING, warnOfUnused } from './unsupported.js';
+
+/** The options of `Queue`. */
+export interface QueueOptions extends QueueBaseOptions {
+  defaultJobOptions?: DefaultJobOptions;
+  skipMetasUpdate?: boolean;
+  /** It has no effect. */
+  streams?: { events: { maxLen: number } };
+}
+
+/** The events of a `Queue`. They report the calls of that object only. */
+export interface QueueListener<JobOfQueue = Job> {
+  waiting: (job: JobOfQueue) => void;
+  removed: (jobId: string) => void;
+  progress: (jobId: string, progress: JobProgress) => void;
+  cleaned: (jobs: string[], type: string) => void;
+  paused: () => void;
+  resumed: () => void;
+  error: (error: Error) => void;
+}
+
+/** The first type argument of `Queue` is the data, or a `Job` that has all three types. */
+type FieldOf<Given, Field extends keyof Job, Otherwise> = 0 extends 1 & Given
+  ? Otherwise
+  : [Given] extends [Job]
+    ? Given[Field]
+    : Otherwise;
+
+/** `@nestjs/bullmq` passes its own options on. */
+const NEST_OPTIONS = ['name', 'configKey', 'processors', 'forceDisconnectOnShutdown', 'extraOptions'];
+const TIME = finite('a number of milliseconds', -Infinity);
+
+/**
+ * BullMQ's `Queue`, on any backend.
+ *
+ * @publicApi
+ */
+export class Queue<
+  DataOrJob = Untyped,
+  DefaultResult = Untyped,
+  DefaultName extends string = string,
+  Data = FieldOf<DataOrJob, 'data', DataOrJob>,
+  Result = FieldOf<DataOrJob, 'returnvalue', DefaultResult>,
+  Name extends string = FieldOf<DataOrJob, 'name', DefaultName>,
+> extends QueueGetters<Job<Data, Result, Name>, QueueListener<Job<Data, Result, Name>>> {
+  opts: QueueOptions;
+  jobsOpts: JobsOptions;
+  readonly #adder = new Adder();
+
+  constructor(name: string, opts: QueueOptions = { connection: {} }) {
+    super(name, opts);
+    this.opts = { prefix: 'bull', ...opts };
+    this.jobsOpts = opts.defaultJobOptions ?? {};
+    warnOfUnused('Queue', opts, [...BASE_OPTIONS, ...NEST_OPTIONS, 'defaultJobOptions', 'skipMetasUpdate']);
+  }
+
+  get defaultJobOptions(): JobsOptions {
+    return { ...this.jobsOpts };
+  }
+
+  /** For a duplicate, it stores nothing and returns a job with the id of the original. */
+  async add(name: Name, data: Data, opts?: JobsOptions): Promise<Job<Data, Result, Name>> {
+    const [job] = await this.#add('add()', [{ name, data, opts }]);
+    this.emit('waiting', job);
+    return job as Job<Data, Result, Name>;
+  }
+
+  addBulk(jobs: { name: Name; data: Data; opts?: JobsOptions }[]): Promise<Job<Data, Result, Name>[]> {
+    return this.#add('addBulk()', jobs);
+  }
+
+  async #add(call: string, jobs: readonly SourceJob[]): Promise<Job<Data, Result, Name>[]> {
+    const transaction = jobs[0]?.opts?.transaction;
+    const forms = jobs.map(({ name, data, opts: own }) => {
+      const opts = { ...this.jobsOpts, ...own };
+      if (opts.transaction !== transaction)
+        throw new InvalidQueueArgumentException(
+          `${call}: give every job the same transaction in its own options, or none.`,
+        );
+      // The time is stored, so that every copy of the job shows the same one.
+      const form = storedJobOf(this.nativeName, { name, data, opts, timestamp: Date.now() }, true, call);
+      assertAddable(opts);
+      return form;
+    });
+    const ids = await this.call((store) => this.#adder.add(store, forms, transaction));
+    return forms.map(({ label }, index) => {
+      const { name, data } = jobs[index] as SourceJob;
+      const job = new Job<Data, Result, Name>(this, name as Name, data as Data, label.opts, ids[index]);
+      job.timestamp = label.opts.timestamp || (label.timestamp as number);
+      return job;
+    });
+  }
+
+  /** Returns 0 if the job is active, and otherwise 1. */
+  async remove(jobId: string, _options?: { removeChildren?: boolean }): Promise<number> {
+    const isGone = await this.call((store) => removeById(store, jobId));
+    if (isGone) this.emit('removed', jobId);
+    return Number(isGone);
+  }
+
+  updateJobProgress(jobId: string, progress: JobProgress): Promise<void> {
+    return new Job(this, '', null, {}, jobId)
+      .storeProgress(progress)
+      .then(() => void this.emit('progress', jobId, progress));
+  }
+
+  addJobLog(jobId: string, line: string, keepLogs = 0): Promise<number> {
+    return new Job(this, '', null, { keepLogs }, jobId).log(line);
+  }
+
+  async pause(): Promise<void> {
+    await this.call(({ client, queue }) => client.admin.pause(queue));
+    this.emit('paused');
+  }
+
+  async resume(): Promise<void> {
+    await this.call(({ client, queue }) => client.admin.resume(queue));
+    this.emit('resumed');
+  }
+
+  /** Removes the waiting and prioritized jobs, and optionally the delayed ones. */
+  drain(delayed = false): Promise<void> {
+    return this.call((store) => drain(store, delayed));
+  }
+
+  /** Removes up to `limit` jobs that are at least `grace` milliseconds old, and returns their ids. 0 means no limit. */
+  async clean(
+    grace: number,
+    limit: number,
+    type: Exclude<JobType, 'repeat' | 'waiting-children'> = 'completed',
+  ): Promise<string[]> {
+    const before = grace === 0 ? Infinity : Date.now() - parseArgument('clean(): grace', TIME, grace);
+    const isOld = ({ state, at = 0, label, pushedAt }: Entry): boolean =>
+      (hasEnded(state) ? at : label.opts.timestamp || pushedAt) <= before;
+    const removed = await this.call(async (store) => {
+      const old = await firstJobs(store, stateOf(type), limit > 0 ? limit : Infinity, true, isOld);
+      return inParts(old, (entry) => removeJob(store, entry));
+    });
+    const ids = removed.map(({ id }) => id);
+    this.emit('cleaned', ids, type === 'waiting' ? 'wait' : type);
+    return ids;
+  }
+
+  /** Deletes the queue's jobs, schedulers and limits. Without `force`, an active job leaves the queue paused instead. */
+  obliterate({ force = false }: { force?: boolean; count?: number } = {}): Promise<void> {
+    return this.call(async (store) => {
+      const { client, queue, connection } = store;
+      const pauses = canPause(connection.backend);
+      if (pauses) await client.admin.pause(queue).then(() => this.emit('paused'));
+      const active = await firstJobs(store, 'active', Infinity, true);
+      if (active.length > 0 && !force) throw new Error('Cannot obliterate queue with active jobs');
+      await inParts(await listSchedulers(this, store), ({ key }) =>
+        client.schedules.remove(scheduleNameOf(queue, key)),
+      );
+      await inParts(active, ({ nativeId }) => client.queue.job(nativeId).cancel());
+      await drain(store, true);
+      await deleteRest(store);
+      if ((await client.admin.limits(queue)).override) await client.admin.resetLimits(queue);
+      if (pauses) await client.admin.resume(queue);
+    });
+  }
+
+  /** Retries the jobs that had finished by `timestamp`, oldest first. */
+  retryJobs({
+    state = 'failed',
+    timestamp = Infinity,
+  }: { count?: number; state?: FinishedStatus; timestamp?: number } = {}): Promise<void> {
+    return this.call(async (store) => {
+      if (!hasEnded(state))
+        throw unsupported('Retrying jobs that have not finished', "Pass the state 'failed' or 'completed'.");
+      for (const entry of await firstJobs(store, state, Infinity, true, ({ at = 0 }) => at <= timestamp))
+        await retryJob(store, entry);
+    });
+  }
+
+  promoteJobs(_options?: { count?: number }): Promise<void> {
+    return this.call(async (store) => {
+      for (const entry of await firstJobs(store, 'delayed', Infinity, true)) await delayJob(store, entry, 0);
+    });
+  }
+
+  upsertJobScheduler(
+    id: Name,
+    repeat: RepeatOptions,
+    template?: { name?: Name; data?: Data; opts?: JobSchedulerTemplateOptions },
+  ): Promise<Job<Data, Result, Name>> {
+    const source = { id, repeat, template: { ...template, opts: { ...this.jobsOpts, ...template?.opts } } };
+    return this.call((store) => upsertScheduler(this, store, source)) as Promise<Job<Data, Result, Name>>;
+  }
+
+  getJobScheduler(id: string): Promise<JobSchedulerJson<Data> | undefined> {
+    return this.call((store) => findScheduler(this, store, id));
+  }
+
+  async getJobSchedulers(start = 0, end = -1, asc = false): Promise<JobSchedulerJson<Data>[]> {
+    const all = await this.call((store) => listSchedulers(this, store));
+    return rangeOf(asc ? all : all.reverse(), start, end);
+  }
+
+  getJobSchedulersCount(): Promise<number> {
+    return this.getJobCountByTypes('repeat');
+  }
+
+  removeJobScheduler(id: string): Promise<boolean> {
+    return this.call(({ client, queue }) => client.schedules.remove(scheduleNameOf(queue, id)));
+  }
+
+  setGlobalConcurrency(concurrency: number): Promise<number> {
+    return this.#setLimit('concurrency', concurrency);
+  }
+
+  removeGlobalConcurrency(): Promise<number> {
+    return this.#setLimit('concurrency', null);
+  }
+
+  /** The starts are spread evenly over `duration` milliseconds. */
+  async setGlobalRateLimit(max: number, duration: number): Promise<number> {
+    return 2 * (await this.#setLimit('rate', { max, perSeconds: duration / 1_000 }));
+  }
+
+  async removeGlobalRateLimit(): Promise<number> {
+    return 2 * (await this.#setLimit('rate', null));
+  }
+
+  /** Returns 1 if the limit was added or removed. */
+  #setLimit(name: 'concurrency' | 'rate', value: unknown): Promise<number> {
+    return this.call(async ({ client, queue }) => {
+      const before = (await client.admin.limits(queue)).override?.[name] ?? null;
+      if (before !== null || value !== null) await client.admin.setLimits(queue, { [name]: value });
+      return Number((before === null) !== (value === null));
+    });
+  }
+
+  /** Stops the workers that have a `limiter` from starting jobs for this long. */
+  rateLimit(expireTimeMs: number): Promise<void> {
+    return this.call((store) => store.blockStarts(expireTimeMs));
+  }
+
+  removeRateLimitKey(): Promise<number> {
+    return this.call((store) => deleteRecord(store.windows, ''));
+  }
+
+  removeDeduplicationKey(id: string): Promise<number> {
+    return this.call((store) => deleteRecord(store.originals, digestOf(id)));
+  }
+}
+
+async function deleteRecord<Value>(records: Records<Value>, id: string): Promise<number> {
+  const view = await records.read(id);
+  await records.update(id, () => null, view);
+  return Number(view.record !== null);
+}
+
+rejectMembers(Queue, {
+  'getWorkers() getWorkersCount() getQueueEvents() getMetrics() getMeta() getVersion()': USE_MONITORING,
+  'exportPrometheusMetrics() recordJobCountsMetric()': USE_MONITORING,
+  'getRepeatableJobs() removeRepeatable() removeRepeatableByKey()': 'Use job schedulers, as in BullMQ 6.',
+  'getDebounceJobId() removeDebounceKey()': 'Use getDeduplicationJobId() and removeDeduplicationKey().',
+  'trimEvents() removeDeprecatedPriorityKey() removeOrphanedJobs()':
+    'There is no such data, so remove the call.',
+  'getDependencies()': USE_FLOWS,
+});

@@ -1,0 +1,187 @@
+import { isClearing, keepsFailedJobs, stateCursorOf } from '../contract/index.js';
+import { Keys } from '../features/keys/index.js';
+import { claimLeftMs } from '../features/tracking/index.js';
+import { Batchers } from '../internal/batcher.js';
+import { countJobs, type Entry, entryOfStatus, groupOf, hasEnded, pagesOf } from './find-jobs.js';
+import type { Keep } from './job-options.js';
+import { type FinishedStatus, type JobState, NATIVE_STATES, type Store } from './store.js';
+import { digestOf, keyOf } from './stored-job.js';
+
+const AT_ONCE = 100;
+/** Finding the oldest failed jobs reads all that are kept, so a large count may be exceeded by this share. */
+const FAILED_SLACK = 0.01;
+/** The notes and keys of trimmed jobs are invisible, so they are trimmed only this often. */
+const LEFTOVERS_MS = 1_000;
+
+/** Returns the items for which `work` gave true. */
+export async function inParts<Item>(
+  items: readonly Item[],
+  work: (item: Item) => Promise<unknown>,
+): Promise<Item[]> {
+  const results: unknown[] = [];
+  while (results.length < items.length)
+    results.push(...(await Promise.all(items.slice(results.length, results.length + AT_ONCE).map(work))));
+  return items.filter((_, index) => results[index] === true);
+}
+
+/** Returns false if the job is active, or has left the state in which it was found. */
+export async function removeJob(store: Store, entry: Entry): Promise<boolean> {
+  if (!(await deleteJob(store, entry))) return false;
+  await releaseOriginal(store, entry);
+  return true;
+}
+
+/** Like `removeJob()`, but the job's deduplication id stays taken. */
+export async function deleteJob(store: Store, entry: Entry, hasNotes = true): Promise<boolean> {
+  const { client, queue, browser, connection } = store;
+  const { nativeId, state } = entry;
+  if (state === 'active') return false;
+  if (state === 'failed' && keepsFailedJobs(connection.backend)) {
+    if (!(await client.admin.failed.forget(nativeId, { queue })) && store.failedJobs !== null) return false;
+  } else if (!hasEnded(state)) {
+    const isQueued = browser !== null && entry.status === undefined;
+    if (
+      !(await (isQueued ? client.admin.browse.remove(queue, nativeId) : client.queue.job(nativeId).cancel()))
+    )
+      return false;
+  }
+  await deleteRecords(store, entry, hasEnded(state) ? NATIVE_STATES[state] : 'cancelled', hasNotes);
+  return true;
+}
+
+/** Does nothing if the status shows that the job has moved on from `state`. */
+export async function deleteRecords(
+  store: Store,
+  { nativeId, isTracked, label }: Entry,
+  state: string,
+  hasNotes = true,
+) {
+  if (isTracked) {
+    // Only its status keeps a cancelled job that is still queued from running.
+    const { value } = await store.statuses.update(nativeId, (record, view) =>
+      record?.state === state && !record.isQueued && claimLeftMs(view) === 0 ? null : undefined,
+    );
+    if (value !== null && value.state !== 'cancelled') return;
+    if (label.id !== undefined)
+      await store.connection.feature(Keys).forgetLast(store.queue, keyOf(label.id), nativeId);
+  }
+  if (hasNotes) await store.notes.update(nativeId, () => null);
+}
+
+/** Frees the deduplication id of a job, and returns whether the job had it. */
+export async function releaseOriginal(
+  store: Store,
+  { id, label }: Pick<Entry, 'id' | 'label'>,
+  unlessTimed = false,
+): Promise<boolean> {
+  const { deduplication } = label.opts;
+  if (!deduplication) return false;
+  let isOwn = false;
+  await store.originals.update(digestOf(String(deduplication.id)), (original) => {
+    isOwn = original?.id === id && !original.lockedUntil && !(unlessTimed && original.until);
+    return isOwn ? null : undefined;
+  });
+  return isOwn;
+}
+
+export async function drain(store: Store, includesDelayed: boolean): Promise<void> {
+  const states: JobState[] = ['waiting', 'prioritized', ...(includesDelayed ? ['delayed' as const] : [])];
+  const tracked: Entry[] = [];
+  for (const state of states) {
+    for await (const page of pagesOf(store, state))
+      tracked.push(
+        ...page.filter(({ isTracked }) => isTracked).map((entry) => ({ ...entry, args: undefined })),
+      );
+  }
+  if (store.browser === null || !isClearing(store.browser)) {
+    await inParts(tracked, (entry) => removeJob(store, entry));
+    return;
+  }
+  await store.client.clearable.clear(store.queue, includesDelayed ? {} : { state: 'ready' });
+  await inParts(tracked, (entry) =>
+    Promise.all([deleteRecords(store, entry, 'waiting'), releaseOriginal(store, entry)]),
+  );
+}
+
+/** Deletes the finished jobs and every record of the queue. */
+export async function deleteRest(store: Store): Promise<void> {
+  const { client, queue, connection } = store;
+  if (keepsFailedJobs(connection.backend)) await client.admin.failed.flush({ queue });
+  await client.admin.history.clear({ queue });
+  for (const state of ['succeeded', 'failed', 'cancelled'] as const)
+    await connection.feature(Keys).trim(queue, state, 0);
+  for (const group of ['open', 'completed', 'failed']) await store.notes.trim(`${queue}:${group}`, 0);
+  await store.originals.trim(queue, 0);
+  await store.windows.update('', () => null);
+}
+
+/** Applies `removeOnComplete` and `removeOnFail` when a job has finished. Jobs that finish together share the requests. */
+export class Retention {
+  readonly #store: Store;
+  #leftoversAt = 0;
+  readonly #trims = new Batchers<Keep, undefined>((state) => ({
+    overlap: 'never',
+    send: async (rules) => {
+      for (const rule of new Map(rules.map((each) => [`${each.count}:${each.age}`, each])).values())
+        await this.#trim(state as FinishedStatus, rule);
+      return rules.map(() => undefined);
+    },
+  }));
+
+  constructor(store: Store) {
+    this.#store = store;
+  }
+
+  /** Returns no promise if there is nothing to do. */
+  after(entry: Entry, state: FinishedStatus, keep: Keep, hasNotes: boolean): Promise<unknown> | undefined {
+    const store = this.#store;
+    const steps: Promise<unknown>[] = [];
+    if (entry.label.opts.deduplication) steps.push(releaseOriginal(store, entry, true));
+    if (keep.count === 0) {
+      if (entry.isTracked || hasNotes || state === 'failed')
+        steps.push(deleteJob(store, { ...entry, state }, hasNotes));
+    } else {
+      if (hasNotes && state === 'completed')
+        steps.push(store.annotate(entry.nativeId, () => ({ end: { state, at: Date.now() } })));
+      if ((keep.count ?? keep.age ?? null) !== null) steps.push(this.#trims.of(state).add(keep));
+    }
+    return steps.length === 0 ? undefined : Promise.all(steps);
+  }
+
+  async #trim(state: FinishedStatus, { count, age, limit }: Keep): Promise<void> {
+    const store = this.#store;
+    if (typeof age === 'number') await this.#removeOlder(state, age, limit || 1_000);
+    if (typeof count !== 'number' || count < 0) return;
+    if (state === 'failed') return this.#trimFailed(count);
+    await store.statuses.trim(groupOf(store, state), Math.ceil(count));
+    if (performance.now() < this.#leftoversAt) return;
+    this.#leftoversAt = performance.now() + LEFTOVERS_MS;
+    // These lists are not in exactly the same order.
+    const keep = 2 * Math.ceil(count) + AT_ONCE;
+    await store.connection.feature(Keys).trim(store.queue, 'succeeded', keep);
+    await store.notes.trim(`${store.queue}:${state}`, keep);
+  }
+
+  async #removeOlder(state: FinishedStatus, age: number, limit: number): Promise<void> {
+    const store = this.#store;
+    const isIndexed = state === 'failed' && store.failedJobs !== null;
+    if (isIndexed)
+      await store.failedJobs?.flushFailedBefore?.(new Date(Date.now() - age * 1_000), store.queue);
+    const cursor = stateCursorOf([-Math.max(Math.floor(Date.now() - age * 1_000), 1), ' ']);
+    const { views } = await store.statuses.list(groupOf(store, state), limit, cursor);
+    const old = views
+      .flatMap((view) => entryOfStatus(view.id, view) ?? [])
+      .filter((entry) => entry.state === state);
+    await inParts(old, (entry) => (isIndexed ? deleteRecords(store, entry, state) : deleteJob(store, entry)));
+  }
+
+  async #trimFailed(count: number): Promise<void> {
+    const [stored = 0] = await countJobs(this.#store, ['failed']);
+    if (stored <= count * (1 + FAILED_SLACK)) return;
+    let toSkip = count;
+    for await (const page of pagesOf(this.#store, 'failed')) {
+      await inParts(page.slice(toSkip), (entry) => deleteJob(this.#store, entry));
+      toSkip = Math.max(toSkip - page.length, 0);
+    }
+  }
+}

@@ -1,0 +1,43 @@
+import { unsupported, USE_FLOWS } from './job-options.js';
+
+export const USE_MONITORING = 'Use the dashboard, QueueAdmin or OpenTelemetry (docs/observability.md).';
+export const USE_PROCESSOR = 'Give the Worker a function, and return or throw from it.';
+
+/** Adds members that throw. They have no types, so the compiler reports their use first. Each key lists names. */
+export function rejectMembers(type: Function, alternatives: Readonly<Record<string, string>>): void {
+  for (const [names, alternative] of Object.entries(alternatives)) {
+    for (const name of names.split(' ')) {
+      const error = (): Error => unsupported(name, alternative);
+      const get = (): never => {
+        throw error();
+      };
+      const member = name.endsWith('()') ? { value: () => Promise.reject(error()), writable: true } : { get };
+      Object.defineProperty(type.prototype, name.replace('()', ''), { ...member, configurable: true });
+    }
+  }
+}
+
+const warned = new Set<string>();
+
+/** A program's standard output stays its own. After 100 warnings there are no more, so that memory stays bounded. */
+export function warnOnce(message: string): void {
+  if (warned.has(message) || warned.size >= 100) return;
+  warned.add(message);
+  process.emitWarning(message, 'KinetisQueueWarning');
+}
+
+/** Warns once in a process about each option that is set, but has no effect. */
+export function warnOfUnused(subject: string, options: object, used: readonly string[]): void {
+  for (const [name, value] of Object.entries(options)) {
+    if (value === undefined || used.includes(name)) continue;
+    warnOnce(`The option ${name} of ${subject} has no effect. See docs/bullmq-classes.md, and remove it.`);
+  }
+}
+
+/** BullMQ's flows are not supported, so the constructor throws. */
+// oxlint-disable-next-line typescript/no-extraneous-class -- programs call it with `new`
+export class FlowProducer {
+  constructor(_options?: unknown) {
+    throw unsupported('FlowProducer', USE_FLOWS);
+  }
+}

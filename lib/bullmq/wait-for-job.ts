@@ -1,0 +1,67 @@
+import { setDeadline } from '../internal/deadline.js';
+import { sleep } from '../internal/time.js';
+import { ignoreOutage } from '../queue/index.js';
+import { missingJob } from './errors.js';
+import { findJob } from './find-jobs.js';
+import { unsupported } from './job-options.js';
+import type { Outcome } from './outcomes.js';
+import type { QueueBase } from './queue-base.js';
+import { QueueEvents, tooLarge } from './queue-events.js';
+import type { Store } from './store.js';
+
+/** How long the outcome of a job that is gone may take to arrive. */
+const ARRIVAL_MS = 2_000;
+/** The job is looked up again this often, in case its outcome was lost in a crash. */
+const CHECK_MS = 30_000;
+
+export async function waitForJob(
+  queue: QueueBase,
+  { id = '', name }: { readonly id?: string | undefined; readonly name: string },
+  events: QueueEvents,
+  ttl?: number,
+): Promise<unknown> {
+  if (!(events instanceof QueueEvents))
+    throw unsupported(
+      'Another class of QueueEvents',
+      "Import QueueEvents from '@kinetis/nestjs-queue/bullmq'.",
+    );
+  const done = new AbortController();
+  const { signal } = done;
+  const lookUp = async (): Promise<Outcome> => {
+    await events.waitUntilReady();
+    const ending = AbortSignal.any([signal, events.stopping.signal]);
+    do {
+      const outcome = await events.call((store) => storedOutcome(store, id)).catch(ignoreOutage);
+      const known = outcome === 'gone' ? events.recent.findLast((each) => each[1] === id) : outcome;
+      // A jobId may be in use again, and the later outcome may be on its way.
+      if (outcome === 'gone') await sleep(known ? ARRIVAL_MS / 4 : ARRIVAL_MS, ending);
+      if (known) return known;
+      if (outcome === 'gone') throw missingJob(`${queue.qualifiedName}:${id}`, 'isFinished');
+    } while (await sleep(CHECK_MS, ending));
+    // As in BullMQ, a wait that is abandoned at shutdown causes no unhandled rejection.
+    return new Promise(() => undefined);
+  };
+  const [state, , text] = await new Promise<Outcome>((resolve, reject) => {
+    const timeout = `Job wait ${name} timed out before finishing, no finish notification arrived after ${ttl}ms (id=${id})`;
+    if (ttl)
+      signal.addEventListener(
+        'abort',
+        setDeadline(ttl, () => reject(new Error(timeout))),
+      );
+    events.addListener(`outcome:${id}`, resolve);
+    signal.addEventListener('abort', () => events.off(`outcome:${id}`, resolve));
+    lookUp().then(resolve, reject);
+  }).finally(() => done.abort());
+  if (text === null) throw tooLarge(id);
+  if (state === 'failed') throw new Error(text);
+  return JSON.parse(text);
+}
+
+async function storedOutcome(store: Store, id: string): Promise<Outcome | 'gone' | undefined> {
+  const entry = await findJob(store, id);
+  if (entry === null) return 'gone';
+  const record = entry.status?.value;
+  if (entry.state === 'failed') return ['failed', id, (entry.failure ?? record?.error)?.message ?? '', null];
+  if (entry.state !== 'completed') return undefined;
+  return ['completed', id, record?.error ? null : JSON.stringify(record?.result ?? null), null];
+}

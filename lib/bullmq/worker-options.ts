@@ -1,0 +1,78 @@
+import * as v from 'valibot';
+import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
+import { finite, integer, positive } from '../internal/options.js';
+import { isBackend, type QueueBaseOptions, type Untyped } from './connection.js';
+import type { KeepJobs } from './job-options.js';
+import type { Job } from './job.js';
+import { BASE_OPTIONS } from './queue-base.js';
+import type { JobProgress } from './store.js';
+import { warnOfUnused } from './unsupported.js';
+
+/** Runs a job. It gets a `signal` only if it declares that parameter. */
+export type Processor<
+  Data = Untyped,
+  Result = Untyped,
+  Name extends string = string,
+  Progress extends JobProgress = JobProgress,
+> = (job: Job<Data, Result, Name, Progress>, token?: string, signal?: AbortSignal) => Promise<Result>;
+
+/** Returns the milliseconds until the next attempt, or -1 to fail the job. */
+export type BackoffStrategy = (
+  attemptsMade: number,
+  type?: string,
+  error?: Error,
+  job?: Job,
+) => Promise<number> | number;
+
+/** The workers of a queue together start at most `max` jobs in each window of `duration` milliseconds. */
+export interface RateLimiterOptions {
+  max: number;
+  duration: number;
+}
+
+/** The options of `Worker`. */
+export interface WorkerOptions extends QueueBaseOptions {
+  name?: string;
+  autorun?: boolean;
+  concurrency?: number;
+  limiter?: RateLimiterOptions;
+  settings?: { backoffStrategy?: BackoffStrategy };
+  /** These two apply to the jobs that do not set their own. */
+  removeOnComplete?: KeepJobs;
+  removeOnFail?: KeepJobs;
+  /** Defaults to 30 seconds. If `connection` is a backend, set its `leaseSeconds` instead. */
+  lockDuration?: number;
+  skipLockRenewal?: boolean;
+  maxStalledCount?: number;
+  maxStartedAttempts?: number;
+  /** The remaining options have no effect. */
+  stalledInterval?: number;
+  skipStalledCheck?: boolean;
+  lockRenewTime?: number;
+  drainDelay?: number;
+  runRetryDelay?: number;
+  maximumRateLimitDelay?: number;
+  metrics?: { maxDataPoints?: number };
+}
+
+const CHECKED = v.object({
+  limiter: v.nullish(
+    v.object({ max: finite('a number of 1 or more', 1), duration: positive('milliseconds') }),
+  ),
+  maxStalledCount: v.optional(integer(0)),
+  maxStartedAttempts: v.optional(integer(0)),
+});
+const USED = 'name autorun concurrency settings removeOnComplete removeOnFail skipLockRenewal'.split(' ');
+
+export function checkWorkerOptions(opts: WorkerOptions | undefined): asserts opts is WorkerOptions {
+  if (!opts?.connection) throw new InvalidQueueArgumentException('Worker requires a connection');
+  parseArgument('Worker', CHECKED, opts);
+  checkConcurrency(opts.concurrency ?? 1);
+  const lock = isBackend(opts.connection) ? [] : ['lockDuration'];
+  warnOfUnused('Worker', opts, [...BASE_OPTIONS, ...USED, ...Object.keys(CHECKED.entries), ...lock]);
+}
+
+export function checkConcurrency(concurrency: number): void {
+  if (Number.isFinite(concurrency) && concurrency >= 1) return;
+  throw new InvalidQueueArgumentException('concurrency must be a finite number greater than 0');
+}

@@ -1,0 +1,284 @@
+import { randomUUID } from 'node:crypto';
+import { unlessAborted } from '../internal/time.js';
+import { withDefaults } from '../module/configuration/option.js';
+import { WORKER_OPTIONS } from '../module/configuration/worker-options.js';
+import { type HostDependencies, workerNameOf } from '../module/worker/build-worker.js';
+import { type LiveOptions, QueueWorker, type WorkerLogger } from '../worker/index.js';
+import { Attempts } from './attempts.js';
+import type { Untyped } from './connection.js';
+import { RateLimitError } from './errors.js';
+import { unsupported } from './job-options.js';
+import type { Job } from './job.js';
+import { NativeHandlers, unlinked } from './native-handlers.js';
+import { QueueBase } from './queue-base.js';
+import type { JobProgress, Store } from './store.js';
+import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
+import {
+  checkConcurrency,
+  checkWorkerOptions,
+  type Processor,
+  type WorkerOptions,
+} from './worker-options.js';
+
+/** The events of a `Worker`. */
+export interface WorkerListener<Data = Untyped, Result = Untyped, Name extends string = string> {
+  active: (job: Job<Data, Result, Name>, prev: string) => void;
+  progress: (job: Job<Data, Result, Name>, progress: JobProgress) => void;
+  completed: (job: Job<Data, Result, Name>, result: Result, prev: string) => void;
+  /** It is emitted for every failed attempt. */
+  failed: (job: Job<Data, Result, Name> | undefined, error: Error, prev: string) => void;
+  stalled: (jobId: string, prev: string) => void;
+  lockRenewalFailed: (jobIds: string[]) => void;
+  error: (error: Error) => void;
+  ready: () => void;
+  drained: () => void;
+  paused: () => void;
+  resumed: () => void;
+  closing: (message: string) => void;
+  closed: () => void;
+}
+
+/** The queue is checked for `drained` when no job has ended for this long. */
+const IDLE_MS = 20;
+/** How soon a worker that waits for its limiter notices `removeRateLimitKey()`. */
+const LONGEST_HOLD_MS = 30_000;
+/** Every other warning or error of the native worker becomes an `error` event. */
+const EXPECTED = new Set([
+  'job.reclaimed',
+  'job.still-running',
+  'job.progress-dropped',
+  'job.already-failed',
+  'schedule.skipped',
+  'worker.queues-paused',
+  'worker.stopped',
+]);
+
+/**
+ * BullMQ's `Worker`, on any backend.
+ *
+ * @publicApi
+ */
+export class Worker<Data = Untyped, Result = Untyped, Name extends string = string> extends QueueBase<
+  WorkerListener<Data, Result, Name>
+> {
+  readonly id: string = randomUUID();
+  readonly opts: WorkerOptions;
+  readonly #processor: Processor;
+  readonly #onIdle: (() => void)[] = [];
+  readonly #ready: Promise<void>;
+  #concurrency: number;
+  #native: QueueWorker | undefined;
+  #attempts: Attempts | undefined;
+  #running: Promise<void> | undefined;
+  #isPaused = false;
+  #holdTimer: NodeJS.Timeout | undefined;
+  #idleTimer: NodeJS.Timeout | undefined;
+
+  constructor(name: string, processor: Processor<Data, Result, Name>, opts?: WorkerOptions) {
+    checkWorkerOptions(opts);
+    if (!processor) throw unsupported('A Worker without a processor', USE_PROCESSOR);
+    if (typeof processor !== 'function')
+      throw unsupported('A sandboxed processor', 'Import its function, and pass that.');
+    super(name, opts, opts.lockDuration);
+    this.opts = {
+      prefix: 'bull',
+      concurrency: 1,
+      autorun: true,
+      lockDuration: 30_000,
+      maxStalledCount: 1,
+      ...opts,
+    };
+    this.#processor = processor as Processor<Untyped, Untyped, Untyped>;
+    this.#concurrency = opts.concurrency ?? 1;
+    this.rejectEvents(['locksRenewed'], 'Listen for lockRenewalFailed.');
+    this.#ready = super.waitUntilReady().then(() => void this.emit('ready'));
+    this.#ready.catch(() => undefined);
+    if (opts.autorun !== false) this.run().catch(this.report);
+  }
+
+  static RateLimitError(): Error {
+    return new RateLimitError();
+  }
+
+  get concurrency(): number {
+    return this.#concurrency;
+  }
+
+  set concurrency(concurrency: number) {
+    checkConcurrency(concurrency);
+    this.#concurrency = concurrency;
+    this.#attempts?.admit();
+    void this.#update();
+  }
+
+  override waitUntilReady(): Promise<void> {
+    return this.#ready;
+  }
+
+  /** Resolves when the worker has been closed. */
+  async run(): Promise<void> {
+    if (this.#running !== undefined) throw new Error('Worker is already running.');
+    if (this.closing) return;
+    await (this.#running = this.#run().finally(() => {
+      unlinked.delete(this);
+      this.#running = this.#native = undefined;
+    }));
+  }
+
+  isRunning(): boolean {
+    return this.#running !== undefined && !this.#isPaused;
+  }
+
+  isPaused(): boolean {
+    return this.#isPaused;
+  }
+
+  async pause(doNotWaitActive = false): Promise<void> {
+    if (this.#isPaused) return;
+    this.#isPaused = true;
+    const updating = this.#update();
+    if (!doNotWaitActive) await updating;
+    if (!doNotWaitActive && this.#attempts?.running.size)
+      await new Promise<void>((resolve) => this.#onIdle.push(resolve));
+    this.emit('paused');
+  }
+
+  async resume(): Promise<void> {
+    if (this.isRunning() || this.closing) return;
+    this.#isPaused = false;
+    if (this.#running === undefined) this.run().catch(this.report);
+    this.emit('resumed');
+    await this.#update();
+  }
+
+  /** Waits for the active jobs, however long they take. With `force`, it requeues them instead. */
+  override close(force = false): Promise<void> {
+    if (force) {
+      void this.#native?.forceStop();
+      for (const attempt of this.#attempts?.running ?? []) attempt.abandon?.();
+    }
+    if (this.closing) return this.closing;
+    this.closing = this.#close();
+    this.emit('closing', 'closing queue');
+    return this.closing;
+  }
+
+  rateLimit(expireTimeMs: number): Promise<void> {
+    return this.call((store) => store.blockStarts(expireTimeMs));
+  }
+
+  /** Aborts the signal of a job of this worker. Returns false if there is none. */
+  cancelJob(jobId: string, reason?: string): boolean {
+    const controller = [...(this.#attempts?.running ?? [])].find(
+      ({ entry }) => entry.id === jobId,
+    )?.controller;
+    controller?.abort(reason);
+    return controller !== undefined;
+  }
+
+  cancelAllJobs(reason?: string): void {
+    for (const { controller } of this.#attempts?.running ?? []) controller?.abort(reason);
+  }
+
+  async #close(): Promise<void> {
+    this.stopping.abort();
+    this.#native?.stopFetching();
+    await this.#running?.catch(() => undefined);
+    clearTimeout(this.#holdTimer);
+    clearTimeout(this.#idleTimer);
+    await this.#attempts?.outcomes.writing;
+    await this.release();
+    this.emit('closed');
+  }
+
+  async #run(): Promise<void> {
+    const linking = NativeHandlers.current?.takeOver(this.nativeName);
+    if (linking === undefined) unlinked.add(this);
+    const prepared = Promise.all([this.call((store) => store), linking, this.#ready]);
+    const [store, handlers] =
+      (await unlessAborted(
+        prepared.catch((error: unknown) => (this.closing ? null : Promise.reject(error))),
+        this.stopping.signal,
+      )) ?? [];
+    if (store === undefined || this.closing) return;
+    this.#idleTimer = setTimeout(() => void this.#checkDrained().catch(this.report), IDLE_MS);
+    this.#native = this.#build(store, handlers);
+    const { exitCode, reason, error } = await this.#native.run();
+    if (exitCode !== 0 && !this.closing) throw error ?? new Error(`The worker stopped, because ${reason}.`);
+  }
+
+  #build(store: Store, native: HostDependencies | undefined): QueueWorker {
+    const attempts: Attempts = (this.#attempts = new Attempts(this, store, {
+      processor: this.#processor,
+      native,
+      hold: (ms) => this.#hold(ms),
+      onEnd: () => {
+        if (!this.closing) this.#idleTimer?.refresh();
+        if (attempts.running.size === 0) for (const resolve of this.#onIdle.splice(0)) resolve();
+      },
+    }));
+    const own = {
+      registry: attempts.registry,
+      scopes: attempts,
+      features: [attempts],
+      logger: this.#logger(attempts),
+    };
+    return new QueueWorker(
+      { listeners: [], telemetry: null, ...native, ...own, connection: store.connection },
+      {
+        ...withDefaults(WORKER_OPTIONS, {}),
+        ...this.#liveOptions(),
+        name: this.opts.name ?? workerNameOf({}),
+        renewLeases: !this.opts.skipLockRenewal,
+        crashAllowance: (this.opts.maxStalledCount ?? 1) + 2,
+      },
+    );
+  }
+
+  #logger({ running, registry }: Attempts): WorkerLogger {
+    const write = (entry: object): void => {
+      const { event = '', msg, id, job = '' } = entry as Record<string, string | undefined>;
+      // A processor's errors have their own event.
+      const isOwn =
+        (event === 'job.threw' || event === 'job.failed') && registry.find(job) === registry.fallback;
+      if (isOwn || EXPECTED.has(event)) return;
+      if (event === 'job.lease-lost')
+        this.emit('lockRenewalFailed', [
+          [...running].find((each) => each.entry.nativeId === id)?.entry.id ?? id,
+        ]);
+      this.report(Object.assign(new Error(msg), { code: event }));
+    };
+    return { log: () => undefined, warn: write, error: write, hidesDebug: true };
+  }
+
+  #liveOptions(): LiveOptions {
+    const isPaused = this.#isPaused || this.#holdTimer !== undefined;
+    return { queues: [this.nativeName], concurrency: Math.ceil(this.#concurrency), isPaused };
+  }
+
+  async #update(): Promise<void> {
+    await this.#native?.change(this.#liveOptions()).catch(this.report);
+  }
+
+  #hold(ms: number): void {
+    if (this.#holdTimer !== undefined || this.closing) return;
+    const release = (): void => {
+      this.#holdTimer = undefined;
+      void this.#update();
+    };
+    this.#holdTimer = setTimeout(release, Math.min(ms, LONGEST_HOLD_MS));
+    void this.#update();
+  }
+
+  async #checkDrained(): Promise<void> {
+    const hasRoom = (): boolean =>
+      !this.closing && !this.#isPaused && (this.#native?.status.running ?? 0) < this.#concurrency;
+    if (this.listenerCount('drained') === 0 || !hasRoom()) return;
+    const { ready } = await this.call(({ client, queue }) => client.queue.counts(queue));
+    if (ready === 0 && hasRoom()) this.emit('drained');
+  }
+}
+
+rejectMembers(Worker, {
+  'getNextJob() processJob() extendJobLocks() startStalledCheckTimer()': USE_PROCESSOR,
+});

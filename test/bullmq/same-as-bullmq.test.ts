@@ -1,0 +1,33 @@
+import { describe, test } from 'vitest';
+import { LONG } from '../support/long.js';
+import { isTested } from '../support/servers.js';
+import { jobScenarios } from './support/job-scenarios.js';
+import { onBullMq, type Site, useSite } from './support/program.js';
+import { queueScenarios, randomCalls } from './support/queue-scenarios.js';
+
+const SEED = Number(process.env['KINETIS_TEST_SEED'] ?? 1);
+const SEEDS = Array.from({ length: LONG ? 12 : 1 }, (_, index) => SEED + index);
+const ALL = {
+  ...jobScenarios,
+  ...queueScenarios,
+  ...Object.fromEntries(SEEDS.map((seed) => [`random calls of seed ${seed}`, randomCalls(seed, 120)])),
+};
+const expected: Record<string, Promise<unknown[]>> = {};
+
+for (const site of ['redis', 'postgres', 'memory', 'sqlite', 'mariadb', 'rabbitmq', 'sqs'] satisfies Site[]) {
+  const tags = site === 'redis' || site === 'postgres' ? [] : ['release'];
+  describe.runIf(isTested('redis') && isTested(site))(`as on BullMQ (${site})`, { tags }, () => {
+    const { run } = useSite(site);
+    const scenarios = Object.entries(site === 'rabbitmq' || site === 'sqs' ? jobScenarios : ALL);
+
+    test.concurrent.for(scenarios)('%s', async ([name, scenario], { expect }) => {
+      const [ours, theirs] = await Promise.all([run(scenario), (expected[name] ??= onBullMq(scenario))]);
+      for (const [index, seen] of theirs.entries())
+        expect(
+          ours[index],
+          `observation ${index}, after ${JSON.stringify(theirs.slice(0, index).slice(-2))}`,
+        ).toEqual(seen);
+      expect(ours).toHaveLength(theirs.length);
+    });
+  });
+}
