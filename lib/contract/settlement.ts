@@ -28,6 +28,8 @@ export interface ReturnSettlement {
   readonly delaySeconds: number;
   /** Moves a job of the plain queue to the end of this group. A job that was reserved from a group stays in it. */
   readonly group?: string | undefined;
+  /** Asks that a job without a group goes behind the ready jobs of its rank. A backend may ignore it. */
+  readonly losesPlace?: boolean | undefined;
 }
 
 /** Fails a job permanently. It is moved to the failed jobs, or removed if the backend keeps none. */

@@ -183,6 +183,8 @@ interface Redelivery {
   readonly delaySeconds: number;
   /** Why the delay differs from the one that the job asked for. */
   readonly warning?: string | null;
+  /** See `ReturnSettlement.losesPlace`. */
+  readonly losesPlace?: true;
 }
 
 /** Jobs that an ack stores. */

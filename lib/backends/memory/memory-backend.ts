@@ -323,6 +323,7 @@ export class MemoryBackend
       default:
         if (settlement.group !== undefined && entry.group === undefined)
           queue.regroup(entry, settlement.group, (this.#seq += 1));
+        if (settlement.losesPlace && entry.group === undefined) entry.seq = this.#seq += 1;
         queue.requeue(entry, settlement.changes, now, settlement.delaySeconds);
     }
     // The next due time may now be earlier than a waiter expects.

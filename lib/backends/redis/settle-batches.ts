@@ -116,7 +116,13 @@ function settleArguments(settlement: Settlement): Argument[] {
     default: {
       const { attempts, deferrals, graceRounds, rank } = settlement.changes;
       const changes = [attempts, deferrals, graceRounds, rank].map((change) => change ?? '');
-      return ['return', token, delayMsOf(settlement.delaySeconds), ...changes, settlement.group ?? ''];
+      return [
+        settlement.losesPlace ? 'append' : 'return',
+        token,
+        delayMsOf(settlement.delaySeconds),
+        ...changes,
+        settlement.group ?? '',
+      ];
     }
   }
 }

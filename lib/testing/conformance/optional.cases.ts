@@ -63,6 +63,19 @@ async function retryLater(s: Session, text: string): Promise<string> {
 }
 
 export const optionalCases = [
+  {
+    title: 'optional: a release with losesPlace keeps the job',
+    needs: { delivers: true, exactCounts: true },
+    run: (harness) =>
+      runInSession(harness, async (s) => {
+        const id = await s.push('released');
+        const { handle: receipt } = await s.take();
+        await s.backend.settle([
+          { operation: 'release', receipt, changes: {}, delaySeconds: 0, losesPlace: true },
+        ]);
+        expectSame((await s.take()).id, id, 'the redelivered job');
+      }),
+  } satisfies ConformanceCase,
   optional('countLowPriority', 'counts the ready jobs below priority 0', async (s, backend) => {
     for (const priority of [1, 0, -1, -100]) await s.push('ready', { priority });
     await s.push('delayed', { priority: -1, ...HOUR });

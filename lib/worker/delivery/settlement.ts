@@ -71,6 +71,7 @@ export class SettlementSender {
     try {
       const secrets = verdict.action === 'fail' ? secretsOf(definition, job.args) : undefined;
       const plain = settler.settlementOf(job, verdict, secrets);
+      if ('losesPlace' in verdict) Object.assign(plain, { losesPlace: true });
       const mayExpire =
         delivery.expiresAt !== null && plain.operation === 'release' && verdict.action !== 'retry';
       const settlement = mayExpire ? keepingExpiry(plain, delivery, backend.capabilities) : plain;

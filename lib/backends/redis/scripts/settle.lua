@@ -5,6 +5,7 @@
 --   ack:    number of follow-ups, 8 for each (see parts/store-job.lua)
 --   return: delay in ms, then attempts, deferrals, graceRounds and rank, each empty if it is unchanged, and the group
 --           that a plain job joins (or empty)
+--   append: the same, and a plain job loses its place
 --   fail:   the failure as JSON, and a spare id in case the job's id is missing or in use
 --   extend: ms from now
 -- Result: 1 for each settlement, or 0 if it is stale. Then the number of failed jobs that retention deleted.
@@ -31,9 +32,9 @@ function settle.ack(token, i, member)
   return i + 1 + 8 * count
 end
 
-local function return_plain(token, job, member, due)
+local function return_plain(token, job, member, due, loses_place)
   if job then
-    keep_place(job, token)
+    if loses_place then job[12] = '' else keep_place(job, token) end
     if due then member = write(job) else make_ready(job, now) end
   elseif not due then
     redis.call('RPUSH', PENDING, member)
@@ -43,7 +44,7 @@ local function return_plain(token, job, member, due)
   if due then locate(job, 'delayed', due, member) end
 end
 
-settle['return'] = function(token, i, member, entry)
+settle['return'] = function(token, i, member, entry, loses_place)
   if not member then return i + 6 end
   local delay, group, job = tonumber(ARGV[i]), ARGV[i + 5], read(member)
   local due = delay > 0 and due_after(delay)
@@ -61,9 +62,13 @@ settle['return'] = function(token, i, member, entry)
     join_group(group, rank_of(job[8]), write(job), due, job)
     end_delivery(token)
   else
-    return_plain(token, job, member, due)
+    return_plain(token, job, member, due, loses_place)
   end
   return i + 6
+end
+
+function settle.append(token, i, member, entry)
+  return settle['return'](token, i, member, entry, true)
 end
 
 function settle.fail(token, i, member)
