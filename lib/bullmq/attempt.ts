@@ -85,7 +85,7 @@ export class Attempt implements Activity {
       if (isNamed(error, 'RateLimitError')) this.dueAt ??= 0;
       else if (error instanceof DeferJobException) this.dueAt = Date.now() + error.seconds * 1_000;
       else if (this.dueAt === undefined) throw await this.#fail(job, error);
-      else if (!isNamed(error, 'DelayedError') && !isNamed(error, 'WaitingError')) owner.report(error);
+      else if (!isNamed(error, 'DelayedError') && !isNamed(error, 'WaitingError')) owner.emitAsError(error);
     } finally {
       job.setActivity(undefined);
     }
@@ -128,7 +128,7 @@ export class Attempt implements Activity {
     job.failedReason =
       typeof message === 'string' ? message.slice(0, MAX_REASON_LENGTH) : errorText(error).message;
     const retryMs = await this.#retryMs(job, error).catch(
-      (thrown: unknown) => (this.owner.report(thrown), null),
+      (thrown: unknown) => (this.owner.emitAsError(thrown), null),
     );
     this.failure = { error, retryMs };
     job.stacktrace =
@@ -179,6 +179,6 @@ export class Attempt implements Activity {
   async #write(notes: Notes): Promise<void> {
     if (this.#isAbandoned) return;
     this.hasNotes = true;
-    await this.store.annotate(this.entry.nativeId, () => notes).catch(this.owner.report);
+    await this.store.annotate(this.entry.nativeId, () => notes).catch(this.owner.emitAsError);
   }
 }

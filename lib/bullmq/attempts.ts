@@ -67,7 +67,7 @@ export class Attempts implements Feature, DeliveryScopes {
     private readonly options: AttemptsOptions,
   ) {
     this.registry = new AnyName(store.queue, options.native?.registry);
-    this.outcomes = new OutcomeWriter(store, owner.report);
+    this.outcomes = new OutcomeWriter(store, owner.emitAsError);
     this.#retention = new Retention(store);
   }
 
@@ -103,7 +103,7 @@ export class Attempts implements Feature, DeliveryScopes {
       this.options.hold(waitMs);
       return { action: 'requeue', error: new Error('The limiter has no start left.'), delaySeconds: 0 };
     } catch (error) {
-      this.owner.report(error);
+      this.owner.emitAsError(error);
       this.options.hold(OUTAGE_WAIT_MS);
       return { action: 'requeue', error, delaySeconds: 0 };
     }
@@ -139,7 +139,7 @@ export class Attempts implements Feature, DeliveryScopes {
       attempt.result =
         JSON.stringify(returned, (_, each) => (typeof each === 'bigint' ? String(each) : each)) ?? 'null';
     } catch (error) {
-      this.owner.report(error);
+      this.owner.emitAsError(error);
     }
     return returned;
   }
@@ -159,17 +159,24 @@ export class Attempts implements Feature, DeliveryScopes {
 
   afterRun(delivery: HeldDelivery, verdict: Verdict): Verdict | undefined {
     this.#finishedAt = Date.now();
-    const retryMs = ATTEMPT.get(delivery)?.failure?.retryMs;
-    if (verdict.action !== 'retry' || !retryMs) return undefined;
+    const { job, failure, dueAt } = ATTEMPT.get(delivery) ?? {};
+    if (job === undefined || (verdict.action !== 'retry' && verdict.action !== 'defer')) return undefined;
+    // BullMQ puts a retried or delayed job behind the others, and a native deferral would go ahead of every priority.
+    if (verdict.action === 'defer')
+      return { ...verdict, action: 'requeue', ...(dueAt !== 0 && { losesPlace: true }) };
     const longest = this.store.connection.backend.capabilities.maxReleaseDelaySeconds;
-    return { ...verdict, ...checkedDelay(retryMs / 1_000, longest, 'The backoff') };
+    return {
+      ...verdict,
+      ...checkedDelay((failure?.retryMs ?? 0) / 1_000, longest, 'The backoff'),
+      losesPlace: true,
+    };
   }
 
   afterSettle(delivery: HeldDelivery, verdict: Verdict): Promise<void> | undefined {
     // Tracking skips a job that has its outcome already, or that was removed.
     const attempt = ATTEMPT.get(delivery) ?? new Attempt(this.owner, this.store, delivery.job);
     if (verdict.action === 'discard')
-      return deleteRecords(this.store, attempt.entry, 'cancelled').catch(this.owner.report);
+      return deleteRecords(this.store, attempt.entry, 'cancelled').catch(this.owner.emitAsError);
     if (verdict.action !== 'succeed' && verdict.action !== 'fail') {
       if (attempt.failure) this.owner.emit('failed', attempt.job, attempt.failure.error, 'active');
       return undefined;
@@ -180,8 +187,9 @@ export class Attempts implements Feature, DeliveryScopes {
       if (delivery.definition === this.registry.fallback)
         attempt.job ??= jobOf(this.owner, attempt.entry, attempt.notes);
     }
-    const announce = (): undefined =>
-      void (delivery.isSkipped && state === 'completed' ? null : this.#announce(attempt, state));
+    const announce = (): undefined => {
+      if (!delivery.isSkipped || state === 'failed') this.#announce(attempt, state);
+    };
     const keep = attempt.keep(state);
     const removing = this.#retention.after(
       attempt.entry,
@@ -190,7 +198,7 @@ export class Attempts implements Feature, DeliveryScopes {
       attempt.hasNotes || delivery.isSkipped,
     );
     if (removing === undefined) return announce();
-    return removing.catch(this.owner.report).then(async () => {
+    return removing.catch(this.owner.emitAsError).then(async () => {
       announce();
       // The history orders jobs by milliseconds, so a tie could make it drop the newer one.
       if (keep.count && this.owner.concurrency === 1 && Date.now() === this.#finishedAt) await sleep(1);
@@ -199,7 +207,7 @@ export class Attempts implements Feature, DeliveryScopes {
 
   #announce({ job, entry, result, failure }: Attempt, state: FinishedStatus): void {
     const text = state === 'completed' ? result : (job?.failedReason ?? errorText(failure?.error).message);
-    this.outcomes.add([state, entry.id, text, entry.isTracked ? entry.nativeId : null]);
+    this.outcomes.add([state, entry.id, text, entry.isTracked ? entry.nativeId : null, Date.now()]);
     if (job === undefined) return;
     job.finishedOn = Date.now();
     if (state === 'completed') job.attemptsMade += 1;

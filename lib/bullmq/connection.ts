@@ -13,7 +13,7 @@ export type Untyped = any;
 export interface RedisOptions {
   url?: string;
   host?: string;
-  port?: number;
+  port?: Untyped;
   retryStrategy?: (times: number) => number | void | null;
   [option: string]: Untyped;
 }

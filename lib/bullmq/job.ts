@@ -87,7 +87,7 @@ export class Job<
     queue: QueueBase,
     id: string,
   ): Promise<Job<Data, Result, Name> | undefined> {
-    return queue.call(async (store) => {
+    return queue.withStore(async (store) => {
       const entry = await findJob(store, id);
       return entry === null ? undefined : ((await loadJob(queue, store, entry)) as Job<Data, Result, Name>);
     });
@@ -148,7 +148,7 @@ export class Job<
 
   async getState(): Promise<JobState | 'unknown'> {
     if (this.#activity?.dueAt !== undefined) return this.#activity.dueAt > 0 ? 'delayed' : 'waiting';
-    const entry = await this.#queue.call((store) => findJob(store, this.id));
+    const entry = await this.#queue.withStore((store) => findJob(store, this.id));
     // The next job of a scheduler is stored only when it is due.
     const isUpcoming = this.repeatJobKey !== undefined && this.timestamp + this.delay > Date.now();
     return entry?.state ?? (isUpcoming ? 'delayed' : 'unknown');
@@ -217,13 +217,13 @@ export class Job<
   async remove(_options?: { removeChildren?: boolean }): Promise<void> {
     if (this.repeatJobKey !== undefined && this.attemptsStarted === 0 && (await this.isDelayed()))
       throw new Error(`Job ${this.id} belongs to a job scheduler. Call removeJobScheduler() instead.`);
-    if (!(await this.#queue.call((store) => removeById(store, this.id))))
+    if (!(await this.#queue.withStore((store) => removeById(store, this.id))))
       throw new Error(`Job ${this.id} could not be removed because it is locked by another worker`);
     this.#queue.emit('removed', this);
   }
 
   removeDeduplicationKey(): Promise<boolean> {
-    return this.#queue.call((store) => releaseOriginal(store, { id: this.id ?? '', label: this }));
+    return this.#queue.withStore((store) => releaseOriginal(store, { id: this.id ?? '', label: this }));
   }
 
   /** Runs a finished job again. Its attempts keep counting, unless you reset them. */
@@ -278,7 +278,7 @@ export class Job<
   #annotate(operation: string, change: (notes: Notes) => Notes): Promise<unknown> {
     const activity = this.#activity;
     if (activity !== undefined) activity.hasNotes = true;
-    return this.#queue.call(async (store) => {
+    return this.#queue.withStore(async (store) => {
       const entry = activity?.entry ?? (await findJob(store, this.id));
       if (entry === null) throw missingJob(this.id, operation);
       const end = hasEnded(entry.state) ? { state: entry.state, at: entry.at ?? Date.now() } : undefined;
@@ -291,7 +291,7 @@ export class Job<
     operation: string,
     apply: (store: Store, entry: Entry) => Promise<boolean>,
   ): Promise<void> {
-    return this.#queue.call(async (store) => {
+    return this.#queue.withStore(async (store) => {
       const entry = await findJob(store, this.id);
       if (entry === null && operation !== 'promote') throw missingJob(this.id, operation);
       if (entry?.state !== state || !(await apply(store, entry))) throw wrongState(this.id, state, operation);

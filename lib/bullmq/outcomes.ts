@@ -11,6 +11,7 @@ export type Outcome = readonly [
   id: string,
   text: string | null,
   trackedId: string | null,
+  at?: number,
 ];
 
 interface Page {
@@ -67,13 +68,8 @@ export class OutcomeWriter {
     const { record, now } = await listeners.read('');
     if (record === null) return;
     let [outcomes, size]: [Outcome[], number] = [[], 0];
-    for (const [index, [state, id, text, trackedId]] of all.entries()) {
-      const outcome: Outcome = [
-        state,
-        id,
-        Buffer.byteLength(text ?? '') > MAX_BYTES ? null : text,
-        trackedId,
-      ];
+    for (const [index, [state, id, text, ...rest]] of all.entries()) {
+      const outcome: Outcome = [state, id, Buffer.byteLength(text ?? '') > MAX_BYTES ? null : text, ...rest];
       outcomes.push(outcome);
       size += Buffer.byteLength(JSON.stringify(outcome));
       if (size < MAX_BYTES && index < all.length - 1) continue;

@@ -31,7 +31,7 @@ export abstract class QueueBase<
   readonly nativeName: string;
   closing: Promise<void> | undefined;
   /** @internal */
-  readonly stopping = new AbortController();
+  readonly closeController = new AbortController();
   readonly #shared: SharedClient;
   readonly #store: Promise<Store>;
   readonly #calls = new InFlight();
@@ -68,11 +68,12 @@ export abstract class QueueBase<
     return super.once(event, listener);
   }
 
-  /** Never throws. The error of a listener becomes an `error` event, which is printed if nothing listens. */
+  /** The error of a listener becomes an `error` event, which is printed if nothing listens. */
   override emit(event: string | symbol, ...args: unknown[]): boolean {
     try {
       return super.emit(event, ...args);
     } catch (error) {
+      if (event === 'newListener') throw error;
       if (event !== 'error') return this.emit('error', error);
       // oxlint-disable-next-line no-console -- BullMQ's classes have no logger
       console.error(error);
@@ -82,7 +83,7 @@ export abstract class QueueBase<
 
   /** Waits for the server, and emits `error` for each failed try. */
   waitUntilReady(): Promise<void> {
-    return this.call(async ({ connection, statuses }) => {
+    return this.withStore(async ({ connection, statuses }) => {
       for (let failures = 1; ; failures += 1) {
         try {
           await connection.backend.connect();
@@ -90,7 +91,7 @@ export abstract class QueueBase<
         } catch (error) {
           if (!(error instanceof QueueServerException)) throw error;
           this.emit('error', error);
-          if (!(await sleep(backoffMs(failures, RECONNECT), this.stopping.signal))) throw error;
+          if (!(await sleep(backoffMs(failures, RECONNECT), this.closeController.signal))) throw error;
         }
       }
     });
@@ -98,7 +99,7 @@ export abstract class QueueBase<
 
   /** Waits for the calls in flight, and closes the connection unless another object shares it. */
   close(): Promise<void> {
-    return (this.closing ??= this.release());
+    return (this.closing ??= this.releaseStore());
   }
 
   disconnect(): Promise<void> {
@@ -106,17 +107,17 @@ export abstract class QueueBase<
   }
 
   /** @internal */
-  call<T>(work: (store: Store) => T | Promise<T>): Promise<T> {
+  withStore<T>(work: (store: Store) => T | Promise<T>): Promise<T> {
     if (this.#isClosed) return Promise.reject(new Error('Connection is closed.'));
     return this.#calls.track(this.#store.then(work));
   }
 
   /** @internal */
-  readonly report = (error: unknown): void => void this.emit('error', error);
+  readonly emitAsError = (error: unknown): void => void this.emit('error', error);
 
-  protected async release(): Promise<void> {
+  protected async releaseStore(): Promise<void> {
     this.#isClosed = true;
-    this.stopping.abort();
+    this.closeController.abort();
     await this.#calls.ended();
     await this.#shared.release();
   }

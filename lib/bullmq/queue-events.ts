@@ -60,7 +60,7 @@ export class QueueEvents<Result = Untyped> extends QueueBase<QueueEventsListener
     this.rejectEvents(OTHER_EVENTS.split(' '), 'Listen on the Worker or the Queue, or poll queue.getJob().');
     // Each call of waitUntilFinished() adds a listener.
     this.setMaxListeners(0);
-    if (opts.autorun !== false) this.run().catch(this.report);
+    if (opts.autorun !== false) this.run().catch(this.emitAsError);
   }
 
   override async waitUntilReady(): Promise<void> {
@@ -72,30 +72,32 @@ export class QueueEvents<Result = Untyped> extends QueueBase<QueueEventsListener
     if (this.#listening !== undefined) throw new Error('Queue Events is already running.');
     const since = new Date();
     const connecting = super.waitUntilReady();
-    this.#listening = Promise.all([this.call((store) => new OutcomeReader(store)), connecting]).then(
+    this.#listening = Promise.all([this.withStore((store) => new OutcomeReader(store)), connecting]).then(
       async ([reader]) => {
-        if (!this.closing) await this.call(() => this.#poll(reader));
+        if (!this.closing) await this.withStore(() => this.#poll(reader));
         return reader;
       },
     );
     try {
       const reader = await this.#listening;
-      await this.call((store) => Promise.all([this.#followPages(reader), this.#followHistory(store, since)]));
+      await this.withStore((store) =>
+        Promise.all([this.#followPages(reader), this.#followHistory(store, since)]),
+      );
     } catch (error) {
       if (!this.closing) throw error;
     }
   }
 
   async #followPages(reader: OutcomeReader): Promise<void> {
-    while (await sleep(POLL_MS, this.stopping.signal)) await this.#poll(reader);
+    while (await sleep(POLL_MS, this.closeController.signal)) await this.#poll(reader);
   }
 
   async #poll(reader: OutcomeReader): Promise<void> {
     try {
       for (const outcome of await reader.poll()) this.#announce(outcome, true);
     } catch (error) {
-      this.report(error);
-      await sleep(PAGE_WAIT_MS, this.stopping.signal);
+      this.emitAsError(error);
+      await sleep(PAGE_WAIT_MS, this.closeController.signal);
     }
     for (const [key, { at }] of this.#emitted) {
       if (performance.now() - at < KEPT_MS) break;
@@ -105,7 +107,7 @@ export class QueueEvents<Result = Untyped> extends QueueBase<QueueEventsListener
 
   /** A native worker writes no pages, and a crash can lose one. */
   async #followHistory({ client, queue, statuses }: Store, since: Date): Promise<void> {
-    const { signal } = this.stopping;
+    const { signal } = this.closeController;
     for await (const event of client.admin.events({ queues: [queue], since, signal })) {
       if (event.type !== 'succeeded' && event.type !== 'failed') continue;
       const { id, finishedAt, result, error } = event.job;
@@ -113,7 +115,7 @@ export class QueueEvents<Result = Untyped> extends QueueBase<QueueEventsListener
       const waitMs = Math.min(Number(finishedAt) + PAGE_WAIT_MS - Date.now(), PAGE_WAIT_MS);
       if (waitMs > 0 && !this.#emitted.has(key)) await sleep(waitMs, signal);
       if (this.#emitted.get(key)?.isFromPage || signal.aborted) continue;
-      const entry = await statuses.read(id).then((view) => entryOfStatus(id, view), this.report);
+      const entry = await statuses.read(id).then((view) => entryOfStatus(id, view), this.emitAsError);
       if (!entry || !hasEnded(entry.state) || this.#emitted.get(key)?.isFromPage) continue;
       if (event.type === 'failed') this.#announce(['failed', entry.id, error?.message ?? '', id], false);
       else this.#announce(['completed', entry.id, error ? null : JSON.stringify(result ?? null), id], false);
@@ -130,7 +132,7 @@ export class QueueEvents<Result = Untyped> extends QueueBase<QueueEventsListener
       if (isRepeated) return;
     }
     if (this.recent.push(outcome) > MAX_RECENT) this.recent.shift();
-    if (text === null) this.report(tooLarge(jobId));
+    if (text === null) this.emitAsError(tooLarge(jobId));
     const detail = state === 'failed' ? { failedReason: text } : { returnvalue: JSON.parse(text ?? 'null') };
     const args = [{ jobId, ...detail, prev: 'active' }, `${Date.now()}-${this.#serial++}`];
     this.emit(state, ...args);

@@ -52,23 +52,25 @@ export abstract class QueueGetters<
   }
 
   getJobState(jobId: string): Promise<JobState | 'unknown'> {
-    return this.call(async (store) => (await findJob(store, jobId))?.state ?? 'unknown');
+    return this.withStore(async (store) => (await findJob(store, jobId))?.state ?? 'unknown');
   }
 
   /** The range includes `end`, and applies to each type. */
   getJobs(types?: JobType[] | JobType, start = 0, end = -1, asc = false): Promise<JobOfQueue[]> {
-    return this.call(async (store) => {
+    return this.withStore(async (store) => {
       const entries = await entriesOf(store, [types ?? []].flat(), Number(start), Number(end), asc);
       return Promise.all(entries.map((entry) => loadJob(this, store, entry))) as Promise<JobOfQueue[]>;
     });
   }
 
   getRanges(types: JobType[], start = 0, end = 1, asc = false): Promise<string[]> {
-    return this.call(async (store) => (await entriesOf(store, types, start, end, asc)).map(({ id }) => id));
+    return this.withStore(async (store) =>
+      (await entriesOf(store, types, start, end, asc)).map(({ id }) => id),
+    );
   }
 
   getJobCounts(...given: JobType[]): Promise<Record<string, number>> {
-    return this.call(async (store) => {
+    return this.withStore(async (store) => {
       const types: readonly JobType[] = given.length === 0 ? STATES : given.flat();
       const counts = await countJobs(store, types.map(stateOf));
       if (types.includes('repeat'))
@@ -88,7 +90,7 @@ export abstract class QueueGetters<
 
   /** It reads all waiting jobs. */
   getCountsPerPriority(priorities: number[]): Promise<Record<string, number>> {
-    return this.call(async (store) => {
+    return this.withStore(async (store) => {
       const counts = new Map([[0, (await countJobs(store, ['waiting']))[0]]]);
       for await (const page of pagesOf(store, 'prioritized')) {
         for (const priority of page.map(({ label }) => label.opts.priority ?? 0))
@@ -105,7 +107,7 @@ export abstract class QueueGetters<
   /** With a `timestamp`, it counts the jobs that are due before then. */
   getDelayedCount(timestamp?: number): Promise<number> {
     if (timestamp === undefined) return this.getJobCountByTypes('delayed');
-    return this.call(
+    return this.withStore(
       async (store) =>
         (await firstJobs(store, 'delayed', Infinity, true, ({ at = 0 }) => at < timestamp)).length,
     );
@@ -160,7 +162,7 @@ export abstract class QueueGetters<
   }
 
   getJobLogs(jobId: string, start = 0, end = -1, asc = true): Promise<{ logs: string[]; count: number }> {
-    return this.call(async (store) => {
+    return this.withStore(async (store) => {
       const entry = await findJob(store, jobId);
       const logs = (entry && (await store.notes.read(entry.nativeId)).value?.logs) ?? [];
       return { logs: rangeOf(asc ? logs : logs.toReversed(), start, end), count: logs.length };
@@ -168,14 +170,14 @@ export abstract class QueueGetters<
   }
 
   getDeduplicationJobId(id: string): Promise<string | null> {
-    return this.call(async (store) => {
+    return this.withStore(async (store) => {
       const { value, now } = await store.originals.read(digestOf(id));
       return holderOf(store, value, now);
     });
   }
 
   isPaused(): Promise<boolean> {
-    return this.call(async ({ client, queue }) => (await client.queue.counts(queue)).paused);
+    return this.withStore(async ({ client, queue }) => (await client.queue.counts(queue)).paused);
   }
 
   isMaxed(): Promise<boolean> {
@@ -185,13 +187,13 @@ export abstract class QueueGetters<
   }
 
   getGlobalConcurrency(): Promise<number | null> {
-    return this.call(
+    return this.withStore(
       async ({ client, queue }) => (await client.admin.limits(queue)).override?.concurrency ?? null,
     );
   }
 
   getGlobalRateLimit(): Promise<{ max: number; duration: number } | null> {
-    return this.call(async ({ client, queue }) => {
+    return this.withStore(async ({ client, queue }) => {
       const rate = (await client.admin.limits(queue)).override?.rate;
       return rate ? { max: rate.max, duration: Math.round(rate.perSeconds * 1_000) } : null;
     });
@@ -199,7 +201,7 @@ export abstract class QueueGetters<
 
   /** Returns the milliseconds that are left of the window of the workers' `limiter`. */
   getRateLimitTtl(maxJobs?: number): Promise<number> {
-    return this.call(async (store) => {
+    return this.withStore(async (store) => {
       const { value, now } = await store.windows.read('');
       if (value === null) return maxJobs ? 0 : -2;
       return value.starts >= (maxJobs ?? 0) ? value.until - now : 0;

@@ -103,7 +103,7 @@ export class Queue<
       assertAddable(opts);
       return form;
     });
-    const ids = await this.call((store) => this.#adder.add(store, forms, transaction));
+    const ids = await this.withStore((store) => this.#adder.add(store, forms, transaction));
     return forms.map(({ label }, index) => {
       const { name, data } = jobs[index] as SourceJob;
       const job = new Job<Data, Result, Name>(this, name as Name, data as Data, label.opts, ids[index]);
@@ -114,7 +114,7 @@ export class Queue<
 
   /** Returns 0 if the job is active, and otherwise 1. */
   async remove(jobId: string, _options?: { removeChildren?: boolean }): Promise<number> {
-    const isGone = await this.call((store) => removeById(store, jobId));
+    const isGone = await this.withStore((store) => removeById(store, jobId));
     if (isGone) this.emit('removed', jobId);
     return Number(isGone);
   }
@@ -130,18 +130,18 @@ export class Queue<
   }
 
   async pause(): Promise<void> {
-    await this.call(({ client, queue }) => client.admin.pause(queue));
+    await this.withStore(({ client, queue }) => client.admin.pause(queue));
     this.emit('paused');
   }
 
   async resume(): Promise<void> {
-    await this.call(({ client, queue }) => client.admin.resume(queue));
+    await this.withStore(({ client, queue }) => client.admin.resume(queue));
     this.emit('resumed');
   }
 
   /** Removes the waiting and prioritized jobs, and optionally the delayed ones. */
   drain(delayed = false): Promise<void> {
-    return this.call((store) => drain(store, delayed));
+    return this.withStore((store) => drain(store, delayed));
   }
 
   /** Removes up to `limit` jobs that are at least `grace` milliseconds old, and returns their ids. 0 means no limit. */
@@ -153,7 +153,7 @@ export class Queue<
     const before = grace === 0 ? Infinity : Date.now() - parseArgument('clean(): grace', TIME, grace);
     const isOld = ({ state, at = 0, label, pushedAt }: Entry): boolean =>
       (hasEnded(state) ? at : label.opts.timestamp || pushedAt) <= before;
-    const removed = await this.call(async (store) => {
+    const removed = await this.withStore(async (store) => {
       const old = await firstJobs(store, stateOf(type), limit > 0 ? limit : Infinity, true, isOld);
       return inParts(old, (entry) => removeJob(store, entry));
     });
@@ -164,7 +164,7 @@ export class Queue<
 
   /** Deletes the queue's jobs, schedulers and limits. Without `force`, an active job leaves the queue paused instead. */
   obliterate({ force = false }: { force?: boolean; count?: number } = {}): Promise<void> {
-    return this.call(async (store) => {
+    return this.withStore(async (store) => {
       const { client, queue, connection } = store;
       const pauses = canPause(connection.backend);
       if (pauses) await client.admin.pause(queue).then(() => this.emit('paused'));
@@ -186,7 +186,7 @@ export class Queue<
     state = 'failed',
     timestamp = Infinity,
   }: { count?: number; state?: FinishedStatus; timestamp?: number } = {}): Promise<void> {
-    return this.call(async (store) => {
+    return this.withStore(async (store) => {
       if (!hasEnded(state))
         throw unsupported('Retrying jobs that have not finished', "Pass the state 'failed' or 'completed'.");
       for (const entry of await firstJobs(store, state, Infinity, true, ({ at = 0 }) => at <= timestamp))
@@ -195,7 +195,7 @@ export class Queue<
   }
 
   promoteJobs(_options?: { count?: number }): Promise<void> {
-    return this.call(async (store) => {
+    return this.withStore(async (store) => {
       for (const entry of await firstJobs(store, 'delayed', Infinity, true)) await delayJob(store, entry, 0);
     });
   }
@@ -206,15 +206,17 @@ export class Queue<
     template?: { name?: Name; data?: Data; opts?: JobSchedulerTemplateOptions },
   ): Promise<Job<Data, Result, Name>> {
     const source = { id, repeat, template: { ...template, opts: { ...this.jobsOpts, ...template?.opts } } };
-    return this.call((store) => upsertScheduler(this, store, source)) as Promise<Job<Data, Result, Name>>;
+    return this.withStore((store) => upsertScheduler(this, store, source)) as Promise<
+      Job<Data, Result, Name>
+    >;
   }
 
   getJobScheduler(id: string): Promise<JobSchedulerJson<Data> | undefined> {
-    return this.call((store) => findScheduler(this, store, id));
+    return this.withStore((store) => findScheduler(this, store, id));
   }
 
   async getJobSchedulers(start = 0, end = -1, asc = false): Promise<JobSchedulerJson<Data>[]> {
-    const all = await this.call((store) => listSchedulers(this, store));
+    const all = await this.withStore((store) => listSchedulers(this, store));
     return rangeOf(asc ? all : all.reverse(), start, end);
   }
 
@@ -223,7 +225,7 @@ export class Queue<
   }
 
   removeJobScheduler(id: string): Promise<boolean> {
-    return this.call(({ client, queue }) => client.schedules.remove(scheduleNameOf(queue, id)));
+    return this.withStore(({ client, queue }) => client.schedules.remove(scheduleNameOf(queue, id)));
   }
 
   setGlobalConcurrency(concurrency: number): Promise<number> {
@@ -245,7 +247,7 @@ export class Queue<
 
   /** Returns 1 if the limit was added or removed. */
   #setLimit(name: 'concurrency' | 'rate', value: unknown): Promise<number> {
-    return this.call(async ({ client, queue }) => {
+    return this.withStore(async ({ client, queue }) => {
       const before = (await client.admin.limits(queue)).override?.[name] ?? null;
       if (before !== null || value !== null) await client.admin.setLimits(queue, { [name]: value });
       return Number((before === null) !== (value === null));
@@ -254,15 +256,15 @@ export class Queue<
 
   /** Stops the workers that have a `limiter` from starting jobs for this long. */
   rateLimit(expireTimeMs: number): Promise<void> {
-    return this.call((store) => store.blockStarts(expireTimeMs));
+    return this.withStore((store) => store.blockStarts(expireTimeMs));
   }
 
   removeRateLimitKey(): Promise<number> {
-    return this.call((store) => deleteRecord(store.windows, ''));
+    return this.withStore((store) => deleteRecord(store.windows, ''));
   }
 
   removeDeduplicationKey(id: string): Promise<number> {
-    return this.call((store) => deleteRecord(store.originals, digestOf(id)));
+    return this.withStore((store) => deleteRecord(store.originals, digestOf(id)));
   }
 }
 

@@ -29,9 +29,9 @@ export async function waitForJob(
   const { signal } = done;
   const lookUp = async (): Promise<Outcome> => {
     await events.waitUntilReady();
-    const ending = AbortSignal.any([signal, events.stopping.signal]);
+    const ending = AbortSignal.any([signal, events.closeController.signal]);
     do {
-      const outcome = await events.call((store) => storedOutcome(store, id)).catch(ignoreOutage);
+      const outcome = await events.withStore((store) => storedOutcome(store, id)).catch(ignoreOutage);
       const known = outcome === 'gone' ? events.recent.findLast((each) => each[1] === id) : outcome;
       // A jobId may be in use again, and the later outcome may be on its way.
       if (outcome === 'gone') await sleep(known ? ARRIVAL_MS / 4 : ARRIVAL_MS, ending);
@@ -48,13 +48,34 @@ export async function waitForJob(
         'abort',
         setDeadline(ttl, () => reject(new Error(timeout))),
       );
-    events.addListener(`outcome:${id}`, resolve);
-    signal.addEventListener('abort', () => events.off(`outcome:${id}`, resolve));
+    const since = Date.now();
+    const hear = (outcome: Outcome): void => {
+      if ((outcome[4] ?? 0) > since) resolve(outcome);
+      else
+        void confirmed(events, outcome, signal).then(
+          (each) => each && resolve(each),
+          () => undefined,
+        );
+    };
+    events.addListener(`outcome:${id}`, hear);
+    signal.addEventListener('abort', () => events.off(`outcome:${id}`, hear));
     lookUp().then(resolve, reject);
   }).finally(() => done.abort());
   if (text === null) throw tooLarge(id);
   if (state === 'failed') throw new Error(text);
   return JSON.parse(text);
+}
+
+/** An outcome from before the wait may be that of an earlier run, if the job was retried or its id is in use again. */
+async function confirmed(
+  events: QueueEvents,
+  outcome: Outcome,
+  signal: AbortSignal,
+): Promise<Outcome | undefined> {
+  const stored = await events.withStore((store) => storedOutcome(store, outcome[1]));
+  if (stored !== 'gone') return stored;
+  await sleep(ARRIVAL_MS / 4, signal);
+  return outcome;
 }
 
 async function storedOutcome(store: Store, id: string): Promise<Outcome | 'gone' | undefined> {

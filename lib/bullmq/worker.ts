@@ -93,7 +93,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     this.rejectEvents(['locksRenewed'], 'Listen for lockRenewalFailed.');
     this.#ready = super.waitUntilReady().then(() => void this.emit('ready'));
     this.#ready.catch(() => undefined);
-    if (opts.autorun !== false) this.run().catch(this.report);
+    if (opts.autorun !== false) this.run().catch(this.emitAsError);
   }
 
   static RateLimitError(): Error {
@@ -146,7 +146,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   async resume(): Promise<void> {
     if (this.isRunning() || this.closing) return;
     this.#isPaused = false;
-    if (this.#running === undefined) this.run().catch(this.report);
+    if (this.#running === undefined) this.run().catch(this.emitAsError);
     this.emit('resumed');
     await this.#update();
   }
@@ -164,7 +164,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   }
 
   rateLimit(expireTimeMs: number): Promise<void> {
-    return this.call((store) => store.blockStarts(expireTimeMs));
+    return this.withStore((store) => store.blockStarts(expireTimeMs));
   }
 
   /** Aborts the signal of a job of this worker. Returns false if there is none. */
@@ -181,27 +181,27 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   }
 
   async #close(): Promise<void> {
-    this.stopping.abort();
+    this.closeController.abort();
     this.#native?.stopFetching();
     await this.#running?.catch(() => undefined);
     clearTimeout(this.#holdTimer);
     clearTimeout(this.#idleTimer);
     await this.#attempts?.outcomes.writing;
-    await this.release();
+    await this.releaseStore();
     this.emit('closed');
   }
 
   async #run(): Promise<void> {
     const linking = NativeHandlers.current?.takeOver(this.nativeName);
     if (linking === undefined) unlinked.add(this);
-    const prepared = Promise.all([this.call((store) => store), linking, this.#ready]);
+    const prepared = Promise.all([this.withStore((store) => store), linking, this.#ready]);
     const [store, handlers] =
       (await unlessAborted(
         prepared.catch((error: unknown) => (this.closing ? null : Promise.reject(error))),
-        this.stopping.signal,
+        this.closeController.signal,
       )) ?? [];
     if (store === undefined || this.closing) return;
-    this.#idleTimer = setTimeout(() => void this.#checkDrained().catch(this.report), IDLE_MS);
+    this.#idleTimer = setTimeout(() => void this.#checkDrained().catch(this.emitAsError), IDLE_MS);
     this.#native = this.#build(store, handlers);
     const { exitCode, reason, error } = await this.#native.run();
     if (exitCode !== 0 && !this.closing) throw error ?? new Error(`The worker stopped, because ${reason}.`);
@@ -246,7 +246,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
         this.emit('lockRenewalFailed', [
           [...running].find((each) => each.entry.nativeId === id)?.entry.id ?? id,
         ]);
-      this.report(Object.assign(new Error(msg), { code: event }));
+      this.emitAsError(Object.assign(new Error(msg), { code: event }));
     };
     return { log: () => undefined, warn: write, error: write, hidesDebug: true };
   }
@@ -257,7 +257,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   }
 
   async #update(): Promise<void> {
-    await this.#native?.change(this.#liveOptions()).catch(this.report);
+    await this.#native?.change(this.#liveOptions()).catch(this.emitAsError);
   }
 
   #hold(ms: number): void {
@@ -274,7 +274,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     const hasRoom = (): boolean =>
       !this.closing && !this.#isPaused && (this.#native?.status.running ?? 0) < this.#concurrency;
     if (this.listenerCount('drained') === 0 || !hasRoom()) return;
-    const { ready } = await this.call(({ client, queue }) => client.queue.counts(queue));
+    const { ready } = await this.withStore(({ client, queue }) => client.queue.counts(queue));
     if (ready === 0 && hasRoom()) this.emit('drained');
   }
 }

@@ -3,7 +3,7 @@ import { LONG } from '../support/long.js';
 import { isTested } from '../support/servers.js';
 import { jobScenarios } from './support/job-scenarios.js';
 import { onBullMq, type Site, useSite } from './support/program.js';
-import { queueScenarios, randomCalls } from './support/queue-scenarios.js';
+import { queueScenarios, randomCalls, redisScenarios } from './support/queue-scenarios.js';
 
 const SEED = Number(process.env['KINETIS_TEST_SEED'] ?? 1);
 const SEEDS = Array.from({ length: LONG ? 12 : 1 }, (_, index) => SEED + index);
@@ -19,6 +19,7 @@ for (const site of ['redis', 'postgres', 'memory', 'sqlite', 'mariadb', 'rabbitm
   describe.runIf(isTested('redis') && isTested(site))(`as on BullMQ (${site})`, { tags }, () => {
     const { run } = useSite(site);
     const scenarios = Object.entries(site === 'rabbitmq' || site === 'sqs' ? jobScenarios : ALL);
+    if (site === 'redis') scenarios.push(...Object.entries(redisScenarios));
 
     test.concurrent.for(scenarios)('%s', async ([name, scenario], { expect }) => {
       const [ours, theirs] = await Promise.all([run(scenario), (expected[name] ??= onBullMq(scenario))]);

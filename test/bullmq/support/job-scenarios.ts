@@ -108,6 +108,15 @@ export const jobScenarios: Record<string, Scenario> = {
     await waitFor('the events', () => heard.length >= 4);
     p.see(heard);
   },
+  async 'waitUntilFinished() ignores the failure before a retry'(p) {
+    const [events, job] = [await p.events(), await p.queue.add('a', {})];
+    await ended(
+      p.worker(({ attemptsMade }) => (attemptsMade ? sleep(300) : fail()), {}, ''),
+      1,
+    );
+    await job.retry();
+    p.see(await job.waitUntilFinished(events));
+  },
   async 'close() waits for the active job, which cannot be removed'(p) {
     const [started, gate] = [deferred(), deferred()];
     const job = await p.queue.add('a', {}, { removeOnComplete: true });

@@ -123,6 +123,17 @@ export const queueScenarios: Record<string, Scenario> = {
   },
 };
 
+/** SQL keeps the place of a job. */
+export const redisScenarios: Record<string, Scenario> = {
+  async 'retried and promoted jobs go behind the others'(p) {
+    const late = await p.queue.add('late', {}, { delay: HOUR });
+    for (const opts of [{}, { removeOnComplete: true }, { priority: 1 }, { priority: 1, jobId: 'last' }])
+      await p.queue.add('a', {}, { attempts: 2, ...opts });
+    await late.promote();
+    await p.work(9, fail);
+  },
+};
+
 function randomOptions(random: Random): object {
   const choices = {
     jobId: ['a', 'b', 'c', 'd'],
@@ -140,7 +151,7 @@ function randomOptions(random: Random): object {
   };
 }
 
-/** A promoted or retried job has another place in our queues, so the events are sorted by job. */
+/** A promoted or retried job has another place on SQL, so the events are sorted by job. */
 async function runReadyJobs(p: Program): Promise<void> {
   await p.queue.resume();
   const [from, ready] = [p.seen.length, await p.queue.getJobCountByTypes('waiting', 'prioritized')];

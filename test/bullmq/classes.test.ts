@@ -1,0 +1,133 @@
+import { once } from 'node:events';
+import { join } from 'node:path';
+import Database from 'better-sqlite3';
+import * as real from 'bullmq';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { FlowProducer, Job, Queue, QueueEvents, Worker } from '../../lib/bullmq.js';
+import { priorityOf, queueNameOf } from '../../lib/bullmq/stored-job.js';
+import { connectQueue, defineJob, InvalidQueueArgumentException, memory } from '../../lib/index.js';
+import { migrateSqlQueue, sql } from '../../lib/sql.js';
+import { temporaryFolder } from '../support/sql/sqlite-queue.js';
+import { ended } from './support/program.js';
+
+function closed<T extends { close(): unknown }>(closable: T): T {
+  onTestFinished(async () => void (await closable.close()));
+  return closable;
+}
+
+async function onSqlite() {
+  const folder = temporaryFolder();
+  onTestFinished(() => folder.remove());
+  const file = { driver: 'sqlite', file: join(folder.path, 'queue.sqlite') } as const;
+  await migrateSqlQueue(file);
+  const options = { connection: sql({ connection: file, stateStore: true }) };
+  return { options, database: closed(new Database(file.file)), queue: closed(new Queue('mail', options)) };
+}
+
+test('priorities up to 90 are distinct, and larger ones share ten levels in order', () => {
+  const levels = [...new Set(Array.from({ length: 2 ** 20 }, (_, priority) => priorityOf(priority)))];
+  expect(levels).toEqual(Array.from({ length: 101 }, (_, index) => 0 - index));
+  expect(priorityOf(90)).toBe(-90);
+});
+
+test('queue names and prefixes stay distinct', () => {
+  const names = ['mail', '{mail}', 'a.b', 'a/b', 'é', 'x'.repeat(99), 'x'.repeat(100)].flatMap((name) => [
+    queueNameOf(name),
+    queueNameOf(name, 'shop'),
+  ]);
+  expect(new Set(names.filter((name) => /^[\w-]{1,80}$/.test(name))).size).toBe(14);
+});
+
+test('what cannot be honoured throws, and an option without effect warns', async () => {
+  const options = { connection: memory() };
+  const [queue, events] = [closed(new Queue('a', options)), closed(new QueueEvents('a', options))];
+  const rejected = [
+    { lifo: true },
+    { repeat: { every: 1 } },
+    { parent: {} },
+    { priority: 0.5 },
+    { delay: NaN },
+    { sizeLimit: 1 },
+  ];
+  const calls = [
+    ...rejected.map((opts) => () => queue.add('a', {}, opts)),
+    () => queue.add('a', {}, { deduplication: { id: 'a', keepLastIfActive: true } }),
+    () => queue.client,
+    () => queue.getJobs(['finished']),
+    () => new Job(queue, 'a', {}).updateData({}),
+    () => new Job(queue, 'a', {}).waitUntilFinished(Object.create(real.QueueEvents.prototype)),
+    () => events.on('progress', () => undefined),
+    () => new Worker('a', './processor.js', options),
+    () => new Worker('a', null, options),
+    () => new FlowProducer(),
+  ];
+  for (const call of calls)
+    await expect(async () => call(), String(call)).rejects.toThrow(InvalidQueueArgumentException);
+  expect(await queue.count()).toBe(0);
+  const warning = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  onTestFinished(() => warning.mockRestore());
+  closed(new Worker('a', async () => 1, { ...options, drainDelay: 1 }));
+  expect(warning.mock.calls.join()).toContain('drainDelay');
+});
+
+test('jobs commit or roll back with their transaction', async () => {
+  const { database, queue } = await onSqlite();
+  await queue.waitUntilReady();
+  for (const end of ['rollback', 'commit']) {
+    database.exec('begin immediate');
+    await queue.add('a', end, { transaction: database, jobId: 'one' });
+    await queue.addBulk([1, 2].map(() => ({ name: 'a', data: end, opts: { transaction: database } })));
+    database.exec(end);
+  }
+  expect((await queue.getWaiting()).map(({ data }) => data)).toEqual(['commit', 'commit', 'commit']);
+});
+
+test('a native worker runs a job under its name, and its outcome reaches QueueEvents', async () => {
+  const { options, queue } = await onSqlite();
+  const job = await queue.add('welcome', { to: 'ada' }, { jobId: 'one' });
+  const completing = once(closed(new QueueEvents('mail', options)), 'completed');
+  const client = closed(await connectQueue(options.connection, { logger: false }));
+  expect(await client.queue.find('one', { queue: 'mail' })).toMatchObject({ name: 'welcome' });
+  client.handle(defineJob<{ to: string }>('welcome', { queue: 'mail' }), ({ data }) => data.to);
+  await client.workers.start();
+  expect((await completing)[0]).toMatchObject({ jobId: job.id, returnvalue: 'ada' });
+});
+
+test.each([true, false])('no record is left after removeOnComplete: %s and clean()', async (remove) => {
+  const { options, database, queue } = await onSqlite();
+  for (const data of [0, 1]) {
+    for (const opts of [{}, { jobId: `j${data}`, delay: 1 }, { deduplication: { id: `d${data}` } }])
+      await queue.add('a', data, { ...opts, removeOnComplete: remove, removeOnFail: remove });
+  }
+  const worker = new Worker(
+    'mail',
+    (job) => job.log('line').then(() => job.data || Promise.reject(new Error('no'))),
+    options,
+  );
+  await ended(worker, 6).finally(() => worker.close());
+  if (!remove) for (const state of ['completed', 'failed']) await queue.clean(0, 0, state);
+  expect(database.prepare('select kind, name from kinetis_queue_state_records').all()).toEqual([]);
+});
+
+test('calls that are not awaited keep their order, and close() waits for them', async () => {
+  const { options, queue } = await onSqlite();
+  for (const data of [0, 1, 2, 3]) void queue.add('a', data, { jobId: data % 2 ? '' : `j${data}` });
+  await queue.close();
+  expect((await closed(new Queue('mail', options)).getWaiting()).map(({ data }) => data)).toEqual([
+    0, 1, 2, 3,
+  ]);
+});
+
+test('replicas that upsert one scheduler start one job', async () => {
+  const queue = closed(new Queue('a', { connection: memory() }));
+  await Promise.all([1, 2, 3].map(() => queue.upsertJobScheduler('hourly', { every: 3_600_000 })));
+  expect(await queue.count()).toBe(1);
+});
+
+test('addBulk() takes more than one push can', async () => {
+  const queue = closed(
+    new Queue('a', { connection: memory(), defaultJobOptions: { removeOnComplete: true } }),
+  );
+  await queue.addBulk(Array.from({ length: 10_001 }, (_, data) => ({ name: 'a', data })));
+  expect((await queue.getJobs('waiting', 0, 1)).map(({ data }) => data)).toEqual([10_000, 9_999]);
+});

@@ -1,0 +1,145 @@
+import {
+  BullModule,
+  InjectQueue,
+  OnQueueEvent,
+  OnWorkerEvent,
+  Processor,
+  QueueEventsHost,
+  QueueEventsListener,
+  WorkerHost,
+} from '@nestjs/bullmq';
+import { Injectable, type ModuleMetadata } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import { type Job, type Queue, UnrecoverableError } from 'bullmq';
+import { beforeEach, expect, onTestFinished, test } from 'vitest';
+import * as ours from '../../lib/bullmq.js';
+import {
+  defineJob,
+  JobHandler,
+  KinetisQueueModule,
+  memory,
+  Queue as NativeQueue,
+  QueueWorkers,
+} from '../../lib/index.js';
+import { waitFor } from '../support/eventually.js';
+import { deleteKeys, plainClient, redisTestUrl } from '../support/redis/servers.js';
+import { isTested } from '../support/servers.js';
+import { newPrefix, useSite } from './support/program.js';
+
+const seen: unknown[] = [];
+const heard: unknown[] = [];
+const sqlite = useSite('sqlite');
+beforeEach(() => void (seen.length = heard.length = 0));
+
+@Injectable()
+class Mailer {
+  constructor(@InjectQueue('{mail}') readonly queue: Queue) {}
+}
+
+@Processor('{mail}', { concurrency: 1 })
+class MailProcessor extends WorkerHost {
+  async process(job: Job): Promise<string> {
+    if (job.name === 'bounce') throw new UnrecoverableError('no such address');
+    return `sent to ${job.data.to}`;
+  }
+
+  @OnWorkerEvent('completed')
+  completed(job: Job, result: string): void {
+    seen.push([job.name, result]);
+  }
+
+  @OnWorkerEvent('failed')
+  failed(job: Job, error: Error): void {
+    seen.push([job.attemptsMade, job.opts.attempts, error.message]);
+  }
+}
+
+@QueueEventsListener('{mail}')
+class MailEvents extends QueueEventsHost {
+  @OnQueueEvent('completed')
+  completed({ returnvalue }: { returnvalue: string }): void {
+    heard.push(returnvalue);
+  }
+}
+
+async function compile(options: object, { imports = [], providers = [] }: ModuleMetadata = {}) {
+  const app = await Test.createTestingModule({
+    imports: [
+      BullModule.forRootAsync({
+        useFactory: () => ({ ...options, defaultJobOptions: { attempts: 3 } }) as never,
+      }),
+      BullModule.registerQueue({ name: '{mail}' }),
+      ...imports,
+    ],
+    providers: [Mailer, MailProcessor, MailEvents, ...providers],
+  }).compile();
+  onTestFinished(() => app.close().catch(() => undefined));
+  return app;
+}
+
+async function expectMail(options: object): Promise<void> {
+  const app = await (await compile(options)).init();
+  await app.get(MailEvents).queueEvents.waitUntilReady();
+  await app.get(Mailer).queue.add('bounce', {});
+  await app.get(Mailer).queue.add('welcome', { to: 'ada' });
+  await waitFor('the events', () => heard.length > 0 && seen.length > 1);
+  expect([seen, heard]).toEqual([
+    [
+      [1, 3, 'no such address'],
+      ['welcome', 'sent to ada'],
+    ],
+    ['sent to ada'],
+  ]);
+  await app.close();
+}
+
+// The switch cannot be undone, so this test comes first.
+test.runIf(isTested('redis'))(
+  'the application runs on BullMQ, and does not boot after a late switch',
+  async () => {
+    const [options, client] = [
+      { connection: { url: redisTestUrl().href }, prefix: newPrefix() },
+      plainClient(),
+    ];
+    onTestFinished(() => deleteKeys(client, options.prefix).finally(() => client.disconnect()));
+    await expectMail(options);
+    const late = await compile(options);
+    ours.useKinetisQueue(BullModule);
+    await expect(late.init()).rejects.toThrow('useKinetisQueue()');
+    await late.get(Mailer).queue.waitUntilReady();
+    await late.get(Mailer).queue.close();
+  },
+);
+
+test('the same application runs on our classes', async () => {
+  ours.useKinetisQueue(BullModule);
+  await expectMail({ connection: memory(), forceDisconnectOnShutdown: true });
+});
+
+test('a waiting job goes to the native handler of its name, and the others to the processor', async () => {
+  class Welcome extends defineJob<{ to: string }>('welcome', { queue: '_mail_' }) {}
+  @Injectable()
+  class Greeter {
+    @JobHandler(Welcome)
+    greet({ data }: Welcome): string {
+      return `native ${data.to}`;
+    }
+  }
+  ours.useKinetisQueue(BullModule);
+  const { connection } = sqlite;
+  const app = await compile(
+    { connection },
+    {
+      imports: [KinetisQueueModule.forRoot({ connections: { default: connection }, worker: {} })],
+      providers: [ours.NativeHandlers, Greeter],
+    },
+  );
+  await app.get(Mailer).queue.addBulk(['digest', 'welcome'].map((name) => ({ name, data: { to: 'ada' } })));
+  await app.init();
+  await app.get(MailEvents).queueEvents.waitUntilReady();
+  await app.get(NativeQueue).push(new Welcome({ to: 'bob' }));
+  await waitFor('three jobs', () => heard.length === 3);
+  expect(heard.toSorted()).toEqual(['native ada', 'native bob', 'sent to ada']);
+  expect(seen).toEqual([['digest', 'sent to ada']]);
+  expect(app.get(QueueWorkers).list()[0].queues).toEqual([]);
+});
