@@ -1,6 +1,6 @@
 export type { ConnectionOptions, QueueBaseOptions, RedisOptions } from './bullmq/connection.js';
 export { DelayedError, RateLimitError, UnrecoverableError, WaitingError } from './bullmq/errors.js';
-export { Job, type RetryOptions } from './bullmq/job.js';
+export type { RetryOptions } from './bullmq/job.js';
 export {
   type BackoffOptions,
   type JobsOptions as BaseJobOptions,
@@ -13,7 +13,7 @@ export {
   PRIORITY_LIMIT,
   type RepeatOptions,
 } from './bullmq/job-options.js';
-export type { Job as MinimalJob } from './bullmq/job.js';
+export { Job, type Job as MinimalJob } from './bullmq/public-job.js';
 export { NativeHandlers } from './bullmq/native-handlers.js';
 export { useKinetisQueue } from './bullmq/nest.js';
 export { Queue, type QueueListener, type QueueOptions } from './bullmq/queue.js';

@@ -14,6 +14,7 @@ export type Owner = QueueBase & {
   readonly id: string;
   readonly opts: WorkerOptions;
   readonly concurrency: number;
+  isPaused(): boolean;
 };
 
 const MAX_TRACE_BYTES = 128 * 1_024;

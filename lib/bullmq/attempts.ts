@@ -10,7 +10,8 @@ import {
 } from '../jobs/index.js';
 import type { HostDependencies } from '../module/worker/build-worker.js';
 import { DeliveryData, errorText, type Feature, type HeldDelivery, type Verdict } from '../queue/index.js';
-import { checkedDelay } from '../worker/delivery/verdict.js';
+import type { Awaitable } from '../state/index.js';
+import { checkedDelay, requeue } from '../worker/delivery/verdict.js';
 import { Attempt, type Owner } from './attempt.js';
 import { jobOf } from './job.js';
 import { OutcomeWriter } from './outcomes.js';
@@ -71,7 +72,9 @@ export class Attempts implements Feature, DeliveryScopes {
     this.#retention = new Retention(store);
   }
 
-  beforeRun(delivery: HeldDelivery): Promise<Verdict | undefined> | undefined {
+  beforeRun(delivery: HeldDelivery): Awaitable<Verdict | undefined> {
+    // A job may have been on its way when the worker was paused.
+    if (this.owner.isPaused()) return requeue(new Error('The worker is paused.'));
     const { job } = delivery;
     const attempt = new Attempt(this.owner, this.store, job);
     ATTEMPT.set(delivery, attempt);
@@ -101,11 +104,11 @@ export class Attempts implements Feature, DeliveryScopes {
       attempt.hasNotes = Boolean(notes?.record);
       if (waitMs === 0) return undefined;
       this.options.hold(waitMs);
-      return { action: 'requeue', error: new Error('The limiter has no start left.'), delaySeconds: 0 };
+      return requeue(new Error('The limiter has no start left.'));
     } catch (error) {
       this.owner.emitAsError(error);
       this.options.hold(OUTAGE_WAIT_MS);
-      return { action: 'requeue', error, delaySeconds: 0 };
+      return requeue(error);
     }
   }
 

@@ -19,7 +19,7 @@ export interface RedisOptions {
 }
 
 /** Redis settings, an ioredis client, a backend such as `sql({ url })`, or backends by name as for `connectQueue()`. */
-export type ConnectionOptions = RedisOptions | BackendFactory | QueueConnections;
+export type ConnectionOptions = RedisOptions | BackendFactory;
 
 /** The options that `Queue`, `Worker` and `QueueEvents` share. */
 export interface QueueBaseOptions {

@@ -194,7 +194,7 @@ export async function firstJobs(
     kept = isForward ? sorted(kept).slice(0, count) : sorted(kept).slice(-count);
     if (isForward && isSorted) break;
   }
-  return isForward ? sorted(kept) : sorted(kept).reverse();
+  return isForward ? sorted(kept) : sorted(kept).toReversed();
 }
 
 /** `end` is included, and a negative index counts from the last item. */

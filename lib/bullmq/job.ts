@@ -33,14 +33,29 @@ export interface Activity {
   dueAt: number | undefined;
 }
 
+type Field =
+  | 'id'
+  | 'name'
+  | 'data'
+  | 'opts'
+  | 'progress'
+  | 'returnvalue'
+  | 'stacktrace'
+  | 'delay'
+  | 'priority'
+  | 'timestamp'
+  | `attempts${'Made' | 'Started'}`
+  | `${'processed' | 'finished'}On`
+  | 'failedReason'
+  | 'repeatJobKey'
+  | 'deduplicationId';
+
 const MAX_LOG_BYTES = 256 * 1_024;
 const MAX_PROGRESS_BYTES = 256 * 1_024;
 const DATA = taggedCodec([]);
 
 /**
- * A job as BullMQ shows it. The fields describe it when it was read, and the methods ask again.
- *
- * @publicApi
+ * The fields describe a job when it was read, and the methods ask again.
  */
 export class Job<
   Data = Untyped,
@@ -115,12 +130,12 @@ export class Job<
     this.#activity = activity;
   }
 
-  toJSON(): { [Key in keyof Job as Job[Key] extends Function ? never : Key]: this[Key] } {
+  toJSON(): Pick<Job<Data, Result, Name, Progress>, Field> {
     return Object.assign({}, this) as never;
   }
 
   /** Like `toJSON()`, with the data, the result and the stack traces as strings of JSON. */
-  asJSON() {
+  asJSON(): Partial<Record<Field | 'stalledCounter', Untyped>> {
     const { id = '', name, opts, progress, attemptsMade, attemptsStarted, stalledCounter, timestamp } = this;
     const { processedOn, finishedOn, repeatJobKey, deduplicationId } = this;
     const counters = {
@@ -271,7 +286,7 @@ export class Job<
   }
 
   /** Returns the job's result, or rejects with the reason of its failure or after `ttl` milliseconds. */
-  waitUntilFinished(queueEvents: QueueEvents, ttl?: number): Promise<Result> {
+  waitUntilFinished(queueEvents: Pick<QueueEvents, 'name' | 'run'>, ttl?: number): Promise<Result> {
     return waitForJob(this.#queue, this, queueEvents, ttl) as Promise<Result>;
   }
 

@@ -74,11 +74,12 @@ function registerListeners(this: Explorer): void {
       );
     const { queueName, queueEventsOptions } = listener;
     const { connection, prefix } = this.getQueueOptions(TOKEN_PREFIX + queueName, queueName);
-    const events = (instance._queueEvents = new QueueEvents(queueName, {
+    const events = new QueueEvents(queueName, {
       connection,
       prefix,
       ...queueEventsOptions,
-    }));
+    });
+    Reflect.set(instance, '_queueEvents', events);
     for (const method of new MetadataScanner().getAllMethodNames(Object.getPrototypeOf(instance))) {
       const marked = Reflect.getMetadata('bullmq:queue_events_metadata', instance[method]);
       if (marked) events.addListener(marked.eventName, instance[method].bind(instance));

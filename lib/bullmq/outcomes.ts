@@ -114,6 +114,6 @@ export class OutcomeReader {
       this.#from = Math.max(from, renewed.now - OVERLAP_MS);
       for (const [id, at] of this.#seen) if (at < this.#from) this.#seen.delete(id);
     }
-    return [...fresh.values()].reverse().flatMap(({ outcomes }) => outcomes);
+    return [...fresh.values()].toReversed().flatMap(({ outcomes }) => outcomes);
   }
 }

@@ -12,7 +12,8 @@ import {
   unsupported,
   USE_FLOWS,
 } from './job-options.js';
-import { delayJob, Job, removeById, retryJob } from './job.js';
+import { delayJob, removeById, retryJob } from './job.js';
+import { Job } from './public-job.js';
 import { BASE_OPTIONS } from './queue-base.js';
 import { QueueGetters, stateOf } from './queue-getters.js';
 import { deleteRest, drain, inParts, removeJob } from './remove-jobs.js';
@@ -217,7 +218,7 @@ export class Queue<
 
   async getJobSchedulers(start = 0, end = -1, asc = false): Promise<JobSchedulerJson<Data>[]> {
     const all = await this.withStore((store) => listSchedulers(this, store));
-    return rangeOf(asc ? all : all.reverse(), start, end);
+    return rangeOf(asc ? all : all.toReversed(), start, end);
   }
 
   getJobSchedulersCount(): Promise<number> {

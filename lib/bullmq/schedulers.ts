@@ -40,7 +40,7 @@ export async function upsertScheduler(
   queue: QueueBase,
   store: Store,
   source: SourceScheduler,
-): Promise<Job | undefined> {
+): Promise<Job<Untyped, Untyped, Untyped> | undefined> {
   const problem = problemOf(source.repeat);
   if (problem) throw new InvalidQueueArgumentException(`upsertJobScheduler(): ${problem}`);
   const { schedules } = store.client;

@@ -17,7 +17,7 @@ const CHECK_MS = 30_000;
 export async function waitForJob(
   queue: QueueBase,
   { id = '', name }: { readonly id?: string | undefined; readonly name: string },
-  events: QueueEvents,
+  events: object,
   ttl?: number,
 ): Promise<unknown> {
   if (!(events instanceof QueueEvents))

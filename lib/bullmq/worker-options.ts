@@ -3,7 +3,7 @@ import { InvalidQueueArgumentException, parseArgument } from '../contract/index.
 import { finite, integer, positive } from '../internal/options.js';
 import { isBackend, type QueueBaseOptions, type Untyped } from './connection.js';
 import type { KeepJobs } from './job-options.js';
-import type { Job } from './job.js';
+import type { Job } from './public-job.js';
 import { BASE_OPTIONS } from './queue-base.js';
 import type { JobProgress } from './store.js';
 import { warnOfUnused } from './unsupported.js';

@@ -8,7 +8,7 @@ import { Attempts } from './attempts.js';
 import type { Untyped } from './connection.js';
 import { RateLimitError } from './errors.js';
 import { unsupported } from './job-options.js';
-import type { Job } from './job.js';
+import type { Job } from './public-job.js';
 import { NativeHandlers, unlinked } from './native-handlers.js';
 import { QueueBase } from './queue-base.js';
 import type { JobProgress, Store } from './store.js';
