@@ -12,7 +12,7 @@ Peers are installed by: npm ci --prefix bench/peers`);
 const valueOf = (name) => flags.find((flag) => flag.startsWith(`--${name}=`))?.slice(name.length + 3);
 const only = new RegExp(valueOf('only') ?? '');
 const driver = new URL('compare/drivers/bullmq-program.mjs', import.meta.url).href;
-const EFFORT = { bytes: 200, warmMs: 1_500, ms: 1_500 };
+const EFFORT = { bytes: 200, warmMs: 3_000, ms: 1_500 };
 
 const drain = (concurrency, most) => async (child, filled) => {
   const count = await child.ask('fill', { ...EFFORT, least: 5_000, count: most, ms: 3_000 });
@@ -21,7 +21,7 @@ const drain = (concurrency, most) => async (child, filled) => {
 };
 const add = (mode) => (child) => child.ask('enqueue', { ...EFFORT, mode });
 const MEASUREMENTS = Object.entries({
-  'drain.c1': drain(1, 15_000),
+  'drain.c1': drain(1, 25_000),
   'drain.c10': drain(10, 50_000),
   'drain.c100': drain(100, 80_000),
   'add.one': add('one'),

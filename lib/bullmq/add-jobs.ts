@@ -78,11 +78,16 @@ async function push(
   forms: readonly StoredForm[],
   transaction?: unknown,
 ) {
-  const extra = browser === null || failedJobs === null ? { track: true, transaction } : { transaction };
+  const mayBePlain = browser !== null && failedJobs !== null;
+  const extra = mayBePlain
+    ? transaction === undefined
+      ? null
+      : { transaction }
+    : { track: true, transaction };
   const [first] = forms as [StoredForm];
   const ids =
     forms.length === 1
-      ? [await client.queue.push(first.job, { ...first.options, ...extra })]
+      ? [await client.queue.push(first.job, extra ? { ...first.options, ...extra } : first.options)]
       : await client.queue.pushMany(forms.map(({ job, options }) => ({ job, ...options, ...extra })));
   return forms.map(({ label }, index) => (label.id ?? ids[index]) as string);
 }
