@@ -29,19 +29,21 @@ export class Adder {
 
   /** Returns the id of each job, or of the job that it duplicates. */
   async add(store: Store, forms: readonly StoredForm[], transaction: unknown): Promise<string[]> {
-    const withId = forms.filter(({ label }) => label.id !== undefined);
-    const existing =
-      withId.length === 0 && this.#lookups === null ? null : await this.#existing(store, withId);
-    const ids = new Map<StoredForm, string | null | undefined>();
-    for (const part of partsOf(existing === null ? forms : forms.filter((form) => !existing.has(form)))) {
-      const [first] = part as [StoredForm];
-      const { deduplication } = first.label.opts;
-      const stored = deduplication
-        ? [await addOnce(store, first, deduplication)]
-        : await push(store, part, transaction);
-      part.forEach((form, index) => ids.set(form, stored[index]));
+    const ids: string[] = [];
+    for (const part of partsOf(forms)) {
+      const withId = part.filter(({ label }) => label.id !== undefined);
+      const existing =
+        withId.length === 0 && this.#lookups === null ? null : await this.#existing(store, withId);
+      const fresh = existing === null ? part : part.filter((form) => !existing.has(form));
+      const rule = fresh[0]?.label.opts.deduplication;
+      const stored = rule
+        ? [await addOnce(store, fresh[0] as StoredForm, rule)]
+        : await push(store, fresh, transaction);
+      let next = 0;
+      for (const form of part)
+        ids.push(((existing?.has(form) ? null : stored[next++]) ?? form.label.id) as string);
     }
-    return forms.map((form) => (ids.get(form) ?? form.label.id) as string);
+    return ids;
   }
 
   /** A unique key is free once its job has finished, but a `jobId` is not. */
@@ -73,6 +75,7 @@ function partsOf(forms: readonly StoredForm[]): StoredForm[][] {
   return parts;
 }
 
+/** Returns null for a job whose `jobId` is taken. */
 async function push(
   { client, browser, failedJobs }: Store,
   forms: readonly StoredForm[],
@@ -89,7 +92,7 @@ async function push(
     forms.length === 1
       ? [await client.queue.push(first.job, extra ? { ...first.options, ...extra } : first.options)]
       : await client.queue.pushMany(forms.map(({ job, options }) => ({ job, ...options, ...extra })));
-  return forms.map(({ label }, index) => (label.id ?? ids[index]) as string);
+  return forms.map(({ label }, index) => (ids[index] ? (label.id ?? ids[index]) : null));
 }
 
 /** Returns the id of the job that still has a deduplication id. A worker may have crashed before it freed that. */
@@ -138,7 +141,8 @@ async function addOnce(store: Store, form: StoredForm, rule: DeduplicationOption
     if (!isLocked) continue;
     let next: Original | null = original;
     try {
-      const [id] = (await push(store, [form])) as [string];
+      const [id] = await push(store, [form]);
+      if (!id) return form.label.id as string;
       next = {
         id,
         until: delayed && until && !rule.extend ? original?.until : until,

@@ -208,6 +208,8 @@ export const jobScenarios: Record<string, Scenario> = {
     await sleep(10);
     p.see(await add(5, { id: 't', ttl: 1 }));
     for (const n of [6, 7]) p.see(await add(n, { id: 'd', ttl: HOUR, extend: true, replace: true }, HOUR));
+    const twice = [{ jobId: 'twice' }, { jobId: 'twice', deduplication: { id: 'd', replace: true } }];
+    p.see(await p.queue.addBulk(twice.map((opts) => ({ name: 'a', data: 8, opts }))));
     p.see(await p.queue.getJobState('j6'), await p.queue.getJobCounts());
     await p.queue.drain(true);
     p.see(await p.queue.getJobCounts(), await p.queue.getDeduplicationJobId('d'));

@@ -164,7 +164,14 @@ export function randomCalls(seed: number, steps: number): Scenario {
   return async (p) => {
     const [random, { queue }] = [new Random(seed), p];
     const jobs = [await queue.add('first', 0)];
-    const some = () => random.pick(jobs.slice(-8));
+    // BullMQ starts its ids again after obliterate(), so an earlier job would stand for a later one.
+    let firstKnown = 0;
+    const some = () => random.pick(jobs.slice(firstKnown).slice(-8));
+    // These calls drop a priority in BullMQ, and keep it here.
+    const withoutPriority = (state: 'failed' | 'delayed', call: () => unknown) => async () => {
+      for (const job of await queue.getJobs(state)) if (job.priority) await job.remove();
+      return call();
+    };
     const add = async () => (jobs[jobs.length] = await queue.add('a', jobs.length, randomOptions(random)));
     const entry = (offset: number) => ({
       name: 'b',
@@ -181,14 +188,24 @@ export function randomCalls(seed: number, steps: number): Scenario {
       promote: () => some().promote(),
       changeDelay: () => some().changeDelay(3 * HOUR),
       retry: () => some().retry(),
+      retryJobs: withoutPriority('failed', () => queue.retryJobs()),
+      promoteJobs: withoutPriority('delayed', () => queue.promoteJobs()),
       log: () => some().log('line'),
       clean: async () => (await sleep(2), await queue.clean(0, 0, random.pick(STATES))).length,
-      whole: () => queue[random.pick(['drain', 'pause', 'retryJobs', 'promoteJobs', 'obliterate'])](),
+      async whole() {
+        const method = random.pick(['drain', 'pause', 'obliterate']);
+        // BullMQ would leave the id of a removed job until its ttl ends.
+        if (method === 'obliterate') await queue.removeDeduplicationKey('y');
+        p.see(method, await queue[method]());
+        if (method === 'obliterate') firstKnown = jobs.length;
+        return add();
+      },
     });
     for (let step = 0; step < steps; step += 1) {
       const [name, call] = random.pick(calls);
       p.see(step, name);
       await p.attempt(call);
+      p.see(await Promise.all([...'xyz'].map(async (id) => Boolean(await queue.getDeduplicationJobId(id)))));
       p.see(
         await queue.getJobCounts(),
         await queue.isPaused(),
