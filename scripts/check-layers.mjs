@@ -44,7 +44,7 @@ const LAYERS = {
   health: [...CORE, 'module', '@nestjs/terminus'],
   'bull-board': [...CORE, 'module', '@bull-board/api'],
   dashboard: CORE,
-  cli: [...CORE, 'module', 'dashboard'],
+  cli: [...CORE, 'module', 'dashboard', 'bullmq', 'backends/redis'],
   bullmq: [...CORE, 'module', 'backends/redis'],
   testing: [...CORE, 'module', 'backends/memory'],
   'index.ts': [...CORE, 'module', 'backends/memory', 'backends/sync'],

@@ -23,6 +23,7 @@ import { demandCommand } from './commands/demand.js';
 import { doctorCommand } from './commands/doctor.js';
 import { FAILED_COMMANDS } from './commands/failed.js';
 import { historyClearCommand } from './commands/history.js';
+import { importBullmqCommand } from './commands/import-bullmq.js';
 import { jobCancelCommand, jobRescheduleCommand, jobSearchCommand, jobShowCommand } from './commands/jobs.js';
 import { LIMIT_COMMANDS } from './commands/limits.js';
 import { migrateCommand } from './commands/migrate.js';
@@ -53,6 +54,7 @@ export const COMMANDS: readonly Command[] = [
   resumeCommand,
   clearCommand,
   moveCommand,
+  importBullmqCommand,
   migrateCommand,
   doctorCommand,
   dashboardCommand,

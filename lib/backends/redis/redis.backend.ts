@@ -149,6 +149,11 @@ export class RedisBackend
     this.#state = new RedisStateStore(new Shards(this.#connection, settings));
   }
 
+  /** @internal Lets `import bullmq` reach the same server. */
+  redisSettings(): RedisSettings {
+    return this.#settings;
+  }
+
   async connect(): Promise<void> {
     await translated('connect()', this.#connection.send('ping', []));
     const warnings = await translated('connect()', durabilityWarnings(this.#connection));

@@ -17,7 +17,7 @@ async function rabbitmqStore(): Promise<Store> {
 }
 
 /** An emulator with these queues, as the connection `default`. */
-async function sqsStore(...queues: readonly string[]): Promise<Store> {
+export async function sqsStore(...queues: readonly string[]): Promise<Store> {
   const emulator = await SqsEmulator.start();
   onTestFinished(() => emulator.stop());
   for (const queue of queues) await emulator.createQueue(`test_${queue}`, {});

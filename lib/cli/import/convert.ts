@@ -1,0 +1,82 @@
+import type { JobsOptions, RepeatOptions } from '../../bullmq/job-options.js';
+import type { SourceJob, SourceScheduler } from '../../bullmq/stored-job.js';
+import { InvalidQueueArgumentException } from '../../contract/index.js';
+import type { BullJob, BullScheduler } from './source.js';
+
+/** BullMQ stores some options under short names. */
+const LONG_NAMES = new Map([
+  ['de', 'deduplication'],
+  ['kl', 'keepLogs'],
+]);
+/** These have had their effect, belong to BullMQ's tracing, or mean nothing without a parent. */
+const SPENT = new Set('lifo repeat repeatJobKey prevMillis tm omc parent fpof cpof idof rdof'.split(' '));
+
+/** The parser's own error would quote the text. */
+function parse(text: string | undefined): unknown {
+  try {
+    return JSON.parse(text || '{}');
+  } catch {
+    throw new InvalidQueueArgumentException('Its data or options are not valid JSON.');
+  }
+}
+
+function optionsOf(text: string | undefined): JobsOptions {
+  const kept = Object.entries(parse(text) ?? {}).filter(([name]) => !SPENT.has(name));
+  const opts: JobsOptions = Object.fromEntries(
+    kept.map(([name, value]) => [LONG_NAMES.get(name) ?? name, value]),
+  );
+  // It concerns the jobs that are added later.
+  if (opts.deduplication instanceof Object) Reflect.deleteProperty(opts.deduplication, 'keepLastIfActive');
+  return opts;
+}
+
+export function sourceJobOf(job: BullJob): SourceJob {
+  const opts = optionsOf(job.opts);
+  // `changePriority()` does not update the options.
+  if (Number(job.priority) !== (opts.priority ?? 0)) opts.priority = Number(job.priority);
+  return {
+    id: job.id,
+    name: job.name,
+    data: parse(job.data),
+    opts,
+    attemptsMade: Number(job.atm || job.attemptsMade),
+  };
+}
+
+/** Whether the scheduler's job still waits for its due time, and was not promoted or postponed. */
+export function isOnSchedule({ job, next }: BullScheduler): boolean {
+  return Math.abs(job.dueAt - next) < 1_000 && job.fields['processedOn'] === undefined;
+}
+
+/** Whether it comes from the option `repeat` of BullMQ 5. Its data and options are then only in its job. */
+export function isRepeatable({ fields }: BullScheduler): boolean {
+  return fields['ic'] === undefined;
+}
+
+/** If the scheduler's job is overdue or off its schedule, it is imported as a job, and the schedule starts after it. */
+export function sourceSchedulerOf(scheduler: BullScheduler): SourceScheduler {
+  const { id, next, fields, job } = scheduler;
+  const template = isRepeatable(scheduler) ? job.fields : fields;
+  if (template['name'] === undefined)
+    throw new InvalidQueueArgumentException(
+      'It has ended, or has an old format. Create it again with upsertJobScheduler().',
+    );
+  const ofJob = (parse(job.fields['opts']) as { repeat?: Record<string, unknown> } | null)?.repeat ?? {};
+  const numbers = ['every', 'limit', 'offset', 'startDate', 'endDate'].map((name) => [
+    name,
+    Number(fields[name]) || ofJob[name],
+  ]);
+  const tz = fields['tz'] ?? (ofJob['utc'] ? 'UTC' : undefined);
+  const entries = [...numbers, ['pattern', fields['pattern']], ['tz', tz]];
+  const repeat: RepeatOptions = Object.fromEntries(entries.filter(([, value]) => value));
+  const { jobId: _id, delay: _delay, timestamp: _timestamp, ...opts } = optionsOf(template['opts']);
+  const added = Number(fields['ic'] ?? ofJob['count'] ?? 1);
+  const isAhead = isOnSchedule(scheduler) && next > Date.now();
+  return {
+    id,
+    repeat,
+    template: { name: template['name'], data: parse(template['data']), opts },
+    next: isAhead ? next : next + (repeat.every ?? 1),
+    runs: isAhead ? added - 1 : added,
+  };
+}
