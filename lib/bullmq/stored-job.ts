@@ -13,9 +13,10 @@ export interface SourceJob {
   readonly opts?: JobsOptions | undefined;
   /** When the job was added. Defaults to the time of its push. */
   readonly timestamp?: number | undefined;
-  /** These two are for a job that BullMQ has stored. It keeps its id, which becomes its unique key. */
+  /** These three are for a job that BullMQ has stored. It keeps its id, which becomes its unique key. */
   readonly id?: string | undefined;
   readonly attemptsMade?: number | undefined;
+  readonly scheduler?: Label['scheduler'];
 }
 
 /** What the metadata says about a job. */
@@ -117,6 +118,7 @@ export function storedJobOf(
     id,
     name: isClassName ? undefined : String(name ?? ''),
     attemptsMade: attemptsMade || undefined,
+    scheduler: source.scheduler,
     isText: text.includes('\\ud') || isDeeper(copy, MAX_LEVELS) || undefined,
     serial: isPlain ? undefined : (serial += 1),
   };

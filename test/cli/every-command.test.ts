@@ -124,6 +124,8 @@ test.each([...STORES, ...BROKERS])(
       queues: [{ moved: 2 + delayed, delayed }],
     });
     await run('stats --connection=ledger', 0, { total: { ready: 2, delayed } });
+    // The tests in import/ run it on each backend.
+    await run('import bullmq', 64);
     const hasNoTables = isBroker || name === 'redis';
     await runUnless(hasNoTables, 'migrate --check', 0, { isCurrent: true });
     await runUnless(hasNoTables, 'migrate', 0, { connection: 'default' });
@@ -142,7 +144,6 @@ test.each([...STORES, ...BROKERS])(
       await run(`schedules ${action} --name=a`, 64);
     await run('schedules list', 64);
     await run('history clear --queue=mail', 64);
-    await run('import bullmq --queue=mail', 64);
     for (const action of ['show --id=a', 'cancel --id=a', 'retry --id=a', 'remove --id=a', 'list'])
       await run(`batch ${action}`, 64);
 

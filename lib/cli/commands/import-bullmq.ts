@@ -1,5 +1,6 @@
+import type { Queue } from '../../api/index.js';
 import type { RedisBackend } from '../../backends/redis/redis.backend.js';
-import { isName } from '../../contract/index.js';
+import { hasStateStore, isName } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { checkOption, listOf, SECRET, SWITCH, TEXT } from '../../module/configuration/option.js';
 import { RedisConnection } from '../../backends/redis/connection.js';
@@ -35,9 +36,9 @@ export const importBullmqCommand = command({
     dryRun: { ...SWITCH, flag: 'dry-run', summary: 'Report what would happen, and change nothing.' },
   },
   async run({ queues, from, prefix, dryRun }, context) {
-    const { terminal, connections, stop } = context;
+    const { terminal, stop } = context;
     const names = required('queue', queues);
-    const queue = await connections.open('import bullmq');
+    const queue = await openDestination(context);
     const settings = await settingsOf(from ?? queue.name, context);
     const redis = new RedisConnection(settings, undefined, (text) => terminal.note(`warning: ${text}`));
     const imports = names.map(
@@ -61,6 +62,15 @@ export const importBullmqCommand = command({
     return tallies.every((tally) => tally.isComplete) ? 0 : 1;
   },
 });
+
+/** Like the BullMQ classes, it uses the connection's own state store unless another is set. */
+async function openDestination({ connections }: CommandContext): Promise<Queue> {
+  const queue = await connections.open();
+  const { connection } = queue;
+  if (!connection.hasStateStore && hasStateStore(connection.backend)) connection.useStateStore(connection);
+  connection.state('import bullmq');
+  return queue;
+}
 
 /** A connection can describe what a URL cannot: a cluster, sentinels or a private certificate authority. */
 async function settingsOf(from: string, { connections, terminal }: CommandContext): Promise<RedisSettings> {

@@ -36,6 +36,7 @@ export function sourceJobOf(job: BullJob): SourceJob {
   if (Number(job.priority) !== (opts.priority ?? 0)) opts.priority = Number(job.priority);
   return {
     id: job.id,
+    scheduler: job.rjk === '' ? undefined : { id: job.rjk, repeat: {} },
     name: job.name,
     data: parse(job.data),
     opts,
@@ -62,12 +63,13 @@ export function sourceSchedulerOf(scheduler: BullScheduler): SourceScheduler {
       'It has ended, or has an old format. Create it again with upsertJobScheduler().',
     );
   const ofJob = (parse(job.fields['opts']) as { repeat?: Record<string, unknown> } | null)?.repeat ?? {};
-  const numbers = ['every', 'limit', 'offset', 'startDate', 'endDate'].map((name) => [
+  const numbers = ['every', 'limit', 'startDate', 'endDate'].map((name) => [
     name,
     Number(fields[name]) || ofJob[name],
   ]);
   const tz = fields['tz'] ?? (ofJob['utc'] ? 'UTC' : undefined);
-  const entries = [...numbers, ['pattern', fields['pattern']], ['tz', tz]];
+  // The scheduler's own offset is computed. With it, the application's next upsert would look like a change.
+  const entries = [...numbers, ['offset', ofJob['offset']], ['pattern', fields['pattern']], ['tz', tz]];
   const repeat: RepeatOptions = Object.fromEntries(entries.filter(([, value]) => value));
   const { jobId: _id, delay: _delay, timestamp: _timestamp, ...opts } = optionsOf(template['opts']);
   const added = Number(fields['ic'] ?? ofJob['count'] ?? 1);

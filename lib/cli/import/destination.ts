@@ -1,4 +1,5 @@
-import { type Queue, QueueSchedules } from '../../api/index.js';
+import { type Queue, QueueAdmin, QueueSchedules } from '../../api/index.js';
+import { Store } from '../../bullmq/store.js';
 import { digestOf, keyOf, storedJobOf, storedSchedulerOf } from '../../bullmq/stored-job.js';
 import {
   canPause,
@@ -10,6 +11,7 @@ import {
 } from '../../contract/index.js';
 import { checkTiming, parseSettings } from '../../features/schedules/index.js';
 import { isFinished, Tracker, waitingRecordOf } from '../../features/tracking/index.js';
+import type { QueueClient } from '../../module/connect-queue.js';
 import {
   assertFitsRecord,
   checkPush,
@@ -22,7 +24,7 @@ import {
 } from '../../queue/index.js';
 import { NEW_VERSION } from '../../state/index.js';
 import { isOnSchedule, sourceJobOf, sourceSchedulerOf } from './convert.js';
-import type { BullJob, BullScheduler } from './source.js';
+import type { BullJob, BullScheduler, Hash } from './source.js';
 
 export interface Copy extends NewJob {
   readonly source: BullJob;
@@ -30,6 +32,10 @@ export interface Copy extends NewJob {
 
 /** An error says why the destination rejects the job. */
 export type CopyResult = 'imported' | 'alreadyImported' | 'idInUse' | Error;
+
+export function isStored(result: CopyResult | undefined): result is 'imported' | 'alreadyImported' {
+  return result === 'imported' || result === 'alreadyImported';
+}
 
 /** Returns an error that concerns one job or scheduler, and throws any other. */
 export function rejectionOf(error: unknown): Error {
@@ -42,6 +48,7 @@ export function rejectionOf(error: unknown): Error {
 export class Destination {
   readonly #queue: Queue;
   readonly #tracker: Tracker;
+  readonly #originals: Store['originals'];
   /** No delayed job that was stored so far is due later than this. */
   #latestDueAt = 0;
   /** The queue is paused before its first job, so that a run with nothing to import does not pause it again. */
@@ -54,6 +61,8 @@ export class Destination {
   ) {
     this.#queue = queue;
     this.#tracker = queue.connection.feature(Tracker);
+    // The records need no other part of a client.
+    this.#originals = new Store({ queue } as QueueClient, name).originals;
   }
 
   /** The native id comes from the source job, which tells the copy of an earlier run from another job with that `jobId`. */
@@ -93,7 +102,24 @@ export class Destination {
       for (const [index, copy] of part.entries())
         results.set(copy, await this.#resultOf(copy, outcomes[index] as StoreOutcome));
     }
+    const stored = copies.filter((copy) => isStored(results.get(copy)));
+    await Promise.all(stored.map((copy) => this.#holdDeduplicationId(copy)));
     return results;
+  }
+
+  /** Copies the global limits that the application has not set here, and returns their names. */
+  async storeLimits({ concurrency, max, duration }: Hash): Promise<string[]> {
+    if (!concurrency && !max) return [];
+    const admin = new QueueAdmin(this.#queue);
+    const { override } = await admin.limits(this.name);
+    const rate = { max: Number(max), perSeconds: Number(duration) / 1_000 };
+    const limits = {
+      ...(concurrency && override?.concurrency === undefined && { concurrency: Number(concurrency) }),
+      ...(max && override?.rate === undefined && { rate }),
+    };
+    const names = Object.keys(limits);
+    if (names.length > 0 && !this.isDryRun) await admin.setLimits(this.name, limits);
+    return names;
   }
 
   /** Removes a copy again. Returns false if it has started. */
@@ -123,6 +149,14 @@ export class Destination {
     const coversNext =
       next > Date.now() || Number(schedule?.nextRunAt) === next || Number(schedule?.lastRunAt) >= next;
     return { isNew: existing === null, replacesJob: isOnSchedule(source) && coversNext };
+  }
+
+  async #holdDeduplicationId({ source: { id, deid, deduplicationMs }, delaySeconds }: Copy): Promise<void> {
+    if (deduplicationMs === 0) return;
+    await this.#originals.update(digestOf(deid), (original, { now }) => {
+      const until = deduplicationMs > 0 ? now + deduplicationMs : undefined;
+      return original === null ? { id, until, delay: delaySeconds * 1_000 } : undefined;
+    });
   }
 
   async #pause(): Promise<void> {

@@ -33,6 +33,8 @@ export class ImportTally {
   readonly schedulers = { imported: 0, alreadyThere: 0, left: 0, repeatable: 0 };
   /** The import has paused the destination. */
   paused = false;
+  /** The names of the global limits that were imported. */
+  limits: readonly string[] = [];
   /** The first few jobs and schedulers that could not be stored. */
   readonly problems: { readonly id: string; readonly message: string }[] = [];
 
@@ -93,6 +95,7 @@ export class ImportTally {
       this.paused,
       `The queue is paused, as it was in BullMQ. To start it: npx kinetis-queue resume --queue=${destination}`,
     );
+    note(this.limits.length, `Global limits imported: ${this.limits.join(', ')}`);
     for (const { id, message } of this.problems) lines.push(`  ${JSON.stringify(id)}: ${message}`);
     return lines.join('\n');
   }

@@ -4,7 +4,7 @@ import { canPause } from '../../contract/index.js';
 import { type CommandContext, CommandRefusedException } from '../command.js';
 import { Progress } from '../progress.js';
 import { isRepeatable } from './convert.js';
-import { type Copy, Destination, rejectionOf } from './destination.js';
+import { type Copy, Destination, isStored, rejectionOf } from './destination.js';
 import { ImportTally, type LeftReason } from './import-tally.js';
 import {
   type BullJob,
@@ -43,7 +43,6 @@ export class QueueImport {
   async check(): Promise<void> {
     const { name, prefix } = this.#source;
     const { backend } = this.#queue.connection;
-    const warn = (text: string): void => this.#context.terminal.note(`warning: ${text}`);
     const meta = await this.#source.meta();
     if (Object.keys(meta).length === 0) {
       throw new CommandRefusedException(
@@ -57,17 +56,11 @@ export class QueueImport {
         `The BullMQ queue "${name}" is paused, but the ${backend.driver} backend cannot pause a queue. Resume it in BullMQ first.`,
       );
     }
-    if (meta['concurrency'])
-      warn(
-        `The global concurrency of "${name}" is not imported. Call setGlobalConcurrency(${meta['concurrency']}).`,
-      );
-    if (meta['max'])
-      warn(
-        `The rate limit of "${name}" is not imported. Call setGlobalRateLimit(${meta['max']}, ${meta['duration']}).`,
-      );
     if (!this.#to.isDryRun) await this.#assertNoWorker();
     else if (await this.#source.worker())
-      warn(`A BullMQ worker is consuming "${name}". Stop it before the import.`);
+      this.#context.terminal.note(
+        `warning: A BullMQ worker is consuming "${name}". Stop it before the import.`,
+      );
   }
 
   async run(): Promise<void> {
@@ -76,6 +69,7 @@ export class QueueImport {
     const wasPaused = this.#to.mustPause;
     const progress = new Progress(this.#context.terminal, tally.queue, waitingIn(before));
     try {
+      tally.limits = await this.#to.storeLimits(await this.#source.meta());
       await this.#importSchedulers(before.repeat, progress);
       for (const state of WAITING_STATES) await this.#importJobs(state, before[state], progress);
     } finally {
@@ -170,7 +164,7 @@ export class QueueImport {
       return typeof copy === 'string' || copy instanceof Error ? leave(job, copy) : [copy];
     });
     return [...(await this.#to.store(copies))].flatMap(([copy, result]) =>
-      result === 'idInUse' || result instanceof Error ? leave(copy.source, result) : [[copy, result]],
+      isStored(result) ? [[copy, result]] : leave(copy.source, result),
     );
   }
 
