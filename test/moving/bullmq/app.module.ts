@@ -1,37 +1,21 @@
 import { Module } from '@nestjs/common';
 import { KinetisQueueModule, provideJobs } from '@kinetis/nestjs-queue';
+import { NativeHandlers } from '@kinetis/nestjs-queue/bullmq';
 import { redis } from '@kinetis/nestjs-queue/redis';
-import { MailBridge } from './mail.bridge.js';
-import { MailWatch } from './mail-watch.js';
 import { Mailer } from './mailer.js';
-import { AnnounceArticle, Articles, Publishing, RenderArticle } from './publish-article.js';
 import { Publish, Render } from './publish-video.js';
 import { Registrations } from './registrations.js';
-import { MailProcessor } from './send-welcome.job.js';
+import { MailHandlers } from './send-welcome.job.js';
 
+const url = process.env['REDIS_URL'] ?? 'redis://127.0.0.1:6379';
+
+// #region module
 @Module({
-  imports: [
-    // #region connection
-    KinetisQueueModule.forRoot({
-      connections: {
-        // BullMQ's keys start with "bull", so both libraries can share a server.
-        default: redis({
-          url: process.env['REDIS_URL'] ?? 'redis://127.0.0.1:6379',
-          prefix: process.env['SHOP_PREFIX'] ?? 'shop',
-        }),
-      },
-    }),
-    // #endregion
-  ],
-  providers: [
-    Articles,
-    MailBridge,
-    MailProcessor,
-    MailWatch,
-    Mailer,
-    Publishing,
-    Registrations,
-    ...provideJobs(RenderArticle, AnnounceArticle, Render, Publish),
-  ],
+  imports: [KinetisQueueModule.forRoot({ connections: { default: redis({ url, stateStore: true }) } })],
+  providers: [NativeHandlers, MailHandlers, Mailer],
 })
+export class NativeJobsModule {}
+// #endregion
+
+@Module({ imports: [NativeJobsModule], providers: [Registrations, ...provideJobs(Render, Publish)] })
 export class AppModule {}

@@ -10,7 +10,7 @@ export class SendWelcome extends defineJob<{ email: string; plan: string }>('wel
 }) {}
 
 @Injectable()
-export class MailProcessor {
+export class MailHandlers {
   constructor(private readonly mailer: Mailer) {}
 
   @JobHandler(SendWelcome)
