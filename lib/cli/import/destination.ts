@@ -2,7 +2,6 @@ import { type Queue, QueueAdmin, QueueSchedules } from '../../api/index.js';
 import { Store } from '../../bullmq/store.js';
 import { digestOf, keyOf, storedJobOf, storedSchedulerOf } from '../../bullmq/stored-job.js';
 import {
-  canPause,
   InvalidQueueArgumentException,
   isRejection,
   type NewJob,
@@ -26,6 +25,8 @@ import { NEW_VERSION } from '../../state/index.js';
 import { isOnSchedule, sourceJobOf, sourceSchedulerOf } from './convert.js';
 import type { BullJob, BullScheduler, Hash } from './source.js';
 
+const PAUSE_MEMORY_MS = 30 * 86_400_000;
+
 export interface Copy extends NewJob {
   readonly source: BullJob;
 }
@@ -48,11 +49,9 @@ export function rejectionOf(error: unknown): Error {
 export class Destination {
   readonly #queue: Queue;
   readonly #tracker: Tracker;
-  readonly #originals: Store['originals'];
+  readonly #store: Store;
   /** No delayed job that was stored so far is due later than this. */
   #latestDueAt = 0;
-  /** The queue is paused before its first job, so that a run with nothing to import does not pause it again. */
-  mustPause = false;
 
   constructor(
     queue: Queue,
@@ -62,7 +61,7 @@ export class Destination {
     this.#queue = queue;
     this.#tracker = queue.connection.feature(Tracker);
     // The records need no other part of a client.
-    this.#originals = new Store({ queue } as QueueClient, name).originals;
+    this.#store = new Store({ queue } as QueueClient, name);
   }
 
   /** The native id comes from the source job, which tells the copy of an earlier run from another job with that `jobId`. */
@@ -88,7 +87,6 @@ export class Destination {
   async store(copies: readonly Copy[]): Promise<Map<Copy, CopyResult>> {
     const results = new Map<Copy, CopyResult>(copies.map((copy) => [copy, 'imported']));
     if (copies.length === 0) return results;
-    await this.#pause();
     const lookUp = async (copy: Copy): Promise<unknown> =>
       results.set(copy, (await this.#holderOf(copy)) ?? 'imported');
     await Promise.all((this.isDryRun ? copies : await this.#createStatuses(copies)).map(lookUp));
@@ -105,6 +103,16 @@ export class Destination {
     const stored = copies.filter((copy) => isStored(results.get(copy)));
     await Promise.all(stored.map((copy) => this.#holdDeduplicationId(copy)));
     return results;
+  }
+
+  /** Pauses the queue, unless an earlier run has: someone may have resumed it since. Returns whether it is paused. */
+  async pauseOnce(): Promise<boolean> {
+    const marks = this.#store.records<object>('imported', () => ({ expires: { inMs: PAUSE_MEMORY_MS } }));
+    if ((await marks.read('pause')).value !== null) return (await this.#queue.counts(this.name)).paused;
+    if (this.isDryRun) return true;
+    await new QueueAdmin(this.#queue).pause(this.name);
+    await marks.update('pause', () => ({}));
+    return true;
   }
 
   /** Copies the global limits that the application has not set here, and returns their names. */
@@ -142,7 +150,6 @@ export class Destination {
     const { rules, push } = parseSettings('import', options, ['job'], InvalidQueueArgumentException);
     await checkTiming(connection, 'import', name, rules, InvalidQueueArgumentException);
     templateOf(checkPush(requestOf('import', options.job, push), connection.backend), connection.backend);
-    await this.#pause();
     const existing = await schedules.get(name);
     const schedule = existing ?? (this.isDryRun ? null : await schedules.upsert(name, options));
     const { next } = source;
@@ -153,16 +160,10 @@ export class Destination {
 
   async #holdDeduplicationId({ source: { id, deid, deduplicationMs }, delaySeconds }: Copy): Promise<void> {
     if (deduplicationMs === 0) return;
-    await this.#originals.update(digestOf(deid), (original, { now }) => {
+    await this.#store.originals.update(digestOf(deid), (original, { now }) => {
       const until = deduplicationMs > 0 ? now + deduplicationMs : undefined;
       return original === null ? { id, until, delay: delaySeconds * 1_000 } : undefined;
     });
-  }
-
-  async #pause(): Promise<void> {
-    const { backend } = this.#queue.connection;
-    if (this.mustPause && !this.isDryRun && canPause(backend)) await backend.pauseQueue(this.name);
-    this.mustPause = false;
   }
 
   /** Returns the copies that an earlier run may have stored. One that was cancelled or cleared since then starts afresh. */

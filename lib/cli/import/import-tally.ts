@@ -31,7 +31,7 @@ export class ImportTally {
   mayRunTwice = 0;
   /** `repeatable` counts those of the first two that came from the option `repeat`. */
   readonly schedulers = { imported: 0, alreadyThere: 0, left: 0, repeatable: 0 };
-  /** The import has paused the destination. */
+  /** The queue is paused on both sides. */
   paused = false;
   /** The names of the global limits that were imported. */
   limits: readonly string[] = [];

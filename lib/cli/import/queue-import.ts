@@ -16,7 +16,7 @@ import {
 } from './source.js';
 
 /**
- * Imports one queue, a page at a time: read, store, remove. It keeps no state outside the process, because the next run
+ * Imports one queue, a page at a time: read, store, remove. It stores no position, because the next run
  * reads the same page again and recognizes its copies.
  */
 export class QueueImport {
@@ -50,8 +50,7 @@ export class QueueImport {
           'the database number. Queues of the older Bull cannot be imported.',
       );
     }
-    this.#to.mustPause = meta['paused'] !== undefined;
-    if (this.#to.mustPause && !canPause(backend)) {
+    if (meta['paused'] !== undefined && !canPause(backend)) {
       throw new CommandRefusedException(
         `The BullMQ queue "${name}" is paused, but the ${backend.driver} backend cannot pause a queue. Resume it in BullMQ first.`,
       );
@@ -66,15 +65,15 @@ export class QueueImport {
   async run(): Promise<void> {
     const { tally } = this;
     const before = await this.#source.counts();
-    const wasPaused = this.#to.mustPause;
+    const meta = await this.#source.meta();
     const progress = new Progress(this.#context.terminal, tally.queue, waitingIn(before));
     try {
-      tally.limits = await this.#to.storeLimits(await this.#source.meta());
+      tally.limits = await this.#to.storeLimits(meta);
+      tally.paused = meta['paused'] !== undefined && (await this.#to.pauseOnce());
       await this.#importSchedulers(before.repeat, progress);
       for (const state of WAITING_STATES) await this.#importJobs(state, before[state], progress);
     } finally {
       progress.end();
-      tally.paused = wasPaused && !this.#to.mustPause;
       const after = this.#to.isDryRun ? null : await this.#source.counts().catch(() => null);
       this.#countRest(before, after);
     }

@@ -36,7 +36,8 @@ describe.runIf(isTested('redis')).each([5, 6] as const)('from BullMQ %i', (versi
     expect(await run()).toMatchObject({ code: 0, tally: { imported: 8, paused: true } });
     expect(await drain()).toEqual([]);
     await commandLine(['resume', `--queue=${queue}`], { env });
-    expect(await run()).toMatchObject({ code: 0, tally: { total: 0, paused: false } });
+    low.push(...(await add(1, { priority: 9 })));
+    expect(await run()).toMatchObject({ code: 0, tally: { total: 1, paused: false } });
     expect(await drain()).toEqual([...first, ...plain, changed.id, ...high, ...low]);
   });
 
