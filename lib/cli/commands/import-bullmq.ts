@@ -7,7 +7,6 @@ import { RedisConnection } from '../../backends/redis/connection.js';
 import { REDIS_URL } from '../../backends/redis/redis-url.js';
 import { type RedisSettings, redisSettings } from '../../backends/redis/redis.options.js';
 import { command, type CommandContext } from '../command.js';
-import type { ImportTally } from '../import/import-tally.js';
 import { QueueImport } from '../import/queue-import.js';
 import { Source } from '../import/source.js';
 import { CONNECTION, queuesOption, REQUIRED, required } from '../options.js';
@@ -44,22 +43,19 @@ export const importBullmqCommand = command({
     const imports = names.map(
       (name) => new QueueImport(new Source(redis, settings.isCluster, prefix, name), queue, dryRun, context),
     );
-    const tallies: ImportTally[] = [];
     try {
       for (const each of imports) await each.check();
       await queue.connection.backend.connect();
-      for (const each of imports) {
-        tallies.push(each.tally);
-        await each.run();
-      }
+      for (const each of imports) await each.run();
     } finally {
       await redis.close();
+      const tallies = imports.filter((each) => each.hasStarted).map((each) => each.tally);
       if (tallies.length > 0) terminal.printJson({ connection: queue.name, dryRun, queues: tallies });
       for (const tally of tallies) terminal.print(tally.toString());
     }
     if (dryRun) terminal.print('This was a dry run. Nothing was changed.');
     if (stop.aborted) terminal.note('Interrupted by a signal. Run the command again to continue.');
-    return tallies.every((tally) => tally.isComplete) ? 0 : 1;
+    return imports.every(({ tally }) => tally.isComplete) ? 0 : 1;
   },
 });
 

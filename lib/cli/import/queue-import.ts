@@ -21,6 +21,8 @@ import {
  */
 export class QueueImport {
   readonly tally: ImportTally;
+  /** Until the jobs have been counted, the tally would claim that there are none. */
+  hasStarted = false;
   readonly #source: Source;
   readonly #queue: Queue;
   readonly #to: Destination;
@@ -65,9 +67,10 @@ export class QueueImport {
   async run(): Promise<void> {
     const { tally } = this;
     const before = await this.#source.counts();
-    const meta = await this.#source.meta();
+    this.hasStarted = true;
     const progress = new Progress(this.#context.terminal, tally.queue, waitingIn(before));
     try {
+      const meta = await this.#source.meta();
       tally.limits = await this.#to.storeLimits(meta);
       tally.paused = meta['paused'] !== undefined && (await this.#to.pauseOnce());
       await this.#importSchedulers(before.repeat, progress);
