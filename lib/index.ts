@@ -280,3 +280,23 @@ export type {
   WaitOptions,
   WireValue,
 } from './contract/index.js';
+export {
+  InvalidStepException,
+  type SignalOptions,
+  type StepDescription,
+  StepFailedException,
+  StepsDeadlineException,
+  type StepSpan,
+  type StepStatus,
+  type StepTimeline,
+  type StepType,
+} from './contract/index.js';
+export { StepsAdmin, type WaitingJob, type WaitingJobsOptions } from './features/steps/index.js';
+export {
+  type ChildOptions,
+  JobSteps,
+  type ReceivedSignal,
+  type StepContext,
+  type StepOptions,
+  type WaitForOptions,
+} from './jobs/index.js';

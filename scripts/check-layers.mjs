@@ -30,6 +30,7 @@ const LAYERS = {
   'features/demand': [...FEATURE, 'features'],
   'features/keys': [...FEATURE, 'features/tracking'],
   'features/schedules': [...FEATURE, 'features/tracking', 'cron-parser'],
+  'features/steps': [...FEATURE, 'features/tracking', 'features/batches'],
   api: ['contract', 'jobs', 'state', 'queue', 'features'],
   'backends/memory': ['contract'],
   'backends/sync': ['contract'],

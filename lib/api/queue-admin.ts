@@ -29,6 +29,7 @@ import {
   type QueueMetrics,
   type WorkerInfo,
 } from '../features/monitoring/index.js';
+import { Steps, StepsAdmin } from '../features/steps/index.js';
 import {
   delayOf,
   jobEvents,
@@ -196,6 +197,12 @@ export class QueueAdmin {
    */
   demand(options: DemandOptions = {}): Promise<Demand> {
     return this.#connection.feature(DemandMeter).read(options);
+  }
+
+  /** The jobs that have durable steps. Throws `QueueConfigurationException` if the connection has no state store. */
+  get steps(): StepsAdmin {
+    this.#connection.state('steps');
+    return new StepsAdmin(this.#connection.feature(Steps));
   }
 
   /** Stops all workers from fetching jobs of the queue. Pushes still work, and running jobs finish. */

@@ -119,6 +119,8 @@ function decodeBody(body: Fields, version: number): JobBody {
     ...decodeDebounce(body),
     ...decodeBackoff(body, 'body'),
     ...decodeExpiry(body, 'body'),
+    ...decodeDurableSteps(body, 'body'),
+    ...decodeParent(body),
     ...(body['key'] !== undefined && { key: matching(body, 'key', SHA256, 'body') }),
     ...(body['dueAt'] !== undefined && { dueAt: integer(body, 'dueAt', 0, Number.MAX_SAFE_INTEGER, 'body') }),
   };
@@ -169,6 +171,26 @@ function decodeBackoff({ backoff }: Fields, at: string): Pick<JobBody, 'backoff'
 function decodeExpiry(fields: Fields, at: string): Pick<JobBody, 'expiresInSeconds'> | undefined {
   if (fields['expiresInSeconds'] === undefined) return undefined;
   return { expiresInSeconds: positive(fields, 'expiresInSeconds', at) };
+}
+
+function decodeDurableSteps({ steps, track }: Fields, owner: string): Pick<JobBody, 'steps'> | undefined {
+  if (steps === undefined || track === undefined) return undefined;
+  const at = `${owner}.steps`;
+  const fields = record(steps, at);
+  const wake = fields['wake'] === undefined ? undefined : nonEmpty(fields, 'wake', at);
+  return { steps: { deadlineSeconds: positive(fields, 'deadlineSeconds', at), wake } };
+}
+
+function decodeParent({ parent, track }: Fields): Pick<JobBody, 'parent'> | undefined {
+  if (parent === undefined || track === undefined) return undefined;
+  const at = 'body.parent';
+  const fields = record(parent, at);
+  return {
+    parent: {
+      id: matching(fields, 'id', ID_PATTERN, at),
+      deadlineAt: integer(fields, 'deadlineAt', 0, 8e15, at),
+    },
+  };
 }
 
 function decodeDebounce({ debounce }: Fields): Pick<JobBody, 'debounce'> | undefined {
@@ -232,6 +254,7 @@ function decodeStep(value: unknown, at: string, version: number): ChainStep {
     ...decodeMembership(features, at),
     ...decodeBackoff(features, at),
     ...decodeExpiry(features, at),
+    ...decodeDurableSteps(features, at),
   };
   return withFeatures(decoded, step, at);
 }

@@ -24,6 +24,8 @@ export const FEATURE_FIELDS = [
   'key',
   'backoff',
   'expiresInSeconds',
+  'steps',
+  'parent',
 ] as const satisfies readonly (keyof JobBody)[];
 
 /** The `rank` of a deferred job. It is above every priority, and lasts until the next delivery. */
@@ -161,6 +163,8 @@ interface SharedFeatures {
   readonly backoff?: StoredBackoff | undefined;
   /** How long after its due time the job may start. It is absent unless the job expires. */
   readonly expiresInSeconds?: number | undefined;
+  /** It is absent unless the job has durable steps. `wake` identifies the message that continues the job after a wait. */
+  readonly steps?: { readonly deadlineSeconds: number; readonly wake?: string | undefined } | undefined;
 }
 
 /** A later job of a chain, which is stored when the job before it succeeds. */
@@ -196,6 +200,8 @@ export interface JobBody extends StoredArguments, SharedFeatures {
   readonly debounce?: { readonly key: string; readonly replaces: readonly string[] } | undefined;
   /** The hash of the unique key, if the state store holds it for a backend without keys. It is absent on other jobs. */
   readonly key?: string | undefined;
+  /** The job that waits for this one in `steps.job()`, and its deadline. It is absent on other jobs. */
+  readonly parent?: { readonly id: string; readonly deadlineAt: number } | undefined;
   /** The schedule that pushed the job, and the due time in milliseconds since 1970. It is absent on other jobs. */
   readonly schedule?: { readonly name: string; readonly at: number } | undefined;
   /** When the job becomes ready, in milliseconds since 1970 by the producer's clock. It is absent unless the job expires. */

@@ -19,6 +19,7 @@ export * from './queue-backend.js';
 export * from './queued-job.js';
 export * from './settlement.js';
 export * from './state-store.js';
+export * from './steps.js';
 export * from './store.js';
 export * from './telemetry.js';
 export * from './tracking-exceptions.js';

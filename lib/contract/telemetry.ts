@@ -3,6 +3,7 @@ import type { LimitStatus } from './limits.js';
 import type { FailureCause } from './settlement.js';
 import type { QueueCounts } from './queue-backend.js';
 import type { QueuedJob } from './queued-job.js';
+import type { StepType } from './steps.js';
 import type { StoreOutcome } from './store.js';
 
 /** Describes a pushed job. */
@@ -56,6 +57,23 @@ export interface JobSpan {
   end(error: unknown, outcome: DeliveryOutcome): void;
 }
 
+/** Describes an attempt of a durable step, or a wait that has ended. */
+export interface StepDescription {
+  readonly name: string;
+  readonly type: StepType;
+  readonly attempt: number;
+  /** How long ago a wait began, perhaps in another process. */
+  readonly waitedMs?: number;
+}
+
+/** The span of a step. */
+export interface StepSpan {
+  /** Runs the step's function in the span's context. */
+  run?<T>(work: () => T): T;
+  /** Called once, with the step's error or undefined. */
+  end(error: unknown): void;
+}
+
 /** A connection that telemetry can query. */
 export interface ObservedConnection {
   readonly name: string;
@@ -79,6 +97,8 @@ export interface QueueTelemetry {
   /** Starts one span for a bulk push. Without this hook, `startPush` is called for each job. */
   startPushMany?(pushes: readonly PushDescription[]): PushSpan;
   startJob?(job: QueuedJob, connection: string): JobSpan;
+  /** Called in the context of the job's span. A step that is replayed has no span. */
+  startStep?(job: QueuedJob, step: StepDescription): StepSpan;
   /** Called for an item that is not a valid job. It has no delivery, and therefore no span. */
   malformed?(error: MalformedJobSettledException, connection: string): void;
   /** Called for each connection. The returned function is called before the connection closes. */

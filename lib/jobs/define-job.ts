@@ -19,6 +19,7 @@ import {
   INJECT,
   type JobOptions,
   SHARED_JOB_OPTIONS,
+  STEPS,
   STORED_NAME,
 } from './job-options.js';
 import { ownMethodsOf } from './job.decorator.js';
@@ -66,6 +67,7 @@ const FIELDS = v.union([v.boolean(), v.array(v.string())]);
 const OPTIONS = decoratorOptions({
   ...SHARED_JOB_OPTIONS,
   inject: INJECT,
+  steps: STEPS,
   schema: v.optional(
     must('a Standard Schema, such as one of Zod or Valibot', v.custom<StandardSchema>(isSchema)),
   ),

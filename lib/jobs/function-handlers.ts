@@ -9,7 +9,7 @@ import {
   type ChunkOptions,
 } from './chunk-handler.js';
 import type { ChunkHandler, DeliveryScope, DeliveryScopes } from './delivery-scope.js';
-import type { JobClass, JobDefinition, PushableJob } from './job-definition.js';
+import { assertChunkable, type JobClass, type JobDefinition, type PushableJob } from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
 import type { JobHandlerFunction } from './job-handler.decorator.js';
 import { JobRegistry } from './job-registry.js';
@@ -57,6 +57,7 @@ export class FunctionHandlers implements DeliveryScopes {
         `${subject} needs the option onFailed, because only a Nest application calls the job's @OnJobFailed() method.`,
       );
     }
+    if (chunk !== undefined) assertChunkable(subject, definition);
     this.registry.add(definition);
     this.#functions.set(definition, { handle, onFailed });
     if (chunk !== undefined) this.chunkHandlers.set(definition, chunkHandler(subject, chunk, handle));

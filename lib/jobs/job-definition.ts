@@ -69,6 +69,8 @@ export interface JobDefinition {
   readonly expiresInSeconds?: number | undefined;
   /** It is undefined if the connection decides. */
   readonly track?: TrackOption | undefined;
+  /** It is undefined unless the job has durable steps. */
+  readonly steps?: { readonly deadlineSeconds: number } | undefined;
   /** Its result has not been validated. */
   readonly group?: ((job: PushableJob) => unknown) | undefined;
   readonly args: readonly ArgumentPlan[];
@@ -83,7 +85,7 @@ const DEFINITION = 'kinetis-queue:job';
 const SUBCLASSES = 'kinetis-queue:job-subclasses';
 
 export function storeDefinition(
-  settings: SharedJobSettings,
+  settings: SharedJobSettings & Pick<JobDefinition, 'steps'>,
   fields: Omit<JobDefinition, keyof SharedJobSettings>,
 ): JobDefinition {
   const definition: JobDefinition = Object.freeze({
@@ -97,7 +99,8 @@ export function storeDefinition(
     leaseSeconds: settings.leaseSeconds ?? null,
     timeoutSeconds: settings.timeoutSeconds ?? null,
     expiresInSeconds: settings.expiresInSeconds,
-    track: settings.track,
+    track: settings.steps === undefined ? settings.track : settings.track || true,
+    steps: settings.steps,
     group: settings.group,
   });
   Reflect.defineMetadata(DEFINITION, definition, fields.target);
@@ -174,4 +177,12 @@ export function uniqueKeyOf(job: PushableJob): string | null {
 export function groupOf({ name, group }: JobDefinition, job: PushableJob): string | null {
   if (group === undefined) return null;
   return parseArgument(`The result of the group function of ${name}`, GROUP, group(job) ?? null);
+}
+
+/** A chunk shares one call of its handler, which cannot be suspended for one job. `subject` begins the error. */
+export function assertChunkable(subject: string, { name, steps }: JobDefinition): void {
+  if (steps === undefined) return;
+  throw new JobDeclarationException(
+    `${subject} handles chunks, but ${name} has steps. Remove the option chunk, or move the shared work to a child job.`,
+  );
 }

@@ -1,5 +1,6 @@
-import { InvalidQueueArgumentException, type QueuedJob } from '../contract/index.js';
+import { InvalidQueueArgumentException, InvalidStepException, type QueuedJob } from '../contract/index.js';
 import { mayBeIgnored } from '../internal/observed-promise.js';
+import type { JobSteps } from './job-steps.js';
 
 /**
  * Options of `JobDelivery.complete()`.
@@ -23,6 +24,7 @@ export interface JobDeliveryFields {
   /** The first that is set on the push, the job or the worker. */
   readonly maxAttempts: number;
   readonly signal: AbortSignal;
+  readonly steps?: JobSteps | undefined;
   extend(seconds: number): Promise<void>;
   /** Without it, `complete()` does nothing. */
   complete?(options: CompleteOptions): Promise<void>;
@@ -115,6 +117,18 @@ export class JobDelivery {
   get signal(): AbortSignal {
     // The worker creates a signal only when a handler reads it.
     return this.#fields.signal;
+  }
+
+  /**
+   * The job's durable steps.
+   *
+   * @throws InvalidStepException unless the job has `steps: true`
+   */
+  get steps(): JobSteps {
+    if (this.#fields.steps !== undefined) return this.#fields.steps;
+    throw new InvalidStepException(
+      `Job ${this.name} has no steps here. Add \`steps: true\` to its options, and use them only in its handler.`,
+    );
   }
 
   /** True if the job will not be retried when this attempt fails. */

@@ -11,7 +11,7 @@ import {
   type TrackOption,
 } from '../contract/index.js';
 import { didYouMean } from '../internal/near-miss.js';
-import { type EntriesOf, finite, must } from '../internal/options.js';
+import { type EntriesOf, finite, must, positive } from '../internal/options.js';
 
 export type { ExponentialBackoff };
 
@@ -76,6 +76,11 @@ export interface JobOptions {
    */
   // oxlint-disable-next-line typescript/no-explicit-any -- the job's class is known only where the decorator is applied
   readonly group?: (job: any) => GroupName | undefined;
+  /**
+   * Gives the handler durable steps, and tracks the job. It fails if it has not finished `deadlineSeconds` after its start.
+   * That defaults to 30 days, and is at most a year.
+   */
+  readonly steps?: boolean | { readonly deadlineSeconds?: number };
   /** The properties that hold the constructor's arguments, in order. By default they are read from its source. */
   readonly args?: readonly string[];
   /** The injection tokens for the parameters of `handle()`, in order. Defaults to the parameters' emitted types. */
@@ -83,7 +88,7 @@ export interface JobOptions {
 }
 
 /** The options that queued listeners have too. */
-export type SharedJobOptions = Omit<JobOptions, 'name' | 'args' | 'inject'>;
+export type SharedJobOptions = Omit<JobOptions, 'name' | 'args' | 'inject' | 'steps'>;
 
 export const STORED_NAME = must(
   'a non-empty string of well-formed Unicode',
@@ -155,9 +160,24 @@ export type SharedJobSettings = v.InferOutput<v.ObjectSchema<typeof SHARED_JOB_O
 
 export const INJECT = v.optional(must('an array of injection tokens', v.array(v.unknown())));
 
+const STEPS_SETTINGS = decoratorOptions({
+  deadlineSeconds: v.optional(positive('seconds', 366 * 86_400), 30 * 86_400),
+});
+
+export const STEPS = v.optional(
+  v.pipe(
+    v.unknown(),
+    v.transform(
+      (input) => (typeof input === 'boolean' ? (input ? {} : undefined) : input) as object | undefined,
+    ),
+    v.optional(STEPS_SETTINGS),
+  ),
+);
+
 export const JOB_OPTIONS = decoratorOptions({
   name: v.optional(STORED_NAME),
   ...SHARED_JOB_OPTIONS,
   args: v.optional(must('an array of property names', v.array(STORED_NAME))),
   inject: INJECT,
+  steps: STEPS,
 } satisfies EntriesOf<JobOptions>);

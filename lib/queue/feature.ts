@@ -6,7 +6,7 @@ import type {
   QueuedJob,
   StoreOutcome,
 } from '../contract/index.js';
-import type { DeliveryScope, JobDefinition } from '../jobs/index.js';
+import type { DeliveryScope, JobDefinition, JobSteps } from '../jobs/index.js';
 import type { Awaitable, StateView } from '../state/index.js';
 import type { CheckedPush } from './prepare-push.js';
 
@@ -129,6 +129,9 @@ export interface HeldDelivery {
   readonly isCompleted: boolean;
   /** What the features keep between their hooks. Use it through a `DeliveryData`. */
   data: unknown[] | undefined;
+  /** A `beforeRun` hook may set these two. What `aroundHandler` returns counts as the call of `handle()`. */
+  steps: JobSteps | undefined;
+  aroundHandler: ((handler: () => Promise<unknown>) => Promise<unknown>) | undefined;
   /** Null on a backend without leases. `endsAt` is a `performance.now()` time. */
   readonly lease: { readonly endsAt: number } | null;
   /** The time since the worker received the job. */
@@ -168,6 +171,8 @@ export type Verdict =
   | ({ readonly action: 'postpone'; readonly graceRounds: number } & Redelivery)
   /** As if the job had never been delivered. */
   | ({ readonly action: 'requeue' } & Redelivery)
+  /** The job waits in the state store, which pushes it again. It is acked, but has not ended. */
+  | ({ readonly action: 'park' } & Redelivery)
   /** The job is cancelled. It is acked, and its chain ends. */
   | { readonly action: 'discard'; readonly error: unknown }
   /** With `isRepeated`, an earlier delivery has recorded this failure but did not settle it. */

@@ -13,6 +13,7 @@ import {
   nowOn,
   type PushSpan,
   type QueueBackend,
+  QueueConfigurationException,
   readyAfter,
   type Tracking,
   UnserializableJobException,
@@ -160,6 +161,7 @@ export function checkPush(
     group: (options.group === undefined ? groupOf(definition, job) : options.group)?.toString(),
   };
   assertSupported(push, backend);
+  if (definition.steps !== undefined) assertStepsWork(push, backend);
   return push;
 }
 
@@ -170,7 +172,7 @@ export function keepsKeysInStateStore({ capabilities, featureOptions }: QueueBac
 
 /** A backend that runs the job inside the push has no status to keep. */
 function trackingOf(options: PushOptions, job: JobDefinition, backend: QueueBackend): Tracking | undefined {
-  const track = options.track ?? job.track ?? backend.featureOptions?.track ?? false;
+  const track = (options.track ?? job.track ?? backend.featureOptions?.track) || job.steps !== undefined;
   if (track === false || !backend.capabilities.delivers) return undefined;
   return { ...(typeof job.track === 'object' ? job.track : {}), ...(track === true ? {} : track) };
 }
@@ -214,6 +216,20 @@ function assertSupported(push: CheckedPush, backend: QueueBackend): void {
     throw unsupported('group', 'The SQL, Redis and memory backends have groups.');
 }
 
+function assertStepsWork({ call, definition, queue, group }: CheckedPush, backend: QueueBackend): void {
+  const subject = `${call}: job ${definition.name} has steps`;
+  if (!backend.capabilities.delivers) {
+    throw new QueueConfigurationException(
+      `${subject}, which cannot wait inside a push. Use memory({ stateStore: true }) with a worker instead.`,
+    );
+  }
+  if (group !== undefined && backend.featureOptions?.limits?.[queue]?.perGroup?.ordered) {
+    throw new InvalidQueueArgumentException(
+      `${subject}, so later jobs of its ordered group would overtake it while it waits. Use a chain, or another queue.`,
+    );
+  }
+}
+
 /** Serializes a push, with the later steps of its chain. Throws `UnserializableJobException`. */
 export function encodePush(
   push: CheckedPush,
@@ -238,7 +254,9 @@ export function encodePush(
       track: push.track,
       batch,
       group: push.group,
-      key: push.isKeyInStateStore ? (push.uniqueKey ?? undefined) : undefined,
+      steps: definition.steps,
+      key:
+        push.isKeyInStateStore || definition.steps !== undefined ? (push.uniqueKey ?? undefined) : undefined,
       backoff: push.options.backoff,
       expiresInSeconds: push.expiresInSeconds,
       dueAt: push.dueAt,
@@ -252,6 +270,8 @@ export function encodePush(
     (body.length > MAX_BODY_BYTES || Buffer.byteLength(body) > MAX_BODY_BYTES)
   )
     throw jobTooLarge(definition);
+  if (definition.steps !== undefined || chain.some(hasSteps))
+    assertFitsRecord(push, { body }, 'for a job or a chain with steps');
   return { id: push.id, queue: push.queue, delaySeconds: push.delaySeconds, header, body, group: push.group };
 }
 
@@ -269,12 +289,20 @@ export function templateOf(
 }
 
 /** `where` completes "the limit". A character has at most three bytes. */
-export function assertFitsRecord({ call, definition }: CheckedPush, { body }: NewJob, where: string): void {
+export function assertFitsRecord(
+  { call, definition }: CheckedPush,
+  { body }: Pick<NewJob, 'body'>,
+  where: string,
+): void {
   if (body.length * 3 <= MAX_TEMPLATE_BYTES || Buffer.byteLength(body) <= MAX_TEMPLATE_BYTES) return;
   throw new UnserializableJobException(
     `${call}: job ${definition.name} has ${Buffer.byteLength(body)} bytes, but the limit ${where} is ` +
       `${MAX_TEMPLATE_BYTES}. Store large data elsewhere and pass a reference.`,
   );
+}
+
+function hasSteps({ steps }: ChainStep): boolean {
+  return steps !== undefined;
 }
 
 function encodeSteps(
@@ -311,6 +339,7 @@ function encodeSteps(
       group: push.group,
       batch,
       backoff: options.backoff,
+      steps: definition.steps,
       expiresInSeconds: push.expiresInSeconds,
     };
   });

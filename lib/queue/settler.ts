@@ -51,6 +51,7 @@ export class Settler {
     switch (verdict.action) {
       case 'succeed':
         return { operation: 'ack', receipt, followUps: verdict.followUps?.jobs ?? [] };
+      case 'park':
       case 'discard':
         return { operation: 'ack', receipt, followUps: [] };
       case 'retry':

@@ -6,6 +6,8 @@ import type {
   PushSpan,
   QueuedJob,
   QueueTelemetry,
+  StepDescription,
+  StepSpan,
   StopObserving,
   StoreOutcome,
 } from '../contract/index.js';
@@ -78,6 +80,14 @@ export class TelemetryGuard {
 
   endJob(span: JobSpan, job: QueuedJob, error: unknown, outcome: DeliveryOutcome): void {
     this.#guard('telemetry span.end', () => span.end(error, outcome), job);
+  }
+
+  startStep(job: QueuedJob, step: StepDescription): StepSpan | null {
+    return this.#guard('telemetry.startStep', () => this.#hooks.startStep?.(job, step), job);
+  }
+
+  endStep(span: StepSpan | null, job: QueuedJob, error: unknown): void {
+    this.#guard('telemetry span.end', () => span?.end(error), job);
   }
 
   /** Calls `work` exactly once, in the span's context if possible, whatever the span does. */

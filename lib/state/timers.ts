@@ -66,6 +66,8 @@ export class Timers {
    * and with `isCertain` false at the first poll.
    */
   readonly onClockBack: ((isCertain: boolean) => Promise<void>)[] = [];
+  /** The workers of this process listen here for `expect()`. */
+  readonly onExpected = new Set<(inMs: number) => void>();
   readonly #client: () => StateClient;
   readonly #handlers = new Map<string, TimerHandler>();
   readonly #runningWatched = new Set<string>();
@@ -81,6 +83,11 @@ export class Timers {
   /** `prefix` is from `timerPrefix()`, or empty for the names without one. */
   on(prefix: string, handler: TimerHandler): void {
     this.#handlers.set(prefix, handler);
+  }
+
+  /** Announces a timer that may be due before the next poll. */
+  expect(inMs: number): void {
+    for (const listener of this.onExpected) listener(inMs);
   }
 
   /** Starts the timers that are due, unless the signal has aborted. It throws if the store cannot be polled. */

@@ -15,6 +15,8 @@ import {
   type PushDescription,
   type PushSpan,
   type QueuedJob,
+  type StepDescription,
+  type StepSpan,
   type StoreOutcome,
   UnserializableJobException,
 } from '../contract/index.js';
@@ -153,6 +155,26 @@ export function startJobSpan(
       instruments.processDuration.record((performance.now() - startedAt) / 1_000, attributes);
       if (outcome.settlement === 'stale') instruments.lostSettlements.add(1, common);
       else if (outcome.settlement !== 'applied') instruments.unknownSettlements.add(1, common);
+    },
+  };
+}
+
+/** The name of a step may hold an id, so it is an attribute and not a part of the span's name. */
+export function startStepSpan(tracer: Tracer, job: QueuedJob, step: StepDescription): StepSpan {
+  const span = tracer.startSpan(`step ${step.type}`, {
+    ...(step.waitedMs !== undefined && { startTime: new Date(Date.now() - step.waitedMs) }),
+    attributes: {
+      [JOB_NAME]: job.class,
+      [MESSAGE_ID]: job.id,
+      'kinetis_queue.step.name': step.name,
+      'kinetis_queue.step.attempt': step.attempt,
+    },
+  });
+  return {
+    run: (work) => context.with(trace.setSpan(context.active(), span), work),
+    end: (error) => {
+      if (error !== undefined) failSpan(span, error);
+      span.end();
     },
   };
 }

@@ -50,6 +50,8 @@ export interface WorkerContext {
   readonly stopping: AbortSignal;
   /** Aborts when the worker has stopped. */
   readonly stopped: AbortSignal;
+  /** Whether the running jobs have only the shutdown timeout left. */
+  isShuttingDown(): boolean;
   /** The deliveries that have a slot. */
   running(): readonly HeldDelivery[];
 }

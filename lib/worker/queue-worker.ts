@@ -114,6 +114,7 @@ export class QueueWorker {
       log,
       stopping: this.#stopping.signal,
       stopped: this.#stopped.signal,
+      isShuttingDown: () => this.#shutdownTimer !== undefined,
       running: () => this.#slots.all(),
     };
     const features: readonly Feature[] = [

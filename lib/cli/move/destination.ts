@@ -37,7 +37,8 @@ export class Destination {
     const decoded = decodeItem({ queue, header, body, receipt: null, leaseSeconds: null });
     if (decoded.kind !== 'job') return decoded.kind === 'newer' ? 'newer' : 'undecodable';
     if (delaySeconds > maxPushDelaySeconds) return 'delay';
-    const { group, chain } = decoded.job.body;
+    const { group, chain, steps, parent } = decoded.job.body;
+    if (steps ?? parent) return 'steps';
     if (!hasGroups(this.#backend) && [{ group }, ...chain].some((step) => step.group !== undefined))
       return 'group';
     return {

@@ -8,6 +8,7 @@ const SKIP_REASONS = {
   'unique-key': 'whose unique key is in use at the destination',
   group:
     'in a group, which the destination does not support. Move them to SQL or Redis, or let workers finish them.',
+  steps: 'with steps or a waiting parent, which belong to their connection. Let its workers finish them.',
   refused: 'that the destination rejected, for example as too large',
 };
 

@@ -108,6 +108,8 @@ export function isReplaced(
 
 /** The records of one connection's batches: their names, their content and how long each is kept. A batch is a timer. */
 export class BatchRecords extends Records<BatchRecord> {
+  /** Called when this process has cancelled a batch. It must not reject. */
+  onCancel: ((id: string) => Promise<void>) | undefined;
   readonly #retentionMs: number;
   /** By flow. The one that was used last comes last. */
   readonly #graphs = new Map<string, Promise<readonly Dependent[]>>();
@@ -136,6 +138,7 @@ export class BatchRecords extends Records<BatchRecord> {
   /** Changes a batch unless it is unknown, and stores the state that follows. `due` has the callbacks that this made due. */
   async change(id: string, change: (batch: BatchRecord, now: number) => BatchRecord, known?: StateView) {
     let due: Callback[] = [];
+    let isCancelled = false;
     const view = await this.update(
       id,
       (stored, current) => {
@@ -144,11 +147,13 @@ export class BatchRecords extends Records<BatchRecord> {
         if (before === null || stored === null) return undefined;
         const batch = concluded(change(before, current.now), current.now);
         if (JSON.stringify(batch) === current.record?.value) return undefined;
+        isCancelled = batch.state === 'cancelled' && stored.state !== 'cancelled';
         due = dueCallbacks(batch).filter((name) => stored.callbacks[name] !== 'due');
         return batch;
       },
       known ?? (await this.find(id)),
     );
+    if (isCancelled && view.value?.state === 'cancelled') await this.onCancel?.(id);
     return { view, due };
   }
 

@@ -16,6 +16,7 @@ import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   cancelled,
   failAgain,
+  isFinished,
   LONG_RETRY_MS,
   Outages,
   repeatedFailure,
@@ -69,6 +70,7 @@ class Admission implements Feature {
       if (state === MEMBER.succeeded) return { action: 'succeed' };
       // The effect of a completed job has been committed.
       if (job.body.completed !== undefined) return undefined;
+      if (seen.isCancelled && state !== MEMBER.failed && job.body.steps) return this.#cancelSteps(job);
       if (seen.isCancelled && state !== MEMBER.failed)
         return { action: 'discard', error: cancellationOf(job) };
       return seen.isRetried || state === MEMBER.failed
@@ -174,11 +176,14 @@ class Admission implements Feature {
       isCancelled: false,
       isRetried: false,
       running: [],
-      onView({ value: batch }) {
+      onView: ({ value: batch }) => {
         seen.isRetried ||= batch?.isRetried === true;
         if (seen.isCancelled || batch?.state !== 'cancelled') return;
         seen.isCancelled = true;
-        for (const delivery of seen.running) delivery.abort(cancellationOf(delivery.job));
+        for (const delivery of seen.running) {
+          if (delivery.job.body.steps) void this.#cancelSteps(delivery.job);
+          else delivery.abort(cancellationOf(delivery.job));
+        }
       },
     };
     this.#seen.set(id, seen);
@@ -201,6 +206,19 @@ class Admission implements Feature {
     return reading;
   }
 
+  /** A member with steps is cancelled through its status, so that it still runs its undos. */
+  async #cancelSteps({ id, body, queue }: QueuedJob): Promise<Verdict | undefined> {
+    try {
+      await this.#connection.feature(Tracker).records.update(id, (stored, view) => {
+        const record = stored ?? waitingRecord(body, queue);
+        return isFinished(record.state) ? undefined : cancelled(record, view);
+      });
+      return undefined;
+    } catch (error) {
+      return this.#outages.requeue(error);
+    }
+  }
+
   async #discard(delivery: HeldDelivery): Promise<Verdict> {
     const { job } = delivery;
     const records = this.#connection.feature(Tracker).records;
@@ -211,7 +229,7 @@ class Admission implements Feature {
         await records.update(job.id, (stored, view) => {
           const record = stored ?? waitingRecord(job.body, job.queue);
           const isOver = record.state === 'succeeded' || record.state === 'cancelled';
-          return isOver ? undefined : { ...cancelled(record, view), isQueued: undefined };
+          return isOver ? undefined : { ...cancelled(record, view), isQueued: job.body.steps && true };
         });
       });
       return { action: 'discard', error: cancellationOf(job) };

@@ -362,8 +362,9 @@ function quietMs({ value, record, now }: KeyView): number {
   return needsWorker && isBusy ? QUIET.lengthMs - (now % QUIET.periodMs) : 0;
 }
 
-function assertDebounceable({ call, options, uniqueKey }: CheckedPush): void {
+function assertDebounceable({ call, options, uniqueKey, definition }: CheckedPush): void {
   const conflicts = [
+    [definition.steps !== undefined, 'steps', "Use a uniqueKey with onDuplicate: 'replace' and a delay."],
     [options.transaction !== undefined, 'a transaction', 'Push the job after the commit.'],
     [uniqueKey !== null, 'a uniqueKey', 'Remove the unique key, which would drop the pushes during a run.'],
     [

@@ -1,5 +1,11 @@
 import { type ClearScope, isInGroup } from '../../queue/index.js';
-import { cancelUnlessRunning, claimLeftMs, type StatusView, type Tracker } from '../tracking/index.js';
+import {
+  cancelUnlessRunning,
+  claimLeftMs,
+  hasBegunSteps,
+  type StatusView,
+  type Tracker,
+} from '../tracking/index.js';
 import { redeliveryTime } from './holders.js';
 import { groupOf, type KeyView, withEnd } from './key-record.js';
 import type { KeyParts } from './keyed-pushes.js';
@@ -64,6 +70,8 @@ async function cancelIf(
   dueAt: number,
   { state, pushedBefore }: ClearScope,
 ): Promise<boolean> {
+  // Such a job must undo its steps, and frees its key then.
+  if (hasBegunSteps(value)) return false;
   if (state !== undefined && (state === 'delayed') !== dueAt > now) return false;
   if (pushedBefore !== undefined && (value?.pushedAt ?? Infinity) >= pushedBefore.getTime()) return false;
   const after = await cancelUnlessRunning(tracker, id, null);

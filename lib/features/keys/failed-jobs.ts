@@ -47,17 +47,26 @@ export function retriesWithKeys(
         : 'duplicate';
     },
     async retryAllFailed(queue) {
-      const { jobs } = await backend.listFailed({
-        limit: MAX_FAILED_SCAN,
-        ...(queue !== undefined && { queue }),
-      });
+      const query = { limit: MAX_FAILED_SCAN, ...(queue !== undefined && { queue }) };
       const taken = new Set<string>();
-      const areFree = await Promise.all(jobs.map((job) => takeKey(parts, job, taken)));
-      const free = jobs.filter((_, index) => areFree[index]);
-      if (free.length === jobs.length) return changes.retryAllFailed(queue);
-      let retried = 0;
-      for (const job of free) if ((await changes.retryFailed(job.id, job.queue)) === 'retried') retried += 1;
-      return { retried, duplicates: jobs.length - free.length };
+      const free: (readonly [id: string, queue: string])[] = [];
+      const counts = { retried: 0, duplicates: 0 };
+      for (let cursor: string | null | undefined; cursor !== null;) {
+        const page = await backend.listFailed(cursor === undefined ? query : { ...query, cursor });
+        const areFree = await Promise.all(page.jobs.map((job) => takeKey(parts, job, taken)));
+        for (const [index, job] of page.jobs.entries()) {
+          if (areFree[index]) free.push([job.id, job.queue]);
+          else counts.duplicates += 1;
+        }
+        cursor = page.cursor;
+      }
+      if (counts.duplicates === 0) return changes.retryAllFailed(queue);
+      for (const job of free) {
+        const outcome = await changes.retryFailed(...job);
+        if (outcome === 'retried') counts.retried += 1;
+        if (outcome === 'duplicate') counts.duplicates += 1;
+      }
+      return counts;
     },
   };
 }

@@ -1,4 +1,4 @@
-import { UnknownJobException } from '../../contract/index.js';
+import { type SignalOptions, type StepTimeline, UnknownJobException } from '../../contract/index.js';
 import { jobIn } from '../../queue/index.js';
 import type { ResultOptions, WatchOptions } from '../../state/index.js';
 import {
@@ -66,6 +66,16 @@ export class FoundJob<Result = unknown> {
   async cancel(): Promise<boolean> {
     if (this.#tracked === null) return this.#parts.holders.remove(this);
     return (this.isTracked || (await this.status())?.state === 'waiting') && this.#tracked.cancel();
+  }
+
+  /** See `TrackedJob.steps()`. */
+  async steps(): Promise<StepTimeline | null> {
+    return this.#tracked?.steps() ?? null;
+  }
+
+  /** See `TrackedJob.signal()`. */
+  async signal(name: string, data?: unknown, options?: SignalOptions): Promise<boolean> {
+    return this.#trackedFor('signal()').signal(name, data, options);
   }
 
   /** See `TrackedJob.reschedule()`. */

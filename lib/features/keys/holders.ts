@@ -12,8 +12,10 @@ import { jobIn, keepsKeysInStateStore, type QueueConnection } from '../../queue/
 import {
   cancelUnlessRunning,
   claimLeftMs,
+  hasBegunSteps,
   isActive,
   isFinished,
+  isUndoing,
   type JobRecord,
   stateIn,
   type StatusView,
@@ -67,7 +69,8 @@ export function redeliveryTime({ value, record }: StatusView): number {
 
 /**
  * Finds and removes the jobs that hold the keys of one connection. If the backend has no unique keys, a job holds its key
- * while the key's record lists it and its status is active. So whatever ends the job also frees the key.
+ * while the key's record lists it and its status is active. So whatever ends the job also frees the key. A job with
+ * steps holds its key like that on every backend, from its first delivery on.
  */
 export class Holders {
   readonly areInStateStore: boolean;
@@ -156,6 +159,7 @@ export class Holders {
       await this.#tracker.records.update(id, markReplaced, view);
       return false;
     }
+    if (isUndoing(view?.value) && isUndoing((await this.readStatus(id)).value)) return false;
     if (stored === undefined) return true;
     // The next delivery of a job that has an outcome must still settle it.
     return (view?.value?.state ?? 'cancelled') === 'cancelled' && this.remove(stored);
@@ -192,13 +196,14 @@ export class Holders {
     const readyAt = Math.max(dueAt, redeliveryTime(status));
     // A job whose worker has crashed was last seen at the last write of its status.
     const seenAt = status.value?.state === 'running' ? (status.record?.updatedAt ?? 0) : readyAt;
-    const expiresAt = seenAt + this.#connection.settings.uniqueKeyExpirySeconds * 1_000;
+    const stepsSeconds = hasBegunSteps(status.value) ? (status.value?.stepsSeconds ?? 0) : 0;
+    const expiresAt = seenAt + (stepsSeconds + this.#connection.settings.uniqueKeyExpirySeconds) * 1_000;
     return {
       id,
       name: status.value?.name ?? null,
       isTracked: isWanted(status.value),
       status,
-      runAt: readyAt > status.now ? new Date(readyAt) : null,
+      runAt: readyAt > status.now && stepsSeconds === 0 ? new Date(readyAt) : null,
       hasExpired: claimLeftMs(status) === 0 && status.now >= expiresAt,
     };
   }

@@ -34,6 +34,8 @@ export interface SentJob {
   readonly dueAt: number;
   /** It was rescheduled after it was sent, so it must not start before `dueAt`. */
   readonly isPostponed?: true | undefined;
+  /** The deadline of a job with steps. The record must outlive that. */
+  readonly stepsSeconds?: number | undefined;
   /** Its message has an expiry, which cannot be moved. */
   readonly expires?: true | undefined;
 }
@@ -130,7 +132,11 @@ export function keyRecordType(kind: string, keyExpirySeconds: number): RecordTyp
     if (next !== null) return { due: { at: checkAt }, ...listed('waiting') };
     if (replaced.length > 0) return { due: { at: checkAt } };
     if (sent.length > 0) {
-      const delaySeconds = Math.max(0, ...sent.map(({ dueAt }) => dueAt - Date.now())) / 1_000;
+      const delaySeconds =
+        Math.max(
+          0,
+          ...sent.map(({ dueAt, stepsSeconds = 0 }) => Math.max(dueAt - Date.now(), stepsSeconds * 1_000)),
+        ) / 1_000;
       return { expires: keptFor(UNFINISHED_SECONDS + delaySeconds + keyExpirySeconds), ...listed('sent') };
     }
     if (last === undefined) return null;

@@ -2,7 +2,15 @@ import { JobCancelledException, type QueuedJob } from '../../contract/index.js';
 import { DeliveryData, type Feature, type HeldDelivery, type Verdict } from '../../queue/index.js';
 import type { StateView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
-import { claimLeftMs, FINISHED_STATES, Outages, SHORT_RETRY_MS } from '../tracking/index.js';
+import {
+  claimLeftMs,
+  claimOf,
+  FINISHED_STATES,
+  hasBegunSteps,
+  Outages,
+  SHORT_RETRY_MS,
+} from '../tracking/index.js';
+import { hasEnded } from './holders.js';
 import type { KeyParts } from './keyed-pushes.js';
 import {
   groupOf,
@@ -160,12 +168,23 @@ export class KeyRuns implements Feature {
     RECORD.set(delivery, latest);
     const { next, sent } = latest.value ?? UNUSED_KEY;
     if (delivery.isCompleted) return undefined;
+    if (claimOf(delivery)?.isForUndo) return undefined;
     const discard = await this.#ifReplaced(job, next);
     if (discard !== undefined) return discard;
     const place = sent.findIndex(({ id }) => id === job.id);
     const leftMs = sent[place]?.isPostponed ? sent[place].dueAt - latest.now : 0;
     if (leftMs > 0) return this.#outages.requeue(new Error('The job was rescheduled.'), leftMs / 1_000);
     const others = await holders.inRecord({ sent: sent.filter(({ id }) => id !== job.id) });
+    // A push in a transaction can miss a job that has taken the key and parked since that push looked.
+    const earlier =
+      job.body.steps && job.header.uniqueKey !== null ? sent.slice(place + 1).map(({ id }) => id) : [];
+    if (
+      others.some((each) => earlier.includes(each.id) && hasBegunSteps(each.status?.value) && !hasEnded(each))
+    )
+      return {
+        action: 'discard',
+        error: new JobCancelledException(`Job ${job.class} (${job.id}) is a duplicate.`),
+      };
     const running = others.map(({ status }) => status).find((status) => status && claimLeftMs(status) > 0);
     return running ? this.#outages.yieldTo(running, 'unique key', place) : undefined;
   }
@@ -179,7 +198,10 @@ function arrived(stored: KeyState | null, { id, body }: QueuedJob, now = 0): Key
   const before = stored ?? UNUSED_KEY;
   const state = idOf(before.next) === id ? { ...before, next: null } : before;
   if (body.key === undefined) return state.next === null ? withLast(state, body) : state;
+  const stepsSeconds = body.steps?.deadlineSeconds;
+  if (state.sent.some((each) => each.id === id && each.stepsSeconds !== stepsSeconds))
+    return { ...state, sent: state.sent.map((each) => (each.id === id ? { ...each, stepsSeconds } : each)) };
   if (state.sent.some((each) => each.id === id)) return state === before ? undefined : state;
-  const sent = [{ id, dueAt: now }, ...state.sent];
+  const sent = [{ id, dueAt: now, stepsSeconds }, ...state.sent];
   return { ...(state.next === null && state.sent.length === 0 ? withLast(state, body) : state), sent };
 }

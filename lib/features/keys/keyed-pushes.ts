@@ -75,7 +75,7 @@ export class KeyedPushes {
         onDuplicate === 'replace' ||
         (key !== null &&
           transaction === undefined &&
-          (this.#parts.holders.areInStateStore || inRecord.has(key)));
+          (this.#parts.holders.areInStateStore || inRecord.has(key) || hasSteps(entry)));
       if (isOffered) inRecord.add(key);
       (isOffered ? offered : direct).push(entry);
     }
@@ -104,6 +104,7 @@ export class KeyedPushes {
           'is not. Nothing was stored. Set `stateStore` to the SQL connection of that database, or push after the commit.',
       );
     }
+    if (entries.some(hasSteps)) holders.assertFindable('A uniqueKey on a job with steps');
     const waiting = entries.filter(
       (each) => each.onDuplicate === 'replace' || (each.key && holders.areInStateStore),
     );
@@ -124,6 +125,7 @@ export class KeyedPushes {
     // Between two holders the key is free in the backend, although a job waits for it.
     if (joining.length > 0 && connection.hasStateStore && transaction === undefined)
       await Promise.all(joining.map((entry) => joinNext(entry).catch(ignoreOutage)));
+    for (const entry of entries.filter(hasSteps)) entry.outcome = await this.#ifParked(entry, transaction);
     const sent = entries.filter(({ outcome }) => outcome === undefined);
     const outcomes = sent.length === 0 ? [] : await connection.send(sent.map(jobOf), options);
     if (outcomes.length < sent.length)
@@ -134,6 +136,17 @@ export class KeyedPushes {
     return first?.status === 'refused' && outcomes.every(({ status }) => status === 'refused')
       ? first.error
       : undefined;
+  }
+
+  /** A job that waits between its steps has its key, although the backend does not know that. */
+  async #ifParked({ key }: Entry, transaction: unknown): Promise<KeyOutcome | undefined> {
+    const { connection, tracker, holders, nextJobs } = this.#parts;
+    if (connection.staging !== null) return undefined;
+    const { value: state } = await readDuring(nextJobs.records, key as string, transaction);
+    const active =
+      state && (await holders.inRecord(state, (id) => readDuring(tracker.records, id, transaction)));
+    const holder = active?.findLast((each) => !hasEnded(each) && !each.hasExpired);
+    return holder && { status: 'duplicate', holder };
   }
 
   /** The statements of a transaction go one at a time. */
@@ -275,6 +288,11 @@ export class KeyedPushes {
 }
 
 const APPLIED: KeyOutcome = { status: 'applied' };
+
+/** The search saves other jobs the parsing. */
+function hasSteps({ job: { body }, key }: Entry): boolean {
+  return key !== null && body.includes('"steps":{') && (JSON.parse(body) as JobBody).steps !== undefined;
+}
 
 function jobOf({ job }: Entry): NewJob {
   return job;

@@ -114,7 +114,7 @@ export class Keys implements WorkerFeature, KeyStore {
   }
 
   withKeys(backend: FailedJobsBackend, changes: FailedJobChanges): FailedJobChanges {
-    return this.#parts.holders.areInStateStore ? retriesWithKeys(this.#parts, backend, changes) : changes;
+    return retriesWithKeys(this.#parts, backend, changes);
   }
 
   inWorker(worker: WorkerContext): Feature {

@@ -118,7 +118,8 @@ export class NextJobs {
     const holders = this.#holders;
     const waiting = await this.waitingIn(state);
     if (waiting !== null) return waiting;
-    if (!holders.areInStateStore) return holders.inBackend(key);
+    const queued = holders.areInStateStore ? null : await holders.inBackend(key);
+    if (queued !== null) return queued;
     return (await holders.inRecord(state ?? UNUSED_KEY)).findLast(({ hasExpired }) => !hasExpired) ?? null;
   }
 
@@ -252,7 +253,7 @@ export class NextJobs {
       holders.readStatus(body.id),
       holders.areInStateStore
         ? holders.inRecord(state)
-        : holders.inBackend(key).then((each) => (each ? [each] : [])),
+        : this.#holdersWithParked(key, state, body.steps !== undefined),
     ]);
     if (own === null)
       await this.#tracker.create([{ id: body.id, record: this.#tracker.recordOf(newJobOf(next.template)) }]);
@@ -276,6 +277,14 @@ export class NextJobs {
     const isFree = (await Promise.all(evictions)).every(Boolean);
     if (isCancelled) return 'cancelled';
     return isFree ? 'free' : 'blocked';
+  }
+
+  /** A job with steps joins the record before it leaves the backend, so a reader that must not miss it reads in that order. */
+  async #holdersWithParked(key: string, known: KeyState, mustReread: boolean): Promise<Holder[]> {
+    const queued = await this.#holders.inBackend(key);
+    const state = mustReread ? (await this.records.read(key)).value : known;
+    const parked = await this.#holders.inRecord(state ?? UNUSED_KEY);
+    return queued === null ? parked : [...parked.filter(({ id }) => id !== queued.id), queued];
   }
 
   /** Pushes the next job, unless another process does or it is not due on a backend that could not reschedule it. */

@@ -10,7 +10,7 @@ import {
   staysPending,
   type TimerReport,
 } from '../../state/index.js';
-import { cancelUnlessRunning, claimLeftMs, isActive, Tracker } from '../tracking/index.js';
+import { cancelUnlessRunning, claimLeftMs, hasBegunSteps, isActive, Tracker } from '../tracking/index.js';
 import type { Rules } from './schedule-options.js';
 import {
   type Firing,
@@ -113,6 +113,7 @@ async function unfinishedJob(connection: QueueConnection, state: ScheduleState):
   for (const id of state.jobIds.toReversed()) {
     const view = await tracker.records.read(id);
     if (view.value === null || !isActive(view)) continue;
+    if (hasBegunSteps(view.value)) return id;
     // If the search missed the job, the cancellation keeps it from overlapping the next one.
     // The queue that a schedule has left may have no worker any more.
     const hasMoved =

@@ -11,7 +11,14 @@ import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, type Redact, redactor, storedProgress } from '../../queue/index.js';
 import { NEW_VERSION, POLL_MS, type RecordChange, type RecordWatcher } from '../../state/index.js';
 import { failuresAfter, LogTail, STALLED, withoutSecrets } from './job-details.js';
-import { cancelled, claimLeftMs, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
+import {
+  cancelled,
+  claimLeftMs,
+  isUndoing,
+  type JobRecord,
+  type StatusView,
+  waitingRecord,
+} from './job-record.js';
 import type { JobRecords } from './job-records.js';
 import { repeatedFailure } from './recorded-failure.js';
 
@@ -23,6 +30,7 @@ export const SHORTEST_CLAIM_MS = 4 * POLL_MS;
 const RENEW_AFTER = 1 / 3;
 /** `progress()` waits for its write for this long at most, so that an outage does not hold up the job. */
 const PROGRESS_WAIT_MS = 1_000;
+const MAX_SHOWN_STEPS = 20;
 
 export interface ClaimOptions {
   readonly worker: string;
@@ -39,6 +47,11 @@ export class Claim implements RecordWatcher<StatusView> {
   /** The job as it was delivered, before the claim corrected its attempts. */
   readonly job: QueuedJob;
   readonly lengthMs: number;
+  /** The job was cancelled before this run, which only undoes its steps. */
+  isForUndo = false;
+  /** The steps that a success keeps in the record. */
+  timeline: JobRecord['timeline'];
+  #steps: Set<object> | undefined;
   readonly #run = randomText(9, 'base64url');
   readonly #records: JobRecords;
   readonly #delivery: HeldDelivery;
@@ -82,6 +95,8 @@ export class Claim implements RecordWatcher<StatusView> {
       const fresh = withoutSecrets(waitingRecord(job.body, job.queue), definition, () => job.args);
       const found = view.record?.version === NEW_VERSION ? fresh : stored;
       const { completed } = job.body;
+      if (found && isUndoing(found) && claimLeftMs(view) === 0)
+        return { ...found, run: this.#run, claimMs: this.lengthMs };
       const isCancelled = found?.state === 'cancelled' && completed === undefined;
       if (found?.state === 'succeeded' || isCancelled || this.owns(found)) return undefined;
       if (claimLeftMs(view) > 0) return undefined;
@@ -91,8 +106,11 @@ export class Claim implements RecordWatcher<StatusView> {
         return cancelled(found, view);
       // This delivery only records the end of an earlier attempt.
       if (completed !== undefined) this.#progress = found?.progress;
+      // A replay skips the steps that have reported the progress.
+      if (job.body.steps !== undefined) this.#progress = found?.progress;
       return {
         ...fresh,
+        progress: job.body.steps && this.#progress,
         state: 'running',
         attempts: completed?.attempts ?? this.#attemptAfter(found),
         startedAt: (completed && found?.startedAt) ?? Date.now(),
@@ -104,7 +122,8 @@ export class Claim implements RecordWatcher<StatusView> {
         log: found?.log,
       };
     });
-    if (!this.owns(record) || record?.state !== 'running') return record;
+    this.isForUndo = this.owns(record) && isUndoing(record);
+    if (!this.isForUndo && (!this.owns(record) || record?.state !== 'running')) return record;
     this.#taken = record;
     if (!this.#hasEnded) this.#records.poll.add(job.id, this);
     return record;
@@ -138,6 +157,13 @@ export class Claim implements RecordWatcher<StatusView> {
     this.#isProgressStored = false;
   }
 
+  /** Shows a running step from the next poll on, until the returned function is called. */
+  showStep(step: object): () => void {
+    (this.#steps ??= new Set()).add(step);
+    this.#isProgressStored = false;
+    return () => void this.#steps?.delete(step);
+  }
+
   #redactor(): Redact {
     return (this.#redact ??= redactor(secretsOf(this.#delivery.definition, this.job.args)));
   }
@@ -146,7 +172,7 @@ export class Claim implements RecordWatcher<StatusView> {
     const { value: record } = view;
     const { job, lease } = this.#delivery;
     const subject = `Job ${job.class} (${job.id})`;
-    if (record?.state === 'cancelled')
+    if (record?.state === 'cancelled' && !this.isForUndo)
       this.#delivery.abort(
         new JobCancelledException(`${subject} was cancelled, so the handler should stop.`),
       );
@@ -201,8 +227,10 @@ export class Claim implements RecordWatcher<StatusView> {
 
   /** Returns the record with the latest progress, if this run may write it. A record that the store lost is restored. */
   #held(stored: JobRecord | null): JobRecord | undefined {
-    const record = stored ?? this.#taken;
+    let record = stored ?? this.#taken;
     if (record === null || !this.owns(record)) return undefined;
+    if (this.#steps !== undefined)
+      record = { ...record, runningSteps: [...this.#steps].slice(0, MAX_SHOWN_STEPS) };
     const log = this.#log?.stored() ?? record.log;
     if (record.state === 'running') return { ...record, progress: this.#progress, log };
     return record.state === 'cancelled' ? { ...record, claimMs: this.lengthMs, log } : undefined;

@@ -3,6 +3,7 @@ import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import { SHORTEST_CLAIM_MS } from './claim.js';
 import { stateIn } from './job-record.js';
 import { Outages } from './outages.js';
+import { claimOf } from './tracked-runs.js';
 import type { Tracker } from './tracker.js';
 
 /**
@@ -23,7 +24,9 @@ export function confirmClaims(connection: QueueConnection, tracker: Tracker): Wo
     };
     return {
       beforeRun: (delivery) =>
-        delivery.job.body.track === undefined || delivery.durationMs < SHORTEST_CLAIM_MS
+        delivery.job.body.track === undefined ||
+        delivery.durationMs < SHORTEST_CLAIM_MS ||
+        claimOf(delivery)?.isForUndo
           ? undefined
           : confirm(delivery),
     };

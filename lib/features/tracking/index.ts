@@ -1,4 +1,5 @@
 export * from './blocked-slots.js';
+export type { Claim } from './claim.js';
 export * from './confirm-claims.js';
 export * from './job-details.js';
 export * from './job-events.js';
@@ -10,4 +11,5 @@ export * from './recorded-failure.js';
 export * from './reschedule.js';
 export * from './tracked-admin.js';
 export * from './tracked-job.js';
+export { claimOf } from './tracked-runs.js';
 export * from './tracker.js';

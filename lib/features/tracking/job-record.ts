@@ -82,6 +82,13 @@ export interface JobRecord
   readonly debounceKey?: string | undefined;
   /** The hash of the job's unique key, while the record of that key may know the job. */
   readonly uniqueKey?: string | undefined;
+  /** The deadline of a job with durable steps. The record must outlive that. */
+  readonly stepsSeconds?: number | undefined;
+  /** The steps of a job that has succeeded, or that was cancelled and has undone them. */
+  readonly timeline?: readonly object[] | undefined;
+  readonly runningSteps?: readonly object[] | undefined;
+  /** The id of the job that waits for this one in a step. */
+  readonly parent?: string | undefined;
   // The remaining fields are only for display. A worker of 0.2.0 erases them.
   /** The worker of the latest attempt, unless that attempt is in `failures`. */
   readonly worker?: string | undefined;
@@ -128,8 +135,19 @@ export function stateIn(view: StatusView): TrackedJobState | null {
   return isForgotten ? 'cancelled' : (value?.state ?? null);
 }
 
+/** Whether a job has durable steps and has started. It may then be outside its queue. */
+export function hasBegunSteps(record: JobRecord | null | undefined): boolean {
+  return record?.stepsSeconds !== undefined && record.startedAt !== undefined;
+}
+
+/** Whether a cancelled job may have steps to undo. Until then it keeps its message and its key. */
+export function isUndoing(record: JobRecord | null | undefined): boolean {
+  return record?.state === 'cancelled' && hasBegunSteps(record) && record.timeline === undefined;
+}
+
 /** Whether the job may still start, or its handler may still be running. */
 export function isActive(view: StatusView): boolean {
+  if (isUndoing(view.value)) return true;
   return !isFinished(stateIn(view) ?? 'failed') || claimLeftMs(view) > 0;
 }
 
@@ -145,7 +163,10 @@ export function cancelled(record: JobRecord, view: StatusView): JobRecord {
 
 /** It has every field, because a spread that adds a field is many times slower than one that replaces it. */
 export function waitingRecord(
-  job: Pick<JobBody, 'class' | 'pushedAt' | 'track' | 'debounce' | 'key' | 'group' | 'batch' | 'schedule'> &
+  job: Pick<
+    JobBody,
+    'class' | 'pushedAt' | 'track' | 'debounce' | 'key' | 'group' | 'batch' | 'schedule' | 'steps' | 'parent'
+  > &
     Pick<JobRecord, 'metadata'>,
   queue: string,
   delaySeconds = 0,
@@ -170,6 +191,8 @@ export function waitingRecord(
     debounceKey: job.debounce?.key,
     uniqueKey: job.key,
     isTemporary: job.track?.isTemporary,
+    stepsSeconds: job.steps?.deadlineSeconds,
+    parent: job.parent?.id,
     group: job.group,
     batch: job.batch,
     schedule: job.schedule,
@@ -190,7 +213,7 @@ function keptMetadata(metadata: JobBody['metadata']): JobRecord['metadata'] {
 /** Returns the tracked ones of jobs that run one after another. Each waits for the delays of those before it too. */
 export function recordsOfSteps(
   steps: readonly (Pick<ChainStep, 'id' | 'class' | 'queue' | 'delaySeconds' | 'track'> &
-    Pick<JobBody, 'key' | 'group'> &
+    Pick<JobBody, 'key' | 'group' | 'steps'> &
     Pick<JobRecord, 'metadata'>)[],
   pushedAt: string,
 ): NewRecord[] {
@@ -198,7 +221,9 @@ export function recordsOfSteps(
   return steps.flatMap((step) => {
     delaySeconds += step.delaySeconds;
     if (step.track === undefined) return [];
-    return { id: step.id, record: waitingRecord({ ...step, pushedAt }, step.queue, delaySeconds) };
+    const record = waitingRecord({ ...step, pushedAt }, step.queue, delaySeconds);
+    delaySeconds += step.steps?.deadlineSeconds ?? 0;
+    return { id: step.id, record };
   });
 }
 

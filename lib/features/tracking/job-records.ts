@@ -6,6 +6,7 @@ import { keptArgs } from './job-details.js';
 import {
   finished,
   isFinished,
+  isUndoing,
   type JobRecord,
   recordsOfSteps,
   stateIn,
@@ -48,7 +49,7 @@ export class JobRecords extends Records<JobRecord> {
   /** Call when a cancelled job has left its queue. Its retention starts now. */
   async dequeued(id: string, body?: JobBody): Promise<void> {
     await this.update(id, (record, view) =>
-      record?.isQueued
+      record?.isQueued && !isUndoing(record)
         ? { ...withClaimLeft(record, view), isQueued: undefined, args: body && keptArgs(body) }
         : undefined,
     );
@@ -103,12 +104,13 @@ export class JobRecords extends Records<JobRecord> {
     pushedAt,
     finishedAt = 0,
     delaySeconds = 0,
+    stepsSeconds = 0,
     retentionSeconds,
     isQueued,
     isTemporary,
   }: JobRecord): Storage {
     if (!isFinished(state) || isQueued) {
-      const expires = keptFor(UNFINISHED_SECONDS + delaySeconds);
+      const expires = keptFor(UNFINISHED_SECONDS + delaySeconds + stepsSeconds);
       if (isQueued || !this.#listsUnfinished) return { expires };
       return { expires, listed: { group: this.groupOf(queue, state), position: pushedAt || 0 } };
     }

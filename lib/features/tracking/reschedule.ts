@@ -13,7 +13,7 @@ import {
   secondsUntil,
   withDueTime,
 } from '../../queue/index.js';
-import { stateIn } from './job-record.js';
+import { hasBegunSteps, stateIn } from './job-record.js';
 import type { Tracker } from './tracker.js';
 
 /** The new due time of a job: either a time by the caller's clock, or seconds from now. A past time and 0 mean now. */
@@ -47,6 +47,12 @@ export async function rescheduleTracked(
     const view = await records.find(id);
     const { value: record } = view;
     if (record === null || stateIn(view) !== 'waiting') return false;
+    if (hasBegunSteps(record)) {
+      throw new QueueNotAdministrableException(
+        'reschedule(): the job has begun its steps, which decide when it continues. For a sleep that can end early, use ' +
+          'steps.waitFor() with timeoutSeconds, and send a signal.',
+      );
+    }
     const inRecord = (await tracker.onReschedule?.(id, record, delaySeconds)) ?? null;
     if (inRecord !== null) return inRecord;
     const keep = () => records.keepThrough(id, delaySeconds);

@@ -15,6 +15,7 @@ import {
   cancelled,
   claimLeftMs,
   isFinished,
+  isUndoing,
   type JobRecord,
   type StatusView,
   waitingRecord,
@@ -42,13 +43,16 @@ export async function cancelUnlessRunning(
       ? undefined
       : cancelled(record, found),
   );
-  if (search && view.value?.isQueued && claimLeftMs(view) === 0)
+  if (isUndoing(view.value)) await tracker.steps.afterCancel(id);
+  else if (search && view.value?.isQueued && claimLeftMs(view) === 0)
     await removeCancelled(tracker, id, view.value, search);
   return view;
 }
 
 /** Takes a cancelled job out of its queue, which frees its unique key. If that fails, a worker drops the job. */
-export async function removeCancelled(tracker: Tracker, id: string, { queue }: JobRecord, search: JobSearch) {
+export async function removeCancelled(tracker: Tracker, id: string, record: JobRecord, search: JobSearch) {
+  if (isUndoing(record)) return tracker.steps.afterCancel(id);
+  const { queue } = record;
   const remove = async (place: WaitingJobs): Promise<void> => {
     const job = trackedJobOf(await place.findJob(queue, id, search));
     // The worker that gets a completed job corrects its status and continues its chain.
@@ -72,7 +76,7 @@ export function trackingRemovals(backend: BrowsingBackend, tracker: Tracker): Re
       });
       if (value?.state !== 'cancelled') return value?.state === 'succeeded' && backend.removeJob(queue, id);
       // If a worker has reserved the job in the meantime, that worker drops it.
-      await removeWithChain(tracker, backend, job);
+      await (isUndoing(value) ? tracker.steps.afterCancel(id) : removeWithChain(tracker, backend, job));
       await Promise.all(tracker.onCancel.map((listener) => listener(id, value)));
       return true;
     },
@@ -106,7 +110,10 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
   const forget = (job: QueuedJob) => forgetWithChain(backend, tracker, job);
   const forgetChains = async (queue: string | undefined, before?: Date): Promise<number> => {
     const chains = await mapFailed(backend, queue, async (job, failedAt) =>
-      (before === undefined || failedAt < before) && job.body.chain.some(({ track }) => track) ? job : [],
+      (before === undefined || failedAt < before) &&
+      (job.body.steps || job.body.chain.some(({ track }) => track))
+        ? job
+        : [],
     );
     return (await Promise.all(chains.flat().map(forget))).filter(Boolean).length;
   };
@@ -168,6 +175,7 @@ async function forgetWithChain(
   await mark(true);
   const isDeleted = await backend.forgetFailed(id, queue);
   await tracker.finish(() => (isDeleted ? records.cancelLaterSteps(body) : mark(undefined)));
+  if (isDeleted && body.steps) await tracker.finish(() => tracker.steps.forget(id));
   return isDeleted;
 }
 

@@ -2,6 +2,8 @@ import {
   JobCancelledException,
   JobFailedException,
   preventCompletion,
+  type SignalOptions,
+  type StepTimeline,
   UnknownJobException,
   UnserializableResultException,
 } from '../../contract/index.js';
@@ -11,6 +13,7 @@ import { detailsOf, type JobDetails } from './job-details.js';
 import {
   cancelled,
   claimLeftMs,
+  hasBegunSteps,
   isFinished,
   type JobRecord,
   type JobStatus,
@@ -88,6 +91,21 @@ export class TrackedJob<Result = unknown> {
     }
   }
 
+  /** Returns the durable steps of the job and what it waits for, or null if the job is unknown or has no steps. */
+  steps(): Promise<StepTimeline | null> {
+    return this.#tracker.steps.timeline(this.id);
+  }
+
+  /**
+   * Sends a signal with up to 4 KiB of data to a job with steps. It is kept until a `steps.waitFor()` takes it. Returns false
+   * if the job has finished.
+   *
+   * @throws UnknownJobException, or InvalidQueueArgumentException if the job has no steps or has 100 unread signals
+   */
+  signal(name: string, data?: unknown, options: SignalOptions = {}): Promise<boolean> {
+    return this.#tracker.steps.signal(this.id, name, data, options);
+  }
+
   /**
    * Cancels the job, and the rest of its chain. A waiting job never runs. The signal of a running job aborts, its outcome
    * is ignored, and it is not retried. Returns false if the job is unknown, had already finished, or has committed
@@ -99,6 +117,7 @@ export class TrackedJob<Result = unknown> {
     if (seen === null || isFinished(seen.state)) return false;
     if (seen.startedAt !== undefined && !(await preventCompletion(this.#tracker.connection.backend, this.id)))
       return false;
+    if (hasBegunSteps(seen)) await this.#tracker.steps.beforeCancel(this.id);
     let record = undefined as JobRecord | undefined;
     // A run that has started meanwhile could still commit `complete()`.
     const change = (stored: JobRecord | null, found: StatusView) =>

@@ -35,6 +35,11 @@ interface Run {
 
 const RUN = new DeliveryData<Run>();
 
+/** Returns the claim that a delivery has asked for, until tracking has seen its verdict. */
+export function claimOf(delivery: HeldDelivery): Claim | undefined {
+  return RUN.get(delivery)?.claim;
+}
+
 /**
  * Tracking in a worker. A delivery claims its job before it runs, and records the outcome before it is settled. Until the
  * ack, a redelivery repairs whatever a crash or an outage of the state store interrupted.
@@ -144,6 +149,7 @@ export class TrackedRuns implements Feature {
   async #claim(delivery: HeldDelivery, claim: Claim): Promise<Verdict | undefined> {
     try {
       const record = await this.#outages.retry(delivery, SHORT_RETRY_MS, () => claim.take());
+      if (claim.isForUndo) return undefined;
       if (record?.state !== 'running' || !claim.owns(record)) {
         // The job was cancelled in the very write that claimed it.
         if (claim.owns(record)) await claim.end((held) => held);
@@ -161,7 +167,9 @@ export class TrackedRuns implements Feature {
     claim.stop();
     if ((await skipping) !== undefined) return undefined;
     const isFinal = verdict.action === 'succeed' || verdict.action === 'fail';
-    const outcome = await this.#outcomeOf(delivery, claim, verdict);
+    const plain = await this.#outcomeOf(delivery, claim, verdict);
+    const timeline = verdict.action === 'succeed' ? claim.timeline : undefined;
+    const outcome = timeline ? (running: JobRecord) => ({ ...plain(running), timeline }) : plain;
     try {
       const retryMs = isFinal ? claim.lengthMs : SHORT_RETRY_MS;
       const record = await this.#outages.retry(delivery, retryMs, () => claim.end(outcome));
@@ -234,7 +242,7 @@ export class TrackedRuns implements Feature {
             worker: undefined,
             failures:
               action === 'retry' ? failuresAfter(running, errorOf(error), Date.now()) : running.failures,
-            attempts: running.attempts - (isSpent ? 0 : 1),
+            attempts: action === 'park' ? 0 : running.attempts - (isSpent ? 0 : 1),
             error: action === 'retry' || action === 'postpone' ? errorOf(error) : running.error,
           };
   }
@@ -253,8 +261,9 @@ export class TrackedRuns implements Feature {
     const { job } = delivery;
     // The earlier delivery may have ended before it stored the next job of the chain.
     if (record?.state === 'succeeded') return { action: 'succeed' };
-    // The ack of this delivery would free the job's key while the handler of an earlier one is still running.
-    const isKeyInUse = (job.header.uniqueKey ?? job.body.key) !== undefined && claimLeftMs(claim.view) > 0;
+    // The ack of this delivery would free the job's key, or skip its undos, while the handler of an earlier one is still running.
+    const isKeyInUse =
+      (job.header.uniqueKey ?? job.body.key ?? job.body.steps) !== undefined && claimLeftMs(claim.view) > 0;
     if (record?.state === 'cancelled' && !isKeyInUse) {
       const records = this.#records;
       await this.#outages.retry(delivery, SHORT_RETRY_MS, () => records.cancelLaterSteps(job.body));

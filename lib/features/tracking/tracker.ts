@@ -1,4 +1,12 @@
-import type { JobBody, NewJob, QueuedJob, StateOutcome, StoreOutcome } from '../../contract/index.js';
+import type {
+  JobBody,
+  NewJob,
+  QueuedJob,
+  SignalOptions,
+  StateOutcome,
+  StepTimeline,
+  StoreOutcome,
+} from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
   type CheckedPush,
@@ -26,6 +34,18 @@ import { JobRecords } from './job-records.js';
 import { LONG_RETRY_MS, retrying } from './outages.js';
 import { TrackedRuns } from './tracked-runs.js';
 
+/** What tracking asks of durable steps. */
+export interface StepHooks {
+  signal(id: string, name: string, data: unknown, options: SignalOptions): Promise<boolean>;
+  timeline(id: string): Promise<StepTimeline | null>;
+  /** Makes a worker notice the cancellation, even if the caller crashes right after it. */
+  beforeCancel(id: string): Promise<void>;
+  /** Starts the undos of a cancelled job that is not running. It never rejects. */
+  afterCancel(id: string): Promise<void>;
+  /** Deletes the steps of a failed job, and returns whether it had any. */
+  forget(id: string): Promise<boolean>;
+}
+
 /**
  * The tracking of one connection. It creates the record of each tracked push.
  *
@@ -40,6 +60,8 @@ export class Tracker implements WorkerFeature, PushTarget {
   /** Reschedules a job that waits outside its queue, and returns null for any other. */
   onReschedule:
     ((id: string, record: JobRecord, delaySeconds: number) => Promise<boolean | null>) | undefined;
+  /** Set while the features are created. */
+  steps!: StepHooks;
 
   constructor(connection: QueueConnection) {
     this.connection = connection;
@@ -209,6 +231,7 @@ function recordsOfPushes(pushes: readonly CheckedPush[], jobs: readonly NewJob[]
           group,
           metadata,
           key: uniqueKey ?? undefined,
+          steps: definition.steps,
         };
       }),
       chain[0]?.pushedAt ?? '',

@@ -3,6 +3,7 @@ import { type ModulesContainer, REQUEST } from '@nestjs/core';
 import { JobDeclarationException, UnresolvableJobParameterException } from '../../contract/index.js';
 import type { JobDefinition } from '../job-definition.js';
 import { JobDelivery } from '../job-delivery.js';
+import { JobSteps } from '../job-steps.js';
 import { durabilityWarnings } from './durability-warnings.js';
 import { type HandlerParameter, type MethodName, readHandlerParameters } from './handler-parameters.js';
 import { MethodPlan, onlyScopedSource } from './method-plan.js';
@@ -38,7 +39,7 @@ export function listJob(definition: JobDefinition, method: MethodName = 'handle'
   const listing: Listing = { definition, method, ...readHandlerParameters(definition, method) };
   // The delivery keeps its position, so that an index in Nest's error message is the index of the parameter.
   const inject = listing.parameters.map(({ token, optional }) =>
-    isDelivery(token) ? REQUEST : optional ? { token, optional } : token,
+    isDelivery(token) || token === JobSteps ? REQUEST : optional ? { token, optional } : token,
   );
   return {
     provide: Symbol(`${definition.target.name}.${method}()`),
@@ -163,6 +164,14 @@ function planUnlistedFailed(
 
 function planListing({ definition, method, parameters, wrapper, host }: ModuleListing): MethodPlan {
   const providers = wrapper.getCtorMetadata() ?? [];
-  const sources = parameters.map(({ token }, index) => (isDelivery(token) ? 'delivery' : providers[index]));
+  const sources = parameters.map(({ token }, index) =>
+    isDelivery(token) ? 'delivery' : token === JobSteps ? 'steps' : providers[index],
+  );
+  if (sources.includes('steps') && (definition.steps === undefined || method !== 'handle')) {
+    throw new UnresolvableJobParameterException(
+      `${definition.target.name}.${method}() cannot get JobSteps. Add \`steps: true\` to the job's options, and inject ` +
+        'JobSteps only into handle().',
+    );
+  }
   return new MethodPlan(definition, method, sources, onlyScopedSource(sources) ?? wrapper, host);
 }

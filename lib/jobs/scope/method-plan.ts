@@ -4,8 +4,8 @@ import type { JobDelivery } from '../job-delivery.js';
 import type { MethodName } from './handler-parameters.js';
 import { isStatic, type NestModule, prototypeOf, type ProviderWrapper } from './nest-container.js';
 
-/** What a parameter gets: a provider, the delivery, or undefined for an optional provider that is missing. */
-type Source = ProviderWrapper | 'delivery' | undefined;
+/** What a parameter gets: a provider, the delivery, its steps, or undefined for an optional provider that is missing. */
+type Source = ProviderWrapper | 'delivery' | 'steps' | undefined;
 
 /** The method that a plan calls. It belongs to the job, or to a provider among the arguments. */
 export interface Callee {
@@ -64,7 +64,9 @@ export class MethodPlan {
   }
 
   #withDelivery(values: readonly unknown[], delivery: JobDelivery): unknown[] {
-    return this.#sources.map((source, index) => (source === 'delivery' ? delivery : values[index]));
+    return this.#sources.map((source, index) =>
+      source === 'delivery' ? delivery : source === 'steps' ? delivery.steps : values[index],
+    );
   }
 }
 

@@ -1,6 +1,7 @@
 import type { ModulesContainer } from '@nestjs/core';
 import { JobDeclarationException } from '../../contract/index.js';
 import { callAlone, chunkHandler } from '../chunk-handler.js';
+import { assertChunkable } from '../job-definition.js';
 import type { JobDelivery } from '../job-delivery.js';
 import { type ProviderMark, providerMarks, titleOf } from '../provider-marks.js';
 import { type Callee, MethodPlan } from './method-plan.js';
@@ -65,11 +66,12 @@ function assertOnlyOne({ definition, role }: ProviderMethod, methods: readonly P
 }
 
 /** The method is looked up at each call, so that a test can spy on it. */
-function calleeOf({ key, role, chunk: options, title, wrapper }: ProviderMethod): Callee {
+function calleeOf({ key, role, chunk: options, title, wrapper, definition }: ProviderMethod): Callee {
   const call = (provider: unknown, ...args: unknown[]): unknown =>
     Reflect.apply((provider as Record<typeof key, unknown>)[key] as Function, provider, args);
   if (role === 'failed') return { call: (job, args, error) => call(args[0], job, error, args[1]) };
   if (options === undefined) return { call: (job, args) => call(args[0], job, args[1]) };
+  assertChunkable(title, definition);
   if (!isStatic(wrapper)) {
     throw new JobDeclarationException(
       `${title} handles chunks, so its provider must be a singleton. It is transient, request-scoped or durable, or ` +

@@ -25,6 +25,7 @@ import {
   ConnectionDirectory,
   DEFAULT_CONNECTION,
   type Feature,
+  jobIn,
   type PushRequest,
   QueueConnection,
   type QueueConnectionOptions,
@@ -157,6 +158,8 @@ function recording(
   const settling = store.settle.bind(store);
   record.keep(store);
   const add = (job: NewJob): void => {
+    // A job that continues after a wait was not pushed again by the application.
+    if (jobIn(job)?.body.steps?.wake !== undefined) return;
     const { job: name } = record.add(connection, job, false);
     // Schedules and batches push jobs that are already serialized, so `beforePush` does not see their classes.
     const definition = record.definitionOf(name) ?? application.jobs.registry.find(name);

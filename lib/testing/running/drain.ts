@@ -19,7 +19,7 @@ import {
   type JobOutcome,
   ObservedWorker,
 } from './observed-worker.js';
-import { fireFollowUpTimers, nextDebounced } from './timers.js';
+import { fireFollowUpTimers, nextDebounced, nextStepTime } from './timers.js';
 
 /**
  * Options of `drain()`.
@@ -31,7 +31,7 @@ export interface DrainOptions {
   readonly connection?: string;
   /**
    * Also runs delayed jobs, including retries, deferrals and debounced jobs, in order of due time and without waiting. On recorded queues
-   * it also skips the wait for a rate limit or a timed pause. Defaults to false.
+   * it also skips the wait for a rate limit, a timed pause, or the sleep or backoff of a step. Defaults to false.
    */
   readonly delayed?: boolean;
   /** More deliveries than this count as an endless loop. Defaults to 1,000. */
@@ -197,6 +197,14 @@ async function advanceToNext(connections: readonly QueueConnection[], delayed: b
     const { backend } = connection;
     const debounced = await nextDebounced(connection);
     if (debounced !== null && (delayed || debounced.isDue)) upcoming.push({ connection, ...debounced });
+    if (delayed && connection instanceof RecordedConnection) {
+      const dueAt = await nextStepTime(
+        connection,
+        new Set(connection.record.pushes.map(({ queue }) => queue)),
+      );
+      if (dueAt < Infinity)
+        upcoming.push({ connection, dueAt, promote: () => fireFollowUpTimers(connection) });
+    }
     for (const job of delayed ? await delayedJobs(connection) : []) {
       // The clock of a recorded queue makes the job ready.
       const promote = () =>

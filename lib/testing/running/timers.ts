@@ -2,6 +2,7 @@
 import { BATCH_PREFIX } from '../../features/batches/index.js';
 import { DEBOUNCE, Debouncer } from '../../features/debounce/index.js';
 import { KEY_PREFIXES } from '../../features/keys/index.js';
+import { runGroupOf, Steps, STEPS_PREFIX } from '../../features/steps/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import type { Report, TimerReport } from '../../state/index.js';
 
@@ -31,7 +32,7 @@ export function throwFailure(reports: readonly TimerReport[]): void {
   if (failure !== undefined) throw failure.error;
 }
 
-/** Fires the due timers of batches and keys, and returns whether they pushed a job. Without a lease, the other timers stay due. */
+/** Fires the due timers of batches, steps and keys, and returns whether they pushed a job. Without a lease, the other timers stay due. */
 export async function fireFollowUpTimers(connection: QueueConnection): Promise<boolean> {
   const { hasStateStore, timers } = connection;
   if (!hasStateStore) return false;
@@ -40,7 +41,7 @@ export async function fireFollowUpTimers(connection: QueueConnection): Promise<b
     .store.claimDue(timers.kind, { limit: 1_000, leaseMs: 0 });
   const reports: TimerReport[] = [];
   const due = records.filter(({ name }) =>
-    [BATCH_PREFIX, ...KEY_PREFIXES].some((prefix) => name.startsWith(prefix)),
+    [BATCH_PREFIX, STEPS_PREFIX, ...KEY_PREFIXES].some((prefix) => name.startsWith(prefix)),
   );
   await Promise.all(
     due.map((record) => timers.fire(record.name, { now, record }, (each) => reports.push(each))),
@@ -61,4 +62,18 @@ export async function nextDebounced(connection: QueueConnection) {
     return (await debouncer.records.read(view.id)).record?.version !== view.record?.version;
   };
   return { dueAt, isDue: dueAt <= view.now, promote };
+}
+
+/** Returns when a sleep or a backoff of a parked job ends next. The timeout of a signal is left to the test. */
+export async function nextStepTime(connection: QueueConnection, queues: Iterable<string>): Promise<number> {
+  let time = Infinity;
+  for (const queue of queues) {
+    await connection.feature(Steps).parking.records.forEach(runGroupOf(queue, 'parked'), (_, { value }) => {
+      time = Math.min(
+        time,
+        value?.waits?.steps.find(({ type }) => type !== 'signal' && type !== 'job')?.until ?? Infinity,
+      );
+    });
+  }
+  return time;
 }

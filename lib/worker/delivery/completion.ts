@@ -6,6 +6,7 @@ import {
   encodeEnvelope,
   JobNotCompletedException,
   type JoiningStateStore,
+  InvalidStepException,
   LeaseLostException,
   MAX_STORED_BODY_LENGTH,
   parseArgument,
@@ -74,6 +75,12 @@ export class Completion {
   async complete(options: CompleteOptions): Promise<void> {
     const { job, definition, lease, signal, state } = this.#delivery;
     parseArgument('complete(): options', OPTIONS, options);
+    if (job.body.steps !== undefined) {
+      throw new InvalidStepException(
+        "complete() cannot end a job that has steps. Store the step's idempotencyKey in the transaction, or call " +
+          'complete() in a child job.',
+      );
+    }
     const backend = this.#backend();
     signal.throwIfAborted();
     if (state !== 'running') throw new StaleJobHandleException('ack', job.queue, job.id);

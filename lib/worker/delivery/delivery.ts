@@ -88,6 +88,8 @@ export class Delivery implements HeldDelivery {
   isCompleted: boolean;
   isSkipped = false;
   data: unknown[] | undefined;
+  steps: HeldDelivery['steps'];
+  aroundHandler: HeldDelivery['aroundHandler'];
   /** Releases the permits with which the job was fetched. `Slots` calls it once. */
   onFree: (() => void) | undefined;
   /** The place of the delivery in `Slots`, or -1 while it has none. */
@@ -211,6 +213,9 @@ export class Delivery implements HeldDelivery {
     const instance = rebuild(this.definition, this.job);
     this.instance = instance;
     if (this.chunk !== null) return (this.handling = this.chunk.join(this, instance, view));
+    const around = this.aroundHandler;
+    if (around !== undefined)
+      return this.withinSpan(() => (this.handling = around(() => scope.handle(instance))));
     return this.withinSpan(() => (this.handling = scope.handle(instance)));
   }
 

@@ -41,6 +41,12 @@ async function pollUntilAborted(timers: Timers, started: InFlight, log: WorkerLo
   const wakeup = new Wakeup();
   signal.addEventListener('abort', wakeup.wake);
   let pollAt = 0;
+  const expect = (inMs: number): void => {
+    if (performance.now() + inMs >= pollAt) return;
+    pollAt = performance.now() + inMs;
+    wakeup.wake();
+  };
+  timers.onExpected.add(expect);
   for (let failures = 0; !signal.aborted;) {
     const polledAt = performance.now();
     pollAt = polledAt + POLL_MS;
@@ -63,4 +69,5 @@ async function pollUntilAborted(timers: Timers, started: InFlight, log: WorkerLo
     do await wakeup.wait(signal.aborted ? 0 : Math.max(Math.ceil(pollAt - performance.now()), 0));
     while (!signal.aborted && performance.now() < pollAt);
   }
+  timers.onExpected.delete(expect);
 }

@@ -34,6 +34,7 @@ const PUBLIC_NAMES = {
   defer: { operation: 'defer', became: 'deferred', jobFailed: false },
   postpone: { operation: 'release', became: 'deferred', jobFailed: true },
   requeue: { operation: 'release', became: 'given-back', jobFailed: false },
+  park: { operation: 'ack', became: 'deferred', jobFailed: false },
   discard: { operation: 'ack', became: 'failed', jobFailed: false },
   fail: { operation: 'fail', became: 'failed', jobFailed: true },
 } as const satisfies Record<Verdict['action'], { operation: string } & Partial<DeliveryOutcome>>;
@@ -76,7 +77,7 @@ export class Reporter {
     if ('warning' in verdict && verdict.warning != null) {
       this.#log.job('warn', 'job.backoff-refused', job, null, { warning: verdict.warning });
     }
-    if (verdict.action === 'defer' || verdict.action === 'requeue') return;
+    if (verdict.action === 'defer' || verdict.action === 'requeue' || verdict.action === 'park') return;
     const { error, stack } = errorFields(verdict.error, secretsOf(definition, job.args));
     if (verdict.action === 'fail' && verdict.isRepeated) {
       this.#log.job('warn', 'job.already-failed', job, null, { cause: verdict.cause, error });
@@ -152,6 +153,11 @@ export class Reporter {
           durationMs,
           new EventData(delivery),
         );
+      case 'park': {
+        const { error: reason } = errorFields(verdict.error, secretsOf(definition, job.args));
+        this.#log.job('log', 'job.parked', job, durationMs, { reason });
+        return new JobDeferred(fields, verdict.error, verdict.delaySeconds);
+      }
       case 'defer':
       case 'postpone':
       case 'requeue': {

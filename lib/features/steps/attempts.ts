@@ -1,0 +1,181 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import {
+  DeferJobException,
+  FailJobException,
+  InvalidStepException,
+  type StoredBackoff,
+  UnserializableResultException,
+} from '../../contract/index.js';
+import type { StepContext } from '../../jobs/index.js';
+import { storedResult } from '../../queue/index.js';
+import { checkedDelay, delayAfter, readable } from '../../worker/delivery/verdict.js';
+import type { Runner } from './runner.js';
+import { Interruption, type Session } from './session.js';
+import { failed, smallValue, type StoredStep, succeeded, valueOf } from './stored-step.js';
+import { shownOf } from './timeline.js';
+
+const MAX_CURSOR_BYTES = 1_024;
+const MAX_ENTRIES = 10_000;
+/** No deadline bounds an undo, and it must end before the journal expires. */
+const LONGEST_BACKOFF_SECONDS = { run: 366 * 86_400, undo: 86_400 };
+
+/** The code of a `run` or an `undo`. */
+export interface Work {
+  readonly name: string;
+  readonly type: 'run' | 'undo';
+  readonly maxAttempts?: number | undefined;
+  readonly backoff?: StoredBackoff | undefined;
+  readonly hasUndo?: true | undefined;
+  call(step: StepContext): unknown;
+}
+
+/** It is disabled while no step runs, because it slows down every promise of the process. */
+const inStep = new AsyncLocalStorage<Session>();
+let running = 0;
+
+export function isInStep(session: Session): boolean {
+  return inStep.getStore() === session;
+}
+
+/** Makes the remaining attempts of a step, and stores the outcome of each. */
+export async function makeAttempts(
+  session: Session,
+  runner: Runner,
+  work: Work,
+  stored?: StoredStep,
+): Promise<StoredStep> {
+  let step: StoredStep = stored ?? {
+    name: work.name,
+    type: work.type,
+    state: 'waiting',
+    startedAt: session.now,
+  };
+  while (step.state === 'waiting') {
+    const { until } = step;
+    if (until !== undefined)
+      await runner.wait(step, () => (until <= session.view.now ? { finishedAt: until } : undefined));
+    await session.assertClaim();
+    assertMayWork(session, runner);
+    if (work.type === 'run' && session.journal.length >= MAX_ENTRIES) {
+      throw new InvalidStepException(
+        `The steps of a job can make ${MAX_ENTRIES} attempts and waits in total. Lower maxAttempts, or defer less often.`,
+      );
+    }
+    step = await session.store(await attempt(session, runner, work, { ...step, until: undefined }));
+  }
+  return step;
+}
+
+function assertMayWork(session: Session, runner: Runner): void {
+  const missed = session.missedDeadline();
+  if (missed !== null) throw missed;
+  if (!runner.isOpen || session.parts.worker.isShuttingDown())
+    throw new Interruption('The job stops between its steps.');
+}
+
+async function attempt(session: Session, runner: Runner, work: Work, step: StoredStep): Promise<StoredStep> {
+  const { delivery, claim, secrets } = session;
+  const { job } = delivery;
+  const { telemetry } = session.parts.steps.tracker.connection;
+  const attempts = (step.attempts ?? 0) + 1;
+  const span = telemetry.startStep(job, { name: work.name, type: work.type, attempt: attempts });
+  const hide = claim.showStep({ ...shownOf(step), state: 'running' });
+  let stop: unknown;
+  const context = contextOf(session, runner, work, attempts, (error) => (stop = error));
+  running += 1;
+  try {
+    const value = await inStep.run(session, () =>
+      telemetry.within(span, job, async () => work.call(context)),
+    );
+    if (stop !== undefined) throw stop;
+    const outcome = succeeded(storedResult(`${job.class} (step "${work.name}")`, value, secrets));
+    telemetry.endStep(span, job, undefined);
+    return { ...step, ...outcome, attempts, finishedAt: session.now, hasUndo: work.hasUndo };
+  } catch (thrown) {
+    const error = readable(thrown);
+    telemetry.endStep(
+      span,
+      job,
+      stop !== undefined || error instanceof DeferJobException ? undefined : error,
+    );
+    if (stop !== undefined || error instanceof InvalidStepException) throw stop ?? error;
+    // The worker asked the step to end, so the error says nothing about the step.
+    if (delivery.signal.aborted) throw new Interruption('The job was asked to stop.');
+    return await afterError(session, work, step, error);
+  } finally {
+    hide();
+    if ((running -= 1) === 0) inStep.disable();
+  }
+}
+
+function contextOf(
+  session: Session,
+  runner: Runner,
+  work: Work,
+  number: number,
+  onStop: (error: unknown) => void,
+): StepContext {
+  const { job, signal } = session.delivery;
+  const idempotencyKey = session.idempotencyKeyOf(work);
+  const store = async (value: unknown): Promise<void> => {
+    const cursor = smallValue(value, MAX_CURSOR_BYTES);
+    if (cursor === null) {
+      throw new InvalidStepException(
+        `checkpoint(): the cursor of the step "${work.name}" must be serializable and have at most ${MAX_CURSOR_BYTES} ` +
+          'bytes. Pass an id or an offset.',
+      );
+    }
+    await session.storeCursor(idempotencyKey, cursor);
+    assertMayWork(session, runner);
+  };
+  return {
+    attempt: number,
+    idempotencyKey,
+    signal,
+    cursor: valueOf(job.class, session.view.value?.cursors?.[idempotencyKey]),
+    checkpoint(value) {
+      const storing = store(value);
+      storing.catch(onStop);
+      return storing;
+    },
+  };
+}
+
+/** The retry policy of a step. */
+async function afterError(
+  session: Session,
+  work: Work,
+  step: StoredStep,
+  error: unknown,
+): Promise<StoredStep> {
+  const { job, definition, instance, maxAttempts } = session.delivery;
+  const { log } = session.parts.worker;
+  const longest = LONGEST_BACKOFF_SECONDS[work.type];
+  const after = async (seconds: number): Promise<number> =>
+    (await session.refresh()) + Math.ceil(seconds * 1_000);
+  if (error instanceof DeferJobException)
+    return { ...step, until: await after(checkedDelay(error.seconds, longest, error.name).delaySeconds) };
+  const attempts = (step.attempts ?? 0) + 1;
+  const outcome = failed(error, session.secrets());
+  const fields = { step: work.name, stepAttempt: attempts, error: outcome.error.message };
+  const isFatal = error instanceof FailJobException || error instanceof UnserializableResultException;
+  if (isFatal || attempts >= (work.maxAttempts ?? maxAttempts)) {
+    if (work.type === 'undo') log.job('error', 'job.undo-failed', job, null, fields);
+    else log.job('warn', 'job.step-threw', job, null, fields);
+    return { ...step, ...outcome, attempts, finishedAt: session.now };
+  }
+  const backoff = work.backoff ?? job.body.backoff ?? definition?.backoff ?? 0;
+  const { delaySeconds, warning } = await delayAfter(
+    backoff,
+    { attempt: attempts, error, job: instance },
+    longest,
+  );
+  if (warning !== null) log.job('warn', 'job.backoff-refused', job, null, { warning });
+  log.job('warn', 'job.step-threw', job, null, { ...fields, delaySeconds });
+  return {
+    ...step,
+    attempts,
+    error: outcome.error,
+    until: delaySeconds > 0 ? await after(delaySeconds) : undefined,
+  };
+}

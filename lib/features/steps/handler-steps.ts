@@ -1,0 +1,304 @@
+import * as v from 'valibot';
+import {
+  DELAY_SECONDS,
+  InvalidStepException,
+  POSITIVE_SECONDS,
+  type StepType,
+} from '../../contract/index.js';
+import {
+  type EntriesOf,
+  integer,
+  must,
+  parseOptions,
+  type Schema,
+  strictOptions,
+} from '../../internal/options.js';
+import {
+  type ChildOptions,
+  type JobResult,
+  JobSteps,
+  type PushableJob,
+  type ReceivedSignal,
+  type StepContext,
+  type StepOptions,
+  STORED_BACKOFF,
+  type WaitForOptions,
+} from '../../jobs/index.js';
+import {
+  assertKnownOptions,
+  definitionOfPushed,
+  encodePush,
+  parsePushOptions,
+  storedResult,
+} from '../../queue/index.js';
+import { isInStep, makeAttempts, type Work } from './attempts.js';
+import { type Arrival, type Ending, Runner } from './runner.js';
+import { Interruption, type Session } from './session.js';
+import { errorOfStep, failed, STEP_NAME, type StoredStep, succeeded, valueOf } from './stored-step.js';
+
+const MAX_STEPS = 1_000;
+/** How long the replay before the undos may be busy outside its steps, while an undo is still missing. */
+const UNDO_LINGER_MS = 1_000;
+
+const FUNCTION = must('a function', v.function(), { secret: true });
+const RUN_OPTIONS = strictOptions({
+  maxAttempts: v.optional(integer(1)),
+  backoff: v.optional(STORED_BACKOFF),
+  undo: v.optional(FUNCTION),
+} satisfies EntriesOf<StepOptions>);
+const SLEEP_OPTIONS = v.pipe(
+  strictOptions({ seconds: v.optional(DELAY_SECONDS), until: v.optional(must('a valid Date', v.date())) }),
+  v.check(
+    ({ seconds, until }) => (seconds === undefined) !== (until === undefined),
+    'needs either seconds or until.',
+  ),
+);
+const WAIT_OPTIONS = strictOptions({
+  signals: v.optional(
+    must('an array of 1 to 20 names', v.pipe(v.array(STEP_NAME), v.nonEmpty(), v.maxLength(20))),
+  ),
+  timeoutSeconds: v.optional(POSITIVE_SECONDS),
+} satisfies EntriesOf<WaitForOptions>);
+const CHILD_OPTIONS = ['queue', 'priority', 'maxAttempts', 'backoff', 'group', 'metadata'] as const;
+
+type Task = (stored: StoredStep | undefined) => Promise<StoredStep>;
+
+function parse<Output>(call: string, schema: Schema<Output>, input: unknown): Output {
+  return parseOptions(call, schema, input, InvalidStepException);
+}
+
+/** The `JobSteps` of one delivery. */
+export class HandlerSteps extends JobSteps {
+  readonly runner: Runner;
+  readonly #session: Session;
+  readonly #names = new Set<string>();
+  readonly #signalNames = new Set<string>();
+  /** The journal learns of a taken signal only after a write. */
+  readonly #taken = new Set<string>();
+  /** While the job is undoing, the steps whose undos the replay has yet to reach. */
+  readonly #missing: Set<string> | null;
+  readonly #undos = new Map<string, Work>();
+  #hasStarted = false;
+
+  constructor(session: Session) {
+    super();
+    const { isUndoing, journal, view } = session;
+    this.#session = session;
+    this.#missing = isUndoing ? new Set(journal.undos.map(({ name }) => name)) : null;
+    this.runner = new Runner(session, (view.value?.lingerMs ?? 0) + (isUndoing ? UNDO_LINGER_MS : 0));
+  }
+
+  /** Runs the handler. If the job is undoing, that is a replay which only collects the undos, and those run next. */
+  async drive(handler: () => Promise<unknown>): Promise<Ending> {
+    this.#hasStarted = true;
+    const ending = await this.runner.drive(handler);
+    if (this.#missing === null) return ending;
+    const session = this.#session;
+    const runner = new Runner(session);
+    const isBroken = ending.how === 'threw' && this.#missing.size > 0;
+    // The error may be transient, and the job's next attempt would then reach the undos.
+    if (isBroken && session.delivery.job.attempts < session.delivery.maxAttempts) return ending;
+    return runner.drive(async () => {
+      for (const { name } of session.journal.undos) {
+        const work = this.#undos.get(name) ?? { name, type: 'undo', maxAttempts: 1, call: missingUndo };
+        await runner.step(work, (stored) => makeAttempts(session, runner, work, stored));
+      }
+    });
+  }
+
+  run<Value>(
+    name: string,
+    call: (step: StepContext) => Value | PromiseLike<Value>,
+    options?: StepOptions<Value>,
+  ): Promise<Value> {
+    return this.#step('steps.run()', name, 'run', (subject) => {
+      parse(`${subject}: the second argument`, FUNCTION, call);
+      const { undo, ...retries } = parse(subject, RUN_OPTIONS, options ?? {});
+      if (this.#missing?.delete(name)) {
+        const value = (): unknown => this.#valueOf(this.#session.journal.steps.get(name) as StoredStep);
+        const undoStep = async (step: StepContext): Promise<void> => void (await undo?.(value(), step));
+        this.#undos.set(name, { name, type: 'undo', ...retries, call: undoStep });
+        if (this.#missing.size === 0) this.runner.halt(new Interruption('All undos are known.'));
+      }
+      const work: Work = { name, type: 'run', ...retries, hasUndo: undo && true, call };
+      return (stored) => makeAttempts(this.#session, this.runner, work, stored);
+    });
+  }
+
+  sleep(name: string, options: { readonly seconds: number } | { readonly until: Date }): Promise<void> {
+    return this.#step('steps.sleep()', name, 'sleep', (subject) => {
+      const { seconds = 0, until: time } = parse(subject, SLEEP_OPTIONS, options);
+      return async (stored) => {
+        const endOf = (now: number): number =>
+          Math.max(time?.getTime() ?? 0, now + Math.ceil(seconds * 1_000));
+        const step = stored ?? (await this.#begin({ name, type: 'sleep' }, endOf));
+        return this.#await(step, () => this.#timeout(step, undefined));
+      };
+    });
+  }
+
+  waitFor<Data>(name: string, options: WaitForOptions = {}): Promise<ReceivedSignal<Data>> {
+    return this.#step('steps.waitFor()', name, 'signal', (subject) => {
+      const { signals = [name], timeoutSeconds } = parse(subject, WAIT_OPTIONS, options);
+      if (signals.some((each) => this.#signalNames.add(each).size > MAX_STEPS))
+        throw new InvalidStepException(
+          `${subject}: a job can wait for ${MAX_STEPS} names. Put ids in the signal's data.`,
+        );
+      return async (stored) => {
+        const endOf = (now: number): number | undefined =>
+          timeoutSeconds && now + Math.ceil(timeoutSeconds * 1_000);
+        const step = {
+          ...(stored ?? (await this.#begin({ name, type: 'signal', signals }, endOf))),
+          signals,
+        };
+        return this.#await(step, () => this.#takeSignal(step) ?? this.#timeout(step, null));
+      };
+    });
+  }
+
+  job<J extends PushableJob>(name: string, job: J, given: ChildOptions = {}): Promise<JobResult<J>> {
+    const session = this.#session;
+    const { children } = session.parts.steps;
+    return this.#step('steps.job()', name, 'job', (call) => async (stored) => {
+      let step = stored;
+      if (!step?.isPushed) {
+        assertKnownOptions(call, given, CHILD_OPTIONS);
+        const options = parsePushOptions(call, given);
+        const push = children.check({ job, definition: definitionOfPushed(job, call), options, call });
+        // A job that is not serializable must fail here, because an error of the push counts as an outage.
+        encodePush(push, null);
+        // The id is stored first, so that a crash neither pushes a second child nor hides this one from a cancellation.
+        step ??= await session.store({
+          name,
+          type: 'job',
+          state: 'waiting',
+          startedAt: session.now,
+          child: push.id,
+        });
+        const child = { ...push, id: step.child as string };
+        await session.request(() =>
+          children.push(child, { id: session.delivery.job.id, deadlineAt: session.deadlineAt }),
+        );
+        step = await session.store({ ...step, isPushed: true });
+      }
+      const id = step.child as string;
+      return this.#await(step, () => {
+        const outcome = session.outcomes.get(id);
+        if (outcome === undefined) return undefined;
+        const { error, finishedAt } = outcome;
+        if (error) return { ...failed(error, session.secrets()), finishedAt };
+        return { ...succeeded(outcome), shown: undefined, finishedAt };
+      });
+    });
+  }
+
+  /** A wrong call fails the job past every `catch`, because each replay would repeat it. */
+  #step<Value>(
+    call: string,
+    name: string,
+    type: StepType,
+    prepare: (subject: string) => Task,
+  ): Promise<Value> {
+    let step: Promise<StoredStep>;
+    if (isInStep(this.#session) || !this.#hasStarted || this.#session.hasFailed) {
+      const advice = 'Call it in the handler, and not in a step, an undo, a middleware or @OnJobFailed().';
+      step = Promise.reject(new InvalidStepException(`${call} cannot start a step here. ${advice}`));
+    } else {
+      try {
+        this.#checkName(call, name, type);
+        const task = prepare(`${call} of "${name}"`);
+        step = this.runner.step({ name, type }, this.#missing === null ? task : null);
+      } catch (error) {
+        this.runner.halt(error);
+        step = this.runner.block();
+      }
+    }
+    const result = step.then((finished) => this.#valueOf(finished) as Value);
+    // The handler may await it only after another step.
+    result.catch(() => undefined);
+    return result;
+  }
+
+  #checkName(call: string, name: string, type: StepType): void {
+    parse(`${call}: name`, STEP_NAME, name);
+    const invalid = (problem: string): Error => new InvalidStepException(`${call}: ${problem}`);
+    if (this.#names.has(name))
+      throw invalid(
+        `the name "${name}" is used twice. In a loop, add an id or the index, as in \`${name}-\${index}\`.`,
+      );
+    if (this.#names.add(name).size > MAX_STEPS)
+      throw invalid(
+        `a job can have ${MAX_STEPS} steps. Loop inside one step with checkpoint(), or use a batch.`,
+      );
+    const stored = this.#session.journal.steps.get(name)?.type ?? type;
+    if (stored !== type)
+      throw invalid(`"${name}" is stored as a ${stored} step. Give the new step another name.`);
+  }
+
+  #valueOf(step: StoredStep): unknown {
+    if (step.state === 'failed') throw errorOfStep(step);
+    return valueOf(this.#session.delivery.job.class, step.value);
+  }
+
+  /** Stores the start of a wait, so that no replay moves its end. */
+  async #begin(
+    fields: Pick<StoredStep, 'name' | 'type' | 'signals'>,
+    endOf: (now: number) => number | undefined,
+  ): Promise<StoredStep> {
+    const session = this.#session;
+    const startedAt = await session.refresh();
+    const until = endOf(startedAt);
+    if ((until ?? startedAt) < session.deadlineAt)
+      return session.store({ ...fields, state: 'waiting', startedAt, until });
+    throw (
+      session.missedDeadline() ??
+      new InvalidStepException(
+        `The step "${fields.name}" would wait past the job's deadline, ${new Date(session.deadlineAt).toISOString()}. ` +
+          'Wait less, or raise `steps: { deadlineSeconds }`.',
+      )
+    );
+  }
+
+  async #await(waiting: StoredStep, check: () => Arrival | undefined): Promise<StoredStep> {
+    const { delivery, parts } = this.#session;
+    const { telemetry } = parts.steps.tracker.connection;
+    const step = await this.#session.store({ ...waiting, ...(await this.runner.wait(waiting, check)) });
+    const waitedMs = Math.max(this.#session.now - step.startedAt, 0);
+    const span = telemetry.startStep(delivery.job, {
+      name: step.name,
+      type: step.type,
+      attempt: 1,
+      waitedMs,
+    });
+    telemetry.endStep(span, delivery.job, step.state === 'failed' ? errorOfStep(step) : undefined);
+    return step;
+  }
+
+  #timeout({ until = Infinity }: StoredStep, result: null | undefined): Arrival | undefined {
+    return until <= this.#session.view.now ? { ...succeeded({ result }), finishedAt: until } : undefined;
+  }
+
+  /** A signal that came after the timeout is left to the next wait, however late the job runs. */
+  #takeSignal({ signals = [], until = Infinity, startedAt }: StoredStep): Arrival | undefined {
+    const session = this.#session;
+    const signal = session
+      .signalsIn(session.view.value)
+      .find(({ id, name, at }) => signals.includes(name) && at < until && !this.#taken.has(id));
+    if (signal === undefined) return undefined;
+    const { id, name, at, data } = signal;
+    const job = session.delivery.job.class;
+    this.#taken.add(id);
+    try {
+      const received = { name, data: valueOf(job, data) };
+      const stored = storedResult(job, received.data === undefined ? { name } : received, () => []);
+      // Nothing marks the secrets in a signal's data, so only its name is shown.
+      return { ...succeeded(stored), shown: name, signal: id, finishedAt: Math.max(at, startedAt) };
+    } catch (error) {
+      return { ...failed(error, session.secrets()), signal: id, finishedAt: at };
+    }
+  }
+}
+
+function missingUndo(): never {
+  throw new Error('The replay did not reach this step, so its undo is unknown. Undo it by hand.');
+}

@@ -1,0 +1,5 @@
+export { groupOf as runGroupOf, STEPS_PREFIX } from './run-record.js';
+export * from './step-runs.js';
+export * from './steps-admin.js';
+export * from './steps.js';
+export { describeWait } from './timeline.js';

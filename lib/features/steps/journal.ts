@@ -1,0 +1,158 @@
+import * as v from 'valibot';
+import { randomText } from '../../internal/random.js';
+import { assertWritten, NEW_VERSION, type Records, type RecordType } from '../../state/index.js';
+import { UNFINISHED_SECONDS } from '../tracking/index.js';
+import { type Failure, keyOf, type StoredStep } from './stored-step.js';
+
+const FIRST_READ = 4;
+const LONGEST_READ = 64;
+
+/** A later entry of a step replaces the earlier ones. `retry` marks an operator's retry. */
+export type Entry = StoredStep | { readonly failure: Failure } | { readonly retry: true };
+
+export interface Page {
+  /** Shows a writer whether a write without a response was its own. */
+  readonly writer: string;
+  readonly deadlineAt: number;
+  readonly entries: readonly Entry[];
+}
+
+/** The records of a job outlast its deadline, for its undos and for an operator's retry. */
+export function expiryAfter(deadlineAt: number): { readonly at: number } {
+  return { at: deadlineAt + UNFINISHED_SECONDS * 1_000 };
+}
+
+export const PAGES: RecordType<Page> = {
+  kind: 'steps-page',
+  schema: v.object({ deadlineAt: v.number(), entries: v.array(v.object({})) }),
+  storage: ({ deadlineAt }) => ({ expires: expiryAfter(deadlineAt) }),
+};
+
+/** What the steps of one job have done. Its pages are numbered and are created once, so two workers cannot both continue it. */
+export class Journal {
+  /** By `keyOf()`. */
+  readonly steps = new Map<string, StoredStep>();
+  readonly takenSignals = new Set<string>();
+  /** All children, also those from before a retry. */
+  readonly children = new Set<string>();
+  failure: Failure | null = null;
+  deadlineAt: number | null = null;
+  /** How often the job has started afresh. */
+  round = 0;
+  /** The number of entries since the last retry. */
+  length = 0;
+  readonly #places = new Map<string, number>();
+  readonly #pages: Page[] = [];
+  readonly #writer = randomText(9, 'base64url');
+  readonly #records: Records<Page>;
+  readonly #id: string;
+  #lastPlace = 0;
+
+  private constructor(records: Records<Page>, id: string) {
+    this.#records = records;
+    this.#id = id;
+  }
+
+  static async read(records: Records<Page>, id: string): Promise<Journal> {
+    const journal = new Journal(records, id);
+    for (let length = FIRST_READ; ; length = Math.min(length * 4, LONGEST_READ)) {
+      const reads = Array.from({ length }, (_, index) =>
+        records.read(`${id}:${journal.#pages.length + index}`),
+      );
+      for (const { value, record } of await Promise.all(reads)) {
+        if (record === null) return journal;
+        // A corrupt page keeps its number, or else no page could follow it.
+        journal.#add(value ?? { writer: '', deadlineAt: 0, entries: [] });
+      }
+    }
+  }
+
+  /** Steps that finished earlier have lower places. */
+  placeOf(step: StoredStep): number {
+    return this.#places.get(keyOf(step)) ?? 0;
+  }
+
+  /** The steps that have yet to be undone, the latest first. */
+  get undos(): StoredStep[] {
+    const isOpen = ({ name }: StoredStep): boolean =>
+      (this.steps.get(keyOf({ name, type: 'undo' }))?.state ?? 'waiting') === 'waiting';
+    return [...this.steps.values()]
+      .filter((step) => step.hasUndo && isOpen(step))
+      .sort((a, b) => this.placeOf(b) - this.placeOf(a));
+  }
+
+  get hasUndone(): boolean {
+    return [...this.steps.values()].some(({ type }) => type === 'undo');
+  }
+
+  get openChildren(): (StoredStep & { readonly child: string })[] {
+    return (this.children.size === 0 ? [] : [...this.steps.values()]).filter(
+      (step): step is StoredStep & { child: string } => step.child !== undefined && step.state === 'waiting',
+    );
+  }
+
+  /** Creates the next page. Returns the store's time, or null if another worker has created it. It is safe to repeat. */
+  async append(entries: readonly Entry[], deadlineAt: number): Promise<number | null> {
+    const page = { writer: this.#writer, deadlineAt, entries };
+    const write = this.#records.creationOf(`${this.#id}:${this.#pages.length}`, page);
+    const text = write.put?.value ?? '';
+    const outcome = await this.#records.client.write(write);
+    if ('error' in outcome) throw outcome.error;
+    if (outcome.status === 'conflict' && outcome.current?.value !== text) return null;
+    // The first run must see exactly what a replay will read.
+    this.#add(JSON.parse(text) as Page);
+    return outcome.now;
+  }
+
+  /** Makes all pages outlast a new deadline. */
+  async keepThrough(deadlineAt: number): Promise<void> {
+    const writes = this.#pages.map((page, index) => ({
+      ...this.#records.creationOf(`${this.#id}:${index}`, { ...page, deadlineAt }),
+      ifVersion: NEW_VERSION,
+    }));
+    assertWritten(await Promise.all(writes.map((write) => this.#records.client.write(write))));
+  }
+
+  async delete(): Promise<void> {
+    await Promise.all(
+      this.#pages.map((_, index) => this.#records.deleteIf(`${this.#id}:${index}`, NEW_VERSION)),
+    );
+  }
+
+  #add(page: Page): void {
+    this.#pages.push(page);
+    this.deadlineAt = page.deadlineAt || this.deadlineAt;
+    for (const entry of page.entries) {
+      this.length += 1;
+      if ('retry' in entry) this.#retry();
+      else if ('failure' in entry) this.failure = entry.failure;
+      else {
+        this.steps.set(keyOf(entry), entry);
+        this.#places.set(keyOf(entry), (this.#lastPlace += 1));
+        if (entry.signal !== undefined) this.takenSignals.add(entry.signal);
+        if (entry.child !== undefined) this.children.add(entry.child);
+      }
+    }
+  }
+
+  /** A failure that the handler caught and went on from is kept, because later steps depend on it. */
+  #retry(): void {
+    if (this.hasUndone) {
+      this.steps.clear();
+      this.round += 1;
+    }
+    const steps = [...this.steps.values()];
+    const lastSuccess = Math.max(
+      0,
+      ...steps.map((step) => (step.state === 'succeeded' ? this.placeOf(step) : 0)),
+    );
+    for (const step of steps) {
+      const { name, type, state } = step;
+      const isCause = state === 'failed' && (name === this.failure?.step || this.placeOf(step) > lastSuccess);
+      // A child that was not awaited to its end may have succeeded, so only its own outcome can fail its step.
+      if (isCause || (state === 'waiting' && type === 'run')) this.steps.delete(name);
+    }
+    this.failure = null;
+    this.length = 0;
+  }
+}

@@ -1,0 +1,237 @@
+import * as v from 'valibot';
+import type { JobBody, NewJob, QueuedJob, StoreOutcome } from '../../contract/index.js';
+import { randomText } from '../../internal/random.js';
+import { type JobEnd, jobIn, type QueueConnection } from '../../queue/index.js';
+import {
+  assertWritten,
+  NEW_VERSION,
+  newJobOf,
+  pushPending,
+  type PushTarget,
+  Records,
+  type Report,
+  staysPending,
+  TIMER_LEASE_MS,
+} from '../../state/index.js';
+import { Batches } from '../batches/index.js';
+import { claimLeftMs, isFinished, type Tracker } from '../tracking/index.js';
+import type { Children } from './children.js';
+import { expiryAfter } from './journal.js';
+import {
+  messageOf,
+  newRun,
+  type Run,
+  runRecordType,
+  type RunView,
+  STEPS_PREFIX,
+  templateFrom,
+} from './run-record.js';
+
+/** A child or a batch reports its end. If that call crashes, the job notices after this long, or after as long as it has waited. */
+const CHECK_MS = 60_000;
+/** A job that is still queued after its deadline may have been purged, so it is pushed again this often. */
+const RESEND_MS = 24 * 3_600_000;
+
+type Change = (run: Run | null, now: number) => Run | undefined;
+type StoredJob = Pick<QueuedJob, 'queue' | 'header' | 'body'>;
+
+/** Gives a job a new message, which outdates all earlier ones. */
+export function woken(run: Run, now: number): Run {
+  return { ...run, state: 'waking', wake: newToken(), waits: undefined, checkAt: now + TIMER_LEASE_MS };
+}
+
+/** Wakes a parked job if its time or one of its signals has come. Otherwise it sets the time of the next check. */
+export function wokenIfDue(run: Run, now: number): Run {
+  const { state, waits, signals, job, parkedAt = now } = run;
+  if (state !== 'parked') return run;
+  if (!waits || waits.until <= now || signals.some(({ name }) => waits.signals.includes(name)))
+    return woken(run, now);
+  const dependsOnOthers = waits.children.length > 0 || job?.body.batch !== undefined;
+  return {
+    ...run,
+    checkAt: Math.min(waits.until, dependsOnOthers ? now + Math.max(CHECK_MS, now - parkedAt) : Infinity),
+  };
+}
+
+function queued(run: Run, now: number): Run {
+  return { ...run, state: 'queued', checkAt: Math.max(run.deadlineAt, now + RESEND_MS) };
+}
+
+function newToken(): string {
+  return randomText(9, 'base64url');
+}
+
+/** Moves jobs between their queue and their run record. Any number of processes may call any method at once. */
+export class Parking {
+  readonly records: Records<Run>;
+  /** Lists the members of each batch that have parked. */
+  readonly #members: Records<string>;
+  readonly #connection: QueueConnection;
+  readonly #tracker: Tracker;
+  readonly #children: Children;
+  readonly #target: PushTarget;
+
+  constructor(tracker: Tracker, children: Children) {
+    const { connection } = tracker;
+    const client = () => connection.state('A job with steps');
+    this.#connection = connection;
+    this.#tracker = tracker;
+    this.#children = children;
+    this.records = new Records(client, runRecordType(connection.timers.kind));
+    this.#members = new Records<string>(client, {
+      kind: 'steps-member',
+      schema: v.string(),
+      storage: () => null,
+    });
+    this.#target = {
+      push: (jobs) => connection.store(jobs, { followUps: true }),
+      reject: (job, error) => this.#recordEnd(job, { state: 'failed', error }),
+    };
+    connection.timers.on(STEPS_PREFIX, async (id, claimed, report) => {
+      const view = this.records.viewOf(claimed);
+      if (view.value !== null) await this.check(id, view, report);
+      else if (view.record !== null) await this.records.deleteIf(id, view.record.version);
+    });
+  }
+
+  /** Changes a record, and pushes its job if the change has woken it. If that push fails, the timer repeats it. */
+  async change(id: string, change: Change, known?: RunView, report?: Report): Promise<RunView> {
+    let wake: string | undefined;
+    const apply = (run: Run | null, { now }: RunView): Run | undefined => {
+      const changed = change(run, now);
+      wake = changed?.state === 'waking' && changed.wake !== run?.wake ? changed.wake : undefined;
+      return changed;
+    };
+    const view = await this.records.update(id, apply, known);
+    const job = view.value?.job;
+    if (wake === undefined || job === undefined) return view;
+    const whileWaking = (next: (run: Run, now: number) => Run) =>
+      this.change(
+        id,
+        (run, now) => (run?.state === 'waking' && run.wake === wake ? next(run, now) : undefined),
+        view,
+      );
+    const renew = () => whileWaking((run, now) => ({ ...run, checkAt: now + TIMER_LEASE_MS }));
+    const [outcome] = (await pushPending(this.#target, [messageOf(job, wake)], renew)) as [StoreOutcome];
+    report?.(
+      'error' in outcome ? { event: 'timer.failed', id, error: outcome.error } : { event: 'timer.fired', id },
+    );
+    return staysPending(outcome) ? view : whileWaking(queued).catch(() => view);
+  }
+
+  /** Notes that a message has arrived, so that it is not pushed again. Returns null if the message is outdated. */
+  async admit({ id, body }: QueuedJob): Promise<RunView | null> {
+    const view = await this.change(id, (run, now) =>
+      run?.state === 'waking' && run.wake === body.steps?.wake ? queued(run, now) : undefined,
+    );
+    if (view.value === null || view.value.wake === body.steps?.wake) return view;
+    // The worker that parked the job may have crashed before its own check.
+    await this.check(id, view);
+    return null;
+  }
+
+  /** Takes over a job whose message is about to be acked. Without `waits`, it gets a new message at once. */
+  async park(
+    job: StoredJob,
+    deadlineAt: number,
+    fields: (run: Run) => Partial<Run>,
+    known?: RunView,
+  ): Promise<void> {
+    const { id, steps, batch } = job.body;
+    if (batch?.index !== undefined) {
+      const storage = { expires: expiryAfter(deadlineAt), listed: { group: batch.id, position: 0 } };
+      assertWritten([await this.#members.client.write(this.#members.creationOf(id, batch.id, storage))]);
+    }
+    const park: Change = (stored, now) => {
+      const run = stored ?? newRun(deadlineAt, steps?.wake);
+      // Another delivery has parked the job, and only a replay can tell which of the two knew more.
+      if (run.state === 'parked') return woken(run, now);
+      if (run.state !== 'queued' || run.wake !== steps?.wake) return undefined;
+      const parked = {
+        state: 'parked',
+        wake: newToken(),
+        job: templateFrom(job),
+        deadlineAt,
+        parkedAt: now,
+      } as const;
+      return wokenIfDue({ ...run, ...fields(run), ...parked }, now);
+    };
+    const view = await this.change(id, park, known);
+    if (view.value?.state !== 'parked') return;
+    this.#connection.timers.expect(view.value.checkAt - view.now);
+    // Whoever ended a child or cancelled the job before this write has found nothing to wake.
+    await this.check(id, view);
+  }
+
+  /** Keeps a copy of a job that returns to its queue, so that it can still be undone if the queue is cleared. */
+  async keepCopy(job: QueuedJob, deadlineAt: number): Promise<void> {
+    await this.change(job.id, (stored, now) => {
+      const run = stored ?? newRun(deadlineAt, job.body.steps?.wake);
+      return run.state !== 'queued' || run.job
+        ? undefined
+        : queued({ ...run, deadlineAt, job: templateFrom(job) }, now);
+    });
+  }
+
+  /** Wakes or ends a job if anything calls for that. */
+  async check(id: string, known?: RunView, report?: Report): Promise<void> {
+    const view = known ?? (await this.records.read(id));
+    const { value: seen } = view;
+    if (seen?.job === undefined) return;
+    const [status, isBatchCancelled, ...outcomes] = await Promise.all([
+      this.#tracker.records.read(id),
+      this.#isBatchCancelled(seen.job.body),
+      ...(seen.waits?.children ?? []).map((child) => this.#children.outcomeOf(child)),
+    ]);
+    const isIdle = claimLeftMs(status) === 0;
+    const isCancelled = status.value?.state === 'cancelled';
+    if (isCancelled && isIdle && seen.state === 'parked' && !seen.hasUndos) {
+      await this.#tracker.records.cancelLaterSteps(seen.job.body);
+      await this.#recordEnd(newJobOf(messageOf(seen.job, seen.wake)), { state: 'cancelled' });
+      return this.#tracker.records.dequeued(id, seen.job.body);
+    }
+    const hasEnded = isBatchCancelled || isFinished(status.value?.state ?? 'waiting');
+    const decide: Change = (run, now) => {
+      if (run?.job === undefined || run.wake !== seen.wake) return undefined;
+      const mustEnd = run.state === 'parked' ? hasEnded : run.state === 'queued' && isCancelled && isIdle;
+      if (mustEnd && !run.isUndoing) return woken({ ...run, isUndoing: true }, now);
+      if (run.state === 'parked' && outcomes.some(Boolean)) return woken(run, now);
+      if (run.checkAt > now) return undefined;
+      if (run.state === 'parked') return wokenIfDue(run, now);
+      return run.state === 'waking' || isIdle ? woken(run, now) : queued(run, now);
+    };
+    await this.change(id, decide, view, report);
+  }
+
+  /** Wakes a job if it is parked and waits for this child. */
+  async childEnded(id: string, child: string): Promise<void> {
+    await this.change(id, (run, now) => (run?.waits?.children.includes(child) ? woken(run, now) : undefined));
+  }
+
+  /** A worker cancels each of them. Ending one here would wait for the batch's update, which may be the caller. */
+  async wakeMembers(batchId: string): Promise<void> {
+    await this.#members.forEach(batchId, (id) =>
+      this.change(id, (run, now) =>
+        run?.state === 'parked' ? woken({ ...run, isUndoing: true }, now) : undefined,
+      ),
+    );
+  }
+
+  /** Deletes all but the token of the message with which the job has ended. */
+  async end({ id, steps, batch }: Pick<JobBody, 'id' | 'steps' | 'batch'>): Promise<void> {
+    if (batch !== undefined) await this.#members.deleteIf(id, NEW_VERSION);
+    await this.records.update(id, (run) =>
+      run?.wake === undefined ? null : { ...newRun(run.deadlineAt, steps?.wake), state: 'ended' },
+    );
+  }
+
+  async #isBatchCancelled({ batch }: JobBody): Promise<boolean> {
+    if (batch?.index === undefined) return false;
+    return (await this.#connection.feature(Batches).records.read(batch.id)).value?.state === 'cancelled';
+  }
+
+  async #recordEnd(stored: NewJob, end: JobEnd): Promise<void> {
+    const job = jobIn(stored);
+    if (job !== null) await this.#connection.recordEnd(job, end);
+  }
+}

@@ -1,0 +1,106 @@
+import * as v from 'valibot';
+import { encodeEnvelope, type JobBody, type QueuedJob, type StoredResult } from '../../contract/index.js';
+import {
+  type JobTemplate,
+  type RecordType,
+  type RecordView,
+  TEMPLATE,
+  timerPrefix,
+} from '../../state/index.js';
+import { expiryAfter } from './journal.js';
+import type { ShownStep } from './stored-step.js';
+
+export const STEPS_PREFIX = timerPrefix('steps');
+
+/** The record of a job that has ended only serves to recognize its outdated messages. */
+const ENDED_MS = 24 * 3_600_000;
+
+export interface StoredSignal {
+  readonly id: string;
+  readonly name: string;
+  readonly at: number;
+  readonly data: StoredResult;
+}
+
+/** What ends the wait of a parked job. */
+export interface Waits {
+  readonly until: number;
+  readonly signals: readonly string[];
+  readonly children: readonly string[];
+  /** The first of the waiting steps, for a list. */
+  readonly steps: readonly ShownStep[];
+}
+
+/**
+ * A job between its deliveries, and its signals. Parking and signalling both write this record, so no wake-up is lost. A job
+ * that runs through in one delivery has none. Times are milliseconds since 1970 on the store's clock.
+ */
+export interface Run {
+  /** `queued` includes running. A `waking` job is being pushed. */
+  readonly state: 'queued' | 'parked' | 'waking' | 'failed' | 'ended';
+  /** Only the message with this token may run. The first message has none. */
+  readonly wake?: string | undefined;
+  readonly job?: JobTemplate | undefined;
+  readonly deadlineAt: number;
+  /** When a worker looks at the record again, if it has a job. */
+  readonly checkAt: number;
+  readonly parkedAt?: number;
+  readonly waits?: Waits | undefined;
+  readonly signals: readonly StoredSignal[];
+  /** The hashes of the keys of all signals so far. */
+  readonly keys: readonly string[];
+  /** By idempotency key. */
+  readonly cursors?: Readonly<Record<string, StoredResult>>;
+  readonly hasUndos?: boolean;
+  /** The job knows of its cancellation, which therefore does not wake it again. */
+  readonly isUndoing?: boolean;
+  /** How long the handler may be busy outside its steps before the job parks. */
+  readonly lingerMs?: number;
+}
+
+export type RunView = RecordView<Run>;
+
+export function newRun(deadlineAt: number, wake?: string): Run {
+  return { state: 'queued', wake, deadlineAt, checkAt: deadlineAt, signals: [], keys: [] };
+}
+
+export function groupOf(queue: string, state: 'parked' | 'queued'): string {
+  return `steps:${state}:${queue}`;
+}
+
+export function runRecordType(kind: string): RecordType<Run> {
+  return {
+    kind,
+    prefix: STEPS_PREFIX,
+    schema: v.object({
+      state: v.string(),
+      job: v.optional(TEMPLATE),
+      deadlineAt: v.number(),
+      checkAt: v.number(),
+      signals: v.array(v.object({ id: v.string(), name: v.string() })),
+      keys: v.array(v.string()),
+    }),
+    storage({ state, job, deadlineAt, checkAt, parkedAt = 0 }) {
+      if (job === undefined)
+        return { expires: state === 'ended' ? { inMs: ENDED_MS } : expiryAfter(deadlineAt) };
+      const listed = { group: groupOf(job.queue, state === 'parked' ? state : 'queued'), position: parkedAt };
+      // The only copy of a job never expires, however long the workers are down.
+      return { due: { at: checkAt }, listed, ...(state === 'queued' && { expires: expiryAfter(checkAt) }) };
+    },
+  };
+}
+
+/** The job as it is pushed again: with fresh attempts, without an expiry, and with its key only in the state store. */
+export function templateFrom({
+  queue,
+  header,
+  body,
+}: Pick<QueuedJob, 'queue' | 'header' | 'body'>): JobTemplate {
+  const encoded = encodeEnvelope({ ...body, dueAt: undefined }, { ...header, uniqueKey: null });
+  return { queue, header: encoded.header, body: JSON.parse(encoded.body) as JobBody };
+}
+
+export function messageOf(job: JobTemplate, wake: string | undefined): JobTemplate {
+  const { body } = job;
+  return { ...job, body: { ...body, readyAt: Date.now(), steps: body.steps && { ...body.steps, wake } } };
+}

@@ -1,0 +1,192 @@
+import { atEndOfTick } from '../../internal/time.js';
+import { POLL_MS } from '../../state/index.js';
+import { Interruption, type Session } from './session.js';
+import { keyOf, type StoredStep } from './stored-step.js';
+
+/** How a handler has ended. Only the first two mean that its promise has settled. */
+export type Ending =
+  | { readonly how: 'returned'; readonly value: unknown }
+  | { readonly how: 'threw' | 'halted'; readonly error: unknown }
+  | { readonly how: 'waits'; readonly steps: readonly StoredStep[] };
+
+/** The end of a wait: when it was over, and how that changes its step. */
+export type Arrival = Partial<StoredStep> & { readonly finishedAt: number };
+
+interface Wait {
+  readonly step: StoredStep;
+  check(): Arrival | undefined;
+  resume(arrival: Arrival): void;
+}
+
+/** Each is a new promise, so that a suspended handler can be collected. */
+export function never<T>(): Promise<T> {
+  return new Promise(() => undefined);
+}
+
+/**
+ * Drives one call of a handler. It passes on one finished step per tick, in the order of the journal, so that a replay
+ * decides every race as the first run did. When the handler can only wait, it is left with promises that never settle.
+ */
+export class Runner {
+  /** Called if a handler that seemed to wait goes on, with the time that it has spent outside its steps. */
+  onLate: ((gapMs: number) => void) | undefined;
+  readonly #session: Session;
+  readonly #lingerMs: number;
+  readonly #finished: { readonly place: number; pass(): void }[] = [];
+  readonly #waits = new Set<Wait>();
+  #busy = 0;
+  /** The handler has a promise that will never settle. */
+  #isBlocked = false;
+  #settled: Ending | undefined;
+  #halted: Ending | undefined;
+  #ending: Ending | undefined;
+  #end: ((ending: Ending) => void) | undefined;
+  #isScheduled = false;
+  #timer: NodeJS.Timeout | undefined;
+  #activeAt = 0;
+
+  constructor(session: Session, lingerMs = 0) {
+    this.#session = session;
+    this.#lingerMs = lingerMs;
+  }
+
+  /** Whether a step may begin, or make another attempt. */
+  get isOpen(): boolean {
+    return (this.#ending ?? this.#settled ?? this.#halted) === undefined;
+  }
+
+  /** Resolves when the handler has ended or is suspended, and no step is running. Never rejects. */
+  drive(handler: () => Promise<unknown>): Promise<Ending> {
+    const { signal } = this.#session.delivery;
+    const onAbort = (): void => this.halt(new Interruption('The job was asked to stop.'));
+    if (signal.aborted) onAbort();
+    else signal.addEventListener('abort', onAbort);
+    const settle = (ending: Ending): void => {
+      this.#settled = ending;
+      this.#noteActivity();
+    };
+    return new Promise((resolve) => {
+      this.#end = resolve;
+      handler().then(
+        (value) => settle({ how: 'returned', value }),
+        (error: unknown) => settle({ how: 'threw', error }),
+      );
+    });
+  }
+
+  /** Lets the running steps finish, and starts no other. Only the first error counts. */
+  halt(error: unknown): void {
+    this.#halted ??= { how: 'halted', error };
+    this.#schedule();
+  }
+
+  block<T>(): Promise<T> {
+    this.#isBlocked = true;
+    this.#noteActivity();
+    return never();
+  }
+
+  /** Returns a finished step, from the journal or from `task`. An error of the task halts the handler. */
+  step(
+    id: Pick<StoredStep, 'name' | 'type'>,
+    task: ((stored: StoredStep | undefined) => Promise<StoredStep>) | null,
+  ): Promise<StoredStep> {
+    const { journal } = this.#session;
+    const stored = journal.steps.get(keyOf(id));
+    if (!this.isOpen) return this.block();
+    this.#noteActivity();
+    return new Promise((resolve) => {
+      const finish = (step: StoredStep): void =>
+        void this.#finished.push({ place: journal.placeOf(step), pass: () => resolve(step) });
+      if (stored !== undefined && stored.state !== 'waiting') return finish(stored);
+      if (task === null) return void this.block();
+      this.#busy += 1;
+      const fail = (error: unknown): void => {
+        this.#isBlocked = true;
+        // The handler's own end stands, whatever becomes of a step that it did not wait for.
+        if (this.#settled === undefined) this.halt(error);
+      };
+      void task(stored)
+        .then(finish, fail)
+        .then(() => this.#rest());
+    });
+  }
+
+  /** Suspends a task until `check` returns something. Meanwhile the task does not keep the job from parking. */
+  wait(step: StoredStep, check: Wait['check']): Promise<Arrival> {
+    return new Promise((resume) => {
+      this.#waits.add({ step, check, resume });
+      this.#rest();
+    });
+  }
+
+  #rest(): void {
+    this.#busy -= 1;
+    this.#noteActivity();
+  }
+
+  #noteActivity(): void {
+    if (this.#ending?.how === 'waits') {
+      this.onLate?.(performance.now() - this.#activeAt);
+      this.onLate = undefined;
+    }
+    this.#activeAt = performance.now();
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || this.#ending !== undefined) return;
+    this.#isScheduled = true;
+    atEndOfTick(() => {
+      this.#isScheduled = false;
+      this.#advance();
+    });
+  }
+
+  #advance(): void {
+    if (this.isOpen && (this.#passNext() || this.#resumeWaits())) return this.#noteActivity();
+    const isSuspended = this.#isBlocked || this.#waits.size > 0 || this.#finished.length > 0;
+    const lingerMs = this.isOpen ? this.#activeAt + this.#lingerMs - performance.now() : 0;
+    if (this.#busy > 0 || !(this.#settled ?? (isSuspended && lingerMs <= 0))) {
+      if (this.isOpen && isSuspended) this.#pollLater();
+      return;
+    }
+    clearTimeout(this.#timer);
+    const waits = { how: 'waits', steps: [...this.#waits].map(({ step }) => step) } as const;
+    this.#ending = (this.#isBlocked ? this.#halted : undefined) ?? this.#settled ?? this.#halted ?? waits;
+    this.#end?.(this.#ending);
+  }
+
+  #passNext(): boolean {
+    const next = this.#finished.sort((a, b) => b.place - a.place).pop();
+    next?.pass();
+    return next !== undefined;
+  }
+
+  /** Several waits may have ended while the job was parked. The one that ended first wins a race. */
+  #resumeWaits(): boolean {
+    const over = [...this.#waits].flatMap((wait) => {
+      const arrival = wait.check();
+      return arrival === undefined ? [] : [{ wait, arrival }];
+    });
+    for (const { wait, arrival } of over.sort((a, b) => a.arrival.finishedAt - b.arrival.finishedAt)) {
+      this.#waits.delete(wait);
+      this.#busy += 1;
+      wait.resume(arrival);
+    }
+    return over.length > 0;
+  }
+
+  /** A wait can also end while another step keeps the job in its worker. */
+  #pollLater(): void {
+    if (this.#timer !== undefined) return;
+    const { now } = this.#session;
+    const dueInMs = Math.min(POLL_MS, ...[...this.#waits].map(({ step }) => (step.until ?? Infinity) - now));
+    const poll = async (): Promise<void> => {
+      await this.#session.refresh().catch((error: unknown) => this.halt(error));
+      this.#timer = undefined;
+      this.#schedule();
+    };
+    this.#timer = setTimeout(() => void poll(), Math.max(dueInMs, 5));
+  }
+}

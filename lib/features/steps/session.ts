@@ -1,0 +1,203 @@
+import { createHash } from 'node:crypto';
+import {
+  InvalidStepException,
+  LeaseLostException,
+  StepsDeadlineException,
+  type StoredResult,
+} from '../../contract/index.js';
+import { Batcher } from '../../internal/batcher.js';
+import { secretsOf } from '../../jobs/index.js';
+import type { HeldDelivery } from '../../queue/index.js';
+import type { WorkerContext } from '../../worker/index.js';
+import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
+import type { ChildOutcome } from './children.js';
+import type { Entry, Journal } from './journal.js';
+import { newRun, type Run, type RunView } from './run-record.js';
+import type { Steps } from './steps.js';
+import { keyOf, type StoredStep } from './stored-step.js';
+
+const MAX_PAGE_BYTES = 512 * 1_024;
+const MAX_CURSORS = 100;
+
+/** The delivery cannot go on, through no fault of the job. With a `cause`, it cannot park either. */
+export class Interruption extends Error {}
+
+export interface SessionParts {
+  readonly steps: Steps;
+  readonly worker: WorkerContext;
+  readonly outages: Outages;
+}
+
+/** What one delivery knows of its job's records, and its writes to them. Each fails with an `Interruption`. */
+export class Session {
+  readonly outcomes = new Map<string, ChildOutcome>();
+  deadlineAt: number;
+  /** The delivery has its verdict. A step that ends later is not stored. */
+  isClosed = false;
+  hasFailed = false;
+  #clock: { readonly now: number; readonly at: number };
+  #secrets: readonly string[] | undefined;
+  #broken: Interruption | undefined;
+  #refreshing: Promise<number> | undefined;
+  readonly #writes = new Batcher<Entry, void>({
+    overlap: 'never',
+    maxSize: MAX_PAGE_BYTES,
+    sizeOf: (entry) => Buffer.byteLength(JSON.stringify(entry)),
+    send: (entries) => this.#writePage(entries).then(() => []),
+  });
+
+  constructor(
+    readonly parts: SessionParts,
+    readonly delivery: HeldDelivery,
+    readonly claim: Claim,
+    readonly journal: Journal,
+    /** Waits are decided by its time, so that a timeout never passes over a signal that came before it. */
+    public view: RunView,
+  ) {
+    this.#clock = { now: claim.view.now, at: performance.now() };
+    this.deadlineAt = journal.deadlineAt ?? (view.value?.job ? view.value.deadlineAt : this.#newDeadline());
+  }
+
+  /** An estimate of the store's time. */
+  get now(): number {
+    return this.#clock.now + Math.floor(performance.now() - this.#clock.at);
+  }
+
+  /** The job has failed or was cancelled, so only its undos run. */
+  get isUndoing(): boolean {
+    return this.claim.isForUndo || this.journal.failure !== null;
+  }
+
+  readonly secrets = (): readonly string[] =>
+    (this.#secrets ??= secretsOf(this.delivery.definition, this.delivery.job.args));
+
+  missedDeadline(): StepsDeadlineException | null {
+    if (this.isUndoing || this.#clock.now < this.deadlineAt) return null;
+    const { id, class: name, body } = this.delivery.job;
+    return new StepsDeadlineException(
+      `Job ${name} (${id}) did not finish within ${body.steps?.deadlineSeconds} s of its start. Give its waits a ` +
+        'timeoutSeconds, or raise `steps: { deadlineSeconds }`.',
+    );
+  }
+
+  idempotencyKeyOf(step: Pick<StoredStep, 'name' | 'type'>): string {
+    const text = `${this.delivery.job.id}:${this.journal.round}:${keyOf(step)}`;
+    return createHash('sha256').update(text).digest('hex').slice(0, 32);
+  }
+
+  /** Reads what a replay needs. A failed job that has got a claim was retried by an operator, and gets a new deadline. */
+  async open(): Promise<void> {
+    await this.#readChildren();
+    if (this.view.value?.state !== 'failed') return;
+    const deadlineAt = (this.deadlineAt = this.#newDeadline());
+    await this.request(() => this.journal.keepThrough(deadlineAt));
+    // The job's failure has cancelled these children. The retry forgets their steps, and so pushes new ones.
+    const lost = this.journal.openChildren.filter(
+      ({ child }) => this.outcomes.get(child)?.error !== undefined,
+    );
+    const entries = lost.map((step): Entry => ({ ...step, state: 'failed' }));
+    await this.#writePage([...entries, { retry: true }]);
+    await this.#update((run) => ({ ...run, state: 'queued', deadlineAt }));
+  }
+
+  /** Returns the step as a replay will read it. */
+  async store(step: StoredStep): Promise<StoredStep> {
+    await this.append(step);
+    return this.journal.steps.get(keyOf(step)) as StoredStep;
+  }
+
+  append(entry: Entry): Promise<void> {
+    return this.#writes.add(entry);
+  }
+
+  /** Reads the signals and the children again, and returns the store's time. */
+  refresh(): Promise<number> {
+    const prune = (run: Run): Run | undefined => {
+      const signals = this.signalsIn(run);
+      return signals.length < run.signals.length ? { ...run, signals } : undefined;
+    };
+    return (this.#refreshing ??= Promise.all([this.#update(prune), this.#readChildren()])
+      .then(() => this.view.now)
+      .finally(() => (this.#refreshing = undefined)));
+  }
+
+  signalsIn(run: Run | null): Run['signals'] {
+    return run?.signals.filter(({ id }) => !this.journal.takenSignals.has(id)) ?? [];
+  }
+
+  /** A cursor is not in the journal, which would grow with each one. */
+  async storeCursor(key: string, cursor: StoredResult): Promise<void> {
+    await this.#update(async (run, now) => {
+      await this.assertClaim(now);
+      const cursors = { ...run.cursors, [key]: cursor };
+      if (run.cursors?.[key] !== undefined) return { ...run, cursors };
+      for (const step of this.journal.steps.values())
+        if (step.state === 'succeeded') delete cursors[this.idempotencyKeyOf(step)];
+      if (Object.keys(cursors).length <= MAX_CURSORS) return { ...run, cursors };
+      throw new InvalidStepException(
+        `checkpoint(): at most ${MAX_CURSORS} unfinished steps can have a cursor. Run fewer at a time.`,
+      );
+    });
+  }
+
+  /** No other worker can have the job while the claim lasts, so only a later time causes a request. */
+  async assertClaim(now = this.now): Promise<void> {
+    const { claim } = this;
+    if (this.isClosed || this.#broken) throw this.#broken ?? new Interruption('The delivery has ended.');
+    if (claim.owns(claim.view.value) && claimLeftMs({ ...claim.view, now }) > 0) return;
+    const { value } = await this.request(() => this.parts.steps.tracker.records.read(this.delivery.job.id));
+    if (claim.owns(value)) return;
+    // The other worker has deleted the journal, which let this one create a page.
+    if (value?.timeline !== undefined) await this.journal.delete();
+    throw this.#lose();
+  }
+
+  /** Repeats a request through an outage, because giving up may run a step again. */
+  async request<T>(send: () => Promise<T>): Promise<T> {
+    try {
+      return await this.parts.outages.retry(this.delivery, this.claim.lengthMs, send);
+    } catch (cause) {
+      if (cause instanceof InvalidStepException || cause instanceof Interruption) throw cause;
+      throw (this.#broken ??= new Interruption('The steps could not be stored.', { cause }));
+    }
+  }
+
+  async #writePage(entries: readonly Entry[]): Promise<void> {
+    await this.assertClaim();
+    const now = await this.request(() => this.journal.append(entries, this.deadlineAt));
+    if (now === null) throw this.#lose();
+    this.#clock = { now, at: performance.now() };
+    await this.assertClaim(now);
+  }
+
+  async #update(change: (run: Run, now: number) => Run | undefined | Promise<Run>): Promise<void> {
+    const { id, body } = this.delivery.job;
+    this.view = await this.request(() =>
+      this.parts.steps.parking.records.update(id, (run, { now }) =>
+        change(run ?? newRun(this.deadlineAt, body.steps?.wake), now),
+      ),
+    );
+    this.#clock = { now: this.view.now, at: performance.now() };
+  }
+
+  async #readChildren(): Promise<void> {
+    const open = this.journal.openChildren.filter(({ isPushed }) => isPushed);
+    const reads = open.map(async ({ child }) => {
+      const outcome = await this.request(() => this.parts.steps.children.outcomeOf(child));
+      if (outcome !== null) this.outcomes.set(child, outcome);
+    });
+    await Promise.all(reads);
+  }
+
+  #newDeadline(): number {
+    return this.#clock.now + Math.ceil((this.delivery.job.body.steps?.deadlineSeconds ?? 0) * 1_000);
+  }
+
+  #lose(): Interruption {
+    const cause = new LeaseLostException(
+      'Another worker has continued the steps of this job. If this happens often, raise leaseSeconds.',
+    );
+    this.delivery.abort(cause);
+    return (this.#broken ??= new Interruption(cause.message, { cause }));
+  }
+}

@@ -1,0 +1,291 @@
+// Steps in a worker. Their hooks surround those of tracking: a message is checked before it takes the claim, and a job parks
+// after it has ended the claim, so that its next delivery never has to wait for that claim.
+import {
+  InvalidStepException,
+  JobCancelledException,
+  LeaseLostException,
+  StepFailedException,
+} from '../../contract/index.js';
+import { DeliveryData, type Feature, type HeldDelivery, type Verdict } from '../../queue/index.js';
+import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
+import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
+import { type Claim, claimOf, isUndoing, LONG_RETRY_MS, Outages, SHORT_RETRY_MS } from '../tracking/index.js';
+import { HandlerSteps } from './handler-steps.js';
+import { woken } from './parking.js';
+import type { Run, RunView, Waits } from './run-record.js';
+import type { Ending } from './runner.js';
+import { Interruption, Session, type SessionParts } from './session.js';
+import type { Steps } from './steps.js';
+import { errorOfFailure, failureFrom, type StoredStep } from './stored-step.js';
+import { describeWait, keptTimeline, shownOf, stepStatusOf } from './timeline.js';
+
+const MAX_LISTED_WAITS = 10;
+const ENDS = { succeed: 'succeeded', fail: 'failed', discard: 'cancelled' } as const;
+
+interface State {
+  view?: RunView;
+  claim?: Claim | undefined;
+  session?: Session;
+  ending?: Ending;
+  /** The verdict before tracking, which replaces every verdict of a cancelled job. */
+  verdict?: Verdict;
+  waits?: Waits | undefined;
+  lingerMs?: number;
+  /** It is set once the job is being parked, and never rejects. */
+  parking?: Promise<unknown>;
+  isConcluded?: true;
+}
+
+const STATE = new DeliveryData<State>();
+
+function park(reason: string, delaySeconds = 0): Verdict {
+  return { action: 'park', error: new Error(reason), delaySeconds };
+}
+
+const UNDO_NEXT = 'The job undoes its steps next.';
+
+function partsOf(steps: Steps, worker: WorkerContext): SessionParts {
+  return { steps, worker, outages: new Outages(steps.tracker.connection, worker) };
+}
+
+/** Drops outdated messages, and turns the end of a handler into a verdict. */
+export function admitSteps(steps: Steps): WorkerFeature {
+  const inWorker = (worker: WorkerContext): Feature => {
+    const parts = partsOf(steps, worker);
+    const { outages } = parts;
+    return {
+      beforeRun(delivery) {
+        const { steps: stored, parent } = delivery.job.body;
+        if (parent !== undefined) STATE.set(delivery, {});
+        if (stored === undefined && (delivery.definition?.steps === undefined || delivery.isCompleted))
+          return undefined;
+        return outages
+          .retry(delivery, SHORT_RETRY_MS, () => admit(parts, delivery))
+          .catch((error: unknown) => outages.requeue(error));
+      },
+      afterRun(delivery, verdict) {
+        const state = STATE.get(delivery);
+        if (state === undefined || state.isConcluded) return undefined;
+        const { session } = state;
+        state.claim = claimOf(delivery);
+        if (session === undefined) return void (state.verdict = verdict);
+        return decide(session, state, verdict)
+          .catch((error: unknown) => requeueAfter(parts, error))
+          .then((decided) => {
+            session.isClosed = true;
+            session.hasFailed = decided.action === 'fail';
+            return (state.verdict = decided);
+          });
+      },
+    };
+  };
+  return { inWorker };
+}
+
+/** Replays the journal, and parks or ends the job. */
+export function runSteps(steps: Steps): WorkerFeature {
+  const inWorker = (worker: WorkerContext): Feature => {
+    const parts = partsOf(steps, worker);
+    return {
+      beforeRun(delivery) {
+        const state = STATE.get(delivery);
+        return (
+          state?.view &&
+          open(parts, delivery, state, state.view).catch((error: unknown) => requeueAfter(parts, error))
+        );
+      },
+      afterRun(delivery, verdict) {
+        const state = STATE.get(delivery);
+        if (state?.claim === undefined || state.isConcluded) return undefined;
+        const { claim } = state;
+        state.isConcluded = true;
+        const retryMs = verdict.action in ENDS || verdict.action === 'park' ? LONG_RETRY_MS : SHORT_RETRY_MS;
+        return (state.parking = parts.outages
+          .retry(delivery, retryMs, () => conclude(parts, delivery, state, claim, verdict))
+          .catch((error: unknown) => parts.outages.requeue(error)));
+      },
+    };
+  };
+  return { inWorker };
+}
+
+async function admit(
+  { steps: { parking } }: SessionParts,
+  delivery: HeldDelivery,
+): Promise<Verdict | undefined> {
+  const { job, definition } = delivery;
+  const view = await parking.admit(job);
+  if (view === null) return park('This message is outdated, and a later one continues the job.');
+  const steps = definition?.steps;
+  if (job.body.steps !== undefined || steps === undefined) return void STATE.set(delivery, { view });
+  // The job was pushed before its class had steps, so it is replaced by a copy that has them.
+  const { queue, header, body } = job;
+  if (Buffer.byteLength(JSON.stringify(body)) > MAX_TEMPLATE_BYTES) {
+    const advice = `but has more than ${MAX_TEMPLATE_BYTES} bytes. Push it again with a reference to its data.`;
+    return {
+      action: 'fail',
+      cause: 'fatal',
+      error: new InvalidStepException(`Job ${job.class} has steps, ${advice}`),
+    };
+  }
+  const track = { ...body.track, isTemporary: undefined };
+  const copy = { ...body, steps, track, key: header.uniqueKey ?? body.key };
+  await parking.park(
+    { queue, header, body: copy },
+    view.now + Math.ceil(steps.deadlineSeconds * 1_000),
+    () => ({}),
+  );
+  return park('The job was pushed without steps, and continues with them.');
+}
+
+async function open(
+  parts: SessionParts,
+  delivery: HeldDelivery,
+  state: State,
+  view: RunView,
+): Promise<Verdict | undefined> {
+  const claim = claimOf(delivery) as Claim;
+  const journal = await parts.outages.retry(delivery, SHORT_RETRY_MS, () =>
+    parts.steps.readJournal(delivery.job.id),
+  );
+  const session = new Session(parts, delivery, claim, journal, view);
+  await session.open();
+  if (session.isUndoing) await session.request(() => parts.steps.children.cancel(journal));
+  state.session = session;
+  if (session.isUndoing && journal.undos.length === 0) return finalVerdict(session);
+  const missed = session.missedDeadline();
+  if (missed !== null) return { action: 'fail', error: missed, cause: 'fatal' };
+  const steps = new HandlerSteps(session);
+  if (!session.isUndoing) steps.runner.onLate = (gapMs) => void lingerLonger(session, state, gapMs);
+  delivery.steps = steps;
+  delivery.aroundHandler = async (handler) => {
+    const ending = (state.ending = await steps.drive(handler));
+    if ('error' in ending && !(ending.error instanceof Interruption)) throw ending.error;
+    return ending.how === 'returned' ? ending.value : undefined;
+  };
+  return undefined;
+}
+
+/** The handler was busy outside its steps when the job parked. The job runs again, and then gives it more time. */
+async function lingerLonger({ parts, delivery }: Session, state: State, gapMs: number): Promise<void> {
+  const lingerMs = (state.lingerMs = Math.ceil(2 * gapMs) + 100);
+  if (state.parking === undefined) return;
+  await state.parking;
+  await parts.steps.parking
+    .change(delivery.job.id, (run, now) =>
+      run?.state === 'parked' ? woken({ ...run, lingerMs }, now) : undefined,
+    )
+    .catch((error: unknown) => parts.outages.log(delivery, error));
+}
+
+async function decide(session: Session, state: State, given: Verdict): Promise<Verdict> {
+  const { journal, claim } = session;
+  const { ending } = state;
+  let verdict = given;
+  if (ending?.how === 'halted' && !(ending.error instanceof Interruption)) {
+    verdict = { action: 'fail', error: ending.error, cause: 'fatal' };
+  } else if (given.action === 'retry' && given.error instanceof StepFailedException) {
+    verdict = { action: 'fail', error: given.error, cause: 'exhausted' };
+  } else if (given.action === 'succeed') {
+    // To the worker, a suspended handler looks like one that has returned.
+    if (ending?.how === 'halted') return afterInterruption(session, ending.error as Interruption);
+    if (ending?.how === 'waits') {
+      const { until, steps } = (state.waits = waitsOf(session, ending.steps));
+      const reason = steps.map((step) => describeWait(stepStatusOf(step))).join(' ');
+      return park(reason, Math.max(until - session.view.now, 0) / 1_000);
+    }
+    if (session.isUndoing) return finalVerdict(session);
+    claim.timeline = keptTimeline(journal);
+  }
+  if (verdict.action !== 'fail') return verdict;
+  if (session.isUndoing) {
+    for (const { name } of journal.undos)
+      session.parts.worker.log.job('error', 'job.undo-failed', session.delivery.job, null, { step: name });
+    return verdict;
+  }
+  await session.append({ failure: failureFrom(verdict.error, verdict.cause) });
+  return journal.undos.length > 0 ? park(UNDO_NEXT) : verdict;
+}
+
+function afterInterruption({ parts, delivery }: Session, error: Interruption): Verdict | Promise<Verdict> {
+  if (error.cause !== undefined) return requeueAfter(parts, error);
+  const { aborted, reason } = delivery.signal;
+  return aborted ? { action: 'requeue', error: reason, delaySeconds: 0 } : park(error.message);
+}
+
+function requeueAfter({ outages }: SessionParts, thrown: unknown): Verdict | Promise<Verdict> {
+  const error = thrown instanceof Interruption ? (thrown.cause ?? thrown) : thrown;
+  return error instanceof LeaseLostException
+    ? { action: 'requeue', error, delaySeconds: 0 }
+    : outages.requeue(error);
+}
+
+function finalVerdict({ journal: { failure, steps }, delivery: { job } }: Session): Verdict {
+  if (failure === null)
+    return {
+      action: 'discard',
+      error: new JobCancelledException(`Job ${job.class} (${job.id}) was cancelled.`),
+    };
+  return {
+    action: 'fail',
+    cause: failure.cause,
+    error: errorOfFailure(failure, steps.get(failure.step ?? '')),
+  };
+}
+
+function waitsOf(session: Session, waiting: readonly StoredStep[]): Waits {
+  const latest = session.isUndoing ? Number.MAX_SAFE_INTEGER : session.deadlineAt;
+  const steps = waiting.toSorted((a, b) => (a.until ?? latest) - (b.until ?? latest));
+  return {
+    until: Math.min(steps[0]?.until ?? latest, latest),
+    signals: [...new Set(steps.flatMap(({ signals = [] }) => signals))],
+    children: steps.flatMap(({ child }) => child ?? []),
+    steps: steps.slice(0, MAX_LISTED_WAITS).map(shownOf),
+  };
+}
+
+/** A cancelled job keeps its message, or parks, until it has undone its steps. */
+function afterCancellation({ session, verdict: own }: State, claim: Claim, discard: Verdict): Verdict {
+  const { value: record } = claim.view;
+  if (session === undefined || !claim.owns(record)) {
+    if (record?.state === 'cancelled' && !isUndoing(record)) return discard;
+    return own?.action === 'requeue'
+      ? own
+      : { action: 'requeue', error: new Error(UNDO_NEXT), delaySeconds: 0 };
+  }
+  if (session.journal.undos.length === 0) return discard;
+  if (!claim.isForUndo) return park(UNDO_NEXT);
+  return own !== undefined && 'delaySeconds' in own ? own : discard;
+}
+
+/** It is safe to repeat, and a redelivery repeats it after a crash. */
+async function conclude(
+  { steps }: SessionParts,
+  { job }: HeldDelivery,
+  state: State,
+  claim: Claim,
+  given: Verdict,
+): Promise<Verdict> {
+  const { id, body } = job;
+  const { session, lingerMs } = state;
+  const verdict = given.action === 'discard' && body.steps ? afterCancellation(state, claim, given) : given;
+  const owned = claim.owns(claim.view.value) ? session : undefined;
+  if (!('delaySeconds' in verdict)) {
+    if (body.parent !== undefined) {
+      await steps.children.keepOutcome(id, body.parent, claim.view.value);
+      await steps.parking.childEnded(body.parent.id, id);
+    }
+    if (body.steps)
+      await steps.end(body, ENDS[verdict.action], owned?.journal ?? (await steps.readJournal(id)));
+  } else if (verdict.action === 'park' && session !== undefined) {
+    const fields = (run: Run): Partial<Run> => ({
+      waits: verdict === state.verdict && lingerMs === undefined ? state.waits : undefined,
+      lingerMs: lingerMs ?? run.lingerMs ?? 0,
+      signals: session.signalsIn(run),
+      hasUndos: session.journal.undos.length > 0,
+      isUndoing: session.isUndoing || given.action === 'discard',
+    });
+    await steps.parking.park(job, session.deadlineAt, fields, session.view);
+  } else if (owned !== undefined) await steps.parking.keepCopy(job, owned.deadlineAt);
+  return verdict;
+}

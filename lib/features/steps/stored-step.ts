@@ -1,0 +1,137 @@
+import * as v from 'valibot';
+import {
+  type FailureCause,
+  InvalidStepException,
+  StepFailedException,
+  StepsDeadlineException,
+  type StepType,
+  type StoredResult,
+  UnserializableResultException,
+  type WireValue,
+} from '../../contract/index.js';
+import { must, type Schema } from '../../internal/options.js';
+import { exactResultOf, failureOf, storable, storedResult, summaryOf } from '../../queue/index.js';
+
+const MAX_SHOWN_LENGTH = 200;
+const MAX_ERROR_FIELDS = 20;
+
+/** What may be displayed of a step. Times are milliseconds since 1970 on the store's clock. */
+export interface ShownStep {
+  readonly name: string;
+  readonly type: StepType;
+  readonly state: 'running' | 'waiting' | 'succeeded' | 'failed';
+  readonly startedAt: number;
+  readonly finishedAt?: number | undefined;
+  readonly attempts?: number | undefined;
+  readonly until?: number | undefined;
+  readonly signals?: readonly string[] | undefined;
+  readonly child?: string | undefined;
+  readonly shown?: WireValue | undefined;
+  readonly error?: { readonly name: string; readonly message: string } | undefined;
+}
+
+/** A step in the journal. `value` and `thrown` are not redacted. */
+export interface StoredStep extends ShownStep {
+  readonly value?: StoredResult | undefined;
+  readonly thrown?: StoredError | undefined;
+  readonly hasUndo?: true | undefined;
+  /** The id of the signal that the step has taken. */
+  readonly signal?: string | undefined;
+  readonly isPushed?: true | undefined;
+}
+
+export type StoredError = Readonly<Record<string, WireValue>>;
+
+/** Why a job fails. It is stored before the first undo. */
+export interface Failure {
+  readonly cause: FailureCause;
+  readonly thrown: StoredError;
+  /** The step whose failure has caused it. */
+  readonly step: string | undefined;
+}
+
+export const STEP_NAME: Schema<string> = must(
+  'a string of 1 to 100 bytes without control characters',
+  v.pipe(v.string(), v.maxLength(100), v.maxBytes(100), v.regex(/^[^\p{Cc}\p{Cs}]+$/u)),
+  { secret: true },
+);
+
+/** No name has a line break, so an undo has a key of its own. */
+export function keyOf({ name, type }: Pick<ShownStep, 'name' | 'type'>): string {
+  return type === 'undo' ? `\n${name}` : name;
+}
+
+/** The fields of a step that has succeeded with a value. */
+export function succeeded({ result, exactResult }: StoredResult) {
+  const isShort = result !== undefined && JSON.stringify(result).length <= MAX_SHOWN_LENGTH;
+  const value: StoredResult = exactResult === undefined ? { result } : { exactResult };
+  return { state: 'succeeded', value, shown: isShort ? result : undefined, error: undefined } as const;
+}
+
+/** The fields of a step that has failed. */
+export function failed(thrown: unknown, secrets: readonly string[]) {
+  const { name, message } = summaryOf(thrown, secrets);
+  const error = { name, message: storable(message, 2 * MAX_SHOWN_LENGTH) };
+  return { state: 'failed', error, thrown: storedError(thrown) } as const;
+}
+
+/** Copies the data of a signal or a cursor. Returns null if it is not serializable or is too large. */
+export function smallValue(value: unknown, maxBytes: number): StoredResult | null {
+  try {
+    const stored = succeeded(storedResult('', value, () => [])).value;
+    return Buffer.byteLength(JSON.stringify(stored.exactResult ?? stored.result ?? 0)) > maxBytes
+      ? null
+      : stored;
+  } catch (error) {
+    if (error instanceof UnserializableResultException) return null;
+    throw error;
+  }
+}
+
+/** Returns a new copy each time, because a handler may change it. */
+export function valueOf(job: string, stored: StoredResult = {}): unknown {
+  const value = stored.exactResult ?? stored.result;
+  return exactResultOf(job, typeof value === 'object' ? structuredClone(stored) : stored);
+}
+
+function storedError(thrown: unknown): StoredError {
+  const { error: name, message, stack } = failureOf(thrown, 'fatal');
+  const isSimple = (value: unknown): boolean =>
+    typeof value === 'boolean' ||
+    Number.isFinite(value) ||
+    (typeof value === 'string' && value.length <= 1_000);
+  const fields = Object.entries(thrown instanceof Error ? Object.getOwnPropertyDescriptors(thrown) : {})
+    .filter(([key, { value, enumerable }]) => enumerable && key.length <= 100 && isSimple(value))
+    .slice(0, MAX_ERROR_FIELDS)
+    .map(([key, { value }]) => [key, value as WireValue] as const);
+  // A subclass often leaves its name as "Error".
+  const className = name === 'Error' && thrown instanceof Error && thrown.constructor.name;
+  return { ...Object.fromEntries(fields), name: className || name, message, stack: stack ?? '' };
+}
+
+export function errorOfStep({ name, thrown }: StoredStep): StepFailedException {
+  return new StepFailedException(name, Object.assign(new Error(), thrown));
+}
+
+export function failureFrom(error: unknown, cause: FailureCause): Failure {
+  let origin = error;
+  for (
+    let depth = 0;
+    depth < 10 && origin instanceof Error && !(origin instanceof StepFailedException);
+    depth += 1
+  )
+    origin = origin.cause;
+  return {
+    cause,
+    thrown: storedError(error),
+    step: origin instanceof StepFailedException ? origin.step : undefined,
+  };
+}
+
+/** Rebuilds the error of a job after its undos. Only the errors of this feature keep their class. */
+export function errorOfFailure({ thrown }: Failure, step: StoredStep | undefined): Error {
+  if (step !== undefined && thrown['name'] === StepFailedException.name) return errorOfStep(step);
+  const Class =
+    [InvalidStepException, StepsDeadlineException].find(({ name }) => name === thrown['name']) ?? Error;
+  return Object.assign(new Class(''), thrown);
+}

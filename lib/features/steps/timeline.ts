@@ -1,0 +1,73 @@
+import type { StepStatus, StepTimeline } from '../../contract/index.js';
+import { claimLeftMs, isFinished, isUndoing, type StatusView } from '../tracking/index.js';
+import type { Journal } from './journal.js';
+import type { Run } from './run-record.js';
+import { keyOf, type ShownStep } from './stored-step.js';
+
+/** A status must also have room for a result and for arguments. */
+const MAX_KEPT_BYTES = 160 * 1_024;
+
+export function shownOf(step: ShownStep): ShownStep {
+  const { name, type, state, startedAt, finishedAt, attempts, until, signals, child, shown, error } = step;
+  return { name, type, state, startedAt, finishedAt, attempts, until, signals, child, shown, error };
+}
+
+/** What the status keeps when the journal is deleted. A long timeline loses its values, and then its first steps. */
+export function keptTimeline(journal: Journal): ShownStep[] {
+  let steps = [...journal.steps.values()].map(shownOf);
+  const fits = (): boolean => Buffer.byteLength(JSON.stringify(steps)) <= MAX_KEPT_BYTES;
+  if (fits()) return steps;
+  steps = steps.map((step) => ({ ...step, shown: undefined }));
+  while (!fits()) steps = steps.slice(Math.ceil(steps.length / 10));
+  return steps;
+}
+
+export function stepStatusOf(step: ShownStep, isAbandoned = false): StepStatus {
+  const { name, type, state, attempts = 0, signals = [], finishedAt, until } = step;
+  return {
+    name,
+    type,
+    state: isAbandoned && state === 'waiting' ? 'abandoned' : state,
+    attempts,
+    startedAt: new Date(step.startedAt),
+    finishedAt: finishedAt === undefined ? null : new Date(finishedAt),
+    until: until === undefined ? null : new Date(until),
+    signals,
+    childId: step.child ?? null,
+    value: step.shown,
+    error: step.error ?? null,
+  };
+}
+
+export function timelineOf(status: StatusView, journal: Journal, run: Run | null): StepTimeline {
+  const { value: record } = status;
+  const hasEnded = isFinished(record?.state ?? 'failed') && !isUndoing(record);
+  const isEnding = isUndoing(record) || (journal.failure !== null && run?.state !== 'failed');
+  const stored = (record?.timeline as ShownStep[] | undefined) ?? [...journal.steps.values()];
+  const byKey = new Map(stored.map((step) => [keyOf(step), step]));
+  for (const step of claimLeftMs(status) > 0 ? ((record?.runningSteps ?? []) as ShownStep[]) : [])
+    if (byKey.get(keyOf(step))?.finishedAt === undefined) byKey.set(keyOf(step), step);
+  const steps = [...byKey.values()]
+    .sort((a, b) => a.startedAt - b.startedAt)
+    .map((step) => stepStatusOf(step, hasEnded || (isEnding && step.type !== 'undo')));
+  const mayWait = run?.state === 'parked' || claimLeftMs(status) > 0;
+  return {
+    steps,
+    waitingFor: steps.filter(({ state }) => mayWait && state === 'waiting'),
+    signals: (run?.signals ?? [])
+      .filter(({ id }) => !journal.takenSignals.has(id))
+      .map(({ name, at }) => ({ name, sentAt: new Date(at) })),
+    isUndoing: isEnding && !hasEnded,
+    deadline: hasEnded || journal.deadlineAt === null ? null : new Date(journal.deadlineAt),
+  };
+}
+
+/** Says what a step waits for, as a sentence for an operator. */
+export function describeWait({ name, type, until, signals, childId, attempts }: StepStatus): string {
+  const step = `The ${type === 'undo' ? 'undo of the ' : ''}step "${name}"`;
+  const time = until === null ? '' : ` until ${until.toISOString()}`;
+  if (type === 'sleep') return `${step} sleeps${time}.`;
+  if (type === 'job') return `${step} waits for the job ${childId}.`;
+  if (type === 'signal') return `${step} waits for the signal "${signals.join('" or "')}"${time}.`;
+  return `${step} waits for attempt ${attempts + 1}${time}.`;
+}

@@ -1,0 +1,191 @@
+import { expect, it } from 'vitest';
+import { ClearableQueue, FailJobException, Job, QueueSchedules } from '../../../lib/index.js';
+import { migrateSqlQueue } from '../../../lib/sql.js';
+import { openBackend, openOrm, temporaryFile } from '../../support/sql/files.js';
+import { LabelledJob } from '../../support/worker/worker-fixture.js';
+import { type Code, manualSite, Order, Site, throwing } from './support.js';
+
+const approval =
+  (site: Site): Code =>
+  async (steps, label) => {
+    await site.undoable(steps, label);
+    return (await steps.waitFor('go')).data;
+  };
+
+async function open(options?: Site['options']) {
+  const site = await manualSite(options);
+  site.code = approval(site);
+  const { queue, admin } = site.main;
+  const go = (id: unknown) =>
+    queue
+      .job(id as string)
+      .signal('go', 7)
+      .then(() => site.drain());
+  return { site, queue, admin, go, here: { queue: site.name } };
+}
+
+it('continues a chain only at the end, and cancels its rest', async () => {
+  const { site, queue, go, here } = await open();
+  const ids = await queue.chain([new Order('a'), new Order('b'), new LabelledJob('c')], {
+    ...here,
+    track: true,
+  });
+  await site.drain();
+  expect(site.ran).toEqual(['a']);
+  await go(ids[0]);
+  await queue
+    .job(ids[1] as string)
+    .cancel()
+    .then(() => site.drain());
+  expect([site.ran, (await queue.job(ids[2] as string).status())?.state]).toEqual([
+    ['a', 'b', 'undo b'],
+    'cancelled',
+  ]);
+});
+
+it('counts a member only at its end, and undoes it with a cancelled batch', async () => {
+  const { site, queue, go, here } = await open();
+  const batch = await queue.batch(['a', 'b'].map((label) => ({ job: new Order(label), ...here })));
+  await site.drain();
+  expect(await batch.status()).toMatchObject({ pending: 2, cancelled: 0 });
+  await go(batch.ids[0]);
+  await batch.cancel().then(() => site.drain());
+  expect(await batch.status()).toMatchObject({ pending: 0, succeeded: 1, cancelled: 1 });
+  expect(site.ran).toEqual(['a', 'b', 'undo b']);
+});
+
+it('resumes in the retry of a flow, and passes on its result', async () => {
+  const { site, queue, go, here } = await open();
+  let work: () => unknown = throwing(new FailJobException('No.'));
+  site.code = async (steps, label, delivery) => {
+    if (label === 'b') return delivery.results();
+    await steps.run('A', site.note('A')).then(() => steps.waitFor('go'));
+    return steps.run('B', work);
+  };
+  const flow = await queue.flow({
+    a: { job: new Order('a'), ...here },
+    b: { job: new Order('b'), after: ['a'], ...here },
+  });
+  await site.drain().then(() => go(flow.ids.a));
+  work = () => 5;
+  await flow.retry().then(() => site.drain());
+  expect([await queue.job(flow.ids.b).result(), site.ran]).toEqual([{ a: 5 }, ['A']]);
+});
+
+it('holds no limit while it waits, and returns to its group', async () => {
+  const { site, go } = await open((queue) => ({
+    limits: { [queue]: { concurrency: 1, perGroup: { concurrency: 1 } } },
+  }));
+  site.code = (steps, _, { group }) => steps.waitFor('go').then(() => group);
+  const [, second] = [await site.push({ group: 'g' }), await site.push({ group: 'g' })];
+  await site.drain().then(() => go(second.id));
+  expect(await second.result()).toBe('g');
+});
+
+it('keeps a schedule from overlapping a waiting job', async () => {
+  const { site, queue, admin, go, here } = await open();
+  await new QueueSchedules(queue).upsert('s', new Order('a'), { everySeconds: 60, overlap: 'skip', ...here });
+  for (let minute = 0; minute < 3; minute += 1) await site.pass(60);
+  expect(site.ran).toEqual(['a']);
+  await go((await admin.steps.waiting(here)).jobs[0]?.id).then(() => site.pass(60));
+  expect(site.ran).toEqual(['a', 'a']);
+});
+
+it('undoes the parked and woken jobs of a cleared queue or group', async () => {
+  const { site, queue, admin } = await open();
+  const woken = await site.push({}, new Order('woken'));
+  await site.push({ uniqueKey: 'k' }, new Order('parked'));
+  await site.push({ group: 'g' }, new Order('grouped'));
+  await site.drain();
+  await woken.signal('go');
+  const undone = async () => ((site.ran.length = 0), await site.drain(), site.ran);
+  expect(await new ClearableQueue(queue).clear(site.name, { state: 'ready' })).toBe(1);
+  expect(await undone()).toEqual(['undo woken']);
+  expect(await admin.clearGroup(site.name, 'g')).toBe(1);
+  expect(await undone()).toEqual(['undo grouped']);
+  expect(await new ClearableQueue(queue).clear(site.name)).toBe(1);
+  await site.drain().then(() => site.push({ uniqueKey: 'k' }, new Order('next')));
+  expect(await undone()).toEqual(['next']);
+});
+
+it('does not retry a failed job whose key a waiting job has', async () => {
+  const { site, admin } = await open();
+  const failed = await site.begin(throwing(new Error('No.')), { uniqueKey: 'k' });
+  await site.begin(approval(site), { uniqueKey: 'k' });
+  expect([await admin.failed.retry(failed.id), await admin.failed.retryAll()]).toEqual([
+    'duplicate',
+    { retried: 0, duplicates: 1 },
+  ]);
+});
+
+it("keeps a child's result after the history has dropped it", async () => {
+  const { site, admin } = await open();
+  const job = await site.begin((steps) => steps.job('child', new LabelledJob('result')));
+  await site.main.worker().processNext(1);
+  expect(await admin.history.clear({ queue: 'default' })).toBe(1);
+  await site.drain();
+  expect(await job.result()).toBe('result');
+});
+
+it('stops between steps and at a checkpoint in a graceful shutdown', async () => {
+  const { site } = await open();
+  let stop = (): void => undefined;
+  site.code = async (steps) => {
+    await steps.run('A', () => (stop(), site.ran.push('A')));
+    await steps.run('B', async ({ cursor = 0, checkpoint, attempt }) => {
+      for (let row = cursor as number; row < 2; await checkpoint((row += 1))) {
+        site.ran.push(`${row} in ${attempt}`);
+        stop();
+      }
+    });
+  };
+  const job = await site.push();
+  for (const expected of ['A', '0 in 1', '1 in 1']) {
+    const worker = site.main.worker({ queues: [site.name] });
+    stop = () => worker.stop();
+    expect([(await worker.run()).exitCode, site.ran.splice(0)]).toEqual([0, [expected]]);
+  }
+  await site.drain();
+  expect(await job.status()).toMatchObject({ state: 'succeeded', attempts: 1 });
+});
+
+it('runs a job that was pushed before its class had steps', async () => {
+  class Before extends LabelledJob {}
+  Job({ name: 'Order', args: ['label', 'secret'] })(Before);
+  const { site, go } = await open();
+  const job = await site.push({}, new Before('old'));
+  await site.drain().then(() => go(job.id));
+  expect(await job.result()).toBe(7);
+});
+
+it('is pushed in a transaction, where a waiting job holds its key too', async () => {
+  const orm = await openOrm(temporaryFile());
+  await migrateSqlQueue(orm);
+  const jobs = await openBackend({ orm });
+  const site = new Site({ jobs, state: jobs });
+  site.code = approval(site);
+  const push = () =>
+    orm.em
+      .fork()
+      .transactional((transaction) =>
+        site.main.queue.push(new Order('a'), { queue: site.name, uniqueKey: 'k', transaction }),
+      );
+  const job = site.main.queue.job((await push()) as string);
+  await site.drain();
+  expect(await push()).toBeNull();
+  await job.signal('go', 7).then(() => site.drain());
+  expect([await job.result(), await push()]).toEqual([7, expect.any(String)]);
+});
+
+it('rejects debounce, ordered groups, reschedule() and complete()', async () => {
+  const { site } = await open((queue) => ({
+    limits: { [queue]: { perGroup: { concurrency: 1, ordered: true } } },
+  }));
+  for (const options of [{ debounce: { key: 'k', seconds: 1 } }, { group: 'g' }])
+    await expect(site.push(options)).rejects.toMatchObject({ code: 'INVALID_QUEUE_ARGUMENT' });
+  await expect((await site.begin(site.code)).reschedule({ delaySeconds: 0 })).rejects.toMatchObject({
+    code: 'QUEUE_NOT_ADMINISTRABLE',
+  });
+  const job = await site.begin((_, __, delivery) => delivery.complete({ transaction: {} }));
+  expect((await job.status())?.error?.name).toBe('InvalidStepException');
+});

@@ -1,0 +1,179 @@
+import { describe, expect, it, vi } from 'vitest';
+import { ConnectionFailed } from '../../../lib/contract/index.js';
+import { FailJobException, type JobSteps, type StepContext } from '../../../lib/index.js';
+import { type CrashPoint, forEachCrashPoint } from '../../support/crash-points.js';
+import { deferred, waitFor } from '../../support/eventually.js';
+import type { FeatureFixture, Interceptor } from '../../support/feature-fixture.js';
+import { LabelledJob } from '../../support/worker/worker-fixture.js';
+import { manualSite, Order, throwing } from './support.js';
+
+type End = 'succeeded' | 'failed' | 'cancelled';
+
+/** A job with a key, two undos, a sleep, a child and a signal. `play()` takes it to its end from wherever it is. */
+async function story(end: End) {
+  const site = await manualSite();
+  const keys = new Map<string, string>();
+  const seen = new Set<string>();
+  const work = (name: string, { idempotencyKey }: StepContext) => (
+    keys.set(idempotencyKey, name),
+    site.ran.push(name)
+  );
+  const run = async (steps: JobSteps, name: string) =>
+    seen.add(
+      name +
+        (await steps.run(name, (step) => work(name, step), {
+          undo: (_, step) => work(`undo ${name}`, step),
+        })),
+    );
+  site.code = async (steps) => {
+    await run(steps, 'A');
+    await steps.sleep('nap', { seconds: 10 });
+    await steps.job('child', new LabelledJob('child'), { queue: site.name });
+    await run(steps, 'B');
+    await steps.waitFor('go');
+    if (end === 'failed') await steps.run('C', throwing(new FailJobException('No.')));
+  };
+  const job = await site.push({ uniqueKey: 'k' });
+  const play = async (fixture: FeatureFixture): Promise<void> => {
+    for (let round = 0; round < 7; round += 1) {
+      site.clock.ms += 100_000;
+      await site.drain(fixture);
+      if ((await job.steps())?.waitingFor[0]?.name !== 'go') continue;
+      const handle = fixture.queue.job(job.id);
+      await (end === 'cancelled' ? handle.cancel() : handle.signal('go', 1, { key: 'once' })).catch(
+        () => undefined,
+      );
+    }
+  };
+  const check = async (repeats: number): Promise<void> => {
+    const expected = ['A', 'child', 'B', ...(end === 'succeeded' ? [] : ['undo B', 'undo A'])];
+    expect(site.ran.filter((name, index) => name !== site.ran[index - 1])).toEqual(expected);
+    expect(site.ran.length - expected.length).toBeLessThanOrEqual(repeats);
+    expect([keys.size, seen.size, (await job.status())?.state]).toEqual([expected.length - 1, 2, end]);
+    expect(await site.main.queue.counts(site.name)).toMatchObject({
+      ready: 0,
+      delayed: 0,
+      reserved: 0,
+      failed: end === 'failed' ? 1 : 0,
+    });
+    expect(await site.main.admin.steps.count(site.name)).toBe(0);
+    expect(await site.main.queue.push(new Order(''), { queue: site.name, uniqueKey: 'k' })).not.toBeNull();
+  };
+  return { site, job, play, check };
+}
+
+/** Like a crash, but the process goes on when `thaw()` is called. */
+function freezing(crash: CrashPoint) {
+  const thawed = deferred();
+  const intercept: Interceptor = (name, call, args) => {
+    let sent: Promise<unknown> | undefined;
+    const once = () => (sent ??= call());
+    return Promise.race([crash.intercept(name, once, args), thawed.promise.then(once)]);
+  };
+  return { intercept, thaw: thawed.resolve };
+}
+
+describe.for<End>(['succeeded', 'failed', 'cancelled'])('a job that ends as %s', (end) => {
+  it('repeats only the step in flight after a crash at any call', async () => {
+    const crashes = await forEachCrashPoint(async ({ intercept, run }) => {
+      const { site, job, play, check } = await story(end);
+      await run(() => play(site.process({ intercept })));
+      const finished = (await job.steps())?.steps.filter(({ state }) => state === 'succeeded') ?? [];
+      const before = site.ran.length;
+      await play(site.main);
+      for (const { name, type } of finished)
+        expect(site.ran.slice(before)).not.toContain(type === 'undo' ? `undo ${name}` : name);
+      await check(1);
+    });
+    expect(crashes).toBeGreaterThan(50);
+  });
+
+  it('is not disturbed by a process that was frozen at any call', async () => {
+    await forEachCrashPoint(async (crash) => {
+      const { site, play, check } = await story(end);
+      const { intercept, thaw } = freezing(crash);
+      const slow = play(site.process({ intercept }));
+      await crash.run(() => slow);
+      await play(site.main);
+      // A frozen process sees on its own clock how long it was away.
+      const now = performance.now.bind(performance);
+      const clock = vi.spyOn(performance, 'now').mockImplementation(() => now() + 700_000);
+      thaw();
+      await slow.then(() => play(site.main)).finally(() => clock.mockRestore());
+      await check(1);
+    });
+  });
+
+  it('repeats nothing if the response to any write is lost', { tags: ['release'] }, async () => {
+    for (let point = 0, writes = 1; point < writes; point += 1) {
+      const { site, play, check } = await story(end);
+      let count = 0;
+      const intercept: Interceptor = async (name, call) => {
+        const result = await call();
+        if (name !== 'state.write' || count++ !== point) return result;
+        return (result as unknown[]).map(() => ({ status: 'unknown', error: new ConnectionFailed('Lost.') }));
+      };
+      await play(site.process({ intercept }));
+      await check(0);
+      writes = count;
+    }
+  });
+});
+
+it.for(['signal', 'cancel'])('misses no %s at any point of parking', async (call) => {
+  await forEachCrashPoint(async (crash) => {
+    const site = await manualSite();
+    site.code = (steps) => site.undoable(steps, 'A').then(() => steps.waitFor('go'));
+    const job = await site.push();
+    const { intercept, thaw } = freezing(crash);
+    const parking = site.drain(site.process({ intercept }));
+    await crash.run(() => parking);
+    await (call === 'cancel' ? job.cancel() : job.signal('go'));
+    thaw();
+    await parking.then(() => site.drain());
+    expect((await job.status())?.state).toBe(call === 'cancel' ? 'cancelled' : 'succeeded');
+    expect(call === 'cancel' ? ['', 'A,undo A'] : ['A']).toContain(site.ran.join());
+  });
+});
+
+it.for(['parked', 'finished'])(
+  'fences a worker that wakes up in a step of a job that has %s',
+  async (end) => {
+    const site = await manualSite();
+    const gate = deferred<string>();
+    let calls = 0;
+    site.code = async (steps) => {
+      site.ran.push(await steps.run('A', () => ((calls += 1) === 1 ? gate.promise : 'stored')));
+      await steps.run('B', site.note('B'));
+      if (end === 'parked') await steps.waitFor('go');
+    };
+    await site.push();
+    const frozen = site.drain(site.process());
+    await waitFor('the step', () => calls === 1);
+    await site.pass(100);
+    gate.resolve('late');
+    await frozen;
+    expect(site.ran).toEqual(['stored', 'B']);
+  },
+);
+
+it('takes each signal once, and stores one job for a key, with 200 callers', async () => {
+  const site = await manualSite();
+  site.code = async (steps) => {
+    const all = [];
+    for (let index = 0; index < 100; index += 1)
+      all.push((await steps.waitFor(`${index}`, { signals: ['n'] })).data);
+    return new Set(all).size;
+  };
+  const processes = Array.from({ length: 10 }, () => site.process());
+  for (const each of processes.slice(0, 3)) site.start(each);
+  const callers = Array.from({ length: 200 }, (_, index) => (processes[index % 10] as FeatureFixture).queue);
+  const ids = await Promise.all(
+    callers.map((queue) => queue.push(new Order(''), { queue: site.name, uniqueKey: 'k' })),
+  );
+  const [id, ...others] = ids.filter((each) => each !== null) as [string];
+  await Promise.all(
+    callers.map((queue, index) => queue.job(id).signal('n', index >> 1, { key: `${index >> 1}` })),
+  );
+  expect([await site.main.queue.job(id).result(), others]).toEqual([100, []]);
+});
