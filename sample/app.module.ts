@@ -7,6 +7,7 @@ import { DemoModule } from './demo/demo.module.js';
 import { HealthModule } from './health/health.module.js';
 import { HomeController } from './home.controller.js';
 import { ImportsModule } from './imports/imports.module.js';
+import { OrdersModule } from './orders/orders.module.js';
 import { RegistrationsModule } from './registrations/registrations.module.js';
 import { ReportsModule } from './reports/reports.module.js';
 import { GENERATED_PASSWORD, readSettings } from './settings.js';
@@ -39,6 +40,7 @@ import { StatisticsModule } from './statistics/statistics.module.js';
     RegistrationsModule,
     ReportsModule,
     ImportsModule,
+    OrdersModule,
     StatisticsModule,
     HealthModule,
   ],

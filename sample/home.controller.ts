@@ -11,6 +11,8 @@ const PAGE = `${pageHead('Kinetis Queue sample')}
   <li><a href="reports">Reports</a>: follow the progress of one job, and cancel it.
   <li><a href="imports">Imports</a>: import registrations as a batch.
   <li><code>POST /registrations</code> with <code>name</code> and <code>email</code> stores a row and sends a welcome email.
+  <li><code>POST /orders</code> with <code>item</code> starts an order that waits, even across a restart, for
+    <code>POST /orders/&lt;job&gt;/approve</code> or <code>/reject</code>, or for that signal from the dashboard.
   <li>Health checks: <a href="health/ready">ready</a> and <a href="health/backlog">backlog</a>.
   <li><a href="queues">Bull Board</a> shows the same queues.
 </ul>

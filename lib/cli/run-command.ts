@@ -31,6 +31,7 @@ import { moveCommand } from './commands/move.js';
 import { clearCommand, pauseCommand, resumeCommand } from './commands/queues.js';
 import { SCHEDULE_COMMANDS } from './commands/schedules.js';
 import { statsCommand } from './commands/stats.js';
+import { STEPS_COMMANDS } from './commands/steps.js';
 import { Connections } from './connections.js';
 import { COMMON_OPTIONS } from './options.js';
 import { type OutputStream, shellWord, Terminal } from './terminal.js';
@@ -43,6 +44,7 @@ export const COMMANDS: readonly Command[] = [
   jobSearchCommand,
   jobCancelCommand,
   jobRescheduleCommand,
+  ...STEPS_COMMANDS,
   historyClearCommand,
   metricsClearCommand,
   ...BATCH_COMMANDS,

@@ -248,3 +248,19 @@ for (const released of releases) {
     expect([ready, delayed ?? 0, reserved ?? 0, failed ?? 0]).toEqual([0, 0, 0, 0]);
   });
 }
+
+scenario('released workers neither run nor drop a job with steps', ['postgres', 'redis'], async (backend) => {
+  const env = await newStore(backend);
+  const withState = { ...env, QUEUE_STATE_STORE: 'true' };
+  await migrate(current, withState);
+  const producer = await startClient(current, withState);
+  const id = (await producer.call('pushWithSteps', 'shared')) as string;
+  for (const release of releases) {
+    const oldWorker = new Worker(release, release === firstRelease ? env : withState, '--queue=shared');
+    await oldWorker.untilRequeued(1);
+    await oldWorker.stop();
+    expect([oldWorker.messages, await producer.call('promote', 'shared', id)]).toEqual([[], true]);
+  }
+  await new Worker(current, withState, '--queue=shared', '--max-jobs=1').exit();
+  expect(await producer.call('status', id)).toMatchObject({ state: 'succeeded' });
+});

@@ -142,3 +142,19 @@ describe('the sample', { tags: ['release'] }, () => {
     expect(await web.exit()).toBe(0);
   });
 });
+
+test('an order that waits for approval survives Ctrl-C and a restart', { tags: ['release'] }, async () => {
+  const { env } = await sampleFolder();
+  const first = new SampleProcess(env, START);
+  const address = await first.printed(ADDRESS);
+  const { job } = (await (await post(`${address}/orders`, { item: 'book' })).json()) as { job: string };
+  await waitFor('the wait', async () =>
+    (await (await fetch(`${address}/orders/${job}`)).text()).includes('approval'),
+  );
+  first.signal('SIGINT');
+  expect(await first.exit()).toBe(0);
+  const second = new SampleProcess(env, START);
+  expect((await post(`${await second.printed(ADDRESS)}/orders/${job}/approve`, {})).status).toBe(202);
+  await second.printed(/Shipped book/);
+  expect((first.output + second.output).match(/Reserved book/g)).toHaveLength(1);
+});

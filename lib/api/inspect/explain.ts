@@ -5,12 +5,14 @@ import {
   type JobBody,
   NAME,
   parseArgument,
+  type StepTimeline,
   UNIQUE_KEY,
   type WireValue,
 } from '../../contract/index.js';
 import { findNode } from '../../features/batches/index.js';
 import { Keys } from '../../features/keys/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
+import { Steps } from '../../features/steps/index.js';
 import { detailsOf, type JobAttempt, type JobLog } from '../../features/tracking/index.js';
 import { BOOLEAN, type EntriesOf, strictOptions } from '../../internal/options.js';
 import { displayed, jobIn, type QueueConnection } from '../../queue/index.js';
@@ -49,6 +51,8 @@ export interface ExplainedJob extends JobSummary {
   readonly attemptHistory: readonly JobAttempt[] | null;
   /** It is set while the job is among the failed jobs, from where it can be retried. */
   readonly failure: Pick<Failure, 'cause' | 'stack'> | null;
+  /** It is null unless the job has durable steps. */
+  readonly timeline: StepTimeline | null;
   readonly batchId: string | null;
   readonly schedule: string | null;
   /** The jobs that follow in its chain. */
@@ -95,14 +99,17 @@ export async function explain(
     found ?? (member && { ...fieldsOf(id, member.node.queue ?? 'default'), name: member.node.job });
   if (summary === null) return { job: null, notes: located.notes };
   const body = located.stored ? jobIn(located.stored)?.body : undefined;
+  const hasSteps =
+    connection.hasStateStore && (body?.steps ?? located.status?.value?.stepsSeconds) !== undefined;
+  const timeline = hasSteps ? await connection.feature(Steps).timeline(id) : null;
   const job = {
     ...summary,
     runAt: summary.runAt ?? holder?.runAt ?? null,
-    ...recorded(located, body, summarizer),
+    ...recorded(located, body, summarizer, timeline),
   };
-  const isWaiting = job.state === 'waiting';
+  const isWaiting = job.state === 'waiting' || (job.state === 'cancelled' && timeline?.isUndoing === true);
   const reasons = isWaiting
-    ? await waitReasons(connection, { job, located, workers, node: member?.node })
+    ? await waitReasons(connection, { job, located, workers, node: member?.node, timeline })
     : [];
   const notes =
     isWaiting && workers === null ? ['The workers were not checked, because `monitoring` is off.'] : [];
@@ -144,11 +151,17 @@ function recorded(
   { id, status, stored }: Located,
   body: JobBody | undefined,
   summarizer: Summarizer,
+  timeline: StepTimeline | null,
 ): Omit<ExplainedJob, keyof JobSummary | 'reasons'> {
   const record = status?.value;
   const details = status && !record?.isTemporary ? detailsOf(id, status) : null;
   const redact = summarizer.redactorOf(body?.class ?? record?.name ?? null, body?.args ?? record?.args);
   const failure = stored && 'failure' in stored ? stored.failure : null;
+  const redactStep = (step: StepTimeline['steps'][number]): typeof step => ({
+    ...step,
+    value: displayed(step.value, redact),
+    error: step.error && { ...step.error, message: redact(step.error.message) },
+  });
   return {
     isTracked: details !== null,
     startedAt: details?.startedAt ?? null,
@@ -165,6 +178,11 @@ function recorded(
         error: error && { ...error, message: redact(error.message) },
       })) ?? null,
     failure: failure && { cause: failure.cause, stack: failure.stack && redact(failure.stack) },
+    timeline: timeline && {
+      ...timeline,
+      steps: timeline.steps.map(redactStep),
+      waitingFor: timeline.waitingFor.map(redactStep),
+    },
     batchId: (body ?? record)?.batch?.id ?? null,
     schedule: (body ?? record)?.schedule?.name ?? null,
     chain: body?.chain.map((step) => ({ id: step.id, name: step.class, queue: step.queue })) ?? [],

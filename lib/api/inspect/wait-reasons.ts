@@ -4,12 +4,14 @@ import {
   canPause,
   hasGroups,
   QueueNotAdministrableException,
+  type StepTimeline,
   type StoredJob,
   UNSTARTED_MARK,
 } from '../../contract/index.js';
 import type { BatchNode } from '../../features/batches/index.js';
 import { Limits } from '../../features/limits/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
+import { describeWait } from '../../features/steps/index.js';
 import { formatAge, formatCount, formatJobs } from '../../internal/format.js';
 import { jobIn, type QueueConnection } from '../../queue/index.js';
 import { LIMIT_NAMES, slotsFor, workersOf } from './diagnose.js';
@@ -18,6 +20,7 @@ import { debounceRecords, type Located } from './locate.js';
 import { pagesOf, queuedSource } from './scan.js';
 
 const MAX_POSITION = 1_000;
+const MAX_STEPS = 10;
 
 /** One reason why a job is not running. */
 export interface WaitReason {
@@ -31,6 +34,7 @@ interface Facts {
   readonly located: Located;
   readonly workers: readonly WorkerInfo[] | null;
   readonly node: BatchNode | undefined;
+  readonly timeline: StepTimeline | null;
 }
 
 const reason = (code: string, message: string): WaitReason[] => [{ code, message }];
@@ -41,7 +45,12 @@ export async function waitReasons(connection: QueueConnection, facts: Facts): Pr
     job,
     located: { stored },
   } = facts;
-  const own = await ownReasons(connection, facts);
+  const { waitingFor = [], isUndoing } = facts.timeline ?? {};
+  const own = [
+    ...(isUndoing ? reason('undoing', 'It has failed or was cancelled, and has steps to undo.') : []),
+    ...waitingFor.slice(0, MAX_STEPS).flatMap((step) => reason('step', describeWait(step))),
+  ];
+  if (own.length === 0) own.push(...(await ownReasons(connection, facts)));
   const isReady = own.length === 0;
   const [paused, limits, position] = await Promise.all([
     canPause(backend) &&

@@ -32,6 +32,7 @@ import {
   formatTable,
   UNKNOWN,
 } from '../terminal.js';
+import { timelineFields } from './steps.js';
 
 const SCAN_ALL = { ...SWITCH, flag: 'scan-all', summary: 'Search to the end, however long the queues are.' };
 
@@ -143,6 +144,7 @@ function describeJob(job: ExplainedJob, notes: readonly string[]): string {
     chain,
     isTracked,
     metadata,
+    timeline,
     ...rest
   } = job;
   const attempts = attemptHistory?.map(({ attempt, worker, startedAt, finishedAt, error }) => [
@@ -163,6 +165,7 @@ function describeJob(job: ExplainedJob, notes: readonly string[]): string {
     metadata: Object.keys(metadata).length > 0 ? metadata : null,
     ...failure,
     chain: chain.map((step) => `${step.name} (${step.id})`).join('\n'),
+    ...(timeline && timelineFields(timeline)),
     history: isTracked
       ? formatTable(attempts ?? [])
       : 'Attempts and logs are kept only for jobs with `track: true`.',

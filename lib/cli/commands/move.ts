@@ -3,6 +3,7 @@ import { canBrowse, canPause, NAME, type QueueBackend, type QueueCounts } from '
 import { usageError } from '../../module/configuration/flags.js';
 import { hasOutboxRows } from '../../features/outbox/index.js';
 import type { Queue } from '../../api/index.js';
+import { noteWaitingJobs } from './steps.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { Destination } from '../move/destination.js';
 import { moveAllReady, moveListed } from '../move/move-jobs.js';
@@ -51,6 +52,7 @@ export const moveCommand = command({
         `Jobs in the outbox of "${from}" are not moved. Keep a worker for it until the outbox is empty.`,
       );
     }
+    await noteWaitingJobs(source, queues, context);
     const paused = rows.filter((row) => row.paused).map((row) => row.queue);
     if (paused.length > 0) {
       throw new CommandRefusedException(

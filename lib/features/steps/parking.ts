@@ -18,6 +18,7 @@ import { claimLeftMs, isFinished, type Tracker } from '../tracking/index.js';
 import type { Children } from './children.js';
 import { expiryAfter } from './journal.js';
 import {
+  groupOf,
   messageOf,
   newRun,
   type Run,
@@ -31,6 +32,7 @@ import {
 const CHECK_MS = 60_000;
 /** A job that is still queued after its deadline may have been purged, so it is pushed again this often. */
 const RESEND_MS = 24 * 3_600_000;
+const RELIST_MS = 3_600_000;
 
 type Change = (run: Run | null, now: number) => Run | undefined;
 type StoredJob = Pick<QueuedJob, 'queue' | 'header' | 'body'>;
@@ -66,6 +68,10 @@ export class Parking {
   readonly records: Records<Run>;
   /** Lists the members of each batch that have parked. */
   readonly #members: Records<string>;
+  /** Lists the queues in which jobs have parked. A backend does not know a queue whose jobs are all parked. */
+  readonly #queues: Records<number>;
+  /** Until when each queue is known to be listed. */
+  readonly #listedUntil = new Map<string, number>();
   readonly #connection: QueueConnection;
   readonly #tracker: Tracker;
   readonly #children: Children;
@@ -82,6 +88,15 @@ export class Parking {
       kind: 'steps-member',
       schema: v.string(),
       storage: () => null,
+    });
+    this.#queues = new Records<number>(client, {
+      kind: 'steps-queue',
+      prefix: `${connection.name}:`,
+      schema: v.number(),
+      storage: (deadlineAt) => ({
+        expires: expiryAfter(deadlineAt),
+        listed: { group: connection.name, position: 0 },
+      }),
     });
     this.#target = {
       push: (jobs) => connection.store(jobs, { followUps: true }),
@@ -138,6 +153,7 @@ export class Parking {
     known?: RunView,
   ): Promise<void> {
     const { id, steps, batch } = job.body;
+    await this.#listQueue(job.queue, deadlineAt);
     if (batch?.index !== undefined) {
       const storage = { expires: expiryAfter(deadlineAt), listed: { group: batch.id, position: 0 } };
       assertWritten([await this.#members.client.write(this.#members.creationOf(id, batch.id, storage))]);
@@ -223,6 +239,23 @@ export class Parking {
     await this.records.update(id, (run) =>
       run?.wake === undefined ? null : { ...newRun(run.deadlineAt, steps?.wake), state: 'ended' },
     );
+  }
+
+  /** Returns the queues that have parked jobs. */
+  async queues(): Promise<string[]> {
+    const { client, kind } = this.records;
+    const queues: string[] = [];
+    await this.#queues.forEach(this.#connection.name, async (queue) => {
+      if ((await client.store.count(kind, groupOf(queue, 'parked'))) > 0) queues.push(queue);
+    });
+    return queues.sort();
+  }
+
+  async #listQueue(queue: string, deadlineAt: number): Promise<void> {
+    if (deadlineAt < (this.#listedUntil.get(queue) ?? 0)) return;
+    await this.#queues.update(queue, (stored) => ((stored ?? 0) < deadlineAt ? deadlineAt : undefined));
+    if (this.#listedUntil.size >= 1_000) this.#listedUntil.clear();
+    this.#listedUntil.set(queue, deadlineAt + RELIST_MS);
   }
 
   async #isBatchCancelled({ batch }: JobBody): Promise<boolean> {

@@ -209,10 +209,6 @@ export class TrackedRuns implements Feature {
         return (running) => ({ ...finished(running, 'succeeded'), args, error: errorOf(error) });
       }
     }
-    const discard = (running: JobRecord): JobRecord => ({
-      ...finished(running, 'cancelled'),
-      isQueued: true,
-    });
     if (verdict.action === 'discard') return discard;
     if (verdict.action === 'fail') {
       const failedDelivery = { ...failedDeliveryOf(claim.job, verdict.cause), isUnsettled: true } as const;
@@ -238,7 +234,7 @@ export class TrackedRuns implements Feature {
         : {
             ...running,
             state: 'waiting',
-            delaySeconds,
+            delaySeconds: action === 'park' ? undefined : delaySeconds,
             worker: undefined,
             failures:
               action === 'retry' ? failuresAfter(running, errorOf(error), Date.now()) : running.failures,
@@ -280,4 +276,8 @@ export class TrackedRuns implements Feature {
     const reason = new Error('Another delivery of this job has claimed it.');
     return this.#outages.requeue(reason, Math.max(Math.ceil(claimLeftMs(claim.view) / 1_000), 1));
   }
+}
+
+function discard(running: JobRecord): JobRecord {
+  return { ...finished(running, 'cancelled'), isQueued: true };
 }

@@ -3,6 +3,7 @@ import 'reflect-metadata';
 import type { INestApplicationContext } from '@nestjs/common';
 import {
   getQueueToken,
+  Job,
   type PushOptions,
   Queue,
   QueueAdmin,
@@ -54,6 +55,12 @@ async function operationsOf(app: INestApplicationContext) {
     async pushTracked(queue: string, label: string) {
       const { job, ...common } = entry(queue, label);
       return queues.push(job, { ...common, track: true });
+    },
+    /** The workers know a class of this name, so only the envelope keeps the job from them. */
+    async pushWithSteps(queue: string) {
+      class WithSteps extends Report {}
+      Job({ name: 'Report', args: ['label', 'behaviour', 'date', 'data'], steps: true })(WithSteps);
+      return queues.push(new WithSteps('steps', 'succeed', PAYLOAD.date, PAYLOAD.data), { queue });
     },
     status: (id: string) => queues.job(id).status(),
     /** Reserves a job and never settles it. */

@@ -1,8 +1,10 @@
 import { expect, it } from 'vitest';
 import { ClearableQueue, FailJobException, Job, QueueSchedules } from '../../../lib/index.js';
+import { jobDefinition } from '../../../lib/jobs/index.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
 import { openBackend, openOrm, temporaryFile } from '../../support/sql/files.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
+import { COMMITTED, memoryOutbox, OutboxFixture } from '../outbox/outbox-fixture.js';
 import { type Code, manualSite, Order, Site, throwing } from './support.js';
 
 const approval =
@@ -84,7 +86,12 @@ it('holds no limit while it waits, and returns to its group', async () => {
 
 it('keeps a schedule from overlapping a waiting job', async () => {
   const { site, queue, admin, go, here } = await open();
-  await new QueueSchedules(queue).upsert('s', new Order('a'), { everySeconds: 60, overlap: 'skip', ...here });
+  await new QueueSchedules(queue).upsert('s', {
+    job: new Order('a'),
+    everySeconds: 60,
+    overlap: 'skip',
+    ...here,
+  });
   for (let minute = 0; minute < 3; minute += 1) await site.pass(60);
   expect(site.ran).toEqual(['a']);
   await go((await admin.steps.waiting(here)).jobs[0]?.id).then(() => site.pass(60));
@@ -159,8 +166,9 @@ it('runs a job that was pushed before its class had steps', async () => {
 });
 
 it('is pushed in a transaction, where a waiting job holds its key too', async () => {
-  const orm = await openOrm(temporaryFile());
-  await migrateSqlQueue(orm);
+  const file = await temporaryFile();
+  await migrateSqlQueue({ driver: 'sqlite', file });
+  const orm = await openOrm(file);
   const jobs = await openBackend({ orm });
   const site = new Site({ jobs, state: jobs });
   site.code = approval(site);
@@ -188,4 +196,16 @@ it('rejects debounce, ordered groups, reschedule() and complete()', async () => 
   });
   const job = await site.begin((_, __, delivery) => delivery.complete({ transaction: {} }));
   expect((await job.status())?.error?.name).toBe('InvalidStepException');
+});
+
+it('takes a signal that was sent while it was in the outbox', async () => {
+  const fixture = new OutboxFixture(await memoryOutbox(), { stateStore: 'db' });
+  fixture.registry.add(jobDefinition(Order));
+  fixture.handler = ({ steps }) => steps.sleep('nap', { seconds: 0.02 }).then(() => steps.waitFor('go'));
+  const job = fixture.queue.job(
+    (await fixture.queue.push(new Order(''), { ...COMMITTED, uniqueKey: 'k' })) as string,
+  );
+  await job.signal('go', 7);
+  fixture.start();
+  expect(await job.result()).toEqual({ name: 'go', data: 7 });
 });

@@ -1,0 +1,164 @@
+import * as v from 'valibot';
+import { type Queue, QueueAdmin } from '../../api/index.js';
+import { problem, warning } from '../../contract/findings.js';
+import { type Finding, NAME, type StepTimeline, UNIQUE_KEY } from '../../contract/index.js';
+import { describeWait, Steps, type WaitingJob } from '../../features/steps/index.js';
+import { usageError } from '../../module/configuration/flags.js';
+import { TEXT } from '../../module/configuration/option.js';
+import { command, type CommandContext } from '../command.js';
+import { CONNECTION, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
+import { formatErrorLine, formatJobs, formatMs, formatTable } from '../terminal.js';
+
+/** How many waiting jobs of a queue `doctor` reads. */
+const MAX_CHECKED = 200;
+/** `doctor` warns of a job that has waited for this share of the time that it had left. */
+const NEAR_DEADLINE = 0.9;
+
+const QUEUE = { schema: NAME, flag: 'queue', takes: 'name', default: 'default' };
+
+const waitingCommand = command({
+  name: 'job waiting',
+  summary: 'Lists the jobs that wait between their steps, with the longest wait first.',
+  options: {
+    connection: CONNECTION,
+    queue: { ...QUEUE, summary: 'The queue of the jobs.' },
+    ...pageOptions('jobs'),
+  },
+  async run({ queue, ...flags }, { terminal, connections }) {
+    const opened = await connections.open('`job waiting`');
+    const { steps } = new QueueAdmin(opened);
+    const [page, count] = await Promise.all([
+      steps.waiting({ queue, ...pageQuery(flags) }),
+      steps.count(queue),
+    ]);
+    terminal.printJson({ connection: opened.name, ...page, count });
+    const rows = page.jobs.map(({ id, name, since, waitingFor }) => [
+      id,
+      name,
+      since.toISOString(),
+      waitingFor.slice(0, 2).map(describeWait).join(' '),
+    ]);
+    terminal.print(
+      rows.length === 0
+        ? `no waiting jobs in the queue "${queue}"`
+        : formatTable([['id', 'name', 'since', 'why'], ...rows]),
+    );
+    if (!terminal.isJson) terminal.noteNextPage(page.cursor);
+    return 0;
+  },
+});
+
+const signalCommand = command({
+  name: 'job signal',
+  summary: 'Sends a signal to a job with steps, by id or unique key.',
+  options: {
+    connection: CONNECTION,
+    id: { ...TEXT, flag: 'id', takes: 'id', summary: 'The id of the job.' },
+    key: {
+      schema: UNIQUE_KEY,
+      flag: 'key',
+      takes: 'key',
+      summary: 'The unique key of the job, instead of its id.',
+    },
+    queue: { ...QUEUE, summary: 'The queue of the key.' },
+    name: { ...TEXT, flag: 'name', takes: 'name', summary: 'The name of the signal.', defaultText: REQUIRED },
+    data: { schema: v.string(), flag: 'data', takes: 'json', summary: 'The data of the signal, as JSON.' },
+    signalKey: {
+      schema: UNIQUE_KEY,
+      flag: 'signal-key',
+      takes: 'key',
+      summary: 'Signals with the same key count once.',
+    },
+  },
+  async run({ id, key, queue, signalKey, ...flags }, { terminal, connections }) {
+    if ((id === undefined) === (key === undefined)) throw usageError('Pass either --id or --key.');
+    const [name, data] = [required('name', flags.name), parseData(flags.data)];
+    const opened = await connections.open('`job signal`');
+    const job = key === undefined ? opened.job(id as string) : await opened.find(key, { queue });
+    const isKnown = job !== null && (await job.status()) !== null;
+    const sent = isKnown && (await job.signal(name, data, { key: signalKey }));
+    terminal.printJson({ connection: opened.name, id: job?.id ?? null, sent });
+    if (sent) terminal.print(`${job.id}: signal sent`);
+    else
+      terminal.note(
+        `The signal was not sent, because ${isKnown ? 'the job has finished' : 'there is no such job'}.`,
+      );
+    return sent ? 0 : 1;
+  },
+});
+
+export const STEPS_COMMANDS = [waitingCommand, signalCommand];
+
+function parseData(text: string | undefined): unknown {
+  try {
+    return text === undefined ? undefined : JSON.parse(text);
+  } catch {
+    throw usageError(`--data must be JSON, as in --data='{"approved":true}'.`);
+  }
+}
+
+/** The fields that `job show` adds for a job with steps. */
+export function timelineFields({ steps, signals, deadline }: StepTimeline) {
+  const rows = steps.map(({ name, type, state, attempts, startedAt, finishedAt, error, value, childId }) => [
+    startedAt.toISOString(),
+    formatMs(finishedAt && Math.max(Number(finishedAt) - Number(startedAt), 0)),
+    type,
+    name,
+    attempts > 1 ? `${state} (${attempts} attempts)` : state,
+    error ? formatErrorLine(error.name, error.message, 80) : (childId ?? JSON.stringify(value) ?? ''),
+  ]);
+  return { deadline, steps: formatTable(rows), unreadSignals: signals.map(({ name }) => name).join(', ') };
+}
+
+/** Reports the waiting jobs that no worker wakes, and those that are about to miss their deadline. */
+export async function checkSteps(
+  from: Queue,
+  named: readonly string[] | undefined,
+  waitedSeconds: number,
+): Promise<Finding[]> {
+  const findings: Finding[] = [];
+  const now = Date.now();
+  const endOf = ({ waitingFor, deadline }: WaitingJob): number => Number(waitingFor[0]?.until ?? deadline);
+  for (const queue of named ?? (await from.connection.feature(Steps).parking.queues())) {
+    const { jobs } = await new QueueAdmin(from).steps.waiting({ queue, limit: MAX_CHECKED });
+    const late = jobs.filter((job) => now - endOf(job) > waitedSeconds * 1_000).length;
+    const ending = jobs.filter(
+      ({ waitingFor, since, deadline }) =>
+        !waitingFor[0]?.until && now - +since > (+deadline - +since) * NEAR_DEADLINE,
+    ).length;
+    if (late > 0)
+      findings.push(
+        problem(
+          'steps',
+          `"${queue}" has ${formatJobs(late)} whose wait is over, but that no worker has woken.`,
+          'Start a worker of this version for the connection.',
+        ),
+      );
+    else if (ending > 0)
+      findings.push(
+        warning(
+          'steps',
+          `"${queue}" has ${formatJobs(ending)} that will soon fail at the deadline.`,
+          `See what they wait for: kinetis-queue job waiting --queue=${queue}`,
+        ),
+      );
+  }
+  return findings;
+}
+
+/** For `move`, which must also work while the state store is down. */
+export async function noteWaitingJobs(
+  { connection }: Queue,
+  named: readonly string[] | undefined,
+  { terminal, connections }: CommandContext,
+): Promise<void> {
+  const find = async (): Promise<string[]> =>
+    (await connections.openStateStore(connection)) === null ? [] : connection.feature(Steps).parking.queues();
+  for (const queue of await find().catch(() => [])) {
+    if (named?.includes(queue) === false) continue;
+    terminal.note(
+      `Jobs of "${queue}" wait between their steps, and are not moved. Keep a worker for "${connection.name}" until ` +
+        `\`job waiting --queue=${queue}\` lists none.`,
+    );
+  }
+}

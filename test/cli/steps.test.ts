@@ -1,0 +1,75 @@
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Site } from '../features/steps/support.js';
+import { commandLine, jsonOf } from './support/command-line.js';
+import { findingsOf } from './support/findings.js';
+import { sqliteStore } from './support/sqlite-store.js';
+
+async function start() {
+  const [store, target] = [await sqliteStore(), await sqliteStore('target')];
+  const site = new Site({ jobs: store.backend, state: store.backend });
+  site.code = async (steps) => {
+    await steps.run('reserve', site.note('s3cret'));
+    const { data } = await steps.waitFor('approval');
+    return steps.run('ship', () => (site.ran.push('ship') === 2 ? Promise.reject(new Error('No.')) : data));
+  };
+  const job = await site.push({ uniqueKey: 'k' });
+  await site.drain();
+  const env = { ...store.env, ...target.env, QUEUE_CONNECTIONS: 'default,target', QUEUE_STATE_STORE: 'true' };
+  const json = async (line: string) => (await jsonOf(line.split(' '), { env })).json;
+  return { site, job, env, json, text: (line: string) => commandLine(line.split(' '), { env }) };
+}
+
+test('an operator finds a waiting job, signals it and retries it from the failed step', async () => {
+  const { site, job, json, text } = await start();
+  const waitingFor = [{ name: 'approval', type: 'signal' }];
+  expect(await json(`job waiting --queue=${site.name}`)).toMatchObject({
+    count: 1,
+    jobs: [{ id: job.id, waitingFor }],
+  });
+  expect(await json(`job show --id=${job.id}`)).toMatchObject({
+    jobs: [{ reasons: [{ code: 'step' }], timeline: { waitingFor } }],
+  });
+  const { out } = await text(`job show --id=${job.id}`);
+  console.log(
+    out,
+    (await text(`job waiting --queue=${site.name}`)).out,
+    await text(`clear --queue=${site.name}`),
+    await text('stats'),
+  );
+  expect(out).toMatch(/reserve +succeeded/);
+  expect(out).not.toContain('s3cret');
+  expect((await text(`job signal --id=${job.id} --name=approval --data={`)).code).toBe(64);
+  expect(await json(`job signal --key=k --queue=${site.name} --name=approval --data={"a":1}`)).toMatchObject({
+    sent: true,
+  });
+  await site.drain();
+  await text(`failed retry --id=${job.id}`);
+  await site.drain();
+  expect([await job.result(), site.ran]).toEqual([{ a: 1 }, ['s3cret', 'ship', 'ship']]);
+  expect((await text(`job signal --id=${job.id} --name=approval`)).code).toBe(1);
+});
+
+test('move reports jobs with steps, and clear cancels them', async () => {
+  const { site, job, json, text } = await start();
+  expect((await text('move --from=default --to=target')).err).toContain(site.name);
+  await site.push();
+  expect(await json('move --from=default --to=target')).toMatchObject({ queues: [{ stayed: { steps: 1 } }] });
+  await text(`clear --queue=${site.name} --force`);
+  expect((await job.status())?.state).toBe('cancelled');
+});
+
+test('doctor reports a job near its deadline, and one that no worker wakes', async () => {
+  const { env } = await start();
+  const now = Date.now();
+  onTestFinished(() => void vi.useRealTimers());
+  for (const [days, levels] of [
+    [0, []],
+    [29, ['warning']],
+    [31, ['problem']],
+  ] as const) {
+    vi.setSystemTime(now + days * 86_400_000);
+    expect((await findingsOf(env, '--connection=default')).about('steps').map(({ level }) => level)).toEqual(
+      levels,
+    );
+  }
+});
