@@ -1,7 +1,7 @@
 // One measurement of one library. It prints its result as the last line.
 import { EventEmitter, once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import pg from 'pg';
+import { Client } from 'pg';
 import { LIBRARIES } from './libraries.mjs';
 
 const IDLE_SECONDS = 10;
@@ -15,7 +15,7 @@ async function fill(library, count) {
     await Promise.all(
       Array.from({ length: Math.min(100, count - from) }, (_, index) => library.push(from + index)),
     );
-  const client = new pg.Client(url);
+  const client = new Client(url);
   await client.connect();
   await client.query('analyze').finally(() => client.end());
 }
@@ -68,8 +68,8 @@ const TASKS = {
 
   async idle() {
     let requests = 0;
-    const { query } = pg.Client.prototype;
-    pg.Client.prototype.query = function (...args) {
+    const { query } = Client.prototype;
+    Client.prototype.query = function (...args) {
       requests += 1;
       return query.apply(this, args);
     };

@@ -1,6 +1,7 @@
 // Everything that the dashboard can change. The handler checks the origin and the permission before it runs any of it.
 import { ClearableQueue } from '../api/index.js';
 import type { LimitsOverride } from '../contract/index.js';
+import { describeParked } from '../features/steps/index.js';
 import { formatJobs } from '../internal/format.js';
 import { isNamedLikeOutbox, outboxOf } from '../features/outbox/index.js';
 import { within } from '../internal/deadline.js';
@@ -89,7 +90,7 @@ async function clear(visit: Visit): Promise<Change> {
     async question() {
       const status = group ? await site.admin.group(queue, group) : null;
       const jobs = `${status?.hasMoreWaiting ? 'more than ' : ''}${formatJobs(status?.waiting ?? (await site.queue.size(queue)), 'waiting')}`;
-      return `Delete ${jobs} of ${group ? `the group "${group}" in ` : ''}${queue}? Running and failed jobs are kept. ${FINAL}`;
+      return `Delete ${jobs} of ${group ? `the group "${group}" in ` : ''}${queue}${await describeParked(site.connection, [queue], group !== undefined)}? Running and failed jobs are kept. ${FINAL}`;
     },
     run: async () =>
       `Deleted ${formatJobs(await (group ? site.admin.clearGroup(queue, group) : new ClearableQueue(site.queue).clear(queue)))}.`,
@@ -127,6 +128,14 @@ function delayOf(visit: Visit): number {
   if (Number.isNaN(seconds))
     throw new Rejection(400, 'Write the delay with a unit, such as 90s, 30m, 12h or 7d.');
   return seconds;
+}
+
+function dataOf({ params: { data } }: Visit): unknown {
+  try {
+    return data === undefined ? undefined : JSON.parse(data);
+  } catch {
+    throw new Rejection(400, 'Write the data as JSON, such as {"approved":true}.');
+  }
 }
 
 /** An empty field changes nothing. */
@@ -183,6 +192,13 @@ export const ACTIONS = {
     permission: 'reschedule',
     prepare: onJob('The job was rescheduled.', (visit, id, place) =>
       visit.site.admin.reschedule(id, { delaySeconds: delayOf(visit) }, place),
+    ),
+  },
+  'signal-job': {
+    label: 'Send signal',
+    permission: 'signal',
+    prepare: onJob('The signal was sent.', (visit, id) =>
+      visit.site.queue.job(id).signal(visit.required('signal'), dataOf(visit)),
     ),
   },
   'retry-failures': { label: 'Retry', permission: 'retry', asks: true, prepare: onFailures('retryMatching') },

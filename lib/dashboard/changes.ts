@@ -22,6 +22,7 @@ const LOGGED = [
   'group',
   'signature',
   'delay',
+  'signal',
   'concurrency',
   'rate',
   'groupConcurrency',

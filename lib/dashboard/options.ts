@@ -9,6 +9,7 @@ export type DashboardAction =
   | 'delete'
   | 'cancel'
   | 'reschedule'
+  | 'signal'
   | 'pause'
   | 'resume'
   | 'clear'

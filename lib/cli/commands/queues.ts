@@ -1,5 +1,6 @@
 import { assertCanFilter, ClearableQueue, type Queue, QueueAdmin } from '../../api/index.js';
 import { type GroupStatus, ONE_GROUP, type QueueCounts } from '../../contract/index.js';
+import { describeParked } from '../../features/steps/index.js';
 import { oneOf } from '../../internal/options.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { assertForced, command, type CommandContext } from '../command.js';
@@ -109,8 +110,10 @@ export const clearCommand = command({
     const inState = (counts: QueueCounts): number =>
       state === undefined ? waitingJobs(counts) : (counts[state] ?? 0);
     const rows = await countQueues(queue, names);
-    await warnOfEmptyQueues(queue, rows, terminal);
-    const counted = rows.map((row) => `${formatJobs(inState(row), state)} from "${row.queue}"`).join(', ');
+    const parked = state === 'ready' ? '' : await describeParked(queue.connection, names, false);
+    if (parked === '') await warnOfEmptyQueues(queue, rows, terminal);
+    const counted =
+      rows.map((row) => `${formatJobs(inState(row), state)} from "${row.queue}"`).join(', ') + parked;
     assertForced(
       force,
       olderThan ? `the jobs${describeAge('were pushed', olderThan)}, out of ${counted}` : counted,
@@ -150,7 +153,7 @@ async function clearGroup(
     (row) =>
       `${row.hasMoreWaiting ? 'more than ' : ''}${formatJobs(row.waiting)} from ${placeOf(row.name, group)}`,
   );
-  assertForced(force, counted.join(', '));
+  assertForced(force, counted.join(', ') + (await describeParked(queue.connection, names, true)));
   const cleared: { queue: string; removed: number }[] = [];
   for (const { name, waiting, running, hasMoreWaiting } of rows) {
     if (stop.aborted) break;

@@ -21,6 +21,7 @@ import {
 import { type Content, href, markup } from '../html.js';
 import type { Site } from '../site.js';
 import { type Page, Rejection, type Visit } from '../visit.js';
+import { stepsCard } from './steps.js';
 
 const MAX_CHAIN = 50;
 
@@ -54,8 +55,9 @@ export async function jobPage(visit: Visit): Promise<Page> {
     queue,
     ...(!job.isTracked && { back: href({ page: 'queue', connection: site.name, queue }) }),
   };
+  const isMovable = state === 'waiting' && !(job.timeline && job.startedAt);
   const reschedule =
-    state === 'waiting' &&
+    isMovable &&
     button(
       visit,
       site,
@@ -73,12 +75,12 @@ export async function jobPage(visit: Visit): Promise<Page> {
         job.name !== null && button(visit, site, 'retry-job', target),
         button(visit, site, 'delete-job', target),
       ],
-      state === 'waiting' && job.runAt && button(visit, site, 'run-job', target),
+      isMovable && job.runAt && button(visit, site, 'run-job', target),
       (state === 'waiting' || (state === 'running' && job.isTracked)) &&
         button(visit, site, 'cancel-job', target),
     ],
     body: [
-      state === 'waiting' &&
+      (state === 'waiting' || reasons.length > 0) &&
         card('Why it waits', [
           markup`<ul class="list">${reasons.map(({ message }) => markup`<li>${message}</li>`)}</ul>`,
           notes(unknowns),
@@ -86,6 +88,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
         ]),
       error &&
         card(state === 'failed' ? 'Error' : 'Last error', [pre(`${error.name}: ${error.message}`), stack]),
+      stepsCard(visit, job),
       card('Details', details(site, job)),
       markup`<div class="columns" data-key="values">${values}</div>`,
       job.isTracked
@@ -157,7 +160,10 @@ function details(site: Site, job: ExplainedJob): Content {
   });
 }
 
-function timeline(site: Site, { attemptHistory, state, attempts }: ExplainedJob): Content {
+function timeline(site: Site, job: ExplainedJob): Content {
+  const { attemptHistory, state, attempts } = job;
+  if (!attemptHistory?.length && job.timeline && job.startedAt)
+    return empty('Each step has its own attempts.');
   if (!attemptHistory?.length)
     return empty(attempts === 0 ? 'The job has not started yet.' : 'Its worker did not record the attempts.');
   const item = ({ attempt, worker, startedAt, finishedAt, error }: JobAttempt): Content =>

@@ -18,6 +18,7 @@ import type { Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
 import { bulkButtons } from './failures.js';
 import { filterForm, jobList } from './search.js';
+import { waitingCard } from './steps.js';
 
 const RANGES = { hour: 3_600, day: 86_400, week: 604_800 };
 const STATES = ['ready', 'running', 'delayed', 'failed', 'succeeded', 'cancelled', 'all'];
@@ -76,7 +77,13 @@ export async function queuePage(visit: Visit): Promise<Page> {
       canPause(backend) && button(visit, site, paused ? 'resume-queue' : 'pause-queue', { queue }),
       isClearing(backend) && button(visit, site, 'clear', { queue }),
     ],
-    body: [facts(tiles, 'tiles'), history, controls, markup`<div id="jobs" data-key="jobs">${jobs}</div>`],
+    body: [
+      facts(tiles, 'tiles'),
+      history,
+      controls,
+      attempt(visit, () => waitingCard(visit, queue)),
+      markup`<div id="jobs" data-key="jobs">${jobs}</div>`,
+    ],
   };
 }
 

@@ -42,6 +42,7 @@ function park(reason: string, delaySeconds = 0): Verdict {
   return { action: 'park', error: new Error(reason), delaySeconds };
 }
 
+const OUTDATED = 'This message is outdated, and a later one continues the job.';
 const UNDO_NEXT = 'The job undoes its steps next.';
 
 function partsOf(steps: Steps, worker: WorkerContext): SessionParts {
@@ -115,7 +116,7 @@ async function admit(
 ): Promise<Verdict | undefined> {
   const { job, definition } = delivery;
   const view = await parking.admit(job);
-  if (view === null) return park('This message is outdated, and a later one continues the job.');
+  if (view === null) return park(OUTDATED);
   const steps = definition?.steps;
   if (job.body.steps !== undefined || steps === undefined) return void STATE.set(delivery, { view });
   // The job was pushed before its class had steps, so it is replaced by a copy that has them.
@@ -271,6 +272,9 @@ async function conclude(
   const verdict = given.action === 'discard' && body.steps ? afterCancellation(state, claim, given) : given;
   const owned = claim.owns(claim.view.value) ? session : undefined;
   if (!('delaySeconds' in verdict)) {
+    // A worker that was frozen has only learned of the outcome. The message that reached it must record it.
+    if (body.steps && !claim.owns(claim.view.value) && (await steps.parking.admit(job)) === null)
+      return park(OUTDATED);
     if (body.parent !== undefined) {
       await steps.children.keepOutcome(id, body.parent, claim.view.value);
       await steps.parking.childEnded(body.parent.id, id);

@@ -1,8 +1,10 @@
 import { JOB_ID, NAME, parseArgument, type StepStatus } from '../../contract/index.js';
+import { formatJobs } from '../../internal/format.js';
 import { type EntriesOf, strictOptions } from '../../internal/options.js';
+import type { QueueConnection } from '../../queue/index.js';
 import { PAGE } from '../../state/index.js';
 import { groupOf } from './run-record.js';
-import type { Steps } from './steps.js';
+import { Steps } from './steps.js';
 import { stepStatusOf } from './timeline.js';
 
 /** A job that waits between its steps, outside its queue. */
@@ -66,4 +68,16 @@ export class StepsAdmin {
   async forget(id: string): Promise<boolean> {
     return this.#steps.forget(parseArgument('steps.forget(): id', JOB_ID, id));
   }
+}
+
+/** Continues a sentence about what a clearing deletes. It is empty without parked jobs, and in an outage. */
+export async function describeParked(
+  connection: QueueConnection,
+  queues: readonly string[],
+  isFiltered: boolean,
+): Promise<string> {
+  const admin = new StepsAdmin(connection.feature(Steps));
+  const counts = await Promise.all(queues.map((queue) => admin.count(queue).catch(() => 0)));
+  const total = counts.reduce((sum, count) => sum + count, 0);
+  return total === 0 ? '' : `, and ${isFiltered ? 'up to ' : ''}${formatJobs(total)} waiting between steps`;
 }

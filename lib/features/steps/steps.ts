@@ -146,15 +146,7 @@ export class Steps implements Feature, StepHooks {
   /** Cleans up after the status has its outcome. A failed job keeps its journal and its signals for a retry. */
   async end(body: JobBody, state: JobEnd['state'], journal: Journal): Promise<void> {
     if (state !== 'succeeded') await this.children.cancel(journal);
-    if (state === 'failed') {
-      await this.parking.change(body.id, (run, now) => ({
-        ...newRun(Math.max(journal.deadlineAt ?? 0, now), body.steps?.wake),
-        ...(run && !journal.hasUndone && { keys: run.keys, cursors: run.cursors ?? {} }),
-        signals: run?.signals.filter(({ id }) => !journal.takenSignals.has(id)) ?? [],
-        state: 'failed',
-      }));
-      return;
-    }
+    if (state === 'failed') return this.#keepForRetry(body, journal);
     if (state === 'cancelled') {
       await this.tracker.records.update(body.id, (record, view) =>
         record && isUndoing(record)
@@ -195,6 +187,20 @@ export class Steps implements Feature, StepHooks {
       await this.parking.change(id, (run, now) =>
         run?.job && run.wake === wake ? woken({ ...run, isUndoing: true }, now) : undefined,
       );
+    });
+  }
+
+  async #keepForRetry({ id, steps }: JobBody, journal: Journal): Promise<void> {
+    await this.parking.records.update(id, async (run, { now }): Promise<Run | undefined> => {
+      // A slow call may come after the retry.
+      if (run?.state === 'failed' || (await this.tracker.records.read(id)).value?.state !== 'failed')
+        return undefined;
+      return {
+        ...newRun(Math.max(journal.deadlineAt ?? 0, now), steps?.wake),
+        ...(run && !journal.hasUndone && { keys: run.keys, cursors: run.cursors ?? {} }),
+        signals: run?.signals.filter((signal) => !journal.takenSignals.has(signal.id)) ?? [],
+        state: 'failed',
+      };
     });
   }
 

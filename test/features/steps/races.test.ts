@@ -57,6 +57,11 @@ async function story(end: End) {
       failed: end === 'failed' ? 1 : 0,
     });
     expect(await site.main.admin.steps.count(site.name)).toBe(0);
+    if (end === 'failed') {
+      site.code = () => undefined;
+      await site.main.admin.failed.retry(job.id).then(() => site.drain());
+      expect((await job.status())?.state).toBe('succeeded');
+    }
     expect(await site.main.queue.push(new Order(''), { queue: site.name, uniqueKey: 'k' })).not.toBeNull();
   };
   return { site, job, play, check };

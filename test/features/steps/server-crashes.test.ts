@@ -35,13 +35,13 @@ describeOnEachSite(
             intercept: (name, call, args) =>
               intercept(name, /reserve|waitForWork/.test(name) ? () => call().then(hold) : call, args),
           });
-          const next = () => doomed.worker({ queues: [queue] }).processNext(20);
+          const deliver = () => doomed.worker({ queues: [queue] }).processNext(20);
           runs.set(job.id, []);
           await run(() =>
-            next()
+            deliver()
               .then(() => doomed.queue.job(job.id).signal('go'))
-              .then(next)
-              .then(next),
+              .then(deliver)
+              .then(deliver),
           );
           // The broker would do this when the connection of the process closes.
           if (backend === 'rabbitmq' && held.length > 0)
