@@ -31,7 +31,7 @@ export interface StepStatus {
  * @publicApi
  */
 export interface StepTimeline {
-  /** In the order of their start. */
+  /** Oldest first. */
   readonly steps: readonly StepStatus[];
   /** The steps that wait. It is empty if the job only needs a worker. */
   readonly waitingFor: readonly StepStatus[];

@@ -30,12 +30,6 @@ test('an operator finds a waiting job, signals it and retries it from the failed
     jobs: [{ reasons: [{ code: 'step' }], timeline: { waitingFor } }],
   });
   const { out } = await text(`job show --id=${job.id}`);
-  console.log(
-    out,
-    (await text(`job waiting --queue=${site.name}`)).out,
-    await text(`clear --queue=${site.name}`),
-    await text('stats'),
-  );
   expect(out).toMatch(/reserve +succeeded/);
   expect(out).not.toContain('s3cret');
   expect((await text(`job signal --id=${job.id} --name=approval --data={`)).code).toBe(64);

@@ -35,7 +35,8 @@ export class Session {
   /** The delivery has its verdict. A step that ends later is not stored. */
   isClosed = false;
   hasFailed = false;
-  #clock: { readonly now: number; readonly at: number };
+  /** The store's time was `now` at some moment between the `performance.now()` times `sentAt` and `at`. */
+  #clock: { readonly now: number; readonly sentAt: number; readonly at: number };
   #secrets: readonly string[] | undefined;
   #broken: Interruption | undefined;
   #refreshing: Promise<number> | undefined;
@@ -54,7 +55,11 @@ export class Session {
     /** Waits are decided by its time, so that a timeout never passes over a signal that came before it. */
     public view: RunView,
   ) {
-    this.#clock = { now: claim.view.now, at: performance.now() };
+    this.#clock = {
+      now: claim.view.now,
+      sentAt: performance.now() - delivery.durationMs,
+      at: performance.now(),
+    };
     this.deadlineAt = journal.deadlineAt ?? (view.value?.job ? view.value.deadlineAt : this.#newDeadline());
   }
 
@@ -141,8 +146,10 @@ export class Session {
   }
 
   /** No other worker can have the job while the claim lasts, so only a later time causes a request. */
-  async assertClaim(now = this.now): Promise<void> {
+  async assertClaim(seenAt = 0): Promise<void> {
     const { claim } = this;
+    // The process may have been frozen while a response was on its way.
+    const now = Math.max(seenAt, this.#clock.now + performance.now() - this.#clock.sentAt);
     if (this.isClosed || this.#broken) throw this.#broken ?? new Interruption('The delivery has ended.');
     if (claim.owns(claim.view.value) && claimLeftMs({ ...claim.view, now }) > 0) return;
     const { value } = await this.request(() => this.parts.steps.tracker.records.read(this.delivery.job.id));
@@ -164,20 +171,22 @@ export class Session {
 
   async #writePage(entries: readonly Entry[]): Promise<void> {
     await this.assertClaim();
+    const sentAt = performance.now();
     const now = await this.request(() => this.journal.append(entries, this.deadlineAt));
     if (now === null) throw this.#lose();
-    this.#clock = { now, at: performance.now() };
-    await this.assertClaim(now);
+    this.#clock = { now, sentAt, at: performance.now() };
+    await this.assertClaim();
   }
 
   async #update(change: (run: Run, now: number) => Run | undefined | Promise<Run>): Promise<void> {
     const { id, body } = this.delivery.job;
+    const sentAt = performance.now();
     this.view = await this.request(() =>
       this.parts.steps.parking.records.update(id, (run, { now }) =>
         change(run ?? newRun(this.deadlineAt, body.steps?.wake), now),
       ),
     );
-    this.#clock = { now: this.view.now, at: performance.now() };
+    this.#clock = { now: this.view.now, sentAt, at: performance.now() };
   }
 
   async #readChildren(): Promise<void> {

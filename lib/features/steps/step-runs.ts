@@ -20,6 +20,7 @@ import { errorOfFailure, failureFrom, type StoredStep } from './stored-step.js';
 import { describeWait, keptTimeline, shownOf, stepStatusOf } from './timeline.js';
 
 const MAX_LISTED_WAITS = 10;
+const SLOW_MS = 500;
 const ENDS = { succeed: 'succeeded', fail: 'failed', discard: 'cancelled' } as const;
 
 interface State {
@@ -117,6 +118,9 @@ async function admit(
   const { job, definition } = delivery;
   const view = await parking.admit(job);
   if (view === null) return park(OUTDATED);
+  // On SQS, only the lease tells the delivery of a frozen worker from a redrive.
+  if (view.value?.state === 'failed' && (delivery.lease?.endsAt ?? Infinity) <= performance.now())
+    return { action: 'requeue', error: new Error('Its lease has ended.'), delaySeconds: 0 };
   const steps = definition?.steps;
   if (job.body.steps !== undefined || steps === undefined) return void STATE.set(delivery, { view });
   // The job was pushed before its class had steps, so it is replaced by a copy that has them.
@@ -143,8 +147,11 @@ async function open(
   parts: SessionParts,
   delivery: HeldDelivery,
   state: State,
-  view: RunView,
+  admitted: RunView,
 ): Promise<Verdict | undefined> {
+  // Another delivery may have come between the check of the message and a slow claim.
+  const view = delivery.durationMs < SLOW_MS ? admitted : await parts.steps.parking.admit(delivery.job);
+  if (view === null) return park(OUTDATED);
   const claim = claimOf(delivery) as Claim;
   const journal = await parts.outages.retry(delivery, SHORT_RETRY_MS, () =>
     parts.steps.readJournal(delivery.job.id),

@@ -47,9 +47,9 @@ export function timelineOf(status: StatusView, journal: Journal, run: Run | null
   const byKey = new Map(stored.map((step) => [keyOf(step), step]));
   for (const step of claimLeftMs(status) > 0 ? ((record?.runningSteps ?? []) as ShownStep[]) : [])
     if (byKey.get(keyOf(step))?.finishedAt === undefined) byKey.set(keyOf(step), step);
-  const steps = [...byKey.values()]
-    .sort((a, b) => a.startedAt - b.startedAt)
-    .map((step) => stepStatusOf(step, hasEnded || (isEnding && step.type !== 'undo')));
+  const steps = [...byKey.values()].map((step) =>
+    stepStatusOf(step, hasEnded || (isEnding && step.type !== 'undo')),
+  );
   const mayWait = run?.state === 'parked' || claimLeftMs(status) > 0;
   return {
     steps,

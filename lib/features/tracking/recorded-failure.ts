@@ -8,6 +8,8 @@ export interface FailedDelivery extends Pick<JobHeader, 'serial' | 'attempts'> {
   readonly cause: FailureCause;
   /** The copy from a batch's `retry()` has another time. */
   readonly pushedAt: string;
+  /** Which message of a job with steps it was. */
+  readonly wake?: string | undefined;
   /** Set until the job is known to be among the failed jobs. It cannot have been retried before that. */
   readonly isUnsettled?: true | undefined;
 }
@@ -18,7 +20,13 @@ interface RecordedFailure {
 }
 
 export function failedDeliveryOf({ header, body }: QueuedJob, cause: FailureCause): FailedDelivery {
-  return { serial: header.serial, attempts: header.attempts, cause, pushedAt: body.pushedAt };
+  return {
+    serial: header.serial,
+    attempts: header.attempts,
+    cause,
+    pushedAt: body.pushedAt,
+    wake: body.steps?.wake,
+  };
 }
 
 /**
@@ -31,6 +39,13 @@ export function repeatedFailure(
   { freeDeferral }: Capabilities,
 ): Verdict | undefined {
   const { failedDelivery: failed } = recorded;
+  // A frozen worker may hold an earlier delivery. As a retry, that would repeat the steps that were undone.
+  if (
+    body.steps &&
+    failed?.pushedAt === body.pushedAt &&
+    (failed.wake !== body.steps.wake || (freeDeferral && serial < failed.serial))
+  )
+    return failAgain(recorded);
   if (failed?.pushedAt !== body.pushedAt || body.completed !== undefined || attempts < failed.attempts)
     return undefined;
   if (!failed.isUnsettled && attempts === failed.attempts && (serial > failed.serial || !freeDeferral))

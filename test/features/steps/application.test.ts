@@ -93,7 +93,7 @@ test('the test helpers pass 14 days and a signal, and each step is one span', as
   await job.signal('plan', 'pro');
   await drain(app);
   expect(await job.result()).toBe('sent pro');
-  expect(queues.pushed(Onboard)).toHaveLength(1);
+  queues.pushed(Onboard).times(1);
   const spans = telemetry.spans.filter(({ name }) => name.startsWith('step'));
   expect(spans.map(({ attributes }) => attributes['kinetis_queue.step.name'])).toEqual([
     'open',

@@ -79,7 +79,9 @@ function freezing(crash: CrashPoint) {
 }
 
 describe.for<End>(['succeeded', 'failed', 'cancelled'])('a job that ends as %s', (end) => {
-  it('repeats only the step in flight after a crash at any call', async () => {
+  const unless = (fast: End) => (end === fast ? {} : { tags: ['release'] });
+
+  it('repeats only the step in flight after a crash at any call', unless('cancelled'), async () => {
     const crashes = await forEachCrashPoint(async ({ intercept, run }) => {
       const { site, job, play, check } = await story(end);
       await run(() => play(site.process({ intercept })));
@@ -93,7 +95,7 @@ describe.for<End>(['succeeded', 'failed', 'cancelled'])('a job that ends as %s',
     expect(crashes).toBeGreaterThan(50);
   });
 
-  it('is not disturbed by a process that was frozen at any call', async () => {
+  it('is not disturbed by a process that was frozen at any call', unless('failed'), async () => {
     await forEachCrashPoint(async (crash) => {
       const { site, play, check } = await story(end);
       const { intercept, thaw } = freezing(crash);
