@@ -13,7 +13,7 @@ if (flags.some((flag) => !['--json', '--quick'].includes(flag))) {
 }
 
 const [ROUNDS, JOBS, SIGNALS, SLEEPERS] = flags.includes('--quick')
-  ? [1, 600, 10, 1_000]
+  ? [1, 300, 5, 500]
   : [3, 5_000, 40, 100_000];
 const LIBRARIES = ['ours', 'dbos', 'openworkflow'];
 const CHILD = fileURLToPath(new URL('steps/measure.mjs', import.meta.url));
