@@ -67,6 +67,8 @@ export async function queuePage(visit: Visit): Promise<Page> {
     Failed: formatCount(failed),
     'Oldest wait': formatAge(oldestReadySeconds),
   };
+  const waiting = attempt(visit, () => waitingCard(visit, queue));
+  const anchored = markup`<div id="jobs" data-key="jobs">${jobs}</div>`;
   return {
     title: queue,
     lead: [
@@ -77,13 +79,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
       canPause(backend) && button(visit, site, paused ? 'resume-queue' : 'pause-queue', { queue }),
       isClearing(backend) && button(visit, site, 'clear', { queue }),
     ],
-    body: [
-      facts(tiles, 'tiles'),
-      history,
-      controls,
-      attempt(visit, () => waitingCard(visit, queue)),
-      markup`<div id="jobs" data-key="jobs">${jobs}</div>`,
-    ],
+    body: [facts(tiles, 'tiles'), history, controls, waiting, anchored],
   };
 }
 
