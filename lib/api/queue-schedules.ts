@@ -132,7 +132,7 @@ export class QueueSchedules {
       }
       return withPlan(state, plan, template, now);
     });
-    this.#connection.timers.changed();
+    this.#connection.timers.expect();
     return this.#withRuns(name, view);
   }
 

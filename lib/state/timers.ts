@@ -13,6 +13,8 @@ export const TIMER_PREFIX = 'kinetis:';
 /** A stored time that is this far ahead of the store's clock was written while that clock was wrong. */
 export const CLOCK_TOLERANCE_MS = 60_000;
 
+/** The same for a schedule that this process has changed. */
+const CHANGE_MS = 50;
 const CLAIM_LIMIT = 100;
 /** The most due timers that one process handles at a time. */
 const MAX_RUNNING = 500;
@@ -66,8 +68,8 @@ export class Timers {
    * and with `isCertain` false at the first poll.
    */
   readonly onClockBack: ((isCertain: boolean) => Promise<void>)[] = [];
-  /** Each makes a worker of this process poll soon. */
-  readonly onChange = new Set<() => void>();
+  /** The workers of this process listen here for `expect()`. */
+  readonly onExpected = new Set<(inMs: number) => void>();
   readonly #client: () => StateClient;
   readonly #handlers = new Map<string, TimerHandler>();
   readonly #runningWatched = new Set<string>();
@@ -85,9 +87,9 @@ export class Timers {
     this.#handlers.set(prefix, handler);
   }
 
-  /** Call after a write that may be due before the next poll. */
-  changed(): void {
-    for (const listener of this.onChange) listener();
+  /** Announces a timer that may be due before the next poll. */
+  expect(inMs = CHANGE_MS): void {
+    for (const listener of this.onExpected) listener(inMs);
   }
 
   /** Starts the timers that are due, unless the signal has aborted. It throws if the store cannot be polled. */

@@ -35,6 +35,11 @@ interface Run {
 
 const RUN = new DeliveryData<Run>();
 
+/** Returns the claim that a delivery has asked for, until tracking has seen its verdict. */
+export function claimOf(delivery: HeldDelivery): Claim | undefined {
+  return RUN.get(delivery)?.claim;
+}
+
 /**
  * Tracking in a worker. A delivery claims its job before it runs, and records the outcome before it is settled. Until the
  * ack, a redelivery repairs whatever a crash or an outage of the state store interrupted.
@@ -144,6 +149,7 @@ export class TrackedRuns implements Feature {
   async #claim(delivery: HeldDelivery, claim: Claim): Promise<Verdict | undefined> {
     try {
       const record = await this.#outages.retry(delivery, SHORT_RETRY_MS, () => claim.take());
+      if (claim.isForUndo) return undefined;
       if (record?.state !== 'running' || !claim.owns(record)) {
         // The job was cancelled in the very write that claimed it.
         if (claim.owns(record)) await claim.end((held) => held);
@@ -161,7 +167,9 @@ export class TrackedRuns implements Feature {
     claim.stop();
     if ((await skipping) !== undefined) return undefined;
     const isFinal = verdict.action === 'succeed' || verdict.action === 'fail';
-    const outcome = await this.#outcomeOf(delivery, claim, verdict);
+    const plain = await this.#outcomeOf(delivery, claim, verdict);
+    const timeline = verdict.action === 'succeed' ? claim.timeline : undefined;
+    const outcome = timeline ? (running: JobRecord) => ({ ...plain(running), timeline }) : plain;
     try {
       const retryMs = isFinal ? claim.lengthMs : SHORT_RETRY_MS;
       const record = await this.#outages.retry(delivery, retryMs, () => claim.end(outcome));
@@ -201,10 +209,6 @@ export class TrackedRuns implements Feature {
         return (running) => ({ ...finished(running, 'succeeded'), args, error: errorOf(error) });
       }
     }
-    const discard = (running: JobRecord): JobRecord => ({
-      ...finished(running, 'cancelled'),
-      isQueued: true,
-    });
     if (verdict.action === 'discard') return discard;
     if (verdict.action === 'fail') {
       const failedDelivery = { ...failedDeliveryOf(claim.job, verdict.cause), isUnsettled: true } as const;
@@ -230,11 +234,11 @@ export class TrackedRuns implements Feature {
         : {
             ...running,
             state: 'waiting',
-            delaySeconds,
+            delaySeconds: action === 'park' ? undefined : delaySeconds,
             worker: undefined,
             failures:
               action === 'retry' ? failuresAfter(running, errorOf(error), Date.now()) : running.failures,
-            attempts: running.attempts - (isSpent ? 0 : 1),
+            attempts: action === 'park' ? 0 : running.attempts - (isSpent ? 0 : 1),
             error: action === 'retry' || action === 'postpone' ? errorOf(error) : running.error,
           };
   }
@@ -253,8 +257,9 @@ export class TrackedRuns implements Feature {
     const { job } = delivery;
     // The earlier delivery may have ended before it stored the next job of the chain.
     if (record?.state === 'succeeded') return { action: 'succeed' };
-    // The ack of this delivery would free the job's key while the handler of an earlier one is still running.
-    const isKeyInUse = (job.header.uniqueKey ?? job.body.key) !== undefined && claimLeftMs(claim.view) > 0;
+    // The ack of this delivery would free the job's key, or skip its undos, while the handler of an earlier one is still running.
+    const isKeyInUse =
+      (job.header.uniqueKey ?? job.body.key ?? job.body.steps) !== undefined && claimLeftMs(claim.view) > 0;
     if (record?.state === 'cancelled' && !isKeyInUse) {
       const records = this.#records;
       await this.#outages.retry(delivery, SHORT_RETRY_MS, () => records.cancelLaterSteps(job.body));
@@ -271,4 +276,8 @@ export class TrackedRuns implements Feature {
     const reason = new Error('Another delivery of this job has claimed it.');
     return this.#outages.requeue(reason, Math.max(Math.ceil(claimLeftMs(claim.view) / 1_000), 1));
   }
+}
+
+function discard(running: JobRecord): JobRecord {
+  return { ...finished(running, 'cancelled'), isQueued: true };
 }
