@@ -64,7 +64,7 @@ export class Program<Message> {
 
   /** Waits until version 0.1.0 has warned `count` times that it requeued a job of a newer format. */
   async untilRequeued(count: number): Promise<void> {
-    while (this.output.split('newer than this code reads').length <= count) {
+    while (this.output.split(/newer than this code reads|needs a newer version/).length <= count) {
       if (this.#exitCode !== null) throw this.#failure();
       await sleep(10);
     }
