@@ -13,7 +13,7 @@ export const TIMER_PREFIX = 'kinetis:';
 /** A stored time that is this far ahead of the store's clock was written while that clock was wrong. */
 export const CLOCK_TOLERANCE_MS = 60_000;
 
-/** The same for a schedule that this process has changed. */
+/** The wait before the poll that follows a change in this process, so that many changes share one. */
 const CHANGE_MS = 50;
 const CLAIM_LIMIT = 100;
 /** The most due timers that one process handles at a time. */

@@ -9,7 +9,7 @@ import {
   UnserializableJobException,
 } from '../../contract/index.js';
 import { checkTiming, parseSettings } from '../../features/schedules/index.js';
-import { isFinished, Tracker, waitingRecordOf } from '../../features/tracking/index.js';
+import { isFinished, Tracker } from '../../features/tracking/index.js';
 import type { QueueClient } from '../../module/connect-queue.js';
 import {
   assertFitsRecord,
@@ -169,7 +169,7 @@ export class Destination {
   /** Returns the copies that an earlier run may have stored. One that was cancelled or cleared since then starts afresh. */
   async #createStatuses(copies: readonly Copy[]): Promise<Copy[]> {
     const { records } = this.#tracker;
-    const statusOf = (copy: Copy) => ({ id: copy.id, record: waitingRecordOf(copy) });
+    const statusOf = (copy: Copy) => ({ id: copy.id, record: this.#tracker.recordOf(copy) });
     const outcomes = await this.#tracker.create(copies.map(statusOf));
     const known = copies.filter((_, index) => outcomes[index]?.status === 'conflict');
     const renew = async (copy: Copy): Promise<boolean> => {

@@ -213,7 +213,7 @@ export class SqlGroups {
       return (await Round.begin(table, { limits, isFirst: false, refunds: new Map() })).tidy();
     };
     // Clearing one group does not work off the arrivals of all others.
-    while ((await this.#locked(queue, batch)) && name === null);
+    while (await this.#locked(queue, batch)) if (name !== null) break;
     return cleared;
   }
 
