@@ -1,11 +1,20 @@
+import { once } from 'node:events';
+import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it, vi } from 'vitest';
 import { ConnectionFailed } from '../../../lib/contract/index.js';
-import { FailJobException, type JobSteps, type StepContext } from '../../../lib/index.js';
+import {
+  ClearableQueue,
+  DeferJobException,
+  FailJobException,
+  type JobSteps,
+  QueueConsumer,
+  type StepContext,
+} from '../../../lib/index.js';
 import { type CrashPoint, forEachCrashPoint } from '../../support/crash-points.js';
 import { deferred, waitFor } from '../../support/eventually.js';
 import type { FeatureFixture, Interceptor } from '../../support/feature-fixture.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
-import { manualSite, Order, throwing } from './support.js';
+import { DAY, manualSite, Order, throwing, Timed } from './support.js';
 
 type End = 'succeeded' | 'failed' | 'cancelled';
 
@@ -183,4 +192,142 @@ it('takes each signal once, and stores one job for a key, with 200 callers', asy
     callers.map((queue, index) => queue.job(id).signal('n', index >> 1, { key: `${index >> 1}` })),
   );
   expect([await site.main.queue.job(id).result(), others]).toEqual([100, []]);
+});
+
+describe('a retry', () => {
+  it.for(['all', 'allSettled'] as const)('repeats every failed step of Promise.%s', async (method) => {
+    const site = await manualSite();
+    let work: () => unknown = throwing(new Error('Down.'));
+    const job = await site.begin(async (steps) => {
+      const all = [steps.run('A', work), steps.run('B', work)];
+      all.push(steps.run('C', () => setImmediate().then(site.note('C'))));
+      const results = await Promise[method](all);
+      if (results.some((each) => each?.status === 'rejected')) throw new Error('Some have failed.');
+    });
+    work = () => 1;
+    await site.main.admin.failed.retry(job.id).then(() => site.drain());
+    expect([(await job.status())?.state, site.ran]).toEqual(['succeeded', ['C']]);
+  });
+
+  it.for(['together', 'first'])('runs a failed child once if its parent is retried %s', async (when) => {
+    const site = await manualSite();
+    const { plain, main } = site;
+    site.plain = throwing(new Error('Down.'));
+    const job = await site.begin((steps) => steps.job('child', new LabelledJob('c'), { queue: site.name }));
+    site.plain = plain;
+    if (when === 'first') await main.admin.failed.retry(job.id).then(() => site.drain());
+    await main.admin.failed.retryAll().then(() => site.drain());
+    expect([await job.result(), site.ran]).toEqual(['c', ['c']]);
+  });
+});
+
+describe('the undos', () => {
+  const fail = (steps: JobSteps) => steps.run('fail', throwing(new Error('No.')));
+
+  it.for(['failed', 'cancelled'])('of a %s job go on after one has timed out', async (state) => {
+    const site = await manualSite();
+    site.code = async (steps) => {
+      await site.undoable(steps, 'A');
+      await steps.run('B', () => 1, {
+        undo: (_, { signal }) => once(signal, 'abort').then(() => signal.throwIfAborted()),
+      });
+      await (state === 'failed' ? fail(steps) : steps.waitFor('go'));
+    };
+    const job = await site.begin(site.code, {}, new Timed(''));
+    await job.cancel().then(() => site.drain());
+    expect(site.ran).toEqual(['A', 'undo A']);
+    expect(await job.status()).toMatchObject({
+      state,
+      error: state === 'failed' ? { name: 'StepFailedException' } : null,
+    });
+  });
+
+  it('include a branch that the replay reaches after the failure', async () => {
+    const site = await manualSite();
+    await site.begin((steps) => {
+      const branch = setImmediate()
+        .then(() => setImmediate())
+        .then(() => site.undoable(steps, 'A'));
+      return Promise.all([branch, steps.run('B', () => branch.then(throwing(new Error('No.'))))]);
+    });
+    expect(site.ran).toEqual(['A', 'undo A']);
+  });
+
+  it('go on before the journal expires if one keeps deferring', async () => {
+    const site = await manualSite();
+    await site.begin(async (steps) => {
+      await site.undoable(steps, 'A');
+      await steps.run('B', () => 1, { undo: throwing(new DeferJobException(DAY)) });
+      await fail(steps);
+    });
+    for (let day = 0; day < 65; day += 5) await site.pass(5 * DAY);
+    expect(site.ran).toEqual(['A', 'undo A']);
+  });
+});
+
+describe('clear', () => {
+  it('strands no job that wakes up meanwhile', async () => {
+    const site = await manualSite();
+    const job = await site.begin((steps) => steps.waitFor('go'));
+    const { queue } = site.process({
+      intercept: (name, call) => (name.startsWith('clear') ? job.signal('go').then(call) : call()),
+    });
+    expect(await new ClearableQueue(queue).clear(site.name, { state: 'ready' })).toBe(1);
+    await site.pass(100);
+    expect((await job.status())?.state).not.toBe('waiting');
+  });
+
+  it.for(['key', 'undo'])('does not forget the %s of a job whose first worker has crashed', async (what) => {
+    const site = await manualSite();
+    const crashed = deferred();
+    let isDead = false;
+    site.code = async (steps) => {
+      if (what === 'undo') await site.undoable(steps, 'A');
+      await steps.run('B', () => ((isDead = true), crashed.resolve()));
+    };
+    const options = { queue: site.name, ...(what === 'key' && { uniqueKey: 'k' }) };
+    await site.push(options);
+    void site.drain(site.process({ intercept: (_, call) => (isDead ? deferred().promise : call()) }));
+    await crashed.promise;
+    site.clock.ms += 100_000;
+    // A broker makes the job ready by itself.
+    const consumer = new QueueConsumer(site.main.queue);
+    await consumer.release(await consumer.pop(0.001, [site.name]));
+    expect(await new ClearableQueue(site.main.queue).clear(site.name)).toBe(1);
+    await site.pass(100);
+    expect(site.ran).toEqual(what === 'undo' ? ['A', 'undo A'] : []);
+    expect(await site.main.queue.push(new Order(''), options)).not.toBeNull();
+  });
+});
+
+it.for(['retry', 'wait'])('does not revive a finished job after a slow call before a %s', async (what) => {
+  await forEachCrashPoint(async (crash) => {
+    const site = await manualSite();
+    const { queue } = site.main;
+    site.code = what === 'wait' ? (steps) => steps.waitFor('go') : throwing(new Error('Once.'));
+    await queue.chain([new Order(''), new LabelledJob('next')], { queue: site.name, maxAttempts: 3 });
+    const { intercept, thaw } = freezing(crash);
+    const slow = site
+      .process({ intercept })
+      .worker({ queues: [site.name] })
+      .processNext(0.001);
+    await crash.run(() => slow);
+    site.code = () => undefined;
+    if ((await site.main.admin.steps.count(site.name)) > 0) return thaw();
+    await site.pass(100);
+    thaw();
+    await slow.then(() => site.drain()).then(() => site.pass(31 * DAY));
+    expect([site.ran, (await queue.counts(site.name)).failed]).toEqual([['next'], 0]);
+  });
+});
+
+it('does not count the cursors of failed steps towards the limit', async () => {
+  const site = await manualSite();
+  const job = await site.begin(async (steps) => {
+    for (let index = 0; index <= 100; index += 1)
+      await steps
+        .run(`${index}`, ({ checkpoint }) => checkpoint(1).then(throwing(new Error('No.'))))
+        .catch(() => undefined);
+  });
+  expect((await job.status())?.state).toBe('succeeded');
 });
