@@ -49,6 +49,7 @@ export async function makeAttempts(
     type: work.type,
     state: 'waiting',
     startedAt: session.now,
+    after: session.journal.lastPlace,
   };
   while (step.state === 'waiting') {
     const { until } = step;

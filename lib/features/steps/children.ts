@@ -9,7 +9,7 @@ import {
 } from '../../contract/index.js';
 import { type CheckedPush, encodePush, type PushRequest } from '../../queue/index.js';
 import { assertWritten, NEW_VERSION, pushPending, Records, staysPending } from '../../state/index.js';
-import { isFinished, type JobRecord, TrackedJob, type Tracker } from '../tracking/index.js';
+import { cancelled, isFinished, type JobRecord, TrackedJob, type Tracker } from '../tracking/index.js';
 import { expiryAfter, type Journal } from './journal.js';
 
 /** How a child has ended. */
@@ -87,6 +87,16 @@ export class Children {
       expires: expiryAfter(parent.deadlineAt),
     });
     assertWritten([await records.client.write(write)]);
+  }
+
+  /** Returns whether an operator has retried a failed child. If not, it is cancelled, so that only its replacement runs. */
+  async keepIfRetried(id: string): Promise<boolean> {
+    const { value } = await this.#tracker.records.update(id, (record, view) =>
+      record?.state === 'failed' ? cancelled(record, view) : undefined,
+    );
+    if (value === null || value.state === 'cancelled') return false;
+    await this.#outcomes.deleteIf(id, NEW_VERSION);
+    return true;
   }
 
   async cancel(journal: Journal): Promise<void> {

@@ -41,12 +41,14 @@ export class Journal {
   round = 0;
   /** The number of entries since the last retry. */
   length = 0;
+  lastPlace = 0;
+  /** The last place that each step can have depended on. */
+  readonly #starts = new Map<string, number>();
   readonly #places = new Map<string, number>();
   readonly #pages: Page[] = [];
   readonly #writer = randomText(9, 'base64url');
   readonly #records: Records<Page>;
   readonly #id: string;
-  #lastPlace = 0;
 
   private constructor(records: Records<Page>, id: string) {
     this.#records = records;
@@ -79,6 +81,18 @@ export class Journal {
     return [...this.steps.values()]
       .filter((step) => step.hasUndo && isOpen(step))
       .sort((a, b) => this.placeOf(b) - this.placeOf(a));
+  }
+
+  /** The failed steps that a retry repeats. A failure that the handler went on from is kept, because later steps depend on it. */
+  get unhandled(): StoredStep[] {
+    const steps = [...this.steps.values()];
+    const startOf = (step: StoredStep): number => this.#starts.get(keyOf(step)) ?? 0;
+    const lastStart = Math.max(0, ...steps.filter(({ state }) => state === 'succeeded').map(startOf));
+    const cause = this.#places.get(this.failure?.step ?? '') ?? Infinity;
+    // A step that was open when the cause failed is one of its siblings.
+    const isUnhandled = (step: StoredStep): boolean =>
+      this.placeOf(step) > lastStart || (this.placeOf(step) >= cause && startOf(step) < cause);
+    return steps.filter((step) => step.state === 'failed' && isUnhandled(step));
   }
 
   get hasUndone(): boolean {
@@ -127,31 +141,24 @@ export class Journal {
       if ('retry' in entry) this.#retry();
       else if ('failure' in entry) this.failure = entry.failure;
       else {
+        if (!this.steps.has(keyOf(entry))) this.#starts.set(keyOf(entry), entry.after ?? this.lastPlace);
         this.steps.set(keyOf(entry), entry);
-        this.#places.set(keyOf(entry), (this.#lastPlace += 1));
+        this.#places.set(keyOf(entry), (this.lastPlace += 1));
         if (entry.signal !== undefined) this.takenSignals.add(entry.signal);
         if (entry.child !== undefined) this.children.add(entry.child);
       }
     }
   }
 
-  /** A failure that the handler caught and went on from is kept, because later steps depend on it. */
   #retry(): void {
     if (this.hasUndone) {
       this.steps.clear();
       this.round += 1;
     }
-    const steps = [...this.steps.values()];
-    const lastSuccess = Math.max(
-      0,
-      ...steps.map((step) => (step.state === 'succeeded' ? this.placeOf(step) : 0)),
-    );
-    for (const step of steps) {
-      const { name, type, state } = step;
-      const isCause = state === 'failed' && (name === this.failure?.step || this.placeOf(step) > lastSuccess);
-      // A child that was not awaited to its end may have succeeded, so only its own outcome can fail its step.
-      if (isCause || (state === 'waiting' && type === 'run')) this.steps.delete(name);
-    }
+    for (const { name } of this.unhandled) this.steps.delete(name);
+    // A child that was not awaited to its end may have succeeded, so only its own outcome can fail its step.
+    for (const { name, type, state } of this.steps.values())
+      if (state === 'waiting' && type === 'run') this.steps.delete(name);
     this.failure = null;
     this.length = 0;
   }

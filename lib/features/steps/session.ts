@@ -9,7 +9,7 @@ import { Batcher } from '../../internal/batcher.js';
 import { secretsOf } from '../../jobs/index.js';
 import type { HeldDelivery } from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
-import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
+import { type Claim, claimLeftMs, type Outages, TrackedJob } from '../tracking/index.js';
 import type { ChildOutcome } from './children.js';
 import type { Entry, Journal } from './journal.js';
 import { newRun, type Run, type RunView } from './run-record.js';
@@ -100,8 +100,13 @@ export class Session {
     const lost = this.journal.openChildren.filter(
       ({ child }) => this.outcomes.get(child)?.error !== undefined,
     );
-    const entries = lost.map((step): Entry => ({ ...step, state: 'failed' }));
-    await this.#writePage([...entries, { retry: true }]);
+    const { hasUndone, unhandled, steps } = this.journal;
+    const failed = hasUndone ? [...steps.values()].filter(({ state }) => state === 'failed') : unhandled;
+    const withChild = [...lost, ...failed].filter(({ child }) => child !== undefined);
+    await Promise.all(withChild.map((step) => this.#retryChild(step)));
+    await this.#writePage([{ retry: true }]);
+    this.outcomes.clear();
+    await this.#readChildren();
     await this.#update((run) => ({ ...run, state: 'queued', deadlineAt }));
   }
 
@@ -138,6 +143,10 @@ export class Session {
       if (run.cursors?.[key] !== undefined) return { ...run, cursors };
       for (const step of this.journal.steps.values())
         if (step.state === 'succeeded') delete cursors[this.idempotencyKeyOf(step)];
+      // The cursor of a failed step only saves work in a retry.
+      for (const step of this.journal.steps.values())
+        if (step.state === 'failed' && Object.keys(cursors).length > MAX_CURSORS)
+          delete cursors[this.idempotencyKeyOf(step)];
       if (Object.keys(cursors).length <= MAX_CURSORS) return { ...run, cursors };
       throw new InvalidStepException(
         `checkpoint(): at most ${MAX_CURSORS} unfinished steps can have a cursor. Run fewer at a time.`,
@@ -167,6 +176,21 @@ export class Session {
       if (cause instanceof InvalidStepException || cause instanceof Interruption) throw cause;
       throw (this.#broken ??= new Interruption('The steps could not be stored.', { cause }));
     }
+  }
+
+  async #retryChild(step: StoredStep): Promise<void> {
+    const isKept = await this.request(() => this.parts.steps.children.keepIfRetried(step.child as string));
+    if (isKept && this.journal.hasUndone)
+      await this.request(() => new TrackedJob(this.parts.steps.tracker, step.child as string).cancel());
+    else if (isKept)
+      await this.append({
+        ...step,
+        state: 'waiting',
+        finishedAt: undefined,
+        error: undefined,
+        thrown: undefined,
+      });
+    else if (step.state === 'waiting') await this.append({ ...step, state: 'failed' });
   }
 
   async #writePage(entries: readonly Entry[]): Promise<void> {

@@ -38,6 +38,8 @@ export interface StoredStep extends ShownStep {
   /** The id of the signal that the step has taken. */
   readonly signal?: string | undefined;
   readonly isPushed?: true | undefined;
+  /** The journal's last place when a `run` began. Any other step is stored when it begins. */
+  readonly after?: number | undefined;
 }
 
 export type StoredError = Readonly<Record<string, WireValue>>;
