@@ -18,6 +18,7 @@ const MAX_CURSOR_BYTES = 1_024;
 const MAX_ENTRIES = 10_000;
 /** No deadline bounds an undo, and it must end before the journal expires. */
 const LONGEST_BACKOFF_SECONDS = { run: 366 * 86_400, undo: 86_400 };
+const UNDO_OVERTIME_MS = 7 * 86_400_000;
 
 /** The code of a `run` or an `undo`. */
 export interface Work {
@@ -154,13 +155,16 @@ async function afterError(
   const longest = LONGEST_BACKOFF_SECONDS[work.type];
   const after = async (seconds: number): Promise<number> =>
     (await session.refresh()) + Math.ceil(seconds * 1_000);
-  if (error instanceof DeferJobException)
+  const isOverdue =
+    work.type === 'undo' &&
+    (session.now > session.deadlineAt + UNDO_OVERTIME_MS || session.journal.length >= 2 * MAX_ENTRIES);
+  if (error instanceof DeferJobException && !isOverdue)
     return { ...step, until: await after(checkedDelay(error.seconds, longest, error.name).delaySeconds) };
   const attempts = (step.attempts ?? 0) + 1;
   const outcome = failed(error, session.secrets());
   const fields = { step: work.name, stepAttempt: attempts, error: outcome.error.message };
   const isFatal = error instanceof FailJobException || error instanceof UnserializableResultException;
-  if (isFatal || attempts >= (work.maxAttempts ?? maxAttempts)) {
+  if (isFatal || isOverdue || attempts >= (work.maxAttempts ?? maxAttempts)) {
     if (work.type === 'undo') log.job('error', 'job.undo-failed', job, null, fields);
     else log.job('warn', 'job.step-threw', job, null, fields);
     return { ...step, ...outcome, attempts, finishedAt: session.now };

@@ -85,19 +85,26 @@ export class HandlerSteps extends JobSteps {
     const { isUndoing, journal, view } = session;
     this.#session = session;
     this.#missing = isUndoing ? new Set(journal.undos.map(({ name }) => name)) : null;
-    this.runner = new Runner(session, (view.value?.lingerMs ?? 0) + (isUndoing ? UNDO_LINGER_MS : 0));
+    const timeoutMs = (session.delivery.definition?.timeoutSeconds ?? Infinity) * 1_000;
+    const undoMs = isUndoing ? Math.min(UNDO_LINGER_MS, timeoutMs / 4) : 0;
+    this.runner = new Runner(session, (view.value?.lingerMs ?? 0) + undoMs);
   }
 
   /** Runs the handler. If the job is undoing, that is a replay which only collects the undos, and those run next. */
   async drive(handler: () => Promise<unknown>): Promise<Ending> {
     this.#hasStarted = true;
-    const ending = await this.runner.drive(handler);
-    if (this.#missing === null) return ending;
+    if (this.#missing === null) return this.runner.drive(handler);
+    let thrown: Ending | undefined;
+    // Another branch of the handler may reach its steps after this one has ended.
+    await this.runner.drive(async () => {
+      await handler().catch((error: unknown) => (thrown = { how: 'threw', error }));
+      return this.runner.block();
+    });
     const session = this.#session;
     const runner = new Runner(session);
-    const isBroken = ending.how === 'threw' && this.#missing.size > 0;
+    const { job, maxAttempts } = session.delivery;
     // The error may be transient, and the job's next attempt would then reach the undos.
-    if (isBroken && session.delivery.job.attempts < session.delivery.maxAttempts) return ending;
+    if (thrown && this.#missing.size > 0 && job.attempts < maxAttempts) return thrown;
     return runner.drive(async () => {
       for (const { name } of session.journal.undos) {
         const work = this.#undos.get(name) ?? { name, type: 'undo', maxAttempts: 1, call: missingUndo };

@@ -35,6 +35,7 @@ export class Session {
   /** The delivery has its verdict. A step that ends later is not stored. */
   isClosed = false;
   hasFailed = false;
+  hasWritten = false;
   /** The store's time was `now` at some moment between the `performance.now()` times `sentAt` and `at`. */
   #clock: { readonly now: number; readonly sentAt: number; readonly at: number };
   #secrets: readonly string[] | undefined;
@@ -198,6 +199,7 @@ export class Session {
     const sentAt = performance.now();
     const now = await this.request(() => this.journal.append(entries, this.deadlineAt));
     if (now === null) throw this.#lose();
+    this.hasWritten = true;
     this.#clock = { now, sentAt, at: performance.now() };
     await this.assertClaim();
   }

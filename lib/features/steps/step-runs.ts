@@ -3,6 +3,7 @@
 import {
   InvalidStepException,
   JobCancelledException,
+  JobTimeoutException,
   LeaseLostException,
   StepFailedException,
 } from '../../contract/index.js';
@@ -16,7 +17,7 @@ import type { Run, RunView, Waits } from './run-record.js';
 import type { Ending } from './runner.js';
 import { Interruption, Session, type SessionParts } from './session.js';
 import type { Steps } from './steps.js';
-import { errorOfFailure, failureFrom, type StoredStep } from './stored-step.js';
+import { errorOfFailure, failed, failureFrom, type StoredStep } from './stored-step.js';
 import { describeWait, keptTimeline, shownOf, stepStatusOf } from './timeline.js';
 
 const MAX_LISTED_WAITS = 10;
@@ -207,12 +208,28 @@ async function decide(session: Session, state: State, given: Verdict): Promise<V
   }
   if (verdict.action !== 'fail') return verdict;
   if (session.isUndoing) {
+    if (verdict.error instanceof JobTimeoutException) return afterUndoTimeout(session, verdict.error);
     for (const { name } of journal.undos)
       session.parts.worker.log.job('error', 'job.undo-failed', session.delivery.job, null, { step: name });
     return verdict;
   }
   await session.append({ failure: failureFrom(verdict.error, verdict.cause) });
   return journal.undos.length > 0 ? park(UNDO_NEXT) : verdict;
+}
+
+/** An undo fails only if it had the whole delivery for itself. The others go on in the next one. */
+async function afterUndoTimeout(session: Session, error: Error): Promise<Verdict> {
+  const { journal, delivery, now } = session;
+  const name = journal.undos[0]?.name;
+  if (name !== undefined && !session.hasWritten) {
+    const outcome = failed(error, session.secrets());
+    await session.append({ name, type: 'undo', startedAt: now, finishedAt: now, ...outcome });
+    session.parts.worker.log.job('error', 'job.undo-failed', delivery.job, null, {
+      step: name,
+      error: outcome.error.message,
+    });
+  }
+  return journal.undos.length > 0 ? park(UNDO_NEXT) : finalVerdict(session);
 }
 
 function afterInterruption({ parts, delivery }: Session, error: Interruption): Verdict | Promise<Verdict> {
