@@ -63,7 +63,9 @@ export async function makeAttempts(
         `The steps of a job can make ${MAX_ENTRIES} attempts and waits in total. Lower maxAttempts, or defer less often.`,
       );
     }
-    step = await session.store(await attempt(session, runner, work, { ...step, until: undefined }));
+    const outcome = await attempt(session, runner, work, { ...step, until: undefined });
+    if (outcome.hasUndo && !session.isClosed) await session.keepCopy();
+    step = await session.store(outcome);
   }
   return step;
 }

@@ -179,7 +179,7 @@ export class Parking {
     await this.check(id, view);
   }
 
-  /** Keeps a copy of a job that returns to its queue, so that it can still be undone if the queue is cleared. */
+  /** Keeps a copy of a job that may return to its queue, so that it can still be undone if the queue is cleared. */
   async keepCopy(job: QueuedJob, deadlineAt: number): Promise<void> {
     await this.change(job.id, (stored, now) => {
       const run = stored ?? newRun(deadlineAt, job.body.steps?.wake);
@@ -233,11 +233,16 @@ export class Parking {
     );
   }
 
-  /** Deletes all but the token of the message with which the job has ended. */
-  async end({ id, steps, batch }: Pick<JobBody, 'id' | 'steps' | 'batch'>): Promise<void> {
+  /** Deletes all but the token of the message with which the job has ended. That keeps a slow worker from parking it again. */
+  async end(
+    { id, steps, batch }: Pick<JobBody, 'id' | 'steps' | 'batch'>,
+    wasRedelivered: boolean,
+  ): Promise<void> {
     if (batch !== undefined) await this.#members.deleteIf(id, NEW_VERSION);
     await this.records.update(id, (run) =>
-      run?.wake === undefined ? null : { ...newRun(run.deadlineAt, steps?.wake), state: 'ended' },
+      run?.wake === undefined && !wasRedelivered
+        ? null
+        : { ...newRun(run?.deadlineAt ?? 0, steps?.wake), state: 'ended' },
     );
   }
 

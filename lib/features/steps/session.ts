@@ -40,6 +40,7 @@ export class Session {
   #clock: { readonly now: number; readonly sentAt: number; readonly at: number };
   #secrets: readonly string[] | undefined;
   #broken: Interruption | undefined;
+  #copying: Promise<void> | undefined;
   #refreshing: Promise<number> | undefined;
   readonly #writes = new Batcher<Entry, void>({
     overlap: 'never',
@@ -109,6 +110,14 @@ export class Session {
     this.outcomes.clear();
     await this.#readChildren();
     await this.#update((run) => ({ ...run, state: 'queued', deadlineAt }));
+  }
+
+  /** A crash in the first delivery would otherwise leave only the job's message. */
+  async keepCopy(): Promise<void> {
+    if (this.view.value?.job !== undefined) return;
+    await (this.#copying ??= this.request(() =>
+      this.parts.steps.parking.keepCopy(this.delivery.job, this.deadlineAt),
+    ));
   }
 
   /** Returns the step as a replay will read it. */

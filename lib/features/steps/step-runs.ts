@@ -159,6 +159,8 @@ async function open(
   );
   const session = new Session(parts, delivery, claim, journal, view);
   await session.open();
+  // If the job were cleared without a copy, its status would block its key or its schedule.
+  if (delivery.job.body.key ?? delivery.job.body.schedule) await session.keepCopy();
   if (session.isUndoing) await session.request(() => parts.steps.children.cancel(journal));
   state.session = session;
   if (session.isUndoing && journal.undos.length === 0) return finalVerdict(session);
@@ -304,7 +306,12 @@ async function conclude(
       await steps.parking.childEnded(body.parent.id, id);
     }
     if (body.steps)
-      await steps.end(body, ENDS[verdict.action], owned?.journal ?? (await steps.readJournal(id)));
+      await steps.end(
+        body,
+        ENDS[verdict.action],
+        owned?.journal ?? (await steps.readJournal(id)),
+        claim.hasPredecessor,
+      );
   } else if (verdict.action === 'park' && session !== undefined) {
     const fields = (run: Run): Partial<Run> => ({
       waits: verdict === state.verdict && lingerMs === undefined ? state.waits : undefined,

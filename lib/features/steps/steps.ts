@@ -19,6 +19,7 @@ import {
   claimLeftMs,
   isFinished,
   isUndoing,
+  type StatusView,
   type StepHooks,
   type Tracker,
   withClaimLeft,
@@ -36,6 +37,17 @@ const MAX_SIGNAL_BYTES = 4_096;
 const MAX_KEYS = 2_000;
 
 const SIGNAL_OPTIONS = strictOptions({ key: v.optional(UNIQUE_KEY) } satisfies EntriesOf<SignalOptions>);
+
+function isCleared(run: Run, view: StatusView, { state, pushedBefore, group }: ClearScope): boolean {
+  const { value: record } = view;
+  if (record === null || isFinished(record.state) || claimLeftMs(view) > 0) return false;
+  if (group !== undefined && group !== run.job?.body.group) return false;
+  // Parking resets the attempts, so a job that has some waits for a retry.
+  const retryAt =
+    record.attempts > 0 ? (view.record?.updatedAt ?? 0) + (record.delaySeconds ?? 0) * 1_000 : 0;
+  const own = run.state === 'parked' || retryAt > view.now ? 'delayed' : 'ready';
+  return (state ?? own) === own && record.pushedAt < (pushedBefore?.getTime() ?? Infinity);
+}
 
 /** The durable steps of one connection (ADR 0070). */
 export class Steps implements Feature, StepHooks {
@@ -144,7 +156,7 @@ export class Steps implements Feature, StepHooks {
   }
 
   /** Cleans up after the status has its outcome. A failed job keeps its journal and its signals for a retry. */
-  async end(body: JobBody, state: JobEnd['state'], journal: Journal): Promise<void> {
+  async end(body: JobBody, state: JobEnd['state'], journal: Journal, wasRedelivered = false): Promise<void> {
     if (state !== 'succeeded') await this.children.cancel(journal);
     if (state === 'failed') return this.#keepForRetry(body, journal);
     if (state === 'cancelled') {
@@ -154,38 +166,38 @@ export class Steps implements Feature, StepHooks {
           : undefined,
       );
     }
-    await Promise.all([this.children.forget(journal), journal.delete(), this.parking.end(body)]);
+    await Promise.all([
+      this.children.forget(journal),
+      journal.delete(),
+      this.parking.end(body, wasRedelivered),
+    ]);
   }
 
   /** Cancels the jobs that have started. A parked one counts as delayed. */
-  async beforeClear(queue: string, { state, pushedBefore, group }: ClearScope): Promise<number> {
+  async beforeClear(queue: string, scope: ClearScope): Promise<number> {
     let count = 0;
     await this.#forEachRun(queue, async (id, run) => {
-      if (group !== undefined && group !== run.job?.body.group) return;
+      if (scope.group !== undefined && scope.group !== run.job?.body.group) return;
       let matches = false;
       await this.tracker.records.update(id, (record, view) => {
-        matches = false;
-        if (record === null || isFinished(record.state) || claimLeftMs(view) > 0) return undefined;
-        // Parking resets the attempts, so a job that has some waits for a retry.
-        const retryAt =
-          record.attempts > 0 ? (view.record?.updatedAt ?? 0) + (record.delaySeconds ?? 0) * 1_000 : 0;
-        const own = run.state === 'parked' || retryAt > view.now ? 'delayed' : 'ready';
-        matches = (state ?? own) === own && record.pushedAt < (pushedBefore?.getTime() ?? Infinity);
-        return matches ? cancelled(record, view) : undefined;
+        matches = isCleared(run, { ...view, value: record }, scope);
+        return record && matches ? cancelled(record, view) : undefined;
       });
       if (matches && run.state === 'parked') count += 1;
     });
     return count;
   }
 
-  /** Starts the undos, whose messages the clearing would have deleted. */
-  async afterClear(queue: string): Promise<void> {
-    await this.#forEachRun(queue, async (id, { state, wake }) => {
+  /** Starts the undos, whose messages the clearing would have deleted. A job that has woken meanwhile gets a new message too. */
+  async afterClear(queue: string, scope: ClearScope): Promise<void> {
+    await this.#forEachRun(queue, async (id, seen) => {
+      const { state, wake } = seen;
       const status = await this.tracker.records.read(id);
-      if (!isUndoing(status.value) || claimLeftMs(status) > 0) return;
+      const mustUndo = isUndoing(status.value) && claimLeftMs(status) === 0;
+      if (!mustUndo && (state === 'parked' || !isCleared(seen, status, scope))) return;
       if (state === 'parked') return this.parking.check(id);
       await this.parking.change(id, (run, now) =>
-        run?.job && run.wake === wake ? woken({ ...run, isUndoing: true }, now) : undefined,
+        run?.job && run.wake === wake ? woken(mustUndo ? { ...run, isUndoing: true } : run, now) : undefined,
       );
     });
   }

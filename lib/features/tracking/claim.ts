@@ -49,6 +49,8 @@ export class Claim implements RecordWatcher<StatusView> {
   readonly lengthMs: number;
   /** The job was cancelled before this run, which only undoes its steps. */
   isForUndo = false;
+  /** Another run has claimed the job before. Its worker may still be writing. */
+  hasPredecessor = false;
   /** The steps that a success keeps in the record. */
   timeline: JobRecord['timeline'];
   #steps: Set<object> | undefined;
@@ -95,6 +97,7 @@ export class Claim implements RecordWatcher<StatusView> {
       const fresh = withoutSecrets(waitingRecord(job.body, job.queue), definition, () => job.args);
       const found = view.record?.version === NEW_VERSION ? fresh : stored;
       const { completed } = job.body;
+      this.hasPredecessor ||= found?.run !== undefined && !this.owns(found);
       if (found && isUndoing(found) && claimLeftMs(view) === 0)
         return { ...found, run: this.#run, claimMs: this.lengthMs };
       const isCancelled = found?.state === 'cancelled' && completed === undefined;
