@@ -95,7 +95,9 @@ export function flowGraph(site: Site, nodes: readonly BatchNode[]): Html {
     after.map((each) => {
       const [from, to] = [placeOf(each), placeOf(name)];
       const [x, y, endY] = [from.x + NODE.width, from.y + NODE.height / 2, to.y + NODE.height / 2];
-      return markup`<path class="edge ${waitsFor.includes(each) && 'open'}" d="M${x} ${y}C${x + 32} ${y} ${to.x - 32} ${endY} ${to.x} ${endY}"/>`;
+      // A long edge bends only in its last gap.
+      const bend = to.x - NODE.stepX + NODE.width;
+      return markup`<path class="edge ${waitsFor.includes(each) && 'open'}" d="M${x} ${y}H${bend}C${bend + 32} ${y} ${to.x - 32} ${endY} ${to.x} ${endY}"/>`;
     }),
   );
   const boxes = nodes.map(({ name, state, id, queue }): Content => {

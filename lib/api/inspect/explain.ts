@@ -18,7 +18,7 @@ import { BOOLEAN, type EntriesOf, strictOptions } from '../../internal/options.j
 import { displayed, jobIn, type QueueConnection } from '../../queue/index.js';
 import { monitoredWorkers } from './diagnose.js';
 import { fieldsOf, type JobSummary, Summarizer } from './job-summary.js';
-import { locate, type Located, summaryOfLocated } from './locate.js';
+import { debounceRecords, locate, type Located, summaryOfLocated } from './locate.js';
 import { type WaitReason, waitReasons, when } from './wait-reasons.js';
 
 /** Names a job by its id or by its unique key. */
@@ -98,12 +98,13 @@ export async function explain(
   const summary =
     found ?? (member && { ...fieldsOf(id, member.node.queue ?? 'default'), name: member.node.job });
   if (summary === null) return { job: null, notes: located.notes };
-  const body = located.stored ? jobIn(located.stored)?.body : undefined;
+  const body = await bodyOf(connection, located);
   const hasSteps =
     connection.hasStateStore && (body?.steps ?? located.status?.value?.stepsSeconds) !== undefined;
   const timeline = hasSteps ? await connection.feature(Steps).timeline(id) : null;
   const job = {
     ...summary,
+    args: summary.args ?? (body ? summarizer.ofBody(summary.queue, body, null).args : null),
     runAt: summary.runAt ?? holder?.runAt ?? null,
     ...recorded(located, body, summarizer, timeline),
   };
@@ -187,4 +188,19 @@ function recorded(
     schedule: (body ?? record)?.schedule?.name ?? null,
     chain: body?.chain.map((step) => ({ id: step.id, name: step.class, queue: step.queue })) ?? [],
   };
+}
+
+/** A job that waits between its steps, or is debounced, is in a record of the state store. */
+async function bodyOf(
+  connection: QueueConnection,
+  { id, stored, status }: Located,
+): Promise<JobBody | undefined> {
+  if (stored) return jobIn(stored)?.body;
+  const { stepsSeconds, debounceKey } = status?.value ?? {};
+  if (stepsSeconds !== undefined)
+    return (await connection.feature(Steps).parking.records.read(id)).value?.job?.body;
+  const body = debounceKey
+    ? (await debounceRecords(connection).read(debounceKey)).value?.waiting?.template.body
+    : undefined;
+  return body?.id === id ? body : undefined;
 }

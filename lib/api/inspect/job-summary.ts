@@ -154,7 +154,7 @@ export class Summarizer {
   }
 
   /** For a job that waits in a record of the state store. */
-  ofBody(queue: string, body: JobBody, runAt: Date): JobSummary {
+  ofBody(queue: string, body: JobBody, runAt: Date | null): JobSummary {
     return this.#redacted({ ...fieldsOf(body.id, queue, body), runAt });
   }
 

@@ -14,6 +14,7 @@ import { DEBOUNCE } from '../../features/debounce/index.js';
 import { Keys } from '../../features/keys/index.js';
 import { Monitoring } from '../../features/monitoring/index.js';
 import { outboxOf } from '../../features/outbox/index.js';
+import { runGroupOf, Steps } from '../../features/steps/index.js';
 import { type TrackedJobState, Tracker } from '../../features/tracking/index.js';
 import { formatCount } from '../../internal/format.js';
 import { type EntriesOf, must, oneOf, strictOptions } from '../../internal/options.js';
@@ -153,6 +154,16 @@ class Lists {
         this.summarizer.ofBody(waiting.template.queue, waiting.template.body, new Date(waiting.dueAt)),
     );
     add('that are debounced', debounced);
+    // On a broker, they are among the tracked jobs that wait.
+    for (const queue of canBrowse(backend) ? queues : []) {
+      const { records } = this.connection.feature(Steps).parking;
+      const parked = recordSource(records, runGroupOf(queue, 'parked'), (_, { job, waits, deadlineAt }) =>
+        job
+          ? this.summarizer.ofBody(queue, job.body, new Date(Math.min(waits?.until ?? Infinity, deadlineAt)))
+          : null,
+      );
+      add(`between steps in "${queue}"`, parked);
+    }
   }
 
   #of(state: SearchState, queue: string): Source<Entry> | null {

@@ -138,3 +138,18 @@ test('a queue that an unmonitored worker drains is not reported as down', async 
   expect(await admin.diagnose()).toEqual([]);
   await worker.stop();
 });
+
+test('a job that waits between its steps or is debounced is found, with its arguments', async () => {
+  const { client, push } = await openClient(await memoryServers());
+  const [Steps, Plain] = [newJob({ steps: true }), newJob()];
+  client.handle(Steps, (_, delivery) => delivery.steps.waitFor('approval', { timeoutSeconds: 600 }));
+  client.handle(Plain, () => undefined);
+  const [parked] = await push(Steps, [4711]);
+  const debounced = await client.queue.push(new Plain({ n: 4711 }), { debounce: { key: 'k', seconds: 600 } });
+  await client.workers.start({});
+  await waitFor('the job to wait', async () => (await client.admin.steps.count(Steps.queue)) === 1);
+  const { jobs } = await client.admin.search({ text: '4711', states: ['delayed'] });
+  expect(jobs.map(({ id }) => id)).toEqual([parked, debounced]);
+  for (const { id } of jobs)
+    expect((await client.admin.explain(id)).job?.args).toEqual({ data: { n: 4711 } });
+});
