@@ -200,7 +200,7 @@ describe('the stored job', () => {
   });
 
   it('gets a new due time only if it has one', () => {
-    expect(withDueTime('{"dueAt":1,"other":2}', 5)).toBe('{"dueAt":5,"other":2}');
+    expect(withDueTime('{"dueAt":1,"other":2}', 5)).toBe('{"dueAt":5,"other":2,"readyAt":5}');
     for (const body of ['{"args":{"dueAt":1}}', 'null', '{']) expect(withDueTime(body, 5)).toBeUndefined();
   });
 });
