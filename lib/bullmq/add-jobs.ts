@@ -1,4 +1,4 @@
-import { InvalidQueueArgumentException } from '../contract/index.js';
+import { InvalidQueueArgumentException, QueueServerException } from '../contract/index.js';
 import { backoffMs, sleep } from '../internal/time.js';
 import { findByOwnId, findJob, hasEnded } from './find-jobs.js';
 import { type DeduplicationOptions, type JobsOptions, unsupported } from './job-options.js';
@@ -26,6 +26,8 @@ export function assertAddable({ jobId, deduplication, transaction }: JobsOptions
 /** Adds the jobs of one `Queue`. A call that must look up its ids is not overtaken by later calls. */
 export class Adder {
   #lookups: Promise<unknown> | null = null;
+  /** The latest call for each deduplication id that changes a delayed job. */
+  readonly #changes = new Map<string, Promise<string>>();
 
   /** Returns the id of each job, or of the job that it duplicates. */
   async add(store: Store, forms: readonly StoredForm[], transaction: unknown): Promise<string[]> {
@@ -37,13 +39,30 @@ export class Adder {
       const fresh = existing === null ? part : part.filter((form) => !existing.has(form));
       const rule = fresh[0]?.label.opts.deduplication;
       const stored = rule
-        ? [await addOnce(store, fresh[0] as StoredForm, rule)]
+        ? [await this.#inTurn(store, fresh[0] as StoredForm, rule)]
         : await push(store, fresh, transaction);
       let next = 0;
       for (const form of part)
         ids.push(((existing?.has(form) ? null : stored[next++]) ?? form.label.id) as string);
     }
     return ids;
+  }
+
+  /** The last call must win, but the lock of a deduplication id goes to any of its waiters. */
+  async #inTurn(store: Store, form: StoredForm, rule: DeduplicationOptions): Promise<string> {
+    const add = (): Promise<string> => addOnce(store, form, rule);
+    if (!rule.replace && !rule.reschedule) return add();
+    const id = String(rule.id);
+    // In an outage, each call would otherwise wait for the timeouts of all earlier ones.
+    const afterError = (error: unknown): Promise<string> =>
+      error instanceof QueueServerException ? Promise.reject(error) : add();
+    const adding = this.#changes.get(id)?.then(add, afterError) ?? add();
+    this.#changes.set(id, adding);
+    try {
+      return await adding;
+    } finally {
+      if (this.#changes.get(id) === adding) this.#changes.delete(id);
+    }
   }
 
   /** A unique key is free once its job has finished, but a `jobId` is not. */

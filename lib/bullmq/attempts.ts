@@ -43,6 +43,10 @@ class AnyName extends JobRegistry {
     super();
   }
 
+  override names(): null {
+    return null;
+  }
+
   override find(name: string): JobDefinition {
     const own = this.native?.find(name);
     return own?.queue === this.queue ? own : this.fallback;

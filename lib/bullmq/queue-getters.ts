@@ -171,7 +171,7 @@ export abstract class QueueGetters<
 
   getDeduplicationJobId(id: string): Promise<string | null> {
     return this.withStore(async (store) => {
-      const { value, now } = await store.originals.read(digestOf(id));
+      const { value, now } = await store.originals.read(digestOf(String(id)));
       return holderOf(store, value, now);
     });
   }

@@ -265,7 +265,7 @@ export class Queue<
   }
 
   removeDeduplicationKey(id: string): Promise<number> {
-    return this.withStore((store) => deleteRecord(store.originals, digestOf(id)));
+    return this.withStore((store) => deleteRecord(store.originals, digestOf(String(id))));
   }
 }
 

@@ -39,6 +39,11 @@ export class JobRegistry {
     return this.#byName.get(nameOrAlias) ?? null;
   }
 
+  /** Returns the names and aliases that `find()` knows. A registry that takes any name returns null. */
+  names(): readonly string[] | null {
+    return [...this.#byName.keys()];
+  }
+
   /** Returns each class once, in the order of registration. */
   definitions(): readonly JobDefinition[] {
     return [...this.#byTarget.values()];

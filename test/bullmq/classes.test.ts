@@ -7,6 +7,7 @@ import { FlowProducer, Job, Queue, QueueEvents, Worker } from '../../lib/bullmq.
 import { priorityOf, queueNameOf } from '../../lib/bullmq/stored-job.js';
 import { connectQueue, defineJob, InvalidQueueArgumentException, memory } from '../../lib/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
+import { waitFor } from '../support/eventually.js';
 import { temporaryFolder } from '../support/sql/sqlite-queue.js';
 import { ended } from './support/program.js';
 
@@ -15,12 +16,12 @@ function closed<T extends { close(): unknown }>(closable: T): T {
   return closable;
 }
 
-async function onSqlite() {
+async function onSqlite(features = {}) {
   const folder = temporaryFolder();
   onTestFinished(() => folder.remove());
   const file = { driver: 'sqlite', file: join(folder.path, 'queue.sqlite') } as const;
   await migrateSqlQueue(file);
-  const options = { connection: sql({ connection: file, stateStore: true }) };
+  const options = { connection: sql({ connection: file, stateStore: true, ...features }) };
   return { options, database: closed(new Database(file.file)), queue: closed(new Queue('mail', options)) };
 }
 
@@ -130,4 +131,28 @@ test('addBulk() takes more than one push can', async () => {
   );
   await queue.addBulk(Array.from({ length: 10_001 }, (_, data) => ({ name: 'a', data })));
   expect((await queue.getJobs('waiting', 0, 1)).map(({ data }) => data)).toEqual([10_000, 9_999]);
+});
+
+test('the last of many overlapping adds replaces the others', async () => {
+  const queue = closed(new Queue('a', { connection: memory() }));
+  const opts = { delay: 60_000, deduplication: { id: 'one', ttl: 60_000, replace: true } };
+  await Promise.all(Array.from({ length: 50 }, (_, data) => queue.add('a', data, opts)));
+  expect((await queue.getDelayed()).map(({ data }) => data)).toEqual([49]);
+});
+
+test('a deduplication id can be a number', async () => {
+  const queue = closed(new Queue('a', { connection: memory() }));
+  const { id } = await queue.add('a', {}, { deduplication: { id: 5 } });
+  expect(await queue.getDeduplicationJobId(5)).toBe(id);
+  expect(await queue.removeDeduplicationKey(5)).toBe(1);
+});
+
+test('a monitored Worker counts as knowing every job name', async () => {
+  const { options, queue } = await onSqlite({ monitoring: true });
+  const { id } = await queue.add('welcome', {}, { delay: 60_000 });
+  closed(new Worker('mail', async () => 1, options));
+  const { admin } = closed(await connectQueue(options.connection, { logger: false }));
+  const codes = async () => (await admin.explain(id)).job.reasons.map(({ code }) => code);
+  await waitFor('the worker', async () => !(await codes()).includes('no-worker'));
+  expect(await codes()).toEqual(['delayed']);
 });

@@ -146,7 +146,7 @@ export class Heartbeat {
       attempts: job.attempts,
       startedAt: Math.round(Date.now() - durationMs),
     }));
-    const names = registry.definitions().flatMap(({ name, aliases }) => [name, ...aliases]);
+    const names = registry.names();
     return {
       name: options.name,
       host: hostname(),
@@ -162,7 +162,7 @@ export class Heartbeat {
       slots: options.concurrency,
       running: jobs.length,
       jobs: jobs.sort((a, b) => a.startedAt - b.startedAt).slice(0, MAX_RUNNING),
-      jobNames: names.length > MAX_JOB_NAMES ? null : names,
+      jobNames: names === null || names.length > MAX_JOB_NAMES ? null : names,
       memoryBytes: process.memoryUsage.rss(),
       eventLoopDelayMs: Math.round(this.#delayMs),
       startedAt: this.#startedAt,
