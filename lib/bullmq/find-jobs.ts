@@ -128,6 +128,12 @@ async function findNative(store: Store, id: string): Promise<Entry | null> {
   return browser === null || store.connection.staging !== null ? entry : null;
 }
 
+/** Whether a finished job is still kept, and has not run again. */
+export async function hasSameEnd(store: Store, { nativeId, status, at }: Entry): Promise<boolean> {
+  if (status !== undefined) return entryOfStatus(nativeId, await store.statuses.read(nativeId))?.at === at;
+  return (await store.failedJobs?.findFailed(nativeId, store.queue))?.failedAt.getTime() === at;
+}
+
 /** Yields the jobs of a state in the order of their storage. Finished ones begin with the newest. */
 export async function* pagesOf(
   store: Store,

@@ -3,7 +3,7 @@ import { finite } from '../internal/options.js';
 import type { Records } from '../state/index.js';
 import { Adder, assertAddable } from './add-jobs.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
-import { type Entry, firstJobs, hasEnded, rangeOf } from './find-jobs.js';
+import { type Entry, firstJobs, hasEnded, hasSameEnd, rangeOf } from './find-jobs.js';
 import {
   type DefaultJobOptions,
   type JobSchedulerTemplateOptions,
@@ -190,8 +190,10 @@ export class Queue<
     return this.withStore(async (store) => {
       if (!hasEnded(state))
         throw unsupported('Retrying jobs that have not finished', "Pass the state 'failed' or 'completed'.");
-      for (const entry of await firstJobs(store, state, Infinity, true, ({ at = 0 }) => at <= timestamp))
-        await retryJob(store, entry);
+      for (const entry of await firstJobs(store, state, Infinity, true, ({ at = 0 }) => at <= timestamp)) {
+        // Another caller may have retried or removed the job since it was listed.
+        if (await hasSameEnd(store, entry)) await retryJob(store, entry);
+      }
     });
   }
 

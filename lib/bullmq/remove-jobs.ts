@@ -98,9 +98,12 @@ export async function drain(store: Store, includesDelayed: boolean): Promise<voi
     return;
   }
   await store.client.clearable.clear(store.queue, includesDelayed ? {} : { state: 'ready' });
-  await inParts(tracked, (entry) =>
-    Promise.all([deleteRecords(store, entry, 'waiting'), releaseOriginal(store, entry)]),
-  );
+  await inParts(tracked, async (entry) => {
+    // A worker may have taken the job since it was listed. Searching for every job would be slow on Redis.
+    const hasStarted = (await store.statuses.read(entry.nativeId)).value?.startedAt !== undefined;
+    if (hasStarted && (await store.browser?.findJob(store.queue, entry.nativeId, 'newest'))) return;
+    await Promise.all([deleteRecords(store, entry, 'waiting'), releaseOriginal(store, entry)]);
+  });
 }
 
 /** Deletes the finished jobs and every record of the queue. */

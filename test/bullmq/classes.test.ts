@@ -156,3 +156,36 @@ test('a monitored Worker counts as knowing every job name', async () => {
   await waitFor('the worker', async () => !(await codes()).includes('no-worker'));
   expect(await codes()).toEqual(['delayed']);
 });
+
+/** Fails one attempt of the next job. */
+async function failOne(queue: Queue): Promise<void> {
+  const worker = new Worker(queue.name, () => Promise.reject(new Error('no')), queue.opts);
+  await ended(worker, 1).finally(() => worker.close());
+}
+
+test('a job that starts during drain() keeps its attempts and its deduplication id', async () => {
+  const { queue } = await onSqlite();
+  const { id } = await queue.add('a', {}, { attempts: 2, backoff: 60_000, deduplication: { id: 'one' } });
+  const { clearable } = await queue.withStore(({ client }) => client);
+  vi.spyOn(clearable, 'clear').mockImplementationOnce((...args) =>
+    failOne(queue).then(() => clearable.clear(...args)),
+  );
+  await queue.drain();
+  expect(await queue.getJob(id)).toMatchObject({ attemptsMade: 1 });
+  expect(await queue.getDeduplicationJobId('one')).toBe(id);
+});
+
+test('retryJobs() leaves a job that was retried and has failed again meanwhile', async () => {
+  const { queue } = await onSqlite();
+  const job = await queue.add('a', {});
+  await failOne(queue);
+  const backend = await queue.withStore(({ failedJobs }) => failedJobs);
+  vi.spyOn(backend, 'listFailed').mockImplementationOnce(async (query) => {
+    const page = await backend.listFailed(query);
+    await job.retry();
+    await failOne(queue);
+    return page;
+  });
+  await queue.retryJobs();
+  expect(await job.getState()).toBe('failed');
+});
