@@ -1,16 +1,15 @@
 import { InvalidQueueArgumentException, QueueServerException } from '../contract/index.js';
 import { backoffMs, sleep } from '../internal/time.js';
 import { findByOwnId, findJob, hasEnded } from './find-jobs.js';
+import { IdLocks } from './id-locks.js';
 import { type DeduplicationOptions, type JobsOptions, unsupported } from './job-options.js';
 import { deleteJob, inParts } from './remove-jobs.js';
-import type { Original, Store } from './store.js';
+import { LOCK_MS, type Original, type Store } from './store.js';
 import { digestOf, type StoredForm } from './stored-job.js';
 
 /** The limits of one `pushMany()`. A character has at most three bytes. */
 const MAX_JOBS = 5_000;
 const MAX_SIZE = 2_000_000;
-/** How long a producer that crashed holds up the others with its deduplication id. */
-const LOCK_MS = 10_000;
 const LOCK_BACKOFF = { firstMs: 2, longestMs: 100, jitter: true };
 
 /** An integer could be the id of a job that was imported from BullMQ. */
@@ -26,26 +25,46 @@ export function assertAddable({ jobId, deduplication, transaction }: JobsOptions
 /** Adds the jobs of one `Queue`. A call that must look up its ids is not overtaken by later calls. */
 export class Adder {
   #lookups: Promise<unknown> | null = null;
+  readonly #lockedIds = new Set<string>();
   /** The latest call for each deduplication id that changes a delayed job. */
   readonly #changes = new Map<string, Promise<string>>();
 
   /** Returns the id of each job, or of the job that it duplicates. */
   async add(store: Store, forms: readonly StoredForm[], transaction: unknown): Promise<string[]> {
-    const ids: string[] = [];
+    const ids = new Map<StoredForm, string | null | undefined>();
     for (const part of partsOf(forms)) {
-      const withId = part.filter(({ label }) => label.id !== undefined);
+      // No lock is held during the wait, so two producers cannot wait for each other.
+      for (let rest = part, tries = 0; rest.length > 0; tries += 1) {
+        if (tries > 0) await sleep(backoffMs(tries, LOCK_BACKOFF));
+        rest = await this.#addPart(store, rest, transaction, ids);
+      }
+    }
+    return forms.map((form) => (ids.get(form) ?? form.label.id) as string);
+  }
+
+  /** Fills in `ids`, and returns the jobs whose `jobId` another call is still adding. */
+  async #addPart(
+    store: Store,
+    part: StoredForm[],
+    transaction: unknown,
+    ids: Map<StoredForm, string | null | undefined>,
+  ): Promise<StoredForm[]> {
+    const withId = part.filter(({ label }) => label.id !== undefined);
+    const locks = withId.length > 0 && transaction === undefined ? new IdLocks(store, this.#lockedIds) : null;
+    try {
       const existing =
-        withId.length === 0 && this.#lookups === null ? null : await this.#existing(store, withId);
-      const fresh = existing === null ? part : part.filter((form) => !existing.has(form));
+        withId.length === 0 && this.#lookups === null ? null : await this.#existing(store, withId, locks);
+      const fresh =
+        existing === null ? part : part.filter((form) => !existing.has(form) && !locks?.isBusy(form));
       const rule = fresh[0]?.label.opts.deduplication;
       const stored = rule
         ? [await this.#inTurn(store, fresh[0] as StoredForm, rule)]
         : await push(store, fresh, transaction);
-      let next = 0;
-      for (const form of part)
-        ids.push(((existing?.has(form) ? null : stored[next++]) ?? form.label.id) as string);
+      for (const [index, form] of fresh.entries()) ids.set(form, stored[index]);
+      return withId.filter((form) => !existing?.has(form) && locks?.isBusy(form));
+    } finally {
+      if (locks !== null) await locks.release();
     }
-    return ids;
   }
 
   /** The last call must win, but the lock of a deduplication id goes to any of its waiters. */
@@ -54,8 +73,10 @@ export class Adder {
     if (!rule.replace && !rule.reschedule) return add();
     const id = String(rule.id);
     // In an outage, each call would otherwise wait for the timeouts of all earlier ones.
-    const afterError = (error: unknown): Promise<string> =>
-      error instanceof QueueServerException ? Promise.reject(error) : add();
+    const afterError = (error: unknown): Promise<string> => {
+      if (error instanceof QueueServerException) throw error;
+      return add();
+    };
     const adding = this.#changes.get(id)?.then(add, afterError) ?? add();
     this.#changes.set(id, adding);
     try {
@@ -66,10 +87,13 @@ export class Adder {
   }
 
   /** A unique key is free once its job has finished, but a `jobId` is not. */
-  async #existing(store: Store, forms: readonly StoredForm[]): Promise<Set<StoredForm>> {
-    const lookup = inParts(
-      forms,
-      async ({ label }) => (await findByOwnId(store, label.id as string)) !== null,
+  async #existing(
+    store: Store,
+    forms: readonly StoredForm[],
+    locks: IdLocks | null,
+  ): Promise<Set<StoredForm>> {
+    const lookup = Promise.resolve(locks?.take(forms)).then(() =>
+      inParts(forms, async ({ label }) => (await findByOwnId(store, label.id as string)) !== null),
     );
     const turn = (this.#lookups = Promise.allSettled([this.#lookups, lookup]).then(() => undefined));
     await turn;

@@ -53,6 +53,9 @@ export interface RateWindow {
   readonly until: number;
 }
 
+/** How long a producer that crashed holds up the others with its `jobId` or deduplication id. */
+export const LOCK_MS = 10_000;
+
 export const NATIVE_STATES = { completed: 'succeeded', failed: 'failed' } as const;
 
 /** One queue of a client, with the records that only BullMQ's behaviour needs. */
@@ -65,6 +68,7 @@ export class Store {
   readonly notes: Records<Notes>;
   readonly originals: Records<Original>;
   readonly windows: Records<RateWindow>;
+  readonly idLocks: Records<object>;
 
   constructor(
     readonly client: QueueClient,
@@ -85,6 +89,7 @@ export class Store {
       expires: until === undefined ? lifetime(delay) : { at: Math.max(until, lockedUntil) },
       listed: { group: queue, position: 0 },
     }));
+    this.idLocks = this.records<object>('adding', () => ({ expires: { inMs: LOCK_MS } }));
     this.windows = this.records<RateWindow>('window', ({ until }) => ({ expires: { at: until } }));
   }
 

@@ -167,7 +167,7 @@ test('a job that starts during drain() keeps its attempts and its deduplication 
   const { queue } = await onSqlite();
   const { id } = await queue.add('a', {}, { attempts: 2, backoff: 60_000, deduplication: { id: 'one' } });
   const { clearable } = await queue.withStore(({ client }) => client);
-  vi.spyOn(clearable, 'clear').mockImplementationOnce((...args) =>
+  vi.spyOn(Object.getPrototypeOf(clearable), 'clear').mockImplementationOnce((...args) =>
     failOne(queue).then(() => clearable.clear(...args)),
   );
   await queue.drain();
@@ -188,4 +188,26 @@ test('retryJobs() leaves a job that was retried and has failed again meanwhile',
   });
   await queue.retryJobs();
   expect(await job.getState()).toBe('failed');
+});
+
+test('a jobId runs once although one of its producers is slow', async () => {
+  const { options, queue } = await onSqlite();
+  const worker = closed(new Worker('mail', async () => 1, options));
+  const { client } = await queue.withStore((store) => store);
+  const lookups = vi.spyOn(client.queue, 'find');
+  let hasRun = false;
+  worker.on('completed', () => (hasRun = true));
+  let second: Promise<unknown> | undefined;
+  vi.spyOn(client.queue, 'push').mockImplementationOnce(async (...args) => {
+    second = closed(new Queue('mail', options)).add('a', 2, { jobId: 'one' });
+    await waitFor(
+      'the second add to wait or its job to end',
+      async () => lookups.mock.calls.length > 2 || hasRun,
+    );
+    return client.queue.push(...args);
+  });
+  await queue.add('a', 1, { jobId: 'one' });
+  await second;
+  await worker.close();
+  expect(await queue.getJobCountByTypes('waiting', 'completed')).toBe(1);
 });
