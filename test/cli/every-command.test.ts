@@ -134,7 +134,8 @@ test.each([...STORES, ...BROKERS])(
       await run(`job ${action} --id=${THIRD} --queue=reports`, 1, {});
     await run('job search --text=nowhere --queue=reports', 0, { jobs: [] });
 
-    await run('limits show --queue=mail', 0, {});
+    // A broker keeps its limits in a state store.
+    await run('limits show --queue=mail', isBroker ? 64 : 0, isBroker ? undefined : {});
     // The tests of these commands run them with valid flags.
     for (const line of ['limits set', 'limits reset', 'dashboard --port=none']) await run(line, 64);
 

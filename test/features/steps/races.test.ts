@@ -104,7 +104,7 @@ describe.for<End>(['succeeded', 'failed', 'cancelled'])('a job that ends as %s',
     expect(crashes).toBeGreaterThan(50);
   });
 
-  it('is not disturbed by a process that was frozen at any call', unless('failed'), async () => {
+  it('is not disturbed by a process that was frozen at any call', { tags: ['release'] }, async () => {
     await forEachCrashPoint(async (crash) => {
       const { site, play, check } = await story(end);
       const { intercept, thaw } = freezing(crash);
