@@ -6,15 +6,18 @@ import { promisify } from 'node:util';
 import { KEY_STORES } from './support/key-stores.mjs';
 
 const flags = process.argv.slice(2);
-if (flags.some((flag) => !['--json', '--quick'].includes(flag))) {
-  console.log(`Usage: npm run bench -- steps [--json] [--quick]
+if (flags.some((flag) => !['--json', '--quick', '--short'].includes(flag))) {
+  console.log(`Usage: npm run bench -- steps [--json] [--short] [--quick]
+--short runs one round of 1,000 jobs.
 --quick only checks that the measurements work. Peers are installed by: npm ci --prefix bench/peers`);
   process.exit(flags.includes('--help') ? 0 : 64);
 }
 
 const [ROUNDS, JOBS, SIGNALS, SLEEPERS] = flags.includes('--quick')
   ? [1, 300, 5, 500]
-  : [3, 5_000, 40, 100_000];
+  : flags.includes('--short')
+    ? [1, 1_000, 20, 100_000]
+    : [3, 5_000, 40, 100_000];
 const LIBRARIES = ['ours', 'dbos', 'openworkflow'];
 const CHILD = fileURLToPath(new URL('steps/measure.mjs', import.meta.url));
 
