@@ -138,7 +138,10 @@ export async function reportWorkers({ queue: { connection } }, queues, count = 2
   });
   for (const heartbeat of heartbeats) await heartbeat.tick();
   let turn = 0;
-  const timer = setInterval(() => heartbeats[turn++ % count].tick().catch(console.error), REPORT_MS / count);
+  const timer = setInterval(
+    () => void heartbeats[turn++ % count].tick().catch(console.error),
+    REPORT_MS / count,
+  );
   return async () => {
     clearInterval(timer);
     await Promise.all(heartbeats.map((heartbeat) => heartbeat.end()));

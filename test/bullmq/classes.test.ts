@@ -167,7 +167,7 @@ test('a job that starts during drain() keeps its attempts and its deduplication 
   const { queue } = await onSqlite();
   const { id } = await queue.add('a', {}, { attempts: 2, backoff: 60_000, deduplication: { id: 'one' } });
   const { clearable } = await queue.withStore(({ client }) => client);
-  vi.spyOn(Object.getPrototypeOf(clearable), 'clear').mockImplementationOnce((...args) =>
+  vi.spyOn(Object.getPrototypeOf(clearable) as typeof clearable, 'clear').mockImplementationOnce((...args) =>
     failOne(queue).then(() => clearable.clear(...args)),
   );
   await queue.drain();

@@ -32,7 +32,10 @@ test.each(STORES)('one command answers each question on %s', async (_, open) => 
   });
   await waitFor('the failures', async () => (await backend.count(Failing.queue)).failed === 3);
 
-  const job = await waitFor('a report', async () => (await run(`workers --jobs --queue=${Slow.queue}`)).json.jobs[0]);
+  const job = await waitFor(
+    'a report',
+    async () => (await run(`workers --jobs --queue=${Slow.queue}`)).json.jobs[0],
+  );
   expect(job).toMatchObject({ id: running, worker: 'w1' });
   expect(await text('workers')).toContain('v7');
   expect((await run(`job show --id=${waiting}`)).json.jobs).toMatchObject([

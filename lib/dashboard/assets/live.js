@@ -60,7 +60,7 @@ async function update() {
 
 async function keepUpdating() {
   show(await update().catch(() => 'Disconnected'));
-  setTimeout(keepUpdating, INTERVAL_MS);
+  setTimeout(() => void keepUpdating(), INTERVAL_MS);
 }
 
 toggle.hidden = false;
@@ -70,7 +70,7 @@ toggle.addEventListener('click', () => {
   show(isPaused ? 'Paused' : 'Live');
 });
 show(main.dataset.live === 'true' ? 'Live' : 'Refresh');
-setTimeout(keepUpdating, INTERVAL_MS);
+setTimeout(() => void keepUpdating(), INTERVAL_MS);
 
 // A tab or a filter loads the same page again, which should not jump to its top.
 for (const [type, selector] of [

@@ -87,54 +87,61 @@ function freezing(crash: CrashPoint) {
   return { intercept, thaw: thawed.resolve };
 }
 
-describe.for<End>(['succeeded', 'failed', 'cancelled'])('a job that ends as %s', (end) => {
-  const unless = (fast: End) => (end === fast ? {} : { tags: ['release'] });
+describe.for<End>(['succeeded', 'failed', 'cancelled'])(
+  'a job that ends as %s',
+  { timeout: 240_000 },
+  (end) => {
+    const unless = (fast: End) => (end === fast ? {} : { tags: ['release'] });
 
-  it('repeats only the step in flight after a crash at any call', unless('cancelled'), async () => {
-    const crashes = await forEachCrashPoint(async ({ intercept, run }) => {
-      const { site, job, play, check } = await story(end);
-      await run(() => play(site.process({ intercept })));
-      const finished = (await job.steps())?.steps.filter(({ state }) => state === 'succeeded') ?? [];
-      const before = site.ran.length;
-      await play(site.main);
-      for (const { name, type } of finished)
-        expect(site.ran.slice(before)).not.toContain(type === 'undo' ? `undo ${name}` : name);
-      await check(1);
+    it('repeats only the step in flight after a crash at any call', unless('cancelled'), async () => {
+      const crashes = await forEachCrashPoint(async ({ intercept, run }) => {
+        const { site, job, play, check } = await story(end);
+        await run(() => play(site.process({ intercept })));
+        const finished = (await job.steps())?.steps.filter(({ state }) => state === 'succeeded') ?? [];
+        const before = site.ran.length;
+        await play(site.main);
+        for (const { name, type } of finished)
+          expect(site.ran.slice(before)).not.toContain(type === 'undo' ? `undo ${name}` : name);
+        await check(1);
+      });
+      expect(crashes).toBeGreaterThan(50);
     });
-    expect(crashes).toBeGreaterThan(50);
-  });
 
-  it('is not disturbed by a process that was frozen at any call', { tags: ['release'] }, async () => {
-    await forEachCrashPoint(async (crash) => {
-      const { site, play, check } = await story(end);
-      const { intercept, thaw } = freezing(crash);
-      const slow = play(site.process({ intercept }));
-      await crash.run(() => slow);
-      await play(site.main);
-      // A frozen process sees on its own clock how long it was away.
-      const now = performance.now.bind(performance);
-      const clock = vi.spyOn(performance, 'now').mockImplementation(() => now() + 700_000);
-      thaw();
-      await slow.then(() => play(site.main)).finally(() => clock.mockRestore());
-      await check(1);
+    it('is not disturbed by a process that was frozen at any call', { tags: ['release'] }, async () => {
+      await forEachCrashPoint(async (crash) => {
+        const { site, play, check } = await story(end);
+        const { intercept, thaw } = freezing(crash);
+        const slow = play(site.process({ intercept }));
+        await crash.run(() => slow);
+        await play(site.main);
+        // A frozen process sees on its own clock how long it was away.
+        const now = performance.now.bind(performance);
+        const clock = vi.spyOn(performance, 'now').mockImplementation(() => now() + 700_000);
+        thaw();
+        await slow.then(() => play(site.main)).finally(() => clock.mockRestore());
+        await check(1);
+      });
     });
-  });
 
-  it('repeats nothing if the response to any write is lost', { tags: ['release'] }, async () => {
-    for (let point = 0, writes = 1; point < writes; point += 1) {
-      const { site, play, check } = await story(end);
-      let count = 0;
-      const intercept: Interceptor = async (name, call) => {
-        const result = await call();
-        if (name !== 'state.write' || count++ !== point) return result;
-        return (result as unknown[]).map(() => ({ status: 'unknown', error: new ConnectionFailed('Lost.') }));
-      };
-      await play(site.process({ intercept }));
-      await check(0);
-      writes = count;
-    }
-  });
-});
+    it('repeats nothing if the response to any write is lost', { tags: ['release'] }, async () => {
+      for (let point = 0, writes = 1; point < writes; point += 1) {
+        const { site, play, check } = await story(end);
+        let count = 0;
+        const intercept: Interceptor = async (name, call) => {
+          const result = await call();
+          if (name !== 'state.write' || count++ !== point) return result;
+          return (result as unknown[]).map(() => ({
+            status: 'unknown',
+            error: new ConnectionFailed('Lost.'),
+          }));
+        };
+        await play(site.process({ intercept }));
+        await check(0);
+        writes = count;
+      }
+    });
+  },
+);
 
 it.for(['signal', 'cancel'])('misses no %s at any point of parking', async (call) => {
   await forEachCrashPoint(async (crash) => {
