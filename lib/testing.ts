@@ -1,4 +1,4 @@
-// The conformance suite for custom backends. docs/writing-a-backend.md shows how to run it.
+// The conformance suite for custom backends. docs/backends/writing-a-backend.md shows how to run it.
 export * from './testing/conformance/index.js';
 export { testBackendContext } from './testing/conformance/harness.js';
 

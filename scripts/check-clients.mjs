@@ -24,7 +24,7 @@ const THROUGH_ORM = { KINETIS_TEST_THROUGH_ORM: '1' };
 
 /**
  * The packages to install instead of this project's, and the backends to run conformance on. A set with `tests` runs
- * those files instead. docs/backends.md lists the supported versions, and the `node24` step covers MikroORM 7.
+ * those files instead. docs/backends/choosing.md lists the supported versions, and the `node24` step covers MikroORM 7.
  */
 const SETS = {
   'lowest-brokers': {

@@ -82,7 +82,7 @@ function variantTests(run) {
   return backends.length === 0 ? null : serverTests({ ...run, backends });
 }
 
-/** The conda-forge packages of the `versions` step, and the backends to test on each. docs/backends.md lists them too. */
+/** The conda-forge packages of the `versions` step, and the backends to test on each. docs/backends/choosing.md lists them too. */
 const VERSIONS = {
   'postgresql=18': ['postgres'],
   'redis-server=8': ['redis', 'redis-cluster'],

@@ -367,6 +367,6 @@ export function assertCanFilter(
 function cannot(call: string, connection: QueueConnection, operation: string, reason?: string): string {
   return (
     `${call}: ${connection.description} cannot ${operation}. ${reason === undefined ? '' : `${reason} `}` +
-    "Use a backend that can (see docs/backends.md), or the server's own tools."
+    "Use a backend that can (see docs/backends/choosing.md), or the server's own tools."
   );
 }

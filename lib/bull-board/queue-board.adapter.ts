@@ -151,7 +151,9 @@ export class QueueBoardAdapter extends BaseAdapter {
     'The dashboard cannot delete a queue. Empty it, and clean its failed jobs.',
   );
   override getMetrics = rejectWith('The dashboard has no metrics. Use @kinetis/nestjs-queue/opentelemetry.');
-  override setGlobalConcurrency = rejectWith('The dashboard cannot change limits. See docs/limits.md.');
+  override setGlobalConcurrency = rejectWith(
+    'The dashboard cannot change limits. See docs/guides/limits.md.',
+  );
   override getRedisInfo = async () => null;
   override getJobLogs = async () => [];
   override updateJobScheduler = async () => 'not-found' as const;

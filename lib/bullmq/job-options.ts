@@ -63,13 +63,13 @@ export interface RepeatOptions {
 /** The largest `priority`. */
 export const PRIORITY_LIMIT = 2 ** 21 - 1;
 
-export const USE_FLOWS = 'Use queue.flow() of the native API (docs/batches.md).';
+export const USE_FLOWS = 'Use queue.flow() of the native API (docs/guides/batches.md).';
 
 const UNSUPPORTED = Object.entries({
   lifo: 'Give the other jobs a priority, which makes them run later.',
   repeat: 'Use upsertJobScheduler(), as in BullMQ 6.',
   debounce: 'Use deduplication, as in BullMQ 6.',
-  telemetry: 'Use the telemetry of native jobs (docs/observability.md).',
+  telemetry: 'Use the telemetry of native jobs (docs/operations/observability.md).',
   parent: USE_FLOWS,
   failParentOnFailure: USE_FLOWS,
   continueParentOnFailure: USE_FLOWS,

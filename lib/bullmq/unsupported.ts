@@ -1,6 +1,7 @@
 import { unsupported, USE_FLOWS } from './job-options.js';
 
-export const USE_MONITORING = 'Use the dashboard, QueueAdmin or OpenTelemetry (docs/observability.md).';
+export const USE_MONITORING =
+  'Use the dashboard, QueueAdmin or OpenTelemetry (docs/operations/observability.md).';
 export const USE_PROCESSOR = 'Give the Worker a function, and return or throw from it.';
 
 /** Adds members that throw. They have no types, so the compiler reports their use first. Each key lists names. */
@@ -30,7 +31,9 @@ export function warnOnce(message: string): void {
 export function warnOfUnused(subject: string, options: object, used: readonly string[]): void {
   for (const [name, value] of Object.entries(options)) {
     if (value === undefined || used.includes(name)) continue;
-    warnOnce(`The option ${name} of ${subject} has no effect. See docs/bullmq-classes.md, and remove it.`);
+    warnOnce(
+      `The option ${name} of ${subject} has no effect. See docs/guides/bullmq-classes.md, and remove it.`,
+    );
   }
 }
 

@@ -177,7 +177,7 @@ function formatError(error: unknown): string {
 }
 
 const HELP_FOOTER = [
-  'Connections are read from environment variables (see docs/configuration.md) or from --config.',
+  'Connections are read from environment variables (see docs/reference/configuration.md) or from --config.',
   exitCodeHelp('Success.', 'The command was rejected, did not finish, or found a problem.'),
 ];
 

@@ -9,7 +9,7 @@ export type PrioritySupport = 'full' | 'levels' | 'none';
 
 /**
  * What a backend supports. The queue rejects an unsupported option before any I/O, the conformance suite selects its cases
- * by these values, and the table in docs/backends.md is generated from them.
+ * by these values, and the table in docs/backends/choosing.md is generated from them.
  *
  * @publicApi
  */

@@ -7,7 +7,7 @@ import { REDIS_OPTIONS } from '../../lib/module/configuration/redis-variables.js
 import { variableOf } from '../../lib/module/configuration/variables.js';
 import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
 
-/** The option tables of docs/configuration.md. */
+/** The option tables of docs/reference/configuration.md. */
 export function optionTables(): string {
   const worker = Object.entries<Option>(WORKER_OPTIONS).map(([key, option]) => [
     code(option.flag && usageOf(option)),

@@ -13,7 +13,7 @@ import { newJob, openBackend } from '../support/sql/files.js';
 import { createDatabase, type Database, isAvailable, type Kind } from './databases.js';
 import { openKnex, openKysely, typeOrmOptions } from './libraries.js';
 
-// These tests follow the advice of docs/orms.md.
+// These tests follow the advice of docs/backends/orms.md.
 
 const statementsFor = (kind: Kind): string[] => kinetisQueueSql(kind).flatMap(({ statements }) => statements);
 

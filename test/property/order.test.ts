@@ -20,7 +20,7 @@ const delay = fc.constantFrom(0, 0, DELAY_SECONDS);
 const picks = fc.array(fc.nat(), { minLength: 1, maxLength: 6 });
 const kind = <Kind extends string>(name: Kind) => fc.constant(name);
 
-/** It leaves out what docs/redis.md lists as different: a delayed push of priority 0, and several deferred jobs. */
+/** It leaves out what docs/backends/redis.md lists as different: a delayed push of priority 0, and several deferred jobs. */
 const pushed = fc
   .record({ priority: fc.constantFrom(0, 0, 0, 1, -1), delaySeconds: delay })
   .map((options) => (options.priority === 0 ? { ...options, delaySeconds: 0 } : options));

@@ -165,7 +165,7 @@ function headline(results) {
     .map((result) => {
       const rate = (library) => text(result, 'drain.c10', library);
       const peers = peersIn(result).map(({ name, title }) => `${title} does ${rate(name)}`);
-      return `- **${titleOf(result)}:** ${rate('ours')}, or ${rate('prefetch')} with [prefetch](docs/workers.md#prefetch).\n  ${list(peers)}.`;
+      return `- **${titleOf(result)}:** ${rate('ours')}, or ${rate('prefetch')} with [prefetch](docs/operations/workers.md#prefetch).\n  ${list(peers)}.`;
     });
   return `These are jobs per second for one worker process at concurrency 10, with empty handlers:\n\n${lines.join('\n')}`;
 }

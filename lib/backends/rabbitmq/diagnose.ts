@@ -63,7 +63,7 @@ async function checkQueue(session: Session, queue: string): Promise<Finding> {
     if (isStopped(error)) return problem(topic, brokerText(error), 'start the node of that queue');
     if (replyCodeOf(error) !== ACCESS_REFUSED) throw error;
     const message = `the user may not ${action} (${brokerText(error)})`;
-    return problem(topic, message, 'grant the permissions that docs/rabbitmq.md lists');
+    return problem(topic, message, 'grant the permissions that docs/backends/rabbitmq.md lists');
   }
 }
 

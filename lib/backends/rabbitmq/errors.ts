@@ -92,7 +92,7 @@ export function translateError(error: unknown, action: string): Error {
   }
   const advice =
     code === ACCESS_REFUSED
-      ? 'Grant the user the permissions that docs/rabbitmq.md lists.'
+      ? 'Grant the user the permissions that docs/backends/rabbitmq.md lists.'
       : 'Try again later. Workers do that automatically.';
   return new ServerRefused(
     `${action}: RabbitMQ rejected the request (${brokerText(error)}). Nothing was changed. ${advice}`,

@@ -6,7 +6,7 @@ import { type RabbitMqOptions, rabbitMqSettings, rabbitMqWarnings } from './rabb
 
 /**
  * Stores jobs in durable RabbitMQ queues, classic or quorum, and waits for the broker to confirm each publish. It needs
- * the amqplib package. For server versions, see docs/backends.md#supported-versions.
+ * the amqplib package. For server versions, see docs/backends/choosing.md#supported-versions.
  *
  * Throws `QueueConfigurationException` for an invalid option. The returned factory rejects with
  * `QueueUnavailableException` if amqplib is not installed.

@@ -38,13 +38,13 @@ async function checkGrants(keyspace: Keyspace, prefix: string): Promise<Finding>
     if (!isReply(error)) throw error;
     if (replyCodeOf(error) !== 'NOPERM') {
       const message = "The user's permissions could not be checked, which needs Redis 7 or later.";
-      return warning(topic, message, 'Upgrade Redis, or compare them with docs/redis.md.');
+      return warning(topic, message, 'Upgrade Redis, or compare them with docs/backends/redis.md.');
     }
     missing = ['eval', 'evalsha'];
   }
   if (missing.length === 0) return ok(topic, 'The user has all permissions.');
   const message = `The user lacks ${missing.map((name) => `+${name.toLowerCase()}`).join(' ')}.`;
-  return problem(topic, message, 'Grant the permissions that docs/redis.md lists.');
+  return problem(topic, message, 'Grant the permissions that docs/backends/redis.md lists.');
 }
 
 /** Finds the settings that can lose jobs. A server that does not show its settings gets no warning. */

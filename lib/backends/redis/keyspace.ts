@@ -5,7 +5,7 @@ import { replyCodeOf } from './server-errors.js';
 
 type ScriptName = keyof typeof SCRIPTS;
 
-/** The keys of one queue. docs/redis.md describes them. */
+/** The keys of one queue. docs/backends/redis.md describes them. */
 export type QueueKey = (typeof SCRIPTS)[ScriptName]['keys'][number] | 'locators';
 
 /** The keys that each script takes. See scripts/parts/locators-key.lua for the last one. */

@@ -63,7 +63,7 @@ import { StoreBatches } from './store-batches.js';
 
 /**
  * Stores jobs in Redis or Valkey through ioredis: on one server, behind Sentinel, or on a Cluster. Jobs are only as
- * durable as the server, so set `appendonly yes` and `maxmemory-policy noeviction`. See docs/redis.md.
+ * durable as the server, so set `appendonly yes` and `maxmemory-policy noeviction`. See docs/backends/redis.md.
  *
  * Throws `QueueConfigurationException` for an invalid option. The returned factory rejects with
  * `QueueUnavailableException` if ioredis is not installed.

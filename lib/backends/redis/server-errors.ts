@@ -53,7 +53,7 @@ export function withoutArguments(error: unknown): unknown {
 }
 
 const ADVICE: Record<string, string> = {
-  NOPERM: 'Grant the commands and keys that docs/redis.md lists.',
+  NOPERM: 'Grant the commands and keys that docs/backends/redis.md lists.',
   WRONGTYPE: 'A key of the queue holds other data. Find what writes to it, or give the queue its own prefix.',
   OOM: 'The server has reached its memory limit. Free some memory or raise maxmemory, then try again.',
 };

@@ -189,7 +189,7 @@ function decode(owner: string, part: string): string {
 }
 
 function ignored(owner: string, name: string): string {
-  return `${owner}: the parameter "${name.slice(0, 40)}" is ignored. docs/sql-connections.md says which parameters apply, and when.`;
+  return `${owner}: the parameter "${name.slice(0, 40)}" is ignored. docs/backends/sql-connections.md says which parameters apply, and when.`;
 }
 
 /** Returns the TLS settings that the parameters ask for, in the order in which to try them. */

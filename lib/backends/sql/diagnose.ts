@@ -10,7 +10,7 @@ import { failedAs } from './server-errors.js';
 import type { SqlClient } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
 
-/** The permissions of each role in docs/sql.md. */
+/** The permissions of each role in docs/backends/sql.md. */
 const ROLES: Record<string, readonly Permission[]> = {
   push: [['insert', 'jobs']],
   work: [
@@ -40,7 +40,7 @@ const GROUP_PERMISSIONS: readonly Permission[] = [
 const STATE_PERMISSIONS = ACTIONS.map((action) => [action, 'state_records'] as const);
 
 const GRANT =
-  "grant the permissions that docs/sql.md lists for the user's role, unless the user is meant to be limited";
+  "grant the permissions that docs/backends/sql.md lists for the user's role, unless the user is meant to be limited";
 
 /** Checks the tables, the user's permissions, the TLS options, the server's settings and its clock. */
 export async function diagnoseSql(

@@ -38,7 +38,7 @@ export function mayBeCausedByOneRequest(error: unknown): boolean {
 
 /** The end of every message about missing or outdated tables. */
 export const MIGRATE_HINT =
-  'Run `npx kinetis-queue migrate` (docs/commands.md). You can also call migrateSqlQueue() from ' +
+  'Run `npx kinetis-queue migrate` (docs/reference/commands.md). You can also call migrateSqlQueue() from ' +
   '@kinetis/nestjs-queue/sql, add kinetisQueueMigrations() to the migrationsList of MikroORM, or apply the files in ' +
   'node_modules/@kinetis/nestjs-queue/migrations.';
 
@@ -76,7 +76,7 @@ export function translateError(error: unknown, action: string): unknown {
     schema: `the queue's tables are missing or outdated. ${MIGRATE_HINT}`,
     forbidden:
       `the database user lacks a permission (${code}). Nothing was changed. Grant the permissions that ` +
-      'docs/sql.md lists.',
+      'docs/backends/sql.md lists.',
   }[kind];
   const message = `${action}: ${problem}`;
   if (kind === 'unreachable') return new ConnectionFailed(message, { cause });

@@ -191,7 +191,7 @@ function whyRejected(failure: RequestFailed, queue: string): string {
     );
   }
   const advice = failure.isForbidden
-    ? 'Check the credentials, and allow the actions that docs/sqs.md lists.'
+    ? 'Check the credentials, and allow the actions that docs/backends/sqs.md lists.'
     : 'Try again later. Workers do that automatically.';
   return `SQS rejected the request for ${queue} (${code}). Nothing was changed. ${advice}`;
 }

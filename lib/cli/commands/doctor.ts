@@ -99,7 +99,7 @@ function errorFinding(topic: string, error: unknown): Finding {
   if (error instanceof SchemaOutdatedException) {
     return problem('schema', error.message.replace(/ Run `?npx [^]*/, ''), 'npx kinetis-queue migrate');
   }
-  return problem(topic, error.message, `see ${error.code} in docs/errors.md`);
+  return problem(topic, error.message, `see ${error.code} in docs/reference/errors.md`);
 }
 
 async function checkServer(backend: QueueBackend, queues: readonly string[]): Promise<Check> {
@@ -185,7 +185,7 @@ async function checkSchedules(queue: Queue, waitedSeconds: number): Promise<Find
 function scheduleFindings(schedule: Schedule, waitedSeconds: number): Finding[] {
   const { name, error, nextRunAt } = schedule;
   const topic = `schedule ${name}`;
-  if (error !== null) return [problem(topic, error, 'see Failures in docs/schedules.md')];
+  if (error !== null) return [problem(topic, error, 'see Failures in docs/guides/schedules.md')];
   const warnings = timingWarnings(schedule).map((text) => warning(topic, text));
   const failing = whyFailing(schedule);
   if (failing !== null) {

@@ -236,7 +236,7 @@ class WorkerProcess {
     this.#log.worker('warn', 'worker.runs-schedules', {
       schedules,
       reason:
-        'every worker process repeats them. Use provideSchedules() to run each once (see docs/schedules.md), or pass ' +
+        'every worker process repeats them. Use provideSchedules() to run each once (see docs/guides/schedules.md), or pass ' +
         'runWorker() a module that does not import ScheduleModule.forRoot().',
     });
   }

@@ -328,7 +328,7 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
 
   it('include what the documented policy dead-letters, and survive being read under its delivery limit', async () => {
     const [, documented = ''] =
-      /set_policy .* '(\{[^']+)'/.exec(readFileSync('docs/rabbitmq.md', 'utf8')) ?? [];
+      /set_policy .* '(\{[^']+)'/.exec(readFileSync('docs/backends/rabbitmq.md', 'utf8')) ?? [];
     // The pattern also matches the dead-letter queues, as a careless one would.
     await vhost.setPolicy('^shop-mail(.quorum.dead)?$', { ...JSON.parse(documented), 'delivery-limit': 1 });
     const options = { queuePrefix: 'shop-', queueType: 'quorum' } as const;

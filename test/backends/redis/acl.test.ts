@@ -6,7 +6,7 @@ import { clientOf, idOf, newJob, openRedis, privateRedis } from '../../support/r
 import { documentedPermissions } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
 
-describe.runIf(isTested('redis'))('a user with the permissions that docs/redis.md lists', () => {
+describe.runIf(isTested('redis'))('a user with the permissions that docs/backends/redis.md lists', () => {
   it('can do everything that the queue does, and nothing to another prefix', async () => {
     const server = await privateRedis();
     const client = clientOf(server);
@@ -56,7 +56,7 @@ describe.runIf(isTested('redis'))('a user with the permissions that docs/redis.m
 });
 
 describe.runIf(isTested('redis-cluster'))('a user of a cluster', () => {
-  it('can work with the permissions that docs/redis.md adds for a cluster', async () => {
+  it('can work with the permissions that docs/backends/redis.md adds for a cluster', async () => {
     const cluster = await startRedisCluster();
     onTestFinished(() => cluster.remove());
     await cluster.client.ping();

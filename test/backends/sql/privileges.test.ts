@@ -22,7 +22,7 @@ import {
   type ServerOrm,
 } from '../../support/sql/servers.js';
 
-const page = readFileSync('docs/sql.md', 'utf8');
+const page = readFileSync('docs/backends/sql.md', 'utf8');
 const roles = ['migrator', 'pusher', 'worker', 'operator', 'reader', 'monitor'] as const;
 type Role = (typeof roles)[number];
 
@@ -31,17 +31,17 @@ const applied = { status: 'applied' };
 const duplicate = { status: 'duplicate' };
 const key = { uniqueKey: 'a'.repeat(64) };
 
-/** The statements of docs/sql.md, as they stand there. */
+/** The statements of docs/backends/sql.md, as they stand there. */
 function statementsOf(block: string): string[] {
   const [, text] = new RegExp(`<!-- grants: ${block} -->\\s+\`\`\`sql\\n([^]*?)\`\`\``).exec(page) ?? [];
-  if (text === undefined) throw new Error(`Expected docs/sql.md to have the grants "${block}".`);
+  if (text === undefined) throw new Error(`Expected docs/backends/sql.md to have the grants "${block}".`);
   return text
     .split(';')
     .map((statement) => statement.trim())
     .filter((statement) => statement !== '');
 }
 
-/** A database whose tables the migrator made, with every role that docs/sql.md grants. Only names differ from the page. */
+/** A database whose tables the migrator made, with every role that docs/backends/sql.md grants. Only names differ from the page. */
 async function granted(driver: ServerDriver) {
   const isPostgresql = driver.name === 'postgresql';
   const prefix = `kinetis_test_${randomBytes(4).toString('hex')}`;
@@ -153,7 +153,7 @@ async function workThrough(backend: SqlBackend): Promise<void> {
   expect(await backend.clear('mail')).toBe(1);
 }
 
-describeOnEachServer('the grants of docs/sql.md', (driver) => {
+describeOnEachServer('the grants of docs/backends/sql.md', (driver) => {
   it('let the migrator make the tables, and look again', async () => {
     expect((await granted(driver)).versions).toEqual([SCHEMA_VERSION, SCHEMA_VERSION]);
   });

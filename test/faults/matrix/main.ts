@@ -27,7 +27,10 @@ export async function main(
   const fields = await runMatrix(options);
   printTable(fields);
   printFailures(fields);
-  writeFileSync(`${options.writesDocs ? 'docs' : 'build'}/reliability.md`, reliabilityPage(fields, options));
+  writeFileSync(
+    `${options.writesDocs ? 'docs/reference' : 'build'}/reliability.md`,
+    reliabilityPage(fields, options),
+  );
   const results = fields.flatMap((field) => field.results);
   const passed = results.filter(isClean).length;
   const failed = results.length - passed + fields.reduce((sum, { errors }) => sum + errors.length, 0);

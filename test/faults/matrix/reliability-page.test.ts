@@ -65,7 +65,7 @@ describe('the report of the fault matrix', () => {
 
   it('is formatted as every file of the repository is', async () => {
     const page = reliabilityPage([fieldOf(clean), fieldOf([], 'it keeps nothing')], options);
-    const config = await resolveConfig('docs/reliability.md');
+    const config = await resolveConfig('docs/reference/reliability.md');
     expect(await format(page, { ...config, parser: 'markdown' })).toBe(page);
   });
 

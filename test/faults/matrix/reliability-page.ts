@@ -2,7 +2,7 @@ import { cpus } from 'node:os';
 import { explainedOf, type Field, isClean, sumOf } from './field.js';
 import { flagsOf, type MatrixOptions } from './matrix-options.js';
 
-/** The report of one run of the matrix, as docs/reliability.md shows it. */
+/** The report of one run of the matrix, as docs/reference/reliability.md shows it. */
 export function reliabilityPage(fields: readonly Field[], options: MatrixOptions): string {
   const held = fields.filter(({ reason }) => reason === null);
   const results = held.flatMap((field) => field.results);

@@ -28,14 +28,14 @@ export async function deleteKeys(client: Redis | Cluster, prefix: string): Promi
   await Promise.all(keys.map((key) => client.unlink(key)));
 }
 
-/** The ACL SETUSER rules that docs/redis.md lists for a queue user, and the extra ones for a cluster. */
+/** The ACL SETUSER rules that docs/backends/redis.md lists for a queue user, and the extra ones for a cluster. */
 export function documentedPermissions(): {
   readonly rules: readonly string[];
   readonly onCluster: readonly string[];
   /** What the state store adds. */
   readonly forState: readonly string[];
 } {
-  const page = readFileSync('docs/redis.md', 'utf8');
+  const page = readFileSync('docs/backends/redis.md', 'utf8');
   const [, rules = ''] = /```text\nACL SETUSER queue ([^]*?)```/.exec(page) ?? [];
   const [, more = ''] = /On a cluster also `([^`]*)`/.exec(page) ?? [];
   const [, state = ''] = /The state store also needs `([^`]*)`/.exec(page) ?? [];

@@ -7,9 +7,9 @@ export interface Statement {
   readonly Resource: readonly string[];
 }
 
-/** The policies of docs/sqs.md, in their order. */
+/** The policies of docs/backends/sqs.md, in their order. */
 export function documentedPolicies(): { readonly pusher: Statement[]; readonly worker: Statement[] } {
-  const page = readFileSync(new URL('../../../docs/sqs.md', import.meta.url), 'utf8');
+  const page = readFileSync(new URL('../../../docs/backends/sqs.md', import.meta.url), 'utf8');
   const [pusher = [], worker = []] = [...page.matchAll(/```json\n([\s\S]*?)```/g)]
     .map(([, json = '']) => (JSON.parse(json) as { Statement?: Statement[] }).Statement)
     .filter((statements) => statements !== undefined);

@@ -51,7 +51,7 @@ export class RedisStateStore implements StateStore {
     );
     if (missing.size === 0) return;
     throw new ServerRefused(
-      `${ACTION}: the Redis user lacks ${[...missing].join(' ')}. Grant the permissions that docs/redis.md lists.`,
+      `${ACTION}: the Redis user lacks ${[...missing].join(' ')}. Grant the permissions that docs/backends/redis.md lists.`,
     );
   }
 

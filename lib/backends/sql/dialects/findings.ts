@@ -110,6 +110,6 @@ export function publicGrantFindings(rows: readonly SqlRow[]): readonly Finding[]
     `${listOf('grantee')} can use ${listOf('table_name')}. Anyone with such a role may be able to read the ` +
     'arguments of jobs, or to push and delete jobs';
   const fix =
-    'move the tables to a private schema and set the `schema` option (see docs/sql.md), or revoke the grants';
+    'move the tables to a private schema and set the `schema` option (see docs/backends/sql.md), or revoke the grants';
   return [warning('grants', message, fix)];
 }

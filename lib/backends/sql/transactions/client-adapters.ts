@@ -88,7 +88,7 @@ export function adaptClient(client: unknown): AdaptedTransaction {
   }
   throw invalidTransaction(
     describeType(client),
-    'See docs/transactions.md for the supported libraries and drivers. For any other, pass { query(sql, values) }.',
+    'See docs/guides/transactions.md for the supported libraries and drivers. For any other, pass { query(sql, values) }.',
   );
 }
 
