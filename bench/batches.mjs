@@ -7,6 +7,8 @@ import { LibraryProcess } from './compare/process.mjs';
 const PEERS = { redis: 'bullmq', postgres: 'pg-boss' };
 const SMALL = 1_000;
 const CONCURRENCY = 100;
+/** One worker must be limited by its handlers, and not by the CPU that four would have to share. */
+const WAITING = { concurrency: 10, handlerMs: 5, count: 10_000 };
 const USAGE = `Usage: npm run bench -- batches <${Object.keys(PEERS).join(' | ')}> [options]
   --size=100000      the members of the large batch, which is compared with batches of ${SMALL}. Try 1000000.
   --children=10000   the children of one parent
@@ -54,13 +56,17 @@ const contenders = {
  * Starts a producer and idle workers on an empty server, and warms them up. Then it runs `count` children `times` times.
  * Each run lasts from the producer's first call until the parent starts.
  */
-async function measure(testbed, library, { count, times = 1, workers = 1 }) {
+async function measure(
+  testbed,
+  library,
+  { count, times = 1, workers = 1, concurrency = CONCURRENCY, handlerMs },
+) {
   const where = await testbed.fresh(library);
   const producer = await LibraryProcess.start(library, where);
   const all = [producer];
   try {
     for (let n = 0; n < workers; n += 1) all.push(await LibraryProcess.start(library, where));
-    await Promise.all(all.slice(1).map((worker) => worker.ask('awaitParents', { concurrency: CONCURRENCY })));
+    await Promise.all(all.slice(1).map((worker) => worker.ask('awaitParents', { concurrency, handlerMs })));
     const run = async (members) => {
       const parent = new Promise((onStarted, onFailed) => {
         for (const each of all) Object.assign(each, { onStarted, onFailed });
@@ -97,6 +103,8 @@ async function measureAll(testbed) {
   });
   const large = await measure(testbed, contenders.batch, { count: size });
   const fourWorkers = await measure(testbed, contenders.batch, { count: size, workers: 4 });
+  const waitingMs = async (workers) => (await measure(testbed, contenders.batch, { ...WAITING, workers })).ms;
+  const scaling = (await waitingMs(1)) / (await waitingMs(4));
   const parentRounds = [];
   for (let round = 0; round < rounds; round += 1) {
     const times = {};
@@ -109,10 +117,10 @@ async function measureAll(testbed) {
     ms: figureOf(parentRounds.map((times) => times[name])),
     speedOverPeer: ratioOf(parentRounds, (times) => [times[PEERS[backend]], times[name]]),
   }));
-  return { backend, server: testbed.settings, size, children, small, large, fourWorkers, parents };
+  return { backend, server: testbed.settings, size, children, small, large, fourWorkers, scaling, parents };
 }
 
-function report({ server, small, large, fourWorkers, parents }) {
+function report({ server, small, large, fourWorkers, scaling, parents }) {
   const number = (value) => value.toLocaleString('en', { maximumFractionDigits: value < 10 ? 2 : 0 });
   const cost = (what, { micros, cpuMicros, producerMb }) =>
     `  ${what}: ${number(micros)} µs and ${number(cpuMicros)} µs of Node's CPU time per member, ` +
@@ -124,7 +132,8 @@ function report({ server, small, large, fourWorkers, parents }) {
     cost(`one batch of ${number(size)}, filled in parts`, large),
     cost('the same with four workers', fourWorkers),
     `  large ÷ small: ${number(large.micros / small.micros)} in time, ${number(large.cpuMicros / small.cpuMicros)} in CPU time (goal: about 1)`,
-    `  speed of four workers ÷ one: ${number(large.ms / fourWorkers.ms)} (goal: at least 1)`,
+    `  speed of four workers ÷ one: ${number(large.ms / fourWorkers.ms)}`,
+    `  the same with ${WAITING.handlerMs} ms handlers at concurrency ${WAITING.concurrency}: ${number(scaling)} (goal: at least 3.5)`,
     `One parent with ${number(children)} children (goal: at least the speed of ${PEERS[backend]})`,
     ...parents.map(
       ({ name, ms, speedOverPeer: { median, min, max } }) =>

@@ -54,7 +54,7 @@ async function measure(concurrency) {
 }
 
 const lineOf = ({ name, concurrency, perSecond, overPeer }) =>
-  `${name} at concurrency ${concurrency}: ${numberText(perSecond)} jobs/s, ${spreadText(overPeer)} of pg-boss`;
+  `${name} at concurrency ${concurrency}: ${numberText(perSecond)} jobs/s, ${spreadText(overPeer)} of pg-boss${name === 'pg-boss' ? '' : ' (goal: at least 1.5)'}`;
 
 const testbed = await openTestbed();
 // Ending the processes fails the measurement, which closes the server.

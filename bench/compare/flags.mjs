@@ -9,6 +9,8 @@ const USAGE = `Usage: npm run bench -- <all | ${names.join(' | ')}>… [options]
   --only=<a,b>    Takes only these measurements. The part before a dot selects a group, such as drain.
                   ${Object.keys(scenarios).join(', ')}
   --peers=<a,b>   Compares only with these libraries, or with none. "bare" is a minimal queue on the client library.
+                  "released" is the last release of this package.
+  --libraries=<a,b>  Measures only these setups and peers, such as tracked,pg-boss.
   --rounds=3      How often each measurement is taken.
   --warm=0.25     The seconds before a measurement starts to count.
   --seconds=0.5   The seconds for which it counts.
@@ -21,6 +23,7 @@ const text = (value) => ({ type: 'string', default: value });
 const options = {
   only: { type: 'string' },
   peers: { type: 'string' },
+  libraries: { type: 'string' },
   rounds: text('3'),
   warm: text('0.25'),
   seconds: text('0.5'),
@@ -53,8 +56,7 @@ function peersOf(list, backends) {
   const peers = list?.split(',').filter((name) => name !== 'none');
   const known = backends.flatMap((backend) => comparisons[backend].libraries.map(({ name }) => name));
   const unknown = peers?.find((name) => !known.includes(name));
-  if (unknown !== undefined)
-    refuse(`Expected --peers to be among ${known.join(', ')}, but got "${unknown}".`);
+  if (unknown !== undefined) refuse(`Expected libraries among ${known.join(', ')}, but got "${unknown}".`);
   return peers;
 }
 
@@ -71,8 +73,10 @@ export function readFlags() {
   for (const name of ['rounds', 'warm', 'seconds', 'bytes']) {
     if (!(Number(flags[name]) > 0)) refuse(`Expected --${name} to be above 0, but got "${flags[name]}".`);
   }
-  if (flags['write-docs'] && (flags.only ?? flags.peers) !== undefined)
-    refuse('The page shows whole comparisons, so --write-docs cannot be used with --only or --peers.');
+  if (flags['write-docs'] && (flags.only ?? flags.peers ?? flags.libraries) !== undefined)
+    refuse(
+      'The page shows whole comparisons, so --write-docs cannot be used with --only, --peers or --libraries.',
+    );
   const needsNode24 = backends.some((backend) => comparisons[backend].needsNode24);
   if (!existsSync(new URL('../peers/node_modules', import.meta.url)) || (needsNode24 && !existsSync(node24)))
     refuse(
@@ -81,6 +85,7 @@ export function readFlags() {
   return {
     backends,
     peers: peersOf(flags.peers, backends),
+    named: peersOf(flags.libraries, backends),
     only: flags.only?.split(',').flatMap(scenariosOf) ?? Object.keys(scenarios),
     rounds: Number(flags.rounds),
     effort: { warmMs: flags.warm * 1_000, ms: flags.seconds * 1_000, bytes: Number(flags.bytes) },

@@ -4,13 +4,15 @@
 // - `against` names the setup of this package that a peer is compared with. It defaults to "ours".
 // - A library without a `title` has no row in the main table of the performance page.
 // - Libraries with the same `process` are setups of one library, and they share a warmed-up process.
-// - An `optional` library runs only if --peers names it.
+// - An `optional` library runs only if --peers or --libraries names it.
 import { fileURLToPath } from 'node:url';
 
 const DRAINS = ['drain.c1', 'drain.c10', 'drain.c100'];
 const PUSHES = ['enqueue.one', 'enqueue.inFlight100', 'enqueue.bulk'];
 const ALL_DRAINS = [...DRAINS, 'slowHandler', 'slowNetwork'];
 const PEER = [...ALL_DRAINS, ...PUSHES, 'latency', 'idle'];
+/** The measurements of a library that keeps the status of each job. */
+const KEPT = [...DRAINS, 'enqueue.one', 'enqueue.bulk'];
 /** Both this package and Graphile Worker may prefetch this many jobs. */
 const PREFETCH = 500;
 
@@ -47,13 +49,18 @@ const ours = [
   setup('ours', {}, PEER, { title: 'Kinetis Queue' }),
   setup('three-queues', { queues: 3 }, ['turns.c10', 'turns.c100', 'latency']),
   setup('ten-queues', { queues: 10 }, ['idle'], { process: 'ten-queues' }),
+  setup('released', {}, [...DRAINS, ...PUSHES, 'latency', 'idle'], {
+    process: 'released',
+    driver: `${driverAt('ours')}?released`,
+    optional: true,
+  }),
 ];
 const prefetch = setup('prefetch', { prefetch: PREFETCH }, ALL_DRAINS, {
   title: 'with prefetch',
   process: 'prefetch',
 });
 const hundredQueues = setup('hundred-queues', { queues: 100 }, ['requestsPerJob']);
-const tracked = setup('tracked', { tracked: true }, ['drain.c100'], { process: 'tracked' });
+const tracked = setup('tracked', { tracked: true }, [...KEPT, 'result'], { process: 'tracked' });
 const scoped = setup('request-scoped', { scoped: true }, ['drain.c100'], { process: 'request-scoped' });
 
 /** Some peers need Node 24. The libraries that they are compared with then run on it too. */
@@ -70,9 +77,14 @@ export const comparisons = {
       peer('redis', 'bullmq', undefined, {
         name: 'bullmq-keeping-jobs',
         options: { keepsJobs: true },
-        only: ['drain.c100'],
+        only: [...KEPT, 'result'],
       }),
       tracked,
+      setup('classes-keeping-jobs', { isOurs: true, removes: false }, DRAINS, {
+        driver: driverAt('bullmq-program'),
+        process: 'classes',
+      }),
+      peer('redis', 'nestjs-bullmq', undefined, { package: undefined, only: ['drain.c100'] }),
       hundredQueues,
       bare('redis'),
     ],

@@ -164,9 +164,10 @@ export const measurements = {
   },
 
   /** Works, and notifies the parent process when the parent job of a `fanOut` starts. */
-  async awaitParents(library, { concurrency }) {
+  async awaitParents(library, { concurrency, handlerMs }) {
     await library.work(concurrency, ({ invoice }) => {
       if (invoice === PARENT) process.send({ started: invoice, at: monotonicMs() });
+      return handlerMs === undefined ? undefined : pause(handlerMs);
     });
     return null;
   },
@@ -181,6 +182,13 @@ export const measurements = {
     const at = monotonicMs();
     await library.push(payloadOf(0, bytes));
     return at;
+  },
+
+  /** Returns the milliseconds from a push until its result arrives. */
+  async result(library, { bytes }) {
+    const from = now();
+    await library.result(payloadOf(0, bytes));
+    return now() - from;
   },
 
   async close(library) {

@@ -3,6 +3,9 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { cpus } from 'node:os';
+import { fileURLToPath } from 'node:url';
+import { buildRelease } from '../../test/compat/install.mjs';
+import { RELEASED_COMMITS } from '../../test/compat/releases.mjs';
 import { comparisons, node24 } from './libraries.mjs';
 import { LibraryProcess, within } from './process.mjs';
 import { scenarios, warmUp } from './scenarios.mjs';
@@ -128,13 +131,20 @@ function versionsOf(libraries) {
   return versions;
 }
 
-export async function runBackend(backend, { peers, only, rounds, effort }) {
+export async function runBackend(backend, { peers, named, only, rounds, effort }) {
   const began = performance.now();
   const seconds = () => Math.round((performance.now() - began) / 1_000);
   const node = comparisons[backend].needsNode24 ? node24 : process.execPath;
   const libraries = comparisons[backend].libraries
-    .filter(({ kind, name, optional }) => kind === 'ours' || (peers?.includes(name) ?? !optional))
+    .filter(
+      ({ kind, name, optional }) =>
+        named?.includes(name) ?? ((kind === 'ours' && !optional) || (peers?.includes(name) ?? !optional)),
+    )
     .map((library) => ({ ...library, node }));
+  if (libraries.some(({ name }) => name === 'released')) {
+    const commit = Object.values(RELEASED_COMMITS).at(-1);
+    await buildRelease(commit, fileURLToPath(new URL(`../../build/compat/${commit}`, import.meta.url)));
+  }
   const testbed = await (await import(`./testbeds/${backend}.mjs`)).openTestbed();
   const run = new Run(backend, testbed, effort);
   const extra = EXTRA[backend];

@@ -79,31 +79,38 @@ const pushScenario = (mode) => ({
   },
 });
 
-/** The milliseconds from a push to the start of the handler in an idle worker. */
-async function latency(run, library) {
-  const { warmMs, ms, bytes } = run.effort;
-  const where = await run.testbed.fresh(library);
-  const worker = await run.open('worker', library, where);
-  const pusher = await run.open('pusher', library, where);
-  await worker.ask('listen');
-  async function sample() {
-    await pause(5 + Math.random() * 10);
-    const started = new Promise((resolve, reject) => {
-      Object.assign(worker, { onStarted: resolve, onFailed: reject });
-    });
-    const [{ at }, pushedAt] = await Promise.all([started, pusher.ask('ping', { bytes })]);
-    return at - pushedAt;
-  }
-  async function sampleFor(duration, fewest) {
-    const samples = [];
-    const until = performance.now() + duration;
-    while (samples.length < fewest || performance.now() < until) samples.push(await sample());
-    return samples;
-  }
-  await sampleFor(warmMs, 2);
-  const samples = await sampleFor(1.5 * ms, FEWEST_SAMPLES);
-  return { latency: quantile(samples, 0.5), latencyP95: quantile(samples, 0.95) };
+/** The milliseconds from a push to the start of the handler. */
+async function pickupMs(worker, pusher, bytes) {
+  const started = new Promise((resolve, reject) => {
+    Object.assign(worker, { onStarted: resolve, onFailed: reject });
+  });
+  const [{ at }, pushedAt] = await Promise.all([started, pusher.ask('ping', { bytes })]);
+  return at - pushedAt;
 }
+
+/** Sends single jobs to an idle worker, 5 to 15 ms apart. */
+const latencyScenario = (name, sample) => ({
+  async take(run, library) {
+    const { warmMs, ms, bytes } = run.effort;
+    const where = await run.testbed.fresh(library);
+    const worker = await run.open('worker', library, where);
+    const pusher = await run.open('pusher', library, where);
+    worker.onStarted = () => {};
+    await worker.ask('listen');
+    async function sampleFor(duration, fewest) {
+      const samples = [];
+      const until = performance.now() + duration;
+      while (samples.length < fewest || performance.now() < until) {
+        await pause(5 + Math.random() * 10);
+        samples.push(await sample(worker, pusher, bytes));
+      }
+      return samples;
+    }
+    await sampleFor(warmMs, 2);
+    const samples = await sampleFor(1.5 * ms, FEWEST_SAMPLES);
+    return { [name]: quantile(samples, 0.5), [`${name}P95`]: quantile(samples, 0.95) };
+  },
+});
 
 /** Idle workers do not compete for the CPU, so they are all measured at once, each through its own proxy. */
 async function idle(run, libraries) {
@@ -166,7 +173,8 @@ export const scenarios = {
   'enqueue.one': pushScenario('one'),
   'enqueue.inFlight100': pushScenario('inFlight100'),
   'enqueue.bulk': pushScenario('bulk'),
-  latency: { take: latency },
+  latency: latencyScenario('latency', pickupMs),
+  result: latencyScenario('result', (_, pusher, bytes) => pusher.ask('result', { bytes })),
   // Counts do not depend on the load, so one round is enough.
   requestsPerJob: { take: requestsPerJob, needsNetwork: true, once: true },
   idle: { takeAll: idle, needsNetwork: true, once: true },

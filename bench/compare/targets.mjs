@@ -1,5 +1,5 @@
 // The performance targets of each backend. They are ratios within one run, apart from the count of requests.
-import { figureIn, ratioIn } from './figures.mjs';
+import { figureIn, ratioIn, ratioOf } from './figures.mjs';
 
 const DRAINS = ['drain.c1', 'drain.c10', 'drain.c100'];
 
@@ -32,28 +32,60 @@ const aheadOf = (peer) => ratios([...DRAINS, 'slowHandler', 'slowNetwork'], 'our
 const pushesNear = (peer) =>
   ratios(['enqueue.one', 'enqueue.inFlight100', 'enqueue.bulk'], 'ours', peer, atLeast(0.8));
 
+const BUSY = ['drain.c10', 'drain.c100'];
+const SINGLE_AND_BULK = ['enqueue.one', 'enqueue.bulk'];
+
+/** A tenth is the usual noise between two processes that run the same code. */
+const noWorseThanReleased = [
+  ...ratios([...DRAINS, ...SINGLE_AND_BULK, 'enqueue.inFlight100'], 'ours', 'released', atLeast(0.9)),
+  ...ratios(['latency'], 'ours', 'released', atMost(1.1)),
+];
+const fasterPickup = ratios(['latency'], 'ours', 'released', atMost(0.2));
+const resultOverPickup = {
+  what: 'result of tracked ÷ latency of ours',
+  figureOf: ({ figures }) =>
+    ratioOf(figures.result?.tracked ?? [], (ms, round) => [ms, figures.latency?.ours?.[round]]),
+  ...below(10),
+};
+
 const targets = {
   redis: [
     hundredQueues,
     ...ratios(DRAINS, 'prefetch', 'bee-queue', atLeast(2)),
     ...aheadOf('bullmq'),
     ...['bee-queue', 'bullmq'].flatMap(pushesNear),
+    ...ratios(['drain.c1'], 'ours', 'bee-queue', atLeast(1)),
+    ...ratios(BUSY, 'tracked', 'bullmq-keeping-jobs', atLeast(1.5)),
+    ...ratios(BUSY, 'classes-keeping-jobs', 'bullmq-keeping-jobs', atLeast(1.2)),
+    ...ratios(SINGLE_AND_BULK, 'tracked', 'bullmq-keeping-jobs', atLeast(1)),
+    ...ratios(['result'], 'tracked', 'bullmq-keeping-jobs', atMost(1.5)),
+    ...ratios(['rssMb'], 'tracked', 'nestjs-bullmq', atMost(1)),
   ],
   postgres: [
     hundredQueues,
     ...ratios(DRAINS, 'prefetch', 'graphile-local-queue', atLeast(1.2)),
     ...['graphile-worker', 'pg-boss', 'bullmq-postgres'].flatMap(aheadOf),
+    ...ratios(['drain.c100', ...SINGLE_AND_BULK], 'tracked', 'pg-boss', atLeast(1)),
+    resultOverPickup,
   ],
-  mariadb: [hundredQueues, ...ratios(['enqueue.bulk'], 'ours', 'bare', atLeast(0.4))],
-  sqlite: pushesNear('plainjob'),
+  mariadb: [
+    hundredQueues,
+    ...ratios(['enqueue.bulk'], 'ours', 'bare', atLeast(0.4)),
+    ...ratios(BUSY, 'ours', 'bare', atLeast(0.6)),
+    ...fasterPickup,
+  ],
+  sqlite: [...pushesNear('plainjob'), ...fasterPickup],
+  memory: ratios(['cpuMicrosPerJob'], 'request-scoped', 'ours', atMost(4)),
 };
 
 /** The median decides. A verdict is `close` if another round would have given the opposite one. */
 export function checkTargets(result) {
-  return [...threeQueues, ...(targets[result.backend] ?? [])].map(({ what, goal, figureOf, isMet }) => {
-    const figure = figureOf(result);
-    if (figure === null) return { what, goal, figure, verdict: 'not measured' };
-    const close = isMet(figure.min) !== isMet(figure.max);
-    return { what, goal, figure, verdict: isMet(figure.median) ? 'met' : 'MISSED', close };
-  });
+  return [...threeQueues, ...noWorseThanReleased, ...(targets[result.backend] ?? [])].map(
+    ({ what, goal, figureOf, isMet }) => {
+      const figure = figureOf(result);
+      if (figure === null) return { what, goal, figure, verdict: 'not measured' };
+      const close = isMet(figure.min) !== isMet(figure.max);
+      return { what, goal, figure, verdict: isMet(figure.median) ? 'met' : 'MISSED', close };
+    },
+  );
 }

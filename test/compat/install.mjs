@@ -2,6 +2,7 @@
 import {
   cpSync,
   existsSync,
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -23,6 +24,7 @@ export async function buildRelease(commit, folder) {
     );
   }
   console.log(`Building release ${commit} ...`);
+  mkdirSync(join(folder, '..'), { recursive: true });
   const fresh = mkdtempSync(`${folder}.new-`);
   try {
     await mustRun('git', ['archive', `--output=${join(fresh, 'source.tar')}`, commit]);

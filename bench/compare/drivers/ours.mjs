@@ -4,9 +4,14 @@ import 'reflect-metadata';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Inject, Injectable, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import * as lib from '../../../dist/lib/index.js';
+import { RELEASED_COMMITS } from '../../../test/compat/releases.mjs';
 import { queueNames } from '../libraries.mjs';
 
+const release = import.meta.url.endsWith('?released')
+  ? `build/compat/${Object.values(RELEASED_COMMITS).at(-1)}/`
+  : '';
+const load = (entry) => import(`../../../${release}dist/lib/${entry}.js`);
+const lib = await load('index');
 const { Job, Handle, JobSucceeded, KinetisQueueModule, OnJobEvent, provideJobs, Queue } = lib;
 /** The Redis server of the comparison has no persistence on purpose. */
 const warn = (message) => String(message).includes('appendonly') || console.warn(message);
@@ -54,7 +59,7 @@ function jobOver(provider) {
 
 const JOBS = { static: jobOver(Static), scoped: jobOver(Scoped) };
 
-const ChunkedInvoice = lib.defineJob('bench.chunked-invoice');
+const ChunkedInvoice = lib.defineJob?.('bench.chunked-invoice');
 
 function chunkProcessor({ size, callMs }) {
   class Processor extends Static {
@@ -75,7 +80,7 @@ function chunkProcessor({ size, callMs }) {
 /** A memory backend lives in one process, so the pushing application stays open and shares it with the worker. */
 async function connectionOf({ name, options }, features) {
   if (name !== 'memory') {
-    const { [name]: backend } = await import(`../../../dist/lib/${name}.js`);
+    const { [name]: backend } = await load(name);
     return { backend: backend({ ...options, ...features }), isShared: false };
   }
   const store = lib.memory(options)();
@@ -114,6 +119,7 @@ export async function open(where, { scoped = false, tracked = false, queues, pre
   return {
     push: (payload) => queue.push(job(payload)),
     pushMany: (payloads) => queue.pushMany(payloads.map(job)),
+    result: async (payload) => queue.job(await queue.push(job(payload))).result(),
     async fanOut(parts, parent) {
       if (fanOut === 'flow') {
         const children = Object.fromEntries([...parts].flat().map((each) => [each.invoice, job(each)]));

@@ -1,7 +1,7 @@
 // BullMQ removes finished jobs, as its documentation advises, unless it is compared with tracked jobs.
 import { peer } from '../../peers.mjs';
 
-const { FlowProducer, Queue, Worker } = peer('bullmq');
+const { FlowProducer, Queue, QueueEvents, Worker } = peer('bullmq');
 
 export async function open({ redis: { host, port } }, { keepsJobs = false }) {
   const connection = { host, port };
@@ -10,9 +10,14 @@ export async function open({ redis: { host, port } }, { keepsJobs = false }) {
   await queue.waitUntilReady();
   let worker = null;
   let flows = null;
+  let events = null;
   return {
     push: (payload) => queue.add('invoice', payload),
     pushMany: (payloads) => queue.addBulk(payloads.map((payload) => ({ name: 'invoice', data: payload }))),
+    async result(payload) {
+      if (events === null) await (events = new QueueEvents('bench', { connection })).waitUntilReady();
+      return (await queue.add('invoice', payload)).waitUntilFinished(events);
+    },
     fanOut(parts, parent) {
       const node = (data) => ({ name: 'invoice', queueName: 'bench', data, opts: defaultJobOptions });
       flows ??= new FlowProducer({ connection });
@@ -26,6 +31,7 @@ export async function open({ redis: { host, port } }, { keepsJobs = false }) {
     async close() {
       await worker?.close();
       await flows?.close();
+      await events?.close();
       await queue.close();
     },
   };
