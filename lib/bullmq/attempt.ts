@@ -35,8 +35,7 @@ export class Attempt implements Activity {
   /** `retryMs` is null if the job fails permanently. */
   failure: { readonly error: unknown; readonly retryMs: number | null } | undefined;
   controller: AbortController | undefined;
-  /** Ends the attempt without waiting for its processor. */
-  abandon: (() => void) | undefined;
+  #reject: ((error: Error) => void) | undefined;
   #isAbandoned = false;
 
   constructor(
@@ -54,12 +53,15 @@ export class Attempt implements Activity {
 
   run(processor: Processor, data: unknown): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      this.abandon = () => {
-        this.#isAbandoned = true;
-        reject(new Error('The worker was closed.'));
-      };
+      this.#reject = reject;
       this.#run(processor, data).then(resolve, reject);
     });
+  }
+
+  /** Ends the attempt without waiting for its processor. */
+  abandon(): void {
+    this.#isAbandoned = this.#reject !== undefined;
+    this.#reject?.(new Error('The worker was closed.'));
   }
 
   async #run(processor: Processor, data: unknown): Promise<unknown> {

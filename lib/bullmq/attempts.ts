@@ -1,3 +1,4 @@
+import { BusyMap } from '../internal/busy-map.js';
 import { sleep } from '../internal/time.js';
 import {
   type DefinedJob,
@@ -58,11 +59,11 @@ export class Attempts implements Feature, DeliveryScopes {
   readonly registry: AnyName;
   readonly outcomes: OutcomeWriter;
   /** The attempts whose last event is still to come. */
-  readonly running = new Set<Attempt>();
+  readonly running = new BusyMap<Attempt, true>();
   /** The native worker frees a slot before the outcome is confirmed. The next job waits here, so that events stay in order. */
   readonly #waiting = new Map<Attempt, () => void>();
   /** From `beforeRun()` until `open()`, by id. A job whose lease was lost can be there twice. */
-  readonly #opening = new Map<string, Attempt[]>();
+  readonly #opening = new BusyMap<string, Attempt[]>();
   readonly #retention: Retention;
   #finishedAt = 0;
 
@@ -87,7 +88,7 @@ export class Attempts implements Feature, DeliveryScopes {
     const room = isFull
       ? new Promise<undefined>((resolve) => this.#waiting.set(attempt, resolve as () => void))
       : undefined;
-    if (!isFull) this.running.add(attempt);
+    if (!isFull) this.running.set(attempt, true);
     const isNew = job.header.serial <= 1 && this.store.browser !== null && !attempt.entry.label.opts.delay;
     return isNew && !this.owner.opts.limiter ? room : this.#prepare(attempt, isNew, room);
   }
@@ -159,7 +160,7 @@ export class Attempts implements Feature, DeliveryScopes {
     for (const [attempt, start] of this.#waiting) {
       if (this.running.size >= this.owner.concurrency) return;
       this.#waiting.delete(attempt);
-      this.running.add(attempt);
+      this.running.set(attempt, true);
       start();
     }
   }

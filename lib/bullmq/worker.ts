@@ -155,7 +155,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   override close(force = false): Promise<void> {
     if (force) {
       void this.#native?.forceStop();
-      for (const attempt of this.#attempts?.running ?? []) attempt.abandon?.();
+      for (const attempt of this.#attempts?.running.keys() ?? []) attempt.abandon();
     }
     if (this.closing) return this.closing;
     this.closing = this.#close();
@@ -169,15 +169,13 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
 
   /** Aborts the signal of a job of this worker. Returns false if there is none. */
   cancelJob(jobId: string, reason?: string): boolean {
-    const controller = [...(this.#attempts?.running ?? [])].find(
-      ({ entry }) => entry.id === jobId,
-    )?.controller;
+    const controller = this.#attempts?.running.keys().find(({ entry }) => entry.id === jobId)?.controller;
     controller?.abort(reason);
     return controller !== undefined;
   }
 
   cancelAllJobs(reason?: string): void {
-    for (const { controller } of this.#attempts?.running ?? []) controller?.abort(reason);
+    for (const { controller } of this.#attempts?.running.keys() ?? []) controller?.abort(reason);
   }
 
   async #close(): Promise<void> {
@@ -244,7 +242,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
       if (isOwn || EXPECTED.has(event)) return;
       if (event === 'job.lease-lost')
         this.emit('lockRenewalFailed', [
-          [...running].find((each) => each.entry.nativeId === id)?.entry.id ?? id,
+          running.keys().find((each) => each.entry.nativeId === id)?.entry.id ?? id,
         ]);
       this.emitAsError(Object.assign(new Error(msg), { code: event }));
     };

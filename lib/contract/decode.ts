@@ -109,21 +109,22 @@ function decodeBody(body: Fields, version: number): JobBody {
   if (Number.isSafeInteger(body['readyAt'])) Object.assign(plain, { readyAt: body['readyAt'] });
   // Another producer may use the names of the remaining fields on a job of version 1.
   if (version < FEATURES_VERSION) return withFeatures(plain, body, 'body');
-  const decoded = {
-    ...plain,
-    ...decodeTracking(body, 'body'),
-    ...decodeSchedule(body),
-    ...decodeCompletion(body),
-    ...decodeGroup(body, 'body'),
-    ...decodeMembership(body, 'body'),
-    ...decodeDebounce(body),
-    ...decodeBackoff(body, 'body'),
-    ...decodeExpiry(body, 'body'),
-    ...decodeDurableSteps(body, 'body'),
-    ...decodeParent(body),
-    ...(body['key'] !== undefined && { key: matching(body, 'key', SHA256, 'body') }),
-    ...(body['dueAt'] !== undefined && { dueAt: integer(body, 'dueAt', 0, Number.MAX_SAFE_INTEGER, 'body') }),
-  };
+  // Before Node 22, a spread that adds fields gives each object its own hidden class, which slows down all its readers.
+  const features: readonly (Partial<JobBody> | false | undefined)[] = [
+    decodeTracking(body, 'body'),
+    decodeSchedule(body),
+    decodeCompletion(body),
+    decodeGroup(body, 'body'),
+    decodeMembership(body, 'body'),
+    decodeDebounce(body),
+    decodeBackoff(body, 'body'),
+    decodeExpiry(body, 'body'),
+    decodeDurableSteps(body, 'body'),
+    decodeParent(body),
+    body['key'] !== undefined && { key: matching(body, 'key', SHA256, 'body') },
+    body['dueAt'] !== undefined && { dueAt: integer(body, 'dueAt', 0, Number.MAX_SAFE_INTEGER, 'body') },
+  ];
+  const decoded: JobBody = Object.assign(plain, ...features);
   return withFeatures(decoded, body, 'body');
 }
 
@@ -141,7 +142,7 @@ function decodePushedAt(body: Fields): string {
 function withFeatures<Job extends StoredArguments>(job: Job, { undefinedArgs }: Fields, at: string): Job {
   return undefinedArgs === undefined
     ? job
-    : { ...job, undefinedArgs: names(undefinedArgs, `${at}.undefinedArgs`) };
+    : Object.assign(job, { undefinedArgs: names(undefinedArgs, `${at}.undefinedArgs`) });
 }
 
 function decodeTracking(fields: Fields, at: string): { readonly track: Tracking } | undefined {

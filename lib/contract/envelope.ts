@@ -230,7 +230,8 @@ export function encodeEnvelope(
   const graceRounds = body.dueAt === undefined ? 0 : UNSTARTED_MARK;
   return {
     header: { ...header, v: FEATURES_VERSION, graceRounds },
-    body: JSON.stringify({ ...body, requires }),
+    // A spread that adds a field is several times slower.
+    body: JSON.stringify(Object.assign({}, body, { requires })),
   };
 }
 

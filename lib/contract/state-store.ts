@@ -28,6 +28,8 @@ export interface StatePut {
   readonly expires?: StateTime;
   /** Adds the record to a group of its kind, which is ordered by `position` and then by name. `position` is an integer. */
   readonly listed?: { readonly group: string; readonly position: number };
+  /** A caller may be waiting for this write, so a store that has `listen()` reports it. */
+  readonly notifies?: boolean;
 }
 
 /** A conditional write of one record. */
@@ -141,6 +143,12 @@ export interface StateStore {
    * claimed with a lease of no length.
    */
   readDue?(kind: string, limit: number): Promise<StateSnapshot<StateRecord>>;
+  /**
+   * Reports the names of the records that any process writes with `notifies`, until the signal aborts or the
+   * backend closes. Null means that it has started to listen, or may have missed some. Callers also poll, so reports may
+   * be lost.
+   */
+  listen?(onWritten: (names: readonly string[] | null) => void, signal: AbortSignal): Promise<void>;
   /** Returns a page of a group, in order. */
   list(
     kind: string,

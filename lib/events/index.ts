@@ -10,11 +10,25 @@ export type JobEventFields = Pick<JobEvent, keyof JobEvent>;
 /** The application data of an event. It is read only when a listener asks for it. */
 export type JobEventData = Pick<JobSucceeded, 'args' | 'result'>;
 
+const DATA = Symbol('data');
+
+function getterOf(field: keyof JobEventData): PropertyDescriptor {
+  return {
+    get(this: { readonly [DATA]: JobEventData }): unknown {
+      return this[DATA][field];
+    },
+    configurable: true,
+  };
+}
+
+/** They are shared, because a getter for each event would keep its whole delivery alive until a full garbage collection. */
+const GETTERS = { args: getterOf('args'), result: getterOf('result') };
+
 /** The fields are not enumerable, so an event that is logged, copied or compared shows no application data. */
 function addData(event: JobEvent, data: JobEventData | undefined, ...fields: (keyof JobEventData)[]): void {
   if (data === undefined) return;
-  for (const field of fields)
-    Object.defineProperty(event, field, { get: () => data[field], configurable: true });
+  Object.defineProperty(event, DATA, { value: data });
+  for (const field of fields) Object.defineProperty(event, field, GETTERS[field]);
 }
 
 /** The base class of all events about a delivery. */

@@ -12,3 +12,13 @@ export function randomText(bytes: number, encoding: 'hex' | 'base64url'): string
   }
   return pool.toString(encoding, next, (next += bytes));
 }
+
+let stem = '';
+let serial = 0;
+
+/** Returns up to 15 characters that no other call in any process returns. It is cheaper than random text, but predictable. */
+export function uniqueText(): string {
+  if (serial === 0) stem = randomText(9, 'base64url');
+  serial = (serial + 1) % 1_000;
+  return stem + serial;
+}

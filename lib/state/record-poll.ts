@@ -5,6 +5,7 @@ import {
   ResultTimeoutException,
   TIMEOUT_SECONDS,
 } from '../contract/index.js';
+import { BusyMap } from '../internal/busy-map.js';
 import { setDeadline } from '../internal/deadline.js';
 import { type EntriesOf, must, strictOptions } from '../internal/options.js';
 import type { StateClient, Wait } from './state-client.js';
@@ -56,12 +57,19 @@ export class RecordPoll<View> {
   readonly #client: StateClient;
   readonly #waitable: Waitable<View>;
   readonly #read: (id: string) => Promise<View>;
-  readonly #watched = new Map<string, Watched<View>>();
+  readonly #watched = new BusyMap<string, Watched<View>>();
+  readonly #prefix: string;
   #timer: NodeJS.Timeout | undefined;
   #isPolling = false;
 
-  /** `read` must combine the calls of one tick into batches. */
-  constructor(client: StateClient, read: (id: string) => Promise<View>, waitable: Waitable<View>) {
+  /** `read` must combine the calls of one tick into batches. A record's name is `prefix` and its id. */
+  constructor(
+    client: StateClient,
+    read: (id: string) => Promise<View>,
+    waitable: Waitable<View>,
+    prefix = '',
+  ) {
+    this.#prefix = prefix;
     this.#client = client;
     this.#waitable = waitable;
     this.#read = read;
@@ -81,7 +89,8 @@ export class RecordPoll<View> {
     watchers.splice(index, 1);
     if (watchers.length === 0) this.#watched.delete(id);
     if (this.#watched.size > 0) return;
-    clearTimeout(this.#timer);
+    // Node keeps its list for a duration only if the last timer was not referenced.
+    clearTimeout(this.#timer?.unref());
     this.#timer = undefined;
   }
 
@@ -92,14 +101,23 @@ export class RecordPoll<View> {
     for (const watcher of watched.watchers.slice()) watcher.onView(view);
   }
 
+  readonly #onWritten = (names: readonly string[] | null): void => {
+    const prefix = this.#prefix;
+    const ids = names?.filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length));
+    for (const id of ids ?? this.#watched.keys()) if (this.#watched.get(id)) void this.#refresh(id, true);
+  };
+
   /** Reads a watched record without waiting for the next poll. Never rejects. */
-  async #refresh(id: string): Promise<void> {
+  async #refresh(id: string, isNotified = false): Promise<void> {
     const watched = this.#watched.get(id);
     if (watched === undefined) return;
     const { views } = watched;
     try {
       const view = await this.#read(id);
-      if (this.#watched.get(id) === watched && watched.views === views) this.publish(id, view);
+      if (this.#watched.get(id) !== watched) return;
+      if (watched.views === views) this.publish(id, view);
+      // The view that came in between may be from before the write.
+      else if (isNotified) await this.#refresh(id);
     } catch (error) {
       for (const watcher of watched.watchers.slice()) watcher.onError?.(error);
     }
@@ -181,6 +199,7 @@ export class RecordPoll<View> {
         : null;
       signal?.addEventListener('abort', onAbort);
       waits.add(wait);
+      this.#client.listen(this.#onWritten);
       this.add(id, watcher);
       if (readsNow) void this.#refresh(id);
     });
@@ -194,7 +213,7 @@ export class RecordPoll<View> {
   async #poll(): Promise<void> {
     this.#timer = undefined;
     this.#isPolling = true;
-    await Promise.all([...this.#watched.keys()].map((id) => this.#refresh(id)));
+    await Promise.all(this.#watched.keys().map((id) => this.#refresh(id)));
     this.#isPolling = false;
     this.#schedule();
   }

@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import { ID_PATTERN, LIMIT, type StatePut, type StateWrite } from '../contract/index.js';
 import { must } from '../internal/options.js';
 import { RecordPoll, type Waitable } from './record-poll.js';
-import type { StateClient, StateView } from './state-client.js';
+import { putOf, type StateClient, type StateView, type Storage } from './state-client.js';
 
 /** The version of a record that has not changed since its creation. */
 export const NEW_VERSION = 'new';
@@ -17,8 +17,10 @@ export const PAGE = {
 
 export type Awaitable<T> = T | Promise<T>;
 
-/** When a record is due, when it expires and where it is listed. */
-export type Storage = Omit<StatePut, 'version' | 'value'>;
+/** Like `then()`, but without the cost of a promise for a value that is already there. */
+function andThen<From, To>(value: Awaitable<From>, next: (value: From) => Awaitable<To>): Awaitable<To> {
+  return value instanceof Promise ? value.then(next) : next(value);
+}
 
 /** One sort of record in the state store. */
 export interface RecordType<Value> {
@@ -70,7 +72,7 @@ export class Records<Value> {
 
   get poll(): RecordPoll<RecordView<Value>> {
     const { waitable = { subject: 'record', queueOf: () => undefined } } = this.#type;
-    return (this.#poll ??= new RecordPoll(this.client, (id) => this.find(id), waitable));
+    return (this.#poll ??= new RecordPoll(this.client, (id) => this.find(id), waitable, this.#prefix));
   }
 
   nameOf(id: string): string {
@@ -89,14 +91,17 @@ export class Records<Value> {
   /** See `StateClient.update()`. The watchers of this process see the result at once. */
   async update(id: string, change: RecordChange<Value>, known?: StateView): Promise<RecordView<Value>> {
     let written: { readonly text: string; readonly value: Value } | undefined;
-    const encode = async (current: StateView) => {
+    const encode = (current: StateView): Awaitable<StatePut | null | undefined> => {
       const view = this.viewOf(current);
-      const value = await change(view.value, view);
-      if (value === undefined) return undefined;
-      const storage = value === null ? null : await this.#type.storage(value, id);
-      if (value === null || storage === null) return null;
-      written = { text: this.#textOf(value), value };
-      return { value: written.text, ...storage };
+      return andThen(change(view.value, view), (value) => {
+        if (value === undefined) return undefined;
+        if (value === null) return null;
+        return andThen(this.#type.storage(value, id), (storage) => {
+          if (storage === null) return null;
+          written = { text: this.#textOf(value), value };
+          return putOf('', written.text, storage);
+        });
+      });
     };
     const after = await this.client.update(this.kind, this.nameOf(id), encode, known);
     const { now, record } = after;
@@ -108,7 +113,7 @@ export class Records<Value> {
 
   /** The write that creates a record, unless it exists. Only such writes can be part of a transaction. */
   creationOf(id: string, value: Value, storage = this.#type.storage(value, id) as Storage): StateWrite {
-    const put = { version: NEW_VERSION, value: this.#textOf(value), ...storage };
+    const put = putOf(NEW_VERSION, this.#textOf(value), storage);
     return { kind: this.kind, name: this.nameOf(id), ifVersion: null, put };
   }
 

@@ -7,11 +7,14 @@ import type {
   StoreOutcome,
 } from '../contract/index.js';
 import { Batcher, Batchers } from '../internal/batcher.js';
-import { randomText } from '../internal/random.js';
+import { BusyMap } from '../internal/busy-map.js';
+import { uniqueText } from '../internal/random.js';
 import { backoffMs, sleep } from '../internal/time.js';
 
 const MAX_BATCH_COUNT = 1_000;
 const MAX_BATCH_CHARACTERS = 1_000_000;
+/** A listener has its own connection and hears of every finished job, so it ends this long after the last wait began. */
+const LISTEN_MS = 60_000;
 const CONFLICT_BACKOFF = { firstMs: 2, longestMs: 50, jitter: true };
 
 /** A record as it was at the store's time `now`. It is null if it was absent. */
@@ -24,13 +27,15 @@ export interface StateView {
 type Change = (view: StateView) => StateChange | Promise<StateChange>;
 type StateChange = Omit<StatePut, 'version'> | null | undefined;
 
+type Listener = (names: readonly string[] | null) => void;
+
 interface Update {
   readonly change: Change;
   readonly known: StateView | undefined;
   readonly resolve: (view: StateView) => void;
   readonly reject: (error: unknown) => void;
   /** What the latest call of `change` threw. */
-  thrown?: { readonly error: unknown } | undefined;
+  thrown: { readonly error: unknown } | undefined;
 }
 
 /** A call that waits for a record. `since` is from `performance.now()`, and `queue` is from `Waitable.queueOf()`. */
@@ -54,8 +59,10 @@ export class StateClient {
   readonly #reads: Batchers<string, StateView>;
   readonly #writes: Batcher<StateWrite, StateOutcome>;
 
-  /** By record. While one update is in flight, the later ones wait here. */
-  readonly #updates = new Map<string, Update[]>();
+  /** By kind and name. While one update is in flight, the later ones wait here. */
+  readonly #turns = new Map<string, BusyMap<string, Update[]>>();
+  readonly #listeners = new Set<Listener>();
+  #listenTimer: NodeJS.Timeout | undefined;
 
   constructor(store: StateStore, warn: (message: string) => void) {
     this.store = store;
@@ -83,7 +90,26 @@ export class StateClient {
   /** Rejects the calls that wait, now and later. Requests still work until the store's backend closes. */
   close(reason: Error): void {
     this.#closed.abort(reason);
+    clearTimeout(this.#listenTimer);
     for (const { fail } of this.waits) fail(reason);
+  }
+
+  /** Call when a wait begins. See `StateStore.listen()`. */
+  listen(listener: Listener): void {
+    this.#listeners.add(listener);
+    if (this.store.listen === undefined || this.#listenTimer?.refresh() !== undefined) return;
+    const listening = new AbortController();
+    const stop = (): void => {
+      if (listening.signal.aborted) return;
+      listening.abort();
+      clearInterval(this.#listenTimer);
+      this.#listenTimer = undefined;
+    };
+    // The poll reports an outage, and the next wait tries again.
+    this.store
+      .listen((names) => this.#listeners.forEach((each) => each(names)), listening.signal)
+      .catch(stop);
+    this.#listenTimer = setInterval(() => this.waits.size === 0 && stop(), LISTEN_MS).unref();
   }
 
   read(kind: string, name: string): Promise<StateView> {
@@ -103,54 +129,71 @@ export class StateClient {
    */
   update(kind: string, name: string, change: Change, known?: StateView): Promise<StateView> {
     return new Promise((resolve, reject) => {
-      const update = { change, known, resolve, reject };
-      if (this.#updates.get(`${kind}\n${name}`)?.push(update) === undefined)
-        void this.#applyInTurn(kind, name, update);
+      const update = { change, known, resolve, reject, thrown: undefined };
+      let turns = this.#turns.get(kind);
+      if (turns === undefined) this.#turns.set(kind, (turns = new BusyMap()));
+      if (turns.get(name)?.push(update) === undefined) void this.#apply(kind, name, [update], turns);
     });
   }
 
-  async #applyInTurn(kind: string, name: string, first: Update): Promise<void> {
-    const key = `${kind}\n${name}`;
+  /** Never rejects. It is one function, because every tracked job runs it twice and each promise counts. */
+  async #apply(
+    kind: string,
+    name: string,
+    updates: readonly Update[],
+    turns: BusyMap<string, Update[]>,
+  ): Promise<void> {
     const waiting: Update[] = [];
-    this.#updates.set(key, waiting);
-    for (let updates = [first]; updates.length > 0; updates = waiting.splice(0)) {
-      try {
-        const view = await this.#apply(kind, name, updates);
-        for (const { thrown, resolve, reject } of updates) {
-          if (thrown === undefined) resolve(view);
-          else reject(thrown.error);
+    turns.set(name, waiting);
+    try {
+      let view = (updates.length === 1 && updates[0]?.known) || (await this.read(kind, name));
+      for (let conflicts = 0; ; conflicts += 1) {
+        let put: StatePut | null | undefined;
+        for (let index = 0; index < updates.length; index += 1) {
+          const update = updates[index] as Update;
+          update.thrown = undefined;
+          try {
+            const changed = update.change(put === undefined ? view : viewAfter(name, put, view.now));
+            const content = changed instanceof Promise ? await changed : changed;
+            if (content !== undefined) put = content && putOf(uniqueText(), content.value, content);
+          } catch (error) {
+            update.thrown = { error };
+          }
         }
-      } catch (error) {
-        for (const { reject } of updates) reject(error);
+        if (put === undefined || (put === null && view.record === null)) break;
+        const outcome = await this.write({ kind, name, ifVersion: view.record?.version ?? null, put });
+        if ('error' in outcome) throw outcome.error;
+        if (outcome.status === 'applied') {
+          view = viewAfter(name, put, outcome.now);
+          break;
+        }
+        // The first conflict usually means only that `known` was out of date.
+        if (conflicts > 0) await sleep(backoffMs(conflicts, CONFLICT_BACKOFF));
+        view = conflicts > 0 ? await this.read(kind, name) : { now: outcome.now, record: outcome.current };
       }
+      for (const { thrown, resolve, reject } of updates) {
+        if (thrown === undefined) resolve(view);
+        else reject(thrown.error);
+      }
+    } catch (error) {
+      for (const { reject } of updates) reject(error);
     }
-    this.#updates.delete(key);
+    if (waiting.length === 0) turns.delete(name);
+    else void this.#apply(kind, name, waiting, turns);
   }
+}
 
-  async #apply(kind: string, name: string, updates: readonly Update[]): Promise<StateView> {
-    let stored = (updates.length === 1 && updates[0]?.known) || (await this.read(kind, name));
-    for (let conflicts = 0; ; conflicts += 1) {
-      let put: StatePut | null | undefined;
-      for (const update of updates) {
-        update.thrown = undefined;
-        try {
-          const changed = update.change(put === undefined ? stored : viewAfter(name, put, stored.now));
-          const content = changed instanceof Promise ? await changed : changed;
-          // The spread comes last, because adding a field after it is several times slower.
-          if (content !== undefined) put = content && { version: randomText(9, 'base64url'), ...content };
-        } catch (error) {
-          update.thrown = { error };
-        }
-      }
-      if (put === undefined || (put === null && stored.record === null)) return stored;
-      const outcome = await this.write({ kind, name, ifVersion: stored.record?.version ?? null, put });
-      if ('error' in outcome) throw outcome.error;
-      if (outcome.status === 'applied') return viewAfter(name, put, outcome.now);
-      // The first conflict usually means only that `known` was out of date.
-      if (conflicts > 0) await sleep(backoffMs(conflicts, CONFLICT_BACKOFF));
-      stored = conflicts > 0 ? await this.read(kind, name) : { now: outcome.now, record: outcome.current };
-    }
-  }
+/** When a record is due, when it expires and where it is listed. */
+export type Storage = Omit<StatePut, 'version' | 'value'>;
+
+/** A spread would be several times slower. */
+export function putOf(version: string, value: string, { due, expires, listed, notifies }: Storage): StatePut {
+  const put: { -readonly [Key in keyof StatePut]: StatePut[Key] } = { version, value };
+  if (expires !== undefined) put.expires = expires;
+  if (listed !== undefined) put.listed = listed;
+  if (due !== undefined) put.due = due;
+  if (notifies) put.notifies = true;
+  return put;
 }
 
 function viewAfter(name: string, put: StatePut | null, now: number): StateView {

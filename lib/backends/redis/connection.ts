@@ -173,7 +173,7 @@ export class RedisConnection {
           end();
           // Otherwise ioredis writes commands without toWritable(), and a sent push would be reported as not sent. No push
           // gets that far, because the command that registers its queue fails here first.
-          if (state.isSent) resolve(reply);
+          if (state.isSent) resolve(detach(command, reply));
           else reject(unsupportedIoRedis('Command.toWritable()'));
         },
         (error: unknown) => fail(this.#causeOf(withoutArguments(error))),
@@ -201,6 +201,12 @@ export class RedisConnection {
     const isSpecific = error instanceof Error && (isReply(error) || 'code' in error);
     return isSpecific ? error : (this.#lastError ?? error);
   }
+}
+
+/** V8 puts some functions of a command straight into its old space, so whatever it holds waits for a full collection. */
+function detach(command: Command, reply: unknown): unknown {
+  command.args = [];
+  return Array.isArray(reply) ? reply.splice(0) : reply;
 }
 
 /** Sends a command and keeps its `state` up to date. */

@@ -58,7 +58,6 @@ import { isFromReplica, translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
 import { SizeLimit } from './size-limit.js';
 import { RedisStateStore } from './state/redis-state-store.js';
-import { Shards } from './state/shards.js';
 import { StoreBatches } from './store-batches.js';
 
 /**
@@ -129,7 +128,7 @@ export class RedisBackend
     this.#connection = new RedisConnection(
       settings,
       (error) => {
-        if (isFromReplica(error)) this.#notifications.reconnect();
+        if (isFromReplica(error)) this.#notifications.subscription.reconnect();
         else sizeLimit.forgetAfter(error);
       },
       warn,
@@ -146,7 +145,7 @@ export class RedisBackend
     this.#settlements = new SettleBatches(this.#keyspace, settings, sizeLimit, this.#retention);
     this.#reserves = new Reserves(this.#keyspace, settings, this.#settlements.batchers, this.#notifications);
     this.#failed = new FailedJobs(this.#keyspace, (queue) => this.#notifications.notify(queue));
-    this.#state = new RedisStateStore(new Shards(this.#connection, settings));
+    this.#state = new RedisStateStore(this.#connection, settings, warn);
   }
 
   /** @internal Lets `import bullmq` reach the same server. */
@@ -170,7 +169,7 @@ export class RedisBackend
   }
 
   async waitForWork(queues: readonly string[], options: WaitOptions): Promise<readonly ReservedItem[]> {
-    this.#notifications.listen();
+    this.#notifications.subscription.listen();
     const waitMs = Math.min(
       options.timeoutMs,
       this.#notifications.pollMs,
@@ -363,6 +362,7 @@ export class RedisBackend
   }
 
   async close(): Promise<void> {
+    this.#state.close();
     await this.#notifications.close();
     await this.#connection.close();
     this.#retention.close();

@@ -34,6 +34,8 @@ export interface SqlDatabase {
   readonly tlsFindings?: () => readonly Finding[];
   /** Listens for the jobs that other processes store. It is null if the database has no notifications. */
   readonly listen: ((onWork: OnWork, onUndeliverable: () => void) => { close(): Promise<void> }) | null;
+  /** Listens on another channel of PostgreSQL, over a connection of its own. */
+  readonly listenOn?: (channel: string, onMessage: OnWork) => { close(): Promise<void> };
 }
 
 /** Opens the database. It is called on first use, and again if that fails. */
@@ -109,7 +111,9 @@ function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Conne
   const options = { connect, executor, commandTimeoutMs, idlePollSeconds, channel };
   const listen: SqlDatabase['listen'] = (onWork, onUndeliverable) =>
     listenToPostgres({ ...options, onWork, onUndeliverable });
-  return { ...database, listen };
+  const listenOn: SqlDatabase['listenOn'] = (other, onWork) =>
+    listenToPostgres({ ...options, channel: other, onWork, onUndeliverable: () => undefined });
+  return { ...database, listen, listenOn };
 }
 
 /**

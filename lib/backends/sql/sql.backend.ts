@@ -413,9 +413,9 @@ export class SqlBackend
     this.#notifications.local.close();
     this.#stores.close();
     this.#settlements.close();
-    this.#stateStore?.close();
+    const closingState = this.#stateStore?.close();
     await this.#pruner?.close();
-    await this.#notifications.close();
+    await Promise.all([closingState, this.#notifications.close()]);
     await this.#client.close();
   }
 

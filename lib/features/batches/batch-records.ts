@@ -253,9 +253,10 @@ export class BatchRecords extends Records<BatchRecord> {
       return batch.removal === 'done' ? { expires } : { expires, due: afterLease };
     // An id begins with its time, so the newest batch is listed first.
     const listed = { group: `batch:${batch.state}`, position: -timeOfId(id) };
-    if (dueCallbacks(batch).length > 0) return { expires, listed, due: afterLease };
+    const notifies = batch.state !== 'running';
+    if (dueCallbacks(batch).length > 0) return { expires, listed, notifies, due: afterLease };
     const at = batch.state === 'running' ? deadlineOf(batch) : this.removalAt(batch);
-    return at === Infinity ? { expires, listed } : { expires, listed, due: { at } };
+    return at === Infinity ? { expires, listed, notifies } : { expires, listed, notifies, due: { at } };
   }
 }
 

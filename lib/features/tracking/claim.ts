@@ -6,7 +6,7 @@ import {
   type WireValue,
 } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
-import { randomText } from '../../internal/random.js';
+import { uniqueText } from '../../internal/random.js';
 import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, type Redact, redactor, storedProgress } from '../../queue/index.js';
 import { NEW_VERSION, POLL_MS, type RecordChange, type RecordWatcher } from '../../state/index.js';
@@ -54,7 +54,7 @@ export class Claim implements RecordWatcher<StatusView> {
   /** The steps that a success keeps in the record. */
   timeline: JobRecord['timeline'];
   #steps: Set<object> | undefined;
-  readonly #run = randomText(9, 'base64url');
+  readonly #run = uniqueText();
   readonly #records: JobRecords;
   readonly #delivery: HeldDelivery;
   readonly #options: ClaimOptions;
@@ -93,7 +93,7 @@ export class Claim implements RecordWatcher<StatusView> {
   /** Takes the claim, unless the job has ended or is claimed by another run. Returns the record. */
   async take(): Promise<JobRecord | null> {
     const { job, definition } = this.#delivery;
-    const record = await this.#update((stored, view) => {
+    const change: RecordChange<JobRecord> = (stored, view) => {
       const fresh = withoutSecrets(waitingRecord(job.body, job.queue), definition, () => job.args);
       const found = view.record?.version === NEW_VERSION ? fresh : stored;
       const { completed } = job.body;
@@ -124,7 +124,9 @@ export class Claim implements RecordWatcher<StatusView> {
         failures: found?.state === 'running' && !completed ? failuresAfter(found, STALLED) : found?.failures,
         log: found?.log,
       };
-    });
+    };
+    this.#view = await this.#records.update(job.id, change, this.#view);
+    const { value: record } = this.#view;
     this.isForUndo = this.owns(record) && isUndoing(record);
     if (!this.isForUndo && (!this.owns(record) || record?.state !== 'running')) return record;
     this.#taken = record;
@@ -239,8 +241,7 @@ export class Claim implements RecordWatcher<StatusView> {
     return record.state === 'cancelled' ? { ...record, claimMs: this.lengthMs, log } : undefined;
   }
 
-  async #update(change: RecordChange<JobRecord>): Promise<JobRecord | null> {
-    this.#view = await this.#records.update(this.#delivery.job.id, change, this.#view);
-    return this.#view.value;
+  #update(change: RecordChange<JobRecord>): Promise<JobRecord | null> {
+    return this.#records.update(this.job.id, change, this.#view).then((view) => (this.#view = view).value);
   }
 }

@@ -176,7 +176,7 @@ export function waitingRecord(
     name: job.class,
     queue,
     attempts: 0,
-    pushedAt: Date.parse(job.pushedAt),
+    pushedAt: timeOf(job.pushedAt),
     retentionSeconds: job.track?.retentionSeconds,
     delaySeconds: delaySeconds || undefined,
     startedAt: undefined,
@@ -202,6 +202,14 @@ export function waitingRecord(
     log: undefined,
     args: undefined,
   };
+}
+
+let parsed = { text: '', time: Number.NaN };
+
+/** Neighbouring jobs were often pushed in the same millisecond, and parsing a date is slow. */
+function timeOf(text: string): number {
+  if (text !== parsed.text) parsed = { text, time: Date.parse(text) };
+  return parsed.time;
 }
 
 function keptMetadata(metadata: JobBody['metadata']): JobRecord['metadata'] {

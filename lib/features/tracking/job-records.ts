@@ -111,12 +111,14 @@ export class JobRecords extends Records<JobRecord> {
   }: JobRecord): Storage {
     if (!isFinished(state) || isQueued) {
       const expires = keptFor(UNFINISHED_SECONDS + delaySeconds + stepsSeconds);
-      if (isQueued || !this.#listsUnfinished) return { expires };
+      if (isQueued) return { expires, notifies: true };
+      if (!this.#listsUnfinished) return { expires };
       return { expires, listed: { group: this.groupOf(queue, state), position: pushedAt || 0 } };
     }
     if (isTemporary) return { expires: keptFor(TEMPORARY_SECONDS) };
     return {
       expires: keptFor(retentionSeconds ?? this.historyOf(queue).maxAgeSeconds),
+      notifies: true,
       // A cancelled job joins the history when it leaves its queue, and `events()` reads only the newest entries.
       listed: {
         group: this.groupOf(queue, state),

@@ -167,7 +167,14 @@ export class TrackedRuns implements Feature {
     claim.stop();
     if ((await skipping) !== undefined) return undefined;
     const isFinal = verdict.action === 'succeed' || verdict.action === 'fail';
-    const plain = await this.#outcomeOf(delivery, claim, verdict);
+    let returned: unknown;
+    try {
+      if (verdict.action === 'succeed' && !delivery.job.body.track?.isTemporary)
+        returned = await delivery.handling;
+    } catch {
+      // A middleware has swallowed the handler's error.
+    }
+    const plain = this.#outcomeOf(delivery, claim, verdict, returned);
     const timeline = verdict.action === 'succeed' ? claim.timeline : undefined;
     const outcome = timeline ? (running: JobRecord) => ({ ...plain(running), timeline }) : plain;
     try {
@@ -182,19 +189,18 @@ export class TrackedRuns implements Feature {
   }
 
   /** Returns how a verdict changes the record of the running job. */
-  async #outcomeOf(
+  #outcomeOf(
     delivery: HeldDelivery,
     claim: Claim,
     verdict: Verdict,
-  ): Promise<(running: JobRecord) => JobRecord> {
+    returned: unknown,
+  ): (running: JobRecord) => JobRecord {
     const { job, definition } = delivery;
     const secrets = () => secretsOf(definition, job.args);
     const errorOf = (thrown: unknown) => summaryOf(thrown, secrets());
     const args = this.#argsOf(job.body);
     if (verdict.action === 'succeed') {
       if (job.body.track?.isTemporary) return (running) => finished(running, 'succeeded');
-      // A middleware may have swallowed the handler's error.
-      const returned = await delivery.handling?.catch(() => undefined);
       try {
         const { result, exactResult } = storedResult(job.class, returned, secrets);
         return (running) => ({

@@ -26,7 +26,6 @@ import {
   type JobRecord,
   type JobStatus,
   type NewRecord,
-  recordsOfSteps,
   statusOf,
   waitingRecord,
 } from './job-record.js';
@@ -214,30 +213,24 @@ function isNotStored(outcome: StoreOutcome | undefined): boolean {
 
 /** Returns the records that belong to each stored job. The pushes of a chain are stored as one job. */
 function recordsOfPushes(pushes: readonly CheckedPush[], jobs: readonly NewJob[]): NewRecord[][] {
-  const chains: CheckedPush[][] = [];
+  const byJob: NewRecord[][] = [];
+  let [delaySeconds, pushedAt] = [0, ''];
   for (const push of pushes) {
-    if (push.id === jobs[chains.length]?.id) chains.push([push]);
-    else chains.at(-1)?.push(push);
+    const { id, definition, queue, track, group, metadata } = push;
+    if (id === jobs[byJob.length]?.id) {
+      byJob.push([]);
+      [delaySeconds, pushedAt] = [0, push.pushedAt];
+    }
+    // A step waits for the delays and deadlines of those before it too.
+    delaySeconds += push.delaySeconds;
+    if (track === undefined) continue;
+    const { name, steps } = definition;
+    const body = { class: name, pushedAt, track, group, metadata, key: push.uniqueKey ?? undefined, steps };
+    const args = (): JobBody['args'] => argsOfStep(jobs[byJob.length - 1] as NewJob, id);
+    byJob
+      .at(-1)
+      ?.push({ id, record: withoutSecrets(waitingRecord(body, queue, delaySeconds), definition, args) });
+    delaySeconds += steps?.deadlineSeconds ?? 0;
   }
-  return chains.map((chain, index) =>
-    recordsOfSteps(
-      chain.map(({ id, definition, queue, delaySeconds, track, uniqueKey, group, metadata }) => {
-        return {
-          id,
-          class: definition.name,
-          queue,
-          delaySeconds,
-          track,
-          group,
-          metadata,
-          key: uniqueKey ?? undefined,
-          steps: definition.steps,
-        };
-      }),
-      chain[0]?.pushedAt ?? '',
-    ).map(({ id, record }) => {
-      const definition = chain.find((push) => push.id === id)?.definition;
-      return { id, record: withoutSecrets(record, definition, () => argsOfStep(jobs[index] as NewJob, id)) };
-    }),
-  );
+  return byJob;
 }

@@ -16,14 +16,19 @@ export function nameIn(text: string): string {
 }
 
 /** The arguments of scripts/state/write.lua. */
-export function argumentsOfWrites(writes: readonly StateWrite[]): string[] {
-  const args: string[] = [];
+export function argumentsOfWrites(writes: readonly StateWrite[], channel: string): string[] {
+  const args = [channel, ''];
+  const notified: string[] = [];
   for (const { kind, name, ifVersion, put } of writes) {
     const place =
       put?.listed === undefined ? '' : `${put.listed.group}\t${positionText(put.listed.position)}`;
     const text = put === null ? '' : `${place}\n${put.version}\n${put.value}`;
-    args.push(fieldOf(kind, name), ifVersion ?? '', timeText(put?.due), timeText(put?.expires), text);
+    args.push(
+      `${fieldOf(kind, name)}\n${ifVersion ?? ''}\n${timeText(put?.due)} ${timeText(put?.expires)}\n${text}`,
+    );
+    if (put?.notifies) notified.push(name);
   }
+  args[1] = notified.join('\n');
   return args;
 }
 

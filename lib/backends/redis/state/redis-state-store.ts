@@ -16,7 +16,10 @@ import {
   type StateWrite,
 } from '../../../contract/index.js';
 import { randomText } from '../../../internal/random.js';
-import { isReply, translateError } from '../server-errors.js';
+import type { RedisConnection } from '../connection.js';
+import type { RedisSettings } from '../redis.options.js';
+import { isReply, replyCodeOf, translateError } from '../server-errors.js';
+import { Subscription } from '../subscription.js';
 import {
   argumentsOfWrites,
   fieldOf,
@@ -26,7 +29,7 @@ import {
   recordOf,
   storedPlaceIn,
 } from './record-text.js';
-import { ACTION, byShard, shardOf, type ShardReply, type Shards } from './shards.js';
+import { ACTION, byShard, shardOf, type ShardReply, type ShardResult, Shards } from './shards.js';
 
 /** A due time or null, and then whatever the script found. */
 type DueReply = readonly [next: Buffer | null, ...found: Buffer[]];
@@ -39,9 +42,46 @@ type AcquireReply = readonly [starts: number, permits: number, heldBy: Buffer, w
  */
 export class RedisStateStore implements StateStore {
   readonly #shards: Shards;
+  readonly #connection: RedisConnection;
+  /** Workers do not subscribe to it, because it names every job that finishes. */
+  readonly #channel: string;
+  readonly #subscriptions = new Set<Subscription>();
+  #warn: ((message: string) => void) | undefined;
 
-  constructor(shards: Shards) {
-    this.#shards = shards;
+  constructor(connection: RedisConnection, settings: RedisSettings, warn: (message: string) => void) {
+    this.#shards = new Shards(connection, settings);
+    this.#connection = connection;
+    this.#channel = `${settings.prefix}:results`;
+    this.#warn = warn;
+  }
+
+  async listen(onWritten: (names: readonly string[] | null) => void, signal: AbortSignal): Promise<void> {
+    if (signal.aborted) return;
+    const stop = (): void => {
+      this.#subscriptions.delete(subscription);
+      subscription.close();
+    };
+    const subscription = new Subscription(this.#connection, {
+      channel: this.#channel,
+      pollMs: 0,
+      onMessage: (message) => onWritten(message.split('\n')),
+      onSubscribed: () => onWritten(null),
+      onError: (error) => {
+        if (replyCodeOf(error) !== 'NOPERM') return;
+        stop();
+        this.#warn?.(
+          `redis(): result() and wait() have to poll, because the Redis user may not subscribe. For faster results, grant +subscribe and &${this.#channel}.`,
+        );
+        this.#warn = undefined;
+      },
+    });
+    this.#subscriptions.add(subscription);
+    signal.addEventListener('abort', stop);
+    subscription.listen();
+  }
+
+  close(): void {
+    for (const subscription of this.#subscriptions) subscription.close();
   }
 
   async connect(): Promise<void> {
@@ -61,6 +101,8 @@ export class RedisStateStore implements StateStore {
     names: readonly string[],
     places: readonly string[] = [],
   ): Promise<StateSnapshot<StateRecord | null>> {
+    // Callers that wait also poll, which keeps their subscription renewed.
+    for (const subscription of this.#subscriptions) subscription.listen();
     const groups = byShard([...names.entries()], ([, name]) => shardOf(name));
     // Any shard can tell the time.
     if (names.length === 0) groups.set(0, []);
@@ -76,16 +118,18 @@ export class RedisStateStore implements StateStore {
   }
 
   async write(writes: readonly StateWrite[]): Promise<readonly StateOutcome[]> {
-    const groups = byShard(writes, ({ name }) => shardOf(name));
-    const replies = this.#shards.onEach<unknown[]>('write', mapValues(groups, argumentsOfWrites));
-    const outcomes = new Map<StateWrite, StateOutcome>();
-    await Promise.all(
-      [...groups.values()].map(async (group, index) => {
-        const own = await outcomesOf(group, replies[index] as Promise<ShardReply<unknown[]>>);
-        for (const [at, write] of group.entries()) outcomes.set(write, own[at] as StateOutcome);
-      }),
+    const groups = byShard([...writes.keys()], (index) => shardOf((writes[index] as StateWrite).name));
+    const args = mapValues(groups, (group) =>
+      argumentsOfWrites(
+        group.map((index) => writes[index] as StateWrite),
+        this.#channel,
+      ),
     );
-    return writes.map((write) => outcomes.get(write) as StateOutcome);
+    const outcomes: StateOutcome[] = [];
+    outcomes.length = writes.length;
+    for (const result of await this.#shards.onEach<unknown[]>('write', args))
+      setOutcomes(outcomes, writes, groups.get(result.shard) ?? [], result);
+    return outcomes;
   }
 
   async claimDue(kind: string, { limit, leaseMs }: { limit: number; leaseMs: number }): Promise<DueRecords> {
@@ -199,29 +243,32 @@ export class RedisStateStore implements StateStore {
   }
 }
 
-/** Turns the result of scripts/state/write.lua for one shard into the outcomes of its writes. */
-async function outcomesOf(
+/** Turns the result of scripts/state/write.lua for one shard into the outcomes of the writes at `indexes`. */
+function setOutcomes(
+  outcomes: StateOutcome[],
   writes: readonly StateWrite[],
-  result: Promise<ShardReply<unknown[]>>,
-): Promise<StateOutcome[]> {
-  try {
-    const { now, reply } = await result;
-    const outcomes: StateOutcome[] = writes.map(() => ({ status: 'applied', now }));
-    for (let at = 0; at < reply.length; at += 2) {
-      const [index, found] = [Number(reply[at]), reply[at + 1]];
-      outcomes[index] = isReply(found)
-        ? failedStore(translateError(found, ACTION))
-        : { status: 'conflict', now, current: recordOf((writes[index] as StateWrite).name, found, now) };
-    }
-    return outcomes;
-  } catch (error) {
-    const outcome = failedStore(translateError(error, ACTION));
-    return writes.map(() => outcome);
+  indexes: readonly number[],
+  result: ShardResult<unknown[]>,
+): void {
+  const shared: StateOutcome =
+    'error' in result
+      ? failedStore(translateError(result.error, ACTION))
+      : { status: 'applied', now: result.now };
+  for (const index of indexes) outcomes[index] = shared;
+  if ('error' in result) return;
+  const { now, reply } = result;
+  for (let at = 0; at < reply.length; at += 2) {
+    const [index, found] = [indexes[Number(reply[at])] as number, reply[at + 1]];
+    outcomes[index] = isReply(found)
+      ? failedStore(translateError(found, ACTION))
+      : { status: 'conflict', now, current: recordOf((writes[index] as StateWrite).name, found, now) };
   }
 }
 
 function mapValues<From, To>(map: ReadonlyMap<number, From>, change: (value: From) => To): Map<number, To> {
-  return new Map([...map].map(([shard, value]) => [shard, change(value)]));
+  const changed = new Map<number, To>();
+  map.forEach((value, shard) => changed.set(shard, change(value)));
+  return changed;
 }
 
 /** The nodes of a cluster each have a clock. With the latest time, no record seems to come from the future. */

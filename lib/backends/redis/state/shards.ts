@@ -2,7 +2,7 @@ import type { Argument, RedisConnection } from '../connection.js';
 import { runScript } from '../keyspace.js';
 import type { RedisSettings } from '../redis.options.js';
 import { STATE_SCRIPTS } from '../scripts.generated.js';
-import { isReply, translated } from '../server-errors.js';
+import { isReply, translateError } from '../server-errors.js';
 
 /** Begins the error messages. */
 export const ACTION = 'state store';
@@ -18,6 +18,8 @@ export interface ShardReply<Reply> {
   readonly now: number;
   readonly reply: Reply;
 }
+
+export type ShardResult<Reply> = ShardReply<Reply> | { readonly shard: number; readonly error: unknown };
 
 /** The shard of a record, by the FNV-1a hash of its name. This is part of the stored format. */
 export function shardOf(name: string): number {
@@ -46,12 +48,15 @@ export function byShard<Item>(
 /** Runs the scripts of `scripts/state/`: one request for all shards on a single server, and one for each on a cluster. */
 export class Shards {
   readonly #connection: RedisConnection;
-  readonly #prefix: string;
+  /** Every script takes the same four keys of a shard. */
+  readonly #keys: readonly (readonly string[])[];
   #isCluster: boolean;
 
   constructor(connection: RedisConnection, { prefix, isCluster }: RedisSettings) {
     this.#connection = connection;
-    this.#prefix = prefix;
+    this.#keys = SHARDS.map((shard) =>
+      STATE_SCRIPTS.write.keys.map((key) => `${prefix}:state:{${shard}}:${key}`),
+    );
     this.#isCluster = isCluster;
   }
 
@@ -61,43 +66,45 @@ export class Shards {
   }
 
   /** Runs a script on the shards that have arguments. Rejects if it fails on any of them. */
-  on<Reply>(name: ScriptName, args: ReadonlyMap<number, readonly Argument[]>): Promise<ShardReply<Reply>[]> {
-    return translated(ACTION, Promise.all(this.onEach<Reply>(name, args)));
-  }
-
-  /** Returns a promise for each entry of `args`, in order, because one node of a cluster can fail alone. */
-  onEach<Reply>(
+  async on<Reply>(
     name: ScriptName,
     args: ReadonlyMap<number, readonly Argument[]>,
-  ): Promise<ShardReply<Reply>>[] {
-    const calls = [...args];
-    const together = this.#isCluster || calls.length < 2 ? null : this.#runTogether(name, calls);
-    return calls.map(async (call, index) => {
-      const shared = together && (await together);
-      const [now, ...replies] = shared ?? (await this.#run(name, [call]));
-      return { shard: call[0], now: Number(now), reply: replies[shared ? index : 0] as Reply };
+  ): Promise<ShardReply<Reply>[]> {
+    return (await this.onEach<Reply>(name, args)).map((result) => {
+      if ('error' in result) throw translateError(result.error, ACTION);
+      return result;
     });
   }
 
-  /** Returns null if the server turns out to be a cluster behind one address. The script has not run then. */
-  async #runTogether(name: ScriptName, calls: readonly Call[]): Promise<unknown[] | null> {
+  /** Returns a result for each entry of `args`, in order. It never rejects, because one node of a cluster can fail alone. */
+  async onEach<Reply>(
+    name: ScriptName,
+    args: ReadonlyMap<number, readonly Argument[]>,
+  ): Promise<ShardResult<Reply>[]> {
+    if (args.size === 0) return [];
+    if (this.#isCluster && args.size > 1)
+      return (await Promise.all([...args].map((call) => this.onEach<Reply>(name, new Map([call]))))).flat();
+    const shards = [...args.keys()];
+    const keys: string[] = [];
+    const all: Argument[] = [];
+    args.forEach((own, shard) => {
+      keys.push(...(this.#keys[shard] ?? []));
+      all.push(own.length);
+      for (const each of own) all.push(each);
+    });
     try {
-      return await this.#run(name, calls);
+      const replies = await runScript<unknown[]>(this.#connection, STATE_SCRIPTS[name], keys, all);
+      return shards.map((shard, index) => ({
+        shard,
+        now: Number(replies[0]),
+        reply: replies[index + 1] as Reply,
+      }));
     } catch (error) {
-      if (!isReply(error) || !error.message.includes('CROSSSLOT')) throw error;
+      if (args.size === 1 || !isReply(error) || !error.message.includes('CROSSSLOT'))
+        return shards.map((shard) => ({ shard, error }));
+      // The server is a cluster behind one address, and the script has not run.
       this.#isCluster = true;
-      return null;
+      return this.onEach(name, args);
     }
   }
-
-  #run(name: ScriptName, calls: readonly Call[]): Promise<unknown[]> {
-    const script = STATE_SCRIPTS[name];
-    const keys = calls.flatMap(([shard]) =>
-      script.keys.map((key) => `${this.#prefix}:state:{${shard}}:${key}`),
-    );
-    const args = ([] as Argument[]).concat(...calls.flatMap(([, own]) => [[own.length], own]));
-    return runScript(this.#connection, script, keys, args);
-  }
 }
-
-type Call = readonly [shard: number, args: readonly Argument[]];

@@ -31,6 +31,7 @@ import { PostgresqlState } from './postgresql-state.js';
 import { SqliteState } from './sqlite-state.js';
 import { columnsOf, placeOf, recordOf, type StateDialect, type WriteTimes } from './state-dialect.js';
 import { STATE_STATEMENTS } from './statements.generated.js';
+import { WriteNotifications } from './write-notifications.js';
 
 const MAX_BATCH_COUNT = 1_000;
 const MAX_BATCH_CHARACTERS = 4_000_000;
@@ -50,12 +51,14 @@ export class SqlStateStore implements JoiningStateStore {
   readonly #settings: SqlSettings;
   /** One batch runs at a time, so writes use one connection of the pool. A write of a locked row waits alone. */
   readonly #writes: SqlBatcher<StateWrite, number | null>;
+  readonly #notifications: WriteNotifications;
   #dialect: StateDialect | undefined;
 
   constructor(client: SqlClient, settings: SqlSettings, connection: string) {
     this.#client = client;
     this.#connection = connection;
     this.#settings = settings;
+    this.#notifications = new WriteNotifications(client, settings);
     this.#writes = new SqlBatcher({
       maxCount: MAX_BATCH_COUNT,
       maxSize: MAX_BATCH_CHARACTERS,
@@ -160,8 +163,13 @@ export class SqlStateStore implements JoiningStateStore {
     return this.#run((session, dialect) => dialect.removeExpired(session, limit));
   }
 
-  close(): void {
+  listen(onWritten: (names: readonly string[] | null) => void, signal: AbortSignal): Promise<void> {
+    return this.#notifications.listen(onWritten, signal);
+  }
+
+  close(): Promise<void> {
     this.#writes.close();
+    return this.#notifications.close();
   }
 
   /** Every process locks rows in the same order, so batches do not deadlock. */
@@ -177,6 +185,9 @@ export class SqlStateStore implements JoiningStateStore {
     );
     const inOrder: (number | null)[] = writes.map(() => null);
     for (const [place, { index }] of sorted.entries()) inOrder[index] = times[place] ?? null;
+    this.#notifications.notify(
+      writes.filter(({ put }, index) => put?.notifies && inOrder[index] !== null).map(({ name }) => name),
+    );
     return inOrder;
   }
 

@@ -1,7 +1,8 @@
 -- Writes or deletes each record that has the expected version. A full server only rejects new records.
 -- KEYS: records, due, listed, expiry
--- ARGV: 5 values for each write: field, expected version (empty if the record must be absent), due time, expiry time, and
--- the text from the place on (empty to delete). A time is empty, or milliseconds after '@' (since 1970) or '+' (from now).
+-- ARGV: a channel and the message to publish there (empty for none). Then these lines for each write: field, expected
+-- version (empty if the record must be absent), due and expiry time with a space in between, and the text from the place on
+-- (empty to delete). A time is empty, or milliseconds after '@' (since 1970) or '+' (from now).
 -- Result: 2 values for each write that was not applied: its index from 0, and the current text, nil or the OOM error.
 -- @include ../../parts/packed, shards, record
 check_types()
@@ -13,61 +14,94 @@ local reason = type(probe) == 'table' and string.match(probe.err, 'OOM .*')
 local when_full = reason and { err = reason }
 redis.call('ZREM', EXPIRY, '')
 
+local call, find, match, sub, unpack = redis.call, string.find, string.match, string.sub, unpack
 local written_at = string.format('\n%.0f\n', now)
-local times = { [''] = '' }
+
 local function time_of(text)
-  if not times[text] then
-    times[text] = time_text(string.sub(text, 2) + (string.sub(text, 1, 1) == '+' and now or 0))
-  end
-  return times[text]
+  return text == '' and '' or time_text(sub(text, 2) + (sub(text, 1, 1) == '+' and now or 0))
+end
+
+-- Most writes have the same times, and formatting a number is slow.
+local known_times = {}
+local function times_of(text)
+  local due, expires = match(text, '(.*) (.*)')
+  due, expires = time_of(due), time_of(expires)
+  known_times[text] = { due, expires, due .. '\n' .. expires .. written_at }
+  return known_times[text]
 end
 
 local function add(list, one, other)
+  list = list or {}
   local size = #list
   list[size + 1], list[size + 2] = one, other
+  return list
 end
 
-local function reindex(index, field, old, new)
-  if old and old ~= '' and old ~= new then add(index.removed, member_of(field, old)) end
-  if new ~= '' then add(index.added, '0', member_of(field, new)) end
-end
+-- Every tracked job is written three times, so the usual lists are reused, and the others are created when needed.
+local fields, puts, expiries, places = {}, {}, {}, {}
 
-return each_shard(function(first, last)
-  local fields = {}
-  for i = first, last, 5 do fields[#fields + 1] = ARGV[i] end
-  local records = records_of(fields)
-  local rejected, puts, deleted, deleted_records = {}, {}, {}, {}
-  local dues, places, expiries = { added = {}, removed = {} }, { added = {}, removed = {} }, { added = {}, removed = {} }
+-- unpack() takes only a few thousand values, so this writes up to 500 records. `base` is the position of the shard's first.
+local function write(first, last, base, rejected)
+  local count, put_count, expiry_count, place_count = 0, 0, 0, 0
+  local dues, old_dues, old_places, old_expiries, deleted, deleted_records
+  for i = first, last do
+    count = count + 1
+    fields[count] = sub(ARGV[i], 1, find(ARGV[i], '\n', 1, true) - 1)
+  end
+  local records = call('HMGET', RECORDS, unpack(fields, 1, count))
 
-  for n, field in ipairs(fields) do
-    local i = first + (n - 1) * 5
-    local old_due, old_expires, old_place, version = parse(records[n])
+  for n = 1, count do
+    local i, field, record = first + n - 1, fields[n], records[n]
+    local expected, time_texts, text_at, place = match(ARGV[i], '^([^\n]*)\n([^\n]*)\n()([^\n]*)', #field + 2)
+    local old_due, old_expires, old_place, version = parse(record)
     if version and has_expired(old_expires) then version = nil end
-    if (version or '') ~= ARGV[i + 1] then
-      add(rejected, n - 1, records[n])
+    if (version or '') ~= expected then
+      add(rejected, i - base, record)
     elseif when_full and not version then
-      add(rejected, n - 1, when_full)
-    elseif ARGV[i + 4] == '' then
-      add(deleted, field)
-      add(deleted_records, records[n])
+      add(rejected, i - base, when_full)
+    elseif text_at > #ARGV[i] then
+      deleted, deleted_records = add(deleted, field), add(deleted_records, record)
     else
-      local due, expires, text = time_of(ARGV[i + 2]), time_of(ARGV[i + 3]), ARGV[i + 4]
-      add(puts, field, due .. '\n' .. expires .. written_at .. text)
-      reindex(dues, field, old_due, due)
-      reindex(places, field, old_place, string.match(text, '^[^\n]*'))
+      local times = known_times[time_texts] or times_of(time_texts)
+      local due, expires = times[1], times[2]
+      puts[put_count + 1], puts[put_count + 2] = field, times[3] .. sub(ARGV[i], text_at)
+      put_count = put_count + 2
+      if place ~= '' then
+        places[place_count + 1], places[place_count + 2] = '0', member_of(field, place)
+        place_count = place_count + 2
+      end
       if expires ~= '' then
-        add(expiries.added, expires, field)
+        expiries[expiry_count + 1], expiries[expiry_count + 2] = expires, field
+        expiry_count = expiry_count + 2
       elseif old_expires ~= '' then
-        add(expiries.removed, field)
+        old_expiries = add(old_expiries, field)
+      end
+      if due ~= '' then dues = add(dues, '0', member_of(field, due)) end
+      if old_due and old_due ~= '' and old_due ~= due then old_dues = add(old_dues, member_of(field, old_due)) end
+      if old_place and old_place ~= '' and old_place ~= place then
+        old_places = add(old_places, member_of(field, old_place))
       end
     end
   end
 
   -- An index entry without a record is harmless, so the new entries come first and the old ones go last.
-  local indexes = { [DUE] = dues, [LISTED] = places, [EXPIRY] = expiries }
-  for key, index in pairs(indexes) do call_with('ZADD', key, index.added) end
-  call_with('HSET', RECORDS, puts)
-  for key, index in pairs(indexes) do call_with('ZREM', key, index.removed) end
-  delete(deleted, deleted_records)
+  if dues then call_with('ZADD', DUE, dues) end
+  if place_count > 0 then call('ZADD', LISTED, unpack(places, 1, place_count)) end
+  if expiry_count > 0 then call('ZADD', EXPIRY, unpack(expiries, 1, expiry_count)) end
+  if put_count > 0 then call('HSET', RECORDS, unpack(puts, 1, put_count)) end
+  if old_dues then call_with('ZREM', DUE, old_dues) end
+  if old_places then call_with('ZREM', LISTED, old_places) end
+  if old_expiries then call_with('ZREM', EXPIRY, old_expiries) end
+  if deleted then delete(deleted, deleted_records) end
+end
+
+local messages
+local results = each_shard(function(first, last)
+  local rejected = {}
+  if ARGV[first + 1] ~= '' then messages = add(messages, ARGV[first + 1]) end
+  for from = first + 2, last, 500 do write(from, math.min(from + 499, last), first + 2, rejected) end
   return rejected
 end)
+-- Notifications are optional, so a forbidden PUBLISH is not an error.
+if messages then redis.pcall('PUBLISH', ARGV[2], table.concat(messages, '\n')) end
+return results

@@ -1,6 +1,7 @@
 -- Applies conditional writes. A write without a version deletes its record.
 -- It locks all existing rows in the order of the lists, and only then inserts the new ones in that order.
 -- Rows are replaced by an upsert, which always uses the primary key.
+-- The subqueries hide the length of the lists. The server would otherwise plan every small batch again.
 -- lockWaitMs: the longest wait for a row, after which the batch is sent again in parts.
 -- Result: now, and the places of the writes that were not applied, counted from 1 and separated by commas.
 with
@@ -12,8 +13,9 @@ with
         case when stored.expires_at <= kinetis_now() then null else stored.version end
       ) as matches
     from unnest(
-      :kind::text[], :name::text[], :ifVersion::text[], :version::text[], :dueAt::bigint[], :dueInMs::bigint[],
-      :expiresAt::bigint[], :expiresInMs::bigint[], :group::text[], :position::bigint[], :value::text[]
+      (select :kind::text[]), (select :name::text[]), (select :ifVersion::text[]), (select :version::text[]),
+      (select :dueAt::bigint[]), (select :dueInMs::bigint[]), (select :expiresAt::bigint[]),
+      (select :expiresInMs::bigint[]), (select :group::text[]), (select :position::bigint[]), (select :value::text[])
     ) with ordinality as given (
       kind, name, if_version, version, due_at, due_in_ms, expires_at, expires_in_ms, list_group, list_position, value, place
     )
