@@ -1,5 +1,6 @@
 export * from './body-limits.js';
 export * from './capabilities.js';
+export * from './carried-writes.js';
 export * from './checks.js';
 export * from './completion.js';
 export * from './decode.js';

@@ -4,6 +4,7 @@ import type {
   LimitStatus,
   NewJob,
   QueuedJob,
+  ReserveClaim,
   StoreOutcome,
 } from '../contract/index.js';
 import type { DeliveryScope, JobDefinition, JobSteps } from '../jobs/index.js';
@@ -47,6 +48,8 @@ export interface Feature {
    * and never has a consumer. Call `wake` when an `acquire()` that fell short may get more.
    */
   fetchLimit?(queue: string, wake: () => void): FetchLimit | undefined;
+  /** Called before each reserve whose jobs all have a slot. The first feature that has the hook is called. */
+  claimOnReserve?(): ReserveClaim | undefined;
   /**
    * Called before the middleware and the handler. While it waits, the job keeps its slot, its lease is renewed, and its
    * timeout has not started. A returned verdict skips the job's code and the remaining `beforeRun` hooks.
@@ -162,7 +165,8 @@ export class DeliveryData<Value> {
 
 /** What the worker does with a delivery. `error` is the reason, usually what the job threw. */
 export type Verdict =
-  | { readonly action: 'succeed'; readonly followUps?: FollowUps }
+  /** `confirm` is called after the ack. If it returns false, the `afterRun` hooks and the ack are repeated. */
+  | { readonly action: 'succeed'; readonly followUps?: FollowUps; readonly confirm?: () => boolean }
   /** Spends an attempt. */
   | ({ readonly action: 'retry' } & Redelivery)
   /** The job asked to run later. Spends no attempt, and the job then goes before the others in its queue. */

@@ -2,6 +2,7 @@ import {
   canBrowse,
   canConsume,
   canListQueues,
+  carriedStores,
   ConnectionFailed,
   type Consumption,
   FEATURE_SETTINGS,
@@ -174,6 +175,11 @@ export class QueueConnection implements ObservedConnection {
   get stateStoreName(): string | null {
     const { stateStore } = this.settings;
     return stateStore === true ? this.name : stateStore || null;
+  }
+
+  /** Whether the backend's own requests can write to the state store. See contract/carried-writes.ts. */
+  get carriesWrites(): boolean {
+    return this.#state !== null && this.stateStoreName === this.name && carriedStores.has(this.#state.store);
   }
 
   get hasStateStore(): boolean {

@@ -1,4 +1,5 @@
 import {
+  type ClaimingBackend,
   type ConsumingBackend,
   type Consumption,
   type Decoded,
@@ -9,12 +10,14 @@ import {
   type QueueBackend,
   QueueConfigurationException,
   type QueuedJob,
+  type ReserveClaim,
   type ReservedItem,
   type Settlement,
   type SettleOutcome,
   type WaitOptions,
 } from '../contract/index.js';
 import { asError } from './failure-of.js';
+import type { Feature } from './feature.js';
 
 /** The result of reserving one item: a job, or the reason why the item could not be decoded. */
 export type ReserveResult = QueuedJob | MalformedJobSettledException | DecodingDefectException;
@@ -29,6 +32,8 @@ export interface PollOptions {
   readonly signal: AbortSignal;
   /** The same queues in another order. The wait keeps the first order, because SQS waits on one queue only. */
   readonly reserveOrder?: readonly string[];
+  /** Set it only if the jobs will start as soon as they arrive. */
+  readonly claimer?: Pick<Feature, 'claimOnReserve'> | undefined;
 }
 
 export interface PollResult {
@@ -60,7 +65,7 @@ const MOST_REGROUPED = 1_000;
 
 /** Reserves items and decodes them. It settles those that are not jobs, so that they never block a queue or a batch. */
 export class Receiver {
-  readonly #backend: QueueBackend;
+  readonly #backend: ClaimingBackend;
   readonly #warn: (message: string) => void;
   /** The serials at which jobs were moved to their groups, by id. */
   readonly #regrouped = new Map<string, number>();
@@ -78,7 +83,7 @@ export class Receiver {
     let requestedAt = performance.now();
     const deadline = requestedAt + options.timeoutMs;
     while (queues.length > 0 && !signal.aborted) {
-      const reserved = await this.reserve(reserveOrder, limit, signal);
+      const reserved = await this.reserve(reserveOrder, limit, signal, options.claimer?.claimOnReserve?.());
       if (reserved.length > 0) return { items: reserved, requestedAt };
       requestedAt = performance.now();
       const timeoutMs = deadline - requestedAt;
@@ -97,10 +102,17 @@ export class Receiver {
   }
 
   /** Reserves without waiting. It reserves again if it only moved jobs to their groups, because those are still ready. */
-  async reserve(queues: readonly string[], limit: number, signal?: AbortSignal): Promise<ReserveResult[]> {
+  async reserve(
+    queues: readonly string[],
+    limit: number,
+    signal?: AbortSignal,
+    claim?: ReserveClaim,
+  ): Promise<ReserveResult[]> {
     for (;;) {
       if (this.#dropsGroups) throw droppedGroups(this.#backend);
-      const items = await this.#backend.reserve(queues, limit);
+      const items = await (claim
+        ? this.#backend.reserve(queues, limit, claim)
+        : this.#backend.reserve(queues, limit));
       const results = await this.accept(items);
       if (results.length > 0 || signal?.aborted === true) return results;
       if (!items.some((item) => this.#sort(item).kind === 'misplaced')) return results;

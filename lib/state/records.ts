@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { ID_PATTERN, LIMIT, type StatePut, type StateWrite } from '../contract/index.js';
 import { must } from '../internal/options.js';
+import { uniqueText } from '../internal/random.js';
 import { RecordPoll, type Waitable } from './record-poll.js';
 import { putOf, type StateClient, type StateView, type Storage } from './state-client.js';
 
@@ -115,6 +116,12 @@ export class Records<Value> {
   creationOf(id: string, value: Value, storage = this.#type.storage(value, id) as Storage): StateWrite {
     const put = putOf(NEW_VERSION, this.#textOf(value), storage);
     return { kind: this.kind, name: this.nameOf(id), ifVersion: null, put };
+  }
+
+  /** The write that replaces this version of a record. Like `creationOf()`, it needs a type whose storage is synchronous. */
+  replacementOf(id: string, ifVersion: string, value: Value): StateWrite & { readonly put: StatePut } {
+    const put = putOf(uniqueText(), this.#textOf(value), this.#type.storage(value, id) as Storage);
+    return { kind: this.kind, name: this.nameOf(id), ifVersion, put };
   }
 
   /** Deletes a record if it has this version. If that fails, the record expires or is due again. Never rejects. */

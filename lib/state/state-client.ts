@@ -196,6 +196,6 @@ export function putOf(version: string, value: string, { due, expires, listed, no
   return put;
 }
 
-function viewAfter(name: string, put: StatePut | null, now: number): StateView {
+export function viewAfter(name: string, put: StatePut | null, now: number): StateView {
   return { now, record: put && { name, version: put.version, value: put.value, updatedAt: now } };
 }

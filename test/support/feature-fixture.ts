@@ -49,7 +49,11 @@ export class FeatureFixture extends WorkerFixture<QueueBackend> {
     if (!hasStateStore(state)) throw new Error(`The backend "${state.driver}" cannot hold state.`);
     const featureOptions = { ...options, stateStore: jobs === state ? true : 'state' };
     super(wrap(jobs, { featureOptions }, intercept), classes);
-    const backend = wrap(state, { stateStore: () => wrap(state.stateStore(), {}, intercept, 'state.') });
+    // Redis carries no writes for a wrapped store, so a test that intercepts sees them all.
+    const backend =
+      intercept === undefined
+        ? state
+        : wrap(state, { stateStore: () => wrap(state.stateStore(), {}, intercept, 'state.') });
     const reporter = { warn: () => undefined, error: () => undefined };
     this.connection.useStateStore(createConnection({ name: 'state', backend, reporter }));
   }

@@ -1,7 +1,9 @@
 import type { Argument, RedisConnection } from './connection.js';
-import { MAX_ARGUMENTS, MAX_QUEUES, packArguments } from './packed-arguments.js';
+import { MAX_QUEUES } from './packed-arguments.js';
+import { runScript } from './run-script.js';
 import { SCRIPTS } from './scripts.generated.js';
 import { replyCodeOf } from './server-errors.js';
+import type { Cargo, Carrier } from './state/carrier.js';
 
 type ScriptName = keyof typeof SCRIPTS;
 
@@ -30,27 +32,6 @@ export function notificationChannel(prefix: string): string {
   return `${prefix}:hints`;
 }
 
-/** Sends a script by its digest. A server that does not know the digest has run nothing, and gets the source. */
-export async function runScript<Reply>(
-  connection: RedisConnection,
-  { sha, source }: { readonly sha: string; readonly source: string },
-  keys: readonly string[],
-  args: readonly Argument[],
-  isSettlement = false,
-): Promise<Reply> {
-  const rest = [
-    keys.length,
-    ...keys,
-    ...(keys.length + args.length > MAX_ARGUMENTS ? packArguments(args) : args),
-  ];
-  try {
-    return (await connection.send('evalsha', [sha, ...rest], isSettlement)) as Reply;
-  } catch (error) {
-    if (replyCodeOf(error) !== 'NOSCRIPT') throw error;
-    return (await connection.send('eval', [source, ...rest], isSettlement)) as Reply;
-  }
-}
-
 /** A queue is registered again after this long, in case the server was emptied. */
 const REGISTER_EVERY_MS = 60_000;
 
@@ -61,9 +42,11 @@ const ADD_WHEN_FULL = "redis.call('DEL', KEYS[2]) return redis.call('SADD', KEYS
 export class Keyspace {
   readonly #connection: RedisConnection;
   readonly #prefix: string;
+  readonly #carrier: Carrier;
   readonly #registeredAt = new Map<string, number>();
 
-  constructor(connection: RedisConnection, prefix: string) {
+  constructor(connection: RedisConnection, prefix: string, carrier: Carrier) {
+    this.#carrier = carrier;
     this.#connection = connection;
     this.#prefix = prefix;
   }
@@ -74,8 +57,10 @@ export class Keyspace {
     queue: string,
     args: readonly Argument[] = [],
     isSettlement = false,
+    cargo?: Cargo,
   ): Promise<Reply> {
     const keys = KEYS[name].map((key) => queueKey(this.#prefix, queue, key));
+    if (cargo !== undefined) return this.#carrier.run(SCRIPTS[name], keys, args, isSettlement, cargo);
     return runScript(this.#connection, SCRIPTS[name], keys, args, isSettlement);
   }
 
@@ -85,8 +70,10 @@ export class Keyspace {
     queues: readonly string[],
     args: readonly Argument[],
     isSettlement: boolean,
+    cargo?: Cargo,
   ): Promise<Reply> {
     const keys = queues.map((queue) => queueKey(this.#prefix, queue, 'pending'));
+    if (cargo !== undefined) return this.#carrier.run(SCRIPTS[name], keys, args, isSettlement, cargo);
     return runScript(this.#connection, SCRIPTS[name], keys, args, isSettlement);
   }
 

@@ -1,9 +1,20 @@
-import type { Settlement, SettleOutcome } from '../../contract/index.js';
+import {
+  CARRIED,
+  type CarriedWrite,
+  type Carrying,
+  CLAIMED,
+  type ReserveClaim,
+  type Settlement,
+  type SettleOutcome,
+} from '../../contract/index.js';
+import type { Cargo } from './state/carrier.js';
 
 /** Identifies a delivery by its unique token, which is in `leased` and `running` for as long as the delivery lasts. */
-export class RedisReceipt {
+export class RedisReceipt implements Carrying {
   /** The token of a grouped job begins with its group and a tab. */
   readonly group: string | undefined;
+  [CARRIED]: CarriedWrite | undefined = undefined;
+  [CLAIMED]: ReserveClaim | undefined = undefined;
 
   constructor(
     readonly queue: string,
@@ -11,6 +22,11 @@ export class RedisReceipt {
   ) {
     const tab = token.indexOf('\t');
     this.group = tab === -1 ? undefined : token.slice(0, tab);
+  }
+
+  /** Empty unless the token contains the job's id. */
+  get trackedId(): string {
+    return this.token.startsWith('\f') ? this.token.slice(1, this.token.indexOf('\f', 1)) : '';
   }
 
   /** On the server's clock. The token ends with it, in microseconds. */
@@ -42,4 +58,14 @@ export function tokenOf(settlement: Settlement): string {
 /** Reads what a script returns for one settlement. */
 export function outcomeOf(reply: unknown): SettleOutcome {
   return { status: reply === 1 ? 'applied' : 'stale' };
+}
+
+/** Returns undefined if there is nothing to carry. */
+export function cargoOf(settlements: readonly Settlement[], claim?: ReserveClaim): Cargo | undefined {
+  const writes: Cargo['writes'][number][] = [];
+  for (const settlement of settlements) {
+    const { [CARRIED]: carried, token } = receiptOf(settlement);
+    if (carried?.appliedAt === null && settlement.operation === 'ack') writes.push({ carried, token });
+  }
+  return writes.length > 0 || claim !== undefined ? { writes, claim, claimed: undefined } : undefined;
 }

@@ -23,6 +23,7 @@ import {
   type NewJob,
   type PausingBackend,
   type QueueCounts,
+  type ReserveClaim,
   type ReservedItem,
   RetentionWarnings,
   type RetryAllResult,
@@ -57,6 +58,7 @@ import { Reserves } from './reserves.js';
 import { isFromReplica, translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
 import { SizeLimit } from './size-limit.js';
+import { Carrier } from './state/carrier.js';
 import { RedisStateStore } from './state/redis-state-store.js';
 import { StoreBatches } from './store-batches.js';
 
@@ -134,7 +136,12 @@ export class RedisBackend
       warn,
     );
     const sizeLimit = new SizeLimit(this.#connection, settings);
-    this.#keyspace = new Keyspace(this.#connection, settings.prefix);
+    this.#state = new RedisStateStore(this.#connection, settings, warn);
+    this.#keyspace = new Keyspace(
+      this.#connection,
+      settings.prefix,
+      new Carrier(this.#connection, this.#state),
+    );
     this.#notifications = new Notifications(
       this.#connection,
       notificationChannel(settings.prefix),
@@ -145,7 +152,6 @@ export class RedisBackend
     this.#settlements = new SettleBatches(this.#keyspace, settings, sizeLimit, this.#retention);
     this.#reserves = new Reserves(this.#keyspace, settings, this.#settlements.batchers, this.#notifications);
     this.#failed = new FailedJobs(this.#keyspace, (queue) => this.#notifications.notify(queue));
-    this.#state = new RedisStateStore(this.#connection, settings, warn);
   }
 
   /** @internal Lets `import bullmq` reach the same server. */
@@ -163,9 +169,9 @@ export class RedisBackend
     return this.#stores.store(jobs, options?.followUps === true);
   }
 
-  reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
+  reserve(queues: readonly string[], limit: number, claim?: ReserveClaim): Promise<readonly ReservedItem[]> {
     this.#notifications.local.beforePoll(queues);
-    return this.#reserves.reserve(queues, limit);
+    return this.#reserves.reserve(queues, limit, claim);
   }
 
   async waitForWork(queues: readonly string[], options: WaitOptions): Promise<readonly ReservedItem[]> {

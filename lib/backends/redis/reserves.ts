@@ -1,9 +1,11 @@
 import {
   addRefund,
+  CLAIMED,
   failedSettlement,
   leaseSecondsOf,
   limitsOf,
   type Refund,
+  type ReserveClaim,
   type ReservedItem,
   type Settlement,
   type SettleOutcome,
@@ -15,9 +17,10 @@ import type { Keyspace } from './keyspace.js';
 import { readMember } from './member.js';
 import type { Notifications } from './notifications.js';
 import { MAX_QUEUES } from './packed-arguments.js';
-import { isGrouped, outcomeOf, RedisReceipt, tokenOf } from './receipt.js';
+import { cargoOf, isGrouped, outcomeOf, RedisReceipt, tokenOf } from './receipt.js';
 import type { RedisSettings } from './redis.options.js';
 import { isReply, NoResponse, translateError } from './server-errors.js';
+import type { Cargo } from './state/carrier.js';
 
 /** The most reservations in one script. The server does nothing else while it runs. */
 const MAX_RESERVE_BATCH = 1_000;
@@ -76,7 +79,11 @@ export class Reserves {
     return this.#overridden.has(queue);
   }
 
-  async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
+  async reserve(
+    queues: readonly string[],
+    limit: number,
+    claim?: ReserveClaim,
+  ): Promise<readonly ReservedItem[]> {
     // A worker is about to reserve again, and then takes the acks that arrive meanwhile.
     const releases = queues.map((queue) => this.#settlements.of(queue).hold());
     const items: ReservedItem[] = [];
@@ -85,8 +92,8 @@ export class Reserves {
         const count = Math.min(limit - items.length, MAX_RESERVE_BATCH);
         const fullAt = items.length + count;
         const served = await (rest.length === 1 || this.#isSharded || rest.some(this.#needsOwnScript)
-          ? this.#reserveFrom(rest[0] as string, count, items)
-          : this.#reserveFromMany(rest.slice(0, MAX_QUEUES), count, items));
+          ? this.#reserveFrom(rest[0] as string, count, items, claim)
+          : this.#reserveFromMany(rest.slice(0, MAX_QUEUES), count, items, claim));
         if (items.length < fullAt) rest = rest.slice(served);
       }
     } catch (error) {
@@ -114,7 +121,12 @@ export class Reserves {
     (limitsOf(this.#settings.limits, queue) !== undefined && !this.#proposed.has(queue));
 
   /** Adds jobs to `items`, and returns 1 for the queue that it has served. */
-  async #reserveFrom(queue: string, limit: number, items: ReservedItem[]): Promise<number> {
+  async #reserveFrom(
+    queue: string,
+    limit: number,
+    items: ReservedItem[],
+    claim?: ReserveClaim,
+  ): Promise<number> {
     const acks = this.#takeAcks(queue);
     const limits = this.#limitsAsJson(queue);
     const isLimited = limits !== '' || this.#limited.has(queue) || requestsOf(acks).some(isGrouped);
@@ -126,6 +138,7 @@ export class Reserves {
     // A script that fails may have been applied, so its refunds are not repeated.
     this.#refunds.delete(queue);
     args.push(...requestsOf(acks).map(tokenOf));
+    const cargo = cargoOf(requestsOf(acks), isLimited ? undefined : claim);
     let reply: unknown[];
     try {
       reply = await this.#keyspace.run(
@@ -133,6 +146,7 @@ export class Reserves {
         queue,
         args,
         acks.length > 0,
+        cargo,
       );
     } catch (error) {
       this.#settleWithoutReserve(queue, acks, error);
@@ -147,12 +161,17 @@ export class Reserves {
     }
     if (isLimited) this.#proposed.add(queue);
     if (limit > 0) this.#setDue([queue], reply[0]);
-    this.#readItems(queue, reply, end, items);
+    this.#readItems(queue, reply, end, items, cargo);
     return 1;
   }
 
   /** Adds jobs to `items`, and returns how many of the queues it has served. */
-  async #reserveFromMany(queues: readonly string[], limit: number, items: ReservedItem[]): Promise<number> {
+  async #reserveFromMany(
+    queues: readonly string[],
+    limit: number,
+    items: ReservedItem[],
+    claim?: ReserveClaim,
+  ): Promise<number> {
     const args = this.#argumentsOf(limit, this.#notifications.claimOf(queues));
     args.push(this.#limitsByIndex(queues));
     const carried: { readonly queue: string; readonly acks: Acks }[] = [];
@@ -162,9 +181,13 @@ export class Reserves {
       carried.push({ queue, acks });
       args.push(index + 1, acks.length, ...requestsOf(acks).map(tokenOf));
     });
+    const cargo = cargoOf(
+      carried.flatMap(({ acks }) => requestsOf(acks)),
+      claim,
+    );
     let reply: ManyReply;
     try {
-      reply = await this.#keyspace.runOnMany('reserveMany', queues, args, carried.length > 0);
+      reply = await this.#keyspace.runOnMany('reserveMany', queues, args, carried.length > 0, cargo);
     } catch (error) {
       for (const { queue, acks } of carried) this.#settleWithoutReserve(queue, acks, error);
       if (!isReply(error)) throw error;
@@ -180,7 +203,8 @@ export class Reserves {
       else this.#settleWithoutReserve(queue, acks, null);
     });
     const before = items.length;
-    for (const values of jobs) this.#readItems(queues[values[0] - 1] as string, values, values.length, items);
+    for (const values of jobs)
+      this.#readItems(queues[values[0] - 1] as string, values, values.length, items, cargo);
     if (jobs.length === 0) this.#setDue(queues, waitMs);
     if (stoppedAt === 0) return queues.length;
     // The queue's own script reports the error.
@@ -225,10 +249,18 @@ export class Reserves {
   }
 
   /** Reads three values for each job, from the second value up to `end`. */
-  #readItems(queue: string, values: readonly unknown[], end: number, items: ReservedItem[]): void {
+  #readItems(
+    queue: string,
+    values: readonly unknown[],
+    end: number,
+    items: ReservedItem[],
+    cargo?: Cargo,
+  ): void {
     for (let index = 1; index < end; index += 3) {
       const { header, body } = readMember(values[index + 1] as Buffer, values[index + 2]);
       const receipt = new RedisReceipt(queue, String(values[index]));
+      // A second copy of the job must not share the claim.
+      if (cargo?.claimed?.delete(receipt.trackedId)) receipt[CLAIMED] = cargo.claim;
       items.push({
         queue,
         receipt,

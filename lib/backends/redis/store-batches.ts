@@ -1,4 +1,6 @@
 import {
+  CARRIED,
+  type Carrying,
   ConnectionFailed,
   failedStore,
   MAX_STORE_WEIGHT,
@@ -13,6 +15,7 @@ import { argumentsOf, plainArgumentsOf } from './member.js';
 import type { Notifications } from './notifications.js';
 import { replyCodeOf, translateError } from './server-errors.js';
 import type { SizeLimit } from './size-limit.js';
+import type { Cargo } from './state/carrier.js';
 
 type Jobs = readonly NewJob[];
 type Outcomes = readonly StoreOutcome[];
@@ -95,11 +98,13 @@ export class StoreBatches {
     try {
       const plain = whenFull ? null : plainArgumentsOf(jobs);
       const stored = await (plain === null
-        ? this.#keyspace.run<number[]>('store', queue, [
-            ...notification,
-            Number(whenFull),
-            ...jobs.flatMap(argumentsOf),
-          ])
+        ? this.#keyspace.run<number[]>(
+            'store',
+            queue,
+            [...notification, Number(whenFull), ...jobs.flatMap(argumentsOf)],
+            false,
+            cargoOf(jobs),
+          )
         : this.#keyspace.run<number>('storePlain', queue, [...notification, ...plain]));
       if (isSoon && !scriptNotifies) remote.notify(queue);
       return jobs.map((_, index) => (Array.isArray(stored) && stored[index] !== 1 ? DUPLICATE : APPLIED));
@@ -110,6 +115,12 @@ export class StoreBatches {
       if (isSoon) local.notify(queue);
     }
   }
+}
+
+function cargoOf(jobs: readonly (NewJob & Carrying)[]): Cargo | undefined {
+  const writes: Cargo['writes'][number][] = [];
+  for (const { [CARRIED]: carried } of jobs) if (carried !== undefined) writes.push({ carried });
+  return writes.length === 0 ? undefined : { writes, claim: undefined, claimed: undefined };
 }
 
 function isOutOfMemory(outcome: StoreOutcome): boolean {

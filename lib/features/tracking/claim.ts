@@ -1,15 +1,19 @@
 import {
   type Capabilities,
+  CARRIED,
+  type CarriedWrite,
+  type Carrying,
   JobCancelledException,
   LeaseLostException,
   type QueuedJob,
+  type ReserveClaim,
   type WireValue,
 } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { uniqueText } from '../../internal/random.js';
 import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, type Redact, redactor, storedProgress } from '../../queue/index.js';
-import { NEW_VERSION, POLL_MS, type RecordChange, type RecordWatcher } from '../../state/index.js';
+import { NEW_VERSION, POLL_MS, type RecordChange, type RecordWatcher, viewAfter } from '../../state/index.js';
 import { failuresAfter, LogTail, STALLED, withoutSecrets } from './job-details.js';
 import {
   cancelled,
@@ -54,7 +58,9 @@ export class Claim implements RecordWatcher<StatusView> {
   /** The steps that a success keeps in the record. */
   timeline: JobRecord['timeline'];
   #steps: Set<object> | undefined;
-  readonly #run = uniqueText();
+  #run = uniqueText();
+  /** The reserve took the claim a while ago, so it may have expired or been cancelled. */
+  #isDoubtful = false;
   readonly #records: JobRecords;
   readonly #delivery: HeldDelivery;
   readonly #options: ClaimOptions;
@@ -90,11 +96,39 @@ export class Claim implements RecordWatcher<StatusView> {
     return record?.run === this.#run;
   }
 
+  /** Continues the claim that the job's reserve has taken. Returns whether the job may start without `take()`. */
+  adopt({ fields, requestedAt, appliedAt: now }: ReserveClaim): boolean {
+    const { run, startedAt, claimMs, worker } = fields;
+    const value: JobRecord = {
+      ...this.#fresh(),
+      state: 'running',
+      attempts: 1,
+      run,
+      startedAt,
+      claimMs,
+      worker,
+    };
+    this.#run = run;
+    this.#view = { now, record: { name: this.job.id, version: run, value: '', updatedAt: now }, value };
+    this.#isDoubtful = performance.now() - requestedAt > POLL_MS || this.job.attempts !== 1;
+    if (this.#isDoubtful) return false;
+    this.#taken = value;
+    this.#records.poll.publish(this.job.id, this.#view);
+    this.#records.poll.add(this.job.id, this);
+    return true;
+  }
+
+  #fresh(): JobRecord {
+    const { job, definition } = this.#delivery;
+    return withoutSecrets(waitingRecord(job.body, job.queue), definition, () => job.args);
+  }
+
   /** Takes the claim, unless the job has ended or is claimed by another run. Returns the record. */
   async take(): Promise<JobRecord | null> {
-    const { job, definition } = this.#delivery;
+    const { job } = this.#delivery;
+    if (this.#isDoubtful) await this.#update((stored) => this.#held(stored));
     const change: RecordChange<JobRecord> = (stored, view) => {
-      const fresh = withoutSecrets(waitingRecord(job.body, job.queue), definition, () => job.args);
+      const fresh = this.#fresh();
       const found = view.record?.version === NEW_VERSION ? fresh : stored;
       const { completed } = job.body;
       this.hasPredecessor ||= found?.run !== undefined && !this.owns(found);
@@ -212,6 +246,30 @@ export class Claim implements RecordWatcher<StatusView> {
         held && { ...(held.state === 'cancelled' && !isTooLate ? held : outcome(held)), claimMs: undefined }
       );
     });
+  }
+
+  /**
+   * Like `end()`, but leaves the write to the ack. Returns null if the record is in doubt, or else a function that says
+   * after the ack whether it was written. If it was not, the job was not acked either.
+   */
+  endWithAck(receipt: Carrying, outcome: (running: JobRecord) => JobRecord): (() => boolean) | null {
+    const { record, value: seen } = this.#view;
+    const held = this.#held(seen);
+    if (record === null || held?.state !== 'running' || this.#isWriting || this.#isFailing) return null;
+    const value = { ...outcome(held), claimMs: undefined };
+    const write = this.#records.replacementOf(this.job.id, record.version, value);
+    const carried: CarriedWrite = (receipt[CARRIED] = { write, appliedAt: null });
+    return () => {
+      const { appliedAt: now } = carried;
+      receipt[CARRIED] = undefined;
+      if (now === null) return false;
+      this.#records.poll.publish(this.job.id, {
+        now,
+        record: viewAfter(write.name, write.put, now).record,
+        value,
+      });
+      return true;
+    };
   }
 
   async #renew(): Promise<void> {

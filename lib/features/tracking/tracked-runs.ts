@@ -1,9 +1,13 @@
 import {
+  canCarry,
+  CLAIMED,
   type JobBody,
   JobCancelledException,
   JobExpiredException,
+  type ReserveClaim,
   SchemaOutdatedException,
 } from '../../contract/index.js';
+import { uniqueText } from '../../internal/random.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
   DEFAULT_CONNECTION,
@@ -19,7 +23,7 @@ import {
   type Verdict,
 } from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
-import { Claim, type ClaimOptions } from './claim.js';
+import { Claim, type ClaimOptions, SHORTEST_CLAIM_MS } from './claim.js';
 import { failuresAfter, keptArgs } from './job-details.js';
 import { HistorySweeper } from './job-history.js';
 import { claimLeftMs, finished, isFinished, type JobRecord } from './job-record.js';
@@ -30,7 +34,9 @@ import { failedDeliveryOf, repeatedFailure } from './recorded-failure.js';
 /** A claim, and whether it was taken. That is still open if the worker is forced to stop in the meantime. */
 interface Run {
   readonly claim: Claim;
-  readonly skipping: Promise<Verdict | undefined>;
+  readonly skipping: Promise<Verdict | undefined> | undefined;
+  /** An ack has failed to carry the outcome. */
+  readonly isRepeat?: true;
 }
 
 const RUN = new DeliveryData<Run>();
@@ -51,6 +57,7 @@ export class TrackedRuns implements Feature {
   readonly #outages: Outages;
   readonly #claimOptions: ClaimOptions;
   readonly #sweeper: HistorySweeper | null;
+  #expectsTracked = false;
 
   constructor(connection: QueueConnection, records: JobRecords, worker: WorkerContext) {
     const { capabilities } = connection.backend;
@@ -73,6 +80,7 @@ export class TrackedRuns implements Feature {
     const jobs = this.#worker.registry.definitions();
     if (!settings.track && !jobs.some((job) => job.track && (job.connection ?? DEFAULT_CONNECTION) === name))
       return;
+    this.#expectsTracked = true;
     await this.#records.client.store.connect().catch(ignoreOutage);
   }
 
@@ -86,6 +94,13 @@ export class TrackedRuns implements Feature {
     }
   }
 
+  claimOnReserve(): ReserveClaim | undefined {
+    if (!this.#expectsTracked || !this.#connection.carriesWrites) return undefined;
+    const claimMs = Math.max((this.#connection.backend.leaseSeconds ?? 0) * 1_000, SHORTEST_CLAIM_MS);
+    const fields = { startedAt: Date.now(), run: uniqueText(), claimMs, worker: this.#claimOptions.worker };
+    return { fields, requestedAt: performance.now(), appliedAt: 0 };
+  }
+
   beforeRun(delivery: HeldDelivery): Promise<Verdict | undefined> | undefined {
     if (delivery.job.body.track === undefined) return undefined;
     try {
@@ -96,7 +111,9 @@ export class TrackedRuns implements Feature {
       return this.#outages.requeue(error, 30);
     }
     const claim = new Claim(this.#records, delivery, this.#claimOptions);
-    const skipping = this.#claim(delivery, claim);
+    const reserved = takeReserveClaim(delivery);
+    const skipping = reserved && claim.adopt(reserved) ? undefined : this.#claim(delivery, claim);
+    this.#expectsTracked = true;
     RUN.set(delivery, { claim, skipping });
     return skipping;
   }
@@ -121,7 +138,7 @@ export class TrackedRuns implements Feature {
   }
 
   afterRun(delivery: HeldDelivery, verdict: Verdict): Promise<Verdict | undefined> | undefined {
-    const run = RUN.get(delivery);
+    const run = RUN.get(delivery) ?? this.#unstartedRun(delivery);
     if (run === undefined) return undefined;
     RUN.set(delivery, undefined);
     return this.#conclude(delivery, run, verdict);
@@ -145,6 +162,15 @@ export class TrackedRuns implements Feature {
     );
   }
 
+  /** The claim of a reserve must also end if its job is settled before `beforeRun()`. */
+  #unstartedRun(delivery: HeldDelivery): Run | undefined {
+    const reserved = delivery.job.body.track && takeReserveClaim(delivery);
+    if (reserved === undefined) return undefined;
+    const claim = new Claim(this.#records, delivery, this.#claimOptions);
+    claim.adopt(reserved);
+    return { claim, skipping: undefined };
+  }
+
   /** Returns a verdict if the handler must not run. */
   async #claim(delivery: HeldDelivery, claim: Claim): Promise<Verdict | undefined> {
     try {
@@ -163,9 +189,9 @@ export class TrackedRuns implements Feature {
     }
   }
 
-  async #conclude(delivery: HeldDelivery, { claim, skipping }: Run, verdict: Verdict) {
+  async #conclude(delivery: HeldDelivery, { claim, skipping, isRepeat }: Run, verdict: Verdict) {
     claim.stop();
-    if ((await skipping) !== undefined) return undefined;
+    if (skipping !== undefined && (await skipping) !== undefined) return undefined;
     const isFinal = verdict.action === 'succeed' || verdict.action === 'fail';
     let returned: unknown;
     try {
@@ -177,6 +203,9 @@ export class TrackedRuns implements Feature {
     const plain = this.#outcomeOf(delivery, claim, verdict, returned);
     const timeline = verdict.action === 'succeed' ? claim.timeline : undefined;
     const outcome = timeline ? (running: JobRecord) => ({ ...plain(running), timeline }) : plain;
+    const carrying =
+      verdict.action === 'succeed' && !isRepeat && this.#succeedWithAck(delivery, claim, outcome);
+    if (carrying) return carrying;
     try {
       const retryMs = isFinal ? claim.lengthMs : SHORT_RETRY_MS;
       const record = await this.#outages.retry(delivery, retryMs, () => claim.end(outcome));
@@ -186,6 +215,24 @@ export class TrackedRuns implements Feature {
     } catch (error) {
       return isFinal ? this.#outages.requeue(error) : undefined;
     }
+  }
+
+  #succeedWithAck(
+    delivery: HeldDelivery,
+    claim: Claim,
+    outcome: (running: JobRecord) => JobRecord,
+  ): Verdict | null {
+    const { handle, queue } = delivery.job;
+    if (!this.#connection.carriesWrites || !canCarry(handle) || !endsAlone(delivery)) return null;
+    const wasWritten = claim.endWithAck(handle, outcome);
+    if (wasWritten === null) return null;
+    const confirm = (): boolean => {
+      this.#sweeper?.noteFinished(queue);
+      if (wasWritten()) return true;
+      RUN.set(delivery, { claim, skipping: undefined, isRepeat: true });
+      return false;
+    };
+    return { action: 'succeed', confirm };
   }
 
   /** Returns how a verdict changes the record of the running job. */
@@ -282,6 +329,27 @@ export class TrackedRuns implements Feature {
     const reason = new Error('Another delivery of this job has claimed it.');
     return this.#outages.requeue(reason, Math.max(Math.ceil(claimLeftMs(claim.view) / 1_000), 1));
   }
+}
+
+function takeReserveClaim({ job: { handle } }: HeldDelivery): ReserveClaim | undefined {
+  if (!canCarry(handle)) return undefined;
+  const claim = handle[CLAIMED];
+  handle[CLAIMED] = undefined;
+  return claim;
+}
+
+/** Whether no other feature acts on the job's outcome before its ack. Those must know that it was recorded. */
+function endsAlone({ job: { body, header }, definition, isCompleted }: HeldDelivery): boolean {
+  const feature =
+    header.uniqueKey ??
+    body.key ??
+    body.debounce ??
+    body.schedule ??
+    body.batch ??
+    body.parent ??
+    body.steps ??
+    definition?.steps;
+  return feature === undefined && body.chain.length === 0 && !isCompleted;
 }
 
 function discard(running: JobRecord): JobRecord {

@@ -1,16 +1,19 @@
-import type {
-  JobBody,
-  NewJob,
-  QueuedJob,
-  SignalOptions,
-  StateOutcome,
-  StepTimeline,
-  StoreOutcome,
+import {
+  CARRIED,
+  type Carrying,
+  type JobBody,
+  type NewJob,
+  type QueuedJob,
+  type SignalOptions,
+  type StateOutcome,
+  type StepTimeline,
+  type StoreOutcome,
 } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
   type CheckedPush,
   type Feature,
+  ignoreOutage,
   isQueued,
   type JobEnd,
   type QueueConnection,
@@ -84,20 +87,33 @@ export class Tracker implements WorkerFeature, PushTarget {
     return retrying(LONG_RETRY_MS, step, this.records.client.closed);
   }
 
-  beforePush(pushes: readonly CheckedPush[], jobs: readonly NewJob[]): Promise<unknown> | undefined {
+  beforePush(
+    pushes: readonly CheckedPush[],
+    jobs: readonly (NewJob & Carrying)[],
+  ): Promise<unknown> | undefined {
     const tracked = pushes.find(isTracked);
     if (tracked === undefined) return undefined;
     this.connection.state(`${tracked.call}: the tracked job ${tracked.definition.name}`);
     if (pushes[0]?.options.transaction !== undefined) return undefined;
-    return this.create(recordsOfPushes(pushes, jobs).flat());
+    const byJob = recordsOfPushes(pushes, jobs);
+    const [job, only] = [jobs[0], byJob[0]?.[0]];
+    const { carriesWrites, staging } = this.connection;
+    const isDirect =
+      carriesWrites && pushes.length === 1 && tracked.uniqueKey === null && !staging?.takes(jobs);
+    if (!isDirect || job === undefined || only === undefined) return this.create(byJob.flat());
+    job[CARRIED] = { write: this.records.creationOf(only.id, only.record), appliedAt: null };
+    return undefined;
   }
 
   afterPush(
     pushes: readonly CheckedPush[],
-    jobs: readonly NewJob[],
+    jobs: readonly (NewJob & Carrying)[],
     outcomes: readonly StoreOutcome[],
   ): Promise<unknown> | undefined {
     if (!pushes.some(isTracked)) return undefined;
+    // A wrapper of the backend has dropped the write.
+    if (jobs[0]?.[CARRIED]?.appliedAt === null && outcomes[0]?.status === 'applied')
+      return this.create(recordsOfPushes(pushes, jobs).flat()).catch(ignoreOutage);
     const transaction = pushes[0]?.options.transaction;
     if (transaction === undefined && !outcomes.some(isNotStored)) return undefined;
     const byJob = recordsOfPushes(pushes, jobs);

@@ -296,6 +296,10 @@ export class Delivery implements HeldDelivery {
     const result = await sending;
     // The follow-ups can never be stored. Failing this job keeps them for an operator.
     if (result.status === 'rejected') return this.#send(fail(result.error, 'fatal'));
+    if (verdict.action === 'succeed' && verdict.confirm?.() === false) {
+      slots.settlementFailed(this);
+      return this.#send(SUCCEED);
+    }
     const listeners = this.#report(verdict, result);
     if (listeners !== undefined) await listeners;
     if (result.status !== 'applied') return;

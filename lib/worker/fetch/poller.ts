@@ -1,7 +1,7 @@
 import { setMaxListeners } from 'node:events';
 import { QueueServerException, ServerRefused } from '../../contract/index.js';
 import { InFlight } from '../../internal/in-flight.js';
-import type { PollResult } from '../../queue/index.js';
+import type { Feature, PollResult } from '../../queue/index.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { type FetchContext, REST_MS, type Source } from './source.js';
 import type { Sources } from './sources.js';
@@ -43,6 +43,7 @@ export class Poller {
   readonly #context: FetchContext;
   readonly #sources: Sources;
   readonly #log: WorkerLog;
+  readonly #claimer: Feature | undefined;
   readonly #startedAt = performance.now();
   readonly #waitsInFlight = new InFlight();
   #closed = new AbortController();
@@ -59,6 +60,7 @@ export class Poller {
     this.#context = context;
     this.#sources = sources;
     this.#log = log;
+    this.#claimer = context.features.find((feature) => feature.claimOnReserve !== undefined);
     setMaxListeners(0, this.#waitsEnded.signal);
   }
 
@@ -232,10 +234,12 @@ export class Poller {
     const { group, timeoutMs } = poll;
     const { signal } = this.#closed;
     const reserveOrder = namesOf(group);
+    const mayWait = options.prefetch || group[0]?.needsPermits || group[0]?.chunked;
+    const claimer = mayWait ? undefined : this.#claimer;
     poll.limit = limit;
     if (group.length === options.queues.length)
-      return connection.next(options.queues, { limit, timeoutMs, signal, reserveOrder });
-    const request = { limit, timeoutMs, signal };
+      return connection.next(options.queues, { limit, timeoutMs, signal, reserveOrder, claimer });
+    const request = { limit, timeoutMs, signal, claimer };
     return connection.next(reserveOrder, request).catch((error: unknown) => {
       // It is an outage only if the queues that have a long poll reject requests too.
       if (error instanceof ServerRefused && this.#groups === null)

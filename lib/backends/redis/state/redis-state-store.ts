@@ -1,6 +1,7 @@
 import {
   type Acquired,
   type AcquireRequest,
+  carriedStores,
   type DueRecords,
   failedStore,
   PERMITS_UNUSED_MS,
@@ -16,7 +17,7 @@ import {
   type StateWrite,
 } from '../../../contract/index.js';
 import { randomText } from '../../../internal/random.js';
-import type { RedisConnection } from '../connection.js';
+import type { Argument, RedisConnection } from '../connection.js';
 import type { RedisSettings } from '../redis.options.js';
 import { isReply, replyCodeOf, translateError } from '../server-errors.js';
 import { Subscription } from '../subscription.js';
@@ -29,7 +30,7 @@ import {
   recordOf,
   storedPlaceIn,
 } from './record-text.js';
-import { ACTION, byShard, shardOf, type ShardReply, type ShardResult, Shards } from './shards.js';
+import { ACTION, byShard, repliesOf, shardOf, type ShardReply, type ShardResult, Shards } from './shards.js';
 
 /** A due time or null, and then whatever the script found. */
 type DueReply = readonly [next: Buffer | null, ...found: Buffer[]];
@@ -41,6 +42,7 @@ type AcquireReply = readonly [starts: number, permits: number, heldBy: Buffer, w
  * they have, and then divides the limit among them. While there is nothing to do, the first step is the only one.
  */
 export class RedisStateStore implements StateStore {
+  readonly recordKeys: readonly string[];
   readonly #shards: Shards;
   readonly #connection: RedisConnection;
   /** Workers do not subscribe to it, because it names every job that finishes. */
@@ -53,6 +55,8 @@ export class RedisStateStore implements StateStore {
     this.#connection = connection;
     this.#channel = `${settings.prefix}:results`;
     this.#warn = warn;
+    this.recordKeys = this.#shards.recordKeys;
+    if (!settings.isCluster) carriedStores.add(this);
   }
 
   async listen(onWritten: (names: readonly string[] | null) => void, signal: AbortSignal): Promise<void> {
@@ -118,18 +122,42 @@ export class RedisStateStore implements StateStore {
   }
 
   async write(writes: readonly StateWrite[]): Promise<readonly StateOutcome[]> {
-    const groups = byShard([...writes.keys()], (index) => shardOf((writes[index] as StateWrite).name));
-    const args = mapValues(groups, (group) =>
-      argumentsOfWrites(
-        group.map((index) => writes[index] as StateWrite),
-        this.#channel,
-      ),
+    const { shares, outcomesOf } = this.#divide(writes);
+    return outcomesOf(await this.#shards.onEach('write', shares));
+  }
+
+  /** The call of scripts/state/write.lua, for a request that carries it. */
+  writeCall(writes: readonly StateWrite[]): {
+    keys: string[];
+    args: Argument[];
+    outcomesOf(result: unknown[]): StateOutcome[];
+  } {
+    const { shares, outcomesOf } = this.#divide(writes);
+    const { keys, args } = this.#shards.callOf(shares);
+    return { keys, args, outcomesOf: (result) => outcomesOf(repliesOf([...shares.keys()], result)) };
+  }
+
+  #divide(writes: readonly StateWrite[]): {
+    shares: Map<number, string[]>;
+    outcomesOf(results: ShardResult<unknown[]>[]): StateOutcome[];
+  } {
+    const groups = byShard(
+      writes.map((_, index) => index),
+      (index) => shardOf((writes[index] as StateWrite).name),
     );
-    const outcomes: StateOutcome[] = [];
-    outcomes.length = writes.length;
-    for (const result of await this.#shards.onEach<unknown[]>('write', args))
-      setOutcomes(outcomes, writes, groups.get(result.shard) ?? [], result);
-    return outcomes;
+    return {
+      shares: mapValues(groups, (group) =>
+        argumentsOfWrites(
+          group.map((index) => writes[index] as StateWrite),
+          this.#channel,
+        ),
+      ),
+      outcomesOf(results) {
+        const outcomes: StateOutcome[] = [];
+        for (const result of results) setOutcomes(outcomes, writes, groups.get(result.shard) ?? [], result);
+        return outcomes;
+      },
+    };
   }
 
   async claimDue(kind: string, { limit, leaseMs }: { limit: number; leaseMs: number }): Promise<DueRecords> {

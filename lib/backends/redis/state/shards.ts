@@ -1,5 +1,5 @@
 import type { Argument, RedisConnection } from '../connection.js';
-import { runScript } from '../keyspace.js';
+import { runScript } from '../run-script.js';
 import type { RedisSettings } from '../redis.options.js';
 import { STATE_SCRIPTS } from '../scripts.generated.js';
 import { isReply, translateError } from '../server-errors.js';
@@ -60,6 +60,23 @@ export class Shards {
     this.#isCluster = isCluster;
   }
 
+  /** The hash of each shard. */
+  get recordKeys(): string[] {
+    return this.#keys.map(([records]) => records as string);
+  }
+
+  /** Joins the keys and arguments of several shards, as scripts/state/parts/shards.lua takes them. */
+  callOf(shares: ReadonlyMap<number, readonly Argument[]>): { keys: string[]; args: Argument[] } {
+    const keys: string[] = [];
+    const args: Argument[] = [];
+    shares.forEach((own, shard) => {
+      keys.push(...(this.#keys[shard] ?? []));
+      args.push(own.length);
+      for (const each of own) args.push(each);
+    });
+    return { keys, args };
+  }
+
   /** Runs a script on every shard, with the same arguments. */
   onAll<Reply>(name: ScriptName, args: readonly Argument[] = []): Promise<ShardReply<Reply>[]> {
     return this.on(name, new Map(SHARDS.map((shard) => [shard, args])));
@@ -85,20 +102,9 @@ export class Shards {
     if (this.#isCluster && args.size > 1)
       return (await Promise.all([...args].map((call) => this.onEach<Reply>(name, new Map([call]))))).flat();
     const shards = [...args.keys()];
-    const keys: string[] = [];
-    const all: Argument[] = [];
-    args.forEach((own, shard) => {
-      keys.push(...(this.#keys[shard] ?? []));
-      all.push(own.length);
-      for (const each of own) all.push(each);
-    });
+    const call = this.callOf(args);
     try {
-      const replies = await runScript<unknown[]>(this.#connection, STATE_SCRIPTS[name], keys, all);
-      return shards.map((shard, index) => ({
-        shard,
-        now: Number(replies[0]),
-        reply: replies[index + 1] as Reply,
-      }));
+      return repliesOf(shards, await runScript(this.#connection, STATE_SCRIPTS[name], call.keys, call.args));
     } catch (error) {
       if (args.size === 1 || !isReply(error) || !error.message.includes('CROSSSLOT'))
         return shards.map((shard) => ({ shard, error }));
@@ -107,4 +113,8 @@ export class Shards {
       return this.onEach(name, args);
     }
   }
+}
+
+export function repliesOf<Reply>(shards: readonly number[], result: readonly unknown[]): ShardReply<Reply>[] {
+  return shards.map((shard, index) => ({ shard, now: Number(result[0]), reply: result[index + 1] as Reply }));
 }

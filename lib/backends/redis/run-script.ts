@@ -1,0 +1,26 @@
+import type { Argument, RedisConnection } from './connection.js';
+import { MAX_ARGUMENTS, packArguments } from './packed-arguments.js';
+import { replyCodeOf } from './server-errors.js';
+
+export interface Script {
+  readonly sha: string;
+  readonly source: string;
+}
+
+/** Sends a script by its digest. A server that does not know the digest has run nothing, and gets the source. */
+export async function runScript<Reply>(
+  connection: RedisConnection,
+  { sha, source }: Script,
+  keys: readonly string[],
+  args: readonly Argument[],
+  isSettlement = false,
+): Promise<Reply> {
+  const head: Argument[] = [sha, keys.length];
+  const all = head.concat(keys, keys.length + args.length > MAX_ARGUMENTS ? packArguments(args) : args);
+  try {
+    return (await connection.send('evalsha', all, isSettlement)) as Reply;
+  } catch (error) {
+    if (replyCodeOf(error) !== 'NOSCRIPT') throw error;
+    return (await connection.send('eval', all.with(0, source), isSettlement)) as Reply;
+  }
+}
