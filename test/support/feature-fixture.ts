@@ -36,6 +36,8 @@ export function wrap<T extends object>(target: T, members: object, intercept?: I
 export interface FeatureFixtureOptions extends Omit<FeatureOptions, 'stateStore'> {
   readonly jobs?: readonly JobClass[];
   readonly intercept?: Interceptor;
+  /** Intercepts only the calls of the backend, and not those of the state store. */
+  readonly keepsStore?: boolean;
 }
 
 /** Stands for one process with a state store. Fixtures over the same servers share nothing else. */
@@ -44,14 +46,14 @@ export class FeatureFixture extends WorkerFixture<QueueBackend> {
 
   constructor(
     { jobs, state }: Servers,
-    { intercept, jobs: classes, ...options }: FeatureFixtureOptions = {},
+    { intercept, keepsStore, jobs: classes, ...options }: FeatureFixtureOptions = {},
   ) {
     if (!hasStateStore(state)) throw new Error(`The backend "${state.driver}" cannot hold state.`);
     const featureOptions = { ...options, stateStore: jobs === state ? true : 'state' };
     super(wrap(jobs, { featureOptions }, intercept), classes);
     // Redis carries no writes for a wrapped store, so a test that intercepts sees them all.
     const backend =
-      intercept === undefined
+      intercept === undefined || keepsStore
         ? state
         : wrap(state, { stateStore: () => wrap(state.stateStore(), {}, intercept, 'state.') });
     const reporter = { warn: () => undefined, error: () => undefined };

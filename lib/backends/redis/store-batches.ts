@@ -1,5 +1,6 @@
 import {
   CARRIED,
+  type CarriedWrite,
   type Carrying,
   ConnectionFailed,
   failedStore,
@@ -15,7 +16,7 @@ import { argumentsOf, plainArgumentsOf } from './member.js';
 import type { Notifications } from './notifications.js';
 import { replyCodeOf, translateError } from './server-errors.js';
 import type { SizeLimit } from './size-limit.js';
-import type { Cargo } from './state/carrier.js';
+import { type Cargo, NotWritten } from './state/carrier.js';
 
 type Jobs = readonly NewJob[];
 type Outcomes = readonly StoreOutcome[];
@@ -109,17 +110,29 @@ export class StoreBatches {
       if (isSoon && !scriptNotifies) remote.notify(queue);
       return jobs.map((_, index) => (Array.isArray(stored) && stored[index] !== 1 ? DUPLICATE : APPLIED));
     } catch (error) {
+      if (error instanceof NotWritten) return this.#sendOthers(queue, jobs, whenFull, error);
       const outcome = failedStore(translateError(error, 'push()'));
       return jobs.map(() => outcome);
     } finally {
       if (isSoon) local.notify(queue);
     }
   }
+
+  /** Refuses the jobs whose records were rejected, and stores the other pushes of their batch. */
+  async #sendOthers(queue: string, jobs: Jobs, whenFull: boolean, { cause }: NotWritten): Promise<Outcomes> {
+    const others = jobs.filter((job) => unwrittenOf(job) === undefined);
+    const outcomes = others.length === 0 ? [] : [...(await this.#send(queue, others, whenFull))];
+    return jobs.map((job) => (unwrittenOf(job) === undefined && outcomes.shift()) || notSent(cause));
+  }
 }
 
-function cargoOf(jobs: readonly (NewJob & Carrying)[]): Cargo | undefined {
+function unwrittenOf({ [CARRIED]: carried }: NewJob & Carrying): CarriedWrite | undefined {
+  return carried?.appliedAt === null ? carried : undefined;
+}
+
+function cargoOf(jobs: Jobs): Cargo | undefined {
   const writes: Cargo['writes'][number][] = [];
-  for (const { [CARRIED]: carried } of jobs) if (carried !== undefined) writes.push({ carried });
+  for (const carried of jobs.map(unwrittenOf)) if (carried !== undefined) writes.push({ carried });
   return writes.length === 0 ? undefined : { writes, claim: undefined, claimed: undefined };
 }
 

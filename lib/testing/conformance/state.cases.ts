@@ -126,10 +126,18 @@ export const stateCases = [
       ' 1.0 ',
       '{"a":[]}',
       '\u{1f600} \' " \\ \\u0000 \n ? $1 :a |',
+      'a\u001Eb',
       'é'.repeat(MAX_STATE_BYTES / 2),
     ];
     await records.create(numbered(values.length), (index) => ({ value: at(values, index) }));
     expectSame(await records.values(...numbered(values.length)), values, 'read()');
+  }),
+  stateCase('a write that notifies is stored, whether or not anything listens', async (records) => {
+    const listening = new AbortController();
+    await records.create(['a'], () => ({ value: '', notifies: true }));
+    await records.store.listen?.(() => undefined, listening.signal);
+    await records.create(['b'], () => ({ notifies: true })).finally(() => listening.abort());
+    expectSame(await records.values('a', 'b'), ['', 'b'], 'read()');
   }),
   stateCase('one call writes and reads a thousand records, or none', async (records) => {
     await records.expectWrites([]);

@@ -8,10 +8,23 @@ function caughtBy(file: string, ...tests: [string, ...string[]]): SourceMutants[
   return { file: `test/features/${file}.test.ts`, tests };
 }
 
+const CARRIED = { file: 'test/backends/redis/carried-writes.test.ts', backend: 'redis' };
+
 export const featureMutants: SourceMutants = {
   'tracking acks a job whose outcome is not recorded': {
     patches: [code('features/tracking/tracked-runs', 'return isFinal ? this', 'return false ? this')],
     caughtBy: caughtBy('tracking/worker', 'requeues a finished job if it lasts for a whole lease'),
+  },
+  'an ack ignores that its carried outcome was rejected': {
+    patches: [code('backends/redis/state/carrier', 'failed.has(each)', 'false')],
+    caughtBy: { ...CARRIED, tests: ['does not ack a job that another run has claimed'] },
+  },
+  'tracking trusts an old claim of a reserve': {
+    patches: [code('features/tracking/claim', 'requestedAt > POLL_MS', 'requestedAt > Infinity')],
+    caughtBy: {
+      ...CARRIED,
+      tests: ['does not start a job that was cancelled while the reply to its reserve was late'],
+    },
   },
   'tracking runs a job again after its success': {
     patches: [code('features/tracking/claim', "found?.state === 'succeeded' || ", '')],

@@ -20,6 +20,9 @@ export interface Cargo {
   claimed: Set<string> | undefined;
 }
 
+/** A write on which the whole script depends has failed with `cause`, so the script has not run. */
+export class NotWritten extends Error {}
+
 type CarryReply<Reply> = [written: unknown[], result?: Reply, claimedAt?: number, claimed?: Buffer];
 
 /** The server has rejected the keys, so the script has not run. */
@@ -99,13 +102,15 @@ function claimText({ fields }: ReserveClaim): string {
 /** Notes which writes were applied, and returns the tokens that must not be acked. */
 function failedTokens({ writes }: Cargo, outcomes: readonly StateOutcome[]): ReadonlySet<Argument> {
   const failed = new Set<Argument>();
+  let cause: Error | undefined;
   for (const [index, { carried, token }] of writes.entries()) {
     const outcome = outcomes[index] as StateOutcome;
     // An earlier request has applied it, and its reply was lost.
     const isRepeat = outcome.status === 'conflict' && outcome.current?.version === carried.write.put?.version;
     if (outcome.status === 'applied' || isRepeat) carried.appliedAt = outcome.now;
     else if (token !== undefined) failed.add(token);
-    else if ('error' in outcome) throw outcome.error;
+    else if ('error' in outcome) cause = outcome.error;
   }
+  if (cause !== undefined) throw new NotWritten(cause.message, { cause });
   return failed;
 }

@@ -2,6 +2,7 @@ import { all, first, listsOf, run } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import {
   type GroupEnd,
+  SEPARATOR,
   StateDialect,
   type StateStatements,
   type WriteColumns,
@@ -23,7 +24,13 @@ export class PostgresqlState extends StateDialect<StateStatements<'postgresql'>>
     wasBlocked: boolean,
   ): Promise<WriteTimes> {
     const lockWaitMs = wasBlocked ? 1 : LOCK_WAIT_MS;
-    const result = await first(session, this.sql.write, { ...listsOf(writes), lockWaitMs });
+    const columns = Object.keys(writes[0] ?? {}) as (keyof WriteColumns)[];
+    const lists = columns.map((column) => [column, writes.map((write) => write[column]).join(SEPARATOR)]);
+    const result = await first(
+      session,
+      this.sql.write,
+      Object.fromEntries([...lists, ['lockWaitMs', lockWaitMs]]),
+    );
     const conflicts = new Set(String(result?.['conflicts']).split(','));
     const now = Number(result?.['now']);
     return writes.map((_, index) => (conflicts.has(`${index + 1}`) ? null : now));

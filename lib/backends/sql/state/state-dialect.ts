@@ -72,7 +72,12 @@ export abstract class StateDialect<Name extends string = never> {
   }
 }
 
+/** No column contains it, so it can join the values of a batch. */
+export const SEPARATOR = '\u001E';
+
 export function columnsOf({ kind, name, ifVersion, put }: StateWrite, asciiOnly: boolean) {
+  if ((kind + name + (put?.listed?.group ?? '')).includes(SEPARATOR))
+    throw new TypeError('The kind, name and group of a state record must be printable ASCII.');
   const [dueAt, dueInMs] = partsOf(put?.due);
   const [expiresAt, expiresInMs] = partsOf(put?.expires);
   return {
@@ -80,7 +85,7 @@ export function columnsOf({ kind, name, ifVersion, put }: StateWrite, asciiOnly:
     name,
     ifVersion,
     version: put && put.version,
-    value: put && encodeStoredBody(put.value, { asciiOnly }),
+    value: put && encodeStoredBody(put.value, { asciiOnly, without: SEPARATOR }),
     dueAt,
     dueInMs,
     expiresAt,

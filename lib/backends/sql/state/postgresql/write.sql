@@ -1,6 +1,7 @@
 -- Applies conditional writes. A write without a version deletes its record.
 -- It locks all existing rows in the order of the lists, and only then inserts the new ones in that order.
 -- Rows are replaced by an upsert, which always uses the primary key.
+-- Each list is joined by record separators (U+001E), which needs no escaping. A null is empty.
 -- The subqueries hide the length of the lists. The server would otherwise plan every small batch again.
 -- lockWaitMs: the longest wait for a row, after which the batch is sent again in parts.
 -- Result: now, and the places of the writes that were not applied, counted from 1 and separated by commas.
@@ -13,9 +14,17 @@ with
         case when stored.expires_at <= kinetis_now() then null else stored.version end
       ) as matches
     from unnest(
-      (select :kind::text[]), (select :name::text[]), (select :ifVersion::text[]), (select :version::text[]),
-      (select :dueAt::bigint[]), (select :dueInMs::bigint[]), (select :expiresAt::bigint[]),
-      (select :expiresInMs::bigint[]), (select :group::text[]), (select :position::bigint[]), (select :value::text[])
+      (select string_to_array(:kind, e'\x1e', '')),
+      (select string_to_array(:name, e'\x1e', '')),
+      (select string_to_array(:ifVersion, e'\x1e', '')),
+      (select string_to_array(:version, e'\x1e', '')),
+      (select string_to_array(:dueAt, e'\x1e', '')::bigint[]),
+      (select string_to_array(:dueInMs, e'\x1e', '')::bigint[]),
+      (select string_to_array(:expiresAt, e'\x1e', '')::bigint[]),
+      (select string_to_array(:expiresInMs, e'\x1e', '')::bigint[]),
+      (select string_to_array(:group, e'\x1e', '')),
+      (select string_to_array(:position, e'\x1e', '')::bigint[]),
+      (select string_to_array(:value, e'\x1e'))
     ) with ordinality as given (
       kind, name, if_version, version, due_at, due_in_ms, expires_at, expires_in_ms, list_group, list_position, value, place
     )
@@ -27,7 +36,8 @@ with
   puts as materialized (
     select
       kind, name, version, kinetis_now() as updated_at, coalesce(due_at, kinetis_now() + due_in_ms) as due_at,
-      coalesce(expires_at, kinetis_now() + expires_in_ms) as expires_at, list_group, list_position, value, has_row
+      coalesce(expires_at, kinetis_now() + expires_in_ms) as expires_at, list_group, list_position,
+      coalesce(value, '') as value, has_row
     from found
     where matches and version is not null and (select count(*) from found) > 0
   ),
