@@ -7,8 +7,8 @@ import { LibraryProcess } from './compare/process.mjs';
 const PEERS = { redis: 'bullmq', postgres: 'pg-boss' };
 const SMALL = 1_000;
 const CONCURRENCY = 100;
-/** One worker must be limited by its handlers, and not by the CPU that four would have to share. */
-const WAITING = { concurrency: 10, handlerMs: 5, count: 10_000 };
+/** Four workers at concurrency 10 need more than two cores, so the default of 1 is measured too. */
+const WAITING = [1, 10].map((concurrency) => ({ concurrency, handlerMs: 5, count: 1_000 * concurrency }));
 const USAGE = `Usage: npm run bench -- batches <${Object.keys(PEERS).join(' | ')}> [options]
   --size=100000      the members of the large batch, which is compared with batches of ${SMALL}. Try 1000000.
   --children=10000   the children of one parent
@@ -78,7 +78,7 @@ async function measure(
       return at - from;
     };
     const usage = () => Promise.all(all.map((each) => each.ask('usage')));
-    for (let n = 0; n < 5 * workers; n += 1) await run(Math.min(count, SMALL));
+    for (let n = 0; n < 5 * workers; n += 1) await run(Math.min(count, SMALL, 200 * concurrency));
     const before = await usage();
     let ms = 0;
     for (let n = 0; n < times; n += 1) ms += await run(count);
@@ -103,8 +103,11 @@ async function measureAll(testbed) {
   });
   const large = await measure(testbed, contenders.batch, { count: size });
   const fourWorkers = await measure(testbed, contenders.batch, { count: size, workers: 4 });
-  const waitingMs = async (workers) => (await measure(testbed, contenders.batch, { ...WAITING, workers })).ms;
-  const scaling = (await waitingMs(1)) / (await waitingMs(4));
+  const scaling = [];
+  for (const settings of WAITING) {
+    const msOf = async (workers) => (await measure(testbed, contenders.batch, { ...settings, workers })).ms;
+    scaling.push({ ...settings, ratio: (await msOf(1)) / (await msOf(4)) });
+  }
   const parentRounds = [];
   for (let round = 0; round < rounds; round += 1) {
     const times = {};
@@ -133,7 +136,10 @@ function report({ server, small, large, fourWorkers, scaling, parents }) {
     cost('the same with four workers', fourWorkers),
     `  large ÷ small: ${number(large.micros / small.micros)} in time, ${number(large.cpuMicros / small.cpuMicros)} in CPU time (goal: about 1)`,
     `  speed of four workers ÷ one: ${number(large.ms / fourWorkers.ms)}`,
-    `  the same with ${WAITING.handlerMs} ms handlers at concurrency ${WAITING.concurrency}: ${number(scaling)} (goal: at least 3.5)`,
+    ...scaling.map(
+      ({ handlerMs, concurrency, ratio }) =>
+        `  the same with ${handlerMs} ms handlers at concurrency ${concurrency}: ${number(ratio)} (goal: at least 3.5)`,
+    ),
     `One parent with ${number(children)} children (goal: at least the speed of ${PEERS[backend]})`,
     ...parents.map(
       ({ name, ms, speedOverPeer: { median, min, max } }) =>

@@ -19,8 +19,8 @@ export const PAGE = {
 export type Awaitable<T> = T | Promise<T>;
 
 /** Like `then()`, but without the cost of a promise for a value that is already there. */
-function andThen<From, To>(value: Awaitable<From>, next: (value: From) => Awaitable<To>): Awaitable<To> {
-  return value instanceof Promise ? value.then(next) : next(value);
+function andThen<From, To>(value: Awaitable<From>, map: (value: From) => Awaitable<To>): Awaitable<To> {
+  return value instanceof Promise ? value.then(map) : map(value);
 }
 
 /** One sort of record in the state store. */

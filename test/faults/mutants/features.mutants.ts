@@ -69,7 +69,7 @@ export const featureMutants: SourceMutants = {
     patches: [
       code(
         'features/batches/batch-records',
-        'return { expires, listed, due: afterLease }',
+        'return { expires, listed, notifies, due: afterLease }',
         'return { expires, listed }',
       ),
     ],

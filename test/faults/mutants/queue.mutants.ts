@@ -46,8 +46,8 @@ export const queueMutants: SourceMutants = {
     patches: [
       code(
         'receiver',
-        'await this.#backend.reserve(queues, limit)',
-        'await this.#backend.reserve(queues, limit).catch(() => [])',
+        'this.#backend.reserve(queues, limit)',
+        'this.#backend.reserve(queues, limit).catch(() => [])',
       ),
     ],
     caughtBy: {
