@@ -9,7 +9,6 @@ const USAGE = `Usage: npm run bench -- <all | ${names.join(' | ')}>… [options]
   --only=<a,b>    Takes only these measurements. The part before a dot selects a group, such as drain.
                   ${Object.keys(scenarios).join(', ')}
   --peers=<a,b>   Compares only with these libraries, or with none. "bare" is a minimal queue on the client library.
-                  "released" is the last release of this package.
   --libraries=<a,b>  Measures only these setups and peers, such as tracked,pg-boss.
   --rounds=3      How often each measurement is taken.
   --warm=0.25     The seconds before a measurement starts to count.

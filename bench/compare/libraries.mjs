@@ -4,6 +4,7 @@
 // - `against` names the setup of this package that a peer is compared with. It defaults to "ours".
 // - A library without a `title` has no row in the main table of the performance page.
 // - Libraries with the same `process` are setups of one library, and they share a warmed-up process.
+// - A library with `keepsJobs` keeps the status of each finished job.
 // - An `optional` library runs only if --peers or --libraries names it.
 import { fileURLToPath } from 'node:url';
 
@@ -52,7 +53,6 @@ const ours = [
   setup('released', {}, [...DRAINS, ...PUSHES, 'latency', 'idle'], {
     process: 'released',
     driver: `${driverAt('ours')}?released`,
-    optional: true,
   }),
 ];
 const prefetch = setup('prefetch', { prefetch: PREFETCH }, ALL_DRAINS, {
@@ -60,7 +60,16 @@ const prefetch = setup('prefetch', { prefetch: PREFETCH }, ALL_DRAINS, {
   process: 'prefetch',
 });
 const hundredQueues = setup('hundred-queues', { queues: 100 }, ['requestsPerJob']);
-const tracked = setup('tracked', { tracked: true }, [...KEPT, 'result'], { process: 'tracked' });
+const tracked = setup('tracked', { tracked: true }, [...KEPT, 'result'], {
+  title: 'Kinetis Queue',
+  process: 'tracked',
+  keepsJobs: true,
+});
+const classes = setup('classes', { removes: true }, KEPT, {
+  title: 'Our BullMQ classes',
+  driver: driverAt('bullmq-program'),
+  process: 'classes',
+});
 const scoped = setup('request-scoped', { scoped: true }, ['drain.c100'], { process: 'request-scoped' });
 
 /** Some peers need Node 24. The libraries that they are compared with then run on it too. */
@@ -74,16 +83,16 @@ export const comparisons = {
       prefetch,
       peer('redis', 'bee-queue', 'Bee-Queue'),
       peer('redis', 'bullmq', 'BullMQ'),
-      peer('redis', 'bullmq', undefined, {
+      peer('redis', 'bullmq', 'BullMQ', {
+        keepsJobs: true,
+        against: 'tracked',
         name: 'bullmq-keeping-jobs',
         options: { keepsJobs: true },
         only: [...KEPT, 'result'],
       }),
       tracked,
-      setup('classes-keeping-jobs', { isOurs: true, removes: false }, DRAINS, {
-        driver: driverAt('bullmq-program'),
-        process: 'classes',
-      }),
+      classes,
+      { ...classes, name: 'classes-keeping-jobs', options: { removes: false }, keepsJobs: true },
       peer('redis', 'nestjs-bullmq', undefined, { package: undefined, only: ['drain.c100'] }),
       hundredQueues,
       bare('redis'),
@@ -104,7 +113,7 @@ export const comparisons = {
       }),
       peer('postgres', 'graphile-worker', 'Graphile Worker'),
       peer('postgres', 'bullmq-postgres', 'BullMQ', { package: 'bullmq' }),
-      peer('postgres', 'pg-boss', 'pg-boss'),
+      peer('postgres', 'pg-boss', 'pg-boss', { keepsJobs: true, against: 'tracked' }),
       tracked,
       hundredQueues,
       bare('postgres'),

@@ -49,8 +49,9 @@ const drainScenario = (name, [share, prefetchShare], settings) => ({
     const prefetches = (library.options?.prefetch ?? library.options?.localQueue) !== undefined;
     const guess = (run.warmUpRates.get(library.process) ?? 0) * (prefetches ? prefetchShare : share);
     const expectedRate = run.latest(name, library) ?? guess;
-    // The CPU limits a library that prefetches, and Node needs longer than a warm-up to optimize it after it is opened.
-    const effort = prefetches && name.startsWith('drain') ? longer(run.effort, 3, 2) : {};
+    // The CPU limits a library that prefetches or keeps its jobs, and Node needs longer than a warm-up to optimize it.
+    const effort =
+      (prefetches || library.keepsJobs) && name.startsWith('drain') ? longer(run.effort, 3, 2) : {};
     const given = { name, expectedRate, ...effort, ...settings };
     const { perSecond, cpuMicrosPerJob } = await drain(run, library, given);
     return { [name]: perSecond, ...(name === 'drain.c100' && { cpuMicrosPerJob }) };

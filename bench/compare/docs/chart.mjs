@@ -1,4 +1,4 @@
-// docs/performance/drain.svg: jobs per second by concurrency, with one panel for each backend.
+// docs/performance/drain.svg: jobs per second by concurrency, with a row for each backend and a column each for jobs removed and kept.
 import { figureIn } from '../figures.mjs';
 import { comparisons } from '../libraries.mjs';
 
@@ -8,9 +8,9 @@ const MARGIN = 20;
 const TITLE = 44;
 const PLOT = { left: 18, top: 86, width: 444, height: 160 };
 const COLOURS = {
-  ours: ['#1d4ed8', '#60a5fa'],
-  bare: ['#9ca3af'],
-  peer: ['#ea580c', '#ca8a04', '#0d9488', '#9333ea'],
+  ours: ['#1d4ed8', '#93c5fd'],
+  bullmq: '#ea580c',
+  peer: ['#0d9488', '#9333ea'],
 };
 const CONCURRENCIES = { 'drain.c1': 'concurrency 1', 'drain.c10': '10', 'drain.c100': '100' };
 const GROUP = PLOT.width / Object.keys(CONCURRENCIES).length;
@@ -28,13 +28,17 @@ function short(value) {
   return `${scaled < 9.95 ? scaled.toFixed(1) : Math.round(scaled)}${unit}`;
 }
 
-function seriesOf(result) {
+/** Prefetching setups are left out, because they risk more in a crash. */
+function seriesOf(result, keeps) {
   const colours = structuredClone(COLOURS);
   return comparisons[result.backend].libraries
     .filter(({ name, title }) => title !== undefined && figureIn(result, 'drain.c100', name) !== null)
+    .filter(
+      ({ name, against, keepsJobs = false }) => keepsJobs === keeps && ![name, against].includes('prefetch'),
+    )
     .map(({ name, title, kind }) => ({
       title,
-      colour: colours[kind].shift(),
+      colour: title === 'BullMQ' ? COLOURS.bullmq : colours[kind].shift(),
       figures: Object.keys(CONCURRENCIES).map((drain) => figureIn(result, drain, name)),
     }));
 }
@@ -69,13 +73,13 @@ function bars(series) {
   );
 }
 
-function panel(result, index) {
+function panel({ result, keeps }, index) {
   const x = MARGIN + (index % COLUMNS) * PANEL.width;
   const y = TITLE + Math.floor(index / COLUMNS) * PANEL.height;
-  const series = seriesOf(result);
+  const series = seriesOf(result, keeps);
   return [
     `<g transform="translate(${x} ${y})">`,
-    `<text x="${PLOT.left}" y="26" font-size="15" font-weight="600">${escape(comparisons[result.backend].title)}</text>`,
+    `<text x="${PLOT.left}" y="26" font-size="15" font-weight="600">${escape(comparisons[result.backend].title)}, jobs ${keeps ? 'kept' : 'removed'}</text>`,
     ...legend(series),
     ...bars(series),
     `<path d="M ${PLOT.left} ${BOTTOM} H ${PLOT.left + PLOT.width}" stroke="#4b5563" />`,
@@ -87,9 +91,11 @@ function panel(result, index) {
   ];
 }
 
-/** The memory backend has no panel, because it is compared with nothing. */
+/** Only Redis and PostgreSQL have other libraries that keep their jobs. */
 export function chartOf(results) {
-  const drained = results.filter(({ backend }) => backend !== 'memory');
+  const drained = results
+    .filter(({ backend }) => ['redis', 'postgres'].includes(backend))
+    .flatMap((result) => [false, true].map((keeps) => ({ result, keeps })));
   const width = 2 * MARGIN + COLUMNS * PANEL.width;
   const height = TITLE + Math.ceil(drained.length / COLUMNS) * PANEL.height + MARGIN / 2;
   return [

@@ -13,6 +13,7 @@ const TIMED = {
   'enqueue.inFlight100': 'Push 100',
   'enqueue.bulk': 'Bulk',
   latency: 'Latency',
+  result: 'Result',
 };
 const COLUMNS = { ...TIMED, idle: 'Idle', rssMb: 'MB' };
 
@@ -34,23 +35,27 @@ function table([head, ...rows], left = 1) {
   return [head, rule, ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }
 
-function mainTable(results) {
+function mainTable(results, keeps, columns) {
   const rows = results.flatMap((result) =>
-    shownIn(result).map(({ name, title }, index) => [
-      index === 0 ? `**${titleOf(result)}**` : '',
-      title,
-      ...Object.keys(COLUMNS).map((column) => text(result, column, name).replace('–', '')),
-    ]),
+    shownIn(result)
+      .filter(({ keepsJobs = false }) => keepsJobs === keeps)
+      .map(({ name, title }, index) => [
+        index === 0 ? `**${titleOf(result)}**` : '',
+        title,
+        ...columns.map((column) => text(result, column, name).replace('–', '')),
+      ]),
   );
-  return table([['Backend', 'Library', ...Object.values(COLUMNS)], ...rows], 2);
+  return table([['Backend', 'Library', ...columns.map((column) => COLUMNS[column])], ...rows], 2);
 }
 
 /** How many times as fast as this package the peer is, for each measurement in which it leads. */
 function leadsOf(result, { name, against = 'ours' }) {
   return Object.entries(TIMED).flatMap(([column, heading]) => {
-    const [first, second] = column === 'latency' ? [against, name] : [name, against];
+    const [first, second] = ['latency', 'result'].includes(column) ? [against, name] : [name, against];
     const lead = ratioIn(result, column, first, second);
     if (lead === null || lead.median <= 1) return [];
+    // The median of the ratios can disagree with the medians in the table. That is a tie.
+    if (figureIn(result, column, first).median <= figureIn(result, column, second).median) return [];
     return `${heading} (${lead.median.toFixed(2)}${lead.min < 1 ? '\\*' : ''})`;
   });
 }
@@ -61,7 +66,7 @@ function fasterPeers(results) {
     const leads = leadsOf(result, peer);
     return leads.length === 0
       ? []
-      : `- On ${titleOf(result)}, **${peer.title}** is faster in ${list(leads)}.`;
+      : `- On ${titleOf(result)}, **${peer.title}**${peer.keepsJobs ? ' with jobs kept' : ''} is faster in ${list(leads)}.`;
   });
   const lower = (column, claim) => {
     const compared = pairs.filter(({ result, peer }) => figureIn(result, column, peer.name) !== null);
@@ -78,23 +83,10 @@ function fasterPeers(results) {
   return [
     lines,
     lower('idle', 'An idle Kinetis Queue worker sends more requests than'),
-    lower('rssMb', 'Kinetis Queue uses more memory than'),
+    lower('rssMb', 'Kinetis Queue, with Nest, uses more memory than'),
   ]
     .flat()
     .join('\n');
-}
-
-function prefetchTable(results) {
-  const drains = ['drain.c1', 'drain.c10', 'drain.c100'];
-  const rows = results.flatMap((result) =>
-    peersIn(result)
-      .filter(({ name, against }) => against === 'prefetch' || name === 'bee-queue')
-      .map(({ name, title }) => [
-        title,
-        ...drains.map((drain) => spreadText(ratioIn(result, drain, 'prefetch', name))),
-      ]),
-  );
-  return table([['Compared with', ...drains.map((drain) => TIMED[drain])], ...rows]);
 }
 
 function queuesTable(results) {
@@ -112,17 +104,16 @@ function queuesTable(results) {
 }
 
 function features(results) {
-  const tracked = { redis: ['bullmq-keeping-jobs', 'BullMQ'], postgres: ['pg-boss', 'pg-boss'] };
   return results
     .flatMap((result) => {
-      if (result.backend === 'memory') {
-        const cpu = (library) => text(result, 'cpuMicrosPerJob', library);
-        return `- A job in memory takes ${cpu('ours')} µs of CPU time, or ${cpu('request-scoped')} µs with a request-scoped provider.`;
-      }
-      if (!(result.backend in tracked)) return [];
-      const [peer, title] = tracked[result.backend];
-      const ratio = spreadText(ratioIn(result, 'drain.c100', 'tracked', peer));
-      return `- [Tracked jobs](job-status.md) on ${titleOf(result)} drain at ${text(result, 'drain.c100', 'tracked')} per second, ${ratio} times the rate of ${title} keeping its finished jobs.`;
+      const [cpu, memory] = ['cpuMicrosPerJob', 'rssMb'].map(
+        (name) => (library) => text(result, name, library),
+      );
+      const lines = {
+        memory: `- At concurrency 100, a job on the memory backend takes ${cpu('ours')} µs of CPU time, or ${cpu('request-scoped')} µs with a request-scoped provider.`,
+        redis: `- At concurrency 100, a Nest application that drains tracked jobs from Redis uses ${memory('tracked')} MB, and one with \`@nestjs/bullmq\` ${memory('nestjs-bullmq')} MB.`,
+      };
+      return lines[result.backend] ?? [];
     })
     .join('\n');
 }
@@ -164,17 +155,35 @@ function headline(results) {
     .filter(({ backend }) => backend === 'redis' || backend === 'postgres')
     .map((result) => {
       const rate = (library) => text(result, 'drain.c10', library);
-      const peers = peersIn(result).map(({ name, title }) => `${title} does ${rate(name)}`);
-      return `- **${titleOf(result)}:** ${rate('ours')}, or ${rate('prefetch')} with [prefetch](docs/operations/workers.md#prefetch).\n  ${list(peers)}.`;
+      const peers = (keeps) =>
+        peersIn(result)
+          .filter(({ keepsJobs = false, against }) => keepsJobs === keeps && against !== 'prefetch')
+          .map(({ name, title }) => `${title} ${rate(name)}`)
+          .join(', ');
+      return `- **${titleOf(result)}:** ${rate('ours')} with jobs removed (${peers(false)}), and ${rate('tracked')} with jobs kept (${peers(true)}).`;
     });
   return `These are jobs per second for one worker process at concurrency 10, with empty handlers:\n\n${lines.join('\n')}`;
 }
 
 export const parts = {
-  chart: () => '![Jobs per second for each library at concurrency 1, 10 and 100](performance/drain.svg)',
-  results: mainTable,
+  chart: () =>
+    '![Jobs per second for each library at concurrency 1, 10 and 100, with jobs removed and kept](performance/drain.svg)',
+  removed: (results) =>
+    mainTable(
+      results,
+      false,
+      Object.keys(COLUMNS).filter((name) => name !== 'result'),
+    ),
+  kept: (results) =>
+    mainTable(results, true, [
+      'drain.c1',
+      'drain.c10',
+      'drain.c100',
+      'enqueue.one',
+      'enqueue.bulk',
+      'result',
+    ]),
   'faster-peers': fasterPeers,
-  prefetch: prefetchTable,
   queues: queuesTable,
   features,
   setup,

@@ -1,22 +1,11 @@
-// One program that is written for BullMQ. Only its import and, on PostgreSQL, its connection differ.
-import { peer } from '../peers.mjs';
+// A program that is written for BullMQ, on our classes.
+import { Queue, Worker } from '../../../dist/lib/bullmq.js';
 
-async function libraryOf({ redis, url, ours }, isOurs) {
-  const classes = isOurs ? await import('../../../dist/lib/bullmq.js') : peer('bullmq');
-  if (redis) return { ...classes, connection: { host: redis.host, port: redis.port } };
-  if (isOurs) return { ...classes, connection: (await import('../../../dist/lib/sql.js')).sql(ours.options) };
-  return {
-    ...classes.withBackend(classes.createPostgresBackend),
-    connection: { connectionString: url, migrate: true },
-  };
-}
-
-export async function open(where, { isOurs, removes }) {
+export async function open({ redis: connection }, { removes }) {
   // The Redis server of the comparison has no persistence on purpose.
   process
     .removeAllListeners('warning')
     .on('warning', ({ message }) => message.includes('appendonly') || console.warn(message));
-  const { Queue, Worker, connection } = await libraryOf(where, isOurs);
   const queue = new Queue('bench', {
     connection,
     defaultJobOptions: { removeOnComplete: removes, removeOnFail: removes },
