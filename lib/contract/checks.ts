@@ -9,6 +9,7 @@ export const NAME_PATTERN = /^[A-Za-z0-9_-]{1,80}$/;
 /** The id of a job or a batch. */
 export const ID_PATTERN = /^[0-9a-f]{32}$/;
 
+// A push outside this range is rejected, because clamping two priorities to one value would silently lose their order.
 export const MIN_PRIORITY = -100;
 export const MAX_PRIORITY = 100;
 const MAX_UNIQUE_KEY_LENGTH = 255;

@@ -9,7 +9,7 @@ import type { StoreOptions } from './store.js';
 export interface ClearingBackend extends QueueBackend {
   /**
    * Removes ready and delayed jobs, frees their unique keys, and returns how many it removed. It never removes a
-   * reservation, even an expired one.
+   * reservation, even an expired one, because a job that is deleted while it runs can be neither acked nor retried.
    */
   clear(queue: string): Promise<number>;
   /** Like `clear()`, for only the jobs that match the filter. */

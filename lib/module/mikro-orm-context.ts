@@ -35,7 +35,8 @@ const configured = new WeakMap<EntityManager, FindContext>();
 
 /**
  * Gives each delivery a fresh context for every MikroORM instance among the providers. Without any, the result is empty.
- * With `joinsTransaction`, a job that starts inside an open transaction stays in it.
+ * With `joinsTransaction`, a job that starts inside an open transaction stays in it. Outside it, the job would not see
+ * its caller's writes, and on SQLite it would wait forever for the only connection.
  */
 export function mikroOrmContext(
   modules: ModulesContainer,
