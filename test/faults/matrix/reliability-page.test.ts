@@ -51,6 +51,14 @@ describe('the report of the fault matrix', () => {
     expect(reliabilityPage([fieldOf(clean)], options)).toContain('3.0 %');
   });
 
+  it('adds up the runs of each backend and each fault, with one figure in each cell', () => {
+    const first = fieldOf([result(1), result(2, [lost])], null, ['no server']);
+    const second = { ...fieldOf([result(3)]), target: { ...memoryTarget, name: 'other' } };
+    const page = reliabilityPage([first, second], options);
+    expect(page).toContain('| memory | 3 | 1 | 400 | 0 | 4 | 2 |');
+    expect(page).toContain(`| ${first.scenario.title} | 4 | 2 | 600 | 0 | 6 | 3 |`);
+  });
+
   it('states no bound when a run failed, and names that run', () => {
     const page = reliabilityPage([fieldOf([...clean, result(105, [lost])])], options);
     expect(page).not.toContain('%');

@@ -1,30 +1,39 @@
 import { cpus } from 'node:os';
-import { explainedOf, type Field, isClean, sumOf } from './field.js';
+import { type Field, isClean, sumOf } from './field.js';
 import { flagsOf, type MatrixOptions } from './matrix-options.js';
 
 /** The report of one run of the matrix, as docs/reference/reliability.md shows it. */
 export function reliabilityPage(fields: readonly Field[], options: MatrixOptions): string {
-  const held = fields.filter(({ reason }) => reason === null);
-  const results = held.flatMap((field) => field.results);
+  const ran = fields.filter(({ reason }) => reason === null);
+  const results = ran.flatMap((field) => field.results);
   const clean = results.filter(isClean).length;
-  const errors = held.reduce((sum, field) => sum + field.errors.length, 0);
+  const runs = runsOf(ran);
   return `# Fault testing
 
-This page is the report of \`npm run test:faults -- --seed=${options.seed} --trials=${options.runs}${flagsOf(options.forced)} --write-docs\`, on
-Node ${process.versions.node} and ${cpus().length} cores (${cpus()[0]?.model.trim()}).
+These tests kill workers and servers and cut connections, and then check the [delivery guarantees](../guides/concepts.md#delivery-guarantees).
 
 <!-- prettier-ignore-start -->
 
-Each run pushes 200 jobs and runs them in three worker processes while one fault is injected. The servers are real, except
-that SQS is an emulator. Every process records its pushes, deliveries and settlements. A checker then compares these
-histories with the delivery guarantees: no job is lost or invented, and every second delivery has a known cause. A run
-whose fault hit nothing is repeated with another seed, at most twice, and then counts as failed. Unless the command says
-otherwise, half of the runs use prefetch, half use three queues, and half have the features on.
+**${figure(clean)} of ${figure(runs)} runs passed. Of ${figure(sumOf(results, 'accepted'))} pushed jobs, ${figure(sumOf(results, 'lost'))} were lost.**
+${figure(sumOf(results, 'unexpected'))} jobs ran without being pushed.
 
-With the features on, the same workers also run tracked, debounced and scheduled jobs, batches and flows, with cancellations
-and retries. Their queue has limits unless the workers prefetch, and a backend that is not SQL has an outbox in SQLite.
-RabbitMQ and SQS keep their state in Redis, and memory keeps it in SQLite. Server and network faults do not reach those two
-stores. The job counts below include only the plain jobs. Such a run passes only if:
+${boundText(runs, clean)}
+${failuresOf(fields)}
+## Results by backend
+
+A _run_ pushes 200 plain jobs to three worker processes while one fault is injected. A _repeated_ job started more than once, which includes
+ordinary retries. A _recovered_ job finished although one of its deliveries was interrupted.
+
+${tableOf('Backend', ran, ({ target }) => target.name)}
+
+## Results by fault
+
+${tableOf('Fault', ran, ({ scenario }) => scenario.title)}
+${reasonsOf(fields)}
+## When a run passes
+
+No job may be lost or invented, and every second delivery must have a known cause. With the features on, the workers also run tracked, debounced and
+scheduled jobs, batches and flows, which the tables do not count. Then these rules apply too:
 
 - Every tracked job ends in a status that agrees with its runs, and does not start after its success was acked.
 - Every batch and flow ends, counts each member once, and has each callback succeed once.
@@ -32,23 +41,26 @@ stores. The job counts below include only the plain jobs. Such a run passes only
 - Jobs overlap only as their debounce key, schedule or limit allows, unless a fault cost one of them its lease.
 - No timer and no job of the outbox is left.
 
-- Runs: ${results.length + errors}. Passed: ${clean}. Failed: ${results.length - clean}. Could not start: ${errors}.
-- Jobs accepted: ${sumOf(results, 'accepted')}. Lost: ${sumOf(results, 'lost')}. Run without being pushed: ${sumOf(results, 'unexpected')}.
-- Second deliveries with a known cause: ${explainedOf(results)}. Jobs that were interrupted and still finished: ${sumOf(results, 'recovered')}.
+A run whose fault hit nothing is repeated with another seed, at most twice, and then counts as failed.
 
-${boundText(results.length + errors, clean)}
+## Setup
 
-## Results by fault and backend
+This page is the report of \`npm run test:faults -- --seed=${options.seed} --trials=${options.runs}${flagsOf(options.forced)} --write-docs\`, on
+Node ${process.versions.node} and ${cpus().length} cores (${cpus()[0]?.model.trim()}).
 
-Each cell shows passed runs out of all runs, then the jobs that were accepted, lost, duplicated (second deliveries with a
-known cause) and recovered.
+Unless the command says otherwise, half of the runs use prefetch, half use three queues, and half have the features on. Workers that
+prefetch have no limits. The servers are real, except that SQS is an emulator. Server and network faults do not reach the outbox, or the separate state
+store of RabbitMQ, SQS and memory.
 
-${tableOf(fields)}
-
-${reasonsOf(fields)}
-${failuresOf(fields)}
 <!-- prettier-ignore-end -->
 `;
+}
+
+const figure = (count: number): string => count.toLocaleString('en-US');
+
+/** Includes the runs that could not start. */
+function runsOf(fields: readonly Field[]): number {
+  return fields.reduce((sum, { results, errors }) => sum + results.length + errors.length, 0);
 }
 
 /** The rule of three: after n passed runs, the failure rate is below 3/n with 95 % confidence. */
@@ -61,34 +73,31 @@ function boundText(count: number, clean: number): string {
   );
 }
 
-function tableOf(fields: readonly Field[]): string {
-  const targets = [...new Set(fields.map(({ target }) => target.name))];
-  const rows = [...new Set(fields.map(({ scenario }) => scenario))].map((scenario) => {
-    const own = targets.map((name) =>
-      fields.find((field) => field.scenario === scenario && field.target.name === name),
+/** One row for each name, with one figure in each cell. */
+function tableOf(title: string, fields: readonly Field[], nameOf: (field: Field) => string): string {
+  const head = [title, 'Runs', 'Runs passed', 'Jobs pushed', 'Jobs lost', 'Jobs repeated', 'Jobs recovered'];
+  const rows = [...new Set(fields.map(nameOf))].map((name) => {
+    const own = fields.filter((field) => nameOf(field) === name);
+    const results = own.flatMap((field) => field.results);
+    const jobs = (['accepted', 'lost', 'duplicated', 'recovered'] as const).map((count) =>
+      sumOf(results, count),
     );
-    return `| ${[scenario.title, ...own.map((field) => (field === undefined ? '' : shortText(field)))].join(' | ')} |`;
+    return [name, ...[runsOf(own), results.filter(isClean).length, ...jobs].map(figure)];
   });
-  return [`| | ${targets.join(' | ')} |`, `| --- | ${targets.map(() => '---').join(' | ')} |`, ...rows].join(
-    '\n',
-  );
-}
-
-function shortText({ reason, results, errors }: Field): string {
-  if (reason !== null) return '–';
-  const held = results.length + errors.length;
-  const counts = (['accepted', 'lost', 'duplicated', 'recovered'] as const).map((name) =>
-    sumOf(results, name),
-  );
-  const [accepted, lost, duplicated, recovered] = counts;
-  return `${results.filter(isClean).length}/${held}: ${accepted}, ${lost}, ${duplicated} (${explainedOf(results)}), ${recovered}`;
+  const alignment = head.map((_, column) => (column === 0 ? '---' : '---:'));
+  return [head, alignment, ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }
 
 function reasonsOf(fields: readonly Field[]): string {
-  const empty = fields.filter(({ reason }) => reason !== null);
-  if (empty.length === 0) return '';
-  const lines = [...new Set(empty.map(({ target, reason }) => `- ${target.name}: ${reason}.`))].toSorted();
-  return ['A dash marks a fault that does not apply to the backend:', '', ...lines].join('\n');
+  const reasons = new Set(fields.flatMap(({ reason }) => reason ?? []));
+  const lines = [...reasons].map((reason) => {
+    const own = fields.filter((field) => field.reason === reason);
+    const targets = new Set(own.map(({ target }) => target.name));
+    const faults = new Set(own.map(({ scenario }) => scenario.title));
+    return `| ${[...faults].join('; ')} | ${[...targets].join(', ')} | ${reason} |`;
+  });
+  const head = ['| Faults | Not run on | Because |', '| --- | --- | --- |'];
+  return lines.length === 0 ? '' : ['', '## Faults that were not run', '', ...head, ...lines, ''].join('\n');
 }
 
 function failuresOf(fields: readonly Field[]): string {
