@@ -1,0 +1,111 @@
+import { once } from 'node:events';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Provider } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import {
+  connectQueue,
+  defineJob,
+  KinetisQueueModule,
+  memory,
+  provideJobs,
+  Queue,
+} from '@kinetis/nestjs-queue';
+import { migrateSqlQueue } from '@kinetis/nestjs-queue/sql';
+import { advanceTime, drain, recordQueues, runJob } from '@kinetis/nestjs-queue/testing';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { CheckPrime, Primes } from './primes.js';
+import { scaleWorkers } from './scale-workers.js';
+import { limits, SendWebhook } from './send-webhook.job.js';
+import { Files, Uploads } from './uploads.js';
+
+async function appWith(...providers: Provider[]) {
+  const builder = Test.createTestingModule({
+    imports: [KinetisQueueModule.forRoot({ connections: { default: memory() } })],
+    providers,
+  });
+  recordQueues(builder, { limits });
+  const app = await builder.compile();
+  app.useLogger(false);
+  onTestFinished(() => app.close());
+  return app;
+}
+
+test('the thread pool returns results, and replaces a thread that threw', async () => {
+  const app = await appWith(Primes);
+  const check = (number: bigint) => runJob(app, new CheckPrime({ number }), { track: true });
+
+  expect(await check(7n)).toMatchObject({ status: { result: true } });
+  expect(await check(-1n)).toMatchObject({ outcome: 'failed' });
+  expect(await check(8n)).toMatchObject({ status: { result: false } });
+});
+
+test('a payload that is too large for a job reaches the handler', async () => {
+  const files = new Map<string, string>();
+  const useValue = { put: files.set.bind(files), get: files.get.bind(files) };
+  const app = await appWith(Uploads, { provide: Files, useValue });
+
+  await app.get(Uploads).accept('a'.repeat(17 * 2 ** 20));
+  await drain(app);
+
+  expect([...files.values()].map((content) => content.at(-1))).toEqual(['a', 'A']);
+});
+
+test('the serverless function stores a job for each request', async () => {
+  const folder = await mkdtemp(join(tmpdir(), 'kinetis-recipes-'));
+  onTestFinished(() => rm(folder, { recursive: true }));
+  const url = `sqlite:${join(folder, 'queue.sqlite')}`;
+  await migrateSqlQueue({ url });
+  vi.stubEnv('DATABASE_URL', url);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const { client, handler } = await import('./serverless.js');
+  onTestFinished(() => client.close());
+
+  await handler({ email: 'ada@example.com' });
+  await handler({ email: 'grace@example.com' });
+
+  expect(await client.queue.size('mail')).toBe(2);
+});
+
+test.for([
+  { jobs: 0, replicas: 0 },
+  { jobs: 11, replicas: 2 },
+  { jobs: 300, replicas: 20 },
+])('the scaler asks for $replicas workers for $jobs jobs', async ({ jobs, replicas }) => {
+  const Mail = defineJob('mail', { queue: 'mail' });
+  const client = await connectQueue(memory(), { logger: false });
+  onTestFinished(() => client.close());
+  await client.queue.pushMany(Array.from({ length: jobs }, () => new Mail()));
+  const setReplicas = vi.fn<(count: number) => Promise<void>>();
+
+  await scaleWorkers(client.admin, setReplicas);
+
+  expect(setReplicas).toHaveBeenCalledWith(replicas);
+});
+
+test('a 429 response pauses the webhooks of one tenant, and the job keeps its idempotency key', async () => {
+  const received: unknown[] = [];
+  const server = createServer((request, response) => {
+    received.push(request.headers['idempotency-key']);
+    response.writeHead(received.length === 1 ? 429 : 204, { connection: 'close' }).end();
+  }).listen(0, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  await once(server, 'listening');
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const app = await appWith(...provideJobs(SendWebhook));
+  const send = (tenant: string) => app.get(Queue).push(new SendWebhook(tenant, url, '{}'));
+
+  const paused = await send('acme');
+  await drain(app);
+  const other = await send('globex');
+  await advanceTime(app, 30);
+  await drain(app);
+  expect(received).toEqual([paused, other]);
+
+  await advanceTime(app, 31);
+  expect(await drain(app)).toMatchObject([{ outcome: 'acked' }]);
+  expect(received).toEqual([paused, other, paused]);
+});
