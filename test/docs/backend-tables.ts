@@ -16,7 +16,7 @@ const BACKENDS = {
 
 const RABBITMQ_QUORUM = rabbitMqCapabilities(rabbitMqSettings({ queueType: 'quorum' }));
 
-/** The rows of the full table, in order. The type makes sure that no capability is missing. */
+/** The rows of the table, in order. The type makes sure that no capability is missing. */
 const MEANINGS: { readonly [Name in keyof Capabilities]: string } = {
   durable: 'Jobs survive a restart',
   delivers: 'Workers run the jobs',
@@ -43,18 +43,6 @@ const MEANINGS: { readonly [Name in keyof Capabilities]: string } = {
   pushDelivery: 'The server pushes jobs to workers',
   stateStore: 'Can hold a state store',
   groups: 'Groups, and limits without a state store',
-};
-
-/** The rows of the short table. */
-const FEATURES: Readonly<Record<string, keyof Capabilities>> = {
-  'Transactional push without an outbox': 'transactionalPush',
-  Deduplication: 'unique',
-  Priorities: 'priorityLevels',
-  'Longest delay': 'maxPushDelaySeconds',
-  'List and retry failed jobs': 'failedJobs',
-  'Browse waiting jobs': 'browse',
-  'Pause a queue': 'pause',
-  'Groups and limits per group': 'groups',
 };
 
 const PLAIN_WORDS: Readonly<Record<string, string>> = { full: 'yes', levels: '10 levels', none: 'no' };
@@ -87,19 +75,4 @@ export function capabilitiesTable(): string {
     ),
   ]);
   return table(['Capability', ...Object.keys(BACKENDS)], rows);
-}
-
-function featureCell(name: keyof Capabilities, value: Capabilities[keyof Capabilities]): string {
-  if (name === 'unique' && !value) return 'yes, with a state store';
-  return value === 'scan' ? 'oldest 1,000' : cell(value);
-}
-
-/** The README's short table of the durable backends. */
-export function featuresTable(): string {
-  const shown = Object.entries(BACKENDS).filter(([, { durable }]) => durable);
-  const rows = Object.entries(FEATURES).map(([feature, name]) => [
-    feature,
-    ...shown.map(([, backend]) => featureCell(name, backend[name])),
-  ]);
-  return table(['Feature', ...shown.map(([name]) => name)], rows);
 }

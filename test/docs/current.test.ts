@@ -3,13 +3,12 @@ import { readFileSync } from 'node:fs';
 import { extname, resolve } from 'node:path';
 import { format, resolveConfig } from 'prettier';
 import { expect, test } from 'vitest';
-import { capabilitiesTable, featuresTable } from './backend-tables.js';
+import { capabilitiesTable } from './backend-tables.js';
 import { optionTables } from './option-tables.js';
 import { matches, pages, withoutCodeBlocks } from './pages.js';
 
 const GENERATORS: Readonly<Record<string, () => string>> = {
   'backend-capabilities': capabilitiesTable,
-  'backend-features': featuresTable,
   options: optionTables,
 };
 
