@@ -8,13 +8,11 @@ export class Registrations {
 
   /** Returns false if a welcome email for this address is already queued. */
   async register(email: string): Promise<boolean> {
-    // #region push
     const id = await this.queue.push(new SendWelcome({ email, plan: 'free' }), {
       delaySeconds: 60,
       priority: 10,
       uniqueKey: `welcome-${email}`,
     });
-    // #endregion
     return id !== null;
   }
 }

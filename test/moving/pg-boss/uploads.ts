@@ -19,7 +19,6 @@ export class Uploads {
 
   /** Commits the row and the job together. Stores neither and returns false if the shop already has an import. */
   async store(file: string, shop: string): Promise<boolean> {
-    // #region transaction
     const client = await this.pool.connect();
     try {
       await client.query('begin');
@@ -34,6 +33,5 @@ export class Uploads {
     } finally {
       client.release();
     }
-    // #endregion
   }
 }

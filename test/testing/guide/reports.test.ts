@@ -15,11 +15,9 @@ beforeEach(async () => {
 afterEach(() => app.close());
 
 test('runJob() returns the status of a tracked job', async () => {
-  // #region status
   const { status } = await runJob(app, new BuildReport('2026-01-02'));
 
   expect(status).toMatchObject({ progress: 100, result: { url: '/reports/2026-01-02.csv' } });
-  // #endregion
 });
 
 test('the result of a pushed job is there after drain()', async () => {

@@ -27,7 +27,6 @@ test('sends the welcome email', async () => {
 
 test('retries after a minute, then fails permanently', async () => {
   app.useLogger(false); // failures are logged as errors
-  // #region retries
   const job = new SendWelcome('nowhere', 'token', new Date());
 
   expect(await runJob(app, job, { attempts: 2 })).toMatchObject({ outcome: 'released', delaySeconds: 60 });
@@ -35,7 +34,6 @@ test('retries after a minute, then fails permanently', async () => {
     outcome: 'failed',
     error: { message: 'Invalid address.' },
   });
-  // #endregion
 });
 
 test('is deferred while the mail server is closed', async () => {
