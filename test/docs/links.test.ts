@@ -20,9 +20,23 @@ function anchorsOf(path: string): Set<string> {
   return anchors;
 }
 
+const targetOf = (link: string, from: string): string =>
+  link.startsWith('#') ? from : join(dirname(from), decodeURIComponent(link.replace(/#.*/, '')));
+
+const { files }: { files: string[] } = JSON.parse(readFileSync('package.json', 'utf8'));
+
+/** npm always packs these three files. Among the patterns of `files`, the last match decides. */
+function isPacked(path: string): boolean {
+  const match = ['package.json', 'README.md', 'LICENSE', ...files].findLast((pattern) => {
+    const source = pattern.replace(/^!/, '').replaceAll('.', '\\.').replaceAll('*', '[^/]*');
+    return new RegExp(`^${source}(/|$)`).test(path);
+  });
+  return match !== undefined && !match.startsWith('!');
+}
+
 function resolves(link: string, from: string): boolean {
-  const [target = '', anchor] = link.split('#').map(decodeURIComponent);
-  const path = target === '' ? from : join(dirname(from), target);
+  const [, anchor] = link.split('#').map(decodeURIComponent);
+  const path = targetOf(link, from);
   return existsSync(path) && (anchor === undefined || !path.endsWith('.md') || anchorsOf(path).has(anchor));
 }
 
@@ -46,6 +60,24 @@ test('every relative link and anchor resolves', () => {
   expectToResolve(links);
 });
 
+test('the pages in the tarball link only to files in the tarball', () => {
+  const packed = pages.filter(({ path }) => isPacked(path));
+  const outside = packed.flatMap(({ path, text }) =>
+    relativeLinks(text)
+      .filter((link) => !isPacked(targetOf(link, path)))
+      .map((link) => `${path}: ${link}`),
+  );
+  expect(packed).not.toEqual([]);
+  expect(outside).toEqual([]);
+});
+
+test('the index links to every guide and every page about backends, operations and reference', () => {
+  const index = 'docs/README.md';
+  const linked = relativeLinks(readFileSync(index, 'utf8')).map((link) => targetOf(link, index));
+  const paths = pages.map(({ path }) => path).filter((path) => /^docs\/(?!adr\/)\w+\//.test(path));
+  expect(paths.filter((path) => !linked.includes(path))).toEqual([]);
+});
+
 test('every file of the library that a page names exists', () => {
   expectToResolve(
     pages.flatMap(({ path, text }) =>
@@ -60,4 +92,29 @@ test('every page that the library names in a message or comment exists', () => {
       matches(text, /(?<![\w/])docs\/[\w/-]+\.md(?:#[\w-]+)?/g).map((link) => ({ link, path, from: '.' })),
     ),
   );
+});
+
+test('every page that versions 0.1.0 and 0.2.0 name in a message or comment exists', () => {
+  const named = [
+    'backends.md#supported-versions',
+    'commands.md',
+    'configuration.md',
+    'errors.md',
+    'rabbitmq.md',
+    'redis.md',
+    'schedules.md',
+    'sql-connections.md',
+    'sql.md',
+    'sqs.md',
+    'transactions.md',
+    'writing-a-backend.md',
+  ];
+  expectToResolve(named.map((name) => ({ link: `docs/${name}`, path: 'a release', from: '.' })));
+});
+
+test('every decision that the library cites is in a record', () => {
+  const records = pages.filter(({ path }) => path.startsWith('docs/adr/'));
+  const recorded = records.flatMap(({ text }) => matches(text, /^## (\d{4}):/gm));
+  const cited = librarySources().flatMap(({ text }) => matches(text, /(?<=\bADRs? (?:\d{4} and )?)\d{4}/g));
+  expect(cited.filter((number) => !recorded.includes(number))).toEqual([]);
 });
