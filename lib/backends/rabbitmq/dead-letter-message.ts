@@ -1,4 +1,4 @@
-// The released format of a failed job's message. docs/backends/rabbitmq.md describes it.
+// The released format of a failed job's message. docs/reference/storage.md describes it.
 import { createHash } from 'node:crypto';
 import type { Message } from 'amqplib';
 import type { Failure, FailureCause, StoredFailedJob } from '../../contract/index.js';

@@ -1,4 +1,4 @@
-// The released format of a job's message. docs/backends/rabbitmq.md describes it.
+// The released format of a job's message. docs/reference/storage.md describes it.
 import type { Message } from 'amqplib';
 import {
   DEFERRED_RANK,

@@ -7,7 +7,7 @@ import type { Cargo, Carrier } from './state/carrier.js';
 
 type ScriptName = keyof typeof SCRIPTS;
 
-/** The keys of one queue. docs/backends/redis.md describes them. */
+/** The keys of one queue. docs/reference/storage.md describes them. */
 export type QueueKey = (typeof SCRIPTS)[ScriptName]['keys'][number] | 'locators';
 
 /** The keys that each script takes. See scripts/parts/locators-key.lua for the last one. */

@@ -1,4 +1,4 @@
-// The released format of a job's message, and the limits of SQS that apply to it. docs/backends/sqs.md describes the format.
+// The released format of a job's message, and the limits of SQS that apply to it. docs/reference/storage.md describes the format.
 import type { Message, MessageAttributeValue } from '@aws-sdk/client-sqs';
 import {
   type Failure,

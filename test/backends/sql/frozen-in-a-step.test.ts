@@ -84,7 +84,7 @@ describeOnEachServer('a worker that stands still within a transaction', (driver)
     expect(await statusesOf(settlements)).toEqual(new Set(['applied']));
   });
 
-  // MySQL has no timeout for a silent transaction (docs/backends/sql.md).
+  // MySQL has no timeout for a silent transaction (docs/backends/sql-troubleshooting.md).
   if (driver.server === 'mysql') return;
 
   it('has asked the server to end the transaction after its command timeout', async () => {
