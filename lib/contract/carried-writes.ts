@@ -41,6 +41,9 @@ export interface ClaimingBackend extends QueueBackend {
 /** The stores whose backends carry writes. A wrapper of one is not among them, so it still sees every write. */
 export const carriedStores = new WeakSet<StateStore>();
 
+/** A wrapper is not among them either, because it may drop a write or pass it to another server. */
+export const carryingBackends = new WeakSet<QueueBackend>();
+
 export function canCarry(receipt: unknown): receipt is Carrying {
   return typeof receipt === 'object' && receipt !== null && CARRIED in receipt;
 }

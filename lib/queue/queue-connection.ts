@@ -3,6 +3,7 @@ import {
   canConsume,
   canListQueues,
   carriedStores,
+  carryingBackends,
   ConnectionFailed,
   type Consumption,
   FEATURE_SETTINGS,
@@ -179,7 +180,8 @@ export class QueueConnection implements ObservedConnection {
 
   /** Whether the backend's own requests can write to the state store. See contract/carried-writes.ts. */
   get carriesWrites(): boolean {
-    return this.#state !== null && this.stateStoreName === this.name && carriedStores.has(this.#state.store);
+    if (this.#state === null || this.stateStoreName !== this.name) return false;
+    return carryingBackends.has(this.backend) && carriedStores.has(this.#state.store);
   }
 
   get hasStateStore(): boolean {

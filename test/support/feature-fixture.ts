@@ -1,6 +1,11 @@
 import { QueueAdmin } from '../../lib/api/index.js';
 import { memory, type MemoryOptions } from '../../lib/backends/memory/memory.js';
-import { type FeatureOptions, hasStateStore, type QueueBackend } from '../../lib/contract/index.js';
+import {
+  carryingBackends,
+  type FeatureOptions,
+  hasStateStore,
+  type QueueBackend,
+} from '../../lib/contract/index.js';
 import type { JobClass } from '../../lib/jobs/index.js';
 import { createConnection } from '../../lib/module/features.js';
 import type { QueueConnection } from '../../lib/queue/index.js';
@@ -51,6 +56,7 @@ export class FeatureFixture extends WorkerFixture<QueueBackend> {
     if (!hasStateStore(state)) throw new Error(`The backend "${state.driver}" cannot hold state.`);
     const featureOptions = { ...options, stateStore: jobs === state ? true : 'state' };
     super(wrap(jobs, { featureOptions }, intercept), classes);
+    if (carryingBackends.has(jobs)) carryingBackends.add(this.backend);
     // Redis carries no writes for a wrapped store, so a test that intercepts sees them all.
     const backend =
       intercept === undefined || keepsStore

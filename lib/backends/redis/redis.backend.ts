@@ -4,6 +4,7 @@ import {
   type BrowseQuery,
   type BrowsingBackend,
   type Capabilities,
+  carryingBackends,
   type ClearFilter,
   type ClearingBackend,
   DATABASE_CAPABILITIES,
@@ -77,6 +78,7 @@ export function redis(options: RedisOptions = {}): BackendFactory {
     await importIoRedis();
     for (const warning of settings.warnings) context.warn(warning);
     const backend = bindMembers(new RedisBackend(settings, (message) => context.warn(message)));
+    carryingBackends.add(backend);
     return withFeatures(backend, options);
   };
 }

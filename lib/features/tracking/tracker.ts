@@ -111,7 +111,7 @@ export class Tracker implements WorkerFeature, PushTarget {
     outcomes: readonly StoreOutcome[],
   ): Promise<unknown> | undefined {
     if (!pushes.some(isTracked)) return undefined;
-    // A wrapper of the backend has dropped the write.
+    // A program has replaced the backend's `store()`, and has dropped the write.
     if (jobs[0]?.[CARRIED]?.appliedAt === null && outcomes[0]?.status === 'applied')
       return this.create(recordsOfPushes(pushes, jobs).flat()).catch(ignoreOutage);
     const transaction = pushes[0]?.options.transaction;

@@ -23,6 +23,8 @@ export class Slots {
   /** A queue may still run more jobs than its new concurrency allows. */
   #isShrinking = false;
   readonly #listeners: (() => void)[] = [];
+  /** Jobs are fetched beyond the free slots, so one may start before an earlier settlement is applied. */
+  hasSpareJobs = false;
   /** Gives free slots to the jobs that wait for one. */
   fill: (() => void) | undefined;
   /** Called after `fill` when a slot may have become free. */
@@ -154,6 +156,8 @@ export class Slots {
     if (delivery.timeout !== null || verdict.action === 'fail') return;
     // A job that is requeued before it started never had a slot.
     if (verdict.action === 'requeue' || 'followUps' in verdict) return;
+    // The ack records a tracked job's success, which a crash of the next job must not lose.
+    if (this.hasSpareJobs && 'confirm' in verdict) return;
     // A redelivered job waits for its confirmation, because the next job may be the one that crashed its last worker.
     const isEarly = this.#options.prefetch ? delivery.job.attempts === 1 : this.fetchesAhead;
     if (!isEarly) return;

@@ -70,10 +70,10 @@ export class WaitingArea {
   readOptions(): void {
     const { prefetch = 0, queues, queuesTakeTurns } = this.#options;
     this.#prefetches = prefetch > 0;
-    if (!this.#capabilities.freeDeferral) this.longestWaitMs = LONGEST_COSTLY_WAIT_MS;
     // A poll for a chunk may return other jobs.
-    else if (this.#prefetches || queues.some((each) => this.#chunks.queue(each)))
-      this.longestWaitMs = LONGEST_WAIT_MS;
+    this.#slots.hasSpareJobs = this.#prefetches || queues.some((each) => this.#chunks.queue(each));
+    if (!this.#capabilities.freeDeferral) this.longestWaitMs = LONGEST_COSTLY_WAIT_MS;
+    else if (this.#slots.hasSpareJobs) this.longestWaitMs = LONGEST_WAIT_MS;
     this.#ranks = new Map(queuesTakeTurns ? [] : queues.map((queue, rank) => [queue, rank]));
   }
 

@@ -3,12 +3,13 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RedisConnection } from '../../../lib/backends/redis/connection.js';
 import { NoResponse } from '../../../lib/backends/redis/server-errors.js';
 import { Tracker } from '../../../lib/features/tracking/index.js';
+import { sleep } from '../../../lib/internal/time.js';
 import { redis } from '../../../lib/redis.js';
 import { POLL_MS } from '../../../lib/state/index.js';
 import { testBackendContext } from '../../../lib/testing.js';
 import { forEachCrashPoint } from '../../support/crash-points.js';
 import { deferred, waitFor } from '../../support/eventually.js';
-import { FeatureFixture } from '../../support/feature-fixture.js';
+import { FeatureFixture, wrap } from '../../support/feature-fixture.js';
 import { LONG_TIMEOUT } from '../../support/redis/queue.js';
 import { deleteKeys, plainClient, redisTestUrl } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
@@ -157,6 +158,29 @@ describe.runIf(isTested('redis'))('tracking inside the requests of a Redis queue
     const ends = await Promise.allSettled([push('a'), push('b', { track: false })]);
     expect(ends).toMatchObject([{ status: 'rejected' }, { status: 'fulfilled' }]);
     expect(await backend.count('default')).toMatchObject({ ready: 1 });
+  });
+
+  it('keeps the records in the state store of a wrapper that sends its jobs elsewhere', async () => {
+    const [jobs, state] = [await open(), await open()];
+    const wrapper = wrap(jobs.backend, { stateStore: state.backend.stateStore });
+    const producer = new FeatureFixture({ jobs: wrapper, state: wrapper }, { track: true });
+    onTestFinished(() => producer.stop());
+    expect(await producer.queue.job(await producer.push('a')).status()).toMatchObject({ state: 'waiting' });
+  });
+
+  it('records a success before a prefetched job takes its slot', async () => {
+    const { process, push, records, settled } = await open();
+    for (let count = 0; count < 10; count += 1) await push('a');
+    const worker = process(async (name, call) => (name === 'settle' && (await sleep(10)), call()));
+    const states = new Set();
+    let previous;
+    worker.handler = async ({ id }) => {
+      if (previous !== undefined) states.add((await records.read(previous)).value.state);
+      previous = id;
+    };
+    worker.start({ prefetch: 10 });
+    await settled();
+    expect([...states]).toEqual(['succeeded']);
   });
 
   it(
