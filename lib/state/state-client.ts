@@ -14,7 +14,7 @@ import { backoffMs, sleep } from '../internal/time.js';
 const MAX_BATCH_COUNT = 1_000;
 const MAX_BATCH_CHARACTERS = 1_000_000;
 /** A listener has its own connection and hears of every finished job, so it ends this long after the last wait began. */
-const LISTEN_MS = 60_000;
+const LISTEN_MS = 30_000;
 const CONFLICT_BACKOFF = { firstMs: 2, longestMs: 50, jitter: true };
 
 /** A record as it was at the store's time `now`. It is null if it was absent. */
