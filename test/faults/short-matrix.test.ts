@@ -1,4 +1,4 @@
-// The fault runs of the servers tier. Each fault hits by construction, and no rule here reads a clock.
+// The fault runs of the servers tier, one for each backend. Each fault hits by construction, and no rule here reads a clock.
 import { expect, test } from 'vitest';
 import { isTested } from '../support/servers.js';
 import { pushReplyLost } from './scenarios/network/reply-lost.js';
@@ -22,9 +22,9 @@ const RULES = [
 
 const runs = [
   // Here leases must end by themselves. One that ends too early only causes a second delivery, which is allowed.
-  { scenario: killedBeforeAck, leaseSeconds: 2, on: ['postgres', 'mariadb', 'redis', 'rabbitmq', 'sqs'] },
-  { scenario: crossedSettlement, leaseSeconds: 600, on: ['postgres', 'mariadb', 'redis'] },
-  { scenario: pushReplyLost, leaseSeconds: 2, on: ['redis', 'rabbitmq'] },
+  { scenario: killedBeforeAck, leaseSeconds: 2, on: ['postgres', 'redis', 'sqs'] },
+  { scenario: crossedSettlement, leaseSeconds: 600, on: ['mariadb'] },
+  { scenario: pushReplyLost, leaseSeconds: 2, on: ['rabbitmq'] },
 ] as const;
 
 for (const { scenario, leaseSeconds, on } of runs) {

@@ -38,6 +38,8 @@ const backends: readonly (readonly [name: string, open: () => Promise<Opened>, r
 ];
 const LONGEST = 60;
 const LONG_FACTOR = 20;
+/** The release tier tries them all, with a seed of its own. */
+const SHARE = process.env['KINETIS_TEST_SEED'] === undefined ? 1 / 3 : 1;
 const TIMEOUT_MS = LONG ? 3_600_000 : 300_000;
 
 for (const [name, open, runs] of backends) {
@@ -52,7 +54,7 @@ for (const [name, open, runs] of backends) {
       `${name} does what the model of the contract says, whatever is done to it and in whatever order`,
       async () => {
         const { harness } = opened;
-        const numRuns = LONG ? runs * LONG_FACTOR : runs;
+        const numRuns = LONG ? runs * LONG_FACTOR : Math.ceil(runs * SHARE);
         await fc.assert(
           fc.asyncProperty(arbitrarySteps(harness, LONGEST), (steps) => runSteps(harness, steps)),
           { numRuns },

@@ -43,8 +43,10 @@ export function runConformance(
   const harness = { quietMs: 3_000, ...given, waitMs: DEADLINE_MS };
   const { applicable } = planConformance(harness);
   describe(`conformance of ${harness.name}`, () => {
-    for (const { title, run } of applicable) {
-      test(`${title}`, { concurrent }, ({ skip }) =>
+    for (const { title, run, needs } of applicable) {
+      // A backend stores a body unchanged, so a wrong field in one mostly tests the decoder, which memory covers.
+      const tags = harness.capabilities.durable && needs.holds?.startsWith('body.') ? ['release'] : [];
+      test(`${title}`, { concurrent, tags }, ({ skip }) =>
         run(harness).catch((error: unknown) => {
           if (error instanceof NeedsRealTime) skip('It waits in real time, so the release tier runs it.');
           throw error;
