@@ -1,6 +1,8 @@
-// Compares the CPU time of a delivery in the two styles of handler, on the memory backend, where nothing hides it.
+// Compares the CPU time of a delivery in the two styles of handler and with a request-scoped provider. It uses the memory
+// backend, where nothing hides the difference.
 import 'reflect-metadata';
 import { parseArgs } from 'node:util';
+import { Inject, Injectable, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import {
   defineJob,
@@ -36,6 +38,14 @@ class Processor {
   }
 }
 
+class Session {
+  constructor(processor) {
+    this.onHandled = processor.onHandled;
+  }
+}
+Inject(Processor)(Session, undefined, 0);
+Injectable({ scope: Scope.REQUEST })(Session);
+
 class Invoice {
   constructor(invoice, address, plan) {
     this.invoice = invoice;
@@ -48,10 +58,12 @@ class WithHandle extends Invoice {
     processor.onHandled();
   }
 }
+class Scoped extends WithHandle {}
 class WithoutHandle extends Invoice {}
 class Defined extends defineJob('invoice-3') {}
 Job({ name: 'invoice-1', inject: [Processor] })(WithHandle);
 Job({ name: 'invoice-2' })(WithoutHandle);
+Job({ name: 'invoice-4', inject: [Session] })(Scoped);
 JobHandler([WithoutHandle, Defined])(Processor.prototype, 'process');
 
 const [address, plan] = ['someone@example.test', 'yearly'];
@@ -59,6 +71,7 @@ const styles = [
   { name: '@Job() with handle()', create: (invoice) => new WithHandle(invoice, address, plan) },
   { name: '@Job() with @JobHandler()', create: (invoice) => new WithoutHandle(invoice, address, plan) },
   { name: 'defineJob() with @JobHandler()', create: (invoice) => new Defined({ invoice, address, plan }) },
+  { name: 'One request-scoped provider', create: (invoice) => new Scoped(invoice, address, plan), atMost: 4 },
 ].map((style) => ({ ...style, times: [] }));
 
 class BenchModule {}
@@ -68,7 +81,7 @@ const app = await NestFactory.createApplicationContext(
     imports: [
       KinetisQueueModule.forRoot({ connections: { default: memory() }, worker: { concurrency: 100 } }),
     ],
-    providers: [Processor, ...provideJobs(WithHandle)],
+    providers: [Processor, Session, ...provideJobs(WithHandle, Scoped)],
   },
   { logger: false },
 );
@@ -101,13 +114,14 @@ await app.close();
 
 const quantile = (values, share) =>
   Number(values.toSorted((a, b) => a - b)[Math.floor(share * values.length)].toFixed(3));
-const results = styles.map(({ name, times }) => {
+const results = styles.map(({ name, times, atMost }) => {
   const ratios = times.map((time, round) => time / styles[0].times[round]);
   return {
     name,
     microseconds: quantile(times, 0.5),
     ratio: quantile(ratios, 0.5),
     quartiles: [quantile(ratios, 0.25), quantile(ratios, 0.75)],
+    ...(atMost && { atMost, met: quantile(ratios, 0.5) <= atMost }),
   };
 });
 if (flags.json) console.log(JSON.stringify(results, null, 2));

@@ -49,3 +49,6 @@ export interface DeliveryScopes {
   /** Returns a singleton, or undefined for any other provider. It serves events that belong to no delivery. */
   staticInstance?(provider: ProviderRef): object | undefined;
 }
+
+/** What `dispose()` returns if the scope has created nothing. Awaiting it would add a promise to most deliveries. */
+export const NOTHING_TO_DISPOSE = Promise.resolve();

@@ -34,7 +34,12 @@ export class DeliveryContext {
     this.id = id;
     this.#index = index;
     this.#strategy = id.getParent;
-    id.getParent = (component) => this.#contextFor(component);
+    // V8 would put an arrow function straight into its old space, and the whole delivery would wait for a full collection.
+    id.getParent = this.#contextFor.bind(this);
+  }
+
+  get hasStrategy(): boolean {
+    return this.#strategy !== undefined || this.id.payload !== undefined;
   }
 
   /** Throws the error of the application's ContextIdStrategy, if it has thrown in this context. */
@@ -44,10 +49,15 @@ export class DeliveryContext {
 
   /** Removes the context from the container. Returns the instances that were created for it alone, in request order. */
   async close(): Promise<readonly ContextInstance[]> {
-    const instances = await this.#settledInstances();
+    let maps = this.#hostMaps();
+    let instances = this.#instances(maps);
+    if (instances.some(({ host }) => host.isResolved !== true)) {
+      instances = await this.#settledInstances();
+      maps = this.#hostMaps();
+    }
     const created = instances.filter((each) => each.host.isResolved === true && !this.#isBorrowed(each));
     // Nest holds contexts weakly, but a WeakMap's table shrinks only on delete. It would keep the size of a burst.
-    for (const { hosts } of this.#hostMaps()) hosts?.delete(this.id);
+    for (const { hosts } of maps) hosts?.delete(this.id);
     // REQUEST is registered even if nothing injected it.
     for (const request of this.#index.find(REQUEST)) hostsByContext(request)?.delete(this.id);
     return created;
@@ -101,9 +111,9 @@ export class DeliveryContext {
     }
   }
 
-  #instances(): readonly ContextInstance[] {
+  #instances(maps = this.#hostMaps()): readonly ContextInstance[] {
     const instances: ContextInstance[] = [];
-    for (const { wrapper, hosts } of this.#hostMaps()) {
+    for (const { wrapper, hosts } of maps) {
       const host = hosts?.get(this.id);
       if (host !== undefined && !isStatic(wrapper)) instances.push({ wrapper, host });
     }
@@ -177,7 +187,7 @@ export async function disposeInstances(
   }
 }
 
-function isDisposable(instance: unknown): boolean {
+export function isDisposable(instance: unknown): boolean {
   const isObject = (typeof instance === 'object' && instance !== null) || typeof instance === 'function';
   return isObject && (Symbol.asyncDispose in instance || Symbol.dispose in instance);
 }

@@ -1,10 +1,16 @@
 import { type FactoryProvider, Scope } from '@nestjs/common';
 import { ContextIdFactory, type ModuleRef, type ModulesContainer, REQUEST } from '@nestjs/core';
 import { JobDeclarationException, UnresolvableJobParameterException } from '../../contract/index.js';
-import type { ChunkHandler, DeliveryScope, DeliveryScopes, ProviderRef } from '../delivery-scope.js';
+import {
+  NOTHING_TO_DISPOSE,
+  type ChunkHandler,
+  type DeliveryScope,
+  type DeliveryScopes,
+  type ProviderRef,
+} from '../delivery-scope.js';
 import type { JobDefinition } from '../job-definition.js';
 import { JobDelivery } from '../job-delivery.js';
-import { DeliveryContext, disposeInstances } from './delivery-context.js';
+import { DeliveryContext, disposeInstances, isDisposable } from './delivery-context.js';
 import type { MethodPlan } from './method-plan.js';
 import {
   dependenciesOf,
@@ -17,19 +23,21 @@ import {
   reachable,
   requestContextKey,
 } from './nest-container.js';
+import { deliveryFactory, PlainProviders } from './plain-providers.js';
 
 /** Makes `JobDelivery` injectable into request-scoped providers. */
 export const jobDeliveryProvider: FactoryProvider = {
   provide: JobDelivery,
   scope: Scope.REQUEST,
   inject: [REQUEST],
-  useFactory: (delivery: unknown) => delivery,
+  useFactory: deliveryFactory,
 };
 
 type JobPlans = Partial<Record<MethodPlan['method'], MethodPlan>>;
 
 export class NestDeliveryScopes implements DeliveryScopes {
   readonly index: ProviderIndex;
+  readonly plainProviders: PlainProviders;
   readonly chunkHandlers = new Map<JobDefinition, ChunkHandler>();
   readonly #plans = new Map<JobDefinition['target'], JobPlans>();
   readonly #moduleRef: ModuleRef;
@@ -40,6 +48,7 @@ export class NestDeliveryScopes implements DeliveryScopes {
   /** `moduleRef` can belong to any module of the application. */
   constructor(modules: ModulesContainer, moduleRef: ModuleRef, plans: Iterable<MethodPlan>) {
     this.index = new ProviderIndex(modules);
+    this.plainProviders = new PlainProviders(moduleRef);
     this.#moduleRef = moduleRef;
     this.#injectsPayload = 'shouldInjectDurablePayload' in Object(Reflect.get(moduleRef, 'injector'));
     for (const plan of plans) {
@@ -157,7 +166,7 @@ class NestDeliveryScope implements DeliveryScope {
 
   dispose(): Promise<void> {
     if (this.#disposal !== null) return this.#disposal.catch(() => undefined);
-    this.#disposal = this.#context === null ? Promise.resolve() : this.#disposeContext(this.#context);
+    this.#disposal = this.#context === null ? NOTHING_TO_DISPOSE : this.#disposeContext(this.#context);
     this.#context = null;
     return this.#disposal;
   }
@@ -171,6 +180,10 @@ class NestDeliveryScope implements DeliveryScope {
 
   async #load(wrapper: ProviderWrapper, host: NestModule): Promise<unknown> {
     const context = this.#openContext();
+    const plain = context.hasStrategy
+      ? undefined
+      : this.#scopes.plainProviders.instanceOf(wrapper, context.id);
+    if (plain !== undefined) return plain;
     if (this.#scopes.needsPayloadFirst(context))
       await this.#scopes.createWithPayload(context, wrapper, this.#delivery);
     return moduleRefOf(host).resolve<unknown>(wrapper.token, context.id, { strict: true });
@@ -197,7 +210,8 @@ class NestDeliveryScope implements DeliveryScope {
     // REQUEST is in the context, but was not created there.
     const requests: unknown[] = [this.#delivery, context.id.payload];
     const created = (await context.close()).filter(({ host }) => !requests.includes(host.instance));
-    await disposeInstances(created, this.#scopes.index);
+    if (created.some(({ host }) => isDisposable(host.instance)))
+      await disposeInstances(created, this.#scopes.index);
   }
 }
 

@@ -1,5 +1,5 @@
-import { Injectable, type InjectionToken, type Provider, Scope } from '@nestjs/common';
-import { ContextIdFactory, REQUEST } from '@nestjs/core';
+import { Inject, Injectable, type InjectionToken, type Provider, Scope } from '@nestjs/common';
+import { ContextIdFactory, ModuleRef, REQUEST } from '@nestjs/core';
 import { describe, expect, it } from 'vitest';
 import { JobDelivery } from '../../../lib/jobs/index.js';
 import { listJob } from '../../../lib/jobs/scope/index.js';
@@ -47,6 +47,44 @@ describe('the only request-scoped parameter', () => {
     const context = ContextIdFactory.getByRequest(delivery);
     const requests = new ProviderIndex(application.modules).find(REQUEST);
     expect(requests.map((request) => hostsByContext(request)?.has(context))).toEqual([false]);
+  });
+
+  it('shares its instances with the injector, even while its constructor runs', async () => {
+    @Injectable()
+    class Service {
+      readonly resolved: Promise<unknown[]>;
+
+      constructor(
+        readonly work: UnitOfWork,
+        delivery: JobDelivery,
+        moduleRef: ModuleRef,
+      ) {
+        const context = ContextIdFactory.getByRequest(delivery);
+        this.resolved = Promise.all([Service, UnitOfWork].map((token) => moduleRef.resolve(token, context)));
+      }
+    }
+    class Resolve {
+      async handle(service: Service): Promise<unknown[]> {
+        return [service, ...(await service.resolved)];
+      }
+    }
+    const providers = [Service, UnitOfWork, listJob(define(Resolve, { inject: [Service] }))];
+    const application = await start(aModule('Feature', { providers }));
+    // Some versions of Nest look up the dependencies only in the first delivery.
+    for (let round = 0; round < 2; round += 1) {
+      const [service, resolved, work] = await application.deliver<[Service, Service, UnitOfWork]>(Resolve);
+      expect(resolved).toBe(service);
+      expect(work).toBe(service.work);
+      expect(work.disposals).toBe(1);
+    }
+  });
+
+  it('gets its injected properties', async () => {
+    @Injectable({ scope: Scope.REQUEST })
+    class Service {
+      @Inject(Clock) clock!: Clock;
+    }
+    expect(await argumentsOf([Service], Service, Clock)).toEqual([{ clock: expect.any(Clock) }]);
   });
 
   it('may be a factory that returns null', async () => {
