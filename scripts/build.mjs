@@ -5,7 +5,7 @@ import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { binOf, mustRun, root } from './run.mjs';
 
-const LIB = ['lib', 'migrations', 'scripts/embed-sources.mjs', 'tsconfig.lib.json'];
+const LIB = ['lib', 'migrations', 'scripts/embed-sources.mjs', 'scripts/bundle-lib.mjs', 'tsconfig.lib.json'];
 const COMMON = ['tsconfig.base.json', 'package-lock.json'];
 const STAMPS = join(root, 'build/stamps');
 
@@ -46,6 +46,7 @@ async function buildLib() {
   await node('scripts/embed-sources.mjs');
   try {
     await tsc('tsconfig.lib.json', '--outDir', fresh, '--noEmitOnError');
+    await node('scripts/bundle-lib.mjs', fresh);
     rmSync(target, { recursive: true, force: true });
     renameSync(fresh, target);
   } finally {

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 
 /** A running job as logs and health responses show it, without its arguments. */
@@ -41,7 +41,7 @@ const MAX_LISTED_JOBS = 100;
 export class WorkerHealthServer {
   readonly #worker: { readonly status: WorkerStatus };
   readonly #options: WorkerHealthServerOptions;
-  readonly #server = createServer((request, response) => this.#respond(request, response));
+  #server: Server | undefined;
 
   constructor(worker: { readonly status: WorkerStatus }, options: WorkerHealthServerOptions) {
     this.#worker = worker;
@@ -50,13 +50,15 @@ export class WorkerHealthServer {
 
   /** Returns the port. Rejects if it is not available. */
   async listen(): Promise<number> {
+    const { createServer } = await import('node:http');
+    this.#server = createServer((request, response) => this.#respond(request, response));
     await once(this.#server.listen(this.#options.port, this.#options.host), 'listening');
     return (this.#server.address() as AddressInfo).port;
   }
 
   /** Also closes open connections, so that a probe's keep-alive does not keep the process running. */
   async close(): Promise<void> {
-    if (!this.#server.listening) return;
+    if (!this.#server?.listening) return;
     this.#server.close().closeAllConnections();
     await once(this.#server, 'close');
   }

@@ -86,9 +86,9 @@ function staticImports(text) {
     .map(({ source }) => source.value);
 }
 
-function allowedStatically(file, required, optional) {
-  if (file.startsWith('backends/') || file.startsWith('contract/')) return ['valibot'];
-  return /^(health|telemetry|bull-board|listeners\/emitter)\b/.test(file)
+function allowedStatically(entry, required, optional) {
+  if (['sql', 'redis', 'rabbitmq', 'sqs'].includes(entry)) return ['valibot'];
+  return ['health', 'opentelemetry', 'bull-board', 'event-emitter'].includes(entry)
     ? [...required, ...optional]
     : required;
 }
@@ -98,16 +98,11 @@ function allowedStatically(file, required, optional) {
  * that is made for one peer (./health, ./event-emitter, ./bull-board) may import that one statically.
  */
 export async function checkStaticImports() {
-  const { required, optional } = await packages();
-  const wrong = [];
-  for (const file of await builtFiles()) {
-    const names = staticImports(await readFile(join(lib, file), 'utf8'))
-      .filter((specifier) => !isRelative(specifier) && !specifier.startsWith('node:'))
-      .map(packageOf);
-    const allowed = allowedStatically(file, required, optional);
-    wrong.push(...names.filter((name) => !allowed.includes(name)).map((name) => `${file} imports ${name}`));
+  const { required, optional, subpaths } = await packages();
+  for (const entry of ['index', 'cli/bin', ...subpaths]) {
+    const named = await packagesByFile(join(lib, `${entry}.js`), staticImports, (path) => path);
+    assertOnlyImports(named, allowedStatically(entry, required, optional), `${entry}.js loads too much`);
   }
-  if (wrong.length > 0) throw new Error(wrong.join('; '));
 }
 
 /** CommonJS applications, Jest and bundlers cannot load `import.meta` or a top-level await. */

@@ -56,25 +56,25 @@ export const BREAKS = [
   },
   {
     name: 'a renamed command',
-    replace: [/'doctor'/g, "'diagnose'"],
+    replace: [/"doctor"/g, '"diagnose"'],
     check: names('commands'),
     evidence: 'doctor',
   },
   {
     name: 'a renamed command flag',
-    replace: [/'show-args'/g, "'with-args'"],
+    replace: [/"show-args"/g, '"with-args"'],
     check: names('commands'),
     evidence: '--show-args',
   },
   {
     name: 'a renamed worker flag',
-    replace: [/'max-memory'/g, "'memory'"],
+    replace: [/"max-memory"/g, '"memory"'],
     check: names('worker flags'),
     evidence: '--max-memory',
   },
   {
     name: 'a renamed variable',
-    replace: [/'REDIS_<NAME>_TLS'/g, "'REDIS_<NAME>_SSL'"],
+    replace: [/"REDIS_<NAME>_TLS"/g, '"REDIS_<NAME>_SSL"'],
     check: names('variables'),
     evidence: 'REDIS_OTHER_TLS',
   },
@@ -86,7 +86,7 @@ export const BREAKS = [
   },
   {
     name: 'a renamed log event',
-    replace: [/'job\.lease-lost'/g, "'job.lease-expired'"],
+    replace: [/"job\.lease-lost"/g, '"job.lease-expired"'],
     check: names('log event'),
     evidence: 'job.lease-lost',
   },
@@ -110,7 +110,7 @@ export const BREAKS = [
   },
   {
     name: 'a migration that drops the paused queues',
-    replace: [/"sqlite": \[[^]*?(?=\n {4}\])/, `$&, ${JSON.stringify(HARMFUL_MIGRATION)}`],
+    replace: [/"sqlite": \[[^]*?(?=\n\t\])/, `$&, ${JSON.stringify(HARMFUL_MIGRATION)}`],
     check: ['data.test', '-t', 'sqlite'],
     evidence: 'paused queue',
   },
@@ -140,7 +140,7 @@ export const BREAKS = [
   },
   {
     name: 'a renamed command of 0.2.0',
-    replace: [/'schedules run'/g, "'schedules fire'"],
+    replace: [/"schedules run"/g, '"schedules fire"'],
     check: names('commands'),
     evidence: 'schedules',
   },
@@ -158,7 +158,7 @@ export const BREAKS = [
   },
   {
     name: 'a renamed log event of 0.2.0',
-    replace: [/'timer\.fired'/g, "'timer.ran'"],
+    replace: [/"timer\.fired"/g, '"timer.ran"'],
     check: names('log event'),
     evidence: 'timer.fired',
   },
@@ -170,7 +170,7 @@ export const BREAKS = [
   },
   {
     name: 'a renamed kind of status records',
-    replace: [/(?<=(?:KIND = |kind: ))'job'/g, "'status'"],
+    replace: [/(?<=(?:KIND = |kind: ))"job"/g, '"status"'],
     check: upgrade('sqlite'),
     evidence: 'what the two versions read',
   },
@@ -188,7 +188,7 @@ export const BREAKS = [
   },
   {
     name: 'a renamed kind of batch parts',
-    replace: [/'batch-part'/g, "'batch-piece'"],
+    replace: [/"batch-part"/g, '"batch-piece"'],
     check: upgrade('redis'),
     evidence: 'Story halfDone',
   },
@@ -200,13 +200,13 @@ export const BREAKS = [
   },
   {
     name: 'a changed mark of callbacks that must be pushed',
-    replace: [/(?<=callbacks\[\w+\] =+ )'due'/g, "'owed'"],
+    replace: [/(?<=callbacks\[\w+\] =+ )"due"/g, '"owed"'],
     check: upgrade('redis'),
     evidence: 'Story',
   },
   {
     name: 'another hash of debounce keys',
-    replace: [/'sha256'/g, "'sha384'"],
+    replace: [/"sha256"/g, '"sha384"'],
     check: upgrade('redis'),
     evidence: 'Story debounces',
   },
@@ -230,7 +230,7 @@ export const BREAKS = [
   },
   {
     name: 'a renamed outbox queue',
-    replace: [/'kinetis-outbox-'/g, "'kinetis-relay-'"],
+    replace: [/"kinetis-outbox-"/g, '"kinetis-relay-"'],
     check: upgrade('sqlite'),
     evidence: 'Story outboxRows',
   },
