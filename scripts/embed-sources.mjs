@@ -202,7 +202,7 @@ function withoutComments(text) {
 
 /**
  * Builds a Lua script from a local for each key in its `KEYS:` comment and its text, with `@include` replaced by parts.
- * With `@types-first`, it checks the type of each key before any write, so that it cannot fail halfway. The checks store
+ * At `@types-first`, it checks the type of each key before any write, so that it cannot fail halfway. The checks store
  * the sizes in locals such as `LEASED_SIZE`.
  */
 function compileLua(folder, file) {
@@ -211,15 +211,15 @@ function compileLua(folder, file) {
   const locals = keys.map((key) => key.toUpperCase().replace('-', '_'));
   const readPart = (part) => readFileSync(join(folder, 'parts', `${part}.lua`), 'utf8');
   const places = keys.map((_, index) => `KEYS[${index + 1}]`);
+  const checks = keys.map(
+    (key, index) => `local ${locals[index]}_SIZE = redis.call('${probes[key]}', ${locals[index]})\n`,
+  );
   const source = [
     `local ${locals.join(', ')} = ${places.join(', ')}\n`,
-    ...(/^-- @types-first$/m.test(text)
-      ? keys.map(
-          (key, index) => `local ${locals[index]}_SIZE = redis.call('${probes[key]}', ${locals[index]})\n`,
-        )
-      : []),
     withoutComments(
-      text.replace(/^ *-- @include (.*)\n/gm, (_, parts) => parts.split(', ').map(readPart).join('')),
+      text
+        .replace(/^-- @types-first\n/m, checks.join(''))
+        .replace(/^ *-- @include (.*)\n/gm, (_, parts) => parts.split(', ').map(readPart).join('')),
     ),
   ].join('');
   return { keys, sha: createHash('sha1').update(source).digest('hex'), source };

@@ -43,6 +43,9 @@ export class RedisConnection {
   readonly #inFlight = new InFlight();
   readonly #freezes = new FreezeWatch();
   #opening: Promise<Opened> | undefined;
+  #opened: Opened | undefined;
+  /** The commands that wait for the client to be created or for a check of the sockets. */
+  #deferred = 0;
   #client: RedisClient | undefined;
   #lastError: unknown;
   #isClosed = false;
@@ -60,10 +63,26 @@ export class RedisConnection {
   }
 
   /** Strings in the reply are buffers. After a freeze, every command but a settlement waits for a check of the sockets. */
-  async send(name: string, args: readonly Argument[], isSettlement = false): Promise<unknown> {
+  send(name: string, args: readonly Argument[], isSettlement = false): Promise<unknown> {
     const checking = isSettlement ? undefined : this.#freezes.afterFreeze(this.#checkSockets);
-    if (checking !== undefined) await checking;
-    return this.#inFlight.track(this.#dispatch(await this.#open(), name, args));
+    // No command may overtake one that waits.
+    if (checking !== undefined || this.#opened === undefined || this.#deferred > 0 || this.#isClosed)
+      return this.#sendLater(checking, name, args);
+    return this.#inFlight.track(this.#dispatch(this.#opened, name, args));
+  }
+
+  async #sendLater(
+    checking: Promise<unknown> | undefined,
+    name: string,
+    args: readonly Argument[],
+  ): Promise<unknown> {
+    this.#deferred += 1;
+    try {
+      if (checking !== undefined) await checking;
+      return this.#inFlight.track(this.#dispatch(await this.#open(), name, args));
+    } finally {
+      this.#deferred -= 1;
+    }
   }
 
   /** Returns a separate client, which the caller disconnects. On a cluster it goes to a random node. */
@@ -135,10 +154,10 @@ export class RedisConnection {
     client.on('close', () => timedOut || release('fail'));
     // The client has stopped reconnecting, so the next command gets a new one.
     client.on('end', () => {
-      if (this.#client === client) this.#opening = undefined;
+      if (this.#client === client) this.#opening = this.#opened = undefined;
       release('fail');
     });
-    return { ioredis, client, waiting };
+    return (this.#opened = { ioredis, client, waiting });
   }
 
   /** It warns once, although every reconnect has the same error. */

@@ -3,7 +3,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { queueKey } from '../../../lib/backends/redis/keyspace.js';
 import { RedisReceipt } from '../../../lib/backends/redis/receipt.js';
 import type { Receipt, SettleOutcome } from '../../../lib/contract/index.js';
-import { newJob, newPrefix } from '../../support/redis/queue.js';
+import { idOf, newJob, newPrefix } from '../../support/redis/queue.js';
 import { openRecordedRedis, type ScriptCall } from '../../support/redis/recording.js';
 import { isTested } from '../../support/servers.js';
 import { withTimersStopped } from '../../support/time.js';
@@ -54,6 +54,38 @@ describe.runIf(isTested('redis'))('an ack and a reserve in the same tick', () =>
     expect(await backend.reserve(['mail'], 1)).toHaveLength(1);
     expect(await acked).toEqual([{ status: 'stale' }, { status: 'stale' }]);
   });
+
+  it('lease the next job as a reserve alone does', async () => {
+    const { backend, ack, client, prefix } = await opened();
+    const leased = queueKey(prefix, 'mail', 'leased');
+    const leaseEnd = async () => Number((await client.zrange(leased, 0, 0, 'WITHSCORES'))[1]);
+    const [one] = await backend.reserve(['mail'], 1);
+    const firstEnd = await leaseEnd();
+    const [, [two]] = await Promise.all([ack(one?.receipt), backend.reserve(['mail'], 1)]);
+    expect(two?.header).toEqual(one?.header);
+    expect(await leaseEnd()).toBeGreaterThanOrEqual(firstEnd);
+    expect(await leaseEnd()).toBeLessThan(firstEnd + 60_000);
+    expect(await ack(two?.receipt)).toEqual({ status: 'applied' });
+    expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 0 });
+  });
+
+  it.each(['prioritized', 'delayed', 'leased'] as const)(
+    'take an urgent job from %s before a plain one',
+    async (name) => {
+      const { backend, ack, client, prefix } = await opened();
+      const [one] = await backend.reserve(['mail'], 1);
+      const urgent = newJob({ priority: 1, delaySeconds: name === 'delayed' ? 3_600 : 0 });
+      await backend.store([urgent]);
+      const key = queueKey(prefix, 'mail', name);
+      if (name === 'delayed') await client.zadd(key, 1, ...(await client.zrange(key, 0, 0)));
+      if (name === 'leased') {
+        const [lost] = await backend.reserve(['mail'], 1);
+        await client.zadd(key, 1, (lost!.receipt as RedisReceipt).token);
+      }
+      const [, next] = await Promise.all([ack(one?.receipt), backend.reserve(['mail'], 1)]);
+      expect(next.map(idOf)).toEqual([urgent.id]);
+    },
+  );
 
   it('acknowledge on a paused queue', async () => {
     const { backend, ack, client, prefix } = await opened();

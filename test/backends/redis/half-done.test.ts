@@ -72,6 +72,20 @@ describe.runIf(isTested('redis')).each(WRITING)('a script that ends midway, at %
     expect(await leftOf(client)).toEqual([]);
   });
 
+  it('loses no job that it was leasing together with an ack', async () => {
+    const { client, whole, lame } = await openBoth(lacking);
+    const next = newJob();
+    await whole.store([newJob(), next]);
+    await lame.connect().catch(() => undefined);
+    const [item] = await whole.reserve(['mail'], 1);
+    await Promise.allSettled([
+      lame.settle([{ operation: 'ack', receipt: item?.receipt, followUps: [] }]),
+      lame.reserve(['mail'], 1),
+    ]);
+    expect(await drained(whole)).toContain(next.id);
+    expect(await leftOf(client)).toEqual([]);
+  });
+
   it.each(settlements)(
     'is %s: the job is redelivered or completed, and no key leaks',
     async (_, settlementOf) => {

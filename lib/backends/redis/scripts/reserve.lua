@@ -7,6 +7,7 @@
 -- Result: ms until the next delay or lease ends (-1 if there is none, or jobs were found), or 'limited' if the queue needs
 -- reserve-limited.lua. Then three values for each job (see parts/lease.lua). Then 1 for each acknowledgement, or 0 if it
 -- is stale.
+-- @include next-job
 -- @types-first
 -- @include locators-key, now, member, locate, ready, delivery, lease, claim, acknowledge, when-full
 run_when_full()
