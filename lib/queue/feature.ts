@@ -126,6 +126,8 @@ export interface HeldDelivery {
   readonly scope: DeliveryScope | null;
   /** The call of `handle()`, or null if there was none. */
   readonly handling: Promise<unknown> | null;
+  /** The attempt after it has succeeded. If its promise is `handling`, the result can be read without waiting. */
+  readonly resolved?: { readonly promise: Promise<unknown>; readonly value: unknown } | undefined;
   /** A `beforeRun` hook has returned a verdict, so neither the middleware nor the handler runs. */
   readonly isSkipped: boolean;
   /** The job has committed `JobDelivery.complete()`. A commit in this delivery is known from `afterRun` on. */

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import {
   type ChainStep,
+  encodeBody,
   encodeEnvelope,
   hasGroups,
   InvalidQueueArgumentException,
@@ -9,6 +10,7 @@ import {
   MAX_BODY_BYTES,
   MAX_DELAY_SECONDS,
   type Membership,
+  newHeader,
   type NewJob,
   nowOn,
   type PushSpan,
@@ -241,7 +243,7 @@ export function encodePush(
   const budget = new SizeBudget(MAX_BODY_BYTES);
   const { args, undefinedArgs } = encodeArguments(definition, push.job, budget);
   const chain = later.length === 0 ? [] : encodeSteps(push, later, budget, batch);
-  const { header, body } = encodeEnvelope(
+  const { header, body } = envelopeOf(
     {
       id: push.id,
       pushedAt: push.pushedAt,
@@ -274,6 +276,19 @@ export function encodePush(
     assertFitsRecord(push, { body }, 'for a job or a chain with steps');
   return { id: push.id, queue: push.queue, delaySeconds: push.delaySeconds, header, body, group: push.group };
 }
+
+/** The number of fields that every push sets in its body. */
+const REQUIRED_FIELDS = 7;
+
+/** Most pushes set no optional field. JSON.stringify() would spend time on each one that is undefined. */
+const envelopeOf: typeof encodeEnvelope = (body, fields) => {
+  let count = 0;
+  for (const field in body) if (body[field as keyof JobBody] !== undefined) count += 1;
+  const { id, pushedAt, args, maxAttempts, metadata, chain } = body;
+  if (count !== REQUIRED_FIELDS || chain.length > 0) return encodeEnvelope(body, fields);
+  const plain = { id, pushedAt, class: body.class, args, maxAttempts, metadata, chain };
+  return { header: newHeader(fields), body: encodeBody(plain) };
+};
 
 /** Serializes a job that will wait in the state store. It throws now if the backend would certainly reject the job later. */
 export function templateOf(

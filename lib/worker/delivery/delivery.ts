@@ -12,6 +12,7 @@ import {
   type DeliveryWarning,
   type JobDefinition,
   JobDelivery,
+  NOTHING_TO_DISPOSE,
   secretsOf,
 } from '../../jobs/index.js';
 import type { Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
@@ -43,7 +44,6 @@ type State =
 type Thrown = { readonly error: unknown } | null;
 
 const threw = (error: unknown): Thrown => ({ error });
-const didNotThrow = (): Thrown => null;
 
 /** Lists the features that have each hook, so that a job does not visit the others. */
 export function byHook(features: readonly Feature[]) {
@@ -85,6 +85,7 @@ export class Delivery implements HeldDelivery {
   scope: DeliveryScope | null = null;
   instance: object | null = null;
   handling: Promise<unknown> | null = null;
+  resolved: HeldDelivery['resolved'];
   isCompleted: boolean;
   isSkipped = false;
   data: unknown[] | undefined;
@@ -158,7 +159,8 @@ export class Delivery implements HeldDelivery {
     } finally {
       this.#abort.stopListening();
       try {
-        await this.scope?.dispose();
+        const disposal = this.scope?.dispose();
+        if (disposal !== NOTHING_TO_DISPOSE) await disposal;
       } catch (error) {
         log.job('error', 'job.disposal-failed', job, null, errorFields(error));
       }
@@ -192,7 +194,10 @@ export class Delivery implements HeldDelivery {
       const running = middleware?.length
         ? throughMiddleware(middleware, scope, view, () => this.#start(scope, view))
         : this.#start(scope, view);
-      return running.then(didNotThrow, threw);
+      return running.then((value) => {
+        this.resolved = { promise: running, value };
+        return null;
+      }, threw);
     } catch (error) {
       return Promise.resolve({ error });
     }

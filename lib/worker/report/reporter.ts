@@ -120,7 +120,7 @@ export class Reporter {
   }
 
   #succeeded(delivery: HeldDelivery): Promise<void> | undefined {
-    const { job, durationMs, handling } = delivery;
+    const { job, durationMs, handling, resolved } = delivery;
     this.#log.job('log', 'job.succeeded', job, durationMs);
     if (!this.#listeners.has(JobSucceeded)) return undefined;
     const emit = (returned?: unknown): Promise<void> | undefined =>
@@ -128,6 +128,7 @@ export class Reporter {
         new JobSucceeded(this.#fieldsOf(delivery), durationMs, new EventData(delivery, returned)),
         delivery,
       );
+    if (resolved !== undefined && resolved.promise === handling) return emit(resolved.value);
     // The handler has ended by now. A middleware may have swallowed its error.
     return handling === null ? emit() : handling.then(emit, () => emit());
   }
