@@ -9,6 +9,17 @@ const POLL_SECONDS = 1;
 /** The same on a database without notifications. A poll of an empty queue reads one index entry. */
 const POLL_WITHOUT_NOTIFICATIONS_SECONDS = 0.1;
 
+/**
+ * One job is often followed by another, so a worker that no server notifies polls more often just after a job. It waits for
+ * a share of the time since that job, and at least for a share of the idle interval: by default 5 ms on MySQL, and 1 ms on
+ * SQLite. There, the watch of the file takes over after `forMs`.
+ */
+const POLLS_AFTER_WORK = {
+  mysql: { ofElapsed: 1 / 2, ofInterval: 1 / 20, forMs: Infinity },
+  sqlite: { ofElapsed: 1 / 8, ofInterval: 1 / 1_000, forMs: 100 },
+  postgresql: null,
+};
+
 /** A claim follows a probe and a reserve, whose commit waits for the disk. */
 const STANDBY_DELAY = { shortestMs: 25, longestMs: 100 };
 
@@ -43,6 +54,8 @@ export class Notifications {
   readonly #notifiedAt = new Map<string, number>();
   /** The last claim of this worker until it comes back, and the value of `#received` before its poll. */
   #claim: { readonly text: string; readonly since: number } | undefined;
+  /** When a poll last found a job in each queue. */
+  readonly #foundAt = new Map<string, number>();
   #isEnabled: boolean;
   #listening: Promise<Listener> | undefined;
 
@@ -57,6 +70,22 @@ export class Notifications {
   get pollSeconds(): number {
     const hasNotifications = this.#client.opened?.listen !== null;
     return this.#idlePollSeconds ?? (hasNotifications ? POLL_SECONDS : POLL_WITHOUT_NOTIFICATIONS_SECONDS);
+  }
+
+  /** Returns how long a worker that has found these queues empty waits for a notification before it polls again. */
+  nextPollInMs(queues: readonly string[]): number {
+    const intervalMs = this.pollSeconds * 1_000;
+    const { opened } = this.#client;
+    const polls = opened && POLLS_AFTER_WORK[opened.dialect.name];
+    if (polls === null) return intervalMs;
+    const elapsedMs =
+      performance.now() - Math.max(...queues.map((queue) => this.#foundAt.get(queue) ?? -Infinity));
+    if (elapsedMs >= polls.forMs) return intervalMs;
+    return Math.min(intervalMs, Math.max(intervalMs * polls.ofInterval, elapsedMs * polls.ofElapsed));
+  }
+
+  foundWork(queue: string): void {
+    this.#foundAt.set(queue, performance.now());
   }
 
   /** Returns a function to call if the poll leaves the queues empty. It tells other idle workers not to poll (ADR 0053). */

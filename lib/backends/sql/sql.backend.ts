@@ -182,6 +182,7 @@ export class SqlBackend
     if (rows.length < limit && !this.#groups.isInUse) claimEmpty();
     const items = rows.map((row) => reservedItemOf(row, request.token, this.leaseSeconds));
     for (const item of items) this.#client.noteLease(item.leaseSeconds);
+    if (items[0] !== undefined) this.#notifications.foundWork(items[0].queue);
     return items;
   }
 
@@ -189,7 +190,7 @@ export class SqlBackend
     this.#notifications.listen();
     const timeoutMs = Math.min(
       options.timeoutMs,
-      this.idlePollSeconds * 1_000,
+      this.#notifications.nextPollInMs(queues),
       this.#groups.wakeInMs(queues),
     );
     await this.#notifications.local.wait(queues, timeoutMs, options.signal);

@@ -116,7 +116,8 @@ export interface SqlOptions extends FeatureOptions {
   readonly notify?: boolean;
   /**
    * How often an idle worker polls, in seconds. A delayed job, a retry, an expired lease or a job without a notification
-   * can wait this long. Defaults to 1, and to 0.1 on MySQL and MariaDB.
+   * can wait this long. Defaults to 1, and to 0.1 on MySQL and MariaDB. Except on PostgreSQL, a worker polls more often
+   * just after a job.
    */
   readonly idlePollSeconds?: number;
   /**

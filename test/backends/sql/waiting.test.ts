@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { migrated, newJob } from '../../support/sql/files.js';
 import { stopTimers } from '../../support/time.js';
 
@@ -54,6 +54,25 @@ describe('waiting for work on the sql backend', () => {
     const waiting = backend.waitForWork(['mail'], { timeoutMs: 5, limit: 1, signal: never });
     await vi.advanceTimersByTimeAsync(5);
     expect(await waiting).toEqual([]);
+  });
+
+  it('ends early just after a job, but not on a queue that had none', async () => {
+    const { backend } = await migrated();
+    await backend.store([newJob()]);
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
+    onTestFinished(() => void vi.useRealTimers());
+    await backend.reserve(['mail'], 1);
+    const ended: string[] = [];
+    const wait = (queue: string) =>
+      backend
+        .waitForWork([queue], { timeoutMs: 60_000, limit: 1, signal: never })
+        .then(() => ended.push(queue));
+    void Promise.all([wait('mail'), wait('reports')]);
+    await vi.advanceTimersByTimeAsync(200);
+    expect(ended).toEqual(['mail']);
+    void wait('mail');
+    await vi.advanceTimersByTimeAsync(700);
+    expect(ended).toEqual(['mail']);
   });
 
   it('does not begin if a job was stored after the poll began', async () => {
