@@ -110,6 +110,27 @@ describeOnEachServer('an ack and a reserve in the same tick', (driver) => {
     expect(await ack(three?.receipt)).toEqual({ status: 'applied' });
   });
 
+  it('leave the one job of a batch that another worker holds now', async () => {
+    const { backend, queue, ack, next, execute } = await opened(3);
+    const [one, two] = await next(2);
+    await execute(`update kinetis_queue_jobs set token = 'another' where seq = ${seqOf(two)}`);
+    const acked = Promise.all([ack(one?.receipt), ack(two?.receipt)]);
+    expect(await next()).toHaveLength(1);
+    expect(await acked).toEqual([{ status: 'applied' }, { status: 'stale' }]);
+    expect(await backend.count(queue)).toMatchObject({ ready: 0, reserved: 2 });
+  });
+
+  it('take a job that has come before the last batch', async () => {
+    const { backend, queue, ack, next } = await opened(3);
+    const [[one], [two]] = [await next(), await next()];
+    await backend.settle([{ operation: 'release', receipt: one?.receipt, changes: {}, delaySeconds: 0 }]);
+    const [, [again]] = await Promise.all([ack(two?.receipt), next()]);
+    expect(seqOf(again)).toBe(seqOf(one));
+    await backend.store([newJob({ queue, priority: 5 })]);
+    const [, [urgent]] = await Promise.all([ack(again?.receipt), next()]);
+    expect(urgent?.header?.priority).toBe(5);
+  });
+
   it('acknowledge on a paused queue', async () => {
     const { backend, queue, ack, next } = await opened();
     const [one] = await next();

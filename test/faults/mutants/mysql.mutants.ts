@@ -22,6 +22,14 @@ export const mysqlMutants: SourceMutants = {
     patches: [statement('remove', ' and token = :token', '')],
     caughtBy: caughtBy('stale: ack after a reclaim is stale and changes nothing'),
   },
+  'mariadb ignores the token of acks that go with a reserve': {
+    patches: [statement('remove-held', '\nwhere token = :token', '')],
+    caughtBy: {
+      file: 'test/backends/sql/ack-with-reserve.test.ts',
+      backend: 'mariadb',
+      tests: ['leave the one job of a batch that another worker holds now'],
+    },
+  },
   'mariadb settles what a batch names, whoever holds it': {
     patches: [
       code(

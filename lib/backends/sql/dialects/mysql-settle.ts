@@ -56,7 +56,7 @@ export async function settleOnMysql(
 }
 
 /** Ascending, so that all workers take locks in the same order. */
-function sortedSeqs(entries: readonly FencedSettlement[]): number[] {
+export function sortedSeqs(entries: readonly FencedSettlement[]): number[] {
   return entries.map(({ receipt }) => receipt.seq).sort((one, other) => one - other);
 }
 

@@ -8,7 +8,7 @@ import { classifyMysql, isDuplicateKey } from './driver-errors.js';
 import { publicGrantFindings } from './findings.js';
 import { MysqlInserter } from './mysql-insert.js';
 import { MysqlServer } from './mysql-server.js';
-import { settleOnMysql } from './mysql-settle.js';
+import { settleOnMysql, sortedSeqs } from './mysql-settle.js';
 import { type Probe, probeOf, RecentProbes } from './probe.js';
 import {
   type AckAndReserve,
@@ -26,6 +26,12 @@ const PROMOTION_BATCH_SIZE = 500;
 /** How long a migration waits for the migration of another process. */
 const MIGRATION_WAIT_SECONDS = 30;
 
+/** A place in the order of delivery that no job comes before. */
+const FRONT = { fromRank: 2 ** 31 - 1, fromSeq: Number.MIN_SAFE_INTEGER };
+
+/** Rolls back a delete that missed a job, because its count does not say which one. */
+class StaleAck extends Error {}
+
 /**
  * MariaDB 10.6 or later, and MySQL 8.0 or later. MySQL has no RETURNING, so rows are first read under a lock, and then
  * changed by primary key, which locks no other row (ADR 0026).
@@ -35,6 +41,8 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   readonly server = new MysqlServer(this.sql);
   readonly #inserter = new MysqlInserter(this.server);
   readonly #probes = new RecentProbes();
+  /** The place of the first job in the last batch of each queue. */
+  readonly #lastPlaces = new Map<string, typeof FRONT>();
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
     super('mysql', MYSQL_STATEMENTS, tables, retention);
@@ -65,14 +73,32 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
     return rows;
   }
 
-  override readonly ackAndReserve: AckAndReserve = (session, request, acks, committing) =>
-    session.atomically(async () => {
-      // The acks may wait for a lock, so they come first, while the transaction has locked no ready job.
-      const removed = await this.settle(session, acks);
-      const rows = await this.#reserveFromBacklog(session, request);
-      committing();
-      return { removed, rows };
-    });
+  override readonly ackAndReserve: AckAndReserve = async (session, request, acks, committing) => {
+    const attempt = (remove: () => Promise<readonly boolean[]>): ReturnType<AckAndReserve> =>
+      session.atomically(async () => {
+        // The acks may wait for a lock, so they come first, while the transaction has locked no ready job.
+        const removed = await remove();
+        const rows = await this.#reserveFromBacklog(session, request);
+        committing();
+        return { removed, rows };
+      });
+    try {
+      return await attempt(() => this.#removeHeld(session, acks));
+    } catch (error) {
+      if (!(error instanceof StaleAck)) throw error;
+      return attempt(() => this.settle(session, acks));
+    }
+  };
+
+  /** Leases nearly always hold, so MariaDB deletes the jobs of one reserve without reading them first. */
+  async #removeHeld(session: SqlSession, acks: readonly FencedSettlement[]): Promise<readonly boolean[]> {
+    const token = acks[0]?.receipt.token ?? null;
+    const isOneBatch = acks.length > 1 && acks.every(({ receipt }) => receipt.token === token);
+    if (!isOneBatch || !(await this.server.isMariadb(session))) return this.settle(session, acks);
+    const given = JSON.stringify(sortedSeqs(acks));
+    if ((await run(session, this.sql.removeHeld, { given, token })) !== acks.length) throw new StaleAck();
+    return acks.map(() => true);
+  }
 
   promote(session: SqlSession, queue: string): Promise<void> {
     return session.atomically(async () => {
@@ -117,21 +143,42 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   /** Leases nothing if one of the `earlier` queues has a ready job. */
   #lease(session: SqlSession, request: ReserveRequest, earlier: readonly string[] = []): Promise<SqlRow[]> {
     const { queues, limit, token, leaseSeconds } = request;
-    // A list in SQL cannot be empty.
-    const values = { earlier: earlier.length === 0 ? null : earlier };
     return session.atomically(async () => {
       const rows: SqlRow[] = [];
       for (const queue of queues) {
         if (rows.length >= limit) break;
-        rows.push(
-          ...(await all(session, this.sql.pickReady, { ...values, queue, limit: limit - rows.length })),
-        );
+        rows.push(...(await this.#pick(session, queue, limit - rows.length, earlier)));
       }
       if (rows.length === 0) return rows;
       await run(session, this.sql.reserve, { seqs: seqsOf(rows), token, leaseSeconds });
       // The rows were read before the statement that increments their serial.
       return rows.map((row) => ({ ...row, serial: incremented(row['serial']) }));
     });
+  }
+
+  /** Starts where the last batch did, and again from the front if that finds no job. */
+  async #pick(
+    session: SqlSession,
+    queue: string,
+    limit: number,
+    earlier: readonly string[],
+  ): Promise<readonly SqlRow[]> {
+    const pickFrom = ({ fromRank, fromSeq }: typeof FRONT): Promise<readonly SqlRow[]> =>
+      // A list in SQL cannot be empty.
+      all(session, this.sql.pickReady, {
+        queue,
+        limit,
+        fromRank,
+        fromSeq,
+        earlier: earlier.length === 0 ? null : earlier,
+      });
+    const place = this.#lastPlaces.get(queue);
+    let rows = place === undefined ? [] : await pickFrom(place);
+    if (rows.length === 0) rows = await pickFrom(FRONT);
+    const [head] = rows;
+    if (head === undefined) this.#lastPlaces.delete(queue);
+    else this.#lastPlaces.set(queue, { fromRank: Number(head['rank']), fromSeq: Number(head['seq']) });
+    return rows;
   }
 
   /** Without RETURNING, the keys that are held must be read first. */
