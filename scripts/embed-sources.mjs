@@ -77,7 +77,7 @@ function overrideMark(dialect, queue) {
 }
 
 /** A file that has a condition for one of these also gives a second statement, whose name has this ending. */
-const VARIANTS = { grouped: 'Grouped', 'of queue': 'OfQueue', 'of group': 'OfGroup' };
+const VARIANTS = { grouped: 'Grouped', 'of queue': 'OfQueue', 'of group': 'OfGroup', watching: 'Watching' };
 
 /** Matches a comment that begins with `if`, some dialects or a variant, and a colon. Its text is used only for those. */
 const CONDITIONAL = /\/\*if ([a-z ]+): ([\s\S]*?)\*\//g;

@@ -35,6 +35,13 @@ export const postgresqlMutants: SourceMutants = {
     patches: [
       statement('next', 'token = (select :onlyToken::text)', '(select :onlyToken::text) is not null'),
     ],
+    caughtBy: ackedWithReserve('leave the one job of a batch that another worker holds now'),
+  },
+  'postgresql ignores the token of a single ack that goes with a reserve': {
+    patches: [
+      statement('next-one', '(token = :onlyToken) is true', ':onlyToken::text is not null'),
+      statement('next', 'token = (select :onlyToken::text)', '(select :onlyToken::text) is not null'),
+    ],
     caughtBy: ackedWithReserve('each get their own outcome'),
   },
   'postgresql ignores the tokens of acks that come from several reserves': {
@@ -42,7 +49,10 @@ export const postgresqlMutants: SourceMutants = {
     caughtBy: ackedWithReserve('match each job with its own token if they come from several reserves'),
   },
   'postgresql waits for what another reserve has in hand': {
-    patches: [statement('next', '      for update of waiting skip locked\n', '')],
+    patches: [
+      statement('next', '      for update of waiting skip locked\n', ''),
+      statement('next-one', '      for update of waiting skip locked\n', ''),
+    ],
     caughtBy: caughtWhileHeld('is passed over by a reserve that is asked for together with an ack'),
   },
   'sql lets acks overtake a release': {

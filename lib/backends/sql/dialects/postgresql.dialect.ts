@@ -95,12 +95,9 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
       : await this.#promoteAndProbe(session, request.queues, onGrouped);
     committing();
     if (queues.length === 0) return { rows: [], removed: await this.settle(session, acks) };
-    const { seq, token: tokens } = receiptsOf(acks);
-    const [onlyToken = null] = tokens.every((token) => token === tokens[0]) ? tokens : [];
-    const receipts = { seq: `{${seq.join()}}`, onlyToken, tokens: onlyToken === null ? tokens : [] };
     const sentAt = performance.now();
     const watched = skipsProbe ? this.#probes.aging(queues) : [];
-    const found = await all(session, this.sql.next, { ...request, queues, watched, ...receipts });
+    const found = await this.#next(session, { ...request, queues }, acks, watched);
     const rows = leasedRows(found, queues);
     const notes = found.filter((row) => row['numbers'] === null);
     if (notes.every((row) => row['queue'] === null)) this.#probes.renew(watched, sentAt);
@@ -109,6 +106,24 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     const keys = deleted && new Set(String(deleted['body']).split(','));
     return { rows, removed: acks.map(({ receipt }) => keys?.has(receipt.key) ?? true) };
   };
+
+  /** Runs the cheapest statement that covers the request. */
+  #next(
+    session: SqlSession,
+    { queues, limit, token, leaseSeconds }: ReserveRequest,
+    acks: readonly FencedSettlement[],
+    watched: readonly string[],
+  ): Promise<readonly SqlRow[]> {
+    const { seq, token: held } = receiptsOf(acks);
+    const [onlyToken = null] = held.every((each) => each === held[0]) ? held : [];
+    if (limit === 1 && acks.length === 1 && queues.length === 1 && watched.length === 0) {
+      const values = { queue: queues[0] as string, token, leaseSeconds, seq: seq[0] as number, onlyToken };
+      return all(session, this.sql.nextOne, values);
+    }
+    const tokens = onlyToken === null ? held : [];
+    const values = { queues, limit, token, leaseSeconds, seq: `{${seq.join()}}`, onlyToken, tokens, watched };
+    return all(session, watched.length === 0 ? this.sql.next : this.sql.nextWatching, values);
+  }
 
   /** Makes due jobs ready, and returns the queues that have jobs to reserve. */
   async #promoteAndProbe(

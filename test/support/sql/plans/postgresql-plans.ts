@@ -18,7 +18,9 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   insert: {},
   insertUniform: {},
   remove: held,
-  next: { seq: HELD, tokens: held.token, onlyToken: null, watched: VALUES['queues'] ?? [] },
+  next: { seq: HELD, tokens: held.token, onlyToken: null },
+  nextOne: { seq: 100, onlyToken: 't100' },
+  nextWatching: { seq: HELD, tokens: held.token, onlyToken: null, watched: VALUES['queues'] ?? [] },
   return: {
     ...held,
     state: forEach(1),

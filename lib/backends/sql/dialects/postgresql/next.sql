@@ -4,7 +4,8 @@
 -- The conditions that look redundant are explained in remove.sql and reserve.sql.
 -- leaseSeconds: the lease of a job that has none of its own.
 -- onlyToken: replaces `tokens` if all acks are for the jobs of one reserve.
--- watched: the queues in which to look for due and grouped jobs, as probe.sql does.
+-- watched: the queues in which to look for due and grouped jobs, as probe.sql does. That part takes time even for an empty
+-- list, so only a variant has it.
 -- Result: the rows of reserve.sql, and rows without `numbers`. One with a `body` means that an ack is stale, and lists
 -- `seq:token` of the deleted jobs. One with a `queue` means that this queue has a due or grouped job, or an override.
 with
@@ -52,7 +53,7 @@ select * from taken
 union all
 select null, null, null, null, coalesce((select string_agg(seq || ':' || token, ',') from gone), '')
 where (select count(*) from gone) < cardinality((select :seq::bigint[]))
-union all
+/*if watching: union all
 select null, wanted.queue, null, null, null
 from unnest((select :watched::text[])) as wanted (queue)
 where (select 1 from kinetis_queue_paused_queues marks where marks.queue = kinetis_override_mark(wanted.queue)) = 1
@@ -67,4 +68,4 @@ cross join lateral (
   where queue = wanted.queue and state > 0 and due_at between since and until and queue between wanted.queue and wanted.queue
   order by due_at
   limit 1
-) as found;
+) as found */;
