@@ -193,7 +193,8 @@ async function measure() {
     'behind a blocked group / 10 groups (goal: at most 2)': deep / small,
     'among many groups / 10 groups (goal: at most 2)': wide / small,
     'plain drain, jobs per second': of(plain, 'perSecond'),
-    'grouped drain / plain drain (goal: at least 0.5)': of(grouped, 'perSecond') / of(plain, 'perSecond'),
+    [`grouped drain / plain drain (goal: at least ${isRedis ? 0.5 : 0.6})`]:
+      of(grouped, 'perSecond') / of(plain, 'perSecond'),
     ...(isRedis
       ? {
           'plain drain, server µs per job': of(plain, 'serverMicroseconds'),

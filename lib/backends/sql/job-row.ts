@@ -202,7 +202,7 @@ export function reservedItemOf(row: SqlRow, token: string, defaultLeaseSeconds: 
     body: decodeStoredBody(row['body']),
     leaseSeconds: leaseSecondsOf(row['lease_seconds'], defaultLeaseSeconds),
   };
-  return isGrouped ? { ...item, group: decodeGroup(row['group_name']) } : item;
+  return isGrouped ? Object.assign(item, { group: decodeGroup(row['group_name']) }) : item;
 }
 
 /**

@@ -215,8 +215,9 @@ export class Round {
     const candidates = room === 0 ? [] : await this.#findCandidates(room);
     const dealt = await this.#deal(candidates ?? [], room);
     const leased = await this.#table.lease([...dealt.keys()], token, leaseSeconds);
-    const bySeq = new Map(
-      leased.map((row) => [Number(row['seq']), { ...row, started_at: this.#snapshot.now }]),
+    const start = { started_at: this.#snapshot.now };
+    const bySeq = new Map<number, SqlRow>(
+      leased.map((row) => [Number(row['seq']), Object.assign(row, start)]),
     );
     const started = new Map<Candidate, SqlRow[]>();
     for (const [seq, candidate] of dealt) {
