@@ -210,10 +210,12 @@ export class QueueConnection implements ObservedConnection {
           'memory({ stateStore: true }) with a worker instead.',
       );
     }
-    const value = hasStateStore(this.backend) ? 'true' : "'<name of a SQL or Redis connection>'";
+    const other =
+      this.settings.outbox ?? (hasStateStore(this.backend) ? null : '<name of a SQL or Redis connection>');
+    const value = other === null ? 'true' : `'${other}'`;
     throw new QueueConfigurationException(
       `${feature} needs a state store, but ${this.description} has none. Add \`stateStore: ${value}\` to its options, ` +
-        `or set ${variableOf(this.name, 'STATE_STORE')} if the environment configures it.`,
+        `or set ${variableOf(this.name, 'STATE_STORE')}=${other ?? true} if the environment configures it.`,
     );
   }
 

@@ -28,5 +28,5 @@ class SendWelcomeEmail {
 })
 class AppModule {}
 
-const app = await NestFactory.createApplicationContext(AppModule);
+const app = await NestFactory.createApplicationContext(AppModule, { logger: ['warn', 'error'] });
 await app.get(Queue).push(new SendWelcomeEmail('ada@example.com'));

@@ -120,7 +120,14 @@ export class Tracker implements WorkerFeature, PushTarget {
     if (transaction === undefined)
       return this.#withdraw(byJob.filter((_, index) => isNotStored(outcomes[index])).flat());
     // A record on another server would survive a rollback, so the first delivery creates it.
-    if (!this.connection.stateJoinsTransaction) return undefined;
+    if (!this.connection.stateJoinsTransaction) {
+      const { settings, name } = this.connection;
+      this.connection.warnOnce(
+        'A tracked job was pushed in a transaction that does not include the state store, so status() and result() do not know ' +
+          `it until it starts. To commit its status with it, set \`stateStore: '${settings.outbox ?? name}'\`.`,
+      );
+      return undefined;
+    }
     // The records follow the jobs, because that of a duplicate could not be deleted inside the transaction.
     return this.create(byJob.filter((_, index) => outcomes[index]?.status === 'applied').flat(), transaction);
   }

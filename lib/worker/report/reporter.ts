@@ -156,7 +156,7 @@ export class Reporter {
         );
       case 'park': {
         const { error: reason } = errorFields(verdict.error, secretsOf(definition, job.args));
-        this.#log.job('log', 'job.parked', job, durationMs, { reason });
+        this.#log.job('log', 'job.parked', job, durationMs, { reason: reason.replace(/^Error: /, '') });
         return new JobDeferred(fields, verdict.error, verdict.delaySeconds);
       }
       case 'defer':

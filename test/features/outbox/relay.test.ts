@@ -363,3 +363,13 @@ describe('the outbox queue', () => {
     expect(await fixture.dbAdmin.failed.find(foreign as string)).not.toBeNull();
   });
 });
+
+it.for([true, 'db'])(
+  'a tracked push warns only if its status cannot commit with it (stateStore: %s)',
+  async (stateStore) => {
+    const fixture = new OutboxFixture(await memoryOutbox(), { stateStore });
+    const warn = vi.spyOn(fixture.connection.reporter, 'warn');
+    await fixture.push('a', { ...COMMITTED, track: true });
+    expect(warn).toHaveBeenCalledTimes(stateStore === true ? 1 : 0);
+  },
+);
