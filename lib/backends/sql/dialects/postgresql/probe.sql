@@ -3,6 +3,7 @@
 -- It needs no table or column of version 3.
 -- The orders make the planner use the indexes. With `exists` alone, it would expect an early match in a table scan.
 -- The redundant ranges are explained in reserve.sql.
+-- The subquery hides the length of the list from the planner, which would otherwise plan again for each execution.
 select
   wanted.queue,
   (
@@ -32,4 +33,4 @@ select
   ) is not null
   or exists (select 1 from kinetis_queue_paused_queues marks where marks.queue = kinetis_override_mark(wanted.queue)) as grouped,
   exists (select 1 from kinetis_queue_paused_queues paused where paused.queue = wanted.queue) as paused
-from unnest(:queues::text[]) as wanted (queue);
+from unnest((select :queues::text[])) as wanted (queue);
