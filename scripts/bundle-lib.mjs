@@ -36,7 +36,8 @@ const bundle = await rolldown({
   optimization: { inlineConst: false },
 });
 const { output } = await bundle.generate({
-  chunkFileNames: 'chunks/[name].js',
+  // A chunk would be named after any one of its modules, which misleads in a stack trace.
+  chunkFileNames: 'chunks/[hash].js',
   // Errors and Nest's messages use the names of classes.
   keepNames: true,
   minifyInternalExports: false,

@@ -10,25 +10,38 @@ export type JobEventFields = Pick<JobEvent, keyof JobEvent>;
 /** The application data of an event. It is read only when a listener asks for it. */
 export type JobEventData = Pick<JobSucceeded, 'args' | 'result'>;
 
-const DATA = Symbol('data');
+/** As a base class, it makes a subclass add its private fields to an existing object. */
+const Existing = function (target: object): object {
+  return target;
+} as unknown as new (target: object) => object;
 
-function getterOf(field: keyof JobEventData): PropertyDescriptor {
-  return {
-    get(this: { readonly [DATA]: JobEventData }): unknown {
-      return this[DATA][field];
-    },
-    configurable: true,
-  };
-}
+/**
+ * Keeps the data private, so an event that is logged, copied or compared shows none of it. A private field in the event's own
+ * class would change its released type, and `Object.defineProperty()` would add a tenth to the time of a delivery.
+ */
+class HiddenData extends Existing {
+  readonly #data: JobEventData;
 
-/** They are shared, because a getter for each event would keep its whole delivery alive until a full garbage collection. */
-const GETTERS = { args: getterOf('args'), result: getterOf('result') };
+  private constructor(event: JobEvent, data: JobEventData) {
+    super(event);
+    this.#data = data;
+  }
 
-/** The fields are not enumerable, so an event that is logged, copied or compared shows no application data. */
-function addData(event: JobEvent, data: JobEventData | undefined, ...fields: (keyof JobEventData)[]): void {
-  if (data === undefined) return;
-  Object.defineProperty(event, DATA, { value: data });
-  for (const field of fields) Object.defineProperty(event, field, GETTERS[field]);
+  static add(event: JobEvent, data: JobEventData | undefined): void {
+    if (data !== undefined) void new HiddenData(event, data);
+  }
+
+  static expose(prototype: JobEvent, field: keyof JobEventData): void {
+    Object.defineProperty(prototype, field, {
+      get(this: object): unknown {
+        return #data in this ? this.#data[field] : undefined;
+      },
+      set(this: object, value: unknown): void {
+        Object.defineProperty(this, field, { value, writable: true, enumerable: true, configurable: true });
+      },
+      configurable: true,
+    });
+  }
 }
 
 /** The base class of all events about a delivery. */
@@ -77,7 +90,12 @@ export class JobSucceeded extends JobEvent {
     data?: JobEventData,
   ) {
     super(fields);
-    addData(this, data, 'args', 'result');
+    HiddenData.add(this, data);
+  }
+
+  static {
+    HiddenData.expose(this.prototype, 'args');
+    HiddenData.expose(this.prototype, 'result');
   }
 }
 
@@ -98,7 +116,11 @@ export class JobReleased extends JobEvent {
     data?: Pick<JobEventData, 'args'>,
   ) {
     super(fields);
-    addData(this, data, 'args');
+    HiddenData.add(this, data);
+  }
+
+  static {
+    HiddenData.expose(this.prototype, 'args');
   }
 }
 
