@@ -219,7 +219,7 @@ describe.runIf(isTested('redis'))('the Redis state store', () => {
     const store = (await openRedis({ url: server.url.replace('//', '//queue:hunter2@') })).stateStore();
     await useEverything(store);
     expect(await deniedCommands([client])).toEqual([]);
-    for (const permission of forState) {
+    for (const permission of forState.filter((rule) => rule.startsWith('+'))) {
       await client.acl('SETUSER', 'queue', ...forState, permission.replace('+', '-'));
       await expect(store.connect()).rejects.toThrow(mentions(permission));
     }

@@ -120,17 +120,6 @@ describeOnEachServer('an ack and a reserve in the same tick', (driver) => {
     expect(await backend.count(queue)).toMatchObject({ ready: 0, reserved: 2 });
   });
 
-  it('take a job that has come before the last batch', async () => {
-    const { backend, queue, ack, next } = await opened(3);
-    const [[one], [two]] = [await next(), await next()];
-    await backend.settle([{ operation: 'release', receipt: one?.receipt, changes: {}, delaySeconds: 0 }]);
-    const [, [again]] = await Promise.all([ack(two?.receipt), next()]);
-    expect(seqOf(again)).toBe(seqOf(one));
-    await backend.store([newJob({ queue, priority: 5 })]);
-    const [, [urgent]] = await Promise.all([ack(again?.receipt), next()]);
-    expect(urgent?.header?.priority).toBe(5);
-  });
-
   it('acknowledge on a paused queue', async () => {
     const { backend, queue, ack, next } = await opened();
     const [one] = await next();

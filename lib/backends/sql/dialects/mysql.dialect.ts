@@ -26,9 +26,6 @@ const PROMOTION_BATCH_SIZE = 500;
 /** How long a migration waits for the migration of another process. */
 const MIGRATION_WAIT_SECONDS = 30;
 
-/** A place in the order of delivery that no job comes before. */
-const FRONT = { fromRank: 2 ** 31 - 1, fromSeq: Number.MIN_SAFE_INTEGER };
-
 /** Rolls back a delete that missed a job, because its count does not say which one. */
 class StaleAck extends Error {}
 
@@ -41,8 +38,6 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   readonly server = new MysqlServer(this.sql);
   readonly #inserter = new MysqlInserter(this.server);
   readonly #probes = new RecentProbes();
-  /** The place of the first job in the last batch of each queue. */
-  readonly #lastPlaces = new Map<string, typeof FRONT>();
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
     super('mysql', MYSQL_STATEMENTS, tables, retention);
@@ -143,42 +138,21 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   /** Leases nothing if one of the `earlier` queues has a ready job. */
   #lease(session: SqlSession, request: ReserveRequest, earlier: readonly string[] = []): Promise<SqlRow[]> {
     const { queues, limit, token, leaseSeconds } = request;
+    // A list in SQL cannot be empty.
+    const values = { earlier: earlier.length === 0 ? null : earlier };
     return session.atomically(async () => {
       const rows: SqlRow[] = [];
       for (const queue of queues) {
         if (rows.length >= limit) break;
-        rows.push(...(await this.#pick(session, queue, limit - rows.length, earlier)));
+        rows.push(
+          ...(await all(session, this.sql.pickReady, { ...values, queue, limit: limit - rows.length })),
+        );
       }
       if (rows.length === 0) return rows;
       await run(session, this.sql.reserve, { seqs: seqsOf(rows), token, leaseSeconds });
       // The rows were read before the statement that increments their serial.
       return rows.map((row) => ({ ...row, serial: incremented(row['serial']) }));
     });
-  }
-
-  /** Starts where the last batch did, and again from the front if that finds no job. */
-  async #pick(
-    session: SqlSession,
-    queue: string,
-    limit: number,
-    earlier: readonly string[],
-  ): Promise<readonly SqlRow[]> {
-    const pickFrom = ({ fromRank, fromSeq }: typeof FRONT): Promise<readonly SqlRow[]> =>
-      // A list in SQL cannot be empty.
-      all(session, this.sql.pickReady, {
-        queue,
-        limit,
-        fromRank,
-        fromSeq,
-        earlier: earlier.length === 0 ? null : earlier,
-      });
-    const place = this.#lastPlaces.get(queue);
-    let rows = place === undefined ? [] : await pickFrom(place);
-    if (rows.length === 0) rows = await pickFrom(FRONT);
-    const [head] = rows;
-    if (head === undefined) this.#lastPlaces.delete(queue);
-    else this.#lastPlaces.set(queue, { fromRank: Number(head['rank']), fromSeq: Number(head['seq']) });
-    return rows;
   }
 
   /** Without RETURNING, the keys that are held must be read first. */

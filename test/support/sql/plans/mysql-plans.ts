@@ -17,7 +17,7 @@ export const MYSQL_PLANS: { readonly [Name in StatementName]?: PlanValues } = {
   findDue: { limit: 500 },
   pickDue: { seqs: PROMOTED.slice(500) },
   promote: { seqs: PROMOTED },
-  pickReady: { earlier: ['none', 'empty'], fromRank: 2, fromSeq: 1 },
+  pickReady: { earlier: ['none', 'empty'] },
   reserve: { seqs: HELD },
   pickHeld: { given: JSON.stringify(HELD) },
   remove: { seq: 100, token: 't100' },
