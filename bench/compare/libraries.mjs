@@ -81,6 +81,9 @@ export const comparisons = {
     libraries: [
       ...ours,
       prefetch,
+      tracked,
+      classes,
+      { ...classes, name: 'classes-keeping-jobs', options: { removes: false }, keepsJobs: true },
       peer('redis', 'bee-queue', 'Bee-Queue'),
       peer('redis', 'bullmq', 'BullMQ'),
       peer('redis', 'bullmq', 'BullMQ', {
@@ -90,9 +93,6 @@ export const comparisons = {
         options: { keepsJobs: true },
         only: [...KEPT, 'result'],
       }),
-      tracked,
-      classes,
-      { ...classes, name: 'classes-keeping-jobs', options: { removes: false }, keepsJobs: true },
       peer('redis', 'nestjs-bullmq', undefined, { package: undefined, only: ['drain.c100'] }),
       hundredQueues,
       bare('redis'),
@@ -104,6 +104,7 @@ export const comparisons = {
     libraries: [
       ...ours,
       prefetch,
+      tracked,
       peer('postgres', 'graphile-worker', 'Graphile Worker with local queue', {
         name: 'graphile-local-queue',
         process: 'graphile-local-queue',
@@ -114,7 +115,6 @@ export const comparisons = {
       peer('postgres', 'graphile-worker', 'Graphile Worker'),
       peer('postgres', 'bullmq-postgres', 'BullMQ', { package: 'bullmq' }),
       peer('postgres', 'pg-boss', 'pg-boss', { keepsJobs: true, against: 'tracked' }),
-      tracked,
       hundredQueues,
       bare('postgres'),
     ],

@@ -47,7 +47,7 @@ function legend(series) {
   let [x, y] = [PLOT.left, 38];
   return series.map(({ title, colour }) => {
     // This is an estimate, because the width of a text is unknown until it is drawn.
-    const width = 36 + title.length * 6;
+    const width = 42 + title.length * 6;
     if (x + width > PANEL.width) [x, y] = [PLOT.left, y + 17];
     const entry = `<rect x="${x}" y="${y}" width="11" height="11" fill="${colour}" /><text x="${x + 16}" y="${y + 10}" font-size="12">${escape(title)}</text>`;
     x += width;
