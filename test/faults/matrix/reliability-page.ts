@@ -49,7 +49,7 @@ This page is the report of \`npm run test:faults -- --seed=${options.seed} --tri
 Node ${process.versions.node} and ${cpus().length} cores (${cpus()[0]?.model.trim()}).
 
 Unless the command says otherwise, half of the runs use prefetch, half use three queues, and half have the features on. Workers that
-prefetch have no limits. The servers are real, except that SQS is an emulator. Server and network faults do not reach the outbox, or the separate state
+prefetch have no limits, and neither do those on a single Redis with an even seed. The servers are real, except that SQS is an emulator. Server and network faults do not reach the outbox, or the separate state
 store of RabbitMQ, SQS and memory.
 
 <!-- prettier-ignore-end -->

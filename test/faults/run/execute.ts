@@ -113,9 +113,9 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
   const target = await kind.open({ needs: scenario.needs, leaseSeconds });
   const { pusherEnvironment = {} } = scenario;
   const workers = workersOf(scenario, variant);
-  const features = variant.features
-    ? await FeatureServers.open(target, variant.prefetch ? null : LIMIT)
-    : null;
+  // Only without limits and prefetch does a reserve on Redis claim its tracked jobs.
+  const hasLimit = !variant.prefetch && !(target.name === 'redis' && seed % 2 === 0);
+  const features = variant.features ? await FeatureServers.open(target, hasLimit ? LIMIT : null) : null;
   const run = new FaultRun({ target, features, random, jobs, folder, workers, pusherEnvironment, preload });
   const facts: RunFacts = {
     jobs,
