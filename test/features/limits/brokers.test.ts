@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { acquirePermits, type QueueLimits, type StateStore } from '../../../lib/contract/index.js';
 import { sleep } from '../../../lib/internal/time.js';
 import { eventually } from '../../support/eventually.js';
-import { FeatureFixture } from '../../support/feature-fixture.js';
+import { FeatureFixture, wrap } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
 import { type Handler, LabelledJob } from '../../support/worker/worker-fixture.js';
 
@@ -98,7 +98,7 @@ describeOnEachSite(
           ? acquirePermits(store, kind, name, request)
           : { ...refusal, waitMs: (blocked += 1) > 50 ? 60_000 : 1 };
       Object.assign(first.connection.state(''), {
-        store: new Proxy(store, { get: (_, key) => (key === 'acquire' ? acquire : Reflect.get(store, key)) }),
+        store: wrap(store, { acquire }),
       });
       const worker = first.worker({ queues: [queue] });
       const result = worker.run();
