@@ -6,7 +6,7 @@ import { openTestbed } from './compare/testbeds/postgres.mjs';
 
 const CHUNK = { size: 100, callMs: 2 };
 const BACKLOG = 50_000;
-const ROUNDS = 5;
+const ROUNDS = 3;
 
 const flags = process.argv.slice(2);
 if (flags.some((flag) => flag !== '--json')) {
