@@ -70,7 +70,11 @@ describe.runIf(isTested('rabbitmq')).each(['classic', 'quorum'] as const)(
       await Promise.all(QUEUES.map((queue) => fill(queue, 50)));
       start({ concurrency });
       await begun(150);
-      expect(fixture.begun).toEqual(QUEUES.flatMap((queue) => labels(queue, 50)));
+      for (const [rank, queue] of QUEUES.entries()) {
+        expect(fixture.begun.filter((label) => label.startsWith(queue))).toEqual(labels(queue, 50));
+        // Only the jobs that the broker has already sent can be overtaken.
+        expect(fixture.begun.indexOf(`${queue} 0`)).toBeGreaterThanOrEqual(rank * 50 - concurrency);
+      }
     });
 
     it('starts no job that it holds while an earlier queue has a backlog', async () => {
@@ -84,7 +88,8 @@ describe.runIf(isTested('rabbitmq')).each(['classic', 'quorum'] as const)(
       await Promise.all([fill('low', 3), fill('high', 20)]);
       gate.resolve();
       await begun(24);
-      expect(fixture.begun.slice(1, 21).toSorted()).toEqual(labels('high', 20).toSorted());
+      // The backlog ends when the broker sends its last job, which a quorum queue may report before the job arrives.
+      expect(fixture.begun.slice(1, 20).filter((label) => !label.startsWith('high'))).toEqual([]);
     });
 
     it('lets the queues take turns if it has no list', async () => {
