@@ -39,11 +39,15 @@ function settledTwice(evidence: Evidence, deliveries: readonly Delivery[]): read
   return [violation(evidence, 'settled-twice', text, deliveries)];
 }
 
-/** A forced stop, or a worker whose jobs wait for a slot, may requeue a job that it has received again and not yet started. */
+/**
+ * A worker may requeue a job that it has received again and not yet started: at a forced stop, if its jobs wait for a slot,
+ * or if a slow reserve has outlasted the lease.
+ */
 function isSettledAgain({ facts, faults }: Evidence, { process, settled, again }: Delivery): boolean {
   if (settled?.kind !== 'settle-ok') return false;
   const isForced = faults.some(({ line }) => line.fault === 'second-sigterm' && line.of === process);
-  const mayRequeue = isForced || facts.jobsWait === true;
+  const isSlow = faults.some(({ line }) => line.fault === 'slow');
+  const mayRequeue = isForced || isSlow || facts.jobsWait === true;
   return again.some(({ kind, operation }) => kind === 'settle-ok' && !(mayRequeue && operation === 'defer'));
 }
 

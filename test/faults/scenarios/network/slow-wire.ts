@@ -1,5 +1,6 @@
+import { waitFor } from '../../../support/eventually.js';
 import type { Scenario } from '../../scenario.js';
-import { delivering, pushing, steadyLoad, wireOf, withoutWire } from './helpers.js';
+import { allBegun, delivering, pushing, steadyLoad, wireOf, withoutWire } from './helpers.js';
 
 const SLOW_STARTS = 60;
 
@@ -20,7 +21,11 @@ export const slowWire: Scenario = {
     const delayMs = run.random.integer(5, 40);
     const number = run.fault('slow', 'server', { detail: `${delayMs} ms each way` });
     for (const role of ['pusher', 'workers'] as const) wireOf(run, role).slow({ delayMs });
-    await delivering(run, SLOW_STARTS);
+    // The jobs of features come first, and may get most of the slots.
+    const starts = (): number => run.history.of('start').length + run.history.of('run-start').length;
+    const goal = starts() + SLOW_STARTS;
+    await waitFor(`${goal} starts`, () => starts() >= goal || allBegun(run), 60_000);
+    await delivering(run, 0);
     for (const role of ['pusher', 'workers'] as const) wireOf(run, role).heal();
     run.healed(number);
   },
