@@ -48,11 +48,11 @@ export class BatchProgress {
     this.#tracker = tracker;
   }
 
-  /** Applies reports to their chunks and then to the batch, and pushes the jobs that follow from them. */
-  async apply(id: string, reports: readonly MemberReport[], isRepair: boolean): Promise<void> {
+  /** Applies reports to their chunks and then to the batch, and pushes the jobs that follow from them. Returns the batch. */
+  async apply(id: string, reports: readonly MemberReport[], isRepair: boolean): Promise<BatchRecord | null> {
     const view = await this.#records.read(id);
     const before = batchIn(view);
-    if (before === null || before.state === 'succeeded') return;
+    if (before === null || before.state === 'succeeded') return before;
     const [graph, outdated] = await Promise.all([
       before.kind === 'flow' ? this.#records.readGraph(id) : [],
       this.#storeDetails(id, before, reports),
@@ -73,12 +73,13 @@ export class BatchProgress {
       hasDetails ? undefined : view,
     );
     // A removal may have missed the parts that were just written.
-    if (batch === null) return this.#records.finishRemoval(id);
-    if (batch.state === 'cancelled') return;
+    if (batch === null) await this.#records.finishRemoval(id);
+    if (batch === null || batch.state === 'cancelled') return batch;
     // A repair leaves the retries of other journals to their holders.
     const own = new Set(reports.map(({ index }) => index));
     for (const due of chunks)
       await this.#pushMembers(id, batch, { ...due, retried: due.retried.filter((index) => own.has(index)) });
+    return batch;
   }
 
   /** Changes a batch, and pushes the callbacks that become due. Returns null if the batch is unknown. */

@@ -1,3 +1,4 @@
+import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
 import * as v from 'valibot';
 import { encodeEnvelope, type FailureCause, type JobBody, type QueuedJob } from '../../contract/index.js';
 import { type Batch, Batcher, type Pending, rejectAll } from '../../internal/batcher.js';
@@ -27,6 +28,7 @@ import {
 } from '../../state/index.js';
 import { failedDeliveryOf, type Tracker } from '../tracking/index.js';
 import { BatchProgress, type MemberReport } from './batch-progress.js';
+import { type BatchRecord, countsOf } from './batch-record.js';
 import { BATCH_PREFIX, BatchRecords, lifetimeMs } from './batch-records.js';
 import { MEMBER } from './member-states.js';
 
@@ -43,6 +45,8 @@ const CLOSE_WAIT_MS = 5_000;
 const REPORT_BYTES = 40;
 /** A busy process waits this many times as long as it took to apply its reports, so that processes rarely collide. */
 const PAUSE = { factor: 4, shortestMs: 20, longestMs: 1_000 };
+/** A batch that is far from its end collects outcomes for a while, because many cost no more to apply than one. */
+const COLLECT = { fromPending: 20, msPerPending: 0.5, longestMs: 100 };
 
 /** How a job ended. `secrets` are removed from what is stored, and default to every argument. */
 export type MemberOutcome = (
@@ -66,11 +70,19 @@ interface Update {
   readonly isRepair?: boolean;
 }
 
+const hasWaiter = ({ request }: { readonly request: Entry | Update }): boolean => request.isAwaited;
+
+/** The updates of one batch that wait, and the pause before they are applied. */
+interface Line {
+  readonly updates: Pick<Pending<Update, void>, 'request' | 'resolve' | 'reject'>[];
+  pause?: AbortController;
+}
+
 /**
  * The batches and flows of one connection (ADR 0047).
  *
- * The outcomes of one tick are written to a new record, a journal, which no other writer competes for. That is all that a
- * member waits for. The process then applies its journals in the background and deletes them. If it dies first, they become
+ * The outcomes of one event loop turn are written to a new record, a journal, which no other writer competes for. That is all
+ * that a member waits for. The process then applies its journals in the background and deletes them. If it dies first, they become
  * due and another worker applies them.
  */
 export class Batches implements Feature {
@@ -88,7 +100,10 @@ export class Batches implements Feature {
     send: async (_, entries) => void (await this.#writeJournals(entries)),
   });
   /** By batch. A batch has an entry while its updates are being applied. */
-  readonly #waiting = new Map<string, Pick<Pending<Update, void>, 'request' | 'resolve' | 'reject'>[]>();
+  readonly #waiting = new Map<string, Line>();
+  /** How many callers wait until everything is applied. Nothing pauses meanwhile. */
+  #flushes = 0;
+  #nextTurn: Promise<undefined> | undefined;
 
   constructor(connection: QueueConnection, tracker: Tracker) {
     this.#connection = connection;
@@ -103,12 +118,12 @@ export class Batches implements Feature {
 
   async close(): Promise<void> {
     if (this.#connection.hasStateStore)
-      await endsWithin(CLOSE_WAIT_MS, Promise.all([this.calls.ended(), this.#applying.ended()]));
+      await endsWithin(CLOSE_WAIT_MS, Promise.all([this.calls.ended(), this.#flush()]));
   }
 
   /** Resolves when the outcomes that this process has recorded are applied, or are left to a repair. */
   beforeStop(): Promise<void> | undefined {
-    return this.#waiting.size === 0 ? undefined : this.#applying.ended();
+    return this.#waiting.size === 0 ? undefined : this.#flush();
   }
 
   /** Records the outcome of a member before it is settled. It is safe to repeat, and ignores other jobs. */
@@ -116,7 +131,10 @@ export class Batches implements Feature {
     const { batch, chain } = job.body;
     if (batch?.index === undefined || !this.#connection.hasStateStore) return undefined;
     if (outcome.state === 'succeeded' && chain.length > 0) return undefined;
-    return this.#journal.add({ id: batch.id, report: reportOf(job, batch.index, outcome), isAwaited });
+    const entry = { id: batch.id, report: reportOf(job, batch.index, outcome), isAwaited };
+    // Each timer and each socket has a tick of its own.
+    this.#nextTurn ??= nextEventLoopTurn().then(() => (this.#nextTurn = undefined));
+    return this.#nextTurn.then(() => this.#journal.add(entry));
   }
 
   async recordEnd(job: QueuedJob, end: JobEnd): Promise<void> {
@@ -142,6 +160,13 @@ export class Batches implements Feature {
     await this.#enqueue(id, await this.#writeJournal(id, reports, true));
   }
 
+  async #flush(): Promise<void> {
+    this.#flushes += 1;
+    for (const { pause } of this.#waiting.values()) pause?.abort();
+    await this.#applying.ended();
+    this.#flushes -= 1;
+  }
+
   async #writeJournals(entries: Batch<Entry, void>): Promise<void> {
     const byBatch = new Map<string, Pending<Entry, void>[]>();
     for (const entry of entries)
@@ -151,7 +176,7 @@ export class Batches implements Feature {
         const update = await this.#writeJournal(
           id,
           ofBatch.map(({ request }) => request.report),
-          ofBatch.some(({ request }) => request.isAwaited),
+          ofBatch.some(hasWaiter),
         );
         // After an error the journal stays, and its repair reports the error if it persists.
         const applying = this.#enqueue(id, update).catch(() => undefined);
@@ -188,20 +213,23 @@ export class Batches implements Feature {
 
   #enqueue(id: string, request: Update): Promise<void> {
     return new Promise((resolve, reject) => {
-      const update = { request, resolve, reject };
-      if (this.#waiting.get(id)?.push(update) !== undefined) return;
-      this.#waiting.set(id, [update]);
-      void this.#applying.track(inCleanContext(() => this.#applyWaiting(id)));
+      const line: Line = this.#waiting.get(id) ?? { updates: [] };
+      line.updates.push({ request, resolve, reject });
+      if (request.isAwaited) line.pause?.abort();
+      if (this.#waiting.has(id)) return;
+      this.#waiting.set(id, line);
+      void this.#applying.track(inCleanContext(() => this.#applyWaiting(id, line)));
     });
   }
 
-  async #applyWaiting(id: string): Promise<void> {
-    const waiting = this.#waiting.get(id) ?? [];
-    while (waiting.length > 0) {
+  async #applyWaiting(id: string, line: Line): Promise<void> {
+    const { updates } = line;
+    while (updates.length > 0) {
       const startedAt = performance.now();
-      const taken = waiting.splice(0);
+      const taken = updates.splice(0);
+      let batch: BatchRecord | null = null;
       try {
-        await this.#applyAll(
+        batch = await this.#applyAll(
           id,
           taken.map(({ request }) => request),
         );
@@ -209,25 +237,28 @@ export class Batches implements Feature {
       } catch (error) {
         for (const { reject } of taken) reject(error);
       }
-      const pauseMs = Math.max((performance.now() - startedAt) * PAUSE.factor, PAUSE.shortestMs);
+      const busyMs = Math.max((performance.now() - startedAt) * PAUSE.factor, PAUSE.shortestMs);
+      const pauseMs = Math.max(updates.length > 0 ? busyMs : 0, taken.some(hasWaiter) ? 0 : collectMs(batch));
       // A caller that waits for its update, as `add()` does, is not kept waiting.
-      if (waiting.length > 0 && waiting.every(({ request }) => !request.isAwaited))
-        await sleep(Math.min(pauseMs, PAUSE.longestMs));
+      if (pauseMs === 0 || this.#flushes > 0 || updates.some(hasWaiter)) continue;
+      line.pause = new AbortController();
+      await sleep(Math.min(pauseMs, PAUSE.longestMs), line.pause.signal);
     }
     this.#waiting.delete(id);
   }
 
-  async #applyAll(id: string, updates: readonly Update[]): Promise<void> {
+  async #applyAll(id: string, updates: readonly Update[]): Promise<BatchRecord | null> {
     const journals = updates.flatMap(({ journal }) => journal ?? []);
     try {
       const reports = updates.flatMap((update) => update.reports);
-      await this.progress.apply(
+      const batch = await this.progress.apply(
         id,
         reports,
         updates.some(({ isRepair }) => isRepair),
       );
       // A journal that is not deleted is applied again, which changes nothing.
       await Promise.all(journals.map((journal) => this.#journals.deleteIf(journal.id, journal.version)));
+      return batch;
     } finally {
       for (const { release } of journals) release();
     }
@@ -251,6 +282,12 @@ export class Batches implements Feature {
       isRepair: true,
     });
   }
+}
+
+/** A flow does not collect, because its jobs wait for each other. */
+function collectMs(batch: BatchRecord | null): number {
+  const pending = batch?.state === 'running' && batch.kind !== 'flow' ? countsOf(batch).pending : 0;
+  return pending < COLLECT.fromPending ? 0 : Math.min(pending * COLLECT.msPerPending, COLLECT.longestMs);
 }
 
 function reportOf(job: QueuedJob, index: number, outcome: MemberOutcome): MemberReport {

@@ -5,7 +5,7 @@ import { Job } from '../../../lib/jobs/index.js';
 import { type Queue, QueueConsumer } from '../../../lib/api/index.js';
 import { open } from '../../support/batch-fixture.js';
 import { deferred } from '../../support/eventually.js';
-import { memoryServers } from '../../support/feature-fixture.js';
+import { FeatureFixture, memoryServers } from '../../support/feature-fixture.js';
 import { useVirtualTime } from '../../support/time.js';
 import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
 
@@ -360,5 +360,27 @@ describe('retention', () => {
     await skip(DAY_MS);
     expect(await recordsOf(bad.id)).toBe(0);
     expect(await servers.jobs.count('default')).toMatchObject({ ready: 0 });
+  });
+});
+
+describe('a large batch whose members end one by one', () => {
+  async function halfDone() {
+    const opened = await open();
+    opened.fixture.handler = () => sleep(5);
+    const batch = await opened.queue.batch(many(400));
+    opened.calls.length = 0;
+    await opened.fixture.worker({ maxJobs: 200 }).run();
+    return { ...opened, batch };
+  }
+
+  it('is not read and updated for each of them', async () => {
+    const { calls } = await halfDone();
+    expect(calls.filter((name) => name === 'state.read').length).toBeLessThan(100);
+  });
+
+  it('shows every outcome to other processes once the worker has stopped', async () => {
+    const { servers, batch } = await halfDone();
+    const status = await new FeatureFixture(servers).queue.batch(batch.id).status();
+    expect(status).toMatchObject({ succeeded: 200, pending: 200 });
   });
 });
