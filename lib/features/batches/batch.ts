@@ -166,6 +166,7 @@ export class Batch {
    */
   async retry(): Promise<number> {
     const batches = this.#batches;
+    await batches.applied(this.id);
     const batch = await batches.progress.update(this.id, (current, now) => {
       if (current.state === 'cancelled' || countsOf(current).failed === 0) return current;
       const deadlineMs = now - current.createdAt + Math.ceil(current.deadlineSeconds * 1_000);

@@ -1,6 +1,12 @@
 import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
 import * as v from 'valibot';
-import { encodeEnvelope, type FailureCause, type JobBody, type QueuedJob } from '../../contract/index.js';
+import {
+  encodeEnvelope,
+  type FailureCause,
+  type JobBody,
+  nowOn,
+  type QueuedJob,
+} from '../../contract/index.js';
 import { type Batch, Batcher, type Pending, rejectAll } from '../../internal/batcher.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { endsWithin } from '../../internal/deadline.js';
@@ -28,7 +34,7 @@ import {
 } from '../../state/index.js';
 import { failedDeliveryOf, type Tracker } from '../tracking/index.js';
 import { BatchProgress, type MemberReport } from './batch-progress.js';
-import { type BatchRecord, countsOf } from './batch-record.js';
+import { type BatchRecord, countsOf, deadlineOf } from './batch-record.js';
 import { BATCH_PREFIX, BatchRecords, lifetimeMs } from './batch-records.js';
 import { MEMBER } from './member-states.js';
 
@@ -45,8 +51,11 @@ const CLOSE_WAIT_MS = 5_000;
 const REPORT_BYTES = 40;
 /** A busy process waits this many times as long as it took to apply its reports, so that processes rarely collide. */
 const PAUSE = { factor: 4, shortestMs: 20, longestMs: 1_000 };
-/** A batch that is far from its end collects outcomes for a while, because many cost no more to apply than one. */
-const COLLECT = { fromPending: 20, msPerPending: 0.5, longestMs: 100 };
+/**
+ * Many successes cost no more to apply than one. A process collects only a share of the pending members, because others
+ * collect too.
+ */
+const COLLECT = { fromPending: 20, msPerPending: 0.5, longestMs: 100, share: 0.1, beforeDeadlineMs: 60_000 };
 
 /** How a job ended. `secrets` are removed from what is stored, and default to every argument. */
 export type MemberOutcome = (
@@ -72,10 +81,11 @@ interface Update {
 
 const hasWaiter = ({ request }: { readonly request: Entry | Update }): boolean => request.isAwaited;
 
-/** The updates of one batch that wait, and the pause before they are applied. */
+/** The updates of one batch that wait to be applied. */
 interface Line {
   readonly updates: Pick<Pending<Update, void>, 'request' | 'resolve' | 'reject'>[];
-  pause?: AbortController;
+  /** Ends the current pause if the updates must not wait any longer. */
+  checkPause?: (() => void) | undefined;
 }
 
 /**
@@ -162,7 +172,7 @@ export class Batches implements Feature {
 
   async #flush(): Promise<void> {
     this.#flushes += 1;
-    for (const { pause } of this.#waiting.values()) pause?.abort();
+    for (const line of this.#waiting.values()) line.checkPause?.();
     await this.#applying.ended();
     this.#flushes -= 1;
   }
@@ -215,7 +225,7 @@ export class Batches implements Feature {
     return new Promise((resolve, reject) => {
       const line: Line = this.#waiting.get(id) ?? { updates: [] };
       line.updates.push({ request, resolve, reject });
-      if (request.isAwaited) line.pause?.abort();
+      line.checkPause?.();
       if (this.#waiting.has(id)) return;
       this.#waiting.set(id, line);
       void this.#applying.track(inCleanContext(() => this.#applyWaiting(id, line)));
@@ -238,13 +248,34 @@ export class Batches implements Feature {
         for (const { reject } of taken) reject(error);
       }
       const busyMs = Math.max((performance.now() - startedAt) * PAUSE.factor, PAUSE.shortestMs);
-      const pauseMs = Math.max(updates.length > 0 ? busyMs : 0, taken.some(hasWaiter) ? 0 : collectMs(batch));
-      // A caller that waits for its update, as `add()` does, is not kept waiting.
-      if (pauseMs === 0 || this.#flushes > 0 || updates.some(hasWaiter)) continue;
-      line.pause = new AbortController();
-      await sleep(Math.min(pauseMs, PAUSE.longestMs), line.pause.signal);
+      if (updates.length > 0) await this.#pause(line, Math.min(busyMs, PAUSE.longestMs));
+      if (batch !== null && !taken.some(hasWaiter)) await this.#collect(line, batch);
     }
     this.#waiting.delete(id);
+  }
+
+  /** Waits for more successes, as long as they cannot decide the batch. The jobs of a flow wait for each other, so it does not. */
+  async #collect(line: Line, batch: BatchRecord): Promise<void> {
+    const { pending } = countsOf(batch);
+    if (batch.state !== 'running' || batch.kind === 'flow' || pending < COLLECT.fromPending) return;
+    if (deadlineOf(batch) - nowOn(this.#connection.backend) < COLLECT.beforeDeadlineMs) return;
+    await this.#pause(line, Math.min(pending * COLLECT.msPerPending, COLLECT.longestMs), () => {
+      const reports = line.updates.flatMap(({ request }) => request.reports);
+      return (
+        reports.length >= pending * COLLECT.share || reports.some(({ state }) => state !== MEMBER.succeeded)
+      );
+    });
+  }
+
+  /** A caller that waits for its update, as `add()` does, ends the pause. */
+  async #pause(line: Line, ms: number, isOver?: () => boolean): Promise<void> {
+    const ended = new AbortController();
+    line.checkPause = () => {
+      if (this.#flushes > 0 || line.updates.some(hasWaiter) || isOver?.()) ended.abort();
+    };
+    line.checkPause();
+    await sleep(ms, ended.signal);
+    line.checkPause = undefined;
   }
 
   async #applyAll(id: string, updates: readonly Update[]): Promise<BatchRecord | null> {
@@ -282,12 +313,6 @@ export class Batches implements Feature {
       isRepair: true,
     });
   }
-}
-
-/** A flow does not collect, because its jobs wait for each other. */
-function collectMs(batch: BatchRecord | null): number {
-  const pending = batch?.state === 'running' && batch.kind !== 'flow' ? countsOf(batch).pending : 0;
-  return pending < COLLECT.fromPending ? 0 : Math.min(pending * COLLECT.msPerPending, COLLECT.longestMs);
 }
 
 function reportOf(job: QueuedJob, index: number, outcome: MemberOutcome): MemberReport {

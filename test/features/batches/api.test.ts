@@ -378,6 +378,24 @@ describe('a large batch whose members end one by one', () => {
     expect(calls.filter((name) => name === 'state.read').length).toBeLessThan(100);
   });
 
+  it.for([
+    ['its last successes', { ending: 199 }, { state: 'succeeded' }],
+    ['a failure', { ending: 1, fails: true }, { failed: 1 }],
+    ['a success near its deadline', { ending: 1, deadlineSeconds: 5 }, { succeeded: 2 }],
+  ])('does not hold back %s', async ([, { ending, fails, deadlineSeconds }, expected]) => {
+    const { fixture, queue } = await open();
+    fixture.handler = async (_, { label }) => {
+      if (label === '0') return;
+      await sleep(Number(label) <= ending ? 10 : 500);
+      if (fails) throw new Error('No.');
+    };
+    const batch = await queue.batch(many(200), { deadlineSeconds });
+    const run = fixture.worker({ concurrency: 200, maxTimeSeconds: 1 }).run();
+    await sleep(60);
+    expect(await batch.status()).toMatchObject(expected);
+    await run;
+  });
+
   it('shows every outcome to other processes once the worker has stopped', async () => {
     const { servers, batch } = await halfDone();
     const status = await new FeatureFixture(servers).queue.batch(batch.id).status();
