@@ -9,6 +9,7 @@ class Mailer {
   }
 }
 
+// #region job
 @Job({ maxAttempts: 5 })
 class SendWelcomeEmail {
   constructor(readonly email: string) {} // stored with the job
@@ -18,6 +19,7 @@ class SendWelcomeEmail {
     mailer.send(this.email); // Nest injects the Mailer
   }
 }
+// #endregion
 
 @Module({
   // `worker` runs the jobs in this process.
