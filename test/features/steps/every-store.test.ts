@@ -154,17 +154,25 @@ function replaying(servers: Servers, logic: Tags): void {
     expect(seen).toEqual([expected, expected]);
   });
 
-  it('takes no longer for the last of 1,000 steps than for the first', RELEASE, async () => {
-    const times: number[] = [];
-    const job = await new Site(servers).run(async (steps) => {
+  it('transfers no more for the last of 1,000 steps than for the first', RELEASE, async () => {
+    const sizes: number[] = [];
+    let size = 0;
+    const site = new Site(servers, () => ({
+      async intercept(name, call, args) {
+        const result = await call();
+        if (name.startsWith('state.')) size += JSON.stringify([args, result]).length;
+        return result;
+      },
+    }));
+    const job = await site.run(async (steps) => {
       for (let index = 0; index < 1_000; index += 1) {
-        const start = performance.now();
+        size = 0;
         await steps.run(`step-${index}`, () => index);
-        times.push(performance.now() - start);
+        sizes.push(size);
       }
     });
     await job.result();
-    const median = (from: number) => times.slice(from, from + 100).sort((a, b) => a - b)[50] as number;
+    const median = (from: number) => sizes.slice(from, from + 100).sort((a, b) => a - b)[50] as number;
     expect(median(900)).toBeLessThan(2 * median(0));
   });
 }
