@@ -24,7 +24,12 @@ elseif kind == 'zset' then
   for i = 1, #members, 2 do
     if string.find(KEYS[1], ':prioritized$') or string.find(KEYS[1], ':group%-ready$') then
       redis.call('ZREM', KEYS[1], members[i])
-      redis.call('ZADD', KEYS[1], members[i + 1], moved(members[i]))
+      -- The score of a keyed or tracked job of rank 0 is a time too.
+      local score = members[i + 1]
+      if string.find(KEYS[1], ':prioritized$') and tonumber(score) > 0 and tonumber(score) < 2 ^ 42 then
+        score = string.format('%.3f', score - ARGV[1])
+      end
+      redis.call('ZADD', KEYS[1], score, moved(members[i]))
     elseif string.find(KEYS[1], ':group%-turns$') then
       redis.call('ZADD', KEYS[1], string.format('%.0f', members[i + 1] - ARGV[1] * 1000), members[i])
     else
