@@ -206,7 +206,7 @@ export const BREAKS = [
   },
   {
     name: 'another hash of debounce keys',
-    replace: [/"sha256"/g, '"sha384"'],
+    replace: [/(?<=\$\{queue\})\\n(?=\$\{key\})/g, ':'],
     check: upgrade('redis'),
     evidence: 'Story debounces',
   },

@@ -221,6 +221,17 @@ describe.runIf(isTested('redis'))('the ack of a tracked job that is sent with a 
   );
 });
 
+describe.runIf(isTested('redis'))('the ack of a keyed job', () => {
+  it('frees the key although a reserve is sent in the same tick', async () => {
+    const backend = await openRedis({ prefix: newPrefix().prefix });
+    const job = keyed();
+    await backend.store([job]);
+    const acks = (await backend.reserve(['mail'], 1)).map(({ receipt }) => SETTLEMENTS.ack(receipt));
+    await Promise.all([backend.settle(acks), backend.reserve(['mail'], 1)]);
+    expect(await backend.store([{ ...newJob(), header: job.header }])).toEqual([{ status: 'applied' }]);
+  });
+});
+
 describe.runIf(isTested('redis'))('locators', () => {
   it('are not stored for other jobs', async () => {
     const { prefix, client } = newPrefix();

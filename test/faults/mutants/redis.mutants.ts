@@ -88,7 +88,11 @@ export const redisMutants: SourceMutants = {
   },
   'redis acknowledges a job as if it held nothing': {
     patches: [script('parts/lease', " or unique ~= '') and 'h' or ''", " or unique ~= '') and '' or ''")],
-    caughtBy: { suite: 'redis', cases: ['unique: an ack frees the key'] },
+    caughtBy: {
+      file: 'test/backends/redis/locators.test.ts',
+      tests: ['frees the key although a reserve is sent in the same tick'],
+      backend: 'redis',
+    },
   },
   'redis leases a job in the place of another delivery': {
     patches: [

@@ -14,7 +14,7 @@ export const sqsMutants: SourceMutants = {
       code(
         'receive',
         '  const receipt = new SqsReceipt(queue, ReceiptHandle, requestedAtMs, { body, attributes });\n',
-        "  const receipt = new SqsReceipt(queue, ReceiptHandle, requestedAtMs, { body, attributes });\n  await this.#batches.delete({ receipt, action: 'reserve()' });\n",
+        "  const receipt = new SqsReceipt(queue, ReceiptHandle, requestedAtMs, { body, attributes });\n  await this.#settler.settle({ operation: 'ack', receipt, followUps: [] });\n",
       ),
     ],
     caughtBy: caughtBy('leases: a reserved job is nobody else’s until its lease ends'),
