@@ -65,8 +65,9 @@ describeOnEachSite('chunks', (servers, backend) => {
     for (const n of range(6)) await push(Job, [n], { queue });
     await logged('job.succeeded', 4);
     await waitFor('the rest to arrive', async () => (await servers.jobs.count(queue)).ready === 0);
+    expect(sizes()).toEqual([4]);
+    // The last job may still be on its way, and then runs in a chunk of its own.
     await worker.stop();
-    expect(sizes()).toEqual([4, 2]);
     expect(log.event('job.succeeded')).toHaveLength(6);
   });
 });

@@ -90,7 +90,10 @@ export async function importFixture({
     },
     async snapshot() {
       const keys = [...(await keysOf(client, prefix)), ...(await keysOf(client, env['QUEUE_PREFIX']!))];
-      return Object.fromEntries(await Promise.all(keys.map(async (key) => [key, await client.dump(key)])));
+      // A read can change the order of a hash's fields in its dump.
+      const read = async (key) =>
+        (await client.type(key)) === 'hash' ? client.hgetall(key) : client.dump(key);
+      return Object.fromEntries(await Promise.all(keys.map(async (key) => [key, await read(key)])));
     },
   };
 }
