@@ -1,5 +1,5 @@
 import { DeferJobException, FailJobException, type QueuedJob } from '../contract/index.js';
-import type { JobDelivery } from '../jobs/index.js';
+import { isObservable, type JobDelivery, notSubscribed } from '../jobs/index.js';
 import { errorText, failureOf } from '../queue/index.js';
 import { isNamed, UnrecoverableError } from './errors.js';
 import { type Entry, entryOfBody } from './find-jobs.js';
@@ -7,6 +7,7 @@ import { type Keep, keepOf } from './job-options.js';
 import { type Activity, type Job, jobOf, lastFitting } from './job.js';
 import type { QueueBase } from './queue-base.js';
 import type { FinishedStatus, Notes, Store } from './store.js';
+import { warnOnce } from './unsupported.js';
 import type { Processor, WorkerOptions } from './worker-options.js';
 
 /** What an attempt needs of its `Worker`. */
@@ -78,6 +79,7 @@ export class Attempt implements Activity {
     try {
       this.#assertMayStart(job, stalls);
       const returned: unknown = await processor(job, job.token, signal);
+      if (isObservable(returned)) warnOnce(notSubscribed(`The processor of the queue "${owner.name}"`));
       if (this.dueAt === undefined) {
         this.result = JSON.stringify(returned) ?? 'null';
         job.returnvalue = returned;

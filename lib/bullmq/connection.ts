@@ -1,5 +1,11 @@
 import { redis } from '../backends/redis/redis.backend.js';
-import { type BackendFactory, GIVEN_FEATURES, hasStateStore, MAX_DELAY_SECONDS } from '../contract/index.js';
+import {
+  type BackendFactory,
+  GIVEN_FEATURES,
+  hasStateStore,
+  identityOf,
+  MAX_DELAY_SECONDS,
+} from '../contract/index.js';
 import { connectQueue, type QueueClient } from '../module/connect-queue.js';
 import type { QueueConnections } from '../module/queue-module-options.js';
 import { unsupported } from './job-options.js';
@@ -47,7 +53,7 @@ export function isBackend(connection: ConnectionOptions): connection is BackendF
 
 /** Objects that have the same `connection` share one client. The last `release()` closes it. */
 export function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK_MS): SharedClient {
-  const byLock = clients.get(connection) ?? new Map<number, SharedClient>();
+  const byLock = clients.get(identityOf(connection)) ?? new Map<number, SharedClient>();
   const key = isBackend(connection) ? 0 : lockMs;
   const shared: SharedClient = byLock.get(key) ?? {
     opening: open(isBackend(connection) ? connection : redisOf(connection, lockMs)),
@@ -62,7 +68,7 @@ export function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK
     },
   };
   shared.users += 1;
-  clients.set(connection, byLock.set(key, shared));
+  clients.set(identityOf(connection), byLock.set(key, shared));
   return shared;
 }
 

@@ -116,6 +116,19 @@ export interface BackendContext {
 /** A configured backend: the result of `memory()` or `sql()`, or a custom function. */
 export type BackendFactory = (context: BackendContext) => QueueBackend | Promise<QueueBackend>;
 
+/**
+ * Lets the users of one configured backend recognize it, and share its connections. `@nestjs/observe` replaces a function in
+ * a module's options by a new wrapper each time, unless the function has a property.
+ */
+export function withIdentity(factory: BackendFactory): BackendFactory {
+  return Object.assign(factory, { identity: {} });
+}
+
+export function identityOf(connection: object): object {
+  const identity: unknown = typeof connection === 'function' && Reflect.get(connection, 'identity');
+  return typeof identity === 'object' && identity !== null ? identity : connection;
+}
+
 /** A reserved item exactly as it is stored. Nothing in it has been validated. */
 export interface ReservedItem {
   /** The queue that was polled, not one that the item names. */

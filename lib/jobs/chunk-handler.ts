@@ -3,9 +3,10 @@ import * as v from 'valibot';
 import { JobDeclarationException } from '../contract/index.js';
 import { type EntriesOf, finite, integer, parseOptions } from '../internal/options.js';
 import type { ChunkHandler } from './delivery-scope.js';
-import type { JobResult } from './job-definition.js';
+import type { JobResult, ObservableLike } from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
 import { decoratorOptions } from './job-options.js';
+import { handlerResult, isObservable, lastValueOf, originIn } from './observables.js';
 
 /**
  * How many jobs one call of a handler gets.
@@ -20,15 +21,15 @@ export interface ChunkOptions {
 }
 
 /** One entry for each job, in order: an Error that fails it, or its result. If the jobs need no result, it can be nothing. */
-export type ChunkResults<J> =
-  | readonly (JobResult<J> | Error | PromiseSettledResult<JobResult<J>>)[]
+export type ChunkResults<J, Other = ObservableLike<JobResult<J> | Error>> =
+  | readonly (JobResult<J> | Other | Error | PromiseSettledResult<JobResult<J>>)[]
   | (undefined extends JobResult<J> ? void : never);
 
 /** Handles several jobs in one call. If it throws, one attempt of each job fails. */
 export type ChunkHandlerFunction<J> = (
   jobs: J[],
   deliveries: JobDelivery[],
-) => ChunkResults<J> | PromiseLike<ChunkResults<J>>;
+) => ChunkResults<J, never> | PromiseLike<ChunkResults<J, never>>;
 
 export const CHUNK_OPTIONS = decoratorOptions({
   size: integer(1, 10_000),
@@ -50,10 +51,17 @@ export function chunkHandler<J extends object>(
     async call(jobs, deliveries) {
       try {
         const given = [...jobs] as J[];
-        const returned: unknown = await handle(given, [...deliveries]);
+        let returned: unknown = await handle(given, [...deliveries]);
+        if (isObservable(returned))
+          returned = await lastValueOf(
+            returned,
+            originIn(deliveries[0] as JobDelivery, 'handler', allAborted(deliveries)),
+          );
         if (returned === undefined) return jobs.map(() => ({ status: 'fulfilled', value: undefined }));
         if (!Array.isArray(returned)) throw wrongReturn(subject, 'returned a value that is not an array');
-        const outcomes = await Promise.allSettled(Array.from(returned, resultOf));
+        const outcomes = await Promise.allSettled(
+          Array.from(returned, (entry, index) => resultOf(entry, deliveries[index])),
+        );
         if (outcomes.length !== jobs.length)
           throw wrongReturn(
             subject,
@@ -77,13 +85,26 @@ export async function callAlone(handler: ChunkHandler, job: object, delivery: Jo
   return outcome?.value;
 }
 
+/** The work of a chunk goes on while one of its jobs still needs it. */
+function allAborted(deliveries: readonly JobDelivery[]): AbortSignal {
+  const all = new AbortController();
+  let left = deliveries.length;
+  for (const { signal } of deliveries) {
+    const onAbort = (): void => ((left -= 1) === 0 ? all.abort(signal.reason) : undefined);
+    if (signal.aborted) onAbort();
+    else signal.addEventListener('abort', onAbort);
+  }
+  return all.signal;
+}
+
 /** The entry is awaited, so that returning `jobs.map(async …)` does not ack jobs that are still running. */
-async function resultOf(entry: unknown): Promise<unknown> {
+async function resultOf(entry: unknown, delivery: JobDelivery | undefined): Promise<unknown> {
   let result: unknown = await entry;
   if (isSettled(result)) {
     if (result.status === 'rejected') throw result.reason;
     result = result.value;
   }
+  if (delivery !== undefined && isObservable(result)) result = await handlerResult(result, delivery);
   // `instanceof` misses an error from another realm, as in Jest.
   if (result instanceof Error || types.isNativeError(result)) throw result;
   return result;

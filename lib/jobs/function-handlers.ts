@@ -5,14 +5,21 @@ import {
   callAlone,
   CHUNK_OPTIONS,
   chunkHandler,
-  type ChunkHandlerFunction,
   type ChunkOptions,
+  type ChunkResults,
 } from './chunk-handler.js';
 import type { ChunkHandler, DeliveryScope, DeliveryScopes } from './delivery-scope.js';
-import { assertChunkable, type JobClass, type JobDefinition, type PushableJob } from './job-definition.js';
+import {
+  assertChunkable,
+  type Eventually,
+  type JobClass,
+  type JobDefinition,
+  type JobResult,
+  type PushableJob,
+} from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
-import type { JobHandlerFunction } from './job-handler.decorator.js';
 import { JobRegistry } from './job-registry.js';
+import { failureHandled, handlerResult } from './observables.js';
 
 interface FailureOption<J> {
   /** Called after the job has failed permanently, like an `@OnJobFailed()` method. */
@@ -22,12 +29,12 @@ interface FailureOption<J> {
 export interface RegisterHandler {
   <J extends PushableJob>(
     jobClass: JobClass<J>,
-    handler: ChunkHandlerFunction<NoInfer<J>>,
+    handler: (jobs: NoInfer<J>[], deliveries: JobDelivery[]) => Eventually<ChunkResults<NoInfer<J>>>,
     options: FailureOption<J> & { readonly chunk: ChunkOptions },
   ): void;
   <J extends PushableJob>(
     jobClass: JobClass<J>,
-    handler: JobHandlerFunction<NoInfer<J>>,
+    handler: (job: NoInfer<J>, delivery: JobDelivery) => Eventually<JobResult<NoInfer<J>>>,
     options?: FailureOption<J> & { readonly chunk?: undefined },
   ): void;
 }
@@ -70,10 +77,12 @@ export class FunctionHandlers implements DeliveryScopes {
         if (functions === undefined)
           throw new TypeError(`Internal error: the job ${delivery.name} has no handler.`);
         const chunk = this.chunkHandlers.get(definition as JobDefinition);
-        return chunk === undefined ? functions.handle(job, delivery) : callAlone(chunk, job, delivery);
+        return chunk === undefined
+          ? handlerResult(functions.handle(job, delivery), delivery)
+          : callAlone(chunk, job, delivery);
       },
       handlesFailure: functions?.onFailed !== undefined,
-      failed: async (job, error) => void (await functions?.onFailed?.(job, error, delivery)),
+      failed: async (job, error) => failureHandled(functions?.onFailed?.(job, error, delivery), delivery),
       resolve: ({ name }) => Promise.reject(new TypeError(`Internal error: there is no provider ${name}.`)),
       dispose: async () => undefined,
     };

@@ -13,3 +13,4 @@ export * from './job-options.js';
 export * from './job-registry.js';
 export * from './job-steps.js';
 export * from './job.decorator.js';
+export * from './observables.js';

@@ -34,9 +34,23 @@ export interface DefinedJob<Data = unknown, Result = unknown> {
   readonly '~result'?: () => Result;
 }
 
+/** An Observable of RxJS. It is declared here so that the types of this package depend on no other package. */
+export interface ObservableLike<Value = unknown> {
+  subscribe(...observer: any[]): unknown;
+  forEach(next: (value: Value) => void, ...deprecated: any[]): Promise<void>;
+}
+
+/** The ways in which a handler or a step can return its value. */
+export type Eventually<Value> = Value | ObservableLike<Value> | PromiseLike<Value | ObservableLike<Value>>;
+
+/** The value behind a promise, an Observable, or a promise of an Observable. */
+export type Produced<Returned> = Emitted<Awaited<Returned>>;
+
+type Emitted<T> = T extends ObservableLike<infer Value> ? Value : T;
+
 /** What a job's `handle()` returns, or else the result type that `defineJob()` names. */
 export type JobResult<J> = J extends JobInstance
-  ? Awaited<ReturnType<J['handle']>>
+  ? Produced<ReturnType<J['handle']>>
   : J extends DefinedJob<unknown, infer Result>
     ? Result
     : unknown;

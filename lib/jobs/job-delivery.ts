@@ -38,6 +38,8 @@ export interface JobDeliveryFields {
   pauseFor?(call: string, group: string | null, seconds: number): Promise<void>;
   /** Logs an error of the method `call`. */
   warn?(event: DeliveryWarning, call: string, error: unknown): void;
+  /** Logs that nothing subscribed to a returned Observable. */
+  warnOfObservable?(warning: string): void;
 }
 
 /**
@@ -76,6 +78,11 @@ export class JobDelivery {
     this.metadata = job.metadata;
     this.headers = job.metadata;
     this.#fields = fields;
+  }
+
+  /** @internal */
+  static warnOfObservable(delivery: JobDelivery, warning: string): void {
+    delivery.#fields.warnOfObservable?.(warning);
   }
 
   /** When the job was pushed, by the producer's clock. */

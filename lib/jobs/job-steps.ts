@@ -1,5 +1,5 @@
 import type { GroupName, StoredBackoff } from '../contract/index.js';
-import type { JobResult, PushableJob } from './job-definition.js';
+import type { Eventually, JobResult, PushableJob } from './job-definition.js';
 
 /** What the function of a step gets. */
 export interface StepContext {
@@ -58,9 +58,16 @@ export interface ChildOptions {
 export abstract class JobSteps {
   /**
    * Runs `work` until it succeeds, and returns a copy of its value: up to 256 KiB of JSON data, dates, bigints and buffers.
+   * If `work` returns an Observable, the step subscribes to it and takes its last value.
    *
    * @throws StepFailedException after the last attempt, or after a `FailJobException`
    */
+  abstract run<Value>(
+    name: string,
+    work: (step: StepContext) => Eventually<Value>,
+    options?: StepOptions<Value>,
+  ): Promise<Value>;
+  // A test double gets the last signature, and need not expect an Observable.
   abstract run<Value>(
     name: string,
     work: (step: StepContext) => Value | PromiseLike<Value>,

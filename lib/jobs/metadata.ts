@@ -8,6 +8,15 @@ export const INJECTED_PARAMETERS = 'self:paramtypes';
 export const INJECTED_PROPERTIES = 'self:properties_metadata';
 export const OPTIONAL_PARAMETERS = 'optional:paramtypes';
 
+/** The metadata keys of `@UseGuards()` and its relatives, and of parameter decorators such as `@Body()`. */
+export const ENHANCERS = {
+  guards: '__guards__',
+  interceptors: '__interceptors__',
+  pipes: '__pipes__',
+  filters: '__exceptionFilters__',
+} as const;
+export const ROUTE_PARAMETERS = '__routeArguments__';
+
 /** An entry of `INJECTED_PARAMETERS`. */
 export interface InjectedParameter {
   readonly index: number;

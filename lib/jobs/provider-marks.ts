@@ -2,7 +2,12 @@ import { JobDeclarationException } from '../contract/index.js';
 import { describeType } from '../internal/describe.js';
 import type { DeclarationMismatch } from './arguments/arg.decorator.js';
 import type { ChunkOptions } from './chunk-handler.js';
-import { type AnyJobClass, type JobDefinition, jobDefinition } from './job-definition.js';
+import {
+  type AnyJobClass,
+  type JobDefinition,
+  jobDefinition,
+  type ObservableLike,
+} from './job-definition.js';
 import { ownMetadataList } from './metadata.js';
 
 export type JobClasses = AnyJobClass | readonly AnyJobClass[];
@@ -13,7 +18,7 @@ export type JobOf<C> = C extends readonly (infer Each)[]
     ? InstanceType<C>
     : never;
 
-/** A decorator that compiles only on a method that accepts `Args` and returns `Result`, or a promise of it. */
+/** A decorator that compiles only on a method that accepts `Args` and returns `Result`, or a promise or an Observable of it. */
 export type CheckedDecorator<Args extends unknown[], Result> = <Method>(
   prototype: object,
   key: string | symbol,
@@ -25,7 +30,7 @@ type MethodCheck<Method, Args extends unknown[], Result> = 0 extends 1 & Method
   ? unknown
   : Method extends (...parameters: infer Taken) => infer Returned
     ? Args extends [...Taken, ...unknown[]]
-      ? [Awaited<Returned>] extends [Result]
+      ? [Awaited<Returned>] extends [Result | ObservableLike<Result>]
         ? unknown
         : DeclarationMismatch<'the method does not return the result of its job'>
       : DeclarationMismatch<'the parameters of the method do not match its job'>

@@ -6,9 +6,10 @@ import {
   addJobSource,
   componentsOf,
   type JobSource,
+  listenersOf,
   MethodPlan,
+  methodWarnings,
   type NestModule,
-  prototypeOf,
   type ProviderWrapper,
 } from '../jobs/scope/index.js';
 import { defineListenerJob, type ListenerMethod, readListenerMethod } from './listener-job.js';
@@ -33,6 +34,7 @@ interface ListenerMark {
 /** A marked method of one of the application's providers. */
 export interface QueuedListener extends ListenerMark, ListenerMethod {
   readonly id: string;
+  readonly prototype: object;
   /** The listener's job, or null if the listener is inline. */
   readonly definition: JobDefinition | null;
   readonly wrapper: ProviderWrapper;
@@ -67,16 +69,19 @@ export function discoverQueuedListeners(modules: ModulesContainer): readonly Que
   const known = listenersByApplication.get(modules);
   if (known !== undefined) return known;
   const listeners = componentsOf(modules).flatMap(({ wrapper, host }) =>
-    queuedEventMarks(prototypeOf(wrapper)).map((mark) => createListener(mark, wrapper, host)),
+    listenersOf(wrapper, queuedEventMarks).map((mark) => createListener(mark, wrapper, host)),
   );
   assertUniqueIds(listeners);
   listenersByApplication.set(modules, listeners);
   return listeners;
 }
 
-function createListener(mark: ListenerMark, wrapper: ProviderWrapper, host: NestModule): QueuedListener {
-  const { method, settings } = mark;
-  const prototype = prototypeOf(wrapper);
+function createListener(
+  mark: ListenerMark & Pick<QueuedListener, 'prototype'>,
+  wrapper: ProviderWrapper,
+  host: NestModule,
+): QueuedListener {
+  const { method, settings, prototype } = mark;
   const className = prototype.constructor.name;
   // Minifiers keep the method's name, because it is passed to the decorator as a string.
   const id = settings.id ?? `${className}.${method}`;
@@ -89,8 +94,8 @@ function createListener(mark: ListenerMark, wrapper: ProviderWrapper, host: Nest
 
 function assertUniqueIds(listeners: readonly QueuedListener[]): void {
   const places = new Map<string, string>();
-  for (const { id, method, wrapper, host } of listeners) {
-    const place = `${prototypeOf(wrapper).constructor.name}.${method}() in ${host.name}`;
+  for (const { id, method, prototype, host } of listeners) {
+    const place = `${prototype.constructor.name}.${method}() in ${host.name}`;
     if (places.has(id)) {
       throw new JobDeclarationException(
         `The queued listeners ${places.get(id)} and ${place} both have the id "${id}". Give one of them another with ` +
@@ -115,7 +120,9 @@ export function listenerWarnings(modules: ModulesContainer): readonly string[] {
     if (ignored === '') return [];
     return `Listener ${id} is inline and pushes no job, so it ignores ${ignored}. Remove these options, or remove inline.`;
   });
-  if ([...modules.values()].some(({ providers }) => providers.has(EVENT_SUBSCRIBER))) return warnings;
+  warnings.push(...listeners.flatMap(({ prototype, method }) => methodWarnings(prototype, method)));
+  const isSubscribed = [...modules.values()].some(({ providers }) => providers.has(EVENT_SUBSCRIBER));
+  if (isSubscribed || listeners.length === 0) return warnings;
   const unsubscribed =
     `Events that this process emits do not reach the queued listeners ${listeners.map(({ id }) => id).join(', ')}. ` +
     'Import KinetisQueueListenersModule from @kinetis/nestjs-queue/event-emitter.';

@@ -14,8 +14,10 @@ import { isNative, parseMethodParameters } from '../jobs/constructor/syntax.js';
 import {
   declaredCodec,
   encodeInstance,
+  isObservable,
   type JobDefinition,
   JobDelivery,
+  notSubscribed,
   rebuildJob,
   storeDefinition,
 } from '../jobs/index.js';
@@ -133,8 +135,17 @@ export function defineListenerJob(
       for (const [index, { name }] of parameters.entries()) Reflect.set(this, name, values[index]);
     }
 
-    handle(provider: object, delivery: JobDelivery): unknown {
-      return callListener(provider, listener, valuesOf(this), new QueuedEvent(this.event, delivery));
+    async handle(provider: object, delivery: JobDelivery): Promise<unknown> {
+      const result = await callListener(
+        provider,
+        listener,
+        valuesOf(this),
+        new QueuedEvent(this.event, delivery),
+      );
+      // A listener must do the same in a worker as inside `emit()`, which does not subscribe.
+      return isObservable(result)
+        ? JobDelivery.warnOfObservable(delivery, notSubscribed(`Listener ${id}`))
+        : result;
     }
   };
   Object.defineProperty(target, 'name', { value: id });

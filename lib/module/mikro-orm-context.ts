@@ -1,19 +1,24 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { types } from 'node:util';
 import type { ModulesContainer } from '@nestjs/core';
-import { isStatic } from '../jobs/scope/index.js';
+import { inCleanContext } from '../internal/clean-context.js';
+import { isInstrumented, isStatic } from '../jobs/scope/index.js';
 import type { WorkerDependencies } from '../worker/index.js';
 
 /** MikroORM's `context` option, which a global EntityManager calls to find the EntityManager that does its work. */
 type FindContext = (name: string) => EntityManager | undefined;
 
+/** It identifies a MikroORM instance. Its EntityManager does not, because Nest may wrap that in several proxies. */
+interface Configuration {
+  get(option: 'context'): FindContext;
+  set(option: 'context', value: FindContext): void;
+}
+
 /** The parts of an EntityManager that are used here. They are the same in MikroORM 6 and 7. */
 interface EntityManager {
   readonly name: string;
-  readonly config: {
-    get(option: 'context'): FindContext;
-    set(option: 'context', value: FindContext): void;
-  };
+  readonly global: boolean;
+  readonly config: Configuration;
   fork(options: { useContext: true; disableContextResolution: true }): EntityManager;
   isInTransaction(): boolean;
 }
@@ -27,11 +32,11 @@ interface OrmContext {
   needsFork: boolean;
 }
 
-/** Holds the contexts of the current delivery, by global EntityManager. */
-const deliveries = new AsyncLocalStorage<ReadonlyMap<EntityManager, OrmContext>>();
+/** Holds the contexts of the current delivery, by MikroORM instance. */
+const deliveries = new AsyncLocalStorage<ReadonlyMap<Configuration, OrmContext>>();
 
 /** The `context` option of each instance, as it was before it was extended. */
-const configured = new WeakMap<EntityManager, FindContext>();
+const configured = new WeakMap<Configuration, FindContext>();
 
 /**
  * Gives each delivery a fresh context for every MikroORM instance among the providers. Without any, the result is empty.
@@ -42,16 +47,19 @@ export function mikroOrmContext(
   modules: ModulesContainer,
   { joinsTransaction }: { readonly joinsTransaction: boolean },
 ): Pick<WorkerDependencies, 'inContext'> {
-  const managers = [...globalManagersOf(modules)];
+  // Inside a request, a proxy of the application could stand for the EntityManager of that request's tenant.
+  const managers = isInstrumented(modules)
+    ? inCleanContext(() => globalManagersOf(modules))
+    : globalManagersOf(modules);
   if (managers.length === 0) return {};
-  for (const em of managers) extendContextOption(em);
-  const open = () => new Map(managers.map((em) => [em, openContext(em, joinsTransaction)]));
+  for (const em of managers) extendContextOption(em.config);
+  const open = () => new Map(managers.map((em) => [em.config, openContext(em, joinsTransaction)]));
   return { inContext: (run) => deliveries.run(open(), run) };
 }
 
 function openContext(root: EntityManager, joinsTransaction: boolean): OrmContext {
   try {
-    const inherited = configured.get(root)?.(root.name);
+    const inherited = configured.get(root.config)?.(root.name);
     const em = root.config.get('context')(root.name) ?? root;
     return { inherited, em, needsFork: !(joinsTransaction && em.isInTransaction()) };
   } catch {
@@ -64,13 +72,13 @@ function openContext(root: EntityManager, joinsTransaction: boolean): OrmContext
  * MikroORM's `RequestContext` is not used, because it is keyed by context name. It would send the queries of every other
  * instance with the same name, such as a tenant's, to this instance's database.
  */
-function extendContextOption(root: EntityManager): void {
-  if (configured.has(root)) return;
-  const own = root.config.get('context');
-  configured.set(root, own);
-  root.config.set('context', (name) => {
+function extendContextOption(config: Configuration): void {
+  if (configured.has(config)) return;
+  const own = config.get('context');
+  configured.set(config, own);
+  config.set('context', (name) => {
     const found = own(name) ?? undefined;
-    const context = deliveries.getStore()?.get(root);
+    const context = deliveries.getStore()?.get(config);
     // A context that the application opened inside the delivery takes precedence.
     if (context === undefined || (found !== undefined && found !== context.inherited)) return found;
     if (context.needsFork) {
@@ -78,27 +86,39 @@ function extendContextOption(root: EntityManager): void {
       context.needsFork = false;
       context.em = context.em.fork({ useContext: true, disableContextResolution: true });
     }
-    return context.em;
+    // The global one then uses itself. It could not read its private fields through a proxy.
+    return context.em.global ? undefined : context.em;
   });
 }
 
 /** A provider may be the global EntityManager, hold it as a MikroORM or a repository does, or hold a MikroORM. */
-function globalManagersOf(modules: ModulesContainer): ReadonlySet<EntityManager> {
-  const instances = [...modules.values()].flatMap(({ providers }) =>
-    [...providers.values()].filter(isStatic).map(({ instance }): unknown => instance),
-  );
-  const candidates = instances.flatMap((each) => [each, field(each, 'em'), field(field(each, 'orm'), 'em')]);
-  return new Set(candidates.filter(isGlobalManager));
+function globalManagersOf(modules: ModulesContainer): readonly EntityManager[] {
+  const readsProxies = isInstrumented(modules);
+  const field = (value: unknown, key: string): unknown =>
+    readsProxies || !types.isProxy(value) ? ownField(value, key) : undefined;
+  const managers = [...modules.values()]
+    .flatMap(({ providers }) => [...providers.values()].filter(isStatic))
+    .flatMap(({ instance }): unknown[] => [
+      instance,
+      field(instance, 'em'),
+      field(field(instance, 'orm'), 'em'),
+    ])
+    .filter((each) => field(each, 'global') === true)
+    .filter(isManager);
+  return [...new Map(managers.map((em) => [em.config, em])).values()];
 }
 
-function isGlobalManager(value: unknown): value is EntityManager {
-  if (field(value, 'global') !== true) return false;
+function isManager(value: unknown): value is EntityManager {
   const { fork, config } = value as Partial<EntityManager>;
   return typeof fork === 'function' && typeof config?.set === 'function';
 }
 
-/** Reads a field without running a getter or a proxy of the application, which may throw outside a request. */
-function field(value: unknown, key: string): unknown {
-  if (typeof value !== 'object' || value === null || types.isProxy(value)) return undefined;
-  return Object.getOwnPropertyDescriptor(value, key)?.value;
+/** Reads a field without running a getter. A getter or a proxy of the application may throw outside a request. */
+function ownField(value: unknown, key: string): unknown {
+  if (typeof value !== 'object' || value === null) return undefined;
+  try {
+    return Object.getOwnPropertyDescriptor(value, key)?.value;
+  } catch {
+    return undefined;
+  }
 }

@@ -14,10 +14,12 @@ import { didYouMean } from '../internal/near-miss.js';
 import { type JobMiddleware, JobRegistry, type ProviderRef } from '../jobs/index.js';
 import {
   checkNest,
+  checkPlainProviders,
   componentsOf,
   discoverJobs,
+  listenersOf,
+  methodWarnings,
   NestDeliveryScopes,
-  prototypeOf,
 } from '../jobs/scope/index.js';
 import type { QueueConnection } from '../queue/index.js';
 import type { JobEventListener } from '../worker/index.js';
@@ -70,7 +72,7 @@ export class QueueApplication
 
   async onModuleInit(): Promise<void> {
     await checkNest(this.#modules, this.#moduleRef);
-    this.#jobs ??= this.#discover();
+    this.jobs.scopes.plainProviders = await checkPlainProviders(this.#modules, this.#moduleRef, this.logger);
     for (const definition of this.jobs.registry.definitions()) this.assertStateStore(definition);
     this.#warnOfMisspelledLimits();
     for (const schedule of this.#schedules) await schedule.check(this.connections.get(schedule.connection));
@@ -105,11 +107,13 @@ export class QueueApplication
       this.assertConnection(definition);
       registry.add(definition);
     }
-    for (const warning of jobs.warnings) this.logger.warn(warning);
+    const listeners = discoverListeners(this.#modules);
+    const ofListeners = listeners.flatMap(({ prototype, method }) => methodWarnings(prototype, method));
+    for (const warning of new Set([...jobs.warnings, ...ofListeners])) this.logger.warn(warning);
     return {
       registry,
       scopes: new NestDeliveryScopes(this.#modules, this.#moduleRef, jobs.plans),
-      listeners: discoverListeners(this.#modules),
+      listeners,
       middleware: findMiddleware(this.#modules, this.settings.middleware),
     };
   }
@@ -153,10 +157,10 @@ export class QueueApplication
   }
 }
 
-function discoverListeners(modules: ModulesContainer): readonly JobEventListener[] {
+function discoverListeners(modules: ModulesContainer): (JobEventListener & { readonly prototype: object })[] {
   return componentsOf(modules).flatMap(({ wrapper, host }) => {
     const provider = { name: wrapper.name, wrapper, host };
-    return markedListeners(prototypeOf(wrapper)).map(({ method, events }) => ({ provider, method, events }));
+    return listenersOf(wrapper, markedListeners).map((listener) => ({ ...listener, provider }));
   });
 }
 

@@ -65,6 +65,7 @@ export class InlineRunner {
       extend: async (seconds) => void parseArgument('extend(): seconds', POSITIVE_SECONDS, seconds),
       pauseFor: async (call, _, seconds) => void parseArgument(`${call}: seconds`, POSITIVE_SECONDS, seconds),
       warn: (event, call, error) => this.#log.job('warn', event, job, null, { call, ...errorFields(error) }),
+      warnOfObservable: (warning) => this.#log.observableIgnored(warning),
     });
     const scope = scopes.open(definition, delivery);
     let span: JobSpan | null = null;

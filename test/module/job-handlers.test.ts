@@ -2,7 +2,6 @@ import { once } from 'node:events';
 import { inspect } from 'node:util';
 import { Inject, Injectable, type Provider, Scope } from '@nestjs/common';
 import { ContextIdFactory, REQUEST } from '@nestjs/core';
-import { Test } from '@nestjs/testing';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import {
   defineJob,
@@ -12,46 +11,19 @@ import {
   JobDelivery,
   JobHandler,
   JobTimeoutException,
-  KinetisQueueModule,
   memory,
   OnJobFailed,
   provideJobs,
   provideSchedules,
   Queue,
-  type QueueModuleOptions,
   QueueSchedules,
   sync,
   UnresolvableJobParameterException,
 } from '../../lib/index.js';
 import { QueueApplication } from '../../lib/module/queue-application.js';
-import { advanceTime, drain, recordQueues, runJob } from '../../lib/testing.js';
+import { advanceTime, drain, runJob } from '../../lib/testing.js';
 import { noSubTrees, TenantStrategy } from '../jobs/scope/tenants.js';
-
-/** The queues are recorded, unless the options name connections. */
-async function boot(providers: Provider[], options: Partial<QueueModuleOptions> = {}) {
-  const imports = [
-    KinetisQueueModule.forRoot({ connections: { default: memory({ stateStore: true }) }, ...options }),
-  ];
-  const builder = Test.createTestingModule({ imports, providers });
-  const queues = options.connections ? null : recordQueues(builder);
-  const app = await builder.compile();
-  app.useLogger(false);
-  await app.init();
-  onTestFinished(() => app.close());
-  return { app, queue: app.get(Queue), queues: queues! };
-}
-
-/** A provider whose only method has this decorator. */
-function provider(decorator: MethodDecorator, run: (...args: never[]) => unknown = () => {}, scope?: Scope) {
-  @Injectable({ scope })
-  class Processor {
-    @decorator
-    run(...args: never[]): unknown {
-      return run(...args);
-    }
-  }
-  return Processor;
-}
+import { boot, provider } from './support/boot.js';
 
 const error = new Error('down');
 const failing = () => Promise.reject(error);

@@ -1,10 +1,12 @@
 import { createRequire } from 'node:module';
-import { ContextIdFactory, NestFactory } from '@nestjs/core';
+import { Injectable, Scope } from '@nestjs/common';
+import { ContextIdFactory, ModuleRef, NestFactory } from '@nestjs/core';
 import { Injector } from '@nestjs/core/injector/injector.js';
 import { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper.js';
 import { Module } from '@nestjs/core/injector/module.js';
 import { afterEach, expect, it, vi } from 'vitest';
-import { KinetisQueueModule, memory } from '../../lib/index.js';
+import { Job, JobDelivery, KinetisQueueModule, memory, provideJobs, sync } from '../../lib/index.js';
+import { boot as bootWith } from './support/boot.js';
 
 const { version } = createRequire(import.meta.url)('@nestjs/core/package.json') as { version: string };
 
@@ -85,3 +87,55 @@ it('boots in a test that stubs getByRequest(), as the Nest guide to request-scop
   vi.spyOn(ContextIdFactory, 'getByRequest').mockImplementation(() => contextId);
   await expect(boot()).resolves.toBeUndefined();
 });
+
+/** Makes Nest treat each record of an instance that it did not write itself with `read`, as after a change of its format. */
+function changeRecords(read): void {
+  const written = new WeakSet();
+  const { getInstanceByContextId: get, setInstanceByContextId: set } = InstanceWrapper.prototype;
+  vi.spyOn(InstanceWrapper.prototype, 'setInstanceByContextId').mockImplementation(function (
+    id,
+    host,
+    ...rest
+  ) {
+    written.add(host);
+    set.call(this, id, host, ...rest);
+  });
+  vi.spyOn(InstanceWrapper.prototype, 'getInstanceByContextId').mockImplementation(function (id, ...rest) {
+    const host = this.values.get(id);
+    if (host !== undefined && !written.has(host)) read(host, () => this.values.delete(id));
+    return get.call(this, id, ...rest);
+  });
+}
+
+it.each([
+  ['accepts', () => undefined, 0],
+  ['ignores', (_, forget) => forget(), 1],
+  ['throws on', () => expect.unreachable(), 1],
+  [
+    'waits forever for',
+    (host) => Object.assign(host, { isResolved: false, donePromise: new Promise(() => {}) }),
+    1,
+  ],
+])(
+  'gives a job one request-scoped instance on a Nest that %s the records of others',
+  async (_, read, warnings) => {
+    changeRecords(read);
+    const isSame = [];
+    @Injectable({ scope: Scope.REQUEST })
+    class Session {}
+    @Job({ inject: [Session, ModuleRef, JobDelivery] })
+    class Compare {
+      async handle(session, moduleRef, delivery) {
+        isSame.push(session === (await moduleRef.resolve(Session, ContextIdFactory.getByRequest(delivery))));
+      }
+    }
+    const { queue, log } = await bootWith([Session, ...provideJobs(Compare)], {
+      connections: { default: sync() },
+    });
+
+    await queue.push(new Compare());
+
+    expect(isSame).toEqual([true]);
+    expect(log.warnings(version)).toHaveLength(warnings);
+  },
+);

@@ -19,6 +19,12 @@ export class LogLines implements LoggerService {
     );
   }
 
+  /** The warnings that mention `text`, as JSON. */
+  warnings(text = ''): string[] {
+    const all = this.lines.filter(({ level }) => level === 'warn');
+    return all.map(({ message }) => JSON.stringify(message)).filter((line) => line.includes(text));
+  }
+
   #keep(level: string, message: unknown): void {
     this.lines.push({ level, message });
   }

@@ -7,6 +7,7 @@ import {
   type FeatureOptions,
   QueueConfigurationException,
   withFeatures,
+  withIdentity,
 } from '../../contract/index.js';
 import { type EntriesOf, parseOptions, positive, unknownOptions } from '../../internal/options.js';
 import { MemoryBackend, type MemoryClock } from './memory-backend.js';
@@ -44,7 +45,7 @@ export function memory(options: MemoryOptions = {}): BackendFactory {
     options,
     QueueConfigurationException,
   );
-  return (context) => {
+  return withIdentity((context) => {
     for (const warning of unknownOptions('memory()', OPTIONS, options)) context.warn(warning);
     const backend = new MemoryBackend(
       leaseSeconds,
@@ -54,5 +55,5 @@ export function memory(options: MemoryOptions = {}): BackendFactory {
       limits,
     );
     return withFeatures(backend, options);
-  };
+  });
 }

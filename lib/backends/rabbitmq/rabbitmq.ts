@@ -1,4 +1,4 @@
-import { type BackendFactory, withFeatures } from '../../contract/index.js';
+import { type BackendFactory, withFeatures, withIdentity } from '../../contract/index.js';
 import { bindMembers } from '../../internal/bind-members.js';
 import { importAmqpLib } from './connection.js';
 import { RabbitMqBackend } from './rabbitmq.backend.js';
@@ -15,7 +15,7 @@ import { type RabbitMqOptions, rabbitMqSettings, rabbitMqWarnings } from './rabb
  */
 export function rabbitmq(options: RabbitMqOptions = {}): BackendFactory {
   const settings = rabbitMqSettings(options);
-  return async (context) => {
+  return withIdentity(async (context) => {
     for (const warning of rabbitMqWarnings(options, settings)) context.warn(warning);
     await importAmqpLib();
     const connectionName = settings.connectionName ?? `kinetis ${context.connection}`;
@@ -23,5 +23,5 @@ export function rabbitmq(options: RabbitMqOptions = {}): BackendFactory {
       new RabbitMqBackend({ ...settings, connectionName }, (message) => context.warn(message)),
     );
     return withFeatures(backend, options);
-  };
+  });
 }

@@ -39,6 +39,7 @@ import {
   type StoreOutcome,
   type WaitOptions,
   withFeatures,
+  withIdentity,
 } from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
 import { bindMembers } from '../../internal/bind-members.js';
@@ -74,13 +75,13 @@ import { StoreBatches } from './store-batches.js';
  */
 export function redis(options: RedisOptions = {}): BackendFactory {
   const settings = redisSettings(options);
-  return async (context) => {
+  return withIdentity(async (context) => {
     await importIoRedis();
     for (const warning of settings.warnings) context.warn(warning);
     const backend = bindMembers(new RedisBackend(settings, (message) => context.warn(message)));
     carryingBackends.add(backend);
     return withFeatures(backend, options);
-  };
+  });
 }
 
 export const REDIS_CAPABILITIES: Capabilities = {

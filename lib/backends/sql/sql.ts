@@ -1,4 +1,4 @@
-import { type BackendFactory, withFeatures } from '../../contract/index.js';
+import { type BackendFactory, withFeatures, withIdentity } from '../../contract/index.js';
 import { bindMembers } from '../../internal/bind-members.js';
 import { databaseSource } from './open-database.js';
 import { SqlClient } from './sql-client.js';
@@ -19,10 +19,10 @@ import { sqlSettings, type SqlOptions } from './sql.options.js';
  */
 export function sql(options: SqlOptions = {}): BackendFactory {
   const settings = sqlSettings(options);
-  return async (context) => {
+  return withIdentity(async (context) => {
     for (const warning of settings.warnings) context.warn(warning);
     const source = await databaseSource(settings, context);
     const backend = bindMembers(new SqlBackend(new SqlClient(source, settings), settings, context));
     return withFeatures(backend, options);
-  };
+  });
 }

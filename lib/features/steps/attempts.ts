@@ -6,7 +6,7 @@ import {
   type StoredBackoff,
   UnserializableResultException,
 } from '../../contract/index.js';
-import type { StepContext } from '../../jobs/index.js';
+import { isObservable, lastValueOf, type StepContext } from '../../jobs/index.js';
 import { storedResult } from '../../queue/index.js';
 import { checkedDelay, delayAfter, readable } from '../../worker/delivery/verdict.js';
 import type { Runner } from './runner.js';
@@ -89,7 +89,7 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
   running += 1;
   try {
     const value = await inStep.run(session, () =>
-      telemetry.within(span, job, async () => work.call(context)),
+      telemetry.within(span, job, () => perform(session, work, context)),
     );
     if (stop !== undefined) throw stop;
     const outcome = succeeded(storedResult(`${job.class} (step "${work.name}")`, value, secrets));
@@ -110,6 +110,19 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
     hide();
     if ((running -= 1) === 0) inStep.disable();
   }
+}
+
+/** Returns the value to store. An undo has none. */
+async function perform({ delivery, parts }: Session, work: Work, context: StepContext): Promise<unknown> {
+  let value: unknown = await work.call(context);
+  if (isObservable(value)) {
+    value = await lastValueOf(value, {
+      title: `${work.type === 'run' ? 'A step' : 'An undo'} of job ${delivery.job.class}`,
+      signal: context.signal,
+      warn: (warning) => parts.worker.log.observableIgnored(warning),
+    });
+  }
+  return work.type === 'run' ? value : undefined;
 }
 
 function contextOf(

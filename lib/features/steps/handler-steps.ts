@@ -15,6 +15,7 @@ import {
 } from '../../internal/options.js';
 import {
   type ChildOptions,
+  type Eventually,
   type JobResult,
   JobSteps,
   type PushableJob,
@@ -115,7 +116,7 @@ export class HandlerSteps extends JobSteps {
 
   run<Value>(
     name: string,
-    call: (step: StepContext) => Value | PromiseLike<Value>,
+    call: (step: StepContext) => Eventually<Value>,
     options?: StepOptions<Value>,
   ): Promise<Value> {
     return this.#step('steps.run()', name, 'run', (subject) => {
@@ -123,7 +124,7 @@ export class HandlerSteps extends JobSteps {
       const { undo, ...retries } = parse(subject, RUN_OPTIONS, options ?? {});
       if (this.#missing?.delete(name)) {
         const value = (): unknown => this.#valueOf(this.#session.journal.steps.get(name) as StoredStep);
-        const undoStep = async (step: StepContext): Promise<void> => void (await undo?.(value(), step));
+        const undoStep = (step: StepContext): unknown => undo?.(value(), step);
         this.#undos.set(name, { name, type: 'undo', ...retries, call: undoStep });
         if (this.#missing.size === 0) this.runner.halt(new Interruption('All undos are known.'));
       }

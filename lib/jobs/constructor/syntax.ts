@@ -15,6 +15,13 @@ export function classChain(target: Function): readonly Function[] {
   return typeof parent === 'function' && 'prototype' in parent ? [target, ...classChain(parent)] : [target];
 }
 
+/** The prototype in the chain that declares a method. */
+export function ownerOf(prototype: object | null, key: string | symbol): object | null {
+  return prototype === null || Object.hasOwn(prototype, key)
+    ? prototype
+    : ownerOf(Reflect.getPrototypeOf(prototype), key);
+}
+
 /** Returns null for native code, a bound function, or a class that was compiled to an ES5 function. */
 export function parseClass(target: object): Class | null {
   const text = `(${sourceOf(target)})`;

@@ -1,5 +1,15 @@
-import { Inject, Optional, type FactoryProvider, Scope } from '@nestjs/common';
-import { ContextIdFactory, type ModuleRef, type ModulesContainer } from '@nestjs/core';
+import { setImmediate } from 'node:timers/promises';
+import { types } from 'node:util';
+import {
+  type ClassProvider,
+  Dependencies,
+  type FactoryProvider,
+  Inject,
+  type LoggerService,
+  Optional,
+  Scope,
+} from '@nestjs/common';
+import { ContextIdFactory, type ModuleRef, type ModulesContainer, REQUEST } from '@nestjs/core';
 import { QueueConfigurationException } from '../../contract/index.js';
 import { installedVersion } from '../../internal/peer.js';
 import {
@@ -9,7 +19,8 @@ import {
   ownMetadataList,
 } from '../metadata.js';
 import { DeliveryContext, disposeInstances } from './delivery-context.js';
-import { ProviderIndex, requestContextKey } from './nest-container.js';
+import { ProviderIndex, type ProviderWrapper, requestContextKey } from './nest-container.js';
+import { PlainProviders } from './plain-providers.js';
 
 const OUTER = Symbol('KinetisQueueScopeProbe');
 const INNER = Symbol('KinetisQueueScopeProbeDependency');
@@ -23,8 +34,40 @@ function probe(token: symbol, disposed: symbol[]): Probe {
   return { disposed, [Symbol.dispose]: () => void disposed.push(token) };
 }
 
-/** A request-scoped provider with a transient dependency, for `checkNest` to create and dispose of. */
-export const scopeProbeProviders: readonly FactoryProvider[] = [
+/** The REQUEST of the plain probes. */
+interface ProbeRequest {
+  readonly events: string[];
+}
+
+@Dependencies(REQUEST)
+class PlainProbeDependency implements Disposable {
+  constructor(readonly request: ProbeRequest) {
+    request.events.push('dependency created');
+  }
+
+  [Symbol.dispose](): void {
+    this.request.events.push('dependency disposed');
+  }
+}
+
+@Dependencies(PlainProbeDependency)
+class PlainProbe implements Disposable {
+  constructor(readonly dependency: PlainProbeDependency) {
+    dependency.request.events.push('created');
+  }
+
+  [Symbol.dispose](): void {
+    this.dependency.request.events.push('disposed');
+  }
+}
+
+/** The providers that the checks create and dispose of. */
+export const scopeProbeProviders: readonly (FactoryProvider | ClassProvider)[] = [
+  ...[PlainProbeDependency, PlainProbe].map((type) => ({
+    provide: type,
+    useClass: type,
+    scope: Scope.REQUEST,
+  })),
   { provide: INNER, scope: Scope.TRANSIENT, useFactory: () => probe(INNER, []) },
   {
     provide: OUTER,
@@ -68,11 +111,57 @@ async function disposesProbes(index: ProviderIndex, moduleRef: ModuleRef): Promi
   return isAwaitable && disposed[0] === OUTER && disposed[1] === INNER;
 }
 
+/** Returns null if this version of Nest does not treat their instances like its own. The injector then creates them all. */
+export async function checkPlainProviders(
+  modules: ModulesContainer,
+  moduleRef: ModuleRef,
+  logger: LoggerService,
+): Promise<PlainProviders | null> {
+  const plain = new PlainProviders(moduleRef);
+  const matches = matchesInjector(plain, new ProviderIndex(modules), moduleRef).catch(() => false);
+  // The probes wait for no I/O, but an injector that misreads a record could wait forever.
+  if (await Promise.race([matches, setImmediate(false)])) return plain;
+  logger.warn(
+    `Jobs with request-scoped providers are correct but slower with @nestjs/core ${nestVersion()}, because the ` +
+      'internals of Nest have changed. Upgrade @kinetis/nestjs-queue.',
+  );
+  return null;
+}
+
+/** Compares each way to share the two probes between `plain` and the injector with what the injector does alone. */
+async function matchesInjector(
+  plain: PlainProviders,
+  index: ProviderIndex,
+  moduleRef: ModuleRef,
+): Promise<boolean> {
+  const observe = async (...madePlainly: Function[]): Promise<string> => {
+    const context = new DeliveryContext(ContextIdFactory.create(), index);
+    const events: string[] = [];
+    moduleRef.registerRequestByContextId({ events }, context.id);
+    for (const type of [PlainProbeDependency, PlainProbe]) {
+      const instance: unknown = madePlainly.includes(type)
+        ? plain.instanceOf(index.find(type)[0] as ProviderWrapper, context.id)
+        : await moduleRef.resolve(type, context.id);
+      if (instance === (await moduleRef.resolve(type, context.id))) events.push('found again');
+      if (types.isProxy(instance)) events.push('instrumented');
+    }
+    await disposeInstances(await context.close(), index);
+    return events.join();
+  };
+  const expected = await observe();
+  for (const madePlainly of [[PlainProbeDependency], [PlainProbe], [PlainProbeDependency, PlainProbe]])
+    if ((await observe(...madePlainly)) !== expected) return false;
+  return true;
+}
+
+function nestVersion(): string {
+  return installedVersion('@nestjs/core') ?? '(unknown version)';
+}
+
 /** The error for a version of Nest whose private parts have changed. */
 export function unsupportedNest(ability: string, options?: ErrorOptions): QueueConfigurationException {
-  const version = installedVersion('@nestjs/core') ?? '(unknown version)';
   return new QueueConfigurationException(
-    `Kinetis Queue cannot ${ability} with @nestjs/core ${version}, because the internals of Nest have changed. ` +
+    `Kinetis Queue cannot ${ability} with @nestjs/core ${nestVersion()}, because the internals of Nest have changed. ` +
       'Upgrade @kinetis/nestjs-queue, or go back to the previous version of Nest.',
     options,
   );

@@ -9,8 +9,10 @@ import {
   isStatic,
   type ProviderIndex,
   type ProviderWrapper,
+  reachable,
   transientHostsByContext,
 } from './nest-container.js';
+import { isSameInstance } from './substitutes.js';
 
 interface ContextInstance {
   readonly wrapper: ProviderWrapper;
@@ -47,7 +49,7 @@ export class DeliveryContext {
     if (this.#failure !== null) throw this.#failure.error;
   }
 
-  /** Removes the context from the container. Returns the instances that were created for it alone, in request order. */
+  /** Removes the context from the container. Returns the disposable instances that were created for it alone, in request order. */
   async close(): Promise<readonly ContextInstance[]> {
     let maps = this.#hostMaps();
     let instances = this.#instances(maps);
@@ -55,7 +57,9 @@ export class DeliveryContext {
       instances = await this.#settledInstances();
       maps = this.#hostMaps();
     }
-    const created = instances.filter((each) => each.host.isResolved === true && !this.#isBorrowed(each));
+    const created = instances.filter(
+      (each) => each.host.isResolved === true && isDisposable(each.host.instance) && !this.#isBorrowed(each),
+    );
     // Nest holds contexts weakly, but a WeakMap's table shrinks only on delete. It would keep the size of a burst.
     for (const { hosts } of maps) hosts?.delete(this.id);
     // REQUEST is registered even if nothing injected it.
@@ -143,14 +147,20 @@ export class DeliveryContext {
     return isDurable(wrapper) ? this.#durable : this.#nonDurable;
   }
 
-  /** A factory may return one of its dependencies: a singleton or a tenant's instance under another token. */
+  /** A factory may hand on a singleton or a tenant's instance under another token, also one from another such factory. */
   #isBorrowed({ wrapper, host: { instance } }: ContextInstance): boolean {
     if (!wrapper.isFactory) return false;
-    return dependenciesOf(wrapper).some((dependency) => {
-      if (isStatic(dependency)) return dependency.instance === instance;
-      const context = this.#mapFor(dependency).get(dependency.token) ?? this.id;
-      return context !== this.id && hostsByContext(dependency)?.get(context)?.instance === instance;
-    });
+    return [...reachable(wrapper)]
+      .flatMap(dependenciesOf)
+      .map((dependency) => this.#sharedInstanceOf(dependency))
+      .some((shared) => isSameInstance(this.#index.modules, instance, shared) && isDisposable(shared));
+  }
+
+  /** Returns undefined unless the provider's instance outlives this context. */
+  #sharedInstanceOf(wrapper: ProviderWrapper): unknown {
+    if (isStatic(wrapper)) return wrapper.instance;
+    const context = this.#mapFor(wrapper).get(wrapper.token) ?? this.id;
+    return context === this.id ? undefined : hostsByContext(wrapper)?.get(context)?.instance;
   }
 }
 
@@ -163,13 +173,12 @@ export async function disposeInstances(
   index: ProviderIndex,
 ): Promise<void> {
   const ordered = created
-    .filter(({ host }) => isDisposable(host.instance))
-    .toSorted((a, b) => index.rank(b.wrapper) - index.rank(a.wrapper));
+    .toSorted((a, b) => index.rank(b.wrapper) - index.rank(a.wrapper))
+    .map(({ host }) => host.instance as Partial<AsyncDisposable & Disposable>);
   const errors: unknown[] = [];
-  // An alias or a factory can provide one instance under several tokens.
-  for (const instance of new Set(
-    ordered.map(({ host }) => host.instance as Partial<AsyncDisposable & Disposable>),
-  )) {
+  for (const [place, instance] of ordered.entries()) {
+    // An alias or a factory can provide one instance under several tokens.
+    if (ordered.findIndex((each) => isSameInstance(index.modules, each, instance)) < place) continue;
     try {
       const disposeAsync = instance[Symbol.asyncDispose];
       if (disposeAsync === undefined) instance[Symbol.dispose]?.();
@@ -187,7 +196,7 @@ export async function disposeInstances(
   }
 }
 
-export function isDisposable(instance: unknown): boolean {
+function isDisposable(instance: unknown): boolean {
   const isObject = (typeof instance === 'object' && instance !== null) || typeof instance === 'function';
   return isObject && (Symbol.asyncDispose in instance || Symbol.dispose in instance);
 }

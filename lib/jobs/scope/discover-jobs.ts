@@ -7,14 +7,10 @@ import { JobSteps } from '../job-steps.js';
 import { durabilityWarnings } from './durability-warnings.js';
 import { type HandlerParameter, type MethodName, readHandlerParameters } from './handler-parameters.js';
 import { MethodPlan, onlyScopedSource } from './method-plan.js';
-import {
-  componentsOf,
-  type NestModule,
-  prototypeOf,
-  ProviderIndex,
-  type ProviderWrapper,
-} from './nest-container.js';
+import { methodWarnings } from './method-warnings.js';
+import { componentsOf, type NestModule, ProviderIndex, type ProviderWrapper } from './nest-container.js';
 import { planProviderMethods } from './provider-methods.js';
+import { markedClassOf } from './substitutes.js';
 
 /** One method of a job class that `provideJobs()` registered. */
 interface Listing {
@@ -94,20 +90,24 @@ export function discoverJobs(modules: ModulesContainer): DiscoveredJobs {
       `${count} of job methods cannot be injected:\n- ${problems.join('\n- ')}`,
     );
   }
-  const sources = new Set(componentsOf(modules).flatMap(({ wrapper }) => jobSourcesOf(prototypeOf(wrapper))));
+  const sources = new Set(
+    componentsOf(modules).flatMap(({ wrapper }) => markedClassOf(wrapper, jobSourcesOf).marks),
+  );
   const derived = [...sources].map((source) => source(modules));
   const inProviders = planProviderMethods(modules);
   const plans = [
     ...listings
       .filter(({ definition, method }) => method === 'failed' || definition.hasHandle)
       .map(planListing),
-    ...inProviders,
-    ...inProviders.flatMap((plan) => planUnlistedFailed(plan, listings)),
+    ...inProviders.plans,
+    ...inProviders.plans.flatMap((plan) => planUnlistedFailed(plan, listings)),
     ...derived.flatMap((each) => each.plans),
   ];
   const registered = [...listings, ...plans].filter(({ method }) => method === 'handle');
   const definitions = [...new Set(registered.map(({ definition }) => definition))];
   const warnings = [
+    ...definitions.flatMap(ownMethodWarnings),
+    ...inProviders.warnings,
     ...derived.flatMap((each) => each.warnings),
     ...definitions.flatMap(({ args }) => args.flatMap(({ warning }) => warning ?? [])),
     ...durabilityWarnings(
@@ -116,6 +116,11 @@ export function discoverJobs(modules: ModulesContainer): DiscoveredJobs {
     ),
   ];
   return { definitions, plans, warnings };
+}
+
+function ownMethodWarnings({ target: { prototype }, steps, failedMethod }: JobDefinition): string[] {
+  const ofHandle = methodWarnings(prototype, 'handle', steps !== undefined);
+  return failedMethod === null ? ofHandle : [...ofHandle, ...methodWarnings(prototype, 'failed')];
 }
 
 /** A module may register a class more than once. Only the first registration counts. */

@@ -1,5 +1,5 @@
 import type { InjectionToken } from '@nestjs/common';
-import { parameterName, parseMethodParameters } from '../constructor/syntax.js';
+import { ownerOf, parameterName, parseMethodParameters } from '../constructor/syntax.js';
 import type { JobDefinition } from '../job-definition.js';
 import {
   EMITTED_TYPES,
@@ -42,8 +42,7 @@ export function readHandlerParameters(
   if (name === 'handle' && !definition.hasHandle) return { parameters: [], problems: [] };
   const title = `${definition.target.name}.${name}()`;
   // The metadata of an overridden method does not apply to its override.
-  let owner = definition.target.prototype as object | null;
-  while (owner !== null && !Object.hasOwn(owner, name)) owner = Reflect.getPrototypeOf(owner);
+  const owner = ownerOf(definition.target.prototype as object, name);
   const method: unknown = owner && Reflect.get(owner, name);
   if (owner === null || typeof method !== 'function') {
     return {

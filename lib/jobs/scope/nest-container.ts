@@ -110,19 +110,19 @@ export function requestContextKey(): string | symbol | null {
 
 /** Finds providers by token, because a token is all that the injector passes to a context. */
 export class ProviderIndex {
-  readonly #modules: ModulesContainer;
+  readonly modules: ModulesContainer;
   readonly #byToken = new Map<InjectionToken, ProviderWrapper[]>();
   readonly #ranks = new WeakMap<ProviderWrapper, number>();
   #indexedModules = 0;
 
   constructor(modules: ModulesContainer) {
-    this.#modules = modules;
+    this.modules = modules;
   }
 
   /** The providers with this token in all modules. */
   find(token: InjectionToken): readonly ProviderWrapper[] {
     // Modules can be loaded while the application runs.
-    if (this.#indexedModules !== this.#modules.size || !this.#byToken.has(token)) this.#build();
+    if (this.#indexedModules !== this.modules.size || !this.#byToken.has(token)) this.#build();
     return this.#byToken.get(token) ?? [];
   }
 
@@ -140,11 +140,11 @@ export class ProviderIndex {
 
   #build(): void {
     this.#byToken.clear();
-    for (const { providers, injectables, controllers } of this.#modules.values()) {
+    for (const { providers, injectables, controllers } of this.modules.values()) {
       for (const wrapper of [...providers.values(), ...injectables.values(), ...controllers.values()]) {
         this.#byToken.set(wrapper.token, [...(this.#byToken.get(wrapper.token) ?? []), wrapper]);
       }
     }
-    this.#indexedModules = this.#modules.size;
+    this.#indexedModules = this.modules.size;
   }
 }

@@ -10,7 +10,8 @@ import {
 } from '../delivery-scope.js';
 import type { JobDefinition } from '../job-definition.js';
 import { JobDelivery } from '../job-delivery.js';
-import { DeliveryContext, disposeInstances, isDisposable } from './delivery-context.js';
+import { failureHandled, handlerResult } from '../observables.js';
+import { DeliveryContext, disposeInstances } from './delivery-context.js';
 import type { MethodPlan } from './method-plan.js';
 import {
   dependenciesOf,
@@ -23,7 +24,8 @@ import {
   reachable,
   requestContextKey,
 } from './nest-container.js';
-import { deliveryFactory, PlainProviders } from './plain-providers.js';
+import { deliveryFactory, type PlainProviders } from './plain-providers.js';
+import { isSameInstance } from './substitutes.js';
 
 /** Makes `JobDelivery` injectable into request-scoped providers. */
 export const jobDeliveryProvider: FactoryProvider = {
@@ -37,7 +39,8 @@ type JobPlans = Partial<Record<MethodPlan['method'], MethodPlan>>;
 
 export class NestDeliveryScopes implements DeliveryScopes {
   readonly index: ProviderIndex;
-  readonly plainProviders: PlainProviders;
+  /** It is null until the boot has checked that it works with this version of Nest. */
+  plainProviders: PlainProviders | null = null;
   readonly chunkHandlers = new Map<JobDefinition, ChunkHandler>();
   readonly #plans = new Map<JobDefinition['target'], JobPlans>();
   readonly #moduleRef: ModuleRef;
@@ -48,7 +51,6 @@ export class NestDeliveryScopes implements DeliveryScopes {
   /** `moduleRef` can belong to any module of the application. */
   constructor(modules: ModulesContainer, moduleRef: ModuleRef, plans: Iterable<MethodPlan>) {
     this.index = new ProviderIndex(modules);
-    this.plainProviders = new PlainProviders(moduleRef);
     this.#moduleRef = moduleRef;
     this.#injectsPayload = 'shouldInjectDurablePayload' in Object(Reflect.get(moduleRef, 'injector'));
     for (const plan of plans) {
@@ -139,8 +141,11 @@ class NestDeliveryScope implements DeliveryScope {
     try {
       if (plan === undefined) throw noHandler(this.#delivery.name);
       const args = this.#argumentsOf(plan);
-      if (args instanceof Promise) return args.then((resolved) => plan.callee.call(job, resolved));
-      return Promise.resolve(plan.callee.call(job, args));
+      const returned =
+        args instanceof Promise
+          ? args.then((resolved) => plan.callee.call(job, resolved))
+          : plan.callee.call(job, args);
+      return handlerResult(returned, this.#delivery);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -154,7 +159,7 @@ class NestDeliveryScope implements DeliveryScope {
     const plan = this.#plans.failed;
     if (plan === undefined) return;
     const args = await this.#argumentsOf(plan);
-    await plan.callee.call(job, args, error);
+    await failureHandled(plan.callee.call(job, args, error), this.#delivery);
   }
 
   async resolve(provider: ProviderRef): Promise<object> {
@@ -182,7 +187,7 @@ class NestDeliveryScope implements DeliveryScope {
     const context = this.#openContext();
     const plain = context.hasStrategy
       ? undefined
-      : this.#scopes.plainProviders.instanceOf(wrapper, context.id);
+      : this.#scopes.plainProviders?.instanceOf(wrapper, context.id);
     if (plain !== undefined) return plain;
     if (this.#scopes.needsPayloadFirst(context))
       await this.#scopes.createWithPayload(context, wrapper, this.#delivery);
@@ -209,9 +214,11 @@ class NestDeliveryScope implements DeliveryScope {
   async #disposeContext(context: DeliveryContext): Promise<void> {
     // REQUEST is in the context, but was not created there.
     const requests: unknown[] = [this.#delivery, context.id.payload];
-    const created = (await context.close()).filter(({ host }) => !requests.includes(host.instance));
-    if (created.some(({ host }) => isDisposable(host.instance)))
-      await disposeInstances(created, this.#scopes.index);
+    const { index } = this.#scopes;
+    const created = (await context.close()).filter(
+      ({ host }) => !requests.some((request) => isSameInstance(index.modules, host.instance, request)),
+    );
+    if (created.length > 0) await disposeInstances(created, index);
   }
 }
 

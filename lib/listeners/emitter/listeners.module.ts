@@ -12,7 +12,7 @@ import { EventEmitter2 } from '@nestjs/event-emitter';
 import type { Queue } from '../../api/index.js';
 import { QueueConfigurationException } from '../../contract/index.js';
 import { checkPeer, type Peer } from '../../internal/peer.js';
-import type { JobDefinition } from '../../jobs/index.js';
+import { isObservable, type JobDefinition, notSubscribed } from '../../jobs/index.js';
 import { isStatic, moduleRefOf } from '../../jobs/scope/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { getQueueToken } from '../../module/queue-token.js';
@@ -115,8 +115,16 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
   }
 
   #caller(listener: QueuedListener): Dispatch {
-    return async (name, values) =>
-      callListener(await this.#providerFor(listener, values), listener, values, new QueuedEvent(name, null));
+    let hasWarned = false;
+    return async (name, values) => {
+      const provider = await this.#providerFor(listener, values);
+      const result = await callListener(provider, listener, values, new QueuedEvent(name, null));
+      if (isObservable(result) && !hasWarned) {
+        hasWarned = true;
+        this.#logger.warn(notSubscribed(`Listener ${listener.id}`));
+      }
+      return result;
+    };
   }
 
   /** As with `@OnEvent()`, a request-scoped provider is created for each event, with the event's values as REQUEST. */

@@ -40,6 +40,8 @@ export interface RunWorkerOptions {
   readonly logger?: LoggerService | LogLevel[] | false;
   /** As in `NestFactory`. Buffers log lines until `configure` has run. */
   readonly bufferLogs?: boolean;
+  /** As in `NestFactory`, such as the `ObserveInstrument` of `@nestjs/observe`. */
+  readonly instrument?: { instanceDecorator: (instance: unknown) => unknown } | undefined;
   /** Called after the application is initialized and before the worker starts, for example to call `app.useLogger()`. */
   configure?(app: INestApplicationContext): void | Promise<void>;
   /** The flags. Defaults to `process.argv.slice(2)`. */
@@ -173,7 +175,7 @@ class WorkerProcess {
   }
 
   async #createApplication(): Promise<INestApplicationContext> {
-    const { logger = defaultLogger(), bufferLogs = false, env = process.env } = this.#options;
+    const { logger = defaultLogger(), bufferLogs = false, instrument, env = process.env } = this.#options;
     // Log to the same place as Nest, before its first line.
     Logger.overrideLogger(logger);
     if (bufferLogs) Logger.attachBuffer();
@@ -184,6 +186,7 @@ class WorkerProcess {
       logger,
       bufferLogs,
       abortOnError: false,
+      ...(instrument && { instrument }),
     });
   }
 

@@ -434,6 +434,10 @@ export class Delivery implements HeldDelivery {
     this.#context.log.job('warn', event, this.job, null, fields);
   }
 
+  warnOfObservable(warning: string): void {
+    this.#context.log.observableIgnored(warning);
+  }
+
   withinSpan<T>(work: () => T): T {
     return this.#context.telemetry.within(this.#span, this.job, work);
   }

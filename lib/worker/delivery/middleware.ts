@@ -1,5 +1,13 @@
 import { JobMiddlewareException } from '../../contract/index.js';
-import type { DeliveryScope, JobDelivery, JobMiddleware, ProviderRef } from '../../jobs/index.js';
+import {
+  type DeliveryScope,
+  isObservable,
+  type JobDelivery,
+  type JobMiddleware,
+  lastValueOf,
+  originIn,
+  type ProviderRef,
+} from '../../jobs/index.js';
 
 /**
  * Runs `work` inside the middleware, with the first as the outermost. It settles only when everything inside has ended.
@@ -39,6 +47,8 @@ async function use(
   let returned: unknown;
   try {
     returned = await middleware.use(delivery, next);
+    if (isObservable(returned))
+      returned = await lastValueOf(returned, originIn(delivery, 'middleware', delivery.signal));
   } catch (error) {
     await running?.catch(() => undefined);
     throw error;

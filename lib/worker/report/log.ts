@@ -71,6 +71,7 @@ const WORKER_MESSAGES = {
   'worker.close-failed': 'A shutdown hook threw',
   'worker.defect': 'An internal or configuration error is stopping the worker',
   'worker.observer-failed': 'A listener or hook threw',
+  'worker.observable-ignored': 'An Observable was ignored',
 } as const;
 
 /** The fields have the whole error. The message has the start of its first line. */
@@ -95,6 +96,7 @@ export class WorkerLog {
   readonly #logger: WorkerLogger;
   readonly #connection: string;
   readonly #worker: string;
+  readonly #ignoredObservables = new Set<string>();
 
   constructor(logger: WorkerLogger, connection: string, worker: string) {
     this.#logger = logger;
@@ -130,6 +132,13 @@ export class WorkerLog {
     const fields = { observer, ...errorFields(error, secrets) };
     if (job === null) this.worker('warn', 'worker.observer-failed', fields);
     else this.job('warn', 'worker.observer-failed', job, null, fields);
+  }
+
+  /** Each warning is about one place in the code, so it is logged once. */
+  observableIgnored(warning: string): void {
+    if (this.#ignoredObservables.has(warning)) return;
+    this.#ignoredObservables.add(warning);
+    this.worker('warn', 'worker.observable-ignored', { warning });
   }
 
   #write(level: Level, entry: Fields): void {

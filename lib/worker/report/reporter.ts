@@ -12,7 +12,13 @@ import {
   JobStarted,
   JobSucceeded,
 } from '../../events/index.js';
-import { type DeliveryScopes, redactArguments, secretsOf } from '../../jobs/index.js';
+import {
+  type DeliveryScopes,
+  isObservable,
+  notSubscribed,
+  redactArguments,
+  secretsOf,
+} from '../../jobs/index.js';
 import {
   EarlierResult,
   exactResultOf,
@@ -187,7 +193,10 @@ export class Reporter {
       const returned = this.#call(listener, event, delivery);
       if (returned !== undefined) {
         return Promise.resolve(returned)
-          .catch((error: unknown) => this.#listenerFailed(listener, error, delivery))
+          .then(
+            (value) => this.#listenerReturned(listener, value),
+            (error: unknown) => this.#listenerFailed(listener, error, delivery),
+          )
           .then(() => this.#emit(event, delivery, from + 1));
       }
     } catch (error) {
@@ -206,6 +215,11 @@ export class Reporter {
       );
     }
     return delivery.scope.resolve(provider).then((resolved) => callMethod(resolved, method, event));
+  }
+
+  #listenerReturned({ provider, method }: JobEventListener, value: unknown): void {
+    if (isObservable(value))
+      this.#log.observableIgnored(notSubscribed(`Listener ${provider.name}.${String(method)}`));
   }
 
   #listenerFailed(

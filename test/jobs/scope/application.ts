@@ -10,6 +10,7 @@ import {
   listJob,
   NestDeliveryScopes,
 } from '../../../lib/jobs/scope/index.js';
+import { PlainProviders } from '../../../lib/jobs/scope/plain-providers.js';
 
 /** A definition as the decorators would make it, of a class that has none of them. */
 export function define(target: JobClass, changes: Partial<JobDefinition> = {}): JobDefinition {
@@ -91,6 +92,7 @@ export class Application {
     this.modules = context.get(ModulesContainer);
     this.discovered = discoverJobs(this.modules);
     this.scopes = new NestDeliveryScopes(this.modules, context.get(ModuleRef), this.discovered.plans);
+    this.scopes.plainProviders = new PlainProviders(context.get(ModuleRef));
   }
 
   open(job: JobClass, metadata: Readonly<Record<string, string>> = {}) {
