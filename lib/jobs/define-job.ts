@@ -3,7 +3,7 @@ import { type GroupName, JobDeclarationException, type StoredBackoff } from '../
 import { type EntriesOf, must, parseOptions } from '../internal/options.js';
 import { type DeclarationMismatch, markParameter } from './arguments/arg.decorator.js';
 import { planArgument } from './arguments/argument-plan.js';
-import { isSchema, type StandardSchema, validatedCodec } from './arguments/custom-codecs.js';
+import { isSchema, schemaCodec, type StandardSchema } from './arguments/custom-codecs.js';
 import { taggedCodec } from './arguments/tagged-codec.js';
 import { constructorShape } from './constructor/constructor-shape.js';
 import {
@@ -111,7 +111,7 @@ export function defineJob(name: string, options: object = {}): DefinedJobClass<u
     );
   }
   const marks = {
-    codec: schema === undefined ? DATA_CODEC : validatedCodec(schema, DATA_CODEC),
+    codec: schema === undefined ? DATA_CODEC : schemaCodec(schema, DATA_CODEC, true),
     sensitive: sensitive === true,
     sensitiveFields: Array.isArray(sensitive) && sensitive.length > 0 ? sensitive : undefined,
   };

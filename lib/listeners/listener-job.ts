@@ -216,7 +216,7 @@ function eventClassCodec(id: string, name: string, target: EventClass): ValueCod
       const stored = copyWireValue(value);
       if (stored === null) return null;
       if (!isWireObject(stored)) throw wrongType(stored, `the arguments of ${target.name}`);
-      if (args.length > 0) return rebuildJob(type, { args: stored, undefinedArgs });
+      if (args.length > 0) return rebuildJob(type, { args: value as typeof stored, undefinedArgs });
       const instance = rebuildJob(type, { args: {} });
       if (Object.entries(stored).every(([key, each]) => defineOwn(instance, key, each))) return instance;
       throw new InvalidValue(`an object whose properties cannot be set on a new ${target.name}`);

@@ -17,6 +17,7 @@ import {
   type QueueBackend,
   QueueConfigurationException,
   readyAfter,
+  type StoredArguments,
   type Tracking,
   UnserializableJobException,
 } from '../contract/index.js';
@@ -32,6 +33,7 @@ import {
   type PushableJob,
   SizeBudget,
   uniqueKeyOf,
+  unstableSchemaWarning,
 } from '../jobs/index.js';
 import { type JobTemplate, MAX_TEMPLATE_BYTES } from '../state/index.js';
 import {
@@ -59,8 +61,15 @@ export interface PushRequest {
   readonly call: string;
 }
 
+/** What a push needs of its `QueueConnection`. */
+export interface PushTarget {
+  readonly backend: QueueBackend;
+  warnOnce(message: string): void;
+}
+
 /** A push that has its defaults and that the backend supports. */
 export interface CheckedPush extends PushRequest {
+  readonly target: PushTarget;
   readonly id: string;
   readonly pushedAt: string;
   readonly queue: string;
@@ -116,11 +125,12 @@ export function requestsOfChain(
  */
 export function checkPush(
   request: PushRequest,
-  backend: QueueBackend,
+  target: PushTarget,
   captured?: Metadata,
   previous?: CheckedPush,
 ): CheckedPush {
   const { job, definition, options, call } = request;
+  const { backend } = target;
   // A debounced push removes the option before it gets here.
   if (options.debounce !== undefined) {
     throw new InvalidQueueArgumentException(
@@ -143,6 +153,7 @@ export function checkPush(
     definition,
     options,
     call,
+    target,
     id: newId(),
     pushedAt: now().iso,
     queue: options.queue ?? definition.queue,
@@ -241,7 +252,7 @@ export function encodePush(
 ): NewJob {
   const { definition } = push;
   const budget = new SizeBudget(MAX_BODY_BYTES);
-  const { args, undefinedArgs } = encodeArguments(definition, push.job, budget);
+  const { args, undefinedArgs } = argumentsOf(push, budget);
   const chain = later.length === 0 ? [] : encodeSteps(push, later, budget, batch);
   const { header, body } = envelopeOf(
     {
@@ -275,6 +286,13 @@ export function encodePush(
   if (definition.steps !== undefined || chain.some(hasSteps))
     assertFitsRecord(push, { body }, 'for a job or a chain with steps');
   return { id: push.id, queue: push.queue, delaySeconds: push.delaySeconds, header, body, group: push.group };
+}
+
+function argumentsOf({ definition, job, target }: CheckedPush, budget: SizeBudget): StoredArguments {
+  const stored = encodeArguments(definition, job, budget);
+  const warning = unstableSchemaWarning(definition);
+  if (warning !== undefined) target.warnOnce(warning);
+  return stored;
 }
 
 /** The number of fields that every push sets in its body. */
@@ -330,7 +348,7 @@ function encodeSteps(
   return later.map((push, index) => {
     const { definition, options } = push;
     const before = budget.left;
-    const args = encodeArguments(definition, push.job, budget);
+    const args = argumentsOf(push, budget);
     const bytes = STEP_BYTES + metadataLength(options.metadata);
     if (bytes > budget.left) throw jobTooLarge(first.definition);
     budget.spend(bytes);

@@ -10,7 +10,13 @@ import {
 } from '../contract/index.js';
 import { encodeAll } from './call-limits.js';
 import type { Feature } from './feature.js';
-import { type CheckedPush, checkPush, encodePush, type PushRequest } from './prepare-push.js';
+import {
+  type CheckedPush,
+  checkPush,
+  encodePush,
+  type PushRequest,
+  type PushTarget,
+} from './prepare-push.js';
 import { assertSameTransaction } from './push-options.js';
 import type { PushSpans, TelemetryGuard } from './telemetry.js';
 
@@ -44,8 +50,7 @@ export interface KeyStore extends Pick<QueueBackend, 'store'> {
 }
 
 /** What is needed of a `QueueConnection` to store jobs. */
-export interface JobStore {
-  readonly backend: QueueBackend;
+export interface JobStore extends PushTarget {
   readonly staging: Staging | null;
   store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]>;
 }
@@ -69,12 +74,16 @@ export class Pusher {
   check(requests: readonly PushRequest[]): CheckedPush[] {
     const captured = this.#captureMetadata?.();
     let previous: CheckedPush | undefined;
-    return requests.map((request) => (previous = checkPush(request, this.#backend, captured, previous)));
+    return requests.map((request) => (previous = checkPush(request, this.#connection, captured, previous)));
   }
 
   /** `store` replaces that of the connection. */
   push(request: PushRequest, store?: Store): Promise<string | null> {
-    return this.storeOne([checkPush(request, this.#backend, this.#captureMetadata?.())], encodePush, store);
+    return this.storeOne(
+      [checkPush(request, this.#connection, this.#captureMetadata?.())],
+      encodePush,
+      store,
+    );
   }
 
   /** Stores the first of `pushes`. `encode` may put the others into its body. */

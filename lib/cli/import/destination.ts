@@ -70,7 +70,10 @@ export class Destination {
     try {
       const { job, options } = storedJobOf(this.name, sourceJobOf(source), false, 'import');
       const delaySeconds = Math.max(0, source.dueAt - Date.now()) / 1_000;
-      const push = checkPush(requestOf('import', { job, ...options, delaySeconds }, {}), backend);
+      const push = checkPush(
+        requestOf('import', { job, ...options, delaySeconds }, {}),
+        this.#queue.connection,
+      );
       const time = Math.min(Math.max(Math.floor(Number(source.timestamp)) || 0, 0), 2 ** 47);
       const id =
         time.toString(16).padStart(12, '0') +
@@ -149,7 +152,7 @@ export class Destination {
     // `upsert()` makes these checks too, but a dry run does not get there.
     const { rules, push } = parseSettings('import', options, ['job'], InvalidQueueArgumentException);
     await checkTiming(connection, 'import', name, rules, InvalidQueueArgumentException);
-    templateOf(checkPush(requestOf('import', options.job, push), connection.backend), connection.backend);
+    templateOf(checkPush(requestOf('import', options.job, push), connection), connection.backend);
     const existing = await schedules.get(name);
     const schedule = existing ?? (this.isDryRun ? null : await schedules.upsert(name, options));
     const { next } = source;

@@ -61,7 +61,7 @@ export class DeclaredSchedule {
   async check(connection: QueueConnection): Promise<void> {
     await checkTiming(connection, this.description, this.name, this.rules, QueueConfigurationException);
     assertBelongsTo(connection, this.#sampled());
-    templateOf(checkPush(this.#sampled(), connection.backend), connection.backend);
+    templateOf(checkPush(this.#sampled(), connection), connection.backend);
     // A backend that runs jobs inside the push has no worker, so nothing fires there.
     if (connection.backend.capabilities.delivers) connection.state(this.description);
   }
@@ -74,7 +74,7 @@ export class DeclaredSchedule {
       templateAt: (time) => {
         const request = this.#requestAt(time);
         assertBelongsTo(connection, request);
-        return templateOf(checkPush(request, connection.backend), connection.backend);
+        return templateOf(checkPush(request, connection), connection.backend);
       },
     };
   }

@@ -4,6 +4,7 @@ import {
   type WireValue,
 } from '../../contract/index.js';
 import { type Codec, plainCodec } from './built-in-codecs.js';
+import { CodecFailure } from './custom-codecs.js';
 import { BudgetExceeded, type SizeBudget } from './size-budget.js';
 import { suggestArg } from './tagged-codec.js';
 import { InvalidValue } from './wire-value.js';
@@ -70,7 +71,7 @@ export function planArgument(settings: ArgumentSettings): ArgumentPlan {
 function pushError(settings: ArgumentSettings, error: unknown, value: unknown): Error {
   const { job, property, sensitive, codec, advice } = settings;
   const start = `Job ${job}: argument "${property}" is not serializable`;
-  if (sensitive) {
+  if (sensitive && !(error instanceof CodecFailure)) {
     const hidden =
       'The details are hidden because it is sensitive. Check that the value has the declared type.';
     return new UnserializableJobException(`${start}. ${hidden} ${advice ?? ARG_ADVICE}`);
@@ -93,7 +94,7 @@ function rebuildError({ job, property, sensitive, changeAdvice }: ArgumentSettin
   const isInvalid = error instanceof InvalidValue;
   if (!isInvalid && !(sensitive && error instanceof JobReconstructionException)) return error;
   const details =
-    isInvalid && !sensitive
+    isInvalid && (!sensitive || error instanceof CodecFailure)
       ? `: ${property}${error.path} is ${error.problem}.`
       : '. The details are hidden because it is sensitive.';
   return new JobReconstructionException(

@@ -14,6 +14,10 @@ export interface Codec {
   whenMissing?(): unknown;
   /** The classes that `@Arg()` lists. Set only by `taggedCodec()`. */
   readonly classes?: readonly Function[];
+  /** It runs a schema or a codec of the application, so the handler may get other data than is stored. */
+  readonly isCustom?: boolean;
+  /** For a schema: the codec that stores its input, and whether a push has seen it generate a value. */
+  readonly schema?: { readonly input: Codec; readonly stability: { readonly isUnstable: boolean } };
 }
 
 /** For a parameter whose type is unknown at run time. It accepts any JSON value. */

@@ -1,5 +1,6 @@
 import type { WireValue } from '../../contract/index.js';
-import type { Codec } from './built-in-codecs.js';
+import { type Codec, plainCodec } from './built-in-codecs.js';
+import { StabilityCheck } from './schema-output.js';
 import type { SizeBudget } from './size-budget.js';
 import { copyWireValue, InvalidValue, toWireValue } from './wire-value.js';
 
@@ -44,7 +45,7 @@ export function isSchema(value: unknown): value is StandardSchema {
 
 /** Returns the codec for an application's schema or `ArgCodec`, or null if the declaration is neither. */
 export function customCodec(declaration: unknown): Codec | null {
-  if (isSchema(declaration)) return schemaCodec(declaration);
+  if (isSchema(declaration)) return schemaCodec(declaration, plainCodec);
   const given = declaration as Partial<ArgCodec<unknown>> | null | undefined;
   const isCodec = typeof given?.encode === 'function' && typeof given.decode === 'function';
   return isCodec ? argCodec(given as ArgCodec<unknown>) : null;
@@ -62,6 +63,7 @@ function argCodec(codec: ArgCodec<unknown>): Codec {
     }
   };
   return {
+    isCustom: true,
     encode: (value, budget) =>
       budget.isLarge ? budget.once(value, codec, 0, () => encode(value, budget)) : encode(value, budget),
     decode(value) {
@@ -71,38 +73,39 @@ function argCodec(codec: ArgCodec<unknown>): Codec {
   };
 }
 
-/** Stores the schema's input and gives the constructor its output, so a schema can add defaults to older jobs. */
-function schemaCodec(schema: StandardSchema): Codec {
-  return {
-    encode(value, budget) {
-      const encoded = toWireValue(value, budget);
-      if (!budget.onlyMeasures) validate(schema, encoded);
-      return encoded;
-    },
-    decode: (value) => validate(schema, copyWireValue(value)),
+/**
+ * Stores the schema's input and gives the constructor its output, so a schema can add defaults to older jobs. At the push,
+ * the schema sees the copy that a worker will see. With `isWholeJob`, it checks missing data too, and errors name its fields.
+ */
+export function schemaCodec(schema: StandardSchema, input: Codec, isWholeJob = false): Codec {
+  const stability = new StabilityCheck();
+  const decode = (stored?: WireValue): unknown =>
+    validate(schema, stored === undefined ? stored : input.decode(stored, []), isWholeJob);
+  const check = (value?: unknown, stored?: WireValue): unknown => {
+    // Plain data needs no decoding, and what a schema changes in place is stored.
+    const output = input === plainCodec ? validate(schema, stored, isWholeJob) : decode(stored);
+    stability.check(value, output, () => decode(stored));
+    return output;
   };
-}
-
-/** Like `schemaCodec()`, for values that `codec` stores. At the push, the schema sees the copy that a worker will see. */
-export function validatedCodec(schema: StandardSchema, codec: Codec): Codec {
-  const decode = (value: WireValue): unknown => validate(schema, codec.decode(value, []), true);
   return {
+    isCustom: true,
+    schema: { input, stability },
     encode(value, budget, undefinedArgs) {
-      const encoded = codec.encode(value, budget, undefinedArgs);
-      if (!budget.onlyMeasures) decode(encoded);
+      const encoded = input.encode(value, budget, undefinedArgs);
+      if (!budget.onlyMeasures) check(value, encoded);
       return encoded;
     },
     decode,
-    whenMissing: () => validate(schema, undefined),
+    ...(isWholeJob && { whenMissing: check }),
   };
 }
 
-function validate(schema: StandardSchema, value: unknown, namesFields = false): unknown {
+function validate(schema: StandardSchema, value: unknown, namesFields: boolean): unknown {
   const result = callApplication('schema', () => schema['~standard'].validate(value));
   if ('then' in result) {
     // An unhandled rejection would end the process.
     result.then(undefined, () => undefined);
-    throw new InvalidValue('checked by an asynchronous schema', 'Use a synchronous schema.');
+    throw explainPromise(schema, value);
   }
   if (!result.issues) return result.value;
   // An issue's message may quote the value, so only the count and the path are shown.
@@ -139,9 +142,35 @@ function callApplication<T>(what: 'codec' | 'schema', call: () => T): T {
   try {
     return call();
   } catch (error) {
-    const problem = `rejected by its ${what}, which threw ${errorName(error)}`;
-    throw new InvalidValue(problem, `Pass a value that the ${what} accepts.`);
+    throw thrownBy(what, error);
   }
+}
+
+/** A problem that reveals nothing of the value, so it is also shown for a sensitive argument. */
+export class CodecFailure extends InvalidValue {}
+
+function thrownBy(what: 'codec' | 'schema', error: unknown): CodecFailure {
+  const problem = `rejected by its ${what}, which threw ${errorName(error)}`;
+  return new CodecFailure(problem, `Pass a value that the ${what} accepts.`);
+}
+
+/** Zod also returns a promise if a synchronous check throws. Its `safeParse()` throws that error. */
+function explainPromise(
+  schema: object & { async?: unknown; safeParse?: Function },
+  value: unknown,
+): CodecFailure {
+  let isAsync = schema.async === true;
+  try {
+    schema.safeParse?.(value);
+  } catch (error) {
+    isAsync = /during synchronous parse/.test(Object(error).message);
+    if (!isAsync) return thrownBy('schema', error);
+  }
+  if (isAsync) return new CodecFailure('checked by an asynchronous schema', 'Use a synchronous schema.');
+  return new CodecFailure(
+    'checked by a schema that threw or is asynchronous',
+    'Pass a value that the schema accepts, and use a synchronous schema.',
+  );
 }
 
 /** Names the class of an error. Its message may contain payload data. */

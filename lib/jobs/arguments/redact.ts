@@ -1,11 +1,13 @@
-import type { WireObject, WireValue } from '../../contract/index.js';
+import { MAX_BODY_BYTES, type WireObject, type WireValue } from '../../contract/index.js';
 import type { JobDefinition } from '../job-definition.js';
 import type { ArgumentPlan } from './argument-plan.js';
 import { bufferCodec } from './built-in-codecs.js';
+import { commonPart, partsOf, REDACTED, splitOutput } from './schema-output.js';
+import { SizeBudget } from './size-budget.js';
 import { BUFFER_TAG, TAG } from './tagged-codec.js';
 import { copyWireValue, isPlainObject, isWireObject } from './wire-value.js';
 
-export const REDACTED = '[redacted]';
+export { REDACTED };
 
 /** Removing shorter strings would remove ordinary words from every message. */
 const MIN_SECRET_LENGTH = 4;
@@ -26,12 +28,24 @@ function redact(plans: readonly ArgumentPlan[], args: WireObject): Record<string
   const show = (name: string): unknown => {
     const plan = plans.find(({ property }) => property === name);
     if (plan === undefined || plan.sensitive) return REDACTED;
-    const value = args[name];
+    const value = withinOutput(plan, args[name] as WireValue);
     if (plan.sensitiveFields !== undefined) return redactFields(copyWireValue(value), plan.sensitiveFields);
     if (plan.parts === undefined || value === null) return copyWireValue(value);
     return isWireObject(value) ? redact(plan.parts, value) : REDACTED;
   };
   return Object.fromEntries(Object.keys(args).map((name) => [name, show(name)]));
+}
+
+/** Leaves out what the argument's schema keeps from the handler. That is everything if the schema rejects the value. */
+function withinOutput({ codec, sensitiveFields }: ArgumentPlan, value: WireValue): WireValue {
+  if (codec.schema === undefined) return value;
+  const { input } = codec.schema;
+  try {
+    const common = commonPart(input.decode(value, []), codec.decode(value, []), sensitiveFields);
+    return input.encode(common, new SizeBudget(MAX_BODY_BYTES), []);
+  } catch {
+    return REDACTED;
+  }
 }
 
 /** Returns an object without the values of `fields`. Any other value is hidden entirely, because its shape is unexpected. */
@@ -51,8 +65,8 @@ function fieldValues(value: WireValue | undefined, fields: readonly string[]): r
 }
 
 /**
- * Returns the strings in a job's sensitive arguments, at any depth, so that they can be removed from its errors. If the
- * class is unknown, every argument counts as sensitive. Never throws.
+ * Returns the strings in a job's sensitive arguments, as stored and as decoded, so that they can be removed from its
+ * errors. If the class is unknown, every argument counts as sensitive. Never throws.
  */
 export function secretsOf(definition: JobDefinition | null, args: WireObject): readonly string[] {
   try {
@@ -63,28 +77,48 @@ export function secretsOf(definition: JobDefinition | null, args: WireObject): r
 }
 
 function sensitiveValues(plans: readonly ArgumentPlan[], args: WireObject, all = false): readonly unknown[] {
-  return plans.flatMap(({ property, sensitive, sensitiveFields, codec, parts }) => {
+  return plans.flatMap((plan, index) => {
+    const { property, sensitive, sensitiveFields, codec, parts } = plan;
     const value = Object.hasOwn(args, property) ? args[property] : undefined;
     const isSecret = all || sensitive;
-    if (!isSecret && sensitiveFields !== undefined) return fieldValues(value, sensitiveFields);
     const nested = parts !== undefined && isWireObject(value) ? sensitiveValues(parts, value, isSecret) : [];
-    return isSecret ? [codec === bufferCodec ? { [BUFFER_TAG]: value } : value, ...nested] : nested;
+    const fields = isSecret ? null : sensitiveFields;
+    if (fields === undefined) return nested;
+    const outputs = codec.isCustom ? [decoded.get(args)?.[index], decodeAgain(plan, value)] : [];
+    if (fields === null) return [codec === bufferCodec ? { [BUFFER_TAG]: value } : value, outputs, nested];
+    return [fieldValues(value, fields), outputs.map((output) => splitOutput(value, output, fields).secret)];
   });
 }
 
-function stringsIn(values: readonly unknown[]): readonly string[] {
-  const pending = [...values];
-  const strings = new Set<string>();
-  while (pending.length > 0) {
-    const value = pending.pop();
-    if (typeof value === 'string' && value.length >= MIN_SECRET_LENGTH) strings.add(value);
-    if (typeof value !== 'object' || value === null) continue;
-    for (const nested of Object.values(value)) pending.push(nested);
-    if (BUFFER_TAG in value && typeof value[BUFFER_TAG] === 'string') {
-      // A Buffer is stored as base64, but an error is more likely to contain it in another encoding.
-      const buffer = Buffer.from(value[BUFFER_TAG], 'base64');
-      pending.push(buffer.toString(), buffer.toString('hex'), buffer.toString('base64url'));
-    }
+/** The arguments of each running job, by their stored form. Decoding them again would not find a generated secret. */
+const decoded = new WeakMap<WireObject, readonly unknown[]>();
+
+export function rememberDecoded(plans: readonly ArgumentPlan[], args: WireObject, values: unknown[]): void {
+  if (plans.some(({ codec }) => codec.isCustom)) decoded.set(args, values);
+}
+
+/** The job may not run in this process, or its handler may have changed its copy. */
+function decodeAgain(plan: ArgumentPlan, value: WireValue | undefined): unknown {
+  try {
+    return plan.decode(value, []);
+  } catch {
+    return undefined;
   }
-  return [...strings];
+}
+
+function stringsIn(values: readonly unknown[]): readonly string[] {
+  if (values.length === 0) return [];
+  return [...new Set([...partsOf(values)].flatMap(textsOf))].filter(
+    ({ length }) => length >= MIN_SECRET_LENGTH,
+  );
+}
+
+function textsOf(value: unknown): string[] {
+  if (typeof value === 'string' || value instanceof URL) return [String(value)];
+  if (typeof value !== 'object' || value === null) return [];
+  if (BUFFER_TAG in value && typeof value[BUFFER_TAG] === 'string')
+    return textsOf(Buffer.from(value[BUFFER_TAG], 'base64'));
+  // An error may contain a Buffer in any encoding.
+  const encodings = ['utf8', 'hex', 'base64', 'base64url'] as const;
+  return Buffer.isBuffer(value) ? encodings.map((encoding) => value.toString(encoding)) : [];
 }

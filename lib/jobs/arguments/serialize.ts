@@ -9,6 +9,7 @@ import {
 import type { JobDefinition } from '../job-definition.js';
 import type { ArgumentPlan } from './argument-plan.js';
 import { errorName } from './custom-codecs.js';
+import { rememberDecoded } from './redact.js';
 import { BudgetExceeded, SizeBudget } from './size-budget.js';
 
 /** A job class or an event class, whose instances are stored as their constructor's arguments. */
@@ -36,6 +37,20 @@ export function encodeArguments(
   } catch (error) {
     throw error instanceof BudgetExceeded ? jobTooLarge(definition) : error;
   }
+}
+
+/** Call after `encodeArguments()`, which is when a schema is found to generate values. */
+export function unstableSchemaWarning({ name, args }: JobDefinition): string | undefined {
+  const plan = args.find(hasUnstableSchema);
+  return (
+    plan &&
+    `Job ${name}: the schema of "${plan.property}" generates a value, such as an id or the current time. A job stores ` +
+      "its schema's input, so each attempt will see another value. Create the value before the push, and pass it in."
+  );
+}
+
+function hasUnstableSchema({ codec, parts }: ArgumentPlan): boolean {
+  return codec.schema?.stability.isUnstable ?? parts?.some(hasUnstableSchema) ?? false;
 }
 
 export function jobTooLarge({ name }: JobDefinition): Error {
@@ -94,6 +109,7 @@ export function rebuildJob<Instance extends object>(
   stored: StoredArguments,
 ): Instance {
   const values = decodeArguments(type, stored);
+  rememberDecoded(type.args, stored.args, values);
   try {
     return new type.target(...values);
   } catch (error) {

@@ -1,0 +1,189 @@
+import { randomUUID } from 'node:crypto';
+import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
+import * as v from 'valibot';
+import { describe, expect, test } from 'vitest';
+import { z } from 'zod';
+import { KinetisQueueListenersModule, OnQueuedEvent } from '../../lib/event-emitter.js';
+import { Arg, defineJob, Job, JobHandler, memory, QueueAdmin, Sensitive } from '../../lib/index.js';
+import { waitFor } from '../support/eventually.js';
+import { boot, provider } from './support/boot.js';
+
+const HIDDEN = '[redacted]';
+const connections = () => ({ default: memory({ stateStore: true }) });
+const generated = z.object({ key: z.string().trim().default(randomUUID) });
+const lowerCase = z.string().toLowerCase();
+
+/** A job class whose `data` is a constructor argument. */
+function classWith(declaration, sensitive = false) {
+  const mark = sensitive ? Sensitive() : () => undefined;
+  @Job({ name: 'checked' })
+  class Checked {
+    constructor(@mark @Arg(declaration) readonly data: unknown) {}
+  }
+  return Checked;
+}
+
+const definedWith = (schema, sensitive?) => defineJob('checked', { schema, sensitive });
+
+/** Runs a job that fails with `quote` of its data, and returns what the log and the admin API show. */
+async function fail(TheJob, data, quote = (_) => 'down') {
+  const handler = provider(JobHandler(TheJob), (job) => Promise.reject(new Error(quote(job.data))));
+  const { app, queue, log } = await boot([handler], { connections: connections(), worker: {} });
+  await queue.push(new TheJob(data));
+  const list = async () => (await (await app.resolve(QueueAdmin)).search({ states: ['failed'] })).jobs;
+  await waitFor('the failure', async () => (await list()).length === 1);
+  return { logged: log.event('job.failed')[0], listed: (await list())[0] };
+}
+
+describe('an error that quotes a secret as the handler got it is redacted', () => {
+  const base64 = { encode: btoa, decode: atob };
+  const renamed = z.object({ pin: lowerCase }).transform(({ pin }) => ({ key: pin }));
+  const copied = z.any().transform(({ pin }) => ({ pin, key: pin.toLowerCase() }));
+  const wrapped = (wrap) => definedWith(lowerCase.transform(wrap), true);
+  const cyclic = (key) => ((node) => Object.assign(node, { node }))({ key });
+
+  test.each([
+    ['a field', definedWith(z.object({ key: lowerCase }), ['key']), { key: 'SECRET' }, ({ key }) => key],
+    ['a generated field', definedWith(generated, ['key']), {}, ({ key }) => key],
+    ['generated data', definedWith(z.string().default(randomUUID), true), undefined, String],
+    ['a renamed field', definedWith(renamed, ['pin']), { pin: 'SECRET' }, ({ key }) => key],
+    ['a copied field', definedWith(copied, ['pin']), { pin: 'SECRET' }, ({ key }) => key],
+    ['a URL', wrapped((text) => new URL(text)), 'HTTPS://A.TEST/SECRET', String],
+    ['a Buffer', wrapped((text) => Buffer.from(text)), 'SECRET', (data) => data.toString('hex')],
+    ['a Set', wrapped((text) => new Set([text])), 'SECRET', ([first]) => first],
+    ['a cyclic value', wrapped(cyclic), 'SECRET', ({ key }) => key],
+    ['a value that the handler removed', wrapped((text) => [text]), 'SECRET', (data) => data.pop()],
+    ['an argument', classWith(lowerCase, true), 'SECRET', String],
+    ['an argument with a codec', classWith(base64, true), 'secret', String],
+  ])('for %s', async (_, TheJob, data, quote) => {
+    const { logged, listed } = await fail(TheJob, data, quote);
+
+    expect(logged.error).toContain(HIDDEN);
+    expect(listed.error.message).toBe(HIDDEN);
+  });
+
+  test('for an argument of an event, whose push warns too', async () => {
+    class Invited {
+      constructor(@Arg(generated) readonly data: unknown) {}
+    }
+    class Mails {
+      @OnQueuedEvent('invited', { types: [Invited], sensitive: true })
+      send(event) {
+        throw new Error(event.data.key);
+      }
+    }
+    const imports = [EventEmitterModule.forRoot(), KinetisQueueListenersModule];
+    const { app, log } = await boot([Mails], { connections: connections(), worker: {}, imports });
+
+    await app.get(EventEmitter2).emitAsync('invited', new Invited({}));
+
+    await waitFor('the failure', async () => log.event('job.failed').length === 1);
+    expect(log.event('job.failed')[0].error).toContain(HIDDEN);
+    expect(log.warnings('schema')).toHaveLength(1);
+  });
+});
+
+describe('displays show only what is both stored and given to the handler', () => {
+  const user = z.object({ id: z.number() });
+  const text = (change) => z.string().transform(change);
+  const login = z.object({ user_name: z.string(), pin: z.string() });
+  const renamed = login.transform(({ user_name, pin }) => ({ name: user_name, key: pin }));
+
+  test.each([
+    ['a stripped field', definedWith(user), { id: 1, password: 'secret' }, { id: 1 }],
+    ['a nested one', classWith(z.array(user)), [{ id: 1, other: 1, card: { cvc: 123 } }], [{ id: 1 }]],
+    ['a dropped element', definedWith(v.tuple([v.string()])), ['a', 'secret'], ['a']],
+    ['a sorted list', definedWith(v.pipe(v.array(v.string()), v.sortItems())), ['b', 'a'], ['b', 'a']],
+    ['a shortened text', definedWith(text((card) => card.slice(-4))), '4000111122223333', '3333'],
+    ['a shortened number', definedWith(z.number().transform((card) => card % 100)), 400011, 11],
+    ['a decrypted text', definedWith(text(atob)), btoa('secret'), HIDDEN],
+    ['an extended text', definedWith(text((path) => `${path}?key=secret`)), '/orders', '/orders'],
+    ['a parsed date', classWith(z.coerce.date()), '2030-01-01T10:00+02:00', '2030-01-01T10:00+02:00'],
+    ['a bigint', definedWith(z.object({ n: z.bigint() })), { n: 1n, x: 2 }, { n: { $bigint: '1' } }],
+    ['a default', definedWith(generated), {}, {}],
+    [
+      'a renamed secret',
+      definedWith(renamed, ['pin']),
+      { user_name: 'anna', pin: '12' },
+      { user_name: 'anna' },
+    ],
+    ['renamed fields', definedWith(renamed, ['key']), { user_name: 'ann', pin: '12' }, { user_name: 'ann' }],
+  ])('with %s', async (_, TheJob, data, shown) => {
+    const { logged, listed } = await fail(TheJob, data);
+
+    expect([logged.args, listed.args]).toEqual([{ data: shown }, { data: shown }]);
+  });
+
+  test('the input stays stored, so a later schema can read more of it, or hide it by rejecting it', async () => {
+    let schema = user;
+    const validate = (value) => schema['~standard'].validate(value);
+    const Checked = definedWith({ '~standard': { version: 1, vendor: 'test', validate } });
+    const { app, queue } = await boot([provider(JobHandler(Checked))], { connections: connections() });
+    const shown = async () =>
+      (await (await app.resolve(QueueAdmin)).search({ states: ['ready'] })).jobs[0].args.data;
+    await queue.push(new Checked({ id: 1, name: 'ann' }));
+
+    schema = user.extend({ name: z.string() });
+    expect(await shown()).toEqual({ id: 1, name: 'ann' });
+    schema = z.string();
+    expect(await shown()).toBe(HIDDEN);
+  });
+});
+
+describe('a schema whose output changes between attempts', () => {
+  const withDefault = (make) => definedWith(v.object({ at: v.optional(v.any(), make) }));
+
+  test.each([
+    ['a random default', 1, classWith(generated), {}],
+    ['a nested one', 1, definedWith(z.array(generated)), [{ key: 'a' }, {}]],
+    ['one for all the data', 1, definedWith(z.string().default(randomUUID)), undefined],
+    ['a random transform', 1, definedWith(z.string().transform((id) => id + Math.random())), 'a'],
+    ['a deadline', 1, withDefault(() => new Date(Date.now() + 1e9)), {}],
+    ['the time in seconds', 1, withDefault(() => Math.floor(Date.now() / 1_000) + 3_600), {}],
+    ['the day', 1, withDefault(() => new Date().toISOString().slice(0, 10)), {}],
+    ['a constant default', 0, withDefault(() => ({ since: new Date(0), format: () => 'a' })), {}],
+    ['a parsed time', 0, definedWith(z.coerce.date()), new Date().toISOString()],
+    ['a moved time', 0, definedWith(z.any().transform(({ a }) => ({ b: new Date(a) }))), { a: Date.now() }],
+  ])('with %s gives %i warnings', async (_, warnings, TheJob, data) => {
+    const { queue, log } = await boot([], { connections: connections() });
+
+    await queue.push(new TheJob(data));
+    expect(log.warnings('checked')).toHaveLength(warnings);
+    await queue.pushMany([new TheJob(data)]);
+    expect(log.warnings('checked')).toHaveLength(warnings);
+  });
+
+  test('warns at the first push that leaves the value out, also later in a chain', async () => {
+    const [First, Checked] = [defineJob('first'), definedWith(generated)];
+    const { queue, log } = await boot([], { connections: connections() });
+    await queue.push(new Checked({ key: ' given ' }));
+    expect(log.warnings('checked')).toEqual([]);
+
+    await queue.chain([new First(), new Checked({})]);
+
+    expect(log.warnings('checked')).toHaveLength(1);
+  });
+});
+
+describe.each([false, true])('a push with sensitive: %s names the fault', (sensitive) => {
+  const parse = (text) => JSON.parse(text);
+  const rejecting = { '~standard': { version: 1, vendor: 'test', validate: async (text) => parse(text) } };
+
+  test.each([
+    ['a Zod schema that throws', z.string().transform(parse), ['threw', 'SyntaxError']],
+    ['a Valibot schema that throws', v.pipe(v.string(), v.transform(parse)), ['threw', 'SyntaxError']],
+    ['an asynchronous Zod schema', z.string().refine(async () => true), ['asynchronous']],
+    ['an asynchronous Valibot schema', v.customAsync(async () => true), ['asynchronous']],
+    ['another schema that returns a promise', rejecting, ['threw', 'asynchronous']],
+  ])('of %s', async (_, schema, words) => {
+    const { queue } = await boot([], { connections: connections() });
+
+    const { message } = await queue
+      .push(new (definedWith(schema, sensitive))('secret'))
+      .catch((error) => error);
+
+    expect(
+      ['threw', 'SyntaxError', 'asynchronous', 'secret'].filter((word) => message.includes(word)),
+    ).toEqual(words);
+  });
+});
