@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import Database from 'better-sqlite3';
 import * as real from 'bullmq';
+import { defer } from 'rxjs';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { FlowProducer, Job, Queue, QueueEvents, Worker } from '../../lib/bullmq.js';
 import { priorityOf, queueNameOf } from '../../lib/bullmq/stored-job.js';
@@ -69,6 +70,16 @@ test('what cannot be honoured throws, and an option without effect warns', async
   onTestFinished(() => warning.mockRestore());
   closed(new Worker('a', async () => 1, { ...options, drainDelay: 1 }));
   expect(warning.mock.calls.join()).toContain('drainDelay');
+});
+
+test('a processor that returns an Observable gets a warning, and no subscriber, as on BullMQ', async () => {
+  const [options, send] = [{ connection: memory() }, vi.fn()];
+  const warning = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  onTestFinished(() => warning.mockRestore());
+  await closed(new Queue('webhooks', options)).add('a', {});
+  await once(closed(new Worker('webhooks', async () => defer(send), options)), 'completed');
+  expect(warning.mock.calls.join()).toContain('webhooks');
+  expect(send).not.toHaveBeenCalled();
 });
 
 test('jobs commit or roll back with their transaction', async () => {
