@@ -38,7 +38,7 @@ async function fail(TheJob, data, quote = (_) => 'down') {
 describe('an error that quotes a secret as the handler got it is redacted', () => {
   const base64 = { encode: btoa, decode: atob };
   const renamed = z.object({ pin: lowerCase }).transform(({ pin }) => ({ key: pin }));
-  const copied = z.any().transform(({ pin }) => ({ pin, key: pin.toLowerCase() }));
+  const derived = z.any().transform(({ pin }) => ({ pin, headers: { key: btoa(pin) } }));
   const wrapped = (wrap) => definedWith(lowerCase.transform(wrap), true);
   const cyclic = (key) => ((node) => Object.assign(node, { node }))({ key });
 
@@ -47,7 +47,7 @@ describe('an error that quotes a secret as the handler got it is redacted', () =
     ['a generated field', definedWith(generated, ['key']), {}, ({ key }) => key],
     ['generated data', definedWith(z.string().default(randomUUID), true), undefined, String],
     ['a renamed field', definedWith(renamed, ['pin']), { pin: 'SECRET' }, ({ key }) => key],
-    ['a copied field', definedWith(copied, ['pin']), { pin: 'SECRET' }, ({ key }) => key],
+    ['a derived field', definedWith(derived, ['pin']), { pin: 'SECRET' }, ({ headers }) => headers.key],
     ['a URL', wrapped((text) => new URL(text)), 'HTTPS://A.TEST/SECRET', String],
     ['a Buffer', wrapped((text) => Buffer.from(text)), 'SECRET', (data) => data.toString('hex')],
     ['a Set', wrapped((text) => new Set([text])), 'SECRET', ([first]) => first],
@@ -60,6 +60,20 @@ describe('an error that quotes a secret as the handler got it is redacted', () =
 
     expect(logged.error).toContain(HIDDEN);
     expect(listed.error.message).toBe(HIDDEN);
+  });
+
+  test('but a default and a copy of another field are not', async () => {
+    const schema = z
+      .object({ name: z.string(), role: z.string().default('user') })
+      .transform((data) => ({ ...data, to: [data.name] }));
+
+    const { listed } = await fail(
+      definedWith(schema, ['pin']),
+      { name: 'anna', pin: 'SECRET' },
+      ({ role, to }) => `${role} ${to}`,
+    );
+
+    expect(listed.error.message).toBe('user anna');
   });
 
   test('for an argument of an event, whose push warns too', async () => {
@@ -100,6 +114,21 @@ describe('displays show only what is both stored and given to the handler', () =
     ['an extended text', definedWith(text((path) => `${path}?key=secret`)), '/orders', '/orders'],
     ['a parsed date', classWith(z.coerce.date()), '2030-01-01T10:00+02:00', '2030-01-01T10:00+02:00'],
     ['a bigint', definedWith(z.object({ n: z.bigint() })), { n: 1n, x: 2 }, { n: { $bigint: '1' } }],
+    [
+      'a stripped field that equals a default',
+      definedWith(user.extend({ on: z.any().default(true) })),
+      { id: 1, ill: true, stage: [1] },
+      { id: 1 },
+    ],
+    [
+      'the old name of a secret',
+      definedWith(
+        z.any().transform((data) => ({ key: data.pin, ...data })),
+        ['key'],
+      ),
+      { pin: 'secret' },
+      { pin: HIDDEN },
+    ],
     ['a default', definedWith(generated), {}, {}],
     [
       'a renamed secret',
@@ -131,6 +160,7 @@ describe('displays show only what is both stored and given to the handler', () =
 });
 
 describe('a schema whose output changes between attempts', () => {
+  let calls = 0;
   const withDefault = (make) => definedWith(v.object({ at: v.optional(v.any(), make) }));
 
   test.each([
@@ -139,7 +169,9 @@ describe('a schema whose output changes between attempts', () => {
     ['one for all the data', 1, definedWith(z.string().default(randomUUID)), undefined],
     ['a random transform', 1, definedWith(z.string().transform((id) => id + Math.random())), 'a'],
     ['a deadline', 1, withDefault(() => new Date(Date.now() + 1e9)), {}],
-    ['the time in seconds', 1, withDefault(() => Math.floor(Date.now() / 1_000) + 3_600), {}],
+    ['the time in seconds', 1, withDefault(() => Math.floor(Date.now() / 1_000) + 30 * 86_400), {}],
+    ['the month', 1, withDefault(() => new Date().toISOString().slice(0, 7)), { placed: new Date() }],
+    ['a value that rarely changes', 1, withDefault(() => Math.floor((calls += 1) / 5)), {}],
     ['the day', 1, withDefault(() => new Date().toISOString().slice(0, 10)), {}],
     ['a constant default', 0, withDefault(() => ({ since: new Date(0), format: () => 'a' })), {}],
     ['a parsed time', 0, definedWith(z.coerce.date()), new Date().toISOString()],

@@ -1,5 +1,6 @@
 import { types } from 'node:util';
 import type { WireValue } from '../../contract/index.js';
+import type { Parse, StabilityCheck } from './schema-output.js';
 import { BudgetExceeded, type SizeBudget } from './size-budget.js';
 import { copyWireValue, InvalidValue, toWireValue, wrongType } from './wire-value.js';
 
@@ -16,8 +17,8 @@ export interface Codec {
   readonly classes?: readonly Function[];
   /** It runs a schema or a codec of the application, so the handler may get other data than is stored. */
   readonly isCustom?: boolean;
-  /** For a schema: the codec that stores its input, and whether a push has seen it generate a value. */
-  readonly schema?: { readonly input: Codec; readonly stability: { readonly isUnstable: boolean } };
+  /** Set only by `schemaCodec()`. `input` stores the value before the schema has seen it. */
+  readonly schema?: { readonly input: Codec; readonly parse: Parse; readonly stability: StabilityCheck };
 }
 
 /** For a parameter whose type is unknown at run time. It accepts any JSON value. */

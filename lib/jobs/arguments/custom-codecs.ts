@@ -78,24 +78,24 @@ function argCodec(codec: ArgCodec<unknown>): Codec {
  * the schema sees the copy that a worker will see. With `isWholeJob`, it checks missing data too, and errors name its fields.
  */
 export function schemaCodec(schema: StandardSchema, input: Codec, isWholeJob = false): Codec {
-  const stability = new StabilityCheck();
-  const decode = (stored?: WireValue): unknown =>
-    validate(schema, stored === undefined ? stored : input.decode(stored, []), isWholeJob);
+  const parse = (value: unknown): unknown => validate(schema, value, isWholeJob);
+  const stability = new StabilityCheck(parse);
   const check = (value?: unknown, stored?: WireValue): unknown => {
+    const copy = (): unknown => (stored === undefined ? stored : input.decode(stored, []));
     // Plain data needs no decoding, and what a schema changes in place is stored.
-    const output = input === plainCodec ? validate(schema, stored, isWholeJob) : decode(stored);
-    stability.check(value, output, () => decode(stored));
+    const output = parse(input === plainCodec ? stored : copy());
+    stability.check(value, output, copy);
     return output;
   };
   return {
     isCustom: true,
-    schema: { input, stability },
+    schema: { input, parse, stability },
     encode(value, budget, undefinedArgs) {
       const encoded = input.encode(value, budget, undefinedArgs);
       if (!budget.onlyMeasures) check(value, encoded);
       return encoded;
     },
-    decode,
+    decode: (value) => parse(input.decode(value, [])),
     ...(isWholeJob && { whenMissing: check }),
   };
 }

@@ -2,7 +2,7 @@ import { MAX_BODY_BYTES, type WireObject, type WireValue } from '../../contract/
 import type { JobDefinition } from '../job-definition.js';
 import type { ArgumentPlan } from './argument-plan.js';
 import { bufferCodec } from './built-in-codecs.js';
-import { commonPart, partsOf, REDACTED, splitOutput } from './schema-output.js';
+import { commonPart, partsOf, REDACTED, secretParts } from './schema-output.js';
 import { SizeBudget } from './size-budget.js';
 import { BUFFER_TAG, TAG } from './tagged-codec.js';
 import { copyWireValue, isPlainObject, isWireObject } from './wire-value.js';
@@ -86,7 +86,12 @@ function sensitiveValues(plans: readonly ArgumentPlan[], args: WireObject, all =
     if (fields === undefined) return nested;
     const outputs = codec.isCustom ? [decoded.get(args)?.[index], decodeAgain(plan, value)] : [];
     if (fields === null) return [codec === bufferCodec ? { [BUFFER_TAG]: value } : value, outputs, nested];
-    return [fieldValues(value, fields), outputs.map((output) => splitOutput(value, output, fields).secret)];
+    const { schema } = codec;
+    const input = value === undefined ? value : schema?.input.decode(value, []);
+    return [
+      fieldValues(value, fields),
+      schema && outputs.map((output) => secretParts(schema.parse, input, output, fields)),
+    ];
   });
 }
 

@@ -4,8 +4,13 @@ import { isPlainObject } from './wire-value.js';
 
 export const REDACTED = '[redacted]';
 
-/** A record with arbitrary keys has no end of paths. Later ones are checked at each push, without the pause. */
+/** Runs a schema, and throws if it rejects the input. */
+export type Parse = (input: unknown) => unknown;
+
+/** A record with arbitrary keys has no end of paths. Later ones get a short check at each push. */
 const MAX_CHECKED_PATHS = 100;
+/** A random choice among a few values is often the same twice. */
+const REPEATS = 12;
 const DAY_MS = 86_400_000;
 
 /** Finds out whether a schema generates values, such as ids or times. Each attempt would then see other data. */
@@ -13,22 +18,48 @@ export class StabilityCheck {
   isUnstable = false;
   readonly #checked = new Set<string>();
 
-  /** Most calls only compare. The schema runs `again` the first time that it changes a certain field. */
-  check(input: unknown, output: unknown, again: () => unknown): void {
+  constructor(readonly parse: Parse) {}
+
+  /** Most calls only compare. The schema runs again, on a `copy` of the input, when it first changes a certain field. */
+  check(input: unknown, output: unknown, copy: () => unknown): void {
     if (this.isUnstable) return;
     const changes = changesOf(input, output, '', []).filter(({ path }) => !this.#checked.has(path));
     if (changes.length === 0) return;
-    if (this.#checked.size < MAX_CHECKED_PATHS) {
+    const isThorough = this.#checked.size < MAX_CHECKED_PATHS;
+    if (isThorough) {
       for (const { path } of changes.slice(0, MAX_CHECKED_PATHS)) this.#checked.add(path);
       // Date.now() must advance, and a push serializes its job synchronously.
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1.1);
     }
-    const second = again();
-    this.isUnstable =
+    // Unless it is a default, a time in the output may come from one in the input.
+    this.isUnstable = hasCurrentTime(
+      hasCurrentTime(input)
+        ? [...missingFields(this.parse, copy())].map((field): unknown => Object(output)[field])
+        : changes.map(({ added }) => added),
+    );
+    for (let left = isThorough ? REPEATS : 1; left > 0 && !this.isUnstable; left -= 1) {
+      const next = this.parse(copy());
       // Two functions are never equal, but they print alike.
-      (!isDeepStrictEqual(output, second) && printed(output) !== printed(second)) ||
-      (changes.some(({ added }) => hasCurrentTime(added)) && !hasCurrentTime(input));
+      this.isUnstable = !isDeepStrictEqual(output, next) && printed(output) !== printed(next);
+    }
   }
+}
+
+/** The fields that a schema looks for in vain. In its output, they hold defaults, and not what a transform has computed. */
+function missingFields(parse: Parse, input: unknown): ReadonlySet<PropertyKey> {
+  const missing = new Set<PropertyKey>();
+  const has = (target: object, key: PropertyKey): boolean => {
+    if (!(key in target)) missing.add(key);
+    return key in target;
+  };
+  const get = (target: object, key: PropertyKey): unknown =>
+    has(target, key) ? Reflect.get(target, key) : undefined;
+  try {
+    if (isPlainObject(input)) parse(new Proxy(input, { has, get }));
+  } catch {
+    // A schema that clones its input may reject a Proxy.
+  }
+  return missing;
 }
 
 interface Change {
@@ -53,62 +84,73 @@ function printed(value: unknown): string {
   return inspect(value, { depth: 8, maxArrayLength: null, maxStringLength: null });
 }
 
-/** A time in seconds or days does not change during the check, so it is recognized by its value. */
+/** A time in seconds, days or months does not change during the check, so it is recognized by its value. */
 function hasCurrentTime(value: unknown): boolean {
   return [...partsOf(value)].some((part) => {
-    if (typeof part === 'number') return isNearNow(part) || isNearNow(part * 1_000);
-    if (typeof part === 'string') return /^\d{4}-\d\d-\d\d/.test(part) && isNearNow(Date.parse(part));
-    return types.isDate(part) && isNearNow(part.getTime());
+    // Seconds since 1970 are often a deadline, and hardly ever a constant.
+    if (typeof part === 'number') return isWithinDays(2, part) || isWithinDays(400, part * 1_000);
+    if (typeof part === 'string')
+      return /^\d{4}-\d\d/.test(part) && isWithinDays(part.length === 7 ? 32 : 2, Date.parse(part));
+    return types.isDate(part) && isWithinDays(2, part.getTime());
   });
 }
 
-function isNearNow(ms: number): boolean {
-  return Math.abs(ms - Date.now()) < 2 * DAY_MS;
+function isWithinDays(days: number, ms: number): boolean {
+  return Math.abs(ms - Date.now()) < days * DAY_MS;
 }
 
-/** Divides an output into the values that come from the sensitive `fields` of the input, and the others. */
-export function splitOutput(
+/** The sensitive `fields` of an output, and every value that a transform has added, because it may be computed from them. */
+export function secretParts(
+  parse: Parse,
   input: unknown,
   output: unknown,
-  fields: readonly string[] = [],
-): { secret: unknown[]; open: unknown[] } {
-  if (fields.length === 0) return { secret: [], open: [output] };
-  if (typeof output !== 'object' || output === null) return { secret: [output], open: [] };
-  const given = new Map(Object.entries(Object(input)));
-  const isRenamed = fields.some((field) => given.has(field) && !(field in output));
-  const secret = fields.map((field): unknown => Reflect.get(output, field));
-  const open: unknown[] = [];
-  for (const [key, value] of Object.entries(output)) {
-    if (fields.includes(key)) continue;
-    const isDerived =
-      !given.has(key) &&
-      (isRenamed || fields.some((field) => contains(value, given.get(field)))) &&
-      ![...given].some(([name, other]) => !fields.includes(name) && isDeepStrictEqual(value, other));
-    (isDerived ? secret : open).push(value);
-  }
-  return { secret, open };
+  fields: readonly string[],
+): unknown[] {
+  if (typeof output !== 'object' || output === null) return [output];
+  const named = fields.map((field): unknown => Reflect.get(output, field));
+  if (!isPlainObject(input)) return named;
+  const added = Object.entries(output).filter(([key]) => !(key in input));
+  if (added.length === 0) return named;
+  const open = partsOf(Object.entries(input).filter(([key]) => !fields.includes(key)));
+  const defaults = missingFields(parse, input);
+  const computed = added
+    .filter(([key, value]) => !defaults.has(key) || named.some((secret) => contains(value, secret)))
+    .map(([, value]): unknown => value);
+  return [...named, ...[...partsOf(computed)].filter((part) => !isContainer(part) && !open.has(part))];
 }
 
 /**
  * Reduces an input to what its output has too. A schema may strip or mask a secret, but it may also decrypt or add one, so
  * neither of the two is safe to show by itself.
  */
-export function commonPart(input: unknown, output: unknown, fields?: readonly string[]): unknown {
+export function commonPart(input: unknown, output: unknown, fields: readonly string[] = []): unknown {
   if (isDeepStrictEqual(input, output)) return input;
-  const kept = partsOf(splitOutput(input, output, fields).open);
-  const reduce = (stored: unknown, got: unknown): unknown => {
-    if (!isContainer(stored)) return kept.has(stored) ? stored : commonValue(stored, got);
+  // An older job may have a sensitive field under another name.
+  const secrets = partsOf(
+    fields.flatMap((field): unknown[] => [Object(input)[field], Object(output)[field]]),
+  );
+  /** `moved` has the values that the output holds in a new place. */
+  const reduce = (stored: unknown, got: unknown, moved: ReadonlySet<unknown>): unknown => {
+    if (typeof stored === 'string' && secrets.has(stored)) return got === undefined ? undefined : REDACTED;
+    if (!isContainer(stored)) {
+      // A stripped flag or small number may equal a default by chance.
+      const isDistinct = got !== undefined || typeof stored === 'string' || Number(stored) > 100;
+      return isDistinct && moved.has(stored) && !secrets.has(stored) ? stored : commonValue(stored, got);
+    }
     const target = (typeof got === 'object' && got !== null ? got : {}) as Record<string, unknown>;
-    // Otherwise the schema has only stripped the missing fields.
-    const mayHaveMoved = !isPlainObject(got) || Object.keys(got).some((key) => !(key in stored));
+    const added = isPlainObject(got)
+      ? Object.keys(got)
+          .filter((key) => !(key in stored))
+          .map((key) => target[key])
+      : got;
+    const within = got === undefined ? moved : partsOf(added);
     const entries = Object.entries(stored)
-      .filter(([key]) => key in target || mayHaveMoved)
-      .map(([key, value]) => [key, reduce(value, target[key])] as const)
+      .map(([key, value]) => [key, reduce(value, target[key], within)] as const)
       .filter(([, value]) => value !== undefined);
     if (entries.length === 0 && got === undefined) return undefined;
     return Array.isArray(stored) ? entries.map(([, value]) => value) : Object.fromEntries(entries);
   };
-  const common = reduce(input, output);
+  const common = reduce(input, output, new Set());
   return common === undefined ? REDACTED : common;
 }
 
