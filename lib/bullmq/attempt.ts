@@ -1,5 +1,5 @@
 import { DeferJobException, FailJobException, type QueuedJob } from '../contract/index.js';
-import { isObservable, type JobDelivery, notSubscribed } from '../jobs/index.js';
+import { hasObservable, type JobDelivery, notSubscribed } from '../jobs/index.js';
 import { errorText, failureOf } from '../queue/index.js';
 import { isNamed, UnrecoverableError } from './errors.js';
 import { type Entry, entryOfBody } from './find-jobs.js';
@@ -79,7 +79,7 @@ export class Attempt implements Activity {
     try {
       this.#assertMayStart(job, stalls);
       const returned: unknown = await processor(job, job.token, signal);
-      if (isObservable(returned)) warnOnce(notSubscribed(`The processor of the queue "${owner.name}"`));
+      if (hasObservable(returned)) warnOnce(notSubscribed(`The processor of the queue "${owner.name}"`));
       if (this.dueAt === undefined) {
         this.result = JSON.stringify(returned) ?? 'null';
         job.returnvalue = returned;

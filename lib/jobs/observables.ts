@@ -31,11 +31,25 @@ export function isObservable(value: unknown): value is ObservableLike {
   }
 }
 
+/** Also recognizes the result of `users.map((user) => http.post(…))`. */
+export function hasObservable(value: unknown): value is ObservableLike | unknown[] {
+  return Array.isArray(value) ? value.some(isObservable) : isObservable(value);
+}
+
 /**
  * Subscribes, as Nest does for a controller. Resolves with the last value, or with undefined if there is none. An abort
  * unsubscribes, and rejects with its reason.
  */
-export async function lastValueOf(observable: ObservableLike, origin: Origin): Promise<unknown> {
+export async function lastValueOf(observable: ObservableLike | unknown[], origin: Origin): Promise<unknown> {
+  const warnOfNested = (): void =>
+    origin.warn(
+      `${origin.title} returned an Observable inside an array or another Observable. Nothing subscribes to it, so its ` +
+        'work may not be done. Return one Observable, for example with forkJoin() or mergeMap().',
+    );
+  if (Array.isArray(observable)) {
+    warnOfNested();
+    return observable;
+  }
   const source = observable as Source;
   if (typeof source.next === 'function' && source.operator === undefined) {
     origin.warn(
@@ -54,7 +68,10 @@ export async function lastValueOf(observable: ObservableLike, origin: Origin): P
       onAbort = () => reject(signal?.reason);
       signal?.addEventListener('abort', onAbort);
       subscription = source.subscribe({
-        next: (value) => (last = value),
+        next: (value) => {
+          last = value;
+          if (isObservable(value)) warnOfNested();
+        },
         error: reject,
         complete: () => resolve(last),
       });
@@ -77,14 +94,14 @@ export function originIn(delivery: JobDelivery, role: string, signal?: AbortSign
 export function handlerResult(returned: unknown, delivery: JobDelivery): Promise<unknown> {
   if (returned === undefined) return Promise.resolve();
   return Promise.resolve(returned).then((value) =>
-    isObservable(value) ? lastValueOf(value, originIn(delivery, 'handler', delivery.signal)) : value,
+    hasObservable(value) ? lastValueOf(value, originIn(delivery, 'handler', delivery.signal)) : value,
   );
 }
 
 /** The same for an `@OnJobFailed()` method. It ignores the signal, which has aborted if the job timed out. */
 export async function failureHandled(returned: unknown, delivery: JobDelivery): Promise<void> {
   const value: unknown = await returned;
-  if (isObservable(value)) await lastValueOf(value, originIn(delivery, 'failure handler'));
+  if (hasObservable(value)) await lastValueOf(value, originIn(delivery, 'failure handler'));
 }
 
 /** The warning for code whose Observable nothing subscribes to, as with Nest's `@OnEvent()` and BullMQ's processors. */

@@ -14,7 +14,7 @@ import { isNative, parseMethodParameters } from '../jobs/constructor/syntax.js';
 import {
   declaredCodec,
   encodeInstance,
-  isObservable,
+  hasObservable,
   type JobDefinition,
   JobDelivery,
   notSubscribed,
@@ -143,7 +143,7 @@ export function defineListenerJob(
         new QueuedEvent(this.event, delivery),
       );
       // A listener must do the same in a worker as inside `emit()`, which does not subscribe.
-      return isObservable(result)
+      return hasObservable(result)
         ? JobDelivery.warnOfObservable(delivery, notSubscribed(`Listener ${id}`))
         : result;
     }

@@ -6,6 +6,7 @@ import {
   Handle,
   Job,
   JobHandler,
+  JobSteps,
   JobSucceeded,
   OnJobEvent,
   OnJobFailed,
@@ -63,6 +64,20 @@ describe.each([
     class Renew extends Base {}
 
     expect(await warnings(provideJobs(Renew), 'Renew.handle()')).toHaveLength(1);
+  });
+
+  test('gets a warning if the handler passes its steps to it', async () => {
+    class Flows {
+      @wrapped
+      renew(_steps: JobSteps) {}
+
+      @wrapped
+      book(_order: number) {}
+    }
+
+    expect(await warnings([service(JobHandler(Trial)), Flows], 'Flows.')).toEqual([
+      expect.stringContaining('renew'),
+    ]);
   });
 
   test('gets no warning if it cannot wait', async () => {

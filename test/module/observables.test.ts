@@ -201,6 +201,24 @@ describe('only a warning', () => {
     expect(log.event('worker.observable-ignored')).toHaveLength(1);
   });
 
+  test.each([
+    ['an array', (inner) => Promise.all([1, inner])],
+    ['an Observable', (inner) => of(inner)],
+  ])('is logged for an Observable inside %s', async (_, wrap) => {
+    const send = vi.fn();
+    const undo = () => wrap(defer(send));
+    const order = (__, { steps }) => steps.run('a', () => 1, { undo }).then(() => Promise.reject(error));
+    const { queue, log } = await boot(
+      [provider(JobHandler(Call), undo), provider(JobHandler(Order), order)],
+      withWorker(),
+    );
+
+    await queue.pushMany([new Call(), new Order()]);
+
+    await waitFor('the warnings', async () => log.event('worker.observable-ignored').length === 2);
+    expect(send).not.toHaveBeenCalled();
+  });
+
   test('is logged for a listener of job events', async () => {
     const send = vi.fn();
     const listener = provider(OnJobEvent(JobSucceeded), async () => defer(send));

@@ -2,7 +2,15 @@ import { Scope } from '@nestjs/common';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { expect, test, vi } from 'vitest';
 import { KinetisQueueListenersModule, OnQueuedEvent } from '../../lib/event-emitter.js';
-import { defineJob, JobHandler, JobSucceeded, OnJobEvent, OnJobFailed } from '../../lib/index.js';
+import {
+  defineJob,
+  Job,
+  JobHandler,
+  JobSucceeded,
+  OnJobEvent,
+  OnJobFailed,
+  provideJobs,
+} from '../../lib/index.js';
 import { drain, runJob } from '../../lib/testing.js';
 import { boot, provider } from './support/boot.js';
 
@@ -109,4 +117,21 @@ test('a substitute that a module declares takes no jobs, and the boot says so', 
 
   expect(send).not.toHaveBeenCalled();
   expect(log.warnings('MailService.send()')).toHaveLength(1);
+});
+
+test('useMocker() provides the parameters of handle(), without a warning about the handlers of the mock', async () => {
+  @Job({ inject: [MailService] })
+  class Notify {
+    handle(mails) {
+      mails.send();
+    }
+  }
+  const send = vi.fn();
+  const override = (builder) => builder.useMocker((token) => (token === MailService ? { send } : undefined));
+  const { app, log } = await boot(provideJobs(Notify), { override });
+
+  await runJob(app, new Notify());
+
+  expect(send).toHaveBeenCalledOnce();
+  expect(log.warnings()).toEqual([]);
 });

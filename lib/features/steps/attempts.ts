@@ -6,7 +6,7 @@ import {
   type StoredBackoff,
   UnserializableResultException,
 } from '../../contract/index.js';
-import { isObservable, lastValueOf, type StepContext } from '../../jobs/index.js';
+import { hasObservable, lastValueOf, type StepContext } from '../../jobs/index.js';
 import { storedResult } from '../../queue/index.js';
 import { checkedDelay, delayAfter, readable } from '../../worker/delivery/verdict.js';
 import type { Runner } from './runner.js';
@@ -115,7 +115,7 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
 /** Returns the value to store. An undo has none. */
 async function perform({ delivery, parts }: Session, work: Work, context: StepContext): Promise<unknown> {
   let value: unknown = await work.call(context);
-  if (isObservable(value)) {
+  if (hasObservable(value)) {
     value = await lastValueOf(value, {
       title: `${work.type === 'run' ? 'A step' : 'An undo'} of job ${delivery.job.class}`,
       signal: context.signal,

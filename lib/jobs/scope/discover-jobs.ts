@@ -7,8 +7,15 @@ import { JobSteps } from '../job-steps.js';
 import { durabilityWarnings } from './durability-warnings.js';
 import { type HandlerParameter, type MethodName, readHandlerParameters } from './handler-parameters.js';
 import { MethodPlan, onlyScopedSource } from './method-plan.js';
-import { methodWarnings } from './method-warnings.js';
-import { componentsOf, type NestModule, ProviderIndex, type ProviderWrapper } from './nest-container.js';
+import { methodWarnings, stepHelperWarnings } from './method-warnings.js';
+import {
+  componentsOf,
+  coreModuleOf,
+  type NestModule,
+  prototypeOf,
+  ProviderIndex,
+  type ProviderWrapper,
+} from './nest-container.js';
 import { planProviderMethods } from './provider-methods.js';
 import { markedClassOf } from './substitutes.js';
 
@@ -98,7 +105,7 @@ export function discoverJobs(modules: ModulesContainer): DiscoveredJobs {
   const plans = [
     ...listings
       .filter(({ definition, method }) => method === 'failed' || definition.hasHandle)
-      .map(planListing),
+      .map((listing) => planListing(listing, coreModuleOf(modules))),
     ...inProviders.plans,
     ...inProviders.plans.flatMap((plan) => planUnlistedFailed(plan, listings)),
     ...derived.flatMap((each) => each.plans),
@@ -108,6 +115,9 @@ export function discoverJobs(modules: ModulesContainer): DiscoveredJobs {
   const warnings = [
     ...definitions.flatMap(ownMethodWarnings),
     ...inProviders.warnings,
+    ...(definitions.some(({ steps }) => steps)
+      ? componentsOf(modules).flatMap(({ wrapper }) => stepHelperWarnings(prototypeOf(wrapper)))
+      : []),
     ...derived.flatMap((each) => each.warnings),
     ...definitions.flatMap(({ args }) => args.flatMap(({ warning }) => warning ?? [])),
     ...durabilityWarnings(
@@ -167,10 +177,18 @@ function planUnlistedFailed(
   );
 }
 
-function planListing({ definition, method, parameters, wrapper, host }: ModuleListing): MethodPlan {
+function planListing(
+  { definition, method, parameters, wrapper, host }: ModuleListing,
+  core?: NestModule,
+): MethodPlan {
+  // Nest does not record a dependency that `useMocker()` has provided.
   const providers = wrapper.getCtorMetadata() ?? [];
   const sources = parameters.map(({ token }, index) =>
-    isDelivery(token) ? 'delivery' : token === JobSteps ? 'steps' : providers[index],
+    isDelivery(token)
+      ? 'delivery'
+      : token === JobSteps
+        ? 'steps'
+        : (providers[index] ?? core?.providers.get(token)),
   );
   if (sources.includes('steps') && (definition.steps === undefined || method !== 'handle')) {
     throw new UnresolvableJobParameterException(

@@ -1,6 +1,7 @@
 import { types } from 'node:util';
 import { ownerOf, sourceOf } from '../constructor/syntax.js';
-import { ENHANCERS, ROUTE_PARAMETERS } from '../metadata.js';
+import { JobSteps } from '../job-steps.js';
+import { EMITTED_TYPES, ENHANCERS, ROUTE_PARAMETERS } from '../metadata.js';
 import { titleOf } from '../provider-marks.js';
 
 /** Warns about a method that a worker calls, if it is written in a way that does not work there. */
@@ -30,6 +31,15 @@ export function methodWarnings(prototype: object, key: string | symbol, hasSteps
   if (types.isGeneratorFunction(method))
     warnings.push(`${title} is a generator, so calling it does not run its body. Make it an async method.`);
   return warnings;
+}
+
+/** A handler may pass its steps on to another method, which then waits in its place. */
+export function stepHelperWarnings(prototype: object | null): string[] {
+  if (prototype === null || prototype === Object.prototype) return [];
+  return Reflect.ownKeys(prototype)
+    .filter((key) => Reflect.getOwnMetadata(EMITTED_TYPES, prototype, key)?.includes(JobSteps))
+    .flatMap((key) => methodWarnings(prototype, key, true))
+    .concat(stepHelperWarnings(Reflect.getPrototypeOf(prototype)));
 }
 
 function enhancersOf(type: Function, key: string | symbol, method: Function): string[] {

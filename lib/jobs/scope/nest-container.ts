@@ -83,6 +83,11 @@ export function prototypeOf({ instance, isNotMetatype, metatype }: ProviderWrapp
   return typeof found === 'object' && found !== null ? found : {};
 }
 
+/** Nest's own module, to which `useMocker()` adds its mocks. */
+export function coreModuleOf(modules: ModulesContainer): NestModule | undefined {
+  return [...modules.values()].find(({ name }) => name === 'InternalCoreModule');
+}
+
 /** Every provider and controller of the application, except aliases, with its module. */
 export function componentsOf(
   modules: ModulesContainer,

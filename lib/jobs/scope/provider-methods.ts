@@ -8,6 +8,7 @@ import { type Callee, MethodPlan } from './method-plan.js';
 import { methodWarnings } from './method-warnings.js';
 import {
   componentsOf,
+  coreModuleOf,
   isStatic,
   type NestModule,
   prototypeOf,
@@ -69,9 +70,10 @@ function findMethods(modules: ModulesContainer): readonly ProviderMethod[] {
 
 /** A substitute that a module declares gets no jobs. It may be a stub in a process that must leave them to others. */
 function substitutionWarnings(modules: ModulesContainer, methods: readonly ProviderMethod[]): string[] {
+  const core = coreModuleOf(modules);
   return componentsOf(modules).flatMap(({ wrapper, host }) => {
     const prototype = (Object(wrapper.token).prototype as object | undefined) ?? {};
-    if (methods.some((method) => method.wrapper === wrapper)) return [];
+    if (host === core || methods.some((method) => method.wrapper === wrapper)) return [];
     return providerMarks(prototype)
       .filter((mark) => mark.role === 'handle' && placesOf(mark, methods).length === 0)
       .map(

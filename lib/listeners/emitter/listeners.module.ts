@@ -12,7 +12,7 @@ import { EventEmitter2 } from '@nestjs/event-emitter';
 import type { Queue } from '../../api/index.js';
 import { QueueConfigurationException } from '../../contract/index.js';
 import { checkPeer, type Peer } from '../../internal/peer.js';
-import { isObservable, type JobDefinition, notSubscribed } from '../../jobs/index.js';
+import { hasObservable, type JobDefinition, notSubscribed } from '../../jobs/index.js';
 import { isStatic, moduleRefOf } from '../../jobs/scope/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { getQueueToken } from '../../module/queue-token.js';
@@ -119,7 +119,7 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
     return async (name, values) => {
       const provider = await this.#providerFor(listener, values);
       const result = await callListener(provider, listener, values, new QueuedEvent(name, null));
-      if (isObservable(result) && !hasWarned) {
+      if (hasObservable(result) && !hasWarned) {
         hasWarned = true;
         this.#logger.warn(notSubscribed(`Listener ${listener.id}`));
       }

@@ -121,7 +121,8 @@ function assertListed({ jobs }: QueueApplication, { name, target }: JobDefinitio
   const problem = listed === null ? 'is not registered' : 'has the name of another registered class';
   throw new JobDeclarationException(
     `runJob(): ${name} ${problem}. Add it to provideJobs(…) in the module that has its dependencies, or give a ` +
-      'provider its @JobHandler(), and import that module in the test.',
+      'provider its @JobHandler(), and import that module in the test. If a mock replaces that provider, it may ' +
+      'need @JobHandler() too.',
   );
 }
 

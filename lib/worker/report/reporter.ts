@@ -14,7 +14,7 @@ import {
 } from '../../events/index.js';
 import {
   type DeliveryScopes,
-  isObservable,
+  hasObservable,
   notSubscribed,
   redactArguments,
   secretsOf,
@@ -218,7 +218,7 @@ export class Reporter {
   }
 
   #listenerReturned({ provider, method }: JobEventListener, value: unknown): void {
-    if (isObservable(value))
+    if (hasObservable(value))
       this.#log.observableIgnored(notSubscribed(`Listener ${provider.name}.${String(method)}`));
   }
 
