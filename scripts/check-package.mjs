@@ -13,6 +13,7 @@ import {
   runApplication,
 } from './package/applications.mjs';
 import { checkDeclarations, checkStaticImports, checkSyntax } from './package/built-files.mjs';
+import { BUNDLES, checkBundle } from './package/bundles.mjs';
 import { followPage } from './package/getting-started/check.mjs';
 import { checkFiles, pack } from './package/pack.mjs';
 import { binOf, mustRun, root } from './run.mjs';
@@ -36,6 +37,11 @@ export function checkPackage() {
       await checkBareImport(bare);
       await checkMissingDriver(bare);
     });
+    for (const bundle of BUNDLES) {
+      await check(`an esbuild bundle with only ${bundle.driver} runs a job`, () =>
+        checkBundle(join(folder, 'bare'), bundle),
+      );
+    }
     await checkApplications(check, packed.tarball, folder);
     await check('an unsupported Bull Board is rejected on first use', () =>
       checkOldBullBoard(join(folder, 'nest10-typeorm')),

@@ -16,7 +16,7 @@ export interface Peer {
   readonly Exception: new (message: string, options?: ErrorOptions) => Error;
 }
 
-/** Checks the version of a peer and loads it. Write `load` as `() => import('name')`, so that bundlers find the package. */
+/** Checks the version of a peer and loads it. */
 export async function importPeer<Module>(peer: Peer, load: () => Promise<Module>): Promise<Module> {
   checkPeer(peer);
   try {

@@ -2,6 +2,7 @@ import { ConnectionFailed, QueueUnavailableException } from '../../contract/inde
 import { within } from '../../internal/deadline.js';
 import { FreezeWatch } from '../../internal/freeze.js';
 import { InFlight } from '../../internal/in-flight.js';
+import { importDriver } from '../../internal/import-driver.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import type { BrokerAddress } from './address.js';
@@ -22,7 +23,7 @@ const AMQPLIB: Peer = {
 
 /** Loads amqplib. Throws `QueueUnavailableException` if it is missing or unsupported. */
 export function importAmqpLib(): Promise<AmqpLib> {
-  return importPeer(AMQPLIB, () => import('amqplib'));
+  return importPeer(AMQPLIB, () => importDriver('amqplib'));
 }
 
 /** A connection to the broker that opens at first use, and again at the first use after it was lost. */

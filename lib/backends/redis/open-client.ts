@@ -1,5 +1,6 @@
 import type { Cluster, ClusterOptions, Redis, RedisOptions as ClientOptions } from 'ioredis';
 import { QueueUnavailableException } from '../../contract/index.js';
+import { importDriver } from '../../internal/import-driver.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { backoffMs } from '../../internal/time.js';
 import type { RedisSource } from './redis.options.js';
@@ -17,7 +18,7 @@ const IOREDIS: Peer = {
 
 /** Loads ioredis. Throws `QueueUnavailableException` if it is missing, unsupported, or lacks something that we rely on. */
 export async function importIoRedis(): Promise<IoRedis> {
-  const ioredis = await importPeer(IOREDIS, () => import('ioredis'));
+  const ioredis = await importPeer(IOREDIS, () => importDriver<IoRedis>('ioredis'));
   // ioredis exports these, but does not document them. It has no public way to tell whether a command was written.
   const { Command, AbstractConnector, SentinelConnector } = ioredis;
   const needed: Record<string, unknown> = {

@@ -3,6 +3,7 @@ import type * as Sdk from '@aws-sdk/client-sqs';
 import { QueueUnavailableException } from '../../contract/index.js';
 import { DeadlineExceeded, LONGEST_TIMER_MS, within } from '../../internal/deadline.js';
 import { InFlight } from '../../internal/in-flight.js';
+import { importDriver } from '../../internal/import-driver.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { notPrepared, RequestFailed, type Stage } from './errors.js';
 import { KeptSockets } from './kept-sockets.js';
@@ -36,7 +37,7 @@ const SDK: Peer = {
 
 /** Loads the SDK. Throws `QueueUnavailableException` if it is missing or unsupported. */
 export function importSqs(): Promise<typeof Sdk> {
-  return importPeer(SDK, () => import('@aws-sdk/client-sqs'));
+  return importPeer(SDK, () => importDriver('@aws-sdk/client-sqs'));
 }
 
 /** Sends each request exactly once and with a deadline. The client is created at first use. */

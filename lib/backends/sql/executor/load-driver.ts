@@ -1,20 +1,15 @@
 import { QueueUnavailableException } from '../../../contract/index.js';
+import { importDriver } from '../../../internal/import-driver.js';
 import { importPeer, requireThrough } from '../../../internal/peer.js';
 import type { ServerDriver } from '../database-url.js';
 import type { LoadedLibrary } from './connectors.js';
 import type { SqliteClass } from './sqlite.executor.js';
 
-/** The casts keep TypeScript from asking for type packages. Bundlers still see the plain names. */
-const PACKAGES = {
-  pg: { supported: '^8.9', load: () => import('pg' as string) },
-  mysql2: { supported: '^3.2', load: () => import('mysql2' as string) },
-  'better-sqlite3': { supported: '>=9', load: () => import('better-sqlite3' as string) },
-};
+const SUPPORTED = { pg: '^8.9', mysql2: '^3.2', 'better-sqlite3': '>=9' };
 
-async function importDriver(name: keyof typeof PACKAGES): Promise<unknown> {
-  const { supported, load } = PACKAGES[name];
-  const peer = { name, supported, neededBy: 'sql()', Exception: QueueUnavailableException };
-  const loaded = await importPeer(peer, load);
+async function importSupported(name: keyof typeof SUPPORTED): Promise<unknown> {
+  const peer = { name, supported: SUPPORTED[name], neededBy: 'sql()', Exception: QueueUnavailableException };
+  const loaded = await importPeer(peer, () => importDriver<{ default?: unknown }>(name));
   return loaded.default ?? loaded;
 }
 
@@ -39,14 +34,14 @@ export function loadServerDriver(driver: ServerDriver): Promise<LoadedLibrary> {
   const library = (name: LoadedLibrary['name'], exports: unknown) => ({ name, exports }) as LoadedLibrary;
   if (driver === 'postgresql') {
     return firstOf(
-      async () => library('pg', await importDriver('pg')),
+      async () => library('pg', await importSupported('pg')),
       () => library('pg', requireThrough('@mikro-orm/postgresql', 'pg')),
     );
   }
   const mariadb = () => library('mariadb', requireThrough('@mikro-orm/mariadb', 'mariadb/callback'));
   const any = (): Promise<LoadedLibrary> =>
     firstOf(
-      async () => library('mysql2', await importDriver('mysql2')),
+      async () => library('mysql2', await importSupported('mysql2')),
       () => library('mysql2', requireThrough('@mikro-orm/mysql', 'mysql2')),
       () => library('mysql2', requireThrough('@mikro-orm/mariadb', '@mikro-orm/mysql', 'mysql2')),
       mariadb,
@@ -58,7 +53,7 @@ export function loadServerDriver(driver: ServerDriver): Promise<LoadedLibrary> {
 /** Loads better-sqlite3, or else node:sqlite. Throws `QueueUnavailableException` if there is neither. */
 export function loadSqliteDriver(): Promise<SqliteClass> {
   return firstOf(
-    async () => usable(await importDriver('better-sqlite3')),
+    async () => usable(await importSupported('better-sqlite3')),
     () => usable(requireThrough('@mikro-orm/better-sqlite', 'better-sqlite3')),
     () => usable(Object(process.getBuiltinModule('node:sqlite')).DatabaseSync),
   );
@@ -74,7 +69,7 @@ function usable(exported: unknown): SqliteClass {
     return Database;
   } catch (cause) {
     throw new QueueUnavailableException(
-      `sql(): better-sqlite3 does not run. Allow its install script and rebuild it. ${String(cause)}`,
+      `sql(): better-sqlite3 does not run. Allow its install script and rebuild it. In a bundle, mark it as external. ${String(cause)}`,
       { cause },
     );
   }
