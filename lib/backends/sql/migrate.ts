@@ -7,9 +7,11 @@ import { run } from './dialects/statement.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
 import {
   GROUPS_SCHEMA_VERSION,
+  guardedMigrations,
   JOBS_SCHEMA_VERSION,
-  pendingStatements,
+  pendingMigrations,
   SCHEMA_VERSION,
+  type SqlMigration,
   STATE_SCHEMA_VERSION,
 } from './migrations.js';
 import { databaseSource, type SourceContext } from './open-database.js';
@@ -86,7 +88,7 @@ export async function migrateTables(
     return await client.session((session, dialect) =>
       dialect.exclusively(session, async () => {
         present = found.wasDropped ? found.present : await dialect.presentVersion(session);
-        for (const sql of pendingStatements(dialect.name, dialect.tables, present)) {
+        for (const sql of statementsOf(pendingMigrations(dialect.name, dialect.tables, present))) {
           await session.run(sql).catch(unlessColumnExists);
         }
         await dialect.addGroupColumns?.(session);
@@ -118,6 +120,10 @@ export async function migrateTables(
   } finally {
     await client.close();
   }
+}
+
+function statementsOf(migrations: readonly SqlMigration[]): string[] {
+  return migrations.flatMap(({ statements }) => statements);
 }
 
 /** On MySQL, a migration that was interrupted may have added its columns without recording its version. */
@@ -155,10 +161,14 @@ export async function schemaState(
   try {
     const { dialect } = await client.database();
     const { present } = await findTables(client);
-    return { present, needed, statements: pendingStatements(dialect.name, dialect.tables, present) };
+    return {
+      present,
+      needed,
+      statements: statementsOf(guardedMigrations(dialect.name, dialect.tables, present)),
+    };
   } catch (error) {
     if (!(error instanceof SchemaOutdatedException)) throw translateError(error, 'schemaState()');
     // The SQLite file does not exist yet.
-    return { present: 0, needed, statements: pendingStatements('sqlite', settings.tables, 0) };
+    return { present: 0, needed, statements: statementsOf(guardedMigrations('sqlite', settings.tables, 0)) };
   }
 }

@@ -1,4 +1,6 @@
 import { SchemaOutdatedException } from '../../contract/index.js';
+import { guardMysqlMigration } from './dialects/mysql-migration.js';
+import { guardPostgresqlMigration } from './dialects/postgresql-migration.js';
 import { MIGRATIONS } from './migrations.generated.js';
 import { migrateHintFor } from './server-errors.js';
 import { DEFAULT_TABLE_PREFIX, quotedSchema, type TableNames, withTableNames } from './tables.js';
@@ -6,7 +8,7 @@ import { DEFAULT_TABLE_PREFIX, quotedSchema, type TableNames, withTableNames } f
 /** A database that there are migrations for. `mysql` covers MariaDB too. */
 export type SqlDialectName = keyof typeof MIGRATIONS;
 
-/** One migration, as it is shipped in the package's migrations/ folder. */
+/** One migration. It makes the same changes as its file in the package's migrations/ folder. */
 export interface SqlMigration {
   readonly version: number;
   readonly name: string;
@@ -35,7 +37,8 @@ export function assertSchema(version: number, needed: number, connection: string
 }
 
 /**
- * Returns the queue's migrations as plain SQL, oldest first, for the application's own migration tool.
+ * Returns the queue's migrations as plain SQL, oldest first, for the application's own migration tool. Run the statements in
+ * order on one connection. They skip what is applied, and let pushes pass while they wait up to 30 seconds for a table.
  *
  * @publicApi
  */
@@ -43,21 +46,37 @@ export function kinetisQueueSql(
   dialect: SqlDialectName,
   tablePrefix: string = DEFAULT_TABLE_PREFIX,
 ): readonly SqlMigration[] {
-  const tables = { prefix: tablePrefix, schema: null };
-  return MIGRATIONS[dialect].map(({ version, name, statements }) => ({
-    version,
-    name: withTableNames(name, tables),
-    statements: statements.map((statement) => withTableNames(statement, tables)),
-  }));
+  return guardedMigrations(dialect, { prefix: tablePrefix, schema: null }, 0);
 }
 
-/** Returns the statements that bring the tables from the `present` version up to date. */
-export function pendingStatements(dialect: SqlDialectName, tables: TableNames, present: number): string[] {
+/** Returns the migrations after the `present` version as they are in the files. The caller must limit their lock waits. */
+export function pendingMigrations(
+  dialect: SqlDialectName,
+  tables: TableNames,
+  present: number,
+): SqlMigration[] {
   // A plain name stays unquoted, because it is also a part of the migration's lock name.
   const isPlain = /^[a-z_][a-z0-9_]*$/.test(tables.schema ?? '');
   const names = isPlain ? tables : quotedSchema(tables, dialect);
-  const pending = MIGRATIONS[dialect].filter(({ version }) => version > present);
-  return pending.flatMap(({ statements }) => statements.map((sql) => withTableNames(sql, names)));
+  return MIGRATIONS[dialect]
+    .filter(({ version }) => version > present)
+    .map(({ version, name, statements }) => ({
+      version,
+      name,
+      statements: statements.map((sql) => withTableNames(sql, names)),
+    }));
+}
+
+/** Returns the same migrations for another tool to run. Their statements limit their own lock waits. */
+export function guardedMigrations(
+  dialect: SqlDialectName,
+  tables: TableNames,
+  present: number,
+): SqlMigration[] {
+  const migrations = pendingMigrations(dialect, tables, present);
+  if (dialect === 'sqlite') return migrations;
+  const guard = dialect === 'mysql' ? guardMysqlMigration : guardPostgresqlMigration;
+  return migrations.map((migration) => ({ ...migration, statements: guard(migration.statements, tables) }));
 }
 
 interface MigrationLike {

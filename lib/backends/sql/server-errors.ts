@@ -39,8 +39,8 @@ export function mayBeCausedByOneRequest(error: unknown): boolean {
 /** The end of every message about missing or outdated tables. */
 export const MIGRATE_HINT =
   'Run `npx kinetis-queue migrate` (docs/reference/commands.md). You can also call migrateSqlQueue() from ' +
-  '@kinetis/nestjs-queue/sql, add kinetisQueueMigrations() to the migrationsList of MikroORM, or apply the files in ' +
-  'node_modules/@kinetis/nestjs-queue/migrations.';
+  '@kinetis/nestjs-queue/sql, add kinetisQueueMigrations() to the migrationsList of MikroORM, or run the statements of ' +
+  'kinetisQueueSql() in your own migration.';
 
 /** The same with the flag that selects a connection. */
 export function migrateHintFor(connection: string): string {

@@ -10,7 +10,7 @@ export const migrateCommand = command({
   summary: "Creates or upgrades the queue's SQL tables.",
   details: [
     'It is safe to run on every deploy, even from several processes at once. Older code works with newer',
-    'tables, so migrate before you start the new workers. Run the output of --sql in one transaction.',
+    'tables, so migrate before you start the new workers. Run the output of --sql on one connection.',
   ],
   options: {
     connection: CONNECTION,
