@@ -6,6 +6,7 @@ import ts from 'typescript';
 import { root } from './run.mjs';
 
 const NEST = ['@nestjs/common', '@nestjs/core', 'reflect-metadata'];
+const DRIVERS = 'backends/import-driver.ts';
 const FEATURE = ['contract', 'jobs', 'state', 'queue', 'worker'];
 const CORE = [...FEATURE, 'features', 'api', 'events', ...NEST];
 
@@ -34,10 +35,11 @@ const LAYERS = {
   api: ['contract', 'jobs', 'state', 'queue', 'features'],
   'backends/memory': ['contract'],
   'backends/sync': ['contract'],
-  'backends/sql': ['contract', '@mikro-orm/core', 'pg', 'mysql2', 'better-sqlite3'],
-  'backends/redis': ['contract', 'ioredis'],
-  'backends/rabbitmq': ['contract', 'amqplib'],
-  'backends/sqs': ['contract', '@aws-sdk'],
+  [DRIVERS]: ['ioredis', 'amqplib', '@aws-sdk', 'pg', 'mysql2', 'better-sqlite3'],
+  'backends/sql': ['contract', DRIVERS, '@mikro-orm/core'],
+  'backends/redis': ['contract', DRIVERS, 'ioredis'],
+  'backends/rabbitmq': ['contract', DRIVERS, 'amqplib'],
+  'backends/sqs': ['contract', DRIVERS, '@aws-sdk'],
   module: [...CORE, 'backends', 'rxjs'],
   listeners: [...CORE, 'module'],
   'listeners/emitter': [...CORE, 'module', 'listeners', '@nestjs/event-emitter'],

@@ -2,7 +2,7 @@ import { ConnectionFailed, QueueUnavailableException } from '../../contract/inde
 import { within } from '../../internal/deadline.js';
 import { FreezeWatch } from '../../internal/freeze.js';
 import { InFlight } from '../../internal/in-flight.js';
-import { importDriver } from '../../internal/import-driver.js';
+import { importDriver } from '../import-driver.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import type { BrokerAddress } from './address.js';

@@ -1,6 +1,6 @@
 import type { Cluster, ClusterOptions, Redis, RedisOptions as ClientOptions } from 'ioredis';
 import { QueueUnavailableException } from '../../contract/index.js';
-import { importDriver } from '../../internal/import-driver.js';
+import { importDriver } from '../import-driver.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { backoffMs } from '../../internal/time.js';
 import type { RedisSource } from './redis.options.js';

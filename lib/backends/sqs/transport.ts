@@ -3,7 +3,7 @@ import type * as Sdk from '@aws-sdk/client-sqs';
 import { QueueUnavailableException } from '../../contract/index.js';
 import { DeadlineExceeded, LONGEST_TIMER_MS, within } from '../../internal/deadline.js';
 import { InFlight } from '../../internal/in-flight.js';
-import { importDriver } from '../../internal/import-driver.js';
+import { importDriver } from '../import-driver.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { notPrepared, RequestFailed, type Stage } from './errors.js';
 import { KeptSockets } from './kept-sockets.js';

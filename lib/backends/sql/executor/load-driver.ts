@@ -1,5 +1,5 @@
 import { QueueUnavailableException } from '../../../contract/index.js';
-import { importDriver } from '../../../internal/import-driver.js';
+import { importDriver } from '../../import-driver.js';
 import { importPeer, requireThrough } from '../../../internal/peer.js';
 import type { ServerDriver } from '../database-url.js';
 import type { LoadedLibrary } from './connectors.js';

@@ -9,7 +9,6 @@ export async function importDriver<Exports>(name: DriverName): Promise<Exports> 
 
 /** Bundlers include a package only if its name is a literal, and accept a missing one only if it is awaited in a `try`. */
 async function importByName(name: DriverName): Promise<object> {
-  // oxlint-disable-next-line no-useless-catch
   try {
     if (name === 'ioredis') return await import('ioredis');
     if (name === 'amqplib') return await import('amqplib');
@@ -18,6 +17,7 @@ async function importByName(name: DriverName): Promise<object> {
     if (name === 'pg') return await import('pg' as string);
     if (name === 'mysql2') return await import('mysql2' as string);
     return await import('better-sqlite3' as string);
+    // oxlint-disable-next-line no-useless-catch
   } catch (error) {
     throw error;
   }
