@@ -1,6 +1,6 @@
 // How a backend that is its own state store saves the requests of tracking (ADR 0039). It is not a public API. Everything here
 // is an offer that the backend may ignore, and tracking then writes through the state store.
-import type { QueueBackend, ReservedItem } from './queue-backend.js';
+import type { QueueBackend, ReserveOptions } from './queue-backend.js';
 import type { StateStore, StateWrite } from './state-store.js';
 
 export const CARRIED = Symbol('carried write');
@@ -34,8 +34,8 @@ export interface Carrying {
   [CLAIMED]?: ReserveClaim | undefined;
 }
 
-export interface ClaimingBackend extends QueueBackend {
-  reserve(queues: readonly string[], limit: number, claim?: ReserveClaim): Promise<readonly ReservedItem[]>;
+export interface ClaimingOptions extends ReserveOptions {
+  readonly claim?: ReserveClaim | undefined;
 }
 
 /** The stores whose backends carry writes. A wrapper of one is not among them, so it still sees every write. */

@@ -2,6 +2,7 @@ export * from './body-limits.js';
 export * from './capabilities.js';
 export * from './carried-writes.js';
 export * from './checks.js';
+export * from './chunk-turns.js';
 export * from './completion.js';
 export * from './decode.js';
 export * from './diagnosis.js';

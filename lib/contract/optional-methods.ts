@@ -220,7 +220,7 @@ export function hasStateStore(backend: QueueBackend): backend is StateStoreBacke
  * A backend that applies `featureOptions.limits` inside `reserve()`, and keeps groups. Declared by `capabilities.groups`.
  *
  * - The groups of a queue take turns, one job each, also without limits. The jobs without a group share one turn. Ranks
- *   order the jobs within a group.
+ *   order the jobs within a group. A `ChunkRequest` asks for longer turns.
  * - A reservation is the permit of a concurrency limit until it is settled or reclaimed, even if its lease has expired.
  * - A job that waits for a limit is not reserved, and counts as ready. `waitForWork()` ends when a limit lets a job start.
  * - Every other method treats a grouped job like any job of its queue. A failed job may lose its group, and is then

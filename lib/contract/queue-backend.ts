@@ -1,8 +1,15 @@
 import type { Capabilities } from './capabilities.js';
+import type { ChunkRequest } from './chunk-turns.js';
 import type { RawHeader } from './envelope.js';
 import type { FeatureOptions } from './feature-options.js';
 import type { Receipt, Settlement, SettleOutcome } from './settlement.js';
 import type { NewJob, StoreOptions, StoreOutcome } from './store.js';
+
+/** Options of `reserve()`. A backend may ignore them, and a wrapper of a backend should pass them on. */
+export interface ReserveOptions {
+  /** Only a backend with `groups` gets it. Without it, the calls of a chunk handler are small when many groups wait. */
+  readonly chunks?: ChunkRequest | undefined;
+}
 
 /** Limits of `waitForWork()`. */
 export interface WaitOptions {
@@ -83,8 +90,13 @@ export interface QueueBackend {
    * atomically, so two reserves never return the same delivery. Unreadable items are returned too.
    *
    * A reserve raises `serial`. With `countsCrashes`, it also raises `attempts` of a job whose lease has expired.
+   * Only `options.chunks` lets it exceed `limit`.
    */
-  reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]>;
+  reserve(
+    queues: readonly string[],
+    limit: number,
+    options?: ReserveOptions,
+  ): Promise<readonly ReservedItem[]>;
 
   /**
    * Waits until `queues` may have work. If waiting also receives, as a long poll does, it returns the reserved items.

@@ -1,5 +1,5 @@
 import {
-  type ClaimingBackend,
+  type ClaimingOptions,
   type ConsumingBackend,
   type Consumption,
   type Decoded,
@@ -10,8 +10,8 @@ import {
   type QueueBackend,
   QueueConfigurationException,
   type QueuedJob,
-  type ReserveClaim,
   type ReservedItem,
+  type ReserveOptions,
   type Settlement,
   type SettleOutcome,
   type WaitOptions,
@@ -24,7 +24,7 @@ export type ReserveResult = QueuedJob | MalformedJobSettledException | DecodingD
 /** @deprecated Use `ReserveResult`. */
 export type ReserveAnswer = ReserveResult;
 
-export interface PollOptions {
+export interface PollOptions extends ReserveOptions {
   /** The most items to reserve. */
   readonly limit: number;
   /** How long to keep polling, or Infinity. A request that is in flight at the deadline is still awaited. */
@@ -65,7 +65,7 @@ const MOST_REGROUPED = 1_000;
 
 /** Reserves items and decodes them. It settles those that are not jobs, so that they never block a queue or a batch. */
 export class Receiver {
-  readonly #backend: ClaimingBackend;
+  readonly #backend: QueueBackend;
   readonly #warn: (message: string) => void;
   /** The serials at which jobs were moved to their groups, by id. */
   readonly #regrouped = new Map<string, number>();
@@ -79,11 +79,17 @@ export class Receiver {
   /** Reserves and waits in turn until it has an item, the timeout ends or the signal aborts. */
   async poll(queues: readonly string[], options: PollOptions): Promise<PollResult> {
     const backend = this.#backend;
-    const { limit, signal, reserveOrder = queues } = options;
+    const { limit, signal, chunks, reserveOrder = queues } = options;
     let requestedAt = performance.now();
     const deadline = requestedAt + options.timeoutMs;
     while (queues.length > 0 && !signal.aborted) {
-      const reserved = await this.reserve(reserveOrder, limit, signal, options.claimer?.claimOnReserve?.());
+      const claim = options.claimer?.claimOnReserve?.();
+      const reserved = await this.reserve(
+        reserveOrder,
+        limit,
+        signal,
+        (claim ?? chunks) && { claim, chunks },
+      );
       if (reserved.length > 0) return { items: reserved, requestedAt };
       requestedAt = performance.now();
       const timeoutMs = deadline - requestedAt;
@@ -106,12 +112,12 @@ export class Receiver {
     queues: readonly string[],
     limit: number,
     signal?: AbortSignal,
-    claim?: ReserveClaim,
+    options?: ClaimingOptions,
   ): Promise<ReserveResult[]> {
     for (;;) {
       if (this.#dropsGroups) throw droppedGroups(this.#backend);
-      const items = await (claim
-        ? this.#backend.reserve(queues, limit, claim)
+      const items = await (options
+        ? this.#backend.reserve(queues, limit, options)
         : this.#backend.reserve(queues, limit));
       const results = await this.accept(items);
       if (results.length > 0 || signal?.aborted === true) return results;

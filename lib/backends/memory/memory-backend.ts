@@ -23,6 +23,7 @@ import {
   type PausingBackend,
   type QueueCounts,
   type ReservedItem,
+  type ReserveOptions,
   RetentionWarnings,
   type RetryAllResult,
   type RetryOutcome,
@@ -102,18 +103,19 @@ export class MemoryBackend
     return jobs.map((job) => this.#add(job));
   }
 
-  async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
+  async reserve(
+    queues: readonly string[],
+    limit: number,
+    options?: ReserveOptions,
+  ): Promise<readonly ReservedItem[]> {
     const now = this.#clock.now();
     const items: ReservedItem[] = [];
     for (const name of queues) {
       const queue = this.#queues.get(name);
       if (queue === undefined || queue.paused) continue;
       queue.promoteDue(now);
-      while (items.length < limit) {
-        const leased = this.#take(queue, now);
-        if (leased === null) break;
-        items.push(leased);
-      }
+      for (const entry of queue.take(now, limit - items.length, options?.chunks))
+        items.push(this.#lease(queue, entry, now));
       if (items.length >= limit) break;
     }
     return items;
@@ -289,9 +291,7 @@ export class MemoryBackend
     return APPLIED;
   }
 
-  #take(queue: MemoryQueue, now: number): ReservedItem | null {
-    const entry = queue.take(now);
-    if (entry === undefined) return null;
+  #lease(queue: MemoryQueue, entry: MemoryEntry, now: number): ReservedItem {
     const leaseSeconds = leaseSecondsOf(entry.header?.leaseSeconds, this.leaseSeconds);
     queue.lease(entry, now, leaseSeconds);
     const receipt: MemoryReceipt = { entry, serial: entry.serial, reservedAt: now };

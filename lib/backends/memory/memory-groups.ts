@@ -1,12 +1,15 @@
 import {
   afterRefund,
   afterStarts,
+  type ChunkTurns,
   ENDLESS_FROM,
   type GroupStatus,
+  jobNameIn,
   latestFullAt,
   type LimitReason,
   type LimitSettings,
   nextStartAt,
+  type PartialChunk,
   pauseStatus,
   type Rate,
   startsAllowed,
@@ -41,6 +44,15 @@ export class Limit {
     if (now < this.#pausedUntil) return 'paused';
     if (this.running >= this.#concurrency) return 'concurrency';
     return this.#rate !== undefined && startsAllowed(this.#rate, this.#fullAt, now) === 0 ? 'rate' : null;
+  }
+
+  /** How many jobs may start now. */
+  room(now: number): number {
+    if (this.heldBy(now) !== null) return 0;
+    return Math.min(
+      this.#concurrency - this.running,
+      this.#rate ? startsAllowed(this.#rate, this.#fullAt, now) : Infinity,
+    );
   }
 
   /** The earliest time at which a job may start. It is `Infinity` until a running job ends, if one has to. */
@@ -92,6 +104,21 @@ class Group {
 
   get hasNext(): boolean {
     return this.holder === null ? this.ready.size > 0 : this.holder.state === 'ready';
+  }
+
+  /** Starts the jobs of one turn. */
+  popChunk(turns: ChunkTurns, first: string | PartialChunk, now: number): MemoryEntry[] {
+    const taken: MemoryEntry[] = [];
+    const passed: MemoryEntry[] = [];
+    turns.begin(first, this.name !== undefined, this.limit.room(now));
+    while (turns.missing > 0 && this.ready.size > 0) {
+      const entry = this.ready.pop() as MemoryEntry;
+      const isTaken = turns.offer(jobNameIn(entry.body));
+      (isTaken ? taken : passed).push(entry);
+      if (isTaken) this.limit.start(now);
+    }
+    for (const entry of passed) this.ready.push(entry);
+    return taken;
   }
 
   get readyHolder(): MemoryEntry[] {
@@ -155,6 +182,22 @@ export class MemoryGroups {
       this.#getInLine(group);
     }
     return entry;
+  }
+
+  get takesTurnsByChunk(): boolean {
+    return this.#groups.size > 0 && this.#settings?.ordered !== true;
+  }
+
+  /** Starts the jobs of a whole reserve. */
+  popChunks(turns: ChunkTurns, partial: PartialChunk | undefined, now: number): MemoryEntry[] {
+    const owner = partial?.group === undefined ? this.#plain : this.#groups.get(partial.group);
+    const entries = partial && owner ? owner.popChunk(turns, partial, now) : [];
+    for (let group = this.#first(now); group !== undefined && turns.wanted > 0; group = this.#first(now)) {
+      entries.push(...group.popChunk(turns, jobNameIn(group.ready.peek()?.body), now));
+      this.#leaveLine(group);
+      this.#getInLine(group);
+    }
+    return entries;
   }
 
   /** Call this when a reservation ends in any way. */

@@ -1,6 +1,8 @@
 import {
   type BrowsePage,
   type BrowseQuery,
+  type ChunkRequest,
+  ChunkTurns,
   type ClearFilter,
   controlStatus,
   type GroupStatus,
@@ -115,10 +117,22 @@ export class MemoryQueue {
     }
   }
 
-  /** Reserves the next job that the limits allow. The caller must then call `lease()`. */
-  take(now: number): MemoryEntry | undefined {
-    const entry = this.#limit.heldBy(now) === null ? this.#ready.pop(now) : undefined;
-    if (entry === undefined) return undefined;
+  /** Reserves the next jobs that the limits allow. The caller must then call `lease()` for each. */
+  take(now: number, limit: number, chunks?: ChunkRequest): MemoryEntry[] {
+    if (chunks !== undefined && this.#ready.takesTurnsByChunk) {
+      const turns = new ChunkTurns(chunks, limit, this.#limit.room(now));
+      return this.#ready.popChunks(turns, chunks.partial, now).map((entry) => this.#reserve(entry, now));
+    }
+    const entries: MemoryEntry[] = [];
+    while (entries.length < limit) {
+      const entry = this.#limit.heldBy(now) === null ? this.#ready.pop(now) : undefined;
+      if (entry === undefined) break;
+      entries.push(this.#reserve(entry, now));
+    }
+    return entries;
+  }
+
+  #reserve(entry: MemoryEntry, now: number): MemoryEntry {
     this.#limit.start(now);
     const priority = entry.header?.priority;
     // A deferred job goes first only once.

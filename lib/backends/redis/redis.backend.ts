@@ -5,6 +5,7 @@ import {
   type BrowsingBackend,
   type Capabilities,
   carryingBackends,
+  type ClaimingOptions,
   type ClearFilter,
   type ClearingBackend,
   DATABASE_CAPABILITIES,
@@ -24,7 +25,6 @@ import {
   type NewJob,
   type PausingBackend,
   type QueueCounts,
-  type ReserveClaim,
   type ReservedItem,
   RetentionWarnings,
   type RetryAllResult,
@@ -172,9 +172,13 @@ export class RedisBackend
     return this.#stores.store(jobs, options?.followUps === true);
   }
 
-  reserve(queues: readonly string[], limit: number, claim?: ReserveClaim): Promise<readonly ReservedItem[]> {
+  reserve(
+    queues: readonly string[],
+    limit: number,
+    options?: ClaimingOptions,
+  ): Promise<readonly ReservedItem[]> {
     this.#notifications.local.beforePoll(queues);
-    return this.#reserves.reserve(queues, limit, claim);
+    return this.#reserves.reserve(queues, limit, options);
   }
 
   async waitForWork(queues: readonly string[], options: WaitOptions): Promise<readonly ReservedItem[]> {

@@ -1,7 +1,10 @@
 import {
   addRefund,
+  type ChunkRequest,
   CLAIMED,
+  type ClaimingOptions,
   failedSettlement,
+  jobNameIn,
   leaseSecondsOf,
   limitsOf,
   type Refund,
@@ -29,6 +32,20 @@ const MAX_RESERVE_BATCH = 1_000;
 const ONE_QUEUE_PER_SCRIPT = /CROSSSLOT|undeclared key/;
 
 type Acks = Batch<Settlement, SettleOutcome>;
+
+interface ScriptChunks extends ChunkRequest {
+  /** It is set to the number of jobs that the script's last turn still wanted. */
+  missing: number;
+}
+
+/** The script compares the names as they appear in a body. */
+function encodeChunks({ sizes, maxItems, partial }: ChunkRequest): object {
+  return {
+    sizes: Object.fromEntries([...sizes].map(([name, size]) => [JSON.stringify(name), size])),
+    maxItems,
+    partial: partial && { ...partial, group: partial.group ?? '', name: JSON.stringify(partial.name) },
+  };
+}
 
 /** The result of scripts/reserve-many.lua. */
 type ManyReply = [
@@ -82,12 +99,16 @@ export class Reserves {
   async reserve(
     queues: readonly string[],
     limit: number,
-    claim?: ReserveClaim,
+    { claim, chunks }: ClaimingOptions = {},
   ): Promise<readonly ReservedItem[]> {
     // A worker is about to reserve again, and then takes the acks that arrive meanwhile.
     const releases = queues.map((queue) => this.#settlements.of(queue).hold());
     const items: ReservedItem[] = [];
     try {
+      if (chunks !== undefined && queues.length === 1) {
+        await this.#reserveChunks(queues[0] as string, limit, items, chunks);
+        return items;
+      }
       for (let rest = queues; rest.length > 0 && items.length < limit;) {
         const count = Math.min(limit - items.length, MAX_RESERVE_BATCH);
         const fullAt = items.length + count;
@@ -120,12 +141,32 @@ export class Reserves {
     this.#refunds.has(queue) ||
     (limitsOf(this.#settings.limits, queue) !== undefined && !this.#proposed.has(queue));
 
+  /** A turn that is too long for one script continues in the next. */
+  async #reserveChunks(
+    queue: string,
+    limit: number,
+    items: ReservedItem[],
+    chunks: ChunkRequest,
+  ): Promise<void> {
+    let { partial } = chunks;
+    do {
+      const before = items.length;
+      const maxItems = Math.min(chunks.maxItems - before, MAX_RESERVE_BATCH);
+      const part = { sizes: chunks.sizes, maxItems, partial, missing: 0 };
+      await this.#reserveFrom(queue, Math.min(Math.max(limit - before, 0), maxItems), items, undefined, part);
+      if (items.length < before + MAX_RESERVE_BATCH) return;
+      const { group, body } = items.at(-1) as ReservedItem;
+      partial = part.missing > 0 ? { group, name: jobNameIn(body), missing: part.missing } : undefined;
+    } while (items.length < (partial === undefined ? limit : chunks.maxItems));
+  }
+
   /** Adds jobs to `items`, and returns 1 for the queue that it has served. */
   async #reserveFrom(
     queue: string,
     limit: number,
     items: ReservedItem[],
     claim?: ReserveClaim,
+    chunks?: ScriptChunks,
   ): Promise<number> {
     const acks = this.#takeAcks(queue);
     const limits = this.#limitsAsJson(queue);
@@ -133,7 +174,13 @@ export class Reserves {
     const args = this.#argumentsOf(limit, isLimited ? limits : this.#notifications.claimOf([queue]));
     if (isLimited) {
       const refunds = Object.fromEntries(this.#refunds.get(queue) ?? []);
-      args.push(JSON.stringify({ isFirst: !this.#proposed.has(queue), refunds }));
+      args.push(
+        JSON.stringify({
+          isFirst: !this.#proposed.has(queue),
+          refunds,
+          chunks: chunks && encodeChunks(chunks),
+        }),
+      );
     }
     // A script that fails may have been applied, so its refunds are not repeated.
     this.#refunds.delete(queue);
@@ -152,12 +199,13 @@ export class Reserves {
       this.#settleWithoutReserve(queue, acks, error);
       throw error;
     }
+    if (isLimited && chunks) chunks.missing = Number(reply.pop());
     this.#noteOverride(queue, isLimited && reply.pop() === 1);
     const end = reply.length - acks.length;
     resolveAll(acks, reply.slice(end).map(outcomeOf));
     if (Number.isNaN(Number(reply[0]))) {
       this.#limited.add(queue);
-      return this.#reserveFrom(queue, limit, items);
+      return this.#reserveFrom(queue, limit, items, undefined, chunks);
     }
     if (isLimited) this.#proposed.add(queue);
     if (limit > 0) this.#setDue([queue], reply[0]);

@@ -27,6 +27,7 @@ import {
   type QueueCounts,
   type QueuedJob,
   type ReservedItem,
+  type ReserveOptions,
   type RetryAllResult,
   type RetryOutcome,
   type SchemaState,
@@ -167,7 +168,11 @@ export class SqlBackend
     return outcomes;
   }
 
-  async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
+  async reserve(
+    queues: readonly string[],
+    limit: number,
+    { chunks }: ReserveOptions = {},
+  ): Promise<readonly ReservedItem[]> {
     if (queues.length === 0 || limit < 1) return [];
     const claimEmpty = this.#notifications.beforePoll(queues);
     const request = { queues, limit, token: randomText(16, 'hex'), leaseSeconds: this.leaseSeconds };
@@ -177,7 +182,7 @@ export class SqlBackend
       const next = this.#ackAndReserve;
       return next === null ? alone() : this.#settlements.reserve(next, part, alone);
     };
-    const rows = await this.#groups.reserve(request, plain, () => this.#settlements.applied());
+    const rows = await this.#groups.reserve({ ...request, chunks }, plain, () => this.#settlements.applied());
     // With limits or groups, each worker must poll to learn when to wake.
     if (rows.length < limit && !this.#groups.isInUse) claimEmpty();
     const items = rows.map((row) => reservedItemOf(row, request.token, this.leaseSeconds));

@@ -12,6 +12,8 @@ export type Needs = {
   readonly facilities?: readonly Facility[];
   /** A kind of malformed item that the store must be able to hold. */
   readonly holds?: string;
+  /** The backend must follow the option `chunks` of `reserve()`. */
+  readonly chunkTurns?: boolean;
 };
 
 export const CLOCK: Needs = { facilities: ['clock'] };
@@ -19,7 +21,7 @@ export const SECOND: Needs = { facilities: ['second'] };
 
 /** Lists what the backend lacks, such as "capability clear: true". It is empty when the case applies. */
 export function unmetNeeds(needs: Needs, harness: ConformanceHarness): readonly string[] {
-  const { facilities = [], holds, ...capabilities } = needs;
+  const { facilities = [], holds, chunkTurns, ...capabilities } = needs;
   const unmet: string[] = [];
   for (const [name, wanted] of Object.entries(capabilities)) {
     const has = harness.capabilities[name as keyof Capabilities];
@@ -32,6 +34,7 @@ export function unmetNeeds(needs: Needs, harness: ConformanceHarness): readonly 
   if (needs.stateStore === true && harness.testsStateStore !== true)
     unmet.push('harness option testsStateStore');
   if (needs.groups === true && harness.testsGroups !== true) unmet.push('harness option testsGroups');
+  if (chunkTurns === true && harness.testsChunkTurns !== true) unmet.push('harness option testsChunkTurns');
   if (holds !== undefined && harness.cannotHold?.includes(holds) === true) {
     unmet.push(`a store that can hold ${holds}`);
   }

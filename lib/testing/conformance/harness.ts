@@ -70,6 +70,8 @@ export interface ConformanceHarness {
   readonly testsStateStore?: boolean;
   /** Runs the cases for groups and limits, which need the capability `groups`. Defaults to false. */
   readonly testsGroups?: boolean;
+  /** With `testsGroups`, runs the cases for the option `chunks` of `reserve()`. Defaults to false. */
+  readonly testsChunkTurns?: boolean;
   /**
    * Kinds of malformed items that the store cannot hold, such as text in an integer column. Their cases do not apply. See
    * `malformedKinds`.

@@ -4,6 +4,7 @@ import { type ConformanceCase, unmetNeeds } from './conformance-case.js';
 import { delayCases } from './delays.cases.js';
 import type { ConformanceHarness } from './harness.js';
 import { groupCases } from './groups.cases.js';
+import { chunkTurnCases } from './chunk-turns.cases.js';
 import { limitControlCases } from './limit-controls.cases.js';
 import { limitCases } from './limits.cases.js';
 import { leaseCases } from './leases.cases.js';
@@ -63,6 +64,7 @@ export const conformanceCases: readonly ConformanceCase[] = [
   ...permitCases,
   ...groupCases,
   ...limitCases,
+  ...chunkTurnCases,
   ...limitControlCases,
   ...optionalCases,
 ];

@@ -12,6 +12,8 @@ export class ChunkedQueue {
   gathering = 0;
   /** How many of its chunks wait for a slot. */
   ready = 0;
+  /** The key of the chunk that the latest job joined, or null if that job was not for a chunk. */
+  latestKey: string | null = null;
   /** The job that runs alone, because it may crash the worker. */
   isolated: Delivery | null = null;
   /** The latest job was a suspect, so the next one probably is too. */
@@ -21,7 +23,7 @@ export class ChunkedQueue {
   readonly #longestRateWaitSeconds: number;
   readonly #limits: LimitSettings | undefined;
   #size = 1;
-  /** How many jobs for chunks have arrived since any other job. Others would wait for a slot each, so they are fetched sparingly. */
+  /** How many turns were for chunks since any other job arrived. Others would wait for a slot each, so they are fetched sparingly. */
   #streak = Infinity;
   #activeUntil = 0;
 
@@ -59,11 +61,11 @@ export class ChunkedQueue {
   /** Expects jobs for this handler, or for one without chunks. */
   expect(handler: ChunkHandler | undefined): void {
     if (handler !== undefined) this.#size = handler.size;
-    else [this.#streak, this.hasSuspects] = [0, false];
+    else [this.#streak, this.hasSuspects, this.latestKey] = [0, false, null];
   }
 
-  countArrival(now: number): void {
-    this.#streak += 1;
+  countArrival(now: number, isNewTurn: boolean): void {
+    if (isNewTurn) this.#streak += 1;
     this.#activeUntil = now + ACTIVE_MS;
   }
 

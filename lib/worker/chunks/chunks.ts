@@ -1,3 +1,4 @@
+import { type ChunkRequest, hasGroups } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { sleep, unlessAborted } from '../../internal/time.js';
@@ -74,6 +75,23 @@ export class Chunks implements Feature {
     return this.#queues.get(name);
   }
 
+  /** Returns what a poll for `limit` jobs asks of the backend. It may bring `spare` more jobs to complete a chunk. */
+  requestFor(name: string, limit: number, spare: number): ChunkRequest | undefined {
+    const { connection, scopes } = this.#dependencies;
+    const queue = this.queue(name);
+    if (queue === undefined || queue.hasSuspects || !hasGroups(connection.backend)) return undefined;
+    const sizes = new Map<string, number>();
+    for (const [job, handler] of scopes.chunkHandlers ?? [])
+      for (const each of [job.name, ...job.aliases]) sizes.set(each, Math.ceil(queue.sizeOf(handler, false)));
+    const { members = [], size = 0 } = this.#open.get(queue.latestKey ?? '') ?? {};
+    const job = members.at(-1)?.job;
+    return {
+      sizes,
+      maxItems: limit + Math.min(Math.max(1, ...sizes.values()) - 1, spare),
+      partial: job && { group: job.body.group, name: job.class, missing: Math.ceil(size) - members.length },
+    };
+  }
+
   /** The jobs that have not started. */
   all(): readonly Delivery[] {
     return this.#gatherings().flatMap(({ members }) => members);
@@ -92,8 +110,9 @@ export class Chunks implements Feature {
     const queue = this.queue(job.queue);
     queue?.expect(handler);
     if (queue === undefined || handler === undefined) return false;
-    queue.countArrival(delivery.startedAt);
     const gathering = this.#gatheringFor(delivery, queue, handler);
+    queue.countArrival(delivery.startedAt, job.body.group === undefined || gathering.members.length === 0);
+    queue.latestKey = gathering.key;
     gathering.members.push(delivery);
     if (gathering.readyAt === null) queue.gathering += 1;
     const isFull = gathering.members.length >= gathering.size;
@@ -213,11 +232,12 @@ export class Chunks implements Feature {
     return gathering;
   }
 
+  /** The latest chunk is the last choice, because the next poll continues to fill it. */
   #fullestOf(latest: Gathering): Gathering {
     let fullest: Gathering | undefined;
     for (const each of this.#open.values()) {
       const isFuller = each.members.length > (fullest?.members.length ?? 0);
-      if (isFuller && each.queue === latest.queue && each.readyAt === null) fullest = each;
+      if (isFuller && each !== latest && each.queue === latest.queue && each.readyAt === null) fullest = each;
     }
     return fullest ?? latest;
   }

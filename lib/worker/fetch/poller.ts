@@ -234,12 +234,17 @@ export class Poller {
     const { group, timeoutMs } = poll;
     const { signal } = this.#closed;
     const reserveOrder = namesOf(group);
-    const mayWait = options.prefetch || group[0]?.needsPermits || group[0]?.chunked;
+    const { name, needsPermits, chunked } = group[0] as Source;
+    const mayWait = options.prefetch || needsPermits || chunked;
     const claimer = mayWait ? undefined : this.#claimer;
     poll.limit = limit;
+    const chunks =
+      chunked &&
+      this.#context.chunks.requestFor(name, limit, needsPermits ? 0 : Math.max(this.#unclaimed, 0));
+    if (chunks !== undefined) poll.limit = chunks.maxItems;
     if (group.length === options.queues.length)
-      return connection.next(options.queues, { limit, timeoutMs, signal, reserveOrder, claimer });
-    const request = { limit, timeoutMs, signal, claimer };
+      return connection.next(options.queues, { limit, timeoutMs, signal, reserveOrder, claimer, chunks });
+    const request = { limit, timeoutMs, signal, claimer, chunks };
     return connection.next(reserveOrder, request).catch((error: unknown) => {
       // It is an outage only if the queues that have a long poll reject requests too.
       if (error instanceof ServerRefused && this.#groups === null)

@@ -43,6 +43,7 @@ export const memoryHarness: ConformanceHarness = {
   name: 'memory',
   testsStateStore: true,
   testsGroups: true,
+  testsChunkTurns: true,
   capabilities: MEMORY_CAPABILITIES,
   facilities: ['clock', 'storeRaw', 'second'],
   // Memory numbers transitions itself and never reads the serial of a header.
@@ -65,6 +66,7 @@ export const realTimeMemoryHarness: ConformanceHarness = {
   facilities: ['second'],
   testsStateStore: true,
   testsGroups: true,
+  testsChunkTurns: true,
   async open({ leaseSeconds, limits = {} }) {
     const backend = await memory({ leaseSeconds, limits })(testBackendContext());
     return { backend, second: async () => backend, close: () => backend.close() };

@@ -104,6 +104,7 @@ function harnessOn({ name, prefix, options, foreign, lose }: Store): Conformance
     capabilities: REDIS_CAPABILITIES,
     testsStateStore: true,
     testsGroups: true,
+    testsChunkTurns: true,
     facilities: [
       'clock',
       'storeRaw',

@@ -63,6 +63,7 @@ export async function openSqlServerHarness(
       capabilities: SQL_CAPABILITIES,
       testsStateStore: true,
       testsGroups: true,
+      testsChunkTurns: true,
       facilities: ['clock', 'storeRaw', 'second', 'silence', 'silenceAck'],
       cannotHold: malformedKinds.map(({ kind }) => kind).filter(isRefusedByTable),
       async open({ leaseSeconds, limits }) {

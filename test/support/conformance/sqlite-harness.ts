@@ -84,6 +84,7 @@ export async function openSqliteHarness(ormOptions?: object): Promise<SqliteHarn
       capabilities: SQL_CAPABILITIES,
       testsStateStore: true,
       testsGroups: true,
+      testsChunkTurns: true,
       facilities: ['clock', 'storeRaw', 'second'],
       cannotHold: malformedKinds.map(({ kind }) => kind).filter(isRefusedByTable),
       async open({ leaseSeconds, limits }) {

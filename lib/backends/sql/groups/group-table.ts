@@ -1,6 +1,7 @@
 import {
   ENDLESS_FROM,
   intervalMs,
+  jobNameIn,
   latestFullAt,
   MAX_PAUSED_GROUPS,
   type Override,
@@ -134,6 +135,12 @@ export class GroupTable {
         return rows;
       }
     }
+  }
+
+  /** Returns the name of each job that still exists, by its `seq`. */
+  async jobNames(seqs: readonly number[]): Promise<Map<number, string>> {
+    const rows = await all(this.#session, this.#sql.bodyStarts, seqList(seqs));
+    return new Map(rows.map((row) => [Number(row['seq']), jobNameIn(row['body_start'])]));
   }
 
   /** Returns the leased rows. A job is left out if it has just been removed, or another transaction has locked it. */

@@ -1,6 +1,8 @@
 import {
   afterRefund,
   afterStarts,
+  type ChunkRequest,
+  ChunkTurns,
   intervalMs,
   LIMITS_LEASE_MS,
   type LimitSettings,
@@ -8,13 +10,16 @@ import {
   parseLimits,
   proposeLimits,
   type Refund,
+  type ReserveOptions,
   roomOf,
   type VersionedLimits,
   withOverride,
 } from '../../../contract/index.js';
 import type { ReserveRequest } from '../dialects/sql-dialect.js';
 import type { SqlRow } from '../executor/sql-executor.js';
+import { type Candidate, ChunkDealer, dealJobs } from './deal.js';
 import {
+  encodeGroup,
   expiresAt,
   fitToRate,
   GROUP_TIMED,
@@ -28,6 +33,8 @@ import type { GroupTable, Snapshot } from './group-table.js';
 
 /** The most arrivals, due jobs or waiting groups that one round deals with. It bounds how long the lock is held. */
 const BATCH_SIZE = 1_000;
+
+export type RoundRequest = ReserveRequest & ReserveOptions;
 
 export interface RoundResult {
   /** The leased rows, in the order of delivery. */
@@ -53,20 +60,9 @@ export interface Proposal {
   readonly refunds: ReadonlyMap<string, Refund>;
 }
 
-/** A group that may start jobs, or the jobs without a group. */
-interface Candidate {
-  readonly row: GroupRow;
-  /** How many jobs its limits allow. */
-  readonly room: number;
-  /** Its first ready jobs, as far as they have been read. */
-  readonly seqs: number[];
-  /** True if it has no other ready jobs. */
-  isComplete: boolean;
-}
-
 /**
  * One reserve on a queue with limits or groups (ADR 0042). It first wakes the groups that have new jobs, and then deals
- * jobs from the groups in line, one each, until the request or a limit is reached.
+ * jobs from the groups in line, a job or a chunk each, until the request or a limit is reached.
  */
 export class Round {
   readonly #table: GroupTable;
@@ -124,7 +120,7 @@ export class Round {
   }
 
   /** Needs the lock. `isLate` makes it lease jobs even if it is behind with arrivals and due jobs. */
-  async reserve(request: ReserveRequest, isLate: boolean): Promise<RoundResult> {
+  async reserve(request: RoundRequest, isLate: boolean): Promise<RoundResult> {
     if (!this.#mustCatchUp) return this.#lease(request);
     if ((await this.#catchUp()) && !isLate) return this.#result([], true);
     return (await this.#next()).#lease(request);
@@ -210,10 +206,15 @@ export class Round {
     if (row !== own) this.#keep(row, Math.min(row.dueAt, openAt(row, rate, now)));
   }
 
-  async #lease({ limit, token, leaseSeconds }: ReserveRequest): Promise<RoundResult> {
+  async #lease({ limit, token, leaseSeconds, chunks }: RoundRequest): Promise<RoundResult> {
     const room = Math.min(limit, this.#room);
     const candidates = room === 0 ? [] : await this.#findCandidates(room);
-    const dealt = await this.#deal(candidates ?? [], room);
+    const dealt = await (chunks &&
+    candidates?.length &&
+    this.#snapshot.hasGroups &&
+    !this.#limits?.perGroup?.ordered
+      ? this.#dealChunks(candidates, room, chunks)
+      : dealJobs(this.#table, candidates ?? [], room));
     const leased = await this.#table.lease([...dealt.keys()], token, leaseSeconds);
     const start = { started_at: this.#snapshot.now };
     const bySeq = new Map<number, SqlRow>(
@@ -271,34 +272,35 @@ export class Round {
     return null;
   }
 
-  /** Takes one job from each candidate, again and again. Returns the candidate of each job, in the order of delivery. */
-  async #deal(candidates: readonly Candidate[], count: number): Promise<Map<number, Candidate>> {
-    const dealt = new Map<number, Candidate>();
-    for (let index = 0; dealt.size < count && candidates.length > 0; index += 1) {
-      const left = count - dealt.size;
-      candidates = candidates.filter(({ room }) => room > index);
-      const unread = candidates.filter(({ seqs, isComplete }) => seqs.length <= index && !isComplete);
-      // One more job than the share tells whether the group is empty afterwards.
-      if (unread.length > 0) await this.#read(unread, index + Math.ceil(left / candidates.length) + 1);
-      candidates = candidates.filter(({ seqs }) => seqs.length > index);
-      for (const candidate of candidates.slice(0, left))
-        dealt.set(candidate.seqs[index] as number, candidate);
+  async #dealChunks(
+    candidates: readonly Candidate[],
+    count: number,
+    chunks: ChunkRequest,
+  ): Promise<Map<number, Candidate>> {
+    const dealer = new ChunkDealer(this.#table, candidates, new ChunkTurns(chunks, count, this.#room));
+    if (chunks.partial !== undefined) {
+      const name = encodeGroup(chunks.partial.group ?? WHOLE_QUEUE);
+      const owner = candidates.find(({ row }) => row.name === name) ?? (await this.#outOfTurn(name));
+      if (owner !== null) await dealer.fill(owner, chunks.partial);
     }
-    return dealt;
+    return dealer.deal();
   }
 
-  async #read(candidates: readonly Candidate[], limit: number): Promise<void> {
-    const found = new Map(candidates.map(({ row }) => [row.name, [] as number[]]));
-    for (const job of await this.#table.firstJobs([...found.keys()], limit)) {
-      found.get(String(job['group_name']))?.push(Number(job['seq']));
-    }
-    for (const candidate of candidates) {
-      const seqs = found.get(candidate.row.name) ?? [];
-      // A push may have changed the order since the last read. The jobs that were dealt keep their places.
-      const known = new Set(candidate.seqs);
-      candidate.seqs.push(...seqs.filter((seq) => !known.has(seq)));
-      candidate.isComplete = seqs.length < limit;
-    }
+  /** Returns the candidate of a group that is further back in line, or null if it is not in line. */
+  async #outOfTurn(name: string): Promise<Candidate | null> {
+    if (name === WHOLE_QUEUE) return null;
+    const { now } = this.#snapshot;
+    const limits = this.#limits?.perGroup;
+    // This round may have set the group aside.
+    await this.#write();
+    const row = await this.#table.find(name);
+    if (row.dueAt === 0 || row.dueAt > now) return null;
+    const counts = limits?.concurrency
+      ? await this.#table.count(name, Math.min(limits.concurrency, 2 ** 31 - 1))
+      : {};
+    fitToRate(row, limits?.rate, now);
+    const { room } = roomOf(row, limits, Number(counts['running'] ?? 0), now);
+    return { row, room, seqs: [], isComplete: false };
   }
 
   /** Sends a candidate to the end of the line. */

@@ -21,7 +21,7 @@ import { bounded, encodeGroup, WHOLE_QUEUE } from './group-row.js';
 import { GroupTable } from './group-table.js';
 import { clearGroupedJobs, hasGroupedJobs } from './grouped-jobs.js';
 import { readGroupStatus, readLimitStatus } from './limit-status.js';
-import { type Proposal, Round, type RoundResult } from './round.js';
+import { type Proposal, Round, type RoundRequest, type RoundResult } from './round.js';
 
 /** How long a reserve works off arrivals and due jobs before it leases from the groups that it knows. */
 const LONGEST_CATCH_UP_MS = 2_000;
@@ -109,7 +109,7 @@ export class SqlGroups {
    * grouped job. `settled` resolves when this connection's earlier settlements have been applied.
    */
   async reserve(
-    request: ReserveRequest,
+    request: RoundRequest,
     plain: (request: ReserveRequest) => Promise<readonly SqlRow[]>,
     settled: () => Promise<void>,
   ): Promise<readonly SqlRow[]> {
@@ -230,7 +230,7 @@ export class SqlGroups {
 
   #reserveInLine(
     queue: string,
-    request: ReserveRequest,
+    request: RoundRequest,
     settled: () => Promise<void>,
   ): Promise<readonly SqlRow[]> {
     const watched = this.#watch(queue);
@@ -254,7 +254,7 @@ export class SqlGroups {
 
   async #round(
     queue: string,
-    request: ReserveRequest,
+    request: RoundRequest,
     watched: Watched,
     isLate: boolean,
   ): Promise<RoundResult> {

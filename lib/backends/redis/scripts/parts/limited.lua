@@ -161,7 +161,8 @@ end
 
 -- Appends three values for each job to `answer`. Returns the time from which another reserve may find a job, if there was
 -- none. `json` is the connection's limits for the queue, or empty. reserve-limited.lua describes `request`.
-local function lease_limited(wanted, json, answer, request)
+-- `deal_chunks` is from parts/chunk-turns.lua, if the request has chunks.
+local function lease_limited(wanted, json, answer, request, deal_chunks)
   local is_sweeping = use_limits(json, request or {})
   if PAUSED_SIZE > 0 then return math.huge end
   local has_ranks = recover()
@@ -173,12 +174,14 @@ local function lease_limited(wanted, json, answer, request)
   local allowed, opens_at = queue_allowance()
   local limit = math.min(wanted, allowed)
   local candidates = find_candidates(limit, plain_jobs)
-  local dealt = deal(candidates, limit)
+  local chunks = deal_chunks and not per_group.ordered and request.chunks
+  local dealt = chunks and deal_chunks(candidates, limit, math.min(chunks.maxItems, allowed), plain_jobs, chunks)
+    or deal(candidates, limit)
   if limits and limits.rate and #dealt > 0 then record_starts('', limits.rate, #dealt) end
   lease_grouped(candidates)
   for _, candidate in ipairs(candidates) do
     if candidate.group == '' then lease_plain(candidate.taken, has_ranks, candidate.leased) end
-    end_turn(candidate)
+    if candidate.taken > 0 then end_turn(candidate) end
   end
   for _, candidate in ipairs(dealt) do
     for i = candidate.read + 1, candidate.read + 3 do answer[#answer + 1] = candidate.leased[i] end
