@@ -2,7 +2,8 @@
 
 /**
  * A job that expires is pushed with this many `graceRounds`, on top of which its rounds are counted. A requeue keeps the
- * mark and an operator's retry resets it, which no other field of the header shows.
+ * mark and an operator's retry resets it, which no other field of the header shows. Each further mark postpones the expiry
+ * by a second that the job has spent in a chunk that was filling.
  */
 export const UNSTARTED_MARK = 1_000_000;
 

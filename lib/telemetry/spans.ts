@@ -152,7 +152,8 @@ export function startJobSpan(
         ...(isFailure ? { [ERROR_TYPE]: errorTypeOf(error) } : {}),
       };
       instruments.consumed.add(1, attributes);
-      instruments.processDuration.record((performance.now() - startedAt) / 1_000, attributes);
+      const durationMs = performance.now() - startedAt - (outcome.chunkWaitMs ?? 0);
+      instruments.processDuration.record(durationMs / 1_000, attributes);
       if (outcome.settlement === 'stale') instruments.lostSettlements.add(1, common);
       else if (outcome.settlement !== 'applied') instruments.unknownSettlements.add(1, common);
     },

@@ -9,6 +9,8 @@ import { newJob, openClient, range } from '../support/worker/client.js';
 
 type Handler = (numbers: number[], deliveries: JobDelivery[]) => unknown;
 
+const slowWrites = (name, call) => (name === 'state.write' ? sleep(400).then(call) : call());
+
 async function setUp(
   servers: Servers,
   { size = 10, waitSeconds = 60, Job = newJob(), ...features } = {},
@@ -86,6 +88,76 @@ describe('a chunk', () => {
     await Promise.all([push(Plain, [0]), push(Job, [2])]);
     expect(await msUntil(logged('job.succeeded', 3))).toBeCloseTo(500, -2);
     expect(calls).toEqual([[], [1, 2]]);
+  });
+
+  it.each([
+    ['the call waits for it', 1, [3]],
+    ['it waits for the first call', 0.1, [2, 1]],
+  ])('costs no job its time if one claim is slow and %s', async (_, waitSeconds, expected) => {
+    const options = { Job: newJob({ timeoutSeconds: 2 }), size: 3, waitSeconds, intercept: slowWrites };
+    const { workers, Job, push, sizes, logged, log } = await setUp(await memoryServers(), options, () =>
+      sleep(1_800).then(() => undefined),
+    );
+    await push(Job, [0, 1]);
+    await push(Job, [2], { track: true });
+    await workers.start();
+    await logged('job.succeeded', 3);
+    expect(sizes()).toEqual(expected);
+    expect(log.event('job.succeeded')[0].durationMs).toBeCloseTo(1_800, -2);
+    expect(log.event('job.succeeded')[2].durationMs).toBeLessThan(3_000);
+  });
+
+  it('requeues a late job without an attempt if the first call hangs', async () => {
+    const options = { Job: newJob({ timeoutSeconds: 1 }), waitSeconds: 0, intercept: slowWrites };
+    const { workers, Job, push, gate, logged, log } = await setUp(await memoryServers(), options, ([n]) =>
+      n === 0 ? gate.promise : undefined,
+    );
+    await push(Job, [0]);
+    const [id] = await push(Job, [1], { track: true });
+    await workers.start({ concurrency: 2, timeoutGraceSeconds: 0 });
+    await logged('job.succeeded', 1);
+    expect(log.event('job.succeeded')).toMatchObject([{ id, attempts: 1 }]);
+  });
+
+  it('leaves the handler one whole lease if the worker does not renew leases', async () => {
+    const lost = deferred<number>();
+    const options = { Job: newJob({ leaseSeconds: 1 }), waitSeconds: 1.5 };
+    const { workers, Job, push } = await setUp(await memoryServers(), options, async (_, [{ signal }]) => {
+      const calledAt = performance.now();
+      await sleep(5_000, signal);
+      lost.resolve(performance.now() - calledAt);
+    });
+    await push(Job, [0]);
+    await workers.start({ renewLeases: false });
+    expect(await lost.promise).toBeCloseTo(1_000, -2);
+  });
+
+  it('expires only the jobs that were late before it began to fill', async () => {
+    const { workers, Job, push, calls, logged } = await setUp(await memoryServers(), { waitSeconds: 2 });
+    await push(Job, [0], { expiresInSeconds: 1 });
+    await sleep(1_100);
+    await push(Job, [1], { expiresInSeconds: 1 });
+    await workers.start();
+    await Promise.all([logged('job.succeeded', 1), logged('job.failed', 1)]);
+    expect(calls).toEqual([[1]]);
+  });
+
+  it.each([
+    [0, 'job.succeeded'],
+    [1_500, 'job.failed'],
+  ])('postpones the expiry of a requeued job by its wait: after %i ms, %s', async (pauseMs, event) => {
+    const { client, Job, push, gate, log } = await setUp(await memoryServers(), { waitSeconds: 2 });
+    const Plain = newJob();
+    client.handle(Plain, () => gate.promise);
+    const [[id]] = await Promise.all([push(Job, [1], { expiresInSeconds: 1 }), push(Plain, [2])]);
+    const worker = await client.workers.start({ queues: [Job.queue, Plain.queue] });
+    await sleep(1_900);
+    await worker.pause();
+    gate.resolve();
+    await sleep(pauseMs);
+    await worker.resume();
+    await sleep(2_100);
+    expect(log.event(event).map((line) => line.id)).toContain(id);
   });
 
   it('fails one attempt of each job if the handler throws, and is retried as a chunk', async () => {

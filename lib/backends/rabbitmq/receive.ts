@@ -166,7 +166,7 @@ function reservedItem(
   // A job must not expire after a crash or a shovel, which no counter of a classic queue shows.
   const rounds: unknown = properties.headers?.['graceRounds'];
   if ((fields.redelivered || wasDead) && typeof rounds === 'number' && rounds >= UNSTARTED_MARK)
-    properties.headers = { ...properties.headers, graceRounds: rounds - UNSTARTED_MARK };
+    properties.headers = { ...properties.headers, graceRounds: rounds % UNSTARTED_MARK };
   return {
     queue,
     receipt: new RabbitMqReceipt(queue, channel, message),

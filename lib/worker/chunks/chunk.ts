@@ -6,10 +6,17 @@ import { readable } from '../delivery/verdict.js';
 /** The bounds on how long a call waits for jobs that are still in their hooks or middleware. */
 const STRAGGLER_MS = { shortest: 100, longest: 1_000 };
 
+const BEHIND_HUNG_CALL = 'The job waited behind a call of its chunk handler that did not end.';
+
 /** What a chunk needs of a `Delivery`. */
 interface Member {
   readonly abortReason: Error | null;
+  readonly lease: { restore(): Promise<void> | undefined } | null;
   isInterruptedBy(error: Error): boolean;
+  pauseClocks(): void;
+  resumeClocks(now: number): void;
+  postponeTimeout(ms: number): void;
+  stop(reason: Error): void;
 }
 
 interface Entry {
@@ -39,7 +46,11 @@ export class Chunk {
   readonly #members: readonly Member[];
   readonly #awaited: Set<Member>;
   readonly #entries = new Map<Member, Entry>();
+  /** The members of the call in flight. */
+  #called: ReadonlySet<Member> | null = null;
   #isCalling = false;
+  /** A job was settled during its call, which may therefore never end. */
+  #isHung = false;
   #isOverdue = false;
   #cancelDeadline: (() => void) | undefined;
 
@@ -56,6 +67,7 @@ export class Chunk {
   /** Settles with the job's own outcome of the call. */
   join(member: Member, job: object, view: JobDelivery): Promise<unknown> {
     return new Promise((resolve, reject) => {
+      member.pauseClocks();
       this.#entries.set(member, { member, job, view, resolve, reject });
       this.#awaited.delete(member);
       this.#callIfDue();
@@ -63,29 +75,38 @@ export class Chunk {
   }
 
   stopWaitingFor(member: Member): void {
-    if (this.#awaited.delete(member)) this.#callIfDue();
+    if (this.#called?.has(member)) this.#isHung = true;
+    if (this.#awaited.delete(member) || this.#isHung) this.#callIfDue();
   }
 
   #callIfDue(): void {
     if (this.#entries.size === 0) return;
+    if (this.#isHung) {
+      for (const member of this.#entries.keys()) member.stop(new Error(BEHIND_HUNG_CALL));
+      return void this.#takeEntries();
+    }
     if (this.#awaited.size === 0 || this.#isOverdue) {
       if (!this.#isCalling) void this.#settings.inOwnContext(() => this.#call());
       return;
     }
     this.#cancelDeadline ??= setDeadline(this.#stragglerMs, () => {
       this.#isOverdue = true;
+      // Their middleware may have been waiting for the jobs that waited here.
+      for (const member of this.#awaited) member.postponeTimeout(this.#stragglerMs);
       this.#callIfDue();
     });
   }
 
-  /** The timeouts of the jobs that wait are already running. */
+  /** The timeouts of the jobs in their middleware are already running. */
   get #stragglerMs(): number {
     const { handler, timeoutSeconds } = this.#settings;
     const wantedMs = Math.max(handler.waitSeconds * 1_000, STRAGGLER_MS.shortest);
     return Math.min(wantedMs, STRAGGLER_MS.longest, ((timeoutSeconds ?? Infinity) * 1_000) / 4);
   }
 
-  async #call(): Promise<void> {
+  /** Ends the wait of all jobs, and returns those that were not aborted. */
+  #takeEntries(): Entry[] {
+    const now = performance.now();
     this.#cancelDeadline?.();
     this.#cancelDeadline = undefined;
     this.#isOverdue = false;
@@ -94,17 +115,27 @@ export class Chunk {
     for (const member of this.#members) {
       const entry = this.#entries.get(member);
       if (entry === undefined) continue;
+      member.resumeClocks(now);
       if (member.abortReason === null) entries.push(entry);
       else entry.reject(member.abortReason);
     }
     this.#entries.clear();
-    if (entries.length === 0) return;
+    return entries;
+  }
+
+  async #call(): Promise<void> {
     this.#isCalling = true;
+    const renewals = [...this.#entries.keys()].flatMap(({ lease }) => lease?.restore() ?? []);
+    if (renewals.length > 0) await Promise.all(renewals);
+    const entries = this.#takeEntries();
+    this.#isCalling = entries.length > 0;
+    if (!this.#isCalling) return;
+    this.#called = new Set(entries.map(({ member }) => member));
     const outcomes = await this.#settings.handler.call(
       entries.map(({ job }) => job),
       entries.map(({ view }) => view),
     );
-    this.#isCalling = false;
+    [this.#isCalling, this.#called, this.#isHung] = [false, null, false];
     const isInterrupted = this.#wasInterrupted(outcomes);
     outcomes.forEach((outcome, index) => {
       const { member, resolve, reject } = entries[index] as Entry;

@@ -114,6 +114,7 @@ export class Chunks implements Feature {
     queue.countArrival(delivery.startedAt, job.body.group === undefined || gathering.members.length === 0);
     queue.latestKey = gathering.key;
     gathering.members.push(delivery);
+    delivery.keepLease();
     if (gathering.readyAt === null) queue.gathering += 1;
     const isFull = gathering.members.length >= gathering.size;
     if (isFull) this.#open.delete(gathering.key);
@@ -219,15 +220,14 @@ export class Chunks implements Feature {
     return [...new Set([...this.#ready, ...this.#open.values()])];
   }
 
-  #gatheringFor({ job, definition, lease }: Delivery, queue: ChunkedQueue, handler: ChunkHandler): Gathering {
+  #gatheringFor({ job, definition }: Delivery, queue: ChunkedQueue, handler: ChunkHandler): Gathering {
     const { group } = job.body;
     const key = `${job.queue}\n${group ?? ''}\n${definition?.name}`;
     const open = this.#open.get(key);
     if (open !== undefined) return open;
     const size = queue.sizeOf(handler, group !== undefined);
     const gathering: Gathering = { key, name: job.queue, queue, handler, size, members: [], readyAt: null };
-    const longestMs = lease === null || this.#options.renewLeases ? Infinity : lease.lengthMs / 3;
-    setTimer(gathering, Math.min(handler.waitSeconds * 1_000, longestMs), () => this.#makeReady(gathering));
+    setTimer(gathering, handler.waitSeconds * 1_000, () => this.#makeReady(gathering));
     this.#open.set(key, gathering);
     return gathering;
   }
@@ -296,6 +296,10 @@ export class Chunks implements Feature {
   #remove(gathering: Gathering): void {
     const { key, queue, members, readyAt, timer } = gathering;
     clearTimeout(timer);
+    // The wait for more jobs does not count towards an expiry. The wait for a slot does, as for any job.
+    const filledAt = readyAt ?? performance.now();
+    for (const each of members)
+      if (each.expiresAt !== null) each.expiresAt += Math.max(filledAt - each.startedAt, 0);
     if (this.#open.get(key) === gathering) this.#open.delete(key);
     if (readyAt === null) {
       queue.gathering -= members.length;

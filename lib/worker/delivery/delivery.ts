@@ -77,8 +77,8 @@ export class Delivery implements HeldDelivery {
   readonly definition: JobDefinition | null;
   readonly maxAttempts: number;
   /** Null unless the job can expire. It is in milliseconds since 1970. */
-  readonly expiresAt: number | null;
-  /** When the delivery got its slot, or until then when it arrived. */
+  expiresAt: number | null;
+  /** When the delivery got its slot, or until then when it arrived. A wait for its chunk's call moves it on. */
   startedAt = performance.now();
   /** Null on a backend without leases. */
   readonly lease: Lease | null = null;
@@ -98,6 +98,9 @@ export class Delivery implements HeldDelivery {
   hasFreedSlot = false;
   /** The deliveries with which it shares its slot and its handler's call. */
   chunk: Chunk | null = null;
+  /** How long it has waited in its slot for its chunk's call. */
+  chunkWaitMs = 0;
+  #pausedAt: number | null = null;
   readonly #context: DeliveryContext;
   readonly #abort: AbortState;
   #state: State = 'reserved';
@@ -125,6 +128,7 @@ export class Delivery implements HeldDelivery {
   takeSlot(now: number): void {
     if (now >= this.dueAt) this.check(now);
     this.startedAt = now;
+    if (this.lease !== null) this.lease.isKept = false;
   }
 
   /** Resolves when the handler has ended, whatever it did. Rejects only with an internal error. */
@@ -358,7 +362,7 @@ export class Delivery implements HeldDelivery {
   }
 
   get durationMs(): number {
-    return performance.now() - this.startedAt;
+    return (this.#pausedAt ?? performance.now()) - this.startedAt;
   }
 
   /** Null unless the job has timed out. */
@@ -368,7 +372,8 @@ export class Delivery implements HeldDelivery {
 
   /** When `check()` next has something to do. */
   get dueAt(): number {
-    return Math.min(this.lease?.dueAt ?? Infinity, this.#timeLimit?.dueAt ?? Infinity);
+    const limitAt = this.#pausedAt === null ? this.#timeLimit?.dueAt : undefined;
+    return Math.min(this.lease?.dueAt ?? Infinity, limitAt ?? Infinity);
   }
 
   reschedule(): void {
@@ -378,8 +383,35 @@ export class Delivery implements HeldDelivery {
   /** Renews the lease, aborts the signal or abandons the handler, if that is due. */
   check(now: number): void {
     this.lease?.check(now);
-    this.#timeLimit?.check(now);
+    if (this.#pausedAt === null) this.#timeLimit?.check(now);
     if (this.timeout !== null) this.abort(this.timeout);
+  }
+
+  /** Renews the lease until the delivery gets its slot, or its clocks resume. */
+  keepLease(): void {
+    if (this.lease !== null) this.lease.isKept = true;
+    this.reschedule();
+  }
+
+  /** Stops the timeout and the duration while the job waits for its chunk's call. */
+  pauseClocks(): void {
+    this.#pausedAt = performance.now();
+    this.keepLease();
+  }
+
+  resumeClocks(now: number): void {
+    const waitMs = now - (this.#pausedAt ?? now);
+    this.#pausedAt = null;
+    this.chunkWaitMs += waitMs;
+    this.startedAt += waitMs;
+    if (this.lease !== null) this.lease.isKept = false;
+    this.postponeTimeout(waitMs);
+  }
+
+  postponeTimeout(ms: number): void {
+    if (this.#state !== 'running' || this.#timeLimit?.error !== null) return;
+    this.#timeLimit.dueAt += ms;
+    this.reschedule();
   }
 
   setAttempts(attempts: number): void {

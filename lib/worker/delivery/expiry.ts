@@ -12,8 +12,11 @@ import type { HeldDelivery, Verdict } from '../../queue/index.js';
 import { describeJob } from '../report/log.js';
 import { fail } from './verdict.js';
 
+/** A custom backend may store `graceRounds` in 32 bits. */
+const MOST_MARKS = 2_000;
+
 export interface ExpiringDelivery extends HeldDelivery {
-  /** The result of `expiryOf()` for the job as it arrived. */
+  /** The result of `expiryOf()` for the job as it arrived, plus the time that its chunk took to fill. */
   readonly expiresAt: number | null;
 }
 
@@ -24,8 +27,9 @@ export function expiryOf({ header, body }: QueuedJob, { freeDeferral }: Capabili
   if (header.attempts > 0 || header.deferrals > 0) return null;
   // Without `freeDeferral`, the backend does not store the mark.
   if (freeDeferral && header.graceRounds < UNSTARTED_MARK) return null;
+  const extraSeconds = freeDeferral ? Math.floor(header.graceRounds / UNSTARTED_MARK) - 1 : 0;
   // Version 0.2.0 fires a stored schedule without renewing the due time.
-  return Math.max(dueAt, body.schedule?.at ?? 0) + expiresInSeconds * 1_000;
+  return Math.max(dueAt, body.schedule?.at ?? 0) + (expiresInSeconds + extraSeconds) * 1_000;
 }
 
 /** Call it after the `beforeRun` hooks, which may wait, and which know of the attempts of a duplicate message. */
@@ -41,20 +45,27 @@ export function verdictOnExpiry({ job, expiresAt }: ExpiringDelivery, now: numbe
 /** Returns the settlement for a release that spends no attempt. The next delivery can tell whether the job has started. */
 export function keepingExpiry(
   release: ReturnSettlement,
-  { job, instance, lease }: HeldDelivery,
-  { freeDeferral, maxPushDelaySeconds }: Capabilities,
+  { job, instance, lease, expiresAt }: ExpiringDelivery,
+  capabilities: Capabilities,
 ): Settlement {
+  const { freeDeferral, maxPushDelaySeconds } = capabilities;
   const { receipt, changes, delaySeconds } = release;
   const { id, queue, header, body } = job;
   const isUnstarted = instance === null && job.attempts === 1;
+  const fillMs = Math.round((expiresAt ?? 0) - (expiryOf(job, capabilities) ?? expiresAt ?? 0));
   if (freeDeferral) {
+    const marks = Math.min(
+      Math.floor(header.graceRounds / UNSTARTED_MARK) + Math.ceil(fillMs / 1_000),
+      MOST_MARKS,
+    );
     const rounds = (changes.graceRounds ?? header.graceRounds) % UNSTARTED_MARK;
-    return { ...release, changes: { graceRounds: rounds + (isUnstarted ? UNSTARTED_MARK : 0) } };
+    return { ...release, changes: { graceRounds: rounds + (isUnstarted ? marks * UNSTARTED_MARK : 0) } };
   }
   // The backend would count this delivery as an attempt, so a new message replaces the job.
   const isHeld = lease === null || performance.now() < lease.endsAt;
   if (!isUnstarted || !isHeld || header.uniqueKey !== null || delaySeconds > maxPushDelaySeconds)
     return release;
-  const copy = { id, queue, ...encodeEnvelope(body, header), delaySeconds, group: body.group };
+  const envelope = encodeEnvelope({ ...body, dueAt: (body.dueAt ?? 0) + fillMs }, header);
+  const copy = { id, queue, ...envelope, delaySeconds, group: body.group };
   return { operation: 'ack', receipt, followUps: [copy] };
 }

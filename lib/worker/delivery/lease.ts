@@ -12,6 +12,8 @@ const RENEW_AFTER = 1 / 3;
 /** A failed renewal is retried after this share of the lease, or after `LONGEST_RETRY_MS` if that is sooner. */
 const RETRY_AFTER = 1 / 10;
 const LONGEST_RETRY_MS = 5_000;
+/** A lease counts as whole until this share of it has passed. */
+const WHOLE_UNTIL = 1 / 100;
 
 /** What a lease needs of its `Delivery`. */
 interface Holder extends HeldDelivery {
@@ -31,6 +33,8 @@ interface Context {
  */
 export class Lease {
   readonly lengthMs: number;
+  /** The job waits for its chunk, so the lease is renewed even if the worker has turned renewals off. */
+  isKept = false;
   readonly #holder: Holder;
   readonly #context: Context;
   #endsAt: number;
@@ -76,6 +80,14 @@ export class Lease {
     if (outcome.status !== 'applied') throw outcome.status === 'stale' ? this.#staleError() : outcome.error;
   }
 
+  /** Gives a handler that gets no renewals its whole lease. Returns a promise if that takes a request. Never rejects. */
+  restore(): Promise<void> | undefined {
+    if (this.#context.options.renewLeases || this.#hasEnded || this.#isLost || this.#suspensions > 0)
+      return undefined;
+    if (this.#endsAt - performance.now() >= this.lengthMs * (1 - WHOLE_UNTIL)) return undefined;
+    return this.#inFlight ?? this.#renew();
+  }
+
   /** Stops the renewals. If one is in flight, returns a promise for its end. */
   end(): Promise<void> | undefined {
     this.#hasEnded = true;
@@ -101,7 +113,9 @@ export class Lease {
   }
 
   get #nextRenewal(): number {
-    return this.#context.options.renewLeases && this.#inFlight === undefined ? this.#renewAt : Infinity;
+    return (this.#context.options.renewLeases || this.isKept) && this.#inFlight === undefined
+      ? this.#renewAt
+      : Infinity;
   }
 
   #expire(): void {

@@ -263,7 +263,11 @@ function callMethod(instance: object, method: JobEventListener['method'], event:
 export function endSpan(
   telemetry: TelemetryGuard,
   span: JobSpan | null,
-  { job, definition }: Pick<HeldDelivery, 'job' | 'definition'>,
+  {
+    job,
+    definition,
+    chunkWaitMs = 0,
+  }: Pick<HeldDelivery, 'job' | 'definition'> & { readonly chunkWaitMs?: number },
   verdict: Verdict,
   result: SettlementResult,
 ): void {
@@ -275,6 +279,7 @@ export function endSpan(
     cause: verdict.action === 'fail' ? verdict.cause : null,
     jobFailed,
     ...(verdict.action === 'discard' && { cancelled: true }),
+    ...(chunkWaitMs > 0 && { chunkWaitMs }),
     secrets: () => secretsOf(definition, job.args),
   });
 }

@@ -1,0 +1,84 @@
+import { describe, expect, it } from 'vitest';
+import { chunkHandler } from '../../lib/jobs/chunk-handler.js';
+import { jobDefinition } from '../../lib/jobs/index.js';
+import { deferred } from '../support/eventually.js';
+import { memoryServers, type Servers } from '../support/feature-fixture.js';
+import { describeOnEachSite } from '../support/feature-sites.js';
+import { useVirtualTime } from '../support/time.js';
+import { newJob, openClient, range } from '../support/worker/client.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
+
+const queue = 'tenants';
+const TENANTS = 12;
+
+/** Each tenant has `each` jobs of every class, interleaved. A size of 1 stands for a handler without chunks. */
+async function run(servers: Servers, { sizes = [10], each = 20, waitSeconds = 2, workers = 1 } = {}) {
+  const { client } = await openClient(servers);
+  const calls: { tenant: number; size: number; length: number }[] = [];
+  const done = deferred();
+  let left = TENANTS * each * sizes.length;
+  const classes = sizes.map((size) => {
+    const Job = newJob({ queue, group: ({ data }) => data.n });
+    const record = (jobs) => {
+      calls.push({ tenant: jobs[0].data.n, size, length: jobs.length });
+      if ((left -= jobs.length) === 0) done.resolve();
+    };
+    if (size === 1) client.handle(Job, (job) => record([job]));
+    else client.handle(Job, record, { chunk: { size, waitSeconds } });
+    return Job;
+  });
+  await client.queue.pushMany(
+    range(TENANTS).flatMap((n) => range(each).flatMap(() => classes.map((Job) => new Job({ n })))),
+  );
+  await Promise.all(range(workers).map(() => client.workers.start({ concurrency: 2 })));
+  await done.promise;
+  return calls;
+}
+
+describeOnEachSite(
+  'many tenants',
+  (servers) => {
+    it('take turns by chunk', async () => {
+      const calls = await run(servers, { sizes: [5], each: 10 });
+      expect(calls.map(({ length }) => length)).toEqual(range(2 * TENANTS).map(() => 5));
+      expect(new Set(calls.slice(0, TENANTS).map(({ tenant }) => tenant)).size).toBe(TENANTS);
+    });
+  },
+  (backend) => backend !== 'rabbitmq' && backend !== 'sqs',
+);
+
+describe('the chunks of many tenants', () => {
+  useVirtualTime();
+
+  it.each([
+    { each: 7 },
+    { each: 17, waitSeconds: 0 },
+    { each: 17, workers: 3 },
+    { sizes: [10, 10, 4] },
+    { sizes: [1, 10], waitSeconds: 0 },
+    { limits: { concurrency: 15 } },
+    { limits: { perGroup: { concurrency: 5 } } },
+    { limits: { rate: { max: 50, perSeconds: 1, burst: 1 } } },
+  ])('are at least half full with %j', async ({ limits, ...options }) => {
+    const calls = await run(await memoryServers(limits && { limits: { [queue]: limits } }), options);
+    expect(calls.filter(({ length, size }) => length < size / 2)).toEqual([]);
+  });
+
+  it('do not exceed the job limit of the run', async () => {
+    const [{ jobs }, Job] = [await memoryServers(), newJob()];
+    const fixture = new WorkerFixture(jobs, [Job]);
+    const handler = chunkHandler('count()', { size: 10 }, () => undefined);
+    const scopes = { ...fixture.scopes(), chunkHandlers: new Map([[jobDefinition(Job), handler]]) };
+    fixture.scopes = () => scopes;
+    await fixture.queue.pushMany(
+      range(10).map((n) => new Job({ n })),
+      { group: 'a' },
+    );
+    await fixture.worker({ queues: [Job.queue], maxJobs: 4 }).run();
+    expect(fixture.logged('job.succeeded')).toHaveLength(4);
+    // A job that was reserved and requeued would have a higher serial.
+    expect(await jobs.reserve([Job.queue], 10)).toMatchObject(
+      range(6).map(() => ({ header: { serial: 1 } })),
+    );
+  });
+});
