@@ -1,7 +1,7 @@
 import type { ChunkRequest, JobBody, QueueLimits } from '../../contract/index.js';
 import { type ConformanceCase, runInSession } from './conformance-case.js';
 import { expectSame } from './expect.js';
-import { Parcel } from './fixtures.js';
+import { Note, Parcel } from './fixtures.js';
 import { pauseFor, pushGrouped } from './groups.cases.js';
 import type { Session } from './session.js';
 
@@ -78,6 +78,15 @@ export const chunkTurnCases = [
     expectSame(await reserve(s, 1, filling('a', 2)), ['b1'], 'the jobs that may start');
     await pushGrouped(s, 'b2');
     expectSame(await reserve(s, 1, filling('c', 2)), ['b2'], 'the jobs that may start');
+  }),
+
+  chunked('a turn is full when the jobs of many groups become due together', async (s) => {
+    const { queue, delaySeconds } = s;
+    await s.api.pushMany(
+      Array.from({ length: 300 }, (_, n) => ({ job: new Note('due'), queue, delaySeconds, group: n % 100 })),
+    );
+    await s.passDelay();
+    expectSame((await reserve(s, 1)).length, 3, 'the number of jobs');
   }),
 
   chunked('a large chunk is one turn', async (s) => {

@@ -3,6 +3,8 @@
 local PASSES_PER_JOB, MOST_PASSES = 10, 2000
 -- A large body must be read whole to find its name, so each of these many bytes counts as one more pass.
 local BYTES_PER_PASS = 16384
+-- A turn sees only ready jobs, so the due jobs of many groups must become ready much faster than they are taken.
+MOST_DUE = 1000
 
 -- The first jobs without a group, in the order of lease_plain().
 local function first_plain(count)
