@@ -168,11 +168,7 @@ export class SqlBackend
     return outcomes;
   }
 
-  async reserve(
-    queues: readonly string[],
-    limit: number,
-    { chunks }: ReserveOptions = {},
-  ): Promise<readonly ReservedItem[]> {
+  async reserve(queues: readonly string[], limit: number, options?: ReserveOptions): Promise<ReservedItem[]> {
     if (queues.length === 0 || limit < 1) return [];
     const claimEmpty = this.#notifications.beforePoll(queues);
     const request = { queues, limit, token: randomText(16, 'hex'), leaseSeconds: this.leaseSeconds };
@@ -182,7 +178,9 @@ export class SqlBackend
       const next = this.#ackAndReserve;
       return next === null ? alone() : this.#settlements.reserve(next, part, alone);
     };
-    const rows = await this.#groups.reserve({ ...request, chunks }, plain, () => this.#settlements.applied());
+    const rows = await this.#groups.reserve({ ...options, ...request }, plain, () =>
+      this.#settlements.applied(),
+    );
     // With limits or groups, each worker must poll to learn when to wake.
     if (rows.length < limit && !this.#groups.isInUse) claimEmpty();
     const items = rows.map((row) => reservedItemOf(row, request.token, this.leaseSeconds));

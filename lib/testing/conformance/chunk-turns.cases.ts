@@ -9,7 +9,7 @@ const NOTE = 'conformance.note';
 
 function chunked(title: string, body: (s: Session) => Promise<void>, limits?: QueueLimits): ConformanceCase {
   return {
-    title: `chunk turns: ${title}`,
+    title: `chunks: ${title}`,
     needs: { delivers: true, groups: true, chunkTurns: true },
     run: (harness) => runInSession(harness, body, limits),
   };
