@@ -206,7 +206,7 @@ async function measure() {
           'the same, with each group pushed together':
             (await drainGroups(together)).perSecond / (await drainPgBoss(together, 3)),
         }),
-    'share of the rate (goal: at least 0.95)': await shareOfRate(await fresh()),
+    'share of the rate (goal: at least 0.9)': await shareOfRate(await fresh()),
   };
 }
 

@@ -105,9 +105,9 @@ function overrideLines(
 
 function formatLimit(limit: RateLimit | number | null | undefined): string {
   if (typeof limit === 'number') return formatCount(limit);
-  return limit
-    ? `${formatCount(limit.max)} every ${limit.perSeconds} s, burst ${formatCount(limit.burst ?? 1)}`
-    : 'none';
+  if (!limit) return 'none';
+  const burst = limit.burst === undefined ? '' : `, burst ${formatCount(limit.burst)}`;
+  return `${formatCount(limit.max)} every ${limit.perSeconds} s${burst}`;
 }
 
 function describe({ concurrency, rate, ordered }: GroupLimits = {}): string[] {

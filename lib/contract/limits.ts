@@ -1,17 +1,18 @@
 import * as v from 'valibot';
 import { BOOLEAN, type EntriesOf, integer, must, type Schema, strictOptions } from '../internal/options.js';
 import { byQueue, plainObject, POSITIVE_SECONDS } from './checks.js';
+import { legacyBurst, type Pace, paceOf } from './pace.js';
 import type { Receipt } from './settlement.js';
 
 /**
- * How often jobs may start. Starts are spread evenly: in any period, at most `burst` more jobs start than the rate allows
- * for that period. A retry counts as a start.
+ * How often jobs may start. Starts are spread evenly. Without `burst`, no period of `perSeconds` has more than `max`
+ * starts. A retry counts as a start.
  */
 export interface RateLimit {
   /** How many jobs may start every `perSeconds`. */
   readonly max: number;
   readonly perSeconds: number;
-  /** How many jobs may start at once after an idle time. Defaults to one job plus those of a tenth of a second. */
+  /** How many jobs may start at once after an idle time. A period can then have up to `max + burst` starts. */
   readonly burst?: number | undefined;
 }
 
@@ -40,16 +41,43 @@ export interface QueueLimits {
   readonly perGroup?: GroupLimits | undefined;
 }
 
+/** A `RateLimit` as it is stored. It has a `pace` if no `burst` was given. */
+export interface Rate {
+  max: number;
+  perSeconds: number;
+  burst: number;
+  pace?: Pace;
+}
+
+/** Returns a rate without its defaults. */
+function givenRate<Given>(rate: Given): Given | RateLimit {
+  const { max, perSeconds, pace } = rate as Rate;
+  return pace?.intervalMs === undefined ? rate : { max, perSeconds };
+}
+
+/** Returns limits or an override with each rate as it was given, so that setting it again changes nothing. */
+export function withGivenRates<Limits extends LimitsOverride>(limits: Limits): Limits {
+  const { rate, perGroup } = limits;
+  return {
+    ...limits,
+    ...(rate && { rate: givenRate(rate) }),
+    ...(perGroup && { perGroup: withGivenRates(perGroup) }),
+  };
+}
+
 /** The entries of a `Map` or an array would be ignored, and the queue would run without its limits. */
 const RATE = v.pipe(
   plainObject('an object such as { max: 100, perSeconds: 1 }'),
+  // A backend and its connection both parse the limits.
+  v.transform((rate): unknown => givenRate(rate)),
   strictOptions({
     max: integer(1),
     perSeconds: POSITIVE_SECONDS,
     burst: v.optional(integer(1)),
   } satisfies EntriesOf<RateLimit>),
-  v.transform(({ max, perSeconds, burst }) => {
-    return { max, perSeconds, burst: burst ?? 1 + Math.floor(max / perSeconds / 10) };
+  v.transform(({ max, perSeconds, burst }): Rate => {
+    if (burst !== undefined) return { max, perSeconds, burst };
+    return { max, perSeconds, burst: legacyBurst(max, perSeconds), pace: paceOf(max, perSeconds) };
   }),
 );
 
@@ -77,9 +105,6 @@ const QUEUE_LIMITS = v.pipe(
 
 /** The option `limits`. */
 export const LIMITS: Schema<Readonly<Record<string, LimitSettings>>> = byQueue('limits', QUEUE_LIMITS);
-
-/** `RateLimit` with its default. */
-export type Rate = v.InferOutput<typeof RATE>;
 
 /** `QueueLimits` with their defaults. */
 export type LimitSettings = v.InferOutput<typeof QUEUE_LIMITS>;
@@ -207,16 +232,20 @@ export const ONE_GROUP: Schema<string> = v.pipe(
 );
 
 // Rates use the generic cell rate algorithm. Its whole state is `fullAt`, the time at which the whole burst is available
-// again, in milliseconds with a fraction. A time in the past is the same as no state.
+// again, in milliseconds with a fraction. A time in the past may be dropped, which only loses the grace of a pace.
 
-export function intervalMs({ max, perSeconds }: Rate): number {
-  return (perSeconds * 1_000) / max;
+export function intervalMs({ max, perSeconds, pace }: Rate): number {
+  return pace?.intervalMs ?? (perSeconds * 1_000) / max;
+}
+
+export function burstOf(rate: Rate): number {
+  return (rate.pace ?? rate).burst;
 }
 
 /** Returns how many jobs may start now. The microsecond absorbs rounding errors. */
 export function startsAllowed(rate: Rate, fullAt: number, now: number): number {
   const used = Math.ceil((fullAt - now - 0.001) / intervalMs(rate));
-  return Math.max(0, rate.burst - Math.max(0, used));
+  return Math.max(0, burstOf(rate) - Math.max(0, used));
 }
 
 /** Returns how many more jobs may start now, and the limit that is reached if none may. */
@@ -235,15 +264,19 @@ export function roomOf(
 
 /** Returns `fullAt` after `count` jobs have started. */
 export function afterStarts(rate: Rate, fullAt: number, now: number, count: number): number {
-  return Math.max(fullAt, now) + count * intervalMs(rate);
+  const graceMs = fullAt > 0 ? (rate.pace?.graceMs ?? 0) : 0;
+  return Math.max(fullAt, now - graceMs) + count * intervalMs(rate);
 }
 
 /** Returns the earliest time at which the next job may start. */
 export function nextStartAt(rate: Rate, fullAt: number): number {
-  return fullAt - (rate.burst - 1) * intervalMs(rate);
+  return fullAt - (burstOf(rate) - 1) * intervalMs(rate);
 }
 
-/** Returns the latest `fullAt` that a rate can cause. A later one is from a slower rate, and is lowered to this. */
+/**
+ * Returns the latest `fullAt` that a rate can cause, also in a worker that ignores its pace. A later one is from a slower
+ * rate, and is lowered to this.
+ */
 export function latestFullAt(rate: Rate, now: number): number {
   return now + rate.burst * intervalMs(rate);
 }

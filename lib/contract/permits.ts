@@ -4,6 +4,7 @@ import { ServerRefused } from './exceptions.js';
 import {
   afterRefund,
   afterStarts,
+  burstOf,
   intervalMs,
   latestFullAt,
   type LimitSettings,
@@ -93,7 +94,7 @@ function decide(
   const byConcurrency = free - request.waiting - sum((each) => each[3]);
   const queued = request.waiting - starts + sum((each) => (each[4] > now - PERMITS_WAITING_MS ? each[3] : 0));
   const slackMs = now + request.aheadMs + 0.001 - Math.max(fullAt, now);
-  const byRate = rate ? rate.burst + Math.floor(slackMs / intervalMs(rate)) - queued : Infinity;
+  const byRate = rate ? burstOf(rate) + Math.floor(slackMs / intervalMs(rate)) - queued : Infinity;
   const most = Math.min(byPause, byConcurrency, byRate);
   const permits = Math.max(0, Math.min(request.permits, most));
 
@@ -114,8 +115,8 @@ function decide(
 }
 
 /**
- * Calls the store's `acquire()`. Without one, it applies the same rules with conditional writes. They hold no lock between
- * two requests, so a frozen worker cannot stall the others.
+ * Calls the store's `acquire()`. Without one that knows the rate, it applies the same rules with conditional writes. They
+ * hold no lock between two requests, so a frozen worker cannot stall the others.
  */
 export async function acquirePermits(
   store: StateStore,
@@ -123,7 +124,8 @@ export async function acquirePermits(
   name: string,
   request: AcquireRequest,
 ): Promise<Acquired> {
-  if (store.acquire !== undefined) return store.acquire(kind, name, request);
+  const knowsRate = request.limits?.rate?.pace === undefined || store.appliesPace === true;
+  if (store.acquire !== undefined && knowsRate) return store.acquire(kind, name, request);
   const giveUpAt = performance.now() + LONGEST_CONTENTION_MS;
   for (let conflicts = 0; ; conflicts += 1) {
     const { now, records } = await store.read(kind, [name]);

@@ -170,4 +170,6 @@ export interface StateStore {
    * method, those rules are applied with `read()` and `write()`, which takes more requests.
    */
   acquire?(kind: string, name: string, request: AcquireRequest): Promise<Acquired>;
+  /** Whether `acquire()` applies the `pace` of a rate. If not, such rates are applied with `read()` and `write()`. */
+  readonly appliesPace?: boolean;
 }

@@ -13,6 +13,7 @@ import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
 import { type Feature, TelemetryGuard } from '../queue/index.js';
 import { Chunks } from './chunks/chunks.js';
+import { warnOfChunksUnderRates } from './chunks/rate-warning.js';
 import { skipCompleted } from './delivery/completion.js';
 import { byHook, Delivery, type DeliveryContext } from './delivery/delivery.js';
 import { SettlementSender } from './delivery/settlement.js';
@@ -145,6 +146,7 @@ export class QueueWorker {
       onInternalError: (error) => this.#fail('a settlement had an internal error', error),
     };
     this.#setPrefetch();
+    warnOfChunksUnderRates(dependencies, options.queues, log);
   }
 
   /** For health checks. */

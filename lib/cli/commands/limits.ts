@@ -36,7 +36,7 @@ const RATE = {
   defaultText: 'unchanged',
 };
 
-const BURST = { ...COUNT, defaultText: 'one job plus those of a tenth of a second' };
+const BURST = { ...COUNT, defaultText: 'none, so that no period exceeds the rate' };
 
 /** `prefix` begins the names of the three flags. */
 function limitsIn(prefix: string, concurrency?: number | typeof NONE, text?: string, burst?: number) {

@@ -13,6 +13,7 @@ import {
   POSITIVE_SECONDS,
   QueueConfigurationException,
   QueueNotAdministrableException,
+  withGivenRates,
 } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { type Feature, type HeldDelivery, ignoreOutage, type QueueConnection } from '../../queue/index.js';
@@ -60,10 +61,16 @@ export class Limits implements WorkerFeature {
   /** `largest` is the most groups to list. */
   async status(queue: string, largest: number): Promise<LimitStatus> {
     const limiter = this.#limiter;
-    const status = (await limiter?.limitStatus(queue, largest)) ?? UNLIMITED;
+    const stored = (await limiter?.limitStatus(queue, largest)) ?? UNLIMITED;
+    const status = { ...stored, limits: stored.limits && withGivenRates(stored.limits) };
     if (limiter?.limitControls === undefined && !(limiter instanceof StoredLimits)) return status;
     const { configured = status.limits, override = null, pausedGroups = [] } = status;
-    return { ...status, configured, override, pausedGroups };
+    return {
+      ...status,
+      configured: configured && withGivenRates(configured),
+      override: override && withGivenRates(override),
+      pausedGroups,
+    };
   }
 
   async set(queue: string, given: LimitsOverride): Promise<void> {

@@ -2,6 +2,7 @@ import {
   type Acquired,
   type AcquireRequest,
   addRefund,
+  burstOf,
   intervalMs,
   type LimitSettings,
   type Refund,
@@ -217,7 +218,7 @@ export class QueuePermits implements FetchLimit {
 
     // At a high rate, a worker lets a part of the burst build up, so that one request starts several jobs.
     const spacingMs = limits.rate === undefined ? 0 : intervalMs(limits.rate);
-    const batchMs = Math.min(50, (((limits.rate?.burst ?? 1) - 1) * spacingMs) / 4);
+    const batchMs = Math.min(50, (((limits.rate ? burstOf(limits.rate) : 1) - 1) * spacingMs) / 4);
     const isShort = starts < request.starts;
     if (waitMs > 0) this.#startsAt = now + Math.max(waitMs, batchMs);
     else this.#startsAt = isShort ? now + BLOCKED_POLL_MS : 0;

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import {
   type Acquired,
@@ -17,6 +18,7 @@ import {
   PERMITS_UNUSED_MS,
   proposeLimits,
   QueueNotAdministrableException,
+  type Rate,
   statusOfPermits,
   type VersionedLimits,
   withOverride,
@@ -33,6 +35,22 @@ const SCHEMA = v.object({
 
 interface LimitsRecord extends VersionedLimits {
   readonly override?: Override | null;
+  /** The rate of the override with its pace. Version 0.3.0 rejects a record with an unknown field in `override`. */
+  readonly pacedRate?: Rate | undefined;
+}
+
+function overrideIn(record: LimitsRecord | null): Override | null {
+  const { override = null, pacedRate: rate } = record ?? {};
+  // Version 0.3.0 keeps `pacedRate` when it sets another rate.
+  return rate && isDeepStrictEqual({ ...override?.rate, pace: rate.pace }, rate)
+    ? { ...override, rate }
+    : override;
+}
+
+function overrideFields(override: Override | null): Pick<LimitsRecord, 'override' | 'pacedRate'> {
+  if (override?.rate?.pace === undefined) return { override, pacedRate: undefined };
+  const { max, perSeconds, burst } = override.rate;
+  return { override: { ...override, rate: { max, perSeconds, burst } }, pacedRate: override.rate };
 }
 
 /** The queue-wide limits of a backend that cannot apply them itself. They and their permits are records of the state store (ADR 0045). */
@@ -59,7 +77,7 @@ export class StoredLimits implements Limiter {
       const next = proposeLimits(stored ?? NO_LIMITS, JSON.stringify(own), isFirst, now);
       return next === stored ? undefined : next;
     });
-    return withOverride(parseLimits(value?.limits ?? null) ?? own, value?.override ?? null) ?? own;
+    return withOverride(parseLimits(value?.limits ?? null) ?? own, overrideIn(value)) ?? own;
   }
 
   /** See `LimitControls.override()`. The CLI does not know the application's limits, so a worker's stored entry counts too. */
@@ -67,9 +85,10 @@ export class StoredLimits implements Limiter {
     const { settings, description } = this.#connection;
     const isListed = limitsOf(settings.limits, queue) !== undefined;
     const { value } = await this.records.update(queue, (stored) => {
-      if (override === null) return stored?.limits ? { ...stored, override } : stored ? null : undefined;
+      if (override === null)
+        return stored?.limits ? { ...stored, ...overrideFields(null) } : stored ? null : undefined;
       if (stored === null && !isListed) return undefined;
-      return { ...(stored ?? NO_LIMITS), override: mergeOverride(stored?.override ?? null, override) };
+      return { ...(stored ?? NO_LIMITS), ...overrideFields(mergeOverride(overrideIn(stored), override)) };
     });
     if (override === null || isListed || value !== null) return;
     throw new QueueNotAdministrableException(
@@ -89,7 +108,7 @@ export class StoredLimits implements Limiter {
       this.records.read(queue),
     ]);
     const limits = parseLimits(value?.limits ?? null) ?? limitsOf(this.#connection.settings.limits, queue);
-    const override = value?.override ?? null;
+    const override = overrideIn(value);
     return {
       ...statusOfPermits(record, now, withOverride(limits, override)),
       groups: 0,

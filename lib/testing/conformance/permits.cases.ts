@@ -5,6 +5,7 @@ import {
   type AcquireRequest,
   type LimitSettings,
   NO_PERMITS,
+  paceOf,
   type StateStore,
   statusOfPermits,
 } from '../../contract/index.js';
@@ -127,6 +128,23 @@ export const permitCases = [
       { starts: 1 },
     );
   }),
+  permitCase(
+    'the pace of a rate replaces its burst and its interval',
+    { rate: { ...HOURLY.rate, pace: { ...paceOf(1, 7_200), graceMs: HOUR_MS } } },
+    async (limit) => {
+      const { waitMs } = await limit.expect('a', { waiting: 3, starts: 3 }, { starts: 1 });
+      assert.ok(waitMs > 2 * HOUR_MS, 'The wait after the first start must be the interval of the pace.');
+    },
+  ),
+  permitCase(
+    'the grace of a pace makes up for a late start',
+    { rate: { ...HOURLY.rate, pace: { intervalMs: 50, burst: 1, graceMs: HOUR_MS } } },
+    async (limit, session) => {
+      await limit.expect('a', { waiting: 1, starts: 1 }, { starts: 1 });
+      await pass(session, 0.2);
+      await limit.expect('a', { waiting: 1, starts: 1 }, { starts: 1, waitMs: 0 });
+    },
+  ),
   permitCase('a rate refills over time, also after it was raised', HOURLY, async (limit, session) => {
     await limit.expect('a', { waiting: 3, starts: 3 }, { starts: 3 });
     const limits = { rate: { max: 30, perSeconds: 1, burst: 2 } };

@@ -1,7 +1,9 @@
 import { ModuleRef } from '@nestjs/core';
+import * as v from 'valibot';
 import type { MemoryBackend } from '../../backends/memory/memory-backend.js';
 import { memory } from '../../backends/memory/memory.js';
 import {
+  LIMITS,
   type NewJob,
   type QueueBackend,
   QueueConfigurationException,
@@ -90,7 +92,7 @@ async function openRecorded(
   { track = false, limits = {} }: RecordQueuesOptions,
 ): Promise<ConnectionDirectory> {
   application.workers.runsJobs = false;
-  const factory = memory({ clock: record.clock, stateStore: true, track, limits });
+  const factory = memory({ clock: record.clock, stateStore: true, track, limits: withoutMargins(limits) });
   for (const name of application.settings.connections) {
     const store = (await factory(application.backendContext(name))) as MemoryBackend;
     const backend = recording(store, name, record, application);
@@ -98,6 +100,16 @@ async function openRecorded(
   }
   linkConnections(application.connections);
   return application.connections;
+}
+
+/** A rate that starts one job at a time needs no margin here, so advancing the time by one interval starts the next job. */
+function withoutMargins(given: Readonly<Record<string, QueueLimits>>): typeof given {
+  const parsed = v.safeParse(LIMITS, given);
+  // memory() reports invalid limits.
+  if (!parsed.success) return given;
+  for (const { rate, perGroup } of Object.values(parsed.output))
+    for (const each of [rate, perGroup?.rate]) if (each?.burst === 1) delete each.pace;
+  return parsed.output;
 }
 
 /** Turns off the environment. */

@@ -1,4 +1,4 @@
-import { hasGroups, intervalMs, limitsOf, type LimitSettings } from '../../contract/index.js';
+import { burstOf, hasGroups, intervalMs, limitsOf, type LimitSettings } from '../../contract/index.js';
 import type { ChunkHandler } from '../../jobs/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import type { Delivery } from '../delivery/delivery.js';
@@ -73,7 +73,11 @@ export class ChunkedQueue {
   sizeOf({ size, waitSeconds }: ChunkHandler, isGrouped: boolean): number {
     const waitMs = Math.min(waitSeconds, this.#longestRateWaitSeconds) * 1_000;
     const allowedBy = ({ concurrency = Infinity, rate }: Omit<LimitSettings, 'perGroup'> = {}): number =>
-      Math.min(concurrency, rate ? rate.burst + Math.floor(waitMs / intervalMs(rate)) : size);
+      Math.min(
+        concurrency,
+        rate?.pace ? rate.max : size,
+        rate ? burstOf(rate) + Math.floor(waitMs / intervalMs(rate)) : size,
+      );
     return Math.min(size, allowedBy(this.#limits), isGrouped ? allowedBy(this.#limits?.perGroup) : size);
   }
 }

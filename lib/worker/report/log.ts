@@ -56,6 +56,8 @@ const WORKER_MESSAGES = {
   'worker.queue-starved': 'Jobs wait because other queues hold every slot',
   'worker.slots-blocked': 'Every slot is busy while this process waits for jobs that need one',
   'worker.prefetch-off': 'The worker does not prefetch',
+  'worker.chunks-exceed-rate':
+    'Chunks that wait to fill can exceed the rate of their queue. Set `waitSeconds: 0`, or set `burst` to accept that',
   'worker.queues-paused': 'Some queues are paused',
   'worker.queues-unavailable': 'Some queues cannot be polled, and the worker continues with the others',
   'worker.unwatched-queues': 'Registered jobs use queues that this worker does not watch',

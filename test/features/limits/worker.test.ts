@@ -96,7 +96,7 @@ it.each([[['default']], [['default', 'other']]])(
   'gives a backlog 95 percent of 100 per second on four workers of %j, and exceeds no window',
   async (queues) => {
     await fill(600);
-    const rate = { max: 100, perSeconds: 1 };
+    const rate = { max: 100, perSeconds: 1, burst: 11 };
     for (let index = 0; index < 4; index += 1)
       work({ rate }, { queues }, (name, call, args) =>
         name.startsWith('state.') || name === 'reserve' ? withLatency(name, call, args) : call(),
@@ -120,7 +120,7 @@ it('uses the whole concurrency across workers, and no more', async () => {
 });
 
 it('lets no idle worker keep a permit or a start from a busy one', async () => {
-  const limits = { concurrency: 2, rate: { max: 10, perSeconds: 1 } };
+  const limits = { concurrency: 2, rate: { max: 10, perSeconds: 1, burst: 2 } };
   const findsNothing: Interceptor = async (name, call) =>
     name === 'reserve' ? sleep(5).then(() => []) : call();
   for (let index = 0; index < 3; index += 1) work(limits, {}, findsNothing);
@@ -237,7 +237,7 @@ it('pauses every worker after pauseQueue(), and shows that to a process without 
 
 it('applies the limits of the newest worker everywhere, and the older ones again once it is gone', async () => {
   await fill(500);
-  work({ rate: { max: 10, perSeconds: 1 } });
+  work({ rate: { max: 10, perSeconds: 1, burst: 2 } });
   await sleep(1_000);
   const startsIn = async (ms: number): Promise<number> => {
     const before = starts.length;

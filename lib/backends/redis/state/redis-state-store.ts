@@ -42,6 +42,7 @@ type AcquireReply = readonly [starts: number, permits: number, heldBy: Buffer, w
  * they have, and then divides the limit among them. While there is nothing to do, the first step is the only one.
  */
 export class RedisStateStore implements StateStore {
+  readonly appliesPace = true;
   readonly recordKeys: readonly string[];
   readonly #shards: Shards;
   readonly #connection: RedisConnection;

@@ -1,5 +1,6 @@
 import {
   ENDLESS_FROM,
+  burstOf,
   intervalMs,
   jobNameIn,
   latestFullAt,
@@ -186,7 +187,7 @@ export class GroupTable {
   /** Without a rate, every group with a ready job is due now. */
   async applyRate(rate: Rate | undefined, now: number): Promise<void> {
     const fullAt = bounded(rate ? latestFullAt(rate, now) : Infinity);
-    const dueAt = bounded(now + (rate ? intervalMs(rate) : 0));
+    const dueAt = bounded(now + (rate ? (1 + rate.burst - burstOf(rate)) * intervalMs(rate) : 0));
     await run(this.#session, this.#sql.applyRate, {
       queue: this.#queue,
       now,

@@ -167,7 +167,7 @@ local function lease_limited(wanted, json, answer, request, deal_chunks)
   if PAUSED_SIZE > 0 then return math.huge end
   local has_ranks = recover()
   recover_groups()
-  remove_passed_timers()
+  remove_passed_timers(limits and limits.rate, per_group.rate)
   local plain_jobs = redis.call('LLEN', PENDING) + (has_ranks and redis.call('ZCARD', PRIORITIZED) or 0)
   if plain_jobs > 0 then offer_turn('') else redis.call('ZREM', GROUP_TURNS, '') end
 

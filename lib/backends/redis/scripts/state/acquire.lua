@@ -28,7 +28,8 @@ return each_shard(function(first)
   local has_limits = limits_text ~= 'null'
   local limits = has_limits and request.limits or {}
   local rate = limits.rate
-  local interval = rate and rate.perSeconds * 1000 / rate.max
+  local pace = rate and (rate.pace or { intervalMs = rate.perSeconds * 1000 / rate.max, burst = rate.burst, graceMs = 0 })
+  local interval = rate and pace.intervalMs
 
   local holders, running, waiting, queued = {}, request.running, request.waiting, request.waiting
   for _, holder in ipairs(stored.holders) do
@@ -47,13 +48,13 @@ return each_shard(function(first)
   if refund then full_at = full_at - math.max(0, refund.count * interval - math.max(0, now - refund.since)) end
 
   local free = (limits.concurrency or math.huge) - running
-  local tokens = rate and rate.burst - math.max(0, math.ceil((full_at - now - 0.001) / interval)) or math.huge
+  local tokens = rate and pace.burst - math.max(0, math.ceil((full_at - now - 0.001) / interval)) or math.huge
   local starts = math.max(0, math.min(request.starts, by_pause, free, tokens))
-  if rate and starts > 0 then full_at = math.max(full_at, now) + starts * interval end
+  if rate and starts > 0 then full_at = math.max(full_at, full_at > 0 and now - pace.graceMs or now) + starts * interval end
 
   local by_concurrency = free - waiting
   local slack = now + request.aheadMs + 0.001 - math.max(full_at, now)
-  local by_rate = rate and rate.burst + math.floor(slack / interval) - (queued - starts) or math.huge
+  local by_rate = rate and pace.burst + math.floor(slack / interval) - (queued - starts) or math.huge
   local most = math.min(by_pause, by_concurrency, by_rate)
   local permits = math.max(0, math.min(request.permits, most))
 
@@ -70,7 +71,7 @@ return each_shard(function(first)
   redis.call('HSET', RECORDS, field, string.format('\n%s\n%.0f\n\n%s\n', expires, now, version) .. value)
 
   local reason = by_pause == 0 and 'paused' or by_concurrency <= math.max(by_rate, 0) and 'concurrency' or 'rate'
-  local next_start = rate and full_at - (rate.burst - 1) * interval or 0
+  local next_start = rate and full_at - (pace.burst - 1) * interval or 0
   local wait = math.ceil(math.max(now, paused_until, next_start) - now)
   return { starts, permits, most > permits and '' or reason, wait, now }
 end)

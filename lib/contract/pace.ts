@@ -1,0 +1,38 @@
+/** The share of a window by which one handler may start later after its reserve than another, and its upper bound. */
+const MARGIN = { share: 0.03, longestMs: 1_000 };
+/** The share of a window by which a reserve may be late without slowing a backlog, and its upper bound. */
+const TOLERANCE = { share: 0.05, longestMs: 250 };
+
+/**
+ * How a rate without an explicit `burst` is applied, so that no window has more than `max` starts (ADR 0041). Versions
+ * up to 0.3.0 ignore it.
+ */
+export interface Pace {
+  /** The time between two starts. */
+  readonly intervalMs: number;
+  /** Replaces the `burst` of the rate. */
+  readonly burst: number;
+  /** The next interval may begin this long before a start that was late. */
+  readonly graceMs: number;
+}
+
+/** Returns the burst that versions up to 0.3.0 apply by default. Their workers need it in each stored rate. */
+export function legacyBurst(max: number, perSeconds: number): number {
+  return 1 + Math.floor(max / perSeconds / 10);
+}
+
+/**
+ * The burst and the grace together let a start run ahead by the tolerance. So `max` intervals must cover the window, the
+ * margin and the tolerance.
+ */
+export function paceOf(max: number, perSeconds: number): Pace {
+  const windowMs = perSeconds * 1_000;
+  const msOf = ({ share, longestMs }: typeof MARGIN): number => Math.min(windowMs * share, longestMs);
+  // With one start in each window, lost time cannot be made up.
+  const toleranceMs = max === 1 ? 0 : msOf(TOLERANCE);
+  const intervalMs = (windowMs + msOf(MARGIN) + toleranceMs) / max;
+  // An older worker lowers a state that exceeds its own burst, which would grant extra starts.
+  const legacyMs = ((legacyBurst(max, perSeconds) - 1) * windowMs) / max;
+  const ahead = Math.floor(Math.min(toleranceMs, legacyMs) / intervalMs);
+  return { intervalMs, burst: 1 + ahead, graceMs: toleranceMs - ahead * intervalMs };
+}
