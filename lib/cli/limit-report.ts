@@ -106,7 +106,7 @@ function overrideLines(
 function formatLimit(limit: RateLimit | number | null | undefined): string {
   if (typeof limit === 'number') return formatCount(limit);
   if (!limit) return 'none';
-  const burst = limit.burst === undefined ? '' : `, burst ${formatCount(limit.burst)}`;
+  const burst = limit.burst === undefined || 'pace' in limit ? '' : `, burst ${formatCount(limit.burst)}`;
   return `${formatCount(limit.max)} every ${limit.perSeconds} s${burst}`;
 }
 

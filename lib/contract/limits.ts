@@ -49,26 +49,16 @@ export interface Rate {
   pace?: Pace;
 }
 
-/** Returns a rate without its defaults. */
-function givenRate<Given>(rate: Given): Given | RateLimit {
-  const { max, perSeconds, pace } = rate as Rate;
-  return pace?.intervalMs === undefined ? rate : { max, perSeconds };
-}
-
-/** Returns limits or an override with each rate as it was given, so that setting it again changes nothing. */
-export function withGivenRates<Limits extends LimitsOverride>(limits: Limits): Limits {
-  const { rate, perGroup } = limits;
-  return {
-    ...limits,
-    ...(rate && { rate: givenRate(rate) }),
-    ...(perGroup && { perGroup: withGivenRates(perGroup) }),
-  };
+/** Removes the defaults from a rate that was parsed before, such as one from `QueueAdmin.limits()`. */
+function givenRate(rate: unknown): unknown {
+  const { pace, burst, ...rest } = rate as Rate;
+  if (pace?.intervalMs === undefined) return rate;
+  return burst === legacyBurst(rest.max, rest.perSeconds) ? rest : { ...rest, burst };
 }
 
 /** The entries of a `Map` or an array would be ignored, and the queue would run without its limits. */
 const RATE = v.pipe(
   plainObject('an object such as { max: 100, perSeconds: 1 }'),
-  // A backend and its connection both parse the limits.
   v.transform((rate): unknown => givenRate(rate)),
   strictOptions({
     max: integer(1),

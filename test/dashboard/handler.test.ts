@@ -143,7 +143,7 @@ test('actions steer jobs, groups and limits, and invalid input changes nothing',
   expect(await run('set-limits', { concurrency: '2', rate: 'fast' })).toBe(400);
   await run('set-limits', { concurrency: '', rate: '100/1m', groupConcurrency: '3' });
   expect((await admin.limits('pay')).override).toEqual({
-    rate: { max: 100, perSeconds: 60 },
+    rate: { max: 100, perSeconds: 60, burst: 1, pace: expect.any(Object) },
     perGroup: { concurrency: 3 },
   });
   expect([await run('cancel-job'), await run('cancel-job')]).toEqual([303, 404]);

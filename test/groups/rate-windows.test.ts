@@ -81,14 +81,23 @@ describe('a rate without a burst', () => {
     },
   );
 
-  test.each([true, false])('is reported as it was given (groups: %s)', async (groups) => {
+  test.each([true, false])('can be set again as it is reported (groups: %s)', async (groups) => {
     const limits = { rate: TEN };
-    const { admin } = new FeatureFixture(await serversWith(limits, groups), { limits: { default: limits } });
+    const { admin } = new FeatureFixture(await serversWith(limits, groups), {
+      limits: { default: limits },
+    });
     for (const rate of [TEN, { ...TEN, burst: 2 }]) {
       await admin.setLimits('default', { rate });
       await admin.setLimits('default', { concurrency: 3 });
       const status = await admin.limits('default');
-      expect([status.limits.rate, status.override.rate, status.configured.rate]).toEqual([rate, rate, TEN]);
+      expect([status.limits.rate, status.override.rate, status.configured.rate]).toMatchObject([
+        rate,
+        rate,
+        TEN,
+      ]);
+      expect(parseArgument('', LIMITS, { a: { rate: status.override.rate } })).toEqual(
+        parseArgument('', LIMITS, { a: { rate } }),
+      );
     }
   });
 

@@ -13,7 +13,6 @@ import {
   POSITIVE_SECONDS,
   QueueConfigurationException,
   QueueNotAdministrableException,
-  withGivenRates,
 } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { type Feature, type HeldDelivery, ignoreOutage, type QueueConnection } from '../../queue/index.js';
@@ -61,16 +60,10 @@ export class Limits implements WorkerFeature {
   /** `largest` is the most groups to list. */
   async status(queue: string, largest: number): Promise<LimitStatus> {
     const limiter = this.#limiter;
-    const stored = (await limiter?.limitStatus(queue, largest)) ?? UNLIMITED;
-    const status = { ...stored, limits: stored.limits && withGivenRates(stored.limits) };
+    const status = (await limiter?.limitStatus(queue, largest)) ?? UNLIMITED;
     if (limiter?.limitControls === undefined && !(limiter instanceof StoredLimits)) return status;
     const { configured = status.limits, override = null, pausedGroups = [] } = status;
-    return {
-      ...status,
-      configured: configured && withGivenRates(configured),
-      override: override && withGivenRates(override),
-      pausedGroups,
-    };
+    return { ...status, configured, override, pausedGroups };
   }
 
   async set(queue: string, given: LimitsOverride): Promise<void> {
