@@ -59,6 +59,7 @@ export type {
   JobResult,
   OnJobFailedOptions,
   PushableJob,
+  QueueTypes,
   StandardSchema,
   WithAsyncBackoff,
 } from './jobs/index.js';
@@ -176,6 +177,9 @@ export type { RunWorkerOptions } from './module/worker/run-worker.js';
 export type { ConnectQueueOptions, QueueClient } from './module/connect-queue.js';
 export type { RunningWorker } from './module/worker/running-worker.js';
 export type { WorkerExitCode, WorkerResult } from './worker/index.js';
+
+// An application that emits declarations needs these names for inferred types, such as that of `queue.push.bind(queue)`.
+export type { ByUsage, Eventually, InCall, ObservableLike, Produced, Usage } from './jobs/index.js';
 
 // For custom backends and telemetry.
 export {

@@ -22,7 +22,7 @@ import {
   withPlan,
   withTimesUpTo,
 } from '../features/schedules/index.js';
-import type { PushableJob } from '../jobs/index.js';
+import type { InCall, PushableJob, Usage } from '../jobs/index.js';
 import {
   type CheckedPush,
   definitionOfPushed,
@@ -102,7 +102,10 @@ export class QueueSchedules {
    * Creates or replaces a run-time schedule. A paused schedule stays paused. An unchanged timing keeps its next due
    * time, so it is safe to call this at every boot. A changed timing starts now.
    */
-  async upsert(name: string, options: ScheduleOptions<PushableJob>): Promise<Schedule> {
+  async upsert<Use extends Usage = 'call'>(
+    name: string,
+    options: ScheduleOptions<InCall<Use, PushableJob>>,
+  ): Promise<Schedule> {
     const call = 'upsert()';
     parseArgument(`${call}: name`, SCHEDULE_NAME, name);
     const { rules, push } = parseSettings(call, options, ['job'], InvalidQueueArgumentException);

@@ -26,7 +26,10 @@ import { describeType } from '../internal/describe.js';
 import { strictOptions } from '../internal/options.js';
 import {
   type AnyJobClass,
+  type ByUsage,
   type DefinedJob,
+  type IfStrict,
+  type InCall,
   isJobClass,
   type JobClass,
   jobDefinition,
@@ -34,7 +37,9 @@ import {
   JobDelivery,
   type JobInstance,
   type JobResult,
+  type Produced,
   type PushableJob,
+  type Usage,
 } from '../jobs/index.js';
 import {
   assertChainLength,
@@ -57,7 +62,7 @@ import {
 } from '../queue/index.js';
 
 /** The jobs whose type `push()` infers. If it inferred every type, an object literal with plain data would compile. */
-type InferredJob = JobInstance | DefinedJob | { uniqueKey(): unknown };
+type InferredJob = IfStrict<PushableJob, JobInstance | DefinedJob | { uniqueKey(): unknown }>;
 
 /** The options of `queue.find()`. */
 export interface FindOptions {
@@ -91,8 +96,8 @@ export class Queue {
   }
 
   /** Stores a job and returns its id. If another job in the queue has its unique key, `onDuplicate` decides. */
-  push<J extends InferredJob, const O extends PushOptions = Record<never, never>>(
-    job: J | PushableJob,
+  push<J extends InferredJob, const O extends PushOptions = Record<never, never>, Use extends Usage = 'call'>(
+    job: J | ByUsage<Use, PushableJob>,
     options?: O,
   ): Promise<PushResult<J, O>>;
   push(job: PushableJob, options: PushOptions = NO_OPTIONS): Promise<string | null> {
@@ -118,8 +123,8 @@ export class Queue {
    * On a backend with `atomicPushMany`, all jobs are stored or none (for each queue, if it is `same-queue`), and a call
    * is limited to 10,000 entries and 8 MiB. If any job is not stored, `PushManyException` has the outcome of each entry.
    */
-  async pushMany(
-    entries: readonly PushEntry<PushableJob>[],
+  async pushMany<Use extends Usage = 'call'>(
+    entries: readonly InCall<Use, PushEntry<PushableJob>>[],
     options: PushManyOptions = NO_OPTIONS,
   ): Promise<(string | null)[]> {
     const requests = requestsOf('pushMany()', entries, options);
@@ -133,8 +138,8 @@ export class Queue {
    * Each job is stored when the previous one has succeeded, and its `delaySeconds` counts from then. A permanent failure
    * stops the chain until that job is retried. Steps cannot have a unique key.
    */
-  async chain(
-    entries: readonly PushEntry<PushableJob>[],
+  async chain<Use extends Usage = 'call'>(
+    entries: readonly InCall<Use, PushEntry<PushableJob>>[],
     options: PushManyOptions = NO_OPTIONS,
   ): Promise<string[]> {
     const requests = requestsOf('chain()', entries, options);
@@ -147,14 +152,14 @@ export class Queue {
    *
    * @throws QueueConfigurationException if the connection has no state store
    */
-  job<J extends JobInstance = JobInstance, _ extends PushableJob = PushableJob>(
+  job<J extends JobInstance = JobInstance, _ extends PushableJob = PushableJob, _Use extends Usage = 'call'>(
     id: string,
     jobClass?: JobClass<J>,
-  ): TrackedJob<Awaited<ReturnType<J['handle']>>>;
+  ): TrackedJob<Produced<ReturnType<J['handle']>>>;
   // With different type parameters, TypeScript would not infer the parameters of a test double.
-  job<_ extends JobInstance = JobInstance, J extends PushableJob = PushableJob>(
+  job<_ extends JobInstance = JobInstance, J extends PushableJob = PushableJob, Use extends Usage = 'call'>(
     id: string,
-    jobClass?: JobClass<J>,
+    jobClass?: JobClass<J & ByUsage<Use, unknown>>,
   ): TrackedJob<JobResult<J>>;
   job(id: string, jobClass?: AnyJobClass): TrackedJob {
     const call = 'job()';
@@ -174,7 +179,7 @@ export class Queue {
     uniqueKey: string,
     jobClass: JobClass<J>,
     options?: FindOptions,
-  ): Promise<FoundJob<Awaited<ReturnType<J['handle']>>> | null>;
+  ): Promise<FoundJob<Produced<ReturnType<J['handle']>>> | null>;
   find<J extends PushableJob>(
     uniqueKey: string,
     jobClass: JobClass<J>,
@@ -229,9 +234,9 @@ export class Queue {
    * Stores up to 20,000 named jobs. Each runs when the jobs in its `after` have succeeded, and can read their results with
    * `delivery.results()`. `ids` has the jobs' ids by name. The connection needs a state store.
    */
-  flow<Name extends string>(
-    jobs: Readonly<Record<Name, FlowEntry<NoInfer<Name>, PushableJob>>>,
-    options: FlowOptions<PushableJob> = {},
+  flow<Name extends string, Use extends Usage = 'call'>(
+    jobs: Readonly<Record<Name, InCall<Use, FlowEntry<NoInfer<Name>, PushableJob>>>>,
+    options: FlowOptions<InCall<Use, PushableJob>> = {},
   ): Promise<Batch & { readonly ids: Readonly<Record<Name, string>> }> {
     return this.#createBatch(
       () => parseFlow(jobs, options),

@@ -14,3 +14,4 @@ export * from './job-registry.js';
 export * from './job-steps.js';
 export * from './job.decorator.js';
 export * from './observables.js';
+export type * from './test-doubles.js';

@@ -24,11 +24,28 @@ type JobWithoutHandle = object & {
   readonly then?: never;
 };
 
-/** An instance of any job class, with or without `handle()`. */
-export type PushableJob = JobInstance | JobWithoutHandle;
+/**
+ * Settings for the compiler, which an application adds in `declare module '@kinetis/nestjs-queue'`.
+ *
+ * With `strictJobs: true`, a job must have `handle()`, come from `defineJob()`, or be in the union `otherJobs`.
+ *
+ * @example interface QueueTypes { strictJobs: true; otherJobs: ImportLine | ExportLine }
+ * @publicApi
+ */
+export interface QueueTypes {}
+
+export type IfStrict<Then, Else> = QueueTypes extends { readonly strictJobs: true } ? Then : Else;
+
+type OtherJob = QueueTypes extends { readonly otherJobs: infer J extends object } ? J : never;
+
+/** An instance of any job class, with or without `handle()`. `QueueTypes` can make it stricter. */
+export type PushableJob = JobInstance | IfStrict<DefinedJob | OtherJob, JobWithoutHandle>;
+
+/** Tells a defined job from any other object that has `data`. The property does not exist at run time. */
+type DefinedMark = IfStrict<{ readonly '~defineJob': true }, {}>;
 
 /** An instance of a class from `defineJob()`. */
-export interface DefinedJob<Data = unknown, Result = unknown> {
+export interface DefinedJob<Data = unknown, Result = unknown> extends DefinedMark {
   readonly data: Data;
   /** Carries the type of the result. It does not exist at run time. */
   readonly '~result'?: () => Result;
@@ -46,7 +63,8 @@ export type Eventually<Value> = Value | ObservableLike<Value> | PromiseLike<Valu
 /** The value behind a promise, an Observable, or a promise of an Observable. */
 export type Produced<Returned> = Emitted<Awaited<Returned>>;
 
-type Emitted<T> = T extends ObservableLike<infer Value> ? Value : T;
+/** With `infer`, generic code could not return a `Produced<T>` as an `Awaited<T>`. */
+type Emitted<T> = T extends ObservableLike<any> ? Parameters<Parameters<T['forEach']>[0]>[0] : T;
 
 /** What a job's `handle()` returns, or else the result type that `defineJob()` names. */
 export type JobResult<J> = J extends JobInstance
@@ -58,7 +76,8 @@ export type JobResult<J> = J extends JobInstance
 /** A job class. `JobClass<PushableJob>` includes those without `handle()`. */
 export type JobClass<T extends PushableJob = JobInstance> = new (...args: any[]) => T;
 
-export type AnyJobClass = JobClass<PushableJob>;
+/** A class that a decorator accepts, whether or not `QueueTypes` lists it. */
+export type AnyJobClass = new (...args: any[]) => JobInstance | JobWithoutHandle;
 
 /** The options of `@OnJobFailed()`. */
 export interface OnJobFailedOptions {

@@ -11,6 +11,9 @@ const EXTENSIONS: Readonly<Record<string, string>> = {
   mjs: 'mjs',
 };
 
+/** Its settings would apply to every other example. The build of the sample compiles it. */
+const QUEUE_TYPES = 'sample/queue-types.ts';
+
 /** The TypeScript files that pages show, and the unmarked blocks, each as a module named after its page and line. */
 function examples(): { files: string[]; inline: Map<string, string> } {
   const files: string[] = [];
@@ -20,7 +23,7 @@ function examples(): { files: string[]; inline: Map<string, string> } {
       const file = /^file: ([^#]+)/.exec(marker)?.[1];
       const extension = EXTENSIONS[language];
       if (file !== undefined) {
-        if (/\.[cm]?ts$/.test(file)) files.push(resolve(file));
+        if (/\.[cm]?ts$/.test(file) && file !== QUEUE_TYPES) files.push(resolve(file));
       } else if (extension !== undefined && !/^not compiled: \S/.test(marker)) {
         inline.set(resolve(`${path}.line-${line}.${extension}`), code);
       }

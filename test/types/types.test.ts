@@ -31,9 +31,10 @@ const casesOf = (...folders: string[]): string[] =>
   folders.flatMap((name) => readdirSync(join(folder, 'cases', name)).map((file) => `cases/${name}/${file}`));
 
 describe.each([
-  { mode: 'on', config: 'tsconfig.strict.json', cases: casesOf('both', 'strict') },
-  { mode: 'off', config: 'tsconfig.loose.json', cases: casesOf('both') },
-])('with strictNullChecks $mode', ({ config, cases }) => {
+  { mode: 'strictNullChecks on', config: 'tsconfig.strict.json', cases: casesOf('both', 'strict') },
+  { mode: 'strictNullChecks off', config: 'tsconfig.loose.json', cases: casesOf('both') },
+  { mode: 'strictJobs', config: 'tsconfig.strict-jobs.json', cases: casesOf('strict-jobs') },
+])('with $mode', ({ config, cases }) => {
   let complaints: Map<string, string[]>;
 
   beforeAll(() => {

@@ -11,6 +11,7 @@ import {
 declare const queue: Queue;
 
 export const push = <J extends JobInstance>(job: J): Promise<PushResult<J, {}>> => queue.push(job);
+export const pushForId = <J extends JobInstance>(job: J): Promise<string> => queue.push(job);
 export const pushLater = <J extends JobInstance>(job: J): Promise<PushResult<J, { delaySeconds: number }>> =>
   queue.push(job, { delaySeconds: 1 });
 
