@@ -1,4 +1,5 @@
 // npm run test:compat: checks that the programs and the stored data of every release work with the current package.
+//   --older-deploys       runs only the rolling deploys and the samples of the releases before the latest one.
 //   --self-test [word]    breaks copies of the current package, and passes only if the checks notice each break.
 //                         A word selects the breaks that have it in their name.
 // Other arguments go to vitest: npm run test:compat -- -t redis
@@ -53,7 +54,9 @@ export async function checkCompatibility(args) {
   mkdirSync(WORK, { recursive: true });
   const releases = Object.values(RELEASED_COMMITS).map((commit) => buildRelease(commit, join(WORK, commit)));
   await Promise.all([...releases, ensureBuilt('lib')]);
-  return args[0] === '--self-test' ? selfTest(args[1]) : runChecks(args);
+  if (args[0] === '--self-test') return selfTest(args[1]);
+  const tags = args.includes('--older-deploys') ? 'older-deploys' : '!older-deploys';
+  return runChecks([`--tagsFilter=${tags}`, ...args.filter((arg) => arg !== '--older-deploys')]);
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url))

@@ -164,6 +164,7 @@ export const TIERS = {
       dependencies: general(() => checkDependencies()),
       'nest-new': general(checkGettingStarted),
       'git-install': general(checkGitInstall),
+      'compat-older-deploys': general(() => checkCompatibility(['--older-deploys'])),
       'compat-self-test': general(() => checkCompatibility(['--self-test'])),
       node24: script(checkNode24),
       mutants: script(runMutants),

@@ -68,7 +68,7 @@ describe('released names still exist', () => {
 
   test.for(releases)('environment variables of $name', async (release) => {
     const documented = findAll(
-      pagesOf(release, 'configuration.md'),
+      pagesOf(release, 'configuration.md', 'reference/configuration.md'),
       /\| `((?:QUEUE|DB|REDIS)_[A-Z_<>]+)` +(?=\|)/g,
     );
     const variables = documented.map((variable) => variable.replace('<NAME>', 'OTHER'));
@@ -90,12 +90,12 @@ describe('released names still exist', () => {
 
   // The type check above ties each code to its class, because `code` has a literal type.
   test.for(releases)('error codes of $name', (release) => {
-    assertInCode(findAll(pagesOf(release, 'errors.md'), /^### ([A-Z_]+)$/gm));
+    assertInCode(findAll(pagesOf(release, 'errors.md', 'reference/errors.md'), /^### ([A-Z_]+)$/gm));
   });
 
   // Most events need a fault, so only the common ones are observed in a running worker.
   test.for(releases)('log event names of $name', async (release) => {
-    const pages = pagesOf(release, 'operations.md', 'observability.md');
+    const pages = pagesOf(release, 'operations.md', 'observability.md', 'reference/telemetry.md');
     assertInCode(findAll(pages, /^\| `((?:job|worker|schedule|outbox|timer)\.[a-z-]+)`/gm));
     assertKept(await probe(release, 'events'), await probe(current, 'events'));
   });

@@ -6,7 +6,17 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { codeBlocks } from '../docs/pages.js';
-import { current, findAll, readAll, type Release, releases, releasesWithFeatures } from './versions.js';
+import {
+  current,
+  deployOf,
+  findAll,
+  PACKAGE,
+  readAll,
+  type Release,
+  releases,
+  releasesWithFeatures,
+  releasesWithSteps,
+} from './versions.js';
 
 const nearby = (path: string) => fileURLToPath(new URL(path, import.meta.url));
 const tool = (path: string) => nearby(`../../node_modules/${path}`);
@@ -27,6 +37,13 @@ function copyPrograms(release: Release): string[] {
     cpSync(nearby('programs'), join(folder, 'extra'), { recursive: true });
     symlinkSync(release.packageFolder, join(folder, 'extra/node_modules/released-package'));
     paths.push('extra');
+  }
+  if (releasesWithSteps.includes(release)) {
+    const program = readFileSync(join(folder, 'test/bullmq/support/typed-program.ts'), 'utf8');
+    writeFileSync(
+      join(folder, 'extra/bullmq.ts'),
+      program.replace("from 'bullmq'", `from '${PACKAGE}/bullmq'`).replaceAll('-expect-error', '-ignore'),
+    );
   }
   return paths.map((path) => `${release.name}/${path}`);
 }
@@ -57,36 +74,41 @@ async function compile(): Promise<void> {
   }
 }
 
+async function runSample({ name }: Release): Promise<void> {
+  const cwd = join(current.folder, 'out', name);
+  await current.node(['sample/migrate.js'], cwd);
+  const web = spawn(process.execPath, ['sample/main.js'], {
+    cwd,
+    env: { PORT: '0' },
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  const exited = once(web, 'exit');
+  onTestFinished(async () => {
+    web.kill('SIGKILL');
+    await exited;
+  });
+  let address: string | undefined;
+  for await (const line of createInterface(web.stdout)) {
+    address = /^Listening on (\S+)/.exec(line)?.[1];
+    if (address !== undefined) break;
+  }
+  const body = new URLSearchParams({ name: 'Ada', email: 'ada@example.com' });
+  const response = await fetch(`${address}/registrations`, { method: 'POST', body });
+  expect(response.status).toBe(201);
+
+  await current.node(['sample/worker.js', '--queue=mail', '--max-jobs=1'], cwd);
+  expect(readFileSync(join(cwd, 'var/outbox.log'), 'utf8')).toContain('ada@example.com');
+}
+
 describe('released programs compile against the current package', () => {
   // An error in beforeAll() would skip the tests, and the self-test looks for one that failed.
   let compiled: Promise<void> | undefined;
   beforeEach(() => (compiled ??= compile()));
 
-  test.for(releases)('the sample of $name takes a request and its worker runs the job', async ({ name }) => {
-    const cwd = join(current.folder, 'out', name);
-    await current.node(['sample/migrate.js'], cwd);
-    const web = spawn(process.execPath, ['sample/main.js'], {
-      cwd,
-      env: { PORT: '0' },
-      stdio: ['ignore', 'pipe', 'inherit'],
-    });
-    const exited = once(web, 'exit');
-    onTestFinished(async () => {
-      web.kill('SIGKILL');
-      await exited;
-    });
-    let address: string | undefined;
-    for await (const line of createInterface(web.stdout)) {
-      address = /^Listening on (\S+)/.exec(line)?.[1];
-      if (address !== undefined) break;
-    }
-    const body = new URLSearchParams({ name: 'Ada', email: 'ada@example.com' });
-    const response = await fetch(`${address}/registrations`, { method: 'POST', body });
-    expect(response.status).toBe(201);
-
-    await current.node(['sample/worker.js', '--queue=mail', '--max-jobs=1'], cwd);
-    expect(readFileSync(join(cwd, 'var/outbox.log'), 'utf8')).toContain('ada@example.com');
-  });
+  for (const release of releases) {
+    const title = `the sample of ${release.name} takes a request and its worker runs the job`;
+    test(title, deployOf(release), () => runSample(release));
+  }
 
   test.for([
     ['the guide examples pass their tests', 'test/guide/*.test.js'],

@@ -1,2 +1,2 @@
 /** The commit of each release, oldest first. The package.json of 0.2.0 still says 0.1.0. */
-export const RELEASED_COMMITS = { '0.1.0': '8ba57be', '0.2.0': '1d5580e' };
+export const RELEASED_COMMITS = { '0.1.0': '8ba57be', '0.2.0': '1d5580e', '0.3.0': 'c8b14d6b' };

@@ -1,7 +1,7 @@
 // Tests that run at the same time, because they mostly wait for leases, delays and polls.
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { test, type TestContext } from 'vitest';
+import { test, type TestContext, type TestOptions } from 'vitest';
 
 /** Only a test that fails waits this long. */
 const MAX_WAIT_MS = 90_000;
@@ -13,9 +13,10 @@ export function scenario<Store extends string>(
   title: string,
   stores: readonly Store[],
   body: (store: Store) => Promise<void>,
+  options: TestOptions = {},
 ): void {
   for (const store of stores)
-    test.concurrent(`${title} on ${store}`, (context) => running.run(context, body, store));
+    test.concurrent(`${title} on ${store}`, options, (context) => running.run(context, body, store));
 }
 
 /** Registers a cleanup. The one that was registered last runs first. */

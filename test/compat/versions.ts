@@ -59,6 +59,14 @@ export const releases = Object.entries(RELEASED_COMMITS).map(([name, commit]) =>
 /** Version 0.1.0 has only plain jobs. The later ones have the state store, groups and the outbox. */
 export const [firstRelease, ...releasesWithFeatures] = releases as [Release, ...Release[]];
 
+/** Version 0.3.0 added steps, jobs by key, limit overrides, monitoring and the BullMQ classes. */
+export const releasesWithSteps = releases.slice(2);
+
+/** The options of a test that deploys a release. Only the latest release is deployed in CI. */
+export function deployOf(release: Release): { tags: string[] } {
+  return { tags: release === releases.at(-1) ? [] : ['older-deploys'] };
+}
+
 /** The first group of every match. Throws if there is none, because a check of an empty list cannot fail. */
 export function findAll(text: string, pattern: RegExp): string[] {
   const found = [...text.matchAll(pattern)].map((match) => String(match[1]));

@@ -3,6 +3,17 @@ import { defineConfig } from 'vitest/config';
 // No alias to lib/: these tests reach the package only through the copies that scripts/test-compat.mjs installs.
 export default defineConfig({
   cacheDir: '../../build/compat/cache',
-  // The timeouts only end a run that hangs.
-  test: { testTimeout: 300_000, hookTimeout: 300_000, maxWorkers: 3, maxConcurrency: 4 },
+  test: {
+    // The timeouts only end a run that hangs.
+    testTimeout: 300_000,
+    hookTimeout: 300_000,
+    maxWorkers: 3,
+    maxConcurrency: 4,
+    tags: [
+      {
+        name: 'older-deploys',
+        description: 'Deploys a release before the latest one. The release tier runs it.',
+      },
+    ],
+  },
 });

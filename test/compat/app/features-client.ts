@@ -6,6 +6,7 @@ import {
   type BatchOptions,
   type FinishedJobState,
   getQueueToken,
+  type LimitStatus,
   type PushOptions,
   Queue,
   QueueAdmin,
@@ -14,8 +15,9 @@ import {
 } from '@kinetis/nestjs-queue';
 import { serve } from './channel.js';
 import { committed } from './committed.js';
-import { type Behaviour, featuresModule, ShortLease, Step } from './features.module.js';
+import { type Behaviour, featuresModule, hasSteps, ShortLease, Step } from './features.module.js';
 import { PAYLOAD } from './payload.js';
+import type { Planned } from './workflow.js';
 
 /** A job with its push options. The label identifies it in the reports of the workers. */
 export interface Spec extends PushOptions {
@@ -52,6 +54,13 @@ async function push(queue: Queue, spec: Spec): Promise<string> {
   return (await queue.push(job, options)) as string;
 }
 
+/** The versions derive different fields for a rate that has no `burst`. */
+function withPlainRates(status: LimitStatus): LimitStatus {
+  return JSON.parse(JSON.stringify(status), (key, value) =>
+    key === 'rate' && value !== null ? { max: value.max, perSeconds: value.perSeconds } : value,
+  );
+}
+
 function jobOperations(queue: Queue, admin: QueueAdmin) {
   return {
     push: (spec: Spec) => push(queue, spec),
@@ -73,10 +82,13 @@ function jobOperations(queue: Queue, admin: QueueAdmin) {
     promote: (name: string, id: string) => admin.browse.promote(name, id),
     pause: (name: string) => admin.pause(name),
     resume: (name: string) => admin.resume(name),
-    limits: (name: string) => admin.limits(name),
-    /** Calls a method of `QueueAdmin` that the releases do not have. */
-    admin: (method: string, ...args: unknown[]): Promise<unknown> =>
-      Reflect.get(admin, method).apply(admin, args),
+    limits: async (name: string) => withPlainRates(await admin.limits(name)),
+    /** Calls a method of `QueueAdmin` by its path, such as `steps.count`. */
+    admin(path: string, ...args: unknown[]): Promise<unknown> {
+      const [method, part] = path.split('.').toReversed() as [string, string?];
+      const target = part === undefined ? admin : Reflect.get(admin, part);
+      return target[method](...args);
+    },
   };
 }
 
@@ -101,7 +113,9 @@ function scheduleOperations(schedules: QueueSchedules) {
   return {
     upsertSchedule: (name: string, spec: Spec, timing: Partial<ScheduleOptions>) =>
       schedules.upsert(name, { ...entry(spec), ...timing } as ScheduleOptions),
-    listSchedules: async () => (await schedules.list()).schedules,
+    /** Leaves out the schedulers of the BullMQ classes, whose queues have a prefix. */
+    listSchedules: async () =>
+      (await schedules.list()).schedules.filter(({ name }) => !name.includes('shop--')),
     pauseSchedule: (name: string) => schedules.pause(name),
     resumeSchedule: (name: string) => schedules.resume(name),
     removeSchedule: (name: string) => schedules.remove(name),
@@ -122,6 +136,37 @@ function outboxOperations(app: INestApplicationContext) {
   };
 }
 
+/** The operations that need version 0.3.0. */
+async function laterOperations(app: INestApplicationContext, queue: Queue, admin: QueueAdmin) {
+  const { workflowOf } = await import('./workflow.js');
+  const { BullMq, bullOperations } = await import('./bullmq.js');
+  const { metadata } = PAYLOAD;
+  return {
+    ...bullOperations(app.get(BullMq)),
+    workflow: async (name: string, plan: readonly Planned[], options: PushOptions = {}) =>
+      (await queue.push(workflowOf(name, plan), { queue: name, metadata, ...options })) as string,
+    workflowBatch: async (name: string, plan: readonly Planned[]) =>
+      (await queue.batch([{ job: workflowOf(name, plan), queue: name, metadata }])).id,
+    signal: (id: string, name: string, data: unknown, options: { key?: string } = {}) =>
+      queue.job(id).signal(name, data, options),
+    timeline: (id: string) => queue.job(id).steps(),
+    waitingJobs: async (name: string) => (await admin.steps.waiting({ queue: name })).jobs,
+    pushInTransaction: (spec: Spec) => committed((transaction) => push(queue, { ...spec, transaction })),
+    async find(name: string, key: string) {
+      const job = await queue.find(key, { queue: name });
+      return job && { id: job.id, name: job.name, isTracked: job.isTracked };
+    },
+    runNow: async (name: string, key: string) =>
+      (await queue.find(key, { queue: name }))?.reschedule({ delaySeconds: 0 }),
+    details: (id: string) => queue.job(id).details(),
+    /** Leaves out the periods, which move with the clock. */
+    async metrics(name: string) {
+      const { monitoredSince, total, jobs } = await admin.metrics(name);
+      return { monitoredSince, total: { ...total, from: null }, jobs };
+    },
+  };
+}
+
 async function operationsOf(app: INestApplicationContext) {
   const [queue, admin] = [app.get(Queue), await app.resolve(QueueAdmin)];
   return {
@@ -129,9 +174,10 @@ async function operationsOf(app: INestApplicationContext) {
     ...batchOperations(queue, admin),
     ...scheduleOperations(await app.resolve(QueueSchedules)),
     ...outboxOperations(app),
+    ...(hasSteps() ? await laterOperations(app, queue, admin) : (undefined as never)),
   };
 }
 
 export type FeatureOperations = Awaited<ReturnType<typeof operationsOf>>;
 
-await serve(featuresModule(), operationsOf);
+await serve(await featuresModule(), operationsOf);

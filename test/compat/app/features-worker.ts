@@ -2,4 +2,4 @@ import 'reflect-metadata';
 import { runWorker } from '@kinetis/nestjs-queue';
 import { featuresModule } from './features.module.js';
 
-await runWorker(featuresModule());
+await runWorker(await featuresModule());

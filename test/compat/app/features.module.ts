@@ -1,23 +1,19 @@
-// An application that uses the features of version 0.2.0.
+// An application that uses the features of version 0.2.0, and with APP_HAS_STEPS also those of 0.3.0.
 import 'reflect-metadata';
-import { Module, type Type } from '@nestjs/common';
+import { Module, type Provider, type Type } from '@nestjs/common';
 import {
-  type BackendFactory,
   FailJobException,
   Handle,
   Job,
   JobDelivery,
   KinetisQueueModule,
-  OutcomeUnknown,
   provideJobs,
   provideSchedules,
 } from '@kinetis/nestjs-queue';
-import { rabbitmq } from '@kinetis/nestjs-queue/rabbitmq';
-import { redis } from '@kinetis/nestjs-queue/redis';
-import { sql } from '@kinetis/nestjs-queue/sql';
 import { report } from './channel.js';
 import { committed } from './committed.js';
-import { LARGE_RESULT, PAYLOAD } from './payload.js';
+import { connectionsOfEnvironment } from './connections.js';
+import { EXACT_VALUE, LARGE_RESULT, PAYLOAD } from './payload.js';
 
 /** What a worker reports. */
 export interface Observed {
@@ -27,6 +23,7 @@ export interface Observed {
   readonly id: string;
   readonly attempts?: number;
   readonly scheduledAt?: Date | null;
+  readonly idempotencyKey?: string;
 }
 
 const isFixed = () => process.env['APP_IS_FIXED'] !== undefined;
@@ -40,6 +37,10 @@ const BEHAVIOURS = {
   },
   'throw-once'({ attempts }) {
     if (attempts === 1) throw new Error('The first attempt fails.');
+  },
+  async 'log-and-throw-once'(delivery) {
+    await delivery.log(`Zoë ${delivery.attempts}`);
+    if (delivery.attempts === 1) throw new Error('The first attempt fails.');
   },
   /** Runs until the worker is killed. */
   hang: () => (isFixed() ? undefined : forever()),
@@ -55,7 +56,7 @@ const BEHAVIOURS = {
   'pause-queue': (delivery) => delivery.pauseQueue({ seconds: 3_600 }),
   'pause-queue-briefly': (delivery) => delivery.pauseQueue({ seconds: 5 }),
   'return-large': () => LARGE_RESULT,
-  'return-not-json': () => ({ date: PAYLOAD.date, count: 2n ** 64n, bytes: Buffer.from([0, 255]) }),
+  'return-not-json': () => EXACT_VALUE,
 } satisfies Record<string, (delivery: JobDelivery, label: string) => unknown>;
 
 export type Behaviour = keyof typeof BEHAVIOURS;
@@ -103,31 +104,18 @@ async function run({ label, behaviour, date, data }: Step, delivery: JobDelivery
   return (await BEHAVIOURS[behaviour](delivery, label)) ?? { label };
 }
 
-/** No push reaches the queue, so features stay between recording a push and confirming it. */
-function losingPushes(factory: BackendFactory): BackendFactory {
-  return async (context) => {
-    const backend = await factory(context);
-    backend.store = async (jobs) => {
-      for (const { id, body } of jobs) void report({ event: 'lost', id, label: body });
-      return jobs.map(() => ({ status: 'unknown', error: new OutcomeUnknown('The test lost this push.') }));
-    };
-    return backend;
-  };
+export const hasSteps = (): boolean => process.env['APP_HAS_STEPS'] !== undefined;
+
+/** Version 0.2.0 cannot load these files. */
+async function laterProviders(): Promise<Provider[]> {
+  const { Workflow, ShortLeaseWorkflow } = await import('./workflow.js');
+  const { BullMq } = await import('./bullmq.js');
+  return [...provideJobs(Workflow, ShortLeaseWorkflow), BullMq];
 }
 
-const FACTORIES = { sql, redis, rabbitmq };
-
-/** The value of APP_CONNECTIONS. */
-export type Connections = Record<string, readonly [backend: keyof typeof FACTORIES, options: object]>;
-
-export function featuresModule(): Type {
-  const given = JSON.parse(String(process.env['APP_CONNECTIONS'])) as Connections;
-  const connections = Object.fromEntries(
-    Object.entries(given).map(([name, [backend, options]]) => {
-      const factory = FACTORIES[backend](options);
-      return [name, process.env['APP_LOSES_PUSHES'] === undefined ? factory : losingPushes(factory)];
-    }),
-  ) as { default: BackendFactory };
+export async function featuresModule(): Promise<Type> {
+  const connections = connectionsOfEnvironment(hasSteps() ? { monitoring: true, appVersion: 'shop-1' } : {});
+  const later = hasSteps() ? await laterProviders() : [];
   const declared = provideSchedules({
     name: 'declared',
     everySeconds: 1,
@@ -138,7 +126,7 @@ export function featuresModule(): Type {
   });
   @Module({
     imports: [KinetisQueueModule.forRoot({ connections })],
-    providers: [...provideJobs(Step, ShortLease), ...declared],
+    providers: [...provideJobs(Step, ShortLease), ...declared, ...later],
   })
   class FeaturesModule {}
   return FeaturesModule;

@@ -9,5 +9,8 @@ export const PAYLOAD = {
   metadata: { tenant: 'acme' },
 };
 
+/** JSON cannot hold this value. */
+export const EXACT_VALUE = { date: PAYLOAD.date, count: 2n ** 64n, bytes: Buffer.from([0, 255]) };
+
 /** A flow stores a result of this size in a record of its own. */
 export const LARGE_RESULT = 'x'.repeat(100_000);

@@ -1,13 +1,11 @@
 import { expect } from 'vitest';
 import { LARGE_RESULT } from '../app/payload.js';
-import type { Deploy } from './deploy.js';
+import { type Deploy, once } from './deploy.js';
 
 const early = (label: string) => ({ label, queue: 'early' });
 const late = (label: string) => ({ label, queue: 'late' });
 const rejoined = (label: string) => ({ label, queue: 'rejoined' });
 const crashing = (label: string) => ({ label, queue: 'crashing' });
-
-const once = (...labels: string[]) => Object.fromEntries(labels.map((label) => [label, 1]));
 
 export async function halfDoneBatches(deploy: Deploy): Promise<void> {
   const { writer } = deploy;
@@ -102,6 +100,7 @@ export async function halfDoneFlows(deploy: Deploy): Promise<void> {
     status: await client.call('batchStatus', id),
     failures: await client.call('batchFailures', id),
     results: await client.call('batchResults', id),
+    nodes: deploy.setup.hasSteps ? await client.call('admin', 'batches.nodes', id) : null,
   }));
   const results = { small: { label: 'flow small' }, large: LARGE_RESULT };
   expect(view).toMatchObject({

@@ -13,10 +13,16 @@ export type FeatureClient = Client<FeatureOperations>;
 /** A check of one feature. It waits for the stages that it needs with `deploy.reach()`. */
 export type Story = (deploy: Deploy) => Promise<void>;
 
+/** For `expectRuns()`. */
+export const once = (...labels: string[]) => Object.fromEntries(labels.map((label) => [label, 1]));
+
+const COMMON_QUEUES = ['all', 'steps', 'parking', 'measured'];
+
 /**
- * What runs in each stage, and which queues it watches. Every healthy worker also watches the limited queues and `all`.
+ * What runs in each stage, and which queues it watches. Every healthy worker also watches the common and the limited queues.
+ * Its process has BullMQ workers for the queues of its stage, `all` and `limited`.
  * - `writing`: a worker of the writer, on `early`.
- * - `crashing`: only a worker of the writer that cannot push, on `crashing`. It is killed at the end.
+ * - `crashing`: only a worker of the writer that cannot push, on `crashing` and `forgotten`. It is killed at the end.
  * - `stopped`, `written`, `migrated` and `opened`: no worker. The two in the middle belong to `handOver()`.
  * - `finishing`: a worker of the reader, on `early`, `crashing` and `late`.
  * - `sharing`: that one, and a worker of the writer on `rejoined`.
@@ -150,6 +156,15 @@ export class Deploy {
     expect(Object.fromEntries(counts), 'the number of runs').toEqual(expected);
   }
 
+  /** Checks that the reader ran the jobs with these labels in this order. */
+  expectOrder(...labels: string[]): void {
+    const ran = this.#reports('run', this.versions.reader).map(({ label }) => label);
+    expect(
+      ran.filter((label) => labels.includes(label)),
+      'the order of runs',
+    ).toEqual(labels);
+  }
+
   #observed(what: string, find: () => Observed[]): Promise<Observed> {
     return this.until(() => {
       const [first] = find();
@@ -174,7 +189,8 @@ export class Deploy {
       this.writer = await Client.start(writer, 'features-client.js', env);
     } else if (stage === 'crashing') {
       await this.#stopWorkers();
-      this.#start(writer, { APP_LOSES_PUSHES: 'true' }, '--queue=crashing');
+      const bullmq: Environment = this.setup.isBroker ? {} : { APP_BULLMQ_QUEUES: 'crashing' };
+      this.#start(writer, { APP_LOSES_PUSHES: 'true', ...bullmq }, '--queue=crashing,forgotten');
     } else if (stage === 'stopped') {
       await this.#running.pop()?.kill();
     } else if (stage === 'migrated') {
@@ -194,12 +210,18 @@ export class Deploy {
 
   #startHealthy(version: Version, own: readonly string[], env: Environment = {}): void {
     const { isSql, limitedQueues } = this.setup;
-    const queues = [...own, 'all', ...limitedQueues, ...(isSql ? ['broker/relayed'] : [])];
-    this.#start(version, env, `--queue=${queues.join(',')}`, `--connection=default${isSql ? ',broker' : ''}`);
+    const queues = [...own, ...COMMON_QUEUES, ...limitedQueues, ...(isSql ? ['broker/relayed'] : [])];
+    const bullmq = { APP_BULLMQ_QUEUES: [...own, 'all', 'limited'].join(',') };
+    this.#start(
+      version,
+      { ...env, ...bullmq },
+      `--queue=${queues.join(',')}`,
+      `--connection=default${isSql ? ',broker' : ''}`,
+    );
   }
 
   #start(version: Version, env: Environment, ...flags: string[]): void {
-    const run = ['features-worker.js', '--concurrency=20', ...flags] as const;
+    const run = ['features-worker.js', '--concurrency=30', ...flags] as const;
     const worker = new Program<Observed>(version, run, { ...this.setup.env, ...env });
     this.#workers.push(worker);
     this.#running.push(worker);

@@ -1,4 +1,4 @@
-import type { Connections } from '../app/features.module.js';
+import type { Connections } from '../app/connections.js';
 import { type Backend, newStore } from '../backends.js';
 import type { Environment } from '../versions.js';
 
@@ -18,8 +18,10 @@ const LIMITS = {
   paused: {},
   resting: {},
   overridden: {},
+  throttled: { concurrency: 2 },
 };
 const GROUP_LIMITS = {
+  tenants: {},
   ordered: { perGroup: { concurrency: 1, ordered: true } },
   metered: { perGroup: { rate: { max: 1, perSeconds: 3_600 } } },
 };
@@ -29,6 +31,8 @@ export interface Setup {
   readonly isBroker: boolean;
   /** The jobs are in a database, which is also the outbox of the connection `broker`. */
   readonly isSql: boolean;
+  /** Both versions have steps and the other features of 0.3.0. */
+  readonly hasSteps: boolean;
   readonly limitedQueues: readonly string[];
   /** The variables of the server that has the state store. */
   readonly stateEnv: Environment;
@@ -56,7 +60,7 @@ function connectionOf(env: Environment, options: object): Connections[string] {
   return ['sql', { connection, ...common }];
 }
 
-export async function newSetup(name: (typeof SETUPS)[number]): Promise<Setup> {
+export async function newSetup(name: (typeof SETUPS)[number], hasSteps: boolean): Promise<Setup> {
   const stateEnv = await newStore(name.split(' ').at(-1) as Backend);
   const isBroker = name.startsWith('rabbitmq');
   const isSql = !isBroker && name !== 'redis';
@@ -76,6 +80,10 @@ export async function newSetup(name: (typeof SETUPS)[number]): Promise<Setup> {
       stateStore: 'default',
       outbox: 'default',
     });
-  const env = { ...stateEnv, APP_CONNECTIONS: JSON.stringify(connections) };
-  return { isBroker, isSql, limitedQueues: Object.keys(limits), stateEnv, env };
+  const env = {
+    ...stateEnv,
+    APP_CONNECTIONS: JSON.stringify(connections),
+    ...(hasSteps && { APP_HAS_STEPS: 'true' }),
+  };
+  return { isBroker, isSql, hasSteps, limitedQueues: Object.keys(limits), stateEnv, env };
 }

@@ -51,7 +51,7 @@ const harness: ConformanceHarness = {
 
 // The backend of the guide runs the other cases.
 const cases = planConformance(harness).applicable.filter(({ title }) =>
-  /^(state|groups|limits):/.test(title),
+  /^(state|groups|limits|optional):/.test(title),
 );
 for (const { title, run } of cases) test.concurrent(title, () => run(harness));
 
@@ -70,6 +70,16 @@ class Add {
   }
 }
 
+@Job({ steps: true })
+class AddLater {
+  @Handle()
+  async handle({ steps }: JobDelivery): Promise<number> {
+    await steps.sleep('rest', { seconds: 0.01 });
+    const signal = await steps.waitFor<number>('amount');
+    return steps.job('add', new Add(signal?.data ?? 0));
+  }
+}
+
 /** A backend without groups, whose limits the library keeps in the store. */
 const withoutGroups: BackendFactory = async (context) => {
   const backend = await custom({ stateStore: true, limits: { default: { concurrency: 1 } } })(context);
@@ -83,7 +93,7 @@ test.for([
 ] as const)('every feature works on its state store, %s', async ([, factory]) => {
   const app = await Test.createTestingModule({
     imports: [KinetisQueueModule.forRoot({ connections: { default: factory }, worker: {} })],
-    providers: provideJobs(Add),
+    providers: provideJobs(Add, AddLater),
   }).compile();
   onTestFinished(() => app.close());
   await app.init();
@@ -97,6 +107,12 @@ test.for([
   expect(await resultOf(debounced)).toBe(1);
   expect(await flow.wait()).toMatchObject({ state: 'succeeded' });
   expect(await flow.results()).toEqual({ first: 3, second: 7 });
+  const withSteps = await queue.push(new AddLater());
+  await queue.job(withSteps).signal('amount', 6);
+  expect(await resultOf(withSteps)).toBe(6);
+  const replaced = await queue.push(new Add(0), { uniqueKey: 'one', delaySeconds: 3_600, track: true });
+  expect(await resultOf(await queue.push(new Add(8), { uniqueKey: 'one', onDuplicate: 'replace' }))).toBe(8);
+  await expect(resultOf(replaced)).rejects.toMatchObject({ code: 'JOB_CANCELLED' });
   const lastJobId = async () => (await schedules.get('often'))?.lastJobId ?? null;
   await expect.poll(lastJobId, { timeout: 60_000 }).not.toBeNull();
   const history = async () => {

@@ -1,0 +1,97 @@
+// The part of the application that uses the BullMQ classes, which exist since version 0.3.0.
+import { Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
+import {
+  type Job,
+  type JobsOptions,
+  Queue,
+  QueueEvents,
+  type RepeatOptions,
+  Worker,
+} from '@kinetis/nestjs-queue/bullmq';
+import { report } from './channel.js';
+import { connectionsOfEnvironment, isCrashing } from './connections.js';
+import { PAYLOAD } from './payload.js';
+
+/** `throw` and `hang` succeed in a worker that is fixed. The name of a job is its label. */
+export interface BullData {
+  readonly behaviour?: 'throw' | 'hang';
+  readonly extra?: unknown;
+}
+
+async function processJob(job: Job): Promise<unknown> {
+  const { id, name: label, attemptsMade, stalledCounter, repeatJobKey } = job;
+  const { behaviour, date, ...payload } = job.data;
+  if (behaviour !== undefined) {
+    await job.log(`after ${attemptsMade} attempts`);
+    await job.updateProgress({ attemptsMade });
+  }
+  const facts = { id, label, attemptsMade, stalledCounter, repeatJobKey };
+  await report({ event: 'run', ...payload, date: new Date(date), ...facts });
+  if (behaviour === undefined || process.env['APP_IS_FIXED'] !== undefined) return { label };
+  if (behaviour === 'throw') throw new Error('Not fixed yet.');
+  return new Promise(() => undefined);
+}
+
+/** Runs a `Worker` for each queue in APP_BULLMQ_QUEUES, and opens a `Queue` when it is first used. */
+@Injectable()
+export class BullMq implements OnApplicationBootstrap, OnModuleDestroy {
+  readonly #watched = process.env['APP_BULLMQ_QUEUES']?.split(',') ?? [];
+  /** The prefix keeps these queues apart from the native ones of the same names. */
+  readonly #options = {
+    prefix: 'shop',
+    connection: connectionsOfEnvironment(isCrashing() && this.#watched.length > 0 ? { leaseSeconds: 3 } : {}),
+  };
+  readonly #queues = new Map<string, Queue>();
+  readonly #workers: Worker[] = [];
+
+  async onApplicationBootstrap(): Promise<void> {
+    for (const name of this.#watched) {
+      const limiter = name === 'limited' ? { limiter: { max: 1, duration: 3_600_000 } } : {};
+      const options = { ...this.#options, ...limiter, concurrency: 5, maxStalledCount: 100 };
+      this.#workers.push(new Worker(name, processJob, options).on('error', console.error));
+    }
+    await Promise.all(this.#workers.map((worker) => worker.waitUntilReady()));
+  }
+
+  async onModuleDestroy(): Promise<void> {
+    await Promise.all([...this.#workers, ...this.#queues.values()].map((each) => each.close()));
+  }
+
+  queue(name: string): Queue {
+    if (!this.#queues.has(name)) this.#queues.set(name, new Queue(name, this.#options));
+    return this.#queues.get(name)!;
+  }
+
+  /** Adds a job while a `QueueEvents` listens, and returns the result that its event has. */
+  async addAndListen(name: string, label: string, options: JobsOptions): Promise<unknown> {
+    const events = new QueueEvents(name, this.#options);
+    try {
+      await events.waitUntilReady();
+      return await (await this.queue(name).add(label, PAYLOAD, options)).waitUntilFinished(events, 90_000);
+    } finally {
+      await events.close();
+    }
+  }
+}
+
+/** Calls a method, and turns the jobs in its result into data. */
+async function invoke(target: object, method: string, args: unknown[]): Promise<unknown> {
+  return JSON.parse(JSON.stringify((await Reflect.get(target, method).apply(target, args)) ?? null));
+}
+
+export function bullOperations(bull: BullMq) {
+  return {
+    bullAdd: async (queue: string, label: string, options: JobsOptions = {}, data: BullData = {}) =>
+      (await bull.queue(queue).add(label, { ...PAYLOAD, ...data }, options)).id as string,
+    bullAddAndListen: (queue: string, label: string, options: JobsOptions) =>
+      bull.addAndListen(queue, label, options),
+    async bullSchedule(queue: string, label: string, repeat: RepeatOptions) {
+      await bull.queue(queue).upsertJobScheduler(label, repeat, { data: PAYLOAD, opts: { attempts: 2 } });
+    },
+    bullNativeName: async (queue: string) => bull.queue(queue).nativeName,
+    bullQueue: (queue: string, method: keyof Queue & string, ...args: unknown[]) =>
+      invoke(bull.queue(queue), method, args),
+    bullJob: async (queue: string, id: string, method: keyof Job & string, ...args: unknown[]) =>
+      invoke((await bull.queue(queue).getJob(id))!, method, args),
+  };
+}

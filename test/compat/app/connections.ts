@@ -1,0 +1,36 @@
+import { type BackendFactory, OutcomeUnknown } from '@kinetis/nestjs-queue';
+import { rabbitmq } from '@kinetis/nestjs-queue/rabbitmq';
+import { redis } from '@kinetis/nestjs-queue/redis';
+import { sql } from '@kinetis/nestjs-queue/sql';
+import { report } from './channel.js';
+
+const FACTORIES = { sql, redis, rabbitmq };
+
+/** The value of APP_CONNECTIONS. */
+export type Connections = Record<string, readonly [backend: keyof typeof FACTORIES, options: object]>;
+
+/** Whether this is the worker that loses its pushes and is then killed. */
+export const isCrashing = (): boolean => process.env['APP_LOSES_PUSHES'] !== undefined;
+
+/** No push reaches the queue, so features stay between recording a push and confirming it. */
+function losingPushes(factory: BackendFactory): BackendFactory {
+  return async (context) => {
+    const backend = await factory(context);
+    backend.store = async (jobs) => {
+      for (const { id, body } of jobs) void report({ event: 'lost', id, label: body });
+      return jobs.map(() => ({ status: 'unknown', error: new OutcomeUnknown('The test lost this push.') }));
+    };
+    return backend;
+  };
+}
+
+/** `overrides` are options for the default connection. */
+export function connectionsOfEnvironment(overrides: object): { default: BackendFactory } {
+  const given = JSON.parse(String(process.env['APP_CONNECTIONS'])) as Connections;
+  return Object.fromEntries(
+    Object.entries(given).map(([name, [backend, options]]) => {
+      const factory = FACTORIES[backend]({ ...options, ...(name === 'default' && overrides) });
+      return [name, isCrashing() ? losingPushes(factory) : factory];
+    }),
+  ) as { default: BackendFactory };
+}

@@ -1,0 +1,70 @@
+// Jobs with durable steps, which exist since version 0.3.0. The test gives each job its list of steps.
+import { FailJobException, Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
+import { report } from './channel.js';
+import { EXACT_VALUE, PAYLOAD } from './payload.js';
+
+/** `fail` and `hang` succeed in a worker that is fixed. */
+type Work = 'succeed' | 'fail' | 'hang';
+
+/** The first field of each is the name of the step. A `run` reports that name as its label, and its undo "undo <name>". */
+export type Planned =
+  | { readonly run: string; readonly work?: Work; readonly undo?: Work }
+  | { readonly sleep: string; readonly seconds: number }
+  | { readonly waitFor: string; readonly timeoutSeconds?: number }
+  | { readonly child: string; readonly queue: string; readonly plan: readonly Planned[] };
+
+@Job({ steps: true, maxAttempts: 100, backoff: 0 })
+export class Workflow {
+  constructor(
+    readonly plan: unknown,
+    readonly date: Date,
+    readonly data: unknown,
+  ) {}
+
+  /** Returns the values of the steps. */
+  @Handle()
+  async handle(delivery: JobDelivery): Promise<unknown[]> {
+    const values: unknown[] = [];
+    for (const planned of this.plan as Planned[]) values.push((await take(planned, this, delivery)) ?? null);
+    return values;
+  }
+}
+
+/** A job for the worker that is killed. */
+@Job({ steps: true, maxAttempts: 100, backoff: 0, leaseSeconds: 3, args: ['plan', 'date', 'data'] })
+export class ShortLeaseWorkflow extends Workflow {}
+
+export function workflowOf(queue: string, plan: readonly Planned[]): Workflow {
+  return new (queue === 'crashing' ? ShortLeaseWorkflow : Workflow)(plan, PAYLOAD.date, PAYLOAD.data);
+}
+
+async function take(planned: Planned, { date, data }: Workflow, delivery: JobDelivery): Promise<unknown> {
+  const { id, metadata, steps } = delivery;
+  if ('sleep' in planned) return steps.sleep(planned.sleep, { seconds: planned.seconds });
+  if ('waitFor' in planned) {
+    const { waitFor, ...options } = planned;
+    return (await steps.waitFor(waitFor, options))?.data;
+  }
+  if ('child' in planned) {
+    const { child, queue, plan } = planned;
+    return steps.job(child, workflowOf(queue, plan), { queue, metadata });
+  }
+  async function perform(work: Work, facts: object): Promise<void> {
+    await report({ event: 'run', id, date, data, metadata, ...facts });
+    if (work === 'succeed' || process.env['APP_IS_FIXED'] !== undefined) return;
+    if (work === 'fail') throw new FailJobException('Not fixed yet.');
+    await new Promise(() => undefined);
+  }
+  const { run: label, work = 'succeed', undo } = planned;
+  return steps.run(
+    label,
+    async ({ idempotencyKey, cursor, checkpoint }) => {
+      if (work === 'hang') await checkpoint(EXACT_VALUE);
+      await perform(work, { label, idempotencyKey, cursor });
+      return EXACT_VALUE;
+    },
+    undo && {
+      undo: (value, { idempotencyKey }) => perform(undo, { label: `undo ${label}`, idempotencyKey, value }),
+    },
+  );
+}

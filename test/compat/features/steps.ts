@@ -1,0 +1,249 @@
+import { expect } from 'vitest';
+import { EXACT_VALUE } from '../app/payload.js';
+import type { Planned } from '../app/workflow.js';
+import { type Deploy, type FeatureClient, once } from './deploy.js';
+
+const queue = 'steps';
+const FOREVER = { waitFor: 'never' };
+
+const undoable = (run: string): Planned => ({ run, undo: 'succeed' });
+const keysOf = (deploy: Deploy, label: string) =>
+  new Set(deploy.runs(label).map((run) => run.idempotencyKey));
+
+const timelinesOf = (ids: readonly string[]) => (client: FeatureClient) =>
+  Promise.all(ids.map((id) => client.call('timeline', id)));
+
+/** Waits until the job has left its queue, and waits for the step of this name. */
+async function untilParked(deploy: Deploy, id: string, name: string, where = queue): Promise<void> {
+  await deploy.until(async () => {
+    const job = (await deploy.writer.call('waitingJobs', where)).find((each) => each.id === id);
+    expect(job, 'the parked job').toMatchObject({ waitingFor: [{ name }] });
+  });
+}
+
+async function resultOf(deploy: Deploy, id: string): Promise<unknown> {
+  await deploy.untilStatus(deploy.reader, id, { state: 'succeeded' });
+  return deploy.writer.call('result', id);
+}
+
+export async function signals(deploy: Deploy): Promise<void> {
+  const { writer } = deploy;
+  const waits = ['taken', 'awaited', 'unread', 'last'].map((waitFor) => ({ waitFor }));
+  const id = await writer.call('workflow', 'early', [undoable('open'), ...waits, { run: 'bill' }]);
+  await writer.call('signal', id, 'taken', 'first', { key: 'webhook-1' });
+  await writer.call('signal', id, 'unread', EXACT_VALUE, { key: 'webhook-2' });
+  await untilParked(deploy, id, 'awaited', 'early');
+
+  const view = await deploy.handOver(async (client) => ({
+    timeline: await client.call('timeline', id),
+    waiting: await client.call('waitingJobs', 'early'),
+    count: await client.call('admin', 'steps.count', 'early'),
+  }));
+  const timeline = { waitingFor: [{ name: 'awaited' }], signals: [{ name: 'unread' }] };
+  expect(view).toMatchObject({ timeline, waiting: [{ id }], count: 1 });
+  const { reader } = deploy;
+  await reader.call('signal', id, 'taken', 'repeated', { key: 'webhook-1' });
+  await reader.call('signal', id, 'unread', 'repeated', { key: 'webhook-2' });
+  expect(await reader.call('timeline', id), 'the job after repeated signals').toMatchObject(timeline);
+  expect(await reader.call('signal', id, 'awaited', 'from the reader')).toBe(true);
+
+  await deploy.reach('finishing');
+  await untilParked(deploy, id, 'last', 'early');
+  expect(await writer.call('signal', id, 'last', 'from the writer')).toBe(true);
+  const data = ['first', 'from the reader', EXACT_VALUE, 'from the writer'];
+  expect(await resultOf(deploy, id)).toEqual([EXACT_VALUE, ...data, EXACT_VALUE]);
+  await deploy.expectRuns({ ...once('open', 'bill'), 'undo open': 0 });
+}
+
+export async function sleeps(deploy: Deploy): Promise<void> {
+  const { writer } = deploy;
+  const long = await writer.call('workflow', queue, [
+    { sleep: 'long', seconds: 3_600 },
+    { run: 'too early' },
+  ]);
+  await untilParked(deploy, long, 'long');
+
+  // This worker cannot wake a job, so the reader has to, however long the stage takes.
+  await deploy.reach('crashing');
+  const short = [
+    await writer.call('workflow', 'crashing', [{ sleep: 'short', seconds: 5 }, { run: 'slept' }]),
+    await writer.call('workflow', 'crashing', [
+      { waitFor: 'short', timeoutSeconds: 5 },
+      { run: 'timed out' },
+    ]),
+  ];
+  await deploy.until(async () =>
+    expect(await timelinesOf(short)(writer)).toMatchObject(short.map(() => ({ steps: [{ name: 'short' }] }))),
+  );
+  const view = await deploy.handOver(timelinesOf([long]));
+  expect(view).toMatchObject([{ waitingFor: [{ type: 'sleep', until: expect.any(Date) }] }]);
+
+  await deploy.reach('finishing');
+  for (const id of short) expect(await resultOf(deploy, id)).toEqual([null, EXACT_VALUE]);
+  await deploy.expectRuns({ ...once('slept', 'timed out'), 'too early': 0 });
+}
+
+/** Most backends forget an empty queue, so only its parked job keeps this one in the list. */
+export async function queuesWithOnlyParkedJobs(deploy: Deploy): Promise<void> {
+  const id = await deploy.writer.call('workflow', 'parking', [FOREVER]);
+  await untilParked(deploy, id, 'never', 'parking');
+  await deploy.reach('stopped');
+  await deploy.writer.call('admin', 'clearMetrics', 'parking');
+  await deploy.reach('opened');
+  expect(await deploy.reader.call('admin', 'queues'), 'the known queues').toContain('parking');
+}
+
+export async function children(deploy: Deploy): Promise<void> {
+  const { writer } = deploy;
+  const id = await writer.call('workflow', queue, [
+    { child: 'done', queue, plan: [{ run: 'done child' }] },
+    { child: 'parked', queue, plan: [{ child: 'queued', queue: 'late', plan: [{ run: 'grandchild' }] }] },
+  ]);
+  await untilParked(deploy, id, 'parked');
+  const childIds = (await writer.call('timeline', id))!.steps.map(({ childId }) => childId!);
+  await untilParked(deploy, childIds[1]!, 'queued');
+
+  expect(await deploy.handOver(timelinesOf([id, ...childIds]))).toMatchObject([
+    { steps: [{ state: 'succeeded' }, { state: 'waiting' }] },
+    { steps: [{ name: 'done child', state: 'succeeded' }] },
+    { waitingFor: [{ type: 'job' }] },
+  ]);
+  await deploy.reach('finishing');
+  expect(await resultOf(deploy, id)).toEqual([[EXACT_VALUE], [[EXACT_VALUE]]]);
+  await deploy.expectRuns(once('done child', 'grandchild'));
+}
+
+/** The writer dies while it wakes the parent, and the history drops the child before the parent runs. */
+export async function forgottenChildren(deploy: Deploy): Promise<void> {
+  const { writer } = deploy;
+  const id = await writer.call('workflow', queue, [
+    { child: 'forgotten', queue: 'forgotten', plan: [{ run: 'forgotten child' }] },
+    { run: 'after the forgotten child' },
+  ]);
+  await untilParked(deploy, id, 'forgotten');
+  await deploy.reach('crashing');
+  await deploy.lost('after the forgotten child');
+  await deploy.untilStatus(writer, (await deploy.ran('forgotten child')).id, { state: 'succeeded' });
+
+  await deploy.reach('stopped');
+  expect(await writer.call('admin', 'history.clear', { queue: 'forgotten' })).toBe(1);
+  await deploy.reach('finishing');
+  expect(await resultOf(deploy, id)).toEqual([[EXACT_VALUE], EXACT_VALUE]);
+  await deploy.expectRuns(once('forgotten child', 'after the forgotten child'));
+}
+
+/** The reader owes the undos of steps that the writer ran. */
+export async function undos(deploy: Deploy): Promise<void> {
+  const { writer } = deploy;
+  const child = { child: 'parcel', queue, plan: [undoable('pack'), FOREVER] };
+  const id = await writer.call('workflow', queue, [undoable('reserve'), undoable('charge'), child]);
+  const batch = await writer.call('workflowBatch', queue, [undoable('member'), FOREVER]);
+  await untilParked(deploy, id, 'parcel');
+  for (const label of ['pack', 'member']) await untilParked(deploy, (await deploy.ran(label)).id, 'never');
+
+  await deploy.reach('opened');
+  expect(await deploy.reader.call('cancel', id)).toBe(true);
+  await deploy.reader.call('cancelBatch', batch);
+
+  await deploy.reach('finishing');
+  const labels = ['reserve', 'charge', 'pack', 'member'];
+  for (const label of labels) expect(await deploy.ran(`undo ${label}`)).toMatchObject({ value: EXACT_VALUE });
+  deploy.expectOrder('undo charge', 'undo reserve');
+  await deploy.expectRuns(once(...labels, ...labels.map((label) => `undo ${label}`)));
+}
+
+/** The writer dies in a step, in the step of a child and in an undo. Another idempotency key would be a second charge. */
+export async function interruptedSteps(deploy: Deploy): Promise<void> {
+  const { writer } = deploy;
+  const parent = await writer.call('workflow', queue, [
+    { child: 'crashes', queue: 'crashing', plan: [{ run: 'copy in a child', work: 'hang' }] },
+  ]);
+  await untilParked(deploy, parent, 'crashes');
+
+  await deploy.reach('crashing');
+  const id = await writer.call('workflow', 'crashing', [{ run: 'prepare' }, { run: 'copy', work: 'hang' }]);
+  const undoing = await writer.call('workflow', 'crashing', [
+    undoable('hotel'),
+    { run: 'flight', undo: 'hang' },
+    undoable('car'),
+    FOREVER,
+  ]);
+  await untilParked(deploy, undoing, 'never', 'crashing');
+  await writer.call('cancel', undoing);
+  const interrupted = ['copy', 'copy in a child', 'undo flight'];
+  await Promise.all(interrupted.map((label) => deploy.ran(label)));
+
+  await deploy.reach('finishing');
+  for (const label of interrupted) {
+    await deploy.ran(label, deploy.versions.reader);
+    expect([...keysOf(deploy, label)], `the idempotency keys of "${label}"`).toEqual([expect.any(String)]);
+  }
+  expect(await deploy.ran('copy', deploy.versions.reader), 'the cursor').toMatchObject({
+    cursor: EXACT_VALUE,
+  });
+  await Promise.all([resultOf(deploy, id), resultOf(deploy, parent), deploy.ran('undo hotel')]);
+  for (const label of ['prepare', 'flight', 'undo car'])
+    expect(deploy.runs(label, deploy.versions.reader), `repeats of "${label}"`).toEqual([]);
+}
+
+/** The writer has recorded the failure, and dies before the first undo. */
+export async function undosAfterAFailure(deploy: Deploy): Promise<void> {
+  await deploy.reach('crashing');
+  const plan = [undoable('deposit'), { run: 'declined', work: 'fail' }] as const;
+  const id = await deploy.writer.call('workflow', 'crashing', plan);
+  await deploy.lost('deposit');
+  expect(await deploy.handOver(timelinesOf([id]))).toMatchObject([{ isUndoing: true }]);
+
+  await deploy.reach('finishing');
+  await deploy.untilStatus(deploy.reader, id, { state: 'failed', error: { name: 'StepFailedException' } });
+  await deploy.expectRuns(once('deposit', 'declined', 'undo deposit'));
+}
+
+/** A retry resumes at the failed step. After an undo, it starts afresh. */
+export async function retriedSteps(deploy: Deploy): Promise<void> {
+  const { writer } = deploy;
+  const ids = [
+    await writer.call('workflow', queue, [{ run: 'kept' }, { run: 'resumed step', work: 'fail' }]),
+    await writer.call('workflow', queue, [undoable('refunded'), { run: 'rejected', work: 'fail' }]),
+  ];
+  for (const id of ids) await deploy.untilStatus(writer, id, { state: 'failed' });
+  const steps = [{ state: 'succeeded' }, { state: 'failed', error: { message: 'Not fixed yet.' } }];
+  const view = await deploy.handOver(timelinesOf(ids));
+  expect(view).toMatchObject([{ steps }, { steps: [...steps, { type: 'undo', state: 'succeeded' }] }]);
+  for (const id of ids)
+    await deploy.until(async () => expect(await deploy.reader.call('retry', queue, id)).toBe('retried'));
+
+  await deploy.reach('finishing');
+  for (const id of ids) await resultOf(deploy, id);
+  expect(keysOf(deploy, 'resumed step').size, 'the idempotency keys of a resumed step').toBe(1);
+  expect(keysOf(deploy, 'refunded').size, 'the idempotency keys of an undone step').toBe(2);
+  await deploy.expectRuns({ kept: 1, 'resumed step': 2, refunded: 2, 'undo refunded': 1 });
+}
+
+export async function keysOfParkedJobs(deploy: Deploy): Promise<void> {
+  const uniqueKey = 'subscription';
+  const id = await deploy.writer.call('workflow', queue, [undoable('old plan'), FOREVER], { uniqueKey });
+  await untilParked(deploy, id, 'never');
+  expect(
+    await deploy.handOver(async (client) => [await client.call('find', queue, uniqueKey)]),
+  ).toMatchObject([{ id }]);
+  const push = (onDuplicate: 'drop' | 'join' | 'replace') =>
+    deploy.reader.call('workflow', queue, [{ run: 'new plan' }], { uniqueKey, onDuplicate });
+  expect([await push('drop'), await push('join')], 'duplicates').toEqual([null, id]);
+  const replacement = await push('replace');
+
+  await deploy.reach('finishing');
+  await resultOf(deploy, replacement);
+  deploy.expectOrder('undo old plan', 'new plan');
+  await deploy.expectRuns(once('old plan', 'undo old plan', 'new plan'));
+}
+
+/** Each version runs a child of the other, and wakes its parent. */
+export async function stepsAcrossVersions(deploy: Deploy): Promise<void> {
+  await deploy.reach('sharing');
+  const inner = { child: 'inner', queue: 'late', plan: [{ run: 'innermost' }] };
+  const middle = { child: 'middle', queue: 'rejoined', plan: [{ run: 'in between' }, inner] };
+  const id = await deploy.writer.call('workflow', 'late', [{ run: 'outermost' }, middle]);
+  expect(await resultOf(deploy, id)).toEqual([EXACT_VALUE, [EXACT_VALUE, [EXACT_VALUE]]]);
+  await deploy.expectRuns(once('outermost', 'in between', 'innermost'));
+}
