@@ -28,7 +28,12 @@ async function runChecks(args, broken) {
     if (broken) applyBreak(installed, broken);
     return await runVitest(['--root=test/compat', ...args], {
       reporter: 'verbose',
-      env: { ...process.env, KINETIS_COMPAT_RELEASES: WORK, KINETIS_COMPAT_RUN: folder },
+      env: {
+        ...process.env,
+        KINETIS_COMPAT_RELEASES: WORK,
+        KINETIS_COMPAT_RUN: folder,
+        ...(broken && { KINETIS_COMPAT_STORY: broken.story ?? '' }),
+      },
       capture: broken !== undefined,
     });
   } finally {
@@ -43,6 +48,8 @@ async function selfTest(word = '') {
     const { tests } = await runChecks(broken.check, broken);
     const failed = tests.find((test) => test.failureMessages.some((text) => text.includes(broken.evidence)));
     console.log(failed ? `caught: ${broken.name} (${failed.fullName})` : `NOT CAUGHT: ${broken.name}`);
+    if (!failed)
+      for (const text of tests.flatMap((test) => test.failureMessages)) console.log(text.split('\n')[0]);
     count[failed ? 'passed' : 'failed'] += 1;
   }
   return count;

@@ -7,8 +7,22 @@ const names = (title) => ['names.test', '-t', title];
 
 /** Renames a word everywhere. The package still agrees with itself, but no longer with the data of a release. */
 const renamed = (word) => [new RegExp(`\\b${word}\\b`, 'g'), `${word}2`];
-const upgrade = (setup) => ['features.test', '-t', `current finishes .* on ${setup}$`];
-const rollback = (setup) => ['features.test', '-t', `features of current.* on ${setup}$`];
+const upgrade = (setup, release = '0.2.0') => [
+  'features.test',
+  '-t',
+  `features of ${release}, .* on ${setup}$`,
+];
+const rollback = (setup, release = '0.2.0') => ['features.test', '-t', `${release} finishes .* on ${setup}$`];
+
+/** Changes a stored name, which is a whole string in the code. */
+const relabelled = (name) => [new RegExp(`"${name}"`, 'g'), `"${name}2"`];
+
+const VIEWS = 'what the two versions read';
+
+/** A break of what 0.3.0 stores. Only one story runs, and it must fail at the check with this message. */
+function inStory(name, replace, story, message, check = upgrade('redis', '0.3.0')) {
+  return { name: `${name} of 0.3.0`, replace, check, story, evidence: `Story ${story}: ${message}` };
+}
 
 const HARMFUL_MIGRATION = {
   version: 999,
@@ -99,25 +113,25 @@ export const BREAKS = [
   {
     name: 'a renamed Redis key',
     replace: [/"unique"(?=,?\n)/g, '"uniques"'],
-    check: ['data.test', '-t', 'redis'],
+    check: ['plain-jobs.test', '-t', 'written .* redis'],
     evidence: 'unique key',
   },
   {
     name: 'a renamed RabbitMQ queue',
     replace: [/\}\.dead`/g, '}.failed`'],
-    check: ['data.test', '-t', '0.1.0.* rabbitmq'],
+    check: ['plain-jobs.test', '-t', 'written by 0.1.0.* rabbitmq'],
     evidence: 'failed jobs',
   },
   {
     name: 'a migration that drops the paused queues',
     replace: [/"sqlite": \[[^]*?(?=\n\t\])/, `$&, ${JSON.stringify(HARMFUL_MIGRATION)}`],
-    check: ['data.test', '-t', 'sqlite'],
+    check: ['plain-jobs.test', '-t', 'written .* sqlite'],
     evidence: 'paused queue',
   },
   {
     name: 'jobs in a format that the release cannot read',
     replace: [/ENVELOPE_VERSION = 1\b/g, 'ENVELOPE_VERSION = 2'],
-    check: ['rolling-deploy.test', '-t', '0.1.0.* drain .* postgres'],
+    check: ['plain-jobs.test', '-t', '0.1.0.* drain .* postgres'],
     evidence: 'envelope of version 2',
   },
   {
@@ -240,6 +254,76 @@ export const BREAKS = [
     check: upgrade('rabbitmq quorum with redis'),
     evidence: 'Story failedJobs',
   },
+  {
+    name: 'a renamed export of 0.3.0',
+    replace: renamed('useKinetisQueue'),
+    check: names('exported values of .?0.3.0'),
+    evidence: 'useKinetisQueue',
+  },
+  {
+    name: 'a renamed BullMQ method of 0.3.0',
+    replace: renamed('getDeduplicationJobId'),
+    check: names('exported types'),
+    evidence: 'getDeduplicationJobId',
+  },
+  {
+    name: 'a renamed log event of 0.3.0',
+    replace: relabelled('job.undo-failed'),
+    check: names('log event names of .?0.3.0'),
+    evidence: 'job.undo-failed',
+  },
+  inStory('lost journals', relabelled('steps-page'), 'signals', VIEWS),
+  inStory('lost parked jobs', [/(?<=timerPrefix\(")steps/g, 'runs'], 'children', VIEWS),
+  inStory('other idempotency keys', [/(?<=\.round\}):/g, '/'], 'interruptedSteps', 'the idempotency keys'),
+  inStory('lost cursors', renamed('cursors'), 'interruptedSteps', 'the cursor'),
+  inStory('lost undos', renamed('hasUndo'), 'keysOfParkedJobs', 'the order of runs'),
+  inStory(
+    'undos that are hidden from workers',
+    renamed('hasUndo'),
+    'keysOfParkedJobs',
+    'the order of runs',
+    rollback('sqlite', '0.3.0'),
+  ),
+  inStory('lost outcomes of children', relabelled('steps-child'), 'forgottenChildren', 'the end of the job'),
+  inStory('lost parked members', relabelled('steps-member'), 'undos', 'a run of "undo member"'),
+  inStory(
+    'lost queues of parked jobs',
+    relabelled('steps-queue'),
+    'queuesWithOnlyParkedJobs',
+    'the known queues',
+    upgrade('sqlite', '0.3.0'),
+  ),
+  inStory(
+    'lost replacements',
+    [/(?<=timerPrefix\(")key"/g, 'unique"'],
+    'waitingReplacements',
+    'the replacement',
+  ),
+  inStory(
+    'lost marks of replaced jobs',
+    renamed('isReplaced'),
+    'waitingReplacements',
+    'retries of a replaced job',
+  ),
+  inStory(
+    'lost replacements in transactions',
+    relabelled('key-intent'),
+    'replacementsInTransactions',
+    'a run of "committed"',
+    upgrade('postgres', '0.3.0'),
+  ),
+  inStory('lost keyed jobs on Redis', relabelled('prioritized'), 'keyedJobs', VIEWS),
+  inStory('lost overrides', relabelled('override/'), 'storedOverrides', VIEWS, upgrade('mariadb', '0.3.0')),
+  inStory('lost attempts', renamed('failures'), 'logsAndAttempts', VIEWS),
+  inStory('misread logs', [/\[at, attempt, text\]/g, '[attempt, at, text]'], 'logsAndAttempts', VIEWS),
+  inStory('lost metrics', relabelled('hour:'), 'metrics', VIEWS),
+  inStory('lost workers', [/`monitoring:/g, '`watching:'], 'workersAcrossVersions', 'the workers'),
+  inStory('other BullMQ queue names', [/(?<=\$\{prefix\})--/g, '-'], 'bullQueueNames', VIEWS),
+  inStory('lost BullMQ logs', relabelled('notes'), 'bullStartedJobs', VIEWS),
+  inStory('misread BullMQ data', renamed('isText'), 'bullWaitingJobs', VIEWS),
+  inStory('lost BullMQ deduplications', relabelled('original'), 'bullDeduplications', VIEWS),
+  inStory('lost BullMQ schedulers', [/`bullmq\//g, '`schedulers/'], 'bullSchedulers', VIEWS),
+  inStory('lost BullMQ rates', relabelled('window'), 'bullLimits', 'the number of runs'),
 ];
 
 /** Applies a break to the code and the declarations in `folder`. */

@@ -1,6 +1,6 @@
 import * as batches from './features/batches.js';
 import * as bullmq from './features/bullmq.js';
-import { Deploy } from './features/deploy.js';
+import { Deploy, type Story } from './features/deploy.js';
 import * as keys from './features/keys.js';
 import * as limits from './features/limits.js';
 import * as operations from './features/operations.js';
@@ -15,6 +15,14 @@ import { current, deployOf, releasesWithFeatures, releasesWithSteps } from './ve
 const STORIES = { ...statuses, ...batches, ...timers, ...limits, ...outbox };
 const STORIES_WITH_STEPS = { ...STORIES, ...steps, ...keys, ...operations, ...bullmq };
 
+/** KINETIS_COMPAT_STORY selects the stories whose names begin with its value. */
+function selected(stories: Record<string, Story>): Record<string, Story> {
+  const start = process.env['KINETIS_COMPAT_STORY'] ?? '';
+  const found = Object.entries(stories).filter(([name]) => name.startsWith(start));
+  if (found.length === 0) throw new Error(`No story begins with "${start}". Check KINETIS_COMPAT_STORY.`);
+  return Object.fromEntries(found);
+}
+
 for (const release of releasesWithFeatures) {
   const hasSteps = releasesWithSteps.includes(release);
   const stories = hasSteps ? STORIES_WITH_STEPS : STORIES;
@@ -26,7 +34,7 @@ for (const release of releasesWithFeatures) {
     scenario(
       title,
       SETUPS,
-      async (name) => new Deploy(await newSetup(name, hasSteps), versions).run(stories),
+      async (name) => new Deploy(await newSetup(name, hasSteps), versions).run(selected(stories)),
       deployOf(release),
     );
   }

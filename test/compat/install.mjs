@@ -33,6 +33,9 @@ export async function buildRelease(commit, folder) {
     await mustRun(process.execPath, [binOf('typescript', 'tsc'), '-p', 'tsconfig.lib.json', '--noCheck'], {
       cwd: fresh,
     });
+    // Since 0.3.0, the published modules are joined into a few files.
+    if (existsSync(join(fresh, 'scripts/bundle-lib.mjs')))
+      await mustRun(process.execPath, ['scripts/bundle-lib.mjs', 'dist/lib'], { cwd: fresh });
     renameSync(fresh, folder);
   } finally {
     rmSync(fresh, { recursive: true, force: true });

@@ -23,24 +23,48 @@ async function probe(version: Version, ...args: string[]): Promise<string[]> {
   return JSON.parse(await outputOf(version, ['probe.js', ...args]));
 }
 
-/** Each name must be a string literal in the code of the current package. A comment does not count. */
-function assertInCode(names: readonly string[]): void {
+function stringLiterals(): string[] {
   const found: string[] = [];
   const visit = (node: ts.Node): void => {
     if (ts.isStringLiteralLike(node)) found.push(node.text);
     node.forEachChild(visit);
   };
-  for (const code of readAll(current.packageFolder, '.js')) {
-    if (names.some((name) => code.includes(name)))
-      visit(ts.createSourceFile('code.js', code, ts.ScriptTarget.Latest));
-  }
-  assertKept(names, found);
+  for (const code of readAll(current.packageFolder, '.js'))
+    visit(ts.createSourceFile('code.js', code, ts.ScriptTarget.Latest));
+  return found;
+}
+
+let literals: string[] | undefined;
+
+/** Each name must be a string literal in the code of the current package. A comment does not count. */
+function assertInCode(names: readonly string[]): void {
+  assertKept(names, (literals ??= stringLiterals()));
+}
+
+/** The values of the flags that do not accept 1, by flag or by placeholder. */
+const VALUES: Record<string, string> = {
+  '<age>': '1h',
+  '<rate>': '1/s',
+  '<time>': '2030-01-31T09:00:00Z',
+  '<states>': 'failed',
+  '--metadata': 'tenant=acme',
+};
+const STATES: Record<string, string> = { 'batch list': 'running', clear: 'ready', 'history clear': 'failed' };
+
+function withValue(usage: string, command: string): string {
+  const [, flag, placeholder] = /^([^=]+)=(.*)$/.exec(usage) ?? [];
+  if (flag === undefined) return usage;
+  return `${flag}=${VALUES[flag] ?? VALUES[placeholder!] ?? (flag === '--state' ? STATES[command] : 1)}`;
 }
 
 /** The current program must accept every released flag, and still list it in its help. */
-async function assertFlagsKept(release: Release, run: (version: Version, args: string[]) => Promise<string>) {
-  const usages = findAll(await run(release, ['--help']), /^ {2}(--(?!help)[\w-]+=?)/gm);
-  const flags = usages.map((usage) => usage.replace('=', usage === '--state=' ? '=running' : '=1'));
+async function assertFlagsKept(
+  release: Release,
+  run: (version: Version, args: string[]) => Promise<string>,
+  command = '',
+) {
+  const usages = findAll(await run(release, ['--help']), /^ {2}(--(?!help)[\w-]+(?:=\S+)?)/gm);
+  const flags = usages.map((usage) => withValue(usage, command));
   const help = await run(current, [...flags, '--help']);
   assertKept(findAll(usages.join(' '), /(--[\w-]+)/g), findAll(help, /(--[\w-]+)/g));
 }
@@ -58,7 +82,11 @@ describe('released names still exist', () => {
 
   test.for(releases)('commands and their flags of $name', async (release) => {
     for (const command of findAll(await cli(release, ['--help']), /^ {2}([a-z]+(?: [a-z]+)?) {2,}/gm)) {
-      await assertFlagsKept(release, (version, args) => cli(version, [...command.split(' '), ...args]));
+      await assertFlagsKept(
+        release,
+        (version, args) => cli(version, [...command.split(' '), ...args]),
+        command,
+      );
     }
   });
 

@@ -24,6 +24,7 @@ export class Program<Message> {
   readonly #host: Host;
   readonly #exited: Promise<void>;
   #exitCode: number | null = null;
+  #hasUnreadableJob = false;
 
   constructor(
     readonly version: Version,
@@ -33,8 +34,10 @@ export class Program<Message> {
     let onExit: () => void;
     this.#exited = new Promise((resolve) => (onExit = resolve));
     this.#host = Host.take(version, (received) => {
-      if ('output' in received) this.output += received.output;
-      else if ('message' in received) this.messages.push(received.message as Message);
+      if ('output' in received) {
+        this.output += received.output;
+        this.#hasUnreadableJob ||= UNREADABLE_JOB.test(received.output);
+      } else if ('message' in received) this.messages.push(received.message as Message);
       else {
         this.#exitCode = received.exitCode;
         onExit();
@@ -51,7 +54,7 @@ export class Program<Message> {
 
   /** Throws if the program has exited, or has reported a job that it cannot read. */
   assertHealthy(): void {
-    if (this.#exitCode !== null || UNREADABLE_JOB.test(this.output)) throw this.#failure();
+    if (this.#exitCode !== null || this.#hasUnreadableJob) throw this.#failure();
   }
 
   /** Waits for a condition, for as long as the program is healthy. */

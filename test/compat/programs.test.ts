@@ -38,14 +38,17 @@ function copyPrograms(release: Release): string[] {
     symlinkSync(release.packageFolder, join(folder, 'extra/node_modules/released-package'));
     paths.push('extra');
   }
-  if (releasesWithSteps.includes(release)) {
-    const program = readFileSync(join(folder, 'test/bullmq/support/typed-program.ts'), 'utf8');
-    writeFileSync(
-      join(folder, 'extra/bullmq.ts'),
-      program.replace("from 'bullmq'", `from '${PACKAGE}/bullmq'`).replaceAll('-expect-error', '-ignore'),
-    );
-  }
+  if (releasesWithSteps.includes(release)) switchBullMqProgram(folder);
   return paths.map((path) => `${release.name}/${path}`);
+}
+
+/** The release compiled this program against its BullMQ classes, without `noUncheckedIndexedAccess`. */
+function switchBullMqProgram(folder: string): void {
+  const program = readFileSync(join(folder, 'test/bullmq/support/typed-program.ts'), 'utf8')
+    .replace("from 'bullmq'", `from '${PACKAGE}/bullmq'`)
+    .replace(').failed,', ').failed!,')
+    .replaceAll('-expect-error', '-ignore');
+  writeFileSync(join(folder, 'extra/bullmq.ts'), program);
 }
 
 /** A later version may accept what a release rejected. */

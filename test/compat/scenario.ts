@@ -27,12 +27,12 @@ export function onScenarioEnd(cleanUp: () => Promise<void>): void {
 /** Repeats a check while its assertions fail. Any other error ends the wait. */
 export async function eventually<T>(check: () => T | Promise<T>): Promise<T> {
   const deadline = Date.now() + MAX_WAIT_MS;
-  for (;;) {
+  for (let waitMs = 100; ; waitMs = Math.min(waitMs * 2, 500)) {
     try {
       return await check();
     } catch (error) {
       if ((error as Error).name !== 'AssertionError' || Date.now() > deadline) throw error;
     }
-    await sleep(100);
+    await sleep(waitMs);
   }
 }

@@ -94,7 +94,7 @@ test('every page that the library names in a message or comment exists', () => {
   );
 });
 
-test('every page that versions 0.1.0 and 0.2.0 name in a message or comment exists', () => {
+test('every page that a release names in a message or comment exists', () => {
   const named = [
     'backends.md#supported-versions',
     'commands.md',
@@ -108,6 +108,24 @@ test('every page that versions 0.1.0 and 0.2.0 name in a message or comment exis
     'sqs.md',
     'transactions.md',
     'writing-a-backend.md',
+    'backends/choosing.md#supported-versions',
+    'backends/rabbitmq.md',
+    'backends/redis.md',
+    'backends/sql-connections.md',
+    'backends/sql.md',
+    'backends/sqs.md',
+    'backends/writing-a-backend.md',
+    'guides/batches.md',
+    'guides/bullmq-classes.md',
+    'guides/limits.md',
+    'guides/schedules.md',
+    'guides/transactions.md',
+    'operations/monitoring.md',
+    'operations/observability.md',
+    'reference/commands.md',
+    'reference/configuration.md',
+    'reference/errors.md',
+    'reference/storage.md',
   ];
   expectToResolve(named.map((name) => ({ link: `docs/${name}`, path: 'a release', from: '.' })));
 });

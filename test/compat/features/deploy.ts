@@ -126,6 +126,17 @@ export class Deploy {
     return this.#observed(`a push of "${label}"`, find);
   }
 
+  /** Waits until a running worker has logged this event about a job. */
+  async logged(event: string, id: string): Promise<void> {
+    const line = new RegExp(`"event":"${event}".*"id":"${id}"`);
+    await this.until(() =>
+      expect(
+        this.#running.some(({ output }) => line.test(output)),
+        `the event ${event}`,
+      ).toBe(true),
+    );
+  }
+
   /** Lets a job with the behaviour `hold` finish. */
   release(label: string): void {
     for (const worker of this.#running) worker.emit('release', label);
@@ -228,6 +239,8 @@ export class Deploy {
   }
 
   async #stopWorkers(): Promise<void> {
+    // A worker that is still loading would miss the signal.
+    for (const worker of this.#running) await worker.until(() => worker.output.includes('"worker.started"'));
     await Promise.all(this.#running.splice(0).map((worker) => worker.exit('SIGTERM')));
   }
 

@@ -2,14 +2,16 @@ import { expect } from 'vitest';
 import type { Spec } from '../app/features-client.js';
 import { type Deploy, once } from './deploy.js';
 
-/** Redis stores a keyed job in another place for each of these. A broker's delayed job waits in the state store. */
-const KINDS = {
-  untracked: {},
-  tracked: { track: true },
-  prioritized: { priority: 5 },
-  delayed: { delaySeconds: 3_600 },
-  grouped: { group: 'acme' },
-} satisfies Record<string, Partial<Spec>>;
+/** Redis stores these kinds of keyed jobs in different ways. A broker's delayed job waits in the state store. */
+function kindsOf({ setup }: Deploy): [string, Partial<Spec>][] {
+  return Object.entries({
+    untracked: {},
+    tracked: { track: true },
+    delayed: { delaySeconds: 3_600 },
+    ...(setup.hasPriorities && { prioritized: { priority: 5 } }),
+    ...(!setup.isBroker && { grouped: { group: 'acme' } }),
+  });
+}
 
 const keyed = (uniqueKey: string, queue = 'late') => ({ label: uniqueKey, queue, uniqueKey });
 const replacing = (spec: Spec, label: string): Spec => ({ ...spec, label, onDuplicate: 'replace' });
@@ -19,7 +21,7 @@ export async function keyedJobs(deploy: Deploy): Promise<void> {
   const { writer } = deploy;
   const done = await writer.call('push', { ...keyed('finished key', 'early'), track: true });
   await deploy.untilStatus(writer, done, { state: 'succeeded' });
-  const kinds = Object.entries(KINDS).filter(([kind]) => kind !== 'grouped' || !deploy.setup.isBroker);
+  const kinds = kindsOf(deploy);
   const ids = new Map<string, string>();
   for (const [kind, options] of kinds) {
     for (const key of [`joined ${kind}`, `replaced ${kind}`])
@@ -77,9 +79,11 @@ export async function waitingReplacements(deploy: Deploy): Promise<void> {
 
   await deploy.reach('finishing');
   for (const id of [waiting[0]!, third]) await deploy.untilStatus(reader, id, { state: 'succeeded' });
+  for (const { label } of specs)
+    expect(deploy.runs(label, reader.version), 'retries of a replaced job').toEqual([]);
   for (const id of [...holders, waiting[1]!]) await deploy.untilStatus(writer, id, { state: 'cancelled' });
   await deploy.expectRuns({
-    ...once('draft', 'second draft', 'article', 'third article'),
+    ...once('second draft', 'third article'),
     'second article': 0,
   });
 }

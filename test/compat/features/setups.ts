@@ -31,6 +31,8 @@ export interface Setup {
   readonly isBroker: boolean;
   /** The jobs are in a database, which is also the outbox of the connection `broker`. */
   readonly isSql: boolean;
+  /** Quorum queues have none. */
+  readonly hasPriorities: boolean;
   /** Both versions have steps and the other features of 0.3.0. */
   readonly hasSteps: boolean;
   readonly limitedQueues: readonly string[];
@@ -64,6 +66,7 @@ export async function newSetup(name: (typeof SETUPS)[number], hasSteps: boolean)
   const stateEnv = await newStore(name.split(' ').at(-1) as Backend);
   const isBroker = name.startsWith('rabbitmq');
   const isSql = !isBroker && name !== 'redis';
+  const hasPriorities = !name.includes('quorum');
   const limits = isBroker ? LIMITS : { ...LIMITS, ...GROUP_LIMITS };
   const connections: Connections = {};
   if (isBroker) {
@@ -85,5 +88,5 @@ export async function newSetup(name: (typeof SETUPS)[number], hasSteps: boolean)
     APP_CONNECTIONS: JSON.stringify(connections),
     ...(hasSteps && { APP_HAS_STEPS: 'true' }),
   };
-  return { isBroker, isSql, hasSteps, limitedQueues: Object.keys(limits), stateEnv, env };
+  return { isBroker, isSql, hasPriorities, hasSteps, limitedQueues: Object.keys(limits), stateEnv, env };
 }

@@ -22,7 +22,11 @@ async function untilParked(deploy: Deploy, id: string, name: string, where = que
 }
 
 async function resultOf(deploy: Deploy, id: string): Promise<unknown> {
-  await deploy.untilStatus(deploy.reader, id, { state: 'succeeded' });
+  await deploy.untilStatus(deploy.reader, id, { finishedAt: expect.any(Date) });
+  expect(await deploy.reader.call('status', id), 'the end of the job').toMatchObject({
+    state: 'succeeded',
+    error: null,
+  });
   return deploy.writer.call('result', id);
 }
 
@@ -168,7 +172,8 @@ export async function interruptedSteps(deploy: Deploy): Promise<void> {
     undoable('car'),
     FOREVER,
   ]);
-  await untilParked(deploy, undoing, 'never', 'crashing');
+  // Before this event, the worker could see the cancellation first, and would lose the push that starts the undos.
+  await deploy.logged('job.parked', undoing);
   await writer.call('cancel', undoing);
   const interrupted = ['copy', 'copy in a child', 'undo flight'];
   await Promise.all(interrupted.map((label) => deploy.ran(label)));
