@@ -77,6 +77,15 @@ async function compile(): Promise<void> {
   }
 }
 
+/** The conformance suite is slow, so it leaves out a guide's backend that the next release has kept unchanged. */
+function repeatedBackends(): string[] {
+  const folder = 'test/conformance/own-backend';
+  const texts = releases.map(({ source }) => readAll(join(source, folder), '.ts').join());
+  return releases
+    .filter((_, at) => texts[at] === texts[at + 1])
+    .map(({ name }) => `out/${name}/${folder}/**`);
+}
+
 async function runSample({ name }: Release): Promise<void> {
   const cwd = join(current.folder, 'out', name);
   await current.node(['sample/migrate.js'], cwd);
@@ -119,7 +128,14 @@ describe('released programs compile against the current package', () => {
     ['the custom backend passes the conformance suite', 'test/conformance/own-backend/under-vitest.js'],
     ['a custom state store passes the conformance suite and serves the features', 'extra/custom-backend.js'],
   ])('%s', async ([, files]) => {
-    const config = { test: { include: [`out/*/${files}`], testTimeout: 120_000, hookTimeout: 120_000 } };
+    const config = {
+      test: {
+        include: [`out/*/${files}`],
+        exclude: repeatedBackends(),
+        testTimeout: 120_000,
+        hookTimeout: 120_000,
+      },
+    };
     writeFileSync(join(current.folder, 'vitest.config.js'), `export default ${JSON.stringify(config)};`);
     await current.node([
       tool('vitest/vitest.mjs'),
