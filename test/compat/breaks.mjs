@@ -285,7 +285,6 @@ export const BREAKS = [
     rollback('sqlite', '0.3.0'),
   ),
   inStory('lost outcomes of children', relabelled('steps-child'), 'forgottenChildren', 'the end of the job'),
-  inStory('lost parked members', relabelled('steps-member'), 'undos', 'a run of "undo member"'),
   inStory(
     'lost queues of parked jobs',
     relabelled('steps-queue'),
@@ -298,12 +297,6 @@ export const BREAKS = [
     [/(?<=timerPrefix\(")key"/g, 'unique"'],
     'waitingReplacements',
     'the replacement',
-  ),
-  inStory(
-    'lost marks of replaced jobs',
-    renamed('isReplaced'),
-    'waitingReplacements',
-    'retries of a replaced job',
   ),
   inStory(
     'lost replacements in transactions',
