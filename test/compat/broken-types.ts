@@ -223,7 +223,9 @@ class Comparison {
 
   /** A type parameter is compared by its constraint. */
   #bound(type: ts.Type): ts.Type {
-    const isGeneric = membersOf(type).some(({ flags }) => flags & ts.TypeFlags.InstantiableNonPrimitive);
+    const isGeneric = (type.isUnionOrIntersection() ? type.types : [type]).some(
+      ({ flags }) => flags & ts.TypeFlags.InstantiableNonPrimitive,
+    );
     return isGeneric ? (this.checker.getBaseConstraintOfType(type) ?? this.checker.getUnknownType()) : type;
   }
 }
