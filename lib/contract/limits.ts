@@ -53,7 +53,7 @@ export interface Rate {
 function givenRate(rate: unknown): unknown {
   const { pace, burst, ...rest } = rate as Rate;
   if (pace?.intervalMs === undefined) return rate;
-  return burst === legacyBurst(rest.max, rest.perSeconds) ? rest : { ...rest, burst };
+  return burst === pace.legacyBurst ? rest : { ...rest, burst };
 }
 
 /** The entries of a `Map` or an array would be ignored, and the queue would run without its limits. */

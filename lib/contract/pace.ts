@@ -14,6 +14,8 @@ export interface Pace {
   readonly burst: number;
   /** The next interval may begin this long before a start that was late. */
   readonly graceMs: number;
+  /** The `burst` that is stored next to the pace. It tells that default from a burst that was set later. */
+  readonly legacyBurst?: number;
 }
 
 /** Returns the burst that versions up to 0.3.0 apply by default. Their workers need it in each stored rate. */
@@ -31,8 +33,9 @@ export function paceOf(max: number, perSeconds: number): Pace {
   // With one start in each window, lost time cannot be made up.
   const toleranceMs = max === 1 ? 0 : msOf(TOLERANCE);
   const intervalMs = (windowMs + msOf(MARGIN) + toleranceMs) / max;
+  const legacy = legacyBurst(max, perSeconds);
   // An older worker lowers a state that exceeds its own burst, which would grant extra starts.
-  const legacyMs = ((legacyBurst(max, perSeconds) - 1) * windowMs) / max;
+  const legacyMs = ((legacy - 1) * windowMs) / max;
   const ahead = Math.floor(Math.min(toleranceMs, legacyMs) / intervalMs);
-  return { intervalMs, burst: 1 + ahead, graceMs: toleranceMs - ahead * intervalMs };
+  return { intervalMs, burst: 1 + ahead, graceMs: toleranceMs - ahead * intervalMs, legacyBurst: legacy };
 }

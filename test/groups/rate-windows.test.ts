@@ -101,6 +101,13 @@ describe('a rate without a burst', () => {
     }
   });
 
+  test('gets no burst when its reported form is edited', () => {
+    const parse = (rate) => parseArgument('', LIMITS, { a: { rate } }).a.rate;
+    const reported = parse({ max: 1_000, perSeconds: 1 });
+    expect(parse({ ...reported, max: 10 })).toEqual(parse(TEN));
+    expect(parse({ ...reported, max: 10, burst: 2 })).toEqual({ ...TEN, burst: 2 });
+  });
+
   test('is an override that version 0.3.0 can read and replace', async () => {
     const { admin, connection } = new FeatureFixture(await serversWith({}, false), {
       limits: { default: {} },
