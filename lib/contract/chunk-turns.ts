@@ -23,6 +23,8 @@ export interface ChunkRequest {
   readonly sizes: ReadonlyMap<string, number>;
   /** No turn begins after `limit` items, but the last turn may go on until the reserve has this many. */
   readonly maxItems: number;
+  /** The most turns that take a job, including the one for `partial`. Each needs a slot, however few jobs it has. */
+  readonly maxTurns: number;
   /** It is filled before the first turn, because a limit may have cut its turn short. */
   readonly partial?: PartialChunk | undefined;
 }
@@ -48,7 +50,9 @@ export class ChunkTurns {
   readonly #sizes: ChunkRequest['sizes'];
   readonly #limit: number;
   readonly #maxItems: number;
+  #turnsLeft: number;
   #taken = 0;
+  #takenBeforeTurn = 0;
   #passed = 0;
   #passesLeft = 0;
   #isGrouped = false;
@@ -56,15 +60,16 @@ export class ChunkTurns {
   #name: string | null = null;
 
   /** `room` is how many jobs the limits of the queue allow. */
-  constructor({ sizes, maxItems }: ChunkRequest, limit: number, room: number) {
+  constructor({ sizes, maxItems, maxTurns }: ChunkRequest, limit: number, room: number) {
     this.#sizes = sizes;
+    this.#turnsLeft = maxTurns;
     this.#maxItems = Math.min(maxItems, room);
     this.#limit = Math.min(limit, this.#maxItems);
   }
 
   /** Another turn may begin while this is above 0. */
   get wanted(): number {
-    return this.#passed < MOST_PASSES ? this.#limit - this.#taken : 0;
+    return this.#passed < MOST_PASSES && this.#turnsLeft > 0 ? this.#limit - this.#taken : 0;
   }
 
   /** `first` is the name of the group's first job, or the chunk to fill. `room` is how many jobs the group may start. */
@@ -72,6 +77,7 @@ export class ChunkTurns {
     const isNew = typeof first === 'string';
     const { name, missing } = isNew ? { name: first, missing: this.#sizes.get(first) ?? 1 } : first;
     this.#isGrouped = isGrouped;
+    this.#takenBeforeTurn = this.#taken;
     this.#name = isNew && !isGrouped && missing > 1 ? null : name;
     this.missing = Math.min(missing, room, this.#maxItems - this.#taken);
     this.#passesLeft = Math.min(this.missing * PASSES_PER_JOB, MOST_PASSES);
@@ -81,6 +87,7 @@ export class ChunkTurns {
   offer(name: string): boolean {
     const isTaken = this.#name === null ? this.#sizes.has(name) : name === this.#name;
     if (isTaken) {
+      if (this.#taken === this.#takenBeforeTurn) this.#turnsLeft -= 1;
       this.#taken += 1;
       this.missing -= 1;
     } else {

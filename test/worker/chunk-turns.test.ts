@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { sleep } from '../../lib/internal/time.js';
 import { chunkHandler } from '../../lib/jobs/chunk-handler.js';
 import { jobDefinition } from '../../lib/jobs/index.js';
 import { deferred } from '../support/eventually.js';
@@ -62,6 +63,46 @@ describe('the chunks of many tenants', () => {
   ])('are at least half full with %j', async ({ limits, ...options }) => {
     const calls = await run(await memoryServers(limits && { limits: { [queue]: limits } }), options);
     expect(calls.filter(({ length, size }) => length < size / 2)).toEqual([]);
+  });
+
+  /** Gives tenant n `counts[n]` jobs, and returns the calls of the first `forMs` on one slot. */
+  async function callsOf(perGroup, counts: number[], { waitSeconds = 1, callMs, forMs }) {
+    const limits = { [queue]: { perGroup } };
+    const { client, push } = await openClient(
+      await memoryServers({ clock: { now: () => Date.now() }, limits }),
+      { limits },
+    );
+    const Job = newJob({ queue, group: ({ data }) => data.n });
+    const calls: { tenant: number; at: number }[] = [];
+    const ended = new AbortController();
+    const handle = async ([{ data }]) => {
+      calls.push({ tenant: data.n, at: performance.now() });
+      await sleep(callMs(data.n), ended.signal);
+    };
+    client.handle(Job, handle, { chunk: { size: 20, waitSeconds } });
+    await push(
+      Job,
+      counts.flatMap((count, n) => range(count).map(() => n)),
+    );
+    await client.workers.start({ concurrency: 1 });
+    await sleep(forMs);
+    ended.abort();
+    return [...calls];
+  }
+
+  it(
+    'reach a tenant whose chunk cannot fill, although the calls of the others are slow',
+    { tags: ['release'] },
+    async () => {
+      const calls = await callsOf(undefined, [200, 1, 200], { callMs: () => 35_000, forMs: 200_000 });
+      expect(calls.map(({ tenant }) => tenant)).toContain(1);
+    },
+  );
+
+  it('keep the rate of a tenant behind the slow call of another', async () => {
+    const options = { waitSeconds: 0, callMs: (n) => (n === 0 ? 1_100 : 5), forMs: 3_000 };
+    const [, first, second] = await callsOf({ rate: { max: 1, perSeconds: 1 } }, [1, 2], options);
+    expect(second.at - first.at).toBeGreaterThan(1_000);
   });
 
   it('do not exceed the job limit of the run', async () => {

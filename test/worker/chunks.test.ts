@@ -107,17 +107,23 @@ describe('a chunk', () => {
     expect(log.event('job.succeeded')[2].durationMs).toBeLessThan(3_000);
   });
 
-  it('requeues a late job without an attempt if the first call hangs', async () => {
-    const options = { Job: newJob({ timeoutSeconds: 1 }), waitSeconds: 0, intercept: slowWrites };
-    const { workers, Job, push, gate, logged, log } = await setUp(await memoryServers(), options, ([n]) =>
-      n === 0 ? gate.promise : undefined,
-    );
-    await push(Job, [0]);
-    const [id] = await push(Job, [1], { track: true });
-    await workers.start({ concurrency: 2, timeoutGraceSeconds: 0 });
-    await logged('job.succeeded', 1);
-    expect(log.event('job.succeeded')).toMatchObject([{ id, attempts: 1 }]);
-  });
+  it.each(['timeoutSeconds', 'leaseSeconds'])(
+    'requeues a late job without an attempt if the first call hangs beyond its %s',
+    async (limit) => {
+      const options = { Job: newJob({ [limit]: 1, maxAttempts: 3 }), waitSeconds: 0, intercept: slowWrites };
+      const { workers, Job, push, gate, logged, log } = await setUp(
+        await memoryServers(),
+        options,
+        ([n], [{ attempts }]) => (n === 0 && attempts === 1 ? gate.promise : undefined),
+      );
+      await push(Job, [0]);
+      const [id] = await push(Job, [1], { track: true });
+      await workers.start({ concurrency: 2, timeoutGraceSeconds: 0, renewLeases: false });
+      await logged('job.succeeded', 2);
+      expect(log.event('job.succeeded')).toContainEqual(expect.objectContaining({ id, attempts: 1 }));
+      expect(log.event('job.loop-blocked')).toEqual([]);
+    },
+  );
 
   it('leaves the handler one whole lease if the worker does not renew leases', async () => {
     const lost = deferred<number>();

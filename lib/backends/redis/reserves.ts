@@ -36,13 +36,16 @@ type Acks = Batch<Settlement, SettleOutcome>;
 interface ScriptChunks extends ChunkRequest {
   /** It is set to the number of jobs that the script's last turn still wanted. */
   missing: number;
+  /** It is lowered by the turns that the script took. */
+  maxTurns: number;
 }
 
 /** The script compares the names as they appear in a body. */
-function encodeChunks({ sizes, maxItems, partial }: ChunkRequest): object {
+function encodeChunks({ sizes, maxItems, maxTurns, partial }: ChunkRequest): object {
   return {
     sizes: Object.fromEntries([...sizes].map(([name, size]) => [JSON.stringify(name), size])),
     maxItems,
+    maxTurns,
     partial: partial && { ...partial, group: partial.group ?? '', name: JSON.stringify(partial.name) },
   };
 }
@@ -148,16 +151,17 @@ export class Reserves {
     items: ReservedItem[],
     chunks: ChunkRequest,
   ): Promise<void> {
-    let { partial } = chunks;
+    let { partial, maxTurns } = chunks;
     do {
       const before = items.length;
       const maxItems = Math.min(chunks.maxItems - before, MAX_RESERVE_BATCH);
-      const part = { sizes: chunks.sizes, maxItems, partial, missing: 0 };
+      const part = { sizes: chunks.sizes, maxItems, maxTurns, partial, missing: 0 };
       await this.#reserveFrom(queue, Math.min(Math.max(limit - before, 0), maxItems), items, undefined, part);
       if (items.length < before + MAX_RESERVE_BATCH) return;
       const { group, body } = items.at(-1) as ReservedItem;
       partial = part.missing > 0 ? { group, name: jobNameIn(body), missing: part.missing } : undefined;
-    } while (items.length < (partial === undefined ? limit : chunks.maxItems));
+      maxTurns = part.maxTurns + (partial === undefined ? 0 : 1);
+    } while (maxTurns > 0 && items.length < (partial === undefined ? limit : chunks.maxItems));
   }
 
   /** Adds jobs to `items`, and returns 1 for the queue that it has served. */
@@ -199,7 +203,7 @@ export class Reserves {
       this.#settleWithoutReserve(queue, acks, error);
       throw error;
     }
-    if (isLimited && chunks) chunks.missing = Number(reply.pop());
+    if (isLimited && chunks) [chunks.missing, chunks.maxTurns] = reply.pop() as unknown as [number, number];
     this.#noteOverride(queue, isLimited && reply.pop() === 1);
     const end = reply.length - acks.length;
     resolveAll(acks, reply.slice(end).map(outcomeOf));

@@ -17,7 +17,7 @@ function chunked(title: string, body: (s: Session) => Promise<void>, limits?: Qu
 
 /** Notes come in chunks of three, and parcels alone. Returns the first two characters of each job's text. */
 async function reserve(s: Session, limit: number, request: Partial<ChunkRequest> = {}): Promise<string[]> {
-  const chunks = { sizes: new Map([[NOTE, 3]]), maxItems: limit + 2, ...request };
+  const chunks = { sizes: new Map([[NOTE, 3]]), maxItems: limit + 2, maxTurns: limit, ...request };
   return (await s.backend.reserve([s.queue], limit, { chunks })).map(({ body }) => {
     const { args } = JSON.parse(Buffer.from(body).toString()) as JobBody;
     return String(args['text'] ?? args['contents']).slice(0, 2);
@@ -72,6 +72,12 @@ export const chunkTurnCases = [
     }
   }),
 
+  chunked('maxTurns counts short turns, and the one that fills a chunk', async (s) => {
+    await pushGrouped(s, 'a1', 'b1', 'c1', 'd1');
+    expectSame(await reserve(s, 9, { ...filling('c', 2), maxTurns: 1 }), ['c1'], 'the rest of the chunk');
+    expectSame((await reserve(s, 9, { ...filling('c', 1), maxTurns: 2 })).length, 2, 'the number of jobs');
+  }),
+
   chunked('a partial chunk gets nothing from a paused or unknown group', async (s) => {
     await pushGrouped(s, 'a1', 'b1');
     await pauseFor(s, 'a', 100);
@@ -91,7 +97,7 @@ export const chunkTurnCases = [
 
   chunked('a large chunk is one turn', async (s) => {
     await s.fill(1_020, { group: 'a' });
-    const texts = await reserve(s, 1, { sizes: new Map([[NOTE, 1_010]]), maxItems: 2_000 });
+    const texts = await reserve(s, 1_500, { sizes: new Map([[NOTE, 1_010]]), maxTurns: 1 });
     expectSame(texts.length, 1_010, 'the number of jobs');
   }),
 

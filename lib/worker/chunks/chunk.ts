@@ -49,7 +49,7 @@ export class Chunk {
   /** The members of the call in flight. */
   #called: ReadonlySet<Member> | null = null;
   #isCalling = false;
-  /** A job was settled during its call, which may therefore never end. */
+  /** A job was settled or lost its lease during its call, which may therefore never end. */
   #isHung = false;
   #isOverdue = false;
   #cancelDeadline: (() => void) | undefined;

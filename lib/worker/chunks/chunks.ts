@@ -75,8 +75,8 @@ export class Chunks implements Feature {
     return this.#queues.get(name);
   }
 
-  /** Returns what a poll for `limit` jobs asks of the backend. It may bring `spare` more jobs to complete a chunk. */
-  requestFor(name: string, limit: number, spare: number): ChunkRequest | undefined {
+  /** Returns what a poll for `limit` jobs and `slots` asks of the backend. It may bring `spare` more jobs to complete a chunk. */
+  requestFor(name: string, limit: number, slots: number, spare: number): ChunkRequest | undefined {
     const { connection, scopes } = this.#dependencies;
     const queue = this.queue(name);
     if (queue === undefined || queue.hasSuspects || !hasGroups(connection.backend)) return undefined;
@@ -88,6 +88,7 @@ export class Chunks implements Feature {
     return {
       sizes,
       maxItems: limit + Math.min(Math.max(1, ...sizes.values()) - 1, spare),
+      maxTurns: Math.max(slots, 1),
       partial: job && { group: job.body.group, name: job.class, missing: Math.ceil(size) - members.length },
     };
   }
@@ -122,8 +123,10 @@ export class Chunks implements Feature {
       gathering.suspect ??= delivery;
       queue.hasSuspects = true;
     }
-    if (isFull || this.#isClosed || handler.waitSeconds === 0 || queue.hasSuspects || queue.isOverdue)
-      this.#makeReady(gathering);
+    // If a requeued job waited for more jobs again, the next group could take its slot in every round.
+    const wasRequeued = job.body.group !== undefined && job.header.serial > job.attempts + job.deferrals;
+    const mayWait = handler.waitSeconds > 0 && !queue.hasSuspects && !queue.isOverdue && !wasRequeued;
+    if (isFull || this.#isClosed || !mayWait) this.#makeReady(gathering);
     else if (queue.isCrowded(this.#slots.concurrencyOf(job.queue)))
       this.#makeReady(this.#fullestOf(gathering));
     return true;

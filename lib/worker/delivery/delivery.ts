@@ -1,5 +1,6 @@
 import {
   type JobSpan,
+  LeaseLostException,
   nowOn,
   parseArgument,
   POSITIVE_SECONDS,
@@ -128,7 +129,7 @@ export class Delivery implements HeldDelivery {
   takeSlot(now: number): void {
     if (now >= this.dueAt) this.check(now);
     this.startedAt = now;
-    if (this.lease !== null) this.lease.isKept = false;
+    this.lease?.keep(false);
   }
 
   /** Resolves when the handler has ended, whatever it did. Rejects only with an internal error. */
@@ -389,7 +390,7 @@ export class Delivery implements HeldDelivery {
 
   /** Renews the lease until the delivery gets its slot, or its clocks resume. */
   keepLease(): void {
-    if (this.lease !== null) this.lease.isKept = true;
+    this.lease?.keep(true);
     this.reschedule();
   }
 
@@ -404,7 +405,8 @@ export class Delivery implements HeldDelivery {
     this.#pausedAt = null;
     this.chunkWaitMs += waitMs;
     this.startedAt += waitMs;
-    if (this.lease !== null) this.lease.isKept = false;
+    // An aborted job skips the call, and needs its lease to be requeued.
+    this.lease?.keep(this.abortReason !== null);
     this.postponeTimeout(waitMs);
   }
 
@@ -424,6 +426,7 @@ export class Delivery implements HeldDelivery {
 
   abort(reason: Error): void {
     this.#abort.abort(reason);
+    if (reason instanceof LeaseLostException) this.chunk?.stopWaitingFor(this);
   }
 
   /** Aborts the signal for a forced stop. If the handler then throws, the job is requeued. */

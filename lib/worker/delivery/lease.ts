@@ -33,8 +33,7 @@ interface Context {
  */
 export class Lease {
   readonly lengthMs: number;
-  /** The job waits for its chunk, so the lease is renewed even if the worker has turned renewals off. */
-  isKept = false;
+  #isKept = false;
   readonly #holder: Holder;
   readonly #context: Context;
   #endsAt: number;
@@ -80,6 +79,13 @@ export class Lease {
     if (outcome.status !== 'applied') throw outcome.status === 'stale' ? this.#staleError() : outcome.error;
   }
 
+  /** While a job waits for its chunk, its lease is renewed even if the worker has turned renewals off. */
+  keep(isKept: boolean): void {
+    this.#isKept = isKept;
+    // The watchdog would take an overdue renewal for a blocked event loop.
+    if (isKept) this.#renewAt = Math.max(this.#renewAt, performance.now());
+  }
+
   /** Gives a handler that gets no renewals its whole lease. Returns a promise if that takes a request. Never rejects. */
   restore(): Promise<void> | undefined {
     if (this.#context.options.renewLeases || this.#hasEnded || this.#isLost || this.#suspensions > 0)
@@ -113,7 +119,7 @@ export class Lease {
   }
 
   get #nextRenewal(): number {
-    return (this.#context.options.renewLeases || this.isKept) && this.#inFlight === undefined
+    return (this.#context.options.renewLeases || this.#isKept) && this.#inFlight === undefined
       ? this.#renewAt
       : Infinity;
   }

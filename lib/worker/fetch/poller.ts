@@ -240,7 +240,12 @@ export class Poller {
     poll.limit = limit;
     const chunks =
       chunked &&
-      this.#context.chunks.requestFor(name, limit, needsPermits ? 0 : Math.max(this.#unclaimed, 0));
+      this.#context.chunks.requestFor(
+        name,
+        limit,
+        slotsOf(poll),
+        needsPermits ? 0 : Math.max(this.#unclaimed, 0),
+      );
     if (chunks !== undefined) poll.limit = chunks.maxItems;
     if (group.length === options.queues.length)
       return connection.next(options.queues, { limit, timeoutMs, signal, reserveOrder, claimer, chunks });

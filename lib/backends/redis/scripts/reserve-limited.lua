@@ -3,7 +3,8 @@
 -- ARGV: limit, default lease in ms, token of this reserve, the connection's limits as JSON (or empty), a JSON object with
 -- `isFirst`, the `refunds` by group and any `chunks`, then the tokens to acknowledge. Those come first, because they free permits.
 -- Result: that of reserve.lua. The wait also ends when a rate or a pause lets a job start. One more value at the end
--- is 1 if the queue has an override, or else 0. With `chunks`, the number of jobs that the last turn still wanted follows.
+-- is 1 if the queue has an override, or else 0. With `chunks`, a pair follows: the number of jobs that the last turn still
+-- wanted, and the number of turns that are left.
 -- @types-first
 -- @include locators-key, now, member, locate, ready, delivery, lease, groups, timers, override, stored-limits, limited, when-full
 run_when_full()
@@ -20,5 +21,5 @@ end
 answer[1] = wait_until(lease_limited(tonumber(ARGV[1]), ARGV[4], answer, request, dealer))
 for _, outcome in ipairs(outcomes) do answer[#answer + 1] = outcome end
 answer[#answer + 1] = override and 1 or 0
-if request.chunks then answer[#answer + 1] = request.chunks.missing or 0 end
+if request.chunks then answer[#answer + 1] = { request.chunks.missing or 0, request.chunks.maxTurns } end
 return answer

@@ -1,5 +1,6 @@
 -- Deals a chunk to each candidate of parts/limited.lua, by the rules of contract/chunk-turns.ts.
--- `chunks` is a ChunkRequest whose names are JSON strings. Afterwards, its `missing` is what the last turn still wanted.
+-- `chunks` is a ChunkRequest whose names are JSON strings. Afterwards, its `maxTurns` is what is left, and its `missing`
+-- is what the last turn still wanted.
 local PASSES_PER_JOB, MOST_PASSES = 10, 2000
 -- A large body must be read whole to find its name, so each of these many bytes counts as one more pass.
 local BYTES_PER_PASS = 16384
@@ -56,6 +57,7 @@ local function deal_chunks(candidates, limit, most, plain_jobs, chunks)
     end
     if candidate.taken == before then return false end
     candidate.turn, chunks.missing = next_turn(), size - (candidate.taken - before)
+    chunks.maxTurns = chunks.maxTurns - 1
     return true
   end
 
@@ -75,7 +77,7 @@ local function deal_chunks(candidates, limit, most, plain_jobs, chunks)
   end
   line[#line + 1] = filled
   for _, candidate in ipairs(line) do
-    if #dealt >= limit or passed >= MOST_PASSES then break end
+    if #dealt >= limit or chunks.maxTurns <= 0 or passed >= MOST_PASSES then break end
     local name = candidate.taken < candidate.room and name_at(candidate, candidate.taken + 1, 1)
     local size = name and chunks.sizes[name] or 1
     if name and take_turn(candidate, (candidate.entries or size == 1) and name, size) then line[#line + 1] = candidate end
