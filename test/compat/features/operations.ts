@@ -7,11 +7,11 @@ import { type Deploy, once } from './deploy.js';
 export async function storedOverrides(deploy: Deploy): Promise<void> {
   const { writer } = deploy;
   const queue = 'throttled';
-  const override = { concurrency: null, rate: { max: 1, perSeconds: 3_600, burst: 1 } };
+  const override = { concurrency: null, rate: { max: 1, perSeconds: 3_600 } };
   await deploy.reach('stopped');
   await writer.call('admin', 'setLimits', queue, override);
   for (let n = 0; n < 2; n += 1) await writer.call('push', { label: 'throttled', queue });
-  const view = await deploy.handOver(async (client) => [await client.call('admin', 'limits', queue)]);
+  const view = await deploy.handOver(async (client) => [await client.call('limits', queue)]);
   expect(view).toMatchObject([{ override, configured: { concurrency: 2 } }]);
 
   await deploy.reach('finishing');
