@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { sleep } from '../../lib/internal/time.js';
 import { chunkHandler } from '../../lib/jobs/chunk-handler.js';
 import { jobDefinition } from '../../lib/jobs/index.js';
-import { deferred } from '../support/eventually.js';
+import { deferred, eventually } from '../support/eventually.js';
 import { memoryServers, type Servers } from '../support/feature-fixture.js';
 import { describeOnEachSite } from '../support/feature-sites.js';
 import { useVirtualTime } from '../support/time.js';
@@ -98,6 +98,18 @@ describe('the chunks of many tenants', () => {
       expect(calls.map(({ tenant }) => tenant)).toContain(1);
     },
   );
+
+  it('wait to fill when their jobs are retried at different times', async () => {
+    const { client, push } = await openClient(await memoryServers({ clock: { now: () => Date.now() } }));
+    const [Job, lengths] = [newJob({ group: () => 'a', maxAttempts: 2 }), []];
+    const failOnce = (jobs) =>
+      lengths.push(jobs.length) === 1 ? Promise.reject(new Error('down')) : undefined;
+    client.handle(Job, failOnce, { chunk: { size: 2, waitSeconds: 5 } });
+    for (const backoff of [0, 1]) await push(Job, [backoff], { backoff });
+    await client.workers.start();
+    await eventually('the retry', () => lengths.length > 1);
+    expect(lengths).toEqual([2, 2]);
+  });
 
   it('keep the rate of a tenant behind the slow call of another', async () => {
     const options = { waitSeconds: 0, callMs: (n) => (n === 0 ? 1_100 : 5), forMs: 3_000 };

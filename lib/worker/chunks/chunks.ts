@@ -124,7 +124,9 @@ export class Chunks implements Feature {
       queue.hasSuspects = true;
     }
     // If a requeued job waited for more jobs again, the next group could take its slot in every round.
-    const wasRequeued = job.body.group !== undefined && job.header.serial > job.attempts + job.deferrals;
+    // A delivery raises the serial by two at most.
+    const wasRequeued =
+      job.body.group !== undefined && job.header.serial > 2 * (job.attempts + job.deferrals);
     const mayWait = handler.waitSeconds > 0 && !queue.hasSuspects && !queue.isOverdue && !wasRequeued;
     if (isFull || this.#isClosed || !mayWait) this.#makeReady(gathering);
     else if (queue.isCrowded(this.#slots.concurrencyOf(job.queue)))
