@@ -193,11 +193,15 @@ describeOnEachStore('a rate without a burst', (open, name) => {
       const { backend } = await open({ default: limits });
       await new WorkerFixture(backend).queue.pushMany(jobsOf(61, 'a'));
       const starts: number[] = [];
+      const requests: number[] = [];
       while (starts.length < 61) {
+        const requestedAt = performance.now();
         const [jobs] = await Promise.all([backend.reserve(['default'], 10), sleep(32)]);
         starts.push(...jobs.map(() => performance.now()));
+        requests.push(...jobs.map(() => requestedAt));
       }
-      expect(shortestMs(starts, 10)).toBeGreaterThan(1_000);
+      // The server grants a start at some time between the request and its response.
+      expect(Math.min(...starts.slice(10).map((at, index) => at - requests[index]))).toBeGreaterThan(1_030);
       expect(5_000 / (starts[60] - starts[10])).toBeGreaterThanOrEqual(0.9);
     });
   }
