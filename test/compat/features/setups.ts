@@ -41,11 +41,19 @@ export interface Setup {
   readonly env: Environment;
 }
 
+/**
+ * The stories begin at once, so their requests wait behind each other. On RabbitMQ, one channel declares the queues of all
+ * stories, which can take longer than the default timeout.
+ */
+const TIMEOUT_MS = 60_000;
+
 /** No lease expires unless its job has a shorter one. */
 function connectionOf(env: Environment, options: object): Connections[string] {
-  if (env['QUEUE_CONNECTION'] === 'rabbitmq')
-    return ['rabbitmq', { url: env['QUEUE_RABBITMQ_URL'], ...options }];
-  const common = { leaseSeconds: 3_600, ...options };
+  if (env['QUEUE_CONNECTION'] === 'rabbitmq') {
+    const timeouts = { connectTimeoutMs: TIMEOUT_MS, confirmTimeoutMs: TIMEOUT_MS };
+    return ['rabbitmq', { url: env['QUEUE_RABBITMQ_URL'], ...timeouts, ...options }];
+  }
+  const common = { leaseSeconds: 3_600, commandTimeoutMs: TIMEOUT_MS, ...options };
   if (env['QUEUE_CONNECTION'] === 'redis')
     return ['redis', { url: env['REDIS_URL'], prefix: env['QUEUE_PREFIX'], ...common }];
   const {
@@ -59,7 +67,7 @@ function connectionOf(env: Environment, options: object): Connections[string] {
     driver === undefined
       ? { driver: 'sqlite', file: database }
       : { driver, host, port: Number(env['DB_PORT']), user, password: password || undefined, database };
-  return ['sql', { connection, ...common }];
+  return ['sql', { connection, acquireTimeoutMs: TIMEOUT_MS, ...common }];
 }
 
 export async function newSetup(name: (typeof SETUPS)[number], hasSteps: boolean): Promise<Setup> {
