@@ -7,6 +7,10 @@
 // - A library with `keepsJobs` keeps the status of each finished job.
 // - An `optional` library runs only if --peers or --libraries names it.
 import { fileURLToPath } from 'node:url';
+import { RELEASED_COMMITS } from '../../test/compat/releases.mjs';
+
+/** What the setup `released` runs. Its targets and saved results refer to this version. */
+export const BASELINE_COMMIT = RELEASED_COMMITS['0.2.0'];
 
 const DRAINS = ['drain.c1', 'drain.c10', 'drain.c100'];
 const PUSHES = ['enqueue.one', 'enqueue.inFlight100', 'enqueue.bulk'];

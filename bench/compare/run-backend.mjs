@@ -5,8 +5,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { buildRelease } from '../../test/compat/install.mjs';
-import { RELEASED_COMMITS } from '../../test/compat/releases.mjs';
-import { comparisons, node24 } from './libraries.mjs';
+import { BASELINE_COMMIT, comparisons, node24 } from './libraries.mjs';
 import { LibraryProcess, within } from './process.mjs';
 import { scenarios, warmUp } from './scenarios.mjs';
 
@@ -142,8 +141,8 @@ export async function runBackend(backend, { peers, named, only, rounds, effort }
     )
     .map((library) => ({ ...library, node }));
   if (libraries.some(({ name }) => name === 'released')) {
-    const commit = Object.values(RELEASED_COMMITS).at(-1);
-    await buildRelease(commit, fileURLToPath(new URL(`../../build/compat/${commit}`, import.meta.url)));
+    const folder = fileURLToPath(new URL(`../../build/compat/${BASELINE_COMMIT}`, import.meta.url));
+    await buildRelease(BASELINE_COMMIT, folder);
   }
   const testbed = await (await import(`./testbeds/${backend}.mjs`)).openTestbed();
   const run = new Run(backend, testbed, effort);

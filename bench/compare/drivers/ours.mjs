@@ -4,12 +4,9 @@ import 'reflect-metadata';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Inject, Injectable, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { RELEASED_COMMITS } from '../../../test/compat/releases.mjs';
-import { queueNames } from '../libraries.mjs';
+import { BASELINE_COMMIT, queueNames } from '../libraries.mjs';
 
-const release = import.meta.url.endsWith('?released')
-  ? `build/compat/${Object.values(RELEASED_COMMITS).at(-1)}/`
-  : '';
+const release = import.meta.url.endsWith('?released') ? `build/compat/${BASELINE_COMMIT}/` : '';
 const load = (entry) => import(`../../../${release}dist/lib/${entry}.js`);
 const lib = await load('index');
 const { Job, Handle, JobSucceeded, KinetisQueueModule, OnJobEvent, provideJobs, Queue } = lib;
