@@ -1,4 +1,5 @@
 // How a program talks to the test.
+import { inspect, types } from 'node:util';
 import { ConsoleLogger, type INestApplicationContext, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 
@@ -31,7 +32,9 @@ export async function serve(
       .then(() => operations[name]!(...args))
       .then(
         (result) => report({ id, result }),
-        (error: unknown) => report({ id, error }),
+        // An error of better-sqlite3 would arrive without its message.
+        (error: unknown) =>
+          report({ id, error: types.isNativeError(error) ? error : new Error(inspect(error)) }),
       );
   });
   await report({ id: 0 });

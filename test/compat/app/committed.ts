@@ -1,3 +1,5 @@
+import { setImmediate } from 'node:timers/promises';
+
 let previous: Promise<unknown> = Promise.resolve();
 
 /** Runs `work` in a transaction on the SQL database of the environment. A second one on SQLite would block the first. */
@@ -17,7 +19,10 @@ async function inTransaction<T>(work: (transaction: unknown) => Promise<T>): Pro
     database: DB_DATABASE,
   };
   if (DB_DRIVER === undefined) {
-    const db = new (await import('better-sqlite3')).default(DB_DATABASE).exec('begin immediate');
+    const { default: Database } = await import('better-sqlite3');
+    // The queue may be in a transaction of its own, which could not end while this one waits for it.
+    await setImmediate();
+    const db = new Database(DB_DATABASE).exec('begin immediate');
     const result = await work(db);
     db.exec('commit').close();
     return result;
