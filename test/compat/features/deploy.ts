@@ -48,6 +48,7 @@ export class Deploy {
   /** It exists from the stage `migrated` on. */
   reader!: FeatureClient;
   readonly #workers: Program<Observed>[] = [];
+  readonly #committers = new Map<FeatureClient, Promise<FeatureClient>>();
   #running: Program<Observed>[] = [];
   #waiting: { readonly stage: Stage; readonly resume: () => void }[] = [];
   #onWaiting = (): void => undefined;
@@ -103,6 +104,18 @@ export class Deploy {
     expect(ofCurrent, 'what the two versions read').toMatchObject(ofRelease);
     await this.reach('opened');
     return ofRelease;
+  }
+
+  /**
+   * Returns a client of the same version for calls with a transaction. On SQLite it has its own process, because the calls of
+   * other stories would block the event loop that the open transaction needs.
+   */
+  async committer(client: FeatureClient): Promise<FeatureClient> {
+    const { env } = this.setup;
+    if (env['DB_DRIVER'] !== undefined) return client;
+    if (!this.#committers.has(client))
+      this.#committers.set(client, Client.start(client.version, 'features-client.js', env));
+    return this.#committers.get(client)!;
   }
 
   /** The runs of the jobs with this label, in one version or in both. */

@@ -94,7 +94,8 @@ export async function replacementsInTransactions(deploy: Deploy): Promise<void> 
   await deploy.reach('stopped');
   const spec = keyed('before the commit');
   const old = await deploy.writer.call('push', { ...spec, track: true, delaySeconds: 3_600 });
-  const id = await deploy.writer.call('pushInTransaction', replacing(spec, 'committed'));
+  const committer = await deploy.committer(deploy.writer);
+  const id = await committer.call('pushInTransaction', replacing(spec, 'committed'));
 
   await deploy.reach('finishing');
   expect(await deploy.ran('committed')).toMatchObject({ id });

@@ -6,7 +6,7 @@ const relayed = (label: string) => ({ label, queue: 'relayed' });
 export async function outboxRows(deploy: Deploy): Promise<void> {
   if (!deploy.setup.isSql) return;
   await deploy.reach('stopped');
-  const { writer } = deploy;
+  const writer = await deploy.committer(deploy.writer);
   const plain = await writer.call('pushToOutbox', { ...relayed('plain row'), priority: 5, group: 'acme' });
   const tracked = await writer.call('pushToOutbox', {
     ...relayed('tracked row'),
@@ -28,7 +28,8 @@ export async function outboxRows(deploy: Deploy): Promise<void> {
   await deploy.ran('relayed batch');
 
   await deploy.reach('sharing');
-  for (const client of [writer, deploy.reader]) await client.call('pushToOutbox', relayed('shared row'));
+  for (const client of [writer, await deploy.committer(deploy.reader)])
+    await client.call('pushToOutbox', relayed('shared row'));
   await deploy.until(() => expect(deploy.runs('shared row')).toHaveLength(2));
   await deploy.expectRuns({
     'plain row': 1,
