@@ -22,3 +22,21 @@ export function uniqueText(): string {
   serial = (serial + 1) % 1_000;
   return stem + serial;
 }
+
+/** Encoding the random bytes of 50 ids takes as long as encoding those of one. */
+let digits = '';
+
+/** Returns 20 random hexadecimal digits. */
+export function randomIdDigits(): string {
+  if (digits === '') digits = randomText(500, 'hex');
+  const taken = digits.slice(0, 20);
+  digits = digits.slice(20);
+  return taken;
+}
+
+/** Discards the random bytes that were fetched ahead, so that a simulated run does not depend on the one before it. */
+export function resetRandom(): void {
+  next = pool.length;
+  serial = 0;
+  digits = '';
+}

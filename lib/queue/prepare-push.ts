@@ -21,7 +21,7 @@ import {
   type Tracking,
   UnserializableJobException,
 } from '../contract/index.js';
-import { randomText } from '../internal/random.js';
+import { randomIdDigits } from '../internal/random.js';
 import {
   BudgetExceeded,
   encodeArguments,
@@ -416,14 +416,9 @@ export function hashUniqueKey(key: string): string {
  * are neighbours in a database index, so inserts touch few pages however many jobs are waiting.
  */
 export function newId(): string {
-  if (randomDigits === '') randomDigits = randomText(500, 'hex');
-  const id = now().hex + randomDigits.slice(0, 20);
-  randomDigits = randomDigits.slice(20);
-  return id;
+  return now().hex + randomIdDigits();
 }
 
-/** Encoding the random bytes of 50 ids takes as long as encoding those of one. */
-let randomDigits = '';
 let latest = { ms: NaN, iso: '', hex: '' };
 
 /** Formatting the time is a large part of a push, so pushes in the same millisecond share the result. */

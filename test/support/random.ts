@@ -26,9 +26,8 @@ export class Random {
   }
 
   pick<T>(items: readonly T[]): T {
-    const item = items[this.integer(0, items.length - 1)];
-    if (item === undefined) throw new RangeError('Expected something to pick from, but got an empty list.');
-    return item;
+    if (items.length === 0) throw new RangeError('Expected something to pick from, but got an empty list.');
+    return items[this.integer(0, items.length - 1)] as T;
   }
 
   /** Returns `count` different items in random order. */

@@ -1,0 +1,149 @@
+// Starts the workers and the clients, and replaces those that end, as a process manager does.
+import { Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import * as bullmq from '../../lib/bullmq.js';
+import { connectQueue, JobFailedPermanently, JobHandler, JobSucceeded, KinetisQueueModule, OnJobEvent, QueueWorkers } from '../../lib/index.js';
+import { clock, HOST, moveTo, Process, runIn } from './clock.js';
+import { Handlers } from './handlers.js';
+import { type Ledger, SHUTDOWN_MS } from './ledger.js';
+import type { Fault } from './plan.js';
+import type { Servers } from './servers.js';
+
+const CHUNK = { size: 3, waitSeconds: 0.5 };
+const SHOWN_LOGS = /^job\.(undo-failed|parked|lease-lost|settlement-(lost|unknown)|abandoned|given-back)$/;
+
+class Member extends Process {
+  /** Resolves with what the process has opened. */
+  ready: Promise<any>;
+  isRetired = false;
+
+  constructor(
+    name: string,
+    readonly version: string,
+  ) {
+    super(name);
+  }
+}
+
+export class Cluster {
+  readonly handlers: Handlers;
+  version = 'old';
+  readonly #workers: Member[] = [];
+  readonly #clients = new Map<string, Member>();
+
+  constructor(
+    private readonly ledger: Ledger,
+    private readonly servers: Servers,
+    private readonly usesBullMq: boolean,
+  ) {
+    this.handlers = new Handlers(ledger, (process) => this.#hit(process, 'kill'));
+    servers.onProcessFault = (process, fault) => this.#apply(process, fault);
+  }
+
+  get workers() {
+    return this.#workers.filter((worker) => worker.isAlive && !worker.isRetired);
+  }
+
+  client(name = 'ops') {
+    const known = this.#clients.get(name);
+    if (known?.isAlive && !known.isRetired) return known;
+    const member = new Member(name, this.version);
+    const connection = this.servers.connectionsOf(member);
+    member.ready = moveTo(member).then(async () => {
+      const bull = this.usesBullMq && new bullmq.Queue('bull', { connection }).on('error', () => undefined);
+      return Object.assign(await connectQueue(connection, { logger: this.#logger }), { bull });
+    });
+    this.#clients.set(name, member);
+    return member;
+  }
+
+  startWorkers(count = this.ledger.settings.workers ?? 1) {
+    for (let started = 0; started < count; started += 1) {
+      const member = new Member(`worker${this.#workers.length + 1}`, this.version);
+      member.ready = moveTo(member, 20 * started).then(() => this.#boot(member));
+      this.#workers.push(member);
+    }
+  }
+
+  /** A second deploy is a rollback. Producers have the new classes at once. */
+  deploy(overlapSeconds = 0) {
+    for (const worker of this.workers) {
+      worker.isRetired = true;
+      runIn(worker, overlapSeconds * 1_000, () => this.#hit(worker, 'stop'));
+    }
+    this.version = this.version === 'old' ? 'new' : 'old';
+    this.startWorkers();
+    return this.version;
+  }
+
+  killAll() {
+    for (const member of [...this.#workers, ...this.#clients.values()]) member.killedAt = Math.min(member.killedAt, clock.now);
+  }
+
+  #hit(process: Member, type: string) {
+    this.ledger.faults.push({ type, process, at: clock.now, ms: 0 });
+    this.#apply(process, { type });
+  }
+
+  #apply(member: Member, { type, ms = 50 }: Fault) {
+    if (type === 'freeze') return void (member.frozenUntil = clock.now + ms);
+    if (type === 'kill') member.killedAt = Math.min(member.killedAt, clock.now);
+    else void member.ready.then((opened) => opened.close()).then(() => (this.ledger.note('has stopped'), this.#apply(member, { type: 'kill' })));
+    if (!member.isRetired && this.#workers.includes(member)) runIn(HOST, Math.min(ms, 2_000), () => this.startWorkers(1));
+    member.isRetired = true;
+  }
+
+  async #boot(member: Member) {
+    const { handlers, ledger } = this;
+    const { usesNest, concurrency = 1, prefetch, crashAllowance } = ledger.settings;
+    const connection = this.servers.connectionsOf(member);
+    const handle = (job, delivery) => handlers.handle(member.version, job, delivery);
+    const handleChunk = (jobs, deliveries) => Promise.allSettled(jobs.map((job, index) => handle(job, deliveries[index])));
+    const methods = Object.entries(handlers.classes[member.version]).map(([name, Class]) =>
+      name === 'chunk' ? [Class, handleChunk, { chunk: CHUNK }] : [Class, handle, {}],
+    );
+    const application = await (usesNest ? this.#withNest(connection, methods) : this.#withoutNest(connection, methods));
+    const timeouts = { shutdownTimeoutSeconds: SHUTDOWN_MS / 1_000, timeoutGraceSeconds: 1 };
+    const worker = await application.workers.start({ name: member.name, queues: ['default'], concurrency, prefetch, crashAllowance, ...timeouts });
+    void worker.ended.then(({ exitCode, reason }) => {
+      if (exitCode > 1) ledger.violation('internal-error', `A worker stopped, because ${reason}.`);
+      if (!member.isRetired) this.#hit(member, 'kill');
+    });
+    const processor = (job, _token, signal) => handlers.process(job, signal);
+    const bull = this.usesBullMq ? new bullmq.Worker('bull', processor, { connection, concurrency }).on('error', () => undefined) : undefined;
+    return { close: () => Promise.all([application.close(), bull?.close()]) };
+  }
+
+  async #withoutNest(connections, methods) {
+    const client = await connectQueue(connections, { logger: this.#logger });
+    const onFailed = (_job, _error, { id }) => this.#report({ id, event: 'onFailed' });
+    for (const [Class, handler, options] of methods) client.handle(Class, handler, { ...options, onFailed });
+    return client;
+  }
+
+  /** Only a Nest application has middleware and listeners. It takes longer to start. */
+  async #withNest(connections, methods) {
+    class Provider {}
+    class Root {}
+    const { prototype } = Provider;
+    prototype.use = (delivery, next) => this.handlers.middleware(delivery, next);
+    prototype.listen = (event) => this.#report({ id: event.id, event: event instanceof JobSucceeded ? 'onSucceeded' : 'onFailed' });
+    OnJobEvent(JobSucceeded, JobFailedPermanently)(prototype, 'listen');
+    for (const [Class, handler, options] of methods) {
+      prototype[Class.name] = handler;
+      JobHandler(Class, options)(prototype, Class.name);
+    }
+    Module({ imports: [KinetisQueueModule.forRoot({ connections, middleware: [Provider] })], providers: [Provider] })(Root);
+    const application = await NestFactory.createApplicationContext(Root, { logger: this.#logger, abortOnError: false });
+    return { workers: application.get(QueueWorkers), close: () => application.close() };
+  }
+
+  readonly #report = ({ id, event, step }) => {
+    for (const job of clock.process.isAlive ? this.ledger.withId(id) : []) {
+      job.reports.push({ at: clock.now, event, step });
+      if (SHOWN_LOGS.test(event)) this.ledger.note(`logs ${event} for ${job}`);
+    }
+  };
+
+  readonly #logger = { log: this.#report, warn: this.#report, error: this.#report };
+}

@@ -1,0 +1,158 @@
+// The application's code. It does what the plan of each job says, and writes that into the ledger.
+import { UnrecoverableError } from '../../lib/bullmq.js';
+import { DeferJobException, defineJob, FailJobException, type JobDelivery } from '../../lib/index.js';
+import { clock, EPOCH, type Process, sleep } from './clock.js';
+import type { Job, Ledger, Run } from './ledger.js';
+import type { Code, StepPlan } from './plan.js';
+
+/** Longer than any lease or timeout. */
+export const HANG_MS = 15_000;
+
+class Entity {}
+
+export class Handlers {
+  /** The job classes of the old and of the new version. */
+  readonly classes;
+  readonly #calls = new Map<Code, number>();
+
+  constructor(
+    private readonly ledger: Ledger,
+    private readonly crash: (process: Process) => void,
+  ) {
+    const { timeoutSeconds, deadlineSeconds = 7_200 } = ledger.settings;
+    const define = (name: string, hasSteps: boolean) =>
+      defineJob(name, { timeoutSeconds, ...(hasSteps && { steps: { deadlineSeconds } }) });
+    const old = Object.fromEntries(['plain', 'chunk', 'steps', 'gains-steps'].map((name) => [name, define(name, name === 'steps')]));
+    this.classes = { old, new: { ...old, 'gains-steps': define('gains-steps', true) } };
+  }
+
+  async handle(version: string, { data }, delivery: JobDelivery) {
+    const job = this.ledger.job(delivery.id, data);
+    const { plan } = job;
+    if (delivery.scheduledAt) job.scheduledAt = delivery.scheduledAt.getTime() - EPOCH;
+    if (plan.class === 'steps') await this.#steps(version, job, delivery);
+    else if (plan.class === 'gains-steps' && version === 'new') {
+      await delivery.steps.run('all', ({ signal }) => this.#run({ job, type: 'handler' }, plan, signal));
+      job.progressAt ||= clock.now;
+      await delivery.steps.sleep('rest', { seconds: 2 });
+    } else {
+      const inputs = plan.options.after?.length > 0 && delivery.results().catch(() => undefined);
+      await this.#run({ job, type: 'handler' }, plan, delivery.signal);
+      if (inputs) job.inputs = await inputs;
+    }
+    return this.#result(job);
+  }
+
+  async process({ data }, signal: AbortSignal) {
+    const [job] = this.ledger.named(data.name);
+    await this.#run({ job, type: 'handler' }, job.plan, signal).catch((error) => {
+      throw error instanceof FailJobException ? new UnrecoverableError('Planned.') : new Error('Planned.');
+    });
+    return this.#result(job);
+  }
+
+  async middleware({ id, signal }: JobDelivery, next: () => Promise<unknown>) {
+    const job = this.ledger.withId(id).find(({ deliveries }) => deliveries.length > 0);
+    if (job.plan.middleware) await this.#run({ job, type: 'middleware' }, job.plan.middleware, signal);
+    return next();
+  }
+
+  #result(job: Job) {
+    const value = `result ${job.results.length + 1} of ${job}`;
+    if (clock.process.isAlive) job.results.push({ at: clock.now, value });
+    return value;
+  }
+
+  async #steps(version: string, job: Job, delivery: JobDelivery) {
+    const { ledger } = this;
+    let started = [];
+    for (const step of job.plan.steps ?? []) {
+      // For the repair, the operator deploys code that fits the steps of each job.
+      const isDeployed = ledger.phase === 'repair' ? job.runs.some((run) => run.step === step) : version === 'new';
+      if (step.added) ledger.tag('added-step', job);
+      if (step.added && !isDeployed) continue;
+      for (const name of [step.type, step.parallel && 'parallel', step.undo && 'has-undo']) if (name) ledger.tag(name, job);
+      const running = this.#step(version, job, step, delivery);
+      started.push(step.caught ? running.catch(() => ledger.tag('caught', job)) : running);
+      if (step.parallel) continue;
+      await Promise.all(started);
+      started = [];
+    }
+    await Promise.all(started);
+  }
+
+  async #step(version: string, job: Job, step: StepPlan, { steps }: JobDelivery) {
+    const { name, type, seconds, child } = step;
+    if (type === 'run') {
+      const undo = step.undo && ((receipt, context) => this.#refund(job, step, receipt, context));
+      const { paid } = await steps.run(name, (context) => this.#charge(job, step, context), { undo });
+      const charge = this.ledger.charges.get(paid);
+      if (charge.finishedAt === Infinity) charge.finishedAt = job.progressAt = clock.now;
+    } else if (type === 'child') {
+      const Child = this.classes[version][child.class ?? 'plain'];
+      const result = await steps.job(name, new Child({ name: child.name, parent: job.id }), child.options);
+      if (!this.ledger.named(child.name).some(({ results }) => results.some(({ value }) => value === result)))
+        this.ledger.violation('wrong-result', `${job} got a result that its child never returned.`, job);
+    } else {
+      const wait = { step, at: clock.now, endedAt: Infinity };
+      job.waits.push(wait);
+      const signal = await (type === 'sleep' ? steps.sleep(name, { seconds: seconds ?? 0.1 }) : steps.waitFor(name, { signals: ['go'], timeoutSeconds: seconds }));
+      Object.assign(wait, { endedAt: clock.now, signal: signal?.data });
+    }
+  }
+
+  async #charge(job: Job, step: StepPlan, { idempotencyKey, signal }) {
+    const { charges } = this.ledger;
+    const outcome = await this.#run({ job, type: 'step', step, idempotencyKey }, step, signal, (run) => {
+      if (!charges.has(idempotencyKey)) charges.set(idempotencyKey, { run, finishedAt: Infinity, refundedAt: Infinity });
+    });
+    return Object.assign(outcome === 'bad-value' ? new Entity() : {}, { paid: idempotencyKey });
+  }
+
+  async #refund(job: Job, step: StepPlan, receipt, { signal }) {
+    const charge = this.ledger.charges.get(receipt?.paid);
+    if (charge?.run.step !== step) return this.ledger.violation('wrong-undo', `The undo of ${step.name} of ${job} did not get its step's value.`, job);
+    this.ledger.tag('undo', job);
+    const refund = () => (charge.refundedAt = Math.min(charge.refundedAt, clock.now));
+    await this.#run({ job, type: 'undo', step, idempotencyKey: receipt.paid }, step.undo, signal, refund);
+  }
+
+  /** Code that hangs ignores its signal. Code that crashes its process does so before its effect. */
+  async #run(fields: Partial<Run>, code: Code, signal: AbortSignal, effect?: (run: Run) => unknown) {
+    const { ledger } = this;
+    const { job, type, step } = fields;
+    const { process } = clock;
+    if (!process.isAlive) await sleep(0);
+    const calls = this.#calls.get(code) ?? 0;
+    const [planned = 'ok', ms = 1] = ledger.phase === 'faults' ? [code.does?.[calls], code.ms] : [];
+    const does = planned === 'bad-value' && type !== 'step' ? 'ok' : planned;
+    const deliveredAt = job.deliveries.findLast((each) => each.process === process).at;
+    const run = { ...fields, process, deliveredAt, at: clock.now, endedAt: Infinity, abortedAt: Infinity } as Run;
+    const title = `the ${type}${step ? ` ${step.name}` : ''} of ${job}`;
+    const onAbort = () => Object.assign(run, { abortedAt: clock.now, abortReason: signal.reason?.name });
+    if (signal.aborted) onAbort();
+    signal.addEventListener('abort', onAbort);
+    this.#calls.set(code, calls + 1);
+    if (type !== 'middleware') job.runs.push(run);
+    ledger.runs.push(run);
+    if (does !== 'ok') for (const name of [does, `bad-${type}`]) ledger.tag(name, job);
+    ledger.note(`starts ${title}${{ hang: ', which hangs', crash: ', which crashes the process' }[does] ?? ''}`);
+    ledger.onMoment(job, 'start');
+    if (does === 'crash') this.crash(process);
+    try {
+      await (does === 'hang' ? sleep(HANG_MS) : sleep(ms, ms > 1_000 ? signal : undefined));
+      run.outcome = does === 'hang' ? 'ok' : does;
+      if (does === 'throw') throw new Error('Planned.');
+      if (does === 'fail') throw new FailJobException('Planned.');
+      if (does === 'defer') throw new DeferJobException(1);
+      effect?.(run);
+      return does;
+    } finally {
+      signal.removeEventListener('abort', onAbort);
+      run.endedAt = clock.now;
+      if (run.abortReason === 'JobTimeoutException') ledger.tag('timeout', job);
+      ledger.note(`ends ${title}: ${run.outcome ?? 'aborted'}${run.abortReason ? ` after a ${run.abortReason}` : ''}`);
+      ledger.onMoment(job, 'end');
+    }
+  }
+}

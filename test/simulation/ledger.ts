@@ -1,0 +1,232 @@
+// What happened in one run. The checks read nothing else. Times are milliseconds since the start, and Infinity means never.
+import { clock, type Process } from './clock.js';
+import type { JobPlan, Plan, PlannedEvent, StepPlan } from './plan.js';
+
+/** A call of the public API. One that threw, or whose process was killed, never ends, because it can still take effect. */
+export interface Action {
+  type: string;
+  event: PlannedEvent;
+  process: Process;
+  at: number;
+  endedAt: number;
+  /** It is absent if the action concerns a whole queue. */
+  job?: Job;
+  reply?: any;
+  /** Only for the creation of a batch or flow: its last known status. */
+  batch?: any;
+}
+
+/** One call of a handler without steps, of a step or of an undo. */
+export interface Run {
+  job: Job;
+  type: 'handler' | 'step' | 'undo' | 'middleware';
+  step?: StepPlan;
+  idempotencyKey?: string;
+  process: Process;
+  deliveredAt: number;
+  at: number;
+  endedAt: number;
+  outcome?: string;
+  abortedAt: number;
+  abortReason?: string;
+}
+
+/** The effect of a step, as a payment provider keeps it: once for each idempotency key. */
+export interface Charge {
+  run: Run;
+  /** When the handler first got the step's value. */
+  finishedAt: number;
+  refundedAt: number;
+}
+
+function keyOf({ options: { uniqueKey, debounce, jobId, deduplication } }: JobPlan) {
+  const keys = { key: uniqueKey, debounce: debounce?.key, jobId, deduplication: deduplication?.id };
+  return Object.entries(keys).find(([, key]) => key)?.join(' ');
+}
+
+export class Job {
+  /** The features, actions and faults that concerned it. */
+  readonly tags = new Set<string>();
+  readonly deliveries: { at: number; process: Process }[] = [];
+  /** When each process first made a request about it. */
+  readonly processes = new Map<Process, number>();
+  readonly runs: Run[] = [];
+  readonly results: { at: number; value: string }[] = [];
+  /** Each change of its status, without the times at which it had none. */
+  readonly statuses: { at: number; state: string; result: unknown }[] = [];
+  /** Each stay among the failed jobs. */
+  readonly failures: { at: number; endedAt: number; cause: string; error: string }[] = [];
+  /** Log entries, events and callbacks. */
+  readonly reports: { at: number; event: string; step?: string }[] = [];
+  readonly waits: { step: StepPlan; at: number; endedAt: number; signal?: number }[] = [];
+  storedAt = Infinity;
+  progressAt = 0;
+  scheduledAt?: number;
+  /** What `delivery.results()` returned. */
+  inputs?: Record<string, unknown>;
+
+  constructor(
+    readonly plan: JobPlan,
+    readonly id: string,
+    /** For a child, it is that of its first ancestor. */
+    readonly push: Action,
+    readonly parent: Job | undefined,
+    /** A schedule and a retried parent can create several jobs from one plan. */
+    readonly name: string,
+  ) {}
+
+  get ancestry(): Job[] {
+    return [this, ...(this.parent?.ancestry ?? [])];
+  }
+
+  get key() {
+    return keyOf(this.plan);
+  }
+
+  touch(process: Process) {
+    if (!this.processes.has(process)) this.processes.set(process, clock.now);
+  }
+
+  stateAt(time: number) {
+    return this.statuses.findLast(({ at }) => at <= time)?.state;
+  }
+
+  firstTime(state: string) {
+    return this.statuses.find((status) => status.state === state)?.at ?? Infinity;
+  }
+
+  get isListedAsFailed() {
+    return this.failures.at(-1)?.endedAt === Infinity;
+  }
+
+  /** Its status if it has one. Otherwise it follows from its runs and from the failed jobs. */
+  get state() {
+    if (this.statuses.length > 0) return this.stateAt(Infinity);
+    const [succeededAt, failedAt] = [this.results.at(-1)?.at ?? -1, this.failures.at(-1)?.at ?? -1];
+    if (this.isListedAsFailed || failedAt > succeededAt) return 'failed';
+    return succeededAt < 0 ? 'waiting' : 'succeeded';
+  }
+
+  toString() {
+    return this.name;
+  }
+}
+
+export interface Violation {
+  rule: string;
+  text: string;
+  tags: Set<string>;
+}
+
+export class Ledger {
+  readonly jobs: Job[] = [];
+  readonly actions: Action[] = [];
+  readonly runs: Run[] = [];
+  readonly charges = new Map<string, Charge>();
+  readonly faults: { type: string; process: Process; at: number; ms: number }[] = [];
+  readonly violations: Violation[] = [];
+  readonly occurred = new Set<string>();
+  readonly story: string[] = [];
+  /** When the last thing happened. */
+  notedAt = 0;
+  readonly settings: Plan['settings'];
+  readonly leaseMs: number;
+  readonly #plans = new Map<string, [JobPlan, Action]>();
+  /** Faults occur only in the first phase. In the last, an operator retries every failed job. */
+  phase: 'faults' | 'recovery' | 'repair' = 'faults';
+  /** Starts the events that are aimed at a moment. Returns how long they hold up its call. */
+  onMoment: (job: Job, moment: string, process?: Process) => number;
+
+  constructor({ settings }: Plan) {
+    this.settings = settings;
+    this.leaseMs = settings.leaseSeconds * 1_000;
+  }
+
+  note(text: string, process = clock.process) {
+    if (!text.startsWith(' ')) this.notedAt = clock.now;
+    this.story.push(`${(clock.now / 1_000).toFixed(3).padStart(9)}  ${process.name.padEnd(9)}${text}`);
+  }
+
+  tag(name: string, ...jobs: Job[]) {
+    this.occurred.add(name);
+    for (const job of jobs) job.tags.add(name);
+  }
+
+  violation(rule: string, text: string, ...jobs: Job[]) {
+    if (this.violations.some((each) => each.text === text)) return;
+    const tags = jobs.flatMap((job) => job.ancestry).flatMap((job) => [...job.tags, ...this.actionsOn(job, /./).flatMap(({ type, event }) => (event.jobs ? [] : type))]);
+    this.violations.push({ rule, text, tags: new Set([this.settings.profile ?? 'one-server', ...tags, ...(jobs.some((job) => this.isDisturbed(job)) ? ['fault'] : [])]) });
+  }
+
+  expect(plan: JobPlan, push: Action) {
+    this.#plans.set(plan.name, [plan, push]);
+    for (const { child } of plan.steps ?? []) if (child) this.expect(child, push);
+  }
+
+  /** Returns the job with this id and data, and adds it if it is new. The pushes of a debounce burst share their id. */
+  job(id: string, data: { name: string; parent?: string }) {
+    const namesakes = this.named(data.name);
+    const known = namesakes.find((job) => job.id === id);
+    if (known) return known;
+    const [plan, push] = this.#plans.get(data.name);
+    const name = namesakes.length === 0 ? plan.name : `${plan.name}#${namesakes.length + 1}`;
+    const job = new Job(plan, id, push, this.withId(data.parent)[0], name);
+    const { uniqueKey, onDuplicate = 'drop', track, delaySeconds } = plan.options;
+    const features = [plan.class ?? 'plain', job.key?.split(' ')[0], uniqueKey && onDuplicate, track && 'track', delaySeconds && 'delay'];
+    for (const feature of [push.type, job.parent && 'child', ...features]) if (feature) this.tag(feature, job);
+    this.jobs.push(job);
+    return job;
+  }
+
+  named(name: string) {
+    return this.jobs.filter((job) => job.plan.name === name);
+  }
+
+  withId(id?: string) {
+    return this.jobs.filter((job) => job.id === id);
+  }
+
+  /** It includes the pushes that never reached a server. */
+  keyedPushes() {
+    return this.actions.flatMap((push) => push.event.jobs?.map((plan, index) => ({ ...plan, key: keyOf(plan), push, index })) ?? []).filter(({ key }) => key);
+  }
+
+  pushesOf(key?: string) {
+    return key ? this.keyedPushes().filter((each) => each.key === key) : [];
+  }
+
+  /** The actions of some types that may have changed a job between two times. */
+  actionsOn(job: Job, types: RegExp, from = job.push.at, to = Infinity) {
+    return this.actions.filter(({ type, job: target, at, endedAt, reply }) => {
+      if (!types.test(type) || at > to || endedAt < from || [false, 'missing', 'duplicate'].includes(reply)) return false;
+      if (['remove', 'retryJobs'].includes(type) !== (job.plan.class === 'bullmq')) return false;
+      if (type === 'remove' && job.plan.options.jobId) return target.key === job.key;
+      return target === undefined || (type.endsWith('batch') ? target.push === job.push : target.id === job.id);
+    });
+  }
+
+  /** Whether faults held up a process for long enough to cost it a lease, or for `ms`. */
+  wasHeldUp(process: Process, from: number, to: number, ms = this.leaseMs / 2) {
+    const faults = this.faults.filter((each) => each.process === process && each.at <= to && each.at + each.ms >= from);
+    return faults.reduce((sum, fault) => sum + fault.ms, 0) >= ms;
+  }
+
+  /** Whether a fault hit a process that had to do with a job. A short delay does not count. */
+  isDisturbed(job: Job) {
+    return this.faults.some(({ type, process, at, ms }) => job.processes.get(process) <= at + ms && (!/slow|freeze/.test(type) || this.wasHeldUp(process, job.push.at, at, 1_000)));
+  }
+
+  /** Exception: a second message of a job is recognized only while the job's status is kept. */
+  mayBeUnrecognized(job: Job) {
+    return job.tags.has('copy') && Boolean(this.settings.history ?? job.plan.options.removeOnComplete);
+  }
+
+  /** Whether a run may have been abandoned by a time: after a timeout, a forced stop or a lost lease. */
+  isAbandoned(run: Run, time: number) {
+    const timeoutMs = (this.settings.timeoutSeconds ?? Infinity) * 1_000;
+    const isStopped = this.faults.some(({ type, process, at }) => type === 'stop' && process === run.process && at + SHUTDOWN_MS <= time);
+    return run.process.killedAt <= time || isStopped || run.deliveredAt + timeoutMs <= time || this.wasHeldUp(run.process, run.deliveredAt, time);
+  }
+}
+
+export const SHUTDOWN_MS = 3_000;

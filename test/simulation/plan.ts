@@ -1,0 +1,272 @@
+// Turns a seed into a plan: the settings, the work, the actions and the faults of one run. A plan is JSON, and stays valid
+// without any optional field or list entry, which is how it is shrunk.
+import { Random } from '../support/random.js';
+
+const words = (text: string) => text.split(' ');
+
+/** All that a run can have. The report counts each when it really occurs. */
+export const VOCABULARY = {
+  profiles: words('one-server separate-store broker'),
+  jobs: words('plain steps chunk gains-steps'),
+  options: words('track delay expiry drop join replace debounce result'),
+  steps: words('undo sleep wait child parallel caught added-step'),
+  groups: words('chain batch flow schedule'),
+  bullmq: words('add jobId deduplication remove retryJobs'),
+  actions: words('cancel signal reschedule retry retryAll forget flush clear pause count find deploy'),
+  variants: words('cancel-batch retry-batch other-connection short-history few-failed timeout deadline'),
+  faults: words('kill freeze stop slow refuse lose-reply lose-request late-request reject duplicate'),
+  misbehaviour: words('throw fail defer hang crash bad-value'),
+  places: words('bad-handler bad-step bad-undo bad-middleware'),
+};
+
+/** The features that share code. A seed turns on most of one or two of these. */
+const AREAS = [
+  'drop join replace result find steps sleep gains-steps delay cancel reschedule',
+  'drop join replace batch cancel-batch retry-batch track delay',
+  'debounce schedule chunk expiry cancel clear',
+  'steps undo sleep wait cancel bad-step bad-undo bad-middleware added-step fail throw crash',
+  'steps child undo parallel bad-step fail clear retry retryAll',
+  'steps wait sleep signal undo cancel other-connection count',
+  'chain batch flow cancel-batch retry-batch bad-handler fail',
+  'track bad-handler fail throw retry retryAll forget flush',
+  'add bad-handler fail throw',
+  'kill freeze lose-reply',
+].map(words);
+
+/** What a piece of the application's code does: how long it takes, and how its first calls end. Later calls succeed. */
+export interface Code {
+  ms?: number;
+  does?: string[];
+}
+
+export interface StepPlan extends Code {
+  name: string;
+  type: 'run' | 'sleep' | 'wait' | 'child';
+  undo?: Code;
+  seconds?: number;
+  child?: JobPlan;
+  /** It starts together with the next step. */
+  parallel?: true;
+  caught?: true;
+  /** Only the new version of the application has it. */
+  added?: true;
+}
+
+export interface JobPlan extends Code {
+  name: string;
+  /** Defaults to `plain`. */
+  class?: string;
+  options: Record<string, any>;
+  steps?: StepPlan[];
+  middleware?: Code;
+  /** Its producer waits for its result. */
+  awaited?: true;
+}
+
+/** It hits the next call after `skip` others. With a `rate`, it hits that share of all calls for `forMs` instead. */
+export interface Fault {
+  type: string;
+  ms?: number;
+  skip?: number;
+  rate?: number;
+  forMs?: number;
+  server?: 'queue' | 'store';
+}
+
+export interface PlannedEvent {
+  type: string;
+  /** Without it, `afterMs` counts from the start of the run. `holdMs` delays the call that marks the moment. */
+  when?: { job: string; moment: string; skip?: number; holdMs?: number };
+  afterMs?: number;
+  by?: string;
+  target?: string;
+  jobs?: JobPlan[];
+  options?: Record<string, any>;
+  /** It hits the process that acts, or else that of the moment, or else a worker. */
+  fault?: Fault;
+}
+
+export type Plan = ReturnType<typeof planOf>;
+
+export function planOf(seed: number) {
+  const generator = new Generator(seed);
+  return { seed, settings: generator.settings(), events: generator.events() };
+}
+
+/** A uniform mix rarely brings the same few things together, so each seed has a subset with rates of its own. */
+class Generator extends Random {
+  readonly #rates = new Map<string, number>();
+  readonly #jobs: JobPlan[] = [];
+  readonly #members = new Set<JobPlan>();
+  readonly #faultRate = this.pick([0, 0.2, 0.6]);
+  readonly #keys = this.pick([['a'], ['a'], ['a', 'b'], ['a', 'b', 'c']]);
+  readonly #spanMs = this.pick([100, 3_000, 15_000]);
+
+  constructor(seed: number) {
+    super(Math.imul(seed, 0x9e3779b1));
+    for (const [group, names] of Object.entries(VOCABULARY)) {
+      const share = this.pick(group === 'faults' ? [0.2, 0.5] : [0, 0.15, 0.5]);
+      for (const name of names) this.#rates.set(name, this.chance(share) ? this.pick([0.1, 0.3, 0.7]) : 0);
+    }
+    for (const name of this.sample(AREAS, this.integer(1, 2)).flat())
+ if (this.chance(0.8)) this.#rates.set(name, this.pick([0.5, 1, 3]));
+  }
+
+  settings() {
+    return {
+      profile: this.pick(VOCABULARY.profiles),
+      leaseSeconds: this.pick([4, 10]),
+      workers: this.pick([undefined, 2, 2, 3]),
+      concurrency: this.pick([undefined, 2, 4]),
+      prefetch: this.#maybe(0.15, 2),
+      crashAllowance: this.#maybe(0.5, 1),
+      jitterMs: this.pick([undefined, 3, 30]),
+      workerLagMs: this.pick([undefined, undefined, 10, 60]),
+      usesNest: this.#maybe(this.#rates.get('bad-middleware') ? 0.8 : 0.05, true),
+      timeoutSeconds: this.#maybe('timeout', 3),
+      deadlineSeconds: this.#maybe('deadline', 10),
+      history: this.#maybe('short-history', this.pick([{ maxCount: 1 }, { maxAgeSeconds: 5 }])),
+      failedJobs: this.#maybe('few-failed', { maxCount: 1 }),
+    };
+  }
+
+  events(): PlannedEvent[] {
+    const work = [];
+ for (const size = this.pick([2, 5, 9]); this.#jobs.length < size; ) work.push(this.#work());
+    const actions = this.#some(1, this.pick([4, 12]), () => this.#action());
+    const faults = this.#some(0, this.pick([0, 4, 8, 16]), () => this.#faultEvent());
+    const needsDeploy = this.#jobs.some((job) => job.class === 'gains-steps' || job.steps?.some((step) => step.added));
+    return [...work, ...actions, ...faults, needsDeploy && this.#action('deploy')].filter(Boolean);
+  }
+
+  #work(): PlannedEvent {
+    const type = this.chance(0.3) ? 'push' : this.#oneOf([...VOCABULARY.groups, 'add'], 'push');
+    const timing = this.#timing(this.#jobs.length > 0 && this.chance(0.5) && this.pick(this.#jobs));
+    const event = { type, ...timing, by: this.pick(['web1', 'web2']), fault: this.#maybe(this.#faultRate / 2, this.#fault()) };
+    if (type === 'add') return { ...event, jobs: [this.#bullJob()], options: { removesFirst: this.#maybe(0.1, true) } };
+    if (type === 'push') return { ...event, jobs: [this.#job(type)] };
+    if (type === 'schedule') {
+      const options = { everySeconds: this.pick([2, 5]), overlap: this.#maybe(0.5, 'skip'), missed: this.#maybe(0.5, 'all') };
+      return { ...event, jobs: [this.#job(type)], options };
+    }
+    const jobs = this.#some(2, 4, () => this.#job(type));
+    if (type === 'chain') return { ...event, jobs };
+    for (const [index, { options }] of type === 'flow' ? jobs.entries() : []) {
+      options.after = this.sample(jobs.slice(0, index), this.integer(0, 2)).map(({ name }) => name);
+      options.runAnyway = this.#maybe(0.3, true);
+    }
+    return { ...event, jobs, options: { deadlineSeconds: this.#maybe('deadline', 10) } };
+  }
+
+  #job(role: string, depth = 0): JobPlan {
+    const job: JobPlan = { name: `job${this.#jobs.length + 1}`, class: this.#oneOf(VOCABULARY.jobs, 'plain'), options: {} };
+    const { options } = job;
+    this.#jobs.push(job);
+    if (job.class === 'steps') job.steps = this.#some(1, 4, (index) => this.#step(index, depth));
+    else Object.assign(job, this.#code('bad-handler'));
+    if (this.chance(0.5)) job.middleware = this.#maybe('bad-middleware', { does: this.#some(1, 3, () => this.pick(['ok', 'ok', 'ok', 'throw', 'throw', 'hang'])) });
+    options.maxAttempts = this.pick([undefined, 2, 3]);
+    options.backoff = this.#maybe(0.4, 2);
+    if (role === 'child') return job;
+    if (role === 'push') job.awaited = this.#maybe('result', true);
+    if (role === 'batch' || role === 'flow') this.#members.add(job);
+    options.expiresInSeconds = this.#maybe('expiry', 2);
+    const policy = this.#oneOf({ push: ['drop', 'join', 'replace', 'debounce'], batch: ['drop'] }[role] ?? [], 'none');
+    const key = this.pick(this.#keys);
+    if (policy === 'debounce' && !job.class?.endsWith('steps')) {
+      options.debounce = { key, seconds: this.pick([0.2, 2]), maxWaitSeconds: this.#maybe(0.3, 3) };
+    } else if (role !== 'schedule') {
+      options.track = this.#maybe(0.3, true) ?? this.#maybe('track', true);
+      options.delaySeconds = this.#maybe('delay', this.pick([1, 5]));
+      if (policy !== 'none') options.uniqueKey = key;
+      if (policy === 'join' || policy === 'replace') options.onDuplicate = policy;
+    }
+    return job;
+  }
+
+  #step(index: number, depth: number): StepPlan {
+    const type = this.chance(index === 0 ? 0.7 : 0.3) ? 'run' : this.#oneOf(['sleep', 'wait', ...(depth < 2 ? ['child'] : [])], 'run');
+    const rarely = (name: string) => this.#maybe(0.4, this.#maybe(name, true));
+    const step = { name: `${type}${index + 1}`, type, parallel: rarely('parallel'), caught: rarely('caught') };
+    if (type === 'child') return { ...step, child: this.#job('child', depth + 1) };
+    if (type !== 'run') return { ...step, seconds: this.pick([1, 4, undefined]) };
+    return { ...step, ...this.#code('bad-step'), undo: this.#maybe('undo', this.#code('bad-undo')), added: rarely('added-step') };
+  }
+
+  #bullJob(): JobPlan {
+    const [rule, id] = [this.pick(['jobId', 'jobId', 'deduplication', 'none']), this.pick(this.#keys)];
+    const options = {
+      ...(rule === 'jobId' && { jobId: id }),
+      ...(rule === 'deduplication' && { deduplication: { id, ttl: this.#maybe(0.3, 3_000), replace: this.#maybe(0.3, true) } }),
+      attempts: this.#maybe(0.4, 2),
+      delay: this.#maybe(0.3, 2_000),
+      removeOnComplete: this.#maybe(0.3, true),
+    };
+    const job = { name: `job${this.#jobs.length + 1}`, class: 'bullmq', options, ...this.#code('bad-handler') };
+    this.#jobs.push(job);
+    return job;
+  }
+
+  #code(place: string): Code {
+    const first = this.#oneOf(VOCABULARY.misbehaviour, 'fail');
+    const does = this.#some(1, 4, () => (this.chance(0.6) ? first : this.#oneOf(VOCABULARY.misbehaviour, 'throw')));
+    return { ms: this.pick([undefined, undefined, 30, 30, 400, 400, 2_000, 6_000]), does: this.#maybe(place === 'bad-handler' ? 0.7 : 0.4, this.#maybe(place, does)) };
+  }
+
+  #action(given?: string): PlannedEvent {
+    const job = this.pick(this.#jobs);
+    const text = JSON.stringify(job);
+    const mayFail = /does|expires|child/.test(text);
+    const fits = { signal: text.includes('wait'), find: job.options.uniqueKey, retry: mayFail, forget: mayFail };
+    const types = [...VOCABULARY.actions, ...(this.#members.has(job) ? ['cancel-batch', 'retry-batch'] : [])];
+    const native = this.#oneOf(types.filter((each) => !(each in fits) || fits[each]), mayFail ? 'retry' : 'cancel');
+    const type = given ?? (job.class === 'bullmq' ? this.pick(['remove', 'retryJobs']) : native);
+    const options = {
+      seconds: ['reschedule', 'pause', 'deploy'].includes(type) ? this.pick([0, 1, 6]) : undefined,
+      isElsewhere: ['signal', 'cancel'].includes(type) ? this.#maybe(0.5, this.#maybe('other-connection', true)) : undefined,
+    };
+    const timing = this.#timing(this.pick([job, job, job, job, this.pick(this.#jobs), false]), mayFail && /^(retry|forget|flush)/.test(type) && this.chance(0.7));
+    return { type, target: job.name, ...timing, by: this.pick(['ops', 'ops', 'web1']), options, fault: this.#maybe(this.#faultRate, this.#fault()) };
+  }
+
+  #faultEvent(): PlannedEvent | undefined {
+    const fault = this.#fault();
+    if (fault && !['kill', 'freeze', 'stop', 'reject'].includes(fault.type) && this.chance(0.25)) {
+      const server = this.pick(['queue', 'store', undefined]);
+      Object.assign(fault, { rate: this.pick([0.1, 0.3, 1]), forMs: this.pick([500, 3_000, 15_000]), server });
+    }
+    return fault && { type: 'fault', ...this.#timing(this.chance(0.85) && this.pick(this.#jobs)), fault };
+  }
+
+  #fault(): Fault | undefined {
+    const type = this.#oneOf(VOCABULARY.faults);
+    return type && { type, ms: this.pick([50, 400, 2_000, 7_000, 15_000]), skip: this.#maybe(0.6, this.integer(1, this.pick([3, 8]))) };
+  }
+
+  /** Aims at a moment at which a job changes, or picks any time if there is no job. */
+  #timing(job: JobPlan | false, needsFailure = false): Pick<PlannedEvent, 'when' | 'afterMs'> {
+    if (!job) return { afterMs: this.integer(0, this.#spanMs) };
+    const moments = words(`write write write delivery start end end settlement outcome${job.steps ? ' waiting' : ''}`);
+    const moment = needsFailure ? 'failure' : job.awaited && this.chance(0.3) ? 'result' : this.pick(moments);
+    const count = { write: job.steps ? 16 : 5, result: 0, outcome: 0, failure: 0 }[moment] ?? job.steps?.length ?? 1;
+    const skip = this.integer(0, this.pick([count >> 1, count >> 1, count])) || undefined;
+    return {
+      when: { job: job.name, moment, skip, holdMs: this.#maybe(0.5, this.pick([20, 300, 1_500])) },
+      afterMs: this.#maybe(needsFailure ? 0.7 : 0.3, this.integer(1, this.pick([20, 300, 8_000]))),
+    };
+  }
+
+  #maybe<T>(rate: number | string, value: T) {
+    return this.chance(typeof rate === 'number' ? rate : this.#rates.get(rate)) ? value : undefined;
+  }
+
+  /** Picks by this seed's rates. */
+  #oneOf(names: string[], other?: string) {
+    let left = this.next() * names.reduce((sum, name) => sum + this.#rates.get(name), other ? 0.4 : 0);
+    return names.find((name) => (left -= this.#rates.get(name)) < 0) ?? other;
+  }
+
+  #some<T>(min: number, max: number, create: (index: number) => T) {
+    return Array.from({ length: this.integer(min, max) }, (_, index) => create(index));
+  }
+}

@@ -1,0 +1,189 @@
+// The queue's server and the state store, which are memory backends, and the faulty network between them and each process.
+import { ConnectionFailed, memory, OutcomeUnknown, ServerRefused, UnserializableJobException } from '../../lib/index.js';
+import { failedSettlement, failedStore } from '../../lib/contract/index.js';
+import { Random } from '../support/random.js';
+import { clock, HOST, moveTo, type Process, runIn } from './clock.js';
+import type { Job, Ledger } from './ledger.js';
+import type { Fault } from './plan.js';
+
+/** Like RabbitMQ's quorum queues, but with leases. */
+const BROKER = {
+  ...Object.fromEntries(
+    'unique browse pause listQueues fencedSettlement atomicFollowUps atomicPushMany stateStore groups'.split(' ').map((name) => [name, false]),
+  ),
+  failedJobs: 'scan',
+};
+const NOT_ON_BROKER = /^(findByKey|listJobs|(find|remove|promote|reschedule)Job|limitControls)$/;
+/** These report an error once for each entry. Other methods throw it. */
+const OUTCOMES = { store: failedStore, write: failedStore, settle: failedSettlement };
+const POLLS = /^(reserve|waitForWork|claimDue|connect)$/;
+const READS = /^(read|list|find|count|queues)/;
+const ENVELOPE = /"id":"(\w{32})"[^{}]*"args":\{"data":(\{[^}]*\})/g;
+const RECORD = /"kind":"([^"]+)","name":"([^"]+)"/g;
+
+const textOf = (value: unknown) => JSON.stringify(value)?.replaceAll('\\', '') ?? '';
+
+export class Servers {
+  /** The kind and name of every record that may have been written. */
+  readonly #records = new Map<string, string[]>();
+  readonly #messages = new Set<string>();
+  readonly #armed = new Set<Fault & { process: Process; until: number }>();
+  readonly #random: Random;
+  readonly #queue;
+  readonly #state;
+  /** Kills, freezes or stops a process. */
+  onProcessFault: (process: Process, fault: Fault) => void;
+  onChange: (request: string, isToQueue: boolean) => unknown;
+
+  constructor(
+    private readonly ledger: Ledger,
+    seed: number,
+    private readonly showsCalls: boolean,
+  ) {
+    const { profile = 'one-server', leaseSeconds, history, failedJobs } = ledger.settings;
+    const create = (options) => memory(options)({ warn() {} });
+    this.#random = new Random(~seed);
+    this.#queue = create({ leaseSeconds, history, failedJobs, stateStore: profile === 'one-server' || 'state' });
+    this.#state = profile === 'one-server' ? undefined : create({});
+    if (profile === 'broker') this.#queue.capabilities = { ...this.#queue.capabilities, ...BROKER };
+  }
+
+  /** `other` has its own queues, and shares the state store. The host reaches the servers without the network. */
+  connectionsOf(process: Process) {
+    const connect = (backend) => () => ({
+      ...this.#remote(process, 'queue', backend),
+      stateStore: () => this.#remote(process, 'store', backend.stateStore()),
+      close: async () => undefined,
+    });
+    return {
+      default: connect(this.#queue),
+      ...(this.#state && { state: connect(this.#state) }),
+      other: memory({ stateStore: this.#state ? 'state' : 'default' }),
+    };
+  }
+
+  arm(process: Process, fault: Fault) {
+    this.#armed.add({ ...fault, process, until: clock.now + (fault.forMs ?? 5_000) });
+  }
+
+  async storedRecords() {
+    const store = (this.#state ?? this.#queue).stateStore();
+    const reads = [...this.#records.values()].map(async ([kind, name]) => ({ kind, ...(await store.read(kind, [name])).records[0] }));
+    return (await Promise.all(reads)).filter(({ name }) => name !== undefined);
+  }
+
+  #remote(process: Process, server: string, target) {
+    const remote = { ...target };
+    for (const method of Object.getOwnPropertyNames(Object.getPrototypeOf(target))) {
+      if (method === 'constructor' || (target.capabilities?.browse === false && NOT_ON_BROKER.test(method))) continue;
+      const isRequest = process !== HOST && target[method].constructor.name === 'AsyncFunction';
+      remote[method] = (...args) => (isRequest ? this.#call(process, server, target, method, args) : target[method](...args));
+    }
+    return remote;
+  }
+
+  async #call(process: Process, server: string, target, method: string, args: any[]) {
+    const { ledger } = this;
+    const isWrite = !POLLS.test(method) && !READS.test(method);
+    const request = POLLS.test(method) ? '' : textOf(args);
+    const jobs = request === '' ? [] : this.#jobsIn(request);
+    for (const job of jobs) job.touch(process);
+    const moments = [isWrite && 'write', method === 'settle' && args[0].some((each) => each.operation !== 'extend') && 'settlement'];
+    const holdMs = Math.max(0, ...jobs.flatMap((job) => moments.map((moment) => moment && ledger.onMoment(job, moment))));
+    const fault = this.#faultFor(process, server, method) ?? (holdMs > 0 ? { type: 'slow', ms: holdMs } : undefined);
+    const { type, ms = 50 } = fault ?? {};
+    if (fault) this.#noteFault(process, fault, describe(method, args, jobs), jobs);
+    // A process can be hit before or after its request leaves, and a call can be slow in either direction.
+    const isEarly = fault && (holdMs > 0 || this.#random.chance(0.5));
+    if (['kill', 'freeze', 'stop'].includes(type)) {
+      this.onProcessFault(process, fault);
+      if (isEarly) await moveTo(process);
+    }
+    const apply = async () => {
+      const reply = await target[method](...args);
+      if (type === 'duplicate') this.#watch(process, method, args, await target.store(args[0]));
+      this.#watch(process, method, args, reply);
+      if (isWrite) this.onChange(request, server === 'queue');
+      return reply;
+    };
+    await moveTo(HOST, this.#lag(process) + (type === 'slow' && isEarly ? ms : 0));
+    const error = this.#errorOf(type);
+    if (type === 'late-request') runIn(HOST, ms, apply);
+    const reply = !error || type === 'lose-reply' ? await apply() : undefined;
+    await moveTo(process, this.#lag(process) + (type === 'slow' && !isEarly ? ms : 0));
+    if (!error) return reply;
+    if (!(method in OUTCOMES)) throw error;
+    return args[0].map(() => (type === 'reject' ? { status: 'refused', error } : OUTCOMES[method](error)));
+  }
+
+  #errorOf(type?: string) {
+    if (type === 'reject') return new UnserializableJobException('The server rejects this job.');
+    if (type === 'refuse') return new (this.#random.pick([ConnectionFailed, ServerRefused]))('The server is unavailable.');
+    return /^l\w+-re/.test(type) ? new OutcomeUnknown('The server did not respond.') : undefined;
+  }
+
+  #lag({ name }: Process) {
+    const { jitterMs = 0, workerLagMs = 1 } = this.ledger.settings;
+    return (name.startsWith('worker') ? workerLagMs : 1) + (jitterMs && this.#random.integer(0, jitterMs));
+  }
+
+  #faultFor(process: Process, server: string, method: string) {
+    for (const fault of this.#armed) {
+      if (fault.until < clock.now || this.ledger.phase !== 'faults') this.#armed.delete(fault);
+      else if (['reject', 'duplicate'].includes(fault.type) && method !== 'store') continue;
+      else if (fault.type === 'duplicate' && this.#queue.capabilities.unique) continue;
+      else if (fault.rate) {
+        // One server cannot fail by halves.
+        const isHit = !this.#state || (fault.server ?? server) === server;
+        if (isHit && this.#random.chance(fault.rate)) return fault;
+      } else if (fault.process === process && method !== 'waitForWork' && !(fault.skip-- > 0)) {
+        this.#armed.delete(fault);
+        return fault;
+      }
+    }
+    return undefined;
+  }
+
+  #noteFault(process: Process, { type, ms = 50, rate }: Fault, call: string, jobs: Job[]) {
+    const isTimed = ['slow', 'freeze', 'late-request'].includes(type);
+    // After an error, a process waits for up to a second before it tries again.
+    this.ledger.faults.push({ type, process, at: clock.now, ms: (isTimed ? ms : 0) + (/slow|freeze/.test(type) ? 0 : 1_000) });
+    this.ledger.tag(type, ...jobs);
+    if (!rate || jobs.length > 0) this.ledger.note(`FAULT ${type}${isTimed ? ` (${ms} ms)` : ''} at ${call}`);
+  }
+
+  /** A job's id is known from its first request on, so that faults can hit it before its push has returned. */
+  #jobsIn(text: string) {
+    for (const [, id, data] of text.matchAll(ENVELOPE)) this.ledger.job(id, JSON.parse(data));
+    for (const [match, ...key] of text.matchAll(RECORD)) this.#records.set(match, key);
+    return this.ledger.jobs.filter(({ id }) => text.includes(id));
+  }
+
+  #watch(process: Process, method: string, args: any[], reply) {
+    const { ledger } = this;
+    const jobIn = ({ body }) => ledger.job(JSON.parse(body).id, JSON.parse(body).args.data);
+    if (this.showsCalls && (!POLLS.test(method) || (reply?.records ?? reply)?.length > 0))
+      ledger.note(`  ${method}(${textOf(args).slice(1, -1)}) returns ${textOf(reply)}`.replaceAll('"', ''), process);
+    const stored = method === 'store' ? args[0].filter((_, index) => reply[index].status === 'applied') : [];
+    for (const message of stored) {
+      const job = jobIn(message);
+      // Each wake-up and each retry of a batch is a message of its own.
+      const name = `${job.id} ${JSON.parse(message.body).steps?.wake} ${ledger.actionsOn(job, /retry-batch/).length}`;
+      if (this.#messages.has(name)) ledger.tag('copy', job);
+      this.#messages.add(name);
+    }
+    for (const job of [...stored, ...(method === 'reserve' ? reply : [])].map(jobIn)) {
+      job.storedAt = Math.min(job.storedAt, clock.now);
+      if (method === 'store') continue;
+      job.touch(process);
+      job.deliveries.push({ at: clock.now, process });
+      ledger.note(`reserves ${job}`, process);
+      ledger.onMoment(job, 'delivery', process);
+    }
+  }
+}
+
+function describe(method: string, [first]: any[], jobs: Job[]) {
+  const details = [first].flat().map((each) => each?.operation ?? each?.kind ?? (method === 'read' ? each : ''));
+  return `${method}(${[...new Set(details)].join()})${jobs.length > 0 ? ` of ${jobs.join(', ')}` : ''}`;
+}

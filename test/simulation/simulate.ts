@@ -1,0 +1,153 @@
+// One run: faults, recovery, the operator's repair, and retention.
+import { connectQueue } from '../../lib/index.js';
+import { Actions } from './actions.js';
+import { checkAll, isUnfinished } from './checks/index.js';
+import { isOpen } from './checks/jobs.js';
+import { unreadSignals } from './checks/steps.js';
+import { clock, HOST, inVirtualTime, runIn, sleep } from './clock.js';
+import { Cluster } from './cluster.js';
+import { HANG_MS } from './handlers.js';
+import { type Job, Ledger } from './ledger.js';
+import { Observer } from './observer.js';
+import type { Plan, PlannedEvent } from './plan.js';
+import { Servers } from './servers.js';
+
+const RECOVERY_MS = 120_000;
+const DAY_MS = 86_400_000;
+const LONGEST_FAULT_PHASE_MS = 70_000;
+/** For the planned delays, sleeps and hangs that remain when the faults stop. */
+const OWN_WAITS_MS = 30_000 + HANG_MS;
+
+export async function simulate(plan: Plan, showsCalls = false) {
+  const ledger = new Ledger(plan);
+  const onError = (error) => ledger.violation('internal-error', `Nothing caught ${error?.stack}`);
+  process.on('unhandledRejection', onError).on('uncaughtException', onError);
+  try {
+    // Without its undefined fields, the plan is what a user would write.
+    const hasEnded = await inVirtualTime(plan.seed, () => new Simulation(JSON.parse(JSON.stringify(plan)), ledger, showsCalls).run());
+    if (!hasEnded) ledger.violation('busy-loop', 'The run does not come to an end.');
+  } finally {
+    process.off('unhandledRejection', onError).off('uncaughtException', onError);
+  }
+  return ledger;
+}
+
+class Simulation {
+  readonly #servers: Servers;
+  readonly #cluster: Cluster;
+  readonly #actions: Actions;
+  #observer: Observer;
+  #lastEventAt = 0;
+
+  constructor(
+    private readonly plan: Plan,
+    private readonly ledger: Ledger,
+    showsCalls: boolean,
+  ) {
+    this.#servers = new Servers(ledger, plan.seed, showsCalls);
+    this.#cluster = new Cluster(ledger, this.#servers, plan.events.some(({ type }) => type === 'add'));
+    this.#actions = new Actions(ledger, this.#servers, this.#cluster);
+  }
+
+  async run() {
+    const { ledger } = this;
+    this.#observer = new Observer(ledger, await connectQueue(this.#servers.connectionsOf(HOST), { logger: false }));
+    this.#servers.onChange = (request, isToQueue) => this.#observer.read(request, isToQueue);
+    ledger.tag(ledger.settings.profile ?? 'one-server');
+    this.#cluster.startWorkers();
+    await this.#injectFaults();
+    ledger.phase = 'recovery';
+    ledger.note('--- The faults stop.');
+    await sleep(Math.max(...ledger.faults.map(({ at, ms }) => at + ms)) - clock.now + 200);
+    if (ledger.occurred.has('pause')) this.#actions.start({ type: 'resume' });
+    if (await this.#recover()) await this.#repair();
+    if (ledger.violations.length === 0) await this.#expire();
+  }
+
+  async #injectFaults() {
+    const { events } = this.plan;
+    this.ledger.onMoment = (job, moment, process = clock.process) => {
+      const due = events.filter(({ when }) => when?.job === job.plan.name && when.moment === moment && (when.skip = (when.skip ?? 0) - 1) === -1);
+      if (this.ledger.phase !== 'faults') return 0;
+      for (const event of due) this.#schedule(event, job, process === HOST ? job.deliveries.at(-1)?.process : process);
+      return Math.max(0, ...due.map(({ type, when }) => (type !== 'fault' && when.holdMs) || 0));
+    };
+    for (const event of events) if (!event.when) this.#schedule(event);
+    do await sleep(1_000);
+    while (clock.now < LONGEST_FAULT_PHASE_MS && (clock.now < this.#lastEventAt + 1_000 || (clock.now < this.ledger.notedAt + HANG_MS && (await this.#isBusy()))));
+  }
+
+  #schedule(event: PlannedEvent, job?: Job, process?) {
+    const { afterMs = 0, fault } = event;
+    const start = () => {
+      const { workers } = this.#cluster;
+      if (this.ledger.phase !== 'faults') return;
+      if (event.type !== 'fault') this.#actions.start(event, job?.plan.name === event.target ? job : undefined);
+      else if (fault) this.#servers.arm(process ?? workers[afterMs % workers.length], fault);
+    };
+    this.#lastEventAt = Math.max(this.#lastEventAt, clock.now + afterMs);
+    // A fault without a delay can hit the very call that marks its moment.
+    if (afterMs === 0 && event.type === 'fault') start();
+    else runIn(HOST, afterMs, start);
+  }
+
+  async #isBusy() {
+    await this.#observer.read();
+    return (await this.#observer.backlog()) > 0 || isUnfinished(this.ledger);
+  }
+
+  /** Waits until all is done or overdue, and checks the ledger. Returns whether all is done. */
+  async #recover() {
+    const { ledger } = this;
+    const deadline = clock.now + RECOVERY_MS + ledger.leaseMs + OWN_WAITS_MS;
+    // A crashed process can leave a timer behind, which shows only when it is due.
+    const quietSeconds = ledger.faults.length > 0 ? 8 : 2;
+    for (let quiet = 0; quiet < quietSeconds && clock.now < deadline; quiet = (await this.#isBusy()) ? 0 : quiet + 2) {
+      for (const job of ledger.jobs) {
+        const isWaiting = job.waits.some((wait) => wait.step.type === 'wait' && wait === job.waits.findLast(({ step }) => step === wait.step) && wait.endedAt === Infinity);
+        if (isWaiting && job.state === 'waiting' && unreadSignals(ledger, job).length === 0) this.#actions.start({ type: 'signal' }, job);
+      }
+      await sleep(2_000);
+    }
+    checkAll(ledger);
+    if ((await this.#observer.backlog()) > 0) ledger.violation('stranded', 'The queues do not become empty.', ...ledger.jobs);
+    return clock.now < deadline;
+  }
+
+  /** Every failed job must succeed now, and every key must be free afterwards. */
+  async #repair() {
+    const { ledger } = this;
+    ledger.phase = 'repair';
+    // In the other runs, retention has to deal with failed jobs.
+    const failed = ledger.jobs.filter((job) => job.isListedAsFailed && !job.parent && (this.plan.seed % 3 > 0 || job.tags.has('has-undo')));
+    for (const job of failed) this.#actions.start({ type: job.plan.class === 'bullmq' ? 'retryJobs' : 'retry' }, job), await sleep(1_500);
+    if (!(await this.#recover())) return;
+    const keys = new Set(ledger.jobs.flatMap(({ plan }) => plan.options.uniqueKey ?? []));
+    for (const uniqueKey of keys) this.#actions.start({ type: 'push', jobs: [{ name: `last-${uniqueKey}`, options: { uniqueKey } }], options: { isLast: true } });
+    if (keys.size > 0) await this.#recover();
+  }
+
+  /** The records of a job go with its history. Those that a fault has left behind expire later. */
+  async #expire() {
+    const { ledger } = this;
+    const { admin, queue, schedules } = this.#observer.client;
+    await admin.failed.flush({ queue: 'default' });
+    for (const { batch, type, event } of ledger.actions) {
+      if (batch) await queue.batch(batch.id).remove().catch(() => undefined);
+      if (type === 'schedule') await schedules.remove(event.jobs[0].name);
+    }
+    for (const days of ledger.faults.every(({ type, ms }) => type === 'slow' && ms < 1_000) ? [2, 70] : [70]) {
+      for (const ms of [3 * 3_600_000, days * DAY_MS]) {
+        this.#cluster.killAll();
+        await sleep(1).then(() => new Promise((resolve) => runIn(HOST, ms, resolve)));
+        this.#cluster.startWorkers(1);
+        await sleep(4_000);
+      }
+      for (const { kind, name, value } of await this.#servers.storedRecords()) {
+        const jobs = ledger.jobs.filter(({ id }) => name.includes(id) || value.includes(id));
+        if (jobs.some(({ plan }) => plan.class === 'bullmq') || (days === 2 && jobs.every(({ state }) => isOpen(state)))) continue;
+        ledger.violation(days === 2 ? 'kept-too-long' : 'kept-forever', `The record ${kind} ${name} is still stored after ${days} days.`, ...jobs);
+      }
+    }
+  }
+}
