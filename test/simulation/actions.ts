@@ -4,7 +4,7 @@ import { defineJob, QueueException } from '../../lib/index.js';
 import { clock, HOST, moveTo, runIn } from './clock.js';
 import type { Cluster } from './cluster.js';
 import type { Action, Job, Ledger } from './ledger.js';
-import type { JobPlan, PlannedEvent } from './plan.js';
+import { isTracked, type JobPlan, type PlannedEvent } from './plan.js';
 import type { Servers } from './servers.js';
 
 export const CALLBACKS = ['onSuccess', 'onFailure', 'onFinish'];
@@ -64,7 +64,7 @@ export class Actions {
 
   async #perform(event: PlannedEvent, job?: Job) {
     const { ledger, cluster } = this;
-    const { type, jobs, options, fault } = event;
+    const { type, jobs, options, faults } = event;
     const process = cluster.client(event.by);
     const client = await process.ready;
     await moveTo(process);
@@ -74,7 +74,7 @@ export class Actions {
     for (const name of [type, options?.isElsewhere && 'other-connection'])
       if (name) ledger.tag(name, ...(job ? [job] : []));
     ledger.note(`calls ${title}${show(options ?? {}) === '{}' ? '' : ` with ${show(options)}`}`);
-    if (fault) this.servers.arm(process, fault);
+    this.servers.arm(process, faults);
     try {
       if (type === 'deploy') action.reply = cluster.deploy(options?.seconds);
       else action.reply = await (jobs ? this.#push(client, action) : (ON_QUEUE[type] ?? ON_JOB[type][1])(client, action, number));
@@ -84,8 +84,9 @@ export class Actions {
     }
     action.endedAt = clock.now;
     ledger.note(`${title} returns ${show(action.reply)}`);
-    if (type === 'result') ledger.onMoment(job, 'result');
-    const pushed = jobs?.[0].awaited && ledger.withId(action.reply[0]).find(({ statuses }) => statuses.length > 0);
+    for (const each of ledger.jobs)
+ if (jobs ? each.push === action : ledger.actionsOn(each, /./).includes(action)) ledger.onMoment(each, type === 'result' ? type : 'reply');
+    const pushed = jobs?.[0].awaited && ledger.withId(action.reply[0]).find(({ plan }) => isTracked(plan));
     if (pushed) this.start({ type: 'result', by: event.by }, pushed);
   }
 

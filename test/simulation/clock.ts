@@ -103,7 +103,7 @@ export function replaceTimeAndRandomness() {
 export async function inVirtualTime(seed: number, main: () => Promise<void>) {
   entries.drain();
   Object.assign(clock, { now: 0, process: HOST });
-  random = new Random(seed);
+  const seeds = (random = new Random(seed));
   resetRandom();
   return new Promise<boolean>((resolve, reject) => {
     let [hasEnded, fired] = [false, 0];
@@ -114,6 +114,8 @@ export async function inVirtualTime(seed: number, main: () => Promise<void>) {
     const step = () => {
       const timer = hasEnded || ++fired > MAX_TIMERS ? undefined : nextTimer();
       if (timer === undefined) return resolve(hasEnded);
+      // Nest fetches random numbers ahead when it boots, which must not shift the later ones.
+      random = new Random(seeds.integer(0, 2 ** 32));
       realImmediate(step);
       timer.callback();
     };

@@ -2,6 +2,7 @@
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import * as bullmq from '../../lib/bullmq.js';
+import { unlinked } from '../../lib/bullmq/native-handlers.js';
 import { connectQueue, JobFailedPermanently, JobHandler, JobSucceeded, KinetisQueueModule, OnJobEvent, QueueWorkers } from '../../lib/index.js';
 import { clock, HOST, moveTo, Process, runIn } from './clock.js';
 import { Handlers } from './handlers.js';
@@ -77,6 +78,8 @@ export class Cluster {
   }
 
   killAll() {
+    // The library remembers each running Worker, which would keep every run in memory.
+    unlinked.clear();
     for (const member of [...this.#workers, ...this.#clients.values()]) member.killedAt = Math.min(member.killedAt, clock.now);
   }
 
@@ -103,6 +106,7 @@ export class Cluster {
       name === 'chunk' ? [Class, handleChunk, { chunk: CHUNK }] : [Class, handle, {}],
     );
     const application = await (usesNest ? this.#withNest(connection, methods) : this.#withoutNest(connection, methods));
+    await moveTo(member);
     const timeouts = { shutdownTimeoutSeconds: SHUTDOWN_MS / 1_000, timeoutGraceSeconds: 1 };
     const worker = await application.workers.start({ name: member.name, queues: ['default'], concurrency, prefetch, crashAllowance, ...timeouts });
     void worker.ended.then(({ exitCode, reason }) => {
@@ -141,6 +145,7 @@ export class Cluster {
   readonly #report = ({ id, event, step }) => {
     for (const job of clock.process.isAlive ? this.ledger.withId(id) : []) {
       job.reports.push({ at: clock.now, event, step });
+      if (event === 'job.undo-failed') this.ledger.tag('undo-failed', job);
       if (SHOWN_LOGS.test(event)) this.ledger.note(`logs ${event} for ${job}`);
     }
   };

@@ -137,7 +137,7 @@ export class Handlers {
     ledger.runs.push(run);
     if (does !== 'ok') for (const name of [does, `bad-${type}`]) ledger.tag(name, job);
     ledger.note(`starts ${title}${{ hang: ', which hangs', crash: ', which crashes the process' }[does] ?? ''}`);
-    ledger.onMoment(job, 'start');
+    ledger.onMoment(job, type === 'undo' ? type : 'start');
     if (does === 'crash') this.crash(process);
     try {
       await (does === 'hang' ? sleep(HANG_MS) : sleep(ms, ms > 1_000 ? signal : undefined));

@@ -155,7 +155,12 @@ export class Ledger {
   violation(rule: string, text: string, ...jobs: Job[]) {
     if (this.violations.some((each) => each.text === text)) return;
     const tags = jobs.flatMap((job) => job.ancestry).flatMap((job) => [...job.tags, ...this.actionsOn(job, /./).flatMap(({ type, event }) => (event.jobs ? [] : type))]);
-    this.violations.push({ rule, text, tags: new Set([this.settings.profile ?? 'one-server', ...tags, ...(jobs.some((job) => this.isDisturbed(job)) ? ['fault'] : [])]) });
+    const context = {
+      fault: (job) => this.isDisturbed(job),
+      'key-with-steps': (job) => this.pushesOf(job.key).some((each) => each.class?.endsWith('steps')),
+      'key-with-replacement': (job) => this.pushesOf(job.key).some(({ options }) => options.onDuplicate),
+    };
+    this.violations.push({ rule, text, tags: new Set([this.settings.profile ?? 'one-server', ...tags, ...Object.keys(context).filter((name) => jobs.some(context[name]))]) });
   }
 
   expect(plan: JobPlan, push: Action) {

@@ -4,6 +4,7 @@ import type { QueueClient } from '../../lib/index.js';
 import { isOpen } from './checks/jobs.js';
 import { clock } from './clock.js';
 import type { Job, Ledger } from './ledger.js';
+import { isTracked } from './plan.js';
 
 const QUEUES = ['default', 'bull'];
 const TAGS = { JobExpiredException: 'expiry', StepsDeadlineException: 'deadline', MaxAttemptsExceededException: 'crash-limit' };
@@ -35,9 +36,8 @@ export class Observer {
   async #readStatus(job: Job) {
     const { ledger } = this;
     const status = await this.client.queue.job(job.id).status();
-    const { uniqueKey, track, onDuplicate } = job.plan.options;
     // A job with a key can have a status only until it ends, and then counts as one without a status.
-    if (status === null && uniqueKey && !track && onDuplicate !== 'replace' && !job.plan.steps && isOpen(job.state)) job.statuses.length = 0;
+    if (status === null && job.plan.options.uniqueKey && !isTracked(job.plan) && isOpen(job.state)) job.statuses.length = 0;
     if (status === null || status.state === job.stateAt(Infinity)) return;
     const { state, result } = status;
     if (job.statuses.push({ at: clock.now, state, result }) === 1 && state === 'waiting') return;

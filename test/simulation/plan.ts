@@ -19,18 +19,18 @@ export const VOCABULARY = {
   places: words('bad-handler bad-step bad-undo bad-middleware'),
 };
 
-/** The features that share code. A seed turns on most of one or two of these. */
+/** The features that share code. A seed takes one or two of these lists, and turns on the first and most others. */
 const AREAS = [
   'drop join replace result find steps sleep gains-steps delay cancel reschedule',
-  'drop join replace batch cancel-batch retry-batch track delay',
+  'batch drop join replace cancel-batch retry-batch track delay',
   'debounce schedule chunk expiry cancel clear',
   'steps undo sleep wait cancel bad-step bad-undo bad-middleware added-step fail throw crash',
+  'steps undo bad-step bad-undo fail throw retry deadline timeout bad-value caught',
   'steps child undo parallel bad-step fail clear retry retryAll',
   'steps wait sleep signal undo cancel other-connection count',
-  'chain batch flow cancel-batch retry-batch bad-handler fail',
-  'track bad-handler fail throw retry retryAll forget flush',
+  'flow chain batch track retry cancel-batch retry-batch bad-handler fail',
+  'bad-handler track fail throw retry retryAll forget flush',
   'add bad-handler fail throw',
-  'kill freeze lose-reply',
 ].map(words);
 
 /** What a piece of the application's code does: how long it takes, and how its first calls end. Later calls succeed. */
@@ -68,6 +68,7 @@ export interface Fault {
   type: string;
   ms?: number;
   skip?: number;
+  onlyWrites?: true;
   rate?: number;
   forMs?: number;
   server?: 'queue' | 'store';
@@ -82,9 +83,12 @@ export interface PlannedEvent {
   target?: string;
   jobs?: JobPlan[];
   options?: Record<string, any>;
-  /** It hits the process that acts, or else that of the moment, or else a worker. */
-  fault?: Fault;
+  /** They hit the process that acts, or else that of the moment, or else a worker, one after another. */
+  faults?: Fault[];
 }
+
+export const isTracked = ({ class: name, options }: JobPlan) =>
+ Boolean(name === 'steps' || options.track || options.debounce || options.onDuplicate === 'replace');
 
 export type Plan = ReturnType<typeof planOf>;
 
@@ -105,11 +109,13 @@ class Generator extends Random {
   constructor(seed: number) {
     super(Math.imul(seed, 0x9e3779b1));
     for (const [group, names] of Object.entries(VOCABULARY)) {
-      const share = this.pick(group === 'faults' ? [0.2, 0.5] : [0, 0.15, 0.5]);
+      const share = this.pick(/faults|misb|steps/.test(group) ? [0.2, 0.5] : [0, 0.1, 0.4]);
       for (const name of names) this.#rates.set(name, this.chance(share) ? this.pick([0.1, 0.3, 0.7]) : 0);
     }
-    for (const name of this.sample(AREAS, this.integer(1, 2)).flat())
- if (this.chance(0.8)) this.#rates.set(name, this.pick([0.5, 1, 3]));
+    for (const [first, ...others] of this.sample(AREAS, this.integer(1, 2))) {
+ this.#rates.set(first, 3);
+ for (const name of others) if (this.chance(0.75)) this.#rates.set(name, this.pick([0.5, 1, 3]));
+}
   }
 
   settings() {
@@ -118,6 +124,7 @@ class Generator extends Random {
       leaseSeconds: this.pick([4, 10]),
       workers: this.pick([undefined, 2, 2, 3]),
       concurrency: this.pick([undefined, 2, 4]),
+      backlogMs: this.#maybe(0.2, this.#spanMs + 500),
       prefetch: this.#maybe(0.15, 2),
       crashAllowance: this.#maybe(0.5, 1),
       jitterMs: this.pick([undefined, 3, 30]),
@@ -134,17 +141,21 @@ class Generator extends Random {
     const work = [];
  for (const size = this.pick([2, 5, 9]); this.#jobs.length < size; ) work.push(this.#work());
     const actions = this.#some(1, this.pick([4, 12]), () => this.#action());
+    // Two operators often react to the same thing.
+    for (const { when, afterMs, target } of actions.filter(() => this.chance(0.15)))
+      actions.push({ ...this.#action(undefined, this.#jobs.find(({ name }) => name === target)), when, afterMs: (afterMs ?? 0) + this.integer(0, 8) });
     const faults = this.#some(0, this.pick([0, 4, 8, 16]), () => this.#faultEvent());
     const needsDeploy = this.#jobs.some((job) => job.class === 'gains-steps' || job.steps?.some((step) => step.added));
     return [...work, ...actions, ...faults, needsDeploy && this.#action('deploy')].filter(Boolean);
   }
 
   #work(): PlannedEvent {
-    const type = this.chance(0.3) ? 'push' : this.#oneOf([...VOCABULARY.groups, 'add'], 'push');
-    const timing = this.#timing(this.#jobs.length > 0 && this.chance(0.5) && this.pick(this.#jobs));
-    const event = { type, ...timing, by: this.pick(['web1', 'web2']), fault: this.#maybe(this.#faultRate / 2, this.#fault()) };
+    const type = this.chance(0.4) ? 'push' : this.#oneOf([...VOCABULARY.groups, 'add'], 'push');
+    const earlier = this.#jobs.length > 0 && this.chance(0.6) && this.pick(this.#jobs);
+ const timing = this.#timing(earlier);
+    const event = { type, ...timing, by: this.pick(['web1', 'web2']), faults: this.#maybe(this.#faultRate / 2, this.#faults()) };
     if (type === 'add') return { ...event, jobs: [this.#bullJob()], options: { removesFirst: this.#maybe(0.1, true) } };
-    if (type === 'push') return { ...event, jobs: [this.#job(type)] };
+    if (type === 'push') return { ...event, jobs: [this.#job(type, 0, earlier.options?.uniqueKey)] };
     if (type === 'schedule') {
       const options = { everySeconds: this.pick([2, 5]), overlap: this.#maybe(0.5, 'skip'), missed: this.#maybe(0.5, 'all') };
       return { ...event, jobs: [this.#job(type)], options };
@@ -158,11 +169,11 @@ class Generator extends Random {
     return { ...event, jobs, options: { deadlineSeconds: this.#maybe('deadline', 10) } };
   }
 
-  #job(role: string, depth = 0): JobPlan {
+  #job(role: string, depth = 0, key = this.pick(this.#keys)): JobPlan {
     const job: JobPlan = { name: `job${this.#jobs.length + 1}`, class: this.#oneOf(VOCABULARY.jobs, 'plain'), options: {} };
     const { options } = job;
     this.#jobs.push(job);
-    if (job.class === 'steps') job.steps = this.#some(1, 4, (index) => this.#step(index, depth));
+    if (job.class === 'steps') job.steps = this.#some(depth > 0 ? 1 : 2, 4 - depth, (index) => this.#step(index, depth));
     else Object.assign(job, this.#code('bad-handler'));
     if (this.chance(0.5)) job.middleware = this.#maybe('bad-middleware', { does: this.#some(1, 3, () => this.pick(['ok', 'ok', 'ok', 'throw', 'throw', 'hang'])) });
     options.maxAttempts = this.pick([undefined, 2, 3]);
@@ -172,7 +183,6 @@ class Generator extends Random {
     if (role === 'batch' || role === 'flow') this.#members.add(job);
     options.expiresInSeconds = this.#maybe('expiry', 2);
     const policy = this.#oneOf({ push: ['drop', 'join', 'replace', 'debounce'], batch: ['drop'] }[role] ?? [], 'none');
-    const key = this.pick(this.#keys);
     if (policy === 'debounce' && !job.class?.endsWith('steps')) {
       options.debounce = { key, seconds: this.pick([0.2, 2]), maxWaitSeconds: this.#maybe(0.3, 3) };
     } else if (role !== 'schedule') {
@@ -189,8 +199,8 @@ class Generator extends Random {
     const rarely = (name: string) => this.#maybe(0.4, this.#maybe(name, true));
     const step = { name: `${type}${index + 1}`, type, parallel: rarely('parallel'), caught: rarely('caught') };
     if (type === 'child') return { ...step, child: this.#job('child', depth + 1) };
-    if (type !== 'run') return { ...step, seconds: this.pick([1, 4, undefined]) };
-    return { ...step, ...this.#code('bad-step'), undo: this.#maybe('undo', this.#code('bad-undo')), added: rarely('added-step') };
+    if (type !== 'run') return { ...step, seconds: this.pick([1, 4, undefined, undefined]) };
+    return { ...step, ...this.#code('bad-step', index === 0 ? 0.15 : 0.7), undo: this.#maybe('undo', this.#code('bad-undo', 0.4)), added: rarely('added-step') };
   }
 
   #bullJob(): JobPlan {
@@ -207,14 +217,13 @@ class Generator extends Random {
     return job;
   }
 
-  #code(place: string): Code {
+  #code(place: string, rate = 0.7): Code {
     const first = this.#oneOf(VOCABULARY.misbehaviour, 'fail');
     const does = this.#some(1, 4, () => (this.chance(0.6) ? first : this.#oneOf(VOCABULARY.misbehaviour, 'throw')));
-    return { ms: this.pick([undefined, undefined, 30, 30, 400, 400, 2_000, 6_000]), does: this.#maybe(place === 'bad-handler' ? 0.7 : 0.4, this.#maybe(place, does)) };
+    return { ms: this.pick([undefined, undefined, 30, 30, 400, 400, 2_000, 6_000]), does: this.#maybe(rate, this.#maybe(place, does)) };
   }
 
-  #action(given?: string): PlannedEvent {
-    const job = this.pick(this.#jobs);
+  #action(given?: string, job = this.pick(this.#jobs)): PlannedEvent {
     const text = JSON.stringify(job);
     const mayFail = /does|expires|child/.test(text);
     const fits = { signal: text.includes('wait'), find: job.options.uniqueKey, retry: mayFail, forget: mayFail };
@@ -226,29 +235,36 @@ class Generator extends Random {
       isElsewhere: ['signal', 'cancel'].includes(type) ? this.#maybe(0.5, this.#maybe('other-connection', true)) : undefined,
     };
     const timing = this.#timing(this.pick([job, job, job, job, this.pick(this.#jobs), false]), mayFail && /^(retry|forget|flush)/.test(type) && this.chance(0.7));
-    return { type, target: job.name, ...timing, by: this.pick(['ops', 'ops', 'web1']), options, fault: this.#maybe(this.#faultRate, this.#fault()) };
+    return { type, target: job.name, ...timing, by: this.pick(['ops', 'ops', 'web1']), options, faults: this.#maybe(this.#faultRate, this.#faults()) };
   }
 
-  #faultEvent(): PlannedEvent | undefined {
-    const fault = this.#fault();
-    if (fault && !['kill', 'freeze', 'stop', 'reject'].includes(fault.type) && this.chance(0.25)) {
+  #faultEvent(): PlannedEvent {
+    const faults = this.#faults();
+ const [fault] = faults;
+    if (!['kill', 'freeze', 'stop', 'reject'].includes(fault.type) && this.chance(0.25)) {
       const server = this.pick(['queue', 'store', undefined]);
       Object.assign(fault, { rate: this.pick([0.1, 0.3, 1]), forMs: this.pick([500, 3_000, 15_000]), server });
     }
-    return fault && { type: 'fault', ...this.#timing(this.chance(0.85) && this.pick(this.#jobs)), fault };
+    return { type: 'fault', ...this.#timing(this.chance(0.85) && this.pick(this.#jobs)), faults };
   }
 
-  #fault(): Fault | undefined {
-    const type = this.#oneOf(VOCABULARY.faults);
-    return type && { type, ms: this.pick([50, 400, 2_000, 7_000, 15_000]), skip: this.#maybe(0.6, this.integer(1, this.pick([3, 8]))) };
+  /** A server is often slow before it fails, and the job moves on meanwhile. */
+  #faults(): Fault[] {
+    const slow = { type: 'slow', ms: this.pick([400, 2_000]), onlyWrites: true } as const;
+    return this.chance(0.3) ? [slow, this.#fault()] : [this.#fault()];
+  }
+
+  #fault(): Fault {
+    const type = this.#oneOf(VOCABULARY.faults, this.pick(['kill', 'freeze', 'lose-reply']));
+    return { type, ms: this.pick([50, 400, 2_000, 7_000, 15_000]), skip: this.#maybe(0.5, this.integer(1, this.pick([2, 2, 8]))), onlyWrites: this.#maybe(0.6, true) };
   }
 
   /** Aims at a moment at which a job changes, or picks any time if there is no job. */
   #timing(job: JobPlan | false, needsFailure = false): Pick<PlannedEvent, 'when' | 'afterMs'> {
     if (!job) return { afterMs: this.integer(0, this.#spanMs) };
-    const moments = words(`write write write delivery start end end settlement outcome${job.steps ? ' waiting' : ''}`);
+    const moments = words(`write write write delivery start end end settlement outcome action reply reply${job.steps ? ' waiting undo' : ''}`);
     const moment = needsFailure ? 'failure' : job.awaited && this.chance(0.3) ? 'result' : this.pick(moments);
-    const count = { write: job.steps ? 16 : 5, result: 0, outcome: 0, failure: 0 }[moment] ?? job.steps?.length ?? 1;
+    const count = { write: job.steps ? 16 : 5, result: 0, outcome: 0, failure: 0, undo: 1, action: 5, reply: 2 }[moment] ?? job.steps?.length ?? 1;
     const skip = this.integer(0, this.pick([count >> 1, count >> 1, count])) || undefined;
     return {
       when: { job: job.name, moment, skip, holdMs: this.#maybe(0.5, this.pick([20, 300, 1_500])) },

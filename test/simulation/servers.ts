@@ -62,8 +62,8 @@ export class Servers {
     };
   }
 
-  arm(process: Process, fault: Fault) {
-    this.#armed.add({ ...fault, process, until: clock.now + (fault.forMs ?? 5_000) });
+  arm(process: Process, faults: Fault[] = []) {
+    for (const fault of faults) this.#armed.add({ ...fault, process, until: clock.now + (fault.forMs ?? 5_000) });
   }
 
   async storedRecords() {
@@ -85,12 +85,13 @@ export class Servers {
   async #call(process: Process, server: string, target, method: string, args: any[]) {
     const { ledger } = this;
     const isWrite = !POLLS.test(method) && !READS.test(method);
+    const isAck = method === 'settle' && args[0].every(({ operation }) => operation === 'ack');
     const request = POLLS.test(method) ? '' : textOf(args);
     const jobs = request === '' ? [] : this.#jobsIn(request);
     for (const job of jobs) job.touch(process);
-    const moments = [isWrite && 'write', method === 'settle' && args[0].some((each) => each.operation !== 'extend') && 'settlement'];
+    const moments = [isWrite && 'write', process.name === 'ops' && 'action', method === 'settle' && args[0].some((each) => each.operation !== 'extend') && 'settlement'];
     const holdMs = Math.max(0, ...jobs.flatMap((job) => moments.map((moment) => moment && ledger.onMoment(job, moment))));
-    const fault = this.#faultFor(process, server, method) ?? (holdMs > 0 ? { type: 'slow', ms: holdMs } : undefined);
+    const fault = this.#faultFor(process, server, isAck ? 'ack' : method, isWrite) ?? (holdMs > 0 ? { type: 'slow', ms: holdMs } : undefined);
     const { type, ms = 50 } = fault ?? {};
     if (fault) this.#noteFault(process, fault, describe(method, args, jobs), jobs);
     // A process can be hit before or after its request leaves, and a call can be slow in either direction.
@@ -100,7 +101,11 @@ export class Servers {
       if (isEarly) await moveTo(process);
     }
     const apply = async () => {
+      // A broker can deliver a message again after its ack, or store it twice.
+      if (type === 'duplicate' && isAck) return ledger.tag('copy', ...jobs), args[0].map(() => ({ status: 'applied' }));
+      const waiting = method === 'clear' ? await this.#waitingJobs() : [];
       const reply = await target[method](...args);
+      for (const { id } of waiting) if (!(await target.findJob('default', id))) ledger.tag('cleared', ...ledger.withId(id).flatMap((job) => job.ancestry));
       if (type === 'duplicate') this.#watch(process, method, args, await target.store(args[0]));
       this.#watch(process, method, args, reply);
       if (isWrite) this.onChange(request, server === 'queue');
@@ -116,6 +121,11 @@ export class Servers {
     return args[0].map(() => (type === 'reject' ? { status: 'refused', error } : OUTCOMES[method](error)));
   }
 
+  async #waitingJobs() {
+    const pages = ['ready', 'delayed'].map((state) => this.#queue.listJobs({ queue: 'default', state, limit: 500 }));
+    return (await Promise.all(pages)).flatMap(({ jobs }) => jobs);
+  }
+
   #errorOf(type?: string) {
     if (type === 'reject') return new UnserializableJobException('The server rejects this job.');
     if (type === 'refuse') return new (this.#random.pick([ConnectionFailed, ServerRefused]))('The server is unavailable.');
@@ -127,11 +137,11 @@ export class Servers {
     return (name.startsWith('worker') ? workerLagMs : 1) + (jitterMs && this.#random.integer(0, jitterMs));
   }
 
-  #faultFor(process: Process, server: string, method: string) {
+  #faultFor(process: Process, server: string, method: string, isWrite: boolean) {
     for (const fault of this.#armed) {
       if (fault.until < clock.now || this.ledger.phase !== 'faults') this.#armed.delete(fault);
-      else if (['reject', 'duplicate'].includes(fault.type) && method !== 'store') continue;
-      else if (fault.type === 'duplicate' && this.#queue.capabilities.unique) continue;
+      else if ((fault.onlyWrites && !isWrite) || (fault.type === 'reject' && method !== 'store')) continue;
+      else if (fault.type === 'duplicate' && (this.#queue.capabilities.unique || !/store|ack/.test(method))) continue;
       else if (fault.rate) {
         // One server cannot fail by halves.
         const isHit = !this.#state || (fault.server ?? server) === server;

@@ -2,7 +2,7 @@
 import { connectQueue } from '../../lib/index.js';
 import { Actions } from './actions.js';
 import { checkAll, isUnfinished } from './checks/index.js';
-import { isOpen } from './checks/jobs.js';
+import { isAccepted, isOpen } from './checks/jobs.js';
 import { unreadSignals } from './checks/steps.js';
 import { clock, HOST, inVirtualTime, runIn, sleep } from './clock.js';
 import { Cluster } from './cluster.js';
@@ -54,7 +54,7 @@ class Simulation {
     this.#observer = new Observer(ledger, await connectQueue(this.#servers.connectionsOf(HOST), { logger: false }));
     this.#servers.onChange = (request, isToQueue) => this.#observer.read(request, isToQueue);
     ledger.tag(ledger.settings.profile ?? 'one-server');
-    this.#cluster.startWorkers();
+    runIn(HOST, (this.#lastEventAt = ledger.settings.backlogMs ?? 0), () => this.#cluster.startWorkers());
     await this.#injectFaults();
     ledger.phase = 'recovery';
     ledger.note('--- The faults stop.');
@@ -78,12 +78,12 @@ class Simulation {
   }
 
   #schedule(event: PlannedEvent, job?: Job, process?) {
-    const { afterMs = 0, fault } = event;
+    const { afterMs = 0, faults } = event;
     const start = () => {
       const { workers } = this.#cluster;
       if (this.ledger.phase !== 'faults') return;
       if (event.type !== 'fault') this.#actions.start(event, job?.plan.name === event.target ? job : undefined);
-      else if (fault) this.#servers.arm(process ?? workers[afterMs % workers.length], fault);
+      else this.#servers.arm(process ?? workers[afterMs % workers.length], faults);
     };
     this.#lastEventAt = Math.max(this.#lastEventAt, clock.now + afterMs);
     // A fault without a delay can hit the very call that marks its moment.
@@ -120,7 +120,7 @@ class Simulation {
     ledger.phase = 'repair';
     // In the other runs, retention has to deal with failed jobs.
     const failed = ledger.jobs.filter((job) => job.isListedAsFailed && !job.parent && (this.plan.seed % 3 > 0 || job.tags.has('has-undo')));
-    for (const job of failed) this.#actions.start({ type: job.plan.class === 'bullmq' ? 'retryJobs' : 'retry' }, job), await sleep(1_500);
+    for (const job of failed) this.#actions.start({ type: job.plan.class === 'bullmq' ? 'retryJobs' : this.plan.seed % 2 ? 'retry' : 'retryAll' }, job), await sleep(1_500);
     if (!(await this.#recover())) return;
     const keys = new Set(ledger.jobs.flatMap(({ plan }) => plan.options.uniqueKey ?? []));
     for (const uniqueKey of keys) this.#actions.start({ type: 'push', jobs: [{ name: `last-${uniqueKey}`, options: { uniqueKey } }], options: { isLast: true } });
@@ -145,7 +145,7 @@ class Simulation {
       }
       for (const { kind, name, value } of await this.#servers.storedRecords()) {
         const jobs = ledger.jobs.filter(({ id }) => name.includes(id) || value.includes(id));
-        if (jobs.some(({ plan }) => plan.class === 'bullmq') || (days === 2 && jobs.every(({ state }) => isOpen(state)))) continue;
+        if (jobs.some(({ plan }) => plan.class === 'bullmq') || (days === 2 && jobs.every((job) => isOpen(job.state) || !isAccepted(job) || job.storedAt > DAY_MS))) continue;
         ledger.violation(days === 2 ? 'kept-too-long' : 'kept-forever', `The record ${kind} ${name} is still stored after ${days} days.`, ...jobs);
       }
     }

@@ -24,7 +24,7 @@ export function* batchesEnd(ledger: Ledger) {
     const members = reply.flatMap((id) => ledger.withId(id));
     const title = `The ${event.type} of ${event.jobs[0].name}`;
     // Exception: a batch notices cleared members only at its deadline.
-    const isCleared = members.some((job) => ledger.actionsOn(job, /clear/).length > 0);
+    const isCleared = members.some((job) => job.tags.has('cleared'));
     if ((state === 'running' || pending > 0) && !isCleared) yield ['batch-stranded', `${title} never ends.`, ...members];
     const inState = (wanted: string) => members.filter((job) => job.state === wanted).length;
     // A member without a status can have several outcomes, and a cancellation can come between its end and its count.

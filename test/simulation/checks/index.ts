@@ -10,7 +10,7 @@ export const GUARANTEES = {
   'Nothing is stranded': 'stranded orphan batch-stranded schedule-stranded busy-loop internal-error',
   'Replies are true': 'cancel-ignored cancel-refused retry-ignored forget-ignored clear-ignored pause-ignored signal-lost too-early too-late',
   'One owner of a key': 'overlap older-after-newer duplicate-accepted key-not-freed joined-dead-job holder-not-found',
-  'A finished step stays finished': 'step-repeated charged-twice undone-key-reused signal-repeated',
+  'A finished step stays finished': 'step-repeated child-repeated round-before-undo charged-twice undone-key-reused signal-repeated',
   'An undo is a debt': 'undo-lost effect-unreported wrong-undo undo-order undo-before-child',
   'Outcomes agree': 'ran-again too-many-attempts outcome-changed wrong-result wrong-event wrong-count wrong-batch wrong-callback wrong-order',
   'Storage is bounded': 'kept-too-long kept-forever',

@@ -14,7 +14,8 @@ export const isAccepted = (job: Job) => job.storedAt < Infinity || job.push.repl
 
 /** Whether anyone had asked by a time that the job be cancelled or removed. */
 export function mayBeRemoved(ledger: Ledger, job: Job, time = Infinity): boolean {
-  if (ledger.actionsOn(job, /^(cancel|clear|remove)/, job.push.at, time).length > 0) return true;
+  const isClearable = job.tags.has('cleared') || job.key || job.plan.class?.endsWith('steps');
+  if (ledger.actionsOn(job, isClearable ? /^(cancel|clear|remove)/ : /^(cancel|remove)/, job.push.at, time).length > 0) return true;
   // A batch that could not be stored cancels itself.
   if (/batch|flow/.test(job.push.type) && !job.push.batch) return true;
   const isReplaced = ledger.pushesOf(job.key).some(({ push, options }) => {
@@ -45,8 +46,8 @@ export function* jobsEnd(ledger: Ledger) {
 
 /** Exception: a broker does not say which messages it has cleared, so a job without a key or begun steps keeps its status. */
 function isPurged(ledger: Ledger, job: Job) {
-  const isKnown = job.plan.options.uniqueKey || job.parent || job.progressAt > 0;
-  return ledger.settings.profile === 'broker' && !isKnown && ledger.actionsOn(job, /clear/).length > 0;
+  const isKnown = job.plan.options.uniqueKey || job.parent || job.tags.has('child') || job.progressAt > 0;
+  return ledger.settings.profile === 'broker' && !isKnown && job.tags.has('cleared');
 }
 
 export function* outcomesAgree(ledger: Ledger) {
@@ -94,7 +95,7 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
   const deliveries = job.deliveries.filter((each) => each.at <= at);
   if (error === 'UnserializableJobException') return ledger.occurred.has('reject');
   if (job.plan.class === 'bullmq') return ledger.isDisturbed(job) || job.runs.some(({ outcome }) => outcome !== 'ok');
-  if (error === 'JobExpiredException') return at >= job.push.at + job.plan.options.expiresInSeconds * 1_000;
+  if (error === 'JobExpiredException') return at >= ledger.withId(job.id)[0].push.at + job.plan.options.expiresInSeconds * 1_000;
   if (/StepsDeadline|InvalidStep/.test(error)) return at + 4_000 >= deliveries[0].at + deadlineSeconds * 1_000;
   if (cause === 'crash-limit') {
     const progressAt = Math.max(0, ...[...ledger.charges.values()].map(({ run, finishedAt }) => (run.job === job && finishedAt < run.endedAt + 1_000 && finishedAt < at ? run.deliveredAt : 0)));
@@ -103,7 +104,7 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
   const outcomes = job.runs.filter((run) => run.at <= at).map(({ outcome }) => outcome);
   if (outcomes.includes('fail') || outcomes.includes('bad-value')) return true;
   if (error !== 'StepFailedException') return cause === 'exhausted' && deliveries.length >= maxAttempts;
-  const hasLostChild = ledger.jobs.some((child) => child.parent === job && (child.tags.has('failed') || child.tags.has('cancelled') || child.tags.has('clear')));
+  const hasLostChild = ledger.jobs.some((child) => child.parent === job && (child.tags.has('failed') || child.tags.has('cancelled') || child.tags.has('cleared')));
   return hasLostChild || outcomes.filter((outcome) => outcome === 'throw').length >= maxAttempts;
 }
 
@@ -120,7 +121,7 @@ export function* repliesAreTrue(ledger: Ledger) {
     }
     if (type === 'cancel' && !reply && isOpen(job.stateAt(at)) && isUnchanged(job) && isAccepted(job))
       yield ['cancel-refused', `cancel() returns false for the unfinished ${job}.`, job];
-    if (type === 'result' && job.statuses.length > 0) {
+    if (type === 'result') {
       const state = { JobFailedException: 'failed', JobCancelledException: 'cancelled' }[reply];
       const isTrue = job.statuses.some((status) => status.at <= endedAt && (state ? status.state === state : status.result === reply));
       if (!isTrue && !action.process.isRetired && !ledger.settings.history) yield ['wrong-result', `result() of ${job} gives ${reply}.`, job];

@@ -12,6 +12,11 @@ function mayStartRound(ledger: Ledger, job: Job, from: number, to: number) {
 }
 
 export function* stepsStayFinished(ledger: Ledger) {
+  for (const child of ledger.jobs.filter(({ parent, state }) => parent && state === 'succeeded')) {
+    const at = child.firstTime('succeeded');
+    const twin = ledger.jobs.find((each) => isSameWork(each, child) && each.firstTime('succeeded') < at && !mayStartRound(ledger, each.parent, each.firstTime('succeeded'), at));
+    if (twin) yield ['child-repeated', `Both ${twin} and ${child} succeed for one step.`, child, twin];
+  }
   const charges = [...ledger.charges.values()];
   for (const run of ledger.runs.filter(({ step }) => step)) {
     const { job, step, at, idempotencyKey } = run;
@@ -28,10 +33,10 @@ export function* stepsStayFinished(ledger: Ledger) {
     for (const charge of charges.filter((each) => each.run.step === step && each.run.at < at && isSameWork(each.run.job, job))) {
       const [first, isSameKey] = [charge.run.job, charge.run.idempotencyKey === idempotencyKey];
       if (isSameKey && charge.refundedAt < at) yield ['undone-key-reused', `${title} runs under the key of a step that was undone.`, job];
-      else if (!mayStartRound(ledger, first, first.push.at, at)) {
+      else if (!mayStartRound(ledger, first, charge.run.at, at)) {
         if (charge.finishedAt < at || !isSameKey) yield [isSameKey ? 'step-repeated' : 'charged-twice', `${title} runs again${isSameKey ? '' : ' under a new key'}.`, job, first];
       } else if (!isSameKey && step.undo && charge.finishedAt < at && charge.refundedAt > at && first.state !== (first === job ? '' : 'succeeded') && !isForgotten(ledger, first))
-        yield ['charged-twice', `${title} runs in a new round, but was not undone.`, job, first];
+        yield ['round-before-undo', `${title} runs in a new round, but was not undone.`, job, first];
     }
   }
 }
