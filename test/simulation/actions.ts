@@ -59,7 +59,7 @@ export class Actions {
     if (type === 'pause') runIn(HOST, (options?.seconds ?? 0) * 1_000 + 100, () => this.start({ type: 'resume', by }));
     const earlier = options?.removesFirst && ledger.jobs.find(({ key }) => key === `jobId ${jobs[0].options.jobId}`);
     if (earlier) this.start({ type: 'remove', by }, earlier);
-    void this.#perform(event, job);
+    void this.#perform(event, job).then(() => event.next && ledger.phase === 'faults' && this.start(event.next));
   }
 
   async #perform(event: PlannedEvent, job?: Job) {

@@ -49,7 +49,7 @@ const violationIn = ({ violations }: Ledger, rule = options.rule) =>
   violations.find((each) => each.rule === (rule ?? each.rule) && (options.strict || !knownFaultOf(each)));
 
 function printStory({ settings, events }: Plan, ledger: Ledger) {
-  const jobs = events.flatMap((event) => event.jobs ?? []).map(({ name, ...job }) => `  ${name}: ${show(job)}`);
+  const jobs = events.flatMap((event) => event.jobs ?? event.next?.jobs ?? []).map(({ name, ...job }) => `  ${name}: ${show(job)}`);
   const text = [`  settings: ${show(settings)}`, ...jobs, ...ledger.story].join('\n');
   console.log(text.replaceAll(/[\da-f]{32}/g, (id) => ledger.withId(id)[0]?.name ?? id));
 }

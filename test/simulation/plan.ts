@@ -85,6 +85,8 @@ export interface PlannedEvent {
   options?: Record<string, any>;
   /** They hit the process that acts, or else that of the moment, or else a worker, one after another. */
   faults?: Fault[];
+  /** It starts when this one has returned or thrown. */
+  next?: PlannedEvent;
 }
 
 export const isTracked = ({ class: name, options }: JobPlan) =>
@@ -144,6 +146,7 @@ class Generator extends Random {
     // Two operators often react to the same thing.
     for (const { when, afterMs, target } of actions.filter(() => this.chance(0.15)))
       actions.push({ ...this.#action(undefined, this.#jobs.find(({ name }) => name === target)), when, afterMs: (afterMs ?? 0) + this.integer(0, 8) });
+    for (const action of actions.filter(() => this.chance(0.3))) action.next = this.#followUp(this.#jobs.find(({ name }) => name === action.target));
     const faults = this.#some(0, this.pick([0, 4, 8, 16]), () => this.#faultEvent());
     const needsDeploy = this.#jobs.some((job) => job.class === 'gains-steps' || job.steps?.some((step) => step.added));
     return [...work, ...actions, ...faults, needsDeploy && this.#action('deploy')].filter(Boolean);
@@ -236,6 +239,13 @@ class Generator extends Random {
     };
     const timing = this.#timing(this.pick([job, job, job, job, this.pick(this.#jobs), false]), mayFail && /^(retry|forget|flush)/.test(type) && this.chance(0.7));
     return { type, target: job.name, ...timing, by: this.pick(['ops', 'ops', 'web1']), options, faults: this.#maybe(this.#faultRate, this.#faults()) };
+  }
+
+  /** A caller relies on a reply: it pushes the job's key again, or does something else to the job. */
+  #followUp(job: JobPlan): PlannedEvent {
+    const key = job.options.uniqueKey ?? job.options.debounce?.key;
+    if (key) return { type: 'push', by: 'web2', jobs: [this.#job('push', 0, key)] };
+    return { ...this.#action(undefined, job), when: undefined, afterMs: undefined };
   }
 
   #faultEvent(): PlannedEvent {
