@@ -125,6 +125,41 @@ describe('a job whose worker dies between its recorded failure and its settlemen
   });
 });
 
+describe('a job that has failed permanently', () => {
+  it('stays failed when a frozen worker wakes up with an earlier delivery', async () => {
+    const site = await openSite();
+    const id = await site.queue.push(job(), { track: true });
+    const [frozen, thawed] = [deferred(), deferred()];
+    const late = site.process((name, call) =>
+      Promise.resolve(call()).finally(() => name === 'reserve' && (frozen.resolve(), thawed.promise)),
+    );
+    const delivery = late.worker().processNext(1);
+    await frozen.promise;
+    site.handler = fail;
+    await site.skip(11).then(() => site.runAll());
+    await site.admin.failed.forget(id);
+    site.handler = succeed;
+    thawed.resolve();
+    await delivery;
+    expect([site.runs, await site.stateOf(id)]).toEqual([['a'], 'failed']);
+  });
+
+  it('does not run from a second message that was requeued meanwhile', async () => {
+    const site = await openSite();
+    const twice = site.process(async (name, call) => (name === 'store' && (await call()), call()));
+    const id = await twice.queue.push(job(), { track: true });
+    site.handler = () => site.process().worker().processNext(1).then(fail);
+    await site.runAll();
+    site.handler = succeed;
+    await site.skip(11);
+    expect([await site.runAll(), await site.stateOf(id)]).toEqual([['a'], 'failed']);
+    const copy = (await site.admin.failed.list()).jobs.find((each) => each.id !== id);
+    await site.admin.failed.forget(copy.id);
+    await site.admin.failed.retry(id);
+    expect([await site.runAll(), await site.stateOf(id)]).toEqual([['a', 'a'], 'succeeded']);
+  });
+});
+
 describe('two jobs never run at once', () => {
   /** The job `first` ignores its signal, and runs until `mayEnd` resolves. */
   async function open() {

@@ -27,6 +27,55 @@ function storing(names: Set<string>): Interceptor {
 }
 
 describe('an operator', () => {
+  it('whose retryAll() loses one job to forget() leaves that job failed', async () => {
+    const site = await openSite();
+    const ids = await site.queue.pushMany(jobs(2), { track: true });
+    site.handler = fail;
+    await site.runAll();
+    const forgetFirst = async (name, call) => (
+      name === 'retryAllFailed' && (await site.admin.failed.forget(ids[0])),
+      call()
+    );
+    await site.process(forgetFirst).admin.failed.retryAll();
+    expect(await Promise.all(ids.map(site.stateOf))).toEqual(['failed', 'waiting']);
+  });
+
+  it.for([false, true])(
+    'who retries a member of a cancelled batch sees it fail again (the worker is faster: %s)',
+    async (isFaster) => {
+      const site = await openSite();
+      const batch = await site.queue.batch([job()], { track: true, open: true });
+      const [id] = batch.ids;
+      site.handler = fail;
+      await site.runAll();
+      await batch.cancel();
+      const { admin } = site.process((name, call) =>
+        Promise.resolve(call()).finally(() => isFaster && name === 'retryFailed' && site.runAll()),
+      );
+      for (const _ of [1, 2]) {
+        await admin.failed.retry(id);
+        expect(await site.runAll()).toEqual(['a']);
+        expect(await site.queue.job(id).status()).toMatchObject({
+          state: 'failed',
+          error: { name: 'RangeError' },
+        });
+      }
+    },
+  );
+
+  it('does not remove a member behind the back of its batch', async () => {
+    const site = await openSite();
+    const batch = await site.queue.batch([job()]);
+    const [{ receipt }] = await site.servers.jobs.reserve(['default'], 1);
+    const release = () =>
+      site.servers.jobs.settle([{ operation: 'release', receipt, changes: {}, delaySeconds: 0 }]);
+    const { admin } = site.process(async (name, call) => (name === 'removeJob' && (await release()), call()));
+    await admin.browse.remove('default', batch.ids[0]);
+    await release();
+    await site.runAll();
+    expect(await batch.status()).toMatchObject({ pending: 0 });
+  });
+
   it.for(['forget', 'flush'])('whose %s() loses to a retry leaves the chain alone', async (call) => {
     const site = await openSite();
     const [first = '', second = ''] = await site.queue.chain(jobs(2), { track: true });

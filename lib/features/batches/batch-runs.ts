@@ -16,16 +16,18 @@ import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   cancelled,
   failAgain,
+  finished,
   isFinished,
   LONG_RETRY_MS,
   Outages,
   repeatedFailure,
   SHORT_RETRY_MS,
+  stateIn,
   Tracker,
   waitingRecord,
 } from '../tracking/index.js';
 import type { BatchView } from './batch-record.js';
-import { BATCH_PREFIX, isReplaced } from './batch-records.js';
+import { BATCH_PREFIX, isReplaced, type MemberFailure } from './batch-records.js';
 import { Batches, type MemberOutcome } from './batches.js';
 import { readResults } from './flow-results.js';
 import { chunkOf, MEMBER, type MemberStates } from './member-states.js';
@@ -136,7 +138,7 @@ class Admission implements Feature {
       if (failure?.body.id !== job.id)
         return seen.isCancelled ? { action: 'discard', error: cancellationOf(job) } : undefined;
       // Nothing of a cancelled batch runs again, and dropping the job would lose its error.
-      if (seen.isCancelled) return failAgain(failure);
+      if (seen.isCancelled) return await this.#keepFailed(job, failure);
       // The status of a tracked job makes the same decision.
       if (job.body.track !== undefined || failure.failedDelivery?.pushedAt !== job.body.pushedAt)
         return undefined;
@@ -153,6 +155,22 @@ class Admission implements Feature {
     } catch (error) {
       return this.#outages.requeue(error);
     }
+  }
+
+  /** An operator's retry has marked the job as waiting, or is about to. The new time of its end prevents that. */
+  async #keepFailed({ id, body, queue }: QueuedJob, failure: MemberFailure): Promise<Verdict> {
+    const { error, attempts } = failure;
+    if (body.track !== undefined) {
+      await this.#connection.feature(Tracker).records.update(id, (record, view) => {
+        const isRetried =
+          (stateIn(view) ?? 'waiting') === 'waiting' ||
+          (record?.state === 'failed' && !record.failedDelivery);
+        return isRetried
+          ? { ...finished(record ?? waitingRecord(body, queue), 'failed'), error, attempts, run: undefined }
+          : undefined;
+      });
+    }
+    return failAgain(failure);
   }
 
   #join(id: string, delivery: HeldDelivery): Seen {

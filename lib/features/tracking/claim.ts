@@ -40,6 +40,8 @@ export interface ClaimOptions {
   readonly worker: string;
   readonly renews: boolean;
   readonly capabilities: Capabilities;
+  /** It is false if the backend cannot tell without a scan. */
+  isAmongFailedJobs(job: QueuedJob): Promise<boolean>;
   onError(delivery: HeldDelivery, error: unknown): void;
 }
 
@@ -55,6 +57,8 @@ export class Claim implements RecordWatcher<StatusView> {
   isForUndo = false;
   /** Another run has claimed the job before. Its worker may still be writing. */
   hasPredecessor = false;
+  /** This is a second message of a job that is still among the failed jobs. */
+  isCopyOfFailed = false;
   /** The steps that a success keeps in the record. */
   timeline: JobRecord['timeline'];
   #steps: Set<object> | undefined;
@@ -145,7 +149,7 @@ export class Claim implements RecordWatcher<StatusView> {
       if (completed !== undefined) this.#progress = found?.progress;
       // A replay skips the steps that have reported the progress.
       if (job.body.steps !== undefined) this.#progress = found?.progress;
-      return {
+      const claimed: JobRecord = {
         ...fresh,
         progress: job.body.steps && this.#progress,
         state: 'running',
@@ -158,6 +162,12 @@ export class Claim implements RecordWatcher<StatusView> {
         failures: found?.state === 'running' && !completed ? failuresAfter(found, STALLED) : found?.failures,
         log: found?.log,
       };
+      if (found?.failedDelivery?.pushedAt !== job.body.pushedAt || completed !== undefined) return claimed;
+      // A second message that was requeued has the same header as a job that a tool has retried without the state store.
+      return this.#options.isAmongFailedJobs(job).then((isCopy) => {
+        this.isCopyOfFailed = isCopy;
+        return isCopy ? undefined : claimed;
+      });
     };
     this.#view = await this.#records.update(job.id, change, this.#view);
     const { value: record } = this.#view;

@@ -39,17 +39,12 @@ export function repeatedFailure(
   { freeDeferral }: Capabilities,
 ): Verdict | undefined {
   const { failedDelivery: failed } = recorded;
-  // A frozen worker may hold an earlier delivery. As a retry, that would repeat the steps that were undone.
-  if (
-    body.steps &&
-    failed?.pushedAt === body.pushedAt &&
-    (failed.wake !== body.steps.wake || (freeDeferral && serial < failed.serial))
-  )
+  if (failed?.pushedAt !== body.pushedAt || body.completed !== undefined) return undefined;
+  // A frozen worker may hold an earlier delivery, whose fewer attempts would look like a retry.
+  if (failed.wake !== body.steps?.wake || (freeDeferral && serial <= failed.serial))
     return failAgain(recorded);
-  if (failed?.pushedAt !== body.pushedAt || body.completed !== undefined || attempts < failed.attempts)
-    return undefined;
-  if (!failed.isUnsettled && attempts === failed.attempts && (serial > failed.serial || !freeDeferral))
-    return undefined;
+  if (attempts < failed.attempts) return undefined;
+  if (!failed.isUnsettled && attempts === failed.attempts) return undefined;
   return failAgain(recorded);
 }
 

@@ -1,5 +1,6 @@
 import {
   type BrowsingBackend,
+  canBrowse,
   type FailedJobsBackend,
   FEATURES_VERSION,
   type JobBody,
@@ -10,7 +11,7 @@ import {
   type StoredJob,
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
-import { jobIn, type WaitingJobs } from '../../queue/index.js';
+import { ignoreOutage, jobIn, type WaitingJobs } from '../../queue/index.js';
 import {
   cancelled,
   claimLeftMs,
@@ -67,7 +68,9 @@ export function trackingRemovals(backend: BrowsingBackend, tracker: Tracker): Re
     async removeJob(queue, id) {
       const stored = await backend.findJob(queue, id);
       const job = trackedJobOf(stored);
-      if (job === null || stored?.state === 'reserved') return backend.removeJob(queue, id);
+      // If the job were waiting by the next request, it would be removed without its status or its batch.
+      if (stored === null || (job !== null && stored.state === 'reserved')) return false;
+      if (job === null) return backend.removeJob(queue, id);
       if (job.body.track === undefined) return removeWithChain(tracker, backend, job);
       const { value } = await tracker.records.update(id, (current, view) => {
         const record = current ?? waitingRecord(job.body, queue);
@@ -109,7 +112,7 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
   const find = async (id: string, queue?: string) => trackedJobOf(await backend.findFailed(id, queue));
   const forget = (job: QueuedJob) => forgetWithChain(backend, tracker, job);
   const forgetChains = async (queue: string | undefined, before?: Date): Promise<number> => {
-    const chains = await mapFailed(backend, queue, async (job, failedAt) =>
+    const { results: chains } = await mapFailed(backend, queue, async (job, failedAt) =>
       (before === undefined || failedAt < before) &&
       (job.body.steps || job.body.chain.some(({ track }) => track))
         ? job
@@ -129,24 +132,11 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
       if (outcome === 'retried') await markWaiting?.();
       return outcome;
     },
-    async retryAllFailed(queue) {
-      const retries = await mapFailed(backend, queue, async (job) => ({
-        id: job.id,
-        isUnique: job.header.uniqueKey !== null,
-        markWaiting: await prepareRetry(records, job),
-      }));
-      const result = await backend.retryAllFailed(queue);
-      await Promise.all(
-        retries.map(async ({ id, isUnique, markWaiting }) => {
-          const staysFailed = isUnique && result.duplicates > 0 && (await find(id, queue)) !== null;
-          if (!staysFailed) await markWaiting?.();
-        }),
-      );
-      return result;
-    },
+    retryAllFailed: (queue) => retryAllTracked(backend, records, queue),
     async forgetFailed(id, queue) {
       const job = await find(id, queue);
-      return job === null ? backend.forgetFailed(id, queue) : forget(job);
+      // A second failed message of a job is listed under another id.
+      return job?.id === id ? forget(job) : backend.forgetFailed(id, queue);
     },
     async flushFailed(queue) {
       return (await forgetChains(queue)) + (await backend.flushFailed(queue));
@@ -157,6 +147,27 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
       },
     }),
   };
+}
+
+async function retryAllTracked(backend: FailedJobsBackend, records: JobRecords, queue: string | undefined) {
+  const { results: retries, listed } = await mapFailed(backend, queue, async (job) => ({
+    id: job.id,
+    ownQueue: job.queue,
+    isUnique: job.header.uniqueKey !== null,
+    markWaiting: await prepareRetry(records, job),
+  }));
+  const result = await backend.retryAllFailed(queue);
+  // Some jobs were deleted meanwhile, and must not wait for nothing. A delivery corrects a status that is left as failed.
+  const hasMissed = canBrowse(backend) && result.retried + result.duplicates < listed;
+  await Promise.all(
+    retries.map(async ({ id, ownQueue, isUnique, markWaiting }) => {
+      const staysFailed = hasMissed
+        ? !(await backend.findJob(ownQueue, id, 'newest').catch(ignoreOutage))
+        : isUnique && result.duplicates > 0 && (await backend.findFailed(id, queue)) !== null;
+      if (!staysFailed) await markWaiting?.();
+    }),
+  );
+  return result;
 }
 
 /** A retry may win until the job is deleted, so the later steps are only marked until then. */
@@ -198,7 +209,9 @@ export async function prepareRetry(
   );
   if ((before.value?.state ?? 'failed') !== 'failed') return null;
   const markWaiting = (record: JobRecord | null) =>
-    record?.state === before.value?.state && record?.run === before.value?.run
+    record?.state === before.value?.state &&
+    record?.run === before.value?.run &&
+    record?.finishedAt === before.value?.finishedAt
       ? {
           ...waitingRecord(body, queue),
           ...(record && {
@@ -217,8 +230,9 @@ async function mapFailed<T>(
   backend: FailedJobsBackend,
   queue: string | undefined,
   visit: (job: QueuedJob, failedAt: Date) => Promise<T>,
-): Promise<T[]> {
+): Promise<{ readonly results: T[]; readonly listed: number }> {
   const results: T[] = [];
+  let listed = 0;
   const query = { limit: MAX_FAILED_SCAN, ...(queue === undefined ? {} : { queue }) };
   for (let page = await backend.listFailed(query); ;) {
     const visits = page.jobs.flatMap((stored) => {
@@ -226,7 +240,8 @@ async function mapFailed<T>(
       return job === null ? [] : [visit(job, stored.failedAt)];
     });
     results.push(...(await Promise.all(visits)));
-    if (page.cursor === null) return results;
+    listed += page.jobs.length;
+    if (page.cursor === null) return { results, listed };
     page = await backend.listFailed({ ...query, cursor: page.cursor });
   }
 }

@@ -4,6 +4,7 @@ import {
   type JobBody,
   JobCancelledException,
   JobExpiredException,
+  keepsFailedJobs,
   type ReserveClaim,
   SchemaOutdatedException,
 } from '../../contract/index.js';
@@ -29,7 +30,7 @@ import { HistorySweeper } from './job-history.js';
 import { claimLeftMs, finished, isFinished, type JobRecord } from './job-record.js';
 import type { JobRecords } from './job-records.js';
 import { Outages, SHORT_RETRY_MS } from './outages.js';
-import { failedDeliveryOf, repeatedFailure } from './recorded-failure.js';
+import { failAgain, failedDeliveryOf, repeatedFailure } from './recorded-failure.js';
 
 /** A claim, and whether it was taken. That is still open if the worker is forced to stop in the meantime. */
 interface Run {
@@ -60,7 +61,8 @@ export class TrackedRuns implements Feature {
   #expectsTracked = false;
 
   constructor(connection: QueueConnection, records: JobRecords, worker: WorkerContext) {
-    const { capabilities } = connection.backend;
+    const { backend } = connection;
+    const { capabilities } = backend;
     this.#connection = connection;
     this.#records = records;
     this.#worker = worker;
@@ -70,6 +72,10 @@ export class TrackedRuns implements Feature {
       worker: worker.options.name,
       renews: worker.options.renewLeases || !capabilities.extend,
       capabilities,
+      isAmongFailedJobs: async ({ id, queue }) =>
+        capabilities.failedJobs === 'yes' &&
+        keepsFailedJobs(backend) &&
+        (await backend.findFailed(id, queue)) !== null,
       onError: (delivery, error) => this.#outages.log(delivery, error),
     };
   }
@@ -323,7 +329,10 @@ export class TrackedRuns implements Feature {
       };
     }
     const failure =
-      record?.state === 'failed' && repeatedFailure(claim.job, record, this.#claimOptions.capabilities);
+      record?.state === 'failed' &&
+      (claim.isCopyOfFailed
+        ? failAgain(record)
+        : repeatedFailure(claim.job, record, this.#claimOptions.capabilities));
     if (failure) return failure;
     // The other worker may have crashed, so this message may be the only copy of the job.
     const reason = new Error('Another delivery of this job has claimed it.');
