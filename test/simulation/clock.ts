@@ -61,7 +61,8 @@ export const runIn = (process: Process, ms: number, callback: () => unknown) =>
   new Timer(process, ms, callback).refresh();
 
 /** Continues the caller in a process. */
-export const moveTo = (process: Process, ms = 0) => new Promise<void>((resolve) => runIn(process, ms, resolve));
+export const moveTo = (process: Process, ms = 0) =>
+  new Promise<void>((resolve) => runIn(process, ms, resolve));
 
 export function sleep(ms: number, signal?: AbortSignal) {
   return new Promise<void>((resolve, reject) => {
@@ -86,7 +87,9 @@ export function replaceTimeAndRandomness() {
     clearTimeout: clear,
     clearImmediate: clear,
     clearInterval: clear,
-    Date: new Proxy(Date, { construct: (Real, args) => new Real(...(args.length > 0 ? args : [Date.now()])) }),
+    Date: new Proxy(Date, {
+      construct: (Real, args) => new Real(...(args.length > 0 ? args : [Date.now()])),
+    }),
   });
   Date.now = () => EPOCH + clock.now;
   performance.now = () => clock.now;

@@ -3,7 +3,15 @@ import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import * as bullmq from '../../lib/bullmq.js';
 import { unlinked } from '../../lib/bullmq/native-handlers.js';
-import { connectQueue, JobFailedPermanently, JobHandler, JobSucceeded, KinetisQueueModule, OnJobEvent, QueueWorkers } from '../../lib/index.js';
+import {
+  connectQueue,
+  JobFailedPermanently,
+  JobHandler,
+  JobSucceeded,
+  KinetisQueueModule,
+  OnJobEvent,
+  QueueWorkers,
+} from '../../lib/index.js';
 import { clock, HOST, moveTo, Process, runIn } from './clock.js';
 import { Handlers } from './handlers.js';
 import { type Ledger, SHUTDOWN_MS } from './ledger.js';
@@ -80,7 +88,8 @@ export class Cluster {
   killAll() {
     // The library remembers each running Worker, which would keep every run in memory.
     unlinked.clear();
-    for (const member of [...this.#workers, ...this.#clients.values()]) member.killedAt = Math.min(member.killedAt, clock.now);
+    for (const member of [...this.#workers, ...this.#clients.values()])
+      member.killedAt = Math.min(member.killedAt, clock.now);
   }
 
   #hit(process: Member, type: string) {
@@ -91,8 +100,12 @@ export class Cluster {
   #apply(member: Member, { type, ms = 50 }: Fault) {
     if (type === 'freeze') return void (member.frozenUntil = clock.now + ms);
     if (type === 'kill') member.killedAt = Math.min(member.killedAt, clock.now);
-    else void member.ready.then((opened) => opened.close()).then(() => (this.ledger.note('has stopped'), this.#apply(member, { type: 'kill' })));
-    if (!member.isRetired && this.#workers.includes(member)) runIn(HOST, Math.min(ms, 2_000), () => this.startWorkers(1));
+    else
+      void member.ready
+        .then((opened) => opened.close())
+        .then(() => (this.ledger.note('has stopped'), this.#apply(member, { type: 'kill' })));
+    if (!member.isRetired && this.#workers.includes(member))
+      runIn(HOST, Math.min(ms, 2_000), () => this.startWorkers(1));
     member.isRetired = true;
   }
 
@@ -101,20 +114,32 @@ export class Cluster {
     const { usesNest, concurrency = 1, prefetch, crashAllowance } = ledger.settings;
     const connection = this.servers.connectionsOf(member);
     const handle = (job, delivery) => handlers.handle(member.version, job, delivery);
-    const handleChunk = (jobs, deliveries) => Promise.allSettled(jobs.map((job, index) => handle(job, deliveries[index])));
+    const handleChunk = (jobs, deliveries) =>
+      Promise.allSettled(jobs.map((job, index) => handle(job, deliveries[index])));
     const methods = Object.entries(handlers.classes[member.version]).map(([name, Class]) =>
       name === 'chunk' ? [Class, handleChunk, { chunk: CHUNK }] : [Class, handle, {}],
     );
-    const application = await (usesNest ? this.#withNest(connection, methods) : this.#withoutNest(connection, methods));
+    const application = await (usesNest
+      ? this.#withNest(connection, methods)
+      : this.#withoutNest(connection, methods));
     await moveTo(member);
     const timeouts = { shutdownTimeoutSeconds: SHUTDOWN_MS / 1_000, timeoutGraceSeconds: 1 };
-    const worker = await application.workers.start({ name: member.name, queues: ['default'], concurrency, prefetch, crashAllowance, ...timeouts });
+    const worker = await application.workers.start({
+      name: member.name,
+      queues: ['default'],
+      concurrency,
+      prefetch,
+      crashAllowance,
+      ...timeouts,
+    });
     void worker.ended.then(({ exitCode, reason }) => {
       if (exitCode > 1) ledger.violation('internal-error', `A worker stopped, because ${reason}.`);
       if (!member.isRetired) this.#hit(member, 'kill');
     });
     const processor = (job, _token, signal) => handlers.process(job, signal);
-    const bull = this.usesBullMq ? new bullmq.Worker('bull', processor, { connection, concurrency }).on('error', () => undefined) : undefined;
+    const bull = this.usesBullMq
+      ? new bullmq.Worker('bull', processor, { connection, concurrency }).on('error', () => undefined)
+      : undefined;
     return { close: () => Promise.all([application.close(), bull?.close()]) };
   }
 
@@ -131,14 +156,21 @@ export class Cluster {
     class Root {}
     const { prototype } = Provider;
     prototype.use = (delivery, next) => this.handlers.middleware(delivery, next);
-    prototype.listen = (event) => this.#report({ id: event.id, event: event instanceof JobSucceeded ? 'onSucceeded' : 'onFailed' });
+    prototype.listen = (event) =>
+      this.#report({ id: event.id, event: event instanceof JobSucceeded ? 'onSucceeded' : 'onFailed' });
     OnJobEvent(JobSucceeded, JobFailedPermanently)(prototype, 'listen');
     for (const [Class, handler, options] of methods) {
       prototype[Class.name] = handler;
       JobHandler(Class, options)(prototype, Class.name);
     }
-    Module({ imports: [KinetisQueueModule.forRoot({ connections, middleware: [Provider] })], providers: [Provider] })(Root);
-    const application = await NestFactory.createApplicationContext(Root, { logger: this.#logger, abortOnError: false });
+    Module({
+      imports: [KinetisQueueModule.forRoot({ connections, middleware: [Provider] })],
+      providers: [Provider],
+    })(Root);
+    const application = await NestFactory.createApplicationContext(Root, {
+      logger: this.#logger,
+      abortOnError: false,
+    });
     return { workers: application.get(QueueWorkers), close: () => application.close() };
   }
 

@@ -22,7 +22,9 @@ export class Handlers {
     const { timeoutSeconds, deadlineSeconds = 7_200 } = ledger.settings;
     const define = (name: string, hasSteps: boolean) =>
       defineJob(name, { timeoutSeconds, ...(hasSteps && { steps: { deadlineSeconds } }) });
-    const old = Object.fromEntries(['plain', 'chunk', 'steps', 'gains-steps'].map((name) => [name, define(name, name === 'steps')]));
+    const old = Object.fromEntries(
+      ['plain', 'chunk', 'steps', 'gains-steps'].map((name) => [name, define(name, name === 'steps')]),
+    );
     this.classes = { old, new: { ...old, 'gains-steps': define('gains-steps', true) } };
   }
 
@@ -68,10 +70,12 @@ export class Handlers {
     let started = [];
     for (const step of job.plan.steps ?? []) {
       // For the repair, the operator deploys code that fits the steps of each job.
-      const isDeployed = ledger.phase === 'repair' ? job.runs.some((run) => run.step === step) : version === 'new';
+      const isDeployed =
+        ledger.phase === 'repair' ? job.runs.some((run) => run.step === step) : version === 'new';
       if (step.added) ledger.tag('added-step', job);
       if (step.added && !isDeployed) continue;
-      for (const name of [step.type, step.parallel && 'parallel', step.undo && 'has-undo']) if (name) ledger.tag(name, job);
+      for (const name of [step.type, step.parallel && 'parallel', step.undo && 'has-undo'])
+        if (name) ledger.tag(name, job);
       const running = this.#step(version, job, step, delivery);
       started.push(step.caught ? running.catch(() => ledger.tag('caught', job)) : running);
       if (step.parallel) continue;
@@ -96,7 +100,9 @@ export class Handlers {
     } else {
       const wait = { step, at: clock.now, endedAt: Infinity };
       job.waits.push(wait);
-      const signal = await (type === 'sleep' ? steps.sleep(name, { seconds: seconds ?? 0.1 }) : steps.waitFor(name, { signals: ['go'], timeoutSeconds: seconds }));
+      const signal = await (type === 'sleep'
+        ? steps.sleep(name, { seconds: seconds ?? 0.1 })
+        : steps.waitFor(name, { signals: ['go'], timeoutSeconds: seconds }));
       Object.assign(wait, { endedAt: clock.now, signal: signal?.data });
     }
   }
@@ -104,14 +110,20 @@ export class Handlers {
   async #charge(job: Job, step: StepPlan, { idempotencyKey, signal }) {
     const { charges } = this.ledger;
     const outcome = await this.#run({ job, type: 'step', step, idempotencyKey }, step, signal, (run) => {
-      if (!charges.has(idempotencyKey)) charges.set(idempotencyKey, { run, finishedAt: Infinity, refundedAt: Infinity });
+      if (!charges.has(idempotencyKey))
+        charges.set(idempotencyKey, { run, finishedAt: Infinity, refundedAt: Infinity });
     });
     return Object.assign(outcome === 'bad-value' ? new Entity() : {}, { paid: idempotencyKey });
   }
 
   async #refund(job: Job, step: StepPlan, receipt, { signal }) {
     const charge = this.ledger.charges.get(receipt?.paid);
-    if (charge?.run.step !== step) return this.ledger.violation('wrong-undo', `The undo of ${step.name} of ${job} did not get its step's value.`, job);
+    if (charge?.run.step !== step)
+      return this.ledger.violation(
+        'wrong-undo',
+        `The undo of ${step.name} of ${job} did not get its step's value.`,
+        job,
+      );
     this.ledger.tag('undo', job);
     const refund = () => (charge.refundedAt = Math.min(charge.refundedAt, clock.now));
     await this.#run({ job, type: 'undo', step, idempotencyKey: receipt.paid }, step.undo, signal, refund);
@@ -127,7 +139,14 @@ export class Handlers {
     const [planned = 'ok', ms = 1] = ledger.phase === 'faults' ? [code.does?.[calls], code.ms] : [];
     const does = planned === 'bad-value' && type !== 'step' ? 'ok' : planned;
     const deliveredAt = job.deliveries.findLast((each) => each.process === process).at;
-    const run = { ...fields, process, deliveredAt, at: clock.now, endedAt: Infinity, abortedAt: Infinity } as Run;
+    const run = {
+      ...fields,
+      process,
+      deliveredAt,
+      at: clock.now,
+      endedAt: Infinity,
+      abortedAt: Infinity,
+    } as Run;
     const title = `the ${type}${step ? ` ${step.name}` : ''} of ${job}`;
     const onAbort = () => Object.assign(run, { abortedAt: clock.now, abortReason: signal.reason?.name });
     if (signal.aborted) onAbort();
@@ -136,7 +155,9 @@ export class Handlers {
     if (type !== 'middleware') job.runs.push(run);
     ledger.runs.push(run);
     if (does !== 'ok') for (const name of [does, `bad-${type}`]) ledger.tag(name, job);
-    ledger.note(`starts ${title}${{ hang: ', which hangs', crash: ', which crashes the process' }[does] ?? ''}`);
+    ledger.note(
+      `starts ${title}${{ hang: ', which hangs', crash: ', which crashes the process' }[does] ?? ''}`,
+    );
     ledger.onMoment(job, type === 'undo' ? type : 'start');
     if (does === 'crash') this.crash(process);
     try {
@@ -151,7 +172,9 @@ export class Handlers {
       signal.removeEventListener('abort', onAbort);
       run.endedAt = clock.now;
       if (run.abortReason === 'JobTimeoutException') ledger.tag('timeout', job);
-      ledger.note(`ends ${title}: ${run.outcome ?? 'aborted'}${run.abortReason ? ` after a ${run.abortReason}` : ''}`);
+      ledger.note(
+        `ends ${title}: ${run.outcome ?? 'aborted'}${run.abortReason ? ` after a ${run.abortReason}` : ''}`,
+      );
       ledger.onMoment(job, 'end');
     }
   }

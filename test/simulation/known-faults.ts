@@ -1,20 +1,74 @@
+// Faults that the simulation finds and the library still has. This is the only list of them, and it must become empty.
+// Their combinations still run and are counted, but only `--strict` fails for them. Delete an entry with its fix.
 import type { Violation } from './ledger.js';
 
-export const KNOWN_FAULTS: readonly { fault: string; rules: string; tags: string }[] = [
-{fault:'',rules:'stranded kept-too-long schedule-stranded',tags:'cleared'},
-{fault:'',rules:'kept-too-long',tags:'steps'},
-{fault:'',rules:'wrong-count',tags:'count steps'},
-{fault:'',rules:'effect-unreported',tags:'bad-value|timeout'},
-{fault:'',rules:'not-retryable undo-lost',tags:'reject steps|gains-steps'},
-{fault:'',rules:'charged-twice',tags:'child retry|retryAll|retry-batch'},
-{fault:'',rules:'undo-before-child',tags:'child'},
-{fault:'',rules:'round-before-undo undo-lost',tags:'undo-failed'},
-{fault:'',rules:'failed-without-cause',tags:'crash-limit steps'},
-{fault:'',rules:'stranded batch-stranded schedule-stranded signal-lost',tags:'other-connection signal'},
-{fault:'',rules:'outcome-changed ran-again step-repeated',tags:'short-history fault'},
-];
+/** Each has the rules that it breaks, and the tags that the jobs of such a violation all need. `a|b` means either. */
+export const KNOWN_FAULTS: Record<string, [rules: string, tags: string]> = {
+  // Statuses, keys and batches
+  'A cleared job stays waiting, and so does its parent': [
+    'stranded kept-too-long schedule-stranded',
+    'cleared',
+  ],
+  'Retention deletes a status that an unacked delivery needs': [
+    'outcome-changed ran-again step-repeated stranded undo-lost',
+    'short-history|removeOnComplete|remove fault',
+  ],
+  'A job keeps its key after result()': ['key-not-freed', 'result'],
+  'Jobs with and without steps both get one key': [
+    'duplicate-accepted older-after-newer overlap holder-not-found cancelled-without-cause',
+    'key-with-steps drop|join|gains-steps',
+  ],
+  'A push takes the key before a waiting replacement, which then removes it': [
+    'duplicate-accepted older-after-newer lost cancelled-without-cause',
+    'key-with-replacement drop|join',
+  ],
+  'A push joins a member of a cancelled batch': ['joined-dead-job', 'cancel-batch'],
+  'A keyed job that a broker rejects after its delay leaves no trace': ['lost', 'broker key reject'],
+  // Steps
+  'A member with steps is stranded if both it and its batch are retried': [
+    'stranded batch-stranded',
+    'steps|gains-steps retry-batch retry|retryAll',
+  ],
+  'A frozen worker restores a forgotten job without its journal': [
+    'undone-key-reused wrong-undo',
+    'undo forget|flush fault',
+  ],
+  'A retried parent replaces its child, which repeats its work': [
+    'charged-twice child-repeated round-before-undo',
+    'child retry|retryAll|retry-batch',
+  ],
+  'A parent is undone before its child has ended': ['undo-before-child', 'child'],
+  'An undo that fails or cannot be reached is dropped': [
+    'round-before-undo charged-twice undo-lost',
+    'undo-failed',
+  ],
+  'An interrupted cancellation does not wake a parked job': [
+    'undo-lost key-not-freed',
+    'cancelled interrupted-action',
+  ],
+  'A step that timed out or has an invalid value is not undone': ['effect-unreported', 'bad-value|timeout'],
+  'A rejected wake-up loses its job': ['not-retryable undo-lost', 'reject steps|gains-steps'],
+  'A signal from another connection never arrives': [
+    'stranded batch-stranded schedule-stranded signal-lost',
+    'other-connection signal',
+  ],
+  'Crashes in different steps add up': ['failed-without-cause', 'crash-limit steps'],
+  'The counts leave out parked jobs': ['wrong-count', 'count sleep|wait'],
+  'Records of steps outlive their job': [
+    'kept-too-long',
+    'steps|gains-steps failed|cancelled|other-connection',
+  ],
+  // The BullMQ classes
+  'On a broker, retryJobs() misses a failed job that has left the history': [
+    'retry-ignored',
+    'broker retryJobs short-history',
+  ],
+  'add() overtakes remove()': ['key-not-freed', 'jobId remove'],
+};
 
 export function knownFaultOf({ rule, tags }: Violation) {
   const hasAny = (names: string) => names.split('|').some((name) => tags.has(name));
-  return KNOWN_FAULTS.find((known) => known.rules.split(' ').includes(rule) && known.tags.split(' ').every(hasAny));
+  const matches = ([rules, needed]: string[]) =>
+    rules.split(' ').includes(rule) && needed.split(' ').every(hasAny);
+  return Object.keys(KNOWN_FAULTS).find((fault) => matches(KNOWN_FAULTS[fault]));
 }

@@ -41,7 +41,9 @@ export interface Charge {
 
 function keyOf({ options: { uniqueKey, debounce, jobId, deduplication } }: JobPlan) {
   const keys = { key: uniqueKey, debounce: debounce?.key, jobId, deduplication: deduplication?.id };
-  return Object.entries(keys).find(([, key]) => key)?.join(' ');
+  return Object.entries(keys)
+    .find(([, key]) => key)
+    ?.join(' ');
 }
 
 export class Job {
@@ -154,13 +156,32 @@ export class Ledger {
 
   violation(rule: string, text: string, ...jobs: Job[]) {
     if (this.violations.some((each) => each.text === text)) return;
-    const tags = jobs.flatMap((job) => job.ancestry).flatMap((job) => [...job.tags, ...this.actionsOn(job, /./).flatMap(({ type, event }) => (event.jobs ? [] : type))]);
+    const tags = jobs
+      .flatMap((job) => job.ancestry)
+      .flatMap((job) => [
+        ...job.tags,
+        ...this.actionsOn(job, /./).flatMap(({ type, event }) => (event.jobs ? [] : type)),
+      ]);
     const context = {
+      'interrupted-action': (job) =>
+        this.actionsOn(job, /./).some(
+          ({ event, process, at, endedAt }) =>
+            !event.jobs && event.type !== 'result' && this.wasHeldUp(process, at, endedAt, 1_000),
+        ),
+      removeOnComplete: (job) => job.plan.options.removeOnComplete,
       fault: (job) => this.isDisturbed(job),
       'key-with-steps': (job) => this.pushesOf(job.key).some((each) => each.class?.endsWith('steps')),
       'key-with-replacement': (job) => this.pushesOf(job.key).some(({ options }) => options.onDuplicate),
     };
-    this.violations.push({ rule, text, tags: new Set([this.settings.profile ?? 'one-server', ...tags, ...Object.keys(context).filter((name) => jobs.some(context[name]))]) });
+    this.violations.push({
+      rule,
+      text,
+      tags: new Set([
+        this.settings.profile ?? 'one-server',
+        ...tags,
+        ...Object.keys(context).filter((name) => jobs.some(context[name])),
+      ]),
+    });
   }
 
   expect(plan: JobPlan, push: Action) {
@@ -177,8 +198,15 @@ export class Ledger {
     const name = namesakes.length === 0 ? plan.name : `${plan.name}#${namesakes.length + 1}`;
     const job = new Job(plan, id, push, this.withId(data.parent)[0], name);
     const { uniqueKey, onDuplicate = 'drop', track, delaySeconds } = plan.options;
-    const features = [plan.class ?? 'plain', job.key?.split(' ')[0], uniqueKey && onDuplicate, track && 'track', delaySeconds && 'delay'];
-    for (const feature of [push.type, job.parent && 'child', ...features]) if (feature) this.tag(feature, job);
+    const features = [
+      plan.class ?? 'plain',
+      job.key?.split(' ')[0],
+      uniqueKey && onDuplicate,
+      track && 'track',
+      delaySeconds && 'delay',
+    ];
+    for (const feature of [push.type, job.parent && 'child', ...features])
+      if (feature) this.tag(feature, job);
     this.jobs.push(job);
     return job;
   }
@@ -193,7 +221,11 @@ export class Ledger {
 
   /** It includes the pushes that never reached a server. */
   keyedPushes() {
-    return this.actions.flatMap((push) => push.event.jobs?.map((plan, index) => ({ ...plan, key: keyOf(plan), push, index })) ?? []).filter(({ key }) => key);
+    return this.actions
+      .flatMap(
+        (push) => push.event.jobs?.map((plan, index) => ({ ...plan, key: keyOf(plan), push, index })) ?? [],
+      )
+      .filter(({ key }) => key);
   }
 
   pushesOf(key?: string) {
@@ -203,22 +235,31 @@ export class Ledger {
   /** The actions of some types that may have changed a job between two times. */
   actionsOn(job: Job, types: RegExp, from = job.push.at, to = Infinity) {
     return this.actions.filter(({ type, job: target, at, endedAt, reply }) => {
-      if (!types.test(type) || at > to || endedAt < from || [false, 'missing', 'duplicate'].includes(reply)) return false;
+      if (!types.test(type) || at > to || endedAt < from || [false, 'missing', 'duplicate'].includes(reply))
+        return false;
       if (['remove', 'retryJobs'].includes(type) !== (job.plan.class === 'bullmq')) return false;
       if (type === 'remove' && job.plan.options.jobId) return target.key === job.key;
-      return target === undefined || (type.endsWith('batch') ? target.push === job.push : target.id === job.id);
+      return (
+        target === undefined || (type.endsWith('batch') ? target.push === job.push : target.id === job.id)
+      );
     });
   }
 
   /** Whether faults held up a process for long enough to cost it a lease, or for `ms`. */
   wasHeldUp(process: Process, from: number, to: number, ms = this.leaseMs / 2) {
-    const faults = this.faults.filter((each) => each.process === process && each.at <= to && each.at + each.ms >= from);
+    const faults = this.faults.filter(
+      (each) => each.process === process && each.at <= to && each.at + each.ms >= from,
+    );
     return faults.reduce((sum, fault) => sum + fault.ms, 0) >= ms;
   }
 
   /** Whether a fault hit a process that had to do with a job. A short delay does not count. */
   isDisturbed(job: Job) {
-    return this.faults.some(({ type, process, at, ms }) => job.processes.get(process) <= at + ms && (!/slow|freeze/.test(type) || this.wasHeldUp(process, job.push.at, at, 1_000)));
+    return this.faults.some(
+      ({ type, process, at, ms }) =>
+        job.processes.get(process) <= at + ms &&
+        (!/slow|freeze/.test(type) || this.wasHeldUp(process, job.push.at, at, 1_000)),
+    );
   }
 
   /** Exception: a second message of a job is recognized only while the job's status is kept. */
@@ -229,8 +270,15 @@ export class Ledger {
   /** Whether a run may have been abandoned by a time: after a timeout, a forced stop or a lost lease. */
   isAbandoned(run: Run, time: number) {
     const timeoutMs = (this.settings.timeoutSeconds ?? Infinity) * 1_000;
-    const isStopped = this.faults.some(({ type, process, at }) => type === 'stop' && process === run.process && at + SHUTDOWN_MS <= time);
-    return run.process.killedAt <= time || isStopped || run.deliveredAt + timeoutMs <= time || this.wasHeldUp(run.process, run.deliveredAt, time);
+    const isStopped = this.faults.some(
+      ({ type, process, at }) => type === 'stop' && process === run.process && at + SHUTDOWN_MS <= time,
+    );
+    return (
+      run.process.killedAt <= time ||
+      isStopped ||
+      run.deliveredAt + timeoutMs <= time ||
+      this.wasHeldUp(run.process, run.deliveredAt, time)
+    );
   }
 }
 

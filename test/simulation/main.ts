@@ -25,16 +25,27 @@ const USAGE = `Usage: npm run test:simulation -- [options]
 
 function readOptions() {
   const typed = (type: string, names: string[]) => names.map((name) => [name, { type }]);
-  const options = Object.fromEntries([...typed('string', ['seed', 'runs', 'seconds', 'rule']), ...typed('boolean', ['strict', 'story', 'calls', 'help'])]);
+  const options = Object.fromEntries([
+    ...typed('string', ['seed', 'runs', 'seconds', 'rule']),
+    ...typed('boolean', ['strict', 'story', 'calls', 'help']),
+  ]);
   try {
     const { values } = parseArgs({ options });
     for (const name of ['seed', 'runs', 'seconds'].filter((each) => each in values)) {
       const least = name === 'seed' ? 0 : 1;
-      if (!/^\d{1,15}$/.test(values[name]) || values[name] < least) throw new Error(`--${name} must be an integer of at least ${least}.`);
+      if (!/^\d{1,15}$/.test(values[name]) || values[name] < least)
+        throw new Error(`--${name} must be an integer of at least ${least}.`);
       values[name] = Number(values[name]);
     }
-    if ('rule' in values && !guaranteeOf(values.rule)) throw new Error(`--rule must be one of: ${Object.values(GUARANTEES).join(' ')}`);
-    if (!values.help) return { seed: randomInt(2 ** 31), runs: values.seconds ? Infinity : 1_000, seconds: Infinity, ...values };
+    if ('rule' in values && !guaranteeOf(values.rule))
+      throw new Error(`--rule must be one of: ${Object.values(GUARANTEES).join(' ')}`);
+    if (!values.help)
+      return {
+        seed: randomInt(2 ** 31),
+        runs: values.seconds ? Infinity : 1_000,
+        seconds: Infinity,
+        ...values,
+      };
     console.log(USAGE);
     return process.exit(0);
   } catch (error) {
@@ -43,19 +54,25 @@ function readOptions() {
   }
 }
 
-const guaranteeOf = (rule: string) => Object.keys(GUARANTEES).find((name) => GUARANTEES[name].split(' ').includes(rule));
+const guaranteeOf = (rule: string) =>
+  Object.keys(GUARANTEES).find((name) => GUARANTEES[name].split(' ').includes(rule));
 
 const violationIn = ({ violations }: Ledger, rule = options.rule) =>
   violations.find((each) => each.rule === (rule ?? each.rule) && (options.strict || !knownFaultOf(each)));
 
 function printStory({ settings, events }: Plan, ledger: Ledger) {
-  const jobs = events.flatMap((event) => event.jobs ?? event.next?.jobs ?? []).map(({ name, ...job }) => `  ${name}: ${show(job)}`);
+  const jobs = events
+    .flatMap((event) => event.jobs ?? event.next?.jobs ?? [])
+    .map(({ name, ...job }) => `  ${name}: ${show(job)}`);
   const text = [`  settings: ${show(settings)}`, ...jobs, ...ledger.story].join('\n');
   console.log(text.replaceAll(/[\da-f]{32}/g, (id) => ledger.withId(id)[0]?.name ?? id));
 }
 
 async function printShrunk(plan: Plan, rule: string) {
-  const smallest = await shrink(plan, async (smaller) => violationIn(await simulate(smaller), rule) !== undefined);
+  const smallest = await shrink(
+    plan,
+    async (smaller) => violationIn(await simulate(smaller), rule) !== undefined,
+  );
   const ledger = await simulate(smallest, options.calls);
   const { text, tags } = violationIn(ledger, rule);
   printStory(smallest, ledger);
@@ -76,22 +93,30 @@ for (; seed < options.seed + options.runs && process.uptime() < options.seconds;
   const plan = planOf(seed);
   const ledger = await simulate(plan, options.story && options.calls);
   const violation = violationIn(ledger);
-  for (const name of new Set([...ledger.occurred, ...ledger.violations.map(knownFaultOf)])) counts.set(name, (counts.get(name) ?? 0) + 1);
+  for (const name of new Set([...ledger.occurred, ...ledger.violations.map(knownFaultOf)]))
+    counts.set(name, (counts.get(name) ?? 0) + 1);
   total[violation ? 'failed' : 'passed'] += 1;
   if (options.story) printStory(plan, ledger);
   if (!violation) continue;
   const { rule, text } = violation;
   console.log(`Seed ${seed} breaks "${guaranteeOf(rule)}" (${rule}): ${text}`);
-  console.log(`  npm run test:simulation -- --seed=${seed} --runs=1 --rule=${rule}${options.strict ? ' --strict' : ''}`);
+  console.log(
+    `  npm run test:simulation -- --seed=${seed} --runs=1 --rule=${rule}${options.strict ? ' --strict' : ''}`,
+  );
   if (options.story || shownRules.has(rule) || shownRules.size >= MAX_STORIES) continue;
   shownRules.add(rule);
   await printShrunk(plan, rule);
 }
 
 console.log(`Seeds ${options.seed} to ${seed - 1}, and in how many of their runs each of these occurred:`);
-for (const [group, names] of Object.entries(VOCABULARY)) console.log(`  ${group}: ${names.map((name) => `${name} ${counts.get(name) ?? 0}`).join(', ')}`);
-for (const known of KNOWN_FAULTS) if (counts.has(known)) console.log(`  known fault (${counts.get(known)}): ${known.fault}`);
-const missing = Object.values(VOCABULARY).flat().filter((name) => !counts.has(name));
+for (const [group, names] of Object.entries(VOCABULARY))
+  console.log(`  ${group}: ${names.map((name) => `${name} ${counts.get(name) ?? 0}`).join(', ')}`);
+for (const fault of Object.keys(KNOWN_FAULTS))
+  if (counts.has(fault) || seed - options.seed >= RUNS_FOR_COVERAGE)
+    console.log(`  known fault: ${fault}: ${counts.get(fault) ?? 0}`);
+const missing = Object.values(VOCABULARY)
+  .flat()
+  .filter((name) => !counts.has(name));
 if (missing.length > 0 && seed - options.seed >= RUNS_FOR_COVERAGE) {
   console.log(`These never occurred: ${missing.join(', ')}.`);
   total.failed += 1;

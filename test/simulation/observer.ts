@@ -7,7 +7,11 @@ import type { Job, Ledger } from './ledger.js';
 import { isTracked } from './plan.js';
 
 const QUEUES = ['default', 'bull'];
-const TAGS = { JobExpiredException: 'expiry', StepsDeadlineException: 'deadline', MaxAttemptsExceededException: 'crash-limit' };
+const TAGS = {
+  JobExpiredException: 'expiry',
+  StepsDeadlineException: 'deadline',
+  MaxAttemptsExceededException: 'crash-limit',
+};
 
 export class Observer {
   constructor(
@@ -18,13 +22,21 @@ export class Observer {
   /** Without a request, it reads what time alone can change. */
   async read(request?: string, isToQueue = false) {
     const isDue = ({ id, state }) => request?.includes(id) ?? isOpen(state ?? 'running');
- const jobs = this.ledger.jobs.filter(isDue);
-    const batches = this.ledger.actions.filter(({ batch }) => batch && isDue(batch)).map(async (action) => {
-      const status = await this.client.queue.batch(action.batch.id).status();
-      if (status && status.state !== action.batch.state) this.ledger.note(`the ${action.type} of ${action.event.jobs[0].name} is ${status.state}`);
-      if (status) action.batch = { ...status, hasFailed: action.batch.hasFailed || status.state === 'failed' };
-    });
-    await Promise.all([...jobs.map((job) => this.#readStatus(job)), isToQueue && this.#readFailedJobs(), ...batches]);
+    const jobs = this.ledger.jobs.filter(isDue);
+    const batches = this.ledger.actions
+      .filter(({ batch }) => batch && isDue(batch))
+      .map(async (action) => {
+        const status = await this.client.queue.batch(action.batch.id).status();
+        if (status && status.state !== action.batch.state)
+          this.ledger.note(`the ${action.type} of ${action.event.jobs[0].name} is ${status.state}`);
+        if (status)
+          action.batch = { ...status, hasFailed: action.batch.hasFailed || status.state === 'failed' };
+      });
+    await Promise.all([
+      ...jobs.map((job) => this.#readStatus(job)),
+      isToQueue && this.#readFailedJobs(),
+      ...batches,
+    ]);
   }
 
   /** The number of jobs in the queues. */
@@ -37,7 +49,8 @@ export class Observer {
     const { ledger } = this;
     const status = await this.client.queue.job(job.id).status();
     // A job with a key can have a status only until it ends, and then counts as one without a status.
-    if (status === null && job.plan.options.uniqueKey && !isTracked(job.plan) && isOpen(job.state)) job.statuses.length = 0;
+    if (status === null && job.plan.options.uniqueKey && !isTracked(job.plan) && isOpen(job.state))
+      job.statuses.length = 0;
     if (status === null || status.state === job.stateAt(Infinity)) return;
     const { state, result } = status;
     if (job.statuses.push({ at: clock.now, state, result }) === 1 && state === 'waiting') return;
@@ -50,15 +63,26 @@ export class Observer {
 
   async #readFailedJobs() {
     const { ledger } = this;
-    const pages = await Promise.all(QUEUES.map((queue) => this.client.admin.failed.list({ queue, limit: 500 })));
-    const listed = new Map(pages.flatMap(({ jobs }) => jobs).map(({ job, failure }) => [ledger.job(job.id, job.args.data), failure]));
+    const pages = await Promise.all(
+      QUEUES.map((queue) => this.client.admin.failed.list({ queue, limit: 500 })),
+    );
+    const listed = new Map(
+      pages
+        .flatMap(({ jobs }) => jobs)
+        .map(({ job, failure }) => [ledger.job(job.id, job.args.data), failure]),
+    );
     for (const job of ledger.jobs.filter((each) => each.isListedAsFailed !== listed.has(each))) {
       const failure = listed.get(job);
-      ledger.note(failure ? `${job} joins the failed jobs (${failure.cause}, ${failure.error})` : `${job} leaves the failed jobs`);
+      ledger.note(
+        failure
+          ? `${job} joins the failed jobs (${failure.cause}, ${failure.error})`
+          : `${job} leaves the failed jobs`,
+      );
       if (!failure) job.failures.at(-1).endedAt = clock.now;
       else {
         job.failures.push({ ...failure, at: clock.now, endedAt: Infinity });
-        for (const name of [TAGS[failure.error], ledger.settings.failedJobs && 'few-failed']) if (name) ledger.tag(name, job);
+        for (const name of [TAGS[failure.error], ledger.settings.failedJobs && 'few-failed'])
+          if (name) ledger.tag(name, job);
         ledger.onMoment(job, 'failure');
       }
     }

@@ -90,7 +90,7 @@ export interface PlannedEvent {
 }
 
 export const isTracked = ({ class: name, options }: JobPlan) =>
- Boolean(name === 'steps' || options.track || options.debounce || options.onDuplicate === 'replace');
+  Boolean(name === 'steps' || options.track || options.debounce || options.onDuplicate === 'replace');
 
 export type Plan = ReturnType<typeof planOf>;
 
@@ -115,9 +115,9 @@ class Generator extends Random {
       for (const name of names) this.#rates.set(name, this.chance(share) ? this.pick([0.1, 0.3, 0.7]) : 0);
     }
     for (const [first, ...others] of this.sample(AREAS, this.integer(1, 2))) {
- this.#rates.set(first, 3);
- for (const name of others) if (this.chance(0.75)) this.#rates.set(name, this.pick([0.5, 1, 3]));
-}
+      this.#rates.set(first, 3);
+      for (const name of others) if (this.chance(0.75)) this.#rates.set(name, this.pick([0.5, 1, 3]));
+    }
   }
 
   settings() {
@@ -141,26 +141,46 @@ class Generator extends Random {
 
   events(): PlannedEvent[] {
     const work = [];
- for (const size = this.pick([2, 5, 9]); this.#jobs.length < size; ) work.push(this.#work());
+    for (const size = this.pick([2, 5, 9]); this.#jobs.length < size;) work.push(this.#work());
     const actions = this.#some(1, this.pick([4, 12]), () => this.#action());
     // Two operators often react to the same thing.
     for (const { when, afterMs, target } of actions.filter(() => this.chance(0.15)))
-      actions.push({ ...this.#action(undefined, this.#jobs.find(({ name }) => name === target)), when, afterMs: (afterMs ?? 0) + this.integer(0, 8) });
-    for (const action of actions.filter(() => this.chance(0.3))) action.next = this.#followUp(this.#jobs.find(({ name }) => name === action.target));
+      actions.push({
+        ...this.#action(
+          undefined,
+          this.#jobs.find(({ name }) => name === target),
+        ),
+        when,
+        afterMs: (afterMs ?? 0) + this.integer(0, 8),
+      });
+    for (const action of actions.filter(() => this.chance(0.3)))
+      action.next = this.#followUp(this.#jobs.find(({ name }) => name === action.target));
     const faults = this.#some(0, this.pick([0, 4, 8, 16]), () => this.#faultEvent());
-    const needsDeploy = this.#jobs.some((job) => job.class === 'gains-steps' || job.steps?.some((step) => step.added));
+    const needsDeploy = this.#jobs.some(
+      (job) => job.class === 'gains-steps' || job.steps?.some((step) => step.added),
+    );
     return [...work, ...actions, ...faults, needsDeploy && this.#action('deploy')].filter(Boolean);
   }
 
   #work(): PlannedEvent {
     const type = this.chance(0.4) ? 'push' : this.#oneOf([...VOCABULARY.groups, 'add'], 'push');
     const earlier = this.#jobs.length > 0 && this.chance(0.6) && this.pick(this.#jobs);
- const timing = this.#timing(earlier);
-    const event = { type, ...timing, by: this.pick(['web1', 'web2']), faults: this.#maybe(this.#faultRate / 2, this.#faults()) };
-    if (type === 'add') return { ...event, jobs: [this.#bullJob()], options: { removesFirst: this.#maybe(0.1, true) } };
+    const timing = this.#timing(earlier);
+    const event = {
+      type,
+      ...timing,
+      by: this.pick(['web1', 'web2']),
+      faults: this.#maybe(this.#faultRate / 2, this.#faults()),
+    };
+    if (type === 'add')
+      return { ...event, jobs: [this.#bullJob()], options: { removesFirst: this.#maybe(0.1, true) } };
     if (type === 'push') return { ...event, jobs: [this.#job(type, 0, earlier.options?.uniqueKey)] };
     if (type === 'schedule') {
-      const options = { everySeconds: this.pick([2, 5]), overlap: this.#maybe(0.5, 'skip'), missed: this.#maybe(0.5, 'all') };
+      const options = {
+        everySeconds: this.pick([2, 5]),
+        overlap: this.#maybe(0.5, 'skip'),
+        missed: this.#maybe(0.5, 'all'),
+      };
       return { ...event, jobs: [this.#job(type)], options };
     }
     const jobs = this.#some(2, 4, () => this.#job(type));
@@ -173,19 +193,30 @@ class Generator extends Random {
   }
 
   #job(role: string, depth = 0, key = this.pick(this.#keys)): JobPlan {
-    const job: JobPlan = { name: `job${this.#jobs.length + 1}`, class: this.#oneOf(VOCABULARY.jobs, 'plain'), options: {} };
+    const job: JobPlan = {
+      name: `job${this.#jobs.length + 1}`,
+      class: this.#oneOf(VOCABULARY.jobs, 'plain'),
+      options: {},
+    };
     const { options } = job;
     this.#jobs.push(job);
-    if (job.class === 'steps') job.steps = this.#some(depth > 0 ? 1 : 2, 4 - depth, (index) => this.#step(index, depth));
+    if (job.class === 'steps')
+      job.steps = this.#some(depth > 0 ? 1 : 2, 4 - depth, (index) => this.#step(index, depth));
     else Object.assign(job, this.#code('bad-handler'));
-    if (this.chance(0.5)) job.middleware = this.#maybe('bad-middleware', { does: this.#some(1, 3, () => this.pick(['ok', 'ok', 'ok', 'throw', 'throw', 'hang'])) });
+    if (this.chance(0.5))
+      job.middleware = this.#maybe('bad-middleware', {
+        does: this.#some(1, 3, () => this.pick(['ok', 'ok', 'ok', 'throw', 'throw', 'hang'])),
+      });
     options.maxAttempts = this.pick([undefined, 2, 3]);
     options.backoff = this.#maybe(0.4, 2);
     if (role === 'child') return job;
     if (role === 'push') job.awaited = this.#maybe('result', true);
     if (role === 'batch' || role === 'flow') this.#members.add(job);
     options.expiresInSeconds = this.#maybe('expiry', 2);
-    const policy = this.#oneOf({ push: ['drop', 'join', 'replace', 'debounce'], batch: ['drop'] }[role] ?? [], 'none');
+    const policy = this.#oneOf(
+      { push: ['drop', 'join', 'replace', 'debounce'], batch: ['drop'] }[role] ?? [],
+      'none',
+    );
     if (policy === 'debounce' && !job.class?.endsWith('steps')) {
       options.debounce = { key, seconds: this.pick([0.2, 2]), maxWaitSeconds: this.#maybe(0.3, 3) };
     } else if (role !== 'schedule') {
@@ -198,47 +229,91 @@ class Generator extends Random {
   }
 
   #step(index: number, depth: number): StepPlan {
-    const type = this.chance(index === 0 ? 0.7 : 0.3) ? 'run' : this.#oneOf(['sleep', 'wait', ...(depth < 2 ? ['child'] : [])], 'run');
+    const type = this.chance(index === 0 ? 0.7 : 0.3)
+      ? 'run'
+      : this.#oneOf(['sleep', 'wait', ...(depth < 2 ? ['child'] : [])], 'run');
     const rarely = (name: string) => this.#maybe(0.4, this.#maybe(name, true));
-    const step = { name: `${type}${index + 1}`, type, parallel: rarely('parallel'), caught: rarely('caught') };
+    const step = {
+      name: `${type}${index + 1}`,
+      type,
+      parallel: rarely('parallel'),
+      caught: rarely('caught'),
+    };
     if (type === 'child') return { ...step, child: this.#job('child', depth + 1) };
     if (type !== 'run') return { ...step, seconds: this.pick([1, 4, undefined, undefined]) };
-    return { ...step, ...this.#code('bad-step', index === 0 ? 0.15 : 0.7), undo: this.#maybe('undo', this.#code('bad-undo', 0.4)), added: rarely('added-step') };
+    return {
+      ...step,
+      ...this.#code('bad-step', index === 0 ? 0.15 : 0.7),
+      undo: this.#maybe('undo', this.#code('bad-undo', 0.4)),
+      added: rarely('added-step'),
+    };
   }
 
   #bullJob(): JobPlan {
     const [rule, id] = [this.pick(['jobId', 'jobId', 'deduplication', 'none']), this.pick(this.#keys)];
     const options = {
       ...(rule === 'jobId' && { jobId: id }),
-      ...(rule === 'deduplication' && { deduplication: { id, ttl: this.#maybe(0.3, 3_000), replace: this.#maybe(0.3, true) } }),
+      ...(rule === 'deduplication' && {
+        deduplication: { id, ttl: this.#maybe(0.3, 3_000), replace: this.#maybe(0.3, true) },
+      }),
       attempts: this.#maybe(0.4, 2),
       delay: this.#maybe(0.3, 2_000),
       removeOnComplete: this.#maybe(0.3, true),
     };
-    const job = { name: `job${this.#jobs.length + 1}`, class: 'bullmq', options, ...this.#code('bad-handler') };
+    const job = {
+      name: `job${this.#jobs.length + 1}`,
+      class: 'bullmq',
+      options,
+      ...this.#code('bad-handler'),
+    };
     this.#jobs.push(job);
     return job;
   }
 
   #code(place: string, rate = 0.7): Code {
     const first = this.#oneOf(VOCABULARY.misbehaviour, 'fail');
-    const does = this.#some(1, 4, () => (this.chance(0.6) ? first : this.#oneOf(VOCABULARY.misbehaviour, 'throw')));
-    return { ms: this.pick([undefined, undefined, 30, 30, 400, 400, 2_000, 6_000]), does: this.#maybe(rate, this.#maybe(place, does)) };
+    const does = this.#some(1, 4, () =>
+      this.chance(0.6) ? first : this.#oneOf(VOCABULARY.misbehaviour, 'throw'),
+    );
+    return {
+      ms: this.pick([undefined, undefined, 30, 30, 400, 400, 2_000, 6_000]),
+      does: this.#maybe(rate, this.#maybe(place, does)),
+    };
   }
 
   #action(given?: string, job = this.pick(this.#jobs)): PlannedEvent {
     const text = JSON.stringify(job);
     const mayFail = /does|expires|child/.test(text);
-    const fits = { signal: text.includes('wait'), find: job.options.uniqueKey, retry: mayFail, forget: mayFail };
+    const fits = {
+      signal: text.includes('wait'),
+      find: job.options.uniqueKey,
+      retry: mayFail,
+      forget: mayFail,
+    };
     const types = [...VOCABULARY.actions, ...(this.#members.has(job) ? ['cancel-batch', 'retry-batch'] : [])];
-    const native = this.#oneOf(types.filter((each) => !(each in fits) || fits[each]), mayFail ? 'retry' : 'cancel');
+    const native = this.#oneOf(
+      types.filter((each) => !(each in fits) || fits[each]),
+      mayFail ? 'retry' : 'cancel',
+    );
     const type = given ?? (job.class === 'bullmq' ? this.pick(['remove', 'retryJobs']) : native);
     const options = {
       seconds: ['reschedule', 'pause', 'deploy'].includes(type) ? this.pick([0, 1, 6]) : undefined,
-      isElsewhere: ['signal', 'cancel'].includes(type) ? this.#maybe(0.5, this.#maybe('other-connection', true)) : undefined,
+      isElsewhere: ['signal', 'cancel'].includes(type)
+        ? this.#maybe(0.5, this.#maybe('other-connection', true))
+        : undefined,
     };
-    const timing = this.#timing(this.pick([job, job, job, job, this.pick(this.#jobs), false]), mayFail && /^(retry|forget|flush)/.test(type) && this.chance(0.7));
-    return { type, target: job.name, ...timing, by: this.pick(['ops', 'ops', 'web1']), options, faults: this.#maybe(this.#faultRate, this.#faults()) };
+    const timing = this.#timing(
+      this.pick([job, job, job, job, this.pick(this.#jobs), false]),
+      mayFail && /^(retry|forget|flush)/.test(type) && this.chance(0.7),
+    );
+    return {
+      type,
+      target: job.name,
+      ...timing,
+      by: this.pick(['ops', 'ops', 'web1']),
+      options,
+      faults: this.#maybe(this.#faultRate, this.#faults()),
+    };
   }
 
   /** A caller relies on a reply: it pushes the job's key again, or does something else to the job. */
@@ -250,10 +325,14 @@ class Generator extends Random {
 
   #faultEvent(): PlannedEvent {
     const faults = this.#faults();
- const [fault] = faults;
+    const [fault] = faults;
     if (!['kill', 'freeze', 'stop', 'reject'].includes(fault.type) && this.chance(0.25)) {
       const server = this.pick(['queue', 'store', undefined]);
-      Object.assign(fault, { rate: this.pick([0.1, 0.3, 1]), forMs: this.pick([500, 3_000, 15_000]), server });
+      Object.assign(fault, {
+        rate: this.pick([0.1, 0.3, 1]),
+        forMs: this.pick([500, 3_000, 15_000]),
+        server,
+      });
     }
     return { type: 'fault', ...this.#timing(this.chance(0.85) && this.pick(this.#jobs)), faults };
   }
@@ -266,15 +345,27 @@ class Generator extends Random {
 
   #fault(): Fault {
     const type = this.#oneOf(VOCABULARY.faults, this.pick(['kill', 'freeze', 'lose-reply']));
-    return { type, ms: this.pick([50, 400, 2_000, 7_000, 15_000]), skip: this.#maybe(0.5, this.integer(1, this.pick([2, 2, 8]))), onlyWrites: this.#maybe(0.6, true) };
+    return {
+      type,
+      ms: this.pick([50, 400, 2_000, 7_000, 15_000]),
+      skip: this.#maybe(0.5, this.integer(1, this.pick([2, 2, 8]))),
+      onlyWrites: this.#maybe(0.6, true),
+    };
   }
 
   /** Aims at a moment at which a job changes, or picks any time if there is no job. */
   #timing(job: JobPlan | false, needsFailure = false): Pick<PlannedEvent, 'when' | 'afterMs'> {
     if (!job) return { afterMs: this.integer(0, this.#spanMs) };
-    const moments = words(`write write write delivery start end end settlement outcome action reply reply${job.steps ? ' waiting undo' : ''}`);
+    const moments = words(
+      `write write write delivery start end end settlement outcome action reply reply${job.steps ? ' waiting undo' : ''}`,
+    );
     const moment = needsFailure ? 'failure' : job.awaited && this.chance(0.3) ? 'result' : this.pick(moments);
-    const count = { write: job.steps ? 16 : 5, result: 0, outcome: 0, failure: 0, undo: 1, action: 5, reply: 2 }[moment] ?? job.steps?.length ?? 1;
+    const count =
+      { write: job.steps ? 16 : 5, result: 0, outcome: 0, failure: 0, undo: 1, action: 5, reply: 2 }[
+        moment
+      ] ??
+      job.steps?.length ??
+      1;
     const skip = this.integer(0, this.pick([count >> 1, count >> 1, count])) || undefined;
     return {
       when: { job: job.name, moment, skip, holdMs: this.#maybe(0.5, this.pick([20, 300, 1_500])) },

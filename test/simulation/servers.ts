@@ -1,5 +1,11 @@
 // The queue's server and the state store, which are memory backends, and the faulty network between them and each process.
-import { ConnectionFailed, memory, OutcomeUnknown, ServerRefused, UnserializableJobException } from '../../lib/index.js';
+import {
+  ConnectionFailed,
+  memory,
+  OutcomeUnknown,
+  ServerRefused,
+  UnserializableJobException,
+} from '../../lib/index.js';
 import { failedSettlement, failedStore } from '../../lib/contract/index.js';
 import { Random } from '../support/random.js';
 import { clock, HOST, moveTo, type Process, runIn } from './clock.js';
@@ -9,7 +15,9 @@ import type { Fault } from './plan.js';
 /** Like RabbitMQ's quorum queues, but with leases. */
 const BROKER = {
   ...Object.fromEntries(
-    'unique browse pause listQueues fencedSettlement atomicFollowUps atomicPushMany stateStore groups'.split(' ').map((name) => [name, false]),
+    'unique browse pause listQueues fencedSettlement atomicFollowUps atomicPushMany stateStore groups'
+      .split(' ')
+      .map((name) => [name, false]),
   ),
   failedJobs: 'scan',
 };
@@ -43,7 +51,12 @@ export class Servers {
     const { profile = 'one-server', leaseSeconds, history, failedJobs } = ledger.settings;
     const create = (options) => memory(options)({ warn() {} });
     this.#random = new Random(~seed);
-    this.#queue = create({ leaseSeconds, history, failedJobs, stateStore: profile === 'one-server' || 'state' });
+    this.#queue = create({
+      leaseSeconds,
+      history,
+      failedJobs,
+      stateStore: profile === 'one-server' || 'state',
+    });
     this.#state = profile === 'one-server' ? undefined : create({});
     if (profile === 'broker') this.#queue.capabilities = { ...this.#queue.capabilities, ...BROKER };
   }
@@ -63,21 +76,27 @@ export class Servers {
   }
 
   arm(process: Process, faults: Fault[] = []) {
-    for (const fault of faults) this.#armed.add({ ...fault, process, until: clock.now + (fault.forMs ?? 5_000) });
+    for (const fault of faults)
+      this.#armed.add({ ...fault, process, until: clock.now + (fault.forMs ?? 5_000) });
   }
 
   async storedRecords() {
     const store = (this.#state ?? this.#queue).stateStore();
-    const reads = [...this.#records.values()].map(async ([kind, name]) => ({ kind, ...(await store.read(kind, [name])).records[0] }));
+    const reads = [...this.#records.values()].map(async ([kind, name]) => ({
+      kind,
+      ...(await store.read(kind, [name])).records[0],
+    }));
     return (await Promise.all(reads)).filter(({ name }) => name !== undefined);
   }
 
   #remote(process: Process, server: string, target) {
     const remote = { ...target };
     for (const method of Object.getOwnPropertyNames(Object.getPrototypeOf(target))) {
-      if (method === 'constructor' || (target.capabilities?.browse === false && NOT_ON_BROKER.test(method))) continue;
+      if (method === 'constructor' || (target.capabilities?.browse === false && NOT_ON_BROKER.test(method)))
+        continue;
       const isRequest = process !== HOST && target[method].constructor.name === 'AsyncFunction';
-      remote[method] = (...args) => (isRequest ? this.#call(process, server, target, method, args) : target[method](...args));
+      remote[method] = (...args) =>
+        isRequest ? this.#call(process, server, target, method, args) : target[method](...args);
     }
     return remote;
   }
@@ -89,9 +108,18 @@ export class Servers {
     const request = POLLS.test(method) ? '' : textOf(args);
     const jobs = request === '' ? [] : this.#jobsIn(request);
     for (const job of jobs) job.touch(process);
-    const moments = [isWrite && 'write', process.name === 'ops' && 'action', method === 'settle' && args[0].some((each) => each.operation !== 'extend') && 'settlement'];
-    const holdMs = Math.max(0, ...jobs.flatMap((job) => moments.map((moment) => moment && ledger.onMoment(job, moment))));
-    const fault = this.#faultFor(process, server, isAck ? 'ack' : method, isWrite) ?? (holdMs > 0 ? { type: 'slow', ms: holdMs } : undefined);
+    const moments = [
+      isWrite && 'write',
+      process.name === 'ops' && 'action',
+      method === 'settle' && args[0].some((each) => each.operation !== 'extend') && 'settlement',
+    ];
+    const holdMs = Math.max(
+      0,
+      ...jobs.flatMap((job) => moments.map((moment) => moment && ledger.onMoment(job, moment))),
+    );
+    const fault =
+      this.#faultFor(process, server, isAck ? 'ack' : method, isWrite) ??
+      (holdMs > 0 ? { type: 'slow', ms: holdMs } : undefined);
     const { type, ms = 50 } = fault ?? {};
     if (fault) this.#noteFault(process, fault, describe(method, args, jobs), jobs);
     // A process can be hit before or after its request leaves, and a call can be slow in either direction.
@@ -102,10 +130,13 @@ export class Servers {
     }
     const apply = async () => {
       // A broker can deliver a message again after its ack, or store it twice.
-      if (type === 'duplicate' && isAck) return ledger.tag('copy', ...jobs), args[0].map(() => ({ status: 'applied' }));
+      if (type === 'duplicate' && isAck)
+        return (ledger.tag('copy', ...jobs), args[0].map(() => ({ status: 'applied' })));
       const waiting = method === 'clear' ? await this.#waitingJobs() : [];
       const reply = await target[method](...args);
-      for (const { id } of waiting) if (!(await target.findJob('default', id))) ledger.tag('cleared', ...ledger.withId(id).flatMap((job) => job.ancestry));
+      for (const { id } of waiting)
+        if (!(await target.findJob('default', id)))
+          ledger.tag('cleared', ...ledger.withId(id).flatMap((job) => job.ancestry));
       if (type === 'duplicate') this.#watch(process, method, args, await target.store(args[0]));
       this.#watch(process, method, args, reply);
       if (isWrite) this.onChange(request, server === 'queue');
@@ -122,13 +153,16 @@ export class Servers {
   }
 
   async #waitingJobs() {
-    const pages = ['ready', 'delayed'].map((state) => this.#queue.listJobs({ queue: 'default', state, limit: 500 }));
+    const pages = ['ready', 'delayed'].map((state) =>
+      this.#queue.listJobs({ queue: 'default', state, limit: 500 }),
+    );
     return (await Promise.all(pages)).flatMap(({ jobs }) => jobs);
   }
 
   #errorOf(type?: string) {
     if (type === 'reject') return new UnserializableJobException('The server rejects this job.');
-    if (type === 'refuse') return new (this.#random.pick([ConnectionFailed, ServerRefused]))('The server is unavailable.');
+    if (type === 'refuse')
+      return new (this.#random.pick([ConnectionFailed, ServerRefused]))('The server is unavailable.');
     return /^l\w+-re/.test(type) ? new OutcomeUnknown('The server did not respond.') : undefined;
   }
 
@@ -141,7 +175,8 @@ export class Servers {
     for (const fault of this.#armed) {
       if (fault.until < clock.now || this.ledger.phase !== 'faults') this.#armed.delete(fault);
       else if ((fault.onlyWrites && !isWrite) || (fault.type === 'reject' && method !== 'store')) continue;
-      else if (fault.type === 'duplicate' && (this.#queue.capabilities.unique || !/store|ack/.test(method))) continue;
+      else if (fault.type === 'duplicate' && (this.#queue.capabilities.unique || !/store|ack/.test(method)))
+        continue;
       else if (fault.rate) {
         // One server cannot fail by halves.
         const isHit = !this.#state || (fault.server ?? server) === server;
@@ -157,7 +192,12 @@ export class Servers {
   #noteFault(process: Process, { type, ms = 50, rate }: Fault, call: string, jobs: Job[]) {
     const isTimed = ['slow', 'freeze', 'late-request'].includes(type);
     // After an error, a process waits for up to a second before it tries again.
-    this.ledger.faults.push({ type, process, at: clock.now, ms: (isTimed ? ms : 0) + (/slow|freeze/.test(type) ? 0 : 1_000) });
+    this.ledger.faults.push({
+      type,
+      process,
+      at: clock.now,
+      ms: (isTimed ? ms : 0) + (/slow|freeze/.test(type) ? 0 : 1_000),
+    });
     this.ledger.tag(type, ...jobs);
     if (!rate || jobs.length > 0) this.ledger.note(`FAULT ${type}${isTimed ? ` (${ms} ms)` : ''} at ${call}`);
   }
@@ -173,7 +213,10 @@ export class Servers {
     const { ledger } = this;
     const jobIn = ({ body }) => ledger.job(JSON.parse(body).id, JSON.parse(body).args.data);
     if (this.showsCalls && (!POLLS.test(method) || (reply?.records ?? reply)?.length > 0))
-      ledger.note(`  ${method}(${textOf(args).slice(1, -1)}) returns ${textOf(reply)}`.replaceAll('"', ''), process);
+      ledger.note(
+        `  ${method}(${textOf(args).slice(1, -1)}) returns ${textOf(reply)}`.replaceAll('"', ''),
+        process,
+      );
     const stored = method === 'store' ? args[0].filter((_, index) => reply[index].status === 'applied') : [];
     for (const message of stored) {
       const job = jobIn(message);
@@ -194,6 +237,8 @@ export class Servers {
 }
 
 function describe(method: string, [first]: any[], jobs: Job[]) {
-  const details = [first].flat().map((each) => each?.operation ?? each?.kind ?? (method === 'read' ? each : ''));
+  const details = [first]
+    .flat()
+    .map((each) => each?.operation ?? each?.kind ?? (method === 'read' ? each : ''));
   return `${method}(${[...new Set(details)].join()})${jobs.length > 0 ? ` of ${jobs.join(', ')}` : ''}`;
 }

@@ -1,12 +1,16 @@
 import type { Plan } from './plan.js';
 
-const REQUIRED = new Set('seed settings leaseSeconds events type name options jobs child target job moment key id everySeconds'.split(' '));
+const REQUIRED = new Set(
+  'seed settings leaseSeconds events type name options jobs child target job moment key id everySeconds'.split(
+    ' ',
+  ),
+);
 const MAX_TRIES = 600;
 
 /** Removes list entries and optional fields from a plan, the outermost first, for as long as it still fails. */
 export async function shrink(plan: Plan, stillFails: (plan: Plan) => Promise<boolean>) {
   const smallest = JSON.parse(JSON.stringify(plan));
-  for (let tries = 0, hasShrunk = true; hasShrunk; ) {
+  for (let tries = 0, hasShrunk = true; hasShrunk;) {
     hasShrunk = false;
     const parents = [smallest.events, smallest.settings];
     for (const parent of parents) {

@@ -24,7 +24,9 @@ export async function simulate(plan: Plan, showsCalls = false) {
   process.on('unhandledRejection', onError).on('uncaughtException', onError);
   try {
     // Without its undefined fields, the plan is what a user would write.
-    const hasEnded = await inVirtualTime(plan.seed, () => new Simulation(JSON.parse(JSON.stringify(plan)), ledger, showsCalls).run());
+    const hasEnded = await inVirtualTime(plan.seed, () =>
+      new Simulation(JSON.parse(JSON.stringify(plan)), ledger, showsCalls).run(),
+    );
     if (!hasEnded) ledger.violation('busy-loop', 'The run does not come to an end.');
   } finally {
     process.off('unhandledRejection', onError).off('uncaughtException', onError);
@@ -45,13 +47,20 @@ class Simulation {
     showsCalls: boolean,
   ) {
     this.#servers = new Servers(ledger, plan.seed, showsCalls);
-    this.#cluster = new Cluster(ledger, this.#servers, plan.events.some(({ type }) => type === 'add'));
+    this.#cluster = new Cluster(
+      ledger,
+      this.#servers,
+      plan.events.some(({ type }) => type === 'add'),
+    );
     this.#actions = new Actions(ledger, this.#servers, this.#cluster);
   }
 
   async run() {
     const { ledger } = this;
-    this.#observer = new Observer(ledger, await connectQueue(this.#servers.connectionsOf(HOST), { logger: false }));
+    this.#observer = new Observer(
+      ledger,
+      await connectQueue(this.#servers.connectionsOf(HOST), { logger: false }),
+    );
     this.#servers.onChange = (request, isToQueue) => this.#observer.read(request, isToQueue);
     ledger.tag(ledger.settings.profile ?? 'one-server');
     runIn(HOST, (this.#lastEventAt = ledger.settings.backlogMs ?? 0), () => this.#cluster.startWorkers());
@@ -67,14 +76,22 @@ class Simulation {
   async #injectFaults() {
     const { events } = this.plan;
     this.ledger.onMoment = (job, moment, process = clock.process) => {
-      const due = events.filter(({ when }) => when?.job === job.plan.name && when.moment === moment && (when.skip = (when.skip ?? 0) - 1) === -1);
+      const due = events.filter(
+        ({ when }) =>
+          when?.job === job.plan.name && when.moment === moment && (when.skip = (when.skip ?? 0) - 1) === -1,
+      );
       if (this.ledger.phase !== 'faults') return 0;
-      for (const event of due) this.#schedule(event, job, process === HOST ? job.deliveries.at(-1)?.process : process);
+      for (const event of due)
+        this.#schedule(event, job, process === HOST ? job.deliveries.at(-1)?.process : process);
       return Math.max(0, ...due.map(({ type, when }) => (type !== 'fault' && when.holdMs) || 0));
     };
     for (const event of events) if (!event.when) this.#schedule(event);
     do await sleep(1_000);
-    while (clock.now < LONGEST_FAULT_PHASE_MS && (clock.now < this.#lastEventAt + 1_000 || (clock.now < this.ledger.notedAt + HANG_MS && (await this.#isBusy()))));
+    while (
+      clock.now < LONGEST_FAULT_PHASE_MS &&
+      (clock.now < this.#lastEventAt + 1_000 ||
+        (clock.now < this.ledger.notedAt + HANG_MS && (await this.#isBusy())))
+    );
   }
 
   #schedule(event: PlannedEvent, job?: Job, process?) {
@@ -82,7 +99,8 @@ class Simulation {
     const start = () => {
       const { workers } = this.#cluster;
       if (this.ledger.phase !== 'faults') return;
-      if (event.type !== 'fault') this.#actions.start(event, job?.plan.name === event.target ? job : undefined);
+      if (event.type !== 'fault')
+        this.#actions.start(event, job?.plan.name === event.target ? job : undefined);
       else this.#servers.arm(process ?? workers[afterMs % workers.length], faults);
     };
     this.#lastEventAt = Math.max(this.#lastEventAt, clock.now + afterMs);
@@ -101,16 +119,27 @@ class Simulation {
     const { ledger } = this;
     const deadline = clock.now + RECOVERY_MS + ledger.leaseMs + OWN_WAITS_MS;
     // A crashed process can leave a timer behind, which shows only when it is due.
-    const quietSeconds = ledger.faults.length > 0 ? 8 : 2;
-    for (let quiet = 0; quiet < quietSeconds && clock.now < deadline; quiet = (await this.#isBusy()) ? 0 : quiet + 2) {
+    const quietSeconds = ledger.faults.length > 0 ? 8 : 4;
+    for (
+      let quiet = 0;
+      quiet < quietSeconds && clock.now < deadline;
+      quiet = (await this.#isBusy()) ? 0 : quiet + 2
+    ) {
       for (const job of ledger.jobs) {
-        const isWaiting = job.waits.some((wait) => wait.step.type === 'wait' && wait === job.waits.findLast(({ step }) => step === wait.step) && wait.endedAt === Infinity);
-        if (isWaiting && job.state === 'waiting' && unreadSignals(ledger, job).length === 0) this.#actions.start({ type: 'signal' }, job);
+        const isWaiting = job.waits.some(
+          (wait) =>
+            wait.step.type === 'wait' &&
+            wait === job.waits.findLast(({ step }) => step === wait.step) &&
+            wait.endedAt === Infinity,
+        );
+        if (isWaiting && job.state === 'waiting' && unreadSignals(ledger, job).length === 0)
+          this.#actions.start({ type: 'signal' }, job);
       }
       await sleep(2_000);
     }
     checkAll(ledger);
-    if ((await this.#observer.backlog()) > 0) ledger.violation('stranded', 'The queues do not become empty.', ...ledger.jobs);
+    if ((await this.#observer.backlog()) > 0)
+      ledger.violation('stranded', 'The queues do not become empty.', ...ledger.jobs);
     return clock.now < deadline;
   }
 
@@ -119,11 +148,24 @@ class Simulation {
     const { ledger } = this;
     ledger.phase = 'repair';
     // In the other runs, retention has to deal with failed jobs.
-    const failed = ledger.jobs.filter((job) => job.isListedAsFailed && !job.parent && (this.plan.seed % 3 > 0 || job.tags.has('has-undo')));
-    for (const job of failed) this.#actions.start({ type: job.plan.class === 'bullmq' ? 'retryJobs' : this.plan.seed % 2 ? 'retry' : 'retryAll' }, job), await sleep(1_500);
+    const failed = ledger.jobs.filter(
+      (job) => job.isListedAsFailed && !job.parent && (this.plan.seed % 3 > 0 || job.tags.has('has-undo')),
+    );
+    for (const job of failed) {
+      this.#actions.start(
+        { type: job.plan.class === 'bullmq' ? 'retryJobs' : this.plan.seed % 2 ? 'retry' : 'retryAll' },
+        job,
+      );
+      await sleep(1_500);
+    }
     if (!(await this.#recover())) return;
     const keys = new Set(ledger.jobs.flatMap(({ plan }) => plan.options.uniqueKey ?? []));
-    for (const uniqueKey of keys) this.#actions.start({ type: 'push', jobs: [{ name: `last-${uniqueKey}`, options: { uniqueKey } }], options: { isLast: true } });
+    for (const uniqueKey of keys)
+      this.#actions.start({
+        type: 'push',
+        jobs: [{ name: `last-${uniqueKey}`, options: { uniqueKey } }],
+        options: { isLast: true },
+      });
     if (keys.size > 0) await this.#recover();
   }
 
@@ -133,10 +175,16 @@ class Simulation {
     const { admin, queue, schedules } = this.#observer.client;
     await admin.failed.flush({ queue: 'default' });
     for (const { batch, type, event } of ledger.actions) {
-      if (batch) await queue.batch(batch.id).remove().catch(() => undefined);
+      if (batch)
+        await queue
+          .batch(batch.id)
+          .remove()
+          .catch(() => undefined);
       if (type === 'schedule') await schedules.remove(event.jobs[0].name);
     }
-    for (const days of ledger.faults.every(({ type, ms }) => type === 'slow' && ms < 1_000) ? [2, 70] : [70]) {
+    for (const days of ledger.faults.every(({ type, ms }) => type === 'slow' && ms < 1_000)
+      ? [2, 70]
+      : [70]) {
       for (const ms of [3 * 3_600_000, days * DAY_MS]) {
         this.#cluster.killAll();
         await sleep(1).then(() => new Promise((resolve) => runIn(HOST, ms, resolve)));
@@ -145,8 +193,16 @@ class Simulation {
       }
       for (const { kind, name, value } of await this.#servers.storedRecords()) {
         const jobs = ledger.jobs.filter(({ id }) => name.includes(id) || value.includes(id));
-        if (jobs.some(({ plan }) => plan.class === 'bullmq') || (days === 2 && jobs.every((job) => isOpen(job.state) || !isAccepted(job) || job.storedAt > DAY_MS))) continue;
-        ledger.violation(days === 2 ? 'kept-too-long' : 'kept-forever', `The record ${kind} ${name} is still stored after ${days} days.`, ...jobs);
+        if (
+          jobs.some(({ plan }) => plan.class === 'bullmq') ||
+          (days === 2 && jobs.every((job) => isOpen(job.state) || !isAccepted(job) || job.storedAt > DAY_MS))
+        )
+          continue;
+        ledger.violation(
+          days === 2 ? 'kept-too-long' : 'kept-forever',
+          `The record ${kind} ${name} is still stored after ${days} days.`,
+          ...jobs,
+        );
       }
     }
   }

@@ -1,4 +1,4 @@
-// The guarantees of docs/reference/reliability.md, as rules about the ledger. Each check yields its violations.
+// The guarantees, as rules about the ledger. Each check yields its violations.
 import type { Ledger } from '../ledger.js';
 import { batchesEnd, orderInGroups, schedulesFire } from './groups.js';
 import { jobsEnd, outcomesAgree, repliesAreTrue, startsAreDue } from './jobs.js';
@@ -8,20 +8,34 @@ import { debtsArePaid, stepsStayFinished, waitsEndRightly } from './steps.js';
 export const GUARANTEES = {
   'Nothing is lost': 'lost not-retryable cancelled-without-cause failed-without-cause last-push-lost',
   'Nothing is stranded': 'stranded orphan batch-stranded schedule-stranded busy-loop internal-error',
-  'Replies are true': 'cancel-ignored cancel-refused retry-ignored forget-ignored clear-ignored pause-ignored signal-lost too-early too-late',
-  'One owner of a key': 'overlap older-after-newer duplicate-accepted key-not-freed joined-dead-job holder-not-found',
-  'A finished step stays finished': 'step-repeated child-repeated round-before-undo charged-twice undone-key-reused signal-repeated',
+  'Replies are true':
+    'cancel-ignored cancel-refused retry-ignored forget-ignored clear-ignored pause-ignored signal-lost too-early too-late',
+  'One owner of a key':
+    'overlap older-after-newer duplicate-accepted key-not-freed joined-dead-job holder-not-found',
+  'A finished step stays finished':
+    'step-repeated child-repeated round-before-undo charged-twice undone-key-reused signal-repeated',
   'An undo is a debt': 'undo-lost effect-unreported wrong-undo undo-order undo-before-child',
-  'Outcomes agree': 'ran-again too-many-attempts outcome-changed wrong-result wrong-event wrong-count wrong-batch wrong-callback wrong-order',
+  'Outcomes agree':
+    'ran-again too-many-attempts outcome-changed wrong-result wrong-event wrong-count wrong-batch wrong-callback wrong-order',
   'Storage is bounded': 'kept-too-long kept-forever',
 };
 
 /** These find what has yet to happen. */
 const LIVENESS = [jobsEnd, debtsArePaid, batchesEnd, schedulesFire];
-const SAFETY = [outcomesAgree, repliesAreTrue, startsAreDue, keysHaveOneOwner, duplicatesHaveHolders, stepsStayFinished, waitsEndRightly, orderInGroups];
+const SAFETY = [
+  outcomesAgree,
+  repliesAreTrue,
+  startsAreDue,
+  keysHaveOneOwner,
+  duplicatesHaveHolders,
+  stepsStayFinished,
+  waitsEndRightly,
+  orderInGroups,
+];
 
 export const isUnfinished = (ledger: Ledger) => LIVENESS.some((check) => !check(ledger).next().done);
 
 export function checkAll(ledger: Ledger) {
-  for (const check of [...SAFETY, ...LIVENESS]) for (const violation of check(ledger)) ledger.violation(...violation);
+  for (const check of [...SAFETY, ...LIVENESS])
+    for (const violation of check(ledger)) ledger.violation(...violation);
 }
