@@ -5,6 +5,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import promiseTimers from 'node:timers/promises';
 import { BinaryHeap } from '../../lib/internal/binary-heap.js';
 import { resetRandom } from '../../lib/internal/random.js';
+import { fakePromiseTimer } from '../support/promise-timer.js';
 import { Random } from '../support/random.js';
 
 export const EPOCH = Date.UTC(2030, 0, 1);
@@ -17,6 +18,10 @@ export class Process {
   frozenUntil = 0;
 
   constructor(readonly name: string) {}
+
+  kill() {
+    if (this.isAlive) this.killedAt = clock.now;
+  }
 
   get isAlive() {
     return this.killedAt === Infinity;
@@ -64,14 +69,7 @@ export const runIn = (process: Process, ms: number, callback: () => unknown) =>
 export const moveTo = (process: Process, ms = 0) =>
   new Promise<void>((resolve) => runIn(process, ms, resolve));
 
-export function sleep(ms: number, signal?: AbortSignal) {
-  return new Promise<void>((resolve, reject) => {
-    signal?.throwIfAborted();
-    const abort = () => (clearTimeout(timer), reject(signal.reason));
-    const timer = setTimeout(() => (signal?.removeEventListener('abort', abort), resolve()), ms);
-    signal?.addEventListener('abort', abort, { once: true });
-  });
-}
+export const sleep = (ms: number, signal?: AbortSignal) => fakePromiseTimer(ms, undefined, { signal });
 
 /** It cannot be undone, so the simulation needs a Node process of its own. */
 export function replaceTimeAndRandomness() {
@@ -93,7 +91,7 @@ export function replaceTimeAndRandomness() {
   });
   Date.now = () => EPOCH + clock.now;
   performance.now = () => clock.now;
-  promiseTimers.setTimeout = (ms, value, options) => sleep(ms, options?.signal).then(() => value);
+  promiseTimers.setTimeout = fakePromiseTimer;
   promiseTimers.setImmediate = () => moveTo(clock.process);
   Math.random = () => random.next();
   crypto.randomFillSync = (bytes) => (bytes.set(bytes.map(() => random.integer(0, 255))), bytes);

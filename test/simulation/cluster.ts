@@ -88,8 +88,7 @@ export class Cluster {
   killAll() {
     // The library remembers each running Worker, which would keep every run in memory.
     unlinked.clear();
-    for (const member of [...this.#workers, ...this.#clients.values()])
-      member.killedAt = Math.min(member.killedAt, clock.now);
+    for (const member of [...this.#workers, ...this.#clients.values()]) member.kill();
   }
 
   #hit(process: Member, type: string) {
@@ -99,7 +98,7 @@ export class Cluster {
 
   #apply(member: Member, { type, ms = 50 }: Fault) {
     if (type === 'freeze') return void (member.frozenUntil = clock.now + ms);
-    if (type === 'kill') member.killedAt = Math.min(member.killedAt, clock.now);
+    if (type === 'kill') member.kill();
     else
       void member.ready
         .then((opened) => opened.close())

@@ -3,7 +3,7 @@ import { UnrecoverableError } from '../../lib/bullmq.js';
 import { DeferJobException, defineJob, FailJobException, type JobDelivery } from '../../lib/index.js';
 import { clock, EPOCH, type Process, sleep } from './clock.js';
 import type { Job, Ledger, Run } from './ledger.js';
-import type { Code, StepPlan } from './plan.js';
+import { type Code, type StepPlan, VOCABULARY } from './plan.js';
 
 /** Longer than any lease or timeout. */
 export const HANG_MS = 15_000;
@@ -22,9 +22,7 @@ export class Handlers {
     const { timeoutSeconds, deadlineSeconds = 7_200 } = ledger.settings;
     const define = (name: string, hasSteps: boolean) =>
       defineJob(name, { timeoutSeconds, ...(hasSteps && { steps: { deadlineSeconds } }) });
-    const old = Object.fromEntries(
-      ['plain', 'chunk', 'steps', 'gains-steps'].map((name) => [name, define(name, name === 'steps')]),
-    );
+    const old = Object.fromEntries(VOCABULARY.jobs.map((name) => [name, define(name, name === 'steps')]));
     this.classes = { old, new: { ...old, 'gains-steps': define('gains-steps', true) } };
   }
 
@@ -35,7 +33,7 @@ export class Handlers {
     if (plan.class === 'steps') await this.#steps(version, job, delivery);
     else if (plan.class === 'gains-steps' && version === 'new') {
       await delivery.steps.run('all', ({ signal }) => this.#run({ job, type: 'handler' }, plan, signal));
-      job.progressAt ||= clock.now;
+      job.hasFinishedStep = true;
       await delivery.steps.sleep('rest', { seconds: 2 });
     } else {
       const inputs = plan.options.after?.length > 0 && delivery.results().catch(() => undefined);
@@ -91,7 +89,8 @@ export class Handlers {
       const undo = step.undo && ((receipt, context) => this.#refund(job, step, receipt, context));
       const { paid } = await steps.run(name, (context) => this.#charge(job, step, context), { undo });
       const charge = this.ledger.charges.get(paid);
-      if (charge.finishedAt === Infinity) charge.finishedAt = job.progressAt = clock.now;
+      if (charge.finishedAt === Infinity) charge.finishedAt = clock.now;
+      job.hasFinishedStep = true;
     } else if (type === 'child') {
       const Child = this.classes[version][child.class ?? 'plain'];
       const result = await steps.job(name, new Child({ name: child.name, parent: job.id }), child.options);
@@ -152,8 +151,10 @@ export class Handlers {
     if (signal.aborted) onAbort();
     signal.addEventListener('abort', onAbort);
     this.#calls.set(code, calls + 1);
-    if (type !== 'middleware') job.runs.push(run);
-    ledger.runs.push(run);
+    if (type !== 'middleware') {
+      job.runs.push(run);
+      ledger.runs.push(run);
+    }
     if (does !== 'ok') for (const name of [does, `bad-${type}`]) ledger.tag(name, job);
     ledger.note(
       `starts ${title}${{ hang: ', which hangs', crash: ', which crashes the process' }[does] ?? ''}`,

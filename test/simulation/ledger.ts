@@ -62,7 +62,7 @@ export class Job {
   readonly reports: { at: number; event: string; step?: string }[] = [];
   readonly waits: { step: StepPlan; at: number; endedAt: number; signal?: number }[] = [];
   storedAt = Infinity;
-  progressAt = 0;
+  hasFinishedStep = false;
   scheduledAt?: number;
   /** What `delivery.results()` returned. */
   inputs?: Record<string, unknown>;
@@ -95,6 +95,10 @@ export class Job {
 
   firstTime(state: string) {
     return this.statuses.find((status) => status.state === state)?.at ?? Infinity;
+  }
+
+  get hasEverFailed() {
+    return this.failures.length > 0 || this.tags.has('failed');
   }
 
   get isListedAsFailed() {

@@ -378,8 +378,8 @@ class Generator extends Random {
   }
 
   /** Picks by this seed's rates. */
-  #oneOf(names: string[], other?: string) {
-    let left = this.next() * names.reduce((sum, name) => sum + this.#rates.get(name), other ? 0.4 : 0);
+  #oneOf(names: string[], other: string) {
+    let left = this.next() * names.reduce((sum, name) => sum + this.#rates.get(name), 0.4);
     return names.find((name) => (left -= this.#rates.get(name)) < 0) ?? other;
   }
 

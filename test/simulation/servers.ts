@@ -211,7 +211,10 @@ export class Servers {
 
   #watch(process: Process, method: string, args: any[], reply) {
     const { ledger } = this;
-    const jobIn = ({ body }) => ledger.job(JSON.parse(body).id, JSON.parse(body).args.data);
+    const jobIn = ({ body }) => {
+      const envelope = JSON.parse(body);
+      return ledger.job(envelope.id, envelope.args.data);
+    };
     if (this.showsCalls && (!POLLS.test(method) || (reply?.records ?? reply)?.length > 0))
       ledger.note(
         `  ${method}(${textOf(args).slice(1, -1)}) returns ${textOf(reply)}`.replaceAll('"', ''),

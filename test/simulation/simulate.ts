@@ -4,7 +4,7 @@ import { Actions } from './actions.js';
 import { checkAll, isUnfinished } from './checks/index.js';
 import { isAccepted, isOpen } from './checks/jobs.js';
 import { unreadSignals } from './checks/steps.js';
-import { clock, HOST, inVirtualTime, runIn, sleep } from './clock.js';
+import { clock, HOST, inVirtualTime, moveTo, runIn, sleep } from './clock.js';
 import { Cluster } from './cluster.js';
 import { HANG_MS } from './handlers.js';
 import { type Job, Ledger } from './ledger.js';
@@ -187,7 +187,7 @@ class Simulation {
       : [70]) {
       for (const ms of [3 * 3_600_000, days * DAY_MS]) {
         this.#cluster.killAll();
-        await sleep(1).then(() => new Promise((resolve) => runIn(HOST, ms, resolve)));
+        await moveTo(HOST, ms + 1);
         this.#cluster.startWorkers(1);
         await sleep(4_000);
       }

@@ -1,6 +1,7 @@
 import { syncBuiltinESMExports } from 'node:module';
 import timers, { setImmediate as nextIteration } from 'node:timers/promises';
 import { beforeEach, onTestFinished, vi } from 'vitest';
+import { fakePromiseTimer } from './promise-timer.js';
 
 /**
  * Gives each test of the file a fake clock that advances by one millisecond per event loop iteration. Timeouts then fire
@@ -25,21 +26,6 @@ export function useVirtualTime(): void {
       vi.useRealTimers();
       syncBuiltinESMExports();
     };
-  });
-}
-
-function fakePromiseTimer<T>(ms?: number, value?: T, { signal }: { signal?: AbortSignal } = {}): Promise<T> {
-  return new Promise((resolve, reject) => {
-    signal?.throwIfAborted();
-    const abort = (): void => {
-      clearTimeout(timer);
-      reject(signal?.reason);
-    };
-    const timer = setTimeout(() => {
-      signal?.removeEventListener('abort', abort);
-      resolve(value as T);
-    }, ms);
-    signal?.addEventListener('abort', abort);
   });
 }
 

@@ -10,11 +10,7 @@ export function* orderInGroups(ledger: Ledger) {
     const members = ledger.jobs.filter((each) => job.push.event.jobs.includes(each.plan) && isAccepted(each));
     for (const other of isCallback ? members : dependenciesOf(ledger, job)) {
       const mayFail = job.plan.options.runAnyway;
-      const hasFailed =
-        other.failures.length > 0 ||
-        other.tags.has('failed') ||
-        mayBeRemoved(ledger, other) ||
-        ledger.isDisturbed(other);
+      const hasFailed = other.hasEverFailed || mayBeRemoved(ledger, other) || ledger.isDisturbed(other);
       if (!(other.results[0]?.at <= at) && !(mayFail && hasFailed))
         yield ['wrong-order', `${job} starts before ${other} has succeeded.`, job, other];
       if (
@@ -52,11 +48,7 @@ export function* batchesEnd(ledger: Ledger) {
       event.options.deadlineSeconds ||
       members.some(
         (job) =>
-          job.failures.length > 0 ||
-          job.tags.has('failed') ||
-          mayBeRemoved(ledger, job) ||
-          job.runs.some(({ outcome }) => outcome !== 'ok') ||
-          job.tags.has('expiry'),
+          job.hasEverFailed || mayBeRemoved(ledger, job) || job.runs.some(({ outcome }) => outcome !== 'ok'),
       );
     if (
       state !== 'cancelled' &&

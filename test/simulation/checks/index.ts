@@ -7,7 +7,7 @@ import { debtsArePaid, stepsStayFinished, waitsEndRightly } from './steps.js';
 
 export const GUARANTEES = {
   'Nothing is lost': 'lost not-retryable cancelled-without-cause failed-without-cause last-push-lost',
-  'Nothing is stranded': 'stranded orphan batch-stranded schedule-stranded busy-loop internal-error',
+  'Nothing is stranded': 'stranded batch-stranded schedule-stranded busy-loop internal-error',
   'Replies are true':
     'cancel-ignored cancel-refused retry-ignored forget-ignored clear-ignored pause-ignored signal-lost too-early too-late',
   'One owner of a key':

@@ -47,8 +47,7 @@ export function mayBeRemoved(ledger: Ledger, job: Job, time = Infinity): boolean
       (push.endedAt >= job.push.at || job.failures.length > 0)
     );
   });
-  const isStopped = (other: Job) =>
-    mayBeRemoved(ledger, other, time) || other.failures.length > 0 || other.tags.has('failed');
+  const isStopped = (other: Job) => mayBeRemoved(ledger, other, time) || other.hasEverFailed;
   // A parent cancels its children before it counts as failed.
   return isReplaced || [...dependenciesOf(ledger, job), ...(job.parent ? [job.parent] : [])].some(isStopped);
 }
@@ -79,7 +78,7 @@ export function* jobsEnd(ledger: Ledger) {
 
 /** Exception: a broker does not say which messages it has cleared, so a job without a key or begun steps keeps its status. */
 function isPurged(ledger: Ledger, job: Job) {
-  const isKnown = job.plan.options.uniqueKey || job.parent || job.tags.has('child') || job.progressAt > 0;
+  const isKnown = job.plan.options.uniqueKey || job.tags.has('child') || job.hasFinishedStep;
   return ledger.settings.profile === 'broker' && !isKnown && job.tags.has('cleared');
 }
 

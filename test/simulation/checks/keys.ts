@@ -8,7 +8,7 @@ function lockOf(job: Job) {
 }
 
 export function* keysHaveOneOwner(ledger: Ledger) {
-  const runs = ledger.runs.filter(({ type }) => type !== 'middleware');
+  const { runs } = ledger;
   for (const [index, run] of runs.entries()) {
     const { job, at } = run;
     if (ledger.isAbandoned(run, at)) continue;

@@ -37,7 +37,7 @@ export function* stepsStayFinished(ledger: Ledger) {
           each.finishedAt < at &&
           !job.runs.some((undo) => undo.type === 'undo' && undo.step === each.run.step && undo.at <= at),
       );
-      if (later && !job.reports.some(({ event }) => event === 'job.undo-failed'))
+      if (later && !job.tags.has('undo-failed'))
         yield ['undo-order', `${title} is undone before the later ${later.run.step.name}.`, job];
       const isBusy = (child: Job) =>
         child.runs.some(
@@ -70,7 +70,7 @@ export function* stepsStayFinished(ledger: Ledger) {
         step.undo &&
         charge.finishedAt < at &&
         charge.refundedAt > at &&
-        first.state !== (first === job ? '' : 'succeeded') &&
+        (first === job || first.state !== 'succeeded') &&
         !isForgotten(ledger, first)
       )
         yield ['round-before-undo', `${title} runs in a new round, but was not undone.`, job, first];
