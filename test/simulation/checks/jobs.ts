@@ -203,9 +203,9 @@ export function* repliesAreTrue(ledger: Ledger) {
       yield ['cancel-refused', `cancel() returns false for the unfinished ${job}.`, job];
     if (type === 'result') {
       const state = { JobFailedException: 'failed', JobCancelledException: 'cancelled' }[reply];
-      const isTrue = job.statuses.some((status) =>
-        state ? status.state === state : status.result === reply,
-      );
+      // The first status is read late if the job's arguments were in no request.
+      const known = job.statuses.filter((status, index) => index === 0 || status.at <= endedAt);
+      const isTrue = known.some((status) => (state ? status.state === state : status.result === reply));
       if (!isTrue && !action.process.isRetired && !ledger.settings.history)
         yield ['wrong-result', `result() of ${job} gives ${reply}.`, job];
     }
