@@ -310,7 +310,11 @@ export interface FailedJobsBackend extends QueueBackend {
   findFailed(id: string, queue?: string): Promise<StoredFailedJob | null>;
   /** Requeues a failed job, and resets its attempts, deferrals and grace rounds. Its serial keeps counting. */
   retryFailed(id: string, queue?: string): Promise<RetryOutcome>;
-  retryAllFailed(queue?: string): Promise<RetryAllResult>;
+  /**
+   * Calls `onRetried` for each job that it has requeued, before it resolves. A backend may ignore that argument, but a tracked
+   * job that is deleted during the call then keeps the status `waiting`.
+   */
+  retryAllFailed(queue?: string, onRetried?: (id: string) => void): Promise<RetryAllResult>;
   /** Deletes a failed job, or returns false if there is none. Unique keys do not change. */
   forgetFailed(id: string, queue?: string): Promise<boolean>;
   /** Deletes the failed jobs of one queue or of all, and returns how many. Unique keys do not change. */

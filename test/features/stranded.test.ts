@@ -27,19 +27,6 @@ function storing(names: Set<string>): Interceptor {
 }
 
 describe('an operator', () => {
-  it('whose retryAll() loses one job to forget() leaves that job failed', async () => {
-    const site = await openSite();
-    const ids = await site.queue.pushMany(jobs(2), { track: true });
-    site.handler = fail;
-    await site.runAll();
-    const forgetFirst = async (name, call) => (
-      name === 'retryAllFailed' && (await site.admin.failed.forget(ids[0])),
-      call()
-    );
-    await site.process(forgetFirst).admin.failed.retryAll();
-    expect(await Promise.all(ids.map(site.stateOf))).toEqual(['failed', 'waiting']);
-  });
-
   it.for([false, true])(
     'who retries a member of a cancelled batch sees it fail again (the worker is faster: %s)',
     async (isFaster) => {

@@ -214,9 +214,10 @@ export class MemoryBackend
     return 'retried';
   }
 
-  async retryAllFailed(queue?: string): Promise<RetryAllResult> {
+  async retryAllFailed(queue?: string, onRetried?: (id: string) => void): Promise<RetryAllResult> {
     const ids = this.#failed?.ids(queue) ?? [];
     const outcomes = await Promise.all(ids.map((id) => this.retryFailed(id)));
+    for (const [index, id] of ids.entries()) if (outcomes[index] === 'retried') onRetried?.(id);
     const count = (wanted: RetryOutcome): number => outcomes.filter((outcome) => outcome === wanted).length;
     return { retried: count('retried'), duplicates: count('duplicate') };
   }

@@ -111,7 +111,7 @@ export class RabbitMqFailedJobs {
     return (await this.find(id, queue, (letter) => this.#republish(letter))) === null ? 'missing' : 'retried';
   }
 
-  async retryAll(queue?: string): Promise<RetryAllResult> {
+  async retryAll(queue?: string, onRetried?: (id: string) => void): Promise<RetryAllResult> {
     let retried = 0;
     await this.#scan(required(queue), async (next) => {
       for (;;) {
@@ -120,6 +120,7 @@ export class RabbitMqFailedJobs {
         // All of them must end before the scan does, or a job that was published would stay among the failed jobs.
         const results = await Promise.allSettled(batch.map((letter) => this.#republish(letter)));
         for (const result of results) if (result.status === 'rejected') throw result.reason;
+        for (const { job } of batch) onRetried?.(job.id);
         retried += batch.length;
       }
     });

@@ -148,8 +148,8 @@ export class RabbitMqBackend
     return this.#failed.retry(id, queue);
   }
 
-  retryAllFailed(queue?: string): Promise<RetryAllResult> {
-    return this.#failed.retryAll(queue);
+  retryAllFailed(queue?: string, onRetried?: (id: string) => void): Promise<RetryAllResult> {
+    return this.#failed.retryAll(queue, onRetried);
   }
 
   forgetFailed(id: string, queue?: string): Promise<boolean> {

@@ -77,7 +77,7 @@ export class FailedJobs {
   }
 
   /** Oldest first, up to the newest failure at the start, so that a job that fails again is not retried twice. */
-  async retryAll(queue: string | undefined): Promise<RetryAllResult> {
+  async retryAll(queue: string | undefined, onRetried?: (id: string) => void): Promise<RetryAllResult> {
     const counts = { retried: 0, duplicates: 0 };
     for (const name of await this.#queuesOf(queue)) {
       for (let range = ['-inf', '']; ;) {
@@ -85,6 +85,7 @@ export class FailedJobs {
         const [latest, last, ...ids] = page.map(String);
         if (latest === undefined) break;
         const outcomes = await this.#retryIn(name, ids);
+        for (const [index, id] of ids.entries()) if (outcomes[index] === 'retried') onRetried?.(id);
         counts.retried += outcomes.filter((outcome) => outcome === 'retried').length;
         counts.duplicates += outcomes.filter((outcome) => outcome === 'duplicate').length;
         range = [`(${last}`, latest];

@@ -294,8 +294,8 @@ export class RedisBackend
     return translated('failed jobs', this.#failed.retry(id, queue));
   }
 
-  retryAllFailed(queue?: string): Promise<RetryAllResult> {
-    return translated('failed jobs', this.#failed.retryAll(queue));
+  retryAllFailed(queue?: string, onRetried?: (id: string) => void): Promise<RetryAllResult> {
+    return translated('failed jobs', this.#failed.retryAll(queue, onRetried));
   }
 
   forgetFailed(id: string, queue?: string): Promise<boolean> {

@@ -52,7 +52,7 @@ export class SqlFailedJobs {
   }
 
   /** Oldest first. It stops at the job that was newest at the start, so a job that fails again is not retried twice. */
-  async retryAll(queue?: string): Promise<RetryAllResult> {
+  async retryAll(queue?: string, onRetried?: (id: string) => void): Promise<RetryAllResult> {
     const counts = { retried: 0, duplicates: 0 };
     const last = Number((await this.#read('lastFailed'))[0]?.['seq'] ?? 0);
     for (let after = 0; after < last;) {
@@ -61,7 +61,8 @@ export class SqlFailedJobs {
       if (seqs.length === 0) break;
       const batch = await this.#run((session, dialect) => dialect.retryFailed(session, seqs));
       for (const name of new Set(batch.queues)) this.#notifications.notify(name);
-      counts.retried += batch.queues.length;
+      for (const id of batch.ids) onRetried?.(id);
+      counts.retried += batch.ids.length;
       counts.duplicates += batch.duplicates;
       after = Math.max(...seqs);
     }

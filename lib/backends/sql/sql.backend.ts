@@ -328,8 +328,8 @@ export class SqlBackend
     return this.#failed.retry(id);
   }
 
-  retryAllFailed(queue?: string): Promise<RetryAllResult> {
-    return this.#failed.retryAll(queue);
+  retryAllFailed(queue?: string, onRetried?: (id: string) => void): Promise<RetryAllResult> {
+    return this.#failed.retryAll(queue, onRetried);
   }
 
   forgetFailed(id: string): Promise<boolean> {

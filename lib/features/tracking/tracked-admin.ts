@@ -1,6 +1,5 @@
 import {
   type BrowsingBackend,
-  canBrowse,
   type FailedJobsBackend,
   FEATURES_VERSION,
   type JobBody,
@@ -11,7 +10,7 @@ import {
   type StoredJob,
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
-import { ignoreOutage, jobIn, type WaitingJobs } from '../../queue/index.js';
+import { jobIn, type WaitingJobs } from '../../queue/index.js';
 import {
   cancelled,
   claimLeftMs,
@@ -112,7 +111,7 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
   const find = async (id: string, queue?: string) => trackedJobOf(await backend.findFailed(id, queue));
   const forget = (job: QueuedJob) => forgetWithChain(backend, tracker, job);
   const forgetChains = async (queue: string | undefined, before?: Date): Promise<number> => {
-    const { results: chains } = await mapFailed(backend, queue, async (job, failedAt) =>
+    const chains = await mapFailed(backend, queue, async (job, { failedAt }) =>
       (before === undefined || failedAt < before) &&
       (job.body.steps || job.body.chain.some(({ track }) => track))
         ? job
@@ -150,20 +149,24 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
 }
 
 async function retryAllTracked(backend: FailedJobsBackend, records: JobRecords, queue: string | undefined) {
-  const { results: retries, listed } = await mapFailed(backend, queue, async (job) => ({
-    id: job.id,
-    ownQueue: job.queue,
+  const retries = await mapFailed(backend, queue, async (job, { id }) => ({
+    id,
     isUnique: job.header.uniqueKey !== null,
     markWaiting: await prepareRetry(records, job),
   }));
-  const result = await backend.retryAllFailed(queue);
-  // Some jobs were deleted meanwhile, and must not wait for nothing. A delivery corrects a status that is left as failed.
-  const hasMissed = canBrowse(backend) && result.retried + result.duplicates < listed;
+  // A job that is deleted meanwhile must not wait for nothing.
+  const missed = new Set(retries.map(({ id }) => id));
+  let named = 0;
+  const result = await backend.retryAllFailed(queue, (id) => {
+    missed.delete(id);
+    named += 1;
+  });
   await Promise.all(
-    retries.map(async ({ id, ownQueue, isUnique, markWaiting }) => {
-      const staysFailed = hasMissed
-        ? !(await backend.findJob(ownQueue, id, 'newest').catch(ignoreOutage))
-        : isUnique && result.duplicates > 0 && (await backend.findFailed(id, queue)) !== null;
+    retries.map(async ({ id, isUnique, markWaiting }) => {
+      const staysFailed =
+        named === result.retried
+          ? missed.has(id)
+          : isUnique && result.duplicates > 0 && (await backend.findFailed(id, queue)) !== null;
       if (!staysFailed) await markWaiting?.();
     }),
   );
@@ -229,19 +232,17 @@ export async function prepareRetry(
 async function mapFailed<T>(
   backend: FailedJobsBackend,
   queue: string | undefined,
-  visit: (job: QueuedJob, failedAt: Date) => Promise<T>,
-): Promise<{ readonly results: T[]; readonly listed: number }> {
+  visit: (job: QueuedJob, stored: StoredFailedJob) => Promise<T>,
+): Promise<T[]> {
   const results: T[] = [];
-  let listed = 0;
   const query = { limit: MAX_FAILED_SCAN, ...(queue === undefined ? {} : { queue }) };
   for (let page = await backend.listFailed(query); ;) {
     const visits = page.jobs.flatMap((stored) => {
       const job = trackedJobOf(stored);
-      return job === null ? [] : [visit(job, stored.failedAt)];
+      return job === null ? [] : [visit(job, stored)];
     });
     results.push(...(await Promise.all(visits)));
-    listed += page.jobs.length;
-    if (page.cursor === null) return { results, listed };
+    if (page.cursor === null) return results;
     page = await backend.listFailed({ ...query, cursor: page.cursor });
   }
 }

@@ -207,6 +207,13 @@ export const failedCases = [
     await session.takeMany(3);
     await session.expectCounts({ ready: 0, failed: 1 }, 'the other queue', other);
   }),
+  failedCase('a retry of all names either each job that it has retried, or none', async (session) => {
+    const ids = [await failNote(session, 'a'), await failNote(session, 'b')];
+    await failNote(session, 'there', { queue: session.anotherQueue() });
+    const named: string[] = [];
+    await storeOf(session).retryAllFailed(session.queue, (id) => named.push(id));
+    expectSame(named.toSorted(), named.length === 0 ? [] : ids.toSorted(), 'the ids given to onRetried()');
+  }),
   failedCase('a retry of all brings back the oldest failure first', async (session) => {
     const texts = ['a', 'b', 'c', 'd', 'e'];
     for (const text of texts) await failNote(session, text);

@@ -35,6 +35,7 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
       name,
       queue,
       admin,
+      process,
       push: async (label: string, more: PushOptions = {}, Class = LabelledJob) =>
         queue.job((await queue.push(new Class(label), { queue: name, ...more })) as string),
       /** Stores a second message for the first job, as a repeated push does. */
@@ -274,6 +275,34 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
       expect(await admin.history.counts(name)).toEqual({ succeeded: 1, failed: 0, cancelled: 0 });
     },
   );
+
+  // SQS keeps no failed jobs.
+  if (backend !== 'sqs')
+    it.concurrent('wait after retryAll() only if it has retried them', async (context) => {
+      const { name: queue, push, admin, process } = open(context);
+      const fixture = Object.assign(process(), {
+        handler: () => Promise.reject(new FailJobException('No.')),
+      });
+      const pushAndFail = async () => {
+        const job = await push('a');
+        await fixture.worker({ queues: [queue] }).processNext(10);
+        await waitFor('the failed job', async () => (await admin.failed.find(job.id, { queue })) !== null);
+        return job;
+      };
+      const jobs = [await pushAndFail(), await pushAndFail()];
+      const intercept = async (method, call) => {
+        if (method === 'retryAllFailed') await admin.failed.forget(jobs[0].id, { queue }).then(pushAndFail);
+        return call();
+      };
+      expect(await process({ intercept }).admin.failed.retryAll({ queue })).toEqual({
+        retried: 2,
+        duplicates: 0,
+      });
+      expect(await Promise.all(jobs.map((job) => job.status()))).toMatchObject([
+        { state: 'failed' },
+        { state: 'waiting' },
+      ]);
+    });
 
   it.concurrent('succeed once if their result is too large or not serializable', async (context) => {
     const { push, worker } = open(context);

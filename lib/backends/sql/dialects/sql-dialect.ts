@@ -229,7 +229,8 @@ export abstract class SqlDialect<Name extends string = never> {
       const failed = await all(session, this.sql.lockFailed, seqList(seqs));
       const retried = await this.requeue(session, oldestOfEachKey(failed));
       await run(session, this.sql.removeFailed, seqList(seqsOf(retried)));
-      return { queues: queuesOf(retried), duplicates: failed.length - retried.length };
+      const ids = retried.map((row) => String(row['id']));
+      return { ids, queues: queuesOf(retried), duplicates: failed.length - retried.length };
     });
   }
 
