@@ -3,7 +3,7 @@ import { inspect } from 'node:util';
 import { defineJob, QueueException } from '../../lib/index.js';
 import { clock, HOST, moveTo, runIn } from './clock.js';
 import type { Cluster } from './cluster.js';
-import type { Action, Job, Ledger } from './ledger.js';
+import { type Action, broken, type Job, type Ledger } from './ledger.js';
 import { isTracked, type JobPlan, type PlannedEvent } from './plan.js';
 import type { Servers } from './servers.js';
 
@@ -15,48 +15,24 @@ const Elsewhere = defineJob('elsewhere', { connection: 'other' });
 export const show = (value: unknown) =>
   inspect(JSON.parse(JSON.stringify(value ?? null)), { depth: null, breakLength: Infinity, compact: true });
 
-const handleOf = ({ queue }, { job, event }: Action) =>
-  queue.job(job.id, event.options?.isElsewhere && Elsewhere);
-const isNative = (job: Job) => job.plan.class !== 'bullmq';
-const isInBatch = (job: Job) => job.push.batch !== undefined;
-
-/** Each has the jobs that it applies to, and its call. */
+/** Each gets the client, the event's options, and the job with its handles. */
 const ON_JOB = {
-  cancel: [
-    isNative,
-    (client, action) =>
-      action.job.statuses.length > 0
-        ? handleOf(client, action).cancel()
-        : client.admin.cancel(action.job.id, QUEUE),
-  ],
-  signal: [
-    (job) => job.plan.steps,
-    (client, action, number) => handleOf(client, action).signal('go', number),
-  ],
-  result: [
-    isNative,
-    (client, action) =>
-      handleOf(client, action)
-        .result({ timeoutSeconds: 0 })
-        .catch((error) => error.name),
-  ],
-  reschedule: [
-    isNative,
-    ({ admin }, { job, event }) =>
-      admin.reschedule(job.id, { delaySeconds: event.options?.seconds ?? 0 }, QUEUE),
-  ],
-  retry: [isNative, ({ admin }, { job }) => admin.failed.retry(job.id, QUEUE)],
-  forget: [isNative, ({ admin }, { job }) => admin.failed.forget(job.id, QUEUE)],
-  find: [
-    (job) => job.plan.options.uniqueKey,
-    async ({ queue }, { job }) => (await queue.find(job.plan.options.uniqueKey, QUEUE))?.id,
-  ],
-  'cancel-batch': [isInBatch, ({ queue }, { job }) => queue.batch(job.push.batch.id).cancel()],
-  'retry-batch': [isInBatch, ({ queue }, { job }) => queue.batch(job.push.batch.id).retry()],
-  remove: [
-    (job) => !isNative(job),
-    ({ bull }, { job }) => bull.remove(job.plan.options.jobId ?? job.id).then(Boolean),
-  ],
+  cancel: ({ admin, job, handle, removes }) =>
+    removes
+      ? admin.browse.remove('default', job.id)
+      : job.hasStatus
+        ? handle.cancel()
+        : admin.cancel(job.id, QUEUE),
+  signal: ({ handle, action, key }) =>
+    handle.signal('go', (action.signal = key ?? `${Math.random()}`), key && { key }),
+  result: ({ handle }) => handle.result({ timeoutSeconds: 0 }).catch((error) => error.name),
+  reschedule: ({ admin, job, seconds = 0 }) => admin.reschedule(job.id, { delaySeconds: seconds }, QUEUE),
+  retry: ({ admin, job }) => admin.failed.retry(job.id, QUEUE),
+  forget: ({ admin, job }) => admin.failed.forget(job.id, QUEUE),
+  find: async ({ queue, job }) => (await queue.find(job.plan.options.uniqueKey, QUEUE))?.id,
+  'cancel-batch': ({ queue, job }) => queue.batch(job.push.batch.id).cancel(),
+  'retry-batch': ({ queue, job }) => queue.batch(job.push.batch.id).retry(),
+  remove: ({ bull, job }) => bull.remove(job.plan.options.jobId ?? job.id).then(Boolean),
 };
 
 const ON_QUEUE = {
@@ -67,6 +43,7 @@ const ON_QUEUE = {
   resume: ({ admin }) => admin.resume('default'),
   count: ({ queue }) => queue.counts('default'),
   retryJobs: ({ bull }) => bull && bull.retryJobs(),
+  deploy: ({ cluster, seconds }) => cluster.deploy(seconds),
 };
 
 export class Actions {
@@ -81,8 +58,8 @@ export class Actions {
     const { ledger } = this;
     const { type, by, jobs, options } = event;
     const job = type in ON_JOB ? target : undefined;
-    if (type in ON_JOB && !(job && ON_JOB[type][0](job))) return;
-    if (jobs?.length === 0 || (/pause|resume/.test(type) && ledger.settings.profile === 'broker')) return;
+    if (type in ON_JOB && (!job || (type.endsWith('-batch') && !job.push.batch))) return;
+    if (jobs?.length === 0 || (/pause|resume/.test(type) && ledger.isBroker)) return;
     if (type === 'pause')
       runIn(HOST, (options?.seconds ?? 0) * 1_000 + 100, () => this.start({ type: 'resume', by }));
     const earlier =
@@ -100,21 +77,22 @@ export class Actions {
     const client = await process.ready;
     await moveTo(process);
     const action: Action = { type, event, process, job, at: clock.now, endedAt: Infinity };
-    const number = ledger.actions.push(action) - 1;
+    ledger.actions.push(action);
     const title = `${type}(${job ?? jobs?.map(({ name }) => name).join(', ') ?? ''})`;
-    for (const name of [type, options?.isElsewhere && 'other-connection'])
-      if (name) ledger.tag(name, ...(job ? [job] : []));
+    ledger.tag([type, options?.isElsewhere && 'other-connection', options?.open && 'open-batch'], job);
     ledger.note(`calls ${title}${show(options ?? {}) === '{}' ? '' : ` with ${show(options)}`}`);
     this.servers.arm(process, faults);
     try {
-      if (type === 'deploy') action.reply = cluster.deploy(options?.seconds);
-      else
-        action.reply = await (jobs
-          ? this.#push(client, action)
-          : (ON_QUEUE[type] ?? ON_JOB[type][1])(client, action, number));
+      const { queue, admin, clearable, bull } = client;
+      const handle = job && queue.job(job.id, options?.isElsewhere && Elsewhere);
+      const given = { ...options, queue, admin, clearable, bull, cluster, action, job, handle };
+      action.reply = await (jobs ? this.#push(client, action) : (ON_QUEUE[type] ?? ON_JOB[type])(given));
     } catch (error) {
-      if (!(error instanceof QueueException) && !process.isRetired)
-        ledger.violation('internal-error', `${title} threw ${error}`);
+      const isUnsupported = /cancel|reschedule/.test(type) && error.name === 'QueueNotAdministrableException';
+      const hasCause = isUnsupported || ledger.wasHeldUp(process, action.at, clock.now, 1);
+      if (!(error instanceof QueueException && hasCause) && !process.isRetired)
+        ledger.report(broken`internal-error: ${title} threw ${error}`);
+      action.hasThrown = true;
       return ledger.note(`${title} throws ${error.name}: ${error.message.slice(0, 80)}`);
     }
     action.endedAt = clock.now;
@@ -144,11 +122,12 @@ export class Actions {
     const entries = jobs.map(entryOf);
     const [{ job, ...first }, { name }] = [entries[0], jobs[0]];
     if (type === 'add') return [(await bull.add('bullmq', { name }, first)).id];
-    if (type === 'push') {
-      const id = await queue.push(job, first);
+    if (type.startsWith('push')) {
+      const ids = type === 'push' ? [await queue.push(job, first)] : await queue.pushMany(entries);
       // A push that a later one has overwritten in its own process is in no request.
-      if (id && first.onDuplicate !== 'join') ledger.job(id, { name });
-      return [id];
+      for (const [index, plan] of jobs.entries())
+        if (ids[index] && plan.options.onDuplicate !== 'join') ledger.job(ids[index], plan);
+      return ids;
     }
     if (type === 'chain') return queue.chain(entries);
     if (type === 'schedule')
@@ -156,10 +135,17 @@ export class Actions {
     const callbacks = Object.fromEntries(
       CALLBACKS.map((each) => [each, entryOf({ name: `${name}.${each}`, options: {} })]),
     );
-    const members =
-      type === 'flow' ? Object.fromEntries(jobs.map((plan, index) => [plan.name, entries[index]])) : entries;
-    const { id, ids } = await queue[type](members, { ...options, ...callbacks });
-    action.batch = { id };
-    return Object.values(ids);
+    const chains = [];
+    for (const [index, entry] of entries.entries())
+      if (jobs[index].follows && index > 0) chains.at(-1).push(entry);
+      else chains.push([entry]);
+    const members = chains.map((chain) => (chain.length > 1 ? { chain } : chain[0]));
+    const added = options.open ? members.splice(1) : [];
+    const nodes = Object.fromEntries(jobs.map((plan, index) => [plan.name, entries[index]]));
+    const batch = await queue[type](type === 'flow' ? nodes : members, { ...options, ...callbacks });
+    const ids = [...Object.values(batch.ids), ...(options.open ? await batch.add(added) : [])];
+    if (options.open) await batch.seal();
+    action.batch = { id: batch.id };
+    return ids;
   }
 }

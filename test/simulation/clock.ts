@@ -93,6 +93,14 @@ export function replaceTimeAndRandomness() {
   performance.now = () => clock.now;
   promiseTimers.setTimeout = fakePromiseTimer;
   promiseTimers.setImmediate = () => moveTo(clock.process);
+  // Node keeps a combined signal for as long as it has a listener, and with it all of a killed process.
+  AbortSignal.any = (signals) => {
+    const combined = new AbortController();
+    for (const signal of signals)
+      if (signal.aborted) combined.abort(signal.reason);
+      else signal.addEventListener('abort', () => combined.abort(signal.reason));
+    return combined.signal;
+  };
   Math.random = () => random.next();
   crypto.randomFillSync = (bytes) => (bytes.set(bytes.map(() => random.integer(0, 255))), bytes);
   crypto.randomBytes = (size) => crypto.randomFillSync(Buffer.alloc(size));

@@ -14,7 +14,7 @@ import {
 } from '../../lib/index.js';
 import { clock, HOST, moveTo, Process, runIn } from './clock.js';
 import { Handlers } from './handlers.js';
-import { type Ledger, SHUTDOWN_MS } from './ledger.js';
+import { broken, type Ledger, SHUTDOWN_MS } from './ledger.js';
 import type { Fault } from './plan.js';
 import type { Servers } from './servers.js';
 
@@ -132,7 +132,7 @@ export class Cluster {
       ...timeouts,
     });
     void worker.ended.then(({ exitCode, reason }) => {
-      if (exitCode > 1) ledger.violation('internal-error', `A worker stopped, because ${reason}.`);
+      if (exitCode > 1) ledger.report(broken`internal-error: A worker stopped, because ${reason}.`);
       if (!member.isRetired) this.#hit(member, 'kill');
     });
     const processor = (job, _token, signal) => handlers.process(job, signal);

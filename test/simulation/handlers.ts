@@ -2,7 +2,7 @@
 import { UnrecoverableError } from '../../lib/bullmq.js';
 import { DeferJobException, defineJob, FailJobException, type JobDelivery } from '../../lib/index.js';
 import { clock, EPOCH, type Process, sleep } from './clock.js';
-import type { Job, Ledger, Run } from './ledger.js';
+import { broken, type Job, type Ledger, type Run } from './ledger.js';
 import { type Code, type StepPlan, VOCABULARY } from './plan.js';
 
 /** Longer than any lease or timeout. */
@@ -72,8 +72,7 @@ export class Handlers {
         ledger.phase === 'repair' ? job.runs.some((run) => run.step === step) : version === 'new';
       if (step.added) ledger.tag('added-step', job);
       if (step.added && !isDeployed) continue;
-      for (const name of [step.type, step.parallel && 'parallel', step.undo && 'has-undo'])
-        if (name) ledger.tag(name, job);
+      ledger.tag([step.type, step.parallel && 'parallel', step.undo && 'has-undo'], job);
       const running = this.#step(version, job, step, delivery);
       started.push(step.caught ? running.catch(() => ledger.tag('caught', job)) : running);
       if (step.parallel) continue;
@@ -95,7 +94,7 @@ export class Handlers {
       const Child = this.classes[version][child.class ?? 'plain'];
       const result = await steps.job(name, new Child({ name: child.name, parent: job.id }), child.options);
       if (!this.ledger.named(child.name).some(({ results }) => results.some(({ value }) => value === result)))
-        this.ledger.violation('wrong-result', `${job} got a result that its child never returned.`, job);
+        this.ledger.report(broken`wrong-result: ${job} got a result that its child never returned.`);
     } else {
       const wait = { step, at: clock.now, endedAt: Infinity };
       job.waits.push(wait);
@@ -106,8 +105,17 @@ export class Handlers {
     }
   }
 
-  async #charge(job: Job, step: StepPlan, { idempotencyKey, signal }) {
+  async #charge(job: Job, step: StepPlan, { idempotencyKey, signal, cursor, checkpoint }) {
     const { charges } = this.ledger;
+    if (step.checkpoint) {
+      const isResumed = job.runs.some((run) => run.idempotencyKey === idempotencyKey);
+      if ((isResumed || cursor) && cursor !== idempotencyKey && !this.ledger.had(job, /^(forget|flush)/))
+        this.ledger.report(
+          broken`wrong-cursor: ${step.name} of ${job} does not continue from its checkpoint.`,
+        );
+      await checkpoint(idempotencyKey);
+      this.ledger.tag('checkpoint', job);
+    }
     const outcome = await this.#run({ job, type: 'step', step, idempotencyKey }, step, signal, (run) => {
       if (!charges.has(idempotencyKey))
         charges.set(idempotencyKey, { run, finishedAt: Infinity, refundedAt: Infinity });
@@ -115,13 +123,14 @@ export class Handlers {
     return Object.assign(outcome === 'bad-value' ? new Entity() : {}, { paid: idempotencyKey });
   }
 
-  async #refund(job: Job, step: StepPlan, receipt, { signal }) {
+  async #refund(job: Job, step: StepPlan, receipt, { signal, idempotencyKey }) {
     const charge = this.ledger.charges.get(receipt?.paid);
-    if (charge?.run.step !== step)
-      return this.ledger.violation(
-        'wrong-undo',
-        `The undo of ${step.name} of ${job} did not get its step's value.`,
-        job,
+    const isTaken = [...this.ledger.charges.values()].some(
+      (each) => each !== charge && each.undoKey === idempotencyKey,
+    );
+    if (charge?.run.step !== step || isTaken || (charge.undoKey ??= idempotencyKey) !== idempotencyKey)
+      return this.ledger.report(
+        broken`wrong-undo: The undo of ${step.name} of ${job} gets a wrong value or key.`,
       );
     this.ledger.tag('undo', job);
     const refund = () => (charge.refundedAt = Math.min(charge.refundedAt, clock.now));
@@ -140,22 +149,20 @@ export class Handlers {
     const deliveredAt = job.deliveries.findLast((each) => each.process === process).at;
     const run = {
       ...fields,
+      code,
       process,
       deliveredAt,
       at: clock.now,
       endedAt: Infinity,
       abortedAt: Infinity,
-    } as Run;
+    };
     const title = `the ${type}${step ? ` ${step.name}` : ''} of ${job}`;
     const onAbort = () => Object.assign(run, { abortedAt: clock.now, abortReason: signal.reason?.name });
     if (signal.aborted) onAbort();
     signal.addEventListener('abort', onAbort);
     this.#calls.set(code, calls + 1);
-    if (type !== 'middleware') {
-      job.runs.push(run);
-      ledger.runs.push(run);
-    }
-    if (does !== 'ok') for (const name of [does, `bad-${type}`]) ledger.tag(name, job);
+    if (type !== 'middleware') for (const { runs } of [job, ledger]) runs.push(run);
+    if (does !== 'ok') ledger.tag([does, `bad-${type}`], job);
     ledger.note(
       `starts ${title}${{ hang: ', which hangs', crash: ', which crashes the process' }[does] ?? ''}`,
     );

@@ -1,6 +1,6 @@
 // Faults that the simulation finds and the library still has. This is the only list of them, and it must become empty.
 // Their combinations still run and are counted, but only `--strict` fails for them. Delete an entry with its fix.
-import type { Violation } from './ledger.js';
+import type { Job, Ledger } from './ledger.js';
 
 /** Each has the rules that it breaks, and the tags that the jobs of such a violation all need. `a|b` means either. */
 export const KNOWN_FAULTS: Record<string, [rules: string, tags: string]> = {
@@ -10,20 +10,25 @@ export const KNOWN_FAULTS: Record<string, [rules: string, tags: string]> = {
     'cleared',
   ],
   'Retention deletes a status that an unacked delivery needs': [
-    'outcome-changed ran-again step-repeated stranded undo-lost',
-    'short-history|removeOnComplete|remove fault',
+    'outcome-changed ran-again step-repeated stranded undo-lost failed-without-cause',
+    'short-history|auto-remove|remove fault',
   ],
   'A job keeps its key after result()': ['key-not-freed', 'result'],
   'Jobs with and without steps both get one key': [
     'duplicate-accepted older-after-newer overlap holder-not-found cancelled-without-cause',
-    'key-with-steps drop|join|gains-steps',
+    'mixed-key',
   ],
   'A push takes the key before a waiting replacement, which then removes it': [
     'duplicate-accepted older-after-newer lost cancelled-without-cause',
-    'key-with-replacement drop|join',
+    'contested-key drop|join',
   ],
   'A push joins a member of a cancelled batch': ['joined-dead-job', 'cancel-batch'],
   'A keyed job that a broker rejects after its delay leaves no trace': ['lost', 'broker key reject'],
+  'An interrupted removal of an untracked job does not tell its batch or its chain': [
+    'batch-stranded stranded',
+    'batch|flow|chain contested-key|cancel fault',
+  ],
+  'A batch reaches its deadline before it has counted a success': ['batch-failed', 'batch-deadline'],
   // Steps
   'A member with steps is stranded if both it and its batch are retried': [
     'stranded batch-stranded',
@@ -40,7 +45,7 @@ export const KNOWN_FAULTS: Record<string, [rules: string, tags: string]> = {
   'A parent is undone before its child has ended': ['undo-before-child', 'child'],
   'An undo that fails or cannot be reached is dropped': [
     'round-before-undo charged-twice undo-lost',
-    'undo-failed',
+    'undo-failed|bad-undo',
   ],
   'An interrupted cancellation does not wake a parked job': [
     'undo-lost key-not-freed',
@@ -66,9 +71,40 @@ export const KNOWN_FAULTS: Record<string, [rules: string, tags: string]> = {
   'add() overtakes remove()': ['key-not-freed', 'jobId remove'],
 };
 
-export function knownFaultOf({ rule, tags }: Violation) {
-  const hasAny = (names: string) => names.split('|').some((name) => tags.has(name));
-  const matches = ([rules, needed]: string[]) =>
-    rules.split(' ').includes(rule) && needed.split(' ').every(hasAny);
-  return Object.keys(KNOWN_FAULTS).find((fault) => matches(KNOWN_FAULTS[fault]));
+/** What a job has been through. */
+function tagsOf(ledger: Ledger, job: Job) {
+  const actions = ledger.actionsOn(job, /./).filter(({ event }) => !event.jobs);
+  const pushes = ledger.pushesOf(job.key);
+  const isInterrupted = ({ type, process, at, endedAt }) =>
+    type !== 'result' && ledger.wasHeldUp(process, at, endedAt, 1_000);
+  return [
+    ledger.settings.profile ?? 'one-server',
+    ...job.tags,
+    ...actions.map(({ type }) => type),
+    actions.some(isInterrupted) && 'interrupted-action',
+    ledger.isDisturbed(job) && 'fault',
+    job.push.event.options?.deadlineSeconds && 'batch-deadline',
+    pushes.some((each) => each.class?.endsWith('steps')) &&
+      pushes.some((each) => each.class !== 'steps') &&
+      'mixed-key',
+    pushes.some(({ options }) => options.onDuplicate) && 'contested-key',
+  ];
+}
+
+/** Sets `knownFault` on the violations that an entry describes, and on the others of their jobs, which follow from them. */
+export function markKnownFaults(ledger: Ledger) {
+  const faultOfTree = new Map<Job, string>();
+  for (const violation of ledger.violations) {
+    const relatives = ledger.jobs.filter(({ root }) => violation.jobs.some((job) => job.root === root));
+    const tags = (violation.tags = new Set(relatives.flatMap((job) => tagsOf(ledger, job)).filter(Boolean)));
+    const hasAny = (names: string) => names.split('|').some((name) => tags.has(name));
+    const matches = ([rules, needed]: string[]) =>
+      rules.split(' ').includes(violation.rule) && needed.split(' ').every(hasAny);
+    violation.knownFault = Object.keys(KNOWN_FAULTS).find((fault) => matches(KNOWN_FAULTS[fault]));
+    // A wrong count has no consequences.
+    if (violation.knownFault && violation.rule !== 'wrong-count')
+      for (const { root } of relatives) faultOfTree.set(root, violation.knownFault);
+  }
+  for (const violation of ledger.violations)
+    violation.knownFault ??= violation.jobs.map(({ root }) => faultOfTree.get(root)).find(Boolean);
 }

@@ -1,6 +1,6 @@
 // What happened in one run. The checks read nothing else. Times are milliseconds since the start, and Infinity means never.
 import { clock, type Process } from './clock.js';
-import type { JobPlan, Plan, PlannedEvent, StepPlan } from './plan.js';
+import type { Code, JobPlan, Plan, PlannedEvent, StepPlan } from './plan.js';
 
 /** A call of the public API. One that threw, or whose process was killed, never ends, because it can still take effect. */
 export interface Action {
@@ -12,6 +12,9 @@ export interface Action {
   /** It is absent if the action concerns a whole queue. */
   job?: Job;
   reply?: any;
+  hasThrown?: true;
+  /** The data of a signal. */
+  signal?: string;
   /** Only for the creation of a batch or flow: its last known status. */
   batch?: any;
 }
@@ -20,6 +23,7 @@ export interface Action {
 export interface Run {
   job: Job;
   type: 'handler' | 'step' | 'undo' | 'middleware';
+  code: Code;
   step?: StepPlan;
   idempotencyKey?: string;
   process: Process;
@@ -37,6 +41,7 @@ export interface Charge {
   /** When the handler first got the step's value. */
   finishedAt: number;
   refundedAt: number;
+  undoKey?: string;
 }
 
 function keyOf({ options: { uniqueKey, debounce, jobId, deduplication } }: JobPlan) {
@@ -60,8 +65,15 @@ export class Job {
   readonly failures: { at: number; endedAt: number; cause: string; error: string }[] = [];
   /** Log entries, events and callbacks. */
   readonly reports: { at: number; event: string; step?: string }[] = [];
-  readonly waits: { step: StepPlan; at: number; endedAt: number; signal?: number }[] = [];
+  readonly waits: { step: StepPlan; at: number; endedAt: number; signal?: string }[] = [];
   storedAt = Infinity;
+  /** When its latest message was acked. */
+  ackedAt = Infinity;
+  touchedAt = 0;
+  /** When it first failed permanently. */
+  failedAt = Infinity;
+  /** The job before it in its chain. */
+  previous?: Job;
   hasFinishedStep = false;
   scheduledAt?: number;
   /** What `delivery.results()` returned. */
@@ -75,17 +87,26 @@ export class Job {
     readonly parent: Job | undefined,
     /** A schedule and a retried parent can create several jobs from one plan. */
     readonly name: string,
-  ) {}
-
-  get ancestry(): Job[] {
-    return [this, ...(this.parent?.ancestry ?? [])];
+  ) {
+    this.ancestry = [this, ...(parent?.ancestry ?? [])];
+    this.root = parent?.root ?? this;
+    this.key = keyOf(plan);
+    this.isBullMq = plan.class === 'bullmq';
+    this.mayHaveSteps = plan.class?.endsWith('steps');
+    this.isMember = /batch|flow/.test(push.type) && push.event.jobs.includes(plan);
+    this.maxAttempts = plan.options.maxAttempts ?? plan.options.attempts ?? 1;
   }
 
-  get key() {
-    return keyOf(this.plan);
+  get isAccepted(): boolean {
+    return this.storedAt < Infinity || this.push.reply?.includes(this.id) || this.previous?.isAccepted;
+  }
+
+  get hasStatus() {
+    return this.statuses.length > 0;
   }
 
   touch(process: Process) {
+    this.touchedAt = clock.now;
     if (!this.processes.has(process)) this.processes.set(process, clock.now);
   }
 
@@ -98,7 +119,7 @@ export class Job {
   }
 
   get hasEverFailed() {
-    return this.failures.length > 0 || this.tags.has('failed');
+    return this.failedAt < Infinity;
   }
 
   get isListedAsFailed() {
@@ -107,7 +128,7 @@ export class Job {
 
   /** Its status if it has one. Otherwise it follows from its runs and from the failed jobs. */
   get state() {
-    if (this.statuses.length > 0) return this.stateAt(Infinity);
+    if (this.hasStatus) return this.stateAt(Infinity);
     const [succeededAt, failedAt] = [this.results.at(-1)?.at ?? -1, this.failures.at(-1)?.at ?? -1];
     if (this.isListedAsFailed || failedAt > succeededAt) return 'failed';
     return succeededAt < 0 ? 'waiting' : 'succeeded';
@@ -118,11 +139,13 @@ export class Job {
   }
 }
 
-export interface Violation {
-  rule: string;
-  text: string;
-  tags: Set<string>;
+/** Describes a violation, as in broken`rule: Text.` It concerns the jobs that the text names. */
+export function broken(strings: TemplateStringsArray, ...values: unknown[]) {
+  const [, rule, text] = String.raw(strings, ...values).match(/^(.*?): (.*)/s);
+  return { rule, text, jobs: values.flat().filter((value) => value instanceof Job) };
 }
+
+export type Violation = ReturnType<typeof broken>;
 
 export class Ledger {
   readonly jobs: Job[] = [];
@@ -137,6 +160,8 @@ export class Ledger {
   notedAt = 0;
   readonly settings: Plan['settings'];
   readonly leaseMs: number;
+  readonly isBroker: boolean;
+  repairedAt = Infinity;
   readonly #plans = new Map<string, [JobPlan, Action]>();
   /** Faults occur only in the first phase. In the last, an operator retries every failed job. */
   phase: 'faults' | 'recovery' | 'repair' = 'faults';
@@ -145,6 +170,7 @@ export class Ledger {
 
   constructor({ settings }: Plan) {
     this.settings = settings;
+    this.isBroker = settings.profile === 'broker';
     this.leaseMs = settings.leaseSeconds * 1_000;
   }
 
@@ -153,39 +179,13 @@ export class Ledger {
     this.story.push(`${(clock.now / 1_000).toFixed(3).padStart(9)}  ${process.name.padEnd(9)}${text}`);
   }
 
-  tag(name: string, ...jobs: Job[]) {
-    this.occurred.add(name);
-    for (const job of jobs) job.tags.add(name);
+  tag(names: unknown, ...jobs: (Job | undefined)[]) {
+    for (const name of [names].flat().filter(Boolean))
+      for (const tags of [this.occurred, ...jobs.map((job) => job?.tags)]) tags?.add(name);
   }
 
-  violation(rule: string, text: string, ...jobs: Job[]) {
-    if (this.violations.some((each) => each.text === text)) return;
-    const tags = jobs
-      .flatMap((job) => job.ancestry)
-      .flatMap((job) => [
-        ...job.tags,
-        ...this.actionsOn(job, /./).flatMap(({ type, event }) => (event.jobs ? [] : type)),
-      ]);
-    const context = {
-      'interrupted-action': (job) =>
-        this.actionsOn(job, /./).some(
-          ({ event, process, at, endedAt }) =>
-            !event.jobs && event.type !== 'result' && this.wasHeldUp(process, at, endedAt, 1_000),
-        ),
-      removeOnComplete: (job) => job.plan.options.removeOnComplete,
-      fault: (job) => this.isDisturbed(job),
-      'key-with-steps': (job) => this.pushesOf(job.key).some((each) => each.class?.endsWith('steps')),
-      'key-with-replacement': (job) => this.pushesOf(job.key).some(({ options }) => options.onDuplicate),
-    };
-    this.violations.push({
-      rule,
-      text,
-      tags: new Set([
-        this.settings.profile ?? 'one-server',
-        ...tags,
-        ...Object.keys(context).filter((name) => jobs.some(context[name])),
-      ]),
-    });
+  report(violation: Violation) {
+    if (!this.violations.some(({ text }) => text === violation.text)) this.violations.push(violation);
   }
 
   expect(plan: JobPlan, push: Action) {
@@ -200,17 +200,23 @@ export class Ledger {
     if (known) return known;
     const [plan, push] = this.#plans.get(data.name);
     const name = namesakes.length === 0 ? plan.name : `${plan.name}#${namesakes.length + 1}`;
-    const job = new Job(plan, id, push, this.withId(data.parent)[0], name);
-    const { uniqueKey, onDuplicate = 'drop', track, delaySeconds } = plan.options;
-    const features = [
-      plan.class ?? 'plain',
-      job.key?.split(' ')[0],
-      uniqueKey && onDuplicate,
-      track && 'track',
-      delaySeconds && 'delay',
-    ];
-    for (const feature of [push.type, job.parent && 'child', ...features])
-      if (feature) this.tag(feature, job);
+    const {
+      uniqueKey,
+      onDuplicate = 'drop',
+      track,
+      delaySeconds,
+      removeOnComplete,
+      removeOnFail,
+    } = plan.options;
+    // A schedule takes its key at some later time.
+    const own = push.type === 'schedule' && uniqueKey ? { ...push, endedAt: Infinity } : push;
+    const job = new Job(plan, id, own, this.withId(data.parent)[0], name);
+    const { jobs } = push.event;
+    if (push.type === 'chain' || plan.follows)
+      [job.previous] = this.named(jobs[jobs.indexOf(plan) - 1]?.name);
+    const features = [push.type, plan.class ?? 'plain', job.key?.split(' ')[0], uniqueKey && onDuplicate];
+    this.tag([...features, track && 'track', delaySeconds && 'delay', job.parent && 'child'], job);
+    this.tag([plan.follows && 'chain-member', (removeOnComplete ?? removeOnFail) && 'auto-remove'], job);
     this.jobs.push(job);
     return job;
   }
@@ -225,11 +231,13 @@ export class Ledger {
 
   /** It includes the pushes that never reached a server. */
   keyedPushes() {
-    return this.actions
-      .flatMap(
-        (push) => push.event.jobs?.map((plan, index) => ({ ...plan, key: keyOf(plan), push, index })) ?? [],
-      )
-      .filter(({ key }) => key);
+    return this.actions.flatMap((push) =>
+      (push.event.jobs ?? []).flatMap((plan, index) => {
+        const { onDuplicate, debounce, deduplication } = plan.options;
+        const replaces = onDuplicate === 'replace' || debounce || deduplication?.replace;
+        return keyOf(plan) ? { ...plan, key: keyOf(plan), replaces, push, index } : [];
+      }),
+    );
   }
 
   pushesOf(key?: string) {
@@ -241,12 +249,24 @@ export class Ledger {
     return this.actions.filter(({ type, job: target, at, endedAt, reply }) => {
       if (!types.test(type) || at > to || endedAt < from || [false, 'missing', 'duplicate'].includes(reply))
         return false;
-      if (['remove', 'retryJobs'].includes(type) !== (job.plan.class === 'bullmq')) return false;
+      if (['remove', 'retryJobs'].includes(type) !== job.isBullMq) return false;
+      if (/^(retry\w*|forget|flush)$/.test(type) && !(job.hasEverFailed && job.failedAt <= endedAt))
+        return false;
       if (type === 'remove' && job.plan.options.jobId) return target.key === job.key;
       return (
         target === undefined || (type.endsWith('batch') ? target.push === job.push : target.id === job.id)
       );
     });
+  }
+
+  had(job: Job, types: RegExp, from?: number, to?: number) {
+    return this.actionsOn(job, types, from, to).length > 0;
+  }
+
+  /** Whether retention may have deleted it from the failed jobs. */
+  mayBeEvicted(job: Job) {
+    const hasRival = job.tags.has('copy') || this.jobs.some((other) => other !== job && other.hasEverFailed);
+    return job.plan.options.removeOnFail || (this.settings.failedJobs && hasRival);
   }
 
   /** Whether faults held up a process for long enough to cost it a lease, or for `ms`. */
@@ -262,13 +282,17 @@ export class Ledger {
     return this.faults.some(
       ({ type, process, at, ms }) =>
         job.processes.get(process) <= at + ms &&
+        at <= job.touchedAt + this.leaseMs &&
         (!/slow|freeze/.test(type) || this.wasHeldUp(process, job.push.at, at, 1_000)),
     );
   }
 
   /** Exception: a second message of a job is recognized only while the job's status is kept. */
   mayBeUnrecognized(job: Job) {
-    return job.tags.has('copy') && Boolean(this.settings.history ?? job.plan.options.removeOnComplete);
+    return (
+      job.tags.has('copy') &&
+      (this.settings.history || job.tags.has('auto-remove') || this.had(job, /^remove/))
+    );
   }
 
   /** Whether a run may have been abandoned by a time: after a timeout, a forced stop or a lost lease. */
@@ -280,7 +304,7 @@ export class Ledger {
     return (
       run.process.killedAt <= time ||
       isStopped ||
-      run.deliveredAt + timeoutMs <= time ||
+      (!run.job.isBullMq && run.deliveredAt + timeoutMs <= time) ||
       this.wasHeldUp(run.process, run.deliveredAt, time)
     );
   }

@@ -5,7 +5,7 @@ import { parseArgs } from 'node:util';
 import { show } from './actions.js';
 import { GUARANTEES } from './checks/index.js';
 import { replaceTimeAndRandomness } from './clock.js';
-import { KNOWN_FAULTS, knownFaultOf } from './known-faults.js';
+import { KNOWN_FAULTS } from './known-faults.js';
 import type { Ledger } from './ledger.js';
 import { type Plan, planOf, VOCABULARY } from './plan.js';
 import { shrink } from './shrink.js';
@@ -58,7 +58,7 @@ const guaranteeOf = (rule: string) =>
   Object.keys(GUARANTEES).find((name) => GUARANTEES[name].split(' ').includes(rule));
 
 const violationIn = ({ violations }: Ledger, rule = options.rule) =>
-  violations.find((each) => each.rule === (rule ?? each.rule) && (options.strict || !knownFaultOf(each)));
+  violations.find((each) => each.rule === (rule ?? each.rule) && (options.strict || !each.knownFault));
 
 function printStory({ settings, events }: Plan, ledger: Ledger) {
   const jobs = events
@@ -93,7 +93,7 @@ for (; seed < options.seed + options.runs && process.uptime() < options.seconds;
   const plan = planOf(seed);
   const ledger = await simulate(plan, options.story && options.calls);
   const violation = violationIn(ledger);
-  for (const name of new Set([...ledger.occurred, ...ledger.violations.map(knownFaultOf)]))
+  for (const name of new Set([...ledger.occurred, ...ledger.violations.map(({ knownFault }) => knownFault)]))
     counts.set(name, (counts.get(name) ?? 0) + 1);
   total[violation ? 'failed' : 'passed'] += 1;
   if (options.story) printStory(plan, ledger);

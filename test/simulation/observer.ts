@@ -55,9 +55,8 @@ export class Observer {
     const { state, result } = status;
     if (job.statuses.push({ at: clock.now, state, result }) === 1 && state === 'waiting') return;
     ledger.note(`${job} is ${state}`);
-    ledger.tag(state, job);
-    if (ledger.settings.history) ledger.tag('short-history', job);
-    if (state === 'failed') ledger.onMoment(job, 'failure');
+    ledger.tag([state, ledger.settings.history && 'short-history'], job);
+    if (state === 'failed') this.#onFailure(job);
     if (state !== 'running') ledger.onMoment(job, state === 'waiting' ? state : 'outcome');
   }
 
@@ -81,10 +80,14 @@ export class Observer {
       if (!failure) job.failures.at(-1).endedAt = clock.now;
       else {
         job.failures.push({ ...failure, at: clock.now, endedAt: Infinity });
-        for (const name of [TAGS[failure.error], ledger.settings.failedJobs && 'few-failed'])
-          if (name) ledger.tag(name, job);
-        ledger.onMoment(job, 'failure');
+        ledger.tag([TAGS[failure.error], ledger.settings.failedJobs && 'few-failed'], job);
+        this.#onFailure(job);
       }
     }
+  }
+
+  #onFailure(job: Job) {
+    job.failedAt = Math.min(job.failedAt, clock.now);
+    this.ledger.onMoment(job, 'failure');
   }
 }

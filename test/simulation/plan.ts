@@ -9,9 +9,9 @@ export const VOCABULARY = {
   profiles: words('one-server separate-store broker'),
   jobs: words('plain steps chunk gains-steps'),
   options: words('track delay expiry drop join replace debounce result'),
-  steps: words('undo sleep wait child parallel caught added-step'),
-  groups: words('chain batch flow schedule'),
-  bullmq: words('add jobId deduplication remove retryJobs'),
+  steps: words('undo sleep wait child parallel caught added-step checkpoint'),
+  groups: words('pushMany chain batch chain-member open-batch flow schedule'),
+  bullmq: words('add jobId deduplication auto-remove remove retryJobs'),
   actions: words('cancel signal reschedule retry retryAll forget flush clear pause count find deploy'),
   variants: words('cancel-batch retry-batch other-connection short-history few-failed timeout deadline'),
   faults: words('kill freeze stop slow refuse lose-reply lose-request late-request reject duplicate'),
@@ -21,17 +21,25 @@ export const VOCABULARY = {
 
 /** The features that share code. A seed takes one or two of these lists, and turns on the first and most others. */
 const AREAS = [
-  'drop join replace result find steps sleep gains-steps delay cancel reschedule',
+  'drop join replace pushMany result find steps sleep gains-steps delay cancel reschedule',
   'batch drop join replace cancel-batch retry-batch track delay',
   'debounce schedule chunk expiry cancel clear',
   'steps undo sleep wait cancel bad-step bad-undo bad-middleware added-step fail throw crash',
   'steps undo bad-step bad-undo fail throw retry deadline timeout bad-value caught',
   'steps child undo parallel bad-step fail clear retry retryAll',
   'steps wait sleep signal undo cancel other-connection count',
-  'flow chain batch track retry cancel-batch retry-batch bad-handler fail',
+  'flow chain batch chain-member open-batch deadline track retry cancel-batch retry-batch bad-handler fail',
   'bad-handler track fail throw retry retryAll forget flush',
   'add bad-handler fail throw',
 ].map(words);
+
+/** The policies of keys that a job supports, if not just `drop`. */
+const POLICIES = {
+  push: words('drop join replace debounce'),
+  pushMany: words('drop join replace'),
+  flow: [],
+  chain: [],
+};
 
 /** What a piece of the application's code does: how long it takes, and how its first calls end. Later calls succeed. */
 export interface Code {
@@ -48,6 +56,7 @@ export interface StepPlan extends Code {
   /** It starts together with the next step. */
   parallel?: true;
   caught?: true;
+  checkpoint?: true;
   /** Only the new version of the application has it. */
   added?: true;
 }
@@ -61,6 +70,8 @@ export interface JobPlan extends Code {
   middleware?: Code;
   /** Its producer waits for its result. */
   awaited?: true;
+  /** In a batch, it forms a chain with the job before it. */
+  follows?: true;
 }
 
 /** It hits the next call after `skip` others. With a `rate`, it hits that share of all calls for `forMs` instead. */
@@ -163,7 +174,9 @@ class Generator extends Random {
   }
 
   #work(): PlannedEvent {
-    const type = this.chance(0.4) ? 'push' : this.#oneOf([...VOCABULARY.groups, 'add'], 'push');
+    const type = this.chance(0.4)
+      ? 'push'
+      : this.#oneOf(words('pushMany chain batch flow schedule add'), 'push');
     const earlier = this.#jobs.length > 0 && this.chance(0.6) && this.pick(this.#jobs);
     const timing = this.#timing(earlier);
     const event = {
@@ -184,12 +197,16 @@ class Generator extends Random {
       return { ...event, jobs: [this.#job(type)], options };
     }
     const jobs = this.#some(2, 4, () => this.#job(type));
-    if (type === 'chain') return { ...event, jobs };
+    if (type === 'chain' || type === 'pushMany') return { ...event, jobs };
+    const isBatch = type === 'batch' || undefined;
+    if (isBatch && jobs.every(({ options }) => !options.uniqueKey))
+      for (const job of jobs) job.follows = this.#rarely('chain-member');
     for (const [index, { options }] of type === 'flow' ? jobs.entries() : []) {
       options.after = this.sample(jobs.slice(0, index), this.integer(0, 2)).map(({ name }) => name);
       options.runAnyway = this.#maybe(0.3, true);
     }
-    return { ...event, jobs, options: { deadlineSeconds: this.#maybe('deadline', 10) } };
+    const deadlineSeconds = this.#maybe('deadline', this.pick([6, 10]));
+    return { ...event, jobs, options: { deadlineSeconds, open: this.#rarely('open-batch') && isBatch } };
   }
 
   #job(role: string, depth = 0, key = this.pick(this.#keys)): JobPlan {
@@ -213,18 +230,16 @@ class Generator extends Random {
     if (role === 'push') job.awaited = this.#maybe('result', true);
     if (role === 'batch' || role === 'flow') this.#members.add(job);
     options.expiresInSeconds = this.#maybe('expiry', 2);
-    const policy = this.#oneOf(
-      { push: ['drop', 'join', 'replace', 'debounce'], batch: ['drop'] }[role] ?? [],
-      'none',
-    );
+    const policy = this.#oneOf(POLICIES[role] ?? ['drop'], 'none');
     if (policy === 'debounce' && !job.class?.endsWith('steps')) {
       options.debounce = { key, seconds: this.pick([0.2, 2]), maxWaitSeconds: this.#maybe(0.3, 3) };
-    } else if (role !== 'schedule') {
-      options.track = this.#maybe(0.3, true) ?? this.#maybe('track', true);
-      options.delaySeconds = this.#maybe('delay', this.pick([1, 5]));
-      if (policy !== 'none') options.uniqueKey = key;
-      if (policy === 'join' || policy === 'replace') options.onDuplicate = policy;
+      return job;
     }
+    if (policy !== 'none') options.uniqueKey = key;
+    if (policy === 'join' || policy === 'replace') options.onDuplicate = policy;
+    if (role === 'schedule') return job;
+    options.track = this.#maybe(0.3, true) ?? this.#maybe('track', true);
+    options.delaySeconds = this.#maybe('delay', this.pick([1, 5]));
     return job;
   }
 
@@ -232,12 +247,11 @@ class Generator extends Random {
     const type = this.chance(index === 0 ? 0.7 : 0.3)
       ? 'run'
       : this.#oneOf(['sleep', 'wait', ...(depth < 2 ? ['child'] : [])], 'run');
-    const rarely = (name: string) => this.#maybe(0.4, this.#maybe(name, true));
     const step = {
       name: `${type}${index + 1}`,
       type,
-      parallel: rarely('parallel'),
-      caught: rarely('caught'),
+      parallel: this.#rarely('parallel'),
+      caught: this.#rarely('caught'),
     };
     if (type === 'child') return { ...step, child: this.#job('child', depth + 1) };
     if (type !== 'run') return { ...step, seconds: this.pick([1, 4, undefined, undefined]) };
@@ -245,7 +259,8 @@ class Generator extends Random {
       ...step,
       ...this.#code('bad-step', index === 0 ? 0.15 : 0.7),
       undo: this.#maybe('undo', this.#code('bad-undo', 0.4)),
-      added: rarely('added-step'),
+      added: this.#rarely('added-step'),
+      checkpoint: this.#rarely('checkpoint'),
     };
   }
 
@@ -259,6 +274,7 @@ class Generator extends Random {
       attempts: this.#maybe(0.4, 2),
       delay: this.#maybe(0.3, 2_000),
       removeOnComplete: this.#maybe(0.3, true),
+      removeOnFail: this.#maybe(0.15, true),
     };
     const job = {
       name: `job${this.#jobs.length + 1}`,
@@ -282,26 +298,21 @@ class Generator extends Random {
   }
 
   #action(given?: string, job = this.pick(this.#jobs)): PlannedEvent {
-    const text = JSON.stringify(job);
-    const mayFail = /does|expires|child/.test(text);
-    const fits = {
-      signal: text.includes('wait'),
-      find: job.options.uniqueKey,
-      retry: mayFail,
-      forget: mayFail,
-    };
+    const mayFail = /does|expires|child/.test(JSON.stringify(job));
+    const signal = job.steps?.some(({ type }) => type === 'wait');
+    const fits = { signal, find: job.options.uniqueKey, retry: mayFail, forget: mayFail };
     const types = [...VOCABULARY.actions, ...(this.#members.has(job) ? ['cancel-batch', 'retry-batch'] : [])];
     const native = this.#oneOf(
       types.filter((each) => !(each in fits) || fits[each]),
       mayFail ? 'retry' : 'cancel',
     );
     const type = given ?? (job.class === 'bullmq' ? this.pick(['remove', 'retryJobs']) : native);
-    const options = {
-      seconds: ['reschedule', 'pause', 'deploy'].includes(type) ? this.pick([0, 1, 6]) : undefined,
-      isElsewhere: ['signal', 'cancel'].includes(type)
-        ? this.#maybe(0.5, this.#maybe('other-connection', true))
-        : undefined,
-    };
+    const isElsewhere = this.#rarely('other-connection');
+    const options =
+      {
+        signal: { isElsewhere, key: this.#maybe(0.3, 'k') },
+        cancel: this.chance(0.15) ? { removes: true } : { isElsewhere },
+      }[type] ?? (/reschedule|pause|deploy/.test(type) ? { seconds: this.pick([0, 1, 6]) } : {});
     const timing = this.#timing(
       this.pick([job, job, job, job, this.pick(this.#jobs), false]),
       mayFail && /^(retry|forget|flush)/.test(type) && this.chance(0.7),
@@ -375,6 +386,10 @@ class Generator extends Random {
 
   #maybe<T>(rate: number | string, value: T) {
     return this.chance(typeof rate === 'number' ? rate : this.#rates.get(rate)) ? value : undefined;
+  }
+
+  #rarely(name: string) {
+    return this.#maybe(0.4, this.#maybe(name, true));
   }
 
   /** Picks by this seed's rates. */

@@ -135,8 +135,7 @@ export class Servers {
       const waiting = method === 'clear' ? await this.#waitingJobs() : [];
       const reply = await target[method](...args);
       for (const { id } of waiting)
-        if (!(await target.findJob('default', id)))
-          ledger.tag('cleared', ...ledger.withId(id).flatMap((job) => job.ancestry));
+        ledger.tag('cleared', ...ledger.withId(id).flatMap((job) => job.ancestry));
       if (type === 'duplicate') this.#watch(process, method, args, await target.store(args[0]));
       this.#watch(process, method, args, reply);
       if (isWrite) this.onChange(request, server === 'queue');
@@ -220,6 +219,8 @@ export class Servers {
         `  ${method}(${textOf(args).slice(1, -1)}) returns ${textOf(reply)}`.replaceAll('"', ''),
         process,
       );
+    for (const { operation, receipt } of method === 'settle' ? args[0] : [])
+      if (operation === 'ack') jobIn(receipt.entry).ackedAt = clock.now;
     const stored = method === 'store' ? args[0].filter((_, index) => reply[index].status === 'applied') : [];
     for (const message of stored) {
       const job = jobIn(message);
@@ -232,6 +233,7 @@ export class Servers {
       job.storedAt = Math.min(job.storedAt, clock.now);
       if (method === 'store') continue;
       job.touch(process);
+      job.ackedAt = Infinity;
       job.deliveries.push({ at: clock.now, process });
       ledger.note(`reserves ${job}`, process);
       ledger.onMoment(job, 'delivery', process);

@@ -2,12 +2,13 @@
 import { connectQueue } from '../../lib/index.js';
 import { Actions } from './actions.js';
 import { checkAll, isUnfinished } from './checks/index.js';
-import { isAccepted, isOpen } from './checks/jobs.js';
+import { isOpen } from './checks/jobs.js';
 import { unreadSignals } from './checks/steps.js';
 import { clock, HOST, inVirtualTime, moveTo, runIn, sleep } from './clock.js';
 import { Cluster } from './cluster.js';
 import { HANG_MS } from './handlers.js';
-import { type Job, Ledger } from './ledger.js';
+import { markKnownFaults } from './known-faults.js';
+import { broken, type Job, Ledger } from './ledger.js';
 import { Observer } from './observer.js';
 import type { Plan, PlannedEvent } from './plan.js';
 import { Servers } from './servers.js';
@@ -20,17 +21,18 @@ const OWN_WAITS_MS = 30_000 + HANG_MS;
 
 export async function simulate(plan: Plan, showsCalls = false) {
   const ledger = new Ledger(plan);
-  const onError = (error) => ledger.violation('internal-error', `Nothing caught ${error?.stack}`);
+  const onError = (error) => ledger.report(broken`internal-error: Nothing caught ${error?.stack}`);
   process.on('unhandledRejection', onError).on('uncaughtException', onError);
   try {
     // Without its undefined fields, the plan is what a user would write.
     const hasEnded = await inVirtualTime(plan.seed, () =>
       new Simulation(JSON.parse(JSON.stringify(plan)), ledger, showsCalls).run(),
     );
-    if (!hasEnded) ledger.violation('busy-loop', 'The run does not come to an end.');
+    if (!hasEnded) ledger.report(broken`busy-loop: The run does not come to an end.`);
   } finally {
     process.off('unhandledRejection', onError).off('uncaughtException', onError);
   }
+  markKnownFaults(ledger);
   return ledger;
 }
 
@@ -126,12 +128,8 @@ class Simulation {
       quiet = (await this.#isBusy()) ? 0 : quiet + 2
     ) {
       for (const job of ledger.jobs) {
-        const isWaiting = job.waits.some(
-          (wait) =>
-            wait.step.type === 'wait' &&
-            wait === job.waits.findLast(({ step }) => step === wait.step) &&
-            wait.endedAt === Infinity,
-        );
+        const latest = new Map(job.waits.map(({ step, endedAt }) => [step, endedAt]));
+        const isWaiting = [...latest].some(([{ type }, endedAt]) => type === 'wait' && endedAt === Infinity);
         if (isWaiting && job.state === 'waiting' && unreadSignals(ledger, job).length === 0)
           this.#actions.start({ type: 'signal' }, job);
       }
@@ -139,21 +137,21 @@ class Simulation {
     }
     checkAll(ledger);
     if ((await this.#observer.backlog()) > 0)
-      ledger.violation('stranded', 'The queues do not become empty.', ...ledger.jobs);
+      ledger.report(broken`stranded: The queues of ${ledger.jobs} do not become empty.`);
     return clock.now < deadline;
   }
 
   /** Every failed job must succeed now, and every key must be free afterwards. */
   async #repair() {
     const { ledger } = this;
-    ledger.phase = 'repair';
+    Object.assign(ledger, { phase: 'repair', repairedAt: clock.now });
     // In the other runs, retention has to deal with failed jobs.
     const failed = ledger.jobs.filter(
       (job) => job.isListedAsFailed && !job.parent && (this.plan.seed % 3 > 0 || job.tags.has('has-undo')),
     );
     for (const job of failed) {
       this.#actions.start(
-        { type: job.plan.class === 'bullmq' ? 'retryJobs' : this.plan.seed % 2 ? 'retry' : 'retryAll' },
+        { type: job.isBullMq ? 'retryJobs' : this.plan.seed % 2 ? 'retry' : 'retryAll' },
         job,
       );
       await sleep(1_500);
@@ -173,18 +171,14 @@ class Simulation {
   async #expire() {
     const { ledger } = this;
     const { admin, queue, schedules } = this.#observer.client;
-    await admin.failed.flush({ queue: 'default' });
+    // Otherwise nobody cleans up, and retention has to remove the batches and the records of failed jobs.
+    const isTidy = ledger.faults.every(({ type, ms }) => type === 'slow' && ms < 1_000);
+    if (isTidy) await admin.failed.flush({ queue: 'default' });
     for (const { batch, type, event } of ledger.actions) {
-      if (batch)
-        await queue
-          .batch(batch.id)
-          .remove()
-          .catch(() => undefined);
+      if (isTidy && batch?.state && batch.state !== 'running') await queue.batch(batch.id).remove();
       if (type === 'schedule') await schedules.remove(event.jobs[0].name);
     }
-    for (const days of ledger.faults.every(({ type, ms }) => type === 'slow' && ms < 1_000)
-      ? [2, 70]
-      : [70]) {
+    for (const days of isTidy ? [2, 70] : [70]) {
       for (const ms of [3 * 3_600_000, days * DAY_MS]) {
         this.#cluster.killAll();
         await moveTo(HOST, ms + 1);
@@ -193,16 +187,12 @@ class Simulation {
       }
       for (const { kind, name, value } of await this.#servers.storedRecords()) {
         const jobs = ledger.jobs.filter(({ id }) => name.includes(id) || value.includes(id));
-        if (
-          jobs.some(({ plan }) => plan.class === 'bullmq') ||
-          (days === 2 && jobs.every((job) => isOpen(job.state) || !isAccepted(job) || job.storedAt > DAY_MS))
-        )
-          continue;
-        ledger.violation(
-          days === 2 ? 'kept-too-long' : 'kept-forever',
-          `The record ${kind} ${name} is still stored after ${days} days.`,
-          ...jobs,
-        );
+        // Exception: as in BullMQ, a job stays unless its options remove it.
+        if (jobs.some((job) => job.isBullMq)) continue;
+        if (days > 2)
+          ledger.report(broken`kept-forever: The record ${kind} ${name} of [${jobs}] never goes.`);
+        else if (jobs.some((job) => !isOpen(job.state) && job.storedAt < DAY_MS))
+          ledger.report(broken`kept-too-long: The record ${kind} ${name} outlives ${jobs}.`);
       }
     }
   }

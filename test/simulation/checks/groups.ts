@@ -1,97 +1,89 @@
 // Chains, batches, flows and schedules.
 import { CALLBACKS, SCHEDULE_RUNS } from '../actions.js';
-import type { Ledger } from '../ledger.js';
-import { dependenciesOf, isAccepted, mayBeRemoved } from './jobs.js';
+import { type Action, broken, type Job, type Ledger } from '../ledger.js';
+import { dependenciesOf, mayBeRemoved } from './jobs.js';
+
+const jobsOf = (ledger: Ledger, push: Action) =>
+  ledger.jobs.filter((job) => job.push === push && job.isMember && job.isAccepted);
+
+const mayHaveFailed = (ledger: Ledger, job: Job): boolean =>
+  job.hasEverFailed ||
+  job.tags.has('reject') ||
+  mayBeRemoved(ledger, job) ||
+  job.runs.some((run) => run.outcome !== 'ok' || run.abortReason) ||
+  dependenciesOf(ledger, job).some((other) => mayHaveFailed(ledger, other));
 
 export function* orderInGroups(ledger: Ledger) {
   for (const job of ledger.jobs.filter(({ runs }) => runs.length > 0)) {
-    const { at } = job.runs[0];
-    const isCallback = job.name.endsWith('onSuccess');
-    const members = ledger.jobs.filter((each) => job.push.event.jobs.includes(each.plan) && isAccepted(each));
-    for (const other of isCallback ? members : dependenciesOf(ledger, job)) {
-      const mayFail = job.plan.options.runAnyway;
-      const hasFailed = other.hasEverFailed || mayBeRemoved(ledger, other) || ledger.isDisturbed(other);
-      if (!(other.results[0]?.at <= at) && !(mayFail && hasFailed))
-        yield ['wrong-order', `${job} starts before ${other} has succeeded.`, job, other];
-      if (
-        job.inputs &&
-        !mayFail &&
-        !ledger.settings.history &&
-        !other.results.some(({ value }) => value === job.inputs[other.name])
-      )
-        yield ['wrong-result', `${job} does not get the result of ${other}.`, job, other];
+    for (const other of job.name.endsWith('onSuccess')
+      ? jobsOf(ledger, job.push)
+      : dependenciesOf(ledger, job)) {
+      if (job.plan.options.runAnyway && mayHaveFailed(ledger, other)) continue;
+      if (!(other.results[0]?.at <= job.runs[0].at))
+        yield broken`wrong-order: ${job} starts before ${other} has succeeded.`;
+      if (job.inputs && !other.results.some(({ value }) => value === job.inputs[other.name]))
+        yield broken`wrong-result: ${job} does not get the result of ${other}.`;
     }
   }
 }
 
 export function* batchesEnd(ledger: Ledger) {
-  for (const { batch, event, reply, endedAt } of ledger.actions.filter((action) => action.batch?.state)) {
-    const { state, hasFailed, total, succeeded, failed, pending } = batch;
-    const members = reply.flatMap((id) => ledger.withId(id));
-    const title = `The ${event.type} of ${event.jobs[0].name}`;
+  for (const push of ledger.actions.filter(({ batch }) => batch?.state)) {
+    const { state, hasFailed, total, succeeded, failed, pending } = push.batch;
+    const jobs = jobsOf(ledger, push);
     // Exception: a batch notices cleared members only at its deadline.
-    const isCleared = members.some((job) => job.tags.has('cleared'));
-    if ((state === 'running' || pending > 0) && !isCleared)
-      yield ['batch-stranded', `${title} never ends.`, ...members];
-    const inState = (wanted: string) => members.filter((job) => job.state === wanted).length;
-    // A member without a status can have several outcomes, and a cancellation can come between its end and its count.
-    const unsure = members.filter((job) =>
+    if ((state === 'running' || pending > 0) && !jobs.some((job) => job.tags.has('cleared')))
+      yield broken`batch-stranded: The ${push.type} of ${jobs} never ends.`;
+    // A chain is one member, and has the state of the job that it has reached.
+    const reached = (job: Job): Job => {
+      const next = jobs.find(({ previous }) => previous === job);
+      return next && job.state === 'succeeded' ? reached(next) : job;
+    };
+    const members = jobs.filter(({ previous }) => !previous).map(reached);
+    // Exception: a member without a status can have several outcomes, and a cancellation can come between its end and its count.
+    const unsure = jobs.filter((job) =>
       mayBeRemoved(ledger, job)
         ? job.deliveries.length > 0
-        : job.statuses.length === 0 && ledger.isDisturbed(job),
+        : (!job.hasStatus && ledger.isDisturbed(job)) || job.tags.has('reject'),
     ).length;
-    const isCounted =
+    const isCounted = (name: string) =>
+      Math.abs(push.batch[name] - members.filter((job) => job.state === name).length) <= unsure;
+    const endedAt = Math.max(push.endedAt, ...jobs.map(({ ackedAt }) => ackedAt));
+    const mayFail =
+      endedAt >= push.at + push.event.options.deadlineSeconds * 1_000 ||
+      jobs.some((job) => mayHaveFailed(ledger, job));
+    const isRight =
       total === members.length &&
-      Math.abs(succeeded - inState('succeeded')) <= unsure &&
-      Math.abs(failed - inState('failed')) <= unsure;
-    const hasReason =
-      event.options.deadlineSeconds ||
-      members.some(
-        (job) =>
-          job.hasEverFailed || mayBeRemoved(ledger, job) || job.runs.some(({ outcome }) => outcome !== 'ok'),
-      );
+      ['succeeded', 'failed'].every(isCounted) &&
+      (state === 'succeeded') === (succeeded === total);
+    if (state === 'cancelled' ? !ledger.occurred.has('cancel-batch') : !isRight)
+      yield broken`wrong-batch: The ${push.type} of ${jobs} is ${state}: ${succeeded} succeeded and ${failed} failed of ${total}.`;
+    const [onSuccess, onFailure, onFinish] = CALLBACKS.map(
+      (name) =>
+        ledger
+          .named(`${push.event.jobs[0].name}.${name}`)
+          .filter((job) => job.isAccepted || job.tags.has('reject')).length,
+    );
+    // A batch can fail and recover between two reads of its status, so only its callback may show that.
+    if ((hasFailed || onFailure) && !mayFail)
+      yield broken`batch-failed: The ${push.type} of ${jobs} fails, although all succeeded in time.`;
     if (
-      state !== 'cancelled' &&
-      (!isCounted || (state === 'succeeded') !== (succeeded === total) || (hasFailed && !hasReason))
+      onSuccess !== Number(state === 'succeeded') ||
+      onFinish !== Number(hasFailed || state !== 'running') ||
+      (state === 'failed' && onFailure !== 1)
     )
-      yield [
-        'wrong-batch',
-        `${title} is ${state}, with ${succeeded} succeeded and ${failed} failed of ${total}.`,
-        ...members,
-      ];
-    const isDue = {
-      onSuccess: state === 'succeeded',
-      onFailure: hasFailed,
-      onFinish: hasFailed || state !== 'running',
-    };
-    for (const name of CALLBACKS) {
-      const isPushed = ledger
-        .named(`${event.jobs[0].name}.${name}`)
-        .some((job) => job.storedAt < Infinity || job.tags.has('reject'));
-      // A deadline can pass between two reads of the status, and nobody can read it before the producer has its id.
-      const mayHaveFailed =
-        event.options.deadlineSeconds || members.some(({ failures }) => failures[0]?.at < endedAt);
-      if (isPushed !== isDue[name] && !(name === 'onFailure' && mayHaveFailed && state !== 'failed'))
-        yield [
-          'wrong-callback',
-          `${title} is ${state}, and ${name} is ${isPushed ? '' : 'not '}pushed.`,
-          ...members,
-        ];
-    }
+      yield broken`wrong-callback: The callbacks of the ${push.type} of ${jobs} do not fit its state, ${state}.`;
   }
 }
 
 export function* schedulesFire(ledger: Ledger) {
   for (const { event } of ledger.actions.filter(({ type, reply }) => type === 'schedule' && reply)) {
-    const jobs = ledger.named(event.jobs[0].name).filter((job) => isAccepted(job) || job.statuses.length > 0);
+    const [{ name, options }] = event.jobs;
+    const jobs = ledger.named(name).filter((job) => job.isAccepted || (job.hasStatus && !job.key));
     const times = jobs.flatMap(({ scheduledAt }) => scheduledAt ?? []);
-    if (jobs.length < SCHEDULE_RUNS)
-      yield [
-        'schedule-stranded',
-        `The schedule of ${event.jobs[0].name} stops after ${jobs.length} jobs.`,
-        ...jobs,
-      ];
+    if (jobs.length < SCHEDULE_RUNS && !options.uniqueKey)
+      yield broken`schedule-stranded: The schedule of ${name} stops after [${jobs}].`;
     if (jobs.length > SCHEDULE_RUNS || new Set(times).size < times.length)
-      yield ['ran-again', `The schedule of ${jobs[0]} fires too often.`, ...jobs];
+      yield broken`ran-again: A schedule fires too often: ${jobs}.`;
   }
 }

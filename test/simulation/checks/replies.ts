@@ -1,0 +1,107 @@
+// If a call reports success, its whole effect happens.
+import { type Action, broken, type Job, type Ledger } from '../ledger.js';
+import { isOpen, mayBeRemoved } from './jobs.js';
+
+const runsAfter = (job: Job, time: number) =>
+  job.runs.some((run) => run.type !== 'undo' && run.deliveredAt > time);
+const stateDuring = (job: Job, { at, endedAt }: Action) =>
+  job.statuses.some((status) => status.at >= at && status.at <= endedAt) ? undefined : job.stateAt(at);
+const failureAt = (job: Job, time: number) =>
+  job.failures.find(({ at, endedAt }) => at < time && endedAt >= time);
+
+type Check = (ledger: Ledger, job: Job, action: Action) => unknown;
+
+const isStillFailed: Check = (ledger, job, { at, endedAt, reply }) =>
+  failureAt(job, at) &&
+  !reply?.duplicates &&
+  !(job.tags.has('copy') && job.results.length > 0) &&
+  ![...job.runs, ...job.results, ...(job.hasStatus ? job.statuses : job.failures)].some(
+    (each) => each.at >= at,
+  ) &&
+  ledger.actionsOn(job, /^(forget|flush|retry)/, at, endedAt).length === 1 &&
+  !ledger.mayBeEvicted(job) &&
+  !mayBeRemoved(ledger, job);
+
+const isStillListed: Check = (_, job, { at, endedAt }) =>
+  failureAt(job, at)?.endedAt > endedAt && !job.tags.has('copy');
+
+/** For each action, whether a job that it applies to has ignored it. */
+const IS_IGNORED: Record<string, Check> = {
+  cancel(ledger, job, { at, endedAt }) {
+    const isDeaf = job.runs.some(
+      (run) =>
+        run.type !== 'undo' &&
+        run.at < at &&
+        Math.min(run.endedAt, run.abortedAt, run.process.killedAt) > endedAt + 1_000 &&
+        !ledger.wasHeldUp(run.process, run.deliveredAt, endedAt + 1_000, 1),
+    );
+    return runsAfter(job, endedAt) || (job.hasStatus && (isDeaf || job.firstTime('cancelled') > endedAt));
+  },
+  clear(ledger, job, { at, endedAt }) {
+    const since = job.waits[0]?.at < at - 1_000 && job.stateAt(at - 1_000) === 'waiting' ? at - 1_000 : 0;
+    const isIdle = job.storedAt < at && !job.deliveries.some((each) => each.at > since && each.at <= endedAt);
+    return isIdle && !ledger.isDisturbed(job) && runsAfter(job, endedAt);
+  },
+  remove: (_, job, { at, endedAt }) => job.storedAt < at && runsAfter(job, endedAt),
+  pause: (ledger, job, { at, endedAt }) =>
+    job.deliveries.some((each) => each.at > endedAt && !ledger.had(job, /resume/, at, each.at)),
+  retry: isStillFailed,
+  retryAll: isStillFailed,
+  retryJobs: isStillFailed,
+  forget: isStillListed,
+  flush: isStillListed,
+  // Exception: a worker knows the state of a batch from its last poll.
+  'cancel-batch': (_, job, { endedAt }) => job.isMember && runsAfter(job, endedAt + 300),
+  'retry-batch': (ledger, job, action) =>
+    job.isMember &&
+    !job.key &&
+    failureAt(job, action.at - 1_000) &&
+    !ledger.isDisturbed(job) &&
+    isStillFailed(ledger, job, action),
+};
+
+export function* repliesAreTrue(ledger: Ledger) {
+  for (const action of ledger.actions.filter(({ endedAt }) => endedAt < Infinity)) {
+    const { type, job, reply, at, endedAt } = action;
+    const affected = ledger.jobs.filter(
+      (each) => (each === job || each.push.endedAt < at) && ledger.actionsOn(each, /./).includes(action),
+    );
+    for (const each of affected)
+      if (!ledger.mayBeUnrecognized(each) && IS_IGNORED[type]?.(ledger, each, action))
+        yield broken`${type.match(/[a-z]+/)}-ignored: ${type}() has returned, but has no effect on ${each}.`;
+    if (
+      type === 'cancel' &&
+      !reply &&
+      !action.event.options?.removes &&
+      isOpen(stateDuring(job, action)) &&
+      job.isAccepted
+    )
+      yield broken`cancel-refused: cancel() returns false for the unfinished ${job}.`;
+    if (reply === 'missing' && isStillListed(ledger, job, action))
+      yield broken`not-retryable: retry() does not find the failed ${job}.`;
+    if (type === 'result' && !action.process.isRetired && !isOutcome(ledger, action))
+      yield broken`wrong-result: result() of ${job} gives ${reply}.`;
+    if (type !== 'count') continue;
+    const waiting = affected.filter(
+      (each) =>
+        each.waits[0]?.at < at && stateDuring(each, action) === 'waiting' && !mayBeRemoved(ledger, each),
+    );
+    const { failed: _, oldestReadySeconds: __, paused: ___, ...counts } = reply;
+    if (Object.values(counts).reduce((sum, count) => sum + count) < waiting.length)
+      yield broken`wrong-count: The counts leave out ${waiting}.`;
+  }
+}
+
+function isOutcome(ledger: Ledger, { job, reply, endedAt }: Action) {
+  const state = { JobFailedException: 'failed', JobCancelledException: 'cancelled' }[reply];
+  if (reply === 'UnknownJobException') return ledger.settings.history;
+  // The first status is read late if the job's arguments were in no request.
+  const known = job.statuses.filter((status, index) => index === 0 || status.at <= endedAt);
+  return known.some((status) => (state ? status.state === state : reply && status.result === reply));
+}
+
+export function* callsReturn(ledger: Ledger) {
+  for (const { type, job, process, endedAt, hasThrown } of ledger.actions)
+    if (endedAt === Infinity && !hasThrown && process.isAlive && !(type === 'result' && isOpen(job.state)))
+      yield broken`call-stranded: ${type}(${job ?? ''}) never returns.`;
+}
