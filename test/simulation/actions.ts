@@ -15,6 +15,13 @@ const Elsewhere = defineJob('elsewhere', { connection: 'other' });
 export const show = (value: unknown) =>
   inspect(JSON.parse(JSON.stringify(value ?? null)), { depth: null, breakLength: Infinity, compact: true });
 
+/** What a call may throw without a fault. */
+const REFUSALS = {
+  cancel: 'QueueNotAdministrableException',
+  reschedule: 'QueueNotAdministrableException',
+  signal: 'UnknownJobException',
+};
+
 /** Each gets the client, the event's options, and the job with its handles. */
 const ON_JOB = {
   cancel: ({ admin, job, handle, removes }) =>
@@ -88,8 +95,7 @@ export class Actions {
       const given = { ...options, queue, admin, clearable, bull, cluster, action, job, handle };
       action.reply = await (jobs ? this.#push(client, action) : (ON_QUEUE[type] ?? ON_JOB[type])(given));
     } catch (error) {
-      const isUnsupported = /cancel|reschedule/.test(type) && error.name === 'QueueNotAdministrableException';
-      const hasCause = isUnsupported || ledger.wasHeldUp(process, action.at, clock.now, 1);
+      const hasCause = error.name === REFUSALS[type] || ledger.wasHeldUp(process, action.at, clock.now, 1);
       if (!(error instanceof QueueException && hasCause) && !process.isRetired)
         ledger.report(broken`internal-error: ${title} threw ${error}`);
       action.hasThrown = true;

@@ -107,6 +107,7 @@ export class Handlers {
 
   async #charge(job: Job, step: StepPlan, { idempotencyKey, signal, cursor, checkpoint }) {
     const { charges } = this.ledger;
+    const calledAt = clock.now;
     if (step.checkpoint) {
       const isResumed = job.runs.some((run) => run.idempotencyKey === idempotencyKey);
       if ((isResumed || cursor) && cursor !== idempotencyKey && !this.ledger.had(job, /^(forget|flush)/))
@@ -116,10 +117,15 @@ export class Handlers {
       await checkpoint(idempotencyKey);
       this.ledger.tag('checkpoint', job);
     }
-    const outcome = await this.#run({ job, type: 'step', step, idempotencyKey }, step, signal, (run) => {
-      if (!charges.has(idempotencyKey))
-        charges.set(idempotencyKey, { run, finishedAt: Infinity, refundedAt: Infinity });
-    });
+    const outcome = await this.#run(
+      { job, type: 'step', step, idempotencyKey, calledAt },
+      step,
+      signal,
+      (run) => {
+        if (!charges.has(idempotencyKey))
+          charges.set(idempotencyKey, { run, finishedAt: Infinity, refundedAt: Infinity });
+      },
+    );
     return Object.assign(outcome === 'bad-value' ? new Entity() : {}, { paid: idempotencyKey });
   }
 
@@ -150,6 +156,7 @@ export class Handlers {
     const run = {
       ...fields,
       code,
+      does,
       process,
       deliveredAt,
       at: clock.now,

@@ -2,79 +2,63 @@
 // Their combinations still run and are counted, but only `--strict` fails for them. Delete an entry with its fix.
 import type { Job, Ledger } from './ledger.js';
 
-/** Each has the rules that it breaks, and the tags that the jobs of such a violation all need. `a|b` means either. */
-export const KNOWN_FAULTS: Record<string, [rules: string, tags: string]> = {
-  // Statuses, keys and batches
-  'A cleared job stays waiting, and so does its parent': [
-    'stranded kept-too-long schedule-stranded',
-    'cleared',
-  ],
-  'Retention deletes a status that an unacked delivery needs': [
-    'outcome-changed ran-again step-repeated stranded undo-lost failed-without-cause',
-    'short-history|auto-remove|remove fault',
-  ],
-  'A job keeps its key after result()': ['key-not-freed', 'result'],
-  'Jobs with and without steps both get one key': [
-    'duplicate-accepted older-after-newer overlap holder-not-found cancelled-without-cause',
-    'mixed-key',
-  ],
-  'A push takes the key before a waiting replacement, which then removes it': [
-    'duplicate-accepted older-after-newer lost cancelled-without-cause',
-    'contested-key drop|join',
-  ],
-  'A push joins a member of a cancelled batch': ['joined-dead-job', 'cancel-batch'],
-  'A keyed job that a broker rejects after its delay leaves no trace': ['lost', 'broker key reject'],
-  'An interrupted removal of an untracked job does not tell its batch or its chain': [
-    'batch-stranded stranded',
-    'batch|flow|chain contested-key|cancel fault',
-  ],
-  'A batch reaches its deadline before it has counted a success': ['batch-failed', 'batch-deadline'],
+/** Each is `rules: tags`. It covers a violation of one of the rules whose jobs have all of the tags. `a|b` means either. */
+export const KNOWN_FAULTS = {
+  // Statuses, keys, debounce and batches
+  'A cleared job stays waiting, and so does its parent': 'stranded kept-too-long schedule-stranded: cleared',
+  'Retention deletes a status that an unacked delivery needs':
+    'outcome-changed ran-again step-repeated stranded undo-lost failed-without-cause: short-history|auto-remove|remove fault',
+  'A job keeps its key after result()': 'key-not-freed: result',
+  'Jobs with and without steps both get one key':
+    'duplicate-accepted older-after-newer replaced-job-runs overlap holder-not-found cancelled-without-cause: mixed-key',
+  'A push takes the key before a waiting replacement, which then removes it':
+    'duplicate-accepted older-after-newer lost cancelled-without-cause: overtaken',
+  'A push joins a member of a cancelled batch': 'joined-dead-job: cancel-batch',
+  'A keyed job that a broker rejects after its delay leaves no trace': 'lost: broker key reject',
+  'A debounce key forgets a job that is retried at once': 'overlap: debounce retry|retryAll',
+  'An interrupted removal of an untracked job does not tell its batch or chain':
+    'batch-stranded stranded: batch|flow|chain untracked-removal fault',
+  'A batch reaches its deadline before it has counted a success': 'batch-failed: batch-deadline',
+  'A member is stranded or stays listed if both it and its batch are retried':
+    'stranded batch-stranded wrong-count wrong-event: retry-batch retry|retryAll',
+  'batch.retry() deletes a failed job whose key is taken': 'not-retryable: retry-batch key',
   // Steps
-  'A member with steps is stranded if both it and its batch are retried': [
-    'stranded batch-stranded',
-    'steps|gains-steps retry-batch retry|retryAll',
-  ],
-  'A frozen worker restores a forgotten job without its journal': [
-    'undone-key-reused wrong-undo',
-    'undo forget|flush fault',
-  ],
-  'A retried parent replaces its child, which repeats its work': [
-    'charged-twice child-repeated round-before-undo',
-    'child retry|retryAll|retry-batch',
-  ],
-  'A parent is undone before its child has ended': ['undo-before-child', 'child'],
-  'An undo that fails or cannot be reached is dropped': [
-    'round-before-undo charged-twice undo-lost',
-    'undo-failed|bad-undo',
-  ],
-  'An interrupted cancellation does not wake a parked job': [
-    'undo-lost key-not-freed',
-    'cancelled interrupted-action',
-  ],
-  'A step that timed out or has an invalid value is not undone': ['effect-unreported', 'bad-value|timeout'],
-  'A rejected wake-up loses its job': ['not-retryable undo-lost', 'reject steps|gains-steps'],
-  'A signal from another connection never arrives': [
-    'stranded batch-stranded schedule-stranded signal-lost',
-    'other-connection signal',
-  ],
-  'Crashes in different steps add up': ['failed-without-cause', 'crash-limit steps'],
-  'The counts leave out parked jobs': ['wrong-count', 'count sleep|wait'],
-  'Records of steps outlive their job': [
-    'kept-too-long',
-    'steps|gains-steps failed|cancelled|other-connection',
-  ],
+  'A frozen worker restores a forgotten job without its journal':
+    'undone-key-reused wrong-undo: undo forget|flush fault',
+  'A job that has failed from two messages is stranded by a retry of the older':
+    'stranded: steps|gains-steps copy retry|retryAll',
+  'A retried parent replaces its child, which repeats its work':
+    'charged-twice child-repeated round-before-undo: child retry|retryAll|retry-batch',
+  'A retried parent fails for a child that its own failure has cancelled':
+    'failed-without-cause: child cancelled retry|retryAll',
+  'A parent is undone before its child has ended': 'undo-before-child: child',
+  'An undo that fails or cannot be reached is dropped':
+    'round-before-undo charged-twice undo-lost: undo-failed|bad-undo',
+  'An interrupted cancellation does not wake a parked job':
+    'undo-lost key-not-freed: cancelled interrupted-action',
+  'A step that timed out or has an invalid value is not undone': 'effect-unreported: bad-value|timeout',
+  'A rejected wake-up loses its job': 'not-retryable undo-lost: reject steps|gains-steps',
+  'A signal or cancellation from another connection does not wake its job':
+    'stranded batch-stranded signal-lost undo-lost key-not-freed: other-connection',
+  'Crashes in different steps add up': 'failed-without-cause: crash-limit steps',
+  'The counts leave out parked jobs': 'wrong-count: count sleep|wait',
+  'Records of steps outlive their job': 'kept-too-long: steps|gains-steps failed|cancelled|other-connection',
   // The BullMQ classes
-  'On a broker, retryJobs() misses a failed job that has left the history': [
-    'retry-ignored',
-    'broker retryJobs short-history',
-  ],
-  'add() overtakes remove()': ['key-not-freed', 'jobId remove'],
+  'On a broker, retryJobs() misses a job that has left the history':
+    'retry-ignored: broker retryJobs short-history',
+  'retryJobs() brings back a job that remove() has removed': 'remove-ignored: remove retryJobs',
+  'add() overtakes remove()': 'key-not-freed: jobId remove',
 };
 
 /** What a job has been through. */
 function tagsOf(ledger: Ledger, job: Job) {
   const actions = ledger.actionsOn(job, /./).filter(({ event }) => !event.jobs);
-  const pushes = ledger.pushesOf(job.key);
+  const pushes = ledger.pushesOf(job.key).filter(({ push }) => !push.event.options?.isLast);
+  const rivals = ledger.jobs.filter(({ key }) => key && key === job.key);
+  const isOvertaken = ({ push, storedAt }: Job) =>
+    rivals.some(
+      (other) => !other.tags.has('replace') && other.storedAt > push.at && other.storedAt < storedAt,
+    );
   const isInterrupted = ({ type, process, at, endedAt }) =>
     type !== 'result' && ledger.wasHeldUp(process, at, endedAt, 1_000);
   return [
@@ -83,11 +67,14 @@ function tagsOf(ledger: Ledger, job: Job) {
     ...actions.map(({ type }) => type),
     actions.some(isInterrupted) && 'interrupted-action',
     ledger.isDisturbed(job) && 'fault',
+    !job.hasStatus &&
+      (job.tags.has('cancel') || pushes.some(({ replaces }) => replaces)) &&
+      'untracked-removal',
     job.push.event.options?.deadlineSeconds && 'batch-deadline',
     pushes.some((each) => each.class?.endsWith('steps')) &&
       pushes.some((each) => each.class !== 'steps') &&
       'mixed-key',
-    pushes.some(({ options }) => options.onDuplicate) && 'contested-key',
+    rivals.some((each) => each.plan.options.onDuplicate && isOvertaken(each)) && 'overtaken',
   ];
 }
 
@@ -98,8 +85,10 @@ export function markKnownFaults(ledger: Ledger) {
     const relatives = ledger.jobs.filter(({ root }) => violation.jobs.some((job) => job.root === root));
     const tags = (violation.tags = new Set(relatives.flatMap((job) => tagsOf(ledger, job)).filter(Boolean)));
     const hasAny = (names: string) => names.split('|').some((name) => tags.has(name));
-    const matches = ([rules, needed]: string[]) =>
-      rules.split(' ').includes(violation.rule) && needed.split(' ').every(hasAny);
+    const matches = (entry: string) => {
+      const [rules, needed] = entry.split(': ').map((words) => words.split(' '));
+      return rules.includes(violation.rule) && needed.every(hasAny);
+    };
     violation.knownFault = Object.keys(KNOWN_FAULTS).find((fault) => matches(KNOWN_FAULTS[fault]));
     // A wrong count has no consequences.
     if (violation.knownFault && violation.rule !== 'wrong-count')

@@ -24,10 +24,13 @@ export interface Run {
   job: Job;
   type: 'handler' | 'step' | 'undo' | 'middleware';
   code: Code;
+  does: string;
   step?: StepPlan;
   idempotencyKey?: string;
   process: Process;
   deliveredAt: number;
+  /** A step can store a checkpoint before its work starts. */
+  calledAt?: number;
   at: number;
   endedAt: number;
   outcome?: string;

@@ -22,8 +22,10 @@ export const VOCABULARY = {
 /** The features that share code. A seed takes one or two of these lists, and turns on the first and most others. */
 const AREAS = [
   'drop join replace pushMany result find steps sleep gains-steps delay cancel reschedule',
-  'batch drop join replace cancel-batch retry-batch track delay',
-  'debounce schedule chunk expiry cancel clear',
+  'batch drop join replace cancel-batch retry-batch bad-handler fail retry track delay',
+  'debounce bad-handler fail throw hang retry cancel expiry',
+  'schedule chunk expiry cancel clear delay track short-history',
+  'replace drop join bad-handler throw fail retry cancel track',
   'steps undo sleep wait cancel bad-step bad-undo bad-middleware added-step fail throw crash',
   'steps undo bad-step bad-undo fail throw retry deadline timeout bad-value caught',
   'steps child undo parallel bad-step fail clear retry retryAll',
@@ -83,6 +85,8 @@ export interface Fault {
   rate?: number;
   forMs?: number;
   server?: 'queue' | 'store';
+  /** It hits only calls about a job whose description matches, as in `worker store() of job1`. */
+  calls?: string;
 }
 
 export interface PlannedEvent {
@@ -167,10 +171,13 @@ class Generator extends Random {
     for (const action of actions.filter(() => this.chance(0.3)))
       action.next = this.#followUp(this.#jobs.find(({ name }) => name === action.target));
     const faults = this.#some(0, this.pick([0, 4, 8, 16]), () => this.#faultEvent());
+    const weaknesses = this.#some(0, this.pick([0, 2, 3]), () => this.#weakness());
     const needsDeploy = this.#jobs.some(
       (job) => job.class === 'gains-steps' || job.steps?.some((step) => step.added),
     );
-    return [...work, ...actions, ...faults, needsDeploy && this.#action('deploy')].filter(Boolean);
+    return [...work, ...actions, ...faults, ...weaknesses, needsDeploy && this.#action('deploy')].filter(
+      Boolean,
+    );
   }
 
   #work(): PlannedEvent {
@@ -199,7 +206,7 @@ class Generator extends Random {
     const jobs = this.#some(2, 4, () => this.#job(type));
     if (type === 'chain' || type === 'pushMany') return { ...event, jobs };
     const isBatch = type === 'batch' || undefined;
-    if (isBatch && jobs.every(({ options }) => !options.uniqueKey))
+    if (isBatch && jobs.every(({ options }) => !options.uniqueKey && !(options.delaySeconds > 1)))
       for (const job of jobs) job.follows = this.#rarely('chain-member');
     for (const [index, { options }] of type === 'flow' ? jobs.entries() : []) {
       options.after = this.sample(jobs.slice(0, index), this.integer(0, 2)).map(({ name }) => name);
@@ -336,16 +343,35 @@ class Generator extends Random {
 
   #faultEvent(): PlannedEvent {
     const faults = this.#faults();
-    const [fault] = faults;
-    if (!['kill', 'freeze', 'stop', 'reject'].includes(fault.type) && this.chance(0.25)) {
-      const server = this.pick(['queue', 'store', undefined]);
-      Object.assign(fault, {
-        rate: this.pick([0.1, 0.3, 1]),
-        forMs: this.pick([500, 3_000, 15_000]),
-        server,
+
+    if (this.chance(0.12)) {
+      const type = this.pick(words('refuse refuse lose-request lose-reply late-request slow'));
+      const [rate, forMs] = [this.pick([0.2, 1, 1]), this.pick([500, 3_000, 15_000, 35_000])];
+      faults.unshift({
+        type,
+        ms: 400,
+        rate,
+        forMs,
+        server: this.pick(['queue', 'store', 'store', undefined]),
       });
     }
     return { type: 'fault', ...this.#timing(this.chance(0.85) && this.pick(this.#jobs)), faults };
+  }
+
+  /** One kind of call fails often throughout the run. That reaches the calls that are too rare for an aimed fault. */
+  #weakness(): PlannedEvent {
+    const [calls, rate] = this.pick([
+      ['worker store', 0.5],
+      ['worker store', 0.25],
+      ['settle', 0.2],
+      ['worker write', 0.06],
+      ['web|ops', 0.1],
+      ['Job|Failed|Key', 0.3],
+    ]);
+    return {
+      type: 'fault',
+      faults: [{ ...this.#fault(), skip: undefined, calls, rate, forMs: this.#spanMs + 10_000 }],
+    };
   }
 
   /** A server is often slow before it fails, and the job moves on meanwhile. */

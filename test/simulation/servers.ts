@@ -1,4 +1,5 @@
 // The queue's server and the state store, which are memory backends, and the faulty network between them and each process.
+import { crc32 } from 'node:zlib';
 import {
   ConnectionFailed,
   memory,
@@ -37,6 +38,7 @@ export class Servers {
   readonly #messages = new Set<string>();
   readonly #armed = new Set<Fault & { process: Process; until: number }>();
   readonly #random: Random;
+  readonly #draws = new Map<string, Random>();
   readonly #queue;
   readonly #state;
   /** Kills, freezes or stops a process. */
@@ -117,11 +119,12 @@ export class Servers {
       0,
       ...jobs.flatMap((job) => moments.map((moment) => moment && ledger.onMoment(job, moment))),
     );
+    const call = describe(method, args, jobs);
     const fault =
-      this.#faultFor(process, server, isAck ? 'ack' : method, isWrite) ??
+      this.#faultFor(process, server, isAck ? 'ack' : method, isWrite, call) ??
       (holdMs > 0 ? { type: 'slow', ms: holdMs } : undefined);
     const { type, ms = 50 } = fault ?? {};
-    if (fault) this.#noteFault(process, fault, describe(method, args, jobs), jobs);
+    if (fault) this.#noteFault(process, fault, call, jobs);
     // A process can be hit before or after its request leaves, and a call can be slow in either direction.
     const isEarly = fault && (holdMs > 0 || this.#random.chance(0.5));
     if (['kill', 'freeze', 'stop'].includes(type)) {
@@ -170,7 +173,7 @@ export class Servers {
     return (name.startsWith('worker') ? workerLagMs : 1) + (jitterMs && this.#random.integer(0, jitterMs));
   }
 
-  #faultFor(process: Process, server: string, method: string, isWrite: boolean) {
+  #faultFor(process: Process, server: string, method: string, isWrite: boolean, call: string) {
     for (const fault of this.#armed) {
       if (fault.until < clock.now || this.ledger.phase !== 'faults') this.#armed.delete(fault);
       else if ((fault.onlyWrites && !isWrite) || (fault.type === 'reject' && method !== 'store')) continue;
@@ -179,13 +182,21 @@ export class Servers {
       else if (fault.rate) {
         // One server cannot fail by halves.
         const isHit = !this.#state || (fault.server ?? server) === server;
-        if (isHit && this.#random.chance(fault.rate)) return fault;
+        const place = `${process.name.replace(/\d+/, '')} ${call}`;
+        const isAimed = !fault.calls || (place.match(fault.calls) && call.includes(' of '));
+        if (isHit && isAimed && this.#draw(`${fault.type} ${place}`) < fault.rate) return fault;
       } else if (fault.process === process && method !== 'waitForWork' && !(fault.skip-- > 0)) {
         this.#armed.delete(fault);
         return fault;
       }
     }
     return undefined;
+  }
+
+  /** Each kind of call has its own random numbers, so that a shrunk plan keeps the faults of its remaining jobs. */
+  #draw(kind: string) {
+    if (!this.#draws.has(kind)) this.#draws.set(kind, new Random(crc32(kind, this.#random.seed >>> 0)));
+    return this.#draws.get(kind).next();
   }
 
   #noteFault(process: Process, { type, ms = 50, rate }: Fault, call: string, jobs: Job[]) {

@@ -1,7 +1,7 @@
 import type { Plan } from './plan.js';
 
 const REQUIRED = new Set(
-  'seed settings leaseSeconds events type name options jobs child target job moment key id everySeconds'.split(
+  'seed settings leaseSeconds events type name options jobs child target job moment key id everySeconds calls'.split(
     ' ',
   ),
 );

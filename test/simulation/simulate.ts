@@ -105,7 +105,10 @@ class Simulation {
         this.#actions.start(event, job?.plan.name === event.target ? job : undefined);
       else this.#servers.arm(process ?? workers[afterMs % workers.length], faults);
     };
-    this.#lastEventAt = Math.max(this.#lastEventAt, clock.now + afterMs);
+    this.#lastEventAt = Math.max(
+      this.#lastEventAt,
+      clock.now + afterMs + (event.type === 'schedule' ? 15_000 : 0),
+    );
     // A fault without a delay can hit the very call that marks its moment.
     if (afterMs === 0 && event.type === 'fault') start();
     else runIn(HOST, afterMs, start);

@@ -12,7 +12,7 @@ export const GUARANTEES = {
   'Replies are true':
     'cancel-ignored cancel-refused retry-ignored forget-ignored flush-ignored remove-ignored clear-ignored pause-ignored signal-lost too-early too-late',
   'One owner of a key':
-    'overlap older-after-newer duplicate-accepted key-not-freed joined-dead-job holder-not-found',
+    'overlap older-after-newer replaced-job-runs duplicate-accepted key-not-freed joined-dead-job holder-not-found',
   'A finished step stays finished':
     'step-repeated child-repeated round-before-undo charged-twice undone-key-reused signal-repeated wrong-cursor',
   'An undo is a debt': 'undo-lost effect-unreported wrong-undo undo-order undo-before-child',

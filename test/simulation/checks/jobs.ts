@@ -101,6 +101,14 @@ function* runsHaveCauses(ledger: Ledger, job: Job) {
     )
       yield broken`too-many-attempts: ${job} runs although it has no attempt left.`;
   }
+  const crashes = runs.filter(({ type, does }) => type === 'handler' && does === 'crash').length;
+  if (
+    !job.isBullMq &&
+    !job.mayHaveSteps &&
+    !job.tags.has('copy') &&
+    crashes > (maxAttempts + ledger.settings.crashAllowance) * (retries + 1)
+  )
+    yield broken`too-many-attempts: ${job} crashes more workers than it may.`;
   for (const failure of job.failures.filter((each) => !hasCause(ledger, job, each)))
     yield broken`failed-without-cause: ${job} failed too early, with a ${failure.error}.`;
 }
@@ -110,7 +118,8 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
   const { maxAttempts } = job;
   // What went wrong before the repair does not count for it. But nothing of a cancelled batch runs again.
   const isFinal = ledger.had(job, /cancel-batch/) || (job.isMember && !job.push.batch);
-  const since = at > ledger.repairedAt && !isFinal ? ledger.repairedAt : 0;
+  const since =
+    at > ledger.repairedAt && job.root.failedAt < ledger.repairedAt && !isFinal ? ledger.repairedAt : 0;
   const deliveries = job.deliveries.filter((each) => each.at >= since && each.at <= at);
   const outcomes = job.runs.filter((run) => run.at >= since && run.at <= at).map(({ outcome }) => outcome);
   if (error === 'UnserializableJobException') return ledger.occurred.has('reject');

@@ -27,12 +27,19 @@ export function* keysHaveOneOwner(ledger: Ledger) {
         yield broken`older-after-newer: ${job} runs after the newer ${other}.`;
     }
     if (run.type === 'undo' || isRetried(job) || ledger.isDisturbed(job)) continue;
+    if (
+      job.key &&
+      run.abortReason === 'JobCancelledException' &&
+      !job.isMember &&
+      !ledger.had(job, /^(cancel|clear|remove)/)
+    )
+      yield broken`cancelled-without-cause: A replacement interrupts the running ${job}.`;
     for (const { name, push } of ledger
       .pushesOf(job.key)
       .filter(({ options }) => options.onDuplicate === 'replace')) {
-      const isBetween = job.push.endedAt < push.at && push.endedAt < job.deliveries[0].at;
+      const isBetween = job.push.endedAt < push.at && push.endedAt < run.deliveredAt;
       if (isBetween && !ledger.wasHeldUp(push.process, push.at, push.endedAt, 1))
-        yield broken`older-after-newer: ${job} starts after its replacement ${ledger.named(name)} was accepted.`;
+        yield broken`replaced-job-runs: ${job} starts after its replacement ${ledger.named(name)} was accepted.`;
     }
   }
 }
@@ -61,7 +68,8 @@ export function* duplicatesHaveHolders(ledger: Ledger) {
     const [own] = ledger.named(name);
     const others = rivalsOf(key, own, push);
     const mayBeDuplicate =
-      others.some((job) => mayHold(ledger, job, push)) || (own?.isBullMq && mayBeRemoved(ledger, own));
+      others.some((job) => mayHold(ledger, job, push)) ||
+      (own?.isBullMq && (own.hasEverFailed || mayBeRemoved(ledger, own)));
     if (own?.isAccepted) {
       const holder =
         options.onDuplicate !== 'replace' && others.find((job) => surelyHolds(ledger, job, push));

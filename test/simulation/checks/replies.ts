@@ -53,10 +53,10 @@ const IS_IGNORED: Record<string, Check> = {
   // Exception: a worker knows the state of a batch from its last poll.
   'cancel-batch': (_, job, { endedAt }) => job.isMember && runsAfter(job, endedAt + 300),
   'retry-batch': (ledger, job, action) =>
+    // The counts of a batch lag, and the reply says how many members it knew as failed.
+    action.reply >= ledger.jobs.filter((each) => each.push === job.push && each.hasEverFailed).length &&
     job.isMember &&
     !job.key &&
-    failureAt(job, action.at - 1_000) &&
-    !ledger.isDisturbed(job) &&
     isStillFailed(ledger, job, action),
 };
 

@@ -27,7 +27,7 @@ export function* stepsStayFinished(ledger: Ledger) {
     yield* (run.type === 'undo' ? undoIsDue : stepIsDue)(ledger, run);
 }
 
-function* stepIsDue(ledger: Ledger, { job, step, at, idempotencyKey }: Run) {
+function* stepIsDue(ledger: Ledger, { job, step, calledAt: at, idempotencyKey }: Run) {
   const charges = [...ledger.charges.values()].filter(({ run }) => run.at < at && isSameWork(run.job, job));
   for (const { run: first, finishedAt, refundedAt } of charges.filter(({ run }) => run.step === step)) {
     if (first.idempotencyKey === idempotencyKey) {
