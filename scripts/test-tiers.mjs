@@ -13,6 +13,7 @@ import { EMBEDDED, SERVERS, VARIANTS } from './test-backends.mjs';
 import { checkCompatibility } from './test-compat.mjs';
 import { runFaultMatrix } from './test-faults.mjs';
 import { runMutants } from './test-mutants.mjs';
+import { runSimulation } from './test-simulation.mjs';
 import { runVitest } from './vitest.mjs';
 
 const sourceOf = (file) => readFileSync(file, 'utf8');
@@ -141,6 +142,7 @@ export const TIERS = {
           tags: '!release',
           builds: ['sample', 'fixtures'],
         }),
+      simulation: general(() => runSimulation(['--seed=1', '--runs=250', '--seconds=25'])),
     },
   },
   servers: {
@@ -152,7 +154,7 @@ export const TIERS = {
   release: {
     command: 'npm run test:release',
     summary:
-      'slow tests, other server and client versions, random seeds, Node 24, mutants and the fault matrix',
+      'slow tests, other server and client versions, random seeds, the simulation, Node 24, mutants and the fault matrix',
     backends: [...EMBEDDED, ...SERVERS, ...VARIANTS],
     steps: {
       tagged: taggedTests,
@@ -161,6 +163,7 @@ export const TIERS = {
       versions: versionTests,
       clients: script(checkClients),
       seeds: randomSeedTests,
+      simulation: general(() => runSimulation(['--seconds=600'])),
       dependencies: general(() => checkDependencies()),
       'nest-new': general(checkGettingStarted),
       'git-install': general(checkGitInstall),

@@ -13,6 +13,17 @@ export const KNOWN_FAULTS = {
     'duplicate-accepted older-after-newer replaced-job-runs overlap holder-not-found cancelled-without-cause: mixed-key',
   'A push takes the key before a waiting replacement, which then removes it':
     'duplicate-accepted older-after-newer lost cancelled-without-cause: overtaken',
+  'A retried job with steps does not take its key again':
+    'duplicate-accepted overlap holder-not-found cancelled-without-cause: retried-key steps',
+  'A keyed member that is cancelled on its way to the queue does not tell its batch':
+    'batch-stranded: key cancelled fault',
+  'A schedule that skips overlaps cancels a job that is outside its queue':
+    'cancelled-without-cause: schedule steps|gains-steps|key',
+  'The repeated push of a child or of a job of a flow looks like a retry':
+    'outcome-changed: child|flow copy failed',
+  'A member that has failed from two messages fails again when the older is retried':
+    'retry-ignored: batch|flow copy',
+  'A cancelled flow leaves a job waiting whose push was interrupted': 'stranded: flow cancel-batch fault',
   'A push joins a member of a cancelled batch': 'joined-dead-job: cancel-batch',
   'A keyed job that a broker rejects after its delay leaves no trace': 'lost: broker key reject',
   'A debounce key forgets a job that is retried at once': 'overlap: debounce retry|retryAll',
@@ -28,9 +39,9 @@ export const KNOWN_FAULTS = {
   'A job that has failed from two messages is stranded by a retry of the older':
     'stranded: steps|gains-steps copy retry|retryAll',
   'A retried parent replaces its child, which repeats its work':
-    'charged-twice child-repeated round-before-undo: child retry|retryAll|retry-batch',
-  'A retried parent fails for a child that its own failure has cancelled':
-    'failed-without-cause: child cancelled retry|retryAll',
+    'charged-twice child-repeated round-before-undo: child retry|retryAll|retry-batch|copy',
+  'A retried parent fails for a child whose step it had not recorded':
+    'failed-without-cause: child fault retry|retryAll',
   'A parent is undone before its child has ended': 'undo-before-child: child',
   'An undo that fails or cannot be reached is dropped':
     'round-before-undo charged-twice undo-lost: undo-failed|bad-undo',
@@ -67,6 +78,7 @@ function tagsOf(ledger: Ledger, job: Job) {
     ...actions.map(({ type }) => type),
     actions.some(isInterrupted) && 'interrupted-action',
     ledger.isDisturbed(job) && 'fault',
+    rivals.some((each) => ledger.had(each, /^retry/, 0, ledger.repairedAt)) && 'retried-key',
     !job.hasStatus &&
       (job.tags.has('cancel') || pushes.some(({ replaces }) => replaces)) &&
       'untracked-removal',

@@ -19,7 +19,7 @@ const USAGE = `Usage: npm run test:simulation -- [options]
   --runs=M      Defaults to 1,000.
   --seconds=S   Starts no run after this time.
   --strict      Also fails for the known faults of test/simulation/known-faults.ts.
-  --rule=NAME   Fails only for this rule.
+  --rule=NAME   Fails only for this rule, and stops at the first run that breaks it.
   --story       Prints the whole story of every run, and does not shrink.
   --calls       Adds each request and its reply to the stories.`;
 
@@ -89,7 +89,8 @@ process.removeAllListeners('warning');
 replaceTimeAndRandomness();
 
 let seed = options.seed;
-for (; seed < options.seed + options.runs && process.uptime() < options.seconds; seed += 1) {
+const isDone = () => process.uptime() >= options.seconds || (options.rule && total.failed > 0);
+for (; seed < options.seed + options.runs && !isDone(); seed += 1) {
   const plan = planOf(seed);
   const ledger = await simulate(plan, options.story && options.calls);
   const violation = violationIn(ledger);

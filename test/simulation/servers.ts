@@ -105,6 +105,8 @@ export class Servers {
 
   async #call(process: Process, server: string, target, method: string, args: any[]) {
     const { ledger } = this;
+    // The promise callbacks of a process still run in the turn in which it is killed.
+    if (!process.isAlive) await moveTo(process);
     const isWrite = !POLLS.test(method) && !READS.test(method);
     const isAck = method === 'settle' && args[0].every(({ operation }) => operation === 'ack');
     const request = POLLS.test(method) ? '' : textOf(args);

@@ -67,6 +67,17 @@ export async function askChecker(
   return sentBy(module, [scenario, target, String(seed), ...rules], copy);
 }
 
+/** Runs the simulation on a copy until a seed breaks the rule. Without a rule, every seed must pass. */
+export async function askSimulation(copy: string, rule?: string): Promise<readonly Finding[]> {
+  const flags = ['--seed=1', '--runs=1000', ...(rule ? [`--rule=${rule}`] : [])];
+  const { code, output } = await endOf(
+    spawn(process.execPath, [join(copy, 'test/simulation/main.js'), ...flags], { detached: true }),
+  );
+  const [violation] = output.match(/^Seed \d+ breaks .*/m) ?? [];
+  const verdict = violation ? 'objects' : code === 0 ? 'passes' : 'breaks';
+  return [{ title: `simulation: ${rule ?? 'any rule'}`, verdict, message: violation ?? output.slice(-500) }];
+}
+
 interface TestReport {
   readonly testResults: readonly {
     readonly message: string;

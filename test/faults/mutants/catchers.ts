@@ -1,4 +1,4 @@
-import { askCases, askChecker, askTests } from './ask.js';
+import { askCases, askChecker, askSimulation, askTests } from './ask.js';
 import { type Finding, ruleTitle } from './verdict.js';
 import {
   type CaughtBy,
@@ -25,12 +25,14 @@ export function catchersOf({ caughtBy, alsoCaughtBy }: SourceMutant): readonly C
 
 /** The required backend, by its name in KINETIS_TEST_BACKENDS. Undefined if none is required. */
 export function backendOf(caughtBy: CaughtBy): string | undefined {
+  if ('simulation' in caughtBy) return undefined;
   if (isBySuite(caughtBy)) return stores[caughtBy.suite];
   return isByChecker(caughtBy) ? caughtBy.target : caughtBy.backend;
 }
 
 /** The name of a catcher in the report. */
 export function nameOf(caughtBy: CaughtBy): string {
+  if ('simulation' in caughtBy) return 'the simulation';
   if (isBySuite(caughtBy)) return `the suite on ${caughtBy.suite}`;
   return isByChecker(caughtBy)
     ? `the checker of ${caughtBy.scenario} on ${caughtBy.target}, seed ${caughtBy.seed}`
@@ -39,6 +41,7 @@ export function nameOf(caughtBy: CaughtBy): string {
 
 /** Runs a catcher on a copy of the library. */
 export function ask(good: string, copy: string, caughtBy: CaughtBy): Promise<readonly Finding[]> {
+  if ('simulation' in caughtBy) return askSimulation(copy, caughtBy.simulation);
   if (isBySuite(caughtBy)) {
     return askCases(copy, caughtBy.suite, [...controlsOf(caughtBy), ...caughtBy.cases]);
   }
@@ -47,6 +50,7 @@ export function ask(good: string, copy: string, caughtBy: CaughtBy): Promise<rea
 
 /** Runs a catcher on the unchanged copy, where it must pass. */
 export function askOfGood(good: string, caughtBy: CaughtBy): Promise<readonly Finding[]> {
+  if ('simulation' in caughtBy) return askSimulation(good);
   return isByChecker(caughtBy)
     ? askChecker(good, good, { ...caughtBy, rules: [] })
     : ask(good, good, caughtBy);
@@ -75,6 +79,6 @@ type Titles = readonly [string, ...string[]];
 function joined(one: CaughtBy, other: CaughtBy): CaughtBy {
   const union = (a: Titles, b: readonly string[]): Titles => [a[0], ...new Set([...a, ...b].slice(1))];
   if (isBySuite(one)) return { ...one, cases: union(one.cases, isBySuite(other) ? other.cases : []) };
-  if (isByChecker(one) || !('tests' in other)) return one;
+  if (!('tests' in one && 'tests' in other)) return one;
   return { ...one, tests: union(one.tests, other.tests) };
 }

@@ -7,7 +7,14 @@ import { transformWithOxc } from 'vite';
 import { patched, type SourcePatch } from './mutant.js';
 
 /** The folders in every copy. The tests of other features use the fixture of the outbox. */
-const FOLDERS = ['lib', 'migrations', 'test/support', 'test/faults', 'test/features/outbox'];
+const FOLDERS = [
+  'lib',
+  'migrations',
+  'test/support',
+  'test/faults',
+  'test/simulation',
+  'test/features/outbox',
+];
 const EMBED = 'scripts/embed-sources.mjs';
 const GENERATED = /\.generated\.ts$/;
 

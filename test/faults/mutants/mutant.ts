@@ -48,15 +48,19 @@ export interface CaughtByChecker {
   readonly rules: readonly [string, ...string[]];
 }
 
-export type CaughtBy = CaughtByCases | CaughtByTests | CaughtByChecker;
+/** The rule of the simulation that one of its first seeds must break. */
+export interface CaughtBySimulation {
+  readonly simulation: string;
+}
+
+export type CaughtBy = CaughtByCases | CaughtByTests | CaughtByChecker | CaughtBySimulation;
 
 /** One bug, made by applying all of the patches. */
 export interface SourceMutant {
   readonly patches: readonly [SourcePatch, ...SourcePatch[]];
   /** Every listed case and test must fail, and every listed rule must be violated. */
   readonly caughtBy: CaughtBy;
-  /** A fault run that must catch the mutant too. */
-  readonly alsoCaughtBy?: CaughtByChecker;
+  readonly alsoCaughtBy?: CaughtByChecker | CaughtBySimulation;
 }
 
 /** Mutants by a description of their bug. */

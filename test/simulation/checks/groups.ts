@@ -14,7 +14,7 @@ const mayHaveFailed = (ledger: Ledger, job: Job): boolean =>
   dependenciesOf(ledger, job).some((other) => mayHaveFailed(ledger, other));
 
 export function* orderInGroups(ledger: Ledger) {
-  for (const job of ledger.jobs.filter(({ runs }) => runs.length > 0)) {
+  for (const job of ledger.jobs.filter((each) => each.runs.length > 0 && !ledger.mayBeUnrecognized(each))) {
     for (const other of job.name.endsWith('onSuccess')
       ? jobsOf(ledger, job.push)
       : dependenciesOf(ledger, job)) {

@@ -61,7 +61,6 @@ export function* jobsEnd(ledger: Ledger) {
 }
 
 function* statusesAgree(ledger: Ledger, job: Job) {
-  const results = ledger.withId(job.id).flatMap((each) => each.results);
   for (const [index, { at, state, result }] of job.statuses.entries()) {
     const before = job.statuses[index - 1]?.state ?? 'waiting';
     const isRetried = job.ancestry.some((each) => mayBeRetried(ledger, each, 0, at));
@@ -72,7 +71,7 @@ function* statusesAgree(ledger: Ledger, job: Job) {
       yield broken`outcome-changed: ${job} was ${before}, and then ${state}.`;
     if (
       state === 'succeeded' &&
-      !results.some((each) => each.at <= at && (each.value === result || job.isBullMq))
+      !job.results.some((each) => each.at <= at && (each.value === result || job.isBullMq))
     )
       yield broken`wrong-result: ${job} has a result that its handler has not returned.`;
     if (state === 'cancelled' && job.isAccepted && !mayBeRemoved(ledger, job, at))
@@ -151,11 +150,10 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
 /** Exception: events are not stored, so a fault can lose one, and a second message can repeat one. */
 function* eventsAgree(ledger: Ledger, job: Job) {
   const count = (name: string) => job.reports.filter(({ event }) => event === name).length;
-  const burst = ledger.withId(job.id);
-  if (count('onSucceeded') > 0 && burst.every(({ results }) => results.length === 0))
+  if (count('onSucceeded') > 0 && job.results.length === 0)
     yield broken`wrong-event: ${job} has an event of a success that never happened.`;
   if (ledger.isDisturbed(job) || job.tags.has('copy') || ledger.mayBeEvicted(job) || job.isBullMq) return;
-  if (count('onFailed') !== burst.flatMap(({ failures }) => failures).length)
+  if (count('onFailed') !== job.failures.length)
     yield broken`wrong-event: ${job} has ${count('onFailed')} events of a failure.`;
   if (ledger.settings.usesNest && job.hasStatus && count('onSucceeded') !== Number(job.state === 'succeeded'))
     yield broken`wrong-event: ${job} has ${count('onSucceeded')} events of a success.`;
@@ -193,6 +191,9 @@ function* startsAreDue(ledger: Ledger, job: Job) {
 }
 
 export function* outcomesAgree(ledger: Ledger) {
-  for (const job of ledger.jobs.filter((each) => !ledger.mayBeUnrecognized(each)))
+  // Of the pushes that share a debounced job, the one that is delivered stands for all.
+  const isMerged = (job: Job) =>
+    job.deliveries.length === 0 && ledger.withId(job.id).some((each) => each.deliveries.length > 0);
+  for (const job of ledger.jobs.filter((each) => !ledger.mayBeUnrecognized(each) && !isMerged(each)))
     for (const check of [statusesAgree, runsHaveCauses, eventsAgree, startsAreDue]) yield* check(ledger, job);
 }

@@ -11,7 +11,7 @@ function lockOf(job: Job) {
 export function* keysHaveOneOwner(ledger: Ledger) {
   for (const [index, run] of ledger.runs.entries()) {
     const { job, at } = run;
-    if (ledger.isAbandoned(run, at)) continue;
+    if (ledger.isAbandoned(run, at) || ledger.mayBeUnrecognized(job)) continue;
     // Exception: an operator's retry can run an older job after a newer one, or alongside the next job of its schedule.
     const isRetried = (each: Job) => mayBeRetried(ledger, each, 0, at);
     for (const earlier of ledger.runs.slice(0, index).filter((each) => lockOf(each.job) === lockOf(job))) {
@@ -19,7 +19,8 @@ export function* keysHaveOneOwner(ledger: Ledger) {
       // Without a status, nothing tells a second copy of a job from the first.
       const mayOverlap =
         other === job
-          ? earlier.deliveredAt === run.deliveredAt || (!job.hasStatus && !job.key && ledger.isDisturbed(job))
+          ? earlier.deliveredAt === run.deliveredAt ||
+            ((!job.hasStatus || job.tags.has('gains-steps')) && !job.key && ledger.isDisturbed(job))
           : !job.key && (isRetried(job) || isRetried(other));
       if (earlier.endedAt > at && !mayOverlap && !ledger.isAbandoned(earlier, at))
         yield broken`overlap: ${job} starts while ${other} runs.`;

@@ -14,7 +14,8 @@ type Check = (ledger: Ledger, job: Job, action: Action) => unknown;
 const isStillFailed: Check = (ledger, job, { at, endedAt, reply }) =>
   failureAt(job, at) &&
   !reply?.duplicates &&
-  !(job.tags.has('copy') && job.results.length > 0) &&
+  // A success that is recorded elsewhere stands.
+  !((job.tags.has('copy') || job.isMember || job.tags.has('succeeded')) && job.results.length > 0) &&
   ![...job.runs, ...job.results, ...(job.hasStatus ? job.statuses : job.failures)].some(
     (each) => each.at >= at,
   ) &&
@@ -40,7 +41,9 @@ const IS_IGNORED: Record<string, Check> = {
   clear(ledger, job, { at, endedAt }) {
     const since = job.waits[0]?.at < at - 1_000 && job.stateAt(at - 1_000) === 'waiting' ? at - 1_000 : 0;
     const isIdle = job.storedAt < at && !job.deliveries.some((each) => each.at > since && each.at <= endedAt);
-    return isIdle && !ledger.isDisturbed(job) && runsAfter(job, endedAt);
+    return (
+      isIdle && job.stateAt(endedAt) !== 'running' && !ledger.isDisturbed(job) && runsAfter(job, endedAt)
+    );
   },
   remove: (_, job, { at, endedAt }) => job.storedAt < at && runsAfter(job, endedAt),
   pause: (ledger, job, { at, endedAt }) =>
