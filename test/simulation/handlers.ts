@@ -110,7 +110,12 @@ export class Handlers {
     const calledAt = clock.now;
     if (step.checkpoint) {
       const isResumed = job.runs.some((run) => run.idempotencyKey === idempotencyKey);
-      if ((isResumed || cursor) && cursor !== idempotencyKey && !this.ledger.had(job, /^(forget|flush)/))
+      if (
+        (isResumed || cursor) &&
+        cursor !== idempotencyKey &&
+        job.results.length === 0 &&
+        !this.ledger.had(job, /^(forget|flush)/)
+      )
         this.ledger.report(
           broken`wrong-cursor: ${step.name} of ${job} does not continue from its checkpoint.`,
         );

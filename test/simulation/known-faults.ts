@@ -32,7 +32,8 @@ export const KNOWN_FAULTS = {
   'A batch reaches its deadline before it has counted a success': 'batch-failed: batch-deadline',
   'A member is stranded or stays listed if both it and its batch are retried':
     'stranded batch-stranded wrong-count wrong-event: retry-batch retry|retryAll',
-  'batch.retry() deletes a failed job whose key is taken': 'not-retryable: retry-batch key',
+  'batch.retry() deletes a failed job that it then cannot push':
+    'not-retryable retry-ignored: retry-batch key|reject',
   // Steps
   'A frozen worker restores a forgotten job without its journal':
     'undone-key-reused wrong-undo: undo forget|flush fault',

@@ -173,6 +173,7 @@ class Simulation {
   /** The records of a job go with its history. Those that a fault has left behind expire later. */
   async #expire() {
     const { ledger } = this;
+    const startedAt = clock.now;
     const { admin, queue, schedules } = this.#observer.client;
     // Otherwise nobody cleans up, and retention has to remove the batches and the records of failed jobs.
     const isTidy = ledger.faults.every(({ type, ms }) => type === 'slow' && ms < 1_000);
@@ -194,7 +195,7 @@ class Simulation {
         if (jobs.some((job) => job.isBullMq)) continue;
         if (days > 2)
           ledger.report(broken`kept-forever: The record ${kind} ${name} of [${jobs}] never goes.`);
-        else if (jobs.some((job) => !isOpen(job.state) && job.storedAt < DAY_MS))
+        else if (jobs.some((job) => !isOpen(job.state) && job.storedAt < startedAt))
           ledger.report(broken`kept-too-long: The record ${kind} ${name} outlives ${jobs}.`);
       }
     }

@@ -4,7 +4,7 @@ import type { TargetName } from '../target.js';
 import { isClean } from './field.js';
 import { matrixOptions, USAGE } from './matrix-options.js';
 import { printFailures, printTable } from './print.js';
-import { reliabilityPage } from './reliability-page.js';
+import { reportPage } from './report-page.js';
 import { runMatrix } from './run-matrix.js';
 
 /**
@@ -28,8 +28,8 @@ export async function main(
   printTable(fields);
   printFailures(fields);
   writeFileSync(
-    `${options.writesDocs ? 'docs/reference' : 'build'}/reliability.md`,
-    reliabilityPage(fields, options),
+    `${options.writesDocs ? 'docs/reference' : 'build'}/fault-testing.md`,
+    reportPage(fields, options),
   );
   const results = fields.flatMap((field) => field.results);
   const passed = results.filter(isClean).length;

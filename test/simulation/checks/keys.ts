@@ -22,7 +22,12 @@ export function* keysHaveOneOwner(ledger: Ledger) {
           ? earlier.deliveredAt === run.deliveredAt ||
             ((!job.hasStatus || job.tags.has('gains-steps')) && !job.key && ledger.isDisturbed(job))
           : !job.key && (isRetried(job) || isRetried(other));
-      if (earlier.endedAt > at && !mayOverlap && !ledger.isAbandoned(earlier, at))
+      if (
+        earlier.endedAt > at &&
+        !mayOverlap &&
+        !ledger.mayBeUnrecognized(other) &&
+        !ledger.isAbandoned(earlier, at)
+      )
         yield broken`overlap: ${job} starts while ${other} runs.`;
       if (job.push.endedAt < other.push.at && !isRetried(job))
         yield broken`older-after-newer: ${job} runs after the newer ${other}.`;

@@ -41,6 +41,7 @@ const IS_IGNORED: Record<string, Check> = {
   clear(ledger, job, { at, endedAt }) {
     const since = job.waits[0]?.at < at - 1_000 && job.stateAt(at - 1_000) === 'waiting' ? at - 1_000 : 0;
     const isIdle = job.storedAt < at && !job.deliveries.some((each) => each.at > since && each.at <= endedAt);
+    // Exception: a job that a crashed or frozen worker holds counts as running.
     return (
       isIdle && job.stateAt(endedAt) !== 'running' && !ledger.isDisturbed(job) && runsAfter(job, endedAt)
     );

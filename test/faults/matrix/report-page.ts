@@ -2,8 +2,8 @@ import { cpus } from 'node:os';
 import { type Field, isClean, sumOf } from './field.js';
 import { flagsOf, type MatrixOptions } from './matrix-options.js';
 
-/** The report of one run of the matrix, as docs/reference/reliability.md shows it. */
-export function reliabilityPage(fields: readonly Field[], options: MatrixOptions): string {
+/** The report of one run of the matrix, as docs/reference/fault-testing.md shows it. */
+export function reportPage(fields: readonly Field[], options: MatrixOptions): string {
   const ran = fields.filter(({ reason }) => reason === null);
   const results = ran.flatMap((field) => field.results);
   const clean = results.filter(isClean).length;

@@ -6,7 +6,7 @@ import type { RunResult } from '../run/execute.js';
 import { SCENARIOS } from '../scenarios/index.js';
 import type { Field } from './field.js';
 import { matrixOptions, type MatrixOptions } from './matrix-options.js';
-import { reliabilityPage } from './reliability-page.js';
+import { reportPage } from './report-page.js';
 
 const options = matrixOptions(['--seed=5', '--trials=100']) as MatrixOptions;
 
@@ -48,37 +48,37 @@ const lost: Violation = {
 
 describe('the report of the fault matrix', () => {
   it('states the bound that so many passed runs allow', () => {
-    expect(reliabilityPage([fieldOf(clean)], options)).toContain('3.0 %');
+    expect(reportPage([fieldOf(clean)], options)).toContain('3.0 %');
   });
 
   it('adds up the runs of each backend and each fault, with one figure in each cell', () => {
     const first = fieldOf([result(1), result(2, [lost])], null, ['no server']);
     const second = { ...fieldOf([result(3)]), target: { ...memoryTarget, name: 'other' } };
-    const page = reliabilityPage([first, second], options);
+    const page = reportPage([first, second], options);
     expect(page).toContain('| memory | 3 | 1 | 400 | 0 | 4 | 2 |');
     expect(page).toContain(`| ${first.scenario.title} | 4 | 2 | 600 | 0 | 6 | 3 |`);
   });
 
   it('states no bound when a run failed, and names that run', () => {
-    const page = reliabilityPage([fieldOf([...clean, result(105, [lost])])], options);
+    const page = reportPage([fieldOf([...clean, result(105, [lost])])], options);
     expect(page).not.toContain('%');
     expect(page).toContain(lost.text);
   });
 
   it('states no bound when a run could not start', () => {
-    const page = reliabilityPage([fieldOf(clean, null, ['no server'])], options);
+    const page = reportPage([fieldOf(clean, null, ['no server'])], options);
     expect(page).not.toContain('%');
     expect(page).toContain('no server');
   });
 
   it('is formatted as every file of the repository is', async () => {
-    const page = reliabilityPage([fieldOf(clean), fieldOf([], 'it keeps nothing')], options);
-    const config = await resolveConfig('docs/reference/reliability.md');
+    const page = reportPage([fieldOf(clean), fieldOf([], 'it keeps nothing')], options);
+    const config = await resolveConfig('docs/reference/fault-testing.md');
     expect(await format(page, { ...config, parser: 'markdown' })).toBe(page);
   });
 
   it('shows an empty field with its reason', () => {
-    const page = reliabilityPage([fieldOf([], 'it keeps nothing')], options);
+    const page = reportPage([fieldOf([], 'it keeps nothing')], options);
     expect(page).toContain('it keeps nothing');
   });
 });
