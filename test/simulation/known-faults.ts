@@ -45,7 +45,7 @@ export const KNOWN_FAULTS = {
     'failed-without-cause: child fault retry|retryAll',
   'A parent is undone before its child has ended': 'undo-before-child: child',
   'An undo that fails or cannot be reached is dropped':
-    'round-before-undo charged-twice undo-lost: undo-failed|bad-undo',
+    'round-before-undo charged-twice undo-lost wrong-undo: undo-failed|bad-undo',
   'An interrupted cancellation does not wake a parked job':
     'undo-lost key-not-freed: cancelled interrupted-action',
   'A step that timed out or has an invalid value is not undone': 'effect-unreported: bad-value|timeout',
@@ -59,7 +59,7 @@ export const KNOWN_FAULTS = {
   'On a broker, retryJobs() misses a job that has left the history':
     'retry-ignored: broker retryJobs short-history',
   'retryJobs() brings back a job that remove() has removed': 'remove-ignored: remove retryJobs',
-  'add() overtakes remove()': 'key-not-freed: jobId remove',
+  'add() overtakes remove()': 'key-not-freed: bullmq remove',
 };
 
 /** What a job has been through. */

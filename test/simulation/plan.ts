@@ -19,9 +19,11 @@ export const VOCABULARY = {
   places: words('bad-handler bad-step bad-undo bad-middleware'),
 };
 
-/** The features that share code. A seed takes one or two of these lists, and turns on the first and most others. */
+/** The features that share code. A seed takes one or two of these lists, and turns on the first two and most others. */
 const AREAS = [
-  'drop join replace pushMany result find steps sleep gains-steps delay cancel reschedule',
+  'drop steps plain join replace result find sleep wait signal',
+  'replace gains-steps drop join pushMany find delay cancel reschedule',
+  'steps undo wait cancel lose-reply bad-undo crash',
   'batch drop join replace cancel-batch retry-batch bad-handler fail retry track delay',
   'debounce bad-handler fail throw hang retry cancel expiry',
   'schedule chunk expiry cancel clear delay track short-history',
@@ -129,10 +131,9 @@ class Generator extends Random {
       const share = this.pick(/faults|misb|steps/.test(group) ? [0.2, 0.5] : [0, 0.1, 0.4]);
       for (const name of names) this.#rates.set(name, this.chance(share) ? this.pick([0.1, 0.3, 0.7]) : 0);
     }
-    for (const [first, ...others] of this.sample(AREAS, this.integer(1, 2))) {
-      this.#rates.set(first, 3);
-      for (const name of others) if (this.chance(0.75)) this.#rates.set(name, this.pick([0.5, 1, 3]));
-    }
+    for (const area of this.sample(AREAS, this.integer(1, 2)))
+      for (const [index, name] of area.entries())
+        if (index < 2 || this.chance(0.75)) this.#rates.set(name, index < 2 ? 3 : this.pick([0.5, 1, 3]));
   }
 
   settings() {
@@ -157,6 +158,14 @@ class Generator extends Random {
   events(): PlannedEvent[] {
     const work = [];
     for (const size = this.pick([2, 5, 9]); this.#jobs.length < size;) work.push(this.#work());
+    // A key matters only if another push wants it.
+    for (const job of this.#jobs.filter(
+      ({ options }) => (options.uniqueKey ?? options.debounce) && this.chance(0.5),
+    ))
+      work.push({
+        ...this.#followUp(job),
+        ...(job.awaited ? { when: { job: job.name, moment: 'result' } } : this.#timing(job)),
+      });
     const actions = this.#some(1, this.pick([4, 12]), () => this.#action());
     // Two operators often react to the same thing.
     for (const { when, afterMs, target } of actions.filter(() => this.chance(0.15)))
@@ -172,12 +181,16 @@ class Generator extends Random {
       action.next = this.#followUp(this.#jobs.find(({ name }) => name === action.target));
     const faults = this.#some(0, this.pick([0, 4, 8, 16]), () => this.#faultEvent());
     const weaknesses = this.#some(0, this.pick([0, 2, 3]), () => this.#weakness());
-    const needsDeploy = this.#jobs.some(
+    const changed = this.#jobs.find(
       (job) => job.class === 'gains-steps' || job.steps?.some((step) => step.added),
     );
-    return [...work, ...actions, ...faults, ...weaknesses, needsDeploy && this.#action('deploy')].filter(
-      Boolean,
-    );
+    return [
+      ...work,
+      ...actions,
+      ...faults,
+      ...weaknesses,
+      changed && { ...this.#action('deploy', changed), next: this.#followUp(changed) },
+    ].filter(Boolean);
   }
 
   #work(): PlannedEvent {
@@ -396,11 +409,9 @@ class Generator extends Random {
     const moments = words(
       `write write write delivery start end end settlement outcome action reply reply${job.steps ? ' waiting undo' : ''}`,
     );
-    const moment = needsFailure ? 'failure' : job.awaited && this.chance(0.3) ? 'result' : this.pick(moments);
+    const moment = needsFailure ? 'failure' : this.pick(moments);
     const count =
-      { write: job.steps ? 16 : 5, result: 0, outcome: 0, failure: 0, undo: 1, action: 5, reply: 2 }[
-        moment
-      ] ??
+      { write: job.steps ? 16 : 5, outcome: 0, failure: 0, undo: 1, action: 5, reply: 2 }[moment] ??
       job.steps?.length ??
       1;
     const skip = this.integer(0, this.pick([count >> 1, count >> 1, count])) || undefined;
