@@ -24,6 +24,8 @@ export const KNOWN_FAULTS = {
   'A member that has failed from two messages fails again when the older is retried':
     'retry-ignored: batch|flow copy',
   'A cancelled flow leaves a job waiting whose push was interrupted': 'stranded: flow cancel-batch fault',
+  'An untracked job runs again if it is replaced just as it is requeued':
+    'replaced-job-runs: untracked-removal',
   'A push joins a member of a cancelled batch': 'joined-dead-job: cancel-batch',
   'A keyed job that a broker rejects after its delay leaves no trace': 'lost: broker key reject',
   'A debounce key forgets a job that is retried at once': 'overlap: debounce retry|retryAll',

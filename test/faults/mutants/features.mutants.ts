@@ -32,6 +32,7 @@ export const featureMutants: SourceMutants = {
       'tracking/crashes',
       'of a worker leaves a chain that succeeds, with its results and progress',
     ),
+    alsoCaughtBy: { simulation: 'outcome-changed' },
   },
   'tracking forgets a cancellation while the job is still queued': {
     patches: [code('features/tracking/job-records', '!isFinished(state) || isQueued', '!isFinished(state)')],
@@ -40,6 +41,7 @@ export const featureMutants: SourceMutants = {
   'tracking runs a job again after its recorded failure': {
     patches: [code('features/tracking/recorded-failure', 'failed?.pushedAt !== body.pushedAt ||', 'true ||')],
     caughtBy: caughtBy('once', 'fails without running again, until an operator retries it'),
+    alsoCaughtBy: { simulation: 'outcome-changed' },
   },
   'a schedule never repeats the push of a crashed worker': {
     patches: [
@@ -49,6 +51,7 @@ export const featureMutants: SourceMutants = {
       'schedules/crashes',
       'finishes the firing of a crashed worker whose schedule no other code declares',
     ),
+    alsoCaughtBy: { simulation: 'schedule-stranded' },
   },
   'a schedule keeps only one timing in a rolling deploy': {
     patches: [code('features/schedules/schedule-record', '(isShared && each', '(false && each')],
@@ -77,14 +80,30 @@ export const featureMutants: SourceMutants = {
       'batches/crashes',
       'of a worker leaves a batch that finishes, with each callback once',
     ),
+    alsoCaughtBy: { simulation: 'wrong-callback' },
   },
   'a batch forgets its cancellation when it is removed': {
     patches: [code('features/batches/batch-records', 'batch && hasCancelledJobs(batch)', 'false')],
     caughtBy: caughtBy('stranded', 'is freed after a cancellation, which still stops the waiting members'),
   },
+  'a batch counts a member without a journal': {
+    patches: [
+      code(
+        'features/batches/batches',
+        'assertWritten([await journals.client.write(journals.creationOf(id, reports))]);',
+        '',
+      ),
+    ],
+    caughtBy: { simulation: 'batch-stranded' },
+  },
+  'a flow does not store its results': {
+    patches: [code('features/batches/batch-progress', 'storeResults(records, id, batch, results),', '')],
+    caughtBy: { simulation: 'wrong-result' },
+  },
   'a flow does not repair the push of a released job': {
     patches: [code('features/batches/batch-progress', 'isRepair ? [] :', 'false ? [] :')],
     caughtBy: caughtBy('batches/outages', 'of the queue delays a released job and a callback'),
+    alsoCaughtBy: { simulation: 'stranded' },
   },
   'a debounce starts a job while another one of its key runs': {
     patches: [code('features/debounce/debouncer', 'return running && (await', 'return undefined && (await')],
@@ -102,6 +121,7 @@ export const featureMutants: SourceMutants = {
       'debounce/worker',
       'loses no push and repeats no finished run after a crash between any two calls',
     ),
+    alsoCaughtBy: { simulation: 'stranded' },
   },
   'a replacement evicts a holder that is running': {
     patches: [code('features/keys/holders', 'view !== null && claimLeftMs(view) > 0', 'false')],
