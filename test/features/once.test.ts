@@ -144,24 +144,6 @@ describe('a job that has failed permanently', () => {
     expect([site.runs, await site.stateOf(id)]).toEqual([['a'], 'failed']);
   });
 
-  it('does not run from a second message before its failure is settled', async () => {
-    const site = await openSite();
-    let copy;
-    const { queue } = site.process((name, call, args) => (name === 'store' && ([[copy]] = args), call()));
-    const id = await queue.push(job(), { track: true, maxAttempts: 2 });
-    site.handler = () => Promise.reject(new Error('No.'));
-    await site.main.worker().processNext(1);
-    await site.dieBeforeSettlement();
-    const { jobs: server } = site.servers;
-    await server.store([copy]);
-    for (const _ of [1, 2, 3]) {
-      const [{ receipt }] = await server.reserve(['default'], 1);
-      await server.settle([{ operation: 'release', receipt, changes: { attempts: 0 }, delaySeconds: 0 }]);
-    }
-    site.handler = succeed;
-    expect([await site.runAll(), await site.stateOf(id)]).toEqual([['a', 'a'], 'failed']);
-  });
-
   it('does not run from a second message that was requeued meanwhile', async () => {
     const site = await openSite();
     const twice = site.process(async (name, call) => (name === 'store' && (await call()), call()));

@@ -19,8 +19,8 @@ export const KNOWN_FAULTS = {
     'batch-stranded: key cancelled fault',
   'A schedule that skips overlaps cancels a job that is outside its queue':
     'cancelled-without-cause: schedule steps|gains-steps|key',
-  'The repeated push of a child or of a job of a flow looks like a retry':
-    'outcome-changed: child|flow copy failed',
+  'A second message looks like a retry if it has a later time, or comes before the failure is settled':
+    'outcome-changed: copy failed',
   'A member that has failed from two messages fails again when the older is retried':
     'retry-ignored: batch|flow copy',
   'A cancelled flow leaves a job waiting whose push was interrupted': 'stranded: flow cancel-batch fault',

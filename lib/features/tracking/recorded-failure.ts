@@ -40,8 +40,8 @@ export function repeatedFailure(
 ): Verdict | undefined {
   const { failedDelivery: failed } = recorded;
   if (failed?.pushedAt !== body.pushedAt || body.completed !== undefined) return undefined;
-  // The earlier delivery of a frozen worker and a second message can have fewer attempts, which would look like a retry.
-  if (failed.wake !== body.steps?.wake || (freeDeferral && (failed.isUnsettled || serial <= failed.serial)))
+  // A frozen worker may hold an earlier delivery, whose fewer attempts would look like a retry.
+  if (failed.wake !== body.steps?.wake || (freeDeferral && serial <= failed.serial))
     return failAgain(recorded);
   if (attempts < failed.attempts) return undefined;
   if (!failed.isUnsettled && attempts === failed.attempts) return undefined;

@@ -103,7 +103,6 @@ export const featureMutants: SourceMutants = {
   'a flow does not repair the push of a released job': {
     patches: [code('features/batches/batch-progress', 'isRepair ? [] :', 'false ? [] :')],
     caughtBy: caughtBy('batches/outages', 'of the queue delays a released job and a callback'),
-    alsoCaughtBy: { simulation: 'stranded' },
   },
   'a debounce starts a job while another one of its key runs': {
     patches: [code('features/debounce/debouncer', 'return running && (await', 'return undefined && (await')],

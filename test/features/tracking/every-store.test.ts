@@ -277,8 +277,9 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
   );
 
   // SQS keeps no failed jobs.
-  if (backend !== 'sqs')
-    it.concurrent('wait after retryAll() only if it has retried them', async (context) => {
+  it.runIf(backend !== 'sqs').concurrent(
+    'wait after retryAll() only if it has retried them',
+    async (context) => {
       const { name: queue, push, admin, process } = open(context);
       const fixture = Object.assign(process(), {
         handler: () => Promise.reject(new FailJobException('No.')),
@@ -302,7 +303,8 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
         { state: 'failed' },
         { state: 'waiting' },
       ]);
-    });
+    },
+  );
 
   it.concurrent('succeed once if their result is too large or not serializable', async (context) => {
     const { push, worker } = open(context);

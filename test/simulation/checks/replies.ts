@@ -66,7 +66,7 @@ const IS_IGNORED: Record<string, Check> = {
 
 export function* repliesAreTrue(ledger: Ledger) {
   for (const action of ledger.actions.filter(({ endedAt }) => endedAt < Infinity)) {
-    const { type, job, reply, at, endedAt } = action;
+    const { type, job, reply, at } = action;
     const affected = ledger.jobs.filter(
       (each) => (each === job || each.push.endedAt < at) && ledger.actionsOn(each, /./).includes(action),
     );
