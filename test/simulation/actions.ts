@@ -132,8 +132,7 @@ export class Actions {
       const ids = type === 'push' ? [await queue.push(job, first)] : await queue.pushMany(entries);
       // A push that a later one has overwritten in its own process is in no request.
       for (const [index, plan] of jobs.entries())
-        if (ids[index] && (plan.options.debounce || ledger.withId(ids[index]).length === 0))
-          ledger.job(ids[index], plan);
+        if (ids[index] && plan.options.onDuplicate !== 'join') ledger.job(ids[index], plan);
       return ids;
     }
     if (type === 'chain') return queue.chain(entries);

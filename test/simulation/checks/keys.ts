@@ -82,7 +82,11 @@ export function* duplicatesHaveHolders(ledger: Ledger) {
       if (holder) yield broken`duplicate-accepted: ${own} is accepted while ${holder} has its key.`;
     } else if (options.onDuplicate === 'join') {
       const joined = others.find((job) => job.id === push.reply[index]);
-      if (!joined || isDead(ledger, joined, push))
+      // A replacement from the same process can overwrite a new job before it is in any request.
+      const mayBeUnsent = others.some(
+        (job) => job.tags.has('replace') && job.push.process === push.process && job.push.endedAt >= push.at,
+      );
+      if (joined ? isDead(ledger, joined, push) : !mayBeUnsent)
         yield broken`joined-dead-job: ${name} joins ${joined}, which can no longer run.`;
     } else if (options.onDuplicate === 'replace' || !mayBeDuplicate)
       yield broken`key-not-freed: ${name} is dropped, although none of [${others}] has its key.`;
