@@ -12,7 +12,7 @@ import { shrink } from './shrink.js';
 import { simulate } from './simulate.js';
 
 /** Fewer runs can miss a rare feature by chance. */
-const RUNS_FOR_COVERAGE = 200;
+const RUNS_FOR_COVERAGE = 500;
 const MAX_STORIES = 3;
 const USAGE = `Usage: npm run test:simulation -- [options]
   --seed=N      The first seed. Each further run has the next one. Defaults to a random seed.

@@ -32,7 +32,7 @@ const AREAS = [
   'steps undo bad-step bad-undo fail throw retry deadline timeout bad-value caught',
   'steps child undo parallel bad-step fail clear retry retryAll',
   'steps wait sleep signal undo cancel other-connection count',
-  'flow chain batch chain-member open-batch deadline track retry cancel-batch retry-batch bad-handler fail',
+  'flow chain batch deadline track retry cancel-batch retry-batch bad-handler fail',
   'bad-handler track fail throw retry retryAll forget flush',
   'add bad-handler fail throw',
 ].map(words);
@@ -220,13 +220,13 @@ class Generator extends Random {
     if (type === 'chain' || type === 'pushMany') return { ...event, jobs };
     const isBatch = type === 'batch' || undefined;
     if (isBatch && jobs.every(({ options }) => !options.uniqueKey && !(options.delaySeconds > 1)))
-      for (const job of jobs) job.follows = this.#rarely('chain-member');
+      for (const job of jobs) job.follows = this.#maybe(0.3, true);
     for (const [index, { options }] of type === 'flow' ? jobs.entries() : []) {
       options.after = this.sample(jobs.slice(0, index), this.integer(0, 2)).map(({ name }) => name);
       options.runAnyway = this.#maybe(0.3, true);
     }
     const deadlineSeconds = this.#maybe('deadline', this.pick([6, 10]));
-    return { ...event, jobs, options: { deadlineSeconds, open: this.#rarely('open-batch') && isBatch } };
+    return { ...event, jobs, options: { deadlineSeconds, open: this.#maybe(0.25, isBatch) } };
   }
 
   #job(role: string, depth = 0, key = this.pick(this.#keys)): JobPlan {

@@ -28,8 +28,8 @@ export function mayBeRemoved(ledger: Ledger, job: Job, time = Infinity): boolean
     replaces && name !== job.plan.name && push.at <= time && (push.endedAt >= own.at || job.hasEverFailed);
   const isStopped = (other: Job) =>
     mayBeRemoved(ledger, other, time) || ledger.had(other, /^(forget|flush)/) || other.tags.has('reject');
-  // A parent cancels its children before it counts as failed.
-  if (parent && (parent.hasEverFailed || mayBeRemoved(ledger, parent, time))) return true;
+  // A parent cancels its children before it counts as failed, and can be cancelled in between.
+  if (parent && (parent.hasEverFailed || mayBeRemoved(ledger, parent))) return true;
   return ledger.pushesOf(job.key).some(isReplacement) || dependenciesOf(ledger, job).some(isStopped);
 }
 
