@@ -70,7 +70,7 @@ export function* batchesEnd(ledger: Ledger) {
     if (
       onSuccess !== Number(state === 'succeeded') ||
       onFinish !== Number(hasFailed || state !== 'running') ||
-      (state === 'failed' && onFailure !== 1)
+      ((state === 'failed' || (hasFailed && !push.event.options.deadlineSeconds)) && onFailure !== 1)
     )
       yield broken`wrong-callback: The callbacks of the ${push.type} of ${jobs} do not fit its state, ${state}.`;
   }

@@ -64,6 +64,12 @@ export function* lastPushesRun(ledger: Ledger) {
     if (push.reply && !jobs.some(hadItsTurn))
       yield broken`last-push-lost: None of the last pushes of a key runs: ${jobs}.`;
   }
+  for (const job of ledger.jobs.filter(({ plan, runs }) => plan.options.debounce && runs.length > 0)) {
+    const later = ledger
+      .withId(job.id)
+      .find(({ push }) => push.reply?.includes(job.id) && push.at > job.push.endedAt);
+    if (later) yield broken`last-push-lost: ${job} runs in place of the later ${later}.`;
+  }
 }
 
 export function* duplicatesHaveHolders(ledger: Ledger) {

@@ -5,13 +5,19 @@ import { isOpen, mayBeRetried } from './jobs.js';
 /** A child stands for one step of its parent, so its replacement continues the same work. */
 const isSameWork = (a: Job, b: Job) => a.plan === b.plan && a.root === b.root;
 
-const isForgotten = (ledger: Ledger, job: Job, from = 0, to = Infinity) =>
-  job.ancestry.some((each) => ledger.had(each, /^(forget|flush)/, from, to));
+const isForgotten = (ledger: Ledger, job: Job) =>
+  job.ancestry.some((each) =>
+    each.failures.some(
+      ({ endedAt }) => endedAt < Infinity && ledger.had(each, /^(forget|flush)/, endedAt, endedAt),
+    ),
+  );
 
 /** A retry starts a new round after an undo. Exception: so does one after an operator has deleted the steps. */
 function mayStartRound(ledger: Ledger, job: Job, from: number, to: number) {
   const hasUndone = ({ runs }: Job) => runs.some(({ type, at }) => type === 'undo' && at >= from && at <= to);
-  const isReset = job.ancestry.some(hasUndone) || isForgotten(ledger, job, from, to);
+  const isReset = job.ancestry.some(
+    (each) => hasUndone(each) || ledger.had(each, /^(forget|flush)/, from, to),
+  );
   return isReset && job.ancestry.some((each) => mayBeRetried(ledger, each, from, to));
 }
 
@@ -72,7 +78,7 @@ export function* debtsArePaid(ledger: Ledger) {
       isLatest &&
       refundedAt < Infinity &&
       !step.added &&
-      !job.tags.has('caught')
+      !(step.caught && job.tags.has('caught'))
     )
       yield broken`wrong-undo: ${job} has succeeded, but ${step.name} was undone.`;
     if (!step.undo || refundedAt < Infinity || !['failed', 'cancelled'].includes(job.state)) continue;
