@@ -76,22 +76,41 @@ function overrideMark(dialect, queue) {
     : `('override/' || ${queue})`;
 }
 
-/** A file that has a condition for one of these also gives a second statement, whose name has this ending. */
-const VARIANTS = { grouped: 'Grouped', 'of queue': 'OfQueue', 'of group': 'OfGroup', watching: 'Watching' };
+/** A file also gives a statement for each combination of these that it has conditions for. Its name ends with theirs. */
+const VARIANTS = [
+  'grouped',
+  'of queue',
+  'of group',
+  'watching',
+  'committing',
+  'freely',
+  'storing',
+  'removing',
+];
+
+/** Replaces each line `@include name` with that file of `state/parts`. */
+function withParts(text) {
+  return text.replace(/@include ([\w-]+)/g, (_, name) =>
+    readFileSync(join(target, 'state', 'parts', `${name}.sql`), 'utf8').trimEnd(),
+  );
+}
 
 /** Matches a comment that begins with `if`, some dialects or a variant, and a colon. Its text is used only for those. */
-const CONDITIONAL = /\/\*if ([a-z ]+): ([\s\S]*?)\*\//g;
+const CONDITIONAL = /\/\*if ([a-z ]+):\s([\s\S]*?)\*\//g;
 
 /** Replaces named parameters (`:queue`) with the dialect's placeholders, and returns the names in binding order. */
-function compile(dialect, statement, variant) {
+function compile(dialect, statement, variants) {
   const names = [];
   const sql = statement
-    .replace(CONDITIONAL, (_, when, text) => (when === variant || when.includes(dialect) ? text : ''))
+    .replace(CONDITIONAL, (_, when, text) =>
+      variants.join(' ').includes(when) || when.includes(dialect) ? text : '',
+    )
     .replaceAll('kinetis_now()', () => clocks[dialect])
     .replaceAll('kinetis_seq_is_given()', () => seqConditions[dialect])
     .replaceAll('kinetis_limit()', () => limits[dialect])
     .replaceAll('kinetis_next_serial()', () => nextSerial(dialect))
     .replace(/kinetis_override_mark\((.+?)\)/g, (_, queue) => overrideMark(dialect, queue))
+    .replace(/kinetis_list\((.+?)\)/g, "unnest(string_to_array($1, separator, ''))")
     // MySQL reserves this word.
     .replace(/(?<![\w.:`])rank\b/g, (word) => (dialect === 'mysql' ? '`rank`' : word))
     // These are GROUP_READY and GROUP_TIMED of lib/backends/sql/groups/group-row.ts.
@@ -106,7 +125,7 @@ function compile(dialect, statement, variant) {
 }
 
 function camelCase(name) {
-  return name.replace(/-(\w)/g, (_, letter) => letter.toUpperCase());
+  return name.replace(/[- ](\w)/g, (_, letter) => letter.toUpperCase());
 }
 
 function writeModule(name, source, comment, folder = target) {
@@ -140,15 +159,16 @@ function compileStatements(parent, dialect) {
   );
   const statements = {};
   for (const [file, path] of files.toSorted(([one], [other]) => (one < other ? -1 : 1))) {
-    const found = statementsOf(readFileSync(path, 'utf8'));
+    const found = statementsOf(withParts(readFileSync(path, 'utf8')));
     if (found.length !== 1) {
       throw new Error(`${dialect}/${file} must contain one statement, but has ${found.length}.`);
     }
-    const name = camelCase(basename(file, '.sql'));
-    statements[name] = compile(dialect, found[0]);
-    for (const [variant, ending] of Object.entries(VARIANTS)) {
-      if (found[0].includes(`/*if ${variant}:`))
-        statements[name + ending] = compile(dialect, found[0], variant);
+    const combinations = [[]];
+    for (const variant of VARIANTS.filter((each) => found[0].includes(` ${each}:`)))
+      combinations.push(...combinations.map((others) => [...others, variant]));
+    for (const variants of combinations) {
+      const name = camelCase([basename(file, '.sql'), ...variants].join(' '));
+      statements[name] = compile(dialect, found[0], variants);
     }
   }
   return statements;
@@ -200,28 +220,39 @@ function withoutComments(text) {
   return text.replace(/^\s*--.*\n/gm, '').replace(/\n{2,}/g, '\n');
 }
 
+/** Lua creates every function anew in each run, so a script keeps only those of its parts that it mentions. */
+function withoutUnusedFunctions(source) {
+  const rest = source.replace(/^local function (\w+)\(.*\n(?: .*\n)+end\n/gm, (definition, name) =>
+    source.match(new RegExp(`\\b${name}\\b`, 'g')).length > 1 ? definition : '',
+  );
+  return rest === source ? source : withoutUnusedFunctions(rest);
+}
+
+const localOf = (key) => key.toUpperCase().replace('-', '_');
+const keyLocals = (keys) =>
+  `local ${keys.map(localOf).join(', ')} = ${keys.map((_, index) => `KEYS[${index + 1}]`).join(', ')}\n`;
+const typeChecks = (keys) =>
+  keys.map((key) => `local ${localOf(key)}_SIZE = redis.call('${probes[key]}', ${localOf(key)})\n`).join('');
+
+function derivedKeys(keys) {
+  return `local KEYS = { ${keys.map((key) => `base .. '${key}'`).join(', ')} }\n${keyLocals(keys)}${typeChecks(keys)}`;
+}
+
 /**
  * Builds a Lua script from a local for each key in its `KEYS:` comment and its text, with `@include` replaced by parts.
  * At `@types-first`, it checks the type of each key before any write, so that it cannot fail halfway. The checks store
- * the sizes in locals such as `LEASED_SIZE`.
+ * the sizes in locals such as `LEASED_SIZE`. `@derive-keys` does the same for keys that begin with the local `base`.
  */
 function compileLua(folder, file) {
   const text = readFileSync(join(folder, file), 'utf8');
   const keys = listOf(text, 'KEYS:');
-  const locals = keys.map((key) => key.toUpperCase().replace('-', '_'));
-  const readPart = (part) => readFileSync(join(folder, 'parts', `${part}.lua`), 'utf8');
-  const places = keys.map((_, index) => `KEYS[${index + 1}]`);
-  const checks = keys.map(
-    (key, index) => `local ${locals[index]}_SIZE = redis.call('${probes[key]}', ${locals[index]})\n`,
-  );
-  const source = [
-    `local ${locals.join(', ')} = ${places.join(', ')}\n`,
-    withoutComments(
-      text
-        .replace(/^-- @types-first\n/m, checks.join(''))
-        .replace(/^ *-- @include (.*)\n/gm, (_, parts) => parts.split(', ').map(readPart).join('')),
-    ),
-  ].join('');
+  const readPart = (part) => withLuaParts(readFileSync(join(folder, 'parts', `${part}.lua`), 'utf8'));
+  const withLuaParts = (lua) =>
+    lua.replace(/^ *-- @include (.*)\n/gm, (_, parts) => parts.split(', ').map(readPart).join(''));
+  const whole = withLuaParts(text)
+    .replace(/^-- @types-first\n/m, typeChecks(keys))
+    .replace(/^-- @derive-keys (.*)\n/m, (_, list) => derivedKeys(list.split(', ')));
+  const source = keyLocals(keys) + withoutUnusedFunctions(withoutComments(whole));
   return { keys, sha: createHash('sha1').update(source).digest('hex'), source };
 }
 

@@ -31,6 +31,7 @@ import {
 } from '../features/monitoring/index.js';
 import { Steps, StepsAdmin } from '../features/steps/index.js';
 import {
+  clearQueue,
   delayOf,
   jobEvents,
   type JobEventsOptions,
@@ -44,7 +45,7 @@ import {
   trackingRemovals,
 } from '../features/tracking/index.js';
 import { oneOf } from '../internal/options.js';
-import { type ClearScope, deletionOptions, type QueueConnection, timeAgo } from '../queue/index.js';
+import { deletionOptions, type QueueConnection, timeAgo } from '../queue/index.js';
 import {
   diagnose,
   type DiagnoseOptions,
@@ -259,7 +260,9 @@ export class QueueAdmin {
   /** Deletes the ready and delayed jobs of one group, and returns how many. A paused group stays paused. */
   async clearGroup(queue: string, group: NonNullable<GroupName>): Promise<number> {
     const { controls, name } = this.#group('clearGroup()', queue, group);
-    return clearWithHooks(this.#connection, queue, { group: name }, () => controls.clearGroup(queue, name));
+    return clearQueue(this.#connection.feature(Tracker), queue, { group: name }, () =>
+      controls.clearGroup(queue, name),
+    );
   }
 
   #group(call: string, queue: string, group: GroupName) {
@@ -315,7 +318,7 @@ export class ClearableQueue {
 
   /** Deletes the ready and delayed jobs that match the options. Returns how many it deleted. */
   clear(queue: string, options: ClearOptions | undefined): Promise<number>;
-  /** Deletes the ready and delayed jobs, but no reserved job. Returns how many it deleted. */
+  /** Deletes the ready and delayed jobs, and returns how many. Tracked jobs become cancelled, except on a broker. */
   clear(queue: string): Promise<number>;
   async clear(queue: string, options?: unknown, collection?: unknown): Promise<number> {
     parseArgument('clear(): queue', NAME, queue);
@@ -331,23 +334,10 @@ export class ClearableQueue {
     };
     const backend = this.#backend;
     const isFiltered = Object.keys(filter).length > 0;
-    return clearWithHooks(this.#connection, queue, filter, () =>
-      isFiltered ? backend.clearMatching?.(queue, filter) : backend.clear(queue),
+    return clearQueue(this.#connection.feature(Tracker), queue, filter, async () =>
+      isFiltered ? ((await backend.clearMatching?.(queue, filter)) ?? 0) : backend.clear(queue),
     );
   }
-}
-
-async function clearWithHooks(
-  { features }: QueueConnection,
-  queue: string,
-  scope: ClearScope,
-  clear: () => Promise<number> | undefined,
-): Promise<number> {
-  // An outage of the state store must not keep an operator from clearing a queue.
-  const hooks = await Promise.allSettled(features.map((feature) => feature.beforeClear?.(queue, scope)));
-  const deleted = await clear();
-  await Promise.allSettled(features.map((feature) => feature.afterClear?.(queue, scope)));
-  return hooks.reduce((sum, hook) => sum + ((hook.status === 'fulfilled' && hook.value) || 0), deleted ?? 0);
 }
 
 /** Throws `QueueNotClearableException` if the backend cannot apply the options. */

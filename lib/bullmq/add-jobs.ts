@@ -1,16 +1,17 @@
 import { InvalidQueueArgumentException, QueueServerException } from '../contract/index.js';
-import { backoffMs, sleep } from '../internal/time.js';
-import { findByOwnId, findJob, hasEnded } from './find-jobs.js';
-import { IdLocks } from './id-locks.js';
-import { type DeduplicationOptions, type JobsOptions, unsupported } from './job-options.js';
-import { deleteJob, inParts } from './remove-jobs.js';
-import { LOCK_MS, type Original, type Store } from './store.js';
+import { type KeyRule, Keys, RESERVED_MS } from '../features/keys/index.js';
+import { type PushRequest, requestOf } from '../queue/index.js';
+import { ABSENT, type Hold } from '../state/index.js';
+import { type Entry, findJob, findNative, hasEnded } from './find-jobs.js';
+import { type DeduplicationOptions, type JobsOptions, keepOf, unsupported } from './job-options.js';
+import { deleteJob } from './remove-jobs.js';
+import type { Original, Store } from './store.js';
 import { digestOf, type StoredForm } from './stored-job.js';
 
 /** The limits of one `pushMany()`. A character has at most three bytes. */
 const MAX_JOBS = 5_000;
 const MAX_SIZE = 2_000_000;
-const LOCK_BACKOFF = { firstMs: 2, longestMs: 100, jitter: true };
+const LONGEST_GUESS_MS = 1_000;
 
 /** An integer could be the id of a job that was imported from BullMQ. */
 export function assertAddable({ jobId, deduplication, transaction }: JobsOptions): void {
@@ -24,52 +25,66 @@ export function assertAddable({ jobId, deduplication, transaction }: JobsOptions
 
 /** Adds the jobs of one `Queue`. A call that must look up its ids is not overtaken by later calls. */
 export class Adder {
-  #lookups: Promise<unknown> | null = null;
-  readonly #lockedIds = new Set<string>();
+  /** Resolves when no earlier call can be overtaken. */
+  #line: Promise<unknown> | null = null;
   /** The latest call for each deduplication id that changes a delayed job. */
   readonly #changes = new Map<string, Promise<string>>();
 
+  /** The first call for each `jobId` that is being added. Any call could win a conflict, so the others wait for it. */
+  readonly #firsts = new Map<string, Promise<unknown>>();
+
   /** Returns the id of each job, or of the job that it duplicates. */
   async add(store: Store, forms: readonly StoredForm[], transaction: unknown): Promise<string[]> {
-    const ids = new Map<StoredForm, string | null | undefined>();
+    const ids: string[] = [];
     for (const part of partsOf(forms)) {
-      // No lock is held during the wait, so two producers cannot wait for each other.
-      for (let rest = part, tries = 0; rest.length > 0; tries += 1) {
-        if (tries > 0) await sleep(backoffMs(tries, LOCK_BACKOFF));
-        rest = await this.#addPart(store, rest, transaction, ids);
-      }
+      const stored = await this.#addPart(store, part, transaction);
+      ids.push(...part.map(({ label }, index) => (stored[index] ?? label.id) as string));
     }
-    return forms.map((form) => (ids.get(form) ?? form.label.id) as string);
+    return ids;
   }
 
-  /** Fills in `ids`, and returns the jobs whose `jobId` another call is still adding. */
-  async #addPart(
-    store: Store,
-    part: StoredForm[],
-    transaction: unknown,
-    ids: Map<StoredForm, string | null | undefined>,
-  ): Promise<StoredForm[]> {
-    const withId = part.filter(({ label }) => label.id !== undefined);
-    const locks = withId.length > 0 && transaction === undefined ? new IdLocks(store, this.#lockedIds) : null;
+  async #addPart(store: Store, part: StoredForm[], transaction: unknown): Promise<(string | null)[]> {
+    const [first] = part as [StoredForm];
+    const { deduplication } = first.label.opts;
+    const earlier = this.#line;
+    const isKept = async (id: string) => (await findNative(store, id)) !== null;
+    const ruleOf = (turn: KeyRule['turn']): KeyRule => ({
+      isKept,
+      turn,
+      mayGuess: earlier === null,
+      holds: part.map((form) => holdsOf(store, form)),
+    });
+    const add = async (turn?: KeyRule['turn']) =>
+      deduplication
+        ? [await this.#inTurn(store, first, deduplication, ruleOf(turn))]
+        : push(store, part, transaction, ruleOf(turn));
+    if (earlier === null && part.every(({ label }) => label.id === undefined))
+      return deduplication ? add() : push(store, part, transaction);
+    // A transaction may wait for another one, whose calls must therefore not wait for it.
+    if (transaction !== undefined) return add();
+    let pass!: (after?: unknown) => void;
+    const line = (this.#line = new Promise((resolve) => (pass = resolve)));
+    const ids = part.flatMap(({ label }) => label.id ?? []);
+    const rivals = ids.flatMap((id) => this.#firsts.get(id) ?? []);
+    const own = ids.filter((id) => !this.#firsts.has(id));
+    // A call that guesses or waits keeps its place until it knows, unless it is held up.
+    const timer = earlier === null || rivals.length > 0 ? setTimeout(pass, LONGEST_GUESS_MS) : undefined;
+    const adding = Promise.allSettled(rivals).then(() => add(() => (pass(earlier), line)));
+    for (const id of own) this.#firsts.set(id, adding);
     try {
-      const existing =
-        withId.length === 0 && this.#lookups === null ? null : await this.#existing(store, withId, locks);
-      const fresh =
-        existing === null ? part : part.filter((form) => !existing.has(form) && !locks?.isBusy(form));
-      const rule = fresh[0]?.label.opts.deduplication;
-      const stored = rule
-        ? [await this.#inTurn(store, fresh[0] as StoredForm, rule)]
-        : await push(store, fresh, transaction);
-      for (const [index, form] of fresh.entries()) ids.set(form, stored[index]);
-      return withId.filter((form) => !existing?.has(form) && locks?.isBusy(form));
+      return await adding;
     } finally {
-      if (locks !== null) await locks.release();
+      for (const id of own) this.#firsts.delete(id);
+      clearTimeout(timer);
+      pass(earlier);
+      await line;
+      if (this.#line === line) this.#line = null;
     }
   }
 
-  /** The last call must win, but the lock of a deduplication id goes to any of its waiters. */
-  async #inTurn(store: Store, form: StoredForm, rule: DeduplicationOptions): Promise<string> {
-    const add = (): Promise<string> => addOnce(store, form, rule);
+  /** The last call must win, but any of them may win a conflict. */
+  async #inTurn(store: Store, form: StoredForm, rule: DeduplicationOptions, ofId: KeyRule): Promise<string> {
+    const add = (): Promise<string> => addOnce(store, form, rule, ofId);
     if (!rule.replace && !rule.reschedule) return add();
     const id = String(rule.id);
     // In an outage, each call would otherwise wait for the timeouts of all earlier ones.
@@ -85,21 +100,15 @@ export class Adder {
       if (this.#changes.get(id) === adding) this.#changes.delete(id);
     }
   }
+}
 
-  /** A unique key is free once its job has finished, but a `jobId` is not. */
-  async #existing(
-    store: Store,
-    forms: readonly StoredForm[],
-    locks: IdLocks | null,
-  ): Promise<Set<StoredForm>> {
-    const lookup = Promise.resolve(locks?.take(forms)).then(() =>
-      inParts(forms, async ({ label }) => (await findByOwnId(store, label.id as string)) !== null),
-    );
-    const turn = (this.#lookups = Promise.allSettled([this.#lookups, lookup]).then(() => undefined));
-    await turn;
-    if (this.#lookups === turn) this.#lookups = null;
-    return new Set(await lookup);
-  }
+/**
+ * A producer of version 0.3.0 relies on this lock from its lookup of a `jobId` to its push. A commit takes it for no time,
+ * because in SQL only a write makes that producer wait for the commit.
+ */
+function holdsOf({ idLocks }: Store, { label }: StoredForm): Hold[] {
+  if (label.id === undefined || keepOf(label.opts.removeOnComplete).count === 0) return [];
+  return [idLocks.holdOf(digestOf(label.id), ABSENT, { lastsMs: 0 }, { lastsMs: RESERVED_MS })];
 }
 
 function partsOf(forms: readonly StoredForm[]): StoredForm[][] {
@@ -120,9 +129,10 @@ function partsOf(forms: readonly StoredForm[]): StoredForm[][] {
 
 /** Returns null for a job whose `jobId` is taken. */
 async function push(
-  { client, browser, failedJobs }: Store,
+  { client, connection, browser, failedJobs }: Store,
   forms: readonly StoredForm[],
-  transaction?: unknown,
+  transaction: unknown,
+  rule?: KeyRule,
 ) {
   const mayBePlain = browser !== null && failedJobs !== null;
   const extra = mayBePlain
@@ -131,10 +141,19 @@ async function push(
       : { transaction }
     : { track: true, transaction };
   const [first] = forms as [StoredForm];
-  const ids =
-    forms.length === 1
-      ? [await client.queue.push(first.job, extra ? { ...first.options, ...extra } : first.options)]
-      : await client.queue.pushMany(forms.map(({ job, options }) => ({ job, ...options, ...extra })));
+  const entries = () => forms.map(({ job, options }) => ({ job, ...options, ...extra }));
+  let ids: (string | null)[];
+  if (rule !== undefined) {
+    const [keys, requests] = [
+      connection.feature(Keys),
+      entries().map((entry) => requestOf('add()', entry, {})),
+    ];
+    ids =
+      forms.length === 1
+        ? [await keys.push(requests[0] as PushRequest, rule)]
+        : await keys.pushMany(requests, rule);
+  } else if (forms.length > 1) ids = await client.queue.pushMany(entries());
+  else ids = [await client.queue.push(first.job, extra ? { ...first.options, ...extra } : first.options)];
   return forms.map(({ label }, index) => (ids[index] ? (label.id ?? ids[index]) : null));
 }
 
@@ -146,55 +165,43 @@ export async function holderOf(store: Store, original: Original | null, now: num
 }
 
 /** A job is dropped only in favour of one that is stored, so a crash can cause a duplicate but never a loss. */
-async function addOnce(store: Store, form: StoredForm, rule: DeduplicationOptions): Promise<string> {
+async function addOnce(
+  store: Store,
+  form: StoredForm,
+  rule: DeduplicationOptions,
+  ofId: KeyRule,
+): Promise<string> {
   const key = digestOf(String(rule.id));
-  for (let tries = 1; ; tries += 1) {
-    const view = await store.originals.read(key);
+  const ttl = Math.max(Math.ceil(rule.ttl ?? 0), 0);
+  let [holder, delayed] = [null as string | null, null as Entry | null];
+  const take: KeyRule['take'] = async (nativeId, mayGuess) => {
+    // The end of a `ttl` needs the store's time.
+    const view = mayGuess && !ttl ? { ...ABSENT, now: Date.now() } : await store.originals.read(key);
     const { value: original, now } = view;
-    if ((original?.lockedUntil ?? 0) > now) {
-      await sleep(backoffMs(tries, LOCK_BACKOFF));
-      continue;
-    }
-    const until = rule.ttl && rule.ttl > 0 ? now + Math.ceil(rule.ttl) : undefined;
-    const holder = await holderOf(store, original, now);
+    if ((original?.lockedUntil ?? 0) > now) return 'busy';
+    holder = await holderOf(store, original, now);
     const found = holder !== null && (rule.replace || rule.reschedule) ? await findJob(store, holder) : null;
-    const delayed = found?.state === 'delayed' ? found : null;
-    if (holder !== null && !(rule.replace && delayed)) {
-      if (delayed)
-        await store.client.queue
-          .job(delayed.nativeId)
-          .reschedule({ delaySeconds: form.options.delaySeconds ?? 0 });
-      if (rule.extend && until && !rule.replace)
-        await store.originals.update(
-          key,
-          (stored) => (stored?.id === holder ? { ...stored, until } : undefined),
-          view,
-        );
-      return holder;
-    }
-    let isLocked = false;
-    await store.originals.update(
-      key,
-      (stored, { record }) => {
-        isLocked = record?.version === view.record?.version;
-        return isLocked ? { ...stored, lockedUntil: now + LOCK_MS } : undefined;
-      },
-      view,
+    delayed = found?.state === 'delayed' ? found : null;
+    if (holder !== null && !(rule.replace && delayed)) return null;
+    holder = null;
+    const until = delayed && !rule.extend ? original?.until : now + ttl;
+    const next = {
+      id: form.label.id ?? nativeId,
+      until: ttl ? until : undefined,
+      delay: form.label.opts.delay,
+    };
+    return store.originals.holdOf(key, view, next, { ...original, lockedUntil: now + RESERVED_MS }, nativeId);
+  };
+  const [id] = await push(store, [form], undefined, { ...ofId, take });
+  if (id && delayed) await deleteJob(store, delayed);
+  if (holder === null) return id ?? (form.label.id as string);
+  if (delayed)
+    await store.client.queue
+      .job(delayed.nativeId)
+      .reschedule({ delaySeconds: form.options.delaySeconds ?? 0 });
+  if (rule.extend && ttl && !rule.replace)
+    await store.originals.update(key, (stored, { now }) =>
+      stored?.id === holder ? { ...stored, until: now + ttl } : undefined,
     );
-    if (!isLocked) continue;
-    let next: Original | null = original;
-    try {
-      const [id] = await push(store, [form]);
-      if (!id) return form.label.id as string;
-      next = {
-        id,
-        until: delayed && until && !rule.extend ? original?.until : until,
-        delay: form.label.opts.delay,
-      };
-      if (delayed) await deleteJob(store, delayed);
-      return id;
-    } finally {
-      await store.originals.update(key, () => next);
-    }
-  }
+  return holder;
 }

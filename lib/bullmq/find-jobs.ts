@@ -107,14 +107,15 @@ export async function findByOwnId(store: Store, id: string): Promise<Entry | nul
 }
 
 /** Looks in the order in which a job moves, so that it is not missed. */
-async function findNative(store: Store, id: string): Promise<Entry | null> {
+export async function findNative(store: Store, id: string): Promise<Entry | null> {
   const { queue, browser, failedJobs, statuses } = store;
   let status = await statuses.read(id);
   const { value, record, now } = status;
   if (value !== null && (value.queue !== queue || value.state === 'cancelled')) return null;
   const hasOutcome = value !== null && isFinished(value.state);
-  if (browser !== null && (!hasOutcome || now - (record?.updatedAt ?? 0) < SETTLING_MS)) {
-    const stored = await browser.findJob(queue, id, value === null ? 'all' : 'newest');
+  const isUnsettled = value?.failedDelivery?.isUnsettled === true;
+  if (browser !== null && (!hasOutcome || isUnsettled || now - (record?.updatedAt ?? 0) < SETTLING_MS)) {
+    const stored = await browser.findJob(queue, id, value === null || isUnsettled ? 'all' : 'newest');
     if (stored !== null) return entryOfStored(stored);
     if (value !== null && !hasOutcome) status = await statuses.read(id);
   }

@@ -2,6 +2,7 @@ import { isClearing, keepsFailedJobs, stateCursorOf } from '../contract/index.js
 import { Keys } from '../features/keys/index.js';
 import { claimLeftMs } from '../features/tracking/index.js';
 import { Batchers } from '../internal/batcher.js';
+import { newView } from '../state/index.js';
 import { countJobs, type Entry, entryOfStatus, groupOf, hasEnded, pagesOf } from './find-jobs.js';
 import type { Keep } from './job-options.js';
 import { type FinishedStatus, type JobState, NATIVE_STATES, type Store } from './store.js';
@@ -71,16 +72,22 @@ export async function deleteRecords(
 /** Frees the deduplication id of a job, and returns whether the job had it. */
 export async function releaseOriginal(
   store: Store,
-  { id, label }: Pick<Entry, 'id' | 'label'>,
+  { id, label, nativeId }: Pick<Entry, 'id' | 'label'> & Partial<Entry>,
   unlessTimed = false,
 ): Promise<boolean> {
   const { deduplication } = label.opts;
   if (!deduplication) return false;
+  // The record gets the job's native id as its version, so a read is rarely needed.
+  const guess = nativeId && !deduplication.ttl ? { ...newView('', nativeId), value: { id } } : undefined;
   let isOwn = false;
-  await store.originals.update(digestOf(String(deduplication.id)), (original) => {
-    isOwn = original?.id === id && !original.lockedUntil && !(unlessTimed && original.until);
-    return isOwn ? null : undefined;
-  });
+  await store.originals.update(
+    digestOf(String(deduplication.id)),
+    (original) => {
+      isOwn = original?.id === id && !original.lockedUntil && !(unlessTimed && original.until);
+      return isOwn ? null : undefined;
+    },
+    guess,
+  );
   return isOwn;
 }
 
@@ -99,10 +106,9 @@ export async function drain(store: Store, includesDelayed: boolean): Promise<voi
   }
   await store.client.clearable.clear(store.queue, includesDelayed ? {} : { state: 'ready' });
   await inParts(tracked, async (entry) => {
-    // A worker may have taken the job since it was listed. Searching for every job would be slow on Redis.
-    const hasStarted = (await store.statuses.read(entry.nativeId)).value?.startedAt !== undefined;
-    if (hasStarted && (await store.browser?.findJob(store.queue, entry.nativeId, 'newest'))) return;
-    await Promise.all([deleteRecords(store, entry, 'waiting'), releaseOriginal(store, entry)]);
+    // A worker may have taken the job since it was listed.
+    if (((await store.statuses.read(entry.nativeId)).value?.state ?? 'cancelled') !== 'cancelled') return;
+    await Promise.all([deleteRecords(store, entry, 'cancelled'), releaseOriginal(store, entry)]);
   });
 }
 

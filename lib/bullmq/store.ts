@@ -53,9 +53,6 @@ export interface RateWindow {
   readonly until: number;
 }
 
-/** How long a producer that crashed holds up the others with its `jobId` or deduplication id. */
-export const LOCK_MS = 10_000;
-
 export const NATIVE_STATES = { completed: 'succeeded', failed: 'failed' } as const;
 
 /** One queue of a client, with the records that only BullMQ's behaviour needs. */
@@ -68,7 +65,7 @@ export class Store {
   readonly notes: Records<Notes>;
   readonly originals: Records<Original>;
   readonly windows: Records<RateWindow>;
-  readonly idLocks: Records<object>;
+  readonly idLocks: Records<{ readonly lastsMs: number }>;
 
   constructor(
     readonly client: QueueClient,
@@ -89,7 +86,7 @@ export class Store {
       expires: until === undefined ? lifetime(delay) : { at: Math.max(until, lockedUntil) },
       listed: { group: queue, position: 0 },
     }));
-    this.idLocks = this.records<object>('adding', () => ({ expires: { inMs: LOCK_MS } }));
+    this.idLocks = this.records('adding', ({ lastsMs }) => ({ expires: { inMs: lastsMs } }));
     this.windows = this.records<RateWindow>('window', ({ until }) => ({ expires: { at: until } }));
   }
 

@@ -273,7 +273,9 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
       !this.closing && !this.#isPaused && (this.#native?.status.running ?? 0) < this.#concurrency;
     if (this.listenerCount('drained') === 0 || !hasRoom()) return;
     const { ready } = await this.withStore(({ client, queue }) => client.queue.counts(queue));
-    if (ready === 0 && hasRoom()) this.emit('drained');
+    if (ready > 0 || !hasRoom()) return;
+    if (this.#native?.expectsJobs) this.#idleTimer?.refresh();
+    else this.emit('drained');
   }
 }
 

@@ -36,6 +36,12 @@ export interface JoiningStateStore extends StateStore {
   readDuring?(transaction: unknown, kind: string, names: readonly string[]): ReturnType<StateStore['read']>;
 }
 
+/** With `during`, `findByKey()` stays outside that transaction, unless it holds the only connection. */
+export interface FindOptions {
+  readonly transaction?: unknown;
+  readonly during?: unknown;
+}
+
 export function canComplete(backend: QueueBackend): backend is CompletingBackend {
   return typeof Reflect.get(backend, 'markCompleted') === 'function';
 }

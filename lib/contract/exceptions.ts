@@ -172,6 +172,15 @@ export class ConnectionFailed extends QueueServerException {
  */
 export class ServerRefused extends QueueServerException {
   readonly code = 'QUEUE_SERVER_REFUSED';
+  /** @internal The user lacks a permission. */
+  declare isForbidden?: boolean;
+}
+
+/** Whether a request needs a table or a permission that a deployment without its feature may lack. */
+export function isNotSetUp(error: unknown): boolean {
+  return (
+    error instanceof SchemaOutdatedException || (error instanceof ServerRefused && error.isForbidden === true)
+  );
 }
 
 /**

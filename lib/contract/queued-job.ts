@@ -1,5 +1,6 @@
 import { integer } from '../internal/options.js';
 import { isName, MAX_ATTEMPTS, MAX_PRIORITY, MIN_PRIORITY, NAME, parseArgument, PRIORITY } from './checks.js';
+import type { GrantedClaim } from './commit.js';
 import type { JobBody, JobHeader, WireValue } from './envelope.js';
 import type { Receipt } from './settlement.js';
 
@@ -29,6 +30,9 @@ export class QueuedJob {
   readonly leaseSeconds: number | null;
   /** Aborts when the delivery is lost because its channel closed. It is null if deliveries outlive the connection. */
   readonly lost: AbortSignal | null;
+
+  /** @internal Set if the reserve has claimed the job. */
+  declare claim?: GrantedClaim;
 
   constructor(fields: QueuedJobFields) {
     assertValid(fields);

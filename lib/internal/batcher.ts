@@ -21,6 +21,8 @@ export interface BatchLimits<Request> {
   readonly sizeOf?: (request: Request) => number;
   /** Two requests with the same key never share a batch. */
   readonly keyOf?: ((request: Request) => string) | undefined;
+  /** Returns a further test for the requests of one batch, in order. */
+  readonly newFilter?: () => (request: Request) => boolean;
 }
 
 export interface BatcherOptions<Request, Result> extends BatchLimits<Request> {
@@ -163,12 +165,14 @@ export class Batchers<Request, Result> {
 export function batchFiller<Request>(limits: BatchLimits<Request>): (request: Request) => boolean {
   const { maxCount = Infinity, maxSize = Infinity, sizeOf, keyOf } = limits;
   const keys = new Set<string>();
+  const passes = limits.newFilter?.();
   let count = 0;
   let size = 0;
   return (request) => {
     count += 1;
     size += sizeOf?.(request) ?? 0;
     if (keyOf !== undefined && keys.add(keyOf(request)).size < count) return false;
+    if (passes?.(request) === false && count > 1) return false;
     return count === 1 || (count <= maxCount && size <= maxSize);
   };
 }

@@ -78,10 +78,11 @@ export class NotificationThrottle {
     this.#shortestMs = shortestMs;
   }
 
-  notify(topic: string): void {
+  /** `isStream` lets the interval grow, however few notifications fit into it. */
+  notify(topic: string, isStream = false): void {
     const interval = this.#intervals.get(topic);
     if (interval === undefined) this.#sendNow(topic, this.#shortestMs);
-    else interval.held += 1;
+    else interval.held += isStream ? BUSY_COUNT : 1;
   }
 
   /** Returns the topics that may be notified now. The caller must then send those notifications itself. */

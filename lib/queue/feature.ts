@@ -1,20 +1,42 @@
 import type {
-  ClearFilter,
+  ClearScope,
   FailureCause,
   LimitStatus,
   NewJob,
   QueuedJob,
   ReserveClaim,
+  StateWrite,
   StoreOutcome,
 } from '../contract/index.js';
 import type { DeliveryScope, JobDefinition, JobSteps } from '../jobs/index.js';
-import type { Awaitable, StateView } from '../state/index.js';
+import type { AckCommit, Awaitable, StateView } from '../state/index.js';
 import type { CheckedPush } from './prepare-push.js';
+
+/** Every hook is called phase by phase. The order of the features within a phase does not matter. */
+const PHASES = [
+  'limit', // A job that waits for a limit is not running yet, so it takes no claim.
+  'measure', // A run time ends before the outcome is written.
+  'message', // Drops an outdated message. After the run, it tells a suspended handler from one that has returned.
+  'admit', // Decides whether the job is still wanted.
+  'claim', // Claims the job, and has the last word on its outcome.
+  'resume', // Replays a job, and parks it once its claim has ended.
+  'report', // Passes the outcome on to those that wait for it.
+  'turn', // A job has its claim before it looks at those of its rivals, so two can never both start.
+  'confirm', // Checks that the claim has lasted. A parked job ends here, because its record is its only copy.
+  'observe', // Changes no verdict.
+] as const;
+
+/** The hooks of one feature, by the phase in which they are called. */
+export type Phases<Hooks = Feature> = Partial<Record<(typeof PHASES)[number], Hooks | Hooks[]>>;
+
+export function inPhases<Hooks>(features: readonly Phases<Hooks>[]): Hooks[] {
+  return PHASES.flatMap((phase) => features.flatMap((feature) => feature[phase] ?? []));
+}
 
 /**
  * The points at which a feature of this package joins a connection or a worker. It is not a public API.
  *
- * Hooks are called in the order of the features. Only a returned promise is awaited, so a hook should return `undefined`
+ * Only a returned promise is awaited, so a hook should return `undefined`
  * synchronously for a job that does not use its feature. The three delivery hooks must handle their own server errors.
  * If one throws, that is an internal error, which stops the worker.
  */
@@ -23,6 +45,12 @@ export interface Feature {
   readonly needsStateStore?: string | undefined;
   /** Called with the validated and serializable jobs of one call, just before they are stored. Throw to reject the push. */
   beforePush?(pushes: readonly CheckedPush[], jobs: readonly NewJob[]): Awaitable<unknown>;
+  /** Returns the records that are committed with each job, by its id. Only tracking has this hook. */
+  recordsOfPush?(
+    pushes: readonly CheckedPush[],
+    jobs: readonly NewJob[],
+  ): Map<string, StateWrite[]> | undefined;
+
   /** Called with the backend's outcome for each of `jobs`. A chain has several pushes, but only one job. */
   afterPush?(
     pushes: readonly CheckedPush[],
@@ -36,7 +64,8 @@ export interface Feature {
   recordEnd?(job: QueuedJob, end: JobEnd): Awaitable<unknown>;
   /** Called before the ready and delayed jobs of a queue are deleted. It may return how many jobs it deleted itself. */
   beforeClear?(queue: string, filter: ClearScope): Promise<number | void>;
-  afterClear?(queue: string, filter: ClearScope): Promise<void>;
+  /** Jobs that waited at `purgedAt`, on the store's clock, may be gone. A worker may repeat the call at any later time. */
+  afterClear?(queue: string, filter: ClearScope, purgedAt: number): Promise<void>;
   /** Returns the limits of a queue for telemetry, or null if the connection has none for it. */
   limitStatus?(queue: string, largest: number): Promise<LimitStatus | null>;
   /** Called before the backends close. It finishes the calls in flight. */
@@ -68,7 +97,7 @@ export interface Feature {
   /**
    * Called before every settlement, also if the handler was skipped, timed out or is being requeued. The lease is still
    * renewed. A returned verdict replaces the given one. If the backend rejects the follow-ups of a success, the job fails
-   * instead, and the hook is called again.
+   * instead, and the hook is called again. It is also called again if `ack` was not applied.
    */
   afterRun?(delivery: HeldDelivery, verdict: Verdict): Awaitable<Verdict | undefined>;
   /** Called after the backend applied the settlement and the listeners ran, before the scope is disposed. */
@@ -89,6 +118,13 @@ export interface Feature {
 }
 
 export type ReadRecord = (kind: string, name: string) => Promise<StateView>;
+
+/** The actions after which a job is not delivered again, and the states in which they leave it. */
+export const END_STATES = { succeed: 'succeeded', fail: 'failed', discard: 'cancelled' } as const;
+
+export function endsJob(action: Verdict['action']): action is keyof typeof END_STATES {
+  return action in END_STATES;
+}
 
 /** How a job ended outside a worker. */
 export type JobEnd =
@@ -115,7 +151,8 @@ export interface FetchLimit {
 
 /** One delivery of a job, while a worker holds it. */
 export interface HeldDelivery {
-  readonly job: QueuedJob;
+  /** Only a `beforeRun` hook before the claim may replace it. */
+  job: QueuedJob;
   /** Null if the application does not register the job's class. */
   readonly definition: JobDefinition | null;
   /** The limit of the push or the job, or else the worker's. */
@@ -134,6 +171,10 @@ export interface HeldDelivery {
   readonly isCompleted: boolean;
   /** What the features keep between their hooks. Use it through a `DeliveryData`. */
   data: unknown[] | undefined;
+  /** Pass it to `Records.end()`. It is set from the `afterRun` hook of tracking on, if the ack records the outcome. */
+  readonly ack: AckCommit | undefined;
+  /** The `afterRun` hooks are called for the second time, because `ack` was not applied. */
+  readonly isRepeating: boolean;
   /** A `beforeRun` hook may set these two. What `aroundHandler` returns counts as the call of `handle()`. */
   steps: JobSteps | undefined;
   aroundHandler: ((handler: () => Promise<unknown>) => Promise<unknown>) | undefined;
@@ -143,6 +184,8 @@ export interface HeldDelivery {
   readonly durationMs: number;
   /** Aborts on a timeout, a lost lease, a forced stop or `abort()`. */
   readonly signal: AbortSignal;
+  /** Sets `ack` where that is possible. Call it if nothing has to be done between the outcome and the ack. */
+  endWithAck(): void;
   /** Corrects the number of this attempt. Only `beforeRun` may call it. */
   setAttempts(attempts: number): void;
   /** Asks the handler to end. Only the first reason counts. */
@@ -167,8 +210,7 @@ export class DeliveryData<Value> {
 
 /** What the worker does with a delivery. `error` is the reason, usually what the job threw. */
 export type Verdict =
-  /** `confirm` is called after the ack. If it returns false, the `afterRun` hooks and the ack are repeated. */
-  | { readonly action: 'succeed'; readonly followUps?: FollowUps; readonly confirm?: () => boolean }
+  | { readonly action: 'succeed'; readonly followUps?: FollowUps }
   /** Spends an attempt. */
   | ({ readonly action: 'retry' } & Redelivery)
   /** The job asked to run later. Spends no attempt, and the job then goes before the others in its queue. */
@@ -205,7 +247,4 @@ export interface FollowUps {
   end(error?: unknown, status?: 'refused' | 'unknown'): void;
 }
 
-/** The jobs that are being cleared. A backend never gets `group` in a filter, because it might ignore the field. */
-export interface ClearScope extends ClearFilter {
-  readonly group?: string;
-}
+export type { ClearScope };

@@ -8,6 +8,7 @@ import {
   type StoreOptions,
   type StoreOutcome,
 } from '../contract/index.js';
+import type { JobTemplate, NewRecords } from '../state/index.js';
 import { encodeAll } from './call-limits.js';
 import type { Feature } from './feature.js';
 import {
@@ -39,12 +40,18 @@ export interface Staging extends WaitingJobs, Pick<QueueBackend, 'store'> {
 /** The outcome of a push. A duplicate that joined has the id of the job that holds its key. */
 export type PushOutcome = StoreOutcome & { readonly joinedId?: string };
 
-type Store = (jobs: readonly NewJob[], options?: StoreOptions) => Promise<readonly PushOutcome[]>;
+export interface CommitOptions extends StoreOptions {
+  readonly recordsOf?: ((job: NewJob) => NewRecords) | undefined;
+}
+
+type Store = (jobs: readonly NewJob[], options?: CommitOptions) => Promise<readonly PushOutcome[]>;
 
 /** Stores the jobs of every call that has a unique key. */
 export interface KeyStore extends Pick<QueueBackend, 'store'> {
   /** Call before a failed job is stored again past this store. Returns false if its key is known to be in use. */
   retake(job: NewJob): Promise<boolean>;
+  /** Gives a status and its key to a job that is about to lose the key in its backend. */
+  keepFor(job: JobTemplate): Promise<void>;
   /** Counts the jobs that wait outside the backend. It is undefined if they never wait long. */
   countDelayed(queue: string): Promise<number> | undefined;
 }
@@ -52,7 +59,7 @@ export interface KeyStore extends Pick<QueueBackend, 'store'> {
 /** What is needed of a `QueueConnection` to store jobs. */
 export interface JobStore extends PushTarget {
   readonly staging: Staging | null;
-  store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]>;
+  store(jobs: readonly NewJob[], options?: CommitOptions): Promise<readonly StoreOutcome[]>;
 }
 
 /** Checks, serializes and stores jobs on one connection. */
@@ -138,13 +145,15 @@ export class Pusher {
     store?: Store,
   ): Promise<Result> {
     const transaction = pushes[0]?.options.transaction;
-    const options = transaction === undefined ? undefined : { transaction };
+    let options: CommitOptions | undefined = transaction === undefined ? undefined : { transaction };
     let outcomes: readonly StoreOutcome[] | null = null;
     try {
       const jobs = encode();
       for (const feature of this.#hooks) {
         const returned = feature.beforePush?.(pushes, jobs);
         if (returned instanceof Promise) await returned;
+        const records = feature.recordsOfPush?.(pushes, jobs);
+        if (records !== undefined) options = { recordsOf: ({ id }) => ({ creates: records.get(id) }) };
       }
       outcomes = await this.#telemetry.within(spans.shared, null, () =>
         store === undefined ? this.#connection.store(jobs, options) : store(jobs, options),

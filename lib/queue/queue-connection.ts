@@ -2,8 +2,6 @@ import {
   canBrowse,
   canConsume,
   canListQueues,
-  carriedStores,
-  carryingBackends,
   ConnectionFailed,
   type Consumption,
   FEATURE_SETTINGS,
@@ -26,18 +24,25 @@ import {
   QueueNotAdministrableException,
   QueueNotConsumableException,
   type QueueTelemetry,
-  type StoreOptions,
   type StoreOutcome,
   TIMEOUT_SECONDS,
   type WaitOptions,
 } from '../contract/index.js';
 import { parseOptions } from '../internal/options.js';
 import type { JobRegistry } from '../jobs/index.js';
+import type { CommittedPush } from '../state/index.js';
 import { StateClient } from '../state/state-client.js';
 import { Timers } from '../state/timers.js';
 import { Chains } from './chains.js';
 import type { Feature, JobEnd } from './feature.js';
-import { type CaptureMetadata, type KeyStore, Pusher, type Staging, type WaitingJobs } from './pusher.js';
+import {
+  type CaptureMetadata,
+  type CommitOptions,
+  type KeyStore,
+  Pusher,
+  type Staging,
+  type WaitingJobs,
+} from './pusher.js';
 import {
   type ConsumerOptions,
   type PollOptions,
@@ -133,15 +138,17 @@ export class QueueConnection implements ObservedConnection {
   }
 
   /** Stores encoded jobs. Features call this, and not the backend's `store()`. */
-  store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {
+  store(jobs: readonly NewJob[], options?: CommitOptions): Promise<readonly StoreOutcome[]> {
     const { keys, backend } = this;
     return keys !== null && jobs.some(hasKey) && backend.capabilities.delivers
       ? keys.store(jobs, options)
       : this.send(jobs, options);
   }
 
-  /** Passes jobs to the backend, or stages them if they need it. */
-  send(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {
+  /** Passes jobs to the backend with their records, or stages them if they need it. */
+  send(jobs: readonly NewJob[], options?: CommitOptions): Promise<readonly CommittedPush[]> {
+    if (options?.recordsOf)
+      return this.state('A push').commits.push(jobs, options.recordsOf, (each) => this.send(each));
     const { staging } = this;
     return (staging?.takes(jobs, options?.transaction) ? staging : this.backend).store(jobs, options);
   }
@@ -178,10 +185,8 @@ export class QueueConnection implements ObservedConnection {
     return stateStore === true ? this.name : stateStore || null;
   }
 
-  /** Whether the backend's own requests can write to the state store. See contract/carried-writes.ts. */
-  get carriesWrites(): boolean {
-    if (this.#state === null || this.stateStoreName !== this.name) return false;
-    return carryingBackends.has(this.backend) && carriedStores.has(this.#state.store);
+  get isOwnStateStore(): boolean {
+    return this.stateStoreName === this.name;
   }
 
   get hasStateStore(): boolean {
@@ -198,7 +203,7 @@ export class QueueConnection implements ObservedConnection {
     if (!hasStateStore(backend)) throw invalid('that backend cannot hold state');
     if (this.backend.capabilities.durable && !backend.capabilities.durable)
       throw invalid('it is not durable');
-    this.#state = new StateClient(backend.stateStore(), (message) => this.warnOnce(message));
+    this.#state = new StateClient(backend.stateStore(), (message) => this.warnOnce(message), this);
   }
 
   /** Returns the state store, or throws an error that says how to turn it on. `feature` begins that error. */

@@ -1,4 +1,5 @@
 import {
+  type ClaimedItem,
   type ClaimingOptions,
   type ConsumingBackend,
   type Consumption,
@@ -10,6 +11,7 @@ import {
   type QueueBackend,
   QueueConfigurationException,
   type QueuedJob,
+  type ReserveClaim,
   type ReservedItem,
   type ReserveOptions,
   type Settlement,
@@ -34,6 +36,8 @@ export interface PollOptions extends ReserveOptions {
   readonly reserveOrder?: readonly string[];
   /** Set it only if the jobs will start as soon as they arrive. */
   readonly claimer?: Pick<Feature, 'claimOnReserve'> | undefined;
+  /** Called when the poll starts to wait for jobs, and when that wait ends. */
+  readonly onWait?: (isWaiting: boolean) => void;
 }
 
 export interface PollResult {
@@ -94,7 +98,9 @@ export class Receiver {
       requestedAt = performance.now();
       const timeoutMs = deadline - requestedAt;
       if (timeoutMs <= 0 || signal.aborted) break;
+      options.onWait?.(true);
       const received = await this.accept(await backend.waitForWork(queues, { timeoutMs, limit, signal }));
+      options.onWait?.(false);
       if (received.length > 0) return { items: received, requestedAt };
       requestedAt = performance.now();
     }
@@ -116,10 +122,11 @@ export class Receiver {
   ): Promise<ReserveResult[]> {
     for (;;) {
       if (this.#dropsGroups) throw droppedGroups(this.#backend);
+      const requestedAt = options?.claim && performance.now();
       const items = await (options
         ? this.#backend.reserve(queues, limit, options)
         : this.#backend.reserve(queues, limit));
-      const results = await this.accept(items);
+      const results = await this.accept(items, options?.claim, requestedAt);
       if (results.length > 0 || signal?.aborted === true) return results;
       if (!items.some((item) => this.#sort(item).kind === 'misplaced')) return results;
     }
@@ -153,12 +160,18 @@ export class Receiver {
   }
 
   /** Decodes reserved items, in order. A job from a newer version, or from outside its group, is requeued and left out. */
-  async accept(items: readonly ReservedItem[]): Promise<ReserveResult[]> {
+  async accept(
+    items: readonly ClaimedItem[],
+    fields?: ReserveClaim,
+    requestedAt = 0,
+  ): Promise<ReserveResult[]> {
     const results: ReserveResult[] = [];
     const all = items.map((item) => this.#sort(item));
     const outcomes = all.every(({ kind }) => kind === 'job') ? [] : await this.#settleInvalid(items, all);
     all.forEach((decoded, index) => {
-      const { queue } = items[index] as ReservedItem;
+      const { queue, claimedAt } = items[index] as ClaimedItem;
+      if (decoded.kind === 'job' && fields && claimedAt !== undefined)
+        decoded.job.claim = { fields, requestedAt, claimedAt };
       if (decoded.kind === 'job') results.push(decoded.job);
       else if (decoded.kind === 'defect') results.push(decoded.error);
       else if (decoded.kind === 'newer') this.#warn(newerVersionWarning(queue, decoded.version));

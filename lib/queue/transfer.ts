@@ -71,17 +71,6 @@ export async function isQueued(backend: QueueBackend, { queue, id, header }: New
   return (await backend.findJob(queue, id)) !== null;
 }
 
-/** Whether the job is known to be in its queue, and has this group. */
-export async function isInGroup(
-  backend: QueueBackend,
-  queue: string,
-  id: string,
-  group: string,
-): Promise<boolean> {
-  const stored = canBrowse(backend) ? await backend.findJob(queue, id) : null;
-  return stored !== null && jobIn(stored)?.body.group === group;
-}
-
 /** Sends settlements, and retries those that the server rejected. Returns how many are not known to be applied. */
 export async function settleAll(
   from: QueueBackend,

@@ -1,3 +1,5 @@
+export * from './ack-commit.js';
+export * from './commits.js';
 export * from './pending-push.js';
 export * from './record-poll.js';
 export * from './records.js';

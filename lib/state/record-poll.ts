@@ -50,13 +50,15 @@ interface Watched<View> {
   readonly watchers: RecordWatcher<View>[];
   /** Counts the views that were passed on. A read that another view has overtaken may be out of date. */
   views: number;
+  /** A poll transfers the record only if it differs from this one. */
+  last: View | undefined;
 }
 
 /** One poll for all the records that a process watches. It has no timer while nothing is watched. */
 export class RecordPoll<View> {
   readonly #client: StateClient;
   readonly #waitable: Waitable<View>;
-  readonly #read: (id: string) => Promise<View>;
+  readonly #read: (id: string, last?: View) => Promise<View>;
   readonly #watched = new BusyMap<string, Watched<View>>();
   readonly #prefix: string;
   #timer: NodeJS.Timeout | undefined;
@@ -65,7 +67,7 @@ export class RecordPoll<View> {
   /** `read` must combine the calls of one tick into batches. A record's name is `prefix` and its id. */
   constructor(
     client: StateClient,
-    read: (id: string) => Promise<View>,
+    read: (id: string, last?: View) => Promise<View>,
     waitable: Waitable<View>,
     prefix = '',
   ) {
@@ -77,7 +79,7 @@ export class RecordPoll<View> {
 
   add(id: string, watcher: RecordWatcher<View>): void {
     const watched = this.#watched.get(id);
-    if (watched === undefined) this.#watched.set(id, { watchers: [watcher], views: 0 });
+    if (watched === undefined) this.#watched.set(id, { watchers: [watcher], views: 0, last: undefined });
     else watched.watchers.push(watcher);
     this.#schedule();
   }
@@ -98,6 +100,7 @@ export class RecordPoll<View> {
     const watched = this.#watched.get(id);
     if (watched === undefined) return;
     watched.views += 1;
+    watched.last = view;
     for (const watcher of watched.watchers.slice()) watcher.onView(view);
   }
 
@@ -113,7 +116,7 @@ export class RecordPoll<View> {
     if (watched === undefined) return;
     const { views } = watched;
     try {
-      const view = await this.#read(id);
+      const view = await this.#read(id, watched.last);
       if (this.#watched.get(id) !== watched) return;
       if (watched.views === views) this.publish(id, view);
       // The view that came in between may be from before the write.

@@ -2,11 +2,17 @@ import * as v from 'valibot';
 import { ID_PATTERN, LIMIT, type StatePut, type StateWrite } from '../contract/index.js';
 import { must } from '../internal/options.js';
 import { uniqueText } from '../internal/random.js';
+import type { AckCommit } from './ack-commit.js';
+import { type Effects, type Hold, NEW_VERSION } from './commits.js';
 import { RecordPoll, type Waitable } from './record-poll.js';
-import { putOf, type StateClient, type StateView, type Storage } from './state-client.js';
-
-/** The version of a record that has not changed since its creation. */
-export const NEW_VERSION = 'new';
+import {
+  putOf,
+  type StateChange,
+  type StateClient,
+  type StateView,
+  type Storage,
+  viewAfter,
+} from './state-client.js';
 
 const PAGE_SIZE = 200;
 
@@ -42,11 +48,19 @@ export interface RecordView<Value> extends StateView {
   readonly value: Value | null;
 }
 
+/** A new value that also changes jobs or other records. */
+export class WithEffects<Value> {
+  constructor(
+    readonly value: Value,
+    readonly effects: Effects<Value>,
+  ) {}
+}
+
 /** Returns the new value, null to delete the record, or undefined to leave it alone. */
 export type RecordChange<Value> = (
   value: Value | null,
   view: RecordView<Value>,
-) => Awaitable<Value | null | undefined>;
+) => Awaitable<Value | WithEffects<Value> | null | undefined>;
 
 /**
  * Reads, updates and watches the records of one type. A corrupt record counts as absent, so that it blocks nothing. It is
@@ -73,35 +87,51 @@ export class Records<Value> {
 
   get poll(): RecordPoll<RecordView<Value>> {
     const { waitable = { subject: 'record', queueOf: () => undefined } } = this.#type;
-    return (this.#poll ??= new RecordPoll(this.client, (id) => this.find(id), waitable, this.#prefix));
+    return (this.#poll ??= new RecordPoll(
+      this.client,
+      (id, last) => this.find(id, last),
+      waitable,
+      this.#prefix,
+    ));
   }
 
   nameOf(id: string): string {
     return this.#prefix + id;
   }
 
-  async read(id: string): Promise<RecordView<Value>> {
-    return this.viewOf(await this.client.read(this.kind, this.nameOf(id)));
+  async read(id: string, last?: RecordView<Value>): Promise<RecordView<Value>> {
+    const view = await this.client.read(this.kind, this.nameOf(id), last?.record ?? undefined);
+    return last?.record === view.record ? { ...last, now: view.now } : this.viewOf(view);
   }
 
   /** Reads by an id that may come from a URL. One that no job or batch can have could fail other reads of its request. */
-  async find(id: string): Promise<RecordView<Value>> {
-    return ID_PATTERN.test(id) ? this.read(id) : { now: 0, record: null, value: null };
+  async find(id: string, last?: RecordView<Value>): Promise<RecordView<Value>> {
+    return ID_PATTERN.test(id) ? this.read(id, last) : { now: 0, record: null, value: null };
   }
 
   /** See `StateClient.update()`. The watchers of this process see the result at once. */
   async update(id: string, change: RecordChange<Value>, known?: StateView): Promise<RecordView<Value>> {
     let written: { readonly text: string; readonly value: Value } | undefined;
-    const encode = (current: StateView): Awaitable<StatePut | null | undefined> => {
+    const putFor = (value: Value | null): Awaitable<StatePut | null> =>
+      value === null
+        ? null
+        : andThen(this.#type.storage(value, id), (storage) => {
+            if (storage === null) return null;
+            written = { text: this.#textOf(value), value };
+            return putOf(uniqueText(), written.text, storage);
+          });
+    const encode = (current: StateView): Awaitable<StateChange> => {
       const view = this.viewOf(current);
-      return andThen(change(view.value, view), (value) => {
-        if (value === undefined) return undefined;
-        if (value === null) return null;
-        return andThen(this.#type.storage(value, id), (storage) => {
-          if (storage === null) return null;
-          written = { text: this.#textOf(value), value };
-          return putOf('', written.text, storage);
-        });
+      return andThen(change(view.value, view), (changed): Awaitable<StateChange> => {
+        if (!(changed instanceof WithEffects)) return changed === undefined ? undefined : putFor(changed);
+        const completion = async () => {
+          const done = await changed.effects.completion?.();
+          return done && { ...done, value: await putFor(done.value) };
+        };
+        return andThen(
+          putFor(changed.value),
+          (put) => put && { ...put, effects: { ...changed.effects, completion } },
+        );
       });
     };
     const after = await this.client.update(this.kind, this.nameOf(id), encode, known);
@@ -112,23 +142,68 @@ export class Records<Value> {
     return view;
   }
 
+  /** Like `update()`, for a pure change that needs more than the record. Returns the facts of the attempt that counted. */
+  async decide<Facts>(
+    id: string,
+    gather: (view: RecordView<Value>) => Awaitable<Facts>,
+    change: (facts: Facts, view: RecordView<Value>) => ReturnType<RecordChange<Value>>,
+    known?: StateView,
+  ): Promise<{ facts: Facts; view: RecordView<Value> }> {
+    let facts!: Facts;
+    const view = await this.update(id, async (_, seen) => change((facts = await gather(seen)), seen), known);
+    return { facts, view };
+  }
+
   /** The write that creates a record, unless it exists. Only such writes can be part of a transaction. */
   creationOf(id: string, value: Value, storage = this.#type.storage(value, id) as Storage): StateWrite {
     const put = putOf(NEW_VERSION, this.#textOf(value), storage);
     return { kind: this.kind, name: this.nameOf(id), ifVersion: null, put };
   }
 
-  /** The write that replaces this version of a record. Like `creationOf()`, it needs a type whose storage is synchronous. */
-  replacementOf(id: string, ifVersion: string, value: Value): StateWrite & { readonly put: StatePut } {
-    const put = putOf(uniqueText(), this.#textOf(value), this.#type.storage(value, id) as Storage);
-    return { kind: this.kind, name: this.nameOf(id), ifVersion, put };
+  /** The write that replaces the record of a view. Like `creationOf()`, it needs a type whose storage is synchronous. */
+  replacementOf(id: string, { record }: StateView, value: Value | null, version = uniqueText()): StateWrite {
+    const storage = value === null ? null : (this.#type.storage(value, id) as Storage | null);
+    const put = storage && putOf(version, this.#textOf(value as Value), storage);
+    return { kind: this.kind, name: this.nameOf(id), ifVersion: record?.version ?? null, put };
+  }
+
+  holdOf(id: string, view: RecordView<Value>, value: Value, meanwhile: Value, version?: string): Hold {
+    const putFor = (each: Value | null) => this.replacementOf(id, view, each).put;
+    return {
+      ...this.replacementOf(id, view, value, version),
+      meanwhile: putFor(meanwhile) as StatePut,
+      before: putFor(view.value),
+    };
+  }
+
+  /** Changes a record at the end of a delivery: with its ack, or else now. Returns the value that it gets. */
+  end(
+    ack: AckCommit | undefined,
+    id: string,
+    change: (value: Value | null) => Value | null | undefined,
+    known?: RecordView<Value>,
+  ): Awaitable<RecordView<Value>> {
+    // A guess that leads to no write would never be checked.
+    if (ack === undefined || known === undefined)
+      return this.update(id, change, known?.record ? known : undefined);
+    const changed = change(known.value);
+    const value = changed === undefined ? known.value : changed;
+    const write = this.replacementOf(id, known, value);
+    const viewAt = (now: number) => ({
+      now,
+      record: viewAfter(write.name, write.put, now).record,
+      value: write.put && value,
+    });
+    ((write.put ?? write.ifVersion) === null ? ack.checks : ack.writes).push(write);
+    ack.onApplied.push((now) => this.#poll?.publish(id, viewAt(now)));
+    return viewAt(known.now);
   }
 
   /** Deletes a record if it has this version. If that fails, the record expires or is due again. Never rejects. */
-  async deleteIf(id: string, version: string): Promise<void> {
-    await Promise.allSettled([
-      this.client.write({ kind: this.kind, name: this.nameOf(id), ifVersion: version, put: null }),
-    ]);
+  async deleteIf(id: string, version: string, ack?: AckCommit): Promise<void> {
+    const write = { kind: this.kind, name: this.nameOf(id), ifVersion: version, put: null };
+    if (ack === undefined) await Promise.allSettled([this.client.write(write)]);
+    else ack.writes.push(write);
   }
 
   /** Returns a page of a group. */

@@ -1,15 +1,18 @@
-import type {
-  StateOutcome,
-  StatePut,
-  StateRecord,
-  StateStore,
-  StateWrite,
-  StoreOutcome,
+import {
+  isBuiltIn,
+  type QueryingStateStore,
+  type StateOutcome,
+  type StatePut,
+  type StateQuery,
+  type StateRecord,
+  type StateStore,
+  type StateWrite,
 } from '../contract/index.js';
 import { Batcher, Batchers } from '../internal/batcher.js';
 import { BusyMap } from '../internal/busy-map.js';
 import { uniqueText } from '../internal/random.js';
 import { backoffMs, sleep } from '../internal/time.js';
+import { Commits, type Effects, type JobServer, NEW_VERSION } from './commits.js';
 
 const MAX_BATCH_COUNT = 1_000;
 const MAX_BATCH_CHARACTERS = 1_000_000;
@@ -23,9 +26,18 @@ export interface StateView {
   readonly record: StateRecord | null;
 }
 
+/** A guess that saves a read if a record is usually new. */
+export const ABSENT = { now: 0, record: null, value: null } as const;
+
+/** A guess that a record has not changed since its creation. */
+export function newView(name: string, version = NEW_VERSION): StateView & { readonly value: null } {
+  return { now: 0, record: { name, version, value: '', updatedAt: 0 }, value: null };
+}
+
 /** Returns the new content of a record, null to delete it, or undefined to leave it alone. */
 type Change = (view: StateView) => StateChange | Promise<StateChange>;
-type StateChange = Omit<StatePut, 'version'> | null | undefined;
+export type StateChange =
+  (Omit<StatePut, 'version'> & { readonly effects?: Effects<StatePut> }) | null | undefined;
 
 type Listener = (names: readonly string[] | null) => void;
 
@@ -45,18 +57,16 @@ export interface Wait {
   fail(error: unknown): void;
 }
 
-export function assertWritten(outcomes: readonly (StateOutcome | StoreOutcome)[]): void {
-  for (const outcome of outcomes) if ('error' in outcome) throw outcome.error;
-}
-
 /** Combines the reads and writes of one process into batches, and turns conditional writes into updates. */
 export class StateClient {
   /** For the operations that need no batching. */
   readonly store: StateStore;
   readonly warn: (message: string) => void;
   readonly waits = new Set<Wait>();
+  readonly commits: Commits;
   readonly #closed = new AbortController();
   readonly #reads: Batchers<string, StateView>;
+  readonly #queries: Batcher<StateQuery & { readonly known?: StateRecord | undefined }, StateView>;
   readonly #writes: Batcher<StateWrite, StateOutcome>;
 
   /** By kind and name. While one update is in flight, the later ones wait here. */
@@ -64,7 +74,7 @@ export class StateClient {
   readonly #listeners = new Set<Listener>();
   #listenTimer: NodeJS.Timeout | undefined;
 
-  constructor(store: StateStore, warn: (message: string) => void) {
+  constructor(store: StateStore, warn: (message: string) => void, server?: JobServer) {
     this.store = store;
     this.warn = warn;
     this.#reads = new Batchers((kind) => ({
@@ -74,6 +84,17 @@ export class StateClient {
         return records.map((record) => ({ now, record }));
       },
     }));
+    this.commits = new Commits(this, server);
+    this.#queries = new Batcher({
+      maxCount: MAX_BATCH_COUNT,
+      send: async (queries) => {
+        const { now, records } = await (store as QueryingStateStore).lookUp(queries);
+        return records.map((record, index) => ({
+          now,
+          record: record === 'unchanged' ? (queries[index]?.known as StateRecord) : record,
+        }));
+      },
+    });
     this.#writes = new Batcher({
       maxCount: MAX_BATCH_COUNT,
       maxSize: MAX_BATCH_CHARACTERS,
@@ -112,8 +133,16 @@ export class StateClient {
     this.#listenTimer = setInterval(() => this.waits.size === 0 && stop(), LISTEN_MS).unref();
   }
 
-  read(kind: string, name: string): Promise<StateView> {
-    return this.#reads.of(kind).add(name);
+  /** Returns `known` itself if the record still has that version, and the store can tell without sending it. */
+  read(kind: string, name: string, known?: StateRecord): Promise<StateView> {
+    if (!isBuiltIn(this.store)) return this.#reads.of(kind).add(name);
+    const knownVersion = known?.version === NEW_VERSION ? undefined : known?.version;
+    return this.#queries.add({ kind, name, knownVersion, known });
+  }
+
+  /** Returns false if a group is known to be empty. It shares the request of the reads. */
+  async mayHaveAny(kind: string, group: string): Promise<boolean> {
+    return !isBuiltIn(this.store) || (await this.#queries.add({ kind, group })).record !== null;
   }
 
   write(write: StateWrite): Promise<StateOutcome> {
@@ -147,21 +176,30 @@ export class StateClient {
     turns.set(name, waiting);
     try {
       let view = (updates.length === 1 && updates[0]?.known) || (await this.read(kind, name));
+      let effects: Effects<StatePut> | undefined;
+      let created: Map<string, StateWrite> | undefined;
       for (let conflicts = 0; ; conflicts += 1) {
         let put: StatePut | null | undefined;
+        effects = undefined;
         for (let index = 0; index < updates.length; index += 1) {
           const update = updates[index] as Update;
           update.thrown = undefined;
           try {
             const changed = update.change(put === undefined ? view : viewAfter(name, put, view.now));
             const content = changed instanceof Promise ? await changed : changed;
-            if (content !== undefined) put = content && putOf(uniqueText(), content.value, content);
+            if (content === undefined) continue;
+            put = content && putOf(uniqueText(), content.value, content);
+
+            effects = effects ? joined(effects, content?.effects) : content?.effects;
           } catch (error) {
             update.thrown = { error };
           }
         }
         if (put === undefined || (put === null && view.record === null)) break;
-        const outcome = await this.write({ kind, name, ifVersion: view.record?.version ?? null, put });
+        const write = { kind, name, ifVersion: view.record?.version ?? null, put };
+        let outcome: StateOutcome;
+        if (effects === undefined) outcome = await this.write(write);
+        else ({ outcome, put } = await this.commits.write(write, effects, (created ??= new Map())));
         if ('error' in outcome) throw outcome.error;
         if (outcome.status === 'applied') {
           view = viewAfter(name, put, outcome.now);
@@ -171,6 +209,7 @@ export class StateClient {
         if (conflicts > 0) await sleep(backoffMs(conflicts, CONFLICT_BACKOFF));
         view = conflicts > 0 ? await this.read(kind, name) : { now: outcome.now, record: outcome.current };
       }
+      if (created?.size) await this.commits.withdraw(created, effects?.creates);
       for (const { thrown, resolve, reject } of updates) {
         if (thrown === undefined) resolve(view);
         else reject(thrown.error);
@@ -181,6 +220,11 @@ export class StateClient {
     if (waiting.length === 0) turns.delete(name);
     else void this.#apply(kind, name, waiting, turns);
   }
+}
+
+/** A completion belongs to the value that it came with, so only the later one stays. */
+function joined({ creates = [] }: Effects<StatePut>, later: Effects<StatePut> = {}): Effects<StatePut> {
+  return { ...later, creates: [...creates, ...(later.creates ?? [])] };
 }
 
 /** When a record is due, when it expires and where it is listed. */

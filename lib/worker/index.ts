@@ -1,3 +1,4 @@
+export { expiryOf } from './delivery/expiry.js';
 export * from './health-server.js';
 export * from './inline-runner.js';
 export * from './options.js';

@@ -162,6 +162,11 @@ export class QueueWorker {
     };
   }
 
+  /** @internal A job may have left its queue for this worker, and not have started yet. */
+  get expectsJobs(): boolean {
+    return this.#fetchLoop?.expectsJobs ?? false;
+  }
+
   /** Whether the worker has stopped fetching jobs. */
   get stopping(): boolean {
     return this.#stopping.signal.aborted;

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { join } from 'node:path';
+import { setTimeout as delayed } from 'node:timers/promises';
 import Database from 'better-sqlite3';
 import * as real from 'bullmq';
 import { defer } from 'rxjs';
@@ -80,6 +81,20 @@ test('a processor that returns an Observable gets a warning, and no subscriber, 
   await once(closed(new Worker('webhooks', async () => defer(send), options)), 'completed');
   expect(warning.mock.calls.join()).toContain('webhooks');
   expect(send).not.toHaveBeenCalled();
+});
+
+test('a worker is not drained while its last job is on the way', async () => {
+  const seen: string[] = [];
+  const connection = async (context) => {
+    const backend = await memory()(context);
+    const reserve = backend.reserve.bind(backend);
+    backend.reserve = async (...args) => delayed(100, await reserve(...args));
+    return backend;
+  };
+  await closed(new Queue('mail', { connection })).add('a', {});
+  const worker = closed(new Worker('mail', async () => seen.push('ran'), { connection }));
+  await once(worker, 'drained');
+  expect(seen).toEqual(['ran']);
 });
 
 test('jobs commit or roll back with their transaction', async () => {

@@ -107,6 +107,8 @@ export interface FaultTarget {
   readonly server: FaultServer | null;
   /** null unless the scenario needs one. */
   readonly proxies: Readonly<Record<Role, FaultProxy>> | null;
+  /** Whether a frozen process holds a lock that blocks all others. */
+  isLocked?(): boolean;
   /** Opens a new connection that bypasses the proxies. On memory, it always returns the same backend. */
   open(): Promise<DirectQueue>;
   leftovers(): Promise<Leftovers>;

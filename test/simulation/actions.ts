@@ -133,6 +133,7 @@ export class Actions {
       // A push that a later one has overwritten in its own process is in no request.
       for (const [index, plan] of jobs.entries())
         if (ids[index] && plan.options.onDuplicate !== 'join') ledger.job(ids[index], plan);
+      runIn(HOST, 0, () => this.servers.onChange(ids.join(), false));
       return ids;
     }
     if (type === 'chain') return queue.chain(entries);

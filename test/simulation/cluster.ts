@@ -116,7 +116,10 @@ export class Cluster {
     const handleChunk = (jobs, deliveries) =>
       Promise.allSettled(jobs.map((job, index) => handle(job, deliveries[index])));
     const methods = Object.entries(handlers.classes[member.version]).map(([name, Class]) =>
-      name === 'chunk' ? [Class, handleChunk, { chunk: CHUNK }] : [Class, handle, {}],
+      // A reserve claims no job in a queue that has a chunk handler.
+      name === 'chunk' && ledger.settings.hasChunks
+        ? [Class, handleChunk, { chunk: CHUNK }]
+        : [Class, handle, {}],
     );
     const application = await (usesNest
       ? this.#withNest(connection, methods)
@@ -181,5 +184,12 @@ export class Cluster {
     }
   };
 
-  readonly #logger = { log: this.#report, warn: this.#report, error: this.#report };
+  readonly #logger = {
+    log: this.#report,
+    warn: (entry) => {
+      if (String(entry.message ?? entry).includes('clear():')) clock.process.hasWarnedOfClear = true;
+      this.#report(entry);
+    },
+    error: this.#report,
+  };
 }

@@ -4,38 +4,6 @@ import type { Job, Ledger } from './ledger.js';
 
 /** Each is `rules: tags`. It covers a violation of one of the rules whose jobs have all of the tags. `a|b` means either. */
 export const KNOWN_FAULTS = {
-  // Statuses, keys, debounce and batches
-  'A cleared job stays waiting, and so does its parent': 'stranded kept-too-long schedule-stranded: cleared',
-  'Retention deletes a status that an unacked delivery needs':
-    'outcome-changed ran-again step-repeated stranded undo-lost failed-without-cause: short-history|auto-remove|remove fault',
-  'A job keeps its key after result()': 'key-not-freed: result',
-  'Jobs with and without steps both get one key':
-    'duplicate-accepted older-after-newer replaced-job-runs overlap holder-not-found cancelled-without-cause: mixed-key',
-  'A push takes the key before a waiting replacement, which then removes it':
-    'duplicate-accepted older-after-newer lost cancelled-without-cause: overtaken',
-  'A retried job with steps does not take its key again':
-    'duplicate-accepted overlap holder-not-found cancelled-without-cause: retried-key steps',
-  'A keyed member that is cancelled on its way to the queue does not tell its batch':
-    'batch-stranded: key cancelled fault',
-  'A schedule that skips overlaps cancels a job that is outside its queue':
-    'cancelled-without-cause: schedule steps|gains-steps|key',
-  'A second message looks like a retry if it has a later time, or comes before the failure is settled':
-    'outcome-changed: copy failed',
-  'A member that has failed from two messages fails again when the older is retried':
-    'retry-ignored: batch|flow copy',
-  'A cancelled flow leaves a job waiting whose push was interrupted': 'stranded: flow cancel-batch fault',
-  'An untracked job runs again if it is replaced just as it is requeued':
-    'replaced-job-runs: untracked-removal',
-  'A push joins a member of a cancelled batch': 'joined-dead-job: cancel-batch',
-  'A keyed job that a broker rejects after its delay leaves no trace': 'lost: broker key reject',
-  'A debounce key forgets a job that is retried at once': 'overlap: debounce retry|retryAll',
-  'An interrupted removal of an untracked job does not tell its batch or chain':
-    'batch-stranded stranded: batch|flow|chain untracked-removal fault',
-  'A batch reaches its deadline before it has counted a success': 'batch-failed: batch-deadline',
-  'A member is stranded or stays listed if both it and its batch are retried':
-    'stranded batch-stranded wrong-count wrong-event: retry-batch retry|retryAll',
-  'batch.retry() deletes a failed job that it then cannot push':
-    'not-retryable retry-ignored: retry-batch key|reject',
   // Steps
   'A frozen worker restores a forgotten job without its journal':
     'undone-key-reused wrong-undo: undo forget|flush fault',
@@ -49,9 +17,9 @@ export const KNOWN_FAULTS = {
   'An undo that fails or cannot be reached is dropped':
     'round-before-undo charged-twice undo-lost wrong-undo: undo-failed|bad-undo',
   'An interrupted cancellation does not wake a parked job':
-    'undo-lost key-not-freed: cancelled interrupted-action',
+    'undo-lost key-not-freed schedule-stranded: cancelled interrupted-action',
   'A step that timed out or has an invalid value is not undone': 'effect-unreported: bad-value|timeout',
-  'A rejected wake-up loses its job': 'not-retryable undo-lost: reject steps|gains-steps',
+  'A rejected wake-up loses its job': 'not-retryable undo-lost schedule-stranded: reject steps|gains-steps',
   'A signal or cancellation from another connection does not wake its job':
     'stranded batch-stranded signal-lost undo-lost key-not-freed: other-connection',
   'Crashes in different steps add up': 'failed-without-cause: crash-limit steps',

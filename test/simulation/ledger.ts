@@ -78,6 +78,7 @@ export class Job {
   /** The job before it in its chain. */
   previous?: Job;
   hasFinishedStep = false;
+  purgedBy?: { hasWarnedOfClear?: boolean };
   scheduledAt?: number;
   /** What `delivery.results()` returned. */
   inputs?: Record<string, unknown>;
@@ -292,8 +293,10 @@ export class Ledger {
 
   /** Exception: a second message of a job is recognized only while the job's status is kept. */
   mayBeUnrecognized(job: Job) {
+    // A schedule repeats the push of a killed worker, and one that meets its key never reaches the queue.
+    const isRepeated = ['schedule', 'key', 'kill'].every((tag) => job.tags.has(tag));
     return (
-      job.tags.has('copy') &&
+      (job.tags.has('copy') || job.tags.has('late-request') || isRepeated) &&
       (this.settings.history || job.tags.has('auto-remove') || this.had(job, /^remove/))
     );
   }

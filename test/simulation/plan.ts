@@ -113,7 +113,12 @@ export type Plan = ReturnType<typeof planOf>;
 
 export function planOf(seed: number) {
   const generator = new Generator(seed);
-  return { seed, settings: generator.settings(), events: generator.events() };
+  const [settings, events] = [generator.settings(), generator.events()];
+  return {
+    seed,
+    settings: { ...settings, hasChunks: JSON.stringify(events).includes('"chunk"') || undefined },
+    events,
+  };
 }
 
 /** A uniform mix rarely brings the same few things together, so each seed has a subset with rates of its own. */
@@ -374,9 +379,9 @@ class Generator extends Random {
   /** One kind of call fails often throughout the run. That reaches the calls that are too rare for an aimed fault. */
   #weakness(): PlannedEvent {
     const [calls, rate] = this.pick([
-      ['worker store', 0.5],
-      ['worker store', 0.25],
-      ['settle', 0.2],
+      ['worker (store|commit)', 0.5],
+      ['worker (store|commit)', 0.25],
+      ['settle|worker commit', 0.2],
       ['worker write', 0.06],
       ['web|ops', 0.1],
       ['Job|Failed|Key', 0.3],

@@ -26,7 +26,7 @@ const NOT_ON_BROKER = /^(findByKey|listJobs|(find|remove|promote|reschedule)Job|
 /** These report an error once for each entry. Other methods throw it. */
 const OUTCOMES = { store: failedStore, write: failedStore, settle: failedSettlement };
 const POLLS = /^(reserve|waitForWork|claimDue|connect)$/;
-const READS = /^(read|list|find|count|queues)/;
+const READS = /^(read|lookUp|list|find|count|queues)/;
 const ENVELOPE = /"id":"(\w{32})"[^{}]*"args":\{"data":(\{[^}]*\})/g;
 const RECORD = /"kind":"([^"]+)","name":"([^"]+)"/g;
 
@@ -92,7 +92,7 @@ export class Servers {
   }
 
   #remote(process: Process, server: string, target) {
-    const remote = { ...target };
+    const remote = { ...target, builtIn: { isIntact: () => true } };
     for (const method of Object.getOwnPropertyNames(Object.getPrototypeOf(target))) {
       if (method === 'constructor' || (target.capabilities?.browse === false && NOT_ON_BROKER.test(method)))
         continue;
@@ -108,14 +108,15 @@ export class Servers {
     // The promise callbacks of a process still run in the turn in which it is killed.
     if (!process.isAlive) await moveTo(process);
     const isWrite = !POLLS.test(method) && !READS.test(method);
-    const isAck = method === 'settle' && args[0].every(({ operation }) => operation === 'ack');
+    const settlements = settlementsIn(method, args[0]);
+    const isAck = settlements.length > 0 && settlements.every(({ operation }) => operation === 'ack');
     const request = POLLS.test(method) ? '' : textOf(args);
     const jobs = request === '' ? [] : this.#jobsIn(request);
     for (const job of jobs) job.touch(process);
     const moments = [
       isWrite && 'write',
       process.name === 'ops' && 'action',
-      method === 'settle' && args[0].some((each) => each.operation !== 'extend') && 'settlement',
+      settlements.some((each) => each.operation !== 'extend') && 'settlement',
     ];
     const holdMs = Math.max(
       0,
@@ -123,7 +124,7 @@ export class Servers {
     );
     const call = describe(method, args, jobs);
     const fault =
-      this.#faultFor(process, server, isAck ? 'ack' : method, isWrite, call) ??
+      this.#faultFor(process, server, isAck ? 'ack' : args[0]?.store ? 'store' : method, isWrite, call) ??
       (holdMs > 0 ? { type: 'slow', ms: holdMs } : undefined);
     const { type, ms = 50 } = fault ?? {};
     if (fault) this.#noteFault(process, fault, call, jobs);
@@ -139,8 +140,12 @@ export class Servers {
         return (ledger.tag('copy', ...jobs), args[0].map(() => ({ status: 'applied' })));
       const waiting = method === 'clear' ? await this.#waitingJobs() : [];
       const reply = await target[method](...args);
-      for (const { id } of waiting)
-        ledger.tag('cleared', ...ledger.withId(id).flatMap((job) => job.ancestry));
+      // Exception: after its warning of an outage, clear() removes jobs without their records.
+      if (method === 'removeJob' && reply && process.hasWarnedOfClear) ledger.tag('purged', ...jobs);
+      for (const job of waiting.flatMap(({ id }) => ledger.withId(id))) {
+        ledger.tag('purged', job);
+        job.purgedBy = process;
+      }
       if (type === 'duplicate') this.#watch(process, method, args, await target.store(args[0]));
       this.#watch(process, method, args, reply);
       if (isWrite) this.onChange(request, server === 'queue');
@@ -152,6 +157,7 @@ export class Servers {
     const reply = !error || type === 'lose-reply' ? await apply() : undefined;
     await moveTo(process, this.#lag(process) + (type === 'slow' && !isEarly ? ms : 0));
     if (!error) return reply;
+    if (method === 'commit') return type === 'reject' ? { status: 'refused', error } : failedStore(error);
     if (!(method in OUTCOMES)) throw error;
     return args[0].map(() => (type === 'reject' ? { status: 'refused', error } : OUTCOMES[method](error)));
   }
@@ -232,19 +238,23 @@ export class Servers {
         `  ${method}(${textOf(args).slice(1, -1)}) returns ${textOf(reply)}`.replaceAll('"', ''),
         process,
       );
-    for (const { operation, receipt } of method === 'settle' ? args[0] : [])
+    if (method === 'commit' && reply.status !== 'applied') return;
+    for (const { operation, receipt } of settlementsIn(method, args[0]))
       if (operation === 'ack') jobIn(receipt.entry).ackedAt = clock.now;
-    const stored = method === 'store' ? args[0].filter((_, index) => reply[index].status === 'applied') : [];
+    const stored =
+      method === 'store'
+        ? args[0].filter((_, index) => reply[index].status === 'applied')
+        : (args[0]?.store ?? []);
     for (const message of stored) {
       const job = jobIn(message);
       // Each wake-up and each retry of a batch is a message of its own.
-      const name = `${job.id} ${JSON.parse(message.body).steps?.wake} ${ledger.actionsOn(job, /retry-batch/).length}`;
+      const name = `${job.id} ${JSON.parse(message.body).steps?.wake} ${job.isMember && ledger.actionsOn(job, /retry-batch/).length}`;
       if (this.#messages.has(name)) ledger.tag('copy', job);
       this.#messages.add(name);
     }
     for (const job of [...stored, ...(method === 'reserve' ? reply : [])].map(jobIn)) {
       job.storedAt = Math.min(job.storedAt, clock.now);
-      if (method === 'store') continue;
+      if (method !== 'reserve') continue;
       job.touch(process);
       job.ackedAt = Infinity;
       job.deliveries.push({ at: clock.now, process });
@@ -254,8 +264,12 @@ export class Servers {
   }
 }
 
+function settlementsIn(method: string, first) {
+  return method === 'settle' ? first : first?.settle ? [{ operation: 'ack', receipt: first.settle }] : [];
+}
+
 function describe(method: string, [first]: any[], jobs: Job[]) {
-  const details = [first]
+  const details = [first?.writes ?? first]
     .flat()
     .map((each) => each?.operation ?? each?.kind ?? (method === 'read' ? each : ''));
   return `${method}(${[...new Set(details)].join()})${jobs.length > 0 ? ` of ${jobs.join(', ')}` : ''}`;

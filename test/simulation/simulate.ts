@@ -116,6 +116,8 @@ class Simulation {
 
   async #isBusy() {
     await this.#observer.read();
+    // The event of a success follows the reply to its ack.
+    if (this.ledger.jobs.some(({ ackedAt }) => Math.abs(clock.now - ackedAt) < 1_000)) return true;
     return (await this.#observer.backlog()) > 0 || isUnfinished(this.ledger);
   }
 
@@ -193,6 +195,12 @@ class Simulation {
         const jobs = ledger.jobs.filter(({ id }) => name.includes(id) || value.includes(id));
         // Exception: as in BullMQ, a job stays unless its options remove it.
         if (jobs.some((job) => job.isBullMq)) continue;
+        // Exception: nobody knows that a broker has deleted a job, so its records and those of its batch stay longer.
+        const isPurged = ({ tags, push }) => tags.has('purged') && jobs.some((job) => job.push === push);
+        if (days === 2 && ledger.jobs.some(isPurged)) continue;
+        // What such a job has held up until a deadline may have ended only now.
+        const hasJustRun = ledger.jobs.some((job) => job.deliveries.at(-1)?.at > clock.now - DAY_MS);
+        if (hasJustRun && ledger.occurred.has('purged')) continue;
         if (days > 2)
           ledger.report(broken`kept-forever: The record ${kind} ${name} of [${jobs}] never goes.`);
         else if (jobs.some((job) => !isOpen(job.state) && job.storedAt < startedAt))

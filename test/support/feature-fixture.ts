@@ -1,9 +1,9 @@
 import { QueueAdmin } from '../../lib/api/index.js';
 import { memory, type MemoryOptions } from '../../lib/backends/memory/memory.js';
 import {
-  carryingBackends,
   type FeatureOptions,
   hasStateStore,
+  isBuiltIn,
   type QueueBackend,
 } from '../../lib/contract/index.js';
 import type { JobClass } from '../../lib/jobs/index.js';
@@ -55,9 +55,9 @@ export class FeatureFixture extends WorkerFixture<QueueBackend> {
   ) {
     if (!hasStateStore(state)) throw new Error(`The backend "${state.driver}" cannot hold state.`);
     const featureOptions = { ...options, stateStore: jobs === state ? true : 'state' };
-    super(wrap(jobs, { featureOptions }, intercept), classes);
-    if (carryingBackends.has(jobs)) carryingBackends.add(this.backend);
-    // Redis carries no writes for a wrapped store, so a test that intercepts sees them all.
+    const builtIn = { isIntact: () => isBuiltIn(jobs) };
+    super(wrap(jobs, { featureOptions, builtIn }, intercept), classes);
+    // A wrapped store is not part of commits, so a test that intercepts sees every step.
     const backend =
       intercept === undefined || keepsStore
         ? state

@@ -3,9 +3,15 @@ import {
   type BrowseQuery,
   type BrowsingBackend,
   type Capabilities,
+  CLAIMABLE_FEATURES,
+  type ClaimedItem,
+  type ClaimingOptions,
   type ClearFilter,
   type ClearingBackend,
   CLOCK,
+  type Commit,
+  type CommitOutcome,
+  type CommittingBackend,
   DATABASE_CAPABILITIES,
   type FailedJobsBackend,
   type FailedJobsPage,
@@ -19,11 +25,12 @@ import {
   limitsOf,
   type LimitStatus,
   type ListingBackend,
+  markBuiltIn,
   type NewJob,
   type PausingBackend,
   type QueueCounts,
+  type ReserveClaim,
   type ReservedItem,
-  type ReserveOptions,
   RetentionWarnings,
   type RetryAllResult,
   type RetryOutcome,
@@ -37,7 +44,7 @@ import {
   type WaitOptions,
 } from '../../contract/index.js';
 import { Notifier } from '../../internal/notifier.js';
-import { MemoryQueue, storedJob } from './memory-queue.js';
+import { isWaiting, MemoryQueue, storedJob } from './memory-queue.js';
 import type { MemoryEntry, MemoryReceipt } from './memory-entry.js';
 import { MemoryFailedJobs } from './memory-failed-jobs.js';
 import { MemoryStateStore } from './memory-state-store.js';
@@ -52,12 +59,15 @@ export const MEMORY_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, dur
 /** A test can move its clock at any time, so a wait never lasts longer than this. */
 const MAX_PAUSE_MS = 1_000;
 const APPLIED = { status: 'applied' } as const;
+const CLAIMABLE = new RegExp(`"requires":\\[("(${CLAIMABLE_FEATURES.join('|')})",?)+]}$`);
+const CONFLICT = { status: 'conflict' } as const;
 const STALE = { status: 'stale' } as const;
 
 /** Every operation is synchronous, and therefore atomic. */
 export class MemoryBackend
   implements
     ClearingBackend,
+    CommittingBackend,
     ListingBackend,
     FailedJobsBackend,
     BrowsingBackend,
@@ -66,6 +76,7 @@ export class MemoryBackend
     StateStoreBackend
 {
   readonly driver = 'memory';
+  readonly canCommit = true;
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number;
   readonly #clock: MemoryClock;
@@ -74,7 +85,7 @@ export class MemoryBackend
   readonly #limits: Readonly<Record<string, LimitSettings>>;
   readonly #notifier = new Notifier();
   readonly #retentionWarnings: RetentionWarnings;
-  readonly #state = new MemoryStateStore(() => this.#clock.now());
+  readonly #state = markBuiltIn(new MemoryStateStore(() => this.#clock.now()));
   #seq = 0;
 
   constructor(
@@ -106,7 +117,7 @@ export class MemoryBackend
   async reserve(
     queues: readonly string[],
     limit: number,
-    options?: ReserveOptions,
+    options?: ClaimingOptions,
   ): Promise<readonly ReservedItem[]> {
     const now = this.#clock.now();
     const items: ReservedItem[] = [];
@@ -118,7 +129,8 @@ export class MemoryBackend
         items.push(this.#lease(queue, entry, now));
       if (items.length >= limit) break;
     }
-    return items;
+    const claim = options?.claim;
+    return claim ? items.map((item) => this.#claim(item, claim)) : items;
   }
 
   async waitForWork(
@@ -140,6 +152,22 @@ export class MemoryBackend
 
   async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
     return settlements.map((settlement) => this.#settle(settlement));
+  }
+
+  async commit({ writes, checks = [], remove, store = [], settle }: Commit): Promise<CommitOutcome> {
+    const removed = remove && this.#find(remove.queue, remove.id);
+    if (![...writes, ...checks].every((each) => this.#state.matches(each))) return CONFLICT;
+    if (remove && !(removed && isWaiting(removed))) return CONFLICT;
+    const duplicates = store.filter(
+      ({ queue, header: { uniqueKey } }) =>
+        uniqueKey !== null && (this.#queue(queue).findByKey(uniqueKey) ?? removed) !== removed,
+    );
+    if (duplicates.length > 0) return { ...CONFLICT, duplicates: duplicates.map(({ id }) => id) };
+    if (settle && this.#settle({ operation: 'ack', receipt: settle, followUps: [] }) === STALE)
+      return CONFLICT;
+    if (removed) this.#notifying(this.#queue(removed.queue).discard(removed));
+    for (const job of store) this.#add(job);
+    return { status: 'applied', now: this.#state.apply(writes) };
   }
 
   async count(queue: string): Promise<QueueCounts> {
@@ -185,7 +213,7 @@ export class MemoryBackend
         this.#notifying(this.#queue(queue).override(override, this.#clock.now())),
       pauseGroup: async (queue, group) => this.#queue(queue).pauseUntil(group, Infinity),
       resumeGroup: async (queue, group) => this.#notifying(this.#queue(queue).resumeGroup(group)),
-      clearGroup: async (queue, group) => this.#notifying(this.#queue(queue).clearGroup(group)),
+      clearGroup: async (queue, group) => this.#notifying(this.#queue(queue).clear({ group }, 0)),
       groupStatus: async (queue, group) => this.#queue(queue).groupStatus(group, this.#clock.now()),
     };
   }
@@ -298,6 +326,14 @@ export class MemoryBackend
     const receipt: MemoryReceipt = { entry, serial: entry.serial, reservedAt: now };
     const item = { queue: entry.queue, receipt, header: entry.header, body: entry.body, leaseSeconds };
     return entry.group === undefined ? item : { ...item, group: entry.group };
+  }
+
+  #claim(item: ReservedItem, claim: ReserveClaim): ClaimedItem {
+    const { header, body, id } = (item.receipt as MemoryReceipt).entry;
+    const isFirst = header?.serial === 1 && header.attempts === 0 && header.leaseSeconds === null;
+    return isFirst && CLAIMABLE.test(String(body))
+      ? { ...item, claimedAt: this.#state.claim(id, claim) }
+      : item;
   }
 
   #settle(settlement: Settlement): SettleOutcome {

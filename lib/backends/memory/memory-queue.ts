@@ -3,7 +3,7 @@ import {
   type BrowseQuery,
   type ChunkRequest,
   ChunkTurns,
-  type ClearFilter,
+  type ClearScope,
   controlStatus,
   type GroupStatus,
   type HeaderChanges,
@@ -14,6 +14,7 @@ import {
   mergeOverride,
   type NewJob,
   type Override,
+  mayHaveRecords,
   pageOf,
   placeOfCursor,
   type QueueCounts,
@@ -229,19 +230,17 @@ export class MemoryQueue {
     return true;
   }
 
-  clear({ state, pushedBefore }: ClearFilter, now: number): number {
+  clear({ state, pushedBefore, group, spare }: ClearScope, now: number): number {
     const matching = this.entries().filter(
       (entry) =>
         isWaiting(entry) &&
+        (group === undefined || entry.group === group) &&
         (state === undefined || stateOf(entry, now) === state) &&
         (pushedBefore === undefined || wasPushedBefore(entry.body, pushedBefore)),
     );
-    for (const entry of matching) this.discard(entry);
-    return matching.length;
-  }
-
-  clearGroup(group: string): number {
-    return this.entries().filter((entry) => entry.group === group && this.discard(entry)).length;
+    const isSpared = ({ header, body }: MemoryEntry) => spare && mayHaveRecords(header?.v, body);
+    for (const { id } of matching.filter(isSpared)) spare?.(id);
+    return matching.filter((entry) => !isSpared(entry) && this.discard(entry)).length;
   }
 
   /** The cursor is the `seq` of the last job on the page. */
@@ -328,7 +327,7 @@ export class MemoryQueue {
   }
 }
 
-function isWaiting(entry: MemoryEntry): boolean {
+export function isWaiting(entry: MemoryEntry): boolean {
   return entry.state === 'ready' || entry.state === 'delayed';
 }
 

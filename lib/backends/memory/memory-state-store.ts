@@ -1,15 +1,18 @@
 import {
-  type DueRecords,
   compareStatePlaces,
+  type DueRecords,
   placeOfStateCursor,
+  type QueryingStateStore,
+  type ReserveClaim,
+  type StateCheck,
   stateCursorOf,
-  type StatePlace,
   type StateOutcome,
   type StatePage,
+  type StatePlace,
   type StatePut,
+  type StateQuery,
   type StateRecord,
   type StateSnapshot,
-  type StateStore,
   type StateTime,
   type StateWrite,
 } from '../../contract/index.js';
@@ -28,7 +31,7 @@ class Kind {
 }
 
 /** Keeps records in this process. Every operation is synchronous, and therefore atomic. */
-export class MemoryStateStore implements StateStore {
+export class MemoryStateStore implements QueryingStateStore {
   readonly #now: () => number;
   readonly #kinds = new Map<string, Kind>();
   /** No record expires before this time. */
@@ -45,15 +48,52 @@ export class MemoryStateStore implements StateStore {
     return { now, records: names.map((name) => this.#find(kind, name, now)) };
   }
 
-  async write(writes: readonly StateWrite[]): Promise<readonly StateOutcome[]> {
+  async lookUp(queries: readonly StateQuery[]): ReturnType<QueryingStateStore['lookUp']> {
     const now = this.#now();
-    return writes.map(({ kind, name, ifVersion, put }) => {
-      const current = this.#find(kind, name, now);
-      if ((current?.version ?? null) !== ifVersion) return { status: 'conflict', now, current };
+    const records = queries.map((query) => {
+      if ('group' in query)
+        return this.#group(query.kind, query.group).find(({ expiresAt }) => expiresAt > now)?.record ?? null;
+      const record = this.#find(query.kind, query.name, now);
+      return record !== null && record.version === query.knownVersion ? 'unchanged' : record;
+    });
+    return { now, records };
+  }
+
+  async write(writes: readonly StateWrite[]): Promise<readonly StateOutcome[]> {
+    return writes.map((write) =>
+      this.matches(write)
+        ? { status: 'applied', now: this.apply([write]) }
+        : { status: 'conflict', now: this.#now(), current: this.#find(write.kind, write.name, this.#now()) },
+    );
+  }
+
+  matches({ kind, name, ifVersion }: StateCheck): boolean {
+    return (this.#find(kind, name, this.#now())?.version ?? null) === ifVersion;
+  }
+
+  /** Writes without conditions, and returns the time. */
+  apply(writes: readonly StateWrite[]): number {
+    const now = this.#now();
+    for (const { kind, name, put } of writes) {
       if (put === null) this.#kind(kind).entries.delete(name);
       else this.#put(this.#kind(kind), name, put, now);
-      return { status: 'applied', now };
-    });
+    }
+    return now;
+  }
+
+  /** Returns the time, if the job's status was new. */
+  claim(name: string, claim: ReserveClaim): number | undefined {
+    const { record, expiresAt = 0 } = this.#kind('job').entries.get(name) ?? {};
+    if (
+      record?.version !== 'new' ||
+      !record.value.startsWith('{"state":"waiting"') ||
+      expiresAt <= this.#now() + claim.claimMs
+    )
+      return undefined;
+    const value = JSON.stringify({ ...JSON.parse(record.value), state: 'running', attempts: 1, ...claim });
+    return this.apply([
+      { kind: 'job', name, ifVersion: 'new', put: { version: claim.run, value, expires: { at: expiresAt } } },
+    ]);
   }
 
   async claimDue(name: string, { limit, leaseMs }: { limit: number; leaseMs: number }): Promise<DueRecords> {

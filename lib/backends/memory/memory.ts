@@ -5,6 +5,7 @@ import {
   type FailedJobsOption,
   FEATURE_OPTIONS,
   type FeatureOptions,
+  markBuiltIn,
   QueueConfigurationException,
   withFeatures,
   withIdentity,
@@ -54,6 +55,6 @@ export function memory(options: MemoryOptions = {}): BackendFactory {
       (message) => context.warn(message),
       limits,
     );
-    return withFeatures(backend, options);
+    return withFeatures(markBuiltIn(backend), options);
   });
 }

@@ -1,4 +1,4 @@
-import type { ClearFilter } from '../../contract/index.js';
+import type { ClearScope } from '../../contract/index.js';
 import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 
@@ -10,23 +10,24 @@ const READY = ['prioritized', 'pending', 'group-ready'];
 const EARLIEST = Date.parse('0000-01-01T00:00:00.000Z');
 const LATEST = Date.parse('9999-12-31T23:59:59.999Z');
 
+type Reply = [removed: number, spared: Buffer[], ...cursor: Argument[]];
+
 /** Removes the waiting jobs that match, in batches, and returns how many. */
 export async function clearMatching(
   keyspace: Keyspace,
   queue: string,
-  { state, pushedBefore }: ClearFilter,
+  { state, pushedBefore, group, spare }: ClearScope,
 ): Promise<number> {
   const before = pushedBefore && new Date(Math.max(EARLIEST, Math.min(pushedBefore.getTime(), LATEST)));
-  const filter = [state ?? '', before?.toISOString() ?? ''];
+  const filter = [state ?? '', before?.toISOString() ?? '', group ?? '', spare ? 'spare' : ''];
   let total = 0;
   for (const key of state === 'delayed' ? DELAYED : [...DELAYED, ...READY]) {
+    if (group !== undefined && !key.startsWith('group')) continue;
     let cursor: Argument[] = [];
     do {
-      const [removed, ...next] = await keyspace.run<[number, ...Argument[]]>('clearMatching', queue, [
-        key,
-        ...filter,
-        ...cursor,
-      ]);
+      const args = [key, ...filter, ...cursor];
+      const [removed, spared, ...next] = await keyspace.run<Reply>('clearMatching', queue, args);
+      for (const id of spared) spare?.(String(id));
       total += removed;
       cursor = next;
     } while (cursor.length > 0);

@@ -172,7 +172,10 @@ export class RedisConnection {
     const { commandTimeoutMs } = this.#settings;
     return new Promise((resolve, reject) => {
       const state: CommandState = { isSent: false, isAbandoned: false };
-      const command = new ioredis.Command(name, args as Argument[], { replyEncoding: null });
+      // The constructor flattens its arguments, which is slow.
+      const isScript = name === 'evalsha' && args.every((each) => typeof each !== 'object');
+      const command = new ioredis.Command(name, isScript ? [] : [...args], { replyEncoding: null });
+      if (isScript) command.args = args.map(String);
       const end = (): void => {
         state.isAbandoned = true;
         cancelDeadline();

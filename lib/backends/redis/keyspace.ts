@@ -3,8 +3,8 @@ import { MAX_QUEUES } from './packed-arguments.js';
 import { runScript } from './run-script.js';
 import { SCRIPTS } from './scripts.generated.js';
 import { replyCodeOf } from './server-errors.js';
-import type { Cargo, Carrier } from './state/carrier.js';
 
+export type ScriptRunner = typeof runScript<unknown>;
 type ScriptName = keyof typeof SCRIPTS;
 
 /** The keys of one queue. docs/reference/storage.md describes them. */
@@ -19,7 +19,7 @@ const KEYS = Object.fromEntries(
 ) as Record<ScriptName, readonly QueueKey[]>;
 
 /** The hash tag keeps the keys of a queue on one cluster node. */
-export function queueKey(prefix: string, queue: string, key: QueueKey): string {
+export function queueKey(prefix: string, queue: string, key: QueueKey | ''): string {
   return `${prefix}:{${queue}}:${key}`;
 }
 
@@ -40,16 +40,15 @@ const ADD_WHEN_FULL = "redis.call('DEL', KEYS[2]) return redis.call('SADD', KEYS
 
 /** The queues under one prefix. */
 export class Keyspace {
-  readonly #connection: RedisConnection;
-  readonly #prefix: string;
-  readonly #carrier: Carrier;
+  /** A script usually runs on the same keys as last time. */
+  readonly #last: { [name in ScriptName]?: { queue: string; keys: string[] } } = {};
   readonly #registeredAt = new Map<string, number>();
+  readonly #registering = new Map<string, Promise<void>>();
 
-  constructor(connection: RedisConnection, prefix: string, carrier: Carrier) {
-    this.#carrier = carrier;
-    this.#connection = connection;
-    this.#prefix = prefix;
-  }
+  constructor(
+    readonly connection: RedisConnection,
+    readonly prefix: string,
+  ) {}
 
   /** Runs a script of `scripts/` on the keys of one queue. */
   run<Reply>(
@@ -57,11 +56,11 @@ export class Keyspace {
     queue: string,
     args: readonly Argument[] = [],
     isSettlement = false,
-    cargo?: Cargo,
+    run: ScriptRunner = runScript,
   ): Promise<Reply> {
-    const keys = KEYS[name].map((key) => queueKey(this.#prefix, queue, key));
-    if (cargo !== undefined) return this.#carrier.run(SCRIPTS[name], keys, args, isSettlement, cargo);
-    return runScript(this.#connection, SCRIPTS[name], keys, args, isSettlement);
+    if (this.#last[name]?.queue !== queue)
+      this.#last[name] = { queue, keys: KEYS[name].map((key) => queueKey(this.prefix, queue, key)) };
+    return run(this.connection, SCRIPTS[name], this.#last[name].keys, args, isSettlement) as Promise<Reply>;
   }
 
   /** Runs a script that takes the key `pending` of each queue. A cluster rejects it. */
@@ -70,11 +69,10 @@ export class Keyspace {
     queues: readonly string[],
     args: readonly Argument[],
     isSettlement: boolean,
-    cargo?: Cargo,
+    run: ScriptRunner = runScript,
   ): Promise<Reply> {
-    const keys = queues.map((queue) => queueKey(this.#prefix, queue, 'pending'));
-    if (cargo !== undefined) return this.#carrier.run(SCRIPTS[name], keys, args, isSettlement, cargo);
-    return runScript(this.#connection, SCRIPTS[name], keys, args, isSettlement);
+    const keys = queues.map((queue) => queueKey(this.prefix, queue, 'pending'));
+    return run(this.connection, SCRIPTS[name], keys, args, isSettlement) as Promise<Reply>;
   }
 
   isRegistered(queue: string): boolean {
@@ -84,26 +82,35 @@ export class Keyspace {
   /** Adds queues to the registry. Call it before anything is written to them. */
   async register(queues: readonly string[]): Promise<void> {
     const due = queues.filter((queue) => !this.isRegistered(queue));
-    while (due.length > 0) await this.#addToRegistry(due.splice(0, MAX_QUEUES));
+    while (due.length > 0) {
+      const some = due.splice(0, MAX_QUEUES);
+      const names = some.join(' ');
+      if (!this.#registering.has(names))
+        this.#registering.set(
+          names,
+          this.#addToRegistry(some).finally(() => this.#registering.delete(names)),
+        );
+      await this.#registering.get(names);
+    }
   }
 
   async #addToRegistry(due: readonly string[]): Promise<void> {
     const now = performance.now();
-    const key = registryKey(this.#prefix);
+    const key = registryKey(this.prefix);
     try {
-      await this.#connection.send('sadd', [key, ...due]);
+      await this.connection.send('sadd', [key, ...due]);
     } catch (error) {
       if (replyCodeOf(error) !== 'OOM') throw error;
       // Its hash tag is the registry's name, which puts both keys in one cluster slot.
-      const absent = queueKey(this.#prefix, key, 'paused');
-      await this.#connection.send('eval', [ADD_WHEN_FULL, 2, key, absent, ...due]);
+      const absent = queueKey(this.prefix, key, 'paused');
+      await this.connection.send('eval', [ADD_WHEN_FULL, 2, key, absent, ...due]);
     }
     for (const queue of due) this.#registeredAt.set(queue, now);
   }
 
   /** Returns every queue that was ever registered, sorted. */
   async queues(): Promise<readonly string[]> {
-    const names = (await this.#connection.send('smembers', [registryKey(this.#prefix)])) as Buffer[];
+    const names = (await this.connection.send('smembers', [registryKey(this.prefix)])) as Buffer[];
     return names.map(String).sort();
   }
 }

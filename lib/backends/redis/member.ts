@@ -1,3 +1,4 @@
+import { isAscii } from 'node:buffer';
 import { randomBytes } from 'node:crypto';
 import {
   areUniform,
@@ -31,10 +32,12 @@ const JOBS_PER_ARGUMENT = 250;
 
 /** `largeBody` is the member's entry in `bodies`, if it has one. A malformed member is returned whole as the body. */
 export function readMember(bytes: Buffer, largeBody?: unknown): Member {
-  const fields = fieldsOf(bytes.toString('latin1'));
+  const text = bytes.toString('latin1');
+  const fields = fieldsOf(text);
   if (fields === null) return { header: null, id: '', body: textOrBytes(bytes) };
   const [v, serial, attempts, deferrals, graceRounds, leaseSeconds, priority, rank, uniqueKey] = fields;
   const bodyAt = fields.reduce((length, field) => length + field.length + 1, MAGIC.length);
+  const inline = isAscii(bytes) ? text.slice(bodyAt) : textOrBytes(bytes.subarray(bodyAt));
   return {
     header: {
       v: numberOr(undefined, v),
@@ -48,7 +51,7 @@ export function readMember(bytes: Buffer, largeBody?: unknown): Member {
       uniqueKey: uniqueKey === '' ? null : uniqueKey,
     } satisfies { readonly [field in keyof JobHeader]: unknown },
     id: fields[9] ?? '',
-    body: textOrBytes(fields[12] !== '' && Buffer.isBuffer(largeBody) ? largeBody : bytes.subarray(bodyAt)),
+    body: fields[12] !== '' && Buffer.isBuffer(largeBody) ? textOrBytes(largeBody) : inline,
   };
 }
 
@@ -108,6 +111,13 @@ function mentionsTracking(body: string): boolean {
 export function refOf(body: string): string {
   if (!isLargerThan(LARGEST_INLINE_BYTES, body)) return '';
   return (mentionsTracking(body) ? 't' : '') + randomBytes(12).toString('hex');
+}
+
+/** Whether the job is tracked, and has no delay, priority, unique key, group or large body. */
+export function isOnlyTracked({ delaySeconds, header, group, body }: NewJob): boolean {
+  if (delaySeconds !== 0 || header.rank !== 0 || header.uniqueKey !== null || group !== undefined)
+    return false;
+  return header.v >= FEATURES_VERSION && !isLargerThan(LARGEST_INLINE_BYTES, body) && mentionsTracking(body);
 }
 
 /** Returns the 8 arguments that scripts/parts/store-job.lua reads for a new job. */

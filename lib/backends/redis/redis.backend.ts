@@ -4,10 +4,12 @@ import {
   type BrowseQuery,
   type BrowsingBackend,
   type Capabilities,
-  carryingBackends,
   type ClaimingOptions,
   type ClearFilter,
   type ClearingBackend,
+  type Commit,
+  type CommitOutcome,
+  type CommittingBackend,
   DATABASE_CAPABILITIES,
   delayMsOf,
   type DiagnosingBackend,
@@ -22,6 +24,7 @@ import {
   limitsOf,
   type LimitStatus,
   type ListingBackend,
+  markBuiltIn,
   type NewJob,
   type PausingBackend,
   type QueueCounts,
@@ -44,6 +47,7 @@ import {
 import { deleteInBatches } from '../../internal/batcher.js';
 import { bindMembers } from '../../internal/bind-members.js';
 import { clearMatching } from './clear-matching.js';
+import { Commits } from './commits.js';
 import { RedisConnection } from './connection.js';
 import { diagnoseRedis, durabilityWarnings } from './diagnose.js';
 import { FailedJobs } from './failed-jobs.js';
@@ -60,7 +64,6 @@ import { Reserves } from './reserves.js';
 import { isFromReplica, translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
 import { SizeLimit } from './size-limit.js';
-import { Carrier } from './state/carrier.js';
 import { RedisStateStore } from './state/redis-state-store.js';
 import { StoreBatches } from './store-batches.js';
 
@@ -79,8 +82,7 @@ export function redis(options: RedisOptions = {}): BackendFactory {
     await importIoRedis();
     for (const warning of settings.warnings) context.warn(warning);
     const backend = bindMembers(new RedisBackend(settings, (message) => context.warn(message)));
-    carryingBackends.add(backend);
-    return withFeatures(backend, options);
+    return withFeatures(markBuiltIn(backend), options);
   });
 }
 
@@ -97,6 +99,7 @@ const CLEAR_BATCH_SIZE = 1_000;
 export class RedisBackend
   implements
     ClearingBackend,
+    CommittingBackend,
     ListingBackend,
     PausingBackend,
     FailedJobsBackend,
@@ -119,9 +122,11 @@ export class RedisBackend
   readonly #retention: RetentionWarnings;
   readonly #stores: StoreBatches;
   readonly #settlements: SettleBatches;
+  readonly #commits: Commits;
   readonly #reserves: Reserves;
   readonly #failed: FailedJobs;
   readonly #state: RedisStateStore;
+  #lastPushes: { flush(): void } | undefined;
 
   constructor(settings: RedisSettings, warn: (message: string) => void) {
     this.leaseSeconds = settings.leaseSeconds;
@@ -139,12 +144,8 @@ export class RedisBackend
       warn,
     );
     const sizeLimit = new SizeLimit(this.#connection, settings);
-    this.#state = new RedisStateStore(this.#connection, settings, warn);
-    this.#keyspace = new Keyspace(
-      this.#connection,
-      settings.prefix,
-      new Carrier(this.#connection, this.#state),
-    );
+    this.#state = markBuiltIn(new RedisStateStore(this.#connection, settings, warn));
+    this.#keyspace = new Keyspace(this.#connection, settings.prefix);
     this.#notifications = new Notifications(
       this.#connection,
       notificationChannel(settings.prefix),
@@ -153,7 +154,14 @@ export class RedisBackend
     this.#retention = new RetentionWarnings(warn);
     this.#stores = new StoreBatches(this.#keyspace, this.#notifications, sizeLimit);
     this.#settlements = new SettleBatches(this.#keyspace, settings, sizeLimit, this.#retention);
-    this.#reserves = new Reserves(this.#keyspace, settings, this.#settlements.batchers, this.#notifications);
+    this.#commits = new Commits(this.#keyspace, this.#notifications, sizeLimit, settings.isCluster);
+    this.#reserves = new Reserves(
+      this.#keyspace,
+      settings,
+      this.#settlements.batchers,
+      this.#commits,
+      this.#notifications,
+    );
     this.#failed = new FailedJobs(this.#keyspace, (queue) => this.#notifications.notify(queue));
   }
 
@@ -169,6 +177,7 @@ export class RedisBackend
   }
 
   store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {
+    this.#pushWith(this.#stores.batchers);
     return this.#stores.store(jobs, options?.followUps === true);
   }
 
@@ -214,6 +223,18 @@ export class RedisBackend
       if (this.#freesPermit(settlement)) this.#notifications.notify(receiptOf(settlement).queue);
     }
     return outcomes;
+  }
+
+  get canCommit(): boolean {
+    return this.#commits.isSupported;
+  }
+
+  commit(change: Commit): Promise<CommitOutcome> {
+    if (change.store) this.#pushWith(this.#commits.others);
+    const outcome = this.#commits.commit(change);
+    const ack = { operation: 'ack', receipt: change.settle } as const;
+    if (ack.receipt === undefined || !this.#freesPermit(ack)) return outcome;
+    return outcome.finally(() => this.#notifications.notify(receiptOf(ack).queue));
   }
 
   async count(queue: string): Promise<QueueCounts> {
@@ -381,7 +402,13 @@ export class RedisBackend
     this.#retention.close();
   }
 
-  #freesPermit(settlement: Settlement): boolean {
+  /** Keeps plain and tracked pushes in the order of their calls. */
+  #pushWith(batchers: { flush(): void }): void {
+    if (batchers !== this.#lastPushes) this.#lastPushes?.flush();
+    this.#lastPushes = batchers;
+  }
+
+  #freesPermit(settlement: Pick<Settlement, 'operation' | 'receipt'>): boolean {
     const { queue, group } = receiptOf(settlement);
     if (this.#reserves.isOverridden(queue)) return settlement.operation !== 'extend';
     const limits = limitsOf(this.#settings.limits, queue);

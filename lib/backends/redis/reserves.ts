@@ -1,7 +1,7 @@
 import {
   addRefund,
   type ChunkRequest,
-  CLAIMED,
+  type ClaimedItem,
   type ClaimingOptions,
   failedSettlement,
   jobNameIn,
@@ -9,21 +9,20 @@ import {
   limitsOf,
   type Refund,
   type ReserveClaim,
-  type ReservedItem,
   type Settlement,
   type SettleOutcome,
 } from '../../contract/index.js';
 import { type Batch, type Batchers, requestsOf, resolveAll } from '../../internal/batcher.js';
 import { randomText } from '../../internal/random.js';
+import type { Commits } from './commits.js';
 import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 import { readMember } from './member.js';
 import type { Notifications } from './notifications.js';
 import { MAX_QUEUES } from './packed-arguments.js';
-import { cargoOf, isGrouped, outcomeOf, RedisReceipt, tokenOf } from './receipt.js';
+import { isGrouped, outcomeOf, RedisReceipt, tokenOf } from './receipt.js';
 import type { RedisSettings } from './redis.options.js';
 import { isReply, NoResponse, translateError } from './server-errors.js';
-import type { Cargo } from './state/carrier.js';
 
 /** The most reservations in one script. The server does nothing else while it runs. */
 const MAX_RESERVE_BATCH = 1_000;
@@ -64,6 +63,7 @@ export class Reserves {
   readonly #keyspace: Keyspace;
   readonly #settings: RedisSettings;
   readonly #settlements: Batchers<Settlement, SettleOutcome>;
+  readonly #commits: Commits;
   readonly #notifications: Notifications;
   /** For each queue that was found empty, when its next delay or lease ends, by `performance.now()`. */
   readonly #nextDueAt = new Map<string, number>();
@@ -75,16 +75,20 @@ export class Reserves {
   /** For the next reserve of each queue, by group. The group '' is the whole queue. */
   readonly #refunds = new Map<string, Map<string, Refund>>();
   #isSharded: boolean;
+  /** The queue of the last reserve, if that reached a limit of several jobs. */
+  #lastFull: string | undefined;
 
   constructor(
     keyspace: Keyspace,
     settings: RedisSettings,
     settlements: Batchers<Settlement, SettleOutcome>,
+    commits: Commits,
     notifications: Notifications,
   ) {
     this.#keyspace = keyspace;
     this.#settings = settings;
     this.#settlements = settlements;
+    this.#commits = commits;
     this.#notifications = notifications;
     this.#isSharded = settings.isCluster;
   }
@@ -103,10 +107,11 @@ export class Reserves {
     queues: readonly string[],
     limit: number,
     { claim, chunks }: ClaimingOptions = {},
-  ): Promise<readonly ReservedItem[]> {
+  ): Promise<readonly ClaimedItem[]> {
     // A worker is about to reserve again, and then takes the acks that arrive meanwhile.
     const releases = queues.map((queue) => this.#settlements.of(queue).hold());
-    const items: ReservedItem[] = [];
+    if (this.#commits.acks) for (const queue of queues) releases.push(this.#commits.acks.of(queue).hold());
+    const items: ClaimedItem[] = [];
     try {
       if (chunks !== undefined && queues.length === 1) {
         await this.#reserveChunks(queues[0] as string, limit, items, chunks);
@@ -148,7 +153,7 @@ export class Reserves {
   async #reserveChunks(
     queue: string,
     limit: number,
-    items: ReservedItem[],
+    items: ClaimedItem[],
     chunks: ChunkRequest,
   ): Promise<void> {
     let { partial, maxTurns } = chunks;
@@ -158,7 +163,7 @@ export class Reserves {
       const part = { sizes: chunks.sizes, maxItems, maxTurns, partial, missing: 0 };
       await this.#reserveFrom(queue, Math.min(Math.max(limit - before, 0), maxItems), items, undefined, part);
       if (items.length < before + MAX_RESERVE_BATCH) return;
-      const { group, body } = items.at(-1) as ReservedItem;
+      const { group, body } = items.at(-1) as ClaimedItem;
       partial = part.missing > 0 ? { group, name: jobNameIn(body), missing: part.missing } : undefined;
       maxTurns = part.maxTurns + (partial === undefined ? 0 : 1);
     } while (maxTurns > 0 && items.length < (partial === undefined ? limit : chunks.maxItems));
@@ -168,14 +173,15 @@ export class Reserves {
   async #reserveFrom(
     queue: string,
     limit: number,
-    items: ReservedItem[],
+    items: ClaimedItem[],
     claim?: ReserveClaim,
     chunks?: ScriptChunks,
   ): Promise<number> {
     const acks = this.#takeAcks(queue);
     const limits = this.#limitsAsJson(queue);
     const isLimited = limits !== '' || this.#limited.has(queue) || requestsOf(acks).some(isGrouped);
-    const args = this.#argumentsOf(limit, isLimited ? limits : this.#notifications.claimOf([queue]));
+    const hint = this.#lastFull === queue ? 'backlog' : '';
+    const args = this.#argumentsOf(limit, isLimited ? limits : this.#notifications.claimOf([queue]) || hint);
     if (isLimited) {
       const refunds = Object.fromEntries(this.#refunds.get(queue) ?? []);
       args.push(
@@ -189,7 +195,6 @@ export class Reserves {
     // A script that fails may have been applied, so its refunds are not repeated.
     this.#refunds.delete(queue);
     args.push(...requestsOf(acks).map(tokenOf));
-    const cargo = cargoOf(requestsOf(acks), isLimited ? undefined : claim);
     let reply: unknown[];
     try {
       reply = await this.#keyspace.run(
@@ -197,7 +202,7 @@ export class Reserves {
         queue,
         args,
         acks.length > 0,
-        cargo,
+        this.#commits.withReserve([queue], claim),
       );
     } catch (error) {
       this.#settleWithoutReserve(queue, acks, error);
@@ -209,11 +214,12 @@ export class Reserves {
     resolveAll(acks, reply.slice(end).map(outcomeOf));
     if (Number.isNaN(Number(reply[0]))) {
       this.#limited.add(queue);
-      return this.#reserveFrom(queue, limit, items, undefined, chunks);
+      return this.#reserveFrom(queue, limit, items, claim, chunks);
     }
     if (isLimited) this.#proposed.add(queue);
+    this.#lastFull = limit > 1 && end > 3 * limit ? queue : undefined;
     if (limit > 0) this.#setDue([queue], reply[0]);
-    this.#readItems(queue, reply, end, items, cargo);
+    this.#readItems(queue, reply, end, items);
     return 1;
   }
 
@@ -221,7 +227,7 @@ export class Reserves {
   async #reserveFromMany(
     queues: readonly string[],
     limit: number,
-    items: ReservedItem[],
+    items: ClaimedItem[],
     claim?: ReserveClaim,
   ): Promise<number> {
     const args = this.#argumentsOf(limit, this.#notifications.claimOf(queues));
@@ -233,13 +239,10 @@ export class Reserves {
       carried.push({ queue, acks });
       args.push(index + 1, acks.length, ...requestsOf(acks).map(tokenOf));
     });
-    const cargo = cargoOf(
-      carried.flatMap(({ acks }) => requestsOf(acks)),
-      claim,
-    );
+    const run = this.#commits.withReserve(queues, claim);
     let reply: ManyReply;
     try {
-      reply = await this.#keyspace.runOnMany('reserveMany', queues, args, carried.length > 0, cargo);
+      reply = await this.#keyspace.runOnMany('reserveMany', queues, args, carried.length > 0, run);
     } catch (error) {
       for (const { queue, acks } of carried) this.#settleWithoutReserve(queue, acks, error);
       if (!isReply(error)) throw error;
@@ -255,8 +258,7 @@ export class Reserves {
       else this.#settleWithoutReserve(queue, acks, null);
     });
     const before = items.length;
-    for (const values of jobs)
-      this.#readItems(queues[values[0] - 1] as string, values, values.length, items, cargo);
+    for (const values of jobs) this.#readItems(queues[values[0] - 1] as string, values, values.length, items);
     if (jobs.length === 0) this.#setDue(queues, waitMs);
     if (stoppedAt === 0) return queues.length;
     // The queue's own script reports the error.
@@ -301,24 +303,23 @@ export class Reserves {
   }
 
   /** Reads three values for each job, from the second value up to `end`. */
-  #readItems(
-    queue: string,
-    values: readonly unknown[],
-    end: number,
-    items: ReservedItem[],
-    cargo?: Cargo,
-  ): void {
+  #readItems(queue: string, values: readonly unknown[], end: number, items: ClaimedItem[]): void {
     for (let index = 1; index < end; index += 3) {
-      const { header, body } = readMember(values[index + 1] as Buffer, values[index + 2]);
-      const receipt = new RedisReceipt(queue, String(values[index]));
-      // A second copy of the job must not share the claim.
-      if (cargo?.claimed?.delete(receipt.trackedId)) receipt[CLAIMED] = cargo.claim;
+      // See scripts/state/parts/claims.lua.
+      const third = values[index + 2];
+      const time: unknown = Array.isArray(third) ? third[0] : third;
+      const { header, body } = readMember(
+        values[index + 1] as Buffer,
+        Array.isArray(third) ? third[1] : third,
+      );
+      const receipt = new RedisReceipt(queue, (values[index] as Buffer).toString());
       items.push({
         queue,
         receipt,
         header,
         body,
         leaseSeconds: leaseSecondsOf(header?.leaseSeconds, this.#settings.leaseSeconds),
+        claimedAt: typeof time === 'number' ? time : undefined,
         ...(receipt.group !== undefined && { group: receipt.group }),
       });
     }

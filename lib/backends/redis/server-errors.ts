@@ -75,10 +75,8 @@ export function translateError(error: unknown, action: string): unknown {
     );
   }
   const advice = ADVICE[code] ?? 'You can try again. A worker retries automatically.';
-  return new ServerRefused(
-    `${action}: Redis rejected the command (${code}). Nothing was changed. ${advice}`,
-    { cause: error },
-  );
+  const message = `${action}: Redis rejected the command (${code}). Nothing was changed. ${advice}`;
+  return Object.assign(new ServerRefused(message, { cause: error }), { isForbidden: code === 'NOPERM' });
 }
 
 export function translated<T>(action: string, work: Promise<T>): Promise<T> {

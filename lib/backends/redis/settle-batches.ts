@@ -12,15 +12,7 @@ import { Batchers } from '../../internal/batcher.js';
 import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 import { argumentsOf } from './member.js';
-import {
-  cargoOf,
-  isGrouped,
-  isTracked,
-  outcomeOf,
-  receiptOf,
-  type RedisReceipt,
-  tokenOf,
-} from './receipt.js';
+import { isGrouped, isTracked, outcomeOf, receiptOf, type RedisReceipt, tokenOf } from './receipt.js';
 import type { RedisSettings } from './redis.options.js';
 import { isReply, translateError } from './server-errors.js';
 import type { SizeLimit } from './size-limit.js';
@@ -84,16 +76,9 @@ export class SettleBatches {
     try {
       // Failed jobs are found through the registry, which lacks a queue that only another program has written to.
       if (settlements.some(({ operation }) => operation === 'fail')) await this.#keyspace.register([queue]);
-      const cargo = cargoOf(settlements);
       const reply: number[] = await (settlements.every(isPlainAck) && !settlements.some(needsMoreKeys)
-        ? this.#keyspace.run('ack', queue, settlements.map(tokenOf), true, cargo)
-        : this.#keyspace.run(
-            'settle',
-            queue,
-            [...retention, ...settlements.flatMap(settleArguments)],
-            true,
-            cargo,
-          ));
+        ? this.#keyspace.run('ack', queue, settlements.map(tokenOf), true)
+        : this.#keyspace.run('settle', queue, [...retention, ...settlements.flatMap(settleArguments)], true));
       this.#retention.deleted(queue, reply[settlements.length] ?? 0);
       return reply.slice(0, settlements.length).map(outcomeOf);
     } catch (error) {

@@ -1,7 +1,4 @@
 import {
-  CARRIED,
-  type CarriedWrite,
-  type Carrying,
   ConnectionFailed,
   failedStore,
   MAX_STORE_WEIGHT,
@@ -11,12 +8,12 @@ import {
   storeWeightOf,
 } from '../../contract/index.js';
 import { Batchers } from '../../internal/batcher.js';
+import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 import { argumentsOf, plainArgumentsOf } from './member.js';
 import type { Notifications } from './notifications.js';
 import { replyCodeOf, translateError } from './server-errors.js';
 import type { SizeLimit } from './size-limit.js';
-import { type Cargo, NotWritten } from './state/carrier.js';
 
 type Jobs = readonly NewJob[];
 type Outcomes = readonly StoreOutcome[];
@@ -29,7 +26,7 @@ export class StoreBatches {
   readonly #keyspace: Keyspace;
   readonly #notifications: Notifications;
   readonly #sizeLimit: SizeLimit;
-  readonly #batchers = new Batchers<Jobs, Outcomes>((queue) => ({
+  readonly batchers = new Batchers<Jobs, Outcomes>((queue) => ({
     maxSize: MAX_STORE_WEIGHT,
     sizeOf: storeWeightOf,
     send: async (pushes) => {
@@ -51,7 +48,7 @@ export class StoreBatches {
     // The usual push needs none of the steps before the batch.
     if (job !== undefined && jobs.length === 1 && !areFollowUps) {
       if (this.#keyspace.isRegistered(job.queue) && !this.#sizeLimit.needsCheck(job))
-        return this.#batchers.of(job.queue).add(jobs);
+        return this.batchers.of(job.queue).add(jobs);
     }
     return this.#storeByQueue(jobs, areFollowUps);
   }
@@ -86,7 +83,7 @@ export class StoreBatches {
         return jobs.map(() => notSent(error));
       }
     }
-    const outcomes = await this.#batchers.of(queue).add(jobs);
+    const outcomes = await this.batchers.of(queue).add(jobs);
     // A full server rejects new work, but a chain that has begun must be able to end.
     return areFollowUps && outcomes.some(isOutOfMemory) ? this.#send(queue, jobs, true) : outcomes;
   }
@@ -95,45 +92,21 @@ export class StoreBatches {
     const { local, remote, channel } = this.#notifications;
     const isSoon = jobs.some((job) => this.#notifications.isDueSoon(job));
     const scriptNotifies = isSoon && remote.claim([queue]).has(queue);
-    const notification = [scriptNotifies ? channel : '', queue];
+    const head: Argument[] = [scriptNotifies ? channel : '', queue];
     try {
       const plain = whenFull ? null : plainArgumentsOf(jobs);
       const stored = await (plain === null
-        ? this.#keyspace.run<number[]>(
-            'store',
-            queue,
-            [...notification, Number(whenFull), ...jobs.flatMap(argumentsOf)],
-            false,
-            cargoOf(jobs),
-          )
-        : this.#keyspace.run<number>('storePlain', queue, [...notification, ...plain]));
+        ? this.#keyspace.run<number[]>('store', queue, head.concat(+whenFull, jobs.flatMap(argumentsOf)))
+        : this.#keyspace.run<number>('storePlain', queue, head.concat(plain)));
       if (isSoon && !scriptNotifies) remote.notify(queue);
       return jobs.map((_, index) => (Array.isArray(stored) && stored[index] !== 1 ? DUPLICATE : APPLIED));
     } catch (error) {
-      if (error instanceof NotWritten) return this.#sendOthers(queue, jobs, whenFull, error);
       const outcome = failedStore(translateError(error, 'push()'));
       return jobs.map(() => outcome);
     } finally {
       if (isSoon) local.notify(queue);
     }
   }
-
-  /** Refuses the jobs whose records were rejected, and stores the other pushes of their batch. */
-  async #sendOthers(queue: string, jobs: Jobs, whenFull: boolean, { cause }: NotWritten): Promise<Outcomes> {
-    const others = jobs.filter((job) => unwrittenOf(job) === undefined);
-    const outcomes = others.length === 0 ? [] : [...(await this.#send(queue, others, whenFull))];
-    return jobs.map((job) => (unwrittenOf(job) === undefined && outcomes.shift()) || notSent(cause));
-  }
-}
-
-function unwrittenOf({ [CARRIED]: carried }: NewJob & Carrying): CarriedWrite | undefined {
-  return carried?.appliedAt === null ? carried : undefined;
-}
-
-function cargoOf(jobs: Jobs): Cargo | undefined {
-  const writes: Cargo['writes'][number][] = [];
-  for (const carried of jobs.map(unwrittenOf)) if (carried !== undefined) writes.push({ carried });
-  return writes.length === 0 ? undefined : { writes, claim: undefined, claimed: undefined };
 }
 
 function isOutOfMemory(outcome: StoreOutcome): boolean {
@@ -141,7 +114,7 @@ function isOutOfMemory(outcome: StoreOutcome): boolean {
 }
 
 /** A command that must precede the jobs failed, so no job was sent. */
-function notSent(cause: unknown): StoreOutcome {
+export function notSent(cause: unknown): { status: 'refused'; error: Error } {
   const { error } = failedStore(translateError(cause, 'push()'));
   if (!(error instanceof OutcomeUnknown)) return { status: 'refused', error };
   const message =

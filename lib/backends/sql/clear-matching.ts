@@ -1,7 +1,8 @@
-import { type ClearFilter, wasPushedBefore } from '../../contract/index.js';
+import { type ClearScope, FEATURES_VERSION, mayHaveRecords, wasPushedBefore } from '../../contract/index.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { all, first, run, seqList } from './dialects/statement.js';
 import type { SqlRow, SqlSession } from './executor/sql-executor.js';
+import { decodeGroup, encodeGroup } from './groups/group-row.js';
 import { decodeStoredBody, JOB_STATES, seqsOf, standingOf } from './job-row.js';
 import type { SqlClient } from './sql-client.js';
 
@@ -13,8 +14,12 @@ const MAX_BODIES = 100;
  * Deletes the matching jobs that were there at the start, and returns their number. No index has a queue's jobs in a stable
  * order, so it walks the table from the queue's first job to its last.
  */
-export async function clearMatching(client: SqlClient, queue: string, filter: ClearFilter): Promise<number> {
-  const range = await client.session((session, { sql }) => first(session, sql.seqRange, { queue }));
+export async function clearMatching(client: SqlClient, queue: string, filter: ClearScope): Promise<number> {
+  const range = await client.session((session, { sql, groupSql }) =>
+    filter.group === undefined
+      ? first(session, sql.seqRange, { queue })
+      : first(session, groupSql.seqRange, { queue, group: encodeGroup(filter.group) }),
+  );
   const last = Number(range?.['last_seq'] ?? 0);
   let cleared = 0;
   for (let after = Number(range?.['first_seq'] ?? 1) - 1; after < last;) {
@@ -31,9 +36,9 @@ export async function clearMatching(client: SqlClient, queue: string, filter: Cl
 
 async function clearBatch(
   session: SqlSession,
-  { sql }: SqlDialect,
+  { sql, groupSql }: SqlDialect,
   { queue, after, last }: { readonly queue: string; readonly after: number; readonly last: number },
-  { state, pushedBefore }: ClearFilter,
+  { state, pushedBefore, group, spare }: ClearScope,
 ): Promise<{ cleared: number; after: number }> {
   function matches(row: SqlRow): boolean {
     const standing = standingOf(row);
@@ -43,13 +48,19 @@ async function clearBatch(
   }
   const rows = await all(session, sql.scan, { after, limit: BATCH_SIZE });
   let seqs = seqsOf(rows.filter(matches)).filter((seq) => seq <= last);
-  if (pushedBefore !== undefined) {
+  if (group !== undefined && seqs.length > 0) {
+    const jobs = await all(session, groupSql.groupsOfJobs, seqList(seqs));
+    seqs = seqsOf(jobs.filter(({ group_name: name }) => name !== null && decodeGroup(name) === group));
+  }
+  if (pushedBefore || (spare && rows.some((row) => Number(row['v']) === FEATURES_VERSION && matches(row)))) {
     const unread = seqs;
     for (seqs = []; unread.length > 0;) {
-      const bodies = await all(session, sql.bodies, seqList(unread.splice(0, MAX_BODIES)));
-      seqs.push(
-        ...seqsOf(bodies.filter((row) => wasPushedBefore(decodeStoredBody(row['body']), pushedBefore))),
-      );
+      for (const row of await all(session, sql.bodies, seqList(unread.splice(0, MAX_BODIES)))) {
+        const body = decodeStoredBody(row['body']);
+        if (pushedBefore && !wasPushedBefore(body, pushedBefore)) continue;
+        if (spare && mayHaveRecords(row['v'], body)) spare(String(row['id']));
+        else seqs.push(Number(row['seq']));
+      }
     }
   }
   const values = { ...seqList(seqs), state: state === undefined ? -1 : JOB_STATES.indexOf(state) };

@@ -1,18 +1,20 @@
 import {
+  type ClaimedItem,
   delayMsOf,
   type ExtendSettlement,
   type FailureCause,
   type JobState,
   leaseSecondsOf,
   type NewJob,
+  type QueueCounts,
   type RawHeader,
   type Receipt,
-  type ReservedItem,
   type ReturnSettlement,
   type StoredFailedJob,
   type StoredJob,
 } from '../../contract/index.js';
 import { utf8Text } from '../../internal/utf8.js';
+import { isTrue } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { decodeGroup, encodeGroup, GROUP_READY, GROUP_TIMED, timedMs } from './groups/group-row.js';
 
@@ -172,6 +174,18 @@ export function foundJobOf(row: SqlRow): StoredJob {
   return storedJobOf({ ...row, state: JOB_STATES.indexOf(state), due_at: dueAt });
 }
 
+export function countsOf(row: SqlRow, keepsFailed: boolean): QueueCounts {
+  const { oldest_ms: oldestMs = null } = row;
+  return {
+    ready: Number(row['ready_jobs']),
+    delayed: Number(row['delayed_jobs']),
+    reserved: Number(row['reserved_jobs']),
+    failed: keepsFailed ? Number(row['failed_jobs']) : null,
+    oldestReadySeconds: oldestMs === null ? null : Math.max(0, Number(oldestMs) / 1_000),
+    paused: isTrue(row['paused']),
+  };
+}
+
 export function storedFailedJobOf(row: SqlRow): StoredFailedJob {
   const stack = row['stack'];
   return {
@@ -190,7 +204,7 @@ export function storedFailedJobOf(row: SqlRow): StoredFailedJob {
 }
 
 /** Validates nothing: the worker decides what to do with a malformed job. */
-export function reservedItemOf(row: SqlRow, token: string, defaultLeaseSeconds: number): ReservedItem {
+export function reservedItemOf(row: SqlRow, token: string, defaultLeaseSeconds: number): ClaimedItem {
   const queue = String(row['queue']);
   const isGrouped = (row['group_name'] ?? null) !== null;
   const at = row['started_at'];
@@ -202,6 +216,7 @@ export function reservedItemOf(row: SqlRow, token: string, defaultLeaseSeconds: 
     body: decodeStoredBody(row['body']),
     leaseSeconds: leaseSecondsOf(row['lease_seconds'], defaultLeaseSeconds),
   };
+  if (row['claimed_at'] !== undefined) return Object.assign(item, { claimedAt: Number(row['claimed_at']) });
   return isGrouped ? Object.assign(item, { group: decodeGroup(row['group_name']) }) : item;
 }
 

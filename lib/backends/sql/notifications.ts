@@ -23,6 +23,8 @@ const POLLS_AFTER_WORK = {
 /** A claim follows a probe and a reserve, whose commit waits for the disk. */
 const STANDBY_DELAY = { shortestMs: 25, longestMs: 100 };
 
+const STREAM = { gapMs: 0.5, afterMs: 20 };
+
 /** So many queue names fit into the 8,000 bytes of a notification. */
 const MAX_CLAIMED_QUEUES = 90;
 
@@ -56,6 +58,8 @@ export class Notifications {
   #claim: { readonly text: string; readonly since: number } | undefined;
   /** When a poll last found a job in each queue. */
   readonly #foundAt = new Map<string, number>();
+  #pushedAt = -Infinity;
+  #pushingSince = 0;
   #isEnabled: boolean;
   #listening: Promise<Listener> | undefined;
 
@@ -112,6 +116,14 @@ export class Notifications {
   notify(queue: string): void {
     this.local.notify(queue);
     this.publish(queue);
+  }
+
+  /** The same after a push that began at `startedAt`. Pushes without a pause are a stream, even if each commit is slow. */
+  pushed(queue: string, startedAt: number): void {
+    if (startedAt - this.#pushedAt > STREAM.gapMs) this.#pushingSince = startedAt;
+    this.#pushedAt = performance.now();
+    this.local.notify(queue);
+    if (this.#isEnabled) this.#throttle.notify(queue, startedAt - this.#pushingSince > STREAM.afterMs);
   }
 
   /** Wakes the workers of other processes. */

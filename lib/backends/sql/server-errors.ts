@@ -82,7 +82,7 @@ export function translateError(error: unknown, action: string): unknown {
   if (kind === 'unreachable') return new ConnectionFailed(message, { cause });
   if (kind === 'unknown') return new OutcomeUnknown(message, { cause });
   if (kind === 'schema') return new SchemaOutdatedException(message, { cause });
-  return new ServerRefused(message, { cause });
+  return Object.assign(new ServerRefused(message, { cause }), { isForbidden: kind === 'forbidden' });
 }
 
 /** Returns the result of a request, or throws its error as `translateError()` does. */

@@ -5,22 +5,20 @@ import {
   type SettleOutcome,
   UnserializableJobException,
 } from '../../contract/index.js';
-import { type Batch, requestsOf, resolveAll } from '../../internal/batcher.js';
-import type { FencedSettlement, AckAndReserve, ReserveRequest, SqlDialect } from './dialects/sql-dialect.js';
-import { type SqlRow, type SqlSession, waitedInVain } from './executor/sql-executor.js';
+import type { FencedSettlement, SqlDialect } from './dialects/sql-dialect.js';
+import { type SqlSession, waitedInVain } from './executor/sql-executor.js';
 import { returnsToGroup, settleWithGroups } from './groups/grouped-jobs.js';
 import { asSqlReceipt, SqlReceipt } from './job-row.js';
-import { Blocked, noFreeConnection, translateError } from './server-errors.js';
+import { noFreeConnection, translateError } from './server-errors.js';
 import { SqlBatcher } from './sql-batcher.js';
 import type { SqlClient } from './sql-client.js';
 
 /** The most settlements in one transaction. */
 const MAX_BATCH = 500;
 
-/** Batches settlements into transactions, and lets a reserve carry plain acks (ADR 0024). */
+/** Batches settlements into transactions. A reserve may take the plain acks from `batcher` (ADR 0024). */
 export class SettleBatches {
-  readonly #client: SqlClient;
-  readonly #batcher: SqlBatcher<FencedSettlement, boolean>;
+  readonly batcher: SqlBatcher<FencedSettlement, boolean>;
   /** The unfinished settlements that may add a job to a queue, except those that wait for a lock. A reserve waits for them. */
   readonly #requeuing = new Set<FencedSettlement>();
   /** The waiting reserves, each with the settlements that it still waits for. */
@@ -29,15 +27,14 @@ export class SettleBatches {
 
   /** In a queue that limits its concurrency, a plain ack also lets a job start. */
   constructor(client: SqlClient, acquireTimeoutMs: number, limitsConcurrency: (queue: string) => boolean) {
-    this.#client = client;
     this.#limitsConcurrency = limitsConcurrency;
-    this.#batcher = new SqlBatcher({
+    this.batcher = new SqlBatcher({
       maxCount: MAX_BATCH,
       acquireTimeoutMs,
       keyOf: ({ receipt }) => receipt.key,
       canBeTaken: isPlainAck,
       longestLockWaitMs: () => client.longestLockWaitMs,
-      onBlocked: (entry) => this.#stopWaitingFor(entry),
+      onBlocked: (entry) => this.stopWaitingFor(entry),
       run: (entries, timeoutMs) =>
         client.sessionUnlessBlocked((session, dialect) => settle(session, dialect, entries), {
           acquireTimeoutMs: timeoutMs,
@@ -60,27 +57,11 @@ export class SettleBatches {
     if (settlements.length !== 1 || !(settlement?.receipt instanceof SqlReceipt)) return null;
     const entry = { settlement, receipt: settlement.receipt };
     if (!isPlainAck(entry) || this.#limitsConcurrency(entry.receipt.queue)) return null;
-    return this.#batcher.add(entry).then(outcomesOfAck, failureOfAck);
+    return this.batcher.add(entry).then(outcomesOfAck, failureOfAck);
   }
 
-  /**
-   * Reserves together with the waiting acks, and calls `reserveAlone` if there are none or that finds no job. Acks that
-   * arrive meanwhile are held, because the worker is about to reserve again.
-   */
-  async reserve(
-    next: AckAndReserve,
-    request: ReserveRequest,
-    reserveAlone: () => Promise<readonly SqlRow[]>,
-  ): Promise<readonly SqlRow[]> {
-    if (this.#requeuing.size > 0) await this.applied();
-    const acks = this.#batcher.take();
-    const release = this.#batcher.hold();
-    try {
-      const rows = acks.length === 0 ? [] : await this.#reserveWith(next, request, acks);
-      return rows.length > 0 ? rows : await reserveAlone();
-    } finally {
-      release();
-    }
+  get isRequeuing(): boolean {
+    return this.#requeuing.size > 0;
   }
 
   /** Resolves when the earlier settlements that may let a job start have been applied. A busy worker always has later ones. */
@@ -90,50 +71,29 @@ export class SettleBatches {
   }
 
   close(): void {
-    this.#batcher.close();
+    this.batcher.close();
   }
 
   #add(entry: FencedSettlement): Promise<SettleOutcome> {
     const { operation } = entry.settlement;
-    const outcome = this.#batcher.add(entry).then(outcomeOf, (error) => notSettled(error, `${operation}()`));
-    if (operation === 'extend') return outcome;
-    if (isPlainAck(entry) && !this.#limitsConcurrency(entry.receipt.queue)) return outcome;
-    this.#requeuing.add(entry);
-    return outcome.finally(() => this.#stopWaitingFor(entry));
+    const outcome = this.batcher.add(entry).then(outcomeOf, (error) => notSettled(error, `${operation}()`));
+    return operation === 'extend' ? outcome : this.beforeReserves(entry, outcome);
   }
 
-  #stopWaitingFor(entry: FencedSettlement): void {
+  /** Makes later reserves wait for a settlement, if it may let a job start. */
+  beforeReserves<T>(entry: FencedSettlement, outcome: Promise<T>): Promise<T> {
+    if (isPlainAck(entry) && !this.#limitsConcurrency(entry.receipt.queue)) return outcome;
+    this.#requeuing.add(entry);
+    return outcome.finally(() => this.stopWaitingFor(entry));
+  }
+
+  stopWaitingFor(entry: FencedSettlement): void {
     this.#requeuing.delete(entry);
     for (const [wake, awaited] of this.#waitingReserves) {
       awaited.delete(entry);
       if (awaited.size > 0) continue;
       this.#waitingReserves.delete(wake);
       wake();
-    }
-  }
-
-  /** The acks get an outcome even if the reserve fails. */
-  async #reserveWith(
-    next: AckAndReserve,
-    request: ReserveRequest,
-    acks: Batch<FencedSettlement, boolean>,
-  ): Promise<readonly SqlRow[]> {
-    let isUncommitted = false;
-    try {
-      const { rows, removed } = await this.#client.sessionUnlessBlocked(
-        (session) => {
-          isUncommitted = true;
-          return next(session, request, requestsOf(acks), () => (isUncommitted = false));
-        },
-        { isSettlement: true },
-      );
-      resolveAll(acks, removed);
-      return rows;
-    } catch (error) {
-      if (isUncommitted) this.#batcher.putBack(acks);
-      else this.#batcher.takerFailed(acks, error);
-      if (error instanceof Blocked) return [];
-      throw translateError(error, 'reserve()');
     }
   }
 }
@@ -178,7 +138,7 @@ function outcomeOf(applied: boolean): SettleOutcome {
 const outcomesOfAck = (applied: boolean): SettleOutcome[] => [outcomeOf(applied)];
 const failureOfAck = (error: unknown): SettleOutcome[] => [notSettled(error, 'ack()')];
 
-function notSettled(error: unknown, action: string): SettleOutcome {
+export function notSettled(error: unknown, action: string): ReturnType<typeof failedSettlement> {
   if (error instanceof UnserializableJobException) return { status: 'refused', error };
   if (waitedInVain(error)) return { status: 'refused', error: noFreeConnection(error, action) };
   return failedSettlement(translateError(error, action));

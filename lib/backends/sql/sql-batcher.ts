@@ -30,9 +30,11 @@ interface SqlBatcherOptions<Request, Result> extends Omit<
     wasBlocked: boolean,
   ) => Promise<readonly Result[]>;
   /** How long a request may wait after `run` rejected with `Blocked`. */
-  readonly longestLockWaitMs: () => number;
+  readonly longestLockWaitMs: (requests: readonly Request[]) => number;
   /** True for a request that is more likely than others to have blocked its batch. */
   readonly isSuspect?: (request: Request) => boolean;
+  /** True for a further error that a single request may have caused. */
+  readonly isOfOneRequest?: (error: unknown) => boolean;
   /** Called when a request leaves the line to wait for a lock. */
   readonly onBlocked?: (request: Request) => void;
 }
@@ -76,8 +78,9 @@ export class SqlBatcher<Request, Result> extends Batcher<Request, Result> {
   }
 
   /** Call when the operation that took a batch has failed. The batch runs by itself if it was certainly not applied. */
-  takerFailed(batch: Batch<Request, Result>, error: unknown): void {
-    if (error instanceof Blocked) this.#block(batch, error);
+  takerFailed(batch: Batch<Request, Result>, error: unknown, mayRunAtOnce: boolean): void {
+    if (mayRunAtOnce || batch.length === 0) this.putBack(batch);
+    else if (error instanceof Blocked) this.#block(batch, error);
     else if (waitedInVain(error) || mayBeCausedByOneRequest(error)) this.putBack(batch);
     else rejectAll(batch, error);
   }
@@ -99,7 +102,10 @@ export class SqlBatcher<Request, Result> extends Batcher<Request, Result> {
       if (error instanceof Blocked) this.#block(batch, error);
       else if (waitedInVain(error)) {
         this.#chargeWait(batch, Math.min(timeoutMs, performance.now() - startedAt), error);
-      } else if (batch.length > 1 && mayBeCausedByOneRequest(error)) {
+      } else if (
+        batch.length > 1 &&
+        (mayBeCausedByOneRequest(error) || this.#options.isOfOneRequest?.(error))
+      ) {
         for (const entry of batch) await this.#run([entry]);
       } else rejectAll(batch, error);
     }
@@ -141,7 +147,7 @@ export class SqlBatcher<Request, Result> extends Batcher<Request, Result> {
       if (key !== undefined && !this.#parked.has(key)) this.#parked.set(key, []);
       onBlocked?.(request);
     }
-    const deadline = performance.now() + longestLockWaitMs();
+    const deadline = performance.now() + longestLockWaitMs(requestsOf(batch));
     this.#retryLater({ batch, error, deadline, polls: 0, dueAt: -Infinity });
     void this.#poll();
   }

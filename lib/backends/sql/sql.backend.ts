@@ -4,8 +4,12 @@ import {
   type BrowseQuery,
   type BrowsingBackend,
   type Capabilities,
-  type ClearFilter,
+  type ClaimingOptions,
   type ClearingBackend,
+  type ClearScope,
+  type Commit,
+  type CommitOutcome,
+  type CommittingBackend,
   type CompletingBackend,
   type CompletionState,
   DATABASE_CAPABILITIES,
@@ -14,11 +18,13 @@ import {
   type FailedJobsPage,
   type FailedJobsQuery,
   type Finding,
+  type FindOptions,
   type GroupingBackend,
   type JobReschedule,
   type LimitControls,
   type LimitStatus,
   type ListingBackend,
+  markBuiltIn,
   type MigratingBackend,
   type NewJob,
   pageOf,
@@ -27,13 +33,11 @@ import {
   type QueueCounts,
   type QueuedJob,
   type ReservedItem,
-  type ReserveOptions,
   type RetryAllResult,
   type RetryOutcome,
   type SchemaState,
   type Settlement,
   type SettleOutcome,
-  type StateStore,
   type StateStoreBackend,
   type StoredFailedJob,
   type StoredJob,
@@ -41,12 +45,13 @@ import {
   type StoreOutcome,
   type WaitOptions,
 } from '../../contract/index.js';
-import { deleteInBatches } from '../../internal/batcher.js';
+import { Batchers, deleteInBatches } from '../../internal/batcher.js';
 import { randomText } from '../../internal/random.js';
 import { clearMatching } from './clear-matching.js';
+import { CommitBatches } from './commit-batches.js';
 import { diagnoseSql } from './diagnose.js';
-import type { AckAndReserve, CommonName, ReserveRequest } from './dialects/sql-dialect.js';
-import { all, first, isTrue, run, type Values } from './dialects/statement.js';
+import type { CommonName, ReserveRequest } from './dialects/sql-dialect.js';
+import { all, first, run, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FailedJobsPruner } from './failed-jobs-pruner.js';
 import { changeJob, hasGroupedJobs, listJobs } from './groups/grouped-jobs.js';
@@ -54,6 +59,7 @@ import { limitControls } from './groups/limit-controls.js';
 import { SqlGroups } from './groups/sql-groups.js';
 import {
   asSqlReceipt,
+  countsOf,
   foundJobOf,
   isStorableId,
   queuesOf,
@@ -90,6 +96,7 @@ const CLEAR_BATCH_SIZE = 1_000;
 export class SqlBackend
   implements
     ClearingBackend,
+    CommittingBackend,
     CompletingBackend,
     GroupingBackend,
     ListingBackend,
@@ -101,6 +108,7 @@ export class SqlBackend
     StateStoreBackend
 {
   readonly driver = 'sql';
+  readonly canCommit = true;
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number;
   readonly settlesBeforeReserveOfAnyQueue = true;
@@ -113,7 +121,16 @@ export class SqlBackend
   readonly #groups: SqlGroups;
   readonly #failed: SqlFailedJobs;
   readonly #pruner: FailedJobsPruner | null;
-  #stateStore: SqlStateStore | undefined;
+  readonly #commits: CommitBatches;
+  readonly #holders = new Batchers<string, SqlRow | null>((queue) => ({
+    maxCount: 100,
+    send: async (keys) => {
+      const rows = await this.#read('find()', 'findByKeys', { queue, keys, given: JSON.stringify(keys) });
+      return keys.map((key) => rows.find((row) => String(row['unique_key']) === key) ?? null);
+    },
+  }));
+  #hasStateStore = false;
+  #foundPlainJob = false;
 
   constructor(client: SqlClient, settings: SqlSettings, context: BackendContext) {
     const warn = (message: string): void => context.warn(message);
@@ -127,13 +144,15 @@ export class SqlBackend
     this.#stores = new StoreBatches(client, this.#notifications, settings);
     this.#groups = new SqlGroups(client, settings, context.connection);
     this.#settlements = new SettleBatches(client, settings.acquireTimeoutMs, this.#groups.limitsConcurrency);
+    const state = markBuiltIn(new SqlStateStore(client, settings, context.connection));
+    this.#commits = new CommitBatches(client, state, this.#settlements, this.#groups, this.#notifications);
     this.#failed = new SqlFailedJobs(client, this.#notifications);
     this.#pruner = failedJobs === null ? null : new FailedJobsPruner(client, failedJobs, warn);
   }
 
   /** False until the database has been opened. */
   get settlesBeforeReserve(): boolean {
-    return this.#ackAndReserve !== null;
+    return Boolean(this.#client.opened?.dialect.ackAndReserve);
   }
 
   get idlePollSeconds(): number {
@@ -142,7 +161,9 @@ export class SqlBackend
 
   /** A reserve on MySQL, or with limits or groups, is a transaction of several round trips, and not worth splitting. */
   get deliveriesPerRequest(): number {
-    return this.#client.opened?.dialect.name === 'mysql' || this.#groups.isInUse ? Infinity : 1;
+    if (this.#client.opened?.dialect.name === 'mysql' || this.#groups.isInUse) return Infinity;
+    // A statement with records has a high fixed cost, so only a large one is split.
+    return this.#hasStateStore && !this.#foundPlainJob && this.settlesBeforeReserve ? 25 : 1;
   }
 
   async connect(): Promise<void> {
@@ -168,24 +189,23 @@ export class SqlBackend
     return outcomes;
   }
 
-  async reserve(queues: readonly string[], limit: number, options?: ReserveOptions): Promise<ReservedItem[]> {
+  async reserve(
+    queues: readonly string[],
+    limit: number,
+    options?: ClaimingOptions,
+  ): Promise<ReservedItem[]> {
     if (queues.length === 0 || limit < 1) return [];
     const claimEmpty = this.#notifications.beforePoll(queues);
     const request = { queues, limit, token: randomText(16, 'hex'), leaseSeconds: this.leaseSeconds };
-    const plain = (part: ReserveRequest): Promise<readonly SqlRow[]> => {
-      const alone = (): Promise<readonly SqlRow[]> =>
-        this.#run('reserve()', (session, dialect) => dialect.reserve(session, part));
-      const next = this.#ackAndReserve;
-      return next === null ? alone() : this.#settlements.reserve(next, part, alone);
-    };
-    const rows = await this.#groups.reserve({ ...options, ...request }, plain, () =>
-      this.#settlements.applied(),
-    );
+    const plain = (part: ReserveRequest) => this.#commits.reserve(part, options?.claim);
+    const settled = (): Promise<void> => this.#settlements.applied();
+    const rows = await this.#groups.reserve({ ...options, ...request }, plain, settled);
     // With limits or groups, each worker must poll to learn when to wake.
     if (rows.length < limit && !this.#groups.isInUse) claimEmpty();
     const items = rows.map((row) => reservedItemOf(row, request.token, this.leaseSeconds));
     for (const item of items) this.#client.noteLease(item.leaseSeconds);
     if (items[0] !== undefined) this.#notifications.foundWork(items[0].queue);
+    if (rows[0] !== undefined) this.#foundPlainJob = rows[0]['v'] === 1;
     return items;
   }
 
@@ -225,6 +245,10 @@ export class SqlBackend
     return outcomes;
   }
 
+  commit(change: Commit): Promise<CommitOutcome> {
+    return this.#commits.commit(change);
+  }
+
   markCompleted(job: QueuedJob, body: string, transaction: unknown): Promise<boolean | 'contested'> {
     return completeInTransaction(this.#client, this.#settings, job, body, transaction);
   }
@@ -244,15 +268,7 @@ export class SqlBackend
         ? ((await first(session, groupSql.count, { queue })) ?? {})
         : plain;
     });
-    const { oldest_ms: oldestMs = null } = row;
-    return {
-      ready: Number(row['ready_jobs']),
-      delayed: Number(row['delayed_jobs']),
-      reserved: Number(row['reserved_jobs']),
-      failed: this.capabilities.failedJobs === 'no' ? null : Number(row['failed_jobs']),
-      oldestReadySeconds: oldestMs === null ? null : Math.max(0, Number(oldestMs) / 1_000),
-      paused: isTrue(row['paused']),
-    };
+    return countsOf(row, this.capabilities.failedJobs !== 'no');
   }
 
   async clear(queue: string): Promise<number> {
@@ -266,13 +282,12 @@ export class SqlBackend
     return plain + (await translated('clear()', this.#groups.clear(queue, CLEAR_BATCH_SIZE)));
   }
 
-  async clearMatching(queue: string, filter: ClearFilter): Promise<number> {
-    const hasGroups = await this.#run('clear()', (session, dialect) =>
-      hasGroupedJobs(session, dialect, queue),
-    );
+  async clearMatching(queue: string, filter: ClearScope): Promise<number> {
+    const hasGroups = await this.#run('clear()', (...args) => hasGroupedJobs(...args, queue));
+    if (filter.group !== undefined && !hasGroups) return 0;
     const cleared = await translated('clear()', clearMatching(this.#client, queue, filter));
     if (hasGroups && cleared > 0) {
-      await translated('clear()', this.#groups.wakeAll(queue));
+      await translated('clear()', this.#groups.tidy(queue, filter.group));
       this.#notifications.notify(queue);
     }
     return cleared;
@@ -304,7 +319,7 @@ export class SqlBackend
   }
 
   async pauseQueue(queue: string): Promise<void> {
-    await this.#write('pause()', 'pause', { queue });
+    await this.#run('pause()', (session, { sql }) => run(session, sql.pause, { queue }));
   }
 
   async readPause(queue: string): Promise<boolean> {
@@ -312,7 +327,7 @@ export class SqlBackend
   }
 
   async resumeQueue(queue: string): Promise<void> {
-    await this.#write('resume()', 'resume', { queue });
+    await this.#run('resume()', (session, { sql }) => run(session, sql.resume, { queue }));
     this.#notifications.notify(queue);
   }
 
@@ -356,24 +371,17 @@ export class SqlBackend
     return row === undefined ? null : foundJobOf(row);
   }
 
-  async findByKey(
-    queue: string,
-    uniqueKey: string,
-    { transaction }: Pick<StoreOptions, 'transaction'> = {},
-  ): Promise<StoredJob | null> {
-    const key = { queue, uniqueKey };
-    const row =
-      transaction === undefined
-        ? await this.#run('find()', (session, { sql }) => first(session, sql.findByKey, key))
-        : await findInTransaction(this.#client, this.#settings, key, transaction);
+  async findByKey(queue: string, uniqueKey: string, options: FindOptions = {}): Promise<StoredJob | null> {
+    const { transaction = this.#client.opened?.dialect.name === 'sqlite' ? options.during : undefined } =
+      options;
+    const row = await (transaction === undefined
+      ? this.#holders.of(queue).add(uniqueKey)
+      : findInTransaction(this.#client, this.#settings, { queue, uniqueKey }, transaction));
     return row && foundJobOf(row);
   }
 
   async countLowPriority(queue: string): Promise<number> {
-    const row = await this.#run('counts()', (session, { sql }) =>
-      first(session, sql.countLowPriority, { queue }),
-    );
-    return Number(row?.['jobs']);
+    return Number((await this.#read('counts()', 'countLowPriority', { queue }))[0]?.['jobs']);
   }
 
   removeJob(queue: string, id: string): Promise<boolean> {
@@ -393,8 +401,9 @@ export class SqlBackend
     return isChanged;
   }
 
-  stateStore(): StateStore {
-    return (this.#stateStore ??= new SqlStateStore(this.#client, this.#settings, this.#context.connection));
+  stateStore(): SqlStateStore {
+    this.#hasStateStore = true;
+    return this.#commits.state;
   }
 
   schemaState(): Promise<SchemaState> {
@@ -406,18 +415,15 @@ export class SqlBackend
   }
 
   diagnose(): Promise<readonly Finding[]> {
-    const hasStateStore = this.#stateStore !== undefined;
-    return translated(
-      'diagnose()',
-      diagnoseSql(this.#client, this.#settings, this.#neededVersion, hasStateStore),
-    );
+    const findings = diagnoseSql(this.#client, this.#settings, this.#neededVersion, this.#hasStateStore);
+    return translated('diagnose()', findings);
   }
 
   async close(): Promise<void> {
     this.#notifications.local.close();
     this.#stores.close();
     this.#settlements.close();
-    const closingState = this.#stateStore?.close();
+    const closingState = this.#commits.close();
     await this.#pruner?.close();
     await Promise.all([closingState, this.#notifications.close()]);
     await this.#client.close();
@@ -426,11 +432,7 @@ export class SqlBackend
   /** The store is requested at boot by each connection that uses it, which need not be this one. */
   get #neededVersion(): number {
     if (Object.keys(this.#settings.limits).length > 0) return GROUPS_SCHEMA_VERSION;
-    return this.#stateStore === undefined ? JOBS_SCHEMA_VERSION : STATE_SCHEMA_VERSION;
-  }
-
-  get #ackAndReserve(): AckAndReserve | null {
-    return this.#client.opened?.dialect.ackAndReserve ?? null;
+    return this.#hasStateStore ? STATE_SCHEMA_VERSION : JOBS_SCHEMA_VERSION;
   }
 
   /** A removal can let a job start too, if the removed job held an ordered group. */
@@ -454,9 +456,5 @@ export class SqlBackend
 
   #read(action: string, statement: CommonName, values?: Values): Promise<readonly SqlRow[]> {
     return this.#run(action, (session, { sql }) => all(session, sql[statement], values));
-  }
-
-  #write(action: string, statement: CommonName, values: Values): Promise<number> {
-    return this.#run(action, (session, { sql }) => run(session, sql[statement], values));
   }
 }

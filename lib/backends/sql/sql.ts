@@ -1,4 +1,4 @@
-import { type BackendFactory, withFeatures, withIdentity } from '../../contract/index.js';
+import { type BackendFactory, markBuiltIn, withFeatures, withIdentity } from '../../contract/index.js';
 import { bindMembers } from '../../internal/bind-members.js';
 import { databaseSource } from './open-database.js';
 import { SqlClient } from './sql-client.js';
@@ -23,6 +23,6 @@ export function sql(options: SqlOptions = {}): BackendFactory {
     for (const warning of settings.warnings) context.warn(warning);
     const source = await databaseSource(settings, context);
     const backend = bindMembers(new SqlBackend(new SqlClient(source, settings), settings, context));
-    return withFeatures(backend, options);
+    return withFeatures(markBuiltIn(backend), options);
   });
 }

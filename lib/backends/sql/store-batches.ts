@@ -52,25 +52,25 @@ export class StoreBatches {
       const stored = await this.#batcher.add(jobs);
       return stored.map((applied) => ({ status: applied ? 'applied' : 'duplicate' }));
     } catch (error) {
-      return jobs.map(() => this.#notStored(error));
+      return jobs.map(() => notStored(error, this.#acquireTimeoutMs));
     }
   }
 
   close(): void {
     this.#batcher.close();
   }
+}
 
-  #notStored(cause: unknown): StoreOutcome {
-    if (cause instanceof UnserializableJobException) return { status: 'refused', error: cause };
-    if (!(cause instanceof AcquireFailed && cause.reason === 'held')) {
-      return failedStore(translateError(cause, 'push()'));
-    }
-    const error = new TransactionRequiredException(
-      `push(): a transaction of this application held the database connection for ${Math.ceil(this.#acquireTimeoutMs)} ms, ` +
-        'and the queue shares that connection. Nothing was stored. Pass the transaction, as in ' +
-        'push(job, { transaction: entityManager }), or push after it has ended.',
-      { cause },
-    );
-    return { status: 'refused', error };
+export function notStored(cause: unknown, acquireTimeoutMs: number): ReturnType<typeof failedStore> {
+  if (cause instanceof UnserializableJobException) return { status: 'refused', error: cause };
+  if (!(cause instanceof AcquireFailed && cause.reason === 'held')) {
+    return failedStore(translateError(cause, 'push()'));
   }
+  const error = new TransactionRequiredException(
+    `push(): a transaction of this application held the database connection for ${Math.ceil(acquireTimeoutMs)} ms, ` +
+      'and the queue shares that connection. Nothing was stored. Pass the transaction, as in ' +
+      'push(job, { transaction: entityManager }), or push after it has ended.',
+    { cause },
+  );
+  return { status: 'refused', error };
 }

@@ -33,9 +33,9 @@ export async function retryWhileLocked<T>(operation: () => Promise<T>, longestMs
  * Lets the event loop run if it has not run recently. SQLite responds synchronously, so a loop that awaits only the queue
  * would otherwise starve timers, signals and requests.
  */
-export async function eventLoopTurn(): Promise<void> {
+export async function eventLoopTurn(longestBlockMs = LONGEST_BLOCK_MS): Promise<void> {
   // A fake clock may have been ahead of the real one.
-  if (Math.abs(performance.now() - yieldedAt) < LONGEST_BLOCK_MS) return;
+  if (Math.abs(performance.now() - yieldedAt) < longestBlockMs) return;
   await new Promise((resolve) => realSetImmediate(resolve));
   yieldedAt = performance.now();
 }

@@ -26,9 +26,8 @@ import {
 } from '../../queue/index.js';
 import { assertWritten, dueAtTime } from '../../state/index.js';
 import { type BatchRequest, MAX_MEMBERS, type Steps } from './batch-options.js';
-import type { MemberReport } from './batch-progress.js';
 import type { BatchRecord, Callback } from './batch-record.js';
-import type { BatchRecords } from './batch-records.js';
+import type { BatchRecords, MemberReport } from './batch-records.js';
 import { Batches } from './batches.js';
 import { labelPages, type MemberLabel } from './member-labels.js';
 import { chunkOf, MEMBER, MemberStates, type Tally } from './member-states.js';

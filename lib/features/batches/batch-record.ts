@@ -68,7 +68,7 @@ export interface BatchRecord extends Pick<BatchStatus, 'kind' | 'name' | 'state'
   readonly callbacks: Readonly<Partial<Record<Callback, 'held' | 'due' | 'pushed'>>>;
   /** The option `retentionSeconds`. */
   readonly retentionMs?: number | undefined;
-  /** `retry()` has replaced a failed member with a copy. */
+  /** `retry()` may have replaced a failed member with a copy. */
   readonly isRetried?: true;
   /** The batch counts as unknown. Its parts are being deleted, or are gone and only its cancellation is kept. */
   readonly removal?: 'started' | 'done';
@@ -76,7 +76,7 @@ export interface BatchRecord extends Pick<BatchStatus, 'kind' | 'name' | 'state'
 
 export type BatchView = RecordView<BatchRecord>;
 
-/** Returns the batch as it is at the time of the view, even if no worker has noticed its deadline yet. */
+/** Returns the batch as it is at the time of the view. */
 export function batchIn({ value: batch, record, now }: BatchView): BatchRecord | null {
   if (batch === null || record === null || batch.removal !== undefined) return null;
   return concluded({ ...batch, createdAt: batch.createdAt || record.updatedAt }, now);
@@ -104,11 +104,29 @@ export function concluded(batch: BatchRecord, now: number): BatchRecord {
 function outcomeOf(batch: BatchRecord, counts: Counts, now: number): [BatchState, BatchReason | null] {
   if (batch.state === 'cancelled') return ['cancelled', batch.reason];
   if (!batch.sealed || counts.pending > 0) {
-    if (now < deadlineOf(batch)) return ['running', null];
+    // The counts lag, so only `BatchRecords.withDeadline()` ends a running batch.
+    if (batch.state === 'running' || now < deadlineOf(batch)) return ['running', null];
     return ['failed', batch.sealed ? 'deadline' : 'never-sealed'];
   }
   if (counts.failed > 0) return ['failed', 'members-failed'];
   return counts.cancelled > 0 ? ['failed', 'members-cancelled'] : ['succeeded', null];
+}
+
+/** The counts of a batch that succeeded are final, although a job of an interrupted `add()` can still end later. */
+export function withTallies(
+  batch: BatchRecord,
+  chunks: readonly { chunk: number; tally: Tally }[],
+): BatchRecord {
+  if (batch.state === 'succeeded') return batch;
+  const tallies = { ...batch.tallies };
+  for (const { chunk, tally } of chunks)
+    if (tally.revision > (tallies[chunk]?.revision ?? 0)) tallies[chunk] = tally;
+  return { ...batch, tallies };
+}
+
+export function withPushed(batch: BatchRecord, names: readonly Callback[]): BatchRecord {
+  const pushed = Object.fromEntries(names.map((name) => [name, 'pushed']));
+  return { ...batch, callbacks: { ...batch.callbacks, ...pushed } };
 }
 
 export function deadlineOf({ createdAt, deadlineMs }: BatchRecord): number {

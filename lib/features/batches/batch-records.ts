@@ -1,8 +1,9 @@
 import * as v from 'valibot';
-import type { JobBody, StateWrite, StoredResult } from '../../contract/index.js';
+import { nowOn, type StateWrite, type StoredResult } from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
 import type { QueueConnection } from '../../queue/index.js';
 import {
+  dueAtTime,
   type JobTemplate,
   Records,
   type StateView,
@@ -10,19 +11,31 @@ import {
   TEMPLATE,
   TIMER_LEASE_MS,
   timerPrefix,
+  WithEffects,
 } from '../../state/index.js';
-import type { FailedDelivery } from '../tracking/index.js';
+import type { Tracker } from '../tracking/index.js';
 import {
   batchIn,
   type BatchRecord,
+  type BatchView,
   type Callback,
   concluded,
   countsOf,
   deadlineOf,
   dueCallbacks,
   hasCancelledJobs,
+  withPushed,
+  withTallies,
 } from './batch-record.js';
-import { type Dependent, MemberStates, type Tally } from './member-states.js';
+import { type MemberFailure, pushedAtTime } from './member-failure.js';
+import {
+  chunkOf,
+  type Dependent,
+  MEMBER,
+  type MemberState,
+  MemberStates,
+  type Tally,
+} from './member-states.js';
 
 export const BATCH_PREFIX = timerPrefix('batch');
 /** Batch ids are unique everywhere, so connections that share a store share this kind. */
@@ -33,17 +46,15 @@ const KEPT_MS = 30 * 24 * 3_600_000;
 const DELETE_LIMIT = 1_000;
 const MAX_CACHED_GRAPHS = 16;
 
-/** A member that failed permanently. It has a copy of the job, because not every backend keeps failed jobs. */
-export interface MemberFailure extends JobTemplate {
-  readonly attempts: number;
-  readonly error: { readonly name: string; readonly message: string };
-  readonly failedAt: number;
-  /** Set if a worker failed the job. */
-  readonly failedDelivery?: FailedDelivery | undefined;
-  /** Set before the copy is pushed, so that a repair does not apply this failure a second time. */
-  readonly isRetried?: true | undefined;
-  /** The jobs with this id that were pushed until this time have been replaced by a copy. */
-  readonly replacedUntil?: number | undefined;
+/** Held jobs are read and pushed in groups of this many, which bounds the memory for them. */
+export const PUSH_LIMIT = 100;
+
+/** What happened to one member. */
+export interface MemberReport {
+  readonly index: number;
+  readonly state: MemberState;
+  readonly failure?: MemberFailure | undefined;
+  readonly result?: MemberResult | undefined;
 }
 
 /** What a job of a flow returned, or why that could not be stored. */
@@ -92,29 +103,35 @@ const SCHEMA = v.object({
   tallies: v.object({}),
   callbacks: v.object({}),
 });
+const JOURNAL = {
+  prefix: BATCH_PREFIX,
+  schema: v.array(v.object({ index: v.number(), state: v.string() })),
+  storage: (_: unknown, id: string) => ({
+    due: { inMs: TIMER_LEASE_MS },
+    expires: { inMs: lifetimeMs({ deadlineSeconds: 0 }) },
+    listed: { group: `journals:${id.split(':')[0]}`, position: 0 },
+  }),
+};
 
 /** When every record of a batch expires at the latest, counted from its creation. */
 export function lifetimeMs({ deadlineSeconds }: Pick<BatchRecord, 'deadlineSeconds'>): number {
   return Math.ceil(deadlineSeconds * 1_000) + KEPT_MS;
 }
 
-/** Whether the member has moved on from this job: a copy has replaced the job, or a later step of its chain has failed. */
-export function isReplaced(
-  { id, pushedAt, chain }: JobBody,
-  { body, replacedUntil = -Infinity }: MemberFailure,
-): boolean {
-  return body.id === id ? Date.parse(pushedAt) <= replacedUntil : chain.some((step) => step.id === body.id);
-}
-
 /** The records of one connection's batches: their names, their content and how long each is kept. A batch is a timer. */
 export class BatchRecords extends Records<BatchRecord> {
   /** Called when this process has cancelled a batch. It must not reject. */
   onCancel: ((id: string) => Promise<void>) | undefined;
+  readonly journals = new Records<readonly MemberReport[]>(() => this.client, {
+    kind: this.kind,
+    ...JOURNAL,
+  });
+  readonly #tracker: Tracker;
   readonly #retentionMs: number;
   /** By flow. The one that was used last comes last. */
   readonly #graphs = new Map<string, Promise<readonly Dependent[]>>();
 
-  constructor(connection: QueueConnection) {
+  constructor(connection: QueueConnection, tracker: Tracker) {
     super(() => connection.state('A batch'), {
       kind: connection.timers.kind,
       prefix: BATCH_PREFIX,
@@ -125,6 +142,7 @@ export class BatchRecords extends Records<BatchRecord> {
       },
       storage: (batch, id) => this.#storageOf(batch, id),
     });
+    this.#tracker = tracker;
     this.#retentionMs = Math.min(Math.ceil(connection.settings.history.maxAgeSeconds * 1_000), KEPT_MS);
   }
 
@@ -135,21 +153,40 @@ export class BatchRecords extends Records<BatchRecord> {
     return super.creationOf(id, batch, { ...this.#storageOf(batch, id), ...times });
   }
 
+  override async read(id: string, last?: BatchView): Promise<BatchView> {
+    return this.withDeadline(id, await super.read(id, last));
+  }
+
+  /** Fails a batch whose deadline has passed, unless it succeeds by the outcomes that are still to be counted. */
+  async withDeadline(id: string, view: BatchView): Promise<BatchView> {
+    const batch = batchIn(view);
+    if (batch?.state !== 'running' || view.now < deadlineOf(batch)) return view;
+    // A journal is deleted after its chunks are written, so it is read first.
+    const journals: (readonly MemberReport[])[] = [];
+    await this.journals.forEach(`journals:${id}`, (_, { value }) => journals.push(value ?? []));
+    const length = chunkOf(batch.numbered) + 1;
+    const chunks = await Promise.all(Array.from({ length }, (_, chunk) => this.readStates(id, chunk)));
+    for (const { index, state } of journals.flat()) chunks[chunkOf(index)]?.report(index, state);
+    const tallies = chunks.map((states, chunk) => ({ chunk, tally: states.encode().tally }));
+    if (concluded(withTallies(batch, tallies), view.now).state === 'succeeded') return view;
+    return { ...view, value: { ...batch, state: 'failed' } };
+  }
+
   /** Changes a batch unless it is unknown, and stores the state that follows. `due` has the callbacks that this made due. */
   async change(id: string, change: (batch: BatchRecord, now: number) => BatchRecord, known?: StateView) {
     let due: Callback[] = [];
     let isCancelled = false;
     const view = await this.update(
       id,
-      (stored, current) => {
-        const before = batchIn(current);
+      async (stored, current) => {
+        const before = batchIn(await this.withDeadline(id, current));
         due = [];
         if (before === null || stored === null) return undefined;
         const batch = concluded(change(before, current.now), current.now);
         if (JSON.stringify(batch) === current.record?.value) return undefined;
         isCancelled = batch.state === 'cancelled' && stored.state !== 'cancelled';
         due = dueCallbacks(batch).filter((name) => stored.callbacks[name] !== 'due');
-        return batch;
+        return new WithEffects(batch, { completion: () => this.#storing(id, due, withPushed(batch, due)) });
       },
       known ?? (await this.find(id)),
     );
@@ -228,22 +265,45 @@ export class BatchRecords extends Records<BatchRecord> {
     return new MemberStates(chunk, (await this.readPart(id, 'states', chunk)) ?? undefined);
   }
 
-  /** Changes the states of one chunk, and returns its counts. `change` is called again whenever another writer came first. */
+  /**
+   * Changes the states of one chunk. `change` returns the jobs that it releases, and is called again whenever another writer came
+   * first. Returns the counts, and those of the jobs that must still be pushed.
+   */
   async updateStates(
     id: string,
     batch: BatchRecord,
     chunk: number,
-    change: (states: MemberStates) => void,
-  ): Promise<Tally> {
+    change: (states: MemberStates) => number[] | void,
+  ) {
     let tally!: Tally;
-    await this.parts(id, 'states', batch).update(String(chunk), (stored) => {
+    let released: number[] = [];
+    const { value } = await this.parts(id, 'states', batch).update(String(chunk), (stored) => {
       const states = new MemberStates(chunk, stored ?? undefined);
-      change(states);
+      released = change(states) ?? [];
       const encoded = states.encode();
       tally = encoded.tally;
-      return states.hasChanged ? encoded.value : undefined;
+      if (!states.hasChanged) return undefined;
+      if (released.length === 0) return encoded.value;
+      states.markQueued(released, MEMBER.released);
+      return new WithEffects(encoded.value, {
+        completion: () => this.#storing(id, released, states.encode().value),
+      });
     });
-    return tally;
+    const after = new MemberStates(chunk, value ?? undefined);
+    return { tally, released: released.filter((index) => after.get(index) === MEMBER.released) };
+  }
+
+  /** Held jobs are tracked, so one that is pushed twice still succeeds once. */
+  async heldJob(id: string, key: number | Callback): Promise<JobTemplate | null> {
+    const job = await this.readPart(id, 'held', key);
+    const dueAt = nowOn(this.#tracker.connection.backend) + (job?.delaySeconds ?? 0) * 1_000;
+    return job && dueAtTime(pushedAtTime(job, Date.now()), dueAt);
+  }
+
+  async #storing<Value>(id: string, keys: readonly (number | Callback)[], value: Value) {
+    if (keys.length === 0 || keys.length > PUSH_LIMIT) return undefined;
+    const jobs = await Promise.all(keys.map((key) => this.heldJob(id, key)));
+    return jobs.every((job) => job !== null) ? this.#tracker.storing(jobs, value) : undefined;
   }
 
   #storageOf(batch: BatchRecord, id: string): Storage {

@@ -16,20 +16,22 @@ import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   cancelled,
   failAgain,
-  finished,
+  failedAgain,
+  isActive,
   isFinished,
   LONG_RETRY_MS,
   Outages,
   repeatedFailure,
   SHORT_RETRY_MS,
-  stateIn,
   Tracker,
   waitingRecord,
 } from '../tracking/index.js';
 import type { BatchView } from './batch-record.js';
-import { BATCH_PREFIX, isReplaced, type MemberFailure } from './batch-records.js';
+import { BATCH_PREFIX } from './batch-records.js';
 import { Batches, type MemberOutcome } from './batches.js';
 import { readResults } from './flow-results.js';
+import { isDropped, isRival, type MemberFailure, resumed } from './member-failure.js';
+import { forgetReplaced } from './member-retries.js';
 import { chunkOf, MEMBER, type MemberStates } from './member-states.js';
 
 /** Set on a delivery that is dropped because its member has moved on. Its end says nothing about the member. */
@@ -69,13 +71,15 @@ class Admission implements Feature {
     const seen = this.#join(id, delivery);
     const decide = (states: MemberStates): Promise<Verdict | undefined> | Verdict | undefined => {
       const state = states.get(index);
-      if (state === MEMBER.succeeded) return { action: 'succeed' };
+      if (state === MEMBER.succeeded) return job.body.steps ? this.#afterSuccess(job) : { action: 'succeed' };
       // The effect of a completed job has been committed.
       if (job.body.completed !== undefined) return undefined;
       if (seen.isCancelled && state !== MEMBER.failed && job.body.steps) return this.#cancelSteps(job);
       if (seen.isCancelled && state !== MEMBER.failed)
         return { action: 'discard', error: cancellationOf(job) };
-      return seen.isRetried || state === MEMBER.failed
+      // The states may be older than the failure after which an operator has retried this job.
+      const mayBeRetried = job.header.serial > 1 && job.attempts === 1 && !job.body.track;
+      return seen.isRetried || mayBeRetried || state === MEMBER.failed
         ? this.#afterFailure(id, index, seen, delivery)
         : undefined;
     };
@@ -100,6 +104,15 @@ class Admission implements Feature {
     return seen.isCancelled && !isKept ? this.#discard(delivery) : undefined;
   }
 
+  afterSettle(delivery: HeldDelivery, { action }: Verdict): Promise<void> | undefined {
+    const { batch } = delivery.job.body;
+    if (action !== 'fail' || batch?.index === undefined) return undefined;
+    return this.#batches.records
+      .readPart(batch.id, 'failure', batch.index)
+      .then((failure) => forgetReplaced(this.#connection.backend, failure))
+      .catch((error: unknown) => this.#outages.log(delivery, error));
+  }
+
   async beforeCommit({ job: { body } }: HeldDelivery, read: ReadRecord): Promise<void> {
     if (body.batch?.index === undefined) return;
     const records = this.#batches.records;
@@ -117,6 +130,15 @@ class Admission implements Feature {
       .then((graph) => readResults(records, id, graph.find((each) => each.index === index)?.after ?? []));
   }
 
+  /** A job can gain steps before its success is counted. They must then come to their own end. */
+  #afterSuccess({ id }: QueuedJob): Promise<Verdict | undefined> {
+    const { records } = this.#connection.feature(Tracker);
+    return records.read(id).then(
+      (view) => (isActive(view) ? undefined : { action: 'succeed' }),
+      (error: unknown) => this.#outages.requeue(error),
+    );
+  }
+
   /** A member that has failed runs again only as a copy from `retry()`, or after an operator's retry. */
   async #afterFailure(
     id: string,
@@ -128,7 +150,7 @@ class Admission implements Feature {
     try {
       const read = () => this.#batches.records.readPart(id, 'failure', index);
       const failure = await this.#outages.retry(delivery, SHORT_RETRY_MS, read);
-      if (failure !== null && isReplaced(job.body, failure)) {
+      if (isDropped(job.body, failure)) {
         IS_REPLACED.set(delivery, true);
         const error = new JobCancelledException(
           `Job ${job.class} (${job.id}) was replaced by a retry of its batch.`,
@@ -139,36 +161,31 @@ class Admission implements Feature {
         return seen.isCancelled ? { action: 'discard', error: cancellationOf(job) } : undefined;
       // Nothing of a cancelled batch runs again, and dropping the job would lose its error.
       if (seen.isCancelled) return await this.#keepFailed(job, failure);
+      // A low serial also fits the retry of another message, so it counts only for a delivery that has lost its lease.
+      const isStale = (delivery.lease?.endsAt ?? Infinity) <= performance.now();
+      const freeDeferral = isStale && this.#connection.backend.capabilities.freeDeferral;
       // The status of a tracked job makes the same decision.
-      if (job.body.track !== undefined || failure.failedDelivery?.pushedAt !== job.body.pushedAt)
-        return undefined;
-      const repeated = repeatedFailure(job, failure, this.#connection.backend.capabilities);
-      if (repeated !== undefined) return repeated;
-      // Its further attempts must not look like redeliveries.
+      const isOwn = job.body.track === undefined && failure.failedDelivery?.pushedAt === job.body.pushedAt;
+      const repeated = isOwn ? repeatedFailure(job, failure, { freeDeferral }) : undefined;
+      const mayResume = job.body.pushedAt === failure.body.pushedAt || isRival(job.body, failure);
+      if (repeated !== undefined || isStale || failure.isResumed || !mayResume) return repeated;
       const { records } = this.#batches;
-      await records
+      const { value } = await records
         .parts(id, 'failure', (await records.read(id)).value ?? undefined)
-        .update(String(index), (stored) =>
-          stored?.failedAt === failure.failedAt ? { ...stored, failedDelivery: undefined } : undefined,
-        );
-      return undefined;
+        .update(String(index), (stored) => resumed(job.body, failure, stored));
+      return isDropped(job.body, value) ? await this.#afterFailure(id, index, seen, delivery) : undefined;
     } catch (error) {
       return this.#outages.requeue(error);
     }
   }
 
-  /** An operator's retry has marked the job as waiting, or is about to. The new time of its end prevents that. */
   async #keepFailed({ id, body, queue }: QueuedJob, failure: MemberFailure): Promise<Verdict> {
-    const { error, attempts } = failure;
     if (body.track !== undefined) {
-      await this.#connection.feature(Tracker).records.update(id, (record, view) => {
-        const isRetried =
-          (stateIn(view) ?? 'waiting') === 'waiting' ||
-          (record?.state === 'failed' && !record.failedDelivery);
-        return isRetried
-          ? { ...finished(record ?? waitingRecord(body, queue), 'failed'), error, attempts, run: undefined }
-          : undefined;
-      });
+      await this.#connection
+        .feature(Tracker)
+        .records.update(id, (record, view) =>
+          failedAgain(record ?? waitingRecord(body, queue), view, failure),
+        );
     }
     return failAgain(failure);
   }

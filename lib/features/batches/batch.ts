@@ -7,7 +7,6 @@ import { PAGE, type ResultOptions, type WatchOptions } from '../../state/index.j
 import { type BatchNode, MAX_NODES, NodeReader } from './batch-nodes.js';
 import { type BatchEntry, parseMembers } from './batch-options.js';
 import { addMembers, unknownBatch } from './batch-producer.js';
-import { PUSH_LIMIT } from './batch-progress.js';
 import {
   BATCH_STATES,
   batchIn,
@@ -18,7 +17,7 @@ import {
   type BatchView,
   countsOf,
 } from './batch-record.js';
-import { type BatchRecords, lifetimeMs } from './batch-records.js';
+import { type BatchRecords, lifetimeMs, PUSH_LIMIT } from './batch-records.js';
 import { Batches } from './batches.js';
 import { readResults } from './flow-results.js';
 import { chunkOf, MEMBER, type MemberStates } from './member-states.js';
@@ -279,7 +278,10 @@ export class BatchList {
   ): Promise<{ readonly batches: readonly BatchStatus[]; readonly cursor: string | null }> {
     const { state, limit, cursor } = parseArgument('batches.list()', LIST_OPTIONS, options);
     const page = await this.#records.list(`batch:${state}`, limit, cursor);
-    return { batches: page.views.flatMap((view) => statusIn(view.id, view) ?? []), cursor: page.cursor };
+    const statuses = await Promise.all(
+      page.views.map(async (view) => statusIn(view.id, await this.#records.withDeadline(view.id, view))),
+    );
+    return { batches: statuses.filter((status) => status !== null), cursor: page.cursor };
   }
 
   /**

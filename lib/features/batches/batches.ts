@@ -1,5 +1,4 @@
 import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
-import * as v from 'valibot';
 import {
   encodeEnvelope,
   type FailureCause,
@@ -23,28 +22,15 @@ import {
   storedResult,
   summaryOf,
 } from '../../queue/index.js';
-import {
-  assertWritten,
-  holdLease,
-  NEW_VERSION,
-  Records,
-  type Report,
-  type StateView,
-  TIMER_LEASE_MS,
-} from '../../state/index.js';
+import { assertWritten, holdLease, NEW_VERSION, type Report, type StateView } from '../../state/index.js';
 import { failedDeliveryOf, type Tracker } from '../tracking/index.js';
-import { BatchProgress, type MemberReport } from './batch-progress.js';
+import { BatchProgress } from './batch-progress.js';
 import { type BatchRecord, countsOf, deadlineOf } from './batch-record.js';
-import { BATCH_PREFIX, BatchRecords, lifetimeMs } from './batch-records.js';
+import { BATCH_PREFIX, BatchRecords, type MemberReport } from './batch-records.js';
 import { MEMBER } from './member-states.js';
 
 /** A journal stays below the limit of a record. */
 const MAX_JOURNAL_BYTES = 900_000;
-const JOURNAL = {
-  prefix: BATCH_PREFIX,
-  schema: v.array(v.object({ index: v.number(), state: v.string() })),
-  storage: () => ({ due: { inMs: TIMER_LEASE_MS }, expires: { inMs: lifetimeMs({ deadlineSeconds: 0 }) } }),
-};
 /** How long a close waits for the calls in flight. */
 const CLOSE_WAIT_MS = 5_000;
 /** Enough for a report without a failure or a result. */
@@ -102,7 +88,6 @@ export class Batches implements Feature {
   readonly calls = new InFlight();
   readonly #applying = new InFlight();
   readonly #connection: QueueConnection;
-  readonly #journals: Records<readonly MemberReport[]>;
   readonly #journal = new Batcher<Entry, void>({
     maxSize: MAX_JOURNAL_BYTES,
     sizeOf: ({ report }) =>
@@ -117,12 +102,9 @@ export class Batches implements Feature {
 
   constructor(connection: QueueConnection, tracker: Tracker) {
     this.#connection = connection;
-    this.records = new BatchRecords(connection);
+    this.records = new BatchRecords(connection, tracker);
     this.progress = new BatchProgress(this.records, tracker);
-    this.#journals = new Records<readonly MemberReport[]>(() => this.records.client, {
-      kind: this.records.kind,
-      ...JOURNAL,
-    });
+
     connection.timers.on(BATCH_PREFIX, (id, view, report) => this.#handleDue(id, view, report));
   }
 
@@ -207,7 +189,7 @@ export class Batches implements Feature {
     isAwaited: boolean,
   ): Promise<Update> {
     const id = `${batchId}:${randomText(9, 'base64url')}`;
-    const journals = this.#journals;
+    const { journals } = this.records;
     assertWritten([await journals.client.write(journals.creationOf(id, reports))]);
     return { reports, journal: this.#hold(id, reports, NEW_VERSION), isAwaited };
   }
@@ -215,8 +197,12 @@ export class Batches implements Feature {
   /** Keeps other workers from repairing a journal, however long it takes to apply. Its version names its holder. */
   #hold(id: string, reports: readonly MemberReport[], version: string): NonNullable<Update['journal']> {
     const renew = () => {
-      const { put, ...write } = this.#journals.creationOf(id, reports);
-      return this.#journals.client.write({ ...write, ifVersion: version, put: put && { ...put, version } });
+      const { put, ...write } = this.records.journals.creationOf(id, reports);
+      return this.records.journals.client.write({
+        ...write,
+        ifVersion: version,
+        put: put && { ...put, version },
+      });
     };
     return { id, version, release: holdLease(renew) };
   }
@@ -288,7 +274,9 @@ export class Batches implements Feature {
         updates.some(({ isRepair }) => isRepair),
       );
       // A journal that is not deleted is applied again, which changes nothing.
-      await Promise.all(journals.map((journal) => this.#journals.deleteIf(journal.id, journal.version)));
+      await Promise.all(
+        journals.map((journal) => this.records.journals.deleteIf(journal.id, journal.version)),
+      );
       return batch;
     } finally {
       for (const { release } of journals) release();
@@ -304,7 +292,7 @@ export class Batches implements Feature {
       isTaken = record?.version === claimed.record?.version;
       return isTaken ? reports : undefined;
     };
-    const { value: reports, record } = await this.#journals.update(id, takeOver, claimed);
+    const { value: reports, record } = await this.records.journals.update(id, takeOver, claimed);
     if (!isTaken || reports === null || record === null) return;
     await this.#enqueue(batchId, {
       reports,

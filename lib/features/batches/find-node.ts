@@ -46,7 +46,11 @@ export async function findNode(
       const [index] = [...labels].find(([, { id }]) => id === jobId) ?? [];
       const [node] =
         index === undefined ? [] : await new NodeReader(connection, view.id, batch).read([index]);
-      if (node !== undefined) return { batch: batchStatusOf(view.id, batch), node };
+      if (node === undefined) continue;
+      return {
+        batch: batchStatusOf(view.id, batchIn(await records.withDeadline(view.id, view)) ?? batch),
+        node,
+      };
     }
   }
   return null;

@@ -93,6 +93,11 @@ export class MemberStates {
     if (REPLACES[state]?.includes(this.get(index))) this.set(index, state);
   }
 
+  /** Call after a push. A member may have finished already. */
+  markQueued(indexes: readonly number[], from: MemberState): void {
+    for (const index of indexes) if (this.get(index) === from) this.set(index, queued);
+  }
+
   indexesOf(state: MemberState): number[] {
     const found: number[] = [];
     for (let at = this.#states.indexOf(state); at >= 0; at = this.#states.indexOf(state, at + 1))
@@ -101,10 +106,10 @@ export class MemberStates {
   }
 
   /** Releases or skips the jobs of a flow that have not been pushed. A skipped job is held again after a retry. */
-  advanceFlow(dependents: readonly Dependent[]): void {
+  advanceFlow(dependents: readonly Dependent[], isCancelled = false): void {
     for (const { index, after, runAnyway } of dependents) {
       if (this.get(index) !== held && this.get(index) !== skipped) continue;
-      let isWaiting = false;
+      let isWaiting = isCancelled;
       let isBlocked = false;
       for (const state of after.map((each) => this.get(each))) {
         if (state === failed || state === cancelled || state === skipped) isBlocked = true;

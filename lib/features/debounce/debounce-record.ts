@@ -1,6 +1,15 @@
 import * as v from 'valibot';
-import { hashUniqueKey } from '../../queue/index.js';
-import { type JobTemplate, type RecordType, type Storage, TEMPLATE, timerPrefix } from '../../state/index.js';
+import type { QueuedJob } from '../../contract/index.js';
+import { type DebounceOptions, hashUniqueKey } from '../../queue/index.js';
+import {
+  dueAtTime,
+  type JobTemplate,
+  type RecordType,
+  type Storage,
+  TEMPLATE,
+  TIMER_LEASE_MS,
+  timerPrefix,
+} from '../../state/index.js';
 
 export const DEBOUNCE = 'debounce';
 
@@ -60,7 +69,74 @@ function storageOf({ waiting, pending, jobIds }: DebounceState): Storage | null 
  * Returns the queued jobs that a new job makes unnecessary. The oldest stays, because a key that always gave up its place
  * would never get through a backlog. That job may have been purged, so the 16th and the 256th after it stay too, and so on.
  */
-export function outdatedJobs(unfinished: readonly string[], overtaking: number): readonly string[] {
-  const isKept = overtaking > 1 && Number.isInteger(Math.log2(overtaking) / 4);
-  return unfinished.length > 1 && !isKept ? unfinished.slice(-1) : [];
+export function outdatedJobs({ jobIds, overtaking }: DebounceState): readonly string[] {
+  const isKept = overtaking > 2 && Number.isInteger(Math.log2(overtaking - 1) / 4);
+  return jobIds.length > 2 && !isKept ? jobIds.slice(-2, -1) : [];
+}
+
+export interface Push {
+  readonly hash: string;
+  readonly template: JobTemplate;
+  readonly options: DebounceOptions;
+}
+
+/** A push that `joins` the waiting job keeps its id and the time of its first push. */
+export function withPush(
+  state: DebounceState,
+  { hash, template, options }: Push,
+  joins: boolean,
+  now: number,
+): DebounceState {
+  const { seconds, maxWaitSeconds = Infinity } = options;
+  const joined = joins ? state.waiting : null;
+  const firstPushAt = Math.min(joined?.firstPushAt ?? now, now);
+  const dueAt = Math.ceil(Math.min(now + seconds * 1_000, firstPushAt + maxWaitSeconds * 1_000));
+  const body = {
+    ...template.body,
+    id: (joined?.template ?? template).body.id,
+    debounce: { key: hash, replaces: [] },
+  };
+  return {
+    ...state,
+    waiting: {
+      template: dueAtTime({ ...template, body }, dueAt),
+      pushId: template.body.id,
+      firstPushAt,
+      dueAt,
+    },
+  };
+}
+
+/** Ends the wait of a job, which `replaces` the earlier ones that have not finished. */
+export function withPending(state: DebounceState, replaces: readonly string[], now: number) {
+  const waiting = state.waiting as WaitingJob;
+  const { body } = dueAtTime(waiting.template, waiting.dueAt);
+  const template: JobTemplate = {
+    ...waiting.template,
+    body: { ...body, debounce: body.debounce && { ...body.debounce, replaces } },
+  };
+  const overtaking = replaces.length > 0 ? state.overtaking + 1 : 0;
+  return {
+    ...state,
+    waiting: null,
+    pending: { template, retryAt: now + TIMER_LEASE_MS },
+    jobIds: [...replaces, body.id],
+    overtaking,
+  };
+}
+
+/** A job that an operator has retried returns as the oldest. Its write defeats any that has seen it as failed. */
+export function arrived(state: DebounceState, { id, header }: QueuedJob): DebounceState | undefined {
+  const { jobIds, retried = [] } = state;
+  if (jobIds.includes(id)) return header.serial > 1 && header.attempts === 0 ? state : undefined;
+  return {
+    ...state,
+    jobIds: [id, ...jobIds],
+    retried: [id, ...retried.filter((each) => jobIds.includes(each))],
+  };
+}
+
+export function without(state: DebounceState, id: string): DebounceState {
+  const pending = state.pending?.template.body.id === id ? null : state.pending;
+  return { ...state, pending, jobIds: state.jobIds.filter((each) => each !== id) };
 }

@@ -4,7 +4,9 @@ import { sleep } from '../../internal/time.js';
 import {
   type CheckedPush,
   type DebounceOptions,
+  DeliveryData,
   encodePush,
+  endsJob,
   type Feature,
   type HeldDelivery,
   type PushRequest,
@@ -13,10 +15,9 @@ import {
   type Verdict,
 } from '../../queue/index.js';
 import {
-  dueAtTime,
   isAhead,
   type JobTemplate,
-  NEW_VERSION,
+  newJobOf,
   pushPending,
   Records,
   type RecordView,
@@ -25,6 +26,7 @@ import {
   staysPending,
   TIMER_LEASE_MS,
   timerPrefix,
+  WithEffects,
 } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
@@ -37,12 +39,17 @@ import {
   waitingRecord,
 } from '../tracking/index.js';
 import {
+  arrived,
   DEBOUNCE,
   debounceRecordType,
   type DebounceState,
   hashOfKey,
   NO_JOBS,
   outdatedJobs,
+  type Push,
+  without,
+  withPending,
+  withPush,
 } from './debounce-record.js';
 
 /**
@@ -53,11 +60,9 @@ const QUIET = { periodMs: 1_000, lengthMs: 200 };
 
 type KeyView = RecordView<DebounceState>;
 
-interface Push {
-  readonly hash: string;
-  readonly template: JobTemplate;
-  readonly options: DebounceOptions;
-}
+/** The key's record before the run, and whether the end of the run has left nothing to drop from it. */
+const RECORD = new DeliveryData<KeyView>();
+const IS_DONE = new DeliveryData<boolean>();
 
 /**
  * The debounced jobs of one connection (ADR 0046).
@@ -112,7 +117,9 @@ export class Debouncer implements WorkerFeature {
   inWorker(worker: WorkerContext): Feature {
     const outages = new Outages(this.#connection, worker);
     return {
-      beforeRun: ({ job }) => job.body.debounce && this.#takeTurn(job, outages),
+      beforeRun: (delivery) => delivery.job.body.debounce && this.#takeTurn(delivery, outages),
+      afterRun: (delivery, verdict) =>
+        delivery.job.body.debounce && endsJob(verdict.action) ? this.#end(delivery).catch(ignore) : undefined,
       afterSettle: (delivery, verdict) => delivery.job.body.debounce && this.#afterSettle(delivery, verdict),
     };
   }
@@ -127,57 +134,79 @@ export class Debouncer implements WorkerFeature {
    */
   async fire(hash: string, known: StateView, report: Report, time = known.now): Promise<number | void> {
     const statuses = this.#tracker.records;
-    let outdated: readonly string[] = [];
-    let cancelled = null as string | null;
-    let isOwn = false;
-    const decide = async (state: DebounceState | null, { now, record }: KeyView) => {
-      [outdated, cancelled] = [[], null];
-      isOwn = !state?.pending || state.pending.retryAt <= now || record?.version === known.record?.version;
-      if (state?.pending) return undefined;
-      if (!state?.waiting) return state;
-      const { waiting, jobIds } = state;
-      if (waiting.dueAt > time) return undefined;
-      const { body } = dueAtTime(waiting.template, waiting.dueAt);
-      const [own, ...views] = await Promise.all([
-        statuses.read(body.id),
-        ...jobIds.map((id) => statuses.read(id)),
-      ]);
-      if (own.value?.state === 'cancelled') {
-        cancelled = body.id;
-        return { ...state, waiting: null };
-      }
-      if (views.some((view) => claimLeftMs(view) > 0)) return undefined;
-      const replaces = jobIds.filter((_, index) => views[index] && isActive(views[index]));
-      const overtaking = replaces.length > 0 ? state.overtaking + 1 : 0;
-      outdated = outdatedJobs(replaces, overtaking - 1);
-      const template = { ...waiting.template, body: { ...body, debounce: { key: hash, replaces } } };
-      const pending = { template, retryAt: now + TIMER_LEASE_MS };
-      return { ...state, waiting: null, pending, jobIds: [...replaces, body.id], overtaking };
+    const gather = async ({ value: state, now, record }: KeyView) => {
+      const isOwn =
+        !state?.pending || state.pending.retryAt <= now || record?.version === known.record?.version;
+      if (state?.pending || !state?.waiting || state.waiting.dueAt > time) return { isOwn };
+      const { id } = state.waiting.template.body;
+      const [own, ...views] = await Promise.all([id, ...state.jobIds].map((each) => statuses.read(each)));
+      if (own?.value?.state === 'cancelled') return { isOwn, cancelled: id };
+      if (views.some((view) => claimLeftMs(view) > 0)) return { isOwn };
+      const due = withPending(
+        state,
+        state.jobIds.filter((_, index) => views[index] && isActive(views[index])),
+        now,
+      );
+      return {
+        isOwn,
+        due,
+        checks: [statuses.replacementOf(id, own as StateView, null)],
+        hasStatus: own?.value !== null,
+      };
     };
-    const view = await this.records.update(hash, decide, known);
-    if (cancelled !== null) await statuses.dequeued(cancelled);
-    if (!isOwn || !view.value?.pending) return;
-    const { id } = view.value.pending.template.body;
+    const { facts, view } = await this.records.decide(
+      hash,
+      gather,
+      ({ due, cancelled, checks, hasStatus }, { value: state }) => {
+        if (due === undefined)
+          return state?.pending || (state?.waiting && !cancelled)
+            ? undefined
+            : state && { ...state, waiting: null };
+        const done = { value: { ...due, pending: null }, store: [newJobOf(due.pending.template)], checks };
+        return new WithEffects<DebounceState>(due, { completion: () => (hasStatus ? done : undefined) });
+      },
+      known,
+    );
+    if (facts.cancelled) await statuses.dequeued(facts.cancelled);
+    const job = facts.due?.pending.template.body;
+    let after: KeyView | undefined = view;
+    if (view.value?.pending)
+      after = facts.isOwn
+        ? await this.#pushPending(hash, view, view.value.pending.template, report)
+        : undefined;
+    else if (job) report({ event: 'timer.fired', id: job.id });
+    else return;
+    if (after && job && facts.due)
+      await Promise.all(outdatedJobs(facts.due).map((each) => this.#cancelEarlier(each, job.class)));
+    return after?.value?.waiting?.dueAt;
+  }
+
+  /** Returns the record afterwards, unless the job stays pending. */
+  async #pushPending(
+    hash: string,
+    view: KeyView,
+    template: JobTemplate,
+    report: Report,
+  ): Promise<KeyView | undefined> {
+    const { id } = template.body;
     const ifPending = (change: (state: DebounceState, now: number) => DebounceState, since?: KeyView) =>
       this.records.update(
         hash,
         (state, { now }) => (state?.pending?.template.body.id === id ? change(state, now) : undefined),
         since,
       );
-    const { template } = view.value.pending;
+
     const renew = () =>
       ifPending((state, now) => ({ ...state, pending: { template, retryAt: now + TIMER_LEASE_MS } }));
     const [outcome] = (await pushPending(this.#tracker, [template], renew)) as [StoreOutcome];
     report(
       'error' in outcome ? { event: 'timer.failed', id, error: outcome.error } : { event: 'timer.fired', id },
     );
-    if (staysPending(outcome)) return;
-    const after = await ifPending(
+    if (staysPending(outcome)) return undefined;
+    return ifPending(
       (state) => ('error' in outcome ? without(state, id) : { ...state, pending: null }),
       view,
     );
-    await Promise.all(outdated.map((each) => this.#cancelEarlier(each, template.body.class)));
-    return after.value?.waiting?.dueAt;
   }
 
   #batcherOf(hash: string): Batcher<Push, string> {
@@ -201,71 +230,59 @@ export class Debouncer implements WorkerFeature {
     return batcher;
   }
 
-  /** The status of a new job is written first, so an id that a push returns is always known. */
-  async #store({ hash, template, options: { seconds, maxWaitSeconds = Infinity } }: Push): Promise<string> {
-    const records = this.#tracker.records;
-    let created = null as string | null;
-    let cancelled = null as string | null;
-    let id = '';
+  /** Returns the id of the waiting job. */
+  async #store({ hash, template, options }: Push): Promise<string> {
+    const statuses = this.#tracker.records;
+    const { body, queue } = template;
     const first = await this.records.read(hash);
     const pauseMs = quietMs(first);
     if (pauseMs > 0) await sleep(pauseMs);
-    const change = async (
-      stored: DebounceState | null,
-      { now }: KeyView,
-    ): Promise<DebounceState | undefined> => {
-      const state = stored ?? NO_JOBS;
-      const waitingId = state.waiting?.template.body.id;
-      const waitingClass = state.waiting?.template.body.class ?? '';
+    const gather = async ({ value }: KeyView) => {
+      const other = value?.waiting?.template.body;
       // A push that was stored during this one counts as the later of the two, so that no producer keeps losing.
-      if (waitingId !== undefined && state.waiting?.pushId !== first.value?.waiting?.pushId) {
-        [id, cancelled] = [waitingId, null];
-        this.#warnOfOtherClass(template.body.class, waitingClass);
-        return undefined;
-      }
-      const joins = waitingId !== undefined && (await records.read(waitingId)).value?.state === 'waiting';
-      if (joins) this.#warnOfOtherClass(waitingClass, template.body.class);
-      if (!joins && created === null) {
-        const record = { ...waitingRecord(template.body, template.queue, seconds), debounceKey: hash };
-        await this.#tracker.create([
-          { id: template.body.id, record: this.#tracker.redacted(record, template.body) },
-        ]);
-        created = template.body.id;
-      }
-      cancelled = joins ? null : (waitingId ?? null);
-      id = joins ? waitingId : (created as string);
-      const firstPushAt = Math.min((joins ? state.waiting?.firstPushAt : undefined) ?? now, now);
-      const dueAt = Math.ceil(Math.min(now + seconds * 1_000, firstPushAt + maxWaitSeconds * 1_000));
-      const body = { ...template.body, id, debounce: { key: hash, replaces: [] } };
-      const pushId = template.body.id;
+      const isOutdated = other !== undefined && value?.waiting?.pushId !== first.value?.waiting?.pushId;
       return {
-        ...state,
-        waiting: { template: dueAtTime({ ...template, body }, dueAt), pushId, firstPushAt, dueAt },
+        other,
+        isOutdated,
+        joins:
+          isOutdated || (other !== undefined && (await statuses.read(other.id)).value?.state === 'waiting'),
       };
     };
-    await this.records.update(hash, change, first);
-    // If one of these fails, the status expires.
-    if (created !== null && created !== id) await records.deleteIf(created, NEW_VERSION);
-    if (cancelled !== null) await records.dequeued(cancelled).catch(ignore);
-    return id;
+    const { facts } = await this.records.decide(
+      hash,
+      gather,
+      ({ isOutdated, joins }, { value, now }) => {
+        if (isOutdated) return undefined;
+        const state = withPush(value ?? NO_JOBS, { hash, template, options }, joins, now);
+        if (joins) return state;
+        const status = this.#tracker.redacted(
+          { ...waitingRecord(body, queue, options.seconds), debounceKey: hash },
+          body,
+        );
+        return new WithEffects(state, { creates: [statuses.creationOf(body.id, status)] });
+      },
+      first,
+    );
+    const { other, isOutdated, joins } = facts;
+    // If this fails, the status of the cancelled job expires.
+    if (other && !joins) await statuses.dequeued(other.id).catch(ignore);
+    if (!other || !joins) return body.id;
+    if (isOutdated) this.#warnOfOtherClass(body.class, other.class);
+    else this.#warnOfOtherClass(other.class, body.class);
+    return other.id;
   }
 
   /**
    * Returns a verdict unless the job, which holds its claim, is the only one of its key that can run. The earlier jobs are
-   * cancelled. A job that an operator has retried is no longer in the record, and returns to it as the oldest.
+   * cancelled.
    */
-  async #takeTurn({ id, body }: QueuedJob, outages: Outages): Promise<Verdict | undefined> {
+  async #takeTurn(delivery: HeldDelivery, outages: Outages): Promise<Verdict | undefined> {
+    const { id, body } = delivery.job;
     const { key = '', replaces = [] } = body.debounce ?? {};
     try {
-      const { value } = await this.records.update(key, (state) => {
-        const { jobIds, retried = [] } = state ?? NO_JOBS;
-        if (jobIds.includes(id)) return undefined;
-        return {
-          ...(state ?? NO_JOBS),
-          jobIds: [id, ...jobIds],
-          retried: [id, ...retried.filter((each) => jobIds.includes(each))],
-        };
-      });
+      const view = await this.records.update(key, (state) => arrived(state ?? NO_JOBS, delivery.job));
+      RECORD.set(delivery, view);
+      const { value } = view;
       const jobIds = value?.jobIds ?? [];
       const place = jobIds.indexOf(id);
       const others = await Promise.all([
@@ -276,7 +293,7 @@ export class Debouncer implements WorkerFeature {
           this.#tracker.records.read(each),
         ),
       ]);
-      const running = others.find((view) => claimLeftMs(view) > 0);
+      const running = others.find((status) => claimLeftMs(status) > 0);
       // A retried job and a newer one may both yield, so the newer one waits longer.
       return running && (await outages.yieldTo(running, 'debounce key', value?.retried?.length ? place : 0));
     } catch (error) {
@@ -299,11 +316,21 @@ export class Debouncer implements WorkerFeature {
     );
   }
 
+  /** It comes before the settlement, because an operator can retry the job after that. */
+  async #end(delivery: HeldDelivery): Promise<undefined> {
+    const { id, body } = delivery.job;
+    let tries = 0;
+    // A write that came first has made the waiting job due again, and the end of that wait drops the ended ids.
+    const change = (state: DebounceState | null) =>
+      state?.waiting && (tries += 1) > 2 ? undefined : state && without(state, id);
+    const view = await this.records.end(delivery.ack, body.debounce?.key ?? '', change, RECORD.get(delivery));
+    IS_DONE.set(delivery, view.value === null || view.value.waiting !== null);
+  }
+
   /** Frees the record, or makes a job that waited for this one due again. If that fails, the record's lease or expiry does. */
-  async #afterSettle({ job }: HeldDelivery, { action }: Verdict): Promise<void> {
-    if (action === 'requeue' || !this.#connection.hasStateStore) return;
-    const hasEnded = action === 'succeed' || action === 'fail' || action === 'discard';
-    await this.#drop(job.body.debounce?.key ?? '', hasEnded ? job.id : null).catch(ignore);
+  async #afterSettle(delivery: HeldDelivery, { action }: Verdict): Promise<void> {
+    if (action === 'requeue' || IS_DONE.get(delivery) || !this.#connection.hasStateStore) return;
+    await this.#drop(delivery.job.body.debounce?.key ?? '', null).catch(ignore);
   }
 
   /** A job that is cancelled before it is due never reaches a queue. */
@@ -347,12 +374,7 @@ export class Debouncer implements WorkerFeature {
   }
 }
 
-function without(state: DebounceState, id: string): DebounceState {
-  const pending = state.pending?.template.body.id === id ? null : state.pending;
-  return { ...state, pending, jobIds: state.jobIds.filter((each) => each !== id) };
-}
-
-function ignore(): void {}
+function ignore(): undefined {}
 
 /** Returns how long a push must wait before it writes the record. */
 function quietMs({ value, record, now }: KeyView): number {

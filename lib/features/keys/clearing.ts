@@ -1,14 +1,16 @@
-import { type ClearScope, isInGroup } from '../../queue/index.js';
+import { canBrowse, type ClearScope } from '../../contract/index.js';
 import {
   cancelUnlessRunning,
   claimLeftMs,
   hasBegunSteps,
+  isIdleSince,
   type StatusView,
   type Tracker,
 } from '../tracking/index.js';
 import { redeliveryTime } from './holders.js';
-import { groupOf, type KeyView, withEnd } from './key-record.js';
-import type { KeyParts } from './keyed-pushes.js';
+import { groupOf, idOf, type KeyView, withEnd } from './key-record.js';
+import type { KeyParts } from './key-entries.js';
+import { ownerOf } from './ownership.js';
 
 /** Cancels the jobs that wait for a key, and those whose key would outlive their message. Returns how many waited. */
 export async function clearKeys(parts: KeyParts, queue: string, filter: ClearScope): Promise<number> {
@@ -16,13 +18,13 @@ export async function clearKeys(parts: KeyParts, queue: string, filter: ClearSco
   if (!connection.hasStateStore) return 0;
   await intents.applyDue();
   await forEachSent(parts, queue, filter, (_, id, status) =>
-    cancelIf(tracker, id, status, redeliveryTime(status), filter),
+    cancelIf(tracker, id, status, redeliveryTime(status) > status.now, filter),
   );
   let count = 0;
   await nextJobs.records.forEach(groupOf(queue, 'waiting'), async (key, view) => {
     if (filter.group !== undefined && view.value?.next?.template.body.group !== filter.group) return;
-    const job = await nextJobs.waitingIn(view.value);
-    if (!job?.status || !(await cancelIf(tracker, job.id, job.status, Number(job.runAt), filter))) return;
+    const job = ownerOf({ next: (await parts.holders.inRecord(view.value)).next }, 'join');
+    if (!job?.status || !(await cancelIf(tracker, job.id, job.status, job.runAt !== null, filter))) return;
     count += 1;
     await nextJobs.advance(key, view);
   });
@@ -30,13 +32,22 @@ export async function clearKeys(parts: KeyParts, queue: string, filter: ClearSco
 }
 
 /** Frees the keys of the jobs that were sent while the queue was being cleared, and starts the retention of all. */
-export async function freeClearedKeys(parts: KeyParts, queue: string, filter: ClearScope): Promise<void> {
+export async function freeClearedKeys(
+  parts: KeyParts,
+  queue: string,
+  filter: ClearScope,
+  purgedAt: number,
+): Promise<void> {
   const { tracker, nextJobs } = parts;
   const isWhole = filter.state === undefined && filter.pushedBefore === undefined;
-  const purged = { pushedBefore: new Date(Date.now() + 1), ...filter };
-  await forEachSent(parts, queue, filter, async (key, id, status) => {
-    if (!(await cancelIf(tracker, id, status, redeliveryTime(status), purged)) || !isWhole) return;
-    await tracker.records.dequeued(id);
+  await forEachSent(parts, queue, filter, async (key, id, status, view) => {
+    const isLater = view.value?.sent.some((job) => job.id === id && !job.isPostponed && job.dueAt > purgedAt);
+    if (isLater || (status.value?.state !== 'cancelled' && !isIdleSince(status, purgedAt))) return;
+    const wasDelayed = redeliveryTime(status) > purgedAt;
+    if (!(await cancelIf(tracker, id, status, wasDelayed, filter)) || !isWhole) return;
+    // Its push has not ended, so only its status can stop it.
+    if (idOf(view.value?.next) === id) return nextJobs.advance(key, view);
+    await tracker.records.purged(id);
     const keepSeconds = status.value?.retentionSeconds ?? tracker.records.historyOf(queue).maxAgeSeconds;
     await nextJobs.records.update(
       key,
@@ -45,20 +56,19 @@ export async function freeClearedKeys(parts: KeyParts, queue: string, filter: Cl
   });
 }
 
+/** Visits the keyed jobs of a broker, which cannot identify the jobs that it deletes. */
 async function forEachSent(
   { connection, holders, nextJobs }: KeyParts,
   queue: string,
   { group }: ClearScope,
-  visit: (key: string, id: string, status: StatusView) => Promise<unknown>,
+  visit: (key: string, id: string, status: StatusView, view: KeyView) => Promise<unknown>,
 ): Promise<void> {
-  const visitAll = (key: string, { value }: KeyView) =>
+  if (!holders.areInStateStore || canBrowse(connection.backend) || group !== undefined) return;
+  const visitAll = (key: string, view: KeyView) =>
     Promise.all(
-      (value?.sent ?? []).map(async ({ id }) => {
-        if (group === undefined || (await isInGroup(connection.backend, queue, id, group)))
-          await visit(key, id, await holders.readStatus(id));
-      }),
+      (view.value?.sent ?? []).map(async ({ id }) => visit(key, id, await holders.readStatus(id), view)),
     );
-  for (const stage of holders.areInStateStore ? (['waiting', 'sent'] as const) : [])
+  for (const stage of ['waiting', 'sent'] as const)
     await nextJobs.records.forEach(groupOf(queue, stage), visitAll);
 }
 
@@ -66,13 +76,13 @@ async function forEachSent(
 async function cancelIf(
   tracker: Tracker,
   id: string,
-  { value, now }: StatusView,
-  dueAt: number,
+  { value }: StatusView,
+  isDelayed: boolean,
   { state, pushedBefore }: ClearScope,
 ): Promise<boolean> {
   // Such a job must undo its steps, and frees its key then.
   if (hasBegunSteps(value)) return false;
-  if (state !== undefined && (state === 'delayed') !== dueAt > now) return false;
+  if (state !== undefined && (state === 'delayed') !== isDelayed) return false;
   if (pushedBefore !== undefined && (value?.pushedAt ?? Infinity) >= pushedBefore.getTime()) return false;
   const after = await cancelUnlessRunning(tracker, id, null);
   return after.value?.state === 'cancelled' && claimLeftMs(after) === 0;

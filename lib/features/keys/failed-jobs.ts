@@ -6,31 +6,33 @@ import {
 } from '../../contract/index.js';
 import { jobIn } from '../../queue/index.js';
 import type { FailedJobChanges } from '../tracking/index.js';
-import { keyIdOf, UNUSED_KEY, withLast } from './key-record.js';
-import type { KeyParts } from './keyed-pushes.js';
+import { keyOf, type KeyView, retried } from './key-record.js';
+import type { KeyParts } from './key-entries.js';
+import { ownerOf } from './ownership.js';
 
 /**
- * Lets a failed job have its key from the state store again, and returns false if another job has it. `taken` has the keys of the
+ * Lets a failed job have its key again, and returns false if another job has it. `taken` has the keys of the
  * jobs that are retried with this one.
  */
 export async function takeKey(
-  { nextJobs }: KeyParts,
+  { nextJobs, holders }: KeyParts,
   stored: NewJob | StoredFailedJob | null,
   taken = new Set<string>(),
 ): Promise<boolean> {
   const job = stored && jobIn(stored);
-  if (job?.body.key === undefined) return true;
-  const key = keyIdOf(job.queue, job.body.key);
+  const key = job && keyOf(job);
+  if (job === null || key === null) return true;
   if (taken.has(key)) return false;
   taken.add(key);
-  let isFree = true;
-  await nextJobs.records.update(key, async (found, { now }) => {
-    isFree = ((await nextJobs.currentOf(key, found))?.id ?? job.id) === job.id;
-    const state = withLast(found ?? UNUSED_KEY, job.body);
-    const others = state.sent.filter(({ id }) => id !== job.id);
-    return isFree ? { ...state, sent: [...others, { id: job.id, dueAt: now }] } : undefined;
-  });
-  return isFree;
+  const isFree = async ({ value }: KeyView) =>
+    (ownerOf(await holders.contenders(key, value), 'drop') ?? job).id === job.id;
+  const take = (mayTake: boolean, { value, now }: KeyView) =>
+    mayTake && job.body.key !== undefined ? retried(value, job.body, now) : undefined;
+  // If the store cannot tell, the backend decides about its own keys, and a worker asks again.
+  return nextJobs.records.decide(key, isFree, take).then(
+    ({ facts }) => facts,
+    (error: unknown) => job.body.key === undefined || Promise.reject(error),
+  );
 }
 
 /** Makes a retry take the job's key, as a backend with unique keys does by itself. */

@@ -8,8 +8,8 @@ import {
   rescheduleStored,
   TrackedJob,
 } from '../tracking/index.js';
-import type { Holder } from './holders.js';
-import type { KeyParts } from './keyed-pushes.js';
+import type { KeyParts } from './key-entries.js';
+import type { Holder } from './ownership.js';
 
 /**
  * The job that `queue.find()` found by its unique key. It stays that job, even if another gets the key later. The properties

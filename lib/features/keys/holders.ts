@@ -1,64 +1,50 @@
 import {
   type BrowsingBackend,
   canBrowse,
+  type Commit,
+  type FindOptions,
   hasCompletionMark,
   isCompleted,
+  type JobBody,
+  type JoiningStateStore,
+  nowOn,
   preventCompletion,
   type QueuedJob,
   QueueNotAdministrableException,
-  type StoredJob,
 } from '../../contract/index.js';
+import { Batchers } from '../../internal/batcher.js';
 import { jobIn, keepsKeysInStateStore, type QueueConnection } from '../../queue/index.js';
+import { newView, type Records, type RecordView, type StateView } from '../../state/index.js';
+import { expiryOf } from '../../worker/index.js';
+import { Batches } from '../batches/index.js';
 import {
+  cancelled,
   cancelUnlessRunning,
   claimLeftMs,
+  dequeued,
   hasBegunSteps,
   isActive,
-  isFinished,
   isUndoing,
   type JobRecord,
+  replaced,
   stateIn,
   type StatusView,
   type Tracker,
   trackingRemovals,
-  withClaimLeft,
+  waitingRecord,
 } from '../tracking/index.js';
-import { isWanted, type KeyState, partsOf, type SentJob } from './key-record.js';
+import { batchOf, isWanted, type KeyState, type NextJob, partsOf, type SentJob } from './key-record.js';
+import type { Contenders, Holder } from './ownership.js';
 
-/** A job that has a unique key, or had it. */
-export interface Holder {
-  readonly id: string;
-  /** Null if the job cannot be decoded. */
-  readonly name: string | null;
-  /** The application asked for tracking. */
-  readonly isTracked: boolean;
-  /** Null unless the job has a status, which may be a temporary one. Its value is null until that is created. */
-  readonly status: StatusView | null;
-  /** When the job becomes ready, or null if it is not delayed. */
-  readonly runAt: Date | null;
-  /** Only a backend with unique keys has it. */
-  readonly stored?: StoredJob;
-  /** The job was sent to a backend without unique keys so long ago that it may have been purged. */
-  readonly hasExpired?: boolean;
-}
+/** Reads a record, perhaps during a transaction or from a cache. */
+export type Read = <Value>(records: Records<Value>, id: string) => Promise<RecordView<Value>>;
 
-export type ReadStatus = (id: string) => Promise<StatusView>;
+const READ: Read = (records, id) => records.read(id);
 
 type KeyedBackend = BrowsingBackend & Required<Pick<BrowsingBackend, 'findByKey'>>;
 
-/** Whether a holder has an outcome, and only keeps its key until its handler has ended and it is settled. */
-export function hasEnded({ status }: Holder): boolean {
-  return status !== null && isFinished(stateIn(status) ?? 'waiting');
-}
-
-/** Whether a holder is cancelled and has no running handler. Its removal crashed, or came while a worker had it. */
-export function isLeftOver({ status }: Holder): boolean {
-  return status?.value?.state === 'cancelled' && claimLeftMs(status) === 0;
-}
-
-function markReplaced(record: JobRecord | null, view: StatusView): JobRecord | undefined {
-  if (record === null || record.isReplaced || isFinished(record.state)) return undefined;
-  return { ...withClaimLeft(record, view), isReplaced: true };
+export function holderOf({ id, class: name, track }: JobBody): Holder {
+  return { id, name, isTracked: isWanted(track), status: null, runAt: null };
 }
 
 /** Returns when a job that a worker has returned to its queue with a delay is due, or 0 for any other job. */
@@ -74,9 +60,10 @@ export function redeliveryTime({ value, record }: StatusView): number {
  */
 export class Holders {
   readonly areInStateStore: boolean;
-  readonly readStatus: ReadStatus;
+  readonly readStatus: (id: string) => Promise<StatusView>;
   readonly #connection: QueueConnection;
   readonly #tracker: Tracker;
+  #samples = { second: 0, count: 0 };
 
   constructor(connection: QueueConnection, tracker: Tracker) {
     this.#connection = connection;
@@ -106,13 +93,8 @@ export class Holders {
   }
 
   /** Asks a backend with unique keys. */
-  async inBackend(key: string, read = this.readStatus, transaction?: unknown): Promise<Holder | null> {
-    const [queue, hash] = partsOf(key);
-    const stored = await this.backend?.findByKey(
-      queue,
-      hash,
-      transaction === undefined ? {} : { transaction },
-    );
+  async inBackend(key: string, read = READ, options: FindOptions = {}): Promise<Holder | null> {
+    const stored = await this.backend?.findByKey(...partsOf(key), options);
     if (!stored) return null;
     const job = jobIn(stored);
     const track = this.#connection.hasStateStore ? job?.body.track : undefined;
@@ -120,16 +102,86 @@ export class Holders {
       id: stored.id,
       name: job?.class ?? null,
       isTracked: isWanted(track),
-      status: track ? await read(stored.id) : null,
+      status: track
+        ? await this.#tracker.records.readKept(stored.id, (records) => read(records, stored.id))
+        : null,
+      isBatchCancelled: await this.#isCancelled(batchOf(job?.body), read),
+      isTooLate: this.#hasPassed(job && expiryOf(job, this.#connection.backend.capabilities)),
       runAt: stored.state === 'delayed' ? stored.dueAt : null,
       stored,
     };
   }
 
-  /** Returns the jobs of a record that may still start or may be running, oldest first. */
-  async inRecord({ sent }: Pick<KeyState, 'sent'>, read = this.readStatus): Promise<Holder[]> {
-    const holders = await Promise.all(sent.map(async (job) => this.#holderOf(job, await read(job.id))));
-    return holders.filter(({ status }) => status !== null && isActive(status));
+  /** Like `inBackend()`, for a warning. It asks at most 100 times a second, and never rejects. */
+  async sample(key: string): Promise<Holder | null> {
+    const second = Math.floor(performance.now() / 1_000);
+    if (second !== this.#samples.second) this.#samples = { second, count: 0 };
+    return (this.#samples.count += 1) > 100 ? null : this.inBackend(key).catch(() => null);
+  }
+
+  /** `sent` has only the jobs that may still start or may be running. */
+  async inRecord(
+    state: Pick<KeyState, 'next' | 'sent'> | null,
+    read = READ,
+  ): Promise<{ next: Holder | null; sent: Holder[] }> {
+    const { records } = this.#tracker;
+    const waiting = async ({ template: { body }, dueAt }: NextJob): Promise<Holder> => {
+      const status = await read(records, body.id);
+      const runAt = dueAt > status.now ? new Date(dueAt) : null;
+      return {
+        ...holderOf(body),
+        status,
+        runAt,
+        isBatchCancelled: await this.#isCancelled(batchOf(body), read),
+      };
+    };
+    const active = async (job: SentJob): Promise<Holder[]> => {
+      const status = await read(records, job.id);
+      if (!isActive(status)) return [];
+      return [
+        {
+          ...this.#holderOf(job, status),
+          isBatchCancelled: await this.#isCancelled(job.batch ?? batchOf(status.value), read),
+        },
+      ];
+    };
+    const [next = null, ...sent] = await Promise.all([
+      state?.next && waiting(state.next),
+      ...(state?.sent.map(active) ?? []),
+    ]);
+    return { next, sent: sent.flat() };
+  }
+
+  async contenders(key: string, state: KeyState | null, read = READ): Promise<Required<Contenders>> {
+    const [recorded, queued] = await Promise.all([this.inRecord(state, read), this.inBackend(key, read)]);
+    return { ...recorded, queued };
+  }
+
+  async #isCancelled(batch: string | undefined, read: Read): Promise<boolean> {
+    if (batch === undefined || !this.#connection.hasStateStore) return false;
+    return (await read(this.#connection.feature(Batches).records, batch)).value?.state === 'cancelled';
+  }
+
+  /**
+   * Returns what takes the holder of a key out of its queue, or undefined if more than its status would have to change. The
+   * status of a job that was never delivered is guessed, unless it may be redacted.
+   */
+  async removalOf(key: string, laterClass: string): Promise<Pick<Commit, 'writes' | 'remove'> | undefined> {
+    const stored = await this.backend?.findByKey(...partsOf(key));
+    if (!stored) return { writes: [] };
+    const { id, queue } = stored;
+    const job = stored.state === 'reserved' ? null : jobIn(stored);
+    if (job === null) return undefined;
+    const { body, header } = job;
+    if (body.completed ?? body.batch ?? body.steps ?? body.schedule ?? body.class !== laterClass)
+      return undefined;
+    if (body.track === undefined) return { writes: [], remove: { id, queue } };
+    const fresh = waitingRecord(body, queue);
+    const isGuess = header.serial === 0 && (fresh.metadata ?? fresh.group) === undefined;
+    const view = isGuess ? { ...newView(id), value: fresh } : await this.readStatus(id);
+    if (view.value?.state !== 'waiting' || hasBegunSteps(view.value)) return undefined;
+    const status = dequeued(cancelled(view.value, view), view, body) as JobRecord;
+    return { writes: [this.#tracker.records.replacementOf(id, view, status)], remove: { id, queue } };
   }
 
   /**
@@ -156,7 +208,7 @@ export class Holders {
     if (mayCommit && !(await preventCompletion(this.#connection.backend, id))) return false;
     const view = status && (await cancelUnlessRunning(this.#tracker, id, null));
     if (view !== null && claimLeftMs(view) > 0) {
-      await this.#tracker.records.update(id, markReplaced, view);
+      await this.#tracker.records.update(id, replaced, view);
       return false;
     }
     if (isUndoing(view?.value) && isUndoing((await this.readStatus(id)).value)) return false;
@@ -192,7 +244,11 @@ export class Holders {
     );
   }
 
-  #holderOf({ id, dueAt }: SentJob, status: StatusView): Holder {
+  #hasPassed(time: number | null | undefined): boolean {
+    return time != null && time < nowOn(this.#connection.backend);
+  }
+
+  #holderOf({ id, dueAt, startsBy }: SentJob, status: StatusView): Holder {
     const readyAt = Math.max(dueAt, redeliveryTime(status));
     // A job whose worker has crashed was last seen at the last write of its status.
     const seenAt = status.value?.state === 'running' ? (status.record?.updatedAt ?? 0) : readyAt;
@@ -204,7 +260,27 @@ export class Holders {
       isTracked: isWanted(status.value),
       status,
       runAt: readyAt > status.now && stepsSeconds === 0 ? new Date(readyAt) : null,
+      isTooLate: this.#hasPassed(startsBy),
       hasExpired: claimLeftMs(status) === 0 && status.now >= expiresAt,
     };
   }
+}
+
+/** Reads while the caller may be waiting in a transaction, whose statements go one at a time. */
+export function readDuring(transaction: unknown): Read {
+  if (transaction === undefined) return READ;
+  let store: JoiningStateStore;
+  const reads = new Batchers<string, StateView>((kind) => ({
+    overlap: 'never',
+    maxCount: 1_000,
+    send: async (names) => {
+      const { now, records } = await (store.readDuring?.(transaction, kind, names) ??
+        store.read(kind, names));
+      return records.map((record) => ({ now, record }));
+    },
+  }));
+  return async (records, id) => {
+    store = records.client.store;
+    return records.viewOf(await reads.of(records.kind).add(records.nameOf(id)));
+  };
 }

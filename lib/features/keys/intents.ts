@@ -1,7 +1,7 @@
 import type { QueueConnection } from '../../queue/index.js';
 import { assertWritten, Records, type RecordView, type Report } from '../../state/index.js';
-import { type Intent, INTENT_PREFIX, intentRecordType } from './key-record.js';
-import { type NextJobs, type Offer, producerMs } from './next-jobs.js';
+import { type Intent, INTENT_PREFIX, intentRecordType, type KeyView, type Offer } from './key-record.js';
+import { type NextJobs, producerMs } from './next-jobs.js';
 
 const PAGE_SIZE = 100;
 
@@ -34,16 +34,29 @@ export class Intents {
 
   async create(offers: readonly Offer[], transaction: unknown): Promise<void> {
     const writes = offers.map(({ key, template, onDuplicate }) => {
-      const intent = { key, template, replaces: onDuplicate === 'replace', producerMs: producerMs() };
+      const intent = {
+        key,
+        template,
+        replaces: onDuplicate === 'replace',
+        drops: onDuplicate === 'drop',
+        producerMs: producerMs(),
+      };
       return this.#records.creationOf(template.body.id, intent);
     });
     if (writes.length > 0) assertWritten(await this.#records.client.store.write(writes, { transaction }));
   }
 
+  /** Returns the record of a key, with its committed intents applied. */
+  async readKey(key: string): Promise<KeyView> {
+    const [view, hadAny] = await Promise.all([this.#nextJobs.records.read(key), this.applyAll(key)]);
+    return hadAny ? this.#nextJobs.records.read(key) : view;
+  }
+
   /** Applies the committed intents of a key. Returns whether it had any. */
   async applyAll(key: string): Promise<boolean> {
+    if (!this.arePossible || !(await this.#records.client.mayHaveAny(this.#records.kind, key))) return false;
     let hadAny = false;
-    for (let cursor: string | null | undefined; this.arePossible && cursor !== null;) {
+    for (let cursor: string | null | undefined; cursor !== null;) {
       const page = await this.#records.list(key, PAGE_SIZE, cursor);
       await Promise.all(page.views.map((view) => this.#apply(view.id, view)));
       hadAny ||= page.views.length > 0;
@@ -82,8 +95,9 @@ export class Intents {
       order,
     });
     // The caller has this job's id, so it cannot join a job that came first. It gets its turn later.
-    if ('holder' in written) return;
+    if ('holder' in written && !value.drops) return;
+    if ('holder' in written) await this.#nextJobs.cancel({ template });
     await this.#records.deleteIf(id, record.version);
-    if (written.view !== null) await this.#nextJobs.advance(key, written.view, report);
+    if ('view' in written && written.view !== null) await this.#nextJobs.advance(key, written.view, report);
   }
 }

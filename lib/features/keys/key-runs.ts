@@ -1,40 +1,34 @@
-import { JobCancelledException, type QueuedJob } from '../../contract/index.js';
-import { DeliveryData, type Feature, type HeldDelivery, type Verdict } from '../../queue/index.js';
-import type { StateView } from '../../state/index.js';
+import { isNotSetUp, JobCancelledException, type QueuedJob } from '../../contract/index.js';
+import {
+  DeliveryData,
+  END_STATES,
+  endsJob,
+  type Feature,
+  type HeldDelivery,
+  type Verdict,
+} from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import {
   claimLeftMs,
   claimOf,
   FINISHED_STATES,
+  type FinishedJobState,
   hasBegunSteps,
   Outages,
   SHORT_RETRY_MS,
 } from '../tracking/index.js';
-import { hasEnded } from './holders.js';
-import type { KeyParts } from './keyed-pushes.js';
-import {
-  groupOf,
-  idOf,
-  keyOf,
-  type KeyState,
-  type KeyView,
-  type NextJob,
-  UNUSED_KEY,
-  withEnd,
-  withLast,
-} from './key-record.js';
-import { replaces } from './next-jobs.js';
+import type { KeyParts } from './key-entries.js';
+import { arrived, groupOf, idOf, keyOf, type KeyState, type KeyView, withEnd } from './key-record.js';
+import { type Holder, ownerOf, replaces } from './ownership.js';
 
 const TRIM_MS = 5_000;
 const TRIM_LIMIT = 1_000;
-/** Most keys have no record yet, and the guess saves a read. */
-const ABSENT: StateView = { now: 0, record: null };
 
-const ENDS = { succeed: 'succeeded', fail: 'failed', discard: 'cancelled' } as const;
-
+/** The key's record before and after the run. */
 const RECORD = new DeliveryData<KeyView>();
+const ENDED = new DeliveryData<KeyView>();
 
-/** Unique keys in a worker. A job that is not tracked causes a request here only when it is retried. */
+/** Unique keys in a worker. Without a state store, the backend's keys are the only ones. */
 export class KeyRuns implements Feature {
   readonly #parts: KeyParts;
   readonly #outages: Outages;
@@ -47,54 +41,53 @@ export class KeyRuns implements Feature {
   }
 
   beforeRun(delivery: HeldDelivery): Promise<Verdict | undefined> | undefined {
-    const key = this.#trackedKeyOf(delivery.job);
+    const key = this.#keyOf(delivery.job);
     if (key === null) return undefined;
+    const unlessUnused = (error: unknown): undefined => {
+      if (!isNotSetUp(error) || delivery.job.body.track) throw error;
+    };
     return this.#outages
-      .retry(delivery, SHORT_RETRY_MS, () => this.#takeTurn(delivery, key))
+      .retry(delivery, SHORT_RETRY_MS, () => this.#takeTurn(delivery, key).catch(unlessUnused))
       .catch((error: unknown) => this.#outages.requeue(error));
   }
 
-  /** A job that ends without running is its key's last job too. After the ack, `find()` would miss it for a moment. */
-  afterRun(delivery: HeldDelivery, verdict: Verdict): Promise<Verdict | undefined> | undefined {
-    const { job } = delivery;
-    const key = this.#trackedKeyOf(job);
-    if (key === null)
-      return verdict.action === 'retry' || verdict.action === 'defer'
-        ? this.#beforeRetry(delivery)
+  afterRun(delivery: HeldDelivery, { action }: Verdict): Promise<Verdict | undefined> | undefined {
+    const key = this.#keyOf(delivery.job);
+    if (key === null) return undefined;
+    const logged = (error: unknown) => void this.#outages.log(delivery, error);
+    if (delivery.job.body.track === undefined)
+      return action === 'retry' || action === 'defer'
+        ? this.#beforeRetry(delivery.job, key).catch(logged)
         : undefined;
-    if (job.body.key !== undefined || !(verdict.action in ENDS) || RECORD.get(delivery)) return undefined;
-    return this.#parts.nextJobs.records
-      .update(key, (state) => this.#noteArrival(state, job), ABSENT)
-      .then(
-        (view) => void RECORD.set(delivery, view),
-        (error: unknown) => void this.#outages.log(delivery, error),
-      );
+    return endsJob(action) ? this.#end(delivery, key, END_STATES[action]).catch(logged) : undefined;
   }
 
   /** Pushes the job that waited for this one. If that fails, its timer does. */
-  afterSettle(delivery: HeldDelivery, verdict: Verdict): Promise<void> | undefined {
-    const { job } = delivery;
+  afterSettle(delivery: HeldDelivery): Promise<void> | undefined {
+    const { job, ack } = delivery;
+    const { nextJobs } = this.#parts;
+    const key = this.#keyOf(job);
+    if (key === null || (job.body.track === undefined && !nextJobs.blocked.has(key))) return undefined;
+    // A push that has seen the outcome can still have to wait for the settlement, if that frees the key.
+    const known = (ack || job.header.uniqueKey === null) && ENDED.get(delivery);
+    const advance = async () =>
+      void (await nextJobs.advance(key, known || (await nextJobs.records.read(key))));
+    return advance().catch((error: unknown) => this.#outages.log(delivery, error));
+  }
+
+  /** It comes before the settlement, because an operator can retry the job after that. */
+  async #end(delivery: HeldDelivery, key: string, state: FinishedJobState): Promise<undefined> {
+    const { job, ack } = delivery;
     const { nextJobs, tracker } = this.#parts;
-    const isTracked = this.#trackedKeyOf(job) !== null;
-    const key = isTracked || nextJobs.blocked.size > 0 ? keyOf(job) : null;
-    if (key === null || !(isTracked || nextJobs.blocked.has(key))) return undefined;
-    const state = isTracked && verdict.action in ENDS ? ENDS[verdict.action as keyof typeof ENDS] : null;
-    if (state !== null) this.#grown.add(job.queue);
-    const end = state && { state, keepSeconds: tracker.records.retentionOf(job) };
-    return (
-      end
-        ? nextJobs.records.update(
-            key,
-            (stored) => stored && withEnd(stored, job.id, end),
-            RECORD.get(delivery),
-          )
-        : nextJobs.records.read(key)
-    )
-      .then((view) => nextJobs.advance(key, view))
-      .then(
-        () => undefined,
-        (error: unknown) => this.#outages.log(delivery, error),
-      );
+    this.#grown.add(job.queue);
+    // A job that ends without running is its key's last job too.
+    const known =
+      RECORD.get(delivery) ?? (job.body.key === undefined ? await this.#arrive(job, key) : undefined);
+    const end = { state, keepSeconds: tracker.records.retentionOf(job) };
+    ENDED.set(
+      delivery,
+      await nextJobs.records.end(ack, key, (stored) => stored && withEnd(stored, job.id, end), known),
+    );
   }
 
   /** A key remembers its last job only while the history can have it. */
@@ -115,37 +108,37 @@ export class KeyRuns implements Feature {
   }
 
   /** A job that is not tracked has no status in which a replacement could have marked it. A batch would miss the discard. */
-  #beforeRetry(delivery: HeldDelivery): Promise<Verdict | undefined> | undefined {
-    const { job } = delivery;
-    const { connection, nextJobs } = this.#parts;
-    const key = connection.hasStateStore && job.body.batch === undefined ? keyOf(job) : null;
-    if (key === null) return undefined;
-    const check = async (): Promise<Verdict | undefined> => {
-      const discard = await this.#ifReplaced(job, (await nextJobs.records.read(key)).value?.next ?? null);
-      if (discard !== undefined) nextJobs.blocked.add(key);
-      return discard;
-    };
-    return check().catch(() => undefined);
+  async #beforeRetry(job: QueuedJob, key: string): Promise<Verdict | undefined> {
+    return job.body.batch
+      ? undefined
+      : this.#ifReplaced(job, key, await this.#parts.nextJobs.records.read(key));
   }
 
   /** A job that is already being pushed has seen the key free, so it does not replace this one. */
-  async #ifReplaced(job: QueuedJob, next: NextJob | null): Promise<Verdict | undefined> {
+  async #ifReplaced(job: QueuedJob, key: string, view: KeyView): Promise<Verdict | undefined> {
+    const next = view.value?.next;
     if (!next?.replaces || next.sendingUntil !== undefined || idOf(next) === job.id) return undefined;
     const { value } = await this.#parts.holders.readStatus(next.template.body.id);
     if (!replaces(next, value, Number(job.pushedAt))) return undefined;
+    this.#parts.nextJobs.blocked.add(key);
     const error = new JobCancelledException(
       `Job ${job.class} (${job.id}) was replaced by a later push of its key.`,
     );
     return { action: 'discard', error };
   }
 
-  #noteArrival(stored: KeyState | null, job: QueuedJob, now?: number): Promise<KeyState> | undefined {
-    const changed = arrived(stored, job, now);
-    return changed && this.#parts.holders.keepLatest(stored, changed);
+  async #arrive(job: QueuedJob, key: string): Promise<KeyView> {
+    const { nextJobs, holders, intents } = this.#parts;
+    const view = await intents.readKey(key);
+    const change = (stored: KeyState | null, { now }: KeyView) => {
+      const changed = arrived(stored, job, now);
+      return changed && holders.keepLatest(stored, changed);
+    };
+    return job.body.track === undefined ? view : nextJobs.records.update(key, change, view);
   }
 
-  #trackedKeyOf(job: QueuedJob): string | null {
-    return job.body.track === undefined || !this.#parts.connection.hasStateStore ? null : keyOf(job);
+  #keyOf(job: QueuedJob): string | null {
+    return this.#parts.connection.hasStateStore ? keyOf(job) : null;
   }
 
   /**
@@ -154,54 +147,31 @@ export class KeyRuns implements Feature {
    */
   async #takeTurn(delivery: HeldDelivery, key: string): Promise<Verdict | undefined> {
     const { job } = delivery;
-    const { nextJobs, holders, intents } = this.#parts;
-    const isInStateStore = job.body.key !== undefined;
-    const [view, hadIntents] = await Promise.all([
-      nextJobs.records.update(
-        key,
-        (state, { now }) => this.#noteArrival(state, job, now),
-        isInStateStore ? undefined : ABSENT,
-      ),
-      intents.applyAll(key),
-    ]);
-    const latest = hadIntents ? await nextJobs.records.read(key) : view;
-    RECORD.set(delivery, latest);
-    const { next, sent } = latest.value ?? UNUSED_KEY;
-    if (delivery.isCompleted) return undefined;
-    if (claimOf(delivery)?.isForUndo) return undefined;
-    const discard = await this.#ifReplaced(job, next);
+    const { holders } = this.#parts;
+    const view = await this.#arrive(job, key);
+    RECORD.set(delivery, view);
+    if (view.value === null || delivery.isCompleted || claimOf(delivery)?.isForUndo) return undefined;
+    const discard = await this.#ifReplaced(job, key, view);
     if (discard !== undefined) return discard;
+    const { sent } = view.value;
     const place = sent.findIndex(({ id }) => id === job.id);
-    const leftMs = sent[place]?.isPostponed ? sent[place].dueAt - latest.now : 0;
+    const leftMs = sent[place]?.isPostponed ? sent[place].dueAt - view.now : 0;
     if (leftMs > 0) return this.#outages.requeue(new Error('The job was rescheduled.'), leftMs / 1_000);
-    const others = await holders.inRecord({ sent: sent.filter(({ id }) => id !== job.id) });
-    // A push in a transaction can miss a job that has taken the key and parked since that push looked.
-    const earlier =
-      job.body.steps && job.header.uniqueKey !== null ? sent.slice(place + 1).map(({ id }) => id) : [];
-    if (
-      others.some((each) => earlier.includes(each.id) && hasBegunSteps(each.status?.value) && !hasEnded(each))
-    )
-      return {
-        action: 'discard',
-        error: new JobCancelledException(`Job ${job.class} (${job.id}) is a duplicate.`),
-      };
-    const running = others.map(({ status }) => status).find((status) => status && claimLeftMs(status) > 0);
-    return running ? this.#outages.yieldTo(running, 'unique key', place) : undefined;
+    const { sent: others } = await holders.inRecord({
+      next: null,
+      sent: sent.filter(({ id }) => id !== job.id),
+    });
+    // The backend gives out the key of a parked job, and a push of separate requests can miss that job in the record.
+    const isEarlier = ({ id, status }: Holder) =>
+      hasBegunSteps(status?.value) && sent.findIndex((each) => each.id === id) > place;
+    const owner = job.header.uniqueKey === null ? null : ownerOf({ sent: others.filter(isEarlier) }, 'drop');
+    const rival = owner ?? others.find(({ status }) => status && claimLeftMs(status) > 0);
+    if (rival?.status) return this.#outages.yieldTo(rival.status, 'unique key', Math.max(place, 0));
+    // A retry of a job with steps does not take the key in the backend, so it can tie with a push.
+    const queued =
+      job.header.uniqueKey === null && job.header.serial > 1 ? await holders.inBackend(key) : null;
+    return queued?.stored?.state === 'reserved' && queued.id !== job.id
+      ? this.#outages.requeue(new Error('Another job with the same unique key is still running.'))
+      : undefined;
   }
-}
-
-/**
- * Notes that a job is in its queue. If the state store holds its key, the record does not list a job that an operator has
- * retried or whose key has expired. That job joins the others, so that they never run at the same time.
- */
-function arrived(stored: KeyState | null, { id, body }: QueuedJob, now = 0): KeyState | undefined {
-  const before = stored ?? UNUSED_KEY;
-  const state = idOf(before.next) === id ? { ...before, next: null } : before;
-  if (body.key === undefined) return state.next === null ? withLast(state, body) : state;
-  const stepsSeconds = body.steps?.deadlineSeconds;
-  if (state.sent.some((each) => each.id === id && each.stepsSeconds !== stepsSeconds))
-    return { ...state, sent: state.sent.map((each) => (each.id === id ? { ...each, stepsSeconds } : each)) };
-  if (state.sent.some((each) => each.id === id)) return state === before ? undefined : state;
-  const sent = [{ id, dueAt: now, stepsSeconds }, ...state.sent];
-  return { ...(state.next === null && state.sent.length === 0 ? withLast(state, body) : state), sent };
 }

@@ -1,241 +1,230 @@
 import {
-  encodeEnvelope,
   failedStore,
-  InvalidQueueArgumentException,
+  isNotSetUp,
   type JobBody,
-  type JoiningStateStore,
   type NewJob,
+  QueueServerException,
   ServerRefused,
-  type StoreOptions,
-  type StoreOutcome,
-  UnserializableJobException,
 } from '../../contract/index.js';
-import { sleep } from '../../internal/time.js';
-import { ignoreOutage, type OnDuplicate, type PushOutcome, type QueueConnection } from '../../queue/index.js';
-import { type JobTemplate, MAX_TEMPLATE_BYTES, type Records } from '../../state/index.js';
-import type { StatusView, Tracker } from '../tracking/index.js';
-import { hasEnded, type Holder, type Holders, isLeftOver } from './holders.js';
-import type { Intents } from './intents.js';
-import { isWanted, keyOf } from './key-record.js';
-import type { KeyOutcome, NextJobs, Offer } from './next-jobs.js';
+import { backoffMs, sleep } from '../../internal/time.js';
+import { type CommitOptions, ignoreOutage, type OnDuplicate, type PushOutcome } from '../../queue/index.js';
+import { ABSENT, type Awaitable, newJobOf } from '../../state/index.js';
+import { type Read, readDuring } from './holders.js';
+import {
+  entriesOf,
+  type Entry,
+  jobOf,
+  type KeyParts,
+  offerOf,
+  problemOf,
+  repeatOf,
+  sizeProblemOf,
+} from './key-entries.js';
+import { idOf, isWanted, keyOf, type KeyView, RESERVED_MS, UNUSED_KEY, withLast } from './key-record.js';
+import type { KeyOutcome } from './next-jobs.js';
+import { type Holder, ownerOf, standingOf, type KeyRule, type Contenders } from './ownership.js';
 
-/** A dropped push looks at the holder, unless this many have done so within a second. */
-const LOOKUPS_PER_SECOND = 100;
-/** How often a push is repeated because the holder was gone when it was looked up. */
-const MAX_TRIES = 20;
-/** The longest of the doubling waits for the ack of a holder that has an outcome. */
-const LONGEST_SETTLE_WAIT_MS = 256;
-
+const LOOKUPS_AT_ONCE = 100;
+/** A push is repeated for this long while its key keeps changing, is reserved, or is about to be freed. */
+const REPEAT_MS = 2 * RESERVED_MS;
+const REPEAT_IN_TRANSACTION_MS = 500;
+const BACKOFF = { firstMs: 2, longestMs: 100, jitter: true };
+const APPLIED: KeyOutcome = { status: 'applied' };
 const DUPLICATE: KeyOutcome = { status: 'duplicate' };
 
-interface Entry {
-  readonly job: NewJob;
-  readonly key: string | null;
-  readonly onDuplicate: OnDuplicate;
-  outcome?: KeyOutcome | undefined;
-}
-
-export interface KeyParts {
-  readonly connection: QueueConnection;
-  readonly tracker: Tracker;
-  readonly holders: Holders;
-  readonly nextJobs: NextJobs;
-  readonly intents: Intents;
-}
-
-/** Stores the jobs of a call that has a unique key, and decides what becomes of each duplicate. */
-export class KeyedPushes {
+/** One call that has a unique key. Each try reads, decides and commits, and leaves the entries that met a conflict to the next. */
+export class KeyedPush {
   readonly #parts: KeyParts;
-  #lookups = { second: 0, count: 0 };
+  readonly #options: CommitOptions;
+  readonly #rule: KeyRule | undefined;
+  readonly #isInTransaction: boolean;
+  readonly #read: Read;
+  #tries = 0;
 
-  constructor(parts: KeyParts) {
+  constructor(parts: KeyParts, options: CommitOptions = {}, rule?: KeyRule) {
     this.#parts = parts;
+    this.#options = options;
+    this.#rule = rule;
+    this.#isInTransaction = options.transaction !== undefined;
+    this.#read = readDuring(options.transaction);
   }
 
-  /** `policies` has the `onDuplicate` of each job. It defaults to `drop`. */
   async store(
     jobs: readonly NewJob[],
-    options?: StoreOptions,
     policies: readonly OnDuplicate[] = [],
   ): Promise<readonly PushOutcome[]> {
-    const entries = jobs.map((job, index): Entry => ({
-      job,
-      key: keyOf(job),
-      onDuplicate: policies[index] ?? 'drop',
-    }));
-    const transaction = options?.transaction;
-    const error = this.#problemOf(entries, transaction);
+    const entries = entriesOf(this.#parts, jobs, policies, this.#options.transaction);
+    const error = problemOf(this.#parts, entries, this.#options.transaction);
     if (error) return jobs.map(() => ({ status: 'refused', error }));
-    // Once a key has a job in its record, the later entries with that key must see that job.
-    const inRecord = new Set<string | null>();
-    const [direct, offered]: [Entry[], Entry[]] = [[], []];
-    for (const entry of entries) {
-      const { key, onDuplicate } = entry;
-      const isOffered =
-        onDuplicate === 'replace' ||
-        (key !== null &&
-          transaction === undefined &&
-          (this.#parts.holders.areInStateStore || inRecord.has(key) || hasSteps(entry)));
-      if (isOffered) inRecord.add(key);
-      (isOffered ? offered : direct).push(entry);
+    const until = performance.now() + (this.#isInTransaction ? REPEAT_IN_TRANSACTION_MS : REPEAT_MS);
+    for (let open = entries; open.length > 0; this.#tries += 1) {
+      try {
+        if (this.#tries > 1) await this.#pause(until);
+        await this.#try(open);
+      } catch (cause) {
+        for (const entry of open) entry.outcome ??= failedStore(cause);
+      }
+      open = open.filter(({ outcome }) => outcome === undefined);
     }
-    const failure = await this.#storeDirectly(direct, options);
-    if (failure === undefined) await this.#offer(offered, transaction);
-    else for (const entry of offered) entry.outcome = { status: 'refused', error: failure };
     return entries.map((entry) => this.#outcomeOf(entry));
   }
 
-  #problemOf(entries: readonly Entry[], transaction: unknown): Error | null {
-    const { connection, holders, intents } = this.#parts;
-    const has = (policy: OnDuplicate): boolean => entries.some(({ onDuplicate }) => onDuplicate === policy);
-    const isStaged = connection.staging?.takes(
-      holders.areInStateStore ? [] : entries.map(jobOf),
-      transaction,
+  #pause(until: number): Promise<unknown> {
+    if (this.#tries <= 3 || performance.now() < until) return sleep(backoffMs(this.#tries - 1, BACKOFF));
+    throw new ServerRefused(
+      'The job that has the unique key is ending, or could not be found. Nothing was stored. Push the job again.',
     );
-    if (has('join') && isStaged) {
-      return new InvalidQueueArgumentException(
-        "onDuplicate: 'join' cannot go through the outbox, which does not know who has the key. Nothing was stored. " +
-          'Push the job after the commit.',
-      );
-    }
-    if (has('replace') && transaction !== undefined && !intents.arePossible) {
-      return new InvalidQueueArgumentException(
-        `onDuplicate: 'replace' needs the state store in the transaction's database, but that of ${connection.description} ` +
-          'is not. Nothing was stored. Set `stateStore` to the SQL connection of that database, or push after the commit.',
-      );
-    }
-    if (entries.some(hasSteps)) holders.assertFindable('A uniqueKey on a job with steps');
-    const waiting = entries.filter(
-      (each) => each.onDuplicate === 'replace' || (each.key && holders.areInStateStore),
-    );
-    if (waiting.length === 0) return null;
-    return sizeProblemOf(waiting.map(jobOf)) ?? connection.backend.checkJobs?.(waiting.map(jobOf)) ?? null;
   }
 
-  /** Stores the entries in one request, as a call without keys would. Returns the error if that stored none. */
-  async #storeDirectly(entries: readonly Entry[], options?: StoreOptions): Promise<Error | undefined> {
-    const { connection, nextJobs, intents } = this.#parts;
-    const transaction = options?.transaction;
-    const joinNext = async (entry: Entry): Promise<void> => {
-      await intents.applyAll(entry.key as string);
-      const holder = await nextJobs.waitingIn((await nextJobs.records.read(entry.key as string)).value);
-      if (holder !== null) entry.outcome = { status: 'duplicate', holder };
-    };
-    const joining = entries.filter(({ onDuplicate }) => onDuplicate === 'join');
-    // Between two holders the key is free in the backend, although a job waits for it.
-    if (joining.length > 0 && connection.hasStateStore && transaction === undefined)
-      await Promise.all(joining.map((entry) => joinNext(entry).catch(ignoreOutage)));
-    for (const entry of entries.filter(hasSteps)) entry.outcome = await this.#ifParked(entry, transaction);
-    const sent = entries.filter(({ outcome }) => outcome === undefined);
-    const outcomes = sent.length === 0 ? [] : await connection.send(sent.map(jobOf), options);
-    if (outcomes.length < sent.length)
-      throw new TypeError("The backend's store() returned too few outcomes.");
-    for (const [index, entry] of sent.entries()) entry.outcome = outcomes[index];
-    if (outcomes.some(({ status }) => status === 'duplicate')) await this.#resolveDuplicates(sent, options);
-    const [first] = outcomes;
-    return first?.status === 'refused' && outcomes.every(({ status }) => status === 'refused')
-      ? first.error
-      : undefined;
+  get #mayGuess(): boolean {
+    return this.#tries === 0 && this.#rule?.mayGuess === true && !this.#isInTransaction;
   }
 
-  /** A job that waits between its steps has its key, although the backend does not know that. */
-  async #ifParked({ key }: Entry, transaction: unknown): Promise<KeyOutcome | undefined> {
-    const { connection, tracker, holders, nextJobs } = this.#parts;
-    if (connection.staging !== null) return undefined;
-    const { value: state } = await readDuring(nextJobs.records, key as string, transaction);
-    const active =
-      state && (await holders.inRecord(state, (id) => readDuring(tracker.records, id, transaction)));
-    const holder = active?.findLast((each) => !hasEnded(each) && !each.hasExpired);
-    return holder && { status: 'duplicate', holder };
-  }
-
-  /** The statements of a transaction go one at a time. */
-  async #resolveDuplicates(entries: readonly Entry[], options?: StoreOptions): Promise<void> {
-    const seen = new Set<string | null>();
-    const resolving: Promise<unknown>[] = [];
-    for (const entry of entries) {
-      const isRepeated = seen.has(entry.key);
-      seen.add(entry.key);
-      if (entry.outcome?.status !== 'duplicate') continue;
-      const outcome =
-        entry.onDuplicate === 'join' ? this.#join(entry, options) : this.#drop(entry, isRepeated, options);
-      resolving.push(outcome.then((each) => (entry.outcome = each)));
-      if (options?.transaction !== undefined) await resolving.pop();
-    }
-    await Promise.all(resolving);
-  }
-
-  /**
-   * A status shows its outcome a moment before the ack frees the key. A push that has seen that outcome is not dropped, unless
-   * it repeats a key of the same call.
-   */
-  async #drop(entry: Entry, isRepeated: boolean, options?: StoreOptions): Promise<KeyOutcome> {
+  async #try(entries: readonly Entry[]): Promise<void> {
     const { connection, holders } = this.#parts;
-    const { job, key } = entry;
-    if (holders.backend === null || !this.#mayLookUp()) return DUPLICATE;
-    if (options?.transaction !== undefined) {
-      // The transaction may hold the only connection, so the push does not wait for the warning.
-      holders.inBackend(key as string).then(
-        (holder) => holder && this.#warn(entry, holder),
-        () => undefined,
-      );
-      return DUPLICATE;
-    }
-    for (let waitMs = 1; waitMs <= LONGEST_SETTLE_WAIT_MS; waitMs *= 2) {
-      const holder = await holders.inBackend(key as string).catch(() => undefined);
-      if (holder === undefined || holder?.id === job.id || (isRepeated && holder === null)) break;
-      const isEvicted =
-        holder !== null && isLeftOver(holder) && (await holders.evict(holder).catch(() => false));
-      if (holder !== null && !isEvicted) {
-        if (isRepeated || !hasEnded(holder) || holder.status?.value?.state === 'cancelled')
-          return { status: 'duplicate', holder };
-        await sleep(waitMs);
-      }
-      const [outcome] = (await connection.send([job], options)) as [StoreOutcome];
-      if (outcome.status !== 'duplicate') return outcome;
-    }
-    return DUPLICATE;
+    for (const entry of entries)
+      entry.conditions = { holds: [...(this.#rule?.holds?.[entry.index] ?? [])], checks: [] };
+    const direct = entries.filter(({ isOffered }) => !isOffered);
+    // The relay of an outbox decides later, and a backend that cannot find a holder decides alone.
+    const isDecidedHere =
+      holders.backend !== null && !connection.staging?.takes(direct.map(jobOf), this.#options.transaction);
+    const firstOfKey = new Map(direct.toReversed().map((entry) => [entry.key, entry]));
+    const isRepeat = (entry: Entry) =>
+      isDecidedHere && entry.key !== null && firstOfKey.get(entry.key) !== entry;
+    const firsts = direct.filter((entry) => !isRepeat(entry));
+
+    // Duplicates would otherwise take the holds of their rule one after another.
+    const contested = this.#rule && this.#tries > 0 ? entries.filter(({ isOffered }) => isOffered) : [];
+    if ((isDecidedHere || this.#rule) && connection.hasStateStore)
+      await this.#askRecords([...firsts, ...contested].filter(({ key }) => key !== null));
+    if (this.#rule) await this.#askRule(this.#rule, entries.filter(isReady));
+    const sent = firsts.filter((entry) => isReady(entry) && !entry.isOffered);
+    if (sent.length > 0) await this.#send(sent, isDecidedHere);
+
+    if (sent.every(({ outcome }) => outcome?.status === 'refused'))
+      for (const entry of entries) entry.outcome ??= sent[0]?.outcome;
+    for (const entry of direct.filter(isRepeat)) entry.outcome ??= repeatOf(entry, firstOfKey.get(entry.key));
+    // An entry must not overtake an earlier one with its key.
+    const undecided = new Set(
+      direct.filter((each) => !each.outcome && !each.isOffered).map(({ key }) => key),
+    );
+    const mayGo = (entry: Entry) => !undecided.has(entry.key) || !isRepeat(entry);
+    await this.#offer(entries.filter((entry) => entry.isOffered && isReady(entry) && mayGo(entry)));
   }
 
-  /** A holder that has ended cannot be joined, so the job waits for its key. */
-  async #join(entry: Entry, options?: StoreOptions): Promise<KeyOutcome> {
-    const { connection, tracker, holders, nextJobs } = this.#parts;
-    const key = entry.key as string;
-    const transaction = options?.transaction;
-    const readStatus = (id: string) => readDuring(tracker.records, id, transaction);
+  /** The backend does not know a job that waits for its key or between its steps, or one that a rule keeps. */
+  async #askRecords(entries: readonly Entry[]): Promise<void> {
+    let views: readonly KeyView[];
     try {
-      for (let tries = 0; tries < MAX_TRIES; tries += 1) {
-        const holder = await holders.inBackend(key, readStatus, transaction);
-        const state = connection.hasStateStore ? await readDuring(nextJobs.records, key, transaction) : null;
-        const joined = (await nextJobs.waitingIn(state?.value ?? null, readStatus)) ?? holder;
-        if (joined !== null && !hasEnded(joined)) return { status: 'duplicate', holder: joined };
-        if (joined !== null) return await this.#follow(entry, transaction);
-        const [outcome] = (await connection.send([entry.job], options)) as [StoreOutcome];
-        if (outcome.status !== 'duplicate') return outcome;
-      }
-      throw new ServerRefused(
-        'The job that has the unique key could not be found. Nothing was stored. Push the job again.',
-      );
+      views = await Promise.all(entries.map((entry) => this.#recordOf(entry)));
     } catch (error) {
-      return failedStore(error);
+      // A job without a status is accepted while a separate store is down. Its worker asks again.
+      const needsStore = this.#rule ?? this.#options.recordsOf ?? this.#parts.connection.isOwnStateStore;
+      if (isNotSetUp(error) || (!needsStore && error instanceof QueueServerException)) return;
+      throw error;
+    }
+    await this.#inTurns(entries, (entry, index) => this.#askRecord(entry, views[index] as KeyView));
+  }
+
+  /** Only a hold would show that a guess was wrong, and only a tracked job takes one. */
+  #recordOf({ job, key }: Entry): Awaitable<KeyView> {
+    const { intents, nextJobs } = this.#parts;
+    if (this.#mayGuess && isWanted((JSON.parse(job.body) as JobBody).track)) return ABSENT;
+    return this.#isInTransaction
+      ? this.#read(nextJobs.records, key as string)
+      : intents.readKey(key as string);
+  }
+
+  async #askRecord(entry: Entry, view: KeyView): Promise<void> {
+    const { records } = this.#parts.nextJobs;
+    const [key, state, rule] = [entry.key as string, view.value ?? UNUSED_KEY, this.#rule];
+    const found = await this.#parts.holders.inRecord(state, this.#read);
+    // A backend frees the key of a kept job, so only a write of the record can tell which push came first.
+    const taken =
+      rule && !this.#isInTransaction ? withLast(state, JSON.parse(entry.job.body) as JobBody) : state;
+    const reserved = { ...state, reservedUntil: (view.now || Date.now()) + RESERVED_MS };
+    if (idOf(state.next) === entry.job.id) entry.outcome = APPLIED;
+    else if (found.next !== null || found.sent.some(({ hasExpired }) => !hasExpired))
+      await this.#contend(entry, found);
+    else if (state.last && (await rule?.isKept(state.last.id))) entry.outcome = DUPLICATE;
+    else if (taken !== state && (state.reservedUntil ?? 0) > view.now) entry.conditions = null;
+    else if (taken !== state) entry.conditions?.holds.push(records.holdOf(key, view, taken, reserved));
+    // While workers drain the keys of a large call, one of their records has always just changed.
+    else if (this.#tries <= 1) entry.conditions?.checks.push(records.replacementOf(key, view, null));
+  }
+
+  async #askRule({ take, turn }: KeyRule, entries: readonly Entry[]): Promise<void> {
+    for (const entry of take ? entries : []) {
+      const hold = await take?.(entry.job.id, this.#mayGuess);
+      if (hold === 'busy') entry.conditions = null;
+      else if (hold) entry.conditions?.holds.push(hold);
+      else entry.outcome = DUPLICATE;
+    }
+    if (!this.#mayGuess) await turn?.();
+  }
+
+  /** Stores the entries in one request, as a call without keys would. */
+  async #send(entries: readonly Entry[], isDecidedHere: boolean): Promise<void> {
+    const byJob = new Map(
+      entries.map(({ job, conditions }) => [job, { ...this.#options.recordsOf?.(job), ...conditions }]),
+    );
+    const hasRecords =
+      !this.#isInTransaction && [...byJob.values()].some((each) => Object.values(each).flat().length > 0);
+    const recordsOf = hasRecords ? (job: NewJob) => byJob.get(job) ?? {} : undefined;
+    const outcomes = await this.#parts.connection.send([...byJob.keys()], { ...this.#options, recordsOf });
+    if (outcomes.length < entries.length)
+      throw new TypeError("The backend's store() returned too few outcomes.");
+    const duplicates: Entry[] = [];
+    for (const [index, entry] of entries.entries()) {
+      if (outcomes[index]?.isConflict) continue;
+      if (outcomes[index]?.status === 'duplicate' && isDecidedHere) duplicates.push(entry);
+      else entry.outcome = outcomes[index];
+    }
+    await this.#inTurns(duplicates, (entry) => this.#askBackend(entry));
+  }
+
+  /** Looks at the job that has the key in the backend. */
+  async #askBackend(entry: Entry): Promise<void> {
+    const { connection, holders } = this.#parts;
+    const { transaction } = this.#options;
+    const isDrop = entry.onDuplicate === 'drop';
+    if (isDrop && !connection.hasStateStore) return this.#dropAndWarn(entry);
+    // A pusher may lack the permission to read jobs, and that error would end its transaction.
+    const queued = await holders
+      .inBackend(entry.key as string, this.#read, isDrop ? { during: transaction } : { transaction })
+      .catch((error: unknown) => (isDrop && isNotSetUp(error) ? null : Promise.reject(error)));
+    if (queued !== null && queued.id !== entry.job.id) await this.#contend(entry, { queued });
+    // A holder that is missed twice has not just ended. It may belong to this transaction.
+    else if (queued !== null || (isDrop && entry.hasMissedHolder)) entry.outcome = DUPLICATE;
+    else entry.hasMissedHolder = true;
+  }
+
+  /** Decides about a push whose key is not free. If none of the others can still run, it waits for them to go. */
+  async #contend(entry: Entry, found: Contenders): Promise<void> {
+    const { connection, holders, intents } = this.#parts;
+    const holder = ownerOf(found, entry.onDuplicate) ?? (connection.hasStateStore ? null : found.queued);
+    const canWait = sizeProblemOf([entry.job]) === null && (!this.#isInTransaction || intents.arePossible);
+    if (holder) entry.outcome = { status: 'duplicate', holder };
+    else if (canWait) entry.isOffered = true;
+    else {
+      entry.conditions = null;
+      if (!this.#isInTransaction && found.queued && standingOf(found.queued) === 'removable')
+        await holders.evict(found.queued);
     }
   }
 
-  async #follow(entry: Entry, transaction: unknown): Promise<KeyOutcome> {
-    const error = sizeProblemOf([entry.job]);
-    if (error) return { status: 'refused', error };
-    if (transaction !== undefined && !this.#parts.intents.arePossible) {
-      throw new ServerRefused(
-        'The job that has the unique key is ending, so it cannot be joined. Nothing was stored. Push the job again, or ' +
-          "set `stateStore` to the SQL connection of the transaction's database.",
-      );
-    }
-    await this.#offer([entry], transaction);
-    return entry.outcome as KeyOutcome;
+  async #dropAndWarn(entry: Entry): Promise<void> {
+    entry.outcome = DUPLICATE;
+    const warning = this.#parts.holders
+      .sample(entry.key as string)
+      .then((holder) => holder && this.#warn(entry, holder));
+    // A transaction may hold the only connection.
+    if (!this.#isInTransaction) await warning;
   }
 
-  async #offer(entries: readonly Entry[], transaction: unknown): Promise<void> {
-    const { holders, nextJobs, intents } = this.#parts;
+  async #offer(entries: readonly Entry[]): Promise<void> {
+    const { transaction, recordsOf } = this.#options;
+    const { tracker, nextJobs, intents } = this.#parts;
     if (transaction !== undefined) {
       const outcome = await intents
         .create(entries.map(offerOf), transaction)
@@ -243,22 +232,41 @@ export class KeyedPushes {
       for (const entry of entries) entry.outcome = outcome;
       return;
     }
-    // The entries of one key are decided one after another, and all look at the same holder.
-    const statuses = new Map<string, Promise<StatusView>>();
-    const read = (id: string): Promise<StatusView> => {
-      const status = statuses.get(id) ?? holders.readStatus(id);
-      statuses.set(id, status);
-      return status;
-    };
     // A committed replacement has the key before any of these entries.
     const asking = new Set(
       entries.filter(({ onDuplicate }) => onDuplicate !== 'replace').map(({ key }) => key as string),
     );
     await Promise.all([...asking].map((key) => intents.applyAll(key).catch(ignoreOutage)));
-    await Promise.all(
-      entries.map(async (entry) => {
-        entry.outcome = await nextJobs.push(offerOf(entry), read).catch(failedStore);
-      }),
+    // The entries of one key are decided one after another, and all look at the same holder.
+    const views = new Map<string, Promise<unknown>>();
+    const read = ((records, id) =>
+      views.get(records.kind + id) ??
+      views.set(records.kind + id, records.read(id)).get(records.kind + id)) as Read;
+    const offerOne = async (entry: Entry): Promise<void> => {
+      const offer = offerOf(entry);
+      const [status = tracker.records.creationOf(entry.job.id, tracker.recordOf(newJobOf(offer.template)))] =
+        recordsOf?.(entry.job).creates ?? [];
+      entry.outcome = await nextJobs
+        .push(offer, { read, isKept: this.#rule?.isKept, creates: [status] })
+        .catch(failedStore);
+    };
+    await this.#holding(entries, (ready) => Promise.all(ready.map(offerOne)));
+  }
+
+  /** Calls `store` with the entries whose holds were taken. Those of one key share their holds, and so keep their order. */
+  async #holding(entries: readonly Entry[], store: (ready: Entry[]) => Promise<unknown>): Promise<void> {
+    if (entries.length === 0) return;
+    const { kind, client } = this.#parts.nextJobs.records;
+    const firsts = new Map(entries.toReversed().map((entry) => [entry.key, entry]));
+    const firstOf = (job: NewJob) => firsts.get(keyOf(job));
+    await client.commits.pushInSteps(
+      [...firsts.values()].map(jobOf),
+      (job) => ({ holds: firstOf(job)?.conditions?.holds.filter((hold) => hold.kind !== kind) ?? [] }),
+      async (jobs) => {
+        const keys = new Set(jobs.map(keyOf));
+        await store(entries.filter(({ key }) => keys.has(key)));
+        return jobs.map((job) => firstOf(job)?.outcome as KeyOutcome);
+      },
     );
   }
 
@@ -280,53 +288,17 @@ export class KeyedPushes {
     );
   }
 
-  #mayLookUp(): boolean {
-    const second = Math.floor(performance.now() / 1_000);
-    if (second !== this.#lookups.second) this.#lookups = { second, count: 0 };
-    return (this.#lookups.count += 1) <= LOOKUPS_PER_SECOND;
+  /** The statements of a transaction go one at a time. */
+  async #inTurns(
+    entries: readonly Entry[],
+    visit: (entry: Entry, index: number) => Promise<void>,
+  ): Promise<void> {
+    const size = this.#isInTransaction ? 1 : LOOKUPS_AT_ONCE;
+    for (let from = 0; from < entries.length; from += size)
+      await Promise.all(entries.slice(from, from + size).map((entry, index) => visit(entry, from + index)));
   }
 }
 
-const APPLIED: KeyOutcome = { status: 'applied' };
-
-/** The search saves other jobs the parsing. */
-function hasSteps({ job: { body }, key }: Entry): boolean {
-  return key !== null && body.includes('"steps":{') && (JSON.parse(body) as JobBody).steps !== undefined;
-}
-
-function jobOf({ job }: Entry): NewJob {
-  return job;
-}
-
-function offerOf({ job, key, onDuplicate }: Entry): Offer {
-  return { key: key as string, template: trackedTemplateOf(job), onDuplicate };
-}
-
-/** A job that waits in a record needs a status, so that it can be cancelled and is not pushed again after it has run. */
-function trackedTemplateOf({ queue, header, body, delaySeconds }: NewJob): JobTemplate {
-  const fields = JSON.parse(body) as JobBody;
-  if (fields.track !== undefined) return { queue, header, body: fields, delaySeconds };
-  const tracked = encodeEnvelope({ ...fields, track: { isTemporary: true } }, header);
-  return { queue, header: tracked.header, body: JSON.parse(tracked.body) as JobBody, delaySeconds };
-}
-
-function sizeProblemOf(jobs: readonly NewJob[]): Error | null {
-  const large = jobs.find(({ body }) => Buffer.byteLength(body) > MAX_TEMPLATE_BYTES);
-  if (large === undefined) return null;
-  return new UnserializableJobException(
-    `Job ${(JSON.parse(large.body) as JobBody).class} has ${Buffer.byteLength(large.body)} bytes, but the limit for a job ` +
-      `that waits for its unique key in the state store is ${MAX_TEMPLATE_BYTES}. Nothing was stored. Store large data ` +
-      'elsewhere and pass a reference.',
-  );
-}
-
-/** Reads a record while the caller may be waiting in a transaction. */
-async function readDuring<Value>(records: Records<Value>, id: string, transaction: unknown) {
-  const store: JoiningStateStore = records.client.store;
-  if (transaction === undefined || store.readDuring === undefined) return records.read(id);
-  const {
-    now,
-    records: [record = null],
-  } = await store.readDuring(transaction, records.kind, [records.nameOf(id)]);
-  return records.viewOf({ now, record });
+function isReady({ outcome, conditions }: Entry): boolean {
+  return outcome === undefined && conditions !== null;
 }

@@ -17,7 +17,7 @@ import {
   type PushRequest,
   type QueueConnection,
 } from '../../queue/index.js';
-import { isAhead } from '../../state/index.js';
+import { isAhead, type JobTemplate } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   type FailedJobChanges,
@@ -26,13 +26,15 @@ import {
   type JobRecord,
   stateIn,
   type Tracker,
+  waitingRecord,
 } from '../tracking/index.js';
 import { clearKeys, freeClearedKeys } from './clearing.js';
 import { retriesWithKeys, takeKey } from './failed-jobs.js';
 import { FoundJob } from './found-job.js';
-import { type Holder, Holders } from './holders.js';
+import { Holders } from './holders.js';
 import { Intents } from './intents.js';
 import {
+  arrived,
   groupOf,
   idOf,
   keyIdOf,
@@ -44,14 +46,15 @@ import {
   withLast,
 } from './key-record.js';
 import { KeyRuns } from './key-runs.js';
-import { KeyedPushes, type KeyParts } from './keyed-pushes.js';
+import type { KeyParts } from './key-entries.js';
+import { KeyedPush } from './keyed-pushes.js';
 import { NextJobs } from './next-jobs.js';
+import { type Holder, ownerOf, type KeyRule } from './ownership.js';
 import { rescheduleInRecord } from './reschedule.js';
 
 /** The unique keys of one connection (ADR 0061). */
 export class Keys implements WorkerFeature, KeyStore {
   readonly #parts: KeyParts;
-  readonly #pushes: KeyedPushes;
   /** The options of this process's workers. */
   readonly #workers = new Set<WorkerContext['options']>();
 
@@ -59,7 +62,6 @@ export class Keys implements WorkerFeature, KeyStore {
     const holders = new Holders(connection, tracker);
     const nextJobs = new NextJobs(connection, tracker, holders);
     this.#parts = { connection, tracker, holders, nextJobs, intents: new Intents(connection, nextJobs) };
-    this.#pushes = new KeyedPushes(this.#parts);
     connection.keys = this;
     connection.timers.onClockBack.push(async (isCertain) => void (isCertain && (await this.#repairTimes())));
     tracker.onCancel.push((id, record) => this.#dropCancelled(id, record).catch(() => undefined));
@@ -67,20 +69,20 @@ export class Keys implements WorkerFeature, KeyStore {
       rescheduleInRecord(this.#parts, id, record, delaySeconds);
   }
 
-  /** Pushes a job that joins or replaces. */
-  async push(request: PushRequest): Promise<string | null> {
-    const { requests, store } = this.#prepare([request]);
+  /** Pushes a job that joins, replaces or has a rule. */
+  async push(request: PushRequest, rule?: KeyRule): Promise<string | null> {
+    const { requests, store } = this.#prepare([request], rule);
     return this.#parts.connection.pusher.push(requests[0] as PushRequest, store);
   }
 
-  /** Pushes jobs of which some join or replace. */
-  async pushMany(given: readonly PushRequest[]): Promise<(string | null)[]> {
-    const { requests, store } = this.#prepare(given);
+  /** Pushes jobs of which some join, replace or have a rule. */
+  async pushMany(given: readonly PushRequest[], rule?: KeyRule): Promise<(string | null)[]> {
+    const { requests, store } = this.#prepare(given, rule);
     return this.#parts.connection.pusher.pushMany(requests, store);
   }
 
   store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {
-    return this.#pushes.store(jobs, options);
+    return new KeyedPush(this.#parts, options).store(jobs);
   }
 
   /** An outage of the state store must not hide the backend's counts. */
@@ -92,7 +94,7 @@ export class Keys implements WorkerFeature, KeyStore {
 
   /** Returns the job that has a key or waits for it, or else the last tracked job that had it. */
   async find<Result>(queue: string, uniqueKey: string): Promise<FoundJob<Result> | null> {
-    const { connection, holders, nextJobs, intents } = this.#parts;
+    const { connection, holders, intents } = this.#parts;
     // A backend that runs the job inside the push has no job to find.
     if (!connection.backend.capabilities.delivers) return null;
     holders.assertFindable('find()');
@@ -100,7 +102,12 @@ export class Keys implements WorkerFeature, KeyStore {
     await intents.applyAll(key);
     // A job that moves between the record and the queue is missed by one look, and then the record has changed.
     for (let view = await this.#read(key); ;) {
-      const current = await nextJobs.currentOf(key, view.value);
+      const contenders = await holders.contenders(key, view.value);
+      const current =
+        ownerOf(contenders, 'drop') ??
+        contenders.queued ??
+        contenders.sent.findLast(({ hasExpired }) => !hasExpired) ??
+        null;
       const last = current === null ? await this.#lastOf(view.value) : null;
       const latest = current === null ? await this.#read(key) : view;
       const found = current ?? last;
@@ -122,8 +129,21 @@ export class Keys implements WorkerFeature, KeyStore {
     return this.#parts.nextJobs.records.trim(groupOf(queue, state), keep);
   }
 
+  /** Whether a job waits in the record of its key. */
+  async isNext(queue: string, hash: string, id: string): Promise<boolean> {
+    return (await this.#read(keyIdOf(queue, hash))).value?.next?.template.body.id === id;
+  }
+
   retake(job: NewJob): Promise<boolean> {
     return takeKey(this.#parts, job);
+  }
+
+  async keepFor({ queue, header, body }: JobTemplate): Promise<void> {
+    const { tracker, nextJobs } = this.#parts;
+    await tracker.create([{ id: body.id, record: tracker.redacted(waitingRecord(body, queue), body) }]);
+    await nextJobs.records.update(keyIdOf(queue, body.key ?? ''), (state, { now }) =>
+      arrived(state, { id: body.id, header, body }, now),
+    );
   }
 
   withKeys(backend: FailedJobsBackend, changes: FailedJobChanges): FailedJobChanges {
@@ -157,12 +177,12 @@ export class Keys implements WorkerFeature, KeyStore {
     return clearKeys(this.#parts, queue, filter);
   }
 
-  afterClear(queue: string, filter: ClearScope): Promise<void> {
-    return freeClearedKeys(this.#parts, queue, filter);
+  afterClear(queue: string, filter: ClearScope, purgedAt: number): Promise<void> {
+    return freeClearedKeys(this.#parts, queue, filter, purgedAt);
   }
 
   /** Checks what does not need the encoded jobs. The pusher gets the requests without their `onDuplicate`. */
-  #prepare(given: readonly PushRequest[]) {
+  #prepare(given: readonly PushRequest[], rule?: KeyRule) {
     const { connection, holders } = this.#parts;
     const { delivers } = connection.backend.capabilities;
     const policies: OnDuplicate[] = [];
@@ -187,7 +207,7 @@ export class Keys implements WorkerFeature, KeyStore {
       return { ...request, options: { ...options, track: options.track || true } };
     });
     const store = (jobs: readonly NewJob[], options?: StoreOptions) =>
-      this.#pushes.store(jobs, options, policies);
+      new KeyedPush(this.#parts, options, rule).store(jobs, policies);
     return { requests, store: delivers ? store : undefined };
   }
 

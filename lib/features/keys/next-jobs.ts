@@ -1,51 +1,50 @@
 import { isRejection, type NewJob, QueueServerException, type StoreOutcome } from '../../contract/index.js';
 import { ignoreOutage, type JobEnd, jobIn, type QueueConnection } from '../../queue/index.js';
 import {
+  type Completion,
   isAhead,
   type JobTemplate,
   newJobOf,
+  type NewRecords,
   pushPending,
   type PushTarget,
-  type RecordChange,
   Records,
   type Report,
   type StateView,
   staysPending,
   TIMER_LEASE_MS,
+  WithEffects,
 } from '../../state/index.js';
+import { expiryOf } from '../../worker/index.js';
+import { cancelUnlessRunning, isFinished, removeCancelled, type Tracker } from '../tracking/index.js';
+import { holderOf, type Holders, type Read } from './holders.js';
 import {
-  cancelUnlessRunning,
-  isFinished,
-  type JobRecord,
-  removeCancelled,
-  type Tracker,
-} from '../tracking/index.js';
-import { hasEnded, type Holder, type Holders, isLeftOver, type ReadStatus } from './holders.js';
-import {
+  batchOf,
   idOf,
-  isWanted,
+  isOvertaken,
   KEY_PREFIX,
   keyRecordType,
   type KeyState,
   type KeyView,
+  knows,
   type NextJob,
-  type PushOrder,
+  type Offer,
+  type SentJob,
   UNUSED_KEY,
   withEnd,
-  withLast,
+  withNext,
+  withoutNext,
 } from './key-record.js';
+import { type Holder, ownerOf, standingOf, type KeyRule, type Contenders, replaces } from './ownership.js';
 
 /** How often a job that waits for a running holder checks on it. The holder's worker usually pushes it sooner. */
 const BLOCKED_CHECK_MS = 1_000;
 const MAX_BLOCKED_KEYS = 1_000;
 
-/** A job that asks for a key. */
-export interface Offer {
-  readonly key: string;
-  readonly template: JobTemplate;
-  readonly onDuplicate: 'drop' | 'join' | 'replace';
-  /** Set if the job was pushed earlier, in a transaction. */
-  readonly order?: PushOrder;
+/** What a push adds to its offer. `creates` has the job's status. */
+interface OfferOptions extends Pick<NewRecords, 'creates'> {
+  readonly read?: Read;
+  readonly isKept?: KeyRule['isKept'] | undefined;
 }
 
 /** `duplicate` names the job that has the key, or will have it. */
@@ -97,80 +96,70 @@ export class NextJobs {
     });
   }
 
-  /** Returns the job that waits in a record, unless it has ended. */
-  async waitingIn(state: KeyState | null, read = this.#holders.readStatus): Promise<Holder | null> {
-    if (!state?.next) return null;
-    const { template, dueAt } = state.next;
-    const status = await read(template.body.id);
-    const runAt = dueAt > status.now ? new Date(dueAt) : null;
-    const holder = {
-      id: template.body.id,
-      name: template.body.class,
-      isTracked: isWanted(template.body.track),
-      status,
-      runAt,
-    };
-    return hasEnded(holder) ? null : holder;
-  }
-
-  /** Returns the job that waits for a key, or else the one that has it. */
-  async currentOf(key: string, state: KeyState | null): Promise<Holder | null> {
-    const holders = this.#holders;
-    const waiting = await this.waitingIn(state);
-    if (waiting !== null) return waiting;
-    const queued = holders.areInStateStore ? null : await holders.inBackend(key);
-    if (queued !== null) return queued;
-    return (await holders.inRecord(state ?? UNUSED_KEY)).findLast(({ hasExpired }) => !hasExpired) ?? null;
-  }
-
-  /** Writes a job into its key's record, unless it is a duplicate. Returns the record if that job is now its `next`. */
-  async write(offer: Offer, read?: ReadStatus): Promise<{ holder: Holder } | { view: KeyView | null }> {
+  /** Gives a job its key or makes it the next one, unless it is a duplicate. Returns the record if that job waits there. */
+  async write(
+    offer: Offer,
+    { read, isKept, creates }: OfferOptions = {},
+  ): Promise<{ holder: Holder } | { view: KeyView | null }> {
     const { key, template, onDuplicate } = offer;
     const { id } = template.body;
     const pushedMs = producerMs();
-    let [holder, isKnown] = [null as Holder | null, false];
-    const change: RecordChange<KeyState> = async (stored, { now }) => {
+    const gather = async ({ value, now }: KeyView) => {
       this.#unwritten.delete(id);
-      const state = stored ?? UNUSED_KEY;
-      const { next, replacement } = state;
-      const order = offer.order ?? [now, pushedMs];
-      holder = null;
-      isKnown = idOf(next) === id || replacement?.id === id || state.sent.some((each) => each.id === id);
-      if (isKnown || (offer.order && replacement && isBefore(order, replacement.order, now)))
-        return undefined;
-      let active = await this.#holders.inRecord(state, read);
-      if (onDuplicate !== 'replace') {
-        active = active.filter(({ hasExpired }) => !hasExpired);
-        holder = await this.waitingIn(state, read);
-        const queued = holder === null ? await this.#holders.inBackend(key) : null;
-        holder ??=
-          [...active, queued].findLast((each) => each && (onDuplicate === 'drop' || !hasEnded(each))) ?? null;
-        isKnown = holder?.id === id;
-        if (holder !== null) return undefined;
-      }
-      const dueAt = order[0] + Math.ceil((template.delaySeconds ?? 0) * 1_000);
-      const isNextStored = next !== null && !this.#unwritten.has(next.template.body.id);
+      const state = value ?? UNUSED_KEY;
+      if (knows(state, id)) return 'known';
+      if (isOvertaken(state, offer, now)) return 'overtaken';
+      // A replacement is accepted whoever has the key.
+      const found: Contenders = await (onDuplicate === 'replace'
+        ? this.#holders.inRecord({ ...state, next: null }, read)
+        : this.#holders.contenders(key, state, read));
+      if (found.queued?.id === id) return 'known';
+      const { last, next } = state;
+      const holder =
+        ownerOf(found, onDuplicate) ??
+        (last && (await isKept?.(last.id)) && { ...holderOf(template.body), id: last.id });
+      if (holder) return { holder };
+      const isNeeded = (job: SentJob) =>
+        found.sent?.some((each) => each.id === job.id && (onDuplicate === 'replace' || !each.hasExpired));
       this.#unwritten.add(id);
       return {
-        ...withLast(state, template.body),
-        next: { template, dueAt, replaces: onDuplicate === 'replace' },
-        replaced: isNextStored ? [...state.replaced, withoutData(next)] : state.replaced,
-        checkAt: now + TIMER_LEASE_MS,
-        sent: state.sent.filter((job) => active.some((each) => each.id === job.id)),
-        replacement: onDuplicate === 'replace' ? { id, order } : replacement,
+        state: {
+          ...state,
+          next: this.#unwritten.delete(idOf(next) ?? '') ? null : next,
+          sent: state.sent.filter(isNeeded),
+        },
       };
     };
-    const view = await this.records.update(key, change).finally(() => this.#unwritten.delete(id));
-    if (holder !== null && !isKnown) return { holder };
+    const decide = (facts: Awaited<ReturnType<typeof gather>>, { now }: KeyView) => {
+      if (typeof facts === 'string' || facts.state === undefined) return undefined;
+      const state = withNext(facts.state, offer, offer.order ?? [now, pushedMs], now);
+      return new WithEffects(state, {
+        creates,
+        completion: creates && (() => this.#completionOf(key, state)),
+      });
+    };
+    let isWritten = false;
+    const { facts, view } = await this.records
+      .decide(key, gather, decide)
+      .finally(() => (isWritten = this.#unwritten.delete(id)));
+    if (typeof facts !== 'string' && facts.holder) return { holder: facts.holder };
     if (idOf(view.value?.next) === id) return { view };
     // A later push replaced this job in the same write, or before its transaction committed.
-    if (!isKnown) await this.#cancel({ template });
+    if (facts !== 'known' && !isWritten) await this.cancel({ template });
     return { view: null };
   }
 
+  /** Stores a job that has just become the next one, if at most a job that it replaces is in its way. */
+  async #completionOf(key: string, state: KeyState): Promise<Completion<KeyState> | undefined> {
+    const { next, replaced, sent } = state;
+    if (next === null || replaced.length + sent.length > 0 || this.#holders.areInStateStore) return undefined;
+    const removal = next.replaces ? await this.#holders.removalOf(key, next.template.body.class) : {};
+    return removal && { ...removal, store: [newJobOf(next.template)], value: { ...state, next: null } };
+  }
+
   /** Writes a job into its key's record, and pushes it if it can. Once it is written, a worker completes what fails here. */
-  async push(offer: Offer, read?: ReadStatus): Promise<KeyOutcome> {
-    const written = await this.write(offer, read);
+  async push(offer: Offer, options: OfferOptions): Promise<KeyOutcome> {
+    const written = await this.write(offer, options);
     if ('holder' in written) return { status: 'duplicate', holder: written.holder };
     const report: Report = ({ error }) => {
       if (error instanceof QueueServerException) this.#warnOfDelay(error);
@@ -206,7 +195,7 @@ export class NextJobs {
       return changes !== null;
     };
     this.blocked.delete(key);
-    await Promise.all(state.replaced.map((each) => this.#cancel(each)));
+    await Promise.all(state.replaced.map((each) => this.cancel(each)));
     const step = state.next && (await this.#prepare(key, state, state.next));
     if (step === 'free') {
       const outcome = await this.#send(change, report);
@@ -221,8 +210,7 @@ export class NextJobs {
           state: 'cancelled',
           keepSeconds: this.#tracker.records.retentionOf(next.template),
         } as const;
-        const { last } = withEnd(current, next.template.body.id, end);
-        return { last, next: null, replaced: [...current.replaced, withoutData(next)] };
+        return withoutNext(withEnd(current, next.template.body.id, end));
       });
       return this.advance(key, view, report);
     }
@@ -249,12 +237,13 @@ export class NextJobs {
   ): Promise<'free' | 'blocked' | 'cancelled' | 'pushed'> {
     const { queue, body } = next.template;
     const holders = this.#holders;
+    const isStillNext = async () => idOf((await this.records.read(key)).value?.next) === body.id;
     const [{ value: own }, found] = await Promise.all([
       holders.readStatus(body.id),
-      holders.areInStateStore
-        ? holders.inRecord(state)
-        : this.#holdersWithParked(key, state, body.steps !== undefined),
+      this.#holdersOf(key, state),
     ]);
+    // A slow caller may come after the job has run and left the history.
+    if (own === null && !(await isStillNext())) return 'pushed';
     if (own === null)
       await this.#tracker.create([{ id: body.id, record: this.#tracker.recordOf(newJobOf(next.template)) }]);
     const isCancelled = own?.state === 'cancelled';
@@ -267,10 +256,10 @@ export class NextJobs {
     const isReplaced = ({ status, stored }: Holder): boolean =>
       replaces(next, own, status?.value?.pushedAt ?? Number(stored && jobIn(stored)?.pushedAt));
     // A holder may be a later replacement, unless this job is still the next one after that holder was seen.
-    const mayReplace =
-      others.some(isReplaced) && idOf((await this.records.read(key)).value?.next) === body.id;
+    const mayReplace = others.some(isReplaced) && (await isStillNext());
     const evictions = others.map(async (holder) => {
-      if (!mayReplace || !isReplaced(holder)) return isLeftOver(holder) && holders.evict(holder);
+      if (!mayReplace || !isReplaced(holder))
+        return standingOf(holder) === 'removable' && holders.evict(holder);
       holders.warnOfOtherClass(queue, body.class, holder, 'replaced');
       return holders.evict(holder);
     });
@@ -279,11 +268,11 @@ export class NextJobs {
     return isFree ? 'free' : 'blocked';
   }
 
-  /** A job with steps joins the record before it leaves the backend, so a reader that must not miss it reads in that order. */
-  async #holdersWithParked(key: string, known: KeyState, mustReread: boolean): Promise<Holder[]> {
+  /** A job with steps joins the record before it leaves the backend, so the backend is asked first. */
+  async #holdersOf(key: string, known: KeyState): Promise<Holder[]> {
     const queued = await this.#holders.inBackend(key);
-    const state = mustReread ? (await this.records.read(key)).value : known;
-    const parked = await this.#holders.inRecord(state ?? UNUSED_KEY);
+    const state = this.#holders.areInStateStore ? known : (await this.records.read(key)).value;
+    const { sent: parked } = await this.#holders.inRecord(state && { ...state, next: null });
     return queued === null ? parked : [...parked.filter(({ id }) => id !== queued.id), queued];
   }
 
@@ -305,7 +294,18 @@ export class NextJobs {
       if (!areInStateStore || sent.some((each) => each.id === id)) return leased(next, now);
       return {
         ...leased(next, now),
-        sent: [...sent, { id, dueAt: now, ...(expiry !== undefined && { expires: true }) }],
+        sent: [
+          ...sent,
+          {
+            id,
+            dueAt: now,
+            batch: batchOf(template.body),
+            ...(expiry !== undefined && {
+              expires: true,
+              startsBy: expiryOf(template, this.#connection.backend.capabilities),
+            }),
+          },
+        ],
       };
     });
     if (!isOwn || job === null) return;
@@ -324,12 +324,12 @@ export class NextJobs {
     const { value } = await this.#holders.readStatus(id);
     if (value?.state !== 'cancelled') return outcome;
     if (outcome.status === 'applied') await removeCancelled(this.#tracker, id, value, 'newest');
-    else await this.#cancel({ template: job });
+    else await this.cancel({ template: job });
     return outcome;
   }
 
   /** A job that may be in its queue keeps its status until it has left it. */
-  async #cancel({ template, sendingUntil }: Pick<NextJob, 'template' | 'sendingUntil'>): Promise<void> {
+  async cancel({ template, sendingUntil }: Pick<NextJob, 'template' | 'sendingUntil'>): Promise<void> {
     const { id } = template.body;
     const wasSent = sendingUntil !== undefined;
     const { value } = await cancelUnlessRunning(this.#tracker, id, wasSent ? 'newest' : null);
@@ -352,21 +352,6 @@ export class NextJobs {
   }
 }
 
-/** Whether the next job, which has this status, replaces one that was pushed at a time. A cancelled one spares later jobs. */
-export function replaces(next: NextJob, status: JobRecord | null, pushedAt: number): boolean {
-  return next.replaces && (status?.state !== 'cancelled' || pushedAt < (status.finishedAt ?? 0));
-}
-
-/** A time that is ahead of the store's clock was written while that clock was wrong. */
-function isBefore([storeMs, ownMs]: PushOrder, other: PushOrder, now: number): boolean {
-  return other[0] <= now && (storeMs - other[0] || ownMs - other[1]) < 0;
-}
-
 function withoutKey(job: NewJob): NewJob {
   return { ...job, header: { ...job.header, uniqueKey: null } };
-}
-
-function withoutData(next: NextJob): NextJob {
-  const { template } = next;
-  return { ...next, template: { ...template, body: { ...template.body, args: {}, metadata: {} } } };
 }

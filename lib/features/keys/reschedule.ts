@@ -4,7 +4,7 @@ import { dueAtTime, staysPending, TIMER_LEASE_MS } from '../../state/index.js';
 import { type JobRecord, stateIn } from '../tracking/index.js';
 import { redeliveryTime } from './holders.js';
 import { idOf, keyIdOf, type KeyState, type SentJob } from './key-record.js';
-import type { KeyParts } from './keyed-pushes.js';
+import type { KeyParts } from './key-entries.js';
 
 const SENDING_POLL_MS = 50;
 

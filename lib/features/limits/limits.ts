@@ -15,7 +15,13 @@ import {
   QueueNotAdministrableException,
 } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
-import { type Feature, type HeldDelivery, ignoreOutage, type QueueConnection } from '../../queue/index.js';
+import {
+  endsJob,
+  type Feature,
+  type HeldDelivery,
+  ignoreOutage,
+  type QueueConnection,
+} from '../../queue/index.js';
 import { errorFields, type WorkerContext, type WorkerFeature } from '../../worker/index.js';
 import { QueuePermits } from './queue-permits.js';
 import { StoredLimits } from './stored-limits.js';
@@ -216,8 +222,7 @@ async function renewAll(
 /** A job that is requeued without running keeps its start, or it could be redelivered in a busy loop. */
 function onDropped(refund: (delivery: HeldDelivery) => void): NonNullable<Feature['afterRun']> {
   return (delivery, { action }) => {
-    if (delivery.isSkipped && (action === 'discard' || action === 'succeed' || action === 'fail'))
-      refund(delivery);
+    if (delivery.isSkipped && endsJob(action)) refund(delivery);
     return undefined;
   };
 }

@@ -49,10 +49,10 @@ export class Recorder {
   ) {}
 
   /** Call it when the handler has ended. */
-  measure({ job, instance, durationMs }: HeldDelivery): undefined {
+  measure({ job, instance, durationMs, isRepeating }: HeldDelivery): undefined {
     const now = Date.now();
     this.#minute = Math.floor(now / MINUTE_MS);
-    if (instance === null) return;
+    if (instance === null || isRepeating) return;
     const { header, body } = job;
     const { bucket } = this.#tally(job.queue);
     observe(bucket.run, durationMs);

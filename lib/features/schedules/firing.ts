@@ -10,7 +10,17 @@ import {
   staysPending,
   type TimerReport,
 } from '../../state/index.js';
-import { cancelUnlessRunning, claimLeftMs, hasBegunSteps, isActive, Tracker } from '../tracking/index.js';
+import { Keys } from '../keys/index.js';
+import { Steps } from '../steps/index.js';
+import {
+  cancelled,
+  claimLeftMs,
+  hasBegunSteps,
+  isActive,
+  type JobRecord,
+  removeCancelled,
+  Tracker,
+} from '../tracking/index.js';
 import type { Rules } from './schedule-options.js';
 import {
   type Firing,
@@ -125,9 +135,13 @@ async function unfinishedJob(connection: QueueConnection, state: ScheduleState):
     const hasMoved =
       (state.template?.queue ?? view.value.queue) !== view.value.queue &&
       view.now - view.value.pushedAt > LEFT_BEHIND_MS;
-    const isGone =
-      claimLeftMs(view) === 0 && (hasMoved || (await isMissing(connection, view.value.queue, id)));
-    if (!isGone || isActive(await cancelUnlessRunning(tracker, id))) return id;
+    if (claimLeftMs(view) > 0 || !(hasMoved || (await isDeleted(connection, id, view.value)))) return id;
+    const after = await tracker.records.update(id, (record, found) =>
+      record && found.record?.version === view.record?.version ? cancelled(record, found) : undefined,
+    );
+    if (isActive(after)) return id;
+    if (!after.value?.isQueued) continue;
+    await removeCancelled(tracker, id, after.value, 'newest');
     connection.reporter.warn(
       `A schedule cancelled its job ${id}, which was deleted or left behind in the queue "${view.value.queue}".`,
     );
@@ -135,7 +149,14 @@ async function unfinishedJob(connection: QueueConnection, state: ScheduleState):
   return undefined;
 }
 
-/** A job that was deleted with the server's own tools still has its status. A long queue is not searched for it. */
+/** A job that was deleted with the server's own tools still has its status. This looks where a job waits, in order. */
+async function isDeleted(connection: QueueConnection, id: string, { queue, uniqueKey }: JobRecord) {
+  if (uniqueKey !== undefined && (await connection.feature(Keys).isNext(queue, uniqueKey, id))) return false;
+  if (!(await isMissing(connection, queue, id))) return false;
+  return (await connection.feature(Steps).parking.records.read(id)).value?.job === undefined;
+}
+
+/** A long queue is not searched. */
 async function isMissing({ backend }: QueueConnection, queue: string, id: string): Promise<boolean> {
   if (!backend.capabilities.exactCounts) return false;
   const { ready, delayed, reserved } = await backend.count(queue);
@@ -164,6 +185,11 @@ export async function pushJobs(
       await tracker.reject(newJobOf(template), outcome.error);
   }
   return outcomes;
+}
+
+/** The step after a push that has stored every pending job. */
+export function allPushed(state: ScheduleState, now: number): Step {
+  return afterPush(state, new Map(state.pending.map(({ body }) => [body.id, { status: 'applied' }])), now);
 }
 
 function isOverdue({ body }: JobTemplate, now: number): boolean {

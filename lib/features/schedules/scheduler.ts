@@ -5,18 +5,19 @@ import {
   type StoreOutcome,
 } from '../../contract/index.js';
 import type { JobRegistry } from '../../jobs/index.js';
-import { type ClearScope, type Feature, isInGroup, type QueueConnection } from '../../queue/index.js';
+import type { ClearScope, Feature, QueueConnection } from '../../queue/index.js';
 import {
   CLOCK_TOLERANCE_MS,
   type RecordChange,
   Records,
   type Report,
   type StateView,
+  WithEffects,
 } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
-import { cancelUnlessRunning, isActive, Tracker } from '../tracking/index.js';
+import { cancelUnlessRunning, isActive, isIdleSince, Tracker } from '../tracking/index.js';
 import type { DeclaredSchedule } from './declared-schedule.js';
-import { afterPush, decideDue, type Fireable, pushJobs, type Step, withJob } from './firing.js';
+import { afterPush, allPushed, decideDue, type Fireable, pushJobs, type Step, withJob } from './firing.js';
 import {
   GROUP,
   newestPlan,
@@ -37,8 +38,8 @@ const SEEN_EVERY_MS = 60_000;
 /**
  * Fires the schedules of one connection. Every worker takes part, and conditional writes decide which of them fires.
  *
- * One write moves a schedule past a due time and adds that time's job as pending. The job is then pushed, and a second
- * write removes it. After a crash in between, another worker claims the schedule and pushes the same job.
+ * One commit moves a schedule past a due time and stores that time's job. Where that takes several requests, the job is
+ * pending in between. After a crash, another worker claims the schedule and pushes the same job.
  */
 export class Scheduler implements WorkerFeature {
   readonly records: Records<ScheduleState>;
@@ -90,32 +91,29 @@ export class Scheduler implements WorkerFeature {
     return this.runs.record(job);
   }
 
-  /** A deleted job would keep its status, and would block a schedule that waits for it. */
-  async beforeClear(queue: string, filter: ClearScope): Promise<void> {
-    if (!this.#connection.hasStateStore) return;
+  beforeClear(queue: string, filter: ClearScope): Promise<void> {
+    return this.afterClear(queue, filter, Infinity);
+  }
+
+  /** A job that a broker deletes would keep its status, and would block a schedule that waits for it. */
+  async afterClear(queue: string, filter: ClearScope, purgedAt: number): Promise<void> {
+    const { hasStateStore, backend } = this.#connection;
+    if (!hasStateStore || canBrowse(backend) || filter.group !== undefined) return;
     const tracker = this.#connection.feature(Tracker);
     await this.records.forEach(GROUP, async (_, { value: state }) => {
       if (!state?.plans.some(({ overlap }) => overlap === 'skip')) return;
       for (const id of state.jobIds)
-        if (await this.#willBeCleared(id, queue, filter)) await cancelUnlessRunning(tracker, id, null);
+        if (await this.#isCleared(id, queue, filter, purgedAt)) await cancelUnlessRunning(tracker, id, null);
     });
   }
 
-  async #willBeCleared(
-    id: string,
-    queue: string,
-    { state, pushedBefore, group }: ClearScope,
-  ): Promise<boolean> {
-    const { backend } = this.#connection;
+  async #isCleared(id: string, queue: string, { state }: ClearScope, purgedAt: number): Promise<boolean> {
     const view = await this.#connection.feature(Tracker).records.find(id);
     const { value: job, record, now } = view;
-    if (job?.queue !== queue || record === null || !isActive(view)) return false;
-    if (pushedBefore !== undefined && job.pushedAt >= pushedBefore.getTime()) return false;
-    if (group !== undefined && !(await isInGroup(backend, queue, id, group))) return false;
-    if (state === undefined) return true;
-    if (canBrowse(backend)) return (await backend.findJob(queue, id))?.state === state;
-    const isDelayed = record.updatedAt + (job.delaySeconds ?? 0) * 1_000 > now;
-    return state === (isDelayed ? 'delayed' : 'ready');
+    if (job?.queue !== queue || record === null || !isActive(view) || !isIdleSince(view, purgedAt))
+      return false;
+    const isDelayed = record.updatedAt + (job.delaySeconds ?? 0) * 1_000 > Math.min(now, purgedAt);
+    return state !== (isDelayed ? 'ready' : 'delayed');
   }
 
   declare(schedule: DeclaredSchedule): void {
@@ -254,10 +252,20 @@ export class Scheduler implements WorkerFeature {
     const change: RecordChange<ScheduleState> = async (_, current) => {
       const state = stateIn(current);
       step = state === null ? undefined : await decide(state, current.now);
-      return step?.state;
+      if (!step?.state.pending.length || state?.pending.length) return step?.state;
+      const { state: next } = step;
+      const completion = () =>
+        this.#connection.feature(Tracker).storing(next.pending, allPushed(next, current.now).state);
+      return new WithEffects(next, { completion });
     };
     const view = await this.update(name, change, known);
-    for (const each of step?.reports ?? []) report({ ...each, schedule: name });
+    const stored = view.value?.pending.length === 0 ? step?.state : undefined;
+    for (const { queue, body } of stored?.pending ?? [])
+      this.#connection.telemetry
+        .startPush(body.id, body.class, queue)
+        .end(undefined, [{ status: 'applied' }]);
+    for (const each of [...(step?.reports ?? []), ...(stored ? allPushed(stored, view.now).reports : [])])
+      report({ ...each, schedule: name });
     return { ...view, isApplied: step !== undefined };
   }
 }

@@ -53,6 +53,12 @@ export class Children {
 
   /** It is safe to repeat. A child that the backend rejects for good ends as failed. */
   async push(push: CheckedPush, parent: Parent): Promise<void> {
+    // The history may have dropped a child that an earlier call has pushed.
+    const copies = await Promise.all([
+      this.#tracker.records.unsettled.read(push.id),
+      this.#outcomes.read(push.id),
+    ]);
+    if (copies.some(({ value }) => value !== null)) return;
     const spans = this.#tracker.connection.telemetry.startPush(push.id, push.definition.name, push.queue);
     try {
       const plain = encodePush(push, spans.shared);
@@ -72,7 +78,7 @@ export class Children {
 
   /** Returns null while the child has not ended. */
   async outcomeOf(id: string): Promise<ChildOutcome | null> {
-    const { value: record, now } = await this.#tracker.records.read(id);
+    const { value: record, now } = await this.#tracker.records.readKept(id);
     if (record !== null) return isFinished(record.state) ? outcomeIn(record) : null;
     return (await this.#outcomes.read(id)).value ?? { finishedAt: now, error: UNKNOWN };
   }

@@ -1,6 +1,12 @@
 import * as v from 'valibot';
 import { randomText } from '../../internal/random.js';
-import { assertWritten, NEW_VERSION, type Records, type RecordType } from '../../state/index.js';
+import {
+  type AckCommit,
+  assertWritten,
+  NEW_VERSION,
+  type Records,
+  type RecordType,
+} from '../../state/index.js';
 import { UNFINISHED_SECONDS } from '../tracking/index.js';
 import { type Failure, keyOf, type StoredStep } from './stored-step.js';
 
@@ -127,9 +133,9 @@ export class Journal {
     assertWritten(await Promise.all(writes.map((write) => this.#records.client.write(write))));
   }
 
-  async delete(): Promise<void> {
+  async delete(ack?: AckCommit): Promise<void> {
     await Promise.all(
-      this.#pages.map((_, index) => this.#records.deleteIf(`${this.#id}:${index}`, NEW_VERSION)),
+      this.#pages.map((_, index) => this.#records.deleteIf(`${this.#id}:${index}`, NEW_VERSION, ack)),
     );
   }
 

@@ -1,8 +1,8 @@
 import * as v from 'valibot';
 import type { JobBody, NewJob, QueuedJob, StoreOutcome } from '../../contract/index.js';
-import { randomText } from '../../internal/random.js';
 import { type JobEnd, jobIn, type QueueConnection } from '../../queue/index.js';
 import {
+  type AckCommit,
   assertWritten,
   NEW_VERSION,
   newJobOf,
@@ -12,6 +12,7 @@ import {
   type Report,
   staysPending,
   TIMER_LEASE_MS,
+  WithEffects,
 } from '../../state/index.js';
 import { Batches } from '../batches/index.js';
 import { claimLeftMs, isFinished, type Tracker } from '../tracking/index.js';
@@ -21,46 +22,27 @@ import {
   groupOf,
   messageOf,
   newRun,
+  newToken,
+  queued,
   type Run,
   runRecordType,
   type RunView,
   STEPS_PREFIX,
   templateFrom,
+  woken,
+  wokenIfDue,
 } from './run-record.js';
 
-/** A child or a batch reports its end. If that call crashes, the job notices after this long, or after as long as it has waited. */
-const CHECK_MS = 60_000;
-/** A job that is still queued after its deadline may have been purged, so it is pushed again this often. */
-const RESEND_MS = 24 * 3_600_000;
 const RELIST_MS = 3_600_000;
 
 type Change = (run: Run | null, now: number) => Run | undefined;
 type StoredJob = Pick<QueuedJob, 'queue' | 'header' | 'body'>;
 
-/** Gives a job a new message, which outdates all earlier ones. */
-export function woken(run: Run, now: number): Run {
-  return { ...run, state: 'waking', wake: newToken(), waits: undefined, checkAt: now + TIMER_LEASE_MS };
-}
-
-/** Wakes a parked job if its time or one of its signals has come. Otherwise it sets the time of the next check. */
-export function wokenIfDue(run: Run, now: number): Run {
-  const { state, waits, signals, job, parkedAt = now } = run;
-  if (state !== 'parked') return run;
-  if (!waits || waits.until <= now || signals.some(({ name }) => waits.signals.includes(name)))
-    return woken(run, now);
-  const dependsOnOthers = waits.children.length > 0 || job?.body.batch !== undefined;
-  return {
-    ...run,
-    checkAt: Math.min(waits.until, dependsOnOthers ? now + Math.max(CHECK_MS, now - parkedAt) : Infinity),
-  };
-}
-
-function queued(run: Run, now: number): Run {
-  return { ...run, state: 'queued', checkAt: Math.max(run.deadlineAt, now + RESEND_MS) };
-}
-
-function newToken(): string {
-  return randomText(9, 'base64url');
+/** The delivery in which a job has ended. */
+export interface LastDelivery {
+  readonly wasRedelivered?: boolean;
+  readonly ack?: AckCommit | undefined;
+  readonly known?: RunView | undefined;
 }
 
 /** Moves jobs between their queue and their run record. Any number of processes may call any method at once. */
@@ -112,14 +94,21 @@ export class Parking {
   /** Changes a record, and pushes its job if the change has woken it. If that push fails, the timer repeats it. */
   async change(id: string, change: Change, known?: RunView, report?: Report): Promise<RunView> {
     let wake: string | undefined;
-    const apply = (run: Run | null, { now }: RunView): Run | undefined => {
+    const apply = (run: Run | null, { now }: RunView) => {
       const changed = change(run, now);
       wake = changed?.state === 'waking' && changed.wake !== run?.wake ? changed.wake : undefined;
-      return changed;
+      const job = changed?.job;
+      if (!changed || !job || wake === undefined) return changed;
+      const completion = () => ({ value: queued(changed, now), store: [newJobOf(messageOf(job, wake))] });
+      return new WithEffects(changed, { completion });
     };
     const view = await this.records.update(id, apply, known);
     const job = view.value?.job;
     if (wake === undefined || job === undefined) return view;
+    if (view.value?.state !== 'waking') {
+      report?.({ event: 'timer.fired', id });
+      return view;
+    }
     const whileWaking = (next: (run: Run, now: number) => Run) =>
       this.change(
         id,
@@ -180,8 +169,8 @@ export class Parking {
   }
 
   /** Keeps a copy of a job that may return to its queue, so that it can still be undone if the queue is cleared. */
-  async keepCopy(job: QueuedJob, deadlineAt: number): Promise<void> {
-    await this.change(job.id, (stored, now) => {
+  keepCopy(job: QueuedJob, deadlineAt: number): Promise<RunView> {
+    return this.change(job.id, (stored, now) => {
       const run = stored ?? newRun(deadlineAt, job.body.steps?.wake);
       return run.state !== 'queued' || run.job
         ? undefined
@@ -236,14 +225,14 @@ export class Parking {
   /** Deletes all but the token of the message with which the job has ended. That keeps a slow worker from parking it again. */
   async end(
     { id, steps, batch }: Pick<JobBody, 'id' | 'steps' | 'batch'>,
-    wasRedelivered: boolean,
+    { wasRedelivered, ack, known }: LastDelivery,
   ): Promise<void> {
     if (batch !== undefined) await this.#members.deleteIf(id, NEW_VERSION);
-    await this.records.update(id, (run) =>
+    const ended = (run: Run | null): Run | null =>
       run?.wake === undefined && !wasRedelivered
         ? null
-        : { ...newRun(run?.deadlineAt ?? 0, steps?.wake), state: 'ended' },
-    );
+        : { ...newRun(run?.deadlineAt ?? 0, steps?.wake), state: 'ended' };
+    await this.records.end(ack, id, ended, known);
   }
 
   /** Returns the queues that have parked jobs. */

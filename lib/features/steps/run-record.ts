@@ -1,10 +1,12 @@
 import * as v from 'valibot';
 import { encodeEnvelope, type JobBody, type QueuedJob, type StoredResult } from '../../contract/index.js';
+import { randomText } from '../../internal/random.js';
 import {
   type JobTemplate,
   type RecordType,
   type RecordView,
   TEMPLATE,
+  TIMER_LEASE_MS,
   timerPrefix,
 } from '../../state/index.js';
 import { expiryAfter } from './journal.js';
@@ -14,6 +16,11 @@ export const STEPS_PREFIX = timerPrefix('steps');
 
 /** The record of a job that has ended only serves to recognize its outdated messages. */
 const ENDED_MS = 24 * 3_600_000;
+
+/** A child or a batch reports its end. If that call crashes, the job notices after this long, or after as long as it has waited. */
+const CHECK_MS = 60_000;
+/** A job that is still queued after its deadline may have been purged, so it is pushed again this often. */
+const RESEND_MS = 24 * 3_600_000;
 
 export interface StoredSignal {
   readonly id: string;
@@ -62,6 +69,32 @@ export type RunView = RecordView<Run>;
 
 export function newRun(deadlineAt: number, wake?: string): Run {
   return { state: 'queued', wake, deadlineAt, checkAt: deadlineAt, signals: [], keys: [] };
+}
+
+/** Gives a job a new message, which outdates all earlier ones. */
+export function woken(run: Run, now: number): Run {
+  return { ...run, state: 'waking', wake: newToken(), waits: undefined, checkAt: now + TIMER_LEASE_MS };
+}
+
+/** Wakes a parked job if its time or one of its signals has come. Otherwise it sets the time of the next check. */
+export function wokenIfDue(run: Run, now: number): Run {
+  const { state, waits, signals, job, parkedAt = now } = run;
+  if (state !== 'parked') return run;
+  if (!waits || waits.until <= now || signals.some(({ name }) => waits.signals.includes(name)))
+    return woken(run, now);
+  const dependsOnOthers = waits.children.length > 0 || job?.body.batch !== undefined;
+  return {
+    ...run,
+    checkAt: Math.min(waits.until, dependsOnOthers ? now + Math.max(CHECK_MS, now - parkedAt) : Infinity),
+  };
+}
+
+export function queued(run: Run, now: number): Run {
+  return { ...run, state: 'queued', checkAt: Math.max(run.deadlineAt, now + RESEND_MS) };
+}
+
+export function newToken(): string {
+  return randomText(9, 'base64url');
 }
 
 export function groupOf(queue: string, state: 'parked' | 'queued'): string {

@@ -36,11 +36,13 @@ export class Session {
   isClosed = false;
   hasFailed = false;
   hasWritten = false;
+  /** The record after `keepCopy()`. */
+  copy: RunView | undefined;
   /** The store's time was `now` at some moment between the `performance.now()` times `sentAt` and `at`. */
   #clock: { readonly now: number; readonly sentAt: number; readonly at: number };
   #secrets: readonly string[] | undefined;
   #broken: Interruption | undefined;
-  #copying: Promise<void> | undefined;
+  #copying: Promise<RunView> | undefined;
   #refreshing: Promise<number> | undefined;
   readonly #writes = new Batcher<Entry, void>({
     overlap: 'never',
@@ -115,7 +117,7 @@ export class Session {
   /** A crash in the first delivery would otherwise leave only the job's message. */
   async keepCopy(): Promise<void> {
     if (this.view.value?.job !== undefined) return;
-    await (this.#copying ??= this.request(() =>
+    this.copy = await (this.#copying ??= this.request(() =>
       this.parts.steps.parking.keepCopy(this.delivery.job, this.deadlineAt),
     ));
   }

@@ -5,15 +5,31 @@ import {
   JobCancelledException,
   JobTimeoutException,
   LeaseLostException,
+  QueuedJob,
   StepFailedException,
 } from '../../contract/index.js';
-import { DeliveryData, type Feature, type HeldDelivery, type Verdict } from '../../queue/index.js';
+import {
+  DeliveryData,
+  END_STATES,
+  endsJob,
+  type Feature,
+  type HeldDelivery,
+  type Phases,
+  type Verdict,
+} from '../../queue/index.js';
 import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
-import { type Claim, claimOf, isUndoing, LONG_RETRY_MS, Outages, SHORT_RETRY_MS } from '../tracking/index.js';
+import {
+  type Claim,
+  claimOf,
+  isUndoing,
+  KNOWN_STATUS,
+  LONG_RETRY_MS,
+  Outages,
+  SHORT_RETRY_MS,
+} from '../tracking/index.js';
 import { HandlerSteps } from './handler-steps.js';
-import { woken } from './parking.js';
-import type { Run, RunView, Waits } from './run-record.js';
+import { type Run, type RunView, type Waits, woken } from './run-record.js';
 import type { Ending } from './runner.js';
 import { Interruption, Session, type SessionParts } from './session.js';
 import type { Steps } from './steps.js';
@@ -22,7 +38,6 @@ import { describeWait, keptTimeline, shownOf, stepStatusOf } from './timeline.js
 
 const MAX_LISTED_WAITS = 10;
 const SLOW_MS = 500;
-const ENDS = { succeed: 'succeeded', fail: 'failed', discard: 'cancelled' } as const;
 
 interface State {
   view?: RunView;
@@ -35,7 +50,8 @@ interface State {
   lingerMs?: number;
   /** It is set once the job is being parked, and never rejects. */
   parking?: Promise<unknown>;
-  isConcluded?: true;
+  isConcluded?: boolean;
+  isConverted?: true;
 }
 
 const STATE = new DeliveryData<State>();
@@ -45,14 +61,24 @@ function park(reason: string, delaySeconds = 0): Verdict {
 }
 
 const OUTDATED = 'This message is outdated, and a later one continues the job.';
+const CONVERTED = 'The job was pushed without steps, and continues with them.';
 const UNDO_NEXT = 'The job undoes its steps next.';
 
 function partsOf(steps: Steps, worker: WorkerContext): SessionParts {
   return { steps, worker, outages: new Outages(steps.tracker.connection, worker) };
 }
 
+export function phasesOfSteps(steps: Steps): Phases<WorkerFeature> {
+  return { message: admitSteps(steps), resume: runSteps(steps), confirm: [PARK_CONVERTED, steps] };
+}
+
+/** A tracked job that has gained steps has its claim and its key by now. Only a new message has them in its body. */
+const PARK_CONVERTED: Feature = {
+  beforeRun: (delivery) => STATE.get(delivery)?.isConverted && park(CONVERTED),
+};
+
 /** Drops outdated messages, and turns the end of a handler into a verdict. */
-export function admitSteps(steps: Steps): WorkerFeature {
+function admitSteps(steps: Steps): WorkerFeature {
   const inWorker = (worker: WorkerContext): Feature => {
     const parts = partsOf(steps, worker);
     const { outages } = parts;
@@ -68,7 +94,7 @@ export function admitSteps(steps: Steps): WorkerFeature {
       },
       afterRun(delivery, verdict) {
         const state = STATE.get(delivery);
-        if (state === undefined || state.isConcluded) return undefined;
+        if (state === undefined || state.verdict !== undefined) return undefined;
         const { session } = state;
         state.claim = claimOf(delivery);
         if (session === undefined) return void (state.verdict = verdict);
@@ -86,7 +112,7 @@ export function admitSteps(steps: Steps): WorkerFeature {
 }
 
 /** Replays the journal, and parks or ends the job. */
-export function runSteps(steps: Steps): WorkerFeature {
+function runSteps(steps: Steps): WorkerFeature {
   const inWorker = (worker: WorkerContext): Feature => {
     const parts = partsOf(steps, worker);
     return {
@@ -101,8 +127,8 @@ export function runSteps(steps: Steps): WorkerFeature {
         const state = STATE.get(delivery);
         if (state?.claim === undefined || state.isConcluded) return undefined;
         const { claim } = state;
-        state.isConcluded = true;
-        const retryMs = verdict.action in ENDS || verdict.action === 'park' ? LONG_RETRY_MS : SHORT_RETRY_MS;
+        state.isConcluded = delivery.ack === undefined;
+        const retryMs = endsJob(verdict.action) || verdict.action === 'park' ? LONG_RETRY_MS : SHORT_RETRY_MS;
         return (state.parking = parts.outages
           .retry(delivery, retryMs, () => conclude(parts, delivery, state, claim, verdict))
           .catch((error: unknown) => parts.outages.requeue(error)));
@@ -112,20 +138,22 @@ export function runSteps(steps: Steps): WorkerFeature {
   return { inWorker };
 }
 
-async function admit(
-  { steps: { parking } }: SessionParts,
-  delivery: HeldDelivery,
-): Promise<Verdict | undefined> {
+async function admit({ steps: feature }: SessionParts, delivery: HeldDelivery): Promise<Verdict | undefined> {
+  const { parking, tracker } = feature;
   const { job, definition } = delivery;
-  const view = await parking.admit(job);
-  if (view === null) return park(OUTDATED);
+  const [view, status] = await Promise.all([
+    parking.admit(job),
+    job.body.steps?.wake ? tracker.records.read(job.id) : undefined,
+  ]);
+  if (status?.value?.state === 'waiting') KNOWN_STATUS.set(delivery, status);
+  if (view === null) return passKeyOn(feature, job).then(() => park(OUTDATED));
   // On SQS, only the lease tells the delivery of a frozen worker from a redrive.
   if (view.value?.state === 'failed' && (delivery.lease?.endsAt ?? Infinity) <= performance.now())
     return { action: 'requeue', error: new Error('Its lease has ended.'), delaySeconds: 0 };
   const steps = definition?.steps;
   if (job.body.steps !== undefined || steps === undefined) return void STATE.set(delivery, { view });
   // The job was pushed before its class had steps, so it is replaced by a copy that has them.
-  const { queue, header, body } = job;
+  const { header, body } = job;
   if (Buffer.byteLength(JSON.stringify(body)) > MAX_TEMPLATE_BYTES) {
     const advice = `but has more than ${MAX_TEMPLATE_BYTES} bytes. Push it again with a reference to its data.`;
     return {
@@ -136,12 +164,26 @@ async function admit(
   }
   const track = { ...body.track, isTemporary: undefined };
   const copy = { ...body, steps, track, key: header.uniqueKey ?? body.key };
-  await parking.park(
-    { queue, header, body: copy },
-    view.now + Math.ceil(steps.deadlineSeconds * 1_000),
-    () => ({}),
-  );
-  return park('The job was pushed without steps, and continues with them.');
+  if (body.track === undefined) {
+    // Whoever removes this message would not look for a status, so the copy takes over first.
+    await parking.park(
+      { queue: job.queue, header, body: copy },
+      view.now + Math.ceil(steps.deadlineSeconds * 1_000),
+      () => ({}),
+    );
+    return passKeyOn(feature, job).then(() => park(CONVERTED));
+  }
+  delivery.job = Object.assign(new QueuedJob({ ...job, body: copy, lost: job.lost ?? undefined }), {
+    claim: job.claim,
+  });
+  return void STATE.set(delivery, { view, isConverted: true });
+}
+
+/** The ack of an untracked message frees its key, so the copy with steps must have it by then. */
+async function passKeyOn({ parking, tracker }: Steps, { id, header, body }: QueuedJob): Promise<void> {
+  if (header.uniqueKey === null || body.track !== undefined) return;
+  const copy = (await parking.records.read(id)).value?.job;
+  if (copy !== undefined) await tracker.connection.keys?.keepFor(copy);
 }
 
 async function open(
@@ -159,8 +201,10 @@ async function open(
   );
   const session = new Session(parts, delivery, claim, journal, view);
   await session.open();
-  // If the job were cleared without a copy, its status would block its key or its schedule.
-  if (delivery.job.body.key ?? delivery.job.body.schedule) await session.keepCopy();
+  // If the job were purged without a copy, it would keep waiting, and block its key or its schedule.
+  const { key, schedule } = delivery.job.body;
+  const { clear, browse } = parts.steps.tracker.connection.backend.capabilities;
+  if (!state.isConverted && (key ?? schedule ?? (clear && !browse))) await session.keepCopy();
   if (session.isUndoing) await session.request(() => parts.steps.children.cancel(journal));
   state.session = session;
   if (session.isUndoing && journal.undos.length === 0) return finalVerdict(session);
@@ -206,7 +250,7 @@ async function decide(session: Session, state: State, given: Verdict): Promise<V
       return park(reason, Math.max(until - session.view.now, 0) / 1_000);
     }
     if (session.isUndoing) return finalVerdict(session);
-    claim.timeline = keptTimeline(journal);
+    claim.extra = { timeline: keptTimeline(journal) };
   }
   if (verdict.action !== 'fail') return verdict;
   if (session.isUndoing) {
@@ -216,7 +260,9 @@ async function decide(session: Session, state: State, given: Verdict): Promise<V
     return verdict;
   }
   await session.append({ failure: failureFrom(verdict.error, verdict.cause) });
-  return journal.undos.length > 0 ? park(UNDO_NEXT) : verdict;
+  if (journal.undos.length === 0) return verdict;
+  claim.extra = { isFailing: true };
+  return park(UNDO_NEXT);
 }
 
 /** An undo fails only if it had the whole delivery for itself. The others go on in the next one. */
@@ -288,7 +334,7 @@ function afterCancellation({ session, verdict: own }: State, claim: Claim, disca
 /** It is safe to repeat, and a redelivery repeats it after a crash. */
 async function conclude(
   { steps }: SessionParts,
-  { job }: HeldDelivery,
+  { job, ack }: HeldDelivery,
   state: State,
   claim: Claim,
   given: Verdict,
@@ -306,12 +352,11 @@ async function conclude(
       await steps.parking.childEnded(body.parent.id, id);
     }
     if (body.steps)
-      await steps.end(
-        body,
-        ENDS[verdict.action],
-        owned?.journal ?? (await steps.readJournal(id)),
-        claim.hasPredecessor,
-      );
+      await steps.end(body, END_STATES[verdict.action], owned?.journal ?? (await steps.readJournal(id)), {
+        wasRedelivered: claim.hasPredecessor,
+        ack,
+        known: owned?.view.value?.job ? owned.view : (owned?.copy ?? owned?.view),
+      });
   } else if (verdict.action === 'park' && session !== undefined) {
     const fields = (run: Run): Partial<Run> => ({
       waits: verdict === state.verdict && lingerMs === undefined ? state.waits : undefined,
@@ -321,6 +366,6 @@ async function conclude(
       isUndoing: session.isUndoing || given.action === 'discard',
     });
     await steps.parking.park(job, session.deadlineAt, fields, session.view);
-  } else if (owned !== undefined) await steps.parking.keepCopy(job, owned.deadlineAt);
+  } else if (owned !== undefined && !state.isConverted) await steps.parking.keepCopy(job, owned.deadlineAt);
   return verdict;
 }

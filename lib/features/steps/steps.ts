@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import {
+  canBrowse,
   InvalidQueueArgumentException,
   type JobBody,
   parseArgument,
@@ -18,16 +19,17 @@ import {
   cancelled,
   claimLeftMs,
   isFinished,
+  isIdleSince,
   isUndoing,
   type StatusView,
   type StepHooks,
   type Tracker,
-  withClaimLeft,
+  undone,
 } from '../tracking/index.js';
 import { Children } from './children.js';
 import { Journal, type Page, PAGES } from './journal.js';
-import { Parking, woken, wokenIfDue } from './parking.js';
-import { groupOf, newRun, type Run } from './run-record.js';
+import { type LastDelivery, Parking } from './parking.js';
+import { groupOf, newRun, type Run, woken, wokenIfDue } from './run-record.js';
 import { smallValue, STEP_NAME } from './stored-step.js';
 import { keptTimeline, timelineOf } from './timeline.js';
 
@@ -35,17 +37,24 @@ const MAX_SIGNALS = 100;
 const MAX_SIGNAL_BYTES = 4_096;
 /** More than the steps of one job can take. */
 const MAX_KEYS = 2_000;
+/** How long a purge may have gone on after its caller last noted the time. A second message is safer than none. */
+const PURGE_MS = 2_000;
 
 const SIGNAL_OPTIONS = strictOptions({ key: v.optional(UNIQUE_KEY) } satisfies EntriesOf<SignalOptions>);
 
-function isCleared(run: Run, view: StatusView, { state, pushedBefore, group }: ClearScope): boolean {
+function isCleared(
+  run: Run,
+  view: StatusView,
+  { state, pushedBefore, group }: ClearScope,
+  at = view.now,
+): boolean {
   const { value: record } = view;
   if (record === null || isFinished(record.state) || claimLeftMs(view) > 0) return false;
   if (group !== undefined && group !== run.job?.body.group) return false;
   // Parking resets the attempts, so a job that has some waits for a retry.
   const retryAt =
     record.attempts > 0 ? (view.record?.updatedAt ?? 0) + (record.delaySeconds ?? 0) * 1_000 : 0;
-  const own = run.state === 'parked' || retryAt > view.now ? 'delayed' : 'ready';
+  const own = run.state === 'parked' || retryAt > at ? 'delayed' : 'ready';
   return (state ?? own) === own && record.pushedAt < (pushedBefore?.getTime() ?? Infinity);
 }
 
@@ -156,20 +165,18 @@ export class Steps implements Feature, StepHooks {
   }
 
   /** Cleans up after the status has its outcome. A failed job keeps its journal and its signals for a retry. */
-  async end(body: JobBody, state: JobEnd['state'], journal: Journal, wasRedelivered = false): Promise<void> {
+  async end(body: JobBody, state: JobEnd['state'], journal: Journal, last: LastDelivery = {}): Promise<void> {
     if (state !== 'succeeded') await this.children.cancel(journal);
     if (state === 'failed') return this.#keepForRetry(body, journal);
     if (state === 'cancelled') {
       await this.tracker.records.update(body.id, (record, view) =>
-        record && isUndoing(record)
-          ? { ...withClaimLeft(record, view), timeline: keptTimeline(journal) }
-          : undefined,
+        undone(record, view, keptTimeline(journal)),
       );
     }
     await Promise.all([
       this.children.forget(journal),
-      journal.delete(),
-      this.parking.end(body, wasRedelivered),
+      journal.delete(last.ack),
+      this.parking.end(body, last),
     ]);
   }
 
@@ -177,7 +184,8 @@ export class Steps implements Feature, StepHooks {
   async beforeClear(queue: string, scope: ClearScope): Promise<number> {
     let count = 0;
     await this.#forEachRun(queue, async (id, run) => {
-      if (scope.group !== undefined && scope.group !== run.job?.body.group) return;
+      if (!isCleared(run, await this.tracker.records.read(id), scope)) return;
+      await this.beforeCancel(id);
       let matches = false;
       await this.tracker.records.update(id, (record, view) => {
         matches = isCleared(run, { ...view, value: record }, scope);
@@ -188,14 +196,15 @@ export class Steps implements Feature, StepHooks {
     return count;
   }
 
-  /** Starts the undos, whose messages the clearing would have deleted. A job that has woken meanwhile gets a new message too. */
-  async afterClear(queue: string, scope: ClearScope): Promise<void> {
+  /** Starts the undos. A broker has deleted their messages, and those of the jobs that have woken meanwhile. */
+  async afterClear(queue: string, scope: ClearScope, purgedAt: number): Promise<void> {
     await this.#forEachRun(queue, async (id, seen) => {
       const { state, wake } = seen;
       const status = await this.tracker.records.read(id);
       const mustUndo = isUndoing(status.value) && claimLeftMs(status) === 0;
-      if (!mustUndo && (state === 'parked' || !isCleared(seen, status, scope))) return;
-      if (state === 'parked') return this.parking.check(id);
+      const mayBeGone = isIdleSince(status, purgedAt + PURGE_MS) && isCleared(seen, status, scope, purgedAt);
+      if (!mustUndo && (state === 'parked' || !mayBeGone)) return;
+      if (state === 'parked' || canBrowse(this.tracker.connection.backend)) return this.parking.check(id);
       await this.parking.change(id, (run, now) =>
         run?.job && run.wake === wake ? woken(mustUndo ? { ...run, isUndoing: true } : run, now) : undefined,
       );
@@ -205,7 +214,7 @@ export class Steps implements Feature, StepHooks {
   async #keepForRetry({ id, steps }: JobBody, journal: Journal): Promise<void> {
     await this.parking.records.update(id, async (run, { now }): Promise<Run | undefined> => {
       // A slow call may come after the retry.
-      if (run?.state === 'failed' || (await this.tracker.records.read(id)).value?.state !== 'failed')
+      if (run?.state === 'failed' || (await this.tracker.records.readKept(id)).value?.state !== 'failed')
         return undefined;
       return {
         ...newRun(Math.max(journal.deadlineAt ?? 0, now), steps?.wake),

@@ -1,30 +1,28 @@
 import {
   type Capabilities,
-  CARRIED,
-  type CarriedWrite,
-  type Carrying,
+  type GrantedClaim,
   JobCancelledException,
   LeaseLostException,
   type QueuedJob,
-  type ReserveClaim,
   type WireValue,
 } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { uniqueText } from '../../internal/random.js';
 import { secretsOf } from '../../jobs/index.js';
-import { type HeldDelivery, type Redact, redactor, storedProgress } from '../../queue/index.js';
-import { NEW_VERSION, POLL_MS, type RecordChange, type RecordWatcher, viewAfter } from '../../state/index.js';
-import { failuresAfter, LogTail, STALLED, withoutSecrets } from './job-details.js';
+import { DeliveryData, type HeldDelivery, type Redact, redactor, storedProgress } from '../../queue/index.js';
 import {
-  cancelled,
-  claimLeftMs,
-  isUndoing,
-  type JobRecord,
-  type StatusView,
-  waitingRecord,
-} from './job-record.js';
+  ABSENT,
+  type Awaitable,
+  NEW_VERSION,
+  newView,
+  POLL_MS,
+  type RecordChange,
+  type RecordWatcher,
+} from '../../state/index.js';
+import { LogTail, withoutSecrets } from './job-details.js';
+import { claimLeftMs, isUndoing, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
 import type { JobRecords } from './job-records.js';
-import { repeatedFailure } from './recorded-failure.js';
+import { afterDelivery, type DeliveryFacts, remembered } from './transitions.js';
 
 /** The length of a claim if neither the backend nor the job has a lease. */
 const DEFAULT_CLAIM_SECONDS = 30;
@@ -35,6 +33,9 @@ const RENEW_AFTER = 1 / 3;
 /** `progress()` waits for its write for this long at most, so that an outage does not hold up the job. */
 const PROGRESS_WAIT_MS = 1_000;
 const MAX_SHOWN_STEPS = 20;
+
+/** A feature that reads before the claim can bring the status along. */
+export const KNOWN_STATUS = new DeliveryData<StatusView>();
 
 export interface ClaimOptions {
   readonly worker: string;
@@ -59,10 +60,13 @@ export class Claim implements RecordWatcher<StatusView> {
   hasPredecessor = false;
   /** This is a second message of a job that is still among the failed jobs. */
   isCopyOfFailed = false;
-  /** The steps that a success keeps in the record. */
-  timeline: JobRecord['timeline'];
+  /** What this run has written to `JobRecords.unsettled`. */
+  copy: StatusView | undefined;
+  /** What steps add to the record at the end of the run. */
+  extra: Pick<JobRecord, 'timeline' | 'isFailing'> | undefined;
+
   #steps: Set<object> | undefined;
-  #run = uniqueText();
+  readonly #run: string;
   /** The reserve took the claim a while ago, so it may have expired or been cancelled. */
   #isDoubtful = false;
   readonly #records: JobRecords;
@@ -89,7 +93,8 @@ export class Claim implements RecordWatcher<StatusView> {
     this.#delivery = delivery;
     this.#options = options;
     this.job = delivery.job;
-    this.#view = { now: 0, record: { name: id, version: NEW_VERSION, value: '', updatedAt: 0 }, value: null };
+    this.#run = this.job.claim?.fields.run ?? uniqueText();
+    this.#view = KNOWN_STATUS.get(delivery) ?? newView(id);
   }
 
   get view(): StatusView {
@@ -101,7 +106,7 @@ export class Claim implements RecordWatcher<StatusView> {
   }
 
   /** Continues the claim that the job's reserve has taken. Returns whether the job may start without `take()`. */
-  adopt({ fields, requestedAt, appliedAt: now }: ReserveClaim): boolean {
+  adopt({ fields, requestedAt, claimedAt: now }: GrantedClaim): boolean {
     const { run, startedAt, claimMs, worker } = fields;
     const value: JobRecord = {
       ...this.#fresh(),
@@ -112,7 +117,7 @@ export class Claim implements RecordWatcher<StatusView> {
       claimMs,
       worker,
     };
-    this.#run = run;
+
     this.#view = { now, record: { name: this.job.id, version: run, value: '', updatedAt: now }, value };
     this.#isDoubtful = performance.now() - requestedAt > POLL_MS || this.job.attempts !== 1;
     if (this.#isDoubtful) return false;
@@ -120,6 +125,10 @@ export class Claim implements RecordWatcher<StatusView> {
     this.#records.poll.publish(this.job.id, this.#view);
     this.#records.poll.add(this.job.id, this);
     return true;
+  }
+
+  #isStale(): boolean {
+    return this.job.lost?.aborted ?? (this.#delivery.lease?.endsAt ?? Infinity) <= performance.now();
   }
 
   #fresh(): JobRecord {
@@ -131,60 +140,43 @@ export class Claim implements RecordWatcher<StatusView> {
   async take(): Promise<JobRecord | null> {
     const { job } = this.#delivery;
     if (this.#isDoubtful) await this.#update((stored) => this.#held(stored));
-    const change: RecordChange<JobRecord> = (stored, view) => {
-      const fresh = this.#fresh();
-      const found = view.record?.version === NEW_VERSION ? fresh : stored;
-      const { completed } = job.body;
-      this.hasPredecessor ||= found?.run !== undefined && !this.owns(found);
-      if (found && isUndoing(found) && claimLeftMs(view) === 0)
-        return { ...found, run: this.#run, claimMs: this.lengthMs };
-      const isCancelled = found?.state === 'cancelled' && completed === undefined;
-      if (found?.state === 'succeeded' || isCancelled || this.owns(found)) return undefined;
-      if (claimLeftMs(view) > 0) return undefined;
-      if (found?.state === 'failed' && repeatedFailure(job, found, this.#options.capabilities))
-        return undefined;
-      if (found?.isReplaced && found.state !== 'failed' && completed === undefined)
-        return cancelled(found, view);
-      // This delivery only records the end of an earlier attempt.
-      if (completed !== undefined) this.#progress = found?.progress;
-      // A replay skips the steps that have reported the progress.
-      if (job.body.steps !== undefined) this.#progress = found?.progress;
-      const claimed: JobRecord = {
-        ...fresh,
-        progress: job.body.steps && this.#progress,
-        state: 'running',
-        attempts: completed?.attempts ?? this.#attemptAfter(found),
-        startedAt: (completed && found?.startedAt) ?? Date.now(),
-        error: found?.state === 'failed' ? undefined : found?.error,
-        run: this.#run,
-        claimMs: this.lengthMs,
-        worker: (completed && found?.worker) ?? this.#options.worker,
-        failures: found?.state === 'running' && !completed ? failuresAfter(found, STALLED) : found?.failures,
-        log: found?.log,
-      };
-      if (found?.failedDelivery?.pushedAt !== job.body.pushedAt || completed !== undefined) return claimed;
-      // A second message that was requeued has the same header as a job that a tool has retried without the state store.
-      return this.#options.isAmongFailedJobs(job).then((isCopy) => {
-        this.isCopyOfFailed = isCopy;
-        return isCopy ? undefined : claimed;
-      });
+    const { worker, capabilities } = this.#options;
+    const claimant = {
+      job,
+      fresh: this.#fresh(),
+      run: this.#run,
+      claimMs: this.lengthMs,
+      worker,
+      capabilities,
     };
-    this.#view = await this.#records.update(job.id, change, this.#view);
-    const { value: record } = this.#view;
+    const { facts, view } = await this.#records.decide(
+      job.id,
+      (seen) => this.#factsOf(seen, claimant.fresh),
+      (known, seen) => afterDelivery(known, seen, claimant),
+      this.#view,
+    );
+    const { value: record } = (this.#view = view);
+    this.hasPredecessor ||= facts.found?.run !== undefined && !this.owns(facts.found);
+    this.isCopyOfFailed = facts.isCopyOfFailed;
     this.isForUndo = this.owns(record) && isUndoing(record);
     if (!this.isForUndo && (!this.owns(record) || record?.state !== 'running')) return record;
     this.#taken = record;
+    this.#progress = record?.progress;
     if (!this.#hasEnded) this.#records.poll.add(job.id, this);
     return record;
   }
 
-  /** The record also counts the attempts of a duplicate message, and crashes that the backend does not count. */
-  #attemptAfter(record: JobRecord | null): number {
-    const { attempts } = this.#delivery.job;
-    // An operator's retry starts to count again, which only the message shows.
-    if (record === null || record.state === 'failed') return attempts;
-    // Without `freeDeferral`, the backend counts even a delivery that was requeued without running.
-    return Math.max(record.attempts + 1, this.#options.capabilities.freeDeferral ? attempts : 0);
+  async #factsOf({ record, value }: StatusView, fresh: JobRecord): Promise<DeliveryFacts> {
+    const { job } = this;
+    const found =
+      record?.version === NEW_VERSION ? fresh : (value ?? (await this.#records.unsettled.read(job.id)).value);
+    // A second message that was requeued has the same header as a job that a tool has retried without the state store.
+    const mayBeCopy = found?.failedDelivery !== undefined && job.body.completed === undefined;
+    return {
+      found,
+      isCopyOfFailed: mayBeCopy && (await this.#options.isAmongFailedJobs(job)),
+      isStale: this.#isStale(),
+    };
   }
 
   /**
@@ -248,38 +240,47 @@ export class Claim implements RecordWatcher<StatusView> {
    * Ends the claim with `outcome`, unless the job was cancelled or another run has it. A cancellation cannot undo a
    * committed `complete()`. Returns the record.
    */
-  end(outcome: (running: JobRecord) => JobRecord): Promise<JobRecord | null> {
-    return this.#update((stored) => {
-      const isTooLate = stored?.state === 'cancelled' && this.#delivery.isCompleted;
-      const held = isTooLate ? { ...stored, isQueued: undefined } : this.#held(stored);
-      return (
-        held && { ...(held.state === 'cancelled' && !isTooLate ? held : outcome(held)), claimMs: undefined }
-      );
-    });
+  end(outcome: (running: JobRecord) => JobRecord): Awaitable<JobRecord | null> {
+    const { job, ack, isCompleted } = this.#delivery;
+    const change = (stored: JobRecord | null) => {
+      if (stored?.state === 'cancelled' && isCompleted) return outcome({ ...stored, isQueued: undefined });
+      const held = this.#held(stored);
+      return held?.state === 'cancelled' ? { ...held, claimMs: undefined } : held && outcome(held);
+    };
+    return ack
+      ? (this.#records.end(ack, job.id, change, this.#view) as StatusView).value
+      : this.#endBeforeAck(change);
   }
 
-  /**
-   * Like `end()`, but leaves the write to the ack. Returns null if the record is in doubt, or else a function that says
-   * after the ack whether it was written. If it was not, the job was not acked either.
-   */
-  endWithAck(receipt: Carrying, outcome: (running: JobRecord) => JobRecord): (() => boolean) | null {
-    const { record, value: seen } = this.#view;
-    const held = this.#held(seen);
-    if (record === null || held?.state !== 'running' || this.#isWriting || this.#isFailing) return null;
-    const value = { ...outcome(held), claimMs: undefined };
-    const write = this.#records.replacementOf(this.job.id, record.version, value);
-    const carried: CarriedWrite = (receipt[CARRIED] = { write, appliedAt: null });
-    return () => {
-      const { appliedAt: now } = carried;
-      receipt[CARRIED] = undefined;
-      if (now === null) return false;
-      this.#records.poll.publish(this.job.id, {
-        now,
-        record: viewAfter(write.name, write.put, now).record,
-        value,
-      });
-      return true;
-    };
+  async #endBeforeAck(
+    change: (stored: JobRecord | null) => JobRecord | undefined,
+  ): Promise<JobRecord | null> {
+    const { id } = this.job;
+    // The history may drop the outcome before the delivery is settled.
+    const expected = change(this.#view.value);
+    const isFinal = expected?.state === 'succeeded' || expected?.state === 'failed';
+    const { unsettled } = this.#records;
+    const kept = isFinal ? remembered(expected) : undefined;
+    const [copy, record] = await Promise.all([
+      kept && unsettled.update(id, (other) => (other ? undefined : kept), ABSENT),
+      this.#update(change),
+    ]);
+    const hasWon = this.owns(record) && record?.state !== 'cancelled';
+    // The copy must be that of the run which has recorded the outcome.
+    const correct = (stored: JobRecord | null) =>
+      this.owns(stored) === hasWon ? undefined : hasWon ? kept : null;
+    this.copy = copy && (await unsettled.update(id, correct, copy));
+    return record;
+  }
+
+  /** Whether the record is known to be this run's, so that a write of the outcome is likely to succeed. */
+  get isCertain(): boolean {
+    return (
+      this.#view.value?.state === 'running' &&
+      this.owns(this.#view.value) &&
+      !this.#isWriting &&
+      !this.#isFailing
+    );
   }
 
   async #renew(): Promise<void> {
@@ -300,12 +301,13 @@ export class Claim implements RecordWatcher<StatusView> {
 
   /** Returns the record with the latest progress, if this run may write it. A record that the store lost is restored. */
   #held(stored: JobRecord | null): JobRecord | undefined {
-    let record = stored ?? this.#taken;
+    let record = stored ?? (this.#isStale() ? null : this.#taken);
     if (record === null || !this.owns(record)) return undefined;
     if (this.#steps !== undefined)
       record = { ...record, runningSteps: [...this.#steps].slice(0, MAX_SHOWN_STEPS) };
     const log = this.#log?.stored() ?? record.log;
-    if (record.state === 'running') return { ...record, progress: this.#progress, log };
+    const isCurrent = record.progress === this.#progress && record.log === log;
+    if (record.state === 'running') return isCurrent ? record : { ...record, progress: this.#progress, log };
     return record.state === 'cancelled' ? { ...record, claimMs: this.lengthMs, log } : undefined;
   }
 

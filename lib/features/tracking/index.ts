@@ -1,5 +1,6 @@
 export * from './blocked-slots.js';
-export type { Claim } from './claim.js';
+export * from './clearing.js';
+export { type Claim, KNOWN_STATUS } from './claim.js';
 export * from './confirm-claims.js';
 export * from './job-details.js';
 export * from './job-events.js';
@@ -8,8 +9,10 @@ export * from './job-record.js';
 export * from './job-records.js';
 export * from './outages.js';
 export * from './recorded-failure.js';
+export { repairRemovals } from './removals.js';
 export * from './reschedule.js';
 export * from './tracked-admin.js';
 export * from './tracked-job.js';
 export { claimOf } from './tracked-runs.js';
 export * from './tracker.js';
+export { cancelled, dequeued, failedAgain, replaced, undone } from './transitions.js';

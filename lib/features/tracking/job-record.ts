@@ -78,6 +78,8 @@ export interface JobRecord
   readonly isForgetting?: true | undefined;
   /** A later job has replaced this one while it ran. It is cancelled instead of running again. */
   readonly isReplaced?: true | undefined;
+  /** The job undoes its steps, and then fails. */
+  readonly isFailing?: true | undefined;
   /** The hash of the job's debounce key. */
   readonly debounceKey?: string | undefined;
   /** The hash of the job's unique key, while the record of that key may know the job. */
@@ -149,16 +151,6 @@ export function isUndoing(record: JobRecord | null | undefined): boolean {
 export function isActive(view: StatusView): boolean {
   if (isUndoing(view.value)) return true;
   return !isFinished(stateIn(view) ?? 'failed') || claimLeftMs(view) > 0;
-}
-
-/** Prepares a record for a write that must not prolong its claim. */
-export function withClaimLeft(record: JobRecord, view: StatusView): JobRecord {
-  return { ...record, claimMs: claimLeftMs(view) || undefined };
-}
-
-/** Cancels a job that may still be in its queue. */
-export function cancelled(record: JobRecord, view: StatusView): JobRecord {
-  return { ...withClaimLeft(finished(record, 'cancelled'), view), isQueued: true };
 }
 
 /** It has every field, because a spread that adds a field is many times slower than one that replaces it. */
@@ -233,10 +225,6 @@ export function recordsOfSteps(
     delaySeconds += step.steps?.deadlineSeconds ?? 0;
     return { id: step.id, record };
   });
-}
-
-export function finished(record: JobRecord, state: FinishedJobState): JobRecord {
-  return { ...record, state, finishedAt: Date.now() };
 }
 
 export function statusOf<Result>(id: string, view: StatusView): JobStatus<Result> | null {

@@ -2,17 +2,15 @@ import * as v from 'valibot';
 import type { FeatureSettings, JobBody } from '../../contract/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { type RecordChange, Records, type Storage } from '../../state/index.js';
-import { keptArgs } from './job-details.js';
 import {
-  finished,
   isFinished,
-  isUndoing,
   type JobRecord,
   recordsOfSteps,
   stateIn,
+  type StatusView,
   type TrackedJobState,
-  withClaimLeft,
 } from './job-record.js';
+import { dequeued, neverStored, remembered } from './transitions.js';
 
 /** The record of a job that never finishes is kept this long after its last write and its delay. */
 export const UNFINISHED_SECONDS = 30 * 24 * 3_600;
@@ -25,6 +23,13 @@ const SCHEMA = v.object({ state: v.string(), attempts: v.pipe(v.number(), v.inte
 
 /** The records of one connection's tracked jobs, and how long each is kept. */
 export class JobRecords extends Records<JobRecord> {
+  /** A copy of each outcome whose delivery may not be settled yet. Retention leaves these alone. */
+  readonly unsettled = new Records<JobRecord>(() => this.client, {
+    kind: 'job-unsettled',
+    schema: SCHEMA,
+    storage: () => ({ expires: keptFor(UNFINISHED_SECONDS) }),
+  });
+
   readonly #history: FeatureSettings['history'];
   readonly #connection: string;
   /** A broker cannot list its jobs. Elsewhere a second list would only slow each write down. */
@@ -46,21 +51,28 @@ export class JobRecords extends Records<JobRecord> {
     this.#connection = connection.name;
   }
 
+  /** Like `read()`, but it also knows an outcome that the history has dropped before its settlement. */
+  async readKept(id: string, read = (records: Records<JobRecord>) => records.read(id)): Promise<StatusView> {
+    const view = await read(this);
+    return view.value === null ? { ...view, value: (await read(this.unsettled)).value } : view;
+  }
+
   /** Call when a cancelled job has left its queue. Its retention starts now. */
   async dequeued(id: string, body?: JobBody): Promise<void> {
-    await this.update(id, (record, view) =>
-      record?.isQueued && !isUndoing(record)
-        ? { ...withClaimLeft(record, view), isQueued: undefined, args: body && keptArgs(body) }
-        : undefined,
-    );
+    await this.update(id, (record, view) => dequeued(record, view, body));
+  }
+
+  /** Like `dequeued()`, for a job whose message may have escaped a purge. */
+  async purged(id: string): Promise<void> {
+    const { value } = await this.read(id);
+    if (!value?.isQueued) return;
+    await this.unsettled.update(id, () => remembered(value));
+    await this.dequeued(id);
   }
 
   /** Cancels the tracked jobs that follow a job in its chain, because they will never be stored. */
   cancelLaterSteps(body: JobBody): Promise<void> {
-    return this.updateLaterSteps(body, (record) => {
-      if (record.isQueued) return { ...record, isQueued: undefined };
-      return record.state === 'waiting' ? finished(record, 'cancelled') : undefined;
-    });
+    return this.updateLaterSteps(body, neverStored);
   }
 
   async updateLaterSteps(

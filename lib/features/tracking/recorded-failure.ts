@@ -3,6 +3,9 @@
 import type { Capabilities, FailureCause, JobHeader, QueuedJob } from '../../contract/index.js';
 import type { Verdict } from '../../queue/index.js';
 
+/** How long after its lease a recorded failure may still be settled. */
+const SETTLING_SECONDS = 60;
+
 /** Identifies the delivery in which a job failed permanently. */
 export interface FailedDelivery extends Pick<JobHeader, 'serial' | 'attempts'> {
   readonly cause: FailureCause;
@@ -15,6 +18,7 @@ export interface FailedDelivery extends Pick<JobHeader, 'serial' | 'attempts'> {
 }
 
 interface RecordedFailure {
+  readonly finishedAt?: number | undefined;
   readonly failedDelivery?: FailedDelivery | undefined;
   readonly error?: { readonly name: string; readonly message: string } | null | undefined;
 }
@@ -30,22 +34,28 @@ export function failedDeliveryOf({ header, body }: QueuedJob, cause: FailureCaus
 }
 
 /**
- * Returns the verdict that settles a recorded failure, or undefined if the job was retried since. A retry resets the attempts
+ * Returns the verdict for a job with a recorded failure, or undefined if the job was retried since. A retry resets the attempts
  * and raises the serial. On a backend that counts deliveries, such as SQS, it resets both.
  */
 export function repeatedFailure(
-  { header: { serial, attempts }, body }: QueuedJob,
+  { header: { serial, attempts }, body, leaseSeconds }: QueuedJob,
   recorded: RecordedFailure,
-  { freeDeferral }: Capabilities,
+  { freeDeferral }: Pick<Capabilities, 'freeDeferral'>,
 ): Verdict | undefined {
-  const { failedDelivery: failed } = recorded;
-  if (failed?.pushedAt !== body.pushedAt || body.completed !== undefined) return undefined;
+  const { failedDelivery: failed, finishedAt = 0 } = recorded;
+  if (failed === undefined || body.completed !== undefined) return undefined;
+  // In version 0.2.0, a batch's `retry()` pushes a later copy and leaves the status alone.
+  if (body.batch?.index !== undefined && body.pushedAt > failed.pushedAt && !failed.isUnsettled)
+    return undefined;
   // A frozen worker may hold an earlier delivery, whose fewer attempts would look like a retry.
   if (failed.wake !== body.steps?.wake || (freeDeferral && serial <= failed.serial))
     return failAgain(recorded);
-  if (attempts < failed.attempts) return undefined;
-  if (!failed.isUnsettled && attempts === failed.attempts) return undefined;
-  return failAgain(recorded);
+  if (attempts > failed.attempts || (failed.isUnsettled && attempts === failed.attempts))
+    return failAgain(recorded);
+  // Only the failed jobs tell a second message from a retry, so it waits for the settlement. A crash can hide that for good.
+  const isRecent = Math.abs(Date.now() - finishedAt) < ((leaseSeconds ?? 0) + SETTLING_SECONDS) * 1_000;
+  if (!freeDeferral || !failed.isUnsettled || !isRecent) return undefined;
+  return { action: 'requeue', error: new Error('Its failure is still being settled.'), delaySeconds: 5 };
 }
 
 export function failAgain({ failedDelivery, error }: RecordedFailure): Verdict {

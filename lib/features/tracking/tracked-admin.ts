@@ -12,7 +12,6 @@ import {
 import { sleep } from '../../internal/time.js';
 import { jobIn, type WaitingJobs } from '../../queue/index.js';
 import {
-  cancelled,
   claimLeftMs,
   isFinished,
   isUndoing,
@@ -21,7 +20,9 @@ import {
   waitingRecord,
 } from './job-record.js';
 import type { JobRecords } from './job-records.js';
+import { recordRemoval, removeUntracked } from './removals.js';
 import type { Tracker } from './tracker.js';
+import { cancelled, retried } from './transitions.js';
 
 export type Removal = Pick<BrowsingBackend, 'removeJob'>;
 export type FailedJobChanges = Pick<
@@ -70,13 +71,21 @@ export function trackingRemovals(backend: BrowsingBackend, tracker: Tracker): Re
       // If the job were waiting by the next request, it would be removed without its status or its batch.
       if (stored === null || (job !== null && stored.state === 'reserved')) return false;
       if (job === null) return backend.removeJob(queue, id);
-      if (job.body.track === undefined) return removeWithChain(tracker, backend, job);
-      const { value } = await tracker.records.update(id, (current, view) => {
-        const record = current ?? waitingRecord(job.body, queue);
+      // A worker must pass on a success.
+      const { completed, chain, batch, parent, steps } = job.body;
+      if (completed !== undefined) return false;
+      if (job.body.track === undefined) return removeUntracked(tracker, backend, job);
+      const { value } = await tracker.records.update(id, async (current, view) => {
+        const kept = current ?? (await tracker.records.unsettled.read(id)).value;
+        // Since the lookup, the job may have run and left the history.
+        if (kept === null && (await backend.findJob(queue, id)) === null) return undefined;
+        const record = kept ?? waitingRecord(job.body, queue);
         const isOver = record.state === 'succeeded' || record.state === 'cancelled';
         return isOver || claimLeftMs(view) > 0 ? undefined : cancelled(record, view);
       });
-      if (value?.state !== 'cancelled') return value?.state === 'succeeded' && backend.removeJob(queue, id);
+      const isAlone = (chain[0] ?? batch ?? parent ?? steps) === undefined;
+      if (value?.state !== 'cancelled')
+        return value?.state === 'succeeded' && isAlone && backend.removeJob(queue, id);
       // If a worker has reserved the job in the meantime, that worker drops it.
       await (isUndoing(value) ? tracker.steps.afterCancel(id) : removeWithChain(tracker, backend, job));
       await Promise.all(tracker.onCancel.map((listener) => listener(id, value)));
@@ -85,24 +94,10 @@ export function trackingRemovals(backend: BrowsingBackend, tracker: Tracker): Re
   };
 }
 
-async function removeWithChain(
-  tracker: Tracker,
-  place: WaitingJobs,
-  job: QueuedJob,
-  search?: JobSearch,
-): Promise<boolean> {
-  const records = tracker.records;
-  const isTracked = job.body.track !== undefined;
-  const recordEnd = () =>
-    tracker.finish(async () => {
-      await records.cancelLaterSteps(job.body);
-      await tracker.connection.recordEnd(job, { state: 'cancelled' });
-    });
-  if (isTracked) await recordEnd();
-  if (!(await place.removeJob(job.queue, job.id, search))) return false;
-  // No record stops an untracked job, so a worker could have taken it until now, and its chain would have gone on.
-  await (isTracked ? tracker.finish(() => records.dequeued(job.id, job.body)) : recordEnd());
-  return true;
+async function removeWithChain(tracker: Tracker, place: WaitingJobs, job: QueuedJob, search?: JobSearch) {
+  await recordRemoval(tracker, job);
+  if (await place.removeJob(job.queue, job.id, search))
+    await tracker.finish(() => tracker.records.dequeued(job.id, job.body));
 }
 
 /** A retried job is waiting again. A forgotten job stays failed, and the rest of its chain is cancelled. */
@@ -206,25 +201,13 @@ export async function prepareRetry(
     (record) => record.isForgetting && { ...record, isForgetting: undefined },
   );
   if (body.track === undefined) return null;
+  await records.unsettled.update(body.id, () => null);
   const before = await records.update(
     body.id,
     (record) => record?.failedDelivery && { ...record, failedDelivery: undefined },
   );
   if ((before.value?.state ?? 'failed') !== 'failed') return null;
-  const markWaiting = (record: JobRecord | null) =>
-    record?.state === before.value?.state &&
-    record?.run === before.value?.run &&
-    record?.finishedAt === before.value?.finishedAt
-      ? {
-          ...waitingRecord(body, queue),
-          ...(record && {
-            failures: record.failures,
-            log: record.log,
-            metadata: record.metadata,
-            group: record.group,
-          }),
-        }
-      : undefined;
+  const markWaiting = (record: JobRecord | null) => retried(record, before.value, waitingRecord(body, queue));
   return () => records.update(body.id, markWaiting, before).catch(() => undefined);
 }
 

@@ -11,7 +11,6 @@ import { exactResultOf } from '../../queue/index.js';
 import type { ResultOptions, WatchOptions } from '../../state/index.js';
 import { detailsOf, type JobDetails } from './job-details.js';
 import {
-  cancelled,
   claimLeftMs,
   hasBegunSteps,
   isFinished,
@@ -25,6 +24,7 @@ import type { JobRecords } from './job-records.js';
 import { delayOf, type RescheduleOptions, rescheduleTracked } from './reschedule.js';
 import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
+import { cancelled } from './transitions.js';
 
 /**
  * A tracked job, from `queue.job(id)`. It works in any process that has the job's connection.

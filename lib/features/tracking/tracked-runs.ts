@@ -1,6 +1,4 @@
 import {
-  canCarry,
-  CLAIMED,
   type JobBody,
   JobCancelledException,
   JobExpiredException,
@@ -8,11 +6,14 @@ import {
   type ReserveClaim,
   SchemaOutdatedException,
 } from '../../contract/index.js';
+import { endsWithin } from '../../internal/deadline.js';
+import { InFlight } from '../../internal/in-flight.js';
 import { uniqueText } from '../../internal/random.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
   DEFAULT_CONNECTION,
   DeliveryData,
+  endsJob,
   errorText,
   type Feature,
   type HeldDelivery,
@@ -25,30 +26,31 @@ import {
 } from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { Claim, type ClaimOptions, SHORTEST_CLAIM_MS } from './claim.js';
-import { failuresAfter, keptArgs } from './job-details.js';
+import { keptArgs } from './job-details.js';
 import { HistorySweeper } from './job-history.js';
-import { claimLeftMs, finished, isFinished, type JobRecord } from './job-record.js';
+import { claimLeftMs, isFinished, type JobRecord } from './job-record.js';
 import type { JobRecords } from './job-records.js';
 import { Outages, SHORT_RETRY_MS } from './outages.js';
 import { failAgain, failedDeliveryOf, repeatedFailure } from './recorded-failure.js';
+import { discarded, failed, failureSettled, succeeded, waitingAgain } from './transitions.js';
 
 /** A claim, and whether it was taken. That is still open if the worker is forced to stop in the meantime. */
 interface Run {
   readonly claim: Claim;
   readonly skipping: Promise<Verdict | undefined> | undefined;
-  /** An ack has failed to carry the outcome. */
-  readonly isRepeat?: true;
+  readonly isUnstarted?: true;
+  isConcluded?: boolean;
 }
 
 const RUN = new DeliveryData<Run>();
 
-/** Returns the claim that a delivery has asked for, until tracking has seen its verdict. */
+/** Returns the claim that a delivery has asked for. */
 export function claimOf(delivery: HeldDelivery): Claim | undefined {
   return RUN.get(delivery)?.claim;
 }
 
 /**
- * Tracking in a worker. A delivery claims its job before it runs, and records the outcome before it is settled. Until the
+ * Tracking in a worker. A delivery claims its job before it runs, and records the outcome by the time it is settled. Until the
  * ack, a redelivery repairs whatever a crash or an outage of the state store interrupted.
  */
 export class TrackedRuns implements Feature {
@@ -58,6 +60,7 @@ export class TrackedRuns implements Feature {
   readonly #outages: Outages;
   readonly #claimOptions: ClaimOptions;
   readonly #sweeper: HistorySweeper | null;
+  readonly #cleanUps = new InFlight();
   #expectsTracked = false;
 
   constructor(connection: QueueConnection, records: JobRecords, worker: WorkerContext) {
@@ -101,10 +104,9 @@ export class TrackedRuns implements Feature {
   }
 
   claimOnReserve(): ReserveClaim | undefined {
-    if (!this.#expectsTracked || !this.#connection.carriesWrites) return undefined;
+    if (!this.#expectsTracked || this.#records.client.commits.backend === null) return undefined;
     const claimMs = Math.max((this.#connection.backend.leaseSeconds ?? 0) * 1_000, SHORTEST_CLAIM_MS);
-    const fields = { startedAt: Date.now(), run: uniqueText(), claimMs, worker: this.#claimOptions.worker };
-    return { fields, requestedAt: performance.now(), appliedAt: 0 };
+    return { startedAt: Date.now(), run: uniqueText(), claimMs, worker: this.#claimOptions.worker };
   }
 
   beforeRun(delivery: HeldDelivery): Promise<Verdict | undefined> | undefined {
@@ -117,7 +119,7 @@ export class TrackedRuns implements Feature {
       return this.#outages.requeue(error, 30);
     }
     const claim = new Claim(this.#records, delivery, this.#claimOptions);
-    const reserved = takeReserveClaim(delivery);
+    const reserved = delivery.job.claim;
     const skipping = reserved && claim.adopt(reserved) ? undefined : this.#claim(delivery, claim);
     this.#expectsTracked = true;
     RUN.set(delivery, { claim, skipping });
@@ -145,36 +147,47 @@ export class TrackedRuns implements Feature {
 
   afterRun(delivery: HeldDelivery, verdict: Verdict): Promise<Verdict | undefined> | undefined {
     const run = RUN.get(delivery) ?? this.#unstartedRun(delivery);
-    if (run === undefined) return undefined;
-    RUN.set(delivery, undefined);
+    if (run === undefined || run.isConcluded) return undefined;
+    RUN.set(delivery, run);
     return this.#conclude(delivery, run, verdict);
   }
 
-  /** Until now, a cancelled or failed job could be redelivered. */
-  afterSettle(delivery: HeldDelivery, verdict: Verdict): Promise<void> | undefined {
+  /** Until now, a job that has ended could be redelivered. */
+  afterSettle(delivery: HeldDelivery, { action }: Verdict): Promise<void> | undefined {
     const { id, body } = delivery.job;
-    if (body.track === undefined || (verdict.action !== 'discard' && verdict.action !== 'fail'))
-      return undefined;
-    const settled = (record: JobRecord | null) =>
-      record?.failedDelivery && {
-        ...record,
-        failedDelivery: { ...record.failedDelivery, isUnsettled: undefined },
-      };
-    const writing =
-      verdict.action === 'fail' ? this.#records.update(id, settled) : this.#records.dequeued(id, body);
-    return writing.then(
-      () => undefined,
-      (error: unknown) => this.#outages.log(delivery, error),
+    if (body.track === undefined || delivery.ack !== undefined) return undefined;
+    const logged = (writing: Promise<unknown>) =>
+      writing.then(
+        () => undefined,
+        (error: unknown) => this.#outages.log(delivery, error),
+      );
+    const { unsettled } = this.#records;
+    if (action === 'discard') {
+      // A discarded message may be the second one of a job whose outcome is not settled yet.
+      void this.#cleanUps.track(
+        logged(unsettled.update(id, (copy) => (copy?.state === 'cancelled' ? null : undefined))),
+      );
+      return logged(this.#records.dequeued(id, body));
+    }
+    if (action !== 'succeed' && action !== 'fail') return undefined;
+    const version = claimOf(delivery)?.copy?.record?.version;
+    void this.#cleanUps.track(
+      logged(version ? unsettled.deleteIf(id, version) : unsettled.update(id, () => null)),
     );
+    return action === 'fail' ? logged(this.#records.update(id, failureSettled)) : undefined;
+  }
+
+  async beforeStop(): Promise<void> {
+    if (this.#expectsTracked) await endsWithin(SHORT_RETRY_MS, this.#cleanUps.ended());
   }
 
   /** The claim of a reserve must also end if its job is settled before `beforeRun()`. */
   #unstartedRun(delivery: HeldDelivery): Run | undefined {
-    const reserved = delivery.job.body.track && takeReserveClaim(delivery);
+    const reserved = delivery.job.claim;
     if (reserved === undefined) return undefined;
     const claim = new Claim(this.#records, delivery, this.#claimOptions);
     claim.adopt(reserved);
-    return { claim, skipping: undefined };
+    return { claim, skipping: undefined, isUnstarted: true };
   }
 
   /** Returns a verdict if the handler must not run. */
@@ -184,7 +197,7 @@ export class TrackedRuns implements Feature {
       if (claim.isForUndo) return undefined;
       if (record?.state !== 'running' || !claim.owns(record)) {
         // The job was cancelled in the very write that claimed it.
-        if (claim.owns(record)) await claim.end((held) => held);
+        if (claim.owns(record)) await claim.end((held) => ({ ...held, claimMs: undefined }));
         if (record?.state === 'succeeded') this.#worker.log.job('log', 'job.skipped', delivery.job, null);
         return await this.#yieldTo(record, delivery, claim);
       }
@@ -195,50 +208,55 @@ export class TrackedRuns implements Feature {
     }
   }
 
-  async #conclude(delivery: HeldDelivery, { claim, skipping, isRepeat }: Run, verdict: Verdict) {
-    claim.stop();
-    if (skipping !== undefined && (await skipping) !== undefined) return undefined;
-    const isFinal = verdict.action === 'succeed' || verdict.action === 'fail';
-    let returned: unknown;
-    try {
-      if (verdict.action === 'succeed' && !delivery.job.body.track?.isTemporary)
-        returned = await delivery.handling;
-    } catch {
-      // A middleware has swallowed the handler's error.
-    }
+  /** Most jobs have no claim in flight and have their result, and each promise counts. */
+  #conclude(delivery: HeldDelivery, run: Run, verdict: Verdict): Promise<Verdict | undefined> | undefined {
+    const { handling, resolved, job } = delivery;
+    run.isConcluded = true;
+    run.claim.stop();
+    const hasResult = verdict.action === 'succeed' && !job.body.track?.isTemporary;
+    if (run.skipping === undefined && hasResult && resolved?.promise === handling)
+      return this.#record(delivery, run, verdict, resolved.value);
+    // A middleware may have swallowed the handler's error.
+    return Promise.all([
+      run.skipping,
+      hasResult ? Promise.resolve(handling).catch(() => undefined) : undefined,
+    ]).then(([skipped, returned]) => (skipped ? undefined : this.#record(delivery, run, verdict, returned)));
+  }
+
+  #record(
+    delivery: HeldDelivery,
+    run: Run,
+    verdict: Verdict,
+    returned: unknown,
+  ): Promise<Verdict | undefined> | undefined {
+    const { claim } = run;
     const plain = this.#outcomeOf(delivery, claim, verdict, returned);
-    const timeline = verdict.action === 'succeed' ? claim.timeline : undefined;
-    const outcome = timeline ? (running: JobRecord) => ({ ...plain(running), timeline }) : plain;
-    const carrying =
-      verdict.action === 'succeed' && !isRepeat && this.#succeedWithAck(delivery, claim, outcome);
-    if (carrying) return carrying;
+    const extra = run.isUnstarted ? { startedAt: undefined } : claim.extra;
+    const outcome = extra ? (running: JobRecord) => ({ ...plain(running), ...extra }) : plain;
+    if (verdict.action === 'succeed' && claim.isCertain && endsAlone(delivery)) delivery.endWithAck();
+    if (delivery.ack === undefined)
+      return this.#recordNow(delivery, claim, verdict, async () => claim.end(outcome));
+    run.isConcluded = false;
+    this.#sweeper?.noteFinished(delivery.job.queue);
+    return void claim.end(outcome);
+  }
+
+  async #recordNow(
+    delivery: HeldDelivery,
+    claim: Claim,
+    { action }: Verdict,
+    end: () => Promise<JobRecord | null>,
+  ) {
+    const isFinal = endsJob(action);
     try {
       const retryMs = isFinal ? claim.lengthMs : SHORT_RETRY_MS;
-      const record = await this.#outages.retry(delivery, retryMs, () => claim.end(outcome));
+      const record = await this.#outages.retry(delivery, retryMs, end);
       if (record !== null && isFinished(record.state)) this.#sweeper?.noteFinished(delivery.job.queue);
       if (claim.owns(record) && record?.state !== 'cancelled') return undefined;
       return await this.#yieldTo(record, delivery, claim);
     } catch (error) {
       return isFinal ? this.#outages.requeue(error) : undefined;
     }
-  }
-
-  #succeedWithAck(
-    delivery: HeldDelivery,
-    claim: Claim,
-    outcome: (running: JobRecord) => JobRecord,
-  ): Verdict | null {
-    const { handle, queue } = delivery.job;
-    if (!this.#connection.carriesWrites || !canCarry(handle) || !endsAlone(delivery)) return null;
-    const wasWritten = claim.endWithAck(handle, outcome);
-    if (wasWritten === null) return null;
-    const confirm = (): boolean => {
-      this.#sweeper?.noteFinished(queue);
-      if (wasWritten()) return true;
-      RUN.set(delivery, { claim, skipping: undefined, isRepeat: true });
-      return false;
-    };
-    return { action: 'succeed', confirm };
   }
 
   /** Returns how a verdict changes the record of the running job. */
@@ -253,53 +271,30 @@ export class TrackedRuns implements Feature {
     const errorOf = (thrown: unknown) => summaryOf(thrown, secrets());
     const args = this.#argsOf(job.body);
     if (verdict.action === 'succeed') {
-      if (job.body.track?.isTemporary) return (running) => finished(running, 'succeeded');
       try {
-        const { result, exactResult } = storedResult(job.class, returned, secrets);
-        return (running) => ({
-          ...finished(running, 'succeeded'),
-          result,
-          exactResult,
-          args,
-          error: undefined,
-        });
+        const result = storedResult(job.class, returned, secrets);
+        return (running) => succeeded(running, result, args);
       } catch (error) {
         this.#worker.log.job('warn', 'job.result-dropped', job, null, { error: errorText(error).message });
-        return (running) => ({ ...finished(running, 'succeeded'), args, error: errorOf(error) });
+        return (running) => succeeded(running, { error: errorOf(error) }, args);
       }
     }
-    if (verdict.action === 'discard') return discard;
+    if (verdict.action === 'discard') return discarded;
     if (verdict.action === 'fail') {
-      const failedDelivery = { ...failedDeliveryOf(claim.job, verdict.cause), isUnsettled: true } as const;
       const hasExpired = delivery.instance === null && verdict.error instanceof JobExpiredException;
       const unstarted = hasExpired && { attempts: 0, startedAt: undefined, failures: undefined };
       const error = errorOf(verdict.error);
       return (running) => ({
-        ...finished(running, 'failed'),
-        error,
-        args,
-        worker: undefined,
-        failures: failuresAfter(running, error, Date.now()),
-        failedDelivery,
+        ...failed(running, error, failedDeliveryOf(claim.job, verdict.cause), args),
         ...unstarted,
       });
     }
-    const { action, delaySeconds, error } = verdict;
-    const isSpent =
-      action === 'retry' || (action !== 'requeue' && !this.#claimOptions.capabilities.freeDeferral);
+    const error =
+      verdict.action === 'retry' || verdict.action === 'postpone' ? errorOf(verdict.error) : undefined;
     return (running) =>
       running.isReplaced && !delivery.isCompleted
-        ? discard(running)
-        : {
-            ...running,
-            state: 'waiting',
-            delaySeconds: action === 'park' ? undefined : delaySeconds,
-            worker: undefined,
-            failures:
-              action === 'retry' ? failuresAfter(running, errorOf(error), Date.now()) : running.failures,
-            attempts: action === 'park' ? 0 : running.attempts - (isSpent ? 0 : 1),
-            error: action === 'retry' || action === 'postpone' ? errorOf(error) : running.error,
-          };
+        ? discarded(running)
+        : waitingAgain(running, verdict, error, this.#claimOptions.capabilities);
   }
 
   #argsOf(body: JobBody): JobRecord['args'] {
@@ -318,7 +313,8 @@ export class TrackedRuns implements Feature {
     if (record?.state === 'succeeded') return { action: 'succeed' };
     // The ack of this delivery would free the job's key, or skip its undos, while the handler of an earlier one is still running.
     const isKeyInUse =
-      (job.header.uniqueKey ?? job.body.key ?? job.body.steps) !== undefined && claimLeftMs(claim.view) > 0;
+      (job.header.uniqueKey ?? job.body.key ?? job.body.debounce ?? job.body.steps) !== undefined &&
+      claimLeftMs(claim.view) > 0;
     if (record?.state === 'cancelled' && !isKeyInUse) {
       const records = this.#records;
       await this.#outages.retry(delivery, SHORT_RETRY_MS, () => records.cancelLaterSteps(job.body));
@@ -340,27 +336,7 @@ export class TrackedRuns implements Feature {
   }
 }
 
-function takeReserveClaim({ job: { handle } }: HeldDelivery): ReserveClaim | undefined {
-  if (!canCarry(handle)) return undefined;
-  const claim = handle[CLAIMED];
-  handle[CLAIMED] = undefined;
-  return claim;
-}
-
-/** Whether no other feature acts on the job's outcome before its ack. Those must know that it was recorded. */
-function endsAlone({ job: { body, header }, definition, isCompleted }: HeldDelivery): boolean {
-  const feature =
-    header.uniqueKey ??
-    body.key ??
-    body.debounce ??
-    body.schedule ??
-    body.batch ??
-    body.parent ??
-    body.steps ??
-    definition?.steps;
-  return feature === undefined && body.chain.length === 0 && !isCompleted;
-}
-
-function discard(running: JobRecord): JobRecord {
-  return { ...finished(running, 'cancelled'), isQueued: true };
+/** A batch, a parent and the rest of a chain act on the outcome, so they must know that it was recorded. */
+function endsAlone({ job: { body }, isCompleted }: HeldDelivery): boolean {
+  return (body.batch ?? body.parent) === undefined && body.chain.length === 0 && !isCompleted;
 }

@@ -1,40 +1,38 @@
-import {
-  CARRIED,
-  type Carrying,
-  type JobBody,
-  type NewJob,
-  type QueuedJob,
-  type SignalOptions,
-  type StateOutcome,
-  type StepTimeline,
-  type StoreOutcome,
+import type {
+  JobBody,
+  NewJob,
+  QueuedJob,
+  SignalOptions,
+  StateOutcome,
+  StateWrite,
+  StepTimeline,
+  StoreOutcome,
 } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
   type CheckedPush,
   type Feature,
-  ignoreOutage,
   isQueued,
   type JobEnd,
   type QueueConnection,
   storeEach,
   summaryOf,
 } from '../../queue/index.js';
-import { assertWritten, NEW_VERSION, type PushTarget } from '../../state/index.js';
+import {
+  assertWritten,
+  type Completion,
+  type JobTemplate,
+  NEW_VERSION,
+  newJobOf,
+  type PushTarget,
+} from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import { withoutSecrets } from './job-details.js';
-import {
-  claimLeftMs,
-  finished,
-  type JobRecord,
-  type JobStatus,
-  type NewRecord,
-  statusOf,
-  waitingRecord,
-} from './job-record.js';
+import { type JobRecord, type JobStatus, type NewRecord, statusOf, waitingRecord } from './job-record.js';
 import { JobRecords } from './job-records.js';
 import { LONG_RETRY_MS, retrying } from './outages.js';
 import { TrackedRuns } from './tracked-runs.js';
+import { endedOutside, rejected } from './transitions.js';
 
 /** What tracking asks of durable steps. */
 export interface StepHooks {
@@ -51,8 +49,7 @@ export interface StepHooks {
 /**
  * The tracking of one connection. It creates the record of each tracked push.
  *
- * A record is written before its job is stored, so an id that a push returns is always known. A crash in between leaves a
- * record whose id nobody has, and that record expires.
+ * A record is committed with its job, so an id that a push returns is always known.
  */
 export class Tracker implements WorkerFeature, PushTarget {
   readonly connection: QueueConnection;
@@ -87,38 +84,28 @@ export class Tracker implements WorkerFeature, PushTarget {
     return retrying(LONG_RETRY_MS, step, this.records.client.closed);
   }
 
-  beforePush(
+  recordsOfPush(
     pushes: readonly CheckedPush[],
-    jobs: readonly (NewJob & Carrying)[],
-  ): Promise<unknown> | undefined {
+    jobs: readonly NewJob[],
+  ): Map<string, StateWrite[]> | undefined {
     const tracked = pushes.find(isTracked);
     if (tracked === undefined) return undefined;
     this.connection.state(`${tracked.call}: the tracked job ${tracked.definition.name}`);
     if (pushes[0]?.options.transaction !== undefined) return undefined;
-    const byJob = recordsOfPushes(pushes, jobs);
-    const [job, only] = [jobs[0], byJob[0]?.[0]];
-    const { carriesWrites, staging } = this.connection;
-    const isDirect =
-      carriesWrites && pushes.length === 1 && tracked.uniqueKey === null && !staging?.takes(jobs);
-    if (!isDirect || job === undefined || only === undefined) return this.create(byJob.flat());
-    job[CARRIED] = { write: this.records.creationOf(only.id, only.record), appliedAt: null };
-    return undefined;
+    const creationOf = ({ id, record }: NewRecord) => this.records.creationOf(id, record);
+    return new Map(
+      recordsOfPushes(pushes, jobs).map((own, index) => [(jobs[index] as NewJob).id, own.map(creationOf)]),
+    );
   }
 
   afterPush(
     pushes: readonly CheckedPush[],
-    jobs: readonly (NewJob & Carrying)[],
+    jobs: readonly NewJob[],
     outcomes: readonly StoreOutcome[],
   ): Promise<unknown> | undefined {
-    if (!pushes.some(isTracked)) return undefined;
-    // A program has replaced the backend's `store()`, and has dropped the write.
-    if (jobs[0]?.[CARRIED]?.appliedAt === null && outcomes[0]?.status === 'applied')
-      return this.create(recordsOfPushes(pushes, jobs).flat()).catch(ignoreOutage);
     const transaction = pushes[0]?.options.transaction;
-    if (transaction === undefined && !outcomes.some(isNotStored)) return undefined;
+    if (transaction === undefined || !pushes.some(isTracked)) return undefined;
     const byJob = recordsOfPushes(pushes, jobs);
-    if (transaction === undefined)
-      return this.#withdraw(byJob.filter((_, index) => isNotStored(outcomes[index])).flat());
     // A record on another server would survive a rollback, so the first delivery creates it.
     if (!this.connection.stateJoinsTransaction) {
       const { settings, name } = this.connection;
@@ -141,6 +128,13 @@ export class Tracker implements WorkerFeature, PushTarget {
   /** If this process lacks the job's class, the first delivery redacts the record. */
   redacted(record: JobRecord, { args }: JobBody): JobRecord {
     return withoutSecrets(record, this.connection.registry?.().find(record.name), () => args);
+  }
+
+  /** The completion that stores new tracked jobs, and leaves `value`. A job with a unique key must ask for that first. */
+  storing<Value>(templates: readonly JobTemplate[], value: Value): Completion<Value> | undefined {
+    if (templates.some(({ header }) => header.uniqueKey !== null)) return undefined;
+    const store = templates.map(newJobOf);
+    return { value, store, writes: store.map((job) => this.records.creationOf(job.id, this.recordOf(job))) };
   }
 
   /** Creates the records that do not exist yet. It throws if the state store fails. */
@@ -182,30 +176,16 @@ export class Tracker implements WorkerFeature, PushTarget {
   }
 
   async reject(job: NewJob, error: Error): Promise<void> {
-    await this.records.update(job.id, (stored) => {
-      const record = stored ?? this.recordOf(job);
-      return record.state === 'waiting'
-        ? { ...finished(record, 'failed'), error: summaryOf(error) }
-        : undefined;
-    });
+    await this.records.update(job.id, (stored) => rejected(stored ?? this.recordOf(job), summaryOf(error)));
   }
 
   async recordEnd(job: QueuedJob, end: JobEnd): Promise<void> {
     if (job.body.track === undefined || !this.connection.hasStateStore || end.state === 'cancelled') return;
     // The job's class is not known here, so every argument counts as sensitive.
     const error = end.state === 'failed' ? summaryOf(end.error, secretsOf(null, job.args)) : undefined;
-    await this.records.update(job.id, (stored, view) => {
-      const record = stored ?? waitingRecord(job.body, job.queue);
-      if (record.state === 'succeeded') return undefined;
-      const unclaimed = { ...record, run: undefined, claimMs: undefined, isQueued: undefined };
-      // The commit of `complete()` decides, whatever the record says.
-      const { completed } = job.body;
-      if (completed !== undefined)
-        return { ...finished(unclaimed, 'succeeded'), ...completed, error: undefined };
-      // A job that is claimed belongs to a worker, and this delivery is stale or a duplicate.
-      if (record.state === 'cancelled' || claimLeftMs(view) > 0) return undefined;
-      return { ...finished(unclaimed, end.state), attempts: job.attempts, error };
-    });
+    await this.records.update(job.id, (stored, view) =>
+      endedOutside(stored ?? waitingRecord(job.body, job.queue), view, job, end.state, error),
+    );
   }
 
   /** A job that has left its queue has changed its record before, so the record is read second. */
@@ -228,10 +208,6 @@ function argsOfStep(job: NewJob, id: string): JobBody['args'] {
 
 function isTracked({ track }: CheckedPush): boolean {
   return track !== undefined;
-}
-
-function isNotStored(outcome: StoreOutcome | undefined): boolean {
-  return outcome?.status === 'duplicate' || outcome?.status === 'refused';
 }
 
 /** Returns the records that belong to each stored job. The pushes of a chain are stored as one job. */

@@ -18,6 +18,7 @@ import {
 } from '../../jobs/index.js';
 import type { Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
 import { EarlierResult } from '../../queue/reported-value.js';
+import { AckCommit } from '../../state/index.js';
 import type { Chunk } from '../chunks/chunk.js';
 import type { WorkerDependencies, WorkerOptions } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
@@ -89,7 +90,9 @@ export class Delivery implements HeldDelivery {
   resolved: HeldDelivery['resolved'];
   isCompleted: boolean;
   isSkipped = false;
+  isRepeating = false;
   data: unknown[] | undefined;
+  ack: AckCommit | undefined;
   steps: HeldDelivery['steps'];
   aroundHandler: HeldDelivery['aroundHandler'];
   /** Releases the permits with which the job was fetched. `Slots` calls it once. */
@@ -297,6 +300,7 @@ export class Delivery implements HeldDelivery {
       const returned = having.afterRun[index]?.afterRun?.(this, verdict);
       verdict = (returned instanceof Promise ? await returned : returned) ?? verdict;
     }
+    if (verdict.action !== 'succeed') this.ack = undefined;
     reporter.decided(this, verdict);
     // A renewal must not overtake the settlement.
     const renewal = this.lease?.end();
@@ -306,7 +310,8 @@ export class Delivery implements HeldDelivery {
     const result = await sending;
     // The follow-ups can never be stored. Failing this job keeps them for an operator.
     if (result.status === 'rejected') return this.#send(fail(result.error, 'fatal'));
-    if (verdict.action === 'succeed' && verdict.confirm?.() === false) {
+    if (this.ack?.isApplied === false) {
+      [this.ack, this.isRepeating] = [undefined, true];
       slots.settlementFailed(this);
       return this.#send(SUCCEED);
     }
@@ -414,6 +419,12 @@ export class Delivery implements HeldDelivery {
     if (this.#state !== 'running' || this.#timeLimit?.error !== null) return;
     this.#timeLimit.dueAt += ms;
     this.reschedule();
+  }
+
+  endWithAck(): void {
+    const client = this.#context.connection.state('A tracked job');
+    const { backend } = client.commits;
+    if (backend !== null && !this.isRepeating) this.ack = new AckCommit(client, backend);
   }
 
   setAttempts(attempts: number): void {

@@ -21,7 +21,10 @@ export interface ExpiringDelivery extends HeldDelivery {
 }
 
 /** Returns when a job expires. It is null if the job has no expiry, has started before or was retried by an operator. */
-export function expiryOf({ header, body }: QueuedJob, { freeDeferral }: Capabilities): number | null {
+export function expiryOf(
+  { header, body }: Pick<QueuedJob, 'header' | 'body'>,
+  { freeDeferral }: Capabilities,
+): number | null {
   const { dueAt, expiresInSeconds } = body;
   if (dueAt === undefined || expiresInSeconds === undefined) return null;
   if (header.attempts > 0 || header.deferrals > 0) return null;

@@ -13,6 +13,7 @@ import {
 import { backoffMs, sleep } from '../../internal/time.js';
 import { secretsOf } from '../../jobs/index.js';
 import type { FollowUps, QueueConnection, Verdict } from '../../queue/index.js';
+import type { AckCommit } from '../../state/index.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { type ExpiringDelivery, keepingExpiry } from './expiry.js';
 import type { Lease } from './lease.js';
@@ -28,7 +29,7 @@ export type SettlementResult =
 /** `rejected`: the ack was not applied, because the backend will never accept its follow-ups. */
 type SendResult = SettlementResult | { readonly status: 'rejected'; readonly error: Error };
 
-type Leased = ExpiringDelivery & { readonly lease: Lease | null };
+type Leased = ExpiringDelivery & { readonly lease: Lease | null; readonly ack: AckCommit | undefined };
 
 export const APPLIED: SettlementResult = { status: 'applied' };
 
@@ -75,7 +76,7 @@ export class SettlementSender {
       const mayExpire =
         delivery.expiresAt !== null && plain.operation === 'release' && verdict.action !== 'retry';
       const settlement = mayExpire ? keepingExpiry(plain, delivery, backend.capabilities) : plain;
-      return settler.attempt(job, settlement, stored).then((first) => {
+      return (delivery.ack?.send(job.handle) ?? settler.attempt(job, settlement, stored)).then((first) => {
         if (first.status === 'applied') return APPLIED;
         return this.#repeat(delivery, settlement, first, stored, onRepeat).catch(internalError);
       }, internalError);
@@ -99,7 +100,10 @@ export class SettlementSender {
     let unconfirmed: QueueServerException | null = null;
     let repeatUntil: number | undefined;
     for (let repeats = 0; ; repeats += 1) {
-      const outcome = repeats === 0 ? first : await settler.attempt(job, settlement, stored);
+      const outcome =
+        repeats === 0
+          ? first
+          : await (delivery.ack?.send(job.handle) ?? settler.attempt(job, settlement, stored));
       if (outcome.status === 'applied') return APPLIED;
       if (outcome.status === 'stale') {
         if (unconfirmed === null) {

@@ -55,6 +55,10 @@ export class FetchLoop {
     return this.#poller.waitsForSlot ? 0 : performance.now() - this.#iteratedAt;
   }
 
+  get expectsJobs(): boolean {
+    return this.#poller.isReserving || this.#context.slots.all().some(({ state }) => state === 'reserved');
+  }
+
   get isReachable(): boolean {
     return this.#isConnected && (this.#failures === 0 || this.#sources.all.length === 0);
   }

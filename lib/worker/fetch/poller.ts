@@ -20,6 +20,7 @@ interface Poll {
   readonly timeoutMs: number;
   /** It may return more jobs than there are free slots. */
   readonly prefetches: boolean;
+  isWaiting?: boolean;
   ended?: Promise<void>;
 }
 
@@ -80,6 +81,10 @@ export class Poller {
   /** Slots that become free during a poll are saved for one larger poll. */
   onFree(): void {
     if (this.#groups !== null || this.#polls.length === 0) this.#sources.wake();
+  }
+
+  get isReserving(): boolean {
+    return this.#polls.some(({ isWaiting }) => !isWaiting);
   }
 
   /** The poll timeout of the run's first poll has passed, and no queue had a job to start after that. */
@@ -247,9 +252,18 @@ export class Poller {
         needsPermits ? 0 : Math.max(this.#unclaimed, 0),
       );
     if (chunks !== undefined) poll.limit = chunks.maxItems;
+    const onWait = (isWaiting: boolean): boolean => (poll.isWaiting = isWaiting);
     if (group.length === options.queues.length)
-      return connection.next(options.queues, { limit, timeoutMs, signal, reserveOrder, claimer, chunks });
-    const request = { limit, timeoutMs, signal, claimer, chunks };
+      return connection.next(options.queues, {
+        limit,
+        timeoutMs,
+        signal,
+        reserveOrder,
+        claimer,
+        chunks,
+        onWait,
+      });
+    const request = { limit, timeoutMs, signal, claimer, chunks, onWait };
     return connection.next(reserveOrder, request).catch((error: unknown) => {
       // It is an outage only if the queues that have a long poll reject requests too.
       if (error instanceof ServerRefused && this.#groups === null)

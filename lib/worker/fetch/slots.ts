@@ -157,7 +157,7 @@ export class Slots {
     // A job that is requeued before it started never had a slot.
     if (verdict.action === 'requeue' || 'followUps' in verdict) return;
     // The ack records a tracked job's success, which a crash of the next job must not lose.
-    if (this.hasSpareJobs && 'confirm' in verdict) return;
+    if (this.hasSpareJobs && delivery.ack !== undefined) return;
     // A redelivered job waits for its confirmation, because the next job may be the one that crashed its last worker.
     const isEarly = this.#options.prefetch ? delivery.job.attempts === 1 : this.fetchesAhead;
     if (!isEarly) return;

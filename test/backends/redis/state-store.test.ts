@@ -255,6 +255,8 @@ describe.runIf(isTested('redis-cluster'))('the state store on a cluster', () => 
     const client = clientOf(server);
     await client.call('cluster', 'addslotsrange', 0, 16_383);
     await waitFor('the cluster', async () => (await client.cluster('INFO')).includes('cluster_state:ok'));
-    await useEverything((await openRedis({ url: server.url })).stateStore());
+    const backend = await openRedis({ url: server.url });
+    expect(await backend.commit({ writes: [write('a', null)] })).toEqual({ status: 'unsupported' });
+    await useEverything(backend.stateStore());
   });
 });

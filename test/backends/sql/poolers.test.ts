@@ -7,6 +7,7 @@ import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { isTested } from '../../support/servers.js';
 import { backendContext, newJob, openBackend } from '../../support/sql/files.js';
 import { driverNamed, newDatabase, openServerOrm, urlOf } from '../../support/sql/servers.js';
+import { CLAIM, trackedJob } from '../../support/sql/state.js';
 import { TcpProxy } from '../../support/network/tcp-proxy.js';
 
 const driver = driverNamed('postgresql');
@@ -71,6 +72,20 @@ async function runOne(backend: QueueBackend): Promise<void> {
 }
 
 describe.runIf(isTested('postgres'))('a session that a pooler shares between clients', () => {
+  it('claims jobs, and reserves them unclaimed while the table of records is locked', async () => {
+    const direct = await newQueueDatabase(driver);
+    const backend = await openBackend({ connection: await through(direct, withOtherPid) });
+    await Promise.all([backend.commit(trackedJob()), backend.commit(trackedJob())]);
+    const claims = async () =>
+      (await backend.reserve(['mail'], 1, { claim: CLAIM })).map((item) => 'claimedAt' in item);
+    expect(await claims()).toEqual([true]);
+    const { em } = await openServerOrm(driver, direct.database ?? '');
+    await em.transactional(async (transaction) => {
+      await transaction.execute('lock table kinetis_queue_state_records');
+      expect(await claims()).toEqual([false]);
+    });
+  });
+
   it('may already have a statement that the client prepares', async () => {
     // Without ParseComplete, pg prepares the same name again.
     const connection = await through(await newQueueDatabase(driver), (message) =>

@@ -11,6 +11,7 @@ import {
 import { SCHEMA_VERSION } from '../../../lib/backends/sql/migrations.js';
 import { waitFor } from '../../support/eventually.js';
 import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../../lib/sql.js';
+import { FeatureFixture } from '../../support/feature-fixture.js';
 import { KIND, statusesOf, write } from '../../support/sql/state.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
 import {
@@ -21,6 +22,7 @@ import {
   type ServerDriver,
   type ServerOrm,
 } from '../../support/sql/servers.js';
+import { LabelledJob } from '../../support/worker/worker-fixture.js';
 
 const page = readFileSync('docs/backends/sql.md', 'utf8');
 const roles = ['migrator', 'pusher', 'worker', 'operator', 'reader', 'monitor'] as const;
@@ -167,6 +169,26 @@ describeOnEachServer('the grants of docs/backends/sql.md', (driver) => {
     await backend.connect();
     await expect(backend.stateStore().connect()).rejects.toBeInstanceOf(SchemaOutdatedException);
     await expectRefused('migrate', backend.migrate());
+  });
+
+  it('let the pusher drop duplicates with a state store, also in a transaction that then commits', async () => {
+    const { backendOf, ormOf, grant, family } = await granted(driver);
+    if (family === 'mysql') await grant('mysql unique');
+    const backend = await backendOf('pusher');
+    const { queue } = new FeatureFixture({ jobs: backend, state: backend });
+    const twice = async (options) => [
+      await queue.push(new LabelledJob('a'), options),
+      await queue.push(new LabelledJob('b'), options),
+    ];
+    const once = [expect.any(String), null];
+    expect(await twice({ uniqueKey: 'without grants' })).toEqual(once);
+    await grant(`${family} state`);
+    expect(await twice({ uniqueKey: 'tracked', track: true })).toEqual(once);
+    const { em } = await ormOf('pusher');
+    expect(
+      await em.fork().transactional((transaction) => twice({ uniqueKey: 'inside', transaction })),
+    ).toEqual(once);
+    expect(await (await backendOf('worker')).count('default')).toMatchObject({ ready: 3 });
   });
 
   it('let the pusher and the worker use the state store, and the reader only read it', async () => {

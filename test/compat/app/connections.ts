@@ -12,7 +12,10 @@ export type Connections = Record<string, readonly [backend: keyof typeof FACTORI
 /** Whether this is the worker that loses its pushes and is then killed. */
 export const isCrashing = (): boolean => process.env['APP_LOSES_PUSHES'] !== undefined;
 
-/** No push reaches the queue, so features stay between recording a push and confirming it. */
+/**
+ * No push reaches the queue, so features stay between recording a push and confirming it. Replacing `store()` turns commits
+ * off, which would leave no such state. All other processes use them.
+ */
 function losingPushes(factory: BackendFactory): BackendFactory {
   return async (context) => {
     const backend = await factory(context);

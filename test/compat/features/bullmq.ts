@@ -259,5 +259,10 @@ export async function bullIdsAcrossVersions(deploy: Deploy): Promise<void> {
     );
     await deploy.ran(label);
   }
-  await deploy.expectRuns(once(...Object.keys(options)));
+  await deploy.writer.call('bullBeginSlowAdd', 'all', 'bull slow id', { jobId: 'slow' });
+  await deploy.reader.call('bullAdd', 'all', 'bull slow id', { jobId: 'slow' });
+  await deploy.writer.call('bullEndSlowAdd');
+  await deploy.reader.call('bullAdd', 'all', 'bull after the slow id');
+  await Promise.all([deploy.ran('bull slow id'), deploy.ran('bull after the slow id')]);
+  await deploy.expectRuns(once(...Object.keys(options), 'bull slow id'));
 }

@@ -11,6 +11,7 @@ import {
 } from '@kinetis/nestjs-queue';
 import type { HistoryWriter } from '../history/history-writer.js';
 import { Random } from '../../support/random.js';
+import type { CommittingBackend } from './noted-commits.js';
 import { withMethods } from './with-methods.js';
 
 /** How a call fails: rejected, never sent, or applied without a response. */
@@ -29,6 +30,7 @@ export function withFailingCalls(factory: BackendFactory, history: HistoryWriter
       store: calls.answering('store'),
       settle: calls.answering('settle'),
       reserve: calls.reserve,
+      commit: calls.commit,
     });
   };
 }
@@ -83,15 +85,24 @@ class FailingCalls {
     return withMethods(store, { write });
   }
 
+  readonly commit: CommittingBackend['commit'] = async (change) => {
+    const backend = this.backend as CommittingBackend;
+    const way = this.#way(['refused', 'not-sent', 'not-answered']);
+    if (way === null) return backend.commit(change);
+    this.#tell(way, 'commit');
+    if (way === 'not-answered') await backend.commit(change);
+    return outcomeOf(way);
+  };
+
   /** Without leases, a reserve with no response means a lost connection, which other scenarios cover. */
-  readonly reserve: QueueBackend['reserve'] = async (queues, limit) => {
+  readonly reserve: QueueBackend['reserve'] = async (...args) => {
     const hasLeases = this.backend.capabilities.extend;
     const way = this.#way(hasLeases ? ['refused', 'not-sent', 'not-answered'] : ['refused', 'not-sent']);
-    if (way === null) return this.backend.reserve(queues, limit);
+    if (way === null) return this.backend.reserve(...args);
     this.#tell(way, 'reserve');
     if (way === 'refused') throw new ServerRefused('injected: refused');
     if (way === 'not-sent') throw new ConnectionFailed('injected: not sent');
-    await this.backend.reserve(queues, limit);
+    await this.backend.reserve(...args);
     throw new OutcomeUnknown('injected: not answered');
   };
 

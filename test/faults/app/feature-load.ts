@@ -9,11 +9,11 @@ import {
   QueueServerException,
 } from '@kinetis/nestjs-queue';
 import { Random } from '../../support/random.js';
-import type { CallEntry } from '../history/entries.js';
+import { type CallEntry, KEYED_CALLS } from '../history/entries.js';
 import { type HistoryWriter, nowUs } from '../history/history-writer.js';
 import { faultVariable, type FeatureSetup, runHistory } from './fault-environment.js';
 import type { FeaturePlan, FeatureRole } from './feature-plan.js';
-import { FeatureJob } from './feature.job.js';
+import { FeatureJob, SteppedJob } from './feature.job.js';
 
 const RETRY_MS = 50;
 /** Each kind of call is made at least and at most this often. */
@@ -50,12 +50,15 @@ export class FeatureLoad {
       this.#repeat(1_500, (round) => this.#flow(`flow-${round}`, round)),
       this.#repeat(250, (round) => this.#debounce('steady-key', round, false)),
       this.#repeat(500, (round) => this.#debounce('cancelled-key', round, true)),
+      this.#contend('key-without-steps', 0),
+      this.#contend('key-with-steps', 1),
+      this.#contend('key-with-some-steps', 0.5),
       this.setup.outbox && this.#repeat(800, (round) => this.#relay(`outbox-${round}`, round)),
     ]);
     await this.#insist({ call: 'schedule', of: 'schedule' }, () => this.schedules.remove('schedule'));
   }
 
-  async #repeat(longestPauseMs: number, step: (round: number) => Promise<void>): Promise<void> {
+  async #repeat(longestPauseMs: number, step: (round: number) => Promise<unknown>): Promise<void> {
     const isOver = (): boolean => runHistory().includes('"kind":"faults-over"');
     for (let round = 0; round < ROUNDS.least || (round < ROUNDS.most && !isOver()); round += 1) {
       await step(round);
@@ -146,6 +149,25 @@ export class FeatureLoad {
     await sleep(this.#random.integer(200, 1_200));
     await this.#cancel(key, id);
     await push(2 * round + 1);
+  }
+
+  /** Drops, joins and replaces on one unique key. The last push is accepted only when the key is free. */
+  async #contend(uniqueKey: string, shareWithSteps: number): Promise<void> {
+    let step = 0;
+    const push = (onDuplicate: (typeof KEYED_CALLS)[number]) => {
+      step += 1;
+      const hasSteps = this.#random.chance(shareWithSteps);
+      const track = hasSteps || onDuplicate === 'replace' || this.#random.chance(0.5);
+      const plan = this.#plan(track ? 'keyed' : 'untracked-keyed', uniqueKey, step);
+      const durationMs = this.#random.integer(2, hasSteps ? 150 : 500);
+      const job = new (hasSteps ? SteppedJob : FeatureJob)(JSON.stringify({ ...plan, durationMs }));
+      return this.#call(
+        { call: onDuplicate, of: uniqueKey, step },
+        async () => (await this.queue.push(job, { uniqueKey, onDuplicate, track })) ?? false,
+      );
+    };
+    await this.#repeat(600, () => push(this.#random.pick(KEYED_CALLS)));
+    while (typeof (await push('drop')) !== 'string') await sleep(4 * RETRY_MS);
   }
 
   /** Pushes in a transaction of the outbox's database. Every third one is rolled back. */

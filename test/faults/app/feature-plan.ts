@@ -4,12 +4,16 @@ export const FEATURE_QUEUE = 'faults-features';
 /**
  * What a job of a feature is.
  * - `tracked`: pushed with `track`, directly or through the outbox.
+ * - `keyed`, `untracked-keyed`: pushed with a unique key. If it has steps, it also runs as `first-step` before it sleeps.
  * - `member`, `tracked-member`: part of a batch or a flow.
  * - `onSuccess`, `onFailure`, `onFinish`: a callback.
  */
 export type FeatureRole =
   | 'tracked'
   | 'debounced'
+  | 'keyed'
+  | 'untracked-keyed'
+  | 'first-step'
   | 'scheduled'
   | 'member'
   | 'tracked-member'
@@ -20,9 +24,9 @@ export type FeatureRole =
 /** One job of a feature. */
 export interface FeaturePlan {
   readonly role: FeatureRole;
-  /** The name of the job, its batch, its debounce key or its schedule. */
+  /** The name of the job, its batch, its key or its schedule. */
   readonly of: string;
-  /** The number of the member, the number of the debounced push, or the due time. */
+  /** The number of the member, the number of the key's push, or the due time. */
   readonly step: number;
   readonly durationMs: number;
   /**

@@ -1,11 +1,11 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { FailJobException, Handle, Job, JobDelivery, Queue } from '@kinetis/nestjs-queue';
+import { FailJobException, Handle, Job, JobDelivery, JobSteps, Queue } from '@kinetis/nestjs-queue';
 import { HistoryWriter } from '../history/history-writer.js';
 import { FaultActs } from './fault-acts.js';
 import { faultVariable } from './fault-environment.js';
-import { FEATURE_QUEUE, type FeaturePlan } from './feature-plan.js';
+import { FEATURE_QUEUE, type FeaturePlan, type FeatureRole } from './feature-plan.js';
 
 /** Every third due time of a schedule runs into the next one. */
 const OVERLAPPING_MS = 1_100;
@@ -13,18 +13,20 @@ const OVERLAPPING_MS = 1_100;
 /** The first job in each of these roles kills its worker after its effect. */
 const FATAL_ROLES = process.env['FAULT_FATAL_ROLES']?.split(',') ?? [];
 
+const OPTIONS = {
+  queue: FEATURE_QUEUE,
+  maxAttempts: 100,
+  backoff: 0.1,
+  leaseSeconds: Number(faultVariable('FAULT_LEASE_SECONDS')),
+};
+
 let runs = 0;
 
 /**
  * Records its runs, and returns the name of the run. It ignores its signal, as a handler may. It has enough attempts for any
  * fault, and its own lease, because a claim on RabbitMQ would otherwise last for 30 seconds.
  */
-@Job({
-  queue: FEATURE_QUEUE,
-  maxAttempts: 100,
-  backoff: 0.1,
-  leaseSeconds: Number(faultVariable('FAULT_LEASE_SECONDS')),
-})
+@Job(OPTIONS)
 export class FeatureJob {
   constructor(readonly plan: string) {}
 
@@ -59,6 +61,28 @@ export class FeatureJob {
     history.write({ kind: 'run-end', run, outcome: 'returned' });
     if (FATAL_ROLES.includes(role)) acts.die(role);
     return run;
+  }
+}
+
+/** Runs its plan in two steps, and sleeps between them. */
+@Job({ ...OPTIONS, steps: true })
+export class SteppedJob {
+  constructor(readonly plan: string) {}
+
+  @Handle()
+  async handle(
+    history: HistoryWriter,
+    acts: FaultActs,
+    queue: Queue,
+    delivery: JobDelivery,
+    steps: JobSteps,
+  ): Promise<string> {
+    const plan = JSON.parse(this.plan) as FeaturePlan;
+    const run = (role: FeatureRole) =>
+      steps.run(role, () => FeatureJob.of({ ...plan, role }).handle(history, acts, queue, delivery));
+    await run('first-step');
+    await steps.sleep('pause', { seconds: 0.3 });
+    return run(plan.role);
   }
 }
 

@@ -15,7 +15,7 @@ import { type RemoteResponse, type RemoteCalls, readFrames, writeFrame } from '.
 /** The poll interval. The serving process sends no new-job notifications. */
 const PAUSE_MS = 20;
 
-/** A remote backend supports pushing and working, but no admin operations, groups or state. */
+/** A remote backend supports pushing and working, but no admin operations, groups, keys or state. */
 const WITHOUT_ADMINISTRATION = {
   clear: false,
   failedJobs: 'no',
@@ -23,6 +23,7 @@ const WITHOUT_ADMINISTRATION = {
   pause: false,
   listQueues: false,
   groups: false,
+  unique: false,
   stateStore: false,
 } satisfies Partial<Capabilities>;
 

@@ -31,8 +31,8 @@ export class SentSettlements {
 
   #watched(backend: QueueBackend): QueueBackend {
     return withMethods(backend, {
-      reserve: async (queues: readonly string[], limit: number) =>
-        (await backend.reserve(queues, limit)).map(this.#noted),
+      reserve: async (...args: Parameters<QueueBackend['reserve']>) =>
+        (await backend.reserve(...args)).map(this.#noted),
       waitForWork: async (queues: readonly string[], options: WaitOptions) =>
         (await backend.waitForWork(queues, options)).map(this.#noted),
       consume: (queue: string, options: ConsumeOptions) =>
@@ -43,7 +43,10 @@ export class SentSettlements {
       settle: (settlements: readonly Settlement[]) => {
         for (const { operation, receipt } of settlements) {
           const id = this.#idOfReceipt.get(receipt);
-          if (id !== undefined && operation !== 'extend') this.#sentUsOfId.set(id, nowUs());
+          if (id === undefined || operation === 'extend') continue;
+          this.#sentUsOfId.set(id, nowUs());
+          // A settlement that is repeated may have taken effect the first time.
+          this.#idOfReceipt.delete(receipt);
         }
         return backend.settle(settlements);
       },

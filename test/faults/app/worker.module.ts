@@ -2,10 +2,11 @@ import { Injectable, Module, type OnApplicationBootstrap } from '@nestjs/common'
 import { KinetisQueueModule, provideJobs } from '@kinetis/nestjs-queue';
 import { HistoryWriter } from '../history/history-writer.js';
 import { FaultActs } from './fault-acts.js';
-import { faultConnections, faultHistory } from './fault-environment.js';
+import { faultConnections, faultHistory, featureSetup } from './fault-environment.js';
 import { FaultJob } from './fault.job.js';
-import { FeatureJob } from './feature.job.js';
+import { FeatureJob, SteppedJob } from './feature.job.js';
 import { watchLoopLag } from './loop-lag.js';
+import { withNotedCommits } from './noted-commits.js';
 import { OutcomesListener } from './outcomes.listener.js';
 import { SentSettlements } from './sent-settlements.js';
 
@@ -28,7 +29,8 @@ class Up implements OnApplicationBootstrap {
     FaultActs,
     OutcomesListener,
     Up,
-    ...provideJobs(FaultJob, FeatureJob),
+    // A worker with steps does not start without a state store.
+    ...provideJobs(FaultJob, FeatureJob, ...(featureSetup() ? [SteppedJob] : [])),
   ],
 })
 class FaultModule {}
@@ -37,7 +39,7 @@ class FaultModule {}
   imports: [
     FaultModule,
     KinetisQueueModule.forRoot({
-      connections: { ...connections, default: sent.watching(connections.default) },
+      connections: { ...connections, default: sent.watching(withNotedCommits(connections.default, history)) },
     }),
   ],
 })

@@ -41,10 +41,17 @@ export const hasReturned = ({ end }: FeatureRun): boolean => end?.outcome === 'r
 export const hasFailed = ({ end }: FeatureRun): boolean => end?.outcome === 'failed';
 
 /** Whether a fault up to `untilUs` can have cost a run its lease or its claim, or kept it from recording its outcome. */
-export function wasDisturbed(evidence: Evidence, { process, atUs }: FeatureRun, untilUs: number): boolean {
+export function wasDisturbed(
+  evidence: Evidence,
+  { process, atUs, toUs }: FeatureRun,
+  untilUs: number,
+): boolean {
   // The lease began before the handler, and a call that a fault hit can hang for a while afterwards.
   const fromUs = atUs - evidence.facts.leaseSeconds * 1_000_000;
   if (wasFrozen(evidence, process, fromUs, untilUs)) return true;
+  // Without renewals, a slow handler loses its lease too.
+  const isSlow = toUs - atUs >= evidence.facts.leaseSeconds * 900_000;
+  if (isSlow && evidence.faults.some(({ line }) => line.fault === 'lease-ended')) return true;
   return evidence.faults.some(
     (span) =>
       touches(span, process) &&

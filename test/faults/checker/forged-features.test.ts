@@ -236,6 +236,42 @@ describe('for debounced jobs, the checker', () => {
   ]);
 });
 
+/** The job k1 has a key, and a second push of that key returns `returned`. */
+const contended = (call: Call['call'], returned: string | false) =>
+  on()
+    .call({ call: 'drop', of: 'key', step: 1, returned: 'k1' })
+    .call({ call, of: 'key', step: 2, returned });
+const ranKeyed = (history: FeatureHistory, ...steps: number[]) =>
+  steps.reduce((each, step) => each.ran('keyed', `k${step}`, 'key', step), history);
+const replaced = () => contended('replace', 'k2');
+
+describe('for unique keys, the checker', () => {
+  check([
+    ['a replacement that ran instead', ranKeyed(replaced(), 2)],
+    ['a replacement after both steps', ranKeyed(replaced().ran('first-step', 'k1', 'key', 1), 1, 2)],
+    ['a joined job that ran', ranKeyed(contended('join', 'k1'), 1)],
+    [
+      'a replacement between two steps',
+      ranKeyed(replaced().ran('first-step', 'k1', 'key', 1), 2, 1),
+      'key-order',
+    ],
+    [
+      'two jobs at once',
+      ranKeyed(replaced().begin('worker-2', 'keyed', 'k1', 'key', 1), 2).finish('worker-2'),
+      'overlap',
+    ],
+    ['a last push that was cancelled', ranKeyed(replaced(), 1).status('k2', 'cancelled'), 'key-lost'],
+    [
+      'a join of a replaced job',
+      ranKeyed(replaced(), 2).call({ call: 'join', of: 'key', step: 3, returned: 'k1' }),
+      'key-lost',
+    ],
+    ['a push that joined and also ran', ranKeyed(contended('join', 'k1'), 1, 2), 'duplicate-ran'],
+    ['a replaced job that still waits', ranKeyed(replaced(), 2).status('k1', 'waiting'), 'key-stranded'],
+    ['a key that stays held', ranKeyed(contended('drop', false), 1), 'key-stranded'],
+  ]);
+});
+
 const twoAtOnce = (history: FeatureHistory, role: FeatureRole) =>
   history.begin('worker-2', role, 'x', 's', 1).ran(role, 'y', 's', 2).finish('worker-2');
 

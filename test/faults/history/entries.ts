@@ -118,20 +118,31 @@ export interface DefectEntry extends EntryFields {
   readonly text: string;
 }
 
+/** The pushes with a unique key, by their `onDuplicate`. */
+export const KEYED_CALLS = ['drop', 'join', 'replace'] as const;
+
 /** A call of a feature's API has ended. `commit` and `rollback` are pushes through the outbox, and `batch` is also a flow. */
 export interface CallEntry extends EntryFields {
   readonly kind: 'call';
-  readonly call: 'track' | 'debounce' | 'batch' | 'commit' | 'rollback' | 'cancel' | 'schedule';
-  /** The name of the job, the batch, the debounce key or the schedule. */
+  readonly call:
+    | 'track'
+    | 'debounce'
+    | 'batch'
+    | 'commit'
+    | 'rollback'
+    | 'cancel'
+    | 'schedule'
+    | (typeof KEYED_CALLS)[number];
+  /** The name of the job, the batch, the key or the schedule. */
   readonly of: string;
   readonly fromUs: number;
-  /** The number of a debounced push, or the size of a batch. */
+  /** The number of a key's push, or the size of a batch. */
   readonly step?: number;
   /** The job or the batch to cancel. */
   readonly id?: string;
   /** What is planned for a batch. */
   readonly ending?: 'succeeds' | 'fails' | 'retried' | 'cancelled';
-  /** An id, or the result of `cancel()`. A call that threw has an `error` instead. */
+  /** An id, false for a dropped push, or the result of `cancel()`. A call that threw has an `error` instead. */
   readonly returned?: string | boolean;
   readonly error?: string;
 }
@@ -159,6 +170,11 @@ export interface RunAckedEntry extends EntryFields {
   readonly id: string;
 }
 
+/** A worker has changed jobs and records in one commit. Only its first one is recorded. */
+export interface CommittedEntry extends EntryFields {
+  readonly kind: 'committed';
+}
+
 /** The scenario has injected its faults, so the pusher stops using the features. */
 export interface FaultsOverEntry extends EntryFields {
   readonly kind: 'faults-over';
@@ -179,6 +195,7 @@ export type HistoryEntry =
   | RunStartEntry
   | RunEndEntry
   | RunAckedEntry
+  | CommittedEntry
   | FaultsOverEntry;
 
 export type EntryKind = HistoryEntry['kind'];

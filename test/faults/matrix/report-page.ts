@@ -32,13 +32,14 @@ ${tableOf('Fault', ran, ({ scenario }) => scenario.title)}
 ${reasonsOf(fields)}
 ## When a run passes
 
-No job may be lost or invented, and every second delivery must have a known cause. With the features on, the workers also run tracked, debounced and
+No job may be lost or invented, and every second delivery must have a known cause. With the features on, the workers also run tracked, keyed, debounced and
 scheduled jobs, batches and flows, which the tables do not count. Then these rules apply too:
 
 - Every tracked job ends in a status that agrees with its runs, and does not start after its success was acked.
 - Every batch and flow ends, counts each member once, and has each callback succeed once.
 - The last arguments of a debounce key run last, and a due time of a schedule succeeds at most once.
-- Jobs overlap only as their debounce key, schedule or limit allows, unless a fault cost one of them its lease.
+- The jobs of a unique key run in the order of their pushes, with or without steps. An accepted job runs unless it is replaced, and the key ends up free.
+- Jobs overlap only as their key, schedule or limit allows, unless a fault cost one of them its lease.
 - No timer and no job of the outbox is left.
 
 A run whose fault hit nothing is repeated with another seed, at most twice, and then counts as failed.
@@ -49,7 +50,7 @@ This page is the report of \`npm run test:faults -- --seed=${options.seed} --tri
 Node ${process.versions.node} and ${cpus().length} cores (${cpus()[0]?.model.trim()}).
 
 Unless the command says otherwise, half of the runs use prefetch, half use three queues, and half have the features on. Workers that
-prefetch have no limits, and neither do those on a single Redis with an even seed. The servers are real, except that SQS is an emulator. Server and network faults do not reach the outbox, or the separate state
+prefetch have no limits, and neither do half of the others on PostgreSQL and a single Redis. The servers are real, except that SQS is an emulator. Server and network faults do not reach the outbox, or the separate state
 store of RabbitMQ, SQS and memory.
 
 <!-- prettier-ignore-end -->

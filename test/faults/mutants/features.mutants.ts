@@ -8,7 +8,7 @@ function caughtBy(file: string, ...tests: [string, ...string[]]): SourceMutants[
   return { file: `test/features/${file}.test.ts`, tests };
 }
 
-const CARRIED = { file: 'test/backends/redis/carried-writes.test.ts', backend: 'redis' };
+const CARRIED = { file: 'test/backends/redis/tracking.test.ts', backend: 'redis' };
 
 export const featureMutants: SourceMutants = {
   'tracking acks a job whose outcome is not recorded': {
@@ -16,7 +16,13 @@ export const featureMutants: SourceMutants = {
     caughtBy: caughtBy('tracking/worker', 'requeues a finished job if it lasts for a whole lease'),
   },
   'an ack ignores that its carried outcome was rejected': {
-    patches: [code('backends/redis/state/carrier', 'failed.has(each)', 'false')],
+    patches: [
+      {
+        file: 'lib/backends/redis/scripts/state/commit.lua',
+        find: 'if not is_expected then',
+        replace: 'if false then',
+      },
+    ],
     caughtBy: { ...CARRIED, tests: ['does not ack a job that another run has claimed'] },
   },
   'tracking trusts an old claim of a reserve': {
@@ -27,7 +33,7 @@ export const featureMutants: SourceMutants = {
     },
   },
   'tracking runs a job again after its success': {
-    patches: [code('features/tracking/claim', "found?.state === 'succeeded' || ", '')],
+    patches: [code('features/tracking/transitions', "found?.state === 'succeeded' || ", '')],
     caughtBy: caughtBy(
       'tracking/crashes',
       'of a worker leaves a chain that succeeds, with its results and progress',
@@ -39,7 +45,7 @@ export const featureMutants: SourceMutants = {
     caughtBy: caughtBy('tracking/worker', 'drops a cancelled job whose delay is longer than the retention'),
   },
   'tracking runs a job again after its recorded failure': {
-    patches: [code('features/tracking/recorded-failure', 'failed?.pushedAt !== body.pushedAt ||', 'true ||')],
+    patches: [code('features/tracking/recorded-failure', 'failed === undefined ||', 'true ||')],
     caughtBy: caughtBy('once', 'fails without running again, until an operator retries it'),
     alsoCaughtBy: { simulation: 'outcome-changed' },
   },
@@ -65,7 +71,7 @@ export const featureMutants: SourceMutants = {
     caughtBy: caughtBy('once', 'pushes each retried member once'),
   },
   'a batch runs a failed job alongside its copy': {
-    patches: [code('features/batches/batch-records', 'Date.parse(pushedAt) <= replacedUntil', 'false')],
+    patches: [code('features/batches/member-failure', 'Date.parse(pushedAt) <= replacedUntil', 'false')],
     caughtBy: caughtBy('once', 'does not run alongside the copy from retry() (tracked: false)'),
   },
   'a batch never repeats the push of a callback': {
@@ -126,6 +132,17 @@ export const featureMutants: SourceMutants = {
     patches: [code('features/keys/holders', 'view !== null && claimLeftMs(view) > 0', 'false')],
     caughtBy: caughtBy('keys/logic', 'runs the last replacement once after a running job (tracked: true)'),
   },
+  'the history drops the only copy of an unsettled outcome': {
+    patches: [code('features/tracking/claim', 'isFinal ? remembered', 'false ? remembered')],
+    caughtBy: caughtBy(
+      'keys/ownership',
+      'does not repeat a job that succeeds and leaves the history before it is settled',
+    ),
+  },
+  'a member of a cancelled batch keeps its key': {
+    patches: [code('features/keys/ownership', ' && !isBatchCancelled', '')],
+    caughtBy: caughtBy('keys/ownership', 'frees the keys of a cancelled batch for a join (tracked: true)'),
+  },
   'a job is retried after it was replaced': {
     patches: [code('features/keys/key-runs', 'if (!next?.replaces ||', 'if (true ||')],
     caughtBy: caughtBy(
@@ -138,7 +155,7 @@ export const featureMutants: SourceMutants = {
     caughtBy: caughtBy('once', 'does not start after its successor'),
   },
   'a late job runs alongside the holder of its key': {
-    patches: [code('features/keys/key-runs', 'return running ? this', 'return false ? this')],
+    patches: [code('features/keys/key-runs', 'if (rival?.status)', 'if (false)')],
     caughtBy: caughtBy(
       'keys/logic',
       'frees the key of a purged job after its expiry, and never runs a late job alongside the new one',

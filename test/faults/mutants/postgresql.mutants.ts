@@ -20,7 +20,19 @@ function ackedWithReserve(test: string): SourceMutants[string]['caughtBy'] {
   return { file: 'test/backends/sql/ack-with-reserve.test.ts', backend: 'postgres', tests: [test] };
 }
 
+function committed(test: string): SourceMutants[string]['caughtBy'] {
+  return { file: 'test/state/commit.test.ts', backend: 'postgres', tests: [test] };
+}
+
 export const postgresqlMutants: SourceMutants = {
+  'postgresql commits the records of a stale ack': {
+    patches: [statement('next', 'where owner = any (array(select seq from gone))', 'where matches')],
+    caughtBy: committed('writes nothing with the ack of a delivery that has ended'),
+  },
+  'postgresql commits an ack whose records conflict': {
+    patches: [statement('next', 'from found where not matches', 'from found where false')],
+    caughtBy: committed('applies only one of the acks of a tick that write one record'),
+  },
   'postgresql ignores the token of an ack': {
     patches: [
       statement(

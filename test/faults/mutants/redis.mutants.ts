@@ -176,6 +176,22 @@ export const redisMutants: SourceMutants = {
     ],
     caughtBy: ackedWithReserve('acknowledge although the reserve is refused'),
   },
+  'redis commits records with a stale ack': {
+    patches: [script('state/commit', "call('HEXISTS', RUNNING, target) == 0", 'false')],
+    caughtBy: {
+      file: 'test/state/commit.test.ts',
+      tests: ['writes nothing with the ack of a delivery that has ended'],
+      backend: 'redis',
+    },
+  },
+  'redis commits a job although the server is full': {
+    patches: [script('state/commit', 'when_full and is_new', 'false')],
+    caughtBy: {
+      file: 'test/backends/redis/commits.test.ts',
+      tests: ['rejects only new work on a full server'],
+      backend: 'redis',
+    },
+  },
   'redis loses the follow-ups of an ack': {
     patches: [script('settle', '    for n = 0, count - 1 do store_job(i + 1 + 8 * n) end\n', '')],
     caughtBy: {
@@ -198,13 +214,7 @@ export const redisMutants: SourceMutants = {
     caughtBy: { suite: 'redis', cases: ['unique: a job that does not hold its key frees none'] },
   },
   'redis keeps the unique key of a job that is done': {
-    patches: [
-      script(
-        'settle',
-        '    if job then free(job) end\n  end\n  return i + 1 + 8 * count',
-        '  end\n  return i + 1 + 8 * count',
-      ),
-    ],
+    patches: [script('parts/end-job', '  if job then free(job) end\n', '')],
     caughtBy: { suite: 'redis', cases: ['unique: an ack frees the key'] },
   },
   'redis drops a job that is given up on': {

@@ -2,6 +2,24 @@ import type { SourceMutants } from './mutant.js';
 
 /** Bugs in the code that all SQL dialects share. */
 export const sqlMutants: SourceMutants = {
+  'sql commits a part of a change': {
+    patches: [{ file: 'lib/backends/sql/state/commits.ts', find: 'throw ROLL_BACK;', replace: ';' }],
+    caughtBy: {
+      file: 'test/state/commit.test.ts',
+      backend: 'sqlite',
+      tests: ['names the jobs whose keys are held, and changes nothing'],
+    },
+  },
+  'sql commits while a handler starts': {
+    patches: [
+      { file: 'lib/backends/sql/state/sql-state-store.ts', find: 'await eventLoopTurn(0);', replace: ';' },
+    ],
+    caughtBy: {
+      file: 'test/backends/sql/state/commits.test.ts',
+      backend: 'sqlite',
+      tests: ['has no transaction open while the caller of an earlier request goes on'],
+    },
+  },
   'sql lets one delivery be settled twice in a batch': {
     patches: [
       {

@@ -39,8 +39,8 @@ export const workerMutants: SourceMutants = {
     patches: [
       code(
         'delivery/settlement',
-        'settler.attempt(job, settlement, stored).then((first) => {',
-        'settler.attempt(job, settlement, stored).then(() => settler.attempt(job, settlement, stored)).then((first) => {',
+        '.then((first) => {',
+        '.then(() => settler.attempt(job, settlement, stored)).then((first) => {',
       ),
     ],
     caughtBy: caughtBy(

@@ -93,6 +93,8 @@ export interface RunResult {
 const WORKERS = 3;
 const SLOW_MS = 250;
 const MAX_DRAINS = 4;
+/** These targets change a job and its records in one commit. */
+const COMMITTING = ['sqlite', 'postgres', 'mariadb', 'redis'];
 
 /** Executes one fault run on an empty backend and checks it. Rejects only if the target cannot be prepared. */
 export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
@@ -113,8 +115,8 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
   const target = await kind.open({ needs: scenario.needs, leaseSeconds });
   const { pusherEnvironment = {} } = scenario;
   const workers = workersOf(scenario, variant);
-  // Only without limits and prefetch does a reserve on Redis claim its tracked jobs.
-  const hasLimit = !variant.prefetch && !(target.name === 'redis' && seed % 2 === 0);
+  // A reserve that claims its tracked jobs takes another path without limits.
+  const hasLimit = !variant.prefetch && !(['redis', 'postgres'].includes(target.name) && random.chance(0.5));
   const features = variant.features ? await FeatureServers.open(target, hasLimit ? LIMIT : null) : null;
   const run = new FaultRun({ target, features, random, jobs, folder, workers, pusherEnvironment, preload });
   const facts: RunFacts = {
@@ -163,7 +165,7 @@ async function withProcesses(
   for (let count = 0; count < WORKERS; count += 1) run.startWorker();
   run.startPusher(variant.queues === 3 ? overThreeQueues(plan) : plan);
   await recordingErrors(run, () => scenario.inject(run));
-  if (variant.features) await recordingErrors(run, () => scheduleFired(run));
+  if (variant.features) await recordingErrors(run, () => featuresAtWork(run));
   run.writer.write({ kind: 'faults-over' });
   await drain(run, facts, deadlineMs);
   await stopAll(run);
@@ -175,8 +177,9 @@ async function withProcesses(
   }
 }
 
-async function scheduleFired({ history }: FaultRun): Promise<void> {
+async function featuresAtWork({ history, target }: FaultRun): Promise<void> {
   await waitFor('a scheduled job', () => history.of('run-start').some(({ role }) => role === 'scheduled'));
+  if (COMMITTING.includes(target.name)) await waitFor('a commit', () => history.of('committed').length > 0);
 }
 
 /** A failure to inject the fault says nothing about the backend, but it makes the run invalid. */

@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import Database from 'better-sqlite3';
 import { migrateSqlQueue, sql, type SqlOptions } from '../../../lib/sql.js';
 import { temporaryFolder } from '../../support/sql/sqlite-queue.js';
 import type { TargetKind } from '../target.js';
@@ -15,7 +16,7 @@ export const sqliteTarget: TargetKind = {
     const connection = { driver: 'sqlite', file: join(folder.path, 'queue.sqlite') } as const;
     await migrateSqlQueue(connection);
     const options: SqlOptions = { connection, leaseSeconds };
-    return storedTarget({
+    const target = storedTarget({
       kind: sqliteTarget,
       leaseSeconds,
       environment: () => faultEnvironment({ driver: 'sql', options }),
@@ -24,5 +25,19 @@ export const sqliteTarget: TargetKind = {
       proxies: null,
       remove: async () => folder.remove(),
     });
+    return { ...target, isLocked: () => isLocked(connection.file) };
   },
 };
+
+function isLocked(file: string): boolean {
+  const database = new Database(file, { timeout: 200 });
+  try {
+    database.exec('begin immediate; rollback');
+    return false;
+  } catch (error) {
+    if (error.code.startsWith('SQLITE_BUSY')) return true;
+    throw error;
+  } finally {
+    database.close();
+  }
+}

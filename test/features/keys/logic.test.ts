@@ -345,13 +345,13 @@ describe('on a backend without unique keys', () => {
   });
 });
 
-it('makes no request to the state store for a keyed job that is not tracked', async () => {
+it('only reads the state store for a keyed job that is not tracked', async () => {
   const site = await openSite();
   const calls: string[] = [];
   const process = site.process((name, call) => (calls.push(name), call()));
   await push(process, 'a');
   await process.worker().processNext(1);
-  expect(calls.filter((name) => /^(state\.|find)/.test(name))).toEqual([]);
+  expect(calls.filter((name) => /^(state\.(?!read)|find)/.test(name))).toEqual([]);
 });
 
 it('rejects what it cannot honour, and stores nothing', async () => {

@@ -264,6 +264,8 @@ describe('on a backend with unique keys', () => {
   it('ends a reschedule() of a replacement whose push failed, while another job has the key', async () => {
     const site = await openSite();
     const id = await push(site.process(refusesStore), 'new', REPLACE);
+    // A released producer asks only the backend.
+    site.main.connection.keys = null;
     const old = await startOld(site);
     const hasEnded = await endsWithin(8_000, site.queue.job(id).reschedule({ delaySeconds: 60 }));
     await old.end();
@@ -319,6 +321,20 @@ describe('on a backend without unique keys', () => {
     await push(site, 'new');
     await site.skip(61);
     expect(await site.runAll()).toHaveLength(1);
+  });
+
+  it('does not repeat the push of a cleared job that has left the history', async () => {
+    const site = await openSite(BROKER);
+    const refused = [{ status: 'refused', error: new ServerRefused('Busy.') }];
+    await push(
+      site.process(async (name, call) => (name === 'store' ? refused : call())),
+      'a',
+      { track: true },
+    );
+    await new ClearableQueue(site.queue).clear('default');
+    await site.admin.history.clear({ queue: 'default' });
+    await site.skip(6);
+    expect(await site.runAll()).toEqual([]);
   });
 
   it('can delete the status of a cleared job', async () => {

@@ -156,9 +156,48 @@ it('stops between steps and at a checkpoint in a graceful shutdown', async () =>
   expect(await job.status()).toMatchObject({ state: 'succeeded', attempts: 1 });
 });
 
+class Before extends LabelledJob {}
+Job({ name: 'Order', args: ['label', 'secret'] })(Before);
+
+it.for([true, false])('keeps the key of a job whose class gains steps (tracked: %s)', async (track) => {
+  const { site, queue, go, here } = await open();
+  const old = await site.push({ uniqueKey: 'k', track }, new Before('old'));
+  await site.main.worker({ queues: [site.name] }).processNext(1);
+  expect((await queue.find('k', here))?.id).toBe(old.id);
+  const job = await site.push({ uniqueKey: 'k', onDuplicate: 'replace' }, new Order('new'));
+  await site.pass(2).then(() => go(job.id));
+  expect([await job.result(), site.ran]).toEqual([7, ['new']]);
+});
+
+it('keeps its key from a job without steps while it waits', async () => {
+  const { site, queue, here } = await open();
+  const keyed = { ...here, uniqueKey: 'k' };
+  const { id } = await site.push(keyed);
+  await site.drain();
+  expect(await queue.push(new LabelledJob('dropped'), keyed)).toBeNull();
+  expect(await queue.push(new LabelledJob('joined'), { ...keyed, onDuplicate: 'join' })).toBe(id);
+  // A released producer asks only the backend.
+  const released = site.process();
+  released.connection.keys = null;
+  await released.queue.push(new LabelledJob('released'), keyed);
+  await site.drain();
+  await queue.push(new LabelledJob('replacement'), { ...keyed, onDuplicate: 'replace' });
+  await site.pass(2);
+  expect(site.ran).toEqual(['order', 'undo order', 'replacement']);
+});
+
+it('is not joined while it undoes its steps after a failure', async () => {
+  const { site } = await open();
+  const undo = () =>
+    site.push({ uniqueKey: 'k', onDuplicate: 'join' }, new LabelledJob('joining')).then(() => undefined);
+  await site.begin((steps) => steps.run('a', () => 1, { undo }).then(throwing(new FailJobException('No.'))), {
+    uniqueKey: 'k',
+  });
+  await site.pass(2);
+  expect(site.ran).toEqual(['joining']);
+});
+
 it('runs a job that was pushed before its class had steps', async () => {
-  class Before extends LabelledJob {}
-  Job({ name: 'Order', args: ['label', 'secret'] })(Before);
   const { site, go } = await open();
   const job = await site.push({}, new Before('old'));
   await site.drain().then(() => go(job.id));

@@ -148,7 +148,7 @@ describe('the option track', () => {
         return call();
       },
     });
-    await queue.pushMany([job(), job()].map((each) => ({ job: each, uniqueKey: 'k' })));
+    for (const each of [job(), job()]) await queue.push(each, { uniqueKey: 'k' });
     expect(await Promise.all(ids.map((id) => queue.job(id).status()))).toMatchObject([
       { state: 'waiting' },
       null,

@@ -319,3 +319,20 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
     expect([fixture.begun.length, fixture.logged('job.result-dropped').length]).toEqual([3, 2]);
   });
 });
+
+describeOnEachSite(
+  'plain and tracked pushes of one tick',
+  (servers) => {
+    it('keep their order', async () => {
+      const { queue } = new FeatureFixture(servers);
+      const pushAll = () =>
+        Promise.all([false, true, false, true].map((track) => queue.push(new LabelledJob('a'), { track })));
+      // The first calls load the scripts.
+      await pushAll();
+      const ids = await pushAll();
+      const items = await servers.jobs.reserve(['default'], 8);
+      expect(items.slice(4).map(({ body }) => JSON.parse(body as string).id)).toEqual(ids);
+    });
+  },
+  (backend) => backend === 'redis',
+);

@@ -146,9 +146,9 @@ describe('a result', () => {
       intercept: (name, call, args) =>
         isDown &&
         name === 'state.write' &&
-        JSON.stringify((args[0] as { kind: string }[]).filter(({ kind }) => kind !== 'job')).includes(
-          '\\"index\\"',
-        )
+        JSON.stringify(
+          (args[0] as { kind: string }[]).filter(({ kind }) => !kind.startsWith('job')),
+        ).includes('\\"index\\"')
           ? Promise.reject(new Error('Down.'))
           : call(),
     });

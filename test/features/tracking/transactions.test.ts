@@ -31,7 +31,7 @@ function cases(openMigrated: () => Promise<MikroORM>): void {
         },
       },
     );
-    const states = (of = ids) =>
+    const states = (of = [...new Set(ids)]) =>
       Promise.all(of.map(async (id) => (await fixture.queue.job(id).status())?.state));
     return { em: orm.em.fork(), fixture, queue: fixture.queue, states };
   }
@@ -49,12 +49,9 @@ function cases(openMigrated: () => Promise<MikroORM>): void {
 
   it('commits the record with the job, and none for a duplicate', async () => {
     const { em, queue, states } = await open('own');
-    await em.transactional((transaction) =>
-      queue.pushMany(
-        [job(), job()].map((each) => ({ job: each, uniqueKey: 'k' })),
-        { transaction },
-      ),
-    );
+    await em.transactional(async (transaction) => {
+      for (const each of [job(), job()]) await queue.push(each, { uniqueKey: 'k', transaction });
+    });
     expect(await states()).toEqual(['waiting', undefined]);
   });
 

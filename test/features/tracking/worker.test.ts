@@ -53,7 +53,7 @@ async function open(options: FeatureFixtureOptions = {}, capabilities: Partial<C
 
 const DOWN: Interceptor = () => Promise.reject(new ConnectionFailed('The store is down.'));
 
-describe('the cost of tracking', () => {
+describe('the cost of tracking in separate requests', () => {
   it('is nothing for a plain job', async () => {
     const { fixture, calls, stored, next } = await open({ track: false });
     fixture.handler = (delivery) => delivery.progress(50);
@@ -64,12 +64,16 @@ describe('the cost of tracking', () => {
     expect(stored[0]?.body).not.toContain('track');
   });
 
-  it('is one write for a push of 100 jobs, and two writes and no read for their deliveries', async () => {
+  it('is one write for a push of 100 jobs, and three writes and no read for their deliveries', async () => {
     const { fixture, calls } = await open();
     await fixture.queue.pushMany(Array.from({ length: 100 }, () => new LabelledJob('a')));
     expect(calls.splice(0)).toEqual(['state.write']);
     await fixture.worker({ concurrency: 100, maxJobs: 100 }).run();
-    expect(calls.filter((name) => /read|write/.test(name))).toEqual(['state.write', 'state.write']);
+    expect(calls.filter((name) => /read|write/.test(name))).toEqual([
+      'state.write',
+      'state.write',
+      'state.write',
+    ]);
     expect((await fixture.admin.history.counts('default')).succeeded).toBe(100);
   });
 
@@ -99,7 +103,7 @@ describe('the cost of tracking', () => {
     };
     await next();
     expect(await job.status()).toMatchObject({ state: 'succeeded' });
-    expect(calls.filter((name) => name === 'state.write').length).toBeLessThanOrEqual(5);
+    expect(calls.filter((name) => name === 'state.write').length).toBeLessThanOrEqual(6);
   });
 });
 

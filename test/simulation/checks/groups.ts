@@ -31,8 +31,9 @@ export function* batchesEnd(ledger: Ledger) {
   for (const push of ledger.actions.filter(({ batch }) => batch?.state)) {
     const { state, hasFailed, total, succeeded, failed, pending } = push.batch;
     const jobs = jobsOf(ledger, push);
-    // Exception: a batch notices cleared members only at its deadline.
-    if ((state === 'running' || pending > 0) && !jobs.some((job) => job.tags.has('cleared')))
+    // Exception: a batch notices the members and children that a broker has cleared only at its deadline.
+    const isPurged = ledger.jobs.some((job) => job.tags.has('purged') && jobs.includes(job.root));
+    if ((state === 'running' || pending > 0) && !isPurged)
       yield broken`batch-stranded: The ${push.type} of ${jobs} never ends.`;
     // A chain is one member, and has the state of the job that it has reached.
     const reached = (job: Job): Job => {

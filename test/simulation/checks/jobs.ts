@@ -20,8 +20,10 @@ export function mayBeRetried(ledger: Ledger, job: Job, from: number, to: number)
 /** Whether anyone had asked by a time that the job be cancelled or removed. */
 export function mayBeRemoved(ledger: Ledger, job: Job, time = Infinity): boolean {
   const { parent, push: own } = job;
-  const isClearable = job.tags.has('cleared') || job.key || own.event.options?.overlap || job.mayHaveSteps;
+  const isClearable =
+    !ledger.isBroker || job.tags.has('purged') || job.key || own.event.options?.overlap || job.mayHaveSteps;
   if (ledger.had(job, isClearable ? /^(cancel|clear|remove)/ : /^(cancel|remove)/, own.at, time)) return true;
+  if (mayMissOwner(ledger, job) && ledger.pushesOf(job.key).some(({ replaces }) => replaces)) return true;
   // A batch that could not be stored cancels itself.
   if (/batch|flow/.test(own.type) && !own.batch) return true;
   const isReplacement = ({ name, push, replaces }) =>
@@ -33,6 +35,20 @@ export function mayBeRemoved(ledger: Ledger, job: Job, time = Infinity): boolean
   return ledger.pushesOf(job.key).some(isReplacement) || dependenciesOf(ledger, job).some(isStopped);
 }
 
+/** Exception: with a separate store, a disturbed push can miss an owner that is outside the queue. */
+export function mayMissOwner(ledger: Ledger, { key, push, plan, tags }: Job) {
+  const isOutside = (other: Job) =>
+    other.key === key && other.plan !== plan && (other.mayHaveSteps || other.plan.options.onDuplicate);
+  return (
+    ledger.settings.profile === 'separate-store' &&
+    plan.options.uniqueKey &&
+    plan.class !== 'steps' &&
+    !tags.has('replace') &&
+    ledger.wasHeldUp(push.process, push.at, push.endedAt, 1) &&
+    ledger.jobs.some(isOutside)
+  );
+}
+
 export function* jobsEnd(ledger: Ledger) {
   for (const job of ledger.jobs.filter(({ isAccepted }) => isAccepted)) {
     const { state, hasStatus, plan, tags } = job;
@@ -41,21 +57,29 @@ export function* jobsEnd(ledger: Ledger) {
       (other.state !== 'succeeded' || (tags.has('reject') && other.hasEverFailed)) &&
       (!plan.options.runAnyway || isOpen(other.state));
     // Exception: a broker does not say which messages it has cleared, so a job without a key or begun steps keeps its status.
-    const isPurged =
-      ledger.isBroker &&
-      tags.has('cleared') &&
-      !tags.has('key') &&
-      !tags.has('child') &&
-      !job.hasFinishedStep;
-    const isOver = hasStatus ? isPurged : mayBeRemoved(ledger, job);
+    // So do its parent, a retried job with steps that has not started again, and any job after the warning of an outage.
+    const isPurged = ledger.jobs.some(
+      (each) =>
+        each.ancestry.includes(job) &&
+        each.tags.has('purged') &&
+        (each.purgedBy?.hasWarnedOfClear ||
+          (!each.tags.has('key') && (!each.hasFinishedStep || ledger.had(each, /^retry/)))),
+    );
+    // Exception: a push that is repeated or arrives after the job has left the history gives it a new status.
+    const isForgotten = ledger.mayBeUnrecognized(job) && job.statuses.some((each) => !isOpen(each.state));
+    const isOver = hasStatus ? isPurged || isForgotten : mayBeRemoved(ledger, job);
     if (isOpen(state) && !isOver && !dependenciesOf(ledger, job).some(blocks))
       yield broken`${hasStatus ? 'stranded' : 'lost'}: ${job} was accepted, but never ends.`;
     if (state !== 'failed' || ledger.withId(job.id).some((each) => each.isListedAsFailed)) continue;
     const isDeleted =
-      ledger.mayBeEvicted(job) || job.ancestry.some((each) => ledger.had(each, /^(forget|flush|remove)/));
+      tags.has('purged') ||
+      ledger.mayBeEvicted(job) ||
+      job.ancestry.some((each) => ledger.had(each, /^(forget|flush|remove)/));
     // Exception: a job that the backend rejects before its first run has only its status.
     const isRejected = tags.has('reject') && job.runs.length === 0;
-    if (!isDeleted && !isRejected && !(ledger.had(job, /^retry/) && mayBeRemoved(ledger, job)))
+    // A retry does not run a member whose success its batch has counted.
+    const isDone = mayBeRemoved(ledger, job) || (job.isMember && !hasStatus && job.results.length > 0);
+    if (!isDeleted && !isRejected && !(ledger.had(job, /^retry/) && isDone))
       yield broken`not-retryable: ${job} has failed, but is not among the failed jobs.`;
   }
 }
@@ -87,12 +111,14 @@ function* runsHaveCauses(ledger: Ledger, job: Job) {
   const succeededAt =
     job.hasStatus || isDisturbed || mayTimeOut ? job.firstTime('succeeded') : job.results[0]?.at;
   const retries = job.ancestry.flatMap((each) => ledger.actionsOn(each, /^retry/)).length;
+  // A chunk that times out has returned no outcome for any of its jobs.
+  const costOfFail = plan.class === 'chunk' && mayTimeOut ? 1 : maxAttempts;
   for (const run of runs) {
     if (run.at > succeededAt && (run.deliveredAt > succeededAt || !ledger.isAbandoned(run, run.at)))
       yield broken`ran-again: ${job} runs after it has succeeded.`;
     const spent = runs
       .filter(({ at, code, abortReason }) => at < run.at && code === run.code && !abortReason)
-      .reduce((sum, { outcome }) => sum + ({ throw: 1, fail: maxAttempts }[outcome] ?? 0), 0);
+      .reduce((sum, { outcome }) => sum + ({ throw: 1, fail: costOfFail }[outcome] ?? 0), 0);
     if (
       !isDisturbed &&
       plan.class !== 'gains-steps' &&
@@ -141,8 +167,7 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
     return (cause === 'exhausted' || job.isBullMq) && deliveries.length >= maxAttempts;
   const isLost = (child: Job) =>
     child.parent === job &&
-    (child.tags.has('cleared') ||
-      ledger.had(child, /^cancel/) ||
+    (ledger.had(child, /^(cancel|clear)/) ||
       child.statuses.some((each) => each.at >= since && /failed|cancelled/.test(each.state)));
   return ledger.jobs.some(isLost) || outcomes.filter((outcome) => outcome === 'throw').length >= maxAttempts;
 }

@@ -1,6 +1,6 @@
 // One job has a key at a time, and a push is a duplicate exactly while one does.
 import { type Action, broken, type Job, type Ledger } from '../ledger.js';
-import { isOpen, mayBeRemoved, mayBeRetried } from './jobs.js';
+import { isOpen, mayBeRemoved, mayBeRetried, mayMissOwner } from './jobs.js';
 
 /** What the job must not share with another running one. BullMQ's deduplication only decides which jobs are added. */
 function lockOf(job: Job) {
@@ -85,7 +85,8 @@ export function* duplicatesHaveHolders(ledger: Ledger) {
     if (own?.isAccepted) {
       const holder =
         options.onDuplicate !== 'replace' && others.find((job) => surelyHolds(ledger, job, push));
-      if (holder) yield broken`duplicate-accepted: ${own} is accepted while ${holder} has its key.`;
+      if (holder && !mayMissOwner(ledger, own))
+        yield broken`duplicate-accepted: ${own} is accepted while ${holder} has its key.`;
     } else if (options.onDuplicate === 'join') {
       const joined = others.find((job) => job.id === push.reply[index]);
       // A replacement from the same process can overwrite a new job before it is in any request.
@@ -100,7 +101,16 @@ export function* duplicatesHaveHolders(ledger: Ledger) {
   for (const action of ledger.actions.filter(({ job, endedAt }) => job?.key && endedAt < Infinity)) {
     const jobs = rivalsOf(action.job.key, undefined, action);
     const holder = action.type === 'find' && jobs.find((job) => surelyHolds(ledger, job, action));
-    if (holder && action.reply !== holder.id) yield broken`holder-not-found: find() misses ${holder}.`;
+    // Exception: with a separate store, two pushes that overlap can both be accepted.
+    const hasSeparateStore = ledger.settings.profile === 'separate-store';
+    const isRival = (job: Job) =>
+      job.id === action.reply &&
+      job.isAccepted &&
+      hasSeparateStore &&
+      job.push.at <= holder.push.endedAt &&
+      holder.push.at <= job.push.endedAt;
+    if (holder && action.reply !== holder.id && !jobs.some(isRival))
+      yield broken`holder-not-found: find() misses ${holder}.`;
     if (action.reply === 'duplicate' && !jobs.some((job) => mayHold(ledger, job, action)))
       yield broken`key-not-freed: retry() is refused, although none of [${jobs}] has the key.`;
   }
@@ -114,9 +124,16 @@ function surelyHolds(ledger: Ledger, job: Job, { at, endedAt }: Action) {
     return true;
   if (job.results[0]?.at <= endedAt || (job.failedAt <= endedAt && mayBeRetried(ledger, job, 0, Infinity)))
     return false;
-  // A later run shows that the job had not ended.
+  const { expiresInSeconds = Infinity } = job.plan.options;
+  if (job.push.at + expiresInSeconds * 1_000 <= endedAt && !(job.runs[0]?.at < at)) return false;
+  // A later run shows that the job had not ended, unless it follows a retry.
   return job.runs.some(
-    (run) => run.endedAt > endedAt && run.outcome && run.type !== 'undo' && !ledger.isAbandoned(run, endedAt),
+    (run) =>
+      run.endedAt > endedAt &&
+      !(job.failedAt < run.at) &&
+      run.outcome &&
+      run.type !== 'undo' &&
+      !ledger.isAbandoned(run, endedAt),
   );
 }
 
@@ -136,6 +153,12 @@ function mayHold(ledger: Ledger, job: Job, push: Action) {
   const isFreed = ledger
     .actionsOn(job, /^(result|remove)$/)
     .some((each) => before.includes(each) && frees(each));
+  // Exception: a parent keeps waiting for a child that a broker has cleared.
+  if (
+    isOpen(job.state) &&
+    ledger.jobs.some((each) => each !== job && each.root === job && each.tags.has('purged'))
+  )
+    return true;
   if (push.event.options?.isLast || isFreed) return false;
   if (!job.isAccepted && job.push.endedAt < push.at && !job.isBullMq) return false;
   if ((jobId && (!removeOnComplete || job.hasEverFailed)) || ledger.isDisturbed(job) || isOpen(job.state))

@@ -78,6 +78,7 @@ export function* repliesAreTrue(ledger: Ledger) {
       !reply &&
       !action.event.options?.removes &&
       isOpen(stateDuring(job, action)) &&
+      job.push.endedAt <= action.at &&
       job.isAccepted
     )
       yield broken`cancel-refused: cancel() returns false for the unfinished ${job}.`;

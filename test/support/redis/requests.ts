@@ -1,4 +1,4 @@
-import { SCRIPTS } from '../../../lib/backends/redis/scripts.generated.js';
+import { SCRIPTS, STATE_SCRIPTS } from '../../../lib/backends/redis/scripts.generated.js';
 import type { AnswerReader, RequestReader } from '../network/tcp-proxy.js';
 
 /** The first byte of an error. */
@@ -10,8 +10,10 @@ export function redisRequests(): RequestReader {
     const bytes = chunk.toString('latin1');
     const calls = ({ sha, source }: { readonly sha: string; readonly source: string }): boolean =>
       bytes.includes(sha) || bytes.includes(source);
-    const settles = calls(SCRIPTS.ack) || calls(SCRIPTS.settle);
-    const writes = settles || calls(SCRIPTS.store) || calls(SCRIPTS.storePlain);
+    const isCommit = calls(STATE_SCRIPTS.commit);
+    const settles =
+      (isCommit && bytes.includes('\r\nack\r\n')) || calls(SCRIPTS.ack) || calls(SCRIPTS.settle);
+    const writes = settles || isCommit || calls(SCRIPTS.store) || calls(SCRIPTS.storePlain);
     return { writes, commits: writes, purpose: settles ? 'settlement' : writes ? 'push' : null };
   };
 }

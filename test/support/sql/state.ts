@@ -3,7 +3,7 @@ import { describe } from 'vitest';
 import type { StatePut, StateStore, StateWrite } from '../../../lib/contract/index.js';
 import { kinetisQueueSql, type SqlConnectionOptions } from '../../../lib/sql.js';
 import { isTested } from '../servers.js';
-import { openDatabase, temporaryFile } from './files.js';
+import { newJob, type NewJobFields, openDatabase, temporaryFile } from './files.js';
 import { connectionTo, describeOnEachServer, newDatabase, type ServerDriver } from './servers.js';
 
 export const KIND = 'kind';
@@ -14,6 +14,16 @@ export function write(
   put: Partial<StatePut> | null = {},
 ): StateWrite {
   return { kind: KIND, name, ifVersion, put: put && { version: 'v1', value: name, ...put } };
+}
+
+export const CLAIM = { run: 'run', startedAt: 1, claimMs: 60_000, worker: 'worker' };
+
+/** The commit that pushes a job which a reserve can claim. */
+export function trackedJob(fields: NewJobFields = {}) {
+  const job = newJob({ header: { v: 2 }, body: '{"requires":["track"]}', ...fields });
+  const value = '{"state":"waiting","name":"job","attempts":0,"pushedAt":1}';
+  const status = write(job.id, null, { version: 'new', value, expires: { inMs: 30 * 86_400_000 } });
+  return { writes: [{ ...status, kind: 'job' }], store: [job] };
 }
 
 export function namesOf(length: number, prefix = ''): string[] {

@@ -10,24 +10,17 @@
 --   extend: ms from now
 -- Result: 1 for each settlement, or 0 if it is stale. Then the number of failed jobs that retention deleted.
 -- @types-first
--- @include packed, locators-key, now, member, locate, ready, groups, store-job, failed, notes, ended, delivery, when-full
+-- @include packed, locators-key, now, member, locate, ready, groups, store-job, failed, notes, ended, delivery, end-job, when-full
 run_when_full()
 local max_age, max_count = tonumber(ARGV[1]), tonumber(ARGV[2])
 local settle = {}
 local has_failed = false
 
-local function finish(token)
-  if group_of(token) then end_group_delivery(token, true) else end_delivery(token) end
-end
-
 function settle.ack(token, i, member)
   local count = tonumber(ARGV[i])
   if member then
     for n = 0, count - 1 do store_job(i + 1 + 8 * n) end
-    finish(token)
-    local job = read(member)
-    note_end(job)
-    if job then free(job) end
+    ack_job(token, member)
   end
   return i + 1 + 8 * count
 end
@@ -94,8 +87,7 @@ local applied = {}
 local i = 3
 while i <= #ARGV do
   local token = ARGV[i + 1]
-  local entry = group_of(token) and redis.call('HGET', GROUP_RUNNING, token)
-  local member = entry and member_of(entry) or redis.call('HGET', RUNNING, token)
+  local member, entry = running_member(token)
   applied[#applied + 1] = member and 1 or 0
   i = settle[ARGV[i]](token, i + 2, member, entry)
 end

@@ -15,21 +15,19 @@ export function nameIn(text: string): string {
   return text.slice(text.lastIndexOf('\t') + 1);
 }
 
-/** The arguments of scripts/state/write.lua. */
-export function argumentsOfWrites(writes: readonly StateWrite[], channel: string): string[] {
-  const args = [channel, ''];
-  const notified: string[] = [];
-  for (const { kind, name, ifVersion, put } of writes) {
-    const place =
-      put?.listed === undefined ? '' : `${put.listed.group}\t${positionText(put.listed.position)}`;
-    const text = put === null ? '' : `${place}\n${put.version}\n${put.value}`;
-    args.push(
-      `${fieldOf(kind, name)}\n${ifVersion ?? ''}\n${timeText(put?.due)} ${timeText(put?.expires)}\n${text}`,
-    );
-    if (put?.notifies) notified.push(name);
-  }
-  args[1] = notified.join('\n');
-  return args;
+/** Adds the 5 arguments that scripts/state/parts/put.lua reads. */
+export function addWrite(args: unknown[], { kind, name, ifVersion, put }: StateWrite): void {
+  args.push(fieldOf(kind, name), ifVersion ?? '');
+  const place = put?.listed === undefined ? '' : `${put.listed.group}\t${positionText(put.listed.position)}`;
+  if (put === null) args.push('', '', '');
+  else args.push(`${timeText(put.due)} ${timeText(put.expires)}`, place, `${put.version}\n${put.value}`);
+}
+
+/** The message for the listeners of the records. It is empty if no write notifies. */
+export function notifiedBy(writes: readonly StateWrite[]): string {
+  let names = '';
+  for (const { name, put } of writes) if (put?.notifies) names += names === '' ? name : `\n${name}`;
+  return names;
 }
 
 /** Returns null for a record that is missing, malformed or expired, or that is no longer at `place` in its group. */

@@ -1,36 +1,37 @@
 import {
   type Acquired,
   type AcquireRequest,
-  carriedStores,
   type DueRecords,
   failedStore,
   PERMITS_UNUSED_MS,
   PERMITS_WAITING_MS,
   placeOfStateCursor,
+  type QueryingStateStore,
   ServerRefused,
   stateCursorOf,
   type StateOutcome,
   type StatePage,
+  type StateQuery,
   type StateRecord,
   type StateSnapshot,
-  type StateStore,
   type StateWrite,
 } from '../../../contract/index.js';
 import { randomText } from '../../../internal/random.js';
-import type { Argument, RedisConnection } from '../connection.js';
+import type { RedisConnection } from '../connection.js';
 import type { RedisSettings } from '../redis.options.js';
 import { isReply, replyCodeOf, translateError } from '../server-errors.js';
 import { Subscription } from '../subscription.js';
 import {
-  argumentsOfWrites,
+  addWrite,
   fieldOf,
   nameIn,
+  notifiedBy,
   placeIn,
   placeText,
   recordOf,
   storedPlaceIn,
 } from './record-text.js';
-import { ACTION, byShard, repliesOf, shardOf, type ShardReply, type ShardResult, Shards } from './shards.js';
+import { ACTION, byShard, shardOf, type ShardReply, type ShardResult, Shards } from './shards.js';
 
 /** A due time or null, and then whatever the script found. */
 type DueReply = readonly [next: Buffer | null, ...found: Buffer[]];
@@ -41,9 +42,8 @@ type AcquireReply = readonly [starts: number, permits: number, heldBy: Buffer, w
  * Keeps records in a few shards, each with a hash and three indexes. An operation with a limit first asks all shards what
  * they have, and then divides the limit among them. While there is nothing to do, the first step is the only one.
  */
-export class RedisStateStore implements StateStore {
+export class RedisStateStore implements QueryingStateStore {
   readonly appliesPace = true;
-  readonly recordKeys: readonly string[];
   readonly #shards: Shards;
   readonly #connection: RedisConnection;
   /** Workers do not subscribe to it, because it names every job that finishes. */
@@ -56,8 +56,6 @@ export class RedisStateStore implements StateStore {
     this.#connection = connection;
     this.#channel = `${settings.prefix}:results`;
     this.#warn = warn;
-    this.recordKeys = this.#shards.recordKeys;
-    if (!settings.isCluster) carriedStores.add(this);
   }
 
   async listen(onWritten: (names: readonly string[] | null) => void, signal: AbortSignal): Promise<void> {
@@ -101,64 +99,50 @@ export class RedisStateStore implements StateStore {
   }
 
   /** With `places`, a record that is no longer at its place counts as absent. */
-  async read(
+  read(
     kind: string,
     names: readonly string[],
     places: readonly string[] = [],
   ): Promise<StateSnapshot<StateRecord | null>> {
+    const queries = names.map((name) => ({ kind, name }));
+    return this.lookUp(queries, places) as Promise<StateSnapshot<StateRecord | null>>;
+  }
+
+  async lookUp(
+    queries: readonly StateQuery[],
+    places: readonly string[] = [],
+  ): Promise<StateSnapshot<StateRecord | null | 'unchanged'>> {
     // Callers that wait also poll, which keeps their subscription renewed.
     for (const subscription of this.#subscriptions) subscription.listen();
-    const groups = byShard([...names.entries()], ([, name]) => shardOf(name));
+    const named = queries as readonly Extract<StateQuery, { name: string }>[];
+    const groups = byShard([...named.entries()], ([, { name }]) => shardOf(name));
     // Any shard can tell the time.
-    if (names.length === 0) groups.set(0, []);
-    const fields = mapValues(groups, (group) => group.map(([, name]) => fieldOf(kind, name)));
+    if (queries.length === 0) groups.set(0, []);
+    const fields = mapValues(groups, (group) =>
+      group.map(([, { kind, name, knownVersion = '' }]) => `${fieldOf(kind, name)}\n${knownVersion}`),
+    );
     const replies = await this.#shards.on<unknown[]>('read', fields);
-    const records: (StateRecord | null)[] = names.map(() => null);
+    const records: (StateRecord | null | 'unchanged')[] = queries.map(() => null);
     for (const { shard, now, reply } of replies) {
-      for (const [at, [index, name]] of (groups.get(shard) ?? []).entries()) {
-        records[index] = recordOf(name, reply[at], now, places[index]);
+      for (const [at, [index, { name }]] of (groups.get(shard) ?? []).entries()) {
+        records[index] = reply[at] === 1 ? 'unchanged' : recordOf(name, reply[at], now, places[index]);
       }
     }
     return { now: timeOf(replies), records };
   }
 
   async write(writes: readonly StateWrite[]): Promise<readonly StateOutcome[]> {
-    const { shares, outcomesOf } = this.#divide(writes);
-    return outcomesOf(await this.#shards.onEach('write', shares));
-  }
-
-  /** The call of scripts/state/write.lua, for a request that carries it. */
-  writeCall(writes: readonly StateWrite[]): {
-    keys: string[];
-    args: Argument[];
-    outcomesOf(result: unknown[]): StateOutcome[];
-  } {
-    const { shares, outcomesOf } = this.#divide(writes);
-    const { keys, args } = this.#shards.callOf(shares);
-    return { keys, args, outcomesOf: (result) => outcomesOf(repliesOf([...shares.keys()], result)) };
-  }
-
-  #divide(writes: readonly StateWrite[]): {
-    shares: Map<number, string[]>;
-    outcomesOf(results: ShardResult<unknown[]>[]): StateOutcome[];
-  } {
-    const groups = byShard(
-      writes.map((_, index) => index),
-      (index) => shardOf((writes[index] as StateWrite).name),
-    );
-    return {
-      shares: mapValues(groups, (group) =>
-        argumentsOfWrites(
-          group.map((index) => writes[index] as StateWrite),
-          this.#channel,
-        ),
-      ),
-      outcomesOf(results) {
-        const outcomes: StateOutcome[] = [];
-        for (const result of results) setOutcomes(outcomes, writes, groups.get(result.shard) ?? [], result);
-        return outcomes;
-      },
-    };
+    const groups = byShard([...writes.keys()], (index) => shardOf((writes[index] as StateWrite).name));
+    const shares = mapValues(groups, (group) => {
+      const own = group.map((index) => writes[index] as StateWrite);
+      const args = [this.#channel, notifiedBy(own)];
+      for (const write of own) addWrite(args, write);
+      return args;
+    });
+    const outcomes: StateOutcome[] = [];
+    for (const result of await this.#shards.onEach<unknown[]>('write', shares))
+      setOutcomes(outcomes, writes, groups.get(result.shard) ?? [], result);
+    return outcomes;
   }
 
   async claimDue(kind: string, { limit, leaseMs }: { limit: number; leaseMs: number }): Promise<DueRecords> {

@@ -30,6 +30,10 @@ export function shardOf(name: string): number {
   return ((hash >>> 16) ^ (hash & 0xff_ff)) % SHARDS.length;
 }
 
+export function recordKeysOf(prefix: string): string[] {
+  return SHARDS.map((shard) => `${prefix}:state:{${shard}}:records`);
+}
+
 /** Groups items by shard, and keeps their order. */
 export function byShard<Item>(
   items: readonly Item[],
@@ -60,23 +64,6 @@ export class Shards {
     this.#isCluster = isCluster;
   }
 
-  /** The hash of each shard. */
-  get recordKeys(): string[] {
-    return this.#keys.map(([records]) => records as string);
-  }
-
-  /** Joins the keys and arguments of several shards, as scripts/state/parts/shards.lua takes them. */
-  callOf(shares: ReadonlyMap<number, readonly Argument[]>): { keys: string[]; args: Argument[] } {
-    const keys: string[] = [];
-    const args: Argument[] = [];
-    shares.forEach((own, shard) => {
-      keys.push(...(this.#keys[shard] ?? []));
-      args.push(own.length);
-      for (const each of own) args.push(each);
-    });
-    return { keys, args };
-  }
-
   /** Runs a script on every shard, with the same arguments. */
   onAll<Reply>(name: ScriptName, args: readonly Argument[] = []): Promise<ShardReply<Reply>[]> {
     return this.on(name, new Map(SHARDS.map((shard) => [shard, args])));
@@ -102,9 +89,11 @@ export class Shards {
     if (this.#isCluster && args.size > 1)
       return (await Promise.all([...args].map((call) => this.onEach<Reply>(name, new Map([call]))))).flat();
     const shards = [...args.keys()];
-    const call = this.callOf(args);
+    const keys = shards.flatMap((shard) => this.#keys[shard] ?? []);
+    const joined = ([] as Argument[]).concat(...[...args.values()].flatMap((own) => [own.length, own]));
     try {
-      return repliesOf(shards, await runScript(this.#connection, STATE_SCRIPTS[name], call.keys, call.args));
+      const result = await runScript<Reply[]>(this.#connection, STATE_SCRIPTS[name], keys, joined);
+      return shards.map((shard, at) => ({ shard, now: Number(result[0]), reply: result[at + 1] as Reply }));
     } catch (error) {
       if (args.size === 1 || !isReply(error) || !error.message.includes('CROSSSLOT'))
         return shards.map((shard) => ({ shard, error }));
@@ -113,8 +102,4 @@ export class Shards {
       return this.onEach(name, args);
     }
   }
-}
-
-export function repliesOf<Reply>(shards: readonly number[], result: readonly unknown[]): ShardReply<Reply>[] {
-  return shards.map((shard, index) => ({ shard, now: Number(result[0]), reply: result[index + 1] as Reply }));
 }

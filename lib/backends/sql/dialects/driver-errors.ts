@@ -171,7 +171,7 @@ export function asConfigurationError(error: unknown): QueueConfigurationExceptio
 }
 
 export function isDuplicateKey(error: unknown): boolean {
-  return error instanceof Error && 'errno' in error && error.errno === 1062;
+  return stateOf(error) === '23505' || (error instanceof Error && 'errno' in error && error.errno === 1062);
 }
 
 /** SQLite's primary result codes. better-sqlite3 gives the name, and node:sqlite the number. Any other code is `refused`. */

@@ -87,7 +87,8 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
 
   /** Leases nearly always hold, so MariaDB deletes the jobs of one reserve without reading them first. */
   async #removeHeld(session: SqlSession, acks: readonly FencedSettlement[]): Promise<readonly boolean[]> {
-    const token = acks[0]?.receipt.token ?? null;
+    const token = acks[0]?.receipt.token;
+    if (token === undefined) return [];
     const isOneBatch = acks.length > 1 && acks.every(({ receipt }) => receipt.token === token);
     if (!isOneBatch || !(await this.server.isMariadb(session))) return this.settle(session, acks);
     const given = JSON.stringify(sortedSeqs(acks));

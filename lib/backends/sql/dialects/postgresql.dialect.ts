@@ -1,4 +1,5 @@
 import { areUniform, type FailedJobsRetention, type Finding, type NewJob } from '../../../contract/index.js';
+import { withoutLongWaits } from '../executor/pg.driver.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import {
   columnsOf,
@@ -50,8 +51,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     options: InsertOptions = {},
   ): Promise<boolean[]> {
     const { notify = [], lockWaitMs = LOCK_WAIT_MS } = options;
-    const encoding = { asciiOnly: this.asciiOnly, without: SEPARATOR };
-    const body = ['', ...jobs.map((job) => encodeStoredBody(job.body, encoding))].join(SEPARATOR);
+    const body = this.bodiesOf(jobs);
     const shared = { body, notify: [...notify], channel: this.notificationChannel, lockWaitMs };
     const isGrouped = jobs.some(hasGroup);
     if (!isGrouped && areUniform(jobs)) {
@@ -68,17 +68,28 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     return jobs.map(({ id }) => stored.has(id));
   }
 
+  bodiesOf(jobs: readonly NewJob[]): string {
+    const encoding = { asciiOnly: this.asciiOnly, without: SEPARATOR };
+    return ['', ...jobs.map((job) => encodeStoredBody(job.body, encoding))].join(SEPARATOR);
+  }
+
   promote(session: SqlSession, queue: string): Promise<unknown> {
     return run(session, this.sql.promote, { queues: [queue], limit: PROMOTION_BATCH_SIZE });
   }
 
-  async reserve(session: SqlSession, { onGrouped, ...request }: ReserveRequest): Promise<readonly SqlRow[]> {
+  async reserve(
+    session: SqlSession,
+    { onGrouped, records, ...request }: ReserveRequest,
+  ): Promise<readonly SqlRow[]> {
     const queues = await this.#promoteAndProbe(session, request.queues, onGrouped);
     if (queues.length === 0) return [];
-    let rows = await all(session, this.sql.reserve, { ...request, queues });
+    const lease = (): Promise<readonly SqlRow[]> =>
+      records === undefined
+        ? all(session, this.sql.reserve, { ...request, queues })
+        : this.#next(session, { ...request, queues, records }, [], []);
+    let rows = leasedRows(await lease(), queues);
     // Locked rows are skipped, and other workers may have locked all of the first jobs.
-    if (rows.length === 0) rows = await all(session, this.sql.reserve, { ...request, queues });
-    rows = leasedRows(rows, queues);
+    if (rows.length === 0) rows = leasedRows(await lease(), queues);
     this.#probes.reserved(request, rows);
     return rows;
   }
@@ -89,12 +100,13 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     acks,
     committing,
   ) => {
-    const skipsProbe = this.#probes.firstWithJobs(request.queues) !== undefined;
+    const skipsProbe = request.limit === 0 || this.#probes.firstWithJobs(request.queues) !== undefined;
     const queues = skipsProbe
       ? request.queues
       : await this.#promoteAndProbe(session, request.queues, onGrouped);
     committing();
-    if (queues.length === 0) return { rows: [], removed: await this.settle(session, acks) };
+    if (queues.length === 0 && !request.records)
+      return { rows: [], removed: await this.settle(session, acks) };
     const sentAt = performance.now();
     const watched = skipsProbe ? this.#probes.aging(queues) : [];
     const found = await this.#next(session, { ...request, queues }, acks, watched);
@@ -104,25 +116,32 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     this.#probes.reserved(request, rows);
     const deleted = notes.find((row) => row['body'] !== null);
     const keys = deleted && new Set(String(deleted['body']).split(','));
-    return { rows, removed: acks.map(({ receipt }) => keys?.has(receipt.key) ?? true) };
+    return {
+      rows,
+      removed: acks.map(({ receipt }) => keys?.has(receipt.key) ?? true),
+      now: claimsOf(found)[0],
+    };
   };
 
   /** Runs the cheapest statement that covers the request. */
   #next(
     session: SqlSession,
-    { queues, limit, token, leaseSeconds }: ReserveRequest,
+    { queues, limit, token, leaseSeconds, records }: ReserveRequest,
     acks: readonly FencedSettlement[],
     watched: readonly string[],
   ): Promise<readonly SqlRow[]> {
     const { seq, token: held } = receiptsOf(acks);
     const [onlyToken = null] = held.every((each) => each === held[0]) ? held : [];
-    if (limit === 1 && acks.length === 1 && queues.length === 1 && watched.length === 0) {
+    if (!records && limit === 1 && acks.length === 1 && queues.length === 1 && watched.length === 0) {
       const values = { queue: queues[0] as string, token, leaseSeconds, seq: seq[0] as number, onlyToken };
       return all(session, this.sql.nextOne, values);
     }
     const tokens = onlyToken === null ? held : [];
     const values = { queues, limit, token, leaseSeconds, seq: `{${seq.join()}}`, onlyToken, tokens, watched };
-    return all(session, watched.length === 0 ? this.sql.next : this.sql.nextWatching, values);
+    const name = watched.length === 0 ? 'next' : 'nextWatching';
+    if (!records) return all(session, this.sql[name], values);
+    const statement = this.sql[`${name}Committing${records['createsOrDeletes'] ? 'Freely' : ''}`];
+    return all(session, withoutLongWaits(statement), Object.assign(records, values));
   }
 
   /** Makes due jobs ready, and returns the queues that have jobs to reserve. */
@@ -216,9 +235,15 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   }
 }
 
+/** Returns the time and the claimed jobs, if next.sql has committed records. */
+function claimsOf([row]: readonly SqlRow[]): readonly number[] {
+  return row?.['numbers'] === null ? (JSON.parse(`[${String(row['unique_key'] ?? '')}]`) as number[]) : [];
+}
+
 /** Unpacks and sorts the jobs that reserve.sql or next.sql has returned. */
 function leasedRows(found: readonly SqlRow[], queues: readonly string[]): readonly SqlRow[] {
   const rows: SqlRow[] = [];
+  const [now, ...claimed] = claimsOf(found);
   for (const { numbers, queue, lease_seconds, unique_key, body } of found) {
     if (typeof numbers !== 'string') continue;
     // This is faster than splitting the text, and allocates less.
@@ -236,6 +261,7 @@ function leasedRows(found: readonly SqlRow[], queues: readonly string[]): readon
       lease_seconds,
       unique_key,
       body,
+      claimed_at: claimed.includes(values[0] as number) ? now : undefined,
     });
   }
   return inOrder(rows, queues);

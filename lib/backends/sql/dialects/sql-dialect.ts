@@ -15,7 +15,7 @@ import { hasGroup, queuesOf, seqsOf, type SqlReceipt } from '../job-row.js';
 import type { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import { quotedSchema, type TableNames, withTableNames } from '../tables.js';
 import type { SqlFailure } from './driver-errors.js';
-import { all, first, type NamedStatements, run, seqList, type Statement } from './statement.js';
+import { all, first, type NamedStatements, run, seqList, type Statement, type Values } from './statement.js';
 
 /** The statements that every dialect has. */
 export type CommonName = Exclude<
@@ -37,6 +37,8 @@ export interface ReserveRequest {
   readonly leaseSeconds: number;
   /** Called with the first queue in which a grouped job waits. Nothing is reserved from it or from later queues. */
   readonly onGrouped?: (queue: string) => void;
+  /** On PostgreSQL, the values with which next.sql commits and claims records. */
+  readonly records?: Values;
 }
 
 /** A settlement whose receipt is known to come from this backend. */
@@ -54,7 +56,11 @@ export type AckAndReserve = (
   request: ReserveRequest,
   acks: readonly FencedSettlement[],
   committing: () => void,
-) => Promise<{ readonly rows: readonly SqlRow[]; readonly removed: readonly boolean[] }>;
+) => Promise<{
+  readonly rows: readonly SqlRow[];
+  readonly removed: readonly boolean[];
+  readonly now?: number | undefined;
+}>;
 
 /** The application's transaction that work runs in. `atomically()` undoes nothing there (ADR 0033). */
 export interface CallersTransaction {

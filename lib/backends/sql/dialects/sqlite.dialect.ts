@@ -84,7 +84,7 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
 
   async reserve(
     session: SqlSession,
-    { queues, onGrouped, ...request }: ReserveRequest,
+    { queues, onGrouped, ...request }: Omit<ReserveRequest, 'records'>,
   ): Promise<readonly SqlRow[]> {
     const { sql } = this;
     const probe = probeOf(

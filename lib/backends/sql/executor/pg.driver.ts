@@ -41,7 +41,7 @@ const asText = (text: string): string => text;
 /** Each query brings these parsers, because an application can replace those of pg for a client or the whole process. */
 const TYPES = { getTypeParser: (oid: number) => PARSERS.get(oid) ?? asText };
 
-/** For each connection behind a pooler whose sessions have wrong settings, the SQL that corrects them in a transaction. */
+/** For each connection behind a pooler, the SQL that corrects its settings in a transaction. It may be empty. */
 const pooledCorrections = new WeakMap<object, string>();
 
 /** The queue has a bounded set of statements. Any beyond this many are sent without a name. */
@@ -72,6 +72,24 @@ export function preparingInTransactions(session: SqlSession): SqlSession {
   };
 }
 
+/** The statements of `withoutLongWaits()`, and the connections that are ready for them. */
+const impatient = new Set<string>();
+const limited = new WeakSet<object>();
+
+const limitWaits = (isLocal: boolean): string =>
+  `select set_config('lock_timeout', '500', ${isLocal}) where current_setting('lock_timeout')::interval not between '1ms' and '500ms'`;
+
+/**
+ * Makes a statement fail as `locked` instead of waiting long for a table. Tables are locked before a statement runs, so the
+ * limit is set on its connection, or behind a pooler in a transaction.
+ */
+export function withoutLongWaits<Statement extends { readonly sql: string }>(
+  statement: Statement,
+): Statement {
+  impatient.add(statement.sql);
+  return statement;
+}
+
 /** `prepare` names the statements that have values, until the server shows that a pooler shares its sessions. */
 export function pgProtocol(prepare: boolean, idleTimeoutMs: number): ServerProtocol {
   // Without the timeout, the rows that a frozen or vanished worker has locked would stay locked for hours.
@@ -88,10 +106,16 @@ export function pgProtocol(prepare: boolean, idleTimeoutMs: number): ServerProto
     },
     statements(raw, isInTransaction) {
       const corrections = pooledCorrections.get(raw);
-      if (corrections !== undefined) {
-        return withCorrections(pgStatements(raw), begin, corrections, isInTransaction);
-      }
+      if (corrections) return withCorrections(pgStatements(raw), begin, corrections, isInTransaction);
       return pgStatements(raw, async (text, values) => {
+        if (impatient.has(text) && !limited.has(raw) && !isInTransaction()) {
+          if (corrections !== undefined) {
+            const session = withTransactions(pgStatements(raw), `${begin}; ${limitWaits(true)}`);
+            return session.atomically(() => withCallback(raw, { text, values, types: TYPES }));
+          }
+          await pgStatements(raw).run(limitWaits(false));
+          limited.add(raw);
+        }
         // In a transaction, a rejected name would abort it, so the statement could not be sent again.
         const mayName = !isInTransaction() || text.startsWith(REPEATABLE);
         const name = prepare && mayName ? statementName(text) : undefined;
@@ -170,11 +194,10 @@ const READ = `select pg_backend_pid() as pid, ${SETTINGS.map(([name]) => `curren
 async function correctSettings({ all, run }: Statements, processId: unknown): Promise<string | null> {
   const [row = {}] = await all(READ);
   const wrong = SETTINGS.filter(([name, , accepted]) => !accepted.test(String(row[name])));
-  if (wrong.length === 0) return null;
   const setFor = (scope: string): string =>
     wrong.map(([name, value]) => `set ${scope} ${name} = '${value}'`).join('; ');
   if (row['pid'] !== processId) return setFor('local');
-  await run(setFor('session'));
+  if (wrong.length > 0) await run(setFor('session'));
   return null;
 }
 
@@ -186,13 +209,13 @@ function withCorrections(
   isInTransaction: () => boolean,
 ): Statements {
   const corrected = `${begin}; ${corrections}`;
-  const session = withTransactions(statements, corrected);
   const wrap =
     <T>(send: (sql: string, values?: readonly SqlValue[]) => Promise<T>) =>
     (sql: string, values: readonly SqlValue[] = []): Promise<T> => {
       if (sql === begin) return send(corrected);
       if (values.length === 0 || isInTransaction()) return send(sql, values);
-      return session.atomically(() => send(sql, values));
+      const start = impatient.has(sql) ? `${corrected}; ${limitWaits(true)}` : corrected;
+      return withTransactions(statements, start).atomically(() => send(sql, values));
     };
   return { run: wrap(statements.run), all: wrap(statements.all) };
 }

@@ -196,7 +196,7 @@ export class SqlGroups {
     }
   }
 
-  /** Deletes the grouped jobs that wait, and returns their number. It removes the empty groups, as no worker may follow. */
+  /** Deletes the grouped jobs that wait, and returns their number. */
   async clear(queue: string, batchSize: number, group?: string): Promise<number> {
     const name = group === undefined ? null : encodeGroup(group);
     if (!(await this.#client.session((session, dialect) => hasGroupedJobs(session, dialect, queue))))
@@ -204,8 +204,16 @@ export class SqlGroups {
     const cleared = await deleteInBatches(batchSize, (limit) =>
       this.#client.session((session, dialect) => clearGroupedJobs(session, dialect, queue, limit, name)),
     );
-    if (name === null) await this.wakeAll(queue);
-    else await this.#locked(queue, async (table) => table.wake([[name, 0]], (await table.snapshot()).now));
+    await this.tidy(queue, group);
+    return cleared;
+  }
+
+  /** Call after a deletion. A deleted job may have held an ordered group, and no worker may follow to remove the empty groups. */
+  async tidy(queue: string, group?: string): Promise<void> {
+    await this.#locked(queue, async (table) => {
+      const { now } = await table.snapshot();
+      await (group === undefined ? table.wakeAll(now) : table.wake([[encodeGroup(group), 0]], now));
+    });
     const batch = async (table: GroupTable): Promise<boolean> => {
       // This may be a tool that does not know the limits, so it must not replace the stored ones.
       const { stored, own } = await table.snapshot();
@@ -213,13 +221,7 @@ export class SqlGroups {
       return (await Round.begin(table, { limits, isFirst: false, refunds: new Map() })).tidy();
     };
     // Clearing one group does not work off the arrivals of all others.
-    while (await this.#locked(queue, batch)) if (name !== null) break;
-    return cleared;
-  }
-
-  /** Call after grouped jobs were deleted, because one of them may have held an ordered group. */
-  wakeAll(queue: string): Promise<void> {
-    return this.#locked(queue, async (table) => table.wakeAll((await table.snapshot()).now));
+    while (await this.#locked(queue, batch)) if (group !== undefined) break;
   }
 
   readonly #watch = (queue: string): Watched => {

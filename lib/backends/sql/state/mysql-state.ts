@@ -1,11 +1,11 @@
 import { UnserializableJobException } from '../../../contract/index.js';
-import { isDuplicateKey } from '../dialects/driver-errors.js';
 import type { Packing } from '../dialects/mysql-server.js';
 import type { MysqlDialect } from '../dialects/mysql.dialect.js';
 import type { CallersTransaction } from '../dialects/sql-dialect.js';
 import { all, run, type Statement } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import {
+  type Attempt,
   type GroupEnd,
   type LeaseRequest,
   StateDialect,
@@ -34,27 +34,16 @@ const ROWS: Packing<WriteColumns> = {
 export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
   declare readonly queue: MysqlDialect;
 
-  async read(session: SqlSession, kind: string, names: readonly string[]): Promise<readonly SqlRow[]> {
-    const keys = names.map((name) => ({ kind, name }));
-    return (await this.#withKeys(session, keys, (given) => all(session, this.sql.read, { given }))).flat();
-  }
-
   async write(
-    session: SqlSession,
+    { session, wasBlocked, wasDuplicate }: Attempt,
     writes: readonly WriteColumns[],
-    wasBlocked: boolean,
   ): Promise<WriteTimes> {
-    // These locks end with the statement. They only show at once whether the writes would wait again.
-    if (wasBlocked) await this.#lock(session, writes, ' nowait');
-    if (writes.every(isCreate)) {
-      try {
-        const now = await this.insert(session, writes);
-        return writes.map(() => now);
-      } catch (error) {
-        if (!isDuplicateKey(error)) throw error;
-      }
-    }
-    return session.atomically(() => this.#compareAndWrite(session, writes));
+    // An insert has no `nowait`, so this shows at once whether it would wait again.
+    if (wasBlocked && writes.some(isCreate)) await this.#lock(session, writes, ' nowait');
+    if (wasDuplicate || !writes.every(isCreate))
+      return session.atomically(() => this.#compareAndWrite(session, writes, wasBlocked));
+    const now = await this.insert(session, writes);
+    return writes.map(() => now);
   }
 
   async insert(
@@ -89,10 +78,14 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
     return (await this.#changeFree(session, found, isExpired, this.#remover(session))).length;
   }
 
-  async #compareAndWrite(session: SqlSession, writes: readonly WriteColumns[]): Promise<WriteTimes> {
+  async #compareAndWrite(
+    session: SqlSession,
+    writes: readonly WriteColumns[],
+    wasBlocked: boolean,
+  ): Promise<WriteTimes> {
     // An absent row cannot be locked, and inserting it later would break the order of the locks.
     if (writes.some(isCreate)) await this.#runForAll(session, this.sql.occupy, writes, 0);
-    const rows = await this.#lock(session, writes, '');
+    const rows = await this.#lock(session, writes, wasBlocked ? ' nowait' : '');
     const now = Number(rows.at(-1)?.['now']);
     const puts: WriteColumns[] = [];
     const removals: WriteColumns[] = [];
@@ -100,7 +93,7 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
       const row = rows[index] ?? {};
       const matches = write.ifVersion === (isExpired(row) ? null : versionOf(row));
       if (matches && write.version !== null) puts.push(write);
-      else if (matches || isExpired(row)) removals.push(write);
+      else if ((matches && !write.isCheck) || isExpired(row)) removals.push(write);
       return matches ? now : null;
     });
     await this.#runForAll(session, this.sql.replace, puts, now);
@@ -139,7 +132,6 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
     return (given) => run(session, this.sql.remove, { given });
   }
 
-  /** Calls `send` with JSON lists of the keys, each of which fits into a statement. */
   async #withKeys<T>(
     session: SqlSession,
     keys: readonly Keyed[],
@@ -147,6 +139,14 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
   ): Promise<T[]> {
     if (keys.length === 0) return [];
     const texts = keys.map(({ kind, name }) => JSON.stringify([String(kind), String(name)]));
+    return this.withList(session, texts, send);
+  }
+
+  protected override async withList<T>(
+    session: SqlSession,
+    texts: readonly string[],
+    send: (given: string) => Promise<T>,
+  ): Promise<T[]> {
     const results: T[] = [];
     for (const list of await this.queue.server.split(session, texts, KEYS)) {
       results.push(await send(`[${list.join(',')}]`));
@@ -182,8 +182,8 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
   }
 }
 
-function isCreate({ ifVersion }: WriteColumns): boolean {
-  return ifVersion === null;
+function isCreate({ ifVersion, isCheck }: WriteColumns): boolean {
+  return ifVersion === null && !isCheck;
 }
 
 function versionOf({ version = null }: SqlRow): string | null {

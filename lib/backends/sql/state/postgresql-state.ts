@@ -1,7 +1,11 @@
-import { all, first, listsOf, run } from '../dialects/statement.js';
+import type { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
+import { all, first, listsOf, run, type Values } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import {
+  type Attempt,
+  columnsOf,
   type GroupEnd,
+  type Query,
   SEPARATOR,
   StateDialect,
   type StateStatements,
@@ -12,28 +16,38 @@ import {
 /** Long enough for a competing batch to commit. */
 const LOCK_WAIT_MS = 250;
 
+const COLUMNS = Object.keys(
+  columnsOf({ kind: '', name: '', ifVersion: null }, false),
+) as (keyof WriteColumns)[];
+
+/** Returns the values of lock-records.sql. */
+export function recordValues(
+  writes: readonly WriteColumns[],
+  owners: readonly unknown[],
+  lockWaitMs: number,
+): Values {
+  const values: Record<string, string | number> = { lockWaitMs, owner: owners.join(SEPARATOR) };
+  for (const column of COLUMNS) {
+    const list = writes.map((write) => write[column]);
+    values[column] = list.every((value) => value === null) ? '' : list.join(SEPARATOR);
+  }
+  return values;
+}
+
 /** Each operation is one statement, which takes a batch as one array per column. */
 export class PostgresqlState extends StateDialect<StateStatements<'postgresql'>> {
-  read(session: SqlSession, kind: string, names: readonly string[]): Promise<readonly SqlRow[]> {
-    return all(session, this.sql.read, { kind, names });
+  declare readonly queue: PostgresqlDialect;
+
+  override read(session: SqlSession, queries: readonly Query[]): Promise<readonly SqlRow[]> {
+    return all(session, this.sql.read, listsOf(queries));
   }
 
-  async write(
-    session: SqlSession,
-    writes: readonly WriteColumns[],
-    wasBlocked: boolean,
-  ): Promise<WriteTimes> {
-    const lockWaitMs = wasBlocked ? 1 : LOCK_WAIT_MS;
-    const columns = Object.keys(writes[0] ?? {}) as (keyof WriteColumns)[];
-    const lists = columns.map((column) => [column, writes.map((write) => write[column]).join(SEPARATOR)]);
-    const result = await first(
-      session,
-      this.sql.write,
-      Object.fromEntries([...lists, ['lockWaitMs', lockWaitMs]]),
-    );
+  async write({ session, wasBlocked }: Attempt, writes: readonly WriteColumns[]): Promise<WriteTimes> {
+    const values = recordValues(writes, [...writes.keys()], wasBlocked ? 1 : LOCK_WAIT_MS);
+    const result = await first(session, this.sql.write, values);
     const conflicts = new Set(String(result?.['conflicts']).split(','));
     const now = Number(result?.['now']);
-    return writes.map((_, index) => (conflicts.has(`${index + 1}`) ? null : now));
+    return writes.map((_, index) => (conflicts.has(`${index}`) ? null : now));
   }
 
   async insert(session: SqlSession, writes: readonly WriteColumns[]): Promise<number> {

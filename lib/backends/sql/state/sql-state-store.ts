@@ -3,11 +3,12 @@ import {
   failedStore,
   type JoiningStateStore,
   placeOfStateCursor,
+  type QueryingStateStore,
   SchemaOutdatedException,
   stateCursorOf,
   type StateOutcome,
   type StatePage,
-  type StatePlace,
+  type StateQuery,
   type StateRecord,
   type StateSnapshot,
   type StateStore,
@@ -15,29 +16,41 @@ import {
   type StoreOptions,
   UnserializableJobException,
 } from '../../../contract/index.js';
+import { isDuplicateKey } from '../dialects/driver-errors.js';
 import type { SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first } from '../dialects/statement.js';
-import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import type { SessionOptions, SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { assertSchema, STATE_SCHEMA_VERSION } from '../migrations.js';
 import { tryPermission } from '../permissions.js';
-import { failedAs, migrateHintFor, translateError } from '../server-errors.js';
+import { Blocked, failedAs, migrateHintFor, translateError } from '../server-errors.js';
 import { SqlBatcher } from '../sql-batcher.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { adaptTransaction } from '../transactions/orm-adapters.js';
 import { asConflict, joinTransaction } from '../transactions/join-transaction.js';
+import { eventLoopTurn } from '../waits.js';
 import { MysqlState } from './mysql-state.js';
 import { PostgresqlState } from './postgresql-state.js';
 import { SqliteState } from './sqlite-state.js';
-import { columnsOf, placeOf, recordOf, type StateDialect, type WriteTimes } from './state-dialect.js';
+import {
+  type Attempt,
+  columnsOf,
+  inLockOrder,
+  keyOf,
+  placeOf,
+  recordOf,
+  START,
+  type StateDialect,
+  type WriteTimes,
+} from './state-dialect.js';
 import { STATE_STATEMENTS } from './statements.generated.js';
 import { WriteNotifications } from './write-notifications.js';
 
 const MAX_BATCH_COUNT = 1_000;
 const MAX_BATCH_CHARACTERS = 4_000_000;
 
-/** Precedes every record of a group. */
-const START: StatePlace = [Number.MIN_SAFE_INTEGER, ''];
+/** No record matches it, so it always returns a row, which has the time. */
+const CLOCK_QUERY = { kind: '', name: '', group: null, known: '-' };
 
 /** Begins the error messages. */
 const ACTION = 'state store';
@@ -45,10 +58,10 @@ const ACTION = 'state store';
 type StateWork<T> = (session: SqlSession, dialect: StateDialect) => Promise<T>;
 
 /** Keeps each record as a row of one table (ADR 0038). */
-export class SqlStateStore implements JoiningStateStore {
+export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
   readonly #client: SqlClient;
   readonly #connection: string;
-  readonly #settings: SqlSettings;
+  readonly settings: SqlSettings;
   /** One batch runs at a time, so writes use one connection of the pool. A write of a locked row waits alone. */
   readonly #writes: SqlBatcher<StateWrite, number | null>;
   readonly #notifications: WriteNotifications;
@@ -57,9 +70,9 @@ export class SqlStateStore implements JoiningStateStore {
   constructor(client: SqlClient, settings: SqlSettings, connection: string) {
     this.#client = client;
     this.#connection = connection;
-    this.#settings = settings;
+    this.settings = settings;
     this.#notifications = new WriteNotifications(client, settings);
-    this.#writes = new SqlBatcher({
+    this.#writes = new SqlBatcher<StateWrite, number | null>({
       maxCount: MAX_BATCH_COUNT,
       maxSize: MAX_BATCH_CHARACTERS,
       sizeOf: ({ put }) => put?.value.length ?? 0,
@@ -78,13 +91,17 @@ export class SqlStateStore implements JoiningStateStore {
     return this.#run((session, dialect) => readRecords(session, dialect, kind, names));
   }
 
+  lookUp(queries: readonly StateQuery[]): ReturnType<QueryingStateStore['lookUp']> {
+    return this.#run((session, dialect) => lookUp(session, dialect, queries));
+  }
+
   /** On SQLite, the transaction may hold the only connection. It has the write lock, so it sees the latest records. */
   async readDuring(given: unknown, kind: string, names: readonly string[]): ReturnType<StateStore['read']> {
     const dialect = await this.#open();
     if (dialect.queue.name !== 'sqlite') return this.read(kind, names);
     const read = (session: SqlSession) => readRecords(session, dialect, kind, names);
     // The transaction may be on another database.
-    return joinTransaction(this.#client, this.#settings, await adaptTransaction(given), read).catch(() =>
+    return joinTransaction(this.#client, this.settings, await adaptTransaction(given), read).catch(() =>
       this.read(kind, names),
     );
   }
@@ -101,7 +118,7 @@ export class SqlStateStore implements JoiningStateStore {
     for (const [index, result] of results.entries()) {
       const write = writes[index] as StateWrite;
       if (result.status === 'rejected') {
-        const failure = failures.get(result.reason) ?? notWritten(await this.#translate(result.reason));
+        const failure = failures.get(result.reason) ?? notWritten(await this.translate(result.reason));
         failures.set(result.reason, failure);
         outcomes.set(write, failure);
       } else if (result.value !== null) outcomes.set(write, { status: 'applied', now: result.value });
@@ -172,22 +189,39 @@ export class SqlStateStore implements JoiningStateStore {
     return this.#notifications.close();
   }
 
-  /** Every process locks rows in the same order, so batches do not deadlock. */
-  async #writeBatch(writes: StateWrite[], timeoutMs: number, wasBlocked: boolean): Promise<WriteTimes> {
-    const dialect = await this.#open();
-    const sorted = writes
-      .map((write, index) => ({ key: keyOf(write), index, write }))
-      .sort((a, b) => (a.key < b.key ? -1 : 1));
-    const columns = sorted.map(({ write }) => columnsOf(write, dialect.queue.asciiOnly));
-    const times = await this.#client.sessionUnlessBlocked(
-      (session) => dialect.write(session, columns, wasBlocked),
-      { acquireTimeoutMs: timeoutMs },
-    );
-    const inOrder: (number | null)[] = writes.map(() => null);
-    for (const [place, { index }] of sorted.entries()) inOrder[index] = times[place] ?? null;
-    this.#notifications.notify(
-      writes.filter(({ put }, index) => put?.notifies && inOrder[index] !== null).map(({ name }) => name),
-    );
+  /** Runs work that writes records. It is repeated if another connection has just taken one of its names or keys. */
+  async change<T>(
+    options: Partial<SessionOptions & Attempt>,
+    work: (attempt: Attempt) => Promise<T>,
+  ): Promise<T> {
+    const state = this.#dialect ?? (await this.#open());
+    const { wasBlocked = false } = options;
+    // In a turn of its own, no handler can start between the statements, and keep the file locked.
+    if (state.queue.name === 'sqlite') await eventLoopTurn(0);
+    for (let wasDuplicate = false; ; wasDuplicate = true) {
+      try {
+        const attempt = (session: SqlSession) => work({ session, state, wasBlocked, wasDuplicate });
+        return await this.#client.sessionUnlessBlocked(attempt, options);
+      } catch (error) {
+        if (!failedAs(error, 'invalid') || !isDuplicateKey(error.cause)) throw error;
+        if (wasDuplicate) throw new Blocked(error.cause);
+      }
+    }
+  }
+
+  notify(applied: readonly StateWrite[], isBusy = false): void {
+    const names = applied.filter(({ put }) => put?.notifies).map(({ name }) => name);
+    this.#notifications.notify(names, isBusy);
+  }
+
+  async #writeBatch(given: StateWrite[], acquireTimeoutMs: number, wasBlocked: boolean): Promise<WriteTimes> {
+    const { asciiOnly } = (await this.#open()).queue;
+    const { writes, owners } = inLockOrder(given.map((write) => [columnsOf(write, asciiOnly)]));
+    const options = { acquireTimeoutMs, wasBlocked };
+    const times = await this.change(options, (attempt) => attempt.state.write(attempt, writes));
+    const inOrder: (number | null)[] = given.map(() => null);
+    for (const [place, index] of owners.entries()) inOrder[index] = times[place] ?? null;
+    this.notify(given.filter((_, index) => inOrder[index] !== null));
     return inOrder;
   }
 
@@ -207,13 +241,13 @@ export class SqlStateStore implements JoiningStateStore {
     const transaction = await adaptTransaction(given);
     try {
       const dialect = await this.#open();
-      const now = await joinTransaction(this.#client, this.#settings, transaction, (session, _, caller) => {
+      const now = await joinTransaction(this.#client, this.settings, transaction, (session, _, caller) => {
         const columns = writes.map((write) => columnsOf(write, caller.asciiOnly));
         return dialect.insert(session, columns, caller);
       });
       return writes.map(() => ({ status: 'applied', now }));
     } catch (cause) {
-      const outcome = notWritten(asConflict(cause) ?? (await this.#translate(cause)));
+      const outcome = notWritten(asConflict(cause) ?? (await this.translate(cause)));
       return writes.map(() => outcome);
     }
   }
@@ -223,7 +257,7 @@ export class SqlStateStore implements JoiningStateStore {
       const dialect = await this.#open();
       return await this.#client.session((session) => work(session, dialect));
     } catch (error) {
-      throw await this.#translate(error);
+      throw await this.translate(error);
     }
   }
 
@@ -232,10 +266,10 @@ export class SqlStateStore implements JoiningStateStore {
     return (this.#dialect ??= stateDialectOf(dialect));
   }
 
-  async #translate(failure: unknown): Promise<unknown> {
+  async translate(failure: unknown): Promise<unknown> {
     if (failedAs(failure, 'schema')) {
       return new SchemaOutdatedException(
-        `The state store needs the table ${this.#settings.tables.prefix}state_records, which is missing or outdated. ` +
+        `The state store needs the table ${this.settings.tables.prefix}state_records, which is missing or outdated. ` +
           migrateHintFor(this.#connection),
         { cause: failure.cause },
       );
@@ -255,20 +289,26 @@ export function stateDialectOf(dialect: SqlDialect): StateDialect {
   return new PostgresqlState(STATE_STATEMENTS.postgresql, dialect);
 }
 
-function keyOf({ kind, name }: StateWrite): string {
-  return `${kind}\n${name}`;
+function readRecords(session: SqlSession, dialect: StateDialect, kind: string, names: readonly string[]) {
+  const queries = names.map((name) => ({ kind, name }));
+  return lookUp(session, dialect, queries) as ReturnType<StateStore['read']>;
 }
 
-async function readRecords(
-  session: SqlSession,
-  dialect: StateDialect,
-  kind: string,
-  names: readonly string[],
-) {
-  const rows = await dialect.read(session, kind, [...new Set(names)]);
-  const { now, records } = await snapshotOf(session, dialect, rows);
-  const byName = new Map(records.map((record) => [record.name, record]));
-  return { now, records: names.map((name) => byName.get(name) ?? null) };
+async function lookUp(session: SqlSession, dialect: StateDialect, given: readonly StateQuery[]) {
+  const queries = given.map((query) =>
+    'group' in query
+      ? { kind: query.kind, name: null, group: query.group, known: null }
+      : { kind: query.kind, name: query.name, group: null, known: query.knownVersion ?? null },
+  );
+  const rows = await dialect.read(session, [...queries, CLOCK_QUERY]);
+  const found = new Map(rows.map((row) => [Number(row['place']), row['version'] ? recordOf(row) : null]));
+  const records = queries.map(({ name, known }, place) => {
+    const record = found.get(place);
+    if (record === undefined && known !== null) return 'unchanged' as const;
+    // MySQL changes a name that does not fit its column.
+    return record && (name ?? record.name) === record.name ? record : null;
+  });
+  return { now: Number(rows.at(-1)?.['now']), records };
 }
 
 /** Each row has the time, so only an empty result needs a second statement. */
@@ -280,6 +320,6 @@ async function snapshotOf(
   return { now: Number(rows.at(-1)?.['now'] ?? (await dialect.now(session))), records: rows.map(recordOf) };
 }
 
-function notWritten(error: unknown): StateOutcome {
+export function notWritten(error: unknown): ReturnType<typeof failedStore> {
   return error instanceof UnserializableJobException ? { status: 'refused', error } : failedStore(error);
 }

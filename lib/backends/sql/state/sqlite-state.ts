@@ -1,6 +1,7 @@
-import { all, first, run, type Statement } from '../dialects/statement.js';
-import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import { first, run, type Statement } from '../dialects/statement.js';
+import type { SqlSession } from '../executor/sql-executor.js';
 import {
+  type Attempt,
   type GroupEnd,
   StateDialect,
   type StateStatements,
@@ -10,17 +11,15 @@ import {
 
 /** SQLite runs in this process, so a batch is a loop of small statements in one transaction. */
 export class SqliteState extends StateDialect<StateStatements<'sqlite'>> {
-  read(session: SqlSession, kind: string, names: readonly string[]): Promise<readonly SqlRow[]> {
-    return all(session, this.sql.read, { kind, given: JSON.stringify(names) });
-  }
-
-  write(session: SqlSession, writes: readonly WriteColumns[]): Promise<WriteTimes> {
+  write({ session }: Attempt, writes: readonly WriteColumns[]): Promise<WriteTimes> {
     return session.atomically(async () => {
       const now = await this.now(session);
       const times: (number | null)[] = [];
       for (const write of writes) {
-        const changed = await run(session, this.#statementOf(write), { now, ...write });
-        times.push(changed === 1 ? now : null);
+        const isApplied = write.isCheck
+          ? (await this.read(session, [{ ...write, known: write.ifVersion }])).length === 0
+          : (await run(session, this.#statementOf(write), { now, ...write })) === 1;
+        times.push(isApplied ? now : null);
       }
       return times;
     });

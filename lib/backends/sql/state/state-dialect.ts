@@ -1,4 +1,4 @@
-import type { StatePlace, StateRecord, StateTime, StateWrite } from '../../../contract/index.js';
+import type { StateCheck, StatePlace, StateRecord, StateTime, StateWrite } from '../../../contract/index.js';
 import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first, type NamedStatements } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
@@ -10,11 +10,25 @@ export type StateStatements<Name extends SqlDialect['name']> = keyof (typeof STA
 /** The statements that every dialect has. */
 type CommonName = StateStatements<'sqlite'> & StateStatements<'postgresql'> & StateStatements<'mysql'>;
 
-/** The values that statements take for one write. `version` and `value` are null for a delete. */
+/** The values that statements take for one write. `version` and `value` are null for a delete and a check. */
 export type WriteColumns = ReturnType<typeof columnsOf>;
 
 /** For each write, the time at which it was applied, or null for a conflict. */
 export type WriteTimes = readonly (number | null)[];
+
+/** One attempt to write. The flags say whether an earlier one has met a lock, or has failed as a duplicate. */
+export type Attempt = {
+  session: SqlSession;
+  state: StateDialect;
+  wasBlocked: boolean;
+  wasDuplicate: boolean;
+};
+
+/** Asks for a record by name or by group, unless it has the `known` version. */
+export type Query = { kind: string; name: string | null; group: string | null; known: string | null };
+
+/** Precedes every record of a group. */
+export const START: StatePlace = [Number.MIN_SAFE_INTEGER, ''];
 
 /** The records of a group from a place to its end. */
 export type GroupEnd = { kind: string; group: string; position: number; name: string; limit: number };
@@ -32,18 +46,37 @@ export abstract class StateDialect<Name extends string = never> {
     this.sql = queue.onTables(statements);
   }
 
-  /** Returns the records that exist, in any order. Each row of a record also has the column `now`. */
-  abstract read(session: SqlSession, kind: string, names: readonly string[]): Promise<readonly SqlRow[]>;
+  /** Returns the rows of read.sql, in any order. */
+  async read(session: SqlSession, queries: readonly Query[]): Promise<readonly SqlRow[]> {
+    const rows: SqlRow[] = [];
+    const named: string[] = [];
+    for (const [place, { kind, name, group, known }] of queries.entries()) {
+      if (group === null) named.push(JSON.stringify([kind, name, known, place]));
+      else
+        rows.push({
+          place,
+          ...(await first(session, this.sql.list, { kind, group, position: START[0], name: '', limit: 1 })),
+        });
+    }
+    return rows.concat(
+      ...(await this.withList(session, named, (given) => all(session, this.sql.read, { given }))),
+    );
+  }
+
+  /** Calls `send` with JSON lists of the items, each of which fits into a statement. */
+  protected async withList<T>(
+    _: SqlSession,
+    items: readonly string[],
+    send: (given: string) => Promise<T>,
+  ): Promise<T[]> {
+    return [await send(`[${items.join()}]`)];
+  }
 
   /**
    * Applies every write whose condition holds, or none if it throws. It locks rows in the order of the list, and fails as
-   * `locked` instead of waiting long. `wasBlocked` is true if the writes have met a lock before.
+   * `locked` instead of waiting long. The first attempt may fail as a duplicate.
    */
-  abstract write(
-    session: SqlSession,
-    writes: readonly WriteColumns[],
-    wasBlocked: boolean,
-  ): Promise<WriteTimes>;
+  abstract write(attempt: Attempt, writes: readonly WriteColumns[]): Promise<WriteTimes>;
 
   /** Creates records with new names in the caller's transaction, and returns the time. */
   abstract insert(
@@ -75,7 +108,10 @@ export abstract class StateDialect<Name extends string = never> {
 /** No column contains it, so it can join the values of a batch. */
 export const SEPARATOR = '\u001E';
 
-export function columnsOf({ kind, name, ifVersion, put }: StateWrite, asciiOnly: boolean) {
+export function columnsOf(
+  { kind, name, ifVersion, put }: StateCheck & Partial<StateWrite>,
+  asciiOnly: boolean,
+) {
   if ((kind + name + (put?.listed?.group ?? '')).includes(SEPARATOR))
     throw new TypeError('The kind, name and group of a state record must be printable ASCII.');
   const [dueAt, dueInMs] = partsOf(put?.due);
@@ -84,8 +120,9 @@ export function columnsOf({ kind, name, ifVersion, put }: StateWrite, asciiOnly:
     kind,
     name,
     ifVersion,
-    version: put && put.version,
-    value: put && encodeStoredBody(put.value, { asciiOnly, without: SEPARATOR }),
+    isCheck: put === undefined ? 1 : null,
+    version: put?.version ?? null,
+    value: put ? encodeStoredBody(put.value, { asciiOnly, without: SEPARATOR }) : null,
     dueAt,
     dueInMs,
     expiresAt,
@@ -93,6 +130,23 @@ export function columnsOf({ kind, name, ifVersion, put }: StateWrite, asciiOnly:
     group: put?.listed?.group ?? null,
     position: put?.listed?.position ?? null,
   };
+}
+
+export function keyOf({ kind, name }: StateCheck): string {
+  return `${kind}\n${name}`;
+}
+
+/** Every process locks rows in the same order, so batches do not deadlock. `owners` has the index of each write's list. */
+export function inLockOrder(lists: readonly (readonly WriteColumns[])[]): {
+  writes: WriteColumns[];
+  owners: number[];
+} {
+  const owned: { write: WriteColumns; owner: number }[] = [];
+  for (const [owner, list] of lists.entries()) for (const write of list) owned.push({ write, owner });
+  owned.sort(({ write: a }, { write: b }) =>
+    (a.kind === b.kind ? a.name < b.name : a.kind < b.kind) ? -1 : 1,
+  );
+  return { writes: owned.map(({ write }) => write), owners: owned.map(({ owner }) => owner) };
 }
 
 function partsOf(time: StateTime | undefined): readonly [at: number | null, inMs: number | null] {

@@ -13,6 +13,8 @@ export class WriteNotifications {
   readonly #channel: string;
   /** PostgreSQL commits only one transaction with a NOTIFY at a time, so it is not part of the write. */
   readonly #throttle = new NotificationThrottle(() => this.#send(), 5);
+  /** A worker that has its next jobs will soon have more to report. */
+  readonly #busyThrottle = new NotificationThrottle(() => this.#send(), 50);
   readonly #listeners = new Set<{ close(): Promise<void> }>();
   #isEnabled: boolean;
   #names = '';
@@ -24,10 +26,10 @@ export class WriteNotifications {
     this.#isEnabled = notify;
   }
 
-  notify(names: readonly string[]): void {
+  notify(names: readonly string[], isBusy: boolean): void {
     if (names.length === 0 || !this.#isEnabled || this.#client.opened?.listenOn === undefined) return;
     for (const name of names) if (this.#names.length + name.length <= MAX_BYTES) this.#names += `\n${name}`;
-    this.#throttle.notify(this.#channel);
+    (isBusy ? this.#busyThrottle : this.#throttle).notify(this.#channel);
   }
 
   async listen(onWritten: (names: readonly string[] | null) => void, signal: AbortSignal): Promise<void> {
@@ -45,7 +47,7 @@ export class WriteNotifications {
     this.#isEnabled = false;
     await endsWithin(
       CLOSE_TIMEOUT_MS,
-      Promise.all([this.#throttle, ...this.#listeners].map((each) => each.close())),
+      Promise.all([this.#throttle, this.#busyThrottle, ...this.#listeners].map((each) => each.close())),
     );
   }
 

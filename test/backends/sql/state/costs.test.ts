@@ -7,10 +7,20 @@ import type {
 import type { SqlDatabase } from '../../../../lib/backends/sql/open-database.js';
 import { SqlClient } from '../../../../lib/backends/sql/sql-client.js';
 import { sqlSettings } from '../../../../lib/backends/sql/sql.options.js';
+import { applyChanges, type Change } from '../../../../lib/backends/sql/state/commits.js';
+import { columnsOf } from '../../../../lib/backends/sql/state/state-dialect.js';
+import { SqlReceipt } from '../../../../lib/backends/sql/job-row.js';
 import { SqlStateStore } from '../../../../lib/backends/sql/state/sql-state-store.js';
-import type { StateStore } from '../../../../lib/contract/index.js';
-import { openBackend, openOrm } from '../../../support/sql/files.js';
-import { databaseAt, describeOnEachDatabase, KIND, namesOf, write } from '../../../support/sql/state.js';
+import { newJob, openBackend, openOrm } from '../../../support/sql/files.js';
+import {
+  CLAIM,
+  databaseAt,
+  describeOnEachDatabase,
+  KIND,
+  namesOf,
+  trackedJob,
+  write,
+} from '../../../support/sql/state.js';
 
 const RECORDS = 10_000;
 const PAST = { at: 1 };
@@ -18,7 +28,7 @@ const LATER = { inMs: 3_600_000 };
 
 /** The rows and index entries that a session has read. */
 const READ_SO_FAR = {
-  postgresql: `select pg_stat_get_xact_tuples_returned(oid) as "Value" from pg_class where relname like 'kinetis_queue_state%'`,
+  postgresql: `select pg_stat_get_xact_tuples_returned(oid) as "Value" from pg_class where relname like 'kinetis_queue_%'`,
   mysql:
     "show session status where variable_name like 'Handler_read%' or variable_name = 'Handler_icp_attempts'",
 };
@@ -61,7 +71,7 @@ function measuredStore({ executor, dialect, ...rest }: SqlDatabase, planCacheMod
   const settings = sqlSettings({});
   const database = { ...rest, dialect, executor: { session, close: async () => undefined } };
   const store = new SqlStateStore(new SqlClient(async () => database, settings), settings, 'default');
-  return async (call: (store: StateStore) => Promise<unknown>) => {
+  return async (call: (store: SqlStateStore) => Promise<unknown>) => {
     await store.read(KIND, []);
     cost = { rows: 0, statements: 0, tookWriteId: false };
     await call(store);
@@ -69,7 +79,7 @@ function measuredStore({ executor, dialect, ...rest }: SqlDatabase, planCacheMod
   };
 }
 
-async function pollIdly(store: StateStore): Promise<void> {
+async function pollIdly(store: SqlStateStore): Promise<void> {
   expect((await store.claimDue(KIND, { limit: 100, leaseMs: 1_000 })).records).toEqual([]);
   expect(await store.removeExpired(100)).toBe(0);
   expect(await store.trim(KIND, 'other', { keep: 10, limit: 100 })).toBe(0);
@@ -94,9 +104,10 @@ describeOnEachDatabase('the cost of the state store', (driver) => {
       for (const mode of modes) {
         const costOf = measuredStore(database, mode);
         const fresh = namesOf(10, `${statistics} ${mode}`);
-        const calls: Record<string, (store: StateStore) => Promise<unknown>> = {
+        const calls: Record<string, (store: SqlStateStore) => Promise<unknown>> = {
           idle: pollIdly,
           read: (store) => store.read(KIND, middle),
+          lookUp: (store) => store.lookUp(['g', 'none'].map((group) => ({ kind: KIND, group }))),
           list: (store) => store.list(KIND, 'g', { limit: 10, cursor: `0:${middle[0]}` }),
           create: (store) => store.write(fresh.map((name) => write(name, null, { due: PAST }))),
           readDue: async (store) => store.readDue?.(KIND, 10),
@@ -119,6 +130,54 @@ describeOnEachDatabase('the cost of the state store', (driver) => {
     if (driver === null) return;
     expect((await measuredStore(database)((store) => store.count(KIND, 'g'))).rows).toBeGreaterThan(9_000);
   });
+
+  it.runIf(driver?.name === 'postgresql')(
+    'is one statement for a commit, which reads no backlog',
+    async () => {
+      const { connection, database, execute } = await databaseAt(3, driver);
+      const backend = await openBackend({ connection });
+      const tracked = namesOf(RECORDS).map((uniqueKey) => trackedJob({ uniqueKey }));
+      await backend.commit({
+        writes: tracked.flatMap(({ writes }) => writes),
+        store: tracked.flatMap(({ store }) => store),
+      });
+      const empty = "update pg_class set reltuples = 0 where relname like 'kinetis_queue_%'";
+      for (const statistics of ['select 1', 'analyze', empty]) {
+        await execute(statistics);
+        for (const mode of ['force_custom_plan', 'force_generic_plan']) {
+          const costOf = (change: Partial<Change>, reserve?: Parameters<typeof applyChanges>[2]) =>
+            measuredStore(
+              database,
+              mode,
+            )(async (store) => {
+              const writes = [
+                columnsOf({ ...tracked.pop()!.writes[0]!, ifVersion: 'new', put: null }, false),
+              ];
+              const changes = [{ writes, store: [], ack: undefined, ...change }];
+              const { outcomes, rows } = await store.change({}, (attempt) =>
+                applyChanges(attempt, changes, reserve),
+              );
+              expect(outcomes).toMatchObject([{ status: 'applied' }]);
+              expect(rows.filter((row) => row['claimed_at'])).toHaveLength(reserve ? 10 : 0);
+            });
+          const [remove] = tracked.pop()!.store;
+          const replacing = await costOf({
+            remove,
+            store: [newJob({ uniqueKey: remove!.header.uniqueKey })],
+          });
+          const receipt = (await backend.reserve(['mail'], 1))[0]!.receipt as SqlReceipt;
+          const request = { queues: ['mail'], limit: 10, token: 't', leaseSeconds: 90 };
+          const acking = await costOf(
+            { ack: { receipt, settlement: { operation: 'ack', receipt, followUps: [] } } },
+            { request, claim: CLAIM, committing() {} },
+          );
+          expect(replacing.statements).toBe(1);
+          expect.soft(replacing.rows, `replace, ${mode}, ${statistics}`).toBeLessThan(400);
+          expect.soft(acking.rows, `ack, ${mode}, ${statistics}`).toBeLessThan(400);
+        }
+      }
+    },
+  );
 
   it.runIf(driver !== null)('is a few statements for a batch, and no write for an idle poll', async () => {
     const costOf = measuredStore((await databaseAt(2, driver)).database);

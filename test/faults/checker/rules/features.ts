@@ -9,6 +9,7 @@ import {
 } from '../feature-runs.js';
 import type { Violation } from '../verdict.js';
 import { batches } from './batches.js';
+import { keys } from './keys.js';
 import { statuses, succeedsOnce, withdrawnJobs } from './tracked-jobs.js';
 
 /** The last arguments of a key run, and no run has older arguments than the one before it. */
@@ -61,7 +62,7 @@ const nothingLeft: FeatureRule = ({ state: { timers, outboxJobs } }) => [
 
 /** Without this rule, a run in which a feature did nothing would pass. */
 const allUsed: FeatureRule = ({ runs }) =>
-  (['tracked', 'debounced', 'scheduled', 'member', 'onFinish'] as const)
+  (['tracked', 'debounced', 'keyed', 'first-step', 'scheduled', 'member', 'onFinish'] as const)
     .filter((role) => !runs.some((run) => run.role === role))
     .map((role) => invalid('feature-unused', `no job ran in the role ${role}`));
 
@@ -71,6 +72,7 @@ const RULES: readonly FeatureRule[] = [
   succeedsOnce,
   withdrawnJobs,
   batches,
+  keys,
   debounceOrder,
   oneAtATime,
   dueTimes,
@@ -84,6 +86,8 @@ const UNFINISHED: ReadonlySet<string> = new Set([
   'status-unfinished',
   'batch-unfinished',
   'callback-missing',
+  'key-lost',
+  'key-stranded',
   'timer-left',
   'outbox-left',
 ]);

@@ -12,7 +12,7 @@ import {
   wasHeldUp,
 } from '../feature-runs.js';
 
-const TRACKED_PUSHES: readonly CallEntry['call'][] = ['track', 'debounce', 'commit'];
+const TRACKED_PUSHES: readonly CallEntry['call'][] = ['track', 'debounce', 'commit', 'replace'];
 
 /** Every tracked job that was accepted or started ends in a final status, which agrees with its runs. Members have their own rules. */
 export const statuses: FeatureRule = (evidence) => {
@@ -21,7 +21,7 @@ export const statuses: FeatureRule = (evidence) => {
     ...calls.flatMap(({ call, returned }) =>
       TRACKED_PUSHES.includes(call) && typeof returned === 'string' ? [returned] : [],
     ),
-    ...runs.filter(({ role }) => !role.endsWith('member')).map(({ id }) => id),
+    ...runs.filter(({ role }) => !role.endsWith('member') && role !== 'untracked-keyed').map(({ id }) => id),
   ]);
   return [...ids].flatMap((id) => {
     const own = runs.filter((run) => run.id === id);
@@ -49,9 +49,11 @@ function contradiction(
     return runs.some((run) => hasReturned(run) && run.run === result) ? null : 'no run returned its result';
   if (ackOf(evidence, id) !== undefined) return 'its success was acked';
   if (state === 'failed') return runs.some(hasFailed) ? null : 'no run failed permanently';
-  // A later job of a debounce key cancels an earlier one.
+  // A later job of a key cancels an earlier one.
   const mayBeReplaced = [...calls, ...runs].some((line) =>
-    line.kind === 'call' ? line.call === 'debounce' : line.role === 'debounced',
+    line.kind === 'call'
+      ? ['debounce', 'replace'].includes(line.call)
+      : ['debounced', 'keyed', 'first-step'].includes(line.role),
   );
   return mayBeReplaced || cancels.some(({ returned }) => returned !== false) ? null : 'nothing cancelled it';
 }
@@ -62,7 +64,7 @@ function ackOf({ entries }: FeatureEvidence, id: string) {
 
 /** A tracked job runs again only if a fault kept its earlier run from recording the success, and never after the ack. */
 export const succeedsOnce: FeatureRule = (evidence) => {
-  const tracked = evidence.runs.filter(({ role }) => role !== 'member');
+  const tracked = evidence.runs.filter(({ role }) => role !== 'member' && role !== 'untracked-keyed');
   return [...grouped(tracked, ({ id }) => id)].flatMap(([id, runs]) => {
     const ack = ackOf(evidence, id);
     const text = `job ${id} of ${runs[0]?.of}`;
@@ -73,7 +75,7 @@ export const succeedsOnce: FeatureRule = (evidence) => {
         .slice(0, index)
         .some(
           (run) =>
-            (hasReturned(run) || run.toUs > later.atUs) &&
+            ((hasReturned(run) && run.role === later.role) || run.toUs > later.atUs) &&
             !wasDisturbed(evidence, run, later.atUs) &&
             !wasHeldUp(evidence, later, run.atUs),
         ),

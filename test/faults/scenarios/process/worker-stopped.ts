@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { waitFor } from '../../../support/eventually.js';
 import type { FaultRun } from '../../run/fault-run.js';
 import { everywhere, type Scenario, NEEDS_NOTHING, needsLeases } from '../../scenario.js';
@@ -16,6 +17,15 @@ export const workerStopped: Scenario = {
     const number = run.fault('stopped', worker.name);
     worker.signal('SIGSTOP');
     try {
+      // No other worker can take over from one that froze while it was writing to SQLite.
+      await waitFor('the worker to freeze outside a write', async () => {
+        await sleep(10);
+        if (!run.target.isLocked?.()) return true;
+        worker.signal('SIGCONT');
+        await sleep(10);
+        worker.signal('SIGSTOP');
+        return false;
+      });
       await takenOver(run, start.id, worker.name);
     } finally {
       worker.signal('SIGCONT');

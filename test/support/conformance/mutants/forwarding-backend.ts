@@ -20,6 +20,7 @@ import {
   type QueueBackend,
   type QueueCounts,
   type ReservedItem,
+  type ReserveOptions,
   type RetryAllResult,
   type RetryOutcome,
   type SettleOutcome,
@@ -64,8 +65,12 @@ export class ForwardingBackend
     return this.inner.store(jobs);
   }
 
-  reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
-    return this.inner.reserve(queues, limit);
+  reserve(
+    queues: readonly string[],
+    limit: number,
+    options?: ReserveOptions,
+  ): Promise<readonly ReservedItem[]> {
+    return this.inner.reserve(queues, limit, options);
   }
 
   waitForWork(queues: readonly string[], options: WaitOptions): Promise<readonly ReservedItem[]> {

@@ -59,6 +59,7 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   removeJob: {},
   promoteJob: {},
   findByKey: {},
+  findByKeys: { keys: ['key77773', 'key77774'] },
   rescheduleJob: {},
   scan: { ...RANGE, limit: 1_000 },
   bodies: { seqs: HELD },

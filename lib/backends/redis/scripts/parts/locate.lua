@@ -2,8 +2,8 @@
 -- of a reserved job is its token. A locator is only a hint, so an error in writing it is ignored. See ADR 0060.
 
 -- Call after `value` was added to a sorted set. `job` is nil if the member is malformed.
-local function locate(job, name, score, value)
-  if not job or not has_locator(job) then return end
+local function locate(job, name, score, value, is_forced)
+  if not job or not (is_forced or has_locator(job)) then return end
   redis.pcall('HSET', LOCATORS, job[10], name .. ' ' .. score .. ' ' .. string.sub(value, 1, #value - #job.body))
   changed_locators = changed_locators + 1
 end

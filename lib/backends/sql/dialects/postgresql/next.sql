@@ -8,7 +8,13 @@
 -- list, so only a variant has it.
 -- Result: the rows of reserve.sql, and rows without `numbers`. One with a `body` means that an ack is stale, and lists
 -- `seq:token` of the deleted jobs. One with a `queue` means that this queue has a due or grouped job, or an override.
+-- A variant also commits the records of the acks, whose owner is their `seq`, and claims new statuses that are not locked.
+-- A claim keeps the expiry, so that no index changes. An ack whose records conflict is reported as stale.
+-- Records are created and deleted only `freely`, because each step of a plan takes time even without rows.
+-- Jobs are picked first: under an older snapshot, `picked` would lock rows that another worker has taken, and delay its acks.
+-- That variant's first row has the time and the `seq` of each claimed job in `unique_key`.
 with
+  /*if committing: @include lock-records, */
   gone as (
     delete from kinetis_queue_jobs
     where
@@ -18,6 +24,7 @@ with
         or (seq, token) in (select * from unnest((select :seq::bigint[]), (select :tokens::text[])))
       ) is true
       and (select set_config('lock_timeout', '25ms', true)) is not null
+      /*if committing: and seq <> all (array(select owner from found where not matches)) */
     returning seq, token
   ),
   picked as materialized (
@@ -48,8 +55,43 @@ with
     returning
       concat_ws(',', seq, rank, v, serial, attempts, deferrals, grace_rounds, priority) as numbers,
       queue, lease_seconds, unique_key, body
+      /*if committing: , seq, id,
+      (v, serial, attempts, deferrals, grace_rounds) = (2, 1, 0, 0, 0) and lease_seconds is null and (select :run::text) is not null as is_first */
   )
-select * from taken
+  /*if committing: ,
+  accepted as not materialized (select * from found where owner = any (array(select seq from gone))),
+  @include replace-records, */
+  /*if committing freely: created as (@include create-records), @include remove-records, */
+  /*if committing:
+  claimable as materialized (
+    select seq, id, status.ctid as address
+    from taken
+    cross join lateral (
+      select ctid from kinetis_queue_state_records
+      where kind = 'job' and name = taken.id and (
+        version = 'new' and list_group is null and expires_at > (select kinetis_now() + :keptMs::bigint)
+        and value like '{"state":"waiting",%,"attempts":0,%'
+      ) is true
+      for update skip locked
+    ) as status
+    where
+      is_first and id <> all (array(select name from found where if_version = 'new'))
+      -- The first pattern is the usual case of the second, and much faster.
+      and (body like '%"requires":["track"]}' or right(body, 64) ~ (select :requires::text))
+  ),
+  claimed as (
+    update kinetis_queue_state_records
+    set
+      version = :run, updated_at = (select kinetis_now()),
+      value = '{"state":"running"' || substr(overlay(value placing :fields::text from strpos(value, ',"attempts":0,') + 1 for 12), 19)
+    where ctid = any (array(select address from claimable))
+    returning (array(select seq from claimable))[array_position(array(select id from claimable), name)] as seq
+  )
+select
+  null as numbers, null as queue, null as lease_seconds,
+  array_to_string(kinetis_now() || array(select seq from claimed), ',') as unique_key, null as body
+union all */
+select numbers, queue, lease_seconds, unique_key, body from taken
 union all
 select null, null, null, null, coalesce((select string_agg(seq || ':' || token, ',') from gone), '')
 where (select count(*) from gone) < cardinality((select :seq::bigint[]))

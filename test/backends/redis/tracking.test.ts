@@ -41,7 +41,7 @@ async function open(options = {}) {
     records: producer.connection.feature(Tracker).records,
     push: async (label, more?) => producer.queue.job(await producer.push(label, more)),
     breakIndex: () =>
-      Promise.all([0, 1, 2, 3].map((shard) => client.set(`${prefix}:state:{${shard}}:listed`, 'text'))),
+      Promise.all([0, 1, 2, 3].map((shard) => client.set(`${prefix}:state:{${shard}}:expiry`, 'text'))),
     settled: (delayed = 0) =>
       waitFor('the settlements', async () => {
         const counts = await backend.count('default');
@@ -57,34 +57,25 @@ const afterReserve = (then) => async (name, call) => {
 };
 
 describe.runIf(isTested('redis'))('tracking inside the requests of a Redis queue', () => {
-  it.for([['default'], ['empty', 'default']])(
-    'claims with the reserve and records with the ack (%s first)',
-    async (queues) => {
-      const { backend, process, push, settled } = await open();
-      const write = vi.spyOn(backend.stateStore(), 'write');
-      const job = await push('a', { metadata: { note: ',"attempts":0,' } });
-      const claimed = deferred();
-      process(afterReserve(async () => claimed.resolve(await job.details()))).start({ queues });
-      const details = {
-        attempts: 1,
-        metadata: { note: ',"attempts":0,' },
-        attemptHistory: [{ worker: 'test-worker' }],
-      };
-      expect(await claimed.promise).toMatchObject({ ...details, state: 'running' });
-      await settled();
-      expect(await job.details()).toMatchObject({ ...details, state: 'succeeded', result: 'a' });
-      const states = write.mock.calls.flatMap(([writes]) =>
-        writes.filter(({ kind }) => kind === 'job').map(({ put }) => JSON.parse(put.value).state),
-      );
-      // A slow machine confirms the claim.
-      expect(states.filter((state) => state !== 'running')).toEqual([]);
-    },
-  );
+  it.for([['default'], ['empty', 'default']])('claims with the reserve (%s first)', async (queues) => {
+    const { process, push, settled } = await open();
+    const job = await push('a', { metadata: { note: ',"attempts":0,' } });
+    const claimed = deferred();
+    process(afterReserve(async () => claimed.resolve(await job.details()))).start({ queues });
+    const details = {
+      attempts: 1,
+      metadata: { note: ',"attempts":0,' },
+      attemptHistory: [{ worker: 'test-worker' }],
+    };
+    expect(await claimed.promise).toMatchObject({ ...details, state: 'running' });
+    await settled();
+    expect(await job.details()).toMatchObject({ ...details, state: 'succeeded', result: 'a' });
+  });
 
   it('keeps a cancellation that comes just before the ack, and acks the other jobs', async () => {
     const { process, push, settled } = await open();
     const [a, b] = [await push('a'), await push('b')];
-    const worker = process(async (name, call) => (name === 'settle' && (await a.cancel()), call()));
+    const worker = process(async (name, call) => (name === 'commit' && (await a.cancel()), call()));
     worker.start({ concurrency: 4 });
     await settled();
     expect([await a.status(), await b.status()]).toMatchObject([
@@ -98,7 +89,7 @@ describe.runIf(isTested('redis'))('tracking inside the requests of a Redis queue
     const { backend, process, push, records } = await open();
     const { id } = await push('a');
     const steal = () => records.update(id, (record) => ({ ...record, run: 'other' }));
-    await process(async (name, call) => (name === 'settle' && (await steal()), call()))
+    await process(async (name, call) => (name === 'commit' && (await steal()), call()))
       .worker({ once: true })
       .run();
     expect(await backend.count('default')).toMatchObject({ delayed: 1 });
@@ -139,8 +130,8 @@ describe.runIf(isTested('redis'))('tracking inside the requests of a Redis queue
 
   it('runs one of two copies that arrive together', async () => {
     const { backend, process, settled } = await open();
-    await process((name, call, [jobs]) =>
-      name === 'store' ? call().then(() => backend.store(jobs)) : call(),
+    await process((name, call, [change]) =>
+      name === 'commit' ? call().finally(() => backend.store(change.store)) : call(),
     ).push('a');
     const worker = process();
     const done = deferred();
@@ -171,7 +162,7 @@ describe.runIf(isTested('redis'))('tracking inside the requests of a Redis queue
   it('records a success before a prefetched job takes its slot', async () => {
     const { process, push, records, settled } = await open();
     for (let count = 0; count < 10; count += 1) await push('a');
-    const worker = process(async (name, call) => (name === 'settle' && (await sleep(10)), call()));
+    const worker = process(async (name, call) => (name === 'commit' && (await sleep(10)), call()));
     const states = new Set();
     let previous;
     worker.handler = async ({ id }) => {

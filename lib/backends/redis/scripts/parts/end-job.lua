@@ -1,0 +1,27 @@
+-- Returns the member of a delivery, or false if it is stale, and the entry of a grouped one.
+local function running_member(token)
+  local entry = group_of(token) and redis.call('HGET', GROUP_RUNNING, token)
+  return entry and member_of(entry) or redis.call('HGET', RUNNING, token), entry
+end
+
+local function finish(token)
+  if group_of(token) then end_group_delivery(token, true) else end_delivery(token) end
+end
+
+local function ack_job(token, member)
+  finish(token)
+  local job = read(member)
+  note_end(job)
+  if job then free(job) end
+end
+
+-- Removes a waiting job that parts/search.lua has found. Returns 1, or 2 if the job may have held its group.
+local function remove_job(found)
+  -- LREM searches from the end at which jobs join, as the scan does.
+  if found.name == 'pending' then redis.call('LREM', PENDING, 1, found.value) else redis.call('ZREM', KEY[found.name], found.value) end
+  if string.find(found.name, '^group') then discard_entry(found.value) else free(found.job) end
+  -- clear-matching.lua gives locators to other jobs too.
+  if found.job[1] ~= '1' and not has_locator(found.job) then redis.pcall('HDEL', LOCATORS, found.job[10]) end
+  note_end(found.job)
+  return found.name == 'group-delayed' and 2 or 1
+end

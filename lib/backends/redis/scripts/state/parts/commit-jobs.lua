@@ -1,0 +1,30 @@
+-- Sets `queue` to the functions with which commit.lua changes any kind of job.
+-- @derive-keys pending, delayed, leased, running, prioritized, unique, failed, bodies, place, limits, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes
+local LOCATORS = base .. 'locators'
+-- @include ../../parts/member, ../../parts/locate, ../../parts/ready, ../../parts/groups, ../../parts/store-job
+-- @include ../../parts/notes, ../../parts/locators, ../../parts/ended, ../../parts/delivery, ../../parts/end-job
+queue = { running = running_member, ack = ack_job }
+
+function queue.replace(id, first, last)
+  local duplicates, found, cursor = {}, nil, nil
+  if id ~= '' then
+    local ARGV = { id, '', '' }
+    -- @include ../../parts/member-in, ../../parts/search
+    found, cursor = search(id)
+    if not found or RUNNING_OF[found.name] then return cursor and -1 or 0 end
+  end
+  for i = first, last, 8 do
+    local holder = ARGV[i + 2] ~= '' and call('HGET', UNIQUE, ARGV[i + 2])
+    local is_freed = found and holder == id and found.job[9] == ARGV[i + 2]
+    if holder and not is_freed then duplicates[#duplicates + 1] = ARGV[i + 3] end
+  end
+  if #duplicates > 0 then return duplicates end
+  local outcome = found and remove_job(found) or 1
+  for i = first, last, 8 do store_job(i) end
+  return outcome
+end
+
+function queue.tidy(added)
+  changed_locators = changed_locators + added
+  if changed_locators > 0 then remove_stale_locators() end
+end

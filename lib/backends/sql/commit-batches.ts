@@ -1,0 +1,189 @@
+import type { Commit, CommitOutcome, ReserveClaim } from '../../contract/index.js';
+import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/index.js';
+import { type Batch, requestsOf, resolveAll } from '../../internal/batcher.js';
+import type { AckAndReserve, FencedSettlement, ReserveRequest } from './dialects/sql-dialect.js';
+import type { SqlRow } from './executor/sql-executor.js';
+import type { SqlGroups } from './groups/sql-groups.js';
+import { asSqlReceipt, hasGroup, isStorableId, readyQueuesOf } from './job-row.js';
+import type { Notifications } from './notifications.js';
+import { Blocked, failedAs, mayBeCausedByOneRequest } from './server-errors.js';
+import { notSettled, type SettleBatches } from './settle-batches.js';
+import { SqlBatcher } from './sql-batcher.js';
+import type { SqlClient } from './sql-client.js';
+import { applyChanges, type Change, CONFLICT } from './state/commits.js';
+import { notWritten, type SqlStateStore } from './state/sql-state-store.js';
+import { columnsOf, keyOf } from './state/state-dialect.js';
+import { notStored } from './store-batches.js';
+
+/** So many characters of records weigh as much as a small job. */
+const CHARACTERS_OF_WEIGHT = 8_000;
+
+/** After records have made a reserve fail, reserves leave them out for this long, or for a multiple of the wait for a lock. */
+const WITHOUT_RECORDS = { ms: 5_000, lockWaits: 10 };
+
+/**
+ * Batches commits, and lets a reserve carry acks with or without records (ADR 0024). Commits have their own lines, so that
+ * plain jobs never wait for the table of records.
+ */
+export class CommitBatches {
+  readonly #acks: SqlBatcher<Change, CommitOutcome>;
+  readonly #others: SqlBatcher<Change, CommitOutcome>;
+  #withoutRecordsUntil = 0;
+  /** Whether the last acks went with a reserve that found all the jobs it asked for. */
+  #hasBacklog = false;
+
+  constructor(
+    private readonly client: SqlClient,
+    readonly state: SqlStateStore,
+    private readonly settlements: SettleBatches,
+    private readonly groups: SqlGroups,
+    private readonly notifications: Notifications,
+  ) {
+    this.#acks = this.#newBatcher(true);
+    this.#others = this.#newBatcher(false);
+  }
+
+  async commit({ writes, checks = [], remove, store = [], settle }: Commit): Promise<CommitOutcome> {
+    const { client, state, settlements, groups, notifications } = this;
+    const startedAt = store.length > 0 ? performance.now() : 0;
+    if (remove && !isStorableId(remove.id)) return CONFLICT;
+    for (const { header } of store) client.noteLease(header.leaseSeconds);
+    if (groups.mustCheckTables(store)) await groups.checkTables();
+    const receipt = settle === undefined ? undefined : asSqlReceipt(settle);
+    const ack = receipt && ({ receipt, settlement: { operation: 'ack', receipt, followUps: [] } } as const);
+    try {
+      const { asciiOnly } = (client.opened ?? (await client.database())).dialect;
+      const columns = writes.map((write) => columnsOf(write, asciiOnly));
+      for (const { kind, name, ifVersion } of checks)
+        columns.push(columnsOf({ kind, name, ifVersion }, asciiOnly));
+      const change = { writes: columns, remove, store, ack, isGrouped: store.some(hasGroup) };
+      let outcome = await (ack
+        ? settlements.beforeReserves(ack, this.#acks.add(change))
+        : this.#others.add(change));
+      if (outcome.status === 'unsupported') outcome = await this.#others.add({ ...change, isGrouped: true });
+      if (outcome.status !== 'applied') return outcome;
+      state.notify(writes, ack !== undefined && this.#hasBacklog);
+      for (const queue of readyQueuesOf(store)) notifications.pushed(queue, startedAt);
+      if (remove && groups.isInUse) notifications.notify(remove.queue);
+      if (receipt && groups.limitsConcurrency(receipt.queue)) notifications.notify(receipt.queue);
+      return outcome;
+    } catch (cause) {
+      const isOfRecords = lacksTable(cause) && String(cause.cause).includes('state_records');
+      if (isOfRecords || (!ack && store.length === 0)) return notWritten(await state.translate(cause));
+      return ack ? notSettled(cause, 'ack()') : notStored(cause, state.settings.acquireTimeoutMs);
+    }
+  }
+
+  /**
+   * Reserves together with the waiting acks, and alone if there are none or that finds no job. Acks that arrive meanwhile
+   * are held, because the worker is about to reserve again.
+   */
+  async reserve(request: ReserveRequest, wanted?: ReserveClaim): Promise<readonly SqlRow[]> {
+    const { client, settlements } = this;
+    const alone = () => client.session((session, dialect) => dialect.reserve(session, request));
+    const { ackAndReserve: next, name, asciiOnly } = client.opened?.dialect ?? {};
+    if (!next) return alone();
+    if (settlements.isRequeuing) await settlements.applied();
+    const commits = performance.now() < this.#withoutRecordsUntil ? undefined : this.#acks;
+    const claim = commits && name === 'postgresql' && !asciiOnly ? wanted : undefined;
+    const [acks, changes] = [settlements.batcher.take(), commits?.take() ?? []];
+    const releases = [settlements.batcher.hold(), commits?.hold()];
+    try {
+      const hasAcks = acks.length + changes.length > 0;
+      const rows = hasAcks ? await this.#reserveWith(next, request, claim, acks, changes) : [];
+      if (rows?.length) return rows;
+      return (rows && claim && (await this.#reserveWith(next, request, claim, [], []))) ?? (await alone());
+    } finally {
+      for (const release of releases) release?.();
+    }
+  }
+
+  close(): Promise<void> {
+    this.#acks.close();
+    this.#others.close();
+    return this.state.close();
+  }
+
+  /** Returns null if a plain reserve may succeed where this one has failed. The acks get an outcome either way. */
+  async #reserveWith(
+    next: AckAndReserve,
+    request: ReserveRequest,
+    claim: ReserveClaim | undefined,
+    acks: Batch<FencedSettlement, boolean>,
+    changes: Batch<Change, CommitOutcome>,
+  ): Promise<readonly SqlRow[] | null> {
+    const hasRecords = claim !== undefined || changes.length > 0;
+    const startedAt = performance.now();
+    let isUncommitted = false;
+    const committing = (): void => void (isUncommitted = false);
+    const options = { isSettlement: acks.length + changes.length > 0 };
+    try {
+      const result = await this.state.change(options, async (attempt) => {
+        isUncommitted = true;
+        if (!hasRecords) return next(attempt.session, request, requestsOf(acks), committing);
+        const all = [
+          ...requestsOf(acks).map((ack) => ({ ack, writes: [], store: [] })),
+          ...requestsOf(changes),
+        ];
+        if (acks.length > 0 && !all.every(withoutOverlaps())) throw new Error('Two acks are for one job.');
+        const { rows, outcomes } = await applyChanges(attempt, all, { request, claim, committing });
+        this.#hasBacklog = changes.length > 0 && rows.length === request.limit;
+        resolveAll(changes, outcomes.slice(acks.length));
+        return { rows, removed: outcomes.map(({ status }) => status === 'applied') };
+      });
+      resolveAll(acks, result.removed);
+      return result.rows;
+    } catch (error) {
+      const isOfRecords =
+        hasRecords &&
+        (mayBeCausedByOneRequest(error) || failedAs(error, 'locked', 'schema', 'forbidden', 'refused'));
+      this.settlements.batcher.takerFailed(acks, error, isUncommitted || isOfRecords);
+      this.#acks.takerFailed(changes, error, isUncommitted || isOfRecords);
+      const pauseMs =
+        error instanceof Blocked ? (performance.now() - startedAt) * WITHOUT_RECORDS.lockWaits : Infinity;
+      if (isOfRecords) this.#withoutRecordsUntil = performance.now() + Math.min(pauseMs, WITHOUT_RECORDS.ms);
+      else if (!(error instanceof Blocked)) throw error;
+      return null;
+    }
+  }
+
+  #newBatcher(isSettlement: boolean): SqlBatcher<Change, CommitOutcome> {
+    const { acquireTimeoutMs, commandTimeoutMs } = this.state.settings;
+    return new SqlBatcher({
+      maxSize: 2 * MAX_STORE_WEIGHT,
+      sizeOf: ({ writes, store }) =>
+        writes.reduce((sum, { value }) => sum + 1 + (value?.length ?? 0) / CHARACTERS_OF_WEIGHT, 0) +
+        storeWeightOf(store),
+      newFilter: withoutOverlaps,
+      canBeTaken: () => true,
+      acquireTimeoutMs,
+      longestLockWaitMs: (changes) =>
+        changes.some(({ store }) => store.length > 0) ? commandTimeoutMs : this.client.longestLockWaitMs,
+      isOfOneRequest: lacksTable,
+      onBlocked: ({ ack }) => ack && this.settlements.stopWaitingFor(ack),
+      run: async (changes, timeoutMs, wasBlocked) => {
+        if (isSettlement) this.#hasBacklog = false;
+        const options = { acquireTimeoutMs: timeoutMs, wasBlocked, isSettlement };
+        return (await this.state.change(options, (attempt) => applyChanges(attempt, changes))).outcomes;
+      },
+    });
+  }
+}
+
+const lacksTable = (error: unknown) => failedAs(error, 'schema', 'forbidden');
+
+/** The changes of a batch share no job, no unique key, and no record that one of them writes. */
+function withoutOverlaps(): (change: Change) => boolean {
+  const onlyChecked = new Map<unknown, boolean>();
+  return ({ writes, remove, store, ack }) => {
+    let isFree = true;
+    const use = (key: unknown, isCheck = false): void => {
+      isFree &&= !onlyChecked.has(key) || (isCheck && onlyChecked.get(key) === true);
+      onlyChecked.set(key, isCheck);
+    };
+    for (const write of writes) use(keyOf(write), write.isCheck !== null);
+    for (const { queue, header } of store) if (header.uniqueKey !== null) use(`${queue} ${header.uniqueKey}`);
+    if (ack ?? remove) use(ack?.receipt.seq ?? remove?.id);
+    return isFree;
+  };
+}

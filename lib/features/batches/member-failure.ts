@@ -1,0 +1,94 @@
+import type { JobBody } from '../../contract/index.js';
+import { dueAtTime, type JobTemplate } from '../../state/index.js';
+import type { FailedDelivery } from '../tracking/index.js';
+
+/** A member that failed permanently. It has a copy of the job, because not every backend keeps failed jobs. */
+export interface MemberFailure extends JobTemplate {
+  readonly attempts: number;
+  readonly error: { readonly name: string; readonly message: string };
+  readonly failedAt: number;
+  /** Set if a worker failed the job. */
+  readonly failedDelivery?: FailedDelivery | undefined;
+  /** Set before the member is retried, so that a repair does not apply this failure a second time. */
+  readonly isRetried?: true | undefined;
+  /** A worker has received the job again, so another outcome follows. */
+  readonly isResumed?: true;
+  /** The jobs with this id that were pushed until this time have been replaced by a copy. */
+  readonly replacedUntil?: number | undefined;
+}
+
+/** A job with steps that has parked since is ahead of any copy, and has outdated it. */
+function isSameStage(one: JobBody, other: JobBody): boolean {
+  return one.id === other.id && one.steps?.wake === other.steps?.wake;
+}
+
+/** Whether the member has moved on from this job: a copy has replaced the job, or a later step of its chain has failed. */
+export function isReplaced(job: JobBody, { body, replacedUntil = -Infinity }: MemberFailure): boolean {
+  const { pushedAt, chain } = job;
+  return isSameStage(job, body)
+    ? Date.parse(pushedAt) <= replacedUntil
+    : chain.some(({ id }) => id === body.id);
+}
+
+/** Returns undefined if the member was retried after the reported failure. */
+export function withFailure(stored: MemberFailure | null, failure: MemberFailure): MemberFailure | undefined {
+  if (stored === null) return failure;
+  if (isReplaced(failure.body, stored) || (stored.isRetried && stored.failedAt === failure.failedAt))
+    return undefined;
+  return isSameStage(stored.body, failure.body)
+    ? { ...failure, replacedUntil: stored.replacedUntil }
+    : failure;
+}
+
+/** Returns undefined if the copy has replaced the job already, or if the member has moved on. */
+export function replacedBy(
+  { body }: Pick<JobTemplate, 'body'>,
+  stored: MemberFailure | null,
+): MemberFailure | undefined {
+  const replacedUntil = Date.parse(body.pushedAt) - 1;
+  const isNeeded = stored && isSameStage(stored.body, body) && (stored.replacedUntil ?? 0) < replacedUntil;
+  return isNeeded && !stored.isResumed ? { ...stored, replacedUntil } : undefined;
+}
+
+/** Whether this is the copy of an untracked job, and does not replace that job yet. Of the two, the first to arrive runs. */
+export function isRival(job: JobBody, failure: MemberFailure): boolean {
+  const { body, isRetried = false } = failure;
+  return (
+    isRetried &&
+    !job.track &&
+    isSameStage(job, body) &&
+    job.pushedAt > body.pushedAt &&
+    !isReplaced(body, failure)
+  );
+}
+
+/** Whether a worker must drop this job, because another one runs for its member. */
+export function isDropped(job: JobBody, failure: MemberFailure | null): boolean {
+  return (
+    failure !== null && (isReplaced(job, failure) || (failure.isResumed === true && isRival(job, failure)))
+  );
+}
+
+/** Without `failedDelivery`, the job's further attempts do not look like redeliveries. */
+export function resumed(
+  job: JobBody,
+  seen: MemberFailure,
+  stored: MemberFailure | null,
+): MemberFailure | undefined {
+  if (stored?.failedAt !== seen.failedAt || isReplaced(job, stored)) return undefined;
+  if (job.pushedAt !== stored.body.pushedAt) return replacedBy({ body: job }, stored);
+  return { ...stored, failedDelivery: undefined, isResumed: true };
+}
+
+/** A copy is newer than the job and its earlier copies. As after an operator's retry, it does not expire. */
+export function copyOf(failure: MemberFailure, now: number): JobTemplate {
+  const { body, replacedUntil = 0 } = failure;
+  return pushedAtTime(
+    dueAtTime(failure, null),
+    Math.max(now, Date.parse(body.pushedAt) + 1, replacedUntil + 2),
+  );
+}
+
+export function pushedAtTime({ queue, header, body, delaySeconds }: JobTemplate, time: number): JobTemplate {
+  return { queue, header, body: { ...body, pushedAt: new Date(time).toISOString() }, delaySeconds };
+}

@@ -1,0 +1,78 @@
+import { keepsFailedJobs, type NewJob, type QueueBackend, type StoreOutcome } from '../../contract/index.js';
+import { Batcher } from '../../internal/batcher.js';
+import { isQueued, jobIn, storeEach } from '../../queue/index.js';
+import { newJobOf, type Records, WithEffects } from '../../state/index.js';
+import { prepareRetry, stateIn, type Tracker } from '../tracking/index.js';
+import { copyOf, isReplaced, type MemberFailure, replacedBy } from './member-failure.js';
+
+const APPLIED: StoreOutcome = { status: 'applied' };
+
+/** Retries a member as an operator would. If the backend does not have it as a failed job, a copy replaces it. */
+export class MemberRetries {
+  readonly #tracker: Tracker;
+  readonly #copies = new Batcher<NewJob, StoreOutcome>({
+    send: (jobs) => storeEach(this.#tracker.connection.backend, jobs),
+  });
+
+  constructor(tracker: Tracker) {
+    this.#tracker = tracker;
+  }
+
+  /** It is safe to repeat. Returns null if the state store has lost the member. */
+  async retry(failures: Records<MemberFailure>, key: string): Promise<StoreOutcome | null> {
+    const { backend, keys } = this.#tracker.connection;
+    const { value: failure } = await failures.update(
+      key,
+      (stored) => stored && { ...stored, isRetried: true },
+    );
+    if (failure === null) return null;
+    if ((await keys?.retake(newJobOf(failure))) === false) return { status: 'duplicate' };
+    const markWaiting = await prepareRetry(this.#tracker.records, failure);
+    await forgetReplaced(backend, failure);
+    const status = keepsFailedJobs(backend)
+      ? await backend.retryFailed(failure.body.id, failure.queue)
+      : 'missing';
+    if (status === 'duplicate') return { status };
+    if (status === 'missing' && (await this.#wasRetried(failure))) return APPLIED;
+    const outcome = status === 'retried' ? APPLIED : await this.#replace(failures, key, failure);
+    if (outcome.status === 'applied') await markWaiting?.();
+    return outcome;
+  }
+
+  /** Whether someone else was faster. The outcome of that retry reaches the batch too. */
+  async #wasRetried(failure: MemberFailure): Promise<boolean> {
+    if (failure.isResumed) return true;
+    const view = await this.#tracker.records.read(failure.body.id);
+    if (stateIn(view) === 'waiting') return isQueued(this.#tracker.connection.backend, newJobOf(failure));
+    return stateIn(view) === 'running' || view.value?.failedDelivery !== undefined;
+  }
+
+  /** The job may be in its queue, so workers drop it only once the copy is stored. */
+  async #replace(
+    failures: Records<MemberFailure>,
+    key: string,
+    failure: MemberFailure,
+  ): Promise<StoreOutcome> {
+    const copy = copyOf(failure, Date.now());
+    const job = newJobOf(copy);
+    let view = await failures.update(key, (stored) => {
+      const value = replacedBy(copy, stored);
+      return stored && value && new WithEffects(stored, { completion: () => ({ value, store: [job] }) });
+    });
+    if (replacedBy(copy, view.value) !== undefined) {
+      const outcome = await this.#copies.add(job);
+      if (outcome.status !== 'applied') return outcome;
+      view = await failures.update(key, (stored) => replacedBy(copy, stored), view);
+    }
+    await forgetReplaced(this.#tracker.connection.backend, view.value);
+    return APPLIED;
+  }
+}
+
+/** A job can join the failed jobs while it is replaced. Both sides call this after their write, so one sees the other's. */
+export async function forgetReplaced(backend: QueueBackend, failure: MemberFailure | null): Promise<void> {
+  if (failure?.replacedUntil === undefined || !keepsFailedJobs(backend)) return;
+  const stored = await backend.findFailed(failure.body.id, failure.queue);
+  const job = stored && jobIn(stored);
+  if (job && isReplaced(job.body, failure)) await backend.forgetFailed(job.id, job.queue);
+}

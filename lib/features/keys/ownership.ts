@@ -1,0 +1,95 @@
+// Who has a unique key. Pushes, `find()`, retries and workers all decide that here, without I/O.
+import type { OnDuplicate } from '../../queue/index.js';
+import type { StoredJob } from '../../contract/index.js';
+import type { Hold } from '../../state/index.js';
+import {
+  claimLeftMs,
+  hasBegunSteps,
+  isUndoing,
+  type JobRecord,
+  stateIn,
+  type StatusView,
+} from '../tracking/index.js';
+import type { NextJob } from './key-record.js';
+
+/** A job that waits for a unique key, has it, or had it. */
+export interface Holder {
+  readonly id: string;
+  /** Null if the job cannot be decoded. */
+  readonly name: string | null;
+  /** The application asked for tracking. */
+  readonly isTracked: boolean;
+  /** Null unless the job has a status, which may be a temporary one. Its value is null until that is created. */
+  readonly status: StatusView | null;
+  /** When the job becomes ready, or null if it is not delayed. */
+  readonly runAt: Date | null;
+  /** Only a backend with unique keys has it. */
+  readonly stored?: StoredJob;
+  /** The job was sent to a backend without unique keys so long ago that it may have been purged. */
+  readonly hasExpired?: boolean;
+  readonly isBatchCancelled?: boolean;
+  /** Its `expiresInSeconds` have passed. */
+  readonly isTooLate?: boolean;
+}
+
+/** The jobs that may have a key. One job can be in several places. */
+export interface Contenders {
+  /** It waits in the key's record. */
+  readonly next?: Holder | null;
+  /** It has the key in the backend. */
+  readonly queued?: Holder | null;
+  /** They have it in the record, oldest first. */
+  readonly sent?: readonly Holder[];
+}
+
+/**
+ * - `live`: it may still succeed.
+ * - `stopping`: it is cancelled or failing, but its handler or its undos have not ended.
+ * - `removable`: it is cancelled, and may only be left in its queue.
+ * - `finished`: it has succeeded, failed or expired, and may only wait for its settlement.
+ */
+export function standingOf({
+  status,
+  stored,
+  isBatchCancelled,
+  isTooLate,
+}: Holder): 'live' | 'stopping' | 'removable' | 'finished' {
+  const state = status && stateIn(status);
+  if (state === 'succeeded' || state === 'failed') return 'finished';
+  const isRunning = status ? claimLeftMs(status) > 0 : stored?.state === 'reserved';
+  if (state !== 'cancelled' && !isBatchCancelled && (isRunning || !status?.value?.isReplaced)) {
+    if (status?.value?.isFailing) return 'stopping';
+    return isTooLate && !isRunning && status?.value?.startedAt === undefined ? 'finished' : 'live';
+  }
+  const mustUndo = (state === 'cancelled' ? isUndoing : hasBegunSteps)(status?.value);
+  return isRunning || mustUndo ? 'stopping' : 'removable';
+}
+
+/** Returns the job of which a push is a duplicate. Without one, the push is accepted, and runs when all contenders are gone. */
+export function ownerOf({ next, queued, sent = [] }: Contenders, policy: OnDuplicate): Holder | null {
+  if (policy === 'replace') return null;
+  const first = (standing: ReturnType<typeof standingOf>) =>
+    [next, ...sent.filter(({ id }) => id !== queued?.id).toReversed(), queued].find(
+      (each) => each && !each.hasExpired && standingOf(each) === standing,
+    ) ?? null;
+  return first('live') ?? (policy === 'drop' ? first('stopping') : null);
+}
+
+/** Whether the next job, which has this status, replaces one that was pushed at a time. A cancelled one spares later jobs. */
+export function replaces(next: NextJob, status: JobRecord | null, pushedAt: number): boolean {
+  return next.replaces && (status?.state !== 'cancelled' || pushedAt < (status.finishedAt ?? 0));
+}
+
+/** Makes a push a duplicate for longer than its key has an owner. BullMQ's ids and deduplication are such rules. */
+export interface KeyRule {
+  /** Whether the last tracked job of a key is still kept, and so still has the key. */
+  readonly isKept: (id: string) => Promise<boolean>;
+  /** Takes a further key, which has its own record. Returns null if another job has that. */
+  readonly take?: ((id: string, mayGuess: boolean) => Promise<Hold | 'busy' | null>) | undefined;
+  /** A further condition for each job of the call. It does not apply in a transaction. */
+  readonly holds?: readonly (readonly Hold[])[];
+  /** The first try saves its reads by assuming that the keys are new. */
+  readonly mayGuess?: boolean;
+  /** Awaited between the reads and the commit. */
+  readonly turn?: (() => Promise<unknown>) | undefined;
+}

@@ -1,0 +1,88 @@
+// No record stops an untracked job, so its batch and its chain are told only after it is removed. A timer that is written
+// first makes up for a caller that crashes in between.
+import { canBrowse, encodeEnvelope, keepsFailedJobs, type QueuedJob } from '../../contract/index.js';
+import { uniqueText } from '../../internal/random.js';
+import { jobIn, type WaitingJobs } from '../../queue/index.js';
+import {
+  assertWritten,
+  type JobTemplate,
+  NEW_VERSION,
+  newJobOf,
+  Records,
+  type RecordType,
+  TEMPLATE,
+  TIMER_LEASE_MS,
+  timerPrefix,
+} from '../../state/index.js';
+import { keptFor, UNFINISHED_SECONDS } from './job-records.js';
+import type { Tracker } from './tracker.js';
+import { neverStored } from './transitions.js';
+
+const REMOVAL = { prefix: timerPrefix('removal'), schema: TEMPLATE };
+/** How late the request of a removal may reach its server. */
+const LATE_MS = 60_000;
+
+/** The timers with which a worker finishes a call whose process has crashed. */
+export function repairTimers<Value>(
+  { records, connection }: Tracker,
+  type: Pick<RecordType<Value>, 'prefix' | 'schema'>,
+): Records<Value> {
+  return new Records<Value>(() => records.client, {
+    ...type,
+    kind: connection.timers.kind,
+    storage: () => ({ due: { inMs: TIMER_LEASE_MS }, expires: keptFor(UNFINISHED_SECONDS) }),
+  });
+}
+
+export function recordRemoval(tracker: Tracker, job: QueuedJob): Promise<void> {
+  return tracker.finish(async () => {
+    await tracker.records.cancelLaterSteps(job.body);
+    await tracker.connection.recordEnd(job, { state: 'cancelled' });
+  });
+}
+
+export async function removeUntracked(
+  tracker: Tracker,
+  place: WaitingJobs,
+  job: QueuedJob,
+): Promise<boolean> {
+  const [removals, id] = [repairTimers<JobTemplate>(tracker, REMOVAL), uniqueText()];
+  const chain = job.body.chain.map((step) => ({ ...step, args: {} }));
+  const { header, body } = encodeEnvelope({ ...job.body, args: {}, chain }, job.header);
+  const creation = removals.creationOf(id, {
+    queue: job.queue,
+    header,
+    body: JSON.parse(body) as JobTemplate['body'],
+  });
+  await tracker.finish(async () => assertWritten([await removals.client.write(creation)]));
+  const isRemoved = await place.removeJob(job.queue, job.id);
+  if (isRemoved) await recordRemoval(tracker, job);
+  await removals.deleteIf(id, NEW_VERSION);
+  return isRemoved;
+}
+
+export function repairRemovals(tracker: Tracker): void {
+  const removals = repairTimers<JobTemplate>(tracker, REMOVAL);
+  tracker.connection.timers.on(REMOVAL.prefix, async (id, view) => {
+    const { value, record, now } = removals.viewOf(view);
+    const job = value && jobIn(newJobOf(value));
+    // One search can miss a job that is being retried.
+    if (job && !(await hasTrace(tracker, job)) && !(await hasTrace(tracker, job))) {
+      // A later job without a status may have succeeded and left the history.
+      for (const step of job.body.chain)
+        await tracker.records.update(step.id, (status) => (status ? neverStored(status) : undefined));
+      await tracker.connection.recordEnd(job, { state: 'cancelled' });
+    } else if (now - (record?.updatedAt ?? 0) < LATE_MS) return;
+    await removals.deleteIf(id, NEW_VERSION);
+  });
+}
+
+/** Follows the way of a chain. A member that has succeeded leaves no trace either, but a success outranks a cancellation. */
+async function hasTrace({ records, connection: { backend } }: Tracker, job: QueuedJob): Promise<boolean> {
+  for (const { id, queue } of [job, ...job.body.chain]) {
+    if (canBrowse(backend) && (await backend.findJob(queue, id))) return true;
+    if (keepsFailedJobs(backend) && (await backend.findFailed(id, queue))) return true;
+    if ((await records.read(id)).value?.startedAt !== undefined) return true;
+  }
+  return false;
+}

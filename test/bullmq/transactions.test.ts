@@ -1,0 +1,29 @@
+import { expect, it, onTestFinished } from 'vitest';
+import { Queue } from '../../lib/bullmq.js';
+import { migrateSqlQueue, sql } from '../../lib/sql.js';
+import { deferred } from '../support/eventually.js';
+import { connectionTo, describeOnEachServer, newDatabase, openServerOrm } from '../support/sql/servers.js';
+
+describeOnEachServer('add() in a transaction', (driver) => {
+  it('does not wait for another transaction that waits for its jobId', async () => {
+    const database = await newDatabase(driver);
+    await migrateSqlQueue(connectionTo(driver, database));
+    const orm = await openServerOrm(driver, database);
+    const queue = new Queue('mail', { connection: sql({ orm, stateStore: true }) });
+    onTestFinished(() => queue.close());
+    const [added, asked] = [deferred(), deferred()];
+    const first = orm.em.fork().transactional(async (transaction) => {
+      await queue.add('a', 1, { jobId: 'x', transaction }).then(() => added.resolve());
+      await asked.promise;
+      await queue.add('a', 3, { transaction });
+    });
+    await added.promise;
+    const second = orm.em
+      .fork()
+      .transactional((transaction) =>
+        Promise.all([queue.add('a', 2, { jobId: 'x', transaction }), asked.resolve()]),
+      );
+    await Promise.all([first, second]);
+    expect((await queue.getWaiting()).map(({ data }) => data)).toEqual([1, 3]);
+  });
+});
