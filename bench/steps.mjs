@@ -3,11 +3,13 @@ import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { median, ratioOf } from './compare/figures.mjs';
 import { KEY_STORES } from './support/key-stores.mjs';
 
 const flags = process.argv.slice(2);
-if (flags.some((flag) => !['--json', '--quick', '--short'].includes(flag))) {
-  console.log(`Usage: npm run bench -- steps [--json] [--short] [--quick]
+if (flags.some((flag) => !['--json', '--quick', '--short', '--signal'].includes(flag))) {
+  console.log(`Usage: npm run bench -- steps [--json] [--short] [--quick] [--signal]
+--signal measures only the time from a signal to the next step, against DBOS.
 --short runs one round of 1,000 jobs.
 --quick only checks that the measurements work. Peers are installed by: npm ci --prefix bench/peers`);
   process.exit(flags.includes('--help') ? 0 : 64);
@@ -17,8 +19,9 @@ const [ROUNDS, JOBS, SIGNALS, SLEEPERS] = flags.includes('--quick')
   ? [1, 300, 5, 500]
   : flags.includes('--short')
     ? [1, 1_000, 20, 100_000]
-    : [3, 5_000, 40, 100_000];
-const LIBRARIES = ['ours', 'dbos', 'openworkflow'];
+    : [3, 5_000, 25, 100_000];
+const ONLY_SIGNAL = flags.includes('--signal');
+const LIBRARIES = ['ours', 'dbos', ...(ONLY_SIGNAL ? [] : ['openworkflow'])];
 const CHILD = fileURLToPath(new URL('steps/measure.mjs', import.meta.url));
 
 // Ending the process fails the measurement, which drops its database.
@@ -57,18 +60,23 @@ async function compare(name, task) {
   for (let round = 0; round < ROUNDS; round += 1)
     for (const library of round % 2 === 0 ? LIBRARIES : LIBRARIES.toReversed())
       values[library].push(await measure(library, task));
-  report(
-    name,
-    Object.fromEntries(LIBRARIES.map((each) => [each, values[each].sort((a, b) => a - b)[ROUNDS >> 1]])),
-  );
+  const ratio = ratioOf(values.ours, (value, round) => [value, values.dbos[round]]);
+  report(name, {
+    ...Object.fromEntries(LIBRARIES.map((each) => [each, median(values[each])])),
+    'ours ÷ dbos': ratio.median,
+    lowest: ratio.min,
+    highest: ratio.max,
+  });
 }
 
-await compare('jobs/s with 1 step', { name: 'drain', steps: 1, count: JOBS });
-await compare('jobs/s with 10 steps', { name: 'drain', steps: 10, count: JOBS / 2 });
 await compare('median ms from a signal to the next step', { name: 'signal', count: SIGNALS });
-for (const count of [10, SLEEPERS])
-  report(
-    `an idle worker with ${count} sleeping jobs`,
-    await measure('ours', { name: 'park', count }, { name: 'idle' }),
-  );
+if (!ONLY_SIGNAL) {
+  await compare('jobs/s with 1 step', { name: 'drain', steps: 1, count: JOBS });
+  await compare('jobs/s with 10 steps', { name: 'drain', steps: 10, count: JOBS / 2 });
+  for (const count of [10, SLEEPERS])
+    report(
+      `an idle worker with ${count} sleeping jobs`,
+      await measure('ours', { name: 'park', count }, { name: 'idle' }),
+    );
+}
 if (flags.includes('--json')) console.log(JSON.stringify(results));

@@ -1,7 +1,7 @@
 // Parses the command line of compare.mjs. Invalid input exits with code 64.
 import { existsSync } from 'node:fs';
 import { parseArgs } from 'node:util';
-import { comparisons, node24 } from './libraries.mjs';
+import { comparisons, KEPT_COLUMNS, node24 } from './libraries.mjs';
 import { scenarios } from './scenarios.mjs';
 
 const names = Object.keys(comparisons);
@@ -10,9 +10,10 @@ const USAGE = `Usage: npm run bench -- <all | ${names.join(' | ')}>… [options]
                   ${Object.keys(scenarios).join(', ')}
   --peers=<a,b>   Compares only with these libraries, or with none. "bare" is a minimal queue on the client library.
   --libraries=<a,b>  Measures only these setups and peers, such as tracked,pg-boss.
+  --kept          Measures only the table "Jobs kept", and for longer: it defaults to --rounds=5 --seconds=1.
   --rounds=3      How often each measurement is taken.
   --warm=0.25     The seconds before a measurement starts to count.
-  --seconds=0.5   The seconds for which it counts.
+  --seconds=0.5   The seconds for which it counts. A drain that prefetches or keeps its jobs counts twice as long.
   --bytes=200     The size of a payload.
   --json          Prints one line of JSON for each backend.
   --write-docs    Saves the results in docs/performance/, and updates the performance page and the README.
@@ -23,9 +24,10 @@ const options = {
   only: { type: 'string' },
   peers: { type: 'string' },
   libraries: { type: 'string' },
-  rounds: text('3'),
+  kept: { type: 'boolean' },
+  rounds: { type: 'string' },
   warm: text('0.25'),
-  seconds: text('0.5'),
+  seconds: { type: 'string' },
   bytes: text('200'),
   json: { type: 'boolean' },
   'write-docs': { type: 'boolean' },
@@ -59,6 +61,9 @@ function peersOf(list, backends) {
   return peers;
 }
 
+const keepersOn = (backend) =>
+  comparisons[backend].libraries.filter(({ keepsJobs }) => keepsJobs).map(({ name }) => name);
+
 export function readFlags() {
   const { values: flags, positionals } = parsed();
   if (flags.help) {
@@ -66,9 +71,12 @@ export function readFlags() {
     process.exit(0);
   }
   if (flags['remake-docs']) return { backends: [], writeDocs: true };
-  const backends = positionals.includes('all') ? names : positionals;
-  if (backends.length === 0 || backends.some((name) => !names.includes(name)))
-    refuse(`Expected backends, but got "${backends.join(' ')}".`);
+  flags.rounds ??= flags.kept ? '5' : '3';
+  flags.seconds ??= flags.kept ? '1' : '0.5';
+  const offered = names.filter((name) => !flags.kept || keepersOn(name).length > 0);
+  const backends = positionals.includes('all') ? offered : positionals;
+  if (backends.length === 0 || backends.some((name) => !offered.includes(name)))
+    refuse(`Expected backends among ${offered.join(', ')}, but got "${backends.join(' ')}".`);
   for (const name of ['rounds', 'warm', 'seconds', 'bytes']) {
     if (!(Number(flags[name]) > 0)) refuse(`Expected --${name} to be above 0, but got "${flags[name]}".`);
   }
@@ -84,8 +92,9 @@ export function readFlags() {
   return {
     backends,
     peers: peersOf(flags.peers, backends),
-    named: peersOf(flags.libraries, backends),
-    only: flags.only?.split(',').flatMap(scenariosOf) ?? Object.keys(scenarios),
+    named: peersOf(flags.libraries, backends) ?? (flags.kept ? backends.flatMap(keepersOn) : undefined),
+    kept: flags.kept,
+    only: flags.only?.split(',').flatMap(scenariosOf) ?? (flags.kept ? KEPT_COLUMNS : Object.keys(scenarios)),
     rounds: Number(flags.rounds),
     effort: { warmMs: flags.warm * 1_000, ms: flags.seconds * 1_000, bytes: Number(flags.bytes) },
     json: flags.json,

@@ -18,6 +18,7 @@ const ALL_DRAINS = [...DRAINS, 'slowHandler', 'slowNetwork'];
 const PEER = [...ALL_DRAINS, ...PUSHES, 'latency', 'idle'];
 /** The measurements of a library that keeps the status of each job. */
 const KEPT = [...DRAINS, 'enqueue.one', 'enqueue.bulk'];
+export const KEPT_COLUMNS = [...KEPT, 'result'];
 /** Both this package and Graphile Worker may prefetch this many jobs. */
 const PREFETCH = 500;
 
@@ -64,7 +65,7 @@ const prefetch = setup('prefetch', { prefetch: PREFETCH }, ALL_DRAINS, {
   process: 'prefetch',
 });
 const hundredQueues = setup('hundred-queues', { queues: 100 }, ['requestsPerJob']);
-const tracked = setup('tracked', { tracked: true }, [...KEPT, 'result'], {
+const tracked = setup('tracked', { tracked: true }, KEPT_COLUMNS, {
   title: 'Kinetis Queue',
   process: 'tracked',
   keepsJobs: true,
@@ -95,7 +96,7 @@ export const comparisons = {
         against: 'tracked',
         name: 'bullmq-keeping-jobs',
         options: { keepsJobs: true },
-        only: [...KEPT, 'result'],
+        only: KEPT_COLUMNS,
       }),
       peer('redis', 'nestjs-bullmq', undefined, { package: undefined, only: ['drain.c100'] }),
       hundredQueues,

@@ -156,6 +156,7 @@ export async function runBackend(backend, { peers, named, only, rounds, effort }
         const takers = libraries.filter(
           (each) => each.only.includes(name) && takesPart(extra?.libraries, each.name),
         );
+        if (takers.length === 0) continue;
         console.error(`${backend}, ${seconds()} s: round ${round + 1}, ${name}`);
         await run.measure(name, round % 2 === 0 ? takers : takers.toReversed(), round);
       }

@@ -6,6 +6,12 @@ import { withProxy } from './proxy.mjs';
 /** Query planners treat a smaller table differently. */
 const SMALLEST_BACKLOG = 2_000;
 const FEWEST_SAMPLES = 10;
+/** The worker's CPU time per job in each drain. */
+const CPU_FIGURES = {
+  'drain.c1': 'cpuMicros.c1',
+  'drain.c10': 'cpuMicros.c10',
+  'drain.c100': 'cpuMicrosPerJob',
+};
 
 const longer = (effort, warm, counted) => ({
   ...effort,
@@ -54,7 +60,7 @@ const drainScenario = (name, [share, prefetchShare], settings) => ({
       (prefetches || library.keepsJobs) && name.startsWith('drain') ? longer(run.effort, 3, 2) : {};
     const given = { name, expectedRate, ...effort, ...settings };
     const { perSecond, cpuMicrosPerJob } = await drain(run, library, given);
-    return { [name]: perSecond, ...(name === 'drain.c100' && { cpuMicrosPerJob }) };
+    return { [name]: perSecond, ...(name in CPU_FIGURES && { [CPU_FIGURES[name]]: cpuMicrosPerJob }) };
   },
 });
 

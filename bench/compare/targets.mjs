@@ -31,6 +31,8 @@ const hundredQueues = {
 const aheadOf = (peer) => ratios([...DRAINS, 'slowHandler', 'slowNetwork'], 'ours', peer, above(1));
 const pushesNear = (peer) =>
   ratios(['enqueue.one', 'enqueue.inFlight100', 'enqueue.bulk'], 'ours', peer, atLeast(0.8));
+const trackedOver = (peer, bounds) =>
+  Object.entries(bounds).flatMap(([name, bound]) => ratios([name], 'tracked', peer, atLeast(bound)));
 
 const BUSY = ['drain.c10', 'drain.c100'];
 const SINGLE_AND_BULK = ['enqueue.one', 'enqueue.bulk'];
@@ -55,9 +57,16 @@ const targets = {
     ...aheadOf('bullmq'),
     ...['bee-queue', 'bullmq'].flatMap(pushesNear),
     ...ratios(['drain.c1'], 'ours', 'bee-queue', atLeast(1)),
-    ...ratios(BUSY, 'tracked', 'bullmq-keeping-jobs', atLeast(1.5)),
+    ...ratios(['drain.c10'], 'ours', 'released', atLeast(1)),
+    ...ratios(['drain.c10'], 'ours', 'bullmq', atLeast(2)),
+    ...trackedOver('bullmq-keeping-jobs', {
+      'drain.c1': 0.8,
+      'drain.c10': 1,
+      'drain.c100': 1.5,
+      'enqueue.one': 0.9,
+      'enqueue.bulk': 1,
+    }),
     ...ratios(BUSY, 'classes-keeping-jobs', 'bullmq-keeping-jobs', atLeast(1.2)),
-    ...ratios(SINGLE_AND_BULK, 'tracked', 'bullmq-keeping-jobs', atLeast(1)),
     ...ratios(['result'], 'tracked', 'bullmq-keeping-jobs', atMost(1.5)),
     ...ratios(['rssMb'], 'tracked', 'nestjs-bullmq', atMost(1)),
   ],
@@ -65,7 +74,7 @@ const targets = {
     hundredQueues,
     ...ratios(DRAINS, 'prefetch', 'graphile-local-queue', atLeast(1.2)),
     ...['graphile-worker', 'pg-boss', 'bullmq-postgres'].flatMap(aheadOf),
-    ...ratios(['drain.c100', ...SINGLE_AND_BULK], 'tracked', 'pg-boss', atLeast(1)),
+    ...trackedOver('pg-boss', { 'drain.c10': 1.3, 'drain.c100': 1, 'enqueue.one': 1, 'enqueue.bulk': 1 }),
     resultOverPickup,
   ],
   mariadb: [

@@ -1,6 +1,6 @@
 // The parts of the docs that are computed from saved results. Each replaces the text after `<!-- measured: name -->`.
 import { figureIn, figureOf, numberText, quantile, ratioIn, spreadText } from '../figures.mjs';
-import { comparisons } from '../libraries.mjs';
+import { comparisons, KEPT_COLUMNS } from '../libraries.mjs';
 
 /** The timed columns of the main table. */
 const TIMED = {
@@ -128,6 +128,9 @@ function spreadOf(results) {
   return `Between rounds, half of the timings stayed within ${half}, nine in ten within ${most}, and all within ${all}.`;
 }
 
+const keptRun = ({ startedAt, machine, rounds, effort }) =>
+  `"Jobs kept" comes from a separate run on ${startedAt.slice(0, 10)}, on ${machine}, with ${rounds} rounds of ${effort.ms} ms.`;
+
 function setup(results) {
   const all = (valueOf) => list(unique(results.map(valueOf)));
   const runs = unique(results.map(({ startedAt }) => startedAt)).length;
@@ -141,6 +144,7 @@ function setup(results) {
   return [
     `The figures come from ${runs === 1 ? 'one run' : `${runs} runs`} on ${all(({ startedAt }) => startedAt.slice(0, 10))}, on ${all(({ machine }) => machine)} that the workers shared with the servers.`,
     `Each is the median of ${all(({ rounds }) => String(rounds))} rounds, which count for ${all(({ effort }) => String(effort.ms))} ms after a warm-up, with payloads of ${all(({ effort }) => String(effort.bytes))} bytes.`,
+    ...unique(results.flatMap(({ kept }) => (kept ? keptRun(kept) : []))),
     spreadOf(results),
     ...(failures.length === 0 ? [] : [`These measurements failed: ${list(failures)}.`]),
     '',
@@ -174,15 +178,7 @@ export const parts = {
       false,
       Object.keys(COLUMNS).filter((name) => name !== 'result'),
     ),
-  kept: (results) =>
-    mainTable(results, true, [
-      'drain.c1',
-      'drain.c10',
-      'drain.c100',
-      'enqueue.one',
-      'enqueue.bulk',
-      'result',
-    ]),
+  kept: (results) => mainTable(results, true, KEPT_COLUMNS),
   'faster-peers': fasterPeers,
   queues: queuesTable,
   features,

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import { format, resolveConfig } from 'prettier';
-import { comparisons } from '../libraries.mjs';
+import { comparisons, KEPT_COLUMNS } from '../libraries.mjs';
 import { chartOf } from './chart.mjs';
 import { parts } from './page.mjs';
 
@@ -20,6 +20,15 @@ async function writeFormatted(filepath, text) {
 export async function saveResult(result) {
   await mkdir(pathOf('docs/performance'), { recursive: true });
   await writeFormatted(resultPath(result.backend), JSON.stringify(result));
+}
+
+/** Replaces the table "Jobs kept" in the saved result. The page compares its libraries only with each other. */
+export async function saveKept({ figures, ...kept }) {
+  if (kept.failures.length > 0)
+    throw new Error('A measurement failed, so the saved figures were not replaced.');
+  const saved = JSON.parse(await readFile(resultPath(kept.backend), 'utf8'));
+  for (const name of KEPT_COLUMNS) saved.figures[name] = { ...saved.figures[name], ...figures[name] };
+  await saveResult({ ...saved, kept });
 }
 
 async function fillParts(file, results) {

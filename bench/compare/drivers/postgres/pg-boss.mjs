@@ -24,9 +24,8 @@ export async function open({ url }, { fanOut, groupOf, chunk }) {
       ]);
     },
     async work(concurrency, onJob) {
-      // A batch of one is never "full": two is the smallest that does not pause between jobs.
       const options = {
-        batchSize: Math.max(2, concurrency),
+        batchSize: concurrency,
         burstWhenBatchFull: true,
         pollingIntervalSeconds: 0.5,
         ...(groupOf && { groupConcurrency: 1, notifyPollingIntervalSeconds: 0.5 }),
@@ -36,6 +35,8 @@ export async function open({ url }, { fanOut, groupOf, chunk }) {
       const worker = await boss.work('bench', options, async (jobs) => {
         await Promise.all(jobs.map(({ data }) => onJob(data)));
         if (chunk) await pause(chunk.callMs);
+        // A batch of one never counts as full, so the worker would pause after each job.
+        if (options.batchSize === 1) boss.notifyWorker(worker);
       });
       if (fanOut) void resolveFlows(boss, worker);
     },
