@@ -328,14 +328,14 @@ export class NextJobs {
     return outcome;
   }
 
-  /** A job that may be in its queue keeps its status until it has left it. */
+  /** A job that may be in its queue keeps its status until it has left it. Its end is recorded now, in case it never arrived. */
   async cancel({ template, sendingUntil }: Pick<NextJob, 'template' | 'sendingUntil'>): Promise<void> {
     const { id } = template.body;
     const wasSent = sendingUntil !== undefined;
     const { value } = await cancelUnlessRunning(this.#tracker, id, wasSent ? 'newest' : null);
-    if (wasSent || !value?.isQueued || value.startedAt !== undefined) return;
+    if (!value?.isQueued || value.startedAt !== undefined) return;
     await this.#recordEnd(newJobOf(template), { state: 'cancelled' });
-    await this.#tracker.records.dequeued(id);
+    if (!wasSent) await this.#tracker.records.dequeued(id);
   }
 
   /** The job never held its key, so it ends without one. */

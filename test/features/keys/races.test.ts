@@ -274,6 +274,20 @@ describe('on a backend with unique keys', () => {
 });
 
 describe('on a backend without unique keys', () => {
+  it.for(['replace', 'cancel', 'clear'])(
+    'ends the batch of a member whose push failed, after a %s',
+    async (action) => {
+      const site = await openSite(BROKER);
+      const { id } = await site.process(refusesStore).queue.batch([{ job: job('member'), uniqueKey: 'k' }]);
+      if (action === 'replace') await push(site, 'new', REPLACE);
+      else if (action === 'cancel') await (await site.queue.find('k'))?.cancel();
+      else await new ClearableQueue(site.queue).clear('default');
+      await site.skip(60);
+      expect(await site.runAll()).not.toContain('member');
+      expect(await site.queue.batch(id).status()).toMatchObject({ cancelled: 1, pending: 0 });
+    },
+  );
+
   it('replaces a job that waits out a long delay in the outbox', async () => {
     let skippedMs = 0;
     const clock = { now: () => Date.now() + skippedMs };
