@@ -12,9 +12,13 @@ export async function isLockAwaited(orm: ServerOrm, { backend }: ServerDriver): 
   // information_schema.innodb_trx would be simpler, but it is a cache that stays stale while other tests poll it.
   const [report] = await connection.execute<{ Status: string }[]>('show engine innodb status');
   const [, ...transactions] = (report?.Status ?? '').split('\n---TRANSACTION ');
-  const waiting = transactions.map((text) => Number(/^LOCK WAIT [^]*? thread id (\d+)/m.exec(text)?.[1]));
-  const sessions = await connection.execute<{ id: unknown }[]>(
-    'select id as id from information_schema.processlist where db = database()',
+  const sessions = await connection.execute<{ id: unknown; statement: string }[]>(
+    // MariaDB reports a wait for an instant when it skips a locked row.
+    `select id as id, left(info, 40) as statement from information_schema.processlist
+      where db = database() and info not like '%skip locked%'`,
   );
-  return sessions.some(({ id }) => waiting.includes(Number(id)));
+  return transactions.some((text) => {
+    const waiting = Number(/^LOCK WAIT [^]*? thread id (\d+)/m.exec(text)?.[1]);
+    return sessions.some(({ id, statement }) => Number(id) === waiting && text.includes(statement));
+  });
 }
