@@ -199,8 +199,10 @@ class Simulation {
         const isPurged = ({ tags, push }) => tags.has('purged') && jobs.some((job) => job.push === push);
         if (days === 2 && ledger.jobs.some(isPurged)) continue;
         // What such a job has held up until a deadline may have ended only now.
-        const hasJustRun = ledger.jobs.some((job) => job.deliveries.at(-1)?.at > clock.now - DAY_MS);
-        if (hasJustRun && ledger.occurred.has('purged')) continue;
+        const hasJustRun = ({ deliveries, push }) =>
+          deliveries.at(-1)?.at > clock.now - DAY_MS &&
+          (jobs.length === 0 || jobs.some((job) => job.push === push));
+        if (ledger.occurred.has('purged') && ledger.jobs.some(hasJustRun)) continue;
         if (days > 2)
           ledger.report(broken`kept-forever: The record ${kind} ${name} of [${jobs}] never goes.`);
         else if (jobs.some((job) => !isOpen(job.state) && job.storedAt < startedAt))
