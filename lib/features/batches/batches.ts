@@ -104,7 +104,6 @@ export class Batches implements Feature {
     this.#connection = connection;
     this.records = new BatchRecords(connection, tracker);
     this.progress = new BatchProgress(this.records, tracker);
-
     connection.timers.on(BATCH_PREFIX, (id, view, report) => this.#handleDue(id, view, report));
   }
 
@@ -135,6 +134,16 @@ export class Batches implements Feature {
       batch?.name &&
       completed && { result: new EarlierResult(completed) };
     await this.record(job, { ...end, ...earlier }, true);
+  }
+
+  /** Counts a member as cancelled, whose message is gone. It ignores other jobs. */
+  async recordPurge(batch: JobBody['batch']): Promise<void> {
+    if (batch?.index === undefined) return;
+    await this.#journal.add({
+      id: batch.id,
+      report: { index: batch.index, state: MEMBER.cancelled },
+      isAwaited: true,
+    });
   }
 
   /** Applies reports that need no repair after a crash, together with the other updates of this process. */

@@ -1,4 +1,5 @@
 import { canBrowse, type ClearScope } from '../../contract/index.js';
+import { Batches } from '../batches/index.js';
 import {
   cancelUnlessRunning,
   claimLeftMs,
@@ -8,7 +9,7 @@ import {
   type Tracker,
 } from '../tracking/index.js';
 import { redeliveryTime } from './holders.js';
-import { groupOf, idOf, type KeyView, withEnd } from './key-record.js';
+import { groupOf, idOf, type KeyView, type SentJob, withEnd } from './key-record.js';
 import type { KeyParts } from './key-entries.js';
 import { ownerOf } from './ownership.js';
 
@@ -17,7 +18,7 @@ export async function clearKeys(parts: KeyParts, queue: string, filter: ClearSco
   const { connection, tracker, nextJobs, intents } = parts;
   if (!connection.hasStateStore) return 0;
   await intents.applyDue();
-  await forEachSent(parts, queue, filter, (_, id, status) =>
+  await forEachSent(parts, queue, filter, (_, { id }, status) =>
     cancelIf(tracker, id, status, redeliveryTime(status) > status.now, filter),
   );
   let count = 0;
@@ -31,20 +32,22 @@ export async function clearKeys(parts: KeyParts, queue: string, filter: ClearSco
   return count;
 }
 
-/** Frees the keys of the jobs that were sent while the queue was being cleared, and starts the retention of all. */
+/** Frees the keys of the jobs that were sent during a purge. For all jobs, it tells their batches and starts their retention. */
 export async function freeClearedKeys(
   parts: KeyParts,
   queue: string,
   filter: ClearScope,
   purgedAt: number,
 ): Promise<void> {
-  const { tracker, nextJobs } = parts;
+  const { connection, tracker, nextJobs } = parts;
   const isWhole = filter.state === undefined && filter.pushedBefore === undefined;
-  await forEachSent(parts, queue, filter, async (key, id, status, view) => {
-    const isLater = view.value?.sent.some((job) => job.id === id && !job.isPostponed && job.dueAt > purgedAt);
+  await forEachSent(parts, queue, filter, async (key, { id, isPostponed, dueAt, batch }, status, view) => {
+    const isLater = !isPostponed && dueAt > purgedAt;
     if (isLater || (status.value?.state !== 'cancelled' && !isIdleSince(status, purgedAt))) return;
     const wasDelayed = redeliveryTime(status) > purgedAt;
-    if (!(await cancelIf(tracker, id, status, wasDelayed, filter)) || !isWhole) return;
+    if (!(await cancelIf(tracker, id, status, wasDelayed, filter))) return;
+    await connection.feature(Batches).recordPurge(batch ?? status.value?.batch);
+    if (!isWhole) return;
     // Its push has not ended, so only its status can stop it.
     if (idOf(view.value?.next) === id) return nextJobs.advance(key, view);
     await tracker.records.purged(id);
@@ -61,12 +64,12 @@ async function forEachSent(
   { connection, holders, nextJobs }: KeyParts,
   queue: string,
   { group }: ClearScope,
-  visit: (key: string, id: string, status: StatusView, view: KeyView) => Promise<unknown>,
+  visit: (key: string, job: SentJob, status: StatusView, view: KeyView) => Promise<unknown>,
 ): Promise<void> {
   if (!holders.areInStateStore || canBrowse(connection.backend) || group !== undefined) return;
   const visitAll = (key: string, view: KeyView) =>
     Promise.all(
-      (view.value?.sent ?? []).map(async ({ id }) => visit(key, id, await holders.readStatus(id), view)),
+      (view.value?.sent ?? []).map(async (job) => visit(key, job, await holders.readStatus(job.id), view)),
     );
   for (const stage of ['waiting', 'sent'] as const)
     await nextJobs.records.forEach(groupOf(queue, stage), visitAll);

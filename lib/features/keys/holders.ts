@@ -141,7 +141,7 @@ export class Holders {
       return [
         {
           ...this.#holderOf(job, status),
-          isBatchCancelled: await this.#isCancelled(job.batch ?? batchOf(status.value), read),
+          isBatchCancelled: await this.#isCancelled(batchOf(job) ?? batchOf(status.value), read),
         },
       ];
     };

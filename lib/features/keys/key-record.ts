@@ -41,7 +41,8 @@ export interface SentJob {
   readonly isPostponed?: true | undefined;
   /** The deadline of a job with steps. The record must outlive that. */
   readonly stepsSeconds?: number | undefined;
-  readonly batch?: string | undefined;
+  /** The status has this only from the first delivery on. */
+  readonly batch?: JobBody['batch'];
   /** Its message has an expiry, which cannot be moved. */
   readonly expires?: true | undefined;
   readonly startsBy?: number | null;

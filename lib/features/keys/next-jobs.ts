@@ -19,7 +19,6 @@ import { expiryOf } from '../../worker/index.js';
 import { cancelUnlessRunning, isFinished, removeCancelled, type Tracker } from '../tracking/index.js';
 import { holderOf, type Holders, type Read } from './holders.js';
 import {
-  batchOf,
   idOf,
   isOvertaken,
   KEY_PREFIX,
@@ -246,6 +245,11 @@ export class NextJobs {
     if (own === null && !(await isStillNext())) return 'pushed';
     if (own === null)
       await this.#tracker.create([{ id: body.id, record: this.#tracker.recordOf(newJobOf(next.template)) }]);
+    // The process that saw its rejection may have written only the status.
+    if (own?.state === 'failed' && own.startedAt === undefined) {
+      const error = Object.assign(new Error(), own.error);
+      await this.#recordEnd(newJobOf(next.template), { state: 'failed', error });
+    }
     const isCancelled = own?.state === 'cancelled';
     if (isCancelled && next.sendingUntil !== undefined) return 'cancelled';
     if (!isCancelled && own !== null && (own.startedAt !== undefined || isFinished(own.state)))
@@ -299,7 +303,7 @@ export class NextJobs {
           {
             id,
             dueAt: now,
-            batch: batchOf(template.body),
+            batch: template.body.batch,
             ...(expiry !== undefined && {
               expires: true,
               startsBy: expiryOf(template, this.#connection.backend.capabilities),
@@ -334,7 +338,9 @@ export class NextJobs {
     const wasSent = sendingUntil !== undefined;
     const { value } = await cancelUnlessRunning(this.#tracker, id, wasSent ? 'newest' : null);
     if (!value?.isQueued || value.startedAt !== undefined) return;
-    await this.#recordEnd(newJobOf(template), { state: 'cancelled' });
+    // It also stays in the record of its key, where `clear()` finds it.
+    const body = wasSent ? { ...template.body, key: undefined } : template.body;
+    await this.#recordEnd(newJobOf({ ...template, body }), { state: 'cancelled' });
     if (!wasSent) await this.#tracker.records.dequeued(id);
   }
 

@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import { ClearableQueue } from '../../../lib/api/index.js';
-import { OutcomeUnknown, ServerRefused } from '../../../lib/contract/index.js';
+import { InvalidQueueArgumentException, OutcomeUnknown, ServerRefused } from '../../../lib/contract/index.js';
 import { endsWithin } from '../../../lib/internal/deadline.js';
 import { sleep } from '../../../lib/internal/time.js';
 import type { PushOptions } from '../../../lib/queue/index.js';
 import { forEachCrashPoint } from '../../support/crash-points.js';
 import { deferred, eventually } from '../../support/eventually.js';
-import { type FeatureFixture, type Interceptor } from '../../support/feature-fixture.js';
+import { type FeatureFixture, firedBy, type Interceptor } from '../../support/feature-fixture.js';
 import { job, never, openSite } from '../../support/site.js';
 import { useVirtualTime } from '../../support/time.js';
 import { COMMITTED, memoryOutbox, OutboxFixture } from '../outbox/outbox-fixture.js';
@@ -46,6 +46,11 @@ const writesKey = (name: string, [writes]: any[]) =>
   name === 'state.write' && writes[0].name.startsWith('kinetis:key:');
 
 const readsStatus = (name: string, [kind]: any[]) => name === 'state.read' && kind === 'job';
+
+const losesReply: Interceptor = async (name, call) => {
+  const result = await call();
+  return name === 'store' ? [{ status: 'unknown', error: new OutcomeUnknown('No answer.') }] : result;
+};
 
 const refusesStore: Interceptor = async (name, call) =>
   name === 'store' ? [{ status: 'refused', error: new ServerRefused('Down.') }] : call();
@@ -288,6 +293,51 @@ describe('on a backend without unique keys', () => {
     },
   );
 
+  it.for([{}, { state: 'ready' }])(
+    'ends the batch of a member that is cleared with %j, and runs its callback',
+    async (filter) => {
+      const site = await openSite(BROKER);
+      const batch = await site.queue.batch([{ job: job('member'), uniqueKey: 'k' }], {
+        onFinish: job('callback'),
+      });
+      await new ClearableQueue(site.queue).clear('default', filter);
+      expect([await site.runAll(), await batch.status()]).toMatchObject([
+        ['callback'],
+        { cancelled: 1, pending: 0 },
+      ]);
+    },
+  );
+
+  it('fails the batch of a rejected member, although the first report was refused', async () => {
+    const site = await openSite(BROKER);
+    const { id, ids } = await site
+      .process(refusesStore)
+      .queue.batch([{ job: job(), uniqueKey: 'k', track: true }]);
+    const error = new InvalidQueueArgumentException('Too large.');
+    const worker = site.process(async (name, call, [writes]) => {
+      if (name === 'store') return [{ status: 'refused', error }];
+      if (name === 'state.write' && writes[0].name.startsWith('kinetis:batch:'))
+        throw new ServerRefused('Down.');
+      return call();
+    });
+    site.jump(60);
+    await firedBy(worker.connection);
+    await site.skip(60);
+    expect(await site.queue.batch(id).status()).toMatchObject({ failed: 1, pending: 0 });
+    expect(await site.queue.job(ids[0]).status()).toMatchObject({
+      error: { name: error.name, message: error.message },
+    });
+  });
+
+  it('starts the retention of a job that is replaced after a lost reply, and then cleared', async () => {
+    const site = await openSite(BROKER);
+    const id = await push(site.process(losesReply), 'old', { track: true });
+    await push(site, 'new', REPLACE);
+    await new ClearableQueue(site.queue).clear('default');
+    await site.skip(2 * DAY);
+    expect(await site.stateOf(id)).toBeUndefined();
+  });
+
   it('replaces a job that waits out a long delay in the outbox', async () => {
     let skippedMs = 0;
     const clock = { now: () => Date.now() + skippedMs };
@@ -306,10 +356,7 @@ describe('on a backend without unique keys', () => {
 
   it('runs no copy of an untracked job that was sent twice and then replaced', async () => {
     const site = await openSite(BROKER);
-    const unsure = site.process(async (name, call) => {
-      const result = await call();
-      return name === 'store' ? [{ status: 'unknown', error: new OutcomeUnknown('No answer.') }] : result;
-    });
+    const unsure = site.process(losesReply);
     await push(unsure, 'old');
     await site.skip(6);
     await push(site, 'new', REPLACE);
