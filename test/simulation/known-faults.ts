@@ -20,6 +20,7 @@ export const KNOWN_FAULTS = {
     'undo-lost key-not-freed schedule-stranded: cancelled interrupted-action',
   'A step that timed out or has an invalid value is not undone': 'effect-unreported: bad-value|timeout',
   'A rejected wake-up loses its job': 'not-retryable undo-lost schedule-stranded: reject steps|gains-steps',
+  'A frozen worker revives a job whose wake-up was rejected': 'stranded: reject freeze failed sleep|wait',
   'A signal or cancellation from another connection does not wake its job':
     'stranded batch-stranded signal-lost undo-lost key-not-freed: other-connection',
   'Crashes in different steps add up': 'failed-without-cause: crash-limit steps',
