@@ -15,6 +15,7 @@ import { POLL_MS, type RecordWatcher } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   cancelled,
+  claimOf,
   failAgain,
   failedAgain,
   isActive,
@@ -100,6 +101,8 @@ class Admission implements Feature {
     seen.running.splice(place, 1);
     if (seen.running.length === 0 && this.#connection.hasStateStore)
       this.#batches.records.poll.remove(id, seen);
+    // Only a delivery with a claim can undo steps, so the job must come back.
+    if (delivery.job.body.steps && 'delaySeconds' in verdict && !claimOf(delivery)) return undefined;
     const isKept = verdict.action === 'succeed' || (verdict.action === 'fail' && !isAbort(verdict.error));
     return seen.isCancelled && !isKept ? this.#discard(delivery) : undefined;
   }

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { ServerRefused } from '../../../lib/contract/index.js';
 import { ClearableQueue, FailJobException, Job, QueueSchedules } from '../../../lib/index.js';
 import { jobDefinition } from '../../../lib/jobs/index.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
@@ -55,6 +56,23 @@ it('counts a member only at its end, and undoes it with a cancelled batch', asyn
   expect(await batch.status()).toMatchObject({ pending: 0, succeeded: 1, cancelled: 1 });
   expect(site.ran).toEqual(['a', 'b', 'undo b']);
 });
+
+it.for([1, 2, 3, 4, 5, 6])(
+  'undoes a member of a cancelled batch, although request %i for its records is refused',
+  async (refused) => {
+    const { site, queue, here } = await open();
+    const batch = await queue.batch([{ job: new Order('a'), ...here }]);
+    await site.drain().then(() => batch.cancel());
+    let count = 0;
+    const intercept = (name, call, args) =>
+      name.startsWith('state.') && JSON.stringify(args).includes(batch.ids[0]) && (count += 1) === refused
+        ? Promise.reject(new ServerRefused('Down.'))
+        : call();
+    await site.drain(site.process({ intercept }));
+    await site.pass(60);
+    expect(site.ran).toEqual(['a', 'undo a']);
+  },
+);
 
 it('resumes in the retry of a flow, and passes on its result', async () => {
   const { site, queue, go, here } = await open();
