@@ -19,6 +19,7 @@ export const KNOWN_FAULTS = {
   'An interrupted cancellation does not wake a parked job':
     'undo-lost key-not-freed schedule-stranded: cancelled interrupted-action',
   'A step that timed out or has an invalid value is not undone': 'effect-unreported: bad-value|timeout',
+  'A step that is abandoned after a cancellation is not undone': 'effect-unreported: hang cancelled',
   'A rejected wake-up loses its job': 'not-retryable undo-lost schedule-stranded: reject steps|gains-steps',
   'A frozen worker revives a job whose wake-up was rejected': 'stranded: reject freeze failed sleep|wait',
   'A signal or cancellation from another connection does not wake its job':
