@@ -62,7 +62,8 @@ export class CommitBatches {
         : this.#others.add(change));
       if (outcome.status === 'unsupported') outcome = await this.#others.add({ ...change, isGrouped: true });
       if (outcome.status !== 'applied') return outcome;
-      state.notify(writes, ack !== undefined && this.#hasBacklog);
+      // A stream of replacements would otherwise announce each cancellation by itself.
+      state.notify(writes, remove !== undefined || (ack !== undefined && this.#hasBacklog));
       for (const queue of readyQueuesOf(store)) notifications.pushed(queue, startedAt);
       if (remove && groups.isInUse) notifications.notify(remove.queue);
       if (receipt && groups.limitsConcurrency(receipt.queue)) notifications.notify(receipt.queue);
