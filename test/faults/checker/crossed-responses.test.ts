@@ -28,6 +28,15 @@ describe('responses to two deliveries of one attempt in one worker', () => {
     expect(brokenBy(first, answers.toReversed())).toEqual([]);
   });
 
+  it('may include a requeue that was sent before the only start', () => {
+    const run = twoDone({ rules: ON_A_CHANNEL, jobsWait: true }).start('worker-1', 0);
+    run
+      .settle('worker-1', 0, { ...DEFERRED, sentUs: 1 })
+      .end('worker-1', 0)
+      .settle('worker-1', 0, ACKED);
+    expect(run.broken()).toEqual([]);
+  });
+
   it('explain nothing where both are acks that were applied', () => {
     expect(brokenBy('end', [ACKED, ACKED])).toEqual(['unexplained-duplicate']);
   });

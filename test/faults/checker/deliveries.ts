@@ -34,7 +34,12 @@ export function deliveriesOf(entries: readonly HistoryEntry[]): readonly Deliver
     const delivery = ownerOf(entry, own);
     const last = own.at(-1);
     if (delivery !== undefined) add(delivery, entry);
-    else if (last !== undefined && isSettlement(entry) && !failsAfterRequeue(entry, last))
+    else if (
+      last !== undefined &&
+      isSettlement(entry) &&
+      !failsAfterRequeue(entry, last) &&
+      !precedesStart(entry, last)
+    )
       last.again = [...last.again, entry];
     else {
       const begun = newDelivery(entry);
@@ -67,12 +72,18 @@ function failsAfterRequeue(
   return operation === 'fail' && isRequeued && sentUs > settled.atUs;
 }
 
-function belongsTo(entry: HandleEntry | SettleEntry, { end, threw, settled }: Delivery): boolean {
+/** A requeue that was sent before a handler started belongs to an earlier delivery, however late its response comes. */
+function precedesStart({ operation, sentUs = Infinity }: SettleEntry, { start }: Delivery): boolean {
+  return operation === 'defer' && start !== null && sentUs < start.atUs;
+}
+
+function belongsTo(entry: HandleEntry | SettleEntry, delivery: Delivery): boolean {
+  const { end, threw, settled } = delivery;
   if (entry.kind === 'start') return false;
   // A forced stop settles running jobs, whose handlers may finish at any time afterwards.
   const handled = end ?? threw;
   if (!isSettlement(entry)) return handled === null;
-  if (settled !== null) return false;
+  if (settled !== null || precedesStart(entry, delivery)) return false;
   const isAck = entry.operation === 'ack';
   if (handled === null) return !isAck;
   if (!isAck && (entry.sentUs ?? Infinity) < handled.atUs) return true;
