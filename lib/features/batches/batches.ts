@@ -17,6 +17,7 @@ import {
   EarlierResult,
   errorText,
   type Feature,
+  ignoreOutage,
   type JobEnd,
   type QueueConnection,
   storedResult,
@@ -27,6 +28,7 @@ import { failedDeliveryOf, type Tracker } from '../tracking/index.js';
 import { BatchProgress } from './batch-progress.js';
 import { type BatchRecord, countsOf, deadlineOf } from './batch-record.js';
 import { BATCH_PREFIX, BatchRecords, type MemberReport } from './batch-records.js';
+import { noteRetry } from './member-retries.js';
 import { MEMBER } from './member-states.js';
 
 /** A journal stays below the limit of a record. */
@@ -104,6 +106,8 @@ export class Batches implements Feature {
     this.#connection = connection;
     this.records = new BatchRecords(connection, tracker);
     this.progress = new BatchProgress(this.records, tracker);
+    // An operator can retry such a job while the state store is down.
+    tracker.records.beforeUntrackedRetry = (job) => noteRetry(this.records, job).catch(ignoreOutage);
     connection.timers.on(BATCH_PREFIX, (id, view, report) => this.#handleDue(id, view, report));
   }
 

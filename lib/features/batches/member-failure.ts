@@ -40,6 +40,13 @@ export function withFailure(stored: MemberFailure | null, failure: MemberFailure
     : failure;
 }
 
+export function withRetry(job: JobBody, stored: MemberFailure | null): MemberFailure | undefined {
+  const delivery = job.track ? undefined : stored?.failedDelivery;
+  if (stored?.body.id !== job.id || delivery?.pushedAt !== job.pushedAt || delivery.isRetried)
+    return undefined;
+  return { ...stored, failedDelivery: { ...delivery, isRetried: true } };
+}
+
 /** Returns undefined if the copy has replaced the job already, or if the member has moved on. */
 export function replacedBy(
   { body }: Pick<JobTemplate, 'body'>,

@@ -1,9 +1,16 @@
-import { keepsFailedJobs, type NewJob, type QueueBackend, type StoreOutcome } from '../../contract/index.js';
+import {
+  type JobBody,
+  keepsFailedJobs,
+  type NewJob,
+  type QueueBackend,
+  type StoreOutcome,
+} from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
 import { isQueued, jobIn, storeEach } from '../../queue/index.js';
 import { newJobOf, type Records, WithEffects } from '../../state/index.js';
 import { prepareRetry, stateIn, type Tracker } from '../tracking/index.js';
-import { copyOf, isReplaced, type MemberFailure, replacedBy } from './member-failure.js';
+import type { BatchRecords } from './batch-records.js';
+import { copyOf, isReplaced, type MemberFailure, replacedBy, withRetry } from './member-failure.js';
 
 const APPLIED: StoreOutcome = { status: 'applied' };
 
@@ -23,7 +30,7 @@ export class MemberRetries {
     const { backend, keys } = this.#tracker.connection;
     const { value: failure } = await failures.update(
       key,
-      (stored) => stored && { ...stored, isRetried: true },
+      (stored) => stored && { ...(withRetry(stored.body, stored) ?? stored), isRetried: true },
     );
     if (failure === null) return null;
     if ((await keys?.retake(newJobOf(failure))) === false) return { status: 'duplicate' };
@@ -67,6 +74,15 @@ export class MemberRetries {
     await forgetReplaced(this.#tracker.connection.backend, view.value);
     return APPLIED;
   }
+}
+
+/** Keeps a worker from mistaking the retry of an untracked member for a redelivery of its failure. */
+export async function noteRetry(records: BatchRecords, job: JobBody): Promise<void> {
+  if (job.batch?.index === undefined) return;
+  const { id, index } = job.batch;
+  const { value: batch } = await records.read(id);
+  if (batch)
+    await records.parts(id, 'failure', batch).update(String(index), (stored) => withRetry(job, stored));
 }
 
 /** A job can join the failed jobs while it is replaced. Both sides call this after their write, so one sees the other's. */

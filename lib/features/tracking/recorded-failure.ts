@@ -15,6 +15,8 @@ export interface FailedDelivery extends Pick<JobHeader, 'serial' | 'attempts'> {
   readonly wake?: string | undefined;
   /** Set until the job is known to be among the failed jobs. It cannot have been retried before that. */
   readonly isUnsettled?: true | undefined;
+  /** Set before the retry of a job without a status. Once a delivery is lost, its attempts no longer show that retry. */
+  readonly isRetried?: true;
 }
 
 interface RecordedFailure {
@@ -50,6 +52,7 @@ export function repeatedFailure(
   // A frozen worker may hold an earlier delivery, whose fewer attempts would look like a retry.
   if (failed.wake !== body.steps?.wake || (freeDeferral && serial <= failed.serial))
     return failAgain(recorded);
+  if (failed.isRetried) return undefined;
   if (attempts > failed.attempts || (failed.isUnsettled && attempts === failed.attempts))
     return failAgain(recorded);
   // Only the failed jobs tell a second message from a retry, so it waits for the settlement. A crash can hide that for good.

@@ -200,7 +200,10 @@ export async function prepareRetry(
     body,
     (record) => record.isForgetting && { ...record, isForgetting: undefined },
   );
-  if (body.track === undefined) return null;
+  if (body.track === undefined) {
+    await records.beforeUntrackedRetry?.(body);
+    return null;
+  }
   await records.unsettled.update(body.id, () => null);
   const before = await records.update(
     body.id,

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { FailJobException } from '../../../lib/index.js';
 import { OutcomeUnknown, ServerRefused, UnserializableJobException } from '../../../lib/contract/index.js';
 import { Batches } from '../../../lib/features/batches/index.js';
 import { MEMBER } from '../../../lib/features/batches/member-states.js';
@@ -305,3 +306,18 @@ it('does not remove a job that has succeeded but has not continued its chain', a
   await jobs.settle([{ operation: 'release', receipt, changes: {}, delaySeconds: 0 }]);
   expect([await site.admin.browse.remove('default', id), await site.runAll()]).toEqual([false, ['a', 'b']]);
 });
+
+it.for(['its batch', 'an operator'])(
+  'runs a member that %s has retried, although its next delivery is lost',
+  async (caller) => {
+    const site = await openSite();
+    site.handler = () => site.runs.length === 1 && Promise.reject(new FailJobException('No.'));
+    const batch = await site.queue.batch([job()], { maxAttempts: 3 });
+    await site.runAll();
+    await site.skip(1).then(() => sleep(1_000));
+    await (caller === 'its batch' ? batch.retry() : site.admin.failed.retry(batch.ids[0]));
+    await site.servers.jobs.reserve(['default'], 1);
+    await site.skip(60);
+    expect([await site.runAll(), await batch.status()]).toMatchObject([['a', 'a'], { state: 'succeeded' }]);
+  },
+);
