@@ -111,7 +111,7 @@ describe('a job whose worker dies between its recorded failure and its settlemen
     expect([await site.runAll(), await batch.status()]).toMatchObject([['a', 'a'], { state: 'succeeded' }]);
   });
 
-  it('is retried later if it still holds its unique key', async () => {
+  it('is retried by its redelivery if it still holds its unique key', async () => {
     const site = await openSite();
     const batch = await site.queue.batch([{ job: job(), uniqueKey: 'k' }]);
     site.handler = fail;
@@ -120,8 +120,7 @@ describe('a job whose worker dies between its recorded failure and its settlemen
     site.handler = succeed;
     await batch.retry();
     await site.skip(11).then(() => site.runAll());
-    expect(await batch.status()).toMatchObject({ state: 'failed', failed: 1 });
-    await batch.retry();
+    expect(await batch.retry()).toBe(0);
     expect([await site.runAll(), await batch.status()]).toMatchObject([['a', 'a'], { state: 'succeeded' }]);
   });
 });
