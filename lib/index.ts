@@ -298,7 +298,12 @@ export {
   type StepTimeline,
   type StepType,
 } from './contract/index.js';
-export { StepsAdmin, type WaitingJob, type WaitingJobsOptions } from './features/steps/index.js';
+export {
+  type OwingJob,
+  StepsAdmin,
+  type WaitingJob,
+  type WaitingJobsOptions,
+} from './features/steps/index.js';
 export {
   type ChildOptions,
   JobSteps,

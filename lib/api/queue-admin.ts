@@ -29,7 +29,7 @@ import {
   type QueueMetrics,
   type WorkerInfo,
 } from '../features/monitoring/index.js';
-import { Steps, StepsAdmin } from '../features/steps/index.js';
+import { retriesWithUndos, Steps, StepsAdmin } from '../features/steps/index.js';
 import {
   clearQueue,
   delayOf,
@@ -163,7 +163,10 @@ export class QueueAdmin {
     const changes = trackingFailedJobs(backend, this.#tracker);
     return new FailedJobs(
       backend,
-      this.#connection.feature(Keys).withKeys(backend, changes),
+      retriesWithUndos(
+        this.#connection.feature(Steps),
+        this.#connection.feature(Keys).withKeys(backend, changes),
+      ),
       this.#connection.registry,
     );
   }

@@ -179,7 +179,8 @@ function decodeDurableSteps({ steps, track }: Fields, owner: string): Pick<JobBo
   const at = `${owner}.steps`;
   const fields = record(steps, at);
   const wake = fields['wake'] === undefined ? undefined : nonEmpty(fields, 'wake', at);
-  return { steps: { deadlineSeconds: positive(fields, 'deadlineSeconds', at), wake } };
+  const round = fields['round'] === undefined ? undefined : integer(fields, 'round', 0, 8e15, at);
+  return { steps: { deadlineSeconds: positive(fields, 'deadlineSeconds', at), wake, round } };
 }
 
 function decodeParent({ parent, track }: Fields): Pick<JobBody, 'parent'> | undefined {

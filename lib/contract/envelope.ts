@@ -163,8 +163,16 @@ interface SharedFeatures {
   readonly backoff?: StoredBackoff | undefined;
   /** How long after its due time the job may start. It is absent unless the job expires. */
   readonly expiresInSeconds?: number | undefined;
-  /** It is absent unless the job has durable steps. `wake` identifies the message that continues the job after a wait. */
-  readonly steps?: { readonly deadlineSeconds: number; readonly wake?: string | undefined } | undefined;
+  /** It is absent unless the job has durable steps. */
+  readonly steps?:
+    | {
+        readonly deadlineSeconds: number;
+        /** Identifies the message that continues the job after a wait. */
+        readonly wake?: string | undefined;
+        /** The round in which the job starts if its journal is gone. */
+        readonly round?: number | undefined;
+      }
+    | undefined;
 }
 
 /** A later job of a chain, which is stored when the job before it succeeds. */

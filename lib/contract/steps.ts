@@ -39,6 +39,8 @@ export interface StepTimeline {
   readonly signals: readonly { readonly name: string; readonly sentAt: Date }[];
   /** The job has failed or was cancelled, and has yet to finish its undos. */
   readonly isUndoing: boolean;
+  /** The undos that are stuck, each with the reason as its error. It is absent if there are none. */
+  readonly owed?: readonly StepStatus[];
   /** It is null before the first step and after the job's end. */
   readonly deadline: Date | null;
 }

@@ -16,8 +16,22 @@ export interface StepContext {
   checkpoint(this: void, cursor: unknown): Promise<void>;
 }
 
+/** An option of every step. */
+export interface AddedOption {
+  /**
+   * Set it if a deploy adds this step before one with an undo. When an older job is undone without having finished this
+   * step, the step is skipped and **returns undefined**, so that the replay still finds the later undos.
+   */
+  readonly added?: boolean;
+}
+
+/** The options of `steps.sleep()`. */
+export type SleepOptions = ({ readonly seconds: number } | { readonly until: Date }) & AddedOption;
+
 /** The options of `steps.run()`. */
-export interface StepOptions<Value = unknown> {
+export interface StepOptions<Value = unknown> extends AddedOption {
+  /** Shows the value as `[redacted]`, and removes its strings from the job's later values, errors and log lines. */
+  readonly sensitive?: boolean;
   /** Defaults to the max attempts of the job. */
   readonly maxAttempts?: number;
   /** The delay between attempts, in seconds. Defaults to the backoff of the job. */
@@ -27,7 +41,7 @@ export interface StepOptions<Value = unknown> {
 }
 
 /** The options of `steps.waitFor()`. */
-export interface WaitForOptions {
+export interface WaitForOptions extends AddedOption {
   /** The names of the signals that end the wait. Defaults to the step's name. */
   readonly signals?: readonly string[];
   /** After this long, the wait returns null. By default it lasts until the job's deadline. */
@@ -41,7 +55,7 @@ export interface ReceivedSignal<Data = unknown> {
 }
 
 /** The options of `steps.job()`. They mean the same as for a push. */
-export interface ChildOptions {
+export interface ChildOptions extends AddedOption {
   readonly queue?: string;
   readonly priority?: number;
   readonly maxAttempts?: number;
@@ -76,10 +90,7 @@ export abstract class JobSteps {
   ): Promise<Value>;
 
   /** Waits without a worker, for some seconds or until a time. */
-  abstract sleep(
-    name: string,
-    options: { readonly seconds: number } | { readonly until: Date },
-  ): Promise<void>;
+  abstract sleep(name: string, options: SleepOptions): Promise<void>;
 
   /** Waits without a worker for `queue.job(id).signal()`, and takes the oldest matching signal. Returns null on a timeout. */
   abstract waitFor<Data = unknown>(

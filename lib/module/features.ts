@@ -51,5 +51,9 @@ export function linkConnections(directory: ConnectionDirectory): void {
   for (const connection of directory.all()) {
     directory.linkStateStore(connection);
     linkOutbox(directory, connection);
+    connection.feature(Steps).neighbours = directory
+      .all()
+      .filter((other) => other !== connection && other.stateStoreName === connection.stateStoreName)
+      .map(({ name }) => name);
   }
 }

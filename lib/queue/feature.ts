@@ -175,6 +175,8 @@ export interface HeldDelivery {
   readonly ack: AckCommit | undefined;
   /** The `afterRun` hooks are called for the second time, because `ack` was not applied. */
   readonly isRepeating: boolean;
+  /** The attempts that do not count towards the crash limit, because the job has made progress since. */
+  excusedAttempts: number;
   /** A `beforeRun` hook may set these two. What `aroundHandler` returns counts as the call of `handle()`. */
   steps: JobSteps | undefined;
   aroundHandler: ((handler: () => Promise<unknown>) => Promise<unknown>) | undefined;

@@ -39,6 +39,8 @@ export interface RecordType<Value> {
   /** The value is a string that is stored as it is. Other values are stored as JSON. */
   readonly isText?: boolean;
   readonly waitable?: Waitable<RecordView<Value>>;
+  /** Adds what the writers of a value do not know. */
+  stored?(value: Value): Value;
   /** Returns null for a value that needs no record. */
   storage(value: Value, id: string): Awaitable<Storage | null>;
 }
@@ -250,7 +252,7 @@ export class Records<Value> {
   }
 
   #textOf(value: Value): string {
-    return this.#type.isText ? String(value) : JSON.stringify(value);
+    return this.#type.isText ? String(value) : JSON.stringify(this.#type.stored?.(value) ?? value);
   }
 
   #parse(text: string): Value | null {

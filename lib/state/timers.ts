@@ -26,14 +26,19 @@ export function timerPrefix(feature: string): string {
   return `${TIMER_PREFIX}${feature}:`;
 }
 
+export function timerKind(connection: string): string {
+  return `timer:${connection}`;
+}
+
 /** What happened to a timer. It becomes a log entry with these fields. */
 export interface TimerReport {
-  readonly event: `${'timer' | 'schedule'}.${'fired' | 'failed'}` | 'schedule.skipped';
+  readonly event: `${'timer' | 'schedule'}.${'fired' | 'failed'}` | 'schedule.skipped' | 'job.undo-failed';
   readonly timer?: string;
   readonly schedule?: string;
   readonly scheduledAt?: string | undefined;
   /** The id of the job that was pushed, or could not be. */
   readonly id?: string;
+  readonly step?: string;
   readonly reason?: string;
   readonly error?: unknown;
 }
@@ -78,7 +83,7 @@ export class Timers {
   #polledAt: number | null = null;
 
   constructor(connection: string, client: () => StateClient) {
-    this.kind = `timer:${connection}`;
+    this.kind = timerKind(connection);
     this.#client = client;
   }
 

@@ -122,6 +122,8 @@ export function lifetimeMs({ deadlineSeconds }: Pick<BatchRecord, 'deadlineSecon
 export class BatchRecords extends Records<BatchRecord> {
   /** Called when this process has cancelled a batch. It must not reject. */
   onCancel: ((id: string) => Promise<void>) | undefined;
+  /** Makes a worker call `onCancel`, in case this process crashes. */
+  beforeCancel: ((id: string) => Promise<void>) | undefined;
   readonly journals = new Records<readonly MemberReport[]>(() => this.client, {
     kind: this.kind,
     ...JOURNAL,
@@ -185,6 +187,7 @@ export class BatchRecords extends Records<BatchRecord> {
         const batch = concluded(change(before, current.now), current.now);
         if (JSON.stringify(batch) === current.record?.value) return undefined;
         isCancelled = batch.state === 'cancelled' && stored.state !== 'cancelled';
+        if (isCancelled) await this.beforeCancel?.(id);
         due = dueCallbacks(batch).filter((name) => stored.callbacks[name] !== 'due');
         return new WithEffects(batch, { completion: () => this.#storing(id, due, withPushed(batch, due)) });
       },

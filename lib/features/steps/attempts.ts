@@ -6,19 +6,17 @@ import {
   type StoredBackoff,
   UnserializableResultException,
 } from '../../contract/index.js';
-import { hasObservable, lastValueOf, type StepContext } from '../../jobs/index.js';
+import { hasObservable, lastValueOf, REDACTED, type StepContext } from '../../jobs/index.js';
 import { storedResult } from '../../queue/index.js';
 import { checkedDelay, delayAfter, readable } from '../../worker/delivery/verdict.js';
 import type { Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
-import { failed, smallValue, type StoredStep, succeeded, valueOf } from './stored-step.js';
+import { failed, keyOf, smallValue, type StoredStep, succeeded, valueOf } from './stored-step.js';
 import { shownOf } from './timeline.js';
 
 const MAX_CURSOR_BYTES = 1_024;
 const MAX_ENTRIES = 10_000;
-/** No deadline bounds an undo, and it must end before the journal expires. */
 const LONGEST_BACKOFF_SECONDS = { run: 366 * 86_400, undo: 86_400 };
-const UNDO_OVERTIME_MS = 7 * 86_400_000;
 
 /** The code of a `run` or an `undo`. */
 export interface Work {
@@ -27,6 +25,7 @@ export interface Work {
   readonly maxAttempts?: number | undefined;
   readonly backoff?: StoredBackoff | undefined;
   readonly hasUndo?: true | undefined;
+  readonly sensitive?: boolean | undefined;
   call(step: StepContext): unknown;
 }
 
@@ -63,11 +62,21 @@ export async function makeAttempts(
         `The steps of a job can make ${MAX_ENTRIES} attempts and waits in total. Lower maxAttempts, or defer less often.`,
       );
     }
-    const outcome = await attempt(session, runner, work, { ...step, until: undefined });
-    if (outcome.hasUndo && !session.isClosed) await session.keepCopy();
-    step = await session.store(outcome);
+    const isUncertain = session.journal.uncertain.has(keyOf(step)) || undefined;
+    step = { ...step, until: undefined, blockedAt: undefined, isUncertain };
+    if (work.hasUndo) await recordStart(session, step);
+    step = await session.store(await attempt(session, runner, work, step));
   }
   return step;
+}
+
+/** If the step never reports back, the journal still knows that it may have to be undone. */
+async function recordStart(session: Session, step: StoredStep): Promise<void> {
+  await session.keepCopy();
+  if (!step.isUncertain) await session.append({ ...step, isUncertain: true });
+  if (!session.delivery.signal.aborted) return;
+  await session.append(step);
+  throw new Interruption('The job was asked to stop.');
 }
 
 function assertMayWork(session: Session, runner: Runner): void {
@@ -94,7 +103,9 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
     if (stop !== undefined) throw stop;
     const outcome = succeeded(storedResult(`${job.class} (step "${work.name}")`, value, secrets));
     telemetry.endStep(span, job, undefined);
-    return { ...step, ...outcome, attempts, finishedAt: session.now, hasUndo: work.hasUndo };
+    if (work.sensitive) session.hide(outcome);
+    const hidden = work.sensitive && ({ isSensitive: true, shown: REDACTED } as const);
+    return { ...step, ...outcome, ...hidden, attempts, finishedAt: session.now, hasUndo: work.hasUndo };
   } catch (thrown) {
     const error = readable(thrown);
     telemetry.endStep(
@@ -105,7 +116,9 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
     if (stop !== undefined || error instanceof InvalidStepException) throw stop ?? error;
     // The worker asked the step to end, so the error says nothing about the step.
     if (delivery.signal.aborted) throw new Interruption('The job was asked to stop.');
-    return await afterError(session, work, step, error);
+    const isUncertain =
+      step.isUncertain ?? (error instanceof UnserializableResultException ? work.hasUndo : undefined);
+    return await afterError(session, work, { ...step, isUncertain }, error);
   } finally {
     hide();
     if ((running -= 1) === 0) inStep.disable();
@@ -172,7 +185,7 @@ async function afterError(
     (await session.refresh()) + Math.ceil(seconds * 1_000);
   const isOverdue =
     work.type === 'undo' &&
-    (session.now > session.deadlineAt + UNDO_OVERTIME_MS || session.journal.length >= 2 * MAX_ENTRIES);
+    (session.now > session.undoDeadlineAt || session.journal.length >= 2 * MAX_ENTRIES);
   if (error instanceof DeferJobException && !isOverdue)
     return { ...step, until: await after(checkedDelay(error.seconds, longest, error.name).delaySeconds) };
   const attempts = (step.attempts ?? 0) + 1;

@@ -4,18 +4,34 @@ import {
   InvalidStepException,
   type JobBody,
   JobCancelledException,
+  keepsFailedJobs,
   type StoredResult,
   UnknownJobException,
 } from '../../contract/index.js';
 import { type CheckedPush, encodePush, type PushRequest } from '../../queue/index.js';
-import { assertWritten, NEW_VERSION, pushPending, Records, staysPending } from '../../state/index.js';
-import { cancelled, isFinished, type JobRecord, TrackedJob, type Tracker } from '../tracking/index.js';
+import {
+  assertWritten,
+  type JobTemplate,
+  newJobOf,
+  pushPending,
+  Records,
+  staysPending,
+} from '../../state/index.js';
+import { isActive, isDeleted, isFinished, type JobRecord, resumed, type Tracker } from '../tracking/index.js';
 import { expiryAfter, type Journal } from './journal.js';
+import type { Steps } from './steps.js';
 
-/** How a child has ended. */
-export interface ChildOutcome extends StoredResult {
+/** How a child has last ended. Version 0.3.0 stores only the time, the result and the error. */
+export interface ChildOutcome
+  extends StoredResult, Partial<Pick<JobRecord, 'state' | 'queue' | 'isSuspended'>> {
   readonly finishedAt: number;
   readonly error: JobRecord['error'];
+  readonly hasStarted?: boolean;
+  readonly deadlineAt?: number;
+  /** A message of the child may be left, so this record outlives the parent. */
+  readonly mayReturn?: true;
+  /** The child must never run again. */
+  readonly isRetired?: true;
 }
 
 type Parent = NonNullable<JobBody['parent']>;
@@ -25,15 +41,17 @@ const UNKNOWN = { name: UnknownJobException.name, message: 'The status of the ch
 
 /** The jobs of `steps.job()`. The outcome of each is copied, because the history may drop it before the parent runs again. */
 export class Children {
+  readonly outcomes: Records<ChildOutcome>;
+  readonly #steps: Steps;
   readonly #tracker: Tracker;
-  readonly #outcomes: Records<ChildOutcome>;
 
-  constructor(tracker: Tracker) {
-    this.#tracker = tracker;
-    this.#outcomes = new Records<ChildOutcome>(() => tracker.records.client, {
+  constructor(steps: Steps) {
+    this.#steps = steps;
+    this.#tracker = steps.tracker;
+    this.outcomes = new Records<ChildOutcome>(() => steps.tracker.records.client, {
       kind: 'steps-child',
       schema: v.object({ finishedAt: v.number() }),
-      storage: () => null,
+      storage: ({ deadlineAt = 0 }) => ({ expires: expiryAfter(Math.max(deadlineAt, Date.now())) }),
     });
   }
 
@@ -51,15 +69,16 @@ export class Children {
     );
   }
 
-  /** It is safe to repeat. A child that the backend rejects for good ends as failed. */
-  async push(push: CheckedPush, parent: Parent): Promise<void> {
+  /**
+   * Starts a child, or resumes one that ended at `endedAt`. It is safe to repeat. A child that the backend rejects for good
+   * ends as failed.
+   */
+  async push(push: CheckedPush, parent: Parent, endedAt: number | undefined): Promise<void> {
+    const tracker = this.#tracker;
     // The history may have dropped a child that an earlier call has pushed.
-    const copies = await Promise.all([
-      this.#tracker.records.unsettled.read(push.id),
-      this.#outcomes.read(push.id),
-    ]);
-    if (copies.some(({ value }) => value !== null)) return;
-    const spans = this.#tracker.connection.telemetry.startPush(push.id, push.definition.name, push.queue);
+    const copies = await Promise.all([tracker.records.unsettled.read(push.id), this.outcomes.read(push.id)]);
+    if (endedAt === undefined && copies.some(({ value }) => value !== null)) return;
+    const spans = tracker.connection.telemetry.startPush(push.id, push.definition.name, push.queue);
     try {
       const plain = encodePush(push, spans.shared);
       const { header, body } = encodeEnvelope(
@@ -67,7 +86,9 @@ export class Children {
         plain.header,
       );
       const template = { queue: push.queue, header, body: JSON.parse(body) as JobBody };
-      const outcomes = await pushPending(this.#tracker, [template]);
+      const outcomes = await (endedAt === undefined
+        ? pushPending(tracker, [template])
+        : this.#resume(template, endedAt));
       assertWritten(outcomes.filter(staysPending));
       spans.end(undefined, outcomes);
     } catch (error) {
@@ -76,44 +97,98 @@ export class Children {
     }
   }
 
-  /** Returns null while the child has not ended. */
+  /** Returns null until the child has ended, with its handler and its undos. */
   async outcomeOf(id: string): Promise<ChildOutcome | null> {
-    const { value: record, now } = await this.#tracker.records.readKept(id);
-    if (record !== null) return isFinished(record.state) ? outcomeIn(record) : null;
-    return (await this.#outcomes.read(id)).value ?? { finishedAt: now, error: UNKNOWN };
+    const view = await this.#tracker.records.readKept(id);
+    if (view.value !== null) return isActive(view) ? null : outcomeIn(view.value);
+    return (await this.outcomes.read(id)).value ?? { finishedAt: view.now, error: UNKNOWN };
+  }
+
+  /** What the retry of its parent does with a child that has ended. A new child would repeat the work of one that has started. */
+  async onRetry(id: string, outcome: ChildOutcome): Promise<'keep' | 'resume' | 'replace'> {
+    const { state, error, isSuspended, hasStarted } = outcome;
+    if (state === 'succeeded' || !error) return 'keep';
+    const { value: copy } = await this.outcomes.read(id);
+    if (error === UNKNOWN || copy?.isRetired) return 'replace';
+    if (state === 'failed' || error.name !== CANCELLED.name) return 'resume';
+    // Version 0.3.0 does not record who has cancelled a child, and deletes its steps.
+    if (copy !== null && copy.state === undefined) return 'replace';
+    if (isSuspended) return 'resume';
+    return hasStarted || copy?.hasStarted ? 'keep' : 'replace';
   }
 
   async keepOutcome(id: string, parent: Parent, known?: JobRecord | null): Promise<void> {
-    const { records } = this.#tracker;
-    const record = known ?? (await records.read(id)).value;
-    if (record === null || !isFinished(record.state)) return;
-    const { value: waiting } = await records.read(parent.id);
-    if (waiting === null || waiting.timeline !== undefined) return;
-    const write = this.#outcomes.creationOf(id, outcomeIn(record), {
-      expires: expiryAfter(parent.deadlineAt),
-    });
-    assertWritten([await records.client.write(write)]);
-  }
-
-  /** Returns whether an operator has retried a failed child. If not, it is cancelled, so that only its replacement runs. */
-  async keepIfRetried(id: string): Promise<boolean> {
-    const { value } = await this.#tracker.records.update(id, (record, view) =>
-      record?.state === 'failed' ? cancelled(record, view) : undefined,
+    const record = known ?? (await this.#tracker.records.read(id)).value;
+    if (record === null || !isFinished(record.state) || !(await this.#steps.mayRun(parent.id))) return;
+    const outcome = { ...outcomeIn(record), deadlineAt: parent.deadlineAt };
+    await this.outcomes.update(id, (stored) =>
+      stored?.state === 'succeeded'
+        ? undefined
+        : { ...stored, ...outcome, ...(stored?.hasStarted && { hasStarted: true }) },
     );
-    if (value === null || value.state === 'cancelled') return false;
-    await this.#outcomes.deleteIf(id, NEW_VERSION);
-    return true;
   }
 
-  async cancel(journal: Journal): Promise<void> {
-    await Promise.all(journal.openChildren.map(({ child }) => new TrackedJob(this.#tracker, child).cancel()));
+  /** Keeps a child from running again, and removes it from the failed jobs. */
+  async retire(id: string): Promise<void> {
+    const outcome = await this.outcomeOf(id);
+    if (outcome === null || outcome.error === UNKNOWN) return;
+    await this.outcomes.update(id, (stored) => ({ ...outcome, ...stored, isRetired: true }));
+    await this.#unlist(id);
   }
 
   async forget(journal: Journal): Promise<void> {
-    await Promise.all([...journal.children].map((id) => this.#outcomes.deleteIf(id, NEW_VERSION)));
+    const forget = (stored: ChildOutcome | null): ChildOutcome | null =>
+      stored?.mayReturn ? { ...stored, result: undefined, exactResult: undefined } : null;
+    await Promise.all([...journal.children].map((id) => this.outcomes.update(id, forget)));
+  }
+
+  /** The new time of the push outdates the child's earlier messages. */
+  async #resume(template: JobTemplate, endedAt: number) {
+    const tracker = this.#tracker;
+    const { records, connection } = tracker;
+    const { id, parent, steps } = template.body;
+    const { value } = await records.update(id, async (record) => {
+      if ((await this.outcomeOf(id))?.finishedAt !== endedAt) return undefined;
+      // The child's worker may have crashed before these writes.
+      await this.keepOutcome(id, parent as Parent);
+      if (steps) await this.#steps.parking.keepForRetry(template.body, await this.#steps.readJournal(id));
+      if (record?.isQueued) await this.#expectMessage(id);
+      return resumed(record, tracker.recordOf(newJobOf(template)));
+    });
+    if (value?.state !== 'waiting' || !value.resumedAt || value.run !== undefined) return [];
+    await this.#unlist(id);
+    await records.unsettled.update(id, (copy) => (copy && copy.pushedAt < value.pushedAt ? null : undefined));
+    const body = { ...template.body, pushedAt: new Date(value.pushedAt).toISOString() };
+    const target = { push: connection.store.bind(connection), reject: tracker.reject.bind(tracker) };
+    return pushPending(target, [{ ...template, body }]);
+  }
+
+  async #unlist(id: string): Promise<void> {
+    const { backend } = this.#tracker.connection;
+    const { state = 'failed', queue } = (await this.outcomes.read(id)).value ?? {};
+    if (state !== 'failed') return;
+    const canFind =
+      keepsFailedJobs(backend) && (queue !== undefined || backend.capabilities.failedJobs === 'yes');
+    if (canFind && (await backend.forgetFailed(id, queue))) return;
+    if (queue === undefined || !(await isDeleted(this.#tracker, id, queue))) await this.#expectMessage(id);
+  }
+
+  async #expectMessage(id: string): Promise<void> {
+    await this.outcomes.update(id, (stored) => stored && { ...stored, mayReturn: true });
   }
 }
 
-function outcomeIn({ state, finishedAt = 0, result, exactResult, error }: JobRecord): ChildOutcome {
-  return { finishedAt, result, exactResult, error: state === 'cancelled' ? CANCELLED : error };
+function outcomeIn(record: JobRecord): ChildOutcome {
+  const { state, queue, isSuspended, finishedAt = 0, result, exactResult } = record;
+  const error = state === 'cancelled' ? CANCELLED : record.error;
+  return {
+    state,
+    queue,
+    isSuspended,
+    finishedAt,
+    result,
+    exactResult,
+    error,
+    hasStarted: record.startedAt !== undefined,
+  };
 }

@@ -6,6 +6,7 @@ import {
   type StepType,
 } from '../../contract/index.js';
 import {
+  BOOLEAN,
   type EntriesOf,
   integer,
   must,
@@ -14,12 +15,14 @@ import {
   strictOptions,
 } from '../../internal/options.js';
 import {
+  type AddedOption,
   type ChildOptions,
   type Eventually,
   type JobResult,
   JobSteps,
   type PushableJob,
   type ReceivedSignal,
+  type SleepOptions,
   type StepContext,
   type StepOptions,
   STORED_BACKOFF,
@@ -42,13 +45,20 @@ const MAX_STEPS = 1_000;
 const UNDO_LINGER_MS = 1_000;
 
 const FUNCTION = must('a function', v.function(), { secret: true });
+const FLAG = v.optional(BOOLEAN);
 const RUN_OPTIONS = strictOptions({
   maxAttempts: v.optional(integer(1)),
   backoff: v.optional(STORED_BACKOFF),
   undo: v.optional(FUNCTION),
+  sensitive: FLAG,
+  added: FLAG,
 } satisfies EntriesOf<StepOptions>);
 const SLEEP_OPTIONS = v.pipe(
-  strictOptions({ seconds: v.optional(DELAY_SECONDS), until: v.optional(must('a valid Date', v.date())) }),
+  strictOptions({
+    seconds: v.optional(DELAY_SECONDS),
+    until: v.optional(must('a valid Date', v.date())),
+    added: FLAG,
+  }),
   v.check(
     ({ seconds, until }) => (seconds === undefined) !== (until === undefined),
     'needs either seconds or until.',
@@ -59,8 +69,9 @@ const WAIT_OPTIONS = strictOptions({
     must('an array of 1 to 20 names', v.pipe(v.array(STEP_NAME), v.nonEmpty(), v.maxLength(20))),
   ),
   timeoutSeconds: v.optional(POSITIVE_SECONDS),
+  added: FLAG,
 } satisfies EntriesOf<WaitForOptions>);
-const CHILD_OPTIONS = ['queue', 'priority', 'maxAttempts', 'backoff', 'group', 'metadata'] as const;
+const CHILD_OPTIONS = ['queue', 'priority', 'maxAttempts', 'backoff', 'group', 'metadata', 'added'] as const;
 
 type Task = (stored: StoredStep | undefined) => Promise<StoredStep>;
 
@@ -79,6 +90,8 @@ export class HandlerSteps extends JobSteps {
   /** While the job is undoing, the steps whose undos the replay has yet to reach. */
   readonly #missing: Set<string> | null;
   readonly #undos = new Map<string, Work>();
+  /** Children resume one by one, which keeps their order. */
+  #resuming = Promise.resolve();
   #hasStarted = false;
 
   constructor(session: Session) {
@@ -108,7 +121,8 @@ export class HandlerSteps extends JobSteps {
     if (thrown && this.#missing.size > 0 && job.attempts < maxAttempts) return thrown;
     return runner.drive(async () => {
       for (const { name } of session.journal.undos) {
-        const work = this.#undos.get(name) ?? { name, type: 'undo', maxAttempts: 1, call: missingUndo };
+        const work = this.#undos.get(name);
+        if (work === undefined) return;
         await runner.step(work, (stored) => makeAttempts(session, runner, work, stored));
       }
     });
@@ -119,22 +133,23 @@ export class HandlerSteps extends JobSteps {
     call: (step: StepContext) => Eventually<Value>,
     options?: StepOptions<Value>,
   ): Promise<Value> {
-    return this.#step('steps.run()', name, 'run', (subject) => {
+    return this.#step('steps.run()', name, 'run', options, (subject) => {
       parse(`${subject}: the second argument`, FUNCTION, call);
-      const { undo, ...retries } = parse(subject, RUN_OPTIONS, options ?? {});
+      const { undo, sensitive, ...retries } = parse(subject, RUN_OPTIONS, options ?? {});
+      const known = this.#session.journal.steps.get(name);
+      if (sensitive && known && !known.isSensitive) this.#session.hide(known);
       if (this.#missing?.delete(name)) {
-        const value = (): unknown => this.#valueOf(this.#session.journal.steps.get(name) as StoredStep);
-        const undoStep = (step: StepContext): unknown => undo?.(value(), step);
-        this.#undos.set(name, { name, type: 'undo', ...retries, call: undoStep });
+        const undoStep = (step: StepContext): unknown => undo?.(this.#valueOf(known as StoredStep), step);
+        if (undo) this.#undos.set(name, { name, type: 'undo', ...retries, call: undoStep });
         if (this.#missing.size === 0) this.runner.halt(new Interruption('All undos are known.'));
       }
-      const work: Work = { name, type: 'run', ...retries, hasUndo: undo && true, call };
+      const work: Work = { name, type: 'run', ...retries, hasUndo: undo && true, sensitive, call };
       return (stored) => makeAttempts(this.#session, this.runner, work, stored);
     });
   }
 
-  sleep(name: string, options: { readonly seconds: number } | { readonly until: Date }): Promise<void> {
-    return this.#step('steps.sleep()', name, 'sleep', (subject) => {
+  sleep(name: string, options: SleepOptions): Promise<void> {
+    return this.#step('steps.sleep()', name, 'sleep', options, (subject) => {
       const { seconds = 0, until: time } = parse(subject, SLEEP_OPTIONS, options);
       return async (stored) => {
         const endOf = (now: number): number =>
@@ -146,7 +161,7 @@ export class HandlerSteps extends JobSteps {
   }
 
   waitFor<Data>(name: string, options: WaitForOptions = {}): Promise<ReceivedSignal<Data>> {
-    return this.#step('steps.waitFor()', name, 'signal', (subject) => {
+    return this.#step('steps.waitFor()', name, 'signal', options, (subject) => {
       const { signals = [name], timeoutSeconds } = parse(subject, WAIT_OPTIONS, options);
       if (signals.some((each) => this.#signalNames.add(each).size > MAX_STEPS))
         throw new InvalidStepException(
@@ -167,11 +182,13 @@ export class HandlerSteps extends JobSteps {
   job<J extends PushableJob>(name: string, job: J, given: ChildOptions = {}): Promise<JobResult<J>> {
     const session = this.#session;
     const { children } = session.parts.steps;
-    return this.#step('steps.job()', name, 'job', (call) => async (stored) => {
+    return this.#step('steps.job()', name, 'job', given, (call) => async (stored) => {
       let step = stored;
       if (!step?.isPushed) {
         assertKnownOptions(call, given, CHILD_OPTIONS);
-        const options = parsePushOptions(call, given);
+        const { added, ...pushOptions } = given;
+        parse(`${call}: added`, FLAG, added);
+        const options = parsePushOptions(call, pushOptions);
         const push = children.check({ job, definition: definitionOfPushed(job, call), options, call });
         // A job that is not serializable must fail here, because an error of the push counts as an outage.
         encodePush(push, null);
@@ -184,9 +201,10 @@ export class HandlerSteps extends JobSteps {
           child: push.id,
         });
         const child = { ...push, id: step.child as string };
-        await session.request(() =>
-          children.push(child, { id: session.delivery.job.id, deadlineAt: session.deadlineAt }),
-        );
+        const parent = { id: session.delivery.job.id, deadlineAt: session.deadlineAt };
+        await session.keepCopy();
+        const send = () => session.request(() => children.push(child, parent, stored?.resumes));
+        await (stored?.resumes === undefined ? send() : (this.#resuming = this.#resuming.then(send)));
         step = await session.store({ ...step, isPushed: true });
       }
       const id = step.child as string;
@@ -205,6 +223,7 @@ export class HandlerSteps extends JobSteps {
     call: string,
     name: string,
     type: StepType,
+    options: AddedOption | undefined,
     prepare: (subject: string) => Task,
   ): Promise<Value> {
     let step: Promise<StoredStep>;
@@ -215,7 +234,13 @@ export class HandlerSteps extends JobSteps {
       try {
         this.#checkName(call, name, type);
         const task = prepare(`${call} of "${name}"`);
-        step = this.runner.step({ name, type }, this.#missing === null ? task : null);
+        const id = { name, type };
+        if (this.#missing === null) step = this.runner.step(id, task);
+        else
+          step =
+            options?.added && this.#isNewerThanDebts(name)
+              ? this.runner.skip(id)
+              : this.runner.step(id, null);
       } catch (error) {
         this.runner.halt(error);
         step = this.runner.block();
@@ -225,6 +250,14 @@ export class HandlerSteps extends JobSteps {
     // The handler may await it only after another step.
     result.catch(() => undefined);
     return result;
+  }
+
+  /** No step with an undo can have depended on such a step, which has no value. */
+  #isNewerThanDebts(name: string): boolean {
+    const { journal } = this.#session;
+    const step = journal.steps.get(name);
+    if (step?.state !== 'failed') return step?.state !== 'succeeded';
+    return journal.undos.every((each) => journal.placeOf(each) < journal.placeOf(step));
   }
 
   #checkName(call: string, name: string, type: StepType): void {
@@ -305,8 +338,4 @@ export class HandlerSteps extends JobSteps {
       return { ...failed(error, session.secrets()), signal: id, finishedAt: at };
     }
   }
-}
-
-function missingUndo(): never {
-  throw new Error('The replay did not reach this step, so its undo is unknown. Undo it by hand.');
 }

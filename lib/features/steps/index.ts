@@ -2,4 +2,5 @@ export { groupOf as runGroupOf, STEPS_PREFIX } from './run-record.js';
 export * from './step-runs.js';
 export * from './steps-admin.js';
 export * from './steps.js';
+export { STOPPED_PREFIX } from './stopped-jobs.js';
 export { describeWait } from './timeline.js';

@@ -13,8 +13,18 @@ import { type Failure, keyOf, type StoredStep } from './stored-step.js';
 const FIRST_READ = 4;
 const LONGEST_READ = 64;
 
+const NOT_RUN = { name: 'Error', message: 'The job ended before this undo could run.' };
+const UNCERTAIN = {
+  name: 'Error',
+  message:
+    'The step may have taken effect, but has no stored value for its undo. Check it, and undo it by hand.',
+};
+
 /** A later entry of a step replaces the earlier ones. `retry` marks an operator's retry. */
-export type Entry = StoredStep | { readonly failure: Failure } | { readonly retry: true };
+export type Entry =
+  StoredStep | { readonly failure: Failure } | { readonly retry: true; readonly round?: number };
+
+type ChildStep = StoredStep & { readonly child: string };
 
 export interface Page {
   /** Shows a writer whether a write without a response was its own. */
@@ -41,11 +51,13 @@ export class Journal {
   readonly takenSignals = new Set<string>();
   /** All children, also those from before a retry. */
   readonly children = new Set<string>();
+  /** The steps whose effect is unknown. They are not undone, so they keep the round of their idempotency key. */
+  readonly uncertain = new Map<string, { readonly round: number; readonly startedAt: number }>();
   failure: Failure | null = null;
   deadlineAt: number | null = null;
   /** How often the job has started afresh. */
   round = 0;
-  /** The number of entries since the last retry. */
+  /** The number of entries since the last retry, apart from the starts of steps with undos. */
   length = 0;
   lastPlace = 0;
   /** The last place that each step can have depended on. */
@@ -80,13 +92,46 @@ export class Journal {
     return this.#places.get(keyOf(step)) ?? 0;
   }
 
+  undoOf({ name }: StoredStep): StoredStep | undefined {
+    return this.steps.get(keyOf({ name, type: 'undo' }));
+  }
+
+  /** Whether a stop undoes steps, and so ends the round. */
+  get hasUndos(): boolean {
+    return [...this.steps.values()].some(({ hasUndo }) => hasUndo);
+  }
+
   /** The steps that have yet to be undone, the latest first. */
-  get undos(): StoredStep[] {
-    const isOpen = ({ name }: StoredStep): boolean =>
-      (this.steps.get(keyOf({ name, type: 'undo' }))?.state ?? 'waiting') === 'waiting';
+  get debts(): StoredStep[] {
     return [...this.steps.values()]
-      .filter((step) => step.hasUndo && isOpen(step))
+      .filter((step) => step.hasUndo && this.undoOf(step)?.state !== 'succeeded')
       .sort((a, b) => this.placeOf(b) - this.placeOf(a));
+  }
+
+  /** The debts that have attempts left. */
+  get undos(): StoredStep[] {
+    return this.debts.filter((step) => this.undoOf(step)?.state !== 'failed');
+  }
+
+  /** The undos that have failed or cannot be started. */
+  get stuck(): StoredStep[] {
+    return this.debts
+      .flatMap((step) => this.undoOf(step) ?? [])
+      .filter(({ state, blockedAt }) => state === 'failed' || blockedAt)
+      .map((undo) => ({ ...undo, state: 'failed' }));
+  }
+
+  /** What the job owes if it ends now without success, as failed undos. */
+  get owed(): StoredStep[] {
+    return [
+      ...this.debts.map((step) => ({
+        name: step.name,
+        startedAt: step.startedAt,
+        error: NOT_RUN,
+        ...this.undoOf(step),
+      })),
+      ...[...this.uncertain].map(([name, { startedAt }]) => ({ name, startedAt, error: UNCERTAIN })),
+    ].map((undo) => ({ ...undo, type: 'undo', state: 'failed' }));
   }
 
   /** The failed steps that a retry repeats. A failure that the handler went on from is kept, because later steps depend on it. */
@@ -105,10 +150,14 @@ export class Journal {
     return [...this.steps.values()].some(({ type }) => type === 'undo');
   }
 
-  get openChildren(): (StoredStep & { readonly child: string })[] {
+  get unfinishedChildren(): ChildStep[] {
     return (this.children.size === 0 ? [] : [...this.steps.values()]).filter(
-      (step): step is StoredStep & { child: string } => step.child !== undefined && step.state === 'waiting',
+      (step): step is ChildStep => step.child !== undefined && step.state !== 'succeeded',
     );
+  }
+
+  get openChildren(): ChildStep[] {
+    return this.unfinishedChildren.filter(({ state }) => state === 'waiting');
   }
 
   /** Creates the next page. Returns the store's time, or null if another worker has created it. It is safe to repeat. */
@@ -144,7 +193,7 @@ export class Journal {
     this.deadlineAt = page.deadlineAt || this.deadlineAt;
     for (const entry of page.entries) {
       this.length += 1;
-      if ('retry' in entry) this.#retry();
+      if ('retry' in entry) this.#retry(entry.round);
       else if ('failure' in entry) this.failure = entry.failure;
       else {
         if (!this.steps.has(keyOf(entry))) this.#starts.set(keyOf(entry), entry.after ?? this.lastPlace);
@@ -152,15 +201,18 @@ export class Journal {
         this.#places.set(keyOf(entry), (this.lastPlace += 1));
         if (entry.signal !== undefined) this.takenSignals.add(entry.signal);
         if (entry.child !== undefined) this.children.add(entry.child);
+        if (!entry.isUncertain || entry.state === 'succeeded') this.uncertain.delete(keyOf(entry));
+        else if (!this.uncertain.has(entry.name)) {
+          this.uncertain.set(entry.name, { round: this.round, startedAt: entry.startedAt });
+          this.length -= 1;
+        }
       }
     }
   }
 
-  #retry(): void {
-    if (this.hasUndone) {
-      this.steps.clear();
-      this.round += 1;
-    }
+  #retry(round = this.round + Number(this.hasUndone)): void {
+    if (round !== this.round) this.steps.clear();
+    this.round = round;
     for (const { name } of this.unhandled) this.steps.delete(name);
     // A child that was not awaited to its end may have succeeded, so only its own outcome can fail its step.
     for (const { name, type, state } of this.steps.values())

@@ -1,9 +1,10 @@
 import * as v from 'valibot';
 import type { JobBody, NewJob, QueuedJob, StoreOutcome } from '../../contract/index.js';
-import { type JobEnd, jobIn, type QueueConnection } from '../../queue/index.js';
+import { errorText, type JobEnd, jobIn, type QueueConnection } from '../../queue/index.js';
 import {
   type AckCommit,
   assertWritten,
+  type Awaitable,
   NEW_VERSION,
   newJobOf,
   pushPending,
@@ -15,9 +16,16 @@ import {
   WithEffects,
 } from '../../state/index.js';
 import { Batches } from '../batches/index.js';
-import { claimLeftMs, isFinished, type Tracker } from '../tracking/index.js';
+import {
+  cancelTracked,
+  claimLeftMs,
+  isFinished,
+  isUndoing,
+  type JobRecord,
+  type Tracker,
+} from '../tracking/index.js';
 import type { Children } from './children.js';
-import { expiryAfter } from './journal.js';
+import { expiryAfter, type Journal } from './journal.js';
 import {
   groupOf,
   messageOf,
@@ -34,8 +42,10 @@ import {
 } from './run-record.js';
 
 const RELIST_MS = 3_600_000;
+/** How long a job waits after the backend has rejected its wake-up. */
+const REJECTED_MS = 15_000;
 
-type Change = (run: Run | null, now: number) => Run | undefined;
+type Change = (run: Run | null, now: number) => Awaitable<Run | undefined>;
 type StoredJob = Pick<QueuedJob, 'queue' | 'header' | 'body'>;
 
 /** The delivery in which a job has ended. */
@@ -43,6 +53,9 @@ export interface LastDelivery {
   readonly wasRedelivered?: boolean;
   readonly ack?: AckCommit | undefined;
   readonly known?: RunView | undefined;
+  readonly status?: JobRecord | null;
+  /** It is set if this delivery has reached the outcome itself. */
+  readonly journal?: Journal | undefined;
 }
 
 /** Moves jobs between their queue and their run record. Any number of processes may call any method at once. */
@@ -82,7 +95,8 @@ export class Parking {
     });
     this.#target = {
       push: (jobs) => connection.store(jobs, { followUps: true }),
-      reject: (job, error) => this.#recordEnd(job, { state: 'failed', error }),
+      // The record is the job's only copy, so `change()` parks it again.
+      reject: async () => undefined,
     };
     connection.timers.on(STEPS_PREFIX, async (id, claimed, report) => {
       const view = this.records.viewOf(claimed);
@@ -94,8 +108,8 @@ export class Parking {
   /** Changes a record, and pushes its job if the change has woken it. If that push fails, the timer repeats it. */
   async change(id: string, change: Change, known?: RunView, report?: Report): Promise<RunView> {
     let wake: string | undefined;
-    const apply = (run: Run | null, { now }: RunView) => {
-      const changed = change(run, now);
+    const apply = async (run: Run | null, { now }: RunView) => {
+      const changed = await change(run, now);
       wake = changed?.state === 'waking' && changed.wake !== run?.wake ? changed.wake : undefined;
       const job = changed?.job;
       if (!changed || !job || wake === undefined) return changed;
@@ -120,14 +134,33 @@ export class Parking {
     report?.(
       'error' in outcome ? { event: 'timer.failed', id, error: outcome.error } : { event: 'timer.fired', id },
     );
-    return staysPending(outcome) ? view : whileWaking(queued).catch(() => view);
+    const next = (run: Run, now: number): Run => {
+      if (!('error' in outcome)) return queued(run, now);
+      const waits = {
+        until: now + REJECTED_MS,
+        signals: [],
+        children: [],
+        steps: [],
+        rejection: errorText(outcome.error).message,
+      };
+      return wokenIfDue({ ...run, state: 'parked', waits }, now);
+    };
+    return staysPending(outcome) ? view : whileWaking(next).catch(() => view);
   }
 
   /** Notes that a message has arrived, so that it is not pushed again. Returns null if the message is outdated. */
-  async admit({ id, body }: QueuedJob): Promise<RunView | null> {
-    const view = await this.change(id, (run, now) =>
-      run?.state === 'waking' && run.wake === body.steps?.wake ? queued(run, now) : undefined,
-    );
+  async admit({ id, body, header }: QueuedJob): Promise<RunView | null> {
+    const wake = body.steps?.wake;
+    const view = await this.change(id, async (run, now) => {
+      if (run?.wake === wake) return run?.state === 'waking' ? queued(run, now) : undefined;
+      if (run?.state !== 'failed') return undefined;
+      // A retry counts, whichever of the job's messages it brings.
+      const { value: status } = await this.#tracker.records.read(id);
+      const isRetried = status
+        ? !status.failedDelivery && !status.timeline
+        : header.serial > 1 && header.attempts === 0;
+      return isRetried ? { ...run, wake } : undefined;
+    });
     if (view.value === null || view.value.wake === body.steps?.wake) return view;
     // The worker that parked the job may have crashed before its own check.
     await this.check(id, view);
@@ -190,7 +223,8 @@ export class Parking {
     ]);
     const isIdle = claimLeftMs(status) === 0;
     const isCancelled = status.value?.state === 'cancelled';
-    if (isCancelled && isIdle && seen.state === 'parked' && !seen.hasUndos) {
+    const children = seen.waits?.children ?? [];
+    if (isCancelled && isIdle && seen.state === 'parked' && !seen.hasUndos && children.length === 0) {
       await this.#tracker.records.cancelLaterSteps(seen.job.body);
       await this.#recordEnd(newJobOf(messageOf(seen.job, seen.wake)), { state: 'cancelled' });
       return this.#tracker.records.dequeued(id, seen.job.body);
@@ -206,6 +240,11 @@ export class Parking {
       return run.state === 'waking' || isIdle ? woken(run, now) : queued(run, now);
     };
     await this.change(id, decide, view, report);
+    if (!isCancelled || seen.isUndoing) return;
+    // The job's own delivery may be behind a backlog.
+    const isCurrent = async () => isUndoing((await this.#tracker.records.read(id)).value);
+    const how = { isSuspended: status.value?.isSuspended, isCurrent };
+    await Promise.all(children.map((child) => cancelTracked(this.#tracker, child, how)));
   }
 
   /** Wakes a job if it is parked and waits for this child. */
@@ -220,6 +259,24 @@ export class Parking {
         run?.state === 'parked' ? woken({ ...run, isUndoing: true }, now) : undefined,
       ),
     );
+  }
+
+  /** Keeps what a retry needs of a job that has ended: its signals and its cursors. */
+  async keepForRetry({ id, steps, batch }: JobBody, journal: Journal): Promise<void> {
+    await this.records.update(id, async (run, { now }): Promise<Run | undefined> => {
+      if (run?.state === 'failed') return undefined;
+      // A slow call may come after the retry.
+      const { value: status } = await this.#tracker.records.readKept(id);
+      if (status?.state !== 'failed' && (status?.state !== 'cancelled' || isUndoing(status)))
+        return undefined;
+      if (batch !== undefined) await this.#members.deleteIf(id, NEW_VERSION);
+      return {
+        ...newRun(Math.max(journal.deadlineAt ?? 0, now), steps?.wake),
+        ...(run && !journal.hasUndos && { keys: run.keys, cursors: run.cursors ?? {} }),
+        signals: run?.signals.filter((signal) => !journal.takenSignals.has(signal.id)) ?? [],
+        state: 'failed',
+      };
+    });
   }
 
   /** Deletes all but the token of the message with which the job has ended. That keeps a slow worker from parking it again. */

@@ -36,6 +36,8 @@ export interface Waits {
   readonly children: readonly string[];
   /** The first of the waiting steps, for a list. */
   readonly steps: readonly ShownStep[];
+  /** Why the backend has rejected the job's last wake-up. */
+  readonly rejection?: string;
 }
 
 /**
@@ -43,7 +45,7 @@ export interface Waits {
  * that runs through in one delivery has none. Times are milliseconds since 1970 on the store's clock.
  */
 export interface Run {
-  /** `queued` includes running. A `waking` job is being pushed. */
+  /** `queued` includes running. A `waking` job is being pushed. A cancelled job that keeps its journal counts as `failed`. */
   readonly state: 'queued' | 'parked' | 'waking' | 'failed' | 'ended';
   /** Only the message with this token may run. The first message has none. */
   readonly wake?: string | undefined;
@@ -58,7 +60,12 @@ export interface Run {
   readonly keys: readonly string[];
   /** By idempotency key. */
   readonly cursors?: Readonly<Record<string, StoredResult>>;
+  /** A cancellation needs a delivery, for undos or for children. */
   readonly hasUndos?: boolean;
+  /** The journal has yet to learn of an operator's retry. */
+  readonly isRetried?: boolean;
+  /** A hash of what the job had done, and how many attempts came before the one that did the last of it. */
+  readonly progress?: { readonly mark: string; readonly attempts: number };
   /** The job knows of its cancellation, which therefore does not wake it again. */
   readonly isUndoing?: boolean;
   /** How long the handler may be busy outside its steps before the job parks. */

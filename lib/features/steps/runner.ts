@@ -112,6 +112,15 @@ export class Runner {
     });
   }
 
+  /** Passes on a step without a value. It comes after those of the journal, so that it wins no race. */
+  skip(id: Pick<StoredStep, 'name' | 'type'>): Promise<StoredStep> {
+    this.#noteActivity();
+    const step = { ...id, state: 'succeeded', startedAt: 0 } as const;
+    return new Promise((resolve) =>
+      this.#finished.push({ place: Number.MAX_VALUE, pass: () => resolve(step) }),
+    );
+  }
+
   /** Suspends a task until `check` returns something. Meanwhile the task does not keep the job from parking. */
   wait(step: StoredStep, check: Wait['check']): Promise<Arrival> {
     return new Promise((resume) => {

@@ -6,18 +6,19 @@ import {
   type StoredResult,
 } from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
-import { secretsOf } from '../../jobs/index.js';
+import { addSecrets, secretsOf } from '../../jobs/index.js';
 import type { HeldDelivery } from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
-import { type Claim, claimLeftMs, type Outages, TrackedJob } from '../tracking/index.js';
+import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
 import type { ChildOutcome } from './children.js';
 import type { Entry, Journal } from './journal.js';
 import { newRun, type Run, type RunView } from './run-record.js';
 import type { Steps } from './steps.js';
-import { keyOf, type StoredStep } from './stored-step.js';
+import { keyOf, type StoredStep, valueOf } from './stored-step.js';
 
 const MAX_PAGE_BYTES = 512 * 1_024;
 const MAX_CURSORS = 100;
+const UNDO_OVERTIME_MS = 7 * 86_400_000;
 
 /** The delivery cannot go on, through no fault of the job. With a `cause`, it cannot park either. */
 export class Interruption extends Error {}
@@ -64,7 +65,8 @@ export class Session {
       sentAt: performance.now() - delivery.durationMs,
       at: performance.now(),
     };
-    this.deadlineAt = journal.deadlineAt ?? (view.value?.job ? view.value.deadlineAt : this.#newDeadline());
+    this.deadlineAt = journal.deadlineAt ?? (view.value?.job ? view.value.deadlineAt : this.newDeadline());
+    for (const step of journal.steps.values()) if (step.isSensitive) this.hide(step);
   }
 
   /** An estimate of the store's time. */
@@ -75,6 +77,18 @@ export class Session {
   /** The job has failed or was cancelled, so only its undos run. */
   get isUndoing(): boolean {
     return this.claim.isForUndo || this.journal.failure !== null;
+  }
+
+  /** The job was retried after its undos, and has paid them all. */
+  get awaitsRound(): boolean {
+    return (
+      !this.claim.isForUndo && this.journal.failure?.isRetried === true && this.journal.debts.length === 0
+    );
+  }
+
+  /** No deadline bounds the undos, but they must end before the journal expires. */
+  get undoDeadlineAt(): number {
+    return this.deadlineAt + UNDO_OVERTIME_MS;
   }
 
   readonly secrets = (): readonly string[] =>
@@ -90,28 +104,30 @@ export class Session {
   }
 
   idempotencyKeyOf(step: Pick<StoredStep, 'name' | 'type'>): string {
-    const text = `${this.delivery.job.id}:${this.journal.round}:${keyOf(step)}`;
+    const { round } = this.journal.uncertain.get(keyOf(step)) ?? this.journal;
+    const text = `${this.delivery.job.id}:${round}:${keyOf(step)}`;
     return createHash('sha256').update(text).digest('hex').slice(0, 32);
   }
 
-  /** Reads what a replay needs. A failed job that has got a claim was retried by an operator, and gets a new deadline. */
-  async open(): Promise<void> {
-    await this.#readChildren();
-    if (this.view.value?.state !== 'failed') return;
-    const deadlineAt = (this.deadlineAt = this.#newDeadline());
-    await this.request(() => this.journal.keepThrough(deadlineAt));
-    // The job's failure has cancelled these children. The retry forgets their steps, and so pushes new ones.
-    const lost = this.journal.openChildren.filter(
-      ({ child }) => this.outcomes.get(child)?.error !== undefined,
+  /** Keeps the value of a sensitive step out of whatever the job shows. */
+  hide({ value }: Pick<StoredStep, 'value'>): void {
+    addSecrets(this.delivery.job.args, valueOf(this.delivery.job.class, value));
+    this.#secrets = undefined;
+    this.claim.forgetSecrets();
+  }
+
+  /** Lists the job for operators while an undo is stuck. */
+  noteStuckUndos(): Promise<void> {
+    return this.request(() =>
+      this.parts.steps.stopped.note(this.delivery.job, this.journal, 'waiting', this.isCurrent),
     );
-    const { hasUndone, unhandled, steps } = this.journal;
-    const failed = hasUndone ? [...steps.values()].filter(({ state }) => state === 'failed') : unhandled;
-    const withChild = [...lost, ...failed].filter(({ child }) => child !== undefined);
-    await Promise.all(withChild.map((step) => this.#retryChild(step)));
-    await this.#writePage([{ retry: true }]);
-    this.outcomes.clear();
-    await this.#readChildren();
-    await this.#update((run) => ({ ...run, state: 'queued', deadlineAt }));
+  }
+
+  /** Call it between the read and the write of a record that a frozen worker must not change. */
+  readonly isCurrent = (): Promise<boolean> => this.assertClaim().then(() => true);
+
+  updateRun(change: (run: Run, now: number) => Run): Promise<void> {
+    return this.#update((run, now) => this.assertClaim(now).then(() => change(run, now)));
   }
 
   /** A crash in the first delivery would otherwise leave only the job's message. */
@@ -138,7 +154,7 @@ export class Session {
       const signals = this.signalsIn(run);
       return signals.length < run.signals.length ? { ...run, signals } : undefined;
     };
-    return (this.#refreshing ??= Promise.all([this.#update(prune), this.#readChildren()])
+    return (this.#refreshing ??= Promise.all([this.#update(prune), this.readChildren()])
       .then(() => this.view.now)
       .finally(() => (this.#refreshing = undefined)));
   }
@@ -149,8 +165,7 @@ export class Session {
 
   /** A cursor is not in the journal, which would grow with each one. */
   async storeCursor(key: string, cursor: StoredResult): Promise<void> {
-    await this.#update(async (run, now) => {
-      await this.assertClaim(now);
+    await this.updateRun((run) => {
       const cursors = { ...run.cursors, [key]: cursor };
       if (run.cursors?.[key] !== undefined) return { ...run, cursors };
       for (const step of this.journal.steps.values())
@@ -176,7 +191,10 @@ export class Session {
     const { value } = await this.request(() => this.parts.steps.tracker.records.read(this.delivery.job.id));
     if (claim.owns(value)) return;
     // The other worker has deleted the journal, which let this one create a page.
-    if (value?.timeline !== undefined) await this.journal.delete();
+    const { steps } = this.parts;
+    const { id } = this.delivery.job;
+    const isKept = async () => (await steps.stopped.records.read(id)).value !== null || steps.mayRun(id);
+    if (value?.timeline !== undefined && !(await this.request(isKept))) await this.journal.delete();
     throw this.#lose();
   }
 
@@ -188,21 +206,6 @@ export class Session {
       if (cause instanceof InvalidStepException || cause instanceof Interruption) throw cause;
       throw (this.#broken ??= new Interruption('The steps could not be stored.', { cause }));
     }
-  }
-
-  async #retryChild(step: StoredStep): Promise<void> {
-    const isKept = await this.request(() => this.parts.steps.children.keepIfRetried(step.child as string));
-    if (isKept && this.journal.hasUndone)
-      await this.request(() => new TrackedJob(this.parts.steps.tracker, step.child as string).cancel());
-    else if (isKept)
-      await this.append({
-        ...step,
-        state: 'waiting',
-        finishedAt: undefined,
-        error: undefined,
-        thrown: undefined,
-      });
-    else if (step.state === 'waiting') await this.append({ ...step, state: 'failed' });
   }
 
   async #writePage(entries: readonly Entry[]): Promise<void> {
@@ -226,7 +229,7 @@ export class Session {
     this.#clock = { now: this.view.now, sentAt, at: performance.now() };
   }
 
-  async #readChildren(): Promise<void> {
+  async readChildren(): Promise<void> {
     const open = this.journal.openChildren.filter(({ isPushed }) => isPushed);
     const reads = open.map(async ({ child }) => {
       const outcome = await this.request(() => this.parts.steps.children.outcomeOf(child));
@@ -235,7 +238,7 @@ export class Session {
     await Promise.all(reads);
   }
 
-  #newDeadline(): number {
+  newDeadline(): number {
     return this.#clock.now + Math.ceil((this.delivery.job.body.steps?.deadlineSeconds ?? 0) * 1_000);
   }
 

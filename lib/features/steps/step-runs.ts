@@ -1,13 +1,6 @@
 // Steps in a worker. Their hooks surround those of tracking: a message is checked before it takes the claim, and a job parks
 // after it has ended the claim, so that its next delivery never has to wait for that claim.
-import {
-  InvalidStepException,
-  JobCancelledException,
-  JobTimeoutException,
-  LeaseLostException,
-  QueuedJob,
-  StepFailedException,
-} from '../../contract/index.js';
+import { InvalidStepException, QueuedJob } from '../../contract/index.js';
 import {
   DeliveryData,
   END_STATES,
@@ -20,49 +13,37 @@ import {
 import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
+  cancelled,
   type Claim,
   claimOf,
-  isUndoing,
   KNOWN_STATUS,
   LONG_RETRY_MS,
   Outages,
   SHORT_RETRY_MS,
 } from '../tracking/index.js';
 import { HandlerSteps } from './handler-steps.js';
-import { type Run, type RunView, type Waits, woken } from './run-record.js';
-import type { Ending } from './runner.js';
+import { attemptsBeforeProgress, startRound, takeUpRetry } from './rounds.js';
+import { type Run, woken } from './run-record.js';
 import { Interruption, Session, type SessionParts } from './session.js';
 import type { Steps } from './steps.js';
-import { errorOfFailure, failed, failureFrom, type StoredStep } from './stored-step.js';
-import { describeWait, keptTimeline, shownOf, stepStatusOf } from './timeline.js';
+import { yieldsToAncestor } from './tree.js';
+import {
+  afterCancellation,
+  decide,
+  finalVerdict,
+  logOwed,
+  park,
+  requeueAfter,
+  type State,
+  waitForChildren,
+} from './verdicts.js';
 
-const MAX_LISTED_WAITS = 10;
 const SLOW_MS = 500;
-
-interface State {
-  view?: RunView;
-  claim?: Claim | undefined;
-  session?: Session;
-  ending?: Ending;
-  /** The verdict before tracking, which replaces every verdict of a cancelled job. */
-  verdict?: Verdict;
-  waits?: Waits | undefined;
-  lingerMs?: number;
-  /** It is set once the job is being parked, and never rejects. */
-  parking?: Promise<unknown>;
-  isConcluded?: boolean;
-  isConverted?: true;
-}
 
 const STATE = new DeliveryData<State>();
 
-function park(reason: string, delaySeconds = 0): Verdict {
-  return { action: 'park', error: new Error(reason), delaySeconds };
-}
-
 const OUTDATED = 'This message is outdated, and a later one continues the job.';
 const CONVERTED = 'The job was pushed without steps, and continues with them.';
-const UNDO_NEXT = 'The job undoes its steps next.';
 
 function partsOf(steps: Steps, worker: WorkerContext): SessionParts {
   return { steps, worker, outages: new Outages(steps.tracker.connection, worker) };
@@ -99,6 +80,12 @@ function admitSteps(steps: Steps): WorkerFeature {
         state.claim = claimOf(delivery);
         if (session === undefined) return void (state.verdict = verdict);
         return decide(session, state, verdict)
+          .then(async (decided) => {
+            const { failure, hasUndone } = session.journal;
+            if (failure && !failure.isRetried) session.claim.extra = { isFailing: true };
+            if (decided.action === 'park' && hasUndone) await session.noteStuckUndos();
+            return decided;
+          })
           .catch((error: unknown) => requeueAfter(parts, error))
           .then((decided) => {
             session.isClosed = true;
@@ -118,10 +105,7 @@ function runSteps(steps: Steps): WorkerFeature {
     return {
       beforeRun(delivery) {
         const state = STATE.get(delivery);
-        return (
-          state?.view &&
-          open(parts, delivery, state, state.view).catch((error: unknown) => requeueAfter(parts, error))
-        );
+        return state && open(parts, delivery, state).catch((error: unknown) => requeueAfter(parts, error));
       },
       afterRun(delivery, verdict) {
         const state = STATE.get(delivery);
@@ -186,28 +170,55 @@ async function passKeyOn({ parking, tracker }: Steps, { id, header, body }: Queu
   if (copy !== undefined) await tracker.connection.keys?.keepFor(copy);
 }
 
-async function open(
-  parts: SessionParts,
-  delivery: HeldDelivery,
-  state: State,
-  admitted: RunView,
+/** Returns a verdict if a child has already succeeded, or if its parent no longer wants its work. */
+async function admitChild(
+  steps: Steps,
+  { job: { id, body } }: HeldDelivery,
+  claim: Claim,
 ): Promise<Verdict | undefined> {
-  // Another delivery may have come between the check of the message and a slow claim.
-  const view = delivery.durationMs < SLOW_MS ? admitted : await parts.steps.parking.admit(delivery.job);
-  if (view === null) return park(OUTDATED);
+  const { value: last } = await steps.children.outcomes.read(id);
+  if (last && (last.state === 'succeeded' || !last.error)) {
+    claim.extra = { result: last.result, exactResult: last.exactResult, error: last.error };
+    return { action: 'succeed' };
+  }
+  if (!last?.isRetired && !(await yieldsToAncestor(steps, body, last !== null))) return undefined;
+  await steps.tracker.records.update(id, (record, view) =>
+    record?.state === 'running' && claim.owns(record)
+      ? { ...cancelled(record, view), isSuspended: true }
+      : undefined,
+  );
+  return { action: 'requeue', error: new Error('Its parent has stopped.'), delaySeconds: 0 };
+}
+
+async function open(parts: SessionParts, delivery: HeldDelivery, state: State): Promise<Verdict | undefined> {
   const claim = claimOf(delivery) as Claim;
+  const refusal =
+    delivery.job.body.parent && !claim.isForUndo && !delivery.isCompleted
+      ? await parts.outages.retry(delivery, SHORT_RETRY_MS, () => admitChild(parts.steps, delivery, claim))
+      : undefined;
+  if (refusal || !state.view) return refusal;
+  // Another delivery may have come between the check of the message and a slow claim.
+  const view = delivery.durationMs < SLOW_MS ? state.view : await parts.steps.parking.admit(delivery.job);
+  if (view === null) return park(OUTDATED);
   const journal = await parts.outages.retry(delivery, SHORT_RETRY_MS, () =>
     parts.steps.readJournal(delivery.job.id),
   );
   const session = new Session(parts, delivery, claim, journal, view);
-  await session.open();
+  await takeUpRetry(session);
+  await session.readChildren();
   // If the job were purged without a copy, it would keep waiting, and block its key or its schedule.
   const { key, schedule } = delivery.job.body;
   const { clear, browse } = parts.steps.tracker.connection.backend.capabilities;
   if (!state.isConverted && (key ?? schedule ?? (clear && !browse))) await session.keepCopy();
-  if (session.isUndoing) await session.request(() => parts.steps.children.cancel(journal));
+  const waiting = session.isUndoing ? await waitForChildren(session, state) : undefined;
+  if (!waiting) await startRound(session);
+  delivery.excusedAttempts = await attemptsBeforeProgress(session);
   state.session = session;
-  if (session.isUndoing && journal.undos.length === 0) return finalVerdict(session);
+  if (waiting) return waiting;
+  if (session.isUndoing && journal.undos.length === 0) {
+    state.isFinal = true;
+    return finalVerdict(session);
+  }
   const missed = session.missedDeadline();
   if (missed !== null) return { action: 'fail', error: missed, cause: 'fatal' };
   const steps = new HandlerSteps(session);
@@ -233,104 +244,6 @@ async function lingerLonger({ parts, delivery }: Session, state: State, gapMs: n
     .catch((error: unknown) => parts.outages.log(delivery, error));
 }
 
-async function decide(session: Session, state: State, given: Verdict): Promise<Verdict> {
-  const { journal, claim } = session;
-  const { ending } = state;
-  let verdict = given;
-  if (ending?.how === 'halted' && !(ending.error instanceof Interruption)) {
-    verdict = { action: 'fail', error: ending.error, cause: 'fatal' };
-  } else if (given.action === 'retry' && given.error instanceof StepFailedException) {
-    verdict = { action: 'fail', error: given.error, cause: 'exhausted' };
-  } else if (given.action === 'succeed') {
-    // To the worker, a suspended handler looks like one that has returned.
-    if (ending?.how === 'halted') return afterInterruption(session, ending.error as Interruption);
-    if (ending?.how === 'waits') {
-      const { until, steps } = (state.waits = waitsOf(session, ending.steps));
-      const reason = steps.map((step) => describeWait(stepStatusOf(step))).join(' ');
-      return park(reason, Math.max(until - session.view.now, 0) / 1_000);
-    }
-    if (session.isUndoing) return finalVerdict(session);
-    claim.extra = { timeline: keptTimeline(journal) };
-  }
-  if (verdict.action !== 'fail') return verdict;
-  if (session.isUndoing) {
-    if (verdict.error instanceof JobTimeoutException) return afterUndoTimeout(session, verdict.error);
-    for (const { name } of journal.undos)
-      session.parts.worker.log.job('error', 'job.undo-failed', session.delivery.job, null, { step: name });
-    return verdict;
-  }
-  await session.append({ failure: failureFrom(verdict.error, verdict.cause) });
-  if (journal.undos.length === 0) return verdict;
-  claim.extra = { isFailing: true };
-  return park(UNDO_NEXT);
-}
-
-/** An undo fails only if it had the whole delivery for itself. The others go on in the next one. */
-async function afterUndoTimeout(session: Session, error: Error): Promise<Verdict> {
-  const { journal, delivery, now } = session;
-  const name = journal.undos[0]?.name;
-  if (name !== undefined && !session.hasWritten) {
-    const outcome = failed(error, session.secrets());
-    await session.append({ name, type: 'undo', startedAt: now, finishedAt: now, ...outcome });
-    session.parts.worker.log.job('error', 'job.undo-failed', delivery.job, null, {
-      step: name,
-      error: outcome.error.message,
-    });
-  }
-  return journal.undos.length > 0 ? park(UNDO_NEXT) : finalVerdict(session);
-}
-
-function afterInterruption({ parts, delivery }: Session, error: Interruption): Verdict | Promise<Verdict> {
-  if (error.cause !== undefined) return requeueAfter(parts, error);
-  const { aborted, reason } = delivery.signal;
-  return aborted ? { action: 'requeue', error: reason, delaySeconds: 0 } : park(error.message);
-}
-
-function requeueAfter({ outages }: SessionParts, thrown: unknown): Verdict | Promise<Verdict> {
-  const error = thrown instanceof Interruption ? (thrown.cause ?? thrown) : thrown;
-  return error instanceof LeaseLostException
-    ? { action: 'requeue', error, delaySeconds: 0 }
-    : outages.requeue(error);
-}
-
-function finalVerdict({ journal: { failure, steps }, delivery: { job } }: Session): Verdict {
-  if (failure === null)
-    return {
-      action: 'discard',
-      error: new JobCancelledException(`Job ${job.class} (${job.id}) was cancelled.`),
-    };
-  return {
-    action: 'fail',
-    cause: failure.cause,
-    error: errorOfFailure(failure, steps.get(failure.step ?? '')),
-  };
-}
-
-function waitsOf(session: Session, waiting: readonly StoredStep[]): Waits {
-  const latest = session.isUndoing ? Number.MAX_SAFE_INTEGER : session.deadlineAt;
-  const steps = waiting.toSorted((a, b) => (a.until ?? latest) - (b.until ?? latest));
-  return {
-    until: Math.min(steps[0]?.until ?? latest, latest),
-    signals: [...new Set(steps.flatMap(({ signals = [] }) => signals))],
-    children: steps.flatMap(({ child }) => child ?? []),
-    steps: steps.slice(0, MAX_LISTED_WAITS).map(shownOf),
-  };
-}
-
-/** A cancelled job keeps its message, or parks, until it has undone its steps. */
-function afterCancellation({ session, verdict: own }: State, claim: Claim, discard: Verdict): Verdict {
-  const { value: record } = claim.view;
-  if (session === undefined || !claim.owns(record)) {
-    if (record?.state === 'cancelled' && !isUndoing(record)) return discard;
-    return own?.action === 'requeue'
-      ? own
-      : { action: 'requeue', error: new Error(UNDO_NEXT), delaySeconds: 0 };
-  }
-  if (session.journal.undos.length === 0) return discard;
-  if (!claim.isForUndo) return park(UNDO_NEXT);
-  return own !== undefined && 'delaySeconds' in own ? own : discard;
-}
-
 /** It is safe to repeat, and a redelivery repeats it after a crash. */
 async function conclude(
   { steps }: SessionParts,
@@ -339,7 +252,7 @@ async function conclude(
   claim: Claim,
   given: Verdict,
 ): Promise<Verdict> {
-  const { id, body } = job;
+  const { queue, header, body } = job;
   const { session, lingerMs } = state;
   const verdict = given.action === 'discard' && body.steps ? afterCancellation(state, claim, given) : given;
   const owned = claim.owns(claim.view.value) ? session : undefined;
@@ -347,25 +260,29 @@ async function conclude(
     // A worker that was frozen has only learned of the outcome. The message that reached it must record it.
     if (body.steps && !claim.owns(claim.view.value) && (await steps.parking.admit(job)) === null)
       return park(OUTDATED);
-    if (body.parent !== undefined) {
-      await steps.children.keepOutcome(id, body.parent, claim.view.value);
-      await steps.parking.childEnded(body.parent.id, id);
-    }
-    if (body.steps)
-      await steps.end(body, END_STATES[verdict.action], owned?.journal ?? (await steps.readJournal(id)), {
-        wasRedelivered: claim.hasPredecessor,
-        ack,
-        known: owned?.view.value?.job ? owned.view : (owned?.copy ?? owned?.view),
-      });
+    const { journal } = owned ?? {};
+    if (owned && journal && verdict.action !== 'succeed')
+      for (const undo of journal.owed) if (journal.uncertain.has(undo.name)) logOwed(owned, undo);
+    await steps.end(job, END_STATES[verdict.action], {
+      wasRedelivered: claim.hasPredecessor,
+      ack,
+      known: owned?.view.value?.job ? owned.view : (owned?.copy ?? owned?.view),
+      status: claim.view.value,
+      journal,
+    });
   } else if (verdict.action === 'park' && session !== undefined) {
+    const { journal } = session;
+    const isUndoing = session.isUndoing || given.action === 'discard';
     const fields = (run: Run): Partial<Run> => ({
       waits: verdict === state.verdict && lingerMs === undefined ? state.waits : undefined,
       lingerMs: lingerMs ?? run.lingerMs ?? 0,
       signals: session.signalsIn(run),
-      hasUndos: session.journal.undos.length > 0,
-      isUndoing: session.isUndoing || given.action === 'discard',
+      hasUndos: journal.owed.length + journal.unfinishedChildren.length > 0,
+      isUndoing,
     });
-    await steps.parking.park(job, session.deadlineAt, fields, session.view);
+    const round = journal.round + Number(isUndoing && journal.hasUndos) || undefined;
+    const next = { queue, header, body: { ...body, steps: body.steps && { ...body.steps, round } } };
+    await steps.parking.park(next, session.deadlineAt, fields, session.view);
   } else if (owned !== undefined && !state.isConverted) await steps.parking.keepCopy(job, owned.deadlineAt);
   return verdict;
 }

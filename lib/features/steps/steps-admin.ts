@@ -1,10 +1,20 @@
-import { JOB_ID, NAME, parseArgument, type StepStatus } from '../../contract/index.js';
+import {
+  isNotSetUp,
+  JOB_ID,
+  NAME,
+  parseArgument,
+  type RetryOutcome,
+  type StepStatus,
+} from '../../contract/index.js';
 import { formatJobs } from '../../internal/format.js';
 import { type EntriesOf, strictOptions } from '../../internal/options.js';
 import type { QueueConnection } from '../../queue/index.js';
-import { PAGE } from '../../state/index.js';
+import { PAGE, type RecordView } from '../../state/index.js';
+import type { FailedJobChanges } from '../tracking/index.js';
+import { expiryAfter } from './journal.js';
 import { groupOf } from './run-record.js';
 import { Steps } from './steps.js';
+import { OWING, type StoppedJob } from './stopped-jobs.js';
 import { stepStatusOf } from './timeline.js';
 
 /** A job that waits between its steps, outside its queue. */
@@ -17,6 +27,16 @@ export interface WaitingJob {
   readonly deadline: Date;
   /** Up to ten of the steps that wait, with the earliest due time first. */
   readonly waitingFor: readonly StepStatus[];
+  /** It is set if the wait is over, but the backend has rejected the job with this error. Workers keep trying. */
+  readonly rejection?: string;
+}
+
+/** A job with undos that have failed, cannot be found, or lack the value of their step. */
+export interface OwingJob extends Pick<WaitingJob, 'id' | 'name' | 'queue' | 'since'> {
+  /** Up to ten of the undos, each with the reason as its error. */
+  readonly undos: readonly StepStatus[];
+  /** The undos can be retried at least until then. */
+  readonly keptUntil: Date;
 }
 
 /** The options of `steps.waiting()`. */
@@ -53,7 +73,16 @@ export class StepsAdmin {
       if (!run?.job || !run.waits) return [];
       const waitingFor = run.waits.steps.map((step) => stepStatusOf(step));
       const [since, deadline] = [new Date(run.parkedAt ?? 0), new Date(run.deadlineAt)];
-      return { id, name: run.job.body.class, queue, since, deadline, waitingFor };
+      const { rejection } = run.waits;
+      return {
+        id,
+        name: run.job.body.class,
+        queue,
+        since,
+        deadline,
+        waitingFor,
+        ...(rejection && { rejection }),
+      };
     });
     return { jobs, cursor: page.cursor };
   }
@@ -64,10 +93,64 @@ export class StepsAdmin {
     return client.store.count(kind, groupOf(parseArgument('steps.count(): queue', NAME, queue), 'parked'));
   }
 
-  /** Deletes the steps and signals of a failed job, so that a retry starts afresh. Returns false for any other job. */
-  async forget(id: string): Promise<boolean> {
-    return this.#steps.forget(parseArgument('steps.forget(): id', JOB_ID, id));
+  /** Returns a page of the jobs of all queues that owe a stuck undo, oldest first. `cursor` is null on the last page. */
+  async owing(
+    options: Omit<WaitingJobsOptions, 'queue'> = {},
+  ): Promise<{ readonly jobs: readonly OwingJob[]; readonly cursor: string | null }> {
+    const { limit, cursor } = parseArgument('steps.owing()', strictOptions(PAGE), options);
+    const page = await this.#steps.stopped.records.list(OWING, limit, cursor);
+    const jobs = page.views.flatMap(({ id, value }) => {
+      if (!value?.job) return [];
+      const undos = value.undos.map((undo) => stepStatusOf(undo));
+      const [since, keptUntil] = [new Date(value.since), new Date(expiryAfter(value.deadlineAt).at)];
+      return { id, name: value.job.body.class, queue: value.queue, since, undos, keptUntil };
+    });
+    return { jobs, cursor: page.cursor };
   }
+
+  /**
+   * Runs only the owed undos of a job, which cancels it if it has failed. The outcome is `duplicate` if another job has its
+   * unique key, and `missing` if no undo can be run now.
+   */
+  async retryUndos(id: string): Promise<RetryOutcome> {
+    return this.#steps.stopped.retryUndos(parseArgument('steps.retryUndos(): id', JOB_ID, id));
+  }
+
+  /** Deletes the steps, signals and owed undos of a job that has ended, so that a retry starts afresh. Returns false if it has none. */
+  async forget(id: string): Promise<boolean> {
+    return this.#steps.stopped.forget(parseArgument('steps.forget(): id', JOB_ID, id));
+  }
+}
+
+/** Makes a retry also run the owed undos of the jobs that are not among the failed jobs. */
+export function retriesWithUndos({ stopped, tracker }: Steps, changes: FailedJobChanges): FailedJobChanges {
+  const retry = async (id: string, { value }: RecordView<StoppedJob>, queue = value?.queue) =>
+    value?.job && value.queue === queue && (await stopped.isUnlisted(id, value))
+      ? stopped.retryUndos(id)
+      : 'missing';
+  // Plain jobs can be retried without the state store.
+  const warn = (error: unknown): 'missing' => {
+    if (!isNotSetUp(error))
+      tracker.connection.reporter.warn('Owed undos could not be retried. Try again later.', error);
+    return 'missing';
+  };
+  return {
+    ...changes,
+    async retryFailed(id, queue) {
+      const outcome = await changes.retryFailed(id, queue);
+      const view = outcome === 'missing' ? await stopped.records.find(id).catch(warn) : outcome;
+      return typeof view === 'string' ? view : retry(id, view, queue);
+    },
+    async retryAllFailed(queue) {
+      const debtors: [string, RecordView<StoppedJob>][] = [];
+      await stopped.records.forEach(OWING, (id, view) => debtors.push([id, view])).catch(warn);
+      const outcomes: RetryOutcome[] = [];
+      for (const [id, view] of debtors) outcomes.push(await retry(id, view, queue));
+      const count = (outcome: RetryOutcome): number => outcomes.filter((each) => each === outcome).length;
+      const { retried, duplicates } = await changes.retryAllFailed(queue);
+      return { retried: retried + count('retried'), duplicates: duplicates + count('duplicate') };
+    },
+  };
 }
 
 /** Continues a sentence about what a clearing deletes. It is empty without parked jobs, and in an outage. */

@@ -2,7 +2,6 @@ import * as v from 'valibot';
 import {
   canBrowse,
   InvalidQueueArgumentException,
-  type JobBody,
   parseArgument,
   type QueuedJob,
   type SignalOptions,
@@ -13,14 +12,21 @@ import {
 import { type EntriesOf, strictOptions } from '../../internal/options.js';
 import { randomText } from '../../internal/random.js';
 import { type ClearScope, type Feature, hashUniqueKey, type JobEnd } from '../../queue/index.js';
-import { Records, TIMER_LEASE_MS } from '../../state/index.js';
+import { Records, timerKind } from '../../state/index.js';
 import type { Batches } from '../batches/index.js';
 import {
   cancelled,
   claimLeftMs,
+  hasBegunSteps,
+  isActive,
   isFinished,
   isIdleSince,
+  isSameEnd,
   isUndoing,
+  type JobRecord,
+  noteCancellation,
+  type NotedCancellation,
+  repairCancellations,
   type StatusView,
   type StepHooks,
   type Tracker,
@@ -29,9 +35,11 @@ import {
 import { Children } from './children.js';
 import { Journal, type Page, PAGES } from './journal.js';
 import { type LastDelivery, Parking } from './parking.js';
-import { groupOf, newRun, type Run, woken, wokenIfDue } from './run-record.js';
+import { groupOf, newRun, type Run, runRecordType, woken, wokenIfDue } from './run-record.js';
+import { StoppedJobs } from './stopped-jobs.js';
 import { smallValue, STEP_NAME } from './stored-step.js';
 import { keptTimeline, timelineOf } from './timeline.js';
+import { retireChildren, stopChildren } from './tree.js';
 
 const MAX_SIGNALS = 100;
 const MAX_SIGNAL_BYTES = 4_096;
@@ -43,18 +51,18 @@ const PURGE_MS = 2_000;
 const SIGNAL_OPTIONS = strictOptions({ key: v.optional(UNIQUE_KEY) } satisfies EntriesOf<SignalOptions>);
 
 function isCleared(
-  run: Run,
+  run: Run | null,
   view: StatusView,
   { state, pushedBefore, group }: ClearScope,
   at = view.now,
 ): boolean {
   const { value: record } = view;
   if (record === null || isFinished(record.state) || claimLeftMs(view) > 0) return false;
-  if (group !== undefined && group !== run.job?.body.group) return false;
+  if (group !== undefined && group !== (run?.job?.body ?? record).group) return false;
   // Parking resets the attempts, so a job that has some waits for a retry.
   const retryAt =
     record.attempts > 0 ? (view.record?.updatedAt ?? 0) + (record.delaySeconds ?? 0) * 1_000 : 0;
-  const own = run.state === 'parked' || retryAt > at ? 'delayed' : 'ready';
+  const own = run?.state === 'parked' || retryAt > at ? 'delayed' : 'ready';
   return (state ?? own) === own && record.pushedAt < (pushedBefore?.getTime() ?? Infinity);
 }
 
@@ -63,19 +71,32 @@ export class Steps implements Feature, StepHooks {
   readonly tracker: Tracker;
   readonly parking: Parking;
   readonly children: Children;
+  readonly stopped: StoppedJobs;
+  /** The other connections with the same state store. A status from version 0.3.0 does not name its connection. */
+  neighbours: readonly string[] = [];
   readonly #pages: Records<Page>;
+  readonly #batches: Batches;
 
   constructor(tracker: Tracker, batches: Batches) {
     this.tracker = tracker;
-    this.children = new Children(tracker);
+    this.children = new Children(this);
+    this.stopped = new StoppedJobs(this);
+    this.#batches = batches;
     this.parking = new Parking(tracker, this.children);
     this.#pages = new Records(() => tracker.records.client, PAGES);
     tracker.steps = this;
-    // If one of these fails, the timer of the parked job makes up for it.
-    tracker.onCancel.push(async (id, { parent }) => {
-      if (parent !== undefined) await this.parking.childEnded(parent, id).catch(() => undefined);
-    });
+    // If one of these fails, the timer of the cancellation makes up for it.
+    tracker.onCancel.push((id, { parent }) => this.#tellParent(id, parent).catch(() => undefined));
     batches.records.onCancel = (id) => this.parking.wakeMembers(id).catch(() => undefined);
+    batches.records.beforeCancel = (id) => noteCancellation(tracker, id, { isBatch: true });
+    repairCancellations(tracker, (id, noted) => this.#finishCancellation(id, noted));
+  }
+
+  /** Whether a job is under way, or has a journal from which a retry would continue. */
+  async mayRun(id: string): Promise<boolean> {
+    if (isActive(await this.tracker.records.read(id))) return true;
+    const { value: run } = await this.parking.records.read(id);
+    return run?.state === 'failed' || run?.job !== undefined;
   }
 
   readJournal(id: string): Promise<Journal> {
@@ -107,6 +128,7 @@ export class Steps implements Feature, StepHooks {
       );
     if (isFinished(status.state)) return false;
     const keys = key === undefined ? [] : [hashUniqueKey(key).slice(0, 20)];
+    const elsewhere = await this.#elsewhere(id, status);
     const add = (stored: Run | null, now: number): Run | undefined => {
       const run = stored ?? newRun(now + Math.ceil((delaySeconds + stepsSeconds) * 1_000));
       if (run.state === 'ended' || keys.some((each) => run.keys.includes(each))) return undefined;
@@ -117,75 +139,71 @@ export class Steps implements Feature, StepHooks {
         );
       }
       const signals = [...run.signals, { id: randomText(9, 'base64url'), name, at: now, data }];
-      return wokenIfDue({ ...run, signals, keys: [...run.keys, ...keys].slice(-MAX_KEYS) }, now);
+      const added = { ...run, signals, keys: [...run.keys, ...keys].slice(-MAX_KEYS) };
+      // Only a worker of the job's own connection can push it.
+      return elsewhere && run.state === 'parked' ? { ...added, checkAt: now } : wokenIfDue(added, now);
     };
-    return (await this.parking.change(id, add, view)).value?.state !== 'ended';
+    const adding = elsewhere
+      ? this.#runsOf(elsewhere).update(id, (run, { now }) => add(run, now))
+      : this.parking.change(id, add, view);
+    return (await adding).value?.state !== 'ended';
   }
 
   /** The status is read last, because it gets the timeline before the journal is deleted. */
   async timeline(id: string): Promise<StepTimeline | null> {
     const { records } = this.tracker;
-    const [{ value: known }, { value: run }] = await Promise.all([
-      records.find(id),
-      this.parking.records.find(id),
-    ]);
+    const { value: known } = await records.find(id);
+    const { value: run } = await this.#runsOf(known ? await this.#elsewhere(id, known) : undefined).find(id);
     if (known?.stepsSeconds === undefined && run?.state !== 'failed') return null;
     const journal = await this.readJournal(id);
     return timelineOf(await records.read(id), journal, run);
   }
 
-  async beforeCancel(id: string): Promise<void> {
-    await this.parking.change(id, (run, now) =>
-      run?.state === 'parked' ? { ...run, checkAt: Math.min(run.checkAt, now + TIMER_LEASE_MS) } : undefined,
-    );
+  async beforeCancel(id: string, record: JobRecord): Promise<void> {
+    if (!hasBegunSteps(record) && record.parent === undefined) return;
+    await noteCancellation(this.tracker, id, { parent: record.parent }, await this.#elsewhere(id, record));
   }
 
   afterCancel(id: string): Promise<void> {
     return this.parking.check(id).catch(() => undefined);
   }
 
-  async forget(id: string): Promise<boolean> {
-    const view = await this.parking.records.find(id);
-    if (view.value?.state !== 'failed') return false;
-    if (((await this.tracker.records.read(id)).value?.state ?? 'failed') !== 'failed') return false;
-    const journal = await this.readJournal(id);
-    await this.children.forget(journal);
-    await journal.delete();
-    await this.parking.records.update(id, (run) => (run?.state === 'failed' ? null : undefined), view);
-    return true;
+  async afterDelete(job: QueuedJob, keepsDebts: boolean): Promise<void> {
+    const { id, parent } = job.body;
+    const isCurrent = async () => (await this.parking.records.read(id)).value?.state === 'failed';
+    // Version 0.3.0 has not noted its failed jobs.
+    if ((await this.stopped.records.read(id)).value === null)
+      await this.stopped.note(job, await this.readJournal(id), 'failed', isCurrent);
+    if (parent && (await this.mayRun(parent.id)))
+      await this.stopped.records.update(id, (stored) => stored && { ...stored, isUnlisted: true });
+    else await (keepsDebts ? this.stopped.release(id) : this.stopped.forget(id));
   }
 
-  async recordEnd({ id, body }: QueuedJob, { state }: JobEnd): Promise<void> {
-    if (!this.tracker.connection.hasStateStore) return;
-    if (body.parent !== undefined) {
-      await this.children.keepOutcome(id, body.parent);
-      await this.parking.childEnded(body.parent.id, id);
-    }
-    if (body.steps !== undefined) await this.end(body, state, await this.readJournal(id));
+  async recordEnd(job: QueuedJob, { state }: JobEnd): Promise<void> {
+    if (this.tracker.connection.hasStateStore) await this.end(job, state);
   }
 
-  /** Cleans up after the status has its outcome. A failed job keeps its journal and its signals for a retry. */
-  async end(body: JobBody, state: JobEnd['state'], journal: Journal, last: LastDelivery = {}): Promise<void> {
-    if (state !== 'succeeded') await this.children.cancel(journal);
-    if (state === 'failed') return this.#keepForRetry(body, journal);
-    if (state === 'cancelled') {
-      await this.tracker.records.update(body.id, (record, view) =>
-        undone(record, view, keptTimeline(journal)),
-      );
-    }
-    await Promise.all([
-      this.children.forget(journal),
-      journal.delete(last.ack),
-      this.parking.end(body, last),
-    ]);
+  /** Cleans up after the status has its outcome, and tells the parent. */
+  async end(job: QueuedJob, state: JobEnd['state'], last: LastDelivery = {}): Promise<void> {
+    const { id, parent, steps } = job.body;
+    if (parent) await this.children.keepOutcome(id, parent, last.status);
+    const journal = steps && (last.journal ?? (await this.readJournal(id)));
+    if (journal && (state === 'succeeded' || !(await this.#keep(job, state, journal, last))))
+      await Promise.all([
+        this.children.forget(journal),
+        journal.delete(last.ack),
+        this.parking.end(job.body, last),
+      ]);
+    if (parent) await this.parking.childEnded(parent.id, id);
   }
 
   /** Cancels the jobs that have started. A parked one counts as delayed. */
   async beforeClear(queue: string, scope: ClearScope): Promise<number> {
     let count = 0;
     await this.#forEachRun(queue, async (id, run) => {
-      if (!isCleared(run, await this.tracker.records.read(id), scope)) return;
-      await this.beforeCancel(id);
+      const status = await this.tracker.records.read(id);
+      if (!status.value || !isCleared(run, status, scope)) return;
+      await this.beforeCancel(id, status.value);
       let matches = false;
       await this.tracker.records.update(id, (record, view) => {
         matches = isCleared(run, { ...view, value: record }, scope);
@@ -198,6 +216,13 @@ export class Steps implements Feature, StepHooks {
 
   /** Starts the undos. A broker has deleted their messages, and those of the jobs that have woken meanwhile. */
   async afterClear(queue: string, scope: ClearScope, purgedAt: number): Promise<void> {
+    const { records, connection } = this.tracker;
+    for (const state of connection.hasStateStore && !canBrowse(connection.backend)
+      ? (['waiting', 'running'] as const)
+      : [])
+      await records.forEach(records.groupOf(queue, state), (id, status) =>
+        this.#cancelPurged(id, status, scope, purgedAt),
+      );
     await this.#forEachRun(queue, async (id, seen) => {
       const { state, wake } = seen;
       const status = await this.tracker.records.read(id);
@@ -211,18 +236,83 @@ export class Steps implements Feature, StepHooks {
     });
   }
 
-  async #keepForRetry({ id, steps }: JobBody, journal: Journal): Promise<void> {
-    await this.parking.records.update(id, async (run, { now }): Promise<Run | undefined> => {
-      // A slow call may come after the retry.
-      if (run?.state === 'failed' || (await this.tracker.records.readKept(id)).value?.state !== 'failed')
-        return undefined;
-      return {
-        ...newRun(Math.max(journal.deadlineAt ?? 0, now), steps?.wake),
-        ...(run && !journal.hasUndone && { keys: run.keys, cursors: run.cursors ?? {} }),
-        signals: run?.signals.filter((signal) => !journal.takenSignals.has(signal.id)) ?? [],
-        state: 'failed',
-      };
-    });
+  /** Ends a job without success. Returns whether its journal stays: for a retry of it or of its parent, or for an owed undo. */
+  async #keep(
+    job: QueuedJob,
+    state: 'failed' | 'cancelled',
+    journal: Journal,
+    last: LastDelivery,
+  ): Promise<boolean> {
+    const { records } = this.tracker;
+    const { value: status } = await records.readKept(job.id);
+    // A slow call may come after a retry.
+    if ((status?.state ?? 'cancelled') !== state || (last.journal && status?.run !== last.status?.run))
+      return true;
+    const isCurrent = async (): Promise<boolean> => isSameEnd((await records.readKept(job.id)).value, status);
+    const isSuspended = state === 'failed' || status?.isSuspended;
+    if (!last.journal) await stopChildren(this, journal, { isSuspended, isCurrent });
+    if (!isSuspended) await retireChildren(this, journal);
+    const isKept = isSuspended ?? journal.owed.length > 0;
+    if (isKept) await this.stopped.note(job, journal, state, isCurrent);
+    else await this.stopped.records.update(job.id, () => null);
+    if (state === 'cancelled')
+      await records.update(job.id, (record, view) =>
+        isSameEnd(record, status) ? undone(record, view, keptTimeline(journal)) : undefined,
+      );
+    if (isKept) await this.parking.keepForRetry(job.body, journal);
+    return isKept;
+  }
+
+  /** Only its status knows of a child, or of a job with steps, whose message was its only copy. */
+  async #cancelPurged(id: string, status: StatusView, scope: ClearScope, purgedAt: number): Promise<void> {
+    const { value: seen } = status;
+    if (!seen || (seen.parent ?? seen.stepsSeconds) === undefined || !isIdleSince(status, purgedAt)) return;
+    const { value: run } = await this.parking.records.read(id);
+    // Any other job that has never started may be waiting outside its queue.
+    const wasQueued = seen.parent !== undefined || hasBegunSteps(seen) || run?.state === 'failed';
+    if (run?.job || !wasQueued || !isCleared(run, status, scope, purgedAt)) return;
+    await this.beforeCancel(id, seen);
+    const { value } = await this.tracker.records.update(
+      id,
+      (record, view) =>
+        record && isIdleSince(view, purgedAt)
+          ? { ...cancelled(record, view), timeline: seen.stepsSeconds ? [] : undefined }
+          : undefined,
+      status,
+    );
+    if (value?.state !== 'cancelled') return;
+    await this.stopped.release(id);
+    await this.#batches.recordPurge(seen.batch);
+    await Promise.all(this.tracker.onCancel.map((listener) => listener(id, value)));
+  }
+
+  /** Returns false if the cancellation has not been written. */
+  async #finishCancellation(id: string, { isBatch, parent }: NotedCancellation): Promise<boolean> {
+    const { value } = await (isBatch ? this.#batches : this.tracker).records.read(id);
+    if (value?.state === 'cancelled') await (isBatch ? this.parking.wakeMembers(id) : this.parking.check(id));
+    await this.#tellParent(id, parent);
+    return value === null || value.state === 'cancelled';
+  }
+
+  async #tellParent(id: string, parent: string | undefined): Promise<void> {
+    if (parent && (await this.children.outcomeOf(id))) await this.parking.childEnded(parent, id);
+  }
+
+  /** Returns the connection of a job, unless it is this one. */
+  async #elsewhere(id: string, { connection }: JobRecord): Promise<string | undefined> {
+    if (connection !== undefined) return connection === this.tracker.connection.name ? undefined : connection;
+    for (const name of this.neighbours) {
+      const { value: run } = await this.#runsOf(name).read(id);
+      if (run?.job || run?.state === 'failed') return name;
+    }
+    return undefined;
+  }
+
+  #runsOf(connection: string | undefined): Records<Run> {
+    const { records } = this.parking;
+    return connection === undefined
+      ? records
+      : new Records(() => records.client, runRecordType(timerKind(connection)));
   }
 
   async #forEachRun(queue: string, visit: (id: string, run: Run) => Promise<void>): Promise<void> {

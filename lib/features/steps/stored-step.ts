@@ -35,6 +35,13 @@ export interface StoredStep extends ShownStep {
   readonly value?: StoredResult | undefined;
   readonly thrown?: StoredError | undefined;
   readonly hasUndo?: true | undefined;
+  /** The step has an undo and may have taken effect, but no value is stored. */
+  readonly isUncertain?: true | undefined;
+  readonly isSensitive?: true | undefined;
+  /** Since when no worker has been able to start this undo. */
+  readonly blockedAt?: number | undefined;
+  /** The child ended at this time, and its next push resumes it. */
+  readonly resumes?: number | undefined;
   /** The id of the signal that the step has taken. */
   readonly signal?: string | undefined;
   readonly isPushed?: true | undefined;
@@ -50,6 +57,8 @@ export interface Failure {
   readonly thrown: StoredError;
   /** The step whose failure has caused it. */
   readonly step: string | undefined;
+  /** The job starts afresh after its undos. */
+  readonly isRetried?: true;
 }
 
 export const STEP_NAME: Schema<string> = must(

@@ -44,9 +44,19 @@ export function timelineOf(status: StatusView, journal: Journal, run: Run | null
   const hasEnded = isFinished(record?.state ?? 'failed') && !isUndoing(record);
   const isEnding = isUndoing(record) || (journal.failure !== null && run?.state !== 'failed');
   const stored = (record?.timeline as ShownStep[] | undefined) ?? [...journal.steps.values()];
-  const byKey = new Map(stored.map((step) => [keyOf(step), step]));
+  const isRunning = (step: ShownStep): boolean =>
+    step.state === 'waiting' &&
+    !step.until &&
+    journal.uncertain.has(keyOf(step)) &&
+    record?.state === 'running' &&
+    !isEnding;
+  const byKey = new Map<string, ShownStep>(
+    stored.map((step) => [keyOf(step), isRunning(step) ? { ...step, state: 'running' } : step]),
+  );
   for (const step of claimLeftMs(status) > 0 ? ((record?.runningSteps ?? []) as ShownStep[]) : [])
     if (byKey.get(keyOf(step))?.finishedAt === undefined) byKey.set(keyOf(step), step);
+  const owed = run?.state === 'failed' ? journal.owed : journal.stuck;
+  for (const undo of journal.stuck) byKey.set(keyOf(undo), undo);
   const steps = [...byKey.values()].map((step) =>
     stepStatusOf(step, hasEnded || (isEnding && step.type !== 'undo')),
   );
@@ -58,6 +68,7 @@ export function timelineOf(status: StatusView, journal: Journal, run: Run | null
       .filter(({ id }) => !journal.takenSignals.has(id))
       .map(({ name, at }) => ({ name, sentAt: new Date(at) })),
     isUndoing: isEnding && !hasEnded,
+    ...(owed.length > 0 && { owed: owed.map((undo) => stepStatusOf(undo)) }),
     deadline: hasEnded || journal.deadlineAt === null ? null : new Date(journal.deadlineAt),
   };
 }

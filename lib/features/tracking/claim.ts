@@ -63,7 +63,7 @@ export class Claim implements RecordWatcher<StatusView> {
   /** What this run has written to `JobRecords.unsettled`. */
   copy: StatusView | undefined;
   /** What steps add to the record at the end of the run. */
-  extra: Pick<JobRecord, 'timeline' | 'isFailing'> | undefined;
+  extra: Pick<JobRecord, 'timeline' | 'isFailing' | 'result' | 'exactResult' | 'error'> | undefined;
 
   #steps: Set<object> | undefined;
   readonly #run: string;
@@ -203,6 +203,11 @@ export class Claim implements RecordWatcher<StatusView> {
     (this.#steps ??= new Set()).add(step);
     this.#isProgressStored = false;
     return () => void this.#steps?.delete(step);
+  }
+
+  /** Call when the job has gained a secret. */
+  forgetSecrets(): void {
+    this.#redact = undefined;
   }
 
   #redactor(): Redact {

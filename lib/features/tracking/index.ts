@@ -1,4 +1,5 @@
 export * from './blocked-slots.js';
+export * from './cancellation.js';
 export * from './clearing.js';
 export { type Claim, KNOWN_STATUS } from './claim.js';
 export * from './confirm-claims.js';
@@ -9,10 +10,10 @@ export * from './job-record.js';
 export * from './job-records.js';
 export * from './outages.js';
 export * from './recorded-failure.js';
-export { repairRemovals } from './removals.js';
+export { isDeleted, repairRemovals } from './removals.js';
 export * from './reschedule.js';
 export * from './tracked-admin.js';
 export * from './tracked-job.js';
 export { claimOf } from './tracked-runs.js';
 export * from './tracker.js';
-export { cancelled, dequeued, failedAgain, replaced, undone } from './transitions.js';
+export { cancelled, dequeued, failedAgain, replaced, resumed, undoingAgain, undone } from './transitions.js';

@@ -91,6 +91,12 @@ export interface JobRecord
   readonly runningSteps?: readonly object[] | undefined;
   /** The id of the job that waits for this one in a step. */
   readonly parent?: string | undefined;
+  /** The failure of an ancestor has cancelled the job, so a retry of that ancestor resumes it. */
+  readonly isSuspended?: true | undefined;
+  /** The time of the push with which the parent has resumed the job. */
+  readonly resumedAt?: number;
+  /** Only a job with steps or a parent has it, because `move` can take any other to a new connection. */
+  readonly connection?: string;
   // The remaining fields are only for display. A worker of 0.2.0 erases them.
   /** The worker of the latest attempt, unless that attempt is in `failures`. */
   readonly worker?: string | undefined;
@@ -151,6 +157,16 @@ export function isUndoing(record: JobRecord | null | undefined): boolean {
 export function isActive(view: StatusView): boolean {
   if (isUndoing(view.value)) return true;
   return !isFinished(stateIn(view) ?? 'failed') || claimLeftMs(view) > 0;
+}
+
+/** Whether a job has neither run nor been retried between two reads. */
+export function isSameEnd(one: JobRecord | null, other: JobRecord | null): boolean {
+  return one?.state === other?.state && one?.run === other?.run && one?.finishedAt === other?.finishedAt;
+}
+
+/** Whether the parent has pushed a child again since this message. */
+export function isOutdated({ parent, pushedAt, completed }: JobBody, record: JobRecord | null): boolean {
+  return parent !== undefined && completed === undefined && timeOf(pushedAt) < (record?.resumedAt ?? 0);
 }
 
 /** It has every field, because a spread that adds a field is many times slower than one that replaces it. */

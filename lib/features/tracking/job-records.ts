@@ -48,6 +48,11 @@ export class JobRecords extends Records<JobRecord> {
         queueOf: (view) => (stateIn(view) === 'waiting' ? view.value?.queue : undefined),
       },
       storage: (record) => this.#storageOf(record),
+      // Another connection can only end a job.
+      stored: (record) =>
+        (record.stepsSeconds ?? record.parent) === undefined || isFinished(record.state)
+          ? record
+          : { connection: connection.name, ...record },
     });
     this.#listsUnfinished = !connection.backend.capabilities.browse;
     this.#history = connection.settings.history;

@@ -12,6 +12,7 @@ import {
   type RecordType,
   TEMPLATE,
   TIMER_LEASE_MS,
+  timerKind,
   timerPrefix,
 } from '../../state/index.js';
 import { keptFor, UNFINISHED_SECONDS } from './job-records.js';
@@ -20,17 +21,21 @@ import { neverStored } from './transitions.js';
 
 const REMOVAL = { prefix: timerPrefix('removal'), schema: TEMPLATE };
 /** How late the request of a removal may reach its server. */
-const LATE_MS = 60_000;
+export const LATE_MS = 60_000;
 
-/** The timers with which a worker finishes a call whose process has crashed. */
+/** The timers with which a worker finishes a call whose process has crashed, or whose job belongs to the connection `elsewhere`. */
 export function repairTimers<Value>(
   { records, connection }: Tracker,
   type: Pick<RecordType<Value>, 'prefix' | 'schema'>,
+  elsewhere?: string,
 ): Records<Value> {
   return new Records<Value>(() => records.client, {
     ...type,
-    kind: connection.timers.kind,
-    storage: () => ({ due: { inMs: TIMER_LEASE_MS }, expires: keptFor(UNFINISHED_SECONDS) }),
+    kind: timerKind(elsewhere ?? connection.name),
+    storage: () => ({
+      due: { inMs: elsewhere ? 250 : TIMER_LEASE_MS },
+      expires: keptFor(UNFINISHED_SECONDS),
+    }),
   });
 }
 
@@ -85,4 +90,20 @@ async function hasTrace({ records, connection: { backend } }: Tracker, job: Queu
     if ((await records.read(id)).value?.startedAt !== undefined) return true;
   }
   return false;
+}
+
+/** Whether a job that has failed is certainly neither among the failed jobs nor back in its queue. A broker cannot tell. */
+export async function isDeleted(
+  { connection: { backend } }: Tracker,
+  id: string,
+  queue: string,
+): Promise<boolean> {
+  if (!canBrowse(backend) || backend.capabilities.failedJobs === 'scan') return false;
+  const isListed = async () => keepsFailedJobs(backend) && (await backend.findFailed(id, queue)) !== null;
+  // The job can move either way between the requests. A search of a long queue gives up.
+  return (
+    !(await isListed()) &&
+    (await (backend.locateJob?.(queue, id, true) ?? backend.findJob(queue, id))) === null &&
+    !(await isListed())
+  );
 }

@@ -104,16 +104,20 @@ async function removeWithChain(tracker: Tracker, place: WaitingJobs, job: Queued
 export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker): FailedJobChanges {
   const records = tracker.records;
   const find = async (id: string, queue?: string) => trackedJobOf(await backend.findFailed(id, queue));
-  const forget = (job: QueuedJob) => forgetWithChain(backend, tracker, job);
-  const forgetChains = async (queue: string | undefined, before?: Date): Promise<number> => {
+  const flush = async (queue: string | undefined, before: Date | null, flushRest: () => Promise<number>) => {
     const chains = await mapFailed(backend, queue, async (job, { failedAt }) =>
-      (before === undefined || failedAt < before) &&
-      (job.body.steps || job.body.chain.some(({ track }) => track))
+      (before === null || failedAt < before) && (job.body.steps || job.body.chain.some(({ track }) => track))
         ? job
         : [],
     );
-    return (await Promise.all(chains.flat().map(forget))).filter(Boolean).length;
+    const forget = async (job: QueuedJob) => ((await forgetWithChain(backend, tracker, job)) ? job : []);
+    const deleted = (await Promise.all(chains.flat().map(forget))).flat();
+    // The steps come last, because they take failed children along, which would not be counted.
+    const rest = await flushRest().finally(() => Promise.all(deleted.map((job) => deleteSteps(job, true))));
+    return deleted.length + rest;
   };
+  const deleteSteps = async (job: QueuedJob, keepsDebts: boolean): Promise<void> =>
+    job.body.steps && tracker.finish(() => tracker.steps.afterDelete(job, keepsDebts));
   const flushBefore = backend.flushFailedBefore?.bind(backend);
   return {
     async retryFailed(id, queue) {
@@ -130,15 +134,14 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
     async forgetFailed(id, queue) {
       const job = await find(id, queue);
       // A second failed message of a job is listed under another id.
-      return job?.id === id ? forget(job) : backend.forgetFailed(id, queue);
+      if (job?.id !== id) return backend.forgetFailed(id, queue);
+      const isDeleted = await forgetWithChain(backend, tracker, job);
+      if (isDeleted) await deleteSteps(job, false);
+      return isDeleted;
     },
-    async flushFailed(queue) {
-      return (await forgetChains(queue)) + (await backend.flushFailed(queue));
-    },
+    flushFailed: (queue) => flush(queue, null, () => backend.flushFailed(queue)),
     ...(flushBefore && {
-      async flushFailedBefore(time, queue) {
-        return (await forgetChains(queue, time)) + (await flushBefore(time, queue));
-      },
+      flushFailedBefore: (time, queue) => flush(queue, time, () => flushBefore(time, queue)),
     }),
   };
 }
@@ -184,7 +187,6 @@ async function forgetWithChain(
   await mark(true);
   const isDeleted = await backend.forgetFailed(id, queue);
   await tracker.finish(() => (isDeleted ? records.cancelLaterSteps(body) : mark(undefined)));
-  if (isDeleted && body.steps) await tracker.finish(() => tracker.steps.forget(id));
   return isDeleted;
 }
 

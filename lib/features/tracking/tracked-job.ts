@@ -1,7 +1,6 @@
 import {
   JobCancelledException,
   JobFailedException,
-  preventCompletion,
   type SignalOptions,
   type StepTimeline,
   UnknownJobException,
@@ -9,22 +8,12 @@ import {
 } from '../../contract/index.js';
 import { exactResultOf } from '../../queue/index.js';
 import type { ResultOptions, WatchOptions } from '../../state/index.js';
+import { cancelTracked } from './cancellation.js';
 import { detailsOf, type JobDetails } from './job-details.js';
-import {
-  claimLeftMs,
-  hasBegunSteps,
-  isFinished,
-  type JobRecord,
-  type JobStatus,
-  stateIn,
-  statusOf,
-  type StatusView,
-} from './job-record.js';
+import { isFinished, type JobRecord, type JobStatus, stateIn, statusOf } from './job-record.js';
 import type { JobRecords } from './job-records.js';
 import { delayOf, type RescheduleOptions, rescheduleTracked } from './reschedule.js';
-import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
-import { cancelled } from './transitions.js';
 
 /**
  * A tracked job, from `queue.job(id)`. It works in any process that has the job's connection.
@@ -111,27 +100,8 @@ export class TrackedJob<Result = unknown> {
    * is ignored, and it is not retried. Returns false if the job is unknown, had already finished, or has committed
    * `delivery.complete()`.
    */
-  async cancel(): Promise<boolean> {
-    const before = await this.#records.find(this.id);
-    const { value: seen } = before;
-    if (seen === null || isFinished(seen.state)) return false;
-    if (seen.startedAt !== undefined && !(await preventCompletion(this.#tracker.connection.backend, this.id)))
-      return false;
-    if (hasBegunSteps(seen)) await this.#tracker.steps.beforeCancel(this.id);
-    let record = undefined as JobRecord | undefined;
-    // A run that has started meanwhile could still commit `complete()`.
-    const change = (stored: JobRecord | null, found: StatusView) =>
-      (record =
-        stored === null || isFinished(stored.state) || stored.run !== seen.run
-          ? undefined
-          : cancelled(stored, found));
-    const view = await this.#records.update(this.id, change, before);
-    if (record === undefined) return this.cancel();
-    // A job with a key may still be in the state store, and a search of its whole queue would be in vain.
-    const search = (record.uniqueKey ?? record.debounceKey) ? 'newest' : 'all';
-    if (claimLeftMs(view) === 0) await removeCancelled(this.#tracker, this.id, record, search);
-    for (const listener of this.#tracker.onCancel) await listener(this.id, record);
-    return true;
+  cancel(): Promise<boolean> {
+    return cancelTracked(this.#tracker, this.id);
   }
 
   /**

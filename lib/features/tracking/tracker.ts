@@ -39,11 +39,11 @@ export interface StepHooks {
   signal(id: string, name: string, data: unknown, options: SignalOptions): Promise<boolean>;
   timeline(id: string): Promise<StepTimeline | null>;
   /** Makes a worker notice the cancellation, even if the caller crashes right after it. */
-  beforeCancel(id: string): Promise<void>;
+  beforeCancel(id: string, record: JobRecord): Promise<void>;
   /** Starts the undos of a cancelled job that is not running. It never rejects. */
   afterCancel(id: string): Promise<void>;
-  /** Deletes the steps of a failed job, and returns whether it had any. */
-  forget(id: string): Promise<boolean>;
+  /** Deletes the steps of a job that an operator has deleted from the failed jobs. */
+  afterDelete(job: QueuedJob, keepsDebts: boolean): Promise<void>;
 }
 
 /**

@@ -6,6 +6,8 @@ import {
   claimLeftMs,
   type FinishedJobState,
   isFinished,
+  isOutdated,
+  isSameEnd,
   isUndoing,
   type JobRecord,
   stateIn,
@@ -48,7 +50,7 @@ export function afterDelivery(
 function claimed(found: JobRecord | null, view: StatusView, claimant: Claimant): JobRecord | undefined {
   const { job, fresh, run, claimMs, capabilities } = claimant;
   const { completed, steps } = job.body;
-  if (claimLeftMs(view) > 0) return undefined;
+  if (claimLeftMs(view) > 0 || isOutdated(job.body, found)) return undefined;
   if (found && isUndoing(found)) return { ...found, run, claimMs };
   const isCancelled = found?.state === 'cancelled' && completed === undefined;
   if (found?.state === 'succeeded' || isCancelled || found?.run === run) return undefined;
@@ -67,6 +69,7 @@ function claimed(found: JobRecord | null, view: StatusView, claimant: Claimant):
     worker: (completed && found?.worker) ?? claimant.worker,
     failures: found?.state === 'running' && !completed ? failuresAfter(found, STALLED) : found?.failures,
     log: found?.log,
+    ...(found?.resumedAt && { resumedAt: found.resumedAt }),
     ...(found?.isFailing && found.state !== 'failed' && { isFailing: true }),
   };
 }
@@ -177,15 +180,30 @@ export function retried(
   before: JobRecord | null,
   fresh: JobRecord,
 ): JobRecord | undefined {
-  if (
-    record?.state !== before?.state ||
-    record?.run !== before?.run ||
-    record?.finishedAt !== before?.finishedAt
-  )
-    return undefined;
+  if (!isSameEnd(record, before)) return undefined;
   if (record === null) return fresh;
   const { failures, log, metadata, group } = record;
   return { ...fresh, failures, log, metadata, group };
+}
+
+/** A retried parent continues with its child. */
+export function resumed(record: JobRecord | null, fresh: JobRecord): JobRecord {
+  const pushedAt = Math.max(fresh.pushedAt, (record?.pushedAt ?? 0) + 1);
+  return { ...fresh, failures: record?.failures, log: record?.log, pushedAt, resumedAt: pushedAt };
+}
+
+/** An operator retries only the undos of a job that has ended. A failed child can still resume with its parent. */
+export function undoingAgain(record: JobRecord): JobRecord {
+  return {
+    ...finished(record, 'cancelled'),
+    ...(record.state === 'failed' && record.parent !== undefined && { isSuspended: true }),
+    startedAt: record.startedAt ?? record.pushedAt,
+    isQueued: true,
+    run: undefined,
+    claimMs: undefined,
+    timeline: undefined,
+    failedDelivery: undefined,
+  };
 }
 
 /** A retried job may not run. The retry has marked it as waiting, or is about to. The new time of its end prevents that. */

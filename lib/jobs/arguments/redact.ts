@@ -70,10 +70,18 @@ function fieldValues(value: WireValue | undefined, fields: readonly string[]): r
  */
 export function secretsOf(definition: JobDefinition | null, args: WireObject): readonly string[] {
   try {
-    return stringsIn(definition === null ? [args] : sensitiveValues(definition.args, args));
+    const own = stringsIn(definition === null ? [args] : sensitiveValues(definition.args, args));
+    return added.get(args)?.concat(own) ?? own;
   } catch {
     return stringsIn([args]);
   }
+}
+
+/** The secrets that each running job has come by, by its stored arguments. */
+const added = new WeakMap<WireObject, readonly string[]>();
+
+export function addSecrets(args: WireObject, value: unknown): void {
+  added.set(args, stringsIn([added.get(args), value]));
 }
 
 function sensitiveValues(plans: readonly ArgumentPlan[], args: WireObject, all = false): readonly unknown[] {

@@ -91,6 +91,7 @@ export class Delivery implements HeldDelivery {
   isCompleted: boolean;
   isSkipped = false;
   isRepeating = false;
+  excusedAttempts = 0;
   data: unknown[] | undefined;
   ack: AckCommit | undefined;
   steps: HeldDelivery['steps'];

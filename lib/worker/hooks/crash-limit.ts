@@ -12,11 +12,11 @@ import { describeJob, type WorkerLog } from '../report/log.js';
 export function crashLimit(allowance: number, capabilities: Capabilities, log: WorkerLog): Feature {
   const { countsCrashes, freeDeferral } = capabilities;
   return {
-    beforeRun({ job, maxAttempts }) {
+    beforeRun({ job, maxAttempts, excusedAttempts }) {
       // Without `freeDeferral`, a deferral looks like a crash.
       if (!countsCrashes && !(freeDeferral && job.body.track !== undefined)) return undefined;
       const regularAttempts = Math.max(maxAttempts, 1);
-      const attemptsLeft = regularAttempts + allowance - job.attempts;
+      const attemptsLeft = regularAttempts + allowance + excusedAttempts - job.attempts;
       if (attemptsLeft < 0) {
         const error = new MaxAttemptsExceededException(
           `${describeJob(job)} was not run again, because its workers keep crashing. This was attempt ${job.attempts}, ` +

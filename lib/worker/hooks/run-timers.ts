@@ -15,6 +15,7 @@ const LEVELS = {
   'schedule.failed': 'error',
   'timer.fired': 'debug',
   'timer.failed': 'error',
+  'job.undo-failed': 'error',
 } as const;
 
 /** Makes the worker take part in firing the timers of its connection. Without a state store it does nothing. */

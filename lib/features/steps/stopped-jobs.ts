@@ -1,0 +1,235 @@
+import * as v from 'valibot';
+import { keepsFailedJobs, type RetryOutcome } from '../../contract/index.js';
+import {
+  type JobTemplate,
+  newJobOf,
+  Records,
+  type RecordView,
+  type Report,
+  TEMPLATE,
+  TIMER_LEASE_MS,
+  timerPrefix,
+} from '../../state/index.js';
+import { Batches } from '../batches/index.js';
+import { isActive, isDeleted, isUndoing, type JobRecord, undoingAgain } from '../tracking/index.js';
+import { expiryAfter, type Journal } from './journal.js';
+import { templateFrom, woken } from './run-record.js';
+import type { Steps } from './steps.js';
+import type { ShownStep } from './stored-step.js';
+import { keptTimeline, shownOf } from './timeline.js';
+import { retireChildren } from './tree.js';
+
+export const STOPPED_PREFIX = timerPrefix('steps-stopped');
+/** The group of the jobs that owe undos. */
+export const OWING = 'steps:owing';
+
+const DAY_MS = 86_400_000;
+const MAX_LISTED_UNDOS = 10;
+
+/** A job whose journal is kept although it does not go on. Times are on the store's clock. */
+export interface StoppedJob {
+  /** A `waiting` job is still undoing its steps, but one of its undos is stuck. */
+  readonly state: 'waiting' | 'failed' | 'cancelled';
+  readonly queue: string;
+  readonly parent: string | undefined;
+  readonly batch: string | undefined;
+  readonly since: number;
+  readonly deadlineAt: number;
+  readonly checkAt: number;
+  /** The first of the owed undos. Only with them is the job stored too. */
+  readonly undos: readonly ShownStep[];
+  readonly job: JobTemplate | undefined;
+  /** It has been deleted from the failed jobs. */
+  readonly isUnlisted?: boolean;
+  /** A retry of its undos was accepted. If the caller crashes, the timer starts it. */
+  readonly isRetrying?: boolean | undefined;
+}
+
+/** Keeps the journal of a job for as long as the job can be retried or owes an undo, and then deletes it. */
+export class StoppedJobs {
+  readonly records: Records<StoppedJob>;
+  readonly #steps: Steps;
+
+  constructor(steps: Steps) {
+    const { connection, records } = steps.tracker;
+    this.#steps = steps;
+    this.records = new Records<StoppedJob>(() => records.client, {
+      kind: connection.timers.kind,
+      prefix: STOPPED_PREFIX,
+      schema: v.object({ queue: v.string(), undos: v.array(v.object({})), job: v.optional(TEMPLATE) }),
+      // A debt does not expire by itself, because a worker must log its end.
+      storage: ({ job, since, checkAt, deadlineAt }) => ({
+        due: { at: checkAt },
+        ...(job ? { listed: { group: OWING, position: since } } : { expires: expiryAfter(deadlineAt) }),
+      }),
+    });
+    connection.timers.on(STOPPED_PREFIX, (id, view, report) =>
+      this.#check(id, this.records.viewOf(view), report),
+    );
+  }
+
+  /** `isCurrent` keeps a slow call from overwriting what a later delivery has noted. */
+  async note(
+    job: JobTemplate,
+    journal: Journal,
+    state: StoppedJob['state'],
+    isCurrent: () => Promise<boolean>,
+  ) {
+    const { id, parent, batch } = job.body;
+    const undos = (state === 'waiting' ? journal.stuck : journal.owed)
+      .slice(0, MAX_LISTED_UNDOS)
+      .map(shownOf);
+    await this.records.update(id, async (stored, { now }) => {
+      if (!(await isCurrent())) return undefined;
+      if (state === 'waiting' && undos.length === 0) return null;
+      if (state !== 'waiting' && now > (journal.deadlineAt ?? now)) await journal.keepThrough(now);
+      return {
+        state,
+        queue: job.queue,
+        parent: parent?.id,
+        batch: batch?.index === undefined ? undefined : batch.id,
+        since: stored?.since ?? now,
+        deadlineAt: Math.max(journal.deadlineAt ?? 0, now),
+        checkAt: now + TIMER_LEASE_MS,
+        undos,
+        job: undos.length > 0 ? templateFrom(job) : undefined,
+        isRetrying: stored?.isRetrying,
+      };
+    });
+  }
+
+  /** Stands for the status of a job that owes undos, which the history may have dropped. */
+  statusOf({ job, state, since }: StoppedJob): JobRecord | null {
+    return job ? { ...this.#steps.tracker.recordOf(newJobOf(job)), state, finishedAt: since } : null;
+  }
+
+  /** Whether only this record can still bring the job back. */
+  async isUnlisted(id: string, { state, queue, isUnlisted }: StoppedJob): Promise<boolean> {
+    return state !== 'failed' || isUnlisted === true || isDeleted(this.#steps.tracker, id, queue);
+  }
+
+  /** Runs the owed undos of a job, and nothing else. A failed job becomes a cancelled one. */
+  async retryUndos(id: string): Promise<RetryOutcome> {
+    const { tracker, parking } = this.#steps;
+    const { job, state } = (await this.records.find(id)).value ?? {};
+    const journal = job && (await this.#steps.readJournal(id));
+    if (!job || !journal?.debts.length) return 'missing';
+    if (state === 'waiting') {
+      const { value } = await parking.change(id, (run, now) =>
+        run?.state === 'parked' && journal.undos[0] && journal.undoOf(journal.undos[0])?.blockedAt
+          ? woken(run, now)
+          : undefined,
+      );
+      return value?.job && value.state !== 'parked' ? 'retried' : 'missing';
+    }
+    if (isActive(await tracker.records.read(id))) return 'missing';
+    if ((await tracker.connection.keys?.retake(newJobOf(job))) === false) return 'duplicate';
+    const view = await this.records.update(
+      id,
+      (stored, { now }) => stored && { ...stored, isRetrying: true, checkAt: now + TIMER_LEASE_MS },
+    );
+    await this.#startUndos(id, view);
+    return view.value === null ? 'missing' : 'retried';
+  }
+
+  /** Deletes the journal of a job that has left the failed jobs, unless it owes an undo. */
+  async release(id: string): Promise<void> {
+    const { value } = await this.records.update(id, (stored) => stored && { ...stored, isUnlisted: true });
+    if (!value?.job) await this.forget(id);
+  }
+
+  /** Deletes the journal of a job that has ended, and with it any debt. Returns false if it has none, or was retried. */
+  async forget(id: string, isExpired = false): Promise<boolean> {
+    const { tracker, parking, children } = this.#steps;
+    const view = await parking.records.find(id);
+    if (view.value?.state !== 'failed' || isActive(await tracker.records.read(id))) return false;
+    const journal = await this.#steps.readJournal(id);
+    // The failed child of a job without undos is still worth a retry of its own.
+    if (!isExpired || journal.hasUndos) await retireChildren(this.#steps, journal);
+    if (isExpired)
+      await tracker.records.update(id, (record) =>
+        record?.state === 'failed' ? { ...record, timeline: keptTimeline(journal) } : undefined,
+      );
+    if ((await parking.records.read(id)).record?.version !== view.record?.version) return false;
+    for (const { name } of journal.owed)
+      tracker.connection.reporter.warn(
+        `Job ${id} was forgotten, so its step "${name}" will never be undone.`,
+      );
+    if (journal.hasUndone)
+      await children.outcomes.update(id, (stored) => stored && { ...stored, isRetired: true });
+    await children.forget(journal);
+    await journal.delete();
+    await this.records.update(id, () => null);
+    await parking.records.update(id, (run) => (run?.state === 'failed' ? null : undefined), view);
+    return true;
+  }
+
+  /** It is safe to repeat. */
+  async #startUndos(id: string, view: RecordView<StoppedJob>): Promise<void> {
+    const { tracker, parking } = this.#steps;
+    const { backend } = tracker.connection;
+    const { value: stopped } = view;
+    if (!stopped?.job) return;
+    const status = await tracker.records.update(id, async (record, seen) =>
+      isActive(seen) || (await parking.records.read(id)).value?.state !== 'failed'
+        ? undefined
+        : undoingAgain(
+            record ?? {
+              ...(this.statusOf(stopped) as JobRecord),
+              isSuspended: (await this.#steps.children.outcomeOf(id))?.isSuspended,
+            },
+          ),
+    );
+    // The delivery that has ended the job is still at work.
+    if (!isActive(status) && (await parking.records.read(id)).value?.job) return;
+    if (isUndoing(status.value)) {
+      if (stopped.state === 'failed' && keepsFailedJobs(backend))
+        await backend.forgetFailed(id, stopped.queue);
+      await tracker.records.unsettled.update(id, () => null);
+      await parking.change(id, async (run, now) =>
+        run?.state === 'failed' && isUndoing((await tracker.records.read(id)).value)
+          ? woken({ ...run, job: stopped.job, isRetried: true, isUndoing: true, hasUndos: true }, now)
+          : undefined,
+      );
+    }
+    await this.records.update(id, (stored) => stored && { ...stored, isRetrying: false }, view);
+  }
+
+  /** Backends do not say which failed jobs their retention deletes, so each job is looked up at doubling intervals. */
+  async #check(id: string, view: RecordView<StoppedJob>, report: Report): Promise<void> {
+    const { value: stopped, record, now } = view;
+    if (stopped === null || now >= expiryAfter(stopped.deadlineAt).at) {
+      const error = new Error('The undo is no longer kept. Undo the step by hand.');
+      for (const { name } of stopped?.undos ?? [])
+        report({ event: 'job.undo-failed', id, step: name, error });
+      return this.records.deleteIf(id, record?.version ?? '');
+    }
+    if (stopped.isRetrying) return this.#startUndos(id, view);
+    const { tracker } = this.#steps;
+    const { backend } = tracker.connection;
+    const { job, parent, batch, queue, since } = stopped;
+    const isNeeded =
+      (parent !== undefined && (await this.#steps.mayRun(parent))) ||
+      (batch !== undefined && (await tracker.connection.feature(Batches).records.read(batch)).value !== null);
+    if (!job && !isNeeded && (await this.isUnlisted(id, stopped)) && (await this.forget(id, true))) return;
+    const isKeptLonger =
+      now > stopped.deadlineAt + 15 * DAY_MS &&
+      (isNeeded || (keepsFailedJobs(backend) && (await backend.findFailed(id, queue)) !== null));
+    if (isKeptLonger) await this.#keepThrough(id, now);
+    const checkAt = now + Math.min(Math.max(now - since, TIMER_LEASE_MS), DAY_MS);
+    const next = { ...stopped, checkAt, ...(isKeptLonger && { deadlineAt: now }) };
+    await this.records.client.write(this.records.replacementOf(id, view, next));
+  }
+
+  async #keepThrough(id: string, deadlineAt: number): Promise<void> {
+    const { parking, children } = this.#steps;
+    const journal = await this.#steps.readJournal(id);
+    const { value } = await parking.records.update(id, (run) =>
+      run?.state === 'failed' ? { ...run, deadlineAt } : undefined,
+    );
+    if (value?.state !== 'failed') return;
+    await journal.keepThrough(deadlineAt);
+    for (const child of journal.children)
+      await children.outcomes.update(child, (stored) => stored && { ...stored, deadlineAt });
+  }
+}

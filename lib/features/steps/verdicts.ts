@@ -1,0 +1,182 @@
+// Decides what follows a delivery of a job with steps: a wait, its undos or its end.
+import {
+  JobCancelledException,
+  JobTimeoutException,
+  LeaseLostException,
+  StepFailedException,
+} from '../../contract/index.js';
+import type { Verdict } from '../../queue/index.js';
+import { type Claim, isUndoing } from '../tracking/index.js';
+import type { RunView, Waits } from './run-record.js';
+import type { Ending } from './runner.js';
+import { Interruption, type Session, type SessionParts } from './session.js';
+import { errorOfFailure, failed, failureFrom, type StoredStep } from './stored-step.js';
+import { describeWait, keptTimeline, shownOf, stepStatusOf } from './timeline.js';
+import { stopChildren } from './tree.js';
+
+const MAX_LISTED_WAITS = 10;
+/** The waits between the tries to start a blocked undo. */
+const BLOCKED_MS = { first: 1_000, longest: 30_000 };
+
+const UNDO_NEXT = 'The job undoes its steps next.';
+const NOT_FOUND =
+  'The replay did not find this undo. Deploy code that has it, and give any new step before it `added: true`.';
+
+/** What the hooks of one delivery share. */
+export interface State {
+  view?: RunView;
+  claim?: Claim | undefined;
+  session?: Session;
+  ending?: Ending;
+  /** The verdict before tracking, which replaces every verdict of a cancelled job. */
+  verdict?: Verdict;
+  waits?: Waits | undefined;
+  lingerMs?: number;
+  /** It is set once the job is being parked, and never rejects. */
+  parking?: Promise<unknown>;
+  isConcluded?: boolean;
+  isConverted?: true;
+  /** Nothing was left to undo when the delivery began. */
+  isFinal?: true;
+}
+
+export function park(reason: string, delaySeconds = 0): Verdict {
+  return { action: 'park', error: new Error(reason), delaySeconds };
+}
+
+export async function decide(session: Session, state: State, given: Verdict): Promise<Verdict> {
+  const { journal, claim } = session;
+  const { ending } = state;
+  let verdict = given;
+  if (ending?.how === 'halted' && !(ending.error instanceof Interruption)) {
+    verdict = { action: 'fail', error: ending.error, cause: 'fatal' };
+  } else if (given.action === 'retry' && given.error instanceof StepFailedException) {
+    verdict = { action: 'fail', error: given.error, cause: 'exhausted' };
+  } else if (given.action === 'succeed') {
+    // To the worker, a suspended handler looks like one that has returned.
+    if (ending?.how === 'halted') return afterInterruption(session, ending.error as Interruption);
+    if (ending?.how === 'waits') return waitFor(session, state, ending.steps);
+    if (session.isUndoing) return afterUndos(session, state, new Error(NOT_FOUND));
+    claim.extra = { timeline: keptTimeline(journal) };
+  }
+  if (verdict.action !== 'fail') return verdict;
+  if (session.isUndoing) {
+    if (state.isFinal) return verdict;
+    const isTimeout = verdict.error instanceof JobTimeoutException;
+    // An undo times out only if it had the whole delivery for itself.
+    if (isTimeout && session.hasWritten) return park(UNDO_NEXT);
+
+    return afterUndos(session, state, verdict.error, isTimeout || verdict.cause === 'crash-limit');
+  }
+  await session.append({ failure: failureFrom(verdict.error, verdict.cause) });
+  return (await waitForChildren(session, state)) ?? (journal.undos.length > 0 ? park(UNDO_NEXT) : verdict);
+}
+
+/** Cancels the children of a job that has stopped, and parks it until they have ended and are undone. */
+export async function waitForChildren(session: Session, state: State): Promise<Verdict | undefined> {
+  const { journal, claim, isCurrent, now, undoDeadlineAt: until } = session;
+  const isSuspended = !claim.isForUndo || claim.view.value?.isSuspended;
+  const active = await session.request(() =>
+    stopChildren(session.parts.steps, journal, { isSuspended, isCurrent }),
+  );
+  if (active.length === 0 || now >= until) return undefined;
+  const names = new Map(journal.unfinishedChildren.map(({ child, name }) => [child, name]));
+  const wait = { type: 'job', state: 'waiting', startedAt: now, until } as const;
+  return waitFor(
+    session,
+    state,
+    active.map((child) => ({ ...wait, name: names.get(child) ?? 'child', child })),
+  );
+}
+
+/**
+ * If an undo is left, `error` says why. One that could not be started waits for a deploy, like a job of an unknown class. One
+ * that fails stays owed, and the others go on.
+ */
+async function afterUndos(session: Session, state: State, error: unknown, hasRun = false): Promise<Verdict> {
+  const {
+    journal,
+    parts: { worker },
+  } = session;
+  const [debt] = journal.undos;
+  if (debt !== undefined) {
+    const now = await session.refresh();
+    // The undos of one job share their grace.
+    const blockedAt = Math.min(now, ...journal.stuck.map((each) => each.blockedAt ?? now));
+    const leftMs = hasRun
+      ? 0
+      : Math.min(blockedAt + worker.options.schemaGraceSeconds * 1_000, session.undoDeadlineAt) - now;
+    const stored = journal.undoOf(debt);
+    const undo: StoredStep = {
+      ...(stored ?? { name: debt.name, type: 'undo', startedAt: now }),
+      ...failed(error, session.secrets()),
+      ...(leftMs > 0 ? { state: 'waiting' } : { finishedAt: now }),
+      blockedAt: hasRun ? undefined : blockedAt,
+    };
+    if (leftMs <= 0 || stored?.blockedAt === undefined) {
+      await session.append(undo);
+      logOwed(session, undo);
+    }
+    const waitMs = Math.min(Math.max(now - blockedAt, BLOCKED_MS.first), BLOCKED_MS.longest, leftMs);
+    if (leftMs > 0) return waitFor(session, state, [{ ...undo, until: now + Math.ceil(waitMs) }]);
+  }
+  return journal.undos.length > 0 || session.awaitsRound ? park(UNDO_NEXT) : finalVerdict(session);
+}
+
+export function logOwed({ parts, delivery }: Session, { name, error }: StoredStep): void {
+  parts.worker.log.job('error', 'job.undo-failed', delivery.job, null, { step: name, error: error?.message });
+}
+
+function afterInterruption({ parts, delivery }: Session, error: Interruption): Verdict | Promise<Verdict> {
+  if (error.cause !== undefined) return requeueAfter(parts, error);
+  const { aborted, reason } = delivery.signal;
+  return aborted ? { action: 'requeue', error: reason, delaySeconds: 0 } : park(error.message);
+}
+
+export function requeueAfter({ outages }: SessionParts, thrown: unknown): Verdict | Promise<Verdict> {
+  const error = thrown instanceof Interruption ? (thrown.cause ?? thrown) : thrown;
+  return error instanceof LeaseLostException
+    ? { action: 'requeue', error, delaySeconds: 0 }
+    : outages.requeue(error);
+}
+
+export function finalVerdict({ journal: { failure, steps }, delivery: { job } }: Session): Verdict {
+  if (failure === null)
+    return {
+      action: 'discard',
+      error: new JobCancelledException(`Job ${job.class} (${job.id}) was cancelled.`),
+    };
+  return {
+    action: 'fail',
+    cause: failure.cause,
+    error: errorOfFailure(failure, steps.get(failure.step ?? '')),
+  };
+}
+
+function waitFor(session: Session, state: State, waiting: readonly StoredStep[]): Verdict {
+  const latest = session.isUndoing ? Number.MAX_SAFE_INTEGER : session.deadlineAt;
+  const steps = waiting.toSorted((a, b) => (a.until ?? latest) - (b.until ?? latest));
+  state.waits = {
+    until: Math.min(steps[0]?.until ?? latest, latest),
+    signals: [...new Set(steps.flatMap(({ signals = [] }) => signals))],
+    children: steps.flatMap(({ child }) => child ?? []),
+    steps: steps.slice(0, MAX_LISTED_WAITS).map(shownOf),
+  };
+  const reason = state.waits.steps.map((step) => describeWait(stepStatusOf(step))).join(' ');
+  return park(reason, Math.max(state.waits.until - session.view.now, 0) / 1_000);
+}
+
+/** A cancelled job keeps its message, or parks, until it has undone its steps. */
+export function afterCancellation({ session, verdict: own }: State, claim: Claim, discard: Verdict): Verdict {
+  const { value: record } = claim.view;
+  if (session === undefined || !claim.owns(record)) {
+    if (record?.state === 'cancelled' && !isUndoing(record)) return discard;
+    return own?.action === 'requeue'
+      ? own
+      : { action: 'requeue', error: new Error(UNDO_NEXT), delaySeconds: 0 };
+  }
+  const { undos, unfinishedChildren } = session.journal;
+  if (undos.length + unfinishedChildren.length === 0) return discard;
+  if (!claim.isForUndo) return park(UNDO_NEXT);
+  return own !== undefined && 'delaySeconds' in own ? own : discard;
+}

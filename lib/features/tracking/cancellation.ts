@@ -1,0 +1,71 @@
+import * as v from 'valibot';
+import { preventCompletion } from '../../contract/index.js';
+import { ABSENT, timerPrefix } from '../../state/index.js';
+import { claimLeftMs, isFinished, type JobRecord, type StatusView } from './job-record.js';
+import { LATE_MS, repairTimers } from './removals.js';
+import { removeCancelled } from './tracked-admin.js';
+import type { Tracker } from './tracker.js';
+import { cancelled } from './transitions.js';
+
+/** How a parent cancels its child. */
+export interface Cancellation extends Pick<JobRecord, 'isSuspended'> {
+  /** Keeps a slow caller from cancelling a child that has been resumed since. */
+  isCurrent(): Promise<boolean>;
+}
+
+/** A job or a batch is about to be cancelled, and a parked job must learn of that. */
+export interface NotedCancellation extends Pick<JobRecord, 'parent'> {
+  readonly isBatch?: true;
+}
+
+const NOTED = { prefix: timerPrefix('cancel'), schema: v.object({}) };
+
+/** See `TrackedJob.cancel()`. */
+export async function cancelTracked(tracker: Tracker, id: string, how?: Cancellation): Promise<boolean> {
+  const { records, connection } = tracker;
+  const before = await records.find(id);
+  const { value: seen } = before;
+  if (seen === null || isFinished(seen.state) || (await how?.isCurrent()) === false) return false;
+  if (seen.startedAt !== undefined && !(await preventCompletion(connection.backend, id))) return false;
+  await tracker.steps.beforeCancel(id, seen);
+  let record = undefined as JobRecord | undefined;
+  // A run that has started meanwhile could still commit `complete()`.
+  const change = (stored: JobRecord | null, found: StatusView) =>
+    (record =
+      stored === null ||
+      isFinished(stored.state) ||
+      stored.run !== seen.run ||
+      stored.resumedAt !== seen.resumedAt
+        ? undefined
+        : { ...cancelled(stored, found), isSuspended: how?.isSuspended });
+  const view = await records.update(id, change, before);
+  if (record === undefined) return cancelTracked(tracker, id, how);
+  // A job with a key may still be in the state store, and a search of its whole queue would be in vain.
+  const search = (record.uniqueKey ?? record.debounceKey) ? 'newest' : 'all';
+  if (claimLeftMs(view) === 0) await removeCancelled(tracker, id, record, search);
+  for (const listener of tracker.onCancel) await listener(id, record);
+  return true;
+}
+
+/** Leaves a timer to the workers of a connection, in case the caller crashes or belongs to another. */
+export async function noteCancellation(
+  tracker: Tracker,
+  id: string,
+  noted: NotedCancellation,
+  connection?: string,
+): Promise<void> {
+  await repairTimers<NotedCancellation>(tracker, NOTED, connection).update(id, () => noted, ABSENT);
+}
+
+/** `finish` returns false if the cancellation has not been written, which may still happen. */
+export function repairCancellations(
+  tracker: Tracker,
+  finish: (id: string, noted: NotedCancellation) => Promise<boolean>,
+): void {
+  const timers = repairTimers<NotedCancellation>(tracker, NOTED);
+  tracker.connection.timers.on(NOTED.prefix, async (id, view) => {
+    const { value, record, now } = timers.viewOf(view);
+    if (record && ((await finish(id, value ?? {})) || now - record.updatedAt >= LATE_MS))
+      await timers.deleteIf(id, record.version);
+  });
+}
