@@ -125,7 +125,11 @@ export class Cluster {
       ? this.#withNest(connection, methods)
       : this.#withoutNest(connection, methods));
     await moveTo(member);
-    const timeouts = { shutdownTimeoutSeconds: SHUTDOWN_MS / 1_000, timeoutGraceSeconds: 1 };
+    const timeouts = {
+      shutdownTimeoutSeconds: SHUTDOWN_MS / 1_000,
+      timeoutGraceSeconds: 1,
+      schemaGraceSeconds: 10,
+    };
     const worker = await application.workers.start({
       name: member.name,
       queues: ['default'],

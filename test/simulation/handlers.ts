@@ -86,8 +86,10 @@ export class Handlers {
     const { name, type, seconds, child } = step;
     if (type === 'run') {
       const undo = step.undo && ((receipt, context) => this.#refund(job, step, receipt, context));
-      const { paid } = await steps.run(name, (context) => this.#charge(job, step, context), { undo });
-      const charge = this.ledger.charges.get(paid);
+      const added = step.added === 'declared' || (step.added && this.ledger.phase === 'repair');
+      const receipt = await steps.run(name, (context) => this.#charge(job, step, context), { undo, added });
+      if (added && receipt === undefined) return;
+      const charge = this.ledger.charges.get(receipt.paid);
       if (charge.finishedAt === Infinity) charge.finishedAt = clock.now;
       job.hasFinishedStep = true;
     } else if (type === 'child') {
@@ -114,6 +116,7 @@ export class Handlers {
         (isResumed || cursor) &&
         cursor !== idempotencyKey &&
         job.results.length === 0 &&
+        !(!cursor && job.runs.some(({ type }) => type === 'undo')) &&
         !this.ledger.had(job, /^(forget|flush)/)
       )
         this.ledger.report(

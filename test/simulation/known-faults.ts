@@ -4,29 +4,6 @@ import type { Job, Ledger } from './ledger.js';
 
 /** Each is `rules: tags`. It covers a violation of one of the rules whose jobs have all of the tags. `a|b` means either. */
 export const KNOWN_FAULTS = {
-  // Steps
-  'A frozen worker restores a forgotten job without its journal':
-    'undone-key-reused wrong-undo: undo forget|flush fault',
-  'A job that has failed from two messages is stranded by a retry of the older':
-    'stranded: steps|gains-steps copy retry|retryAll',
-  'A retried parent replaces its child, which repeats its work':
-    'charged-twice child-repeated round-before-undo: child retry|retryAll|retry-batch|copy',
-  'A retried parent fails for a child whose step it had not recorded':
-    'failed-without-cause: child fault retry|retryAll',
-  'A parent is undone before its child has ended': 'undo-before-child: child',
-  'An undo that fails or cannot be reached is dropped':
-    'round-before-undo charged-twice undo-lost wrong-undo: undo-failed|bad-undo',
-  'An interrupted cancellation does not wake a parked job':
-    'undo-lost key-not-freed schedule-stranded: cancelled interrupted-action',
-  'A step that timed out or has an invalid value is not undone': 'effect-unreported: bad-value|timeout',
-  'A step that is abandoned after a cancellation is not undone': 'effect-unreported: hang cancelled',
-  'A rejected wake-up loses its job': 'not-retryable undo-lost schedule-stranded: reject steps|gains-steps',
-  'A frozen worker revives a job whose wake-up was rejected': 'stranded: reject freeze failed sleep|wait',
-  'A signal or cancellation from another connection does not wake its job':
-    'stranded batch-stranded signal-lost undo-lost key-not-freed: other-connection',
-  'Crashes in different steps add up': 'failed-without-cause: crash-limit steps',
-  'The counts leave out parked jobs': 'wrong-count: count sleep|wait',
-  'Records of steps outlive their job': 'kept-too-long: steps|gains-steps failed|cancelled|other-connection',
   // The BullMQ classes
   'On a broker, retryJobs() misses a job that has left the history':
     'retry-ignored: broker retryJobs short-history',

@@ -78,6 +78,8 @@ export class Job {
   /** The job before it in its chain. */
   previous?: Job;
   hasFinishedStep = false;
+  /** The steps whose undos `admin.steps.owing()` lists. */
+  owed: string[] = [];
   purgedBy?: { hasWarnedOfClear?: boolean };
   scheduledAt?: number;
   /** What `delivery.results()` returned. */
@@ -254,8 +256,12 @@ export class Ledger {
       if (!types.test(type) || at > to || endedAt < from || [false, 'missing', 'duplicate'].includes(reply))
         return false;
       if (['remove', 'retryJobs'].includes(type) !== job.isBullMq) return false;
-      if (/^(retry\w*|forget|flush)$/.test(type) && !(job.hasEverFailed && job.failedAt <= endedAt))
-        return false;
+      const isRetryable =
+        (job.hasEverFailed && job.failedAt <= endedAt) ||
+        (type.startsWith('retry') && job.tags.has('undo-failed'));
+      if (/^(retry\w*|forget|flush)$/.test(type) && !isRetryable) return false;
+      // The retry of a child retries an ancestor that was undone.
+      if (type === 'retry' && target.ancestry.includes(job)) return true;
       if (type === 'remove' && job.plan.options.jobId) return target.key === job.key;
       return (
         target === undefined || (type.endsWith('batch') ? target.push === job.push : target.id === job.id)

@@ -18,6 +18,7 @@ const USAGE = `Usage: npm run test:simulation -- [options]
   --seed=N      The first seed. Each further run has the next one. Defaults to a random seed.
   --runs=M      Defaults to 1,000.
   --seconds=S   Starts no run after this time.
+  --only=NAME   Skips the seeds without such a job, as in --only=steps.
   --strict      Also fails for the known faults of test/simulation/known-faults.ts.
   --rule=NAME   Fails only for this rule, and stops at the first run that breaks it.
   --story       Prints the whole story of every run, and does not shrink.
@@ -26,7 +27,7 @@ const USAGE = `Usage: npm run test:simulation -- [options]
 function readOptions() {
   const typed = (type: string, names: string[]) => names.map((name) => [name, { type }]);
   const options = Object.fromEntries([
-    ...typed('string', ['seed', 'runs', 'seconds', 'rule']),
+    ...typed('string', ['seed', 'runs', 'seconds', 'rule', 'only']),
     ...typed('boolean', ['strict', 'story', 'calls', 'help']),
   ]);
   try {
@@ -39,6 +40,8 @@ function readOptions() {
     }
     if ('rule' in values && !guaranteeOf(values.rule))
       throw new Error(`--rule must be one of: ${Object.values(GUARANTEES).join(' ')}`);
+    if ('only' in values && !VOCABULARY.jobs.includes(values.only))
+      throw new Error(`--only must be one of: ${VOCABULARY.jobs.join(' ')}`);
     if (!values.help)
       return {
         seed: randomInt(2 ** 31),
@@ -92,6 +95,7 @@ let seed = options.seed;
 const isDone = () => process.uptime() >= options.seconds || (options.rule && total.failed > 0);
 for (; seed < options.seed + options.runs && !isDone(); seed += 1) {
   const plan = planOf(seed);
+  if (options.only && !JSON.stringify(plan).includes(`"class":"${options.only}"`)) continue;
   const ledger = await simulate(plan, options.story && options.calls);
   const violation = violationIn(ledger);
   for (const name of new Set([...ledger.occurred, ...ledger.violations.map(({ knownFault }) => knownFault)]))
@@ -118,7 +122,7 @@ for (const fault of Object.keys(KNOWN_FAULTS))
 const missing = Object.values(VOCABULARY)
   .flat()
   .filter((name) => !counts.has(name));
-if (missing.length > 0 && seed - options.seed >= RUNS_FOR_COVERAGE) {
+if (!options.only && missing.length > 0 && seed - options.seed >= RUNS_FOR_COVERAGE) {
   console.log(`These never occurred: ${missing.join(', ')}.`);
   total.failed += 1;
 }

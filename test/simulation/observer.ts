@@ -35,6 +35,7 @@ export class Observer {
     await Promise.all([
       ...jobs.map((job) => this.#readStatus(job)),
       isToQueue && this.#readFailedJobs(),
+      request === undefined && this.#readDebts(),
       ...batches,
     ]);
   }
@@ -58,6 +59,12 @@ export class Observer {
     ledger.tag([state, ledger.settings.history && 'short-history'], job);
     if (state === 'failed') this.#onFailure(job);
     if (state !== 'running') ledger.onMoment(job, state === 'waiting' ? state : 'outcome');
+  }
+
+  async #readDebts() {
+    const { jobs } = await this.client.admin.steps.owing();
+    for (const job of this.ledger.jobs)
+      job.owed = jobs.find(({ id }) => id === job.id)?.undos.map(({ name }) => name) ?? [];
   }
 
   async #readFailedJobs() {

@@ -12,7 +12,9 @@ export const VOCABULARY = {
   steps: words('undo sleep wait child parallel caught added-step checkpoint'),
   groups: words('pushMany chain batch chain-member open-batch flow schedule'),
   bullmq: words('add jobId deduplication auto-remove remove retryJobs'),
-  actions: words('cancel signal reschedule retry retryAll forget flush clear pause count find deploy'),
+  actions: words(
+    'cancel signal reschedule retry retryAll retryUndos forget flush clear pause count find deploy',
+  ),
   variants: words('cancel-batch retry-batch other-connection short-history few-failed timeout deadline'),
   faults: words('kill freeze stop slow refuse lose-reply lose-request late-request reject duplicate'),
   misbehaviour: words('throw fail defer hang crash bad-value'),
@@ -31,6 +33,7 @@ const AREAS = [
   'steps undo sleep wait cancel bad-step bad-undo bad-middleware added-step fail throw crash',
   'steps undo bad-step bad-undo fail throw retry deadline timeout bad-value caught',
   'steps child undo parallel bad-step fail clear retry retryAll',
+  'steps child undo parallel sleep bad-step bad-handler bad-undo fail cancel retry retryUndos forget few-failed',
   'steps wait sleep signal undo cancel other-connection count',
   'flow chain batch deadline track retry cancel-batch retry-batch bad-handler fail',
   'bad-handler track fail throw retry retryAll forget flush',
@@ -62,7 +65,7 @@ export interface StepPlan extends Code {
   caught?: true;
   checkpoint?: true;
   /** Only the new version of the application has it. */
-  added?: true;
+  added?: true | 'declared';
 }
 
 export interface JobPlan extends Code {
@@ -284,7 +287,7 @@ class Generator extends Random {
       ...step,
       ...this.#code('bad-step', index === 0 ? 0.15 : 0.7),
       undo: this.#maybe('undo', this.#code('bad-undo', 0.4)),
-      added: this.#rarely('added-step'),
+      added: this.#rarely('added-step') && this.pick([true, 'declared']),
       checkpoint: this.#rarely('checkpoint'),
     };
   }
@@ -325,7 +328,13 @@ class Generator extends Random {
   #action(given?: string, job = this.pick(this.#jobs)): PlannedEvent {
     const mayFail = /does|expires|child/.test(JSON.stringify(job));
     const signal = job.steps?.some(({ type }) => type === 'wait');
-    const fits = { signal, find: job.options.uniqueKey, retry: mayFail, forget: mayFail };
+    const fits = {
+      signal,
+      find: job.options.uniqueKey,
+      retry: mayFail,
+      retryUndos: job.steps?.some(({ undo }) => undo),
+      forget: mayFail,
+    };
     const types = [...VOCABULARY.actions, ...(this.#members.has(job) ? ['cancel-batch', 'retry-batch'] : [])];
     const native = this.#oneOf(
       types.filter((each) => !(each in fits) || fits[each]),

@@ -248,7 +248,7 @@ export class Servers {
     for (const message of stored) {
       const job = jobIn(message);
       // Each wake-up and each retry of a batch is a message of its own.
-      const name = `${job.id} ${JSON.parse(message.body).steps?.wake} ${job.isMember && ledger.actionsOn(job, /retry-batch/).length}`;
+      const name = `${job.id} ${JSON.parse(message.body).steps?.wake} ${job.parent && job.statuses.filter(({ state }) => /failed|cancelled/.test(state)).length} ${job.isMember && ledger.actionsOn(job, /retry-batch/).length}`;
       if (this.#messages.has(name)) ledger.tag('copy', job);
       this.#messages.add(name);
     }

@@ -162,6 +162,11 @@ class Simulation {
       await sleep(1_500);
     }
     if (!(await this.#recover())) return;
+    const debtors = ledger.jobs.filter(({ owed }) => owed.length > 0);
+    for (const job of debtors) {
+      this.#actions.start({ type: 'retryUndos', options: { isLast: true } }, job);
+      if (!(await this.#recover())) return;
+    }
     const keys = new Set(ledger.jobs.flatMap(({ plan }) => plan.options.uniqueKey ?? []));
     for (const uniqueKey of keys)
       this.#actions.start({
@@ -180,6 +185,7 @@ class Simulation {
     // Otherwise nobody cleans up, and retention has to remove the batches and the records of failed jobs.
     const isTidy = ledger.faults.every(({ type, ms }) => type === 'slow' && ms < 1_000);
     if (isTidy) await admin.failed.flush({ queue: 'default' });
+    for (const { id, owed } of ledger.jobs) if (isTidy && owed.length > 0) await admin.steps.forget(id);
     for (const { batch, type, event } of ledger.actions) {
       if (isTidy && batch?.state && batch.state !== 'running') await queue.batch(batch.id).remove();
       if (type === 'schedule') await schedules.remove(event.jobs[0].name);
@@ -212,6 +218,8 @@ class Simulation {
           jobs.some(isContested)
         )
           continue;
+        // Exception: a small record stands guard if a message of a child may be left.
+        if (days === 2 && value.includes('mayReturn')) continue;
         if (days > 2)
           ledger.report(broken`kept-forever: The record ${kind} ${name} of [${jobs}] never goes.`);
         else if (jobs.some((job) => !isOpen(job.state) && job.storedAt < startedAt))

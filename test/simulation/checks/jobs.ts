@@ -24,6 +24,8 @@ export function mayBeRemoved(ledger: Ledger, job: Job, time = Infinity): boolean
     !ledger.isBroker || job.tags.has('purged') || job.key || own.event.options?.overlap || job.mayHaveSteps;
   if (ledger.had(job, isClearable ? /^(cancel|clear|remove)/ : /^(cancel|remove)/, own.at, time)) return true;
   if (mayMissOwner(ledger, job) && ledger.pushesOf(job.key).some(({ replaces }) => replaces)) return true;
+  // A retry of only its undos cancels a failed job.
+  if (job.tags.has('undo-failed') && ledger.had(job, /^retry/, own.at, time)) return true;
   // A batch that could not be stored cancels itself.
   if (/batch|flow/.test(own.type) && !own.batch) return true;
   const isReplacement = ({ name, push, replaces }) =>
@@ -56,15 +58,11 @@ export function* jobsEnd(ledger: Ledger) {
     const blocks = (other: Job) =>
       (other.state !== 'succeeded' || (tags.has('reject') && other.hasEverFailed)) &&
       (!plan.options.runAnyway || isOpen(other.state));
-    // Exception: a broker does not say which messages it has cleared, so a job without a key or begun steps keeps its status.
-    // So do its parent, a retried job with steps that has not started again, and any job after the warning of an outage.
-    const isPurged = ledger.jobs.some(
-      (each) =>
-        each.ancestry.includes(job) &&
-        each.tags.has('purged') &&
-        (each.purgedBy?.hasWarnedOfClear ||
-          (!each.tags.has('key') && (!each.hasFinishedStep || ledger.had(each, /^retry/)))),
-    );
+    // Exception: a broker does not say which messages it has cleared, so a job without a key, a parent or begun steps keeps
+    // its status. So do any job and its parent after the warning of an outage.
+    const isPurged =
+      (tags.has('purged') && !tags.has('key') && !job.parent && !job.hasFinishedStep) ||
+      ledger.jobs.some((each) => each.ancestry.includes(job) && each.purgedBy?.hasWarnedOfClear);
     // Exception: a push that is repeated or arrives after the job has left the history gives it a new status.
     const isForgotten = ledger.mayBeUnrecognized(job) && job.statuses.some((each) => !isOpen(each.state));
     const isOver = hasStatus ? isPurged || isForgotten : mayBeRemoved(ledger, job);
@@ -74,6 +72,12 @@ export function* jobsEnd(ledger: Ledger) {
     const isDeleted =
       tags.has('purged') ||
       ledger.mayBeEvicted(job) ||
+      // A failed child goes with the round of its parent.
+      (job.parent &&
+        job.parent.ancestry.some(
+          (each) =>
+            each.tags.has('cancelled') || (each.tags.has('undo') && mayBeRetried(ledger, each, 0, Infinity)),
+        )) ||
       job.ancestry.some((each) => ledger.had(each, /^(forget|flush|remove)/));
     // Exception: a job that the backend rejects before its first run has only its status.
     const isRejected = tags.has('reject') && job.runs.length === 0;
@@ -88,8 +92,15 @@ function* statusesAgree(ledger: Ledger, job: Job) {
   for (const [index, { at, state, result }] of job.statuses.entries()) {
     const before = job.statuses[index - 1]?.state ?? 'waiting';
     const isRetried = job.ancestry.some((each) => mayBeRetried(ledger, each, 0, at));
+    // A child that its parent has cancelled resumes with it.
+    const isResumed =
+      before === 'cancelled' &&
+      job.parent &&
+      isRetried &&
+      !ledger.actionsOn(job, /^cancel$/, 0, at).some(({ reply, event }) => reply && !event.options?.removes);
     if (
       !isOpen(before) &&
+      !isResumed &&
       !(before === 'failed' && (isRetried || state === 'cancelled' || job.tags.has('reject')))
     )
       yield broken`outcome-changed: ${job} was ${before}, and then ${state}.`;

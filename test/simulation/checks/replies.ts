@@ -49,7 +49,11 @@ const IS_IGNORED: Record<string, Check> = {
   remove: (_, job, { at, endedAt }) => job.storedAt < at && runsAfter(job, endedAt),
   pause: (ledger, job, { at, endedAt }) =>
     job.deliveries.some((each) => each.at > endedAt && !ledger.had(job, /resume/, at, each.at)),
-  retry: isStillFailed,
+  retry: (ledger, job, action) => job.id === action.job.id && isStillFailed(ledger, job, action),
+  retryUndos: (ledger, job, { at }) =>
+    ![...job.deliveries, ...job.runs, ...job.reports].some((each) => each.at >= at) &&
+    !ledger.had(job, /^forget/, at) &&
+    job.owed.length > 0,
   retryAll: isStillFailed,
   retryJobs: isStillFailed,
   forget: isStillListed,
@@ -82,7 +86,7 @@ export function* repliesAreTrue(ledger: Ledger) {
       job.isAccepted
     )
       yield broken`cancel-refused: cancel() returns false for the unfinished ${job}.`;
-    if (reply === 'missing' && isStillListed(ledger, job, action))
+    if (type === 'retry' && reply === 'missing' && isStillListed(ledger, job, action))
       yield broken`not-retryable: retry() does not find the failed ${job}.`;
     if (type === 'result' && !action.process.isRetired && !isOutcome(ledger, action))
       yield broken`wrong-result: result() of ${job} gives ${reply}.`;

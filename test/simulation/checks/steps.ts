@@ -5,12 +5,8 @@ import { isOpen, mayBeRetried } from './jobs.js';
 /** A child stands for one step of its parent, so its replacement continues the same work. */
 const isSameWork = (a: Job, b: Job) => a.plan === b.plan && a.root === b.root;
 
-const isForgotten = (ledger: Ledger, job: Job) =>
-  job.ancestry.some((each) =>
-    each.failures.some(
-      ({ endedAt }) => endedAt < Infinity && ledger.had(each, /^(forget|flush)/, endedAt, endedAt),
-    ),
-  );
+/** Neither a flush nor the deletion of a parent gives up a debt. */
+const isForgotten = (ledger: Ledger, job: Job) => ledger.had(job, /^forget/);
 
 /** A retry starts a new round after an undo. Exception: so does one after an operator has deleted the steps. */
 function mayStartRound(ledger: Ledger, job: Job, from: number, to: number) {
@@ -82,14 +78,17 @@ export function* debtsArePaid(ledger: Ledger) {
     )
       yield broken`wrong-undo: ${job} has succeeded, but ${step.name} was undone.`;
     if (!step.undo || refundedAt < Infinity || !['failed', 'cancelled'].includes(job.state)) continue;
-    // Exception: nothing records the start of a step, so the effect of one whose worker was lost stays unknown.
     const isReported =
       ledger.isDisturbed(job) ||
       job.reports.some((each) => each.event === 'job.undo-failed' && each.step === step.name);
-    if (finishedAt < Infinity && !(isReported && (job.isListedAsFailed || isForgotten(ledger, job))))
-      yield broken`undo-lost: ${step.name} of ${job} is neither undone nor kept as a debt.`;
-    else if (!isReported)
-      yield broken`effect-unreported: The effect of ${step.name} of ${job} is neither undone nor reported.`;
+    if (isForgotten(ledger, job)) continue;
+    if (!isReported || !job.owed.includes(step.name))
+      yield broken`${finishedAt < Infinity ? 'undo-lost' : 'effect-unreported'}: ${step.name} of ${job} is neither undone nor kept as a debt.`;
+    else if (
+      finishedAt < Infinity &&
+      ledger.actions.some((each) => each.job === job && each.event.options?.isLast)
+    )
+      yield broken`undo-lost: ${step.name} of ${job} is not undone by a retry.`;
   }
 }
 
