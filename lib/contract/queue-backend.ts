@@ -171,6 +171,11 @@ export interface QueueCounts {
   readonly delayed: number | null;
   readonly reserved: number | null;
   readonly failed: number | null;
+  /**
+   * The jobs that wait between their steps. It is absent if there are none, or if the state store cannot be read. A backend
+   * does not report it.
+   */
+  readonly parked?: number;
   /** How many seconds the oldest ready job has been ready, or null if no job is. */
   readonly oldestReadySeconds: number | null;
   /** True while the queue is paused for all workers. */

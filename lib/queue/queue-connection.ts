@@ -74,6 +74,12 @@ export interface QueueConnectionOptions {
   readonly features?: (connection: QueueConnection) => readonly Feature[];
 }
 
+/** The jobs that wait between their steps. They are in the state store, so the backend does not know them. */
+interface ParkedJobs {
+  count(queue: string): Promise<number>;
+  queues(): Promise<string[]>;
+}
+
 /** One backend, with the validation, serialization, decoding and telemetry that are the same for all backends. */
 export class QueueConnection implements ObservedConnection {
   readonly name: string;
@@ -90,6 +96,8 @@ export class QueueConnection implements ObservedConnection {
   staging: Staging | null = null;
   /** Set while the features are created. */
   keys: KeyStore | null = null;
+  /** Set while the features are created. */
+  parking: ParkedJobs | null = null;
   /** The queues of this connection that hold the staged jobs of others. No worker can run them. */
   readonly stagingQueues = new Set<string>();
   readonly #receiver: Receiver;
@@ -269,7 +277,13 @@ export class QueueConnection implements ObservedConnection {
   }
 
   async counts(queue: string): Promise<QueueCounts> {
-    return this.#count(parseArgument('counts(): queue', NAME, queue));
+    parseArgument('counts(): queue', NAME, queue);
+    const [counts, parked] = await Promise.all([
+      this.#count(queue),
+      // An outage of the state store must not hide the backend's counts.
+      this.hasStateStore ? this.parking?.count(queue).catch(() => 0) : 0,
+    ]);
+    return parked ? { ...counts, parked } : counts;
   }
 
   async #count(queue: string): Promise<QueueCounts> {
@@ -287,11 +301,18 @@ export class QueueConnection implements ObservedConnection {
   }
 
   async queues(): Promise<readonly string[]> {
-    if (canListQueues(this.backend))
-      return (await this.backend.queues()).filter((name) => !this.stagingQueues.has(name));
+    if (canListQueues(this.backend)) {
+      const names = await Promise.all([this.backend.queues(), this.parkedQueues()]);
+      return [...new Set(names.flat())].filter((name) => !this.stagingQueues.has(name)).sort();
+    }
     throw new QueueNotAdministrableException(
       `queues(): ${this.description} cannot list its queues. Call counts() with the name of each queue.`,
     );
+  }
+
+  /** Returns the queues that have parked jobs, or none if the state store cannot be read. */
+  async parkedQueues(): Promise<string[]> {
+    return this.hasStateStore && this.parking ? this.parking.queues().catch(() => []) : [];
   }
 
   /** Names the connection in an error message. */

@@ -1,6 +1,5 @@
 import { canListQueues, keepsFailedJobs, QueueNotAdministrableException } from '../../contract/index.js';
 import { Monitoring } from '../../features/monitoring/index.js';
-import { Steps } from '../../features/steps/index.js';
 import { DEFAULT_CONNECTION, ignoreOutage, type QueueConnection } from '../../queue/index.js';
 
 /** The queues of this many of the newest failed jobs are listed too. */
@@ -18,15 +17,8 @@ export async function knownQueues(connection: QueueConnection): Promise<string[]
     .filter((job) => (job.connection ?? DEFAULT_CONNECTION) === connection.name)
     .map(({ queue }) => queue);
   const found = await Promise.all([
-    isListed ? connection.queues() : [],
+    isListed ? connection.queues() : connection.parkedQueues(),
     queuesWithFailures(connection),
-    // Whatever needs the state store reports its errors.
-    connection.hasStateStore
-      ? connection
-          .feature(Steps)
-          .parking.queues()
-          .catch(() => [])
-      : [],
     connection.feature(Monitoring).queues().catch(ignoreOutage),
   ]);
   const names = [...new Set([...registered, ...found.flatMap((each) => each ?? [])])].sort();

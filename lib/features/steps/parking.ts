@@ -98,6 +98,7 @@ export class Parking {
       // The record is the job's only copy, so `change()` parks it again.
       reject: async () => undefined,
     };
+    connection.parking = this;
     connection.timers.on(STEPS_PREFIX, async (id, claimed, report) => {
       const view = this.records.viewOf(claimed);
       if (view.value !== null) await this.check(id, view, report);
@@ -292,12 +293,17 @@ export class Parking {
     await this.records.end(ack, id, ended, known);
   }
 
+  /** Returns the number of parked jobs. */
+  async count(queue: string): Promise<number> {
+    const { client, kind } = this.records;
+    return client.store.count(kind, groupOf(queue, 'parked'));
+  }
+
   /** Returns the queues that have parked jobs. */
   async queues(): Promise<string[]> {
-    const { client, kind } = this.records;
     const queues: string[] = [];
     await this.#queues.forEach(this.#connection.name, async (queue) => {
-      if ((await client.store.count(kind, groupOf(queue, 'parked'))) > 0) queues.push(queue);
+      if ((await this.count(queue)) > 0) queues.push(queue);
     });
     return queues.sort();
   }
