@@ -75,6 +75,11 @@ export class Connections {
     return this.#directory.linkStateStore(connection);
   }
 
+  /** For a command that also works without the state store. Its counts then leave out the parked jobs. */
+  async tryStateStore({ connection }: Queue): Promise<void> {
+    if (!connection.hasStateStore) await this.openStateStore(connection).catch(() => undefined);
+  }
+
   /** Opens the connection that holds the outbox, and returns the outbox or null. */
   async openOutbox(connection: QueueConnection, warn?: Warn): Promise<Outbox | null> {
     await this.#createIfConfigured(connection.settings.outbox ?? null, warn);

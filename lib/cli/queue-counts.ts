@@ -29,7 +29,9 @@ export async function warnOfEmptyQueues(
   terminal: Terminal,
   { onlyIfSimilar = false } = {},
 ): Promise<void> {
-  const empty = rows.filter((row) => waitingJobs(row) === 0 && !row.reserved && !row.failed && !row.paused);
+  const empty = rows.filter(
+    (row) => waitingJobs(row) === 0 && !row.reserved && !row.failed && !row.parked && !row.paused,
+  );
   const known = empty.length === 0 ? [] : await listQueues(queue).catch(() => []);
   for (const { queue: name } of empty) {
     const meant = known.find((each) => each.toLowerCase() === name.toLowerCase()) ?? nearMiss(name, known);
@@ -58,7 +60,12 @@ export async function listQueues({ connection }: Queue): Promise<readonly string
       `The ${backend.driver} backend of the connection "${name}" cannot list its queues. Name them, as in --queue=mail,default.`,
     );
   }
-  return [...new Set([...(await backend.queues()), ...(await queuesWithFailures(connection))])].sort();
+  const names = [
+    await backend.queues(),
+    await connection.parkedQueues(),
+    await queuesWithFailures(connection),
+  ];
+  return [...new Set(names.flat())].sort();
 }
 
 export function waitingJobs({ ready, delayed }: Pick<QueueCounts, 'ready' | 'delayed'>): number {

@@ -67,3 +67,32 @@ test('doctor reports a job near its deadline, and one that no worker wakes', asy
     );
   }
 });
+
+test('stats shows parked jobs only while there are some', async () => {
+  const { site, job, json, text } = await start();
+  await site.push({ queue: 'z' });
+  for (const line of ['stats', 'stats --watch --rounds=1']) {
+    expect(await json(line)).toMatchObject({
+      queues: [{ queue: site.name, parked: 1 }, {}],
+      total: { parked: 1 },
+    });
+    expect((await text(line)).out).toMatch(/failed +parked .*\n\w+( +0){4} +1 .*\nz +1( +0){4} /);
+  }
+  await job.cancel();
+  for (const line of ['stats', 'stats --json']) expect((await text(line)).out).not.toContain('parked');
+});
+
+test('a queue that has only parked jobs is not reported as empty', async () => {
+  const { site, text } = await start();
+  for (const line of [
+    'stats',
+    'move --from=default --to=target',
+    'clear --state=ready --force',
+    'limits set --concurrency=1',
+    'pause',
+  ])
+    expect(await text(`${line} --queue=${site.name}`)).toMatchObject({
+      code: 0,
+      err: expect.not.stringContaining('warning'),
+    });
+});

@@ -139,6 +139,7 @@ async function change(
       throw error;
     });
   }
+  await context.connections.tryStateStore(queue);
   await warnOfEmptyQueues(queue, await countQueues(queue, names).catch(() => []), context.terminal);
   return show(queue, names, context, LARGEST_GROUPS);
 }

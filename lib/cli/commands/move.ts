@@ -41,6 +41,8 @@ export const moveCommand = command({
         `The connections "${from}" and "${to}" store their jobs in the same place. Nothing was changed.`,
       );
     }
+    // A queue with only parked jobs has nothing to move, but its name is not misspelled.
+    if (queues !== undefined) await connections.tryStateStore(source);
     const counted = await countQueues(source, queues);
     await warnOfEmptyQueues(source, counted, terminal);
     const isOutbox = await Promise.all(counted.map((row) => hasOutboxRows(backend, row.queue)));
@@ -129,7 +131,7 @@ async function moveQueue(
     // Delayed jobs go first, so that a job that becomes due in the meantime is moved with the ready ones.
     if (canBrowse(backend)) await moveListed(backend, new Destination(destination, tally), move, 'delayed');
     // The limit ends the move even if producers push as fast as jobs are moved.
-    const limit = backend.capabilities.exactCounts ? (await source.counts(tally.queue)).ready : Infinity;
+    const limit = backend.capabilities.exactCounts ? (await backend.count(tally.queue)).ready : Infinity;
     await moveAllReady(backend, new Destination(destination, tally), move, limit);
   } finally {
     progress.end();

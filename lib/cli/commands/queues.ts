@@ -71,6 +71,7 @@ async function pauseOrResume(
     terminal.print(`"${name}": ${state}`);
   }
   terminal.printJson({ connection: queue.name, [state]: names });
+  await connections.tryStateStore(queue);
   await warnOfEmptyQueues(
     queue,
     before ?? (await count()).map((row) => ({ ...row, paused: false })),
@@ -102,7 +103,7 @@ export const clearCommand = command({
       throw usageError('--group deletes all waiting jobs of the group. Remove --state and --older-than.');
     const queue = await connections.openJobs();
     // Schedules learn of the deleted jobs through the state store, but the command also works without it.
-    await connections.openStateStore(queue.connection).catch(() => undefined);
+    await connections.tryStateStore(queue);
     if (group !== undefined) return clearGroup(queue, { names, group, force }, context);
     const clearable = new ClearableQueue(queue);
     const filter = { state, olderThanSeconds: olderThan?.seconds };
@@ -111,7 +112,7 @@ export const clearCommand = command({
       state === undefined ? waitingJobs(counts) : (counts[state] ?? 0);
     const rows = await countQueues(queue, names);
     const parked = state === 'ready' ? '' : await describeParked(queue.connection, names, false);
-    if (parked === '') await warnOfEmptyQueues(queue, rows, terminal);
+    await warnOfEmptyQueues(queue, rows, terminal);
     const counted =
       rows.map((row) => `${formatJobs(inState(row), state)} from "${row.queue}"`).join(', ') + parked;
     assertForced(

@@ -34,7 +34,7 @@ export const statsCommand = command({
     'Delayed jobs that are due and jobs with an expired lease count as ready. A dash means that the backend',
     'cannot report the value. With --watch, waiting/s is the change per second in ready and delayed jobs,',
     'and failed/s is the change per second in failed jobs. A queue with limits or groups also shows what',
-    'holds it back, and its largest groups.',
+    'holds it back, and its largest groups. Jobs that wait between their steps count as parked.',
   ],
   options: {
     connection: CONNECTION,
@@ -71,6 +71,7 @@ export const statsCommand = command({
     const queue = await connections.openJobs();
     const source = await connections.openOutbox(queue.connection);
     const withLimits = await openLimits(queue, connections, terminal);
+    await connections.tryStateStore(queue);
     const takeSample = async (): Promise<Sample> => ({
       ...sampleOf(await withLimits(await countQueues(queue, queues))),
       outbox:
@@ -102,11 +103,13 @@ function sampleOf(queues: readonly NamedCounts[]): Sample {
       ? null
       : known(key).reduce((total, count) => total + count, 0);
   const ages = known('oldestReadySeconds');
+  const parked = sum('parked');
   const total = {
     ready: sum('ready') ?? 0,
     delayed: sum('delayed'),
     reserved: sum('reserved'),
     failed: sum('failed'),
+    ...(parked ? { parked } : {}),
     oldestReadySeconds: ages.length === 0 ? null : Math.max(0, ...ages),
   };
   return { atMs: performance.now(), queues, total };
@@ -140,11 +143,18 @@ function printWithRates(
 }
 
 function statsTable(queues: readonly NamedCounts[], total: Counts): string {
-  const titles = ['ready', 'delayed', 'reserved', 'failed', 'oldest ready'];
+  const titles = [
+    'ready',
+    'delayed',
+    'reserved',
+    'failed',
+    ...(total.parked ? ['parked'] : []),
+    'oldest ready',
+  ];
   if (hasRates(total)) titles.push('waiting/s', 'failed/s');
-  const rows = queues.map((row) => [row.queue, ...cellsOf(row), row.paused ? 'paused' : '']);
+  const rows = queues.map((row) => [row.queue, ...cellsOf(row, total), row.paused ? 'paused' : '']);
   return (
-    formatTable([['queue', ...titles, ''], ...rows, ['total', ...cellsOf(total)]], titles) +
+    formatTable([['queue', ...titles, ''], ...rows, ['total', ...cellsOf(total, total)]], titles) +
     limitReport(queues)
   );
 }
@@ -159,8 +169,9 @@ function outboxLine(outbox: Sample['outbox']): string {
   );
 }
 
-function cellsOf(row: Counts): string[] {
+function cellsOf(row: Counts, total: Counts): string[] {
   const counts = [row.ready, row.delayed, row.reserved, row.failed].map(formatCount);
+  if (total.parked) counts.push(formatCount(row.parked ?? 0));
   const rates = hasRates(row) ? [row.waitingPerSecond, row.failedPerSecond].map(formatRate) : [];
   return [...counts, formatAge(row.oldestReadySeconds), ...rates];
 }
