@@ -157,6 +157,7 @@ export class QueueHealthIndicator {
       delayed,
       reserved,
       failed,
+      ...(counts.parked ? { parked: counts.parked } : {}),
       oldestSeconds,
       paused,
       ...(maxWaiting === undefined ? {} : { maxWaiting }),

@@ -46,6 +46,10 @@ export function createInstruments(provider: MeterProvider = metrics.getMeterProv
       unit: '{job}',
       description: 'Jobs that are ready for a worker.',
     }),
+    parked: meter.createObservableGauge('kinetis_queue.queue.parked', {
+      unit: '{job}',
+      description: 'Jobs that wait between their steps.',
+    }),
     limited: meter.createObservableGauge('kinetis_queue.queue.limited', {
       unit: '{limit}',
       description: 'Is 1 while this limit holds back the ready jobs of the queue, and otherwise 0.',

@@ -21,8 +21,8 @@ export class QueueGauges {
   }
 
   observe(connection: ObservedConnection, queues: readonly string[]): StopObserving {
-    const { meter, waiting, oldest, limited, groups, groupWaiting } = this.#instruments;
-    const gauges = [waiting, oldest, limited, groups, groupWaiting];
+    const { meter, waiting, parked, oldest, limited, groups, groupWaiting } = this.#instruments;
+    const gauges = [waiting, parked, oldest, limited, groups, groupWaiting];
     if (this.#observations.size === 0) meter.addBatchObservableCallback(this.#collect, gauges);
     const observation = { connection, queues };
     this.#observations.add(observation);
@@ -54,9 +54,10 @@ export class QueueGauges {
       for (const queue of this.#queuesOf(connection)) {
         // The connection may have closed while the previous queue was read.
         if (this.#queuesOf(connection).size === 0) return;
-        const { ready, oldestReadySeconds } = await connection.counts(queue);
+        const { ready, parked = 0, oldestReadySeconds } = await connection.counts(queue);
         const attributes = queueAttributes(connection.name, queue);
         result.observe(this.#instruments.waiting, ready, attributes);
+        result.observe(this.#instruments.parked, parked, attributes);
         // An unknown age is not reported, because 0 would look like a real age.
         const age = ready === 0 ? 0 : oldestReadySeconds;
         if (age !== null) result.observe(this.#instruments.oldest, age, attributes);

@@ -30,3 +30,17 @@ test('an operator sees a waiting job with its steps, and sends it a signal', asy
   expect(await job.result()).toEqual({ by: 'Ada' });
   expect(logged.join()).not.toContain('Ada');
 });
+
+test('the overview and the queue page count parked jobs', async () => {
+  const site = new Site(await memoryServers());
+  site.code = (steps) => steps.waitFor('approval');
+  await Promise.all([site.push(), site.push()]);
+  await site.drain();
+  const { get } = await startDashboard(
+    { allowAnonymous: true },
+    { connections: { default: () => site.main.backend } },
+  );
+  expect((await get({})).text).toMatch(/"Parked"><a [^>]+>2</);
+  expect((await get({ page: 'queue', queue: site.name })).text).toContain('Parked</dt><dd>2<');
+  expect((await get({ page: 'queue', queue: 'other' })).text).not.toContain('Parked');
+});

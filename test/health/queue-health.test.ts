@@ -263,3 +263,10 @@ test('terminus answers 503 for a backlog and goes back to 200 without it', async
   await push(1);
   await expect(check()).rejects.toThrow(ServiceUnavailableException);
 });
+
+test('parked jobs are reported, and are not a backlog', async () => {
+  const counts = await backend.count('mail');
+  answer = async () => ({ ...counts, parked: 5 });
+  const { queue } = await health.backlogCheck('queue', { queue: 'mail', maxWaiting: 1 });
+  expect(queue).toMatchObject({ status: 'up', waiting: 0, parked: 5 });
+});

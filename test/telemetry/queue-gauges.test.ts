@@ -143,3 +143,12 @@ test('a server that fails, or never answers, costs its own queues only, and is n
   expect(warned[0]).toMatch(mentions('broken', 'RangeError'));
   expect(warned[0]).not.toContain('hunter2');
 });
+
+test('the gauge of parked jobs returns to 0', async () => {
+  const fixture = new TelemetryFixture(AggregationTemporality.CUMULATIVE);
+  let counts: QueueCounts = { ...COUNTS, parked: 5 };
+  gaugesOf(fixture).observe(new Connection('default', async () => counts), ['mail']);
+  expect(await byQueue(fixture, 'kinetis_queue.queue.parked')).toEqual({ mail: 5 });
+  counts = COUNTS;
+  expect(await byQueue(fixture, 'kinetis_queue.queue.parked')).toEqual({ mail: 0 });
+});

@@ -3,9 +3,19 @@ import type { MetricsPoint, QueueMetrics } from '../../features/monitoring/index
 import { outboxOf } from '../../features/outbox/index.js';
 import { formatAge, formatCount, formatJobs, secondsSince, UNKNOWN } from '../../internal/format.js';
 import { sparkline } from '../charts.js';
-import { attempt, badge, card, empty, link, queueLink, siteCards, table } from '../components.js';
+import {
+  attempt,
+  badge,
+  card,
+  type Column,
+  empty,
+  link,
+  queueLink,
+  siteCards,
+  table,
+} from '../components.js';
 import { type Content, markup } from '../html.js';
-import type { Site } from '../site.js';
+import type { QueueRow, Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
 
 const LATE_SECONDS = 60;
@@ -178,16 +188,22 @@ async function queues(visit: Visit, site: Site): Promise<Content> {
   const [all, whyNoHistory] = await Promise.all([site.rows(), attempt(visit, readHistory)]);
   const rows = await visit.visible(site, all);
   if (rows.length === 0) return empty('There are no queues yet. One appears with its first `queue.push()`.');
-  const count = (queue: string, state: string, value: number | null): Content =>
+  const count = (queue: string, state: string | undefined, value: number | null): Content =>
     value
       ? queueLink(site, queue, formatCount(value), { state })
       : markup`<span class="quiet">${formatCount(value)}</span>`;
   const trend = (metrics: QueueMetrics | undefined): Content => (metrics ? sparkline(metrics) : UNKNOWN);
+  const parkedColumn: Column<QueueRow> = [
+    'Parked',
+    ({ queue, parked = 0 }) => count(queue, undefined, parked),
+    'number',
+  ];
   const list = table(rows, ({ queue }) => queue, [
     ['Queue', ({ queue, paused }) => [queueLink(site, queue), ' ', paused && badge('paused')]],
     ['Ready', ({ queue, ready }) => count(queue, 'ready', ready), 'number'],
     ['Running', ({ queue, reserved }) => count(queue, 'running', reserved), 'number'],
     ['Delayed', ({ queue, delayed }) => count(queue, 'delayed', delayed), 'number'],
+    ...(rows.some(({ parked }) => parked) ? [parkedColumn] : []),
     ['Failed', ({ queue, failed }) => count(queue, 'failed', failed), 'number'],
     ['Oldest wait', ({ oldestReadySeconds }) => formatAge(oldestReadySeconds), 'number'],
     ['Last hour', ({ queue }) => trend(history.get(queue)), 'number'],

@@ -52,7 +52,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
       )
     }</div>`;
   const list = attempt(visit, () => jobList(visit, site, { queues: [queue], states }));
-  const { ready, reserved, delayed, failed, oldestReadySeconds, paused } = await visit.read(
+  const { ready, reserved, delayed, parked, failed, oldestReadySeconds, paused } = await visit.read(
     site,
     ['counts', queue],
     () => site.queue.counts(queue),
@@ -64,6 +64,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
     Ready: formatCount(ready),
     Running: formatCount(reserved),
     Delayed: formatCount(delayed),
+    Parked: parked !== undefined && formatCount(parked),
     Failed: formatCount(failed),
     'Oldest wait': formatAge(oldestReadySeconds),
   };
