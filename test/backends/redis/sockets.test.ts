@@ -4,7 +4,7 @@ import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { RedisOptions } from '../../../lib/redis.js';
 import { blockEventLoop } from '../../support/time.js';
-import { waitFor } from '../../support/eventually.js';
+import { DEADLINE_MS, waitFor } from '../../support/eventually.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../../support/manual-timeouts.js';
 import { startRedisCluster } from '../../support/redis/private-cluster.js';
 import { clientOf, newJob, newPrefix, openRedis, privateRedis } from '../../support/redis/queue.js';
@@ -146,10 +146,12 @@ describe.runIf(isTested('redis'))('a subscription that is dropped silently', () 
     const backend = await openRedis({
       url: `redis://${host}:${proxy.port}`,
       commandTimeoutMs: MANUAL_TIMEOUT_MS,
+      idlePollSeconds: DEADLINE_MS / 1_000,
     });
     const subscribed = async (): Promise<boolean> => (await client.pubsub('CHANNELS')).length === 1;
-    await backend.waitForWork(['mail'], BRIEFLY);
-    await waitFor('the subscription', subscribed);
+    // The reply to SUBSCRIBE ends this wait. If it were still unread, it could cancel the timeout of the renewal below.
+    await backend.waitForWork(['mail'], { ...BRIEFLY, timeoutMs: DEADLINE_MS });
+    expect(await subscribed()).toBe(true);
     proxy.halfOpen('close');
     await waitFor('its end', async () => !(await subscribed()));
     const spy = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 60_000);
