@@ -42,6 +42,12 @@ export interface QueueBackend {
   /** True when `failedJobs` is `no`, but failed jobs are still kept somewhere, such as in a dead-letter queue. */
   readonly keepsFailedElsewhere?: boolean;
   /**
+   * A backend that cannot look up a failed job passes these the body of each one that its retention deletes.
+   *
+   * @internal
+   */
+  readonly onPruned?: Set<(body: Buffer) => void>;
+  /**
    * A reserve on a queue is applied after the earlier `settle()` calls for that queue, even if they have not returned yet.
    * A settlement that makes no job ready, such as a plain ack, may be applied at the same time. A worker of one queue then
    * fetches its next jobs in the same tick as it settles. `reserve()` must therefore wait for I/O, or it would starve the

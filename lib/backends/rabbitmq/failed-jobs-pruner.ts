@@ -5,6 +5,7 @@ import type { Connection } from './connection.js';
 import { findDeadQueues } from './dead-letter-queues.js';
 import { replyCodeOf, RESOURCE_LOCKED, translateErrors } from './errors.js';
 import type { RabbitMqFailedJobs } from './failed-jobs.js';
+import type { RabbitMqReceipt } from './settle.js';
 import { pruningLockName, workQueueName } from './topology.js';
 
 /** The failures of this time share one run. */
@@ -18,6 +19,7 @@ export class FailedJobsPruner {
   readonly #connection: Connection;
   readonly #failed: RabbitMqFailedJobs;
   readonly #warnings: RetentionWarnings;
+  readonly #onDeleted: (body: Buffer) => void;
   /** The queues that have had a failure since they were last pruned. */
   readonly #due = new Set<string>();
   /** For each queue, when its oldest known job failed. A read hides a job from other readers, so it is avoided. */
@@ -25,14 +27,16 @@ export class FailedJobsPruner {
   #running: { readonly ended: Promise<unknown>; readonly hurry: AbortController } | undefined;
   #hasWarned = false;
 
-  constructor(connection: Connection, failed: RabbitMqFailedJobs) {
+  constructor(connection: Connection, failed: RabbitMqFailedJobs, onDeleted: (body: Buffer) => void) {
+    this.#onDeleted = onDeleted;
     this.#connection = connection;
     this.#failed = failed;
     this.#warnings = new RetentionWarnings((message) => connection.warn(message));
   }
 
-  noteFailure(queue: string): void {
+  noteFailure({ queue, message }: RabbitMqReceipt, isApplied: boolean): void {
     const limits = retentionOf(this.#connection.settings.failedJobs, queue);
+    if (limits === null && isApplied) this.#onDeleted(message.content);
     if (limits === null) return;
     if (limits.maxAgeSeconds >= MAX_DELAY_SECONDS && limits.maxCount >= Number.MAX_SAFE_INTEGER) return;
     this.#due.add(queue);
@@ -79,7 +83,7 @@ export class FailedJobsPruner {
     if (!found.isComplete || (found.messages <= keep && (this.#oldest.get(queue) ?? 0) >= before))
       return 'done';
     const trimmed = await this.#withLock(queue, () =>
-      this.#failed.trim(queue, { before, keep, limit: MAX_FAILED_SCAN }),
+      this.#failed.trim(queue, { before, keep, limit: MAX_FAILED_SCAN }, this.#onDeleted),
     );
     if (trimmed === null) return 'locked';
     this.#oldest.set(queue, trimmed.keptAt ?? 0);

@@ -144,7 +144,7 @@ export class RabbitMqFailedJobs {
    * Deletes from the oldest job on, and stops at the first one that stays. `keptAt` is when that job failed, or null if the
    * scan did not reach one. Each job is judged by the count that came with it, so concurrent calls never delete too many.
    */
-  async trim(queue: string | undefined, { before, keep, limit }: Trim) {
+  async trim(queue: string | undefined, { before, keep, limit }: Trim, onDeleted?: (body: Buffer) => void) {
     let deleted = 0;
     let keptAt = null as number | null;
     await this.#scan(required(queue), async (next) => {
@@ -155,6 +155,7 @@ export class RabbitMqFailedJobs {
         const failedAt = letter.job.failedAt.getTime() || null;
         if (letter.newer >= keep || (failedAt ?? Infinity) < before) {
           await remove(letter, 'flush()');
+          onDeleted?.(letter.message.content);
           deleted += 1;
         } else keptAt = failedAt;
       }

@@ -50,6 +50,7 @@ export class RabbitMqBackend
   readonly driver = 'rabbitmq';
   readonly capabilities: Capabilities;
   readonly whyNot: NonNullable<QueueBackend['whyNot']>;
+  readonly onPruned = new Set<(body: Buffer) => void>();
   readonly #publishing: Connection;
   /** For everything except publishing. */
   readonly #receiving: Connection;
@@ -68,7 +69,9 @@ export class RabbitMqBackend
     this.#failed = new RabbitMqFailedJobs(this.#receiving, this.#publishing, (queue) =>
       this.#notifier.notify(queue),
     );
-    this.#pruner = new FailedJobsPruner(this.#receiving, this.#failed);
+    this.#pruner = new FailedJobsPruner(this.#receiving, this.#failed, (body) =>
+      this.onPruned.forEach((listener) => listener(body)),
+    );
   }
 
   async connect(): Promise<void> {
@@ -102,11 +105,14 @@ export class RabbitMqBackend
   async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
     const settling = settlements.map((settlement) => this.#settler.settle(settlement));
     const outcomes = await this.#inFlight.track(Promise.all(settling));
-    for (const settlement of settlements) {
+    for (const [index, settlement] of settlements.entries()) {
       if (settlement.operation === 'ack') {
         for (const { queue } of settlement.followUps) this.#notifier.notify(queue);
       } else if (settlement.operation === 'fail') {
-        this.#pruner.noteFailure(asRabbitMqReceipt(settlement.receipt).queue);
+        this.#pruner.noteFailure(
+          asRabbitMqReceipt(settlement.receipt),
+          outcomes[index]?.status === 'applied',
+        );
       } else if ('delaySeconds' in settlement && settlement.delaySeconds === 0) {
         this.#notifier.notify(asRabbitMqReceipt(settlement.receipt).queue);
       }

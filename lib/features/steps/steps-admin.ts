@@ -87,10 +87,9 @@ export class StepsAdmin {
     return { jobs, cursor: page.cursor };
   }
 
-  /** Returns the number of waiting jobs. `queue.counts()` does not include them. */
+  /** Returns the number of waiting jobs, which `queue.counts()` has as `parked`. */
   async count(queue: string): Promise<number> {
-    const { client, kind } = this.#steps.parking.records;
-    return client.store.count(kind, groupOf(parseArgument('steps.count(): queue', NAME, queue), 'parked'));
+    return this.#steps.parking.count(parseArgument('steps.count(): queue', NAME, queue));
   }
 
   /** Returns a page of the jobs of all queues that owe a stuck undo, oldest first. `cursor` is null on the last page. */

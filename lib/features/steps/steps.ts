@@ -174,8 +174,7 @@ export class Steps implements Feature, StepHooks {
     // Version 0.3.0 has not noted its failed jobs.
     if ((await this.stopped.records.read(id)).value === null)
       await this.stopped.note(job, await this.readJournal(id), 'failed', isCurrent);
-    if (parent && (await this.mayRun(parent.id)))
-      await this.stopped.records.update(id, (stored) => stored && { ...stored, isUnlisted: true });
+    if (parent && (await this.mayRun(parent.id))) await this.stopped.unlist(id);
     else await (keepsDebts ? this.stopped.release(id) : this.stopped.forget(id));
   }
 

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { keepsFailedJobs, type RetryOutcome } from '../../contract/index.js';
+import { type JobBody, keepsFailedJobs, type RetryOutcome } from '../../contract/index.js';
 import {
   type JobTemplate,
   newJobOf,
@@ -63,6 +63,8 @@ export class StoppedJobs {
         ...(job ? { listed: { group: OWING, position: since } } : { expires: expiryAfter(deadlineAt) }),
       }),
     });
+    // After an error, the records expire.
+    connection.backend.onPruned?.add((body) => void this.#notePruned(body).catch(() => undefined));
     connection.timers.on(STOPPED_PREFIX, (id, view, report) =>
       this.#check(id, this.records.viewOf(view), report),
     );
@@ -134,8 +136,14 @@ export class StoppedJobs {
 
   /** Deletes the journal of a job that has left the failed jobs, unless it owes an undo. */
   async release(id: string): Promise<void> {
-    const { value } = await this.records.update(id, (stored) => stored && { ...stored, isUnlisted: true });
-    if (!value?.job) await this.forget(id);
+    if (!(await this.unlist(id)).value?.job) await this.forget(id);
+  }
+
+  unlist(id: string): Promise<RecordView<StoppedJob>> {
+    return this.records.update(
+      id,
+      (stored, { now }) => stored && { ...stored, isUnlisted: true, checkAt: now + TIMER_LEASE_MS },
+    );
   }
 
   /** Deletes the journal of a job that has ended, and with it any debt. Returns false if it has none, or was retried. */
@@ -162,6 +170,12 @@ export class StoppedJobs {
     await this.records.update(id, () => null);
     await parking.records.update(id, (run) => (run?.state === 'failed' ? null : undefined), view);
     return true;
+  }
+
+  async #notePruned(body: Buffer): Promise<void> {
+    if (!body.includes('"steps":{')) return;
+    const { id, steps } = JSON.parse(body.toString()) as JobBody;
+    if ((await this.#steps.parking.records.find(id)).value?.wake === steps?.wake) await this.unlist(id);
   }
 
   /** It is safe to repeat. */
@@ -195,7 +209,7 @@ export class StoppedJobs {
     await this.records.update(id, (stored) => stored && { ...stored, isRetrying: false }, view);
   }
 
-  /** Backends do not say which failed jobs their retention deletes, so each job is looked up at doubling intervals. */
+  /** Most backends do not say which failed jobs their retention deletes, so each job is looked up at doubling intervals. */
   async #check(id: string, view: RecordView<StoppedJob>, report: Report): Promise<void> {
     const { value: stopped, record, now } = view;
     if (stopped === null || now >= expiryAfter(stopped.deadlineAt).at) {

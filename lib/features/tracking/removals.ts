@@ -92,13 +92,15 @@ async function hasTrace({ records, connection: { backend } }: Tracker, job: Queu
   return false;
 }
 
-/** Whether a job that has failed is certainly neither among the failed jobs nor back in its queue. A broker cannot tell. */
+/** Whether a job that has failed is certainly neither among the failed jobs nor back in its queue. */
 export async function isDeleted(
-  { connection: { backend } }: Tracker,
+  { records, connection: { backend } }: Tracker,
   id: string,
   queue: string,
 ): Promise<boolean> {
-  if (!canBrowse(backend) || backend.capabilities.failedJobs === 'scan') return false;
+  if (backend.capabilities.failedJobs === 'scan' || backend.keepsFailedElsewhere) return false;
+  if (!canBrowse(backend))
+    return !keepsFailedJobs(backend) && (await records.unsettled.read(id)).value === null;
   const isListed = async () => keepsFailedJobs(backend) && (await backend.findFailed(id, queue)) !== null;
   // The job can move either way between the requests. A search of a long queue gives up.
   return (

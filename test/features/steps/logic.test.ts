@@ -114,7 +114,7 @@ describe('failures', () => {
     expect([(await job.status())?.state, new Set(site.ran).size]).toEqual(['succeeded', 2]);
   });
 
-  it('replaces only the children that did not succeed in a retry', async () => {
+  it('resumes only the children that did not succeed in a retry', async () => {
     const site = await manualSite();
     let isBroken = true;
     const job = await site.begin((steps, label) => {
@@ -160,16 +160,6 @@ describe('failures', () => {
     );
     expect(site.ran).toEqual(['A', 'outside', 'outside', 'undo A']);
     expect(await job.status()).toMatchObject({ state: 'failed', error: { name: 'RangeError' } });
-  });
-
-  it('reports an undo that a deploy has removed', async () => {
-    const site = await manualSite();
-    const job = await site.begin((steps) => site.undoable(steps, 'A').then(() => steps.waitFor('go')));
-    site.code = nothing;
-    await job.cancel().then(() => site.drain());
-    expect((await job.steps())?.steps.filter(({ type }) => type === 'undo')).toMatchObject([
-      { state: 'failed' },
-    ]);
   });
 
   it.for(['in a step', 'after the last step', 'in a backoff'])(

@@ -89,9 +89,11 @@ export class Site {
 }
 
 /** A site in memory. Its time moves only by `pass()`, which then runs every ready job. */
-export async function manualSite(options?: Site['options']) {
+export async function manualSite(options?: Site['options'], { capabilities = {}, ...memory } = {}) {
   const clock = { ms: Date.now(), now: () => clock.ms };
-  const site = new Site(await memoryServers({ clock }), options);
+  const servers = await memoryServers({ clock, ...memory });
+  Object.assign(servers.jobs, { capabilities: { ...servers.jobs.capabilities, ...capabilities } });
+  const site = new Site(servers, options);
   return Object.assign(site, {
     clock,
     pass: (seconds: number) => ((clock.ms += seconds * 1_000), site.drain()),
@@ -107,3 +109,55 @@ export async function manualSite(options?: Site['options']) {
 export const throwing = (error: unknown) => (): never => {
   throw error;
 };
+
+export const BROKER = { capabilities: { browse: false, unique: false, failedJobs: 'scan' } };
+
+/** A site with a payment provider that honours idempotency keys. The calls that are named in `down` throw. */
+export async function shop(...options: Parameters<typeof manualSite>) {
+  const site = await manualSite(...options);
+  const [down, keys, here] = [new Set<string>(), new Set<string>(), { queue: site.name }];
+  let onCrash: () => void;
+  const call = (name: string, key?: string) => {
+    if (down.has(name)) throw new Error('Down.');
+    if (!key || !keys.has(key)) site.ran.push(name);
+    return (keys.add(key), name);
+  };
+  site.plain = call;
+  const step = (steps: JobSteps, name: string, more = {}) =>
+    steps.run(name, ({ idempotencyKey }) => call(name, idempotencyKey), more);
+  const { admin } = site.main;
+  return Object.assign(site, {
+    down,
+    here,
+    admin,
+    call,
+    step,
+    charge: (steps: JobSteps, name = 'charge') =>
+      step(steps, name, { undo: (value) => call(`undo ${value}`) }),
+    stateOf: async ({ id }) => (await site.main.queue.job(id).status())?.state,
+    owed: async () => (await admin.steps.owing()).jobs.flatMap(({ undos }) => undos.map(({ name }) => name)),
+    /** Ends every outage, and retries one job or all. */
+    async repair(job?: { id: string }) {
+      down.clear();
+      const reply = await (job ? admin.failed.retry(job.id, here) : admin.failed.retryAll(here));
+      return site.drain().then(() => reply);
+    },
+    crash: () => new Promise(() => onCrash()),
+    /** Drains the queue in a new process after each `crash()`. Returns how many have crashed. */
+    async survive(most = 20) {
+      for (let crashes = 0; crashes < most; crashes += 1) {
+        let isDead = false;
+        const died = new Promise((resolve) => (onCrash = () => resolve((isDead = true))));
+        await Promise.race([
+          died,
+          site.drain(
+            site.process({ intercept: (_, send) => (isDead ? new Promise(() => undefined) : send()) }),
+          ),
+        ]);
+        if (!isDead) return crashes;
+        site.clock.ms += 100_000;
+      }
+      return most;
+    },
+  });
+}

@@ -76,7 +76,9 @@ export function* jobsEnd(ledger: Ledger) {
       (job.parent &&
         job.parent.ancestry.some(
           (each) =>
-            each.tags.has('cancelled') || (each.tags.has('undo') && mayBeRetried(ledger, each, 0, Infinity)),
+            each.tags.has('cancelled') ||
+            (each.tags.has('undo') &&
+              each.ancestry.some((above) => mayBeRetried(ledger, above, 0, Infinity))),
         )) ||
       job.ancestry.some((each) => ledger.had(each, /^(forget|flush|remove)/));
     // Exception: a job that the backend rejects before its first run has only its status.

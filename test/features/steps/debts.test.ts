@@ -1,0 +1,225 @@
+import { describe, expect, it } from 'vitest';
+import { UnserializableJobException } from '../../../lib/index.js';
+import { DAY, Order, shop, throwing } from './support.js';
+
+/** A job that has failed or was cancelled, and whose refund has failed. */
+async function debtor(state: string, memory = {}, push = {}) {
+  const site = await shop(undefined, memory);
+  site.down.add('undo charge').add('ship');
+  const job = await site.begin(async (steps) => {
+    await site.charge(steps);
+    await (state === 'failed' ? site.step(steps, 'ship') : steps.waitFor('go'));
+  }, push);
+  await job.cancel().then(() => site.drain());
+  return { site, job, admin: site.admin };
+}
+
+describe('a failed undo', () => {
+  it('is paid before the next round', async () => {
+    const { site, job, admin } = await debtor('failed');
+    await admin.failed.retry(job.id).then(() => site.drain());
+    expect([site.ran, await site.stateOf(job)]).toEqual([['charge'], 'failed']);
+    expect((await job.steps()).owed).toMatchObject([{ name: 'charge', error: { message: 'Down.' } }]);
+    await site.repair(job);
+    expect([site.ran, await site.owed()]).toEqual([['charge', 'undo charge', 'charge', 'ship'], []]);
+  });
+
+  it.for(['cancelled', 'flushed', 'not kept'])(
+    'is all that a retry runs of a job that was %s',
+    async (how) => {
+      const { site, job, admin } = await debtor(
+        how === 'cancelled' ? how : 'failed',
+        how === 'not kept' && { failedJobs: false },
+      );
+      if (how === 'flushed') await admin.failed.flush();
+      await site.pass(20 * DAY);
+      expect([await site.stateOf(job), await site.owed()]).toEqual([undefined, ['charge']]);
+      site.down.clear();
+      await (how === 'not kept' ? admin.steps.retryUndos(job.id) : admin.failed.retryAll());
+      await site.drain();
+      expect([site.ran, await site.stateOf(job), await site.owed()]).toEqual([
+        ['charge', 'undo charge'],
+        'cancelled',
+        [],
+      ]);
+    },
+  );
+
+  it('is not retried while another job has its key', async () => {
+    const { site, job } = await debtor('cancelled', {}, { uniqueKey: 'k' });
+    await site.push({ uniqueKey: 'k' });
+    expect([await site.repair(job), await site.owed()]).toEqual(['duplicate', ['charge']]);
+  });
+
+  it('is given up by forget(), after which no key returns', async () => {
+    const { site, job, admin } = await debtor('failed');
+    expect([await admin.steps.forget(job.id), await site.owed()]).toEqual([true, []]);
+    await site.repair(job);
+    expect(site.ran).toEqual(['charge', 'charge', 'ship']);
+  });
+
+  it('is reported when it expires', async () => {
+    const { site, job, admin } = await debtor('cancelled');
+    const reports = [];
+    site.clock.ms = Number((await admin.steps.owing()).jobs[0].keptUntil);
+    await Promise.all((await site.main.connection.timers.poll((report) => reports.push(report))).started);
+    expect([reports, await site.owed()]).toMatchObject([
+      [{ event: 'job.undo-failed', id: job.id, step: 'charge' }],
+      [],
+    ]);
+  });
+});
+
+describe('an undo after a deploy', () => {
+  async function deployed(code) {
+    const site = await shop();
+    const old = (steps) => site.charge(steps).then(() => steps.waitFor('go'));
+    const job = await site.begin(old);
+    site.code = (steps) => code(steps, site);
+    await job.cancel().then(() => site.drain());
+    return { site, job, rollBack: () => (site.code = old) };
+  }
+
+  it('waits for code that reaches it', async () => {
+    const { site, rollBack } = await deployed((steps, { step, charge }) =>
+      step(steps, 'new').then(() => charge(steps)),
+    );
+    expect([await site.owed(), site.main.logged('job.undo-failed').length]).toEqual([['charge'], 1]);
+    rollBack();
+    await site.pass(30);
+    expect([site.ran, await site.owed()]).toEqual([['charge', 'undo charge'], []]);
+  });
+
+  it('stays owed if its step has lost the option', async () => {
+    const { site, job, rollBack } = await deployed((steps, { step }) => step(steps, 'charge'));
+    await site.pass(DAY);
+    expect(await job.steps()).toMatchObject({ isUndoing: false, owed: [{ name: 'charge' }] });
+    rollBack();
+    await site.repair(job);
+    expect(site.ran).toEqual(['charge', 'undo charge']);
+  });
+
+  it('is found behind added steps, which do not run', async () => {
+    const { site } = await deployed(async (steps, { step, charge }) => {
+      await step(steps, 'new', { added: true });
+      await steps.sleep('nap', { seconds: 1, added: true });
+      await steps.waitFor('other', { added: true });
+      await steps.job('child', new Order(''), { added: true });
+      await charge(steps);
+    });
+    expect(site.ran).toEqual(['charge', 'undo charge']);
+  });
+});
+
+describe('crashes', () => {
+  it('of one undo leave the others to run', async () => {
+    const site = await shop();
+    site.code = async (steps) => {
+      await site.charge(steps);
+      await site.step(steps, 'render', { undo: site.crash });
+      throw new Error('No.');
+    };
+    await site.push().then(() => site.survive());
+    expect([site.ran, await site.owed()]).toEqual([['charge', 'render', 'undo charge'], ['render']]);
+  });
+
+  it.for([
+    ['steps', 'succeeded'],
+    ['checkpoints', 'succeeded'],
+    ['the same checkpoint', 'failed'],
+  ])('after %s leave the job %s', async ([progress, state]) => {
+    const site = await shop();
+    let crashes = 0;
+    site.code = async (steps) => {
+      for (let part = 0; part < 7; part += 1)
+        await steps.run(`${part}`, async ({ checkpoint }) => {
+          if (progress !== 'steps') await checkpoint(progress === 'checkpoints' ? crashes : 1);
+          if (progress === 'steps' ? crashes === part : crashes < 7) await ((crashes += 1), site.crash());
+        });
+    };
+    const job = await site.push();
+    await site.survive();
+    expect(await site.stateOf(job)).toBe(state);
+  });
+});
+
+it.for(['an entity', 'a crash'])(
+  'reports a step that ends with %s, and keeps its key in the next round',
+  async (what) => {
+    const site = await shop();
+    let end = what === 'a crash' ? site.crash : () => new Map();
+    site.code = async (steps) => {
+      await site.charge(steps, 'reserve');
+      await steps.run('charge', ({ idempotencyKey }) => (site.call('charge', idempotencyKey), end()), {
+        undo: site.note('refund'),
+      });
+    };
+    const job = await site.push();
+    await site.survive();
+    expect(await site.owed()).toEqual(['charge']);
+    end = () => undefined;
+    await site.repair(job);
+    expect([site.ran, await site.stateOf(job), await site.owed()]).toEqual([
+      ['reserve', 'charge', 'undo reserve', 'reserve'],
+      'succeeded',
+      [],
+    ]);
+  },
+);
+
+it('repeats a wake-up that the backend has rejected', async () => {
+  const site = await shop();
+  const job = await site.begin((steps) => steps.waitFor('go'));
+  const rejection = [{ status: 'refused', error: new UnserializableJobException('Too large.') }];
+  const { queue } = site.process({
+    intercept: async (name, call) => (name === 'store' ? rejection : call()),
+  });
+  await queue.job(job.id).signal('go');
+  expect((await site.admin.steps.waiting(site.here)).jobs).toMatchObject([{ rejection: 'Too large.' }]);
+  await site.pass(60);
+  expect(await site.stateOf(job)).toBe('succeeded');
+});
+
+it('keeps a journal exactly as long as its job can be retried', async () => {
+  const site = await shop(undefined, { failedJobs: { maxCount: 1, maxAgeSeconds: Infinity } });
+  site.down.add('ship');
+  const code = (steps, label) => steps.run('A', site.note(label)).then(() => site.step(steps, 'ship'));
+  const dropped = await site.begin(code, {}, new Order('dropped'));
+  site.clock.ms += 1_000;
+  const kept = await site.begin(code, {}, new Order('kept'));
+  await site.pass(10);
+  expect(await site.admin.steps.forget(dropped.id)).toBe(false);
+  for (let day = 0; day < 100; day += 10) await site.pass(10 * DAY);
+  // A tool without the state store retries it, behind a backlog.
+  await site.admin.pause(site.name);
+  await site.servers.jobs.retryFailed(kept.id);
+  site.clock.ms += DAY * 1_000;
+  await Promise.all((await site.main.connection.timers.poll(() => undefined)).started);
+  await site.admin.resume(site.name).then(() => site.repair());
+  expect(site.ran).toEqual(['dropped', 'kept', 'ship']);
+});
+
+it('shows a sensitive value only to the handler', async () => {
+  const site = await shop();
+  const job = await site.begin(async (steps, _, delivery) => {
+    delivery.log('Begins.');
+    const { token } = await steps.run('login', () => ({ token: 'tok-123' }), {
+      sensitive: true,
+      undo: (value) => throwing(new Error(value.token))(),
+    });
+    delivery.log(token);
+    await steps.sleep('nap', { seconds: 1 });
+    await steps.run('url', site.note(`/?t=${token}`));
+    throw new Error(token);
+  });
+  await site.pass(1);
+  const { admin, main } = site;
+  const shown = [
+    await admin.explain(job.id),
+    await admin.failed.list(),
+    await admin.steps.owing(),
+    main.logged('job.failed'),
+  ];
+  expect([site.ran, await site.owed()]).toEqual([['/?t=tok-123'], ['login']]);
+  expect(JSON.stringify(shown)).not.toContain('tok-123');
+});

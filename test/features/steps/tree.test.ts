@@ -1,0 +1,116 @@
+import { describe, expect, it } from 'vitest';
+import { ClearableQueue } from '../../../lib/index.js';
+import { LabelledJob } from '../../support/worker/worker-fixture.js';
+import { BROKER, DAY, Order, shop } from './support.js';
+
+const childOf = async (job) => ({ id: (await job.steps()).steps.find(({ childId }) => childId).childId });
+
+describe.for([
+  ['a database', {}],
+  ['a broker', BROKER],
+])('on %s', ([, memory]) => {
+  /** Each handler is named after the label of its job. */
+  async function family(handlers, ...down: string[]) {
+    const site = await shop(undefined, memory);
+    for (const name of down) site.down.add(name);
+    const job = await site.begin((steps, label) =>
+      handlers[label]({
+        step: (name) => site.step(steps, name),
+        charge: (name) => site.charge(steps, name),
+        nap: () => steps.sleep('nap', { seconds: 60 }),
+        child: (name, options = site.here) =>
+          steps.job(name, new (name in handlers ? Order : LabelledJob)(name), options),
+      }),
+    );
+    const end = async () => [await site.stateOf(job), (await site.main.queue.counts(site.name)).failed];
+    return { site, job, end, child: await childOf(job) };
+  }
+
+  it.for(['listed', 'forgotten'])('resumes a %s child and its cancelled sibling', async (how) => {
+    const { site, job, child, end } = await family(
+      {
+        order: (run) => Promise.all([run.child('pay'), run.child('pack')]),
+        pay: (run) => run.step('charge').then(() => run.step('ship')),
+        pack: (run) => run.step('box').then(run.nap),
+      },
+      'ship',
+    );
+    if (how === 'forgotten') await site.admin.failed.forget(child.id, site.here);
+    await site.pass(10 * DAY).then(() => site.repair(job));
+    expect([site.ran, await end(), await childOf(job)]).toEqual([
+      ['charge', 'box', 'ship'],
+      ['succeeded', 0],
+      child,
+    ]);
+  });
+
+  it.for(['all', 'parent', 'child'])(
+    'ships once after an undo if the retry begins with: %s',
+    async (first) => {
+      const { site, job, child, end } = await family(
+        { order: (run) => run.charge().then(() => run.child('ship')) },
+        'ship',
+      );
+      await site.pass(10 * DAY).then(() => site.repair({ parent: job, child }[first]));
+      expect(await end()).toEqual(['succeeded', 0]);
+      await site.pass(10 * DAY).then(() => site.repair());
+      expect(site.ran).toEqual(['charge', 'undo charge', 'charge', 'ship']);
+    },
+  );
+
+  it('undoes from the youngest on', async () => {
+    const { site, job } = await family({
+      order: (run) => run.charge('a').then(() => run.child('middle')),
+      middle: (run) => run.charge('b').then(() => run.child('last')),
+      last: (run) => run.charge('c').then(run.nap),
+    });
+    await job.cancel().then(() => site.drain());
+    expect(site.ran).toEqual(['a', 'b', 'c', 'undo c', 'undo b', 'undo a']);
+  });
+
+  it("starts no round before a child's debt is paid", async () => {
+    const { site, job, end } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('pay')),
+        pay: (run) => run.charge('b').then(() => run.step('ship')),
+      },
+      'ship',
+      'undo b',
+    );
+    await site.admin.failed.retryAll(site.here).then(() => site.drain());
+    expect(site.ran.splice(0)).toEqual(['a', 'b', 'undo a']);
+    await site.repair(job);
+    expect([site.ran, await end(), await site.owed()]).toEqual([
+      ['undo b', 'a', 'b', 'ship'],
+      ['succeeded', 0],
+      [],
+    ]);
+  });
+
+  it('does not repeat a child that an operator has cancelled', async () => {
+    const { site, job, child } = await family({
+      order: (run) => run.child('pay'),
+      pay: (run) => run.step('charge').then(run.nap),
+    });
+    await site.admin.cancel(child.id).then(() => site.drain());
+    await site.repair(job);
+    expect([site.ran, await site.stateOf(job)]).toEqual([['charge'], 'failed']);
+  });
+
+  it('fails the step of a cleared child', async () => {
+    const { site, job } = await family({
+      order: (run) => run.charge().then(() => run.child('ship', { queue: 'other' })),
+    });
+    await new ClearableQueue(site.main.queue).clear('other').then(() => site.drain());
+    expect([site.ran, await site.stateOf(job)]).toEqual([['charge', 'undo charge'], 'failed']);
+  });
+
+  it('forgets a child with its parent', async () => {
+    const { site, job, child, end } = await family(
+      { order: (run) => run.child('pay'), pay: (run) => run.step('ship') },
+      'ship',
+    );
+    await site.admin.failed.forget(job.id, site.here);
+    expect([await end(), await site.admin.steps.forget(child.id)]).toEqual([['failed', 0], false]);
+  });
+});
