@@ -4,6 +4,7 @@ import { DEBOUNCE, Debouncer } from '../debounce/index.js';
 import { KEY_PREFIX, partsOf } from '../keys/key-record.js';
 import { entryOf, outboxOf } from '../outbox/index.js';
 import type { DueSchedules } from '../schedules/index.js';
+import { Steps, STOPPED_PREFIX } from '../steps/index.js';
 
 /** How many due timers and outbox rows are read. One worker moves all of them to their queues, where they count in full. */
 const MAX_READ = 500;
@@ -24,12 +25,21 @@ export async function dueTimers(connection: QueueConnection, schedules: DueSched
   const work = records.length < MAX_READ ? [] : [MORE];
   const ofSchedules = new Map<string, StateView>();
   for (const record of records) {
+    if (isHousekeeping(connection, record.name, { now, record })) continue;
     if (record.name.startsWith(TIMER_PREFIX))
       work.push({ queue: queueOf(connection, record.name, { now, record }) });
     else ofSchedules.set(record.name, { now, record });
   }
   for (const [schedule, queue] of await schedules.find(ofSchedules)) work.push({ queue, schedule });
   return work;
+}
+
+/** The check of a stopped job can wait until a worker runs anyway, unless it must start a retry of the undos. */
+function isHousekeeping(connection: QueueConnection, timer: string, view: StateView): boolean {
+  return (
+    timer.startsWith(STOPPED_PREFIX) &&
+    !connection.feature(Steps).stopped.records.viewOf(view).value?.isRetrying
+  );
 }
 
 function queueOf(connection: QueueConnection, timer: string, view: StateView): string | null {

@@ -6,12 +6,15 @@ import {
   InvalidQueueArgumentException,
   type QueueLimits,
 } from '../../../lib/contract/index.js';
+import { Steps } from '../../../lib/features/steps/index.js';
 import { KinetisQueueModule, provideJobs } from '../../../lib/index.js';
 import { FeatureFixture, memoryServers, wrap } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
+import { owingJob } from '../../support/stuck-steps.js';
 import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
 import { OutboxFixture } from '../outbox/outbox-fixture.js';
 import { job, ScheduleFixture, SOURCES, timedSite } from '../schedules/support.js';
+import { manualSite } from '../steps/support.js';
 
 const START = '2026-06-01T00:00Z';
 const name = 'report';
@@ -80,6 +83,17 @@ it.each([{}, { readDue: undefined }])(
     expect(await demandOf(fixture)).toMatchObject({ total: 1, background: 0, queues: { mail: { held: 1 } } });
   },
 );
+
+it('asks for a worker for a stopped job only if a retry of its undos has yet to start', async () => {
+  const site = await manualSite();
+  const { id } = await owingJob(site, 'failed');
+  await site.pass(3_600);
+  site.clock.ms += 86_400_000;
+  expect(await totalOf(site.main)).toBe(0);
+  const { records } = site.main.connection.feature(Steps).stopped;
+  await records.update(id, (stopped) => stopped && { ...stopped, isRetrying: true });
+  expect(await totalOf(site.main)).toBe(1);
+});
 
 it('asks for a worker if the due timers of other queues could hide one', async () => {
   const site = await timedSite(START);
