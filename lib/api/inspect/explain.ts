@@ -183,6 +183,7 @@ function recorded(
       ...timeline,
       steps: timeline.steps.map(redactStep),
       waitingFor: timeline.waitingFor.map(redactStep),
+      ...(timeline.owed && { owed: timeline.owed.map(redactStep) }),
     },
     batchId: (body ?? record)?.batch?.id ?? null,
     schedule: (body ?? record)?.schedule?.name ?? null,
@@ -190,15 +191,18 @@ function recorded(
   };
 }
 
-/** A job that waits between its steps, or is debounced, is in a record of the state store. */
+/** A job that waits between its steps, owes an undo or is debounced, is in a record of the state store. */
 async function bodyOf(
   connection: QueueConnection,
   { id, stored, status }: Located,
 ): Promise<JobBody | undefined> {
   if (stored) return jobIn(stored)?.body;
   const { stepsSeconds, debounceKey } = status?.value ?? {};
-  if (stepsSeconds !== undefined)
-    return (await connection.feature(Steps).parking.records.read(id)).value?.job?.body;
+  if (stepsSeconds !== undefined) {
+    const { parking, stopped } = connection.feature(Steps);
+    const job = (await parking.records.read(id)).value?.job ?? (await stopped.records.read(id)).value?.job;
+    return job?.body;
+  }
   const body = debounceKey
     ? (await debounceRecords(connection).read(debounceKey)).value?.waiting?.template.body
     : undefined;

@@ -8,6 +8,7 @@ import {
 } from '../../contract/index.js';
 import { debounceRecordType, type DebounceState } from '../../features/debounce/index.js';
 import { entryOf, outboxOf, unwrapped } from '../../features/outbox/index.js';
+import { Steps } from '../../features/steps/index.js';
 import { type StatusView, Tracker } from '../../features/tracking/index.js';
 import { inParts, type QueueConnection } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
@@ -49,7 +50,16 @@ export async function locate(connection: QueueConnection, { id, queue, scanAll }
   const stored =
     staged ??
     (await findInBackend(connection, { id, queue: status?.value?.queue ?? queue, scanAll }, status, notes));
-  return { id, status: await readStatus(), stored, isInOutbox: staged !== null, notes: stored ? [] : notes };
+  const latest = await readStatus();
+  const owing = latest && !latest.value && !stored ? await owingStatus(connection, id) : null;
+  return { id, status: owing ?? latest, stored, isInOutbox: staged !== null, notes: stored ? [] : notes };
+}
+
+/** An owed undo outlasts the history and the failed jobs. */
+async function owingStatus(connection: QueueConnection, id: string): Promise<StatusView | null> {
+  const { stopped } = connection.feature(Steps);
+  const { now, value } = await stopped.records.find(id);
+  return value && { now, record: null, value: stopped.statusOf(value) };
 }
 
 async function findInOutbox(connection: QueueConnection, id: string): Promise<StoredJob | null> {

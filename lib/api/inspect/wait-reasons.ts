@@ -11,12 +11,13 @@ import {
 import type { BatchNode } from '../../features/batches/index.js';
 import { Limits } from '../../features/limits/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
-import { describeWait } from '../../features/steps/index.js';
+import { describeWait, Steps } from '../../features/steps/index.js';
 import { formatAge, formatCount, formatJobs } from '../../internal/format.js';
 import { jobIn, type QueueConnection } from '../../queue/index.js';
 import { LIMIT_NAMES, slotsFor, workersOf } from './diagnose.js';
 import type { JobSummary } from './job-summary.js';
 import { debounceRecords, type Located } from './locate.js';
+import { describeRejection } from './stuck-steps.js';
 import { pagesOf, queuedSource } from './scan.js';
 
 const MAX_POSITION = 1_000;
@@ -46,9 +47,12 @@ export async function waitReasons(connection: QueueConnection, facts: Facts): Pr
     located: { stored },
   } = facts;
   const { waitingFor = [], isUndoing } = facts.timeline ?? {};
+  const run = facts.timeline && (await connection.feature(Steps).parking.records.read(job.id)).value;
+  const rejection = run?.state === 'parked' && run.waits?.rejection;
+  const waits = rejection ? [describeRejection(rejection)] : waitingFor.slice(0, MAX_STEPS).map(describeWait);
   const own = [
     ...(isUndoing ? reason('undoing', 'It has failed or was cancelled, and has steps to undo.') : []),
-    ...waitingFor.slice(0, MAX_STEPS).flatMap((step) => reason('step', describeWait(step))),
+    ...waits.flatMap((message) => reason('step', message)),
   ];
   if (own.length === 0) own.push(...(await ownReasons(connection, facts)));
   const isReady = own.length === 0;
