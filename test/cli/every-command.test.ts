@@ -145,7 +145,8 @@ test.each([...STORES, ...BROKERS])(
       await run(`schedules ${action} --name=a`, 64);
     await run('schedules list', 64);
     await run('history clear --queue=mail', 64);
-    for (const action of ['waiting', 'signal --id=a --name=a']) await run(`job ${action}`, 64);
+    for (const action of ['waiting', 'signal --id=a --name=a', 'owing', 'undo --id=a', 'forget-steps --id=a'])
+      await run(`job ${action}`, 64);
     for (const action of ['show --id=a', 'cancel --id=a', 'retry --id=a', 'remove --id=a', 'list'])
       await run(`batch ${action}`, 64);
 

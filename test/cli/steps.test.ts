@@ -1,5 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Site } from '../features/steps/support.js';
+import { owingJob, rejectWakeUp } from '../support/stuck-steps.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { findingsOf } from './support/findings.js';
 import { sqliteStore } from './support/sqlite-store.js';
@@ -95,4 +96,52 @@ test('a queue that has only parked jobs is not reported as empty', async () => {
       code: 0,
       err: expect.not.stringContaining('warning'),
     });
+});
+
+test.each([
+  'job undo --id=ID',
+  'failed retry --id=ID',
+  'failed retry --all',
+  'failed retry --all --queue=QUEUE',
+])('doctor reports the owed undo of a cancelled job without a status, and `%s` runs it', async (line) => {
+  const { site, job: other, env, json, text } = await start();
+  await other.cancel();
+  const { id } = await owingJob(site, 'cancelled');
+  await text(`history clear --queue=${site.name} --force`);
+  expect(await site.main.queue.job(id).status()).toBeNull();
+  const found = async (...flags: string[]) => (await findingsOf(env, ...flags)).about('steps');
+  expect(await found()).toMatchObject([
+    {
+      level: 'problem',
+      message: expect.stringMatching(/charge.*No refund/),
+      mend: expect.stringContaining(id),
+    },
+  ]);
+  expect(await found('--queue=other')).toEqual([]);
+  expect(await json('job owing')).toMatchObject({ jobs: [{ id, undos: [{ name: 'charge' }] }] });
+  expect((await text(`job show --id=${id}`)).out).toMatch(/cancelled.*owedUndos: +charge.*No refund/s);
+  expect(await text(line.replace('ID', id).replace('QUEUE', site.name))).toMatchObject({ code: 0, err: '' });
+  await site.drain();
+  expect([site.ran.slice(1), await found()]).toEqual([['charge', 'refund'], []]);
+  expect((await text(`job undo --id=${id}`)).code).toBe(1);
+});
+
+test('giving up an owed undo needs --force', async () => {
+  const { site, json, text } = await start();
+  const { id } = await owingJob(site, 'failed');
+  for (const [flag, code] of [
+    ['', 1],
+    [' --force', 0],
+    [' --force', 1],
+  ])
+    expect((await text(`job forget-steps --id=${id}${flag}`)).code).toBe(code);
+  expect(await json('job owing')).toMatchObject({ jobs: [] });
+});
+
+test('an operator sees why the backend rejects a parked job', async () => {
+  const { site, job, text } = await start();
+  await rejectWakeUp(site, job.id, 'Too large');
+  expect((await text('doctor')).out).toMatch(/problem.*Too large/);
+  for (const line of [`job waiting --queue=${site.name}`, `job show --id=${job.id}`])
+    expect((await text(line)).out).toContain('Too large');
 });

@@ -18,7 +18,7 @@ import { listQueues, warnOfSimilarQueues } from '../queue-counts.js';
 import { formatAge, formatTable, shellWord, type Terminal } from '../terminal.js';
 import { checkBatches } from './batches.js';
 import { checkOutbox } from './doctor-outbox.js';
-import { checkSteps } from './steps.js';
+import { checkSteps, checkUndos } from './steps.js';
 
 const MAX_SCHEDULES = 1_000;
 
@@ -70,6 +70,7 @@ export const doctorCommand = command({
         await add('schedules', checkSchedules(queue, waitedSeconds));
         await add('batches', checkBatches(queue, waitedSeconds));
         await add('steps', checkSteps(queue, queues, waitedSeconds));
+        await add('steps', checkUndos(queue, queues));
       }
     }
     try {

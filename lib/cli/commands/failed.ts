@@ -1,5 +1,12 @@
-import { type FailedJob, type FailedJobs, hasTerms, type Queue, QueueAdmin } from '../../api/index.js';
-import { MAX_FAILED_SCAN, NAME, type RetryOutcome } from '../../contract/index.js';
+import {
+  type FailedJob,
+  type FailedJobs,
+  hasTerms,
+  owingQueues,
+  type Queue,
+  QueueAdmin,
+} from '../../api/index.js';
+import { isNotSetUp, MAX_FAILED_SCAN, NAME, type RetryOutcome } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { SWITCH } from '../../module/configuration/option.js';
 import { quoted } from '../../module/connections.js';
@@ -163,6 +170,7 @@ const RETRY_OUTCOMES: Readonly<Record<RetryOutcome, string>> = {
 const retryCommand = command({
   name: 'failed retry',
   summary: 'Requeues failed jobs and resets their attempts.',
+  details: ['--id and --all also retry the owed undos of cancelled and flushed jobs.'],
   options: {
     ...OPTIONS,
     ids: IDS,
@@ -194,11 +202,13 @@ const retryCommand = command({
       return jobs.every(({ outcome }) => outcome === 'retried') ? 0 : 1;
     }
     const total = { retried: 0, duplicates: 0 };
-    const isComplete = await forEachQueue(queue, queues, context, async (name) => {
+    const retry = async (name: string): Promise<void> => {
       const { retried, duplicates } = await failed.retryAll({ queue: name });
       total.retried += retried;
       total.duplicates += duplicates;
-    });
+    };
+    const owing = await queuesWithOwedUndos(queue, context);
+    const isComplete = await forEachQueue(queue, queues, context, retry, { owing });
     terminal.printJson(total);
     terminal.print(`requeued ${formatJobs(total.retried)}`);
     if (total.duplicates === 0) return isComplete ? 0 : 1;
@@ -264,23 +274,35 @@ export const FAILED_COMMANDS = [
   flushCommand,
 ];
 
+/** Plain jobs can be retried while the state store is down. */
+async function queuesWithOwedUndos(from: Queue, { terminal }: CommandContext): Promise<string[]> {
+  if (!from.connection.hasStateStore) return [];
+  try {
+    return (await owingQueues(new QueueAdmin(from).steps)).queues.map(({ queue }) => queue);
+  } catch (error) {
+    if (!isNotSetUp(error)) terminal.note('warning: The owed undos could not be listed. Try again later.');
+    return [];
+  }
+}
+
 /** Processes the failed jobs of one queue after another, and shows the progress. Returns false if a signal stopped it. */
 async function forEachQueue(
   queue: Queue,
   names: readonly string[] | undefined,
   { terminal, stop }: CommandContext,
   action: (name: string) => Promise<void>,
-  { hasTotal = true } = {},
+  { hasTotal = true, owing = [] }: { hasTotal?: boolean; owing?: readonly string[] } = {},
 ): Promise<boolean> {
   const finished: string[] = [];
-  for await (const name of names ?? queuesWithFailures(new QueueAdmin(queue).failed)) {
+  for await (const name of names ?? queuesWithFailures(new QueueAdmin(queue).failed, owing)) {
     if (stop.aborted) {
       terminal.noteInterrupted(finished);
       return false;
     }
     const remaining = async (): Promise<number | null> => (await queue.counts(name)).failed;
     const counts = await queue.counts(name);
-    if (names !== undefined) await warnOfEmptyQueues(queue, [{ queue: name, ...counts }], terminal);
+    if (names !== undefined && !owing.includes(name))
+      await warnOfEmptyQueues(queue, [{ queue: name, ...counts }], terminal);
     await new Progress(terminal, name, hasTotal ? (counts.failed ?? 0) : 0).track(action(name), remaining);
     finished.push(name);
   }
@@ -291,8 +313,9 @@ async function forEachQueue(
  * Pages through the failed jobs, newest first, and yields each queue once. A job that fails in the meantime is newer than
  * the cursor, so it cannot keep the command running.
  */
-async function* queuesWithFailures(failed: FailedJobs): AsyncGenerator<string> {
-  const seen = new Set<string>();
+async function* queuesWithFailures(failed: FailedJobs, first: readonly string[]): AsyncGenerator<string> {
+  const seen = new Set(first);
+  yield* first;
   let page = await failed.list({ limit: PAGE_SIZE });
   for (;;) {
     for (const { queue } of page.jobs) {

@@ -1,12 +1,18 @@
 import * as v from 'valibot';
-import { type Queue, QueueAdmin } from '../../api/index.js';
+import { describeOwed, owingQueues, type Queue, QueueAdmin, whyWaiting } from '../../api/index.js';
 import { problem, warning } from '../../contract/findings.js';
-import { type Finding, NAME, type StepTimeline, UNIQUE_KEY } from '../../contract/index.js';
-import { describeWait, Steps, type WaitingJob } from '../../features/steps/index.js';
+import {
+  type Finding,
+  NAME,
+  type RetryOutcome,
+  type StepTimeline,
+  UNIQUE_KEY,
+} from '../../contract/index.js';
+import { Steps, type WaitingJob } from '../../features/steps/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { TEXT } from '../../module/configuration/option.js';
-import { command, type CommandContext } from '../command.js';
-import { CONNECTION, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
+import { assertForced, command, type CommandContext } from '../command.js';
+import { CONNECTION, FORCE, IDS, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
 import { formatErrorLine, formatJobs, formatMs, formatTable } from '../terminal.js';
 
 /** How many waiting jobs of a queue `doctor` reads. */
@@ -32,12 +38,7 @@ const waitingCommand = command({
       steps.count(queue),
     ]);
     terminal.printJson({ connection: opened.name, ...page, count });
-    const rows = page.jobs.map(({ id, name, since, waitingFor }) => [
-      id,
-      name,
-      since.toISOString(),
-      waitingFor.slice(0, 2).map(describeWait).join(' '),
-    ]);
+    const rows = page.jobs.map((job) => [job.id, job.name, job.since.toISOString(), whyWaiting(job)]);
     terminal.print(
       rows.length === 0
         ? `no waiting jobs in the queue "${queue}"`
@@ -87,7 +88,79 @@ const signalCommand = command({
   },
 });
 
-export const STEPS_COMMANDS = [waitingCommand, signalCommand];
+const owingCommand = command({
+  name: 'job owing',
+  summary: 'Lists the jobs of all queues that owe a stuck undo, oldest first.',
+  options: { connection: CONNECTION, ...pageOptions('jobs') },
+  async run(flags, { terminal, connections }) {
+    const opened = await connections.open('`job owing`');
+    const page = await new QueueAdmin(opened).steps.owing(pageQuery(flags));
+    terminal.printJson({ connection: opened.name, ...page });
+    const rows = page.jobs.map(({ id, queue, name, keptUntil, undos }) => [
+      id,
+      queue,
+      name,
+      keptUntil.toISOString(),
+      describeOwed(undos),
+    ]);
+    terminal.print(
+      rows.length === 0
+        ? 'no job owes an undo'
+        : formatTable([['id', 'queue', 'name', 'kept until', 'step'], ...rows]),
+    );
+    terminal.noteNextPage(page.cursor);
+    return 0;
+  },
+});
+
+const UNDO_OUTCOMES: Readonly<Record<RetryOutcome, string>> = {
+  retried: 'undos requeued',
+  missing: 'no undo can be run now. `job show` says what the job owes.',
+  duplicate: 'undos not requeued, because another job has its unique key',
+};
+
+const undoCommand = command({
+  name: 'job undo',
+  summary: 'Retries the owed undos of jobs, and runs no other step.',
+  details: ['A failed job becomes a cancelled one. To also run the job again, use `failed retry` instead.'],
+  options: { connection: CONNECTION, ids: IDS },
+  async run({ ids }, { terminal, connections }) {
+    const wanted = required('id', ids);
+    const opened = await connections.open('`job undo`');
+    const jobs: { id: string; outcome: RetryOutcome }[] = [];
+    for (const id of wanted) {
+      const outcome = await new QueueAdmin(opened).steps.retryUndos(id);
+      jobs.push({ id, outcome });
+      terminal.print(`${id}: ${UNDO_OUTCOMES[outcome]}`);
+    }
+    terminal.printJson({ connection: opened.name, jobs });
+    return jobs.every(({ outcome }) => outcome === 'retried') ? 0 : 1;
+  },
+});
+
+const forgetCommand = command({
+  name: 'job forget-steps',
+  summary: 'Deletes the steps and owed undos of jobs that have ended.',
+  details: ['The owed undos never run, and a retry of a failed job repeats every step.'],
+  options: { connection: CONNECTION, ids: IDS, force: FORCE },
+  async run({ ids, force }, { terminal, connections }) {
+    const wanted = required('id', ids);
+    const opened = await connections.open('`job forget-steps`');
+    assertForced(force, `the steps and owed undos of ${formatJobs(wanted.length)}`);
+    const jobs: { id: string; forgotten: boolean }[] = [];
+    for (const id of wanted) {
+      const forgotten = await new QueueAdmin(opened).steps.forget(id);
+      jobs.push({ id, forgotten });
+      terminal.print(
+        `${id}: ${forgotten ? 'steps deleted' : 'the job has no stored steps, or has not ended'}`,
+      );
+    }
+    terminal.printJson({ connection: opened.name, jobs });
+    return jobs.every(({ forgotten }) => forgotten) ? 0 : 1;
+  },
+});
+
+export const STEPS_COMMANDS = [waitingCommand, signalCommand, owingCommand, undoCommand, forgetCommand];
 
 function parseData(text: string | undefined): unknown {
   try {
@@ -98,7 +171,7 @@ function parseData(text: string | undefined): unknown {
 }
 
 /** The fields that `job show` adds for a job with steps. */
-export function timelineFields({ steps, signals, deadline }: StepTimeline) {
+export function timelineFields({ steps, signals, deadline, owed = [] }: StepTimeline) {
   const rows = steps.map(({ name, type, state, attempts, startedAt, finishedAt, error, value, childId }) => [
     startedAt.toISOString(),
     formatMs(finishedAt && Math.max(Number(finishedAt) - Number(startedAt), 0)),
@@ -107,10 +180,31 @@ export function timelineFields({ steps, signals, deadline }: StepTimeline) {
     attempts > 1 ? `${state} (${attempts} attempts)` : state,
     error ? formatErrorLine(error.name, error.message, 80) : (childId ?? JSON.stringify(value) ?? ''),
   ]);
-  return { deadline, steps: formatTable(rows), unreadSignals: signals.map(({ name }) => name).join(', ') };
+  return {
+    deadline,
+    steps: formatTable(rows),
+    owedUndos: formatTable(
+      owed.map(({ name, error }) => [name, error ? `${error.name}: ${error.message}` : '']),
+    ),
+    unreadSignals: signals.map(({ name }) => name).join(', '),
+  };
 }
 
-/** Reports the waiting jobs that no worker wakes, and those that are about to miss their deadline. */
+export async function checkUndos(from: Queue, named: readonly string[] | undefined): Promise<Finding[]> {
+  const { queues } = await owingQueues(new QueueAdmin(from).steps);
+  return queues
+    .filter(({ queue }) => named?.includes(queue) ?? true)
+    .map(({ queue, count, oldest: { id, name, undos } }) =>
+      problem(
+        'steps',
+        `"${queue}" has ${formatJobs(count)} with a stuck undo. ${name} ${id} owes the undo of ${describeOwed(undos)}.`,
+        `Fix the cause and run npx kinetis-queue job undo --id=${id} (it cancels a failed job). ` +
+          'Or undo the step by hand and use `job forget-steps`. `job owing` lists the jobs.',
+      ),
+    );
+}
+
+/** Reports the waiting jobs that the backend rejects or no worker wakes, and those that are about to miss their deadline. */
 export async function checkSteps(
   from: Queue,
   named: readonly string[] | undefined,
@@ -126,6 +220,15 @@ export async function checkSteps(
       ({ waitingFor, since, deadline }) =>
         !waitingFor[0]?.until && now - +since > (+deadline - +since) * NEAR_DEADLINE,
     ).length;
+    const rejected = jobs.filter(({ rejection }) => rejection);
+    if (rejected[0])
+      findings.push(
+        problem(
+          'steps',
+          `"${queue}" has ${formatJobs(rejected.length)} whose wait is over, but that the backend rejects. Job ${rejected[0].id}: ${rejected[0].rejection}`,
+          `Fix the cause. Workers keep trying. To list the jobs, run npx kinetis-queue job waiting --queue=${queue}`,
+        ),
+      );
     if (late > 0)
       findings.push(
         problem(
