@@ -1,5 +1,5 @@
 // Everything that the dashboard can change. The handler checks the origin and the permission before it runs any of it.
-import { ClearableQueue } from '../api/index.js';
+import { ClearableQueue, describeOwed, type ExplainedJob } from '../api/index.js';
 import type { LimitsOverride } from '../contract/index.js';
 import { describeParked } from '../features/steps/index.js';
 import { formatJobs } from '../internal/format.js';
@@ -22,7 +22,7 @@ export interface Action {
 async function outcome(changing: Promise<unknown>, message: string): Promise<string> {
   const result = await changing;
   if (result === 'duplicate')
-    throw new Rejection(409, 'The job stays failed, because another job has its unique key.');
+    throw new Rejection(409, 'Nothing was retried, because another job has its unique key.');
   if (result === false || result === null || result === 'missing')
     throw new Rejection(
       409,
@@ -31,10 +31,21 @@ async function outcome(changing: Promise<unknown>, message: string): Promise<str
   return message;
 }
 
+type Verb = 'Cancel' | 'Delete' | 'Forget';
+
+function questionAbout({ chain, timeline }: ExplainedJob, verb: Verb | undefined): string {
+  const loss =
+    timeline?.owed && verb !== 'Cancel'
+      ? ` It owes the undo of ${describeOwed(timeline.owed)}, which will then never run.`
+      : '';
+  if (verb === 'Forget') return `Delete the stored steps of 1 job?${loss}`;
+  return `${verb} 1 job${chain.length > 0 ? ` and the ${formatJobs(chain.length, 'later')} of its chain` : ''}?${loss}`;
+}
+
 function onJob(
   message: string,
   change: (visit: Visit, id: string, place: { queue: string }) => Promise<unknown>,
-  verb?: string,
+  verb?: Verb,
 ): Action['prepare'] {
   return async (visit) => {
     const { job } = await visit.site.admin.explain({
@@ -49,8 +60,7 @@ function onJob(
         verb === 'Cancel' && job.batchId
           ? 'Its batch or flow will fail, and jobs that depend on it may be skipped.'
           : null,
-      question: async () =>
-        `${verb} 1 job${job.chain.length > 0 ? ` and the ${formatJobs(job.chain.length, 'later')} of its chain` : ''}? ${FINAL}`,
+      question: async () => `${questionAbout(job, verb)} ${FINAL}`,
       run: () => outcome(change(visit, job.id, { queue: job.queue }), message),
     };
   };
@@ -199,6 +209,21 @@ export const ACTIONS = {
     permission: 'signal',
     prepare: onJob('The signal was sent.', (visit, id) =>
       visit.site.queue.job(id).signal(visit.required('signal'), dataOf(visit)),
+    ),
+  },
+  'retry-undos': {
+    label: 'Retry undos',
+    permission: 'retry',
+    prepare: onJob('The undos were requeued.', ({ site }, id) => site.admin.steps.retryUndos(id)),
+  },
+  'forget-steps': {
+    label: 'Give up undos',
+    permission: 'delete',
+    asks: true,
+    prepare: onJob(
+      'The steps and owed undos were deleted.',
+      ({ site }, id) => site.admin.steps.forget(id),
+      'Forget',
     ),
   },
   'retry-failures': { label: 'Retry', permission: 'retry', asks: true, prepare: onFailures('retryMatching') },

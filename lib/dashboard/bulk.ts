@@ -48,7 +48,10 @@ async function ask(
   const rest = hasMore
     ? ' Only the oldest failed jobs can be read at once, so more may match afterwards.'
     : '';
-  return method === 'retryMatching' ? `Retry ${jobs}?${rest}` : `Delete ${jobs}?${rest} ${FINAL}`;
+  if (method === 'retryMatching') return `Retry ${jobs}?${rest}`;
+  const owing = await site.owingQueues().catch(() => null);
+  const mayOwe = !owing?.isComplete || owing.queues.some(({ queue }) => queues.includes(queue));
+  return `Delete ${jobs}?${rest}${mayOwe ? ' Any undos that they owe will never run.' : ''} ${FINAL}`;
 }
 
 async function run(

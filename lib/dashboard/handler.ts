@@ -14,6 +14,7 @@ import { overviewPage } from './pages/overview.js';
 import { queuePage } from './pages/queue.js';
 import { schedulesPage } from './pages/schedules.js';
 import { searchPage } from './pages/search.js';
+import { owingPage } from './pages/steps.js';
 import { workersPage } from './pages/workers.js';
 import { Site } from './site.js';
 import { type DashboardLogger, type Page, Rejection, Visit } from './visit.js';
@@ -52,6 +53,7 @@ export class Dashboard {
     ['search', searchPage],
     ['failures', failuresPage],
     ['job', jobPage],
+    ['owing', owingPage],
     ['batches', batchesPage],
     ['batch', batchPage],
     ['schedules', schedulesPage],

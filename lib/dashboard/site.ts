@@ -1,6 +1,7 @@
-import { type Queue, QueueAdmin, type QueueFinding } from '../api/index.js';
+import { owingQueues, type Queue, QueueAdmin, type QueueFinding } from '../api/index.js';
 import type { QueueCounts } from '../contract/index.js';
 import type { QueueMetrics, WorkerInfo } from '../features/monitoring/index.js';
+import type { WaitingJob } from '../features/steps/index.js';
 import { DeadlineExceeded, endsWithin } from '../internal/deadline.js';
 import type { QueueConnection } from '../queue/index.js';
 
@@ -13,6 +14,8 @@ const PATIENCE_MS = 40;
 const MAX_AGE_MS = 60_000;
 const MAX_ENTRIES = 2_000;
 const COUNTS_AT_ONCE = 4;
+const MAX_OWING = 1_000;
+const MAX_WAITING = 200;
 
 interface Entry {
   settled?: { readonly result: Promise<unknown>; readonly at: number; readonly freshUntil: number };
@@ -102,6 +105,25 @@ export class Site {
 
   workers(): Promise<WorkerInfo[]> {
     return this.cached('workers', () => this.admin.workers());
+  }
+
+  async owingQueues(): ReturnType<typeof owingQueues> {
+    if (!this.connection.hasStateStore) return { queues: [], isComplete: true };
+    return this.cached('owing queues', () => owingQueues(this.admin.steps, MAX_OWING));
+  }
+
+  /** Returns one parked job of each queue in which the backend rejects some. */
+  rejectedJobs(): Promise<WaitingJob[]> {
+    const find = async (): Promise<WaitingJob[]> => {
+      const rejected: WaitingJob[] = [];
+      for (const { queue } of (await this.rows()).filter(({ parked }) => parked)) {
+        const { jobs } = await this.admin.steps.waiting({ queue, limit: MAX_WAITING });
+        const job = jobs.find(({ rejection }) => rejection);
+        if (job) rejected.push(job);
+      }
+      return rejected;
+    };
+    return this.cached('rejected', find, { freshMs: SLOW_FRESH_MS });
   }
 
   /** A diagnosis watches the queues for a moment, so this returns null until the first one has ended. */

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { Site } from '../features/steps/support.js';
 import { memoryServers } from '../support/feature-fixture.js';
+import { owingJob, rejectWakeUp } from '../support/stuck-steps.js';
 import { MARKUP, startDashboard } from './support.js';
 
 test('an operator sees a waiting job with its steps, and sends it a signal', async () => {
@@ -43,4 +44,44 @@ test('the overview and the queue page count parked jobs', async () => {
   expect((await get({})).text).toMatch(/"Parked"><a [^>]+>2</);
   expect((await get({ page: 'queue', queue: site.name })).text).toContain('Parked</dt><dd>2<');
   expect((await get({ page: 'queue', queue: 'other' })).text).not.toContain('Parked');
+});
+
+test.each([
+  ['retry-undos', 'retry', ['charge', 'refund']],
+  ['forget-steps', 'delete', ['charge']],
+])('an operator sees an owed undo, and ends it with %s', async (action, permission, ran) => {
+  const site = new Site(await memoryServers());
+  const { id } = await owingJob(site, 'failed', `charge ${MARKUP}`);
+  const allowed: string[] = [];
+  const { get, post } = await startDashboard(
+    { allowAnonymous: true, authorize: (_, asked) => allowed.includes(asked) },
+    { connections: { default: () => site.main.backend } },
+  );
+  for (const page of ['overview', 'owing']) expect((await get({ page })).text).not.toContain('charge');
+  allowed.push('view');
+  expect((await post({ do: action, id })).status).toBe(403);
+  allowed.push(permission);
+  const questions = permission === 'delete' ? ['confirm&do=delete-job', 'confirm&do=forget-steps'] : [];
+  for (const page of ['overview', 'owing', 'job', ...questions]) {
+    const { text } = await get(`page=${page}&id=${id}`);
+    expect(text).toMatch(/charge.*No refund/);
+    expect(text).not.toMatch(/s3cret|<x-injected/);
+  }
+  expect((await get({ page: 'job', id })).text).toContain(action);
+  await site.main.admin.failed.flush({ queue: site.name });
+  expect((await post({ do: action, id })).status).toBe(303);
+  await site.drain();
+  expect(site.ran).toEqual(ran);
+  expect((await get({ page: 'owing' })).text).not.toContain(id);
+});
+
+test('the overview and the queue page say why the backend rejects a parked job', async () => {
+  const site = new Site(await memoryServers());
+  site.code = (steps) => steps.waitFor('approval');
+  const { id } = await site.push();
+  await site.drain();
+  await rejectWakeUp(site, id, 'Too large');
+  const { get } = await startDashboard(undefined, { connections: { default: () => site.main.backend } });
+  for (const page of ['overview', 'queue'])
+    expect((await get({ page, queue: site.name })).text).toContain('Too large');
 });

@@ -21,7 +21,7 @@ import {
 import { type Content, href, markup } from '../html.js';
 import type { Site } from '../site.js';
 import { type Page, Rejection, type Visit } from '../visit.js';
-import { stepsCard } from './steps.js';
+import { owedCard, stepsCard } from './steps.js';
 
 const MAX_CHAIN = 50;
 
@@ -88,6 +88,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
         ]),
       error &&
         card(state === 'failed' ? 'Error' : 'Last error', [pre(`${error.name}: ${error.message}`), stack]),
+      owedCard(visit, job),
       stepsCard(visit, job),
       card('Details', details(site, job)),
       markup`<div class="columns" data-key="values">${values}</div>`,
@@ -162,7 +163,7 @@ function details(site: Site, job: ExplainedJob): Content {
 
 function timeline(site: Site, job: ExplainedJob): Content {
   const { attemptHistory, state, attempts } = job;
-  if (!attemptHistory?.length && job.timeline && job.startedAt)
+  if (!attemptHistory?.length && job.timeline && (job.startedAt || job.timeline.owed))
     return empty('Each step has its own attempts.');
   if (!attemptHistory?.length)
     return empty(attempts === 0 ? 'The job has not started yet.' : 'Its worker did not record the attempts.');

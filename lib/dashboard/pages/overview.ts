@@ -1,4 +1,4 @@
-import { type QueueFinding, whyFailing } from '../../api/index.js';
+import { describeOwed, type QueueFinding, whyFailing, whyWaiting } from '../../api/index.js';
 import type { MetricsPoint, QueueMetrics } from '../../features/monitoring/index.js';
 import { outboxOf } from '../../features/outbox/index.js';
 import { formatAge, formatCount, formatJobs, secondsSince, UNKNOWN } from '../../internal/format.js';
@@ -9,6 +9,7 @@ import {
   card,
   type Column,
   empty,
+  jobLink,
   link,
   queueLink,
   siteCards,
@@ -52,7 +53,9 @@ export function overviewPage(visit: Visit): Page {
 async function attention(visit: Visit): Promise<Content> {
   const ofSite = async (site: Site): Promise<Concern[]> => {
     const results = await Promise.allSettled(
-      [stuckQueues, risingFailures, failingSchedules, stuckOutbox].map((check) => check(visit, site)),
+      [stuckQueues, owedUndos, rejectedJobs, risingFailures, failingSchedules, stuckOutbox].map((check) =>
+        check(visit, site),
+      ),
     );
     const concerns = results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
     // A feature that is off is no concern.
@@ -87,6 +90,24 @@ async function stuckQueues(visit: Visit, site: Site): Promise<Concern[]> {
       ? []
       : { level, text: markup`The queue ${queueLink(site, queue)} ${message}. ${ADVICE[cause]}` },
   );
+}
+
+async function owedUndos(visit: Visit, site: Site): Promise<Concern[]> {
+  const { queues: owing, isComplete } = await site.owingQueues();
+  return (await visit.visible(site, owing)).map(({ queue, count, oldest }) => {
+    const jobs = link({ page: 'owing', connection: site.name }, `${formatJobs(count)} with a stuck undo`);
+    return {
+      level: 'problem',
+      text: markup`The queue ${queueLink(site, queue)} has ${!isComplete && 'at least '}${jobs}. ${jobLink(site, oldest)} owes the undo of ${describeOwed(oldest.undos)}.`,
+    };
+  });
+}
+
+async function rejectedJobs(visit: Visit, site: Site): Promise<Concern[]> {
+  return (await visit.visible(site, await site.rejectedJobs())).map((job) => ({
+    level: 'problem',
+    text: markup`In ${queueLink(site, job.queue)}, ${jobLink(site, job)} cannot continue. ${whyWaiting(job)}`,
+  }));
 }
 
 function lastHour(site: Site): Promise<QueueMetrics[]> {
