@@ -246,7 +246,7 @@ export class FailedJobs {
   /** Deletes the failed jobs that match. */
   async forgetMatching(filter: FailedJobsSelection, options: BulkOptions = {}): Promise<BulkResult> {
     return this.#select('failed.forgetMatching()', filter, options).change(
-      (id, queue) => this.#changes.forgetFailed(id, queue),
+      (id, queue) => this.#changes.flushOne?.(id, queue) ?? this.#changes.forgetFailed(id, queue),
       options,
     );
   }

@@ -48,10 +48,7 @@ async function ask(
   const rest = hasMore
     ? ' Only the oldest failed jobs can be read at once, so more may match afterwards.'
     : '';
-  if (method === 'retryMatching') return `Retry ${jobs}?${rest}`;
-  const owing = await site.owingQueues().catch(() => null);
-  const mayOwe = !owing?.isComplete || owing.queues.some(({ queue }) => queues.includes(queue));
-  return `Delete ${jobs}?${rest}${mayOwe ? ' Any undos that they owe will never run.' : ''} ${FINAL}`;
+  return method === 'retryMatching' ? `Retry ${jobs}?${rest}` : `Delete ${jobs}?${rest} ${FINAL}`;
 }
 
 async function run(

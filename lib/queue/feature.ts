@@ -186,6 +186,8 @@ export interface HeldDelivery {
   readonly durationMs: number;
   /** Aborts on a timeout, a lost lease, a forced stop or `abort()`. */
   readonly signal: AbortSignal;
+  /** The signal has been read and has aborted, so the handler may have returned early. */
+  readonly hasSeenAbort: boolean;
   /** Sets `ack` where that is possible. Call it if nothing has to be done between the outcome and the ack. */
   endWithAck(): void;
   /** Corrects the number of this attempt. Only `beforeRun` may call it. */

@@ -5,6 +5,7 @@ import {
   PushManyException,
   type PushSpan,
   type QueueBackend,
+  type StoredFailedJob,
   type StoreOptions,
   type StoreOutcome,
 } from '../contract/index.js';
@@ -49,7 +50,7 @@ type Store = (jobs: readonly NewJob[], options?: CommitOptions) => Promise<reado
 /** Stores the jobs of every call that has a unique key. */
 export interface KeyStore extends Pick<QueueBackend, 'store'> {
   /** Call before a failed job is stored again past this store. Returns false if its key is known to be in use. */
-  retake(job: NewJob): Promise<boolean>;
+  retake(job: NewJob | StoredFailedJob): Promise<boolean>;
   /** Gives a status and its key to a job that is about to lose the key in its backend. */
   keepFor(job: JobTemplate): Promise<void>;
   /** Counts the jobs that wait outside the backend. It is undefined if they never wait long. */

@@ -69,6 +69,7 @@ export class Servers {
       ...this.#remote(process, 'queue', backend),
       stateStore: () => this.#remote(process, 'store', backend.stateStore()),
       close: async () => undefined,
+      ...(backend === this.#queue && process !== HOST && { onPruned: (process.onPruned ??= new Set()) }),
     });
     return {
       default: connect(this.#queue),
@@ -139,7 +140,11 @@ export class Servers {
       if (type === 'duplicate' && isAck)
         return (ledger.tag('copy', ...jobs), args[0].map(() => ({ status: 'applied' })));
       const waiting = method === 'clear' ? await this.#waitingJobs() : [];
+      const failed = method === 'settle' && ledger.isBroker ? await this.#failedBodies() : [];
       const reply = await target[method](...args);
+      const kept = failed.length > 0 ? await this.#failedBodies() : [];
+      for (const body of failed.filter((each) => !kept.includes(each)))
+        for (const listener of process.onPruned) runIn(process, 1, () => listener(Buffer.from(body)));
       // Exception: after its warning of an outage, clear() removes jobs without their records.
       if (method === 'removeJob' && reply && process.hasWarnedOfClear) ledger.tag('purged', ...jobs);
       for (const job of waiting.flatMap(({ id }) => ledger.withId(id))) {
@@ -160,6 +165,10 @@ export class Servers {
     if (method === 'commit') return type === 'reject' ? { status: 'refused', error } : failedStore(error);
     if (!(method in OUTCOMES)) throw error;
     return args[0].map(() => (type === 'reject' ? { status: 'refused', error } : OUTCOMES[method](error)));
+  }
+
+  async #failedBodies() {
+    return (await this.#queue.listFailed({ limit: 500 })).jobs.map(({ body }) => body);
   }
 
   async #waitingJobs() {

@@ -24,7 +24,7 @@ const MAX_STEPS = 200;
 const PAGE_SIZE = 20;
 
 /** The timeline of a job with steps, and the form that sends it a signal. */
-export function stepsCard(visit: Visit, { id, queue, state, failure, timeline }: ExplainedJob): Content {
+export function stepsCard(visit: Visit, { id, queue, state, timeline }: ExplainedJob): Content {
   if (timeline === null) return null;
   const { site } = visit;
   const { steps, waitingFor, signals, deadline, isUndoing } = timeline;
@@ -36,8 +36,8 @@ export function stepsCard(visit: Visit, { id, queue, state, failure, timeline }:
       `${formatCount(steps.length - MAX_STEPS)} earlier steps are left out. \`job show\` lists them.`,
     signals.length > 0 &&
       `No wait has taken these signals yet: ${signals.map(({ name }) => name).join(', ')}.`,
-    failure !== null &&
-      (timeline.owed || steps.some(({ type }) => type === 'undo')
+    state === 'failed' &&
+      (steps.some(({ type }) => type === 'undo')
         ? 'A retry first runs any owed undos, and then starts afresh.'
         : 'A retry does not repeat the steps that have succeeded.'),
   ];

@@ -20,6 +20,7 @@ import {
   failedAgain,
   isActive,
   isFinished,
+  isUndoing,
   LONG_RETRY_MS,
   Outages,
   repeatedFailure,
@@ -151,6 +152,9 @@ class Admission implements Feature {
   ): Promise<Verdict | undefined> {
     const { job } = delivery;
     try {
+      // An owed undo runs whatever has become of the batch.
+      if (job.body.steps && isUndoing((await this.#connection.feature(Tracker).records.read(job.id)).value))
+        return undefined;
       const read = () => this.#batches.records.readPart(id, 'failure', index);
       const failure = await this.#outages.retry(delivery, SHORT_RETRY_MS, read);
       if (isDropped(job.body, failure)) {

@@ -3,6 +3,7 @@ import {
   InvalidQueueArgumentException,
   type NewJob,
   type QueuedJob,
+  type StoredFailedJob,
   type StoreOptions,
   type StoreOutcome,
 } from '../../contract/index.js';
@@ -134,7 +135,7 @@ export class Keys implements WorkerFeature, KeyStore {
     return (await this.#read(keyIdOf(queue, hash))).value?.next?.template.body.id === id;
   }
 
-  retake(job: NewJob): Promise<boolean> {
+  retake(job: NewJob | StoredFailedJob): Promise<boolean> {
     return takeKey(this.#parts, job);
   }
 

@@ -17,9 +17,18 @@ import {
   Records,
   staysPending,
 } from '../../state/index.js';
-import { isActive, isDeleted, isFinished, type JobRecord, resumed, type Tracker } from '../tracking/index.js';
+import {
+  type Cancellation,
+  cancelTracked,
+  isActive,
+  isDeleted,
+  isFinished,
+  type JobRecord,
+  resumed,
+  type Tracker,
+} from '../tracking/index.js';
 import { expiryAfter, type Journal } from './journal.js';
-import type { Steps } from './steps.js';
+import type { Parking } from './parking.js';
 
 /** How a child has last ended. Version 0.3.0 stores only the time, the result and the error. */
 export interface ChildOutcome
@@ -42,13 +51,13 @@ const UNKNOWN = { name: UnknownJobException.name, message: 'The status of the ch
 /** The jobs of `steps.job()`. The outcome of each is copied, because the history may drop it before the parent runs again. */
 export class Children {
   readonly outcomes: Records<ChildOutcome>;
-  readonly #steps: Steps;
+  readonly #parking: Parking;
   readonly #tracker: Tracker;
 
-  constructor(steps: Steps) {
-    this.#steps = steps;
-    this.#tracker = steps.tracker;
-    this.outcomes = new Records<ChildOutcome>(() => steps.tracker.records.client, {
+  constructor(tracker: Tracker, parking: Parking) {
+    this.#parking = parking;
+    this.#tracker = tracker;
+    this.outcomes = new Records<ChildOutcome>(() => tracker.records.client, {
       kind: 'steps-child',
       schema: v.object({ finishedAt: v.number() }),
       storage: ({ deadlineAt = 0 }) => ({ expires: expiryAfter(Math.max(deadlineAt, Date.now())) }),
@@ -119,13 +128,35 @@ export class Children {
 
   async keepOutcome(id: string, parent: Parent, known?: JobRecord | null): Promise<void> {
     const record = known ?? (await this.#tracker.records.read(id)).value;
-    if (record === null || !isFinished(record.state) || !(await this.#steps.mayRun(parent.id))) return;
+    if (record === null || !isFinished(record.state) || !(await this.#parking.mayRun(parent.id))) return;
     const outcome = { ...outcomeIn(record), deadlineAt: parent.deadlineAt };
     await this.outcomes.update(id, (stored) =>
       stored?.state === 'succeeded'
         ? undefined
         : { ...stored, ...outcome, ...(stored?.hasStarted && { hasStarted: true }) },
     );
+  }
+
+  /** Returns the descendants that have not succeeded, youngest first. An active one has no journal here, and answers for its own. */
+  async descendantsOf(parent: Journal): Promise<{ id: string; journal: Journal | null }[]> {
+    const branches = parent.unfinishedChildren.map(async ({ child: id }) => {
+      const outcome = await this.outcomeOf(id);
+      if (outcome === null) return [{ id, journal: null }];
+      if (!outcome.error || outcome.state === 'succeeded') return [];
+      const journal = await this.#parking.readJournal(id);
+      return [...(await this.descendantsOf(journal)), { id, journal }];
+    });
+    return (await Promise.all(branches)).flat();
+  }
+
+  /** Cancels the descendants, and returns the ids of those whose handlers or undos have yet to end. */
+  async stop(parent: Journal, how: Cancellation): Promise<string[]> {
+    const stops = (await this.descendantsOf(parent)).map(async ({ id, journal }) => {
+      if (journal !== null) return [];
+      await cancelTracked(this.#tracker, id, how);
+      return isActive(await this.#tracker.records.read(id)) ? [id] : [];
+    });
+    return (await Promise.all(stops)).flat();
   }
 
   /** Keeps a child from running again, and removes it from the failed jobs. */
@@ -151,7 +182,7 @@ export class Children {
       if ((await this.outcomeOf(id))?.finishedAt !== endedAt) return undefined;
       // The child's worker may have crashed before these writes.
       await this.keepOutcome(id, parent as Parent);
-      if (steps) await this.#steps.parking.keepForRetry(template.body, await this.#steps.readJournal(id));
+      if (steps) await this.#parking.keepForRetry(template.body, await this.#parking.readJournal(id));
       if (record?.isQueued) await this.#expectMessage(id);
       return resumed(record, tracker.recordOf(newJobOf(template)));
     });
@@ -184,7 +215,7 @@ function outcomeIn(record: JobRecord): ChildOutcome {
   return {
     state,
     queue,
-    isSuspended,
+    isSuspended: state === 'cancelled' ? isSuspended : undefined,
     finishedAt,
     result,
     exactResult,

@@ -210,7 +210,8 @@ export class HandlerSteps extends JobSteps {
       const id = step.child as string;
       return this.#await(step, () => {
         const outcome = session.outcomes.get(id);
-        if (outcome === undefined) return undefined;
+        // The next delivery resumes a suspended child.
+        if (outcome === undefined || outcome.isSuspended) return undefined;
         const { error, finishedAt } = outcome;
         if (error) return { ...failed(error, session.secrets()), finishedAt };
         return { ...succeeded(outcome), shown: undefined, finishedAt };

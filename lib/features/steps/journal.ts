@@ -97,7 +97,7 @@ export class Journal {
   }
 
   /** Whether a stop undoes steps, and so ends the round. */
-  get hasUndos(): boolean {
+  get isUndoable(): boolean {
     return [...this.steps.values()].some(({ hasUndo }) => hasUndo);
   }
 
@@ -136,9 +136,11 @@ export class Journal {
 
   /** The failed steps that a retry repeats. A failure that the handler went on from is kept, because later steps depend on it. */
   get unhandled(): StoredStep[] {
-    const steps = [...this.steps.values()];
+    const steps = [...this.steps.values()].filter(({ type }) => type !== 'undo');
     const startOf = (step: StoredStep): number => this.#starts.get(keyOf(step)) ?? 0;
-    const lastStart = Math.max(0, ...steps.filter(({ state }) => state === 'succeeded').map(startOf));
+    // A child that its parent has stopped has no failure of its own, and goes on with its open steps.
+    const later = steps.filter(({ state }) => state === 'succeeded' || this.failure === null);
+    const lastStart = Math.max(0, ...later.map(startOf));
     const cause = this.#places.get(this.failure?.step ?? '') ?? Infinity;
     // A step that was open when the cause failed is one of its siblings.
     const isUnhandled = (step: StoredStep): boolean =>

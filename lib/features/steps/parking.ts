@@ -1,6 +1,7 @@
 import * as v from 'valibot';
-import type { JobBody, NewJob, QueuedJob, StoreOutcome } from '../../contract/index.js';
-import { errorText, type JobEnd, jobIn, type QueueConnection } from '../../queue/index.js';
+import type { JobBody, QueuedJob, StoreOutcome } from '../../contract/index.js';
+import { secretsOf } from '../../jobs/index.js';
+import { jobIn, type QueueConnection, summaryOf } from '../../queue/index.js';
 import {
   type AckCommit,
   assertWritten,
@@ -19,13 +20,13 @@ import { Batches } from '../batches/index.js';
 import {
   cancelTracked,
   claimLeftMs,
+  isActive,
   isFinished,
   isUndoing,
   type JobRecord,
   type Tracker,
 } from '../tracking/index.js';
-import type { Children } from './children.js';
-import { expiryAfter, type Journal } from './journal.js';
+import { expiryAfter, Journal, type Page, PAGES } from './journal.js';
 import {
   groupOf,
   messageOf,
@@ -69,15 +70,18 @@ export class Parking {
   readonly #listedUntil = new Map<string, number>();
   readonly #connection: QueueConnection;
   readonly #tracker: Tracker;
-  readonly #children: Children;
+  readonly #pages: Records<Page>;
+  /** Returns null until a child has ended. */
+  readonly #outcomeOf: (child: string) => Promise<object | null>;
   readonly #target: PushTarget;
 
-  constructor(tracker: Tracker, children: Children) {
+  constructor(tracker: Tracker, outcomeOf: (child: string) => Promise<object | null>) {
     const { connection } = tracker;
     const client = () => connection.state('A job with steps');
     this.#connection = connection;
     this.#tracker = tracker;
-    this.#children = children;
+    this.#outcomeOf = outcomeOf;
+    this.#pages = new Records(client, PAGES);
     this.records = new Records(client, runRecordType(connection.timers.kind));
     this.#members = new Records<string>(client, {
       kind: 'steps-member',
@@ -104,6 +108,17 @@ export class Parking {
       if (view.value !== null) await this.check(id, view, report);
       else if (view.record !== null) await this.records.deleteIf(id, view.record.version);
     });
+  }
+
+  /** Whether a job is under way, or has a journal from which a retry would continue. */
+  async mayRun(id: string): Promise<boolean> {
+    if (isActive(await this.#tracker.records.read(id))) return true;
+    const { value: run } = await this.records.read(id);
+    return run?.state === 'failed' || run?.job !== undefined;
+  }
+
+  readJournal(id: string): Promise<Journal> {
+    return Journal.read(this.#pages, id);
   }
 
   /** Changes a record, and pushes its job if the change has woken it. If that push fails, the timer repeats it. */
@@ -137,13 +152,8 @@ export class Parking {
     );
     const next = (run: Run, now: number): Run => {
       if (!('error' in outcome)) return queued(run, now);
-      const waits = {
-        until: now + REJECTED_MS,
-        signals: [],
-        children: [],
-        steps: [],
-        rejection: errorText(outcome.error).message,
-      };
+      const rejection = summaryOf(outcome.error, secretsOf(null, job.body.args)).message;
+      const waits = { until: now + REJECTED_MS, signals: [], children: [], steps: [], rejection };
       return wokenIfDue({ ...run, state: 'parked', waits }, now);
     };
     return staysPending(outcome) ? view : whileWaking(next).catch(() => view);
@@ -154,6 +164,8 @@ export class Parking {
     const wake = body.steps?.wake;
     const view = await this.change(id, async (run, now) => {
       if (run?.wake === wake) return run?.state === 'waking' ? queued(run, now) : undefined;
+      // A signal has created this record, after the job's steps were forgotten.
+      if (run?.state === 'queued' && run.wake === undefined && !run.job) return { ...run, wake };
       if (run?.state !== 'failed') return undefined;
       // A retry counts, whichever of the job's messages it brings.
       const { value: status } = await this.#tracker.records.read(id);
@@ -217,17 +229,18 @@ export class Parking {
     const view = known ?? (await this.records.read(id));
     const { value: seen } = view;
     if (seen?.job === undefined) return;
+    const children = seen.waits?.children ?? [];
     const [status, isBatchCancelled, ...outcomes] = await Promise.all([
       this.#tracker.records.read(id),
       this.#isBatchCancelled(seen.job.body),
-      ...(seen.waits?.children ?? []).map((child) => this.#children.outcomeOf(child)),
+      ...children.map(this.#outcomeOf),
     ]);
     const isIdle = claimLeftMs(status) === 0;
     const isCancelled = status.value?.state === 'cancelled';
-    const children = seen.waits?.children ?? [];
     if (isCancelled && isIdle && seen.state === 'parked' && !seen.hasUndos && children.length === 0) {
       await this.#tracker.records.cancelLaterSteps(seen.job.body);
-      await this.#recordEnd(newJobOf(messageOf(seen.job, seen.wake)), { state: 'cancelled' });
+      const job = jobIn(newJobOf(messageOf(seen.job, seen.wake)));
+      if (job !== null) await this.#connection.recordEnd(job, { state: 'cancelled' });
       return this.#tracker.records.dequeued(id, seen.job.body);
     }
     const hasEnded = isBatchCancelled || isFinished(status.value?.state ?? 'waiting');
@@ -273,7 +286,8 @@ export class Parking {
       if (batch !== undefined) await this.#members.deleteIf(id, NEW_VERSION);
       return {
         ...newRun(Math.max(journal.deadlineAt ?? 0, now), steps?.wake),
-        ...(run && !journal.hasUndos && { keys: run.keys, cursors: run.cursors ?? {} }),
+        ...(run && !journal.isUndoable && { keys: run.keys }),
+        cursors: run?.cursors ?? {},
         signals: run?.signals.filter((signal) => !journal.takenSignals.has(signal.id)) ?? [],
         state: 'failed',
       };
@@ -318,10 +332,5 @@ export class Parking {
   async #isBatchCancelled({ batch }: JobBody): Promise<boolean> {
     if (batch?.index === undefined) return false;
     return (await this.#connection.feature(Batches).records.read(batch.id)).value?.state === 'cancelled';
-  }
-
-  async #recordEnd(stored: NewJob, end: JobEnd): Promise<void> {
-    const job = jobIn(stored);
-    if (job !== null) await this.#connection.recordEnd(job, end);
   }
 }

@@ -1,10 +1,11 @@
 // What a delivery does before its replay: it takes up an operator's retry, and starts the next round once all is undone.
 import { createHash } from 'node:crypto';
+import { newId } from '../../queue/index.js';
 import type { Entry } from './journal.js';
 import { queued, templateFrom } from './run-record.js';
 import type { Session } from './session.js';
 import { failureFrom, type StoredStep } from './stored-step.js';
-import { descendantsOf, retireChildren } from './tree.js';
+import { logOwed } from './verdicts.js';
 
 const UNPAID = 'The job cannot start afresh, because an undo has failed.';
 
@@ -25,9 +26,10 @@ export async function takeUpRetry(session: Session): Promise<void> {
     queued({ ...run, wake, deadlineAt, job: templateFrom(job), isRetried: true }, now),
   );
   await session.request(() => journal.keepThrough(deadlineAt));
-  if (journal.hasUndos || claim.isForUndo) {
+  if (journal.isUndoable || claim.isForUndo) {
+    await session.stopChildren();
     await session.request(async () => {
-      for (const { id } of await descendantsOf(steps, journal)) await steps.stopped.retryUndos(id);
+      for (const { id } of await steps.children.descendantsOf(journal)) await steps.stopped.retryUndos(id);
     });
     const entries: Entry[] = journal.debts.map(({ name }) => ({
       name,
@@ -36,32 +38,44 @@ export async function takeUpRetry(session: Session): Promise<void> {
       startedAt: session.now,
     }));
     const failure = journal.failure ?? failureFrom(new Error(UNPAID), 'fatal');
-    if (!claim.isForUndo) entries.push({ failure: { ...failure, isRetried: true } });
-    await Promise.all(entries.map((entry) => session.append(entry)));
+    if (!claim.isForUndo) entries.push({ failure: { ...failure, startsAfresh: true } });
+    await session.appendAll(entries);
   } else {
-    const waiting = [...journal.openChildren, ...journal.unhandled];
-    await Promise.all(waiting.map((step) => retryChild(session, step)));
-    await session.append({ retry: true });
+    const unfinished = [...journal.openChildren, ...journal.unhandled].filter(({ child }) => child);
+    const children = await Promise.all(unfinished.map((step) => retryChild(session, step)));
+    // The retry forgets the steps of failed children, so they must return in the same page.
+    await session.appendAll([{ retry: true }, ...children]);
   }
   await session.noteStuckUndos();
   await session.updateRun((run) => ({ ...run, isRetried: false }));
 }
 
-async function retryChild(session: Session, step: StoredStep): Promise<void> {
+/** Reads the outcomes of the children. One that was still undoing its steps when the job was retried resumes now. */
+export async function resumeChildren(session: Session): Promise<void> {
+  await session.readChildren();
+  for (const step of session.isUndoing ? [] : session.journal.openChildren)
+    if (session.outcomes.get(step.child)?.isSuspended) await session.append(await retryChild(session, step));
+}
+
+function retryChild(
+  session: Session,
+  { name, type, state, startedAt, child = '', isPushed, resumes }: StoredStep,
+): Promise<StoredStep> {
   const { children } = session.parts.steps;
-  const { name, type, startedAt, child, isPushed, resumes } = step;
-  if (child === undefined) return;
-  const outcome = await session.request(() => children.outcomeOf(child));
-  const choice = outcome ? await session.request(() => children.onRetry(child, outcome)) : 'keep';
-  const push = choice === 'resume' ? { resumes: outcome?.finishedAt } : { isPushed, resumes };
-  // The retry forgets a failed step, which then gets a new child.
-  await session.append({
-    name,
-    type,
-    startedAt,
-    child,
-    ...push,
-    state: choice === 'replace' ? 'failed' : 'waiting',
+  return session.request(async () => {
+    const outcome = await children.outcomeOf(child);
+    const choices = {
+      keep: { child, isPushed, resumes },
+      resume: { child, resumes: outcome?.finishedAt },
+      replace: { child: newId() },
+    };
+    return {
+      name,
+      type,
+      startedAt: state === 'failed' ? session.now : startedAt,
+      state: 'waiting',
+      ...choices[outcome ? await children.onRetry(child, outcome) : 'keep'],
+    };
   });
 }
 
@@ -72,11 +86,18 @@ export async function startRound(session: Session): Promise<void> {
     parts: { steps },
   } = session;
   if (!session.awaitsRound) return;
-  const descendants = await session.request(() => descendantsOf(steps, journal));
-  if (descendants.some((each) => each.journal?.debts.length)) return;
-  await session.request(() => retireChildren(steps, journal));
+  const descendants = await session.request(() => steps.children.descendantsOf(journal));
+  const debtor = descendants.find((each) => each.journal?.debts.length);
+  if (debtor) {
+    const message = `The job cannot start afresh while its descendant ${debtor.id} owes this undo.`;
+    return logOwed(session, {
+      ...(debtor.journal?.debts[0] as StoredStep),
+      error: { name: 'Error', message },
+    });
+  }
+  await session.request(() => steps.stopped.retireChildren(journal));
   await session.noteStuckUndos();
-  await session.updateRun((run) => ({ ...run, isUndoing: false }));
+  await session.updateRun((run) => ({ ...run, isUndoing: false, cursors: {} }));
   await session.append({ retry: true });
 }
 

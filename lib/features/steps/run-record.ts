@@ -89,11 +89,10 @@ export function wokenIfDue(run: Run, now: number): Run {
   if (state !== 'parked') return run;
   if (!waits || waits.until <= now || signals.some(({ name }) => waits.signals.includes(name)))
     return woken(run, now);
+  // A job that undoes its steps may wait for a grandchild, which does not report to it.
+  const checkMs = run.isUndoing ? CHECK_MS : Math.max(CHECK_MS, now - parkedAt);
   const dependsOnOthers = waits.children.length > 0 || job?.body.batch !== undefined;
-  return {
-    ...run,
-    checkAt: Math.min(waits.until, dependsOnOthers ? now + Math.max(CHECK_MS, now - parkedAt) : Infinity),
-  };
+  return { ...run, checkAt: Math.min(waits.until, dependsOnOthers ? now + checkMs : Infinity) };
 }
 
 export function queued(run: Run, now: number): Run {

@@ -49,7 +49,7 @@ export class Session {
     overlap: 'never',
     maxSize: MAX_PAGE_BYTES,
     sizeOf: (entry) => Buffer.byteLength(JSON.stringify(entry)),
-    send: (entries) => this.#writePage(entries).then(() => []),
+    send: (entries) => this.appendAll(entries).then(() => []),
   });
 
   constructor(
@@ -82,7 +82,7 @@ export class Session {
   /** The job was retried after its undos, and has paid them all. */
   get awaitsRound(): boolean {
     return (
-      !this.claim.isForUndo && this.journal.failure?.isRetried === true && this.journal.debts.length === 0
+      !this.claim.isForUndo && this.journal.failure?.startsAfresh === true && this.journal.debts.length === 0
     );
   }
 
@@ -114,6 +114,13 @@ export class Session {
     addSecrets(this.delivery.job.args, valueOf(this.delivery.job.class, value));
     this.#secrets = undefined;
     this.claim.forgetSecrets();
+  }
+
+  /** Returns the descendants that have yet to end. Only a cancellation on request is final. */
+  stopChildren(): Promise<string[]> {
+    const { claim, isCurrent } = this;
+    const isSuspended = !claim.isForUndo || claim.view.value?.isSuspended;
+    return this.request(() => this.parts.steps.children.stop(this.journal, { isSuspended, isCurrent }));
   }
 
   /** Lists the job for operators while an undo is stuck. */
@@ -193,7 +200,8 @@ export class Session {
     // The other worker has deleted the journal, which let this one create a page.
     const { steps } = this.parts;
     const { id } = this.delivery.job;
-    const isKept = async () => (await steps.stopped.records.read(id)).value !== null || steps.mayRun(id);
+    const isKept = async () =>
+      (await steps.stopped.records.read(id)).value !== null || steps.parking.mayRun(id);
     if (value?.timeline !== undefined && !(await this.request(isKept))) await this.journal.delete();
     throw this.#lose();
   }
@@ -208,7 +216,8 @@ export class Session {
     }
   }
 
-  async #writePage(entries: readonly Entry[]): Promise<void> {
+  /** Writes one page. No other write may be under way. */
+  async appendAll(entries: readonly Entry[]): Promise<void> {
     await this.assertClaim();
     const sentAt = performance.now();
     const now = await this.request(() => this.journal.append(entries, this.deadlineAt));

@@ -13,7 +13,6 @@ import {
 import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
-  cancelled,
   type Claim,
   claimOf,
   KNOWN_STATUS,
@@ -21,12 +20,12 @@ import {
   Outages,
   SHORT_RETRY_MS,
 } from '../tracking/index.js';
+import { admitChild, outcomeOfChild } from './child-runs.js';
 import { HandlerSteps } from './handler-steps.js';
-import { attemptsBeforeProgress, startRound, takeUpRetry } from './rounds.js';
+import { attemptsBeforeProgress, resumeChildren, startRound, takeUpRetry } from './rounds.js';
 import { type Run, woken } from './run-record.js';
 import { Interruption, Session, type SessionParts } from './session.js';
 import type { Steps } from './steps.js';
-import { yieldsToAncestor } from './tree.js';
 import {
   afterCancellation,
   decide,
@@ -82,7 +81,7 @@ function admitSteps(steps: Steps): WorkerFeature {
         return decide(session, state, verdict)
           .then(async (decided) => {
             const { failure, hasUndone } = session.journal;
-            if (failure && !failure.isRetried) session.claim.extra = { isFailing: true };
+            if (failure && !failure.startsAfresh) session.claim.extra = { isFailing: true };
             if (decided.action === 'park' && hasUndone) await session.noteStuckUndos();
             return decided;
           })
@@ -170,42 +169,24 @@ async function passKeyOn({ parking, tracker }: Steps, { id, header, body }: Queu
   if (copy !== undefined) await tracker.connection.keys?.keepFor(copy);
 }
 
-/** Returns a verdict if a child has already succeeded, or if its parent no longer wants its work. */
-async function admitChild(
-  steps: Steps,
-  { job: { id, body } }: HeldDelivery,
-  claim: Claim,
-): Promise<Verdict | undefined> {
-  const { value: last } = await steps.children.outcomes.read(id);
-  if (last && (last.state === 'succeeded' || !last.error)) {
-    claim.extra = { result: last.result, exactResult: last.exactResult, error: last.error };
-    return { action: 'succeed' };
-  }
-  if (!last?.isRetired && !(await yieldsToAncestor(steps, body, last !== null))) return undefined;
-  await steps.tracker.records.update(id, (record, view) =>
-    record?.state === 'running' && claim.owns(record)
-      ? { ...cancelled(record, view), isSuspended: true }
-      : undefined,
-  );
-  return { action: 'requeue', error: new Error('Its parent has stopped.'), delaySeconds: 0 };
-}
-
 async function open(parts: SessionParts, delivery: HeldDelivery, state: State): Promise<Verdict | undefined> {
   const claim = claimOf(delivery) as Claim;
   const refusal =
     delivery.job.body.parent && !claim.isForUndo && !delivery.isCompleted
-      ? await parts.outages.retry(delivery, SHORT_RETRY_MS, () => admitChild(parts.steps, delivery, claim))
+      ? await parts.outages.retry(delivery, SHORT_RETRY_MS, () =>
+          admitChild(parts.steps, delivery.job.body, claim),
+        )
       : undefined;
   if (refusal || !state.view) return refusal;
   // Another delivery may have come between the check of the message and a slow claim.
   const view = delivery.durationMs < SLOW_MS ? state.view : await parts.steps.parking.admit(delivery.job);
   if (view === null) return park(OUTDATED);
   const journal = await parts.outages.retry(delivery, SHORT_RETRY_MS, () =>
-    parts.steps.readJournal(delivery.job.id),
+    parts.steps.parking.readJournal(delivery.job.id),
   );
   const session = new Session(parts, delivery, claim, journal, view);
   await takeUpRetry(session);
-  await session.readChildren();
+  await resumeChildren(session);
   // If the job were purged without a copy, it would keep waiting, and block its key or its schedule.
   const { key, schedule } = delivery.job.body;
   const { clear, browse } = parts.steps.tracker.connection.backend.capabilities;
@@ -247,11 +228,12 @@ async function lingerLonger({ parts, delivery }: Session, state: State, gapMs: n
 /** It is safe to repeat, and a redelivery repeats it after a crash. */
 async function conclude(
   { steps }: SessionParts,
-  { job, ack }: HeldDelivery,
+  delivery: HeldDelivery,
   state: State,
   claim: Claim,
   given: Verdict,
 ): Promise<Verdict> {
+  const { job, ack } = delivery;
   const { queue, header, body } = job;
   const { session, lingerMs } = state;
   const verdict = given.action === 'discard' && body.steps ? afterCancellation(state, claim, given) : given;
@@ -260,15 +242,14 @@ async function conclude(
     // A worker that was frozen has only learned of the outcome. The message that reached it must record it.
     if (body.steps && !claim.owns(claim.view.value) && (await steps.parking.admit(job)) === null)
       return park(OUTDATED);
-    const { journal } = owned ?? {};
-    if (owned && journal && verdict.action !== 'succeed')
-      for (const undo of journal.owed) if (journal.uncertain.has(undo.name)) logOwed(owned, undo);
+    if (owned && verdict.action !== 'succeed')
+      for (const undo of owned.journal.owed) if (owned.journal.uncertain.has(undo.name)) logOwed(owned, undo);
     await steps.end(job, END_STATES[verdict.action], {
       wasRedelivered: claim.hasPredecessor,
       ack,
       known: owned?.view.value?.job ? owned.view : (owned?.copy ?? owned?.view),
-      status: claim.view.value,
-      journal,
+      status: await outcomeOfChild(delivery, claim, state.verdict),
+      journal: owned?.journal,
     });
   } else if (verdict.action === 'park' && session !== undefined) {
     const { journal } = session;
@@ -280,7 +261,7 @@ async function conclude(
       hasUndos: journal.owed.length + journal.unfinishedChildren.length > 0,
       isUndoing,
     });
-    const round = journal.round + Number(isUndoing && journal.hasUndos) || undefined;
+    const round = journal.round + Number(isUndoing && journal.isUndoable) || undefined;
     const next = { queue, header, body: { ...body, steps: body.steps && { ...body.steps, round } } };
     await steps.parking.park(next, session.deadlineAt, fields, session.view);
   } else if (owned !== undefined && !state.isConverted) await steps.parking.keepCopy(job, owned.deadlineAt);

@@ -18,7 +18,6 @@ import {
   cancelled,
   claimLeftMs,
   hasBegunSteps,
-  isActive,
   isFinished,
   isIdleSince,
   isSameEnd,
@@ -33,13 +32,12 @@ import {
   undone,
 } from '../tracking/index.js';
 import { Children } from './children.js';
-import { Journal, type Page, PAGES } from './journal.js';
+import type { Journal } from './journal.js';
 import { type LastDelivery, Parking } from './parking.js';
 import { groupOf, newRun, type Run, runRecordType, woken, wokenIfDue } from './run-record.js';
 import { StoppedJobs } from './stopped-jobs.js';
 import { smallValue, STEP_NAME } from './stored-step.js';
 import { keptTimeline, timelineOf } from './timeline.js';
-import { retireChildren, stopChildren } from './tree.js';
 
 const MAX_SIGNALS = 100;
 const MAX_SIGNAL_BYTES = 4_096;
@@ -74,33 +72,20 @@ export class Steps implements Feature, StepHooks {
   readonly stopped: StoppedJobs;
   /** The other connections with the same state store. A status from version 0.3.0 does not name its connection. */
   neighbours: readonly string[] = [];
-  readonly #pages: Records<Page>;
   readonly #batches: Batches;
 
   constructor(tracker: Tracker, batches: Batches) {
     this.tracker = tracker;
-    this.children = new Children(this);
+    this.parking = new Parking(tracker, (id) => this.children.outcomeOf(id));
+    this.children = new Children(tracker, this.parking);
     this.stopped = new StoppedJobs(this);
     this.#batches = batches;
-    this.parking = new Parking(tracker, this.children);
-    this.#pages = new Records(() => tracker.records.client, PAGES);
     tracker.steps = this;
     // If one of these fails, the timer of the cancellation makes up for it.
     tracker.onCancel.push((id, { parent }) => this.#tellParent(id, parent).catch(() => undefined));
     batches.records.onCancel = (id) => this.parking.wakeMembers(id).catch(() => undefined);
     batches.records.beforeCancel = (id) => noteCancellation(tracker, id, { isBatch: true });
     repairCancellations(tracker, (id, noted) => this.#finishCancellation(id, noted));
-  }
-
-  /** Whether a job is under way, or has a journal from which a retry would continue. */
-  async mayRun(id: string): Promise<boolean> {
-    if (isActive(await this.tracker.records.read(id))) return true;
-    const { value: run } = await this.parking.records.read(id);
-    return run?.state === 'failed' || run?.job !== undefined;
-  }
-
-  readJournal(id: string): Promise<Journal> {
-    return Journal.read(this.#pages, id);
   }
 
   async signal(id: string, name: string, given: unknown, options: SignalOptions): Promise<boolean> {
@@ -155,7 +140,7 @@ export class Steps implements Feature, StepHooks {
     const { value: known } = await records.find(id);
     const { value: run } = await this.#runsOf(known ? await this.#elsewhere(id, known) : undefined).find(id);
     if (known?.stepsSeconds === undefined && run?.state !== 'failed') return null;
-    const journal = await this.readJournal(id);
+    const journal = await this.parking.readJournal(id);
     return timelineOf(await records.read(id), journal, run);
   }
 
@@ -170,11 +155,8 @@ export class Steps implements Feature, StepHooks {
 
   async afterDelete(job: QueuedJob, keepsDebts: boolean): Promise<void> {
     const { id, parent } = job.body;
-    const isCurrent = async () => (await this.parking.records.read(id)).value?.state === 'failed';
-    // Version 0.3.0 has not noted its failed jobs.
-    if ((await this.stopped.records.read(id)).value === null)
-      await this.stopped.note(job, await this.readJournal(id), 'failed', isCurrent);
-    if (parent && (await this.mayRun(parent.id))) await this.stopped.unlist(id);
+    await this.stopped.adopt(job);
+    if (parent && (await this.parking.mayRun(parent.id))) await this.stopped.unlist(id);
     else await (keepsDebts ? this.stopped.release(id) : this.stopped.forget(id));
   }
 
@@ -186,7 +168,7 @@ export class Steps implements Feature, StepHooks {
   async end(job: QueuedJob, state: JobEnd['state'], last: LastDelivery = {}): Promise<void> {
     const { id, parent, steps } = job.body;
     if (parent) await this.children.keepOutcome(id, parent, last.status);
-    const journal = steps && (last.journal ?? (await this.readJournal(id)));
+    const journal = steps && (last.journal ?? (await this.parking.readJournal(id)));
     if (journal && (state === 'succeeded' || !(await this.#keep(job, state, journal, last))))
       await Promise.all([
         this.children.forget(journal),
@@ -249,8 +231,8 @@ export class Steps implements Feature, StepHooks {
       return true;
     const isCurrent = async (): Promise<boolean> => isSameEnd((await records.readKept(job.id)).value, status);
     const isSuspended = state === 'failed' || status?.isSuspended;
-    if (!last.journal) await stopChildren(this, journal, { isSuspended, isCurrent });
-    if (!isSuspended) await retireChildren(this, journal);
+    if (!last.journal) await this.children.stop(journal, { isSuspended, isCurrent });
+    if (!isSuspended) await this.stopped.retireChildren(journal);
     const isKept = isSuspended ?? journal.owed.length > 0;
     if (isKept) await this.stopped.note(job, journal, state, isCurrent);
     else await this.stopped.records.update(job.id, () => null);

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { type JobBody, keepsFailedJobs, type RetryOutcome } from '../../contract/index.js';
+import { jobIn } from '../../queue/index.js';
 import {
   type JobTemplate,
   newJobOf,
@@ -11,13 +12,20 @@ import {
   timerPrefix,
 } from '../../state/index.js';
 import { Batches } from '../batches/index.js';
-import { isActive, isDeleted, isUndoing, type JobRecord, undoingAgain } from '../tracking/index.js';
+import {
+  isActive,
+  isDeleted,
+  isUndoing,
+  type JobRecord,
+  type Tracker,
+  undoingAgain,
+} from '../tracking/index.js';
+import type { Children } from './children.js';
 import { expiryAfter, type Journal } from './journal.js';
+import type { Parking } from './parking.js';
 import { templateFrom, woken } from './run-record.js';
-import type { Steps } from './steps.js';
 import type { ShownStep } from './stored-step.js';
 import { keptTimeline, shownOf } from './timeline.js';
-import { retireChildren } from './tree.js';
 
 export const STOPPED_PREFIX = timerPrefix('steps-stopped');
 /** The group of the jobs that owe undos. */
@@ -45,14 +53,20 @@ export interface StoppedJob {
   readonly isRetrying?: boolean | undefined;
 }
 
+interface Parts {
+  readonly tracker: Tracker;
+  readonly parking: Parking;
+  readonly children: Children;
+}
+
 /** Keeps the journal of a job for as long as the job can be retried or owes an undo, and then deletes it. */
 export class StoppedJobs {
   readonly records: Records<StoppedJob>;
-  readonly #steps: Steps;
+  readonly #parts: Parts;
 
-  constructor(steps: Steps) {
-    const { connection, records } = steps.tracker;
-    this.#steps = steps;
+  constructor(parts: Parts) {
+    const { connection, records } = parts.tracker;
+    this.#parts = parts;
     this.records = new Records<StoppedJob>(() => records.client, {
       kind: connection.timers.kind,
       prefix: STOPPED_PREFIX,
@@ -100,29 +114,36 @@ export class StoppedJobs {
     });
   }
 
+  /** Notes a failed job that version 0.3.0 has left. */
+  async adopt(job: JobTemplate): Promise<void> {
+    const { parking } = this.#parts;
+    const { id } = job.body;
+    const isCurrent = async () => (await parking.records.read(id)).value?.state === 'failed';
+    if ((await this.records.read(id)).value === null)
+      await this.note(job, await parking.readJournal(id), 'failed', isCurrent);
+  }
+
   /** Stands for the status of a job that owes undos, which the history may have dropped. */
   statusOf({ job, state, since }: StoppedJob): JobRecord | null {
-    return job ? { ...this.#steps.tracker.recordOf(newJobOf(job)), state, finishedAt: since } : null;
+    return job ? { ...this.#parts.tracker.recordOf(newJobOf(job)), state, finishedAt: since } : null;
   }
 
   /** Whether only this record can still bring the job back. */
   async isUnlisted(id: string, { state, queue, isUnlisted }: StoppedJob): Promise<boolean> {
-    return state !== 'failed' || isUnlisted === true || isDeleted(this.#steps.tracker, id, queue);
+    return state !== 'failed' || isUnlisted === true || isDeleted(this.#parts.tracker, id, queue);
   }
 
   /** Runs the owed undos of a job, and nothing else. A failed job becomes a cancelled one. */
   async retryUndos(id: string): Promise<RetryOutcome> {
-    const { tracker, parking } = this.#steps;
-    const { job, state } = (await this.records.find(id)).value ?? {};
-    const journal = job && (await this.#steps.readJournal(id));
-    if (!job || !journal?.debts.length) return 'missing';
+    const { tracker, parking } = this.#parts;
+    const journal = (await parking.records.find(id)).value && (await parking.readJournal(id));
+    if (!journal?.debts.length) return 'missing';
+    const { job, state } = (await this.records.read(id)).value ?? (await this.#findReleased(id)) ?? {};
+    if (!job) return 'missing';
     if (state === 'waiting') {
-      const { value } = await parking.change(id, (run, now) =>
-        run?.state === 'parked' && journal.undos[0] && journal.undoOf(journal.undos[0])?.blockedAt
-          ? woken(run, now)
-          : undefined,
-      );
-      return value?.job && value.state !== 'parked' ? 'retried' : 'missing';
+      if (!journal.undos.some((step) => journal.undoOf(step)?.blockedAt)) return 'missing';
+      await parking.change(id, (run, now) => (run?.state === 'parked' ? woken(run, now) : undefined));
+      return 'retried';
     }
     if (isActive(await tracker.records.read(id))) return 'missing';
     if ((await tracker.connection.keys?.retake(newJobOf(job))) === false) return 'duplicate';
@@ -132,6 +153,14 @@ export class StoppedJobs {
     );
     await this.#startUndos(id, view);
     return view.value === null ? 'missing' : 'retried';
+  }
+
+  /** Ends the round for the descendants. Only their owed undos are left. */
+  async retireChildren(parent: Journal): Promise<void> {
+    for (const { id } of await this.#parts.children.descendantsOf(parent)) {
+      await this.#parts.children.retire(id);
+      await this.release(id);
+    }
   }
 
   /** Deletes the journal of a job that has left the failed jobs, unless it owes an undo. */
@@ -148,12 +177,12 @@ export class StoppedJobs {
 
   /** Deletes the journal of a job that has ended, and with it any debt. Returns false if it has none, or was retried. */
   async forget(id: string, isExpired = false): Promise<boolean> {
-    const { tracker, parking, children } = this.#steps;
+    const { tracker, parking, children } = this.#parts;
     const view = await parking.records.find(id);
     if (view.value?.state !== 'failed' || isActive(await tracker.records.read(id))) return false;
-    const journal = await this.#steps.readJournal(id);
+    const journal = await parking.readJournal(id);
     // The failed child of a job without undos is still worth a retry of its own.
-    if (!isExpired || journal.hasUndos) await retireChildren(this.#steps, journal);
+    if (!isExpired || journal.isUndoable) await this.retireChildren(journal);
     if (isExpired)
       await tracker.records.update(id, (record) =>
         record?.state === 'failed' ? { ...record, timeline: keptTimeline(journal) } : undefined,
@@ -163,8 +192,9 @@ export class StoppedJobs {
       tracker.connection.reporter.warn(
         `Job ${id} was forgotten, so its step "${name}" will never be undone.`,
       );
-    if (journal.hasUndone)
-      await children.outcomes.update(id, (stored) => stored && { ...stored, isRetired: true });
+    // A resumed child would begin with the idempotency keys of its first round.
+    if ((journal.hasUndone || journal.round > 0) && (await children.outcomes.read(id)).value)
+      await children.retire(id);
     await children.forget(journal);
     await journal.delete();
     await this.records.update(id, () => null);
@@ -172,15 +202,29 @@ export class StoppedJobs {
     return true;
   }
 
+  async #findReleased(id: string): Promise<StoppedJob | null> {
+    const {
+      connection: { backend },
+      records,
+    } = this.#parts.tracker;
+    const queue = (await records.read(id)).value?.queue;
+    const canFind =
+      keepsFailedJobs(backend) && (queue !== undefined || backend.capabilities.failedJobs === 'yes');
+    const stored = canFind ? await backend.findFailed(id, queue) : null;
+    const job = stored && jobIn(stored);
+    if (job) await this.adopt(job);
+    return (await this.records.read(id)).value;
+  }
+
   async #notePruned(body: Buffer): Promise<void> {
     if (!body.includes('"steps":{')) return;
     const { id, steps } = JSON.parse(body.toString()) as JobBody;
-    if ((await this.#steps.parking.records.find(id)).value?.wake === steps?.wake) await this.unlist(id);
+    if ((await this.#parts.parking.records.find(id)).value?.wake === steps?.wake) await this.unlist(id);
   }
 
   /** It is safe to repeat. */
   async #startUndos(id: string, view: RecordView<StoppedJob>): Promise<void> {
-    const { tracker, parking } = this.#steps;
+    const { tracker, parking } = this.#parts;
     const { backend } = tracker.connection;
     const { value: stopped } = view;
     if (!stopped?.job) return;
@@ -190,7 +234,7 @@ export class StoppedJobs {
         : undoingAgain(
             record ?? {
               ...(this.statusOf(stopped) as JobRecord),
-              isSuspended: (await this.#steps.children.outcomeOf(id))?.isSuspended,
+              isSuspended: (await this.#parts.children.outcomeOf(id))?.isSuspended,
             },
           ),
     );
@@ -219,11 +263,11 @@ export class StoppedJobs {
       return this.records.deleteIf(id, record?.version ?? '');
     }
     if (stopped.isRetrying) return this.#startUndos(id, view);
-    const { tracker } = this.#steps;
+    const { tracker } = this.#parts;
     const { backend } = tracker.connection;
     const { job, parent, batch, queue, since } = stopped;
     const isNeeded =
-      (parent !== undefined && (await this.#steps.mayRun(parent))) ||
+      (parent !== undefined && (await this.#parts.parking.mayRun(parent))) ||
       (batch !== undefined && (await tracker.connection.feature(Batches).records.read(batch)).value !== null);
     if (!job && !isNeeded && (await this.isUnlisted(id, stopped)) && (await this.forget(id, true))) return;
     const isKeptLonger =
@@ -236,8 +280,8 @@ export class StoppedJobs {
   }
 
   async #keepThrough(id: string, deadlineAt: number): Promise<void> {
-    const { parking, children } = this.#steps;
-    const journal = await this.#steps.readJournal(id);
+    const { parking, children } = this.#parts;
+    const journal = await parking.readJournal(id);
     const { value } = await parking.records.update(id, (run) =>
       run?.state === 'failed' ? { ...run, deadlineAt } : undefined,
     );

@@ -58,7 +58,7 @@ export interface Failure {
   /** The step whose failure has caused it. */
   readonly step: string | undefined;
   /** The job starts afresh after its undos. */
-  readonly isRetried?: true;
+  readonly startsAfresh?: true;
 }
 
 export const STEP_NAME: Schema<string> = must(

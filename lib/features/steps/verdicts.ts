@@ -12,7 +12,6 @@ import type { Ending } from './runner.js';
 import { Interruption, type Session, type SessionParts } from './session.js';
 import { errorOfFailure, failed, failureFrom, type StoredStep } from './stored-step.js';
 import { describeWait, keptTimeline, shownOf, stepStatusOf } from './timeline.js';
-import { stopChildren } from './tree.js';
 
 const MAX_LISTED_WAITS = 10;
 /** The waits between the tries to start a blocked undo. */
@@ -74,11 +73,8 @@ export async function decide(session: Session, state: State, given: Verdict): Pr
 
 /** Cancels the children of a job that has stopped, and parks it until they have ended and are undone. */
 export async function waitForChildren(session: Session, state: State): Promise<Verdict | undefined> {
-  const { journal, claim, isCurrent, now, undoDeadlineAt: until } = session;
-  const isSuspended = !claim.isForUndo || claim.view.value?.isSuspended;
-  const active = await session.request(() =>
-    stopChildren(session.parts.steps, journal, { isSuspended, isCurrent }),
-  );
+  const { journal, now, undoDeadlineAt: until } = session;
+  const active = await session.stopChildren();
   if (active.length === 0 || now >= until) return undefined;
   const names = new Map(journal.unfinishedChildren.map(({ child, name }) => [child, name]));
   const wait = { type: 'job', state: 'waiting', startedAt: now, until } as const;

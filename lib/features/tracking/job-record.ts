@@ -94,7 +94,7 @@ export interface JobRecord
   /** The failure of an ancestor has cancelled the job, so a retry of that ancestor resumes it. */
   readonly isSuspended?: true | undefined;
   /** The time of the push with which the parent has resumed the job. */
-  readonly resumedAt?: number;
+  readonly resumedAt?: number | undefined;
   /** Only a job with steps or a parent has it, because `move` can take any other to a new connection. */
   readonly connection?: string;
   // The remaining fields are only for display. A worker of 0.2.0 erases them.

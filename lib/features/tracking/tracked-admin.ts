@@ -28,7 +28,10 @@ export type Removal = Pick<BrowsingBackend, 'removeJob'>;
 export type FailedJobChanges = Pick<
   FailedJobsBackend,
   'retryFailed' | 'retryAllFailed' | 'forgetFailed' | 'flushFailed' | 'flushFailedBefore'
->;
+> & {
+  /** Deletes one of many jobs, which keeps its owed undos. */
+  flushOne?: FailedJobsBackend['forgetFailed'];
+};
 
 // What an operator does to stored jobs must show in their status. A job is deleted only after its record says so, and is
 // marked as waiting only after it is back in its queue. So a crash in between never leaves a record waiting for nothing.
@@ -118,6 +121,14 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
   };
   const deleteSteps = async (job: QueuedJob, keepsDebts: boolean): Promise<void> =>
     job.body.steps && tracker.finish(() => tracker.steps.afterDelete(job, keepsDebts));
+  const forgetOne = async (id: string, queue: string | undefined, keepsDebts: boolean): Promise<boolean> => {
+    const job = await find(id, queue);
+    // A second failed message of a job is listed under another id.
+    if (job?.id !== id) return backend.forgetFailed(id, queue);
+    const isDeleted = await forgetWithChain(backend, tracker, job);
+    if (isDeleted) await deleteSteps(job, keepsDebts);
+    return isDeleted;
+  };
   const flushBefore = backend.flushFailedBefore?.bind(backend);
   return {
     async retryFailed(id, queue) {
@@ -131,14 +142,8 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
       return outcome;
     },
     retryAllFailed: (queue) => retryAllTracked(backend, records, queue),
-    async forgetFailed(id, queue) {
-      const job = await find(id, queue);
-      // A second failed message of a job is listed under another id.
-      if (job?.id !== id) return backend.forgetFailed(id, queue);
-      const isDeleted = await forgetWithChain(backend, tracker, job);
-      if (isDeleted) await deleteSteps(job, false);
-      return isDeleted;
-    },
+    forgetFailed: (id, queue) => forgetOne(id, queue, false),
+    flushOne: (id, queue) => forgetOne(id, queue, true),
     flushFailed: (queue) => flush(queue, null, () => backend.flushFailed(queue)),
     ...(flushBefore && {
       flushFailedBefore: (time, queue) => flush(queue, time, () => flushBefore(time, queue)),

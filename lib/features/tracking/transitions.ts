@@ -203,6 +203,7 @@ export function undoingAgain(record: JobRecord): JobRecord {
     claimMs: undefined,
     timeline: undefined,
     failedDelivery: undefined,
+    resumedAt: undefined,
   };
 }
 

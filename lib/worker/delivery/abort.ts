@@ -30,6 +30,10 @@ export class AbortState {
     return this.#controller.signal;
   }
 
+  get isSignalAborted(): boolean {
+    return this.#controller?.signal.aborted ?? false;
+  }
+
   get reason(): Error | null {
     this.#noteLoss();
     return this.#reason;

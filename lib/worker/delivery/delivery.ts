@@ -349,6 +349,10 @@ export class Delivery implements HeldDelivery {
     return this.#abort.signal;
   }
 
+  get hasSeenAbort(): boolean {
+    return this.#abort.isSignalAborted;
+  }
+
   get abortReason(): Error | null {
     return this.#abort.reason;
   }

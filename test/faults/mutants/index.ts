@@ -10,6 +10,7 @@ import { redisMutants } from './redis.mutants.js';
 import { sqlMutants } from './sql.mutants.js';
 import { sqliteMutants } from './sqlite.mutants.js';
 import { sqsMutants } from './sqs.mutants.js';
+import { stepMutants } from './steps.mutants.js';
 import { workerMutants } from './worker.mutants.js';
 
 /** Deliberate, realistic bugs in the library, one per mutant. */
@@ -26,4 +27,5 @@ export const sourceMutants: SourceMutants = {
   ...queueMutants,
   ...workerMutants,
   ...featureMutants,
+  ...stepMutants,
 };

@@ -54,8 +54,20 @@ describe('a failed undo', () => {
   it('is given up by forget(), after which no key returns', async () => {
     const { site, job, admin } = await debtor('failed');
     expect([await admin.steps.forget(job.id), await site.owed()]).toEqual([true, []]);
-    await site.repair(job);
+    await admin.failed.retry(job.id).then(() => job.signal('early'));
+    await site.repair();
     expect(site.ran).toEqual(['charge', 'charge', 'ship']);
+  });
+
+  it('continues from its cursor', async () => {
+    const site = await shop();
+    const undo = ({ cursor, checkpoint }) =>
+      cursor ? site.call(cursor) : checkpoint('second half').then(throwing(new Error('No.')));
+    const job = await site.begin((steps) =>
+      site.step(steps, 'A', { undo: (_, step) => undo(step) }).then(throwing(new Error('No.'))),
+    );
+    await site.admin.steps.retryUndos(job.id).then(() => site.drain());
+    expect(site.ran).toEqual(['A', 'second half']);
   });
 
   it('is reported when it expires', async () => {

@@ -209,6 +209,19 @@ function failing(servers: Servers, logic: Tags): void {
     expect([site.ran.join(), keys.size]).toEqual(['A1,A2,A3,B1,B2,B3', 2]);
   });
 
+  it('retries the undo of a cancelled job', async () => {
+    const site = new Site(servers);
+    const { steps: admin } = site.main.admin;
+    let undo: () => unknown = throwing(new Error('Down.'));
+    const job = await site.run((steps) => steps.run('A', () => 1, { undo }).then(() => steps.waitFor('go')));
+    await site.parked().then(() => job.cancel());
+    await waitFor('its end', async () => !(await job.steps()).isUndoing);
+    undo = site.note('undone');
+    expect(await admin.retryUndos(job.id)).toBe('retried');
+    await waitFor('no debt', async () => !(await job.steps()).isUndoing && site.ran.length === 1);
+    expect((await admin.owing()).jobs.map(({ id }) => id)).not.toContain(job.id);
+  });
+
   it('undoes in reverse order', logic, async () => {
     const site = new Site(servers);
     const job = await site.run(

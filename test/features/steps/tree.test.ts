@@ -18,6 +18,7 @@ describe.for([
         step: (name) => site.step(steps, name),
         charge: (name) => site.charge(steps, name),
         nap: () => steps.sleep('nap', { seconds: 60 }),
+        later: (name) => steps.sleep('later', { seconds: 5 }).then(() => site.step(steps, name)),
         child: (name, options = site.here) =>
           steps.job(name, new (name in handlers ? Order : LabelledJob)(name), options),
       }),
@@ -37,10 +38,10 @@ describe.for([
     );
     if (how === 'forgotten') await site.admin.failed.forget(child.id, site.here);
     await site.pass(10 * DAY).then(() => site.repair(job));
-    expect([site.ran, await end(), await childOf(job)]).toEqual([
+    expect([site.ran, await end(), await site.stateOf(child)]).toEqual([
       ['charge', 'box', 'ship'],
       ['succeeded', 0],
-      child,
+      'succeeded',
     ]);
   });
 
@@ -57,6 +58,90 @@ describe.for([
       expect(site.ran).toEqual(['charge', 'undo charge', 'charge', 'ship']);
     },
   );
+
+  it('ships once if three generations are retried together', async () => {
+    const { site } = await family(
+      { order: (run) => run.charge().then(() => run.child('middle')), middle: (run) => run.child('ship') },
+      'ship',
+    );
+    await site.repair();
+    expect(site.ran).toEqual(['charge', 'undo charge', 'charge', 'ship']);
+  });
+
+  it('does not rerun an undone parent for a child whose failure it had handled', async () => {
+    const { site, child, end } = await family(
+      {
+        order: (run) =>
+          run
+            .child('mail')
+            .catch(() => run.charge())
+            .then(() => run.step('check')),
+      },
+      'mail',
+      'check',
+    );
+    await site.repair(child);
+    expect([site.ran, await end()]).toEqual([
+      ['charge', 'undo charge'],
+      ['failed', 2],
+    ]);
+  });
+
+  it('keeps a failure that a resumed child had handled', async () => {
+    const { site, job } = await family(
+      {
+        order: (run) => Promise.all([run.child('pay'), run.later('ship')]),
+        pay: (run) => run.step('card').catch(() => run.child('bill')),
+        bill: (run) => run.step('invoice').then(run.nap),
+      },
+      'card',
+      'ship',
+    );
+    await site
+      .pass(5)
+      .then(() => site.repair(job))
+      .then(() => site.pass(60));
+    expect([site.ran, await site.stateOf(job)]).toEqual([['invoice', 'ship'], 'succeeded']);
+  });
+
+  it('resumes a cancelled child whose undo is retried at the same time', async () => {
+    const { site, job } = await family(
+      {
+        order: (run) => Promise.all([run.child('pay'), run.later('ship')]),
+        pay: (run) => run.charge().then(run.nap),
+      },
+      'undo charge',
+      'ship',
+    );
+    await site
+      .pass(5)
+      .then(() => site.repair())
+      .then(() => site.pass(60));
+    expect([site.ran.filter((name) => name !== 'ship'), await site.stateOf(job)]).toEqual([
+      ['charge', 'undo charge', 'charge'],
+      'succeeded',
+    ]);
+  });
+
+  it('does not repeat a handler that has finished while its parent failed', async () => {
+    const { site, job } = await family(
+      { order: (run) => Promise.all([run.child('mail', {}), run.later('ship')]) },
+      'ship',
+    );
+    site.plain = (label) => site.pass(5).then(() => site.call(label));
+    const runChild = () =>
+      site.main
+        .worker()
+        .processNext(1)
+        .then(() => site.drain());
+    await runChild()
+      .then(() => site.repair(job))
+      .then(runChild);
+    expect([site.ran, await job.result()]).toEqual([
+      ['mail', 'ship'],
+      ['mail', 'ship'],
+    ]);
+  });
 
   it('undoes from the youngest on', async () => {
     const { site, job } = await family({

@@ -166,6 +166,14 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
   if (/StepsDeadline|InvalidStep/.test(error))
     return at + 4_000 >= deliveries[0].at + deadlineSeconds * 1_000;
   if (job.isBullMq && ledger.isDisturbed(job) && since === 0) return true;
+  // A retried child is refused if it cannot take its undone ancestor along.
+  if (
+    error === 'FailJobException' &&
+    job.parent?.ancestry.some(({ tags }) => tags.has('has-undo')) &&
+    job.failedAt < at &&
+    mayBeRetried(ledger, job, 0, at)
+  )
+    return true;
   if (cause === 'crash-limit') {
     const progress = [...ledger.charges.values()].findLast(
       ({ run, finishedAt }) => run.job === job && finishedAt < Math.min(run.endedAt + 1_000, at),

@@ -1,0 +1,85 @@
+import type { CaughtBy, SourceMutant, SourceMutants } from './mutant.js';
+
+function mutant(name: string, find: string, replace: string, caughtBy: CaughtBy): SourceMutant {
+  return { patches: [{ file: `lib/features/steps/${name}.ts`, find, replace }], caughtBy };
+}
+
+const test = (file: string, title: string): CaughtBy => ({
+  file: `test/features/steps/${file}.test.ts`,
+  tests: [title],
+});
+
+export const stepMutants: SourceMutants = {
+  'steps start a round before a failed undo is paid': mutant(
+    'session',
+    'this.journal.debts.length === 0',
+    'this.journal.undos.length === 0',
+    test('debts', 'is paid before the next round'),
+  ),
+  'steps keep the idempotency keys of an undone round': mutant('session', ':${round}:', ':0:', {
+    simulation: 'undone-key-reused',
+  }),
+  'steps drop the debt of a cancelled job': mutant('steps', 'journal.owed.length > 0', 'false', {
+    simulation: 'undo-lost',
+  }),
+  'steps lose a debt in a flush': mutant(
+    'steps',
+    '(keepsDebts ?',
+    '(false ?',
+    test('debts', 'is all that a retry runs of a job that was flushed'),
+  ),
+  'steps count a removed undo as paid': mutant(
+    'handler-steps',
+    'if (undo) this',
+    'this',
+    test('debts', 'stays owed if its step has lost the option'),
+  ),
+  'steps do not record the start of a step with an undo': mutant(
+    'attempts',
+    'if (!step.isUncertain)',
+    'if (false)',
+    test('debts', 'reports a step that ends with a crash, and keeps its key in the next round'),
+  ),
+  'steps add up crashes despite progress': mutant(
+    'rounds',
+    'if (attempts === 1)',
+    'if (true)',
+    test('debts', 'after steps leave the job succeeded'),
+  ),
+  'steps excuse crashes without progress': mutant(
+    'rounds',
+    'progress?.mark === mark',
+    'false',
+    test('debts', 'after the same checkpoint leave the job failed'),
+  ),
+  'steps delete the journal of a job that can be retried': mutant(
+    'stopped-jobs',
+    '(await this.isUnlisted(id, stopped))',
+    'true',
+    test('debts', 'keeps a journal exactly as long as its job can be retried'),
+  ),
+  'steps show a sensitive value': mutant(
+    'attempts',
+    ', shown: REDACTED',
+    '',
+    test('debts', 'shows a sensitive value only to the handler'),
+  ),
+  'steps undo a parent before its child': mutant(
+    'verdicts',
+    'active.length === 0',
+    'true',
+    test('tree', 'undoes from the youngest on'),
+  ),
+  'steps replace a child that its parent has cancelled': mutant(
+    'children',
+    "if (isSuspended) return 'resume'",
+    "if (isSuspended) return 'replace'",
+    test('tree', 'resumes a listed child and its cancelled sibling'),
+  ),
+  'steps run the child of an undone parent': mutant(
+    'child-runs',
+    "choice === 'run'",
+    'true',
+    test('tree', 'ships once after an undo if the retry begins with: all'),
+  ),
+};
