@@ -12,12 +12,15 @@ import { Random } from '../../support/random.js';
 import { type CallEntry, KEYED_CALLS } from '../history/entries.js';
 import { type HistoryWriter, nowUs } from '../history/history-writer.js';
 import { faultVariable, type FeatureSetup, runHistory } from './fault-environment.js';
-import type { FeaturePlan, FeatureRole } from './feature-plan.js';
+import { type FeaturePlan, type FeatureRole, WORKFLOW_ENDINGS, type WorkflowEnding } from './feature-plan.js';
 import { FeatureJob, SteppedJob } from './feature.job.js';
+import { WorkflowJob } from './workflow.job.js';
 
 const RETRY_MS = 50;
 /** Each kind of call is made at least and at most this often. */
-const ROUNDS = { least: 4, most: 40 };
+const ROUNDS = { least: 4, most: 36 };
+/** A workflow takes about six deliveries, so there are fewer of them. */
+const MAX_WORKFLOWS = 12;
 const MEMBERS = 4;
 const ENDINGS = ['retried', 'succeeds', 'fails', 'cancelled'] as const;
 
@@ -26,7 +29,7 @@ interface Database {
   close(): void;
 }
 
-type Call = Pick<CallEntry, 'call' | 'of' | 'step' | 'id' | 'ending'>;
+type Call = Pick<CallEntry, 'call' | 'of' | 'step' | 'id' | 'ending' | 'workflow'>;
 
 /** Uses every feature, again and again, until the run's faults are over. It records each call. */
 export class FeatureLoad {
@@ -45,9 +48,10 @@ export class FeatureLoad {
       await this.schedules.upsert('schedule', { everySeconds: 1, overlap: 'skip', job });
     });
     await Promise.all([
-      this.#repeat(500, (round) => this.#track(`job-${round}`, round)),
-      this.#repeat(1_500, (round) => this.#batch(`batch-${round}`, round)),
-      this.#repeat(1_500, (round) => this.#flow(`flow-${round}`, round)),
+      this.#repeat(700, (round) => this.#track(`job-${round}`, round)),
+      this.#repeat(1_800, (round) => this.#batch(`batch-${round}`, round)),
+      this.#repeat(1_800, (round) => this.#flow(`flow-${round}`, round)),
+      this.#repeat(1_800, (round) => this.#workflow(`workflow-${round}`, round), MAX_WORKFLOWS),
       this.#repeat(250, (round) => this.#debounce('steady-key', round, false)),
       this.#repeat(500, (round) => this.#debounce('cancelled-key', round, true)),
       this.#contend('key-without-steps', 0),
@@ -58,9 +62,13 @@ export class FeatureLoad {
     await this.#insist({ call: 'schedule', of: 'schedule' }, () => this.schedules.remove('schedule'));
   }
 
-  async #repeat(longestPauseMs: number, step: (round: number) => Promise<unknown>): Promise<void> {
+  async #repeat(
+    longestPauseMs: number,
+    step: (round: number) => Promise<unknown>,
+    most = ROUNDS.most,
+  ): Promise<void> {
     const isOver = (): boolean => runHistory().includes('"kind":"faults-over"');
-    for (let round = 0; round < ROUNDS.least || (round < ROUNDS.most && !isOver()); round += 1) {
+    for (let round = 0; round < ROUNDS.least || (round < most && !isOver()); round += 1) {
       await step(round);
       await sleep(this.#random.integer(0, longestPauseMs));
     }
@@ -74,6 +82,16 @@ export class FeatureLoad {
     const id = await this.#call({ call: 'track', of }, () => this.queue.push(job, options));
     if (typeof id !== 'string' || round % 3 !== 0) return;
     await sleep(this.#random.integer(0, 100));
+    await this.#cancel(of, id);
+  }
+
+  async #workflow(of: string, round: number): Promise<void> {
+    const endings = Object.keys(WORKFLOW_ENDINGS) as WorkflowEnding[];
+    const ending = endings[round % endings.length] ?? 'succeeds';
+    const job = new WorkflowJob(JSON.stringify({ of, ending, durationMs: this.#random.integer(2, 80) }));
+    const id = await this.#call({ call: 'workflow', of, workflow: ending }, () => this.queue.push(job));
+    if (typeof id !== 'string' || ending !== 'races-cancel') return;
+    await sleep(this.#random.integer(0, 1_000));
     await this.#cancel(of, id);
   }
 

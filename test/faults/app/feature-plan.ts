@@ -38,3 +38,23 @@ export interface FeaturePlan {
   /** The jobs of its flow whose results it must receive. */
   readonly after?: readonly string[];
 }
+
+/** How a workflow can end, with the final states of its two jobs. In `races-cancel`, the pusher cancels it at a random time. */
+export const WORKFLOW_ENDINGS = {
+  cancelled: { parent: 'cancelled', child: 'cancelled' },
+  'fails-before-child': { parent: 'failed', child: 'cancelled' },
+  succeeds: { parent: 'succeeded', child: 'succeeded' },
+  'fails-after-child': { parent: 'failed', child: 'succeeded' },
+  'races-cancel': { parent: 'succeeded', child: 'succeeded' },
+  'child-fails': { parent: 'failed', child: 'failed' },
+} as const;
+
+export type WorkflowEnding = keyof typeof WORKFLOW_ENDINGS;
+
+/** A workflow is a parent and its child, both with steps and undos. `durationMs` applies to each step and undo. */
+export interface WorkflowPlan extends Pick<FeaturePlan, 'of' | 'durationMs'> {
+  readonly ending: WorkflowEnding;
+}
+
+/** The name of a workflow's child in the history. */
+export const childOf = (workflow: string): string => `${workflow}-child`;

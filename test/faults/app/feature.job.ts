@@ -13,7 +13,7 @@ const OVERLAPPING_MS = 1_100;
 /** The first job in each of these roles kills its worker after its effect. */
 const FATAL_ROLES = process.env['FAULT_FATAL_ROLES']?.split(',') ?? [];
 
-const OPTIONS = {
+export const FEATURE_JOB_OPTIONS = {
   queue: FEATURE_QUEUE,
   maxAttempts: 100,
   backoff: 0.1,
@@ -26,7 +26,7 @@ let runs = 0;
  * Records its runs, and returns the name of the run. It ignores its signal, as a handler may. It has enough attempts for any
  * fault, and its own lease, because a claim on RabbitMQ would otherwise last for 30 seconds.
  */
-@Job(OPTIONS)
+@Job(FEATURE_JOB_OPTIONS)
 export class FeatureJob {
   constructor(readonly plan: string) {}
 
@@ -65,7 +65,7 @@ export class FeatureJob {
 }
 
 /** Runs its plan in two steps, and sleeps between them. */
-@Job({ ...OPTIONS, steps: true })
+@Job({ ...FEATURE_JOB_OPTIONS, steps: true })
 export class SteppedJob {
   constructor(readonly plan: string) {}
 

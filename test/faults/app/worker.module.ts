@@ -9,6 +9,7 @@ import { watchLoopLag } from './loop-lag.js';
 import { withNotedCommits } from './noted-commits.js';
 import { OutcomesListener } from './outcomes.listener.js';
 import { SentSettlements } from './sent-settlements.js';
+import { WorkflowChildJob, WorkflowJob } from './workflow.job.js';
 
 const history = faultHistory();
 const sent = new SentSettlements();
@@ -30,7 +31,11 @@ class Up implements OnApplicationBootstrap {
     OutcomesListener,
     Up,
     // A worker with steps does not start without a state store.
-    ...provideJobs(FaultJob, FeatureJob, ...(featureSetup() ? [SteppedJob] : [])),
+    ...provideJobs(
+      FaultJob,
+      FeatureJob,
+      ...(featureSetup() ? [SteppedJob, WorkflowJob, WorkflowChildJob] : []),
+    ),
   ],
 })
 class FaultModule {}

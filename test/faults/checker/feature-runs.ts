@@ -1,4 +1,4 @@
-import type { CallEntry, HistoryEntry, RunEndEntry, RunStartEntry } from '../history/entries.js';
+import type { CallEntry, EntryFields, HistoryEntry, RunEndEntry, RunStartEntry } from '../history/entries.js';
 import { wasFrozen } from './causes.js';
 import type { Evidence, FeatureState } from './evidence.js';
 import { endsProcess, LATE_US, overlaps, reachesWire, touches } from './fault-spans.js';
@@ -43,7 +43,7 @@ export const hasFailed = ({ end }: FeatureRun): boolean => end?.outcome === 'fai
 /** Whether a fault up to `untilUs` can have cost a run its lease or its claim, or kept it from recording its outcome. */
 export function wasDisturbed(
   evidence: Evidence,
-  { process, atUs, toUs }: FeatureRun,
+  { process, atUs, toUs }: Pick<FeatureRun, 'process' | 'atUs' | 'toUs'>,
   untilUs: number,
 ): boolean {
   // The lease began before the handler, and a call that a fault hit can hang for a while afterwards.
@@ -61,7 +61,7 @@ export function wasDisturbed(
 }
 
 /** Whether a run can have been admitted before `byUs`, although its handler started later. */
-export function wasHeldUp(evidence: Evidence, { process, atUs }: FeatureRun, byUs: number): boolean {
+export function wasHeldUp(evidence: Evidence, { process, atUs }: EntryFields, byUs: number): boolean {
   if (wasFrozen(evidence, process, byUs, atUs)) return true;
   return evidence.faults.some(
     (span) =>

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { FeatureRole } from '../app/feature-plan.js';
-import type { CallEntry, RunEndEntry } from '../history/entries.js';
+import { childOf, type FeatureRole, WORKFLOW_ENDINGS, type WorkflowEnding } from '../app/feature-plan.js';
+import type { CallEntry, RunEndEntry, StepEntry } from '../history/entries.js';
 import type { FeatureState, FinalBatch } from './evidence.js';
 import { ScriptedRun } from './scripted-run.js';
 
@@ -69,6 +69,27 @@ class FeatureHistory extends ScriptedRun {
 
   debounce(step: number): this {
     return this.call({ call: 'debounce', of: 'key', step, returned: `d${step}` });
+  }
+
+  /** The step `pack` belongs to the child, and the others to the parent. */
+  step(
+    name: string,
+    events: readonly StepEntry['event'][],
+    { value = name, key = name, process = 'worker-1' } = {},
+  ): this {
+    const job = name === 'pack' ? { id: 'child', of: childOf('w') } : { id: 'w', of: 'w' };
+    for (const event of events) this.write(process, { kind: 'step', event, ...job, name, value, key });
+    return this;
+  }
+
+  finished(...names: string[]): this {
+    for (const name of names) this.step(name, ['started', 'returned', 'received']);
+    return this;
+  }
+
+  undone(...names: string[]): this {
+    for (const name of names) this.step(name, ['undo-started', 'undone']);
+    return this;
   }
 
   /** Each history has only the feature that it is about. */
@@ -269,6 +290,86 @@ describe('for unique keys, the checker', () => {
     ['a push that joined and also ran', ranKeyed(contended('join', 'k1'), 1, 2), 'duplicate-ran'],
     ['a replaced job that still waits', ranKeyed(replaced(), 2).status('k1', 'waiting'), 'key-stranded'],
     ['a key that stays held', ranKeyed(contended('drop', false), 1), 'key-stranded'],
+  ]);
+});
+
+const workflow = (ending: WorkflowEnding) =>
+  on()
+    .call({ call: 'workflow', of: 'w', workflow: ending, returned: 'w' })
+    .status('w', WORKFLOW_ENDINGS[ending].parent)
+    .status('child', WORKFLOW_ENDINGS[ending].child);
+const charged = (ending: WorkflowEnding) => workflow(ending).finished('reserve', 'pack', 'charge');
+const raced = () => charged('races-cancel').call({ call: 'cancel', of: 'w', id: 'w', returned: true });
+const killedAfter = (...events: StepEntry['event'][]) =>
+  workflow('cancelled')
+    .step('reserve', events, { process: 'worker-2', value: 'lost' })
+    .fault('killed', 'worker-2');
+
+describe('for steps, the checker', () => {
+  check([
+    ['a replay', charged('succeeds').step('reserve', ['received'])],
+    ['a parent that still waits', workflow('succeeds').status('w', 'waiting'), 'status-unfinished'],
+    ['a child that still waits', charged('succeeds').status('child', 'waiting'), 'status-unfinished'],
+    ['a failure that was not planned', workflow('succeeds').status('w', 'failed'), 'status-wrong'],
+    ['a success after cancel() returned true', raced(), 'status-wrong'],
+    ['a second run of a step in flight', killedAfter('started').finished('reserve').undone('reserve')],
+    [
+      'the late start of a frozen worker',
+      frozen(workflow('succeeds'))
+        .finished('pack')
+        .healed()
+        .step('pack', ['started'], { process: 'worker-2' }),
+    ],
+    ['a second run of a finished step', charged('succeeds').finished('pack'), 'step-repeated'],
+    [
+      'another value in a replay',
+      charged('succeeds').step('pack', ['received'], { value: 'other' }),
+      'step-repeated',
+    ],
+    [
+      'another idempotency key',
+      killedAfter('started').step('reserve', ['started'], { key: 'other' }),
+      'step-key-changed',
+    ],
+  ]);
+});
+
+describe('for undos, the checker', () => {
+  check([
+    ['the child first, then the parent in reverse', charged('cancelled').undone('pack', 'charge', 'reserve')],
+    ['no undo of a child that succeeded', raced().status('w', 'cancelled').undone('charge', 'reserve')],
+    ['no undo of a step whose worker was lost', killedAfter('started', 'returned')],
+    ['no undo of a received value', killedAfter('started', 'returned', 'received'), 'undo-missing'],
+    [
+      'no undo of a step that returned without a fault',
+      workflow('cancelled').step('reserve', ['started', 'returned']),
+      'undo-missing',
+    ],
+    ['no undo of a failed child', charged('child-fails').undone('charge', 'reserve'), 'undo-missing'],
+    ['an undo of a job that succeeded', charged('succeeds').undone('charge'), 'undo-extra'],
+    [
+      'an undo of a child that succeeded',
+      charged('fails-after-child').undone('pack', 'charge', 'reserve'),
+      'undo-extra',
+    ],
+    ['an undo of a step that never returned', killedAfter('started').undone('reserve'), 'undo-value'],
+    [
+      'an undo with the value of a lost run',
+      killedAfter('started', 'returned')
+        .finished('reserve')
+        .step('reserve', ['undo-started', 'undone'], { value: 'lost' }),
+      'undo-value',
+    ],
+    [
+      'undos in the order of the steps',
+      charged('cancelled').undone('pack', 'reserve', 'charge'),
+      'undo-order',
+    ],
+    [
+      'a parent before its child',
+      charged('cancelled').undone('charge', 'pack', 'reserve'),
+      'undo-before-child',
+    ],
   ]);
 });
 

@@ -1,4 +1,4 @@
-import type { FeatureRole } from '../app/feature-plan.js';
+import type { FeatureRole, WorkflowEnding } from '../app/feature-plan.js';
 
 /** The operations that end a delivery. A requeue is recorded as `defer`, because neither uses an attempt. */
 export type SettledOperation = 'ack' | 'release' | 'defer' | 'fail';
@@ -128,6 +128,7 @@ export interface CallEntry extends EntryFields {
     | 'track'
     | 'debounce'
     | 'batch'
+    | 'workflow'
     | 'commit'
     | 'rollback'
     | 'cancel'
@@ -142,6 +143,8 @@ export interface CallEntry extends EntryFields {
   readonly id?: string;
   /** What is planned for a batch. */
   readonly ending?: 'succeeds' | 'fails' | 'retried' | 'cancelled';
+  /** What is planned for a workflow. */
+  readonly workflow?: WorkflowEnding;
   /** An id, false for a dropped push, or the result of `cancel()`. A call that threw has an `error` instead. */
   readonly returned?: string | boolean;
   readonly error?: string;
@@ -170,6 +173,19 @@ export interface RunAckedEntry extends EntryFields {
   readonly id: string;
 }
 
+/** The progress of a workflow's step or of its undo. `received` means that the handler got the value, also in a replay. */
+export interface StepEntry extends EntryFields {
+  readonly kind: 'step';
+  readonly event: 'started' | 'returned' | 'received' | 'undo-started' | 'undone';
+  readonly id: string;
+  /** The name of the workflow or of its child. */
+  readonly of: string;
+  readonly name: string;
+  readonly value: string;
+  /** For `started`: the idempotency key. */
+  readonly key?: string | undefined;
+}
+
 /** A worker has changed jobs and records in one commit. Only its first one is recorded. */
 export interface CommittedEntry extends EntryFields {
   readonly kind: 'committed';
@@ -195,6 +211,7 @@ export type HistoryEntry =
   | RunStartEntry
   | RunEndEntry
   | RunAckedEntry
+  | StepEntry
   | CommittedEntry
   | FaultsOverEntry;
 

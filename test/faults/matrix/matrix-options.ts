@@ -48,7 +48,7 @@ recorded history. It needs the same servers as npm run test:servers.
   --only=<names>     only these scenarios and targets, separated by commas; may be repeated
   --prefetch=on|off  whether the workers prefetch; by default it varies between runs
   --queues=1|3       how many queues the jobs use; by default it varies between runs
-  --features=on|off  whether tracking, keys, schedules, batches, flows, debounce, limits and the outbox are at work too;
+  --features=on|off  whether tracking, keys, steps, schedules, batches, flows, debounce, limits and the outbox are at work too;
                      by default it varies between runs
   --parallel=<n>     the number of concurrent runs; defaults to 3
   --minutes=<n>      starts no run after this time; each round runs every scenario once

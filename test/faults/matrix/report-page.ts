@@ -33,12 +33,15 @@ ${reasonsOf(fields)}
 ## When a run passes
 
 No job may be lost or invented, and every second delivery must have a known cause. With the features on, the workers also run tracked, keyed, debounced and
-scheduled jobs, batches and flows, which the tables do not count. Then these rules apply too:
+scheduled jobs, jobs with steps, batches and flows, which the tables do not count. Then these rules apply too:
 
 - Every tracked job ends in a status that agrees with its runs, and does not start after its success was acked.
 - Every batch and flow ends, counts each member once, and has each callback succeed once.
 - The last arguments of a debounce key run last, and a due time of a schedule succeeds at most once.
 - The jobs of a unique key run in the order of their pushes, with or without steps. An accepted job runs unless it is replaced, and the key ends up free.
+- Every job with steps ends. A step has one idempotency key, and does not run again once the handler has received its value.
+- The finished steps of a failed or cancelled job are undone with their own values, in reverse order, and after those of an unfinished child.
+  A job or child that succeeded is not undone, and neither is a step whose worker was lost in flight.
 - Jobs overlap only as their key, schedule or limit allows, unless a fault cost one of them its lease.
 - No timer and no job of the outbox is left.
 

@@ -112,7 +112,7 @@ async function openReader({ driver, options }: FaultConnection) {
 function idsIn(entries: readonly HistoryEntry[]) {
   const [jobs, batches] = [new Set<string>(), new Set<string>()];
   for (const entry of entries) {
-    if (entry.kind === 'run-start') jobs.add(entry.id);
+    if (entry.kind === 'run-start' || entry.kind === 'step') jobs.add(entry.id);
     if (entry.kind === 'call' && typeof entry.returned === 'string')
       (entry.call === 'batch' ? batches : jobs).add(entry.returned);
   }

@@ -11,6 +11,7 @@ import type { Violation } from '../verdict.js';
 import { batches } from './batches.js';
 import { keys } from './keys.js';
 import { statuses, succeedsOnce, withdrawnJobs } from './tracked-jobs.js';
+import { workflows } from './workflows.js';
 
 /** The last arguments of a key run, and no run has older arguments than the one before it. */
 const debounceOrder: FeatureRule = (evidence) => {
@@ -66,13 +67,20 @@ const allUsed: FeatureRule = ({ runs }) =>
     .filter((role) => !runs.some((run) => run.role === role))
     .map((role) => invalid('feature-unused', `no job ran in the role ${role}`));
 
+const undosUsed: FeatureRule = ({ entries }) =>
+  entries.some((entry) => entry.kind === 'step' && entry.event === 'undone')
+    ? []
+    : [invalid('feature-unused', 'no step was undone')];
+
 const RULES: readonly FeatureRule[] = [
   allUsed,
+  undosUsed,
   statuses,
   succeedsOnce,
   withdrawnJobs,
   batches,
   keys,
+  workflows,
   debounceOrder,
   oneAtATime,
   dueTimes,
@@ -88,6 +96,7 @@ const UNFINISHED: ReadonlySet<string> = new Set([
   'callback-missing',
   'key-lost',
   'key-stranded',
+  'undo-missing',
   'timer-left',
   'outbox-left',
 ]);
