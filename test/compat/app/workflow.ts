@@ -1,17 +1,19 @@
 // Jobs with durable steps, which exist since version 0.3.0. The test gives each job its list of steps.
 import { FailJobException, Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
 import { report } from './channel.js';
+import { type Behaviour, Step } from './features.module.js';
 import { EXACT_VALUE, PAYLOAD } from './payload.js';
 
-/** `fail` and `hang` succeed in a worker that is fixed. */
-type Work = 'succeed' | 'fail' | 'hang';
+/** `fail`, `throw` and `hang` succeed in a worker that is fixed. Only `throw` is retried. */
+type Work = 'succeed' | 'fail' | 'throw' | 'hang';
 
 /** The first field of each is the name of the step. A `run` reports that name as its label, and its undo "undo <name>". */
 export type Planned =
-  | { readonly run: string; readonly work?: Work; readonly undo?: Work }
+  | { readonly run: string; readonly work?: Work; readonly undo?: Work; readonly backoff?: number }
   | { readonly sleep: string; readonly seconds: number }
   | { readonly waitFor: string; readonly timeoutSeconds?: number }
-  | { readonly child: string; readonly queue: string; readonly plan: readonly Planned[] };
+  | { readonly child: string; readonly queue: string; readonly plan: readonly Planned[] }
+  | { readonly plainChild: string; readonly queue: string; readonly behaviour: Behaviour };
 
 @Job({ steps: true, maxAttempts: 100, backoff: 0 })
 export class Workflow {
@@ -49,13 +51,18 @@ async function take(planned: Planned, { date, data }: Workflow, delivery: JobDel
     const { child, queue, plan } = planned;
     return steps.job(child, workflowOf(queue, plan), { queue, metadata });
   }
+  if ('plainChild' in planned) {
+    const { plainChild, queue, behaviour } = planned;
+    return steps.job(plainChild, new Step(plainChild, behaviour, date, data), { queue, metadata });
+  }
   async function perform(work: Work, facts: object): Promise<void> {
     await report({ event: 'run', id, date, data, metadata, ...facts });
     if (work === 'succeed' || process.env['APP_IS_FIXED'] !== undefined) return;
     if (work === 'fail') throw new FailJobException('Not fixed yet.');
+    if (work === 'throw') throw new Error('Not fixed yet.');
     await new Promise(() => undefined);
   }
-  const { run: label, work = 'succeed', undo } = planned;
+  const { run: label, work = 'succeed', undo, ...options } = planned;
   return steps.run(
     label,
     async ({ idempotencyKey, cursor, checkpoint }) => {
@@ -63,8 +70,11 @@ async function take(planned: Planned, { date, data }: Workflow, delivery: JobDel
       await perform(work, { label, idempotencyKey, cursor });
       return EXACT_VALUE;
     },
-    undo && {
-      undo: (value, { idempotencyKey }) => perform(undo, { label: `undo ${label}`, idempotencyKey, value }),
+    {
+      ...options,
+      ...(undo && {
+        undo: (value, { idempotencyKey }) => perform(undo, { label: `undo ${label}`, idempotencyKey, value }),
+      }),
     },
   );
 }

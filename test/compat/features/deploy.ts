@@ -16,7 +16,7 @@ export type Story = (deploy: Deploy) => Promise<void>;
 /** For `expectRuns()`. */
 export const once = (...labels: string[]) => Object.fromEntries(labels.map((label) => [label, 1]));
 
-const COMMON_QUEUES = ['all', 'steps', 'parking', 'measured'];
+const COMMON_QUEUES = ['all', 'steps', 'parking', 'retry-all', 'measured'];
 
 /**
  * What runs in each stage, and which queues it watches. Every healthy worker also watches the common and the limited queues.

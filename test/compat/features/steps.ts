@@ -1,6 +1,7 @@
 import { expect } from 'vitest';
 import { EXACT_VALUE } from '../app/payload.js';
 import type { Planned } from '../app/workflow.js';
+import { current } from '../versions.js';
 import { type Deploy, type FeatureClient, once } from './deploy.js';
 
 const queue = 'steps';
@@ -9,6 +10,9 @@ const FOREVER = { waitFor: 'never' };
 const undoable = (run: string): Planned => ({ run, undo: 'succeed' });
 const keysOf = (deploy: Deploy, label: string) =>
   new Set(deploy.runs(label).map((run) => run.idempotencyKey));
+
+/** Some guarantees are newer than 0.3.0, so they do not hold after a rollback. */
+const isUpgrade = (deploy: Deploy) => deploy.versions.reader === current;
 
 const timelinesOf = (ids: readonly string[]) => (client: FeatureClient) =>
   Promise.all(ids.map((id) => client.call('timeline', id)));
@@ -28,6 +32,18 @@ async function resultOf(deploy: Deploy, id: string): Promise<unknown> {
     error: null,
   });
   return deploy.writer.call('result', id);
+}
+
+/** Waits until the jobs are listed as failed, which is later than their status says so. */
+async function untilFailed(deploy: Deploy, ids: readonly string[], where = queue): Promise<void> {
+  await deploy.until(async () => {
+    const failed = (await deploy.writer.call('failed', where)).map(({ id }) => id);
+    expect(failed, 'the failed jobs').toEqual(expect.arrayContaining([...ids]));
+  });
+}
+
+async function retry(deploy: Deploy, id: string): Promise<void> {
+  await deploy.until(async () => expect(await deploy.reader.call('retry', queue, id)).toBe('retried'));
 }
 
 export async function signals(deploy: Deploy): Promise<void> {
@@ -87,6 +103,19 @@ export async function sleeps(deploy: Deploy): Promise<void> {
   await deploy.expectRuns({ ...once('slept', 'timed out'), 'too early': 0 });
 }
 
+export async function stepsInBackoff(deploy: Deploy): Promise<void> {
+  await deploy.reach('crashing');
+  const id = await deploy.writer.call('workflow', 'crashing', [
+    { run: 'backs off', work: 'throw', backoff: 5 },
+  ]);
+  await deploy.logged('job.parked', id);
+
+  await deploy.reach('finishing');
+  await resultOf(deploy, id);
+  await deploy.expectRuns({ 'backs off': 2 });
+  expect([...keysOf(deploy, 'backs off')], 'the idempotency keys').toEqual([expect.any(String)]);
+}
+
 /** Most backends forget an empty queue, so only its parked job keeps this one in the list. */
 export async function queuesWithOnlyParkedJobs(deploy: Deploy): Promise<void> {
   const id = await deploy.writer.call('workflow', 'parking', [FOREVER]);
@@ -115,6 +144,20 @@ export async function children(deploy: Deploy): Promise<void> {
   await deploy.reach('finishing');
   expect(await resultOf(deploy, id)).toEqual([[EXACT_VALUE], [[EXACT_VALUE]]]);
   await deploy.expectRuns(once('done child', 'grandchild'));
+}
+
+/** A replaced child would miss the signal. */
+export async function parkedChildrenWithUndos(deploy: Deploy): Promise<void> {
+  const child = { child: 'review', queue, plan: [undoable('assign'), { waitFor: 'verdict' }] };
+  const id = await deploy.writer.call('workflow', queue, [undoable('submit'), child]);
+  const { id: childId } = await deploy.ran('assign');
+  await untilParked(deploy, id, 'review');
+  await untilParked(deploy, childId, 'verdict');
+
+  await deploy.reach('finishing');
+  expect(await deploy.reader.call('signal', childId, 'verdict', 'approved')).toBe(true);
+  expect(await resultOf(deploy, id)).toEqual([EXACT_VALUE, [EXACT_VALUE, 'approved']]);
+  await deploy.expectRuns({ ...once('submit', 'assign'), 'undo submit': 0, 'undo assign': 0 });
 }
 
 /** The writer dies while it wakes the parent, and the history drops the child before the parent runs. */
@@ -153,6 +196,7 @@ export async function undos(deploy: Deploy): Promise<void> {
   const labels = ['reserve', 'charge', 'pack', 'member'];
   for (const label of labels) expect(await deploy.ran(`undo ${label}`)).toMatchObject({ value: EXACT_VALUE });
   deploy.expectOrder('undo charge', 'undo reserve');
+  if (isUpgrade(deploy)) deploy.expectOrder('undo pack', 'undo charge');
   await deploy.expectRuns(once(...labels, ...labels.map((label) => `undo ${label}`)));
 }
 
@@ -215,14 +259,64 @@ export async function retriedSteps(deploy: Deploy): Promise<void> {
   const steps = [{ state: 'succeeded' }, { state: 'failed', error: { message: 'Not fixed yet.' } }];
   const view = await deploy.handOver(timelinesOf(ids));
   expect(view).toMatchObject([{ steps }, { steps: [...steps, { type: 'undo', state: 'succeeded' }] }]);
-  for (const id of ids)
-    await deploy.until(async () => expect(await deploy.reader.call('retry', queue, id)).toBe('retried'));
+  for (const id of ids) await retry(deploy, id);
 
   await deploy.reach('finishing');
   for (const id of ids) await resultOf(deploy, id);
   expect(keysOf(deploy, 'resumed step').size, 'the idempotency keys of a resumed step').toBe(1);
   expect(keysOf(deploy, 'refunded').size, 'the idempotency keys of an undone step').toBe(2);
   await deploy.expectRuns({ kept: 1, 'resumed step': 2, refunded: 2, 'undo refunded': 1 });
+}
+
+/** The retry of a parent resumes its failed child. */
+export async function retriedParents(deploy: Deploy): Promise<void> {
+  if (!isUpgrade(deploy)) return;
+  const plan = [{ run: 'kept in a child' }, { run: 'resumed in a child', work: 'fail' }] as const;
+  const id = await deploy.writer.call('workflow', queue, [{ child: 'resumed', queue, plan }]);
+  await untilFailed(deploy, [id, (await deploy.ran('kept in a child')).id]);
+  await deploy.reach('opened');
+  await retry(deploy, id);
+
+  await deploy.reach('finishing');
+  expect(await resultOf(deploy, id)).toEqual([[EXACT_VALUE, EXACT_VALUE]]);
+  await deploy.expectRuns({ 'kept in a child': 1, 'resumed in a child': 2 });
+  expect(keysOf(deploy, 'resumed in a child').size, 'the idempotency keys of a resumed step').toBe(1);
+}
+
+/** A retry runs the failed undo before it starts afresh. */
+export async function retriedUndos(deploy: Deploy): Promise<void> {
+  if (!isUpgrade(deploy)) return;
+  const plan = [
+    { run: 'loan', undo: 'fail' },
+    { run: 'payout', work: 'fail' },
+  ] as const;
+  const id = await deploy.writer.call('workflow', queue, plan);
+  await untilFailed(deploy, [id]);
+  await deploy.reach('opened');
+  await retry(deploy, id);
+
+  await deploy.reach('finishing');
+  await resultOf(deploy, id);
+  await deploy.expectRuns({ loan: 2, 'undo loan': 2, payout: 2 });
+  deploy.expectOrder('undo loan', 'loan', 'payout');
+  expect(deploy.runs('undo loan', current)).toMatchObject([{ value: EXACT_VALUE }]);
+  expect(keysOf(deploy, 'undo loan').size, 'the idempotency keys of a retried undo').toBe(1);
+  expect(keysOf(deploy, 'loan').size, 'the idempotency keys of an undone step').toBe(2);
+}
+
+/** The parent starts afresh while its old child is retried too. Only one child may do the work. */
+export async function retriedTogether(deploy: Deploy): Promise<void> {
+  if (!isUpgrade(deploy)) return;
+  const child = { plainChild: 'print ticket', queue: 'retry-all', behaviour: 'fail' } as const;
+  const id = await deploy.writer.call('workflow', child.queue, [undoable('seat'), child]);
+  await untilFailed(deploy, [id, (await deploy.ran('print ticket')).id], child.queue);
+  await deploy.reach('opened');
+  await deploy.reader.call('admin', 'failed.retryAll', { queue: child.queue });
+
+  await deploy.reach('finishing');
+  await resultOf(deploy, id);
+  // The child's first run is the one that failed.
+  await deploy.expectRuns({ seat: 2, 'undo seat': 1, 'print ticket': 2 });
 }
 
 export async function keysOfParkedJobs(deploy: Deploy): Promise<void> {
