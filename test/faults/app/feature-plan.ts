@@ -7,6 +7,7 @@ export const FEATURE_QUEUE = 'faults-features';
  * - `keyed`, `untracked-keyed`: pushed with a unique key. If it has steps, it also runs as `first-step` before it sleeps.
  * - `member`, `tracked-member`: part of a batch or a flow.
  * - `onSuccess`, `onFailure`, `onFinish`: a callback.
+ * - `undo`: the undo of a workflow's step.
  */
 export type FeatureRole =
   | 'tracked'
@@ -19,7 +20,8 @@ export type FeatureRole =
   | 'tracked-member'
   | 'onSuccess'
   | 'onFailure'
-  | 'onFinish';
+  | 'onFinish'
+  | 'undo';
 
 /** One job of a feature. */
 export interface FeaturePlan {

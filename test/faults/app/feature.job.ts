@@ -11,7 +11,7 @@ import { FEATURE_QUEUE, type FeaturePlan, type FeatureRole } from './feature-pla
 const OVERLAPPING_MS = 1_100;
 
 /** The first job in each of these roles kills its worker after its effect. */
-const FATAL_ROLES = process.env['FAULT_FATAL_ROLES']?.split(',') ?? [];
+export const FATAL_ROLES = process.env['FAULT_FATAL_ROLES']?.split(',') ?? [];
 
 export const FEATURE_JOB_OPTIONS = {
   queue: FEATURE_QUEUE,

@@ -3,8 +3,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { FailJobException, Handle, Job, JobDelivery, Queue } from '@kinetis/nestjs-queue';
 import type { StepEntry } from '../history/entries.js';
 import { HistoryWriter } from '../history/history-writer.js';
+import { FaultActs } from './fault-acts.js';
 import { childOf, WORKFLOW_ENDINGS, type WorkflowPlan } from './feature-plan.js';
-import { FEATURE_JOB_OPTIONS } from './feature.job.js';
+import { FATAL_ROLES, FEATURE_JOB_OPTIONS } from './feature.job.js';
 
 /** A job with undos, a sleep, a signal and a child. */
 @Job({ ...FEATURE_JOB_OPTIONS, steps: true })
@@ -12,10 +13,10 @@ export class WorkflowJob {
   constructor(readonly plan: string) {}
 
   @Handle()
-  async handle(history: HistoryWriter, delivery: JobDelivery): Promise<void> {
+  async handle(history: HistoryWriter, acts: FaultActs, delivery: JobDelivery): Promise<void> {
     const plan = JSON.parse(this.plan) as WorkflowPlan;
     const { id, steps } = delivery;
-    const run = undoableSteps(history, delivery, plan);
+    const run = undoableSteps(history, acts, delivery, plan);
     await run('reserve');
     await steps.sleep('pause', { seconds: 0.2 });
     const child = steps.job('parcel', new WorkflowChildJob(this.plan, id));
@@ -37,11 +38,11 @@ export class WorkflowChildJob {
   ) {}
 
   @Handle()
-  async handle(history: HistoryWriter, queue: Queue, delivery: JobDelivery): Promise<void> {
+  async handle(history: HistoryWriter, acts: FaultActs, queue: Queue, delivery: JobDelivery): Promise<void> {
     const plan = JSON.parse(this.plan) as WorkflowPlan;
     const { steps } = delivery;
     const parent = queue.job(this.parentId);
-    const run = undoableSteps(history, delivery, { ...plan, of: childOf(plan.of) });
+    const run = undoableSteps(history, acts, delivery, { ...plan, of: childOf(plan.of) });
     await run('pack');
     await steps.run('signal', () => parent.signal('packed'));
     await run('label');
@@ -52,16 +53,22 @@ export class WorkflowChildJob {
 }
 
 /** Returns a function that runs a step with an undo, and records both. Each run of a step has its own value. */
-function undoableSteps(history: HistoryWriter, { id, steps }: JobDelivery, { of, durationMs }: WorkflowPlan) {
+function undoableSteps(
+  history: HistoryWriter,
+  acts: FaultActs,
+  { id, steps }: JobDelivery,
+  { of, durationMs }: WorkflowPlan,
+) {
   return async (name: string): Promise<void> => {
     const record = (event: StepEntry['event'], value: string, key?: string) =>
       history.write({ kind: 'step', event, id, of, name, value, key });
     const received = await steps.run(
       name,
-      async ({ idempotencyKey }) => {
+      async ({ idempotencyKey, attempt }) => {
         const value = randomUUID();
         record('started', value, idempotencyKey);
         await sleep(durationMs);
+        if (name === 'ship' && attempt === 1) throw new Error('as planned');
         record('returned', value);
         return value;
       },
@@ -69,6 +76,7 @@ function undoableSteps(history: HistoryWriter, { id, steps }: JobDelivery, { of,
         async undo(value) {
           record('undo-started', value);
           await sleep(durationMs);
+          if (FATAL_ROLES.includes('undo')) acts.die('undo');
           record('undone', value);
         },
       },

@@ -22,7 +22,7 @@ export const workerKilled: Scenario = {
 };
 
 const FATAL_JOBS: readonly number[] = [45, 120];
-const FATAL_ROLES: readonly FeatureRole[] = ['member', 'onFailure', 'debounced', 'keyed'];
+const FATAL_ROLES: readonly FeatureRole[] = ['member', 'onFailure', 'debounced', 'keyed', 'undo'];
 
 /** A worker dies between a job's side effect and its ack, so the job runs twice. */
 export const killedBeforeAck: Scenario = {
