@@ -43,7 +43,7 @@ scheduled jobs, jobs with steps, batches and flows, which the tables do not coun
 - The finished steps of a failed or cancelled job are undone with their own values, in reverse order, and after those of an unfinished child.
   A job or child that succeeded is not undone, and neither is a step whose worker was lost in flight.
 - Jobs overlap only as their key, schedule or limit allows, unless a fault cost one of them its lease.
-- No timer and no job of the outbox is left.
+- No job of the outbox is left, and no timer except those for retention.
 
 A run whose fault hit nothing is repeated with another seed, at most twice, and then counts as failed.
 

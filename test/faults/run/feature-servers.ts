@@ -3,6 +3,7 @@ import {
   type BackendFactory,
   KinetisQueueModule,
   Queue,
+  type StateStore,
   type StateStoreBackend,
 } from '../../../lib/index.js';
 import { redis } from '../../../lib/redis.js';
@@ -20,6 +21,7 @@ const SQL_TARGETS: readonly TargetName[] = ['sqlite', 'postgres', 'mariadb'];
 export const BROKERS: readonly TargetName[] = ['rabbitmq', 'rabbitmq-quorum', 'sqs'];
 
 const TIMER_KIND = 'timer:default';
+const STOPPED_PREFIX = 'kinetis:steps-stopped:';
 const OUTBOX_QUEUE = 'kinetis-outbox-default';
 /** A finished batch is due at the end of its retention, in a day. Anything that is due sooner is unfinished work. */
 const SOON_MS = 3_600_000;
@@ -66,18 +68,20 @@ export class FeatureServers {
       const holder = this.store ?? (this.target.name === 'memory' ? this.outbox : null) ?? this.target;
       const { queue, store } = await (this.#reader ??= openReader(connectionOf(holder)));
       const counts = await (await (this.#outboxQueue ??= this.outbox?.open()))?.backend.count(OUTBOX_QUEUE);
+      const ids = idsIn(entries);
+      const jobs = await statuses(ids.jobs, (id) => queue.job(id).status());
+      await postponeRetention(store, jobs);
       // Without a lease, the timers stay due.
       const { now, records, nextDueAt } = await store.claimDue(TIMER_KIND, { limit: 100, leaseMs: 0 });
       const dueInMs = (nextDueAt ?? Infinity) - now;
-      const { jobs, batches } = idsIn(entries);
       return {
         outboxJobs: (counts?.ready ?? 0) + (counts?.delayed ?? 0) + (counts?.reserved ?? 0),
         timers:
           records.length === 0 && dueInMs < SOON_MS
             ? [`one that is due in ${dueInMs} ms`]
             : records.map(({ name }) => name),
-        jobs: await statuses(jobs, (id) => queue.job(id).status()),
-        batches: await statuses(batches, (id) => queue.batch(id).status()),
+        jobs,
+        batches: await statuses(ids.batches, (id) => queue.batch(id).status()),
       };
     } catch {
       return null;
@@ -107,6 +111,28 @@ async function openReader({ driver, options }: FaultConnection) {
     { logger: false, abortOnError: false },
   );
   return { app, queue: app.get(Queue), store: backend.stateStore() };
+}
+
+/**
+ * A job with steps has a retention timer for as long as it can be retried. A store reports only its earliest due time, so
+ * these timers would hide unfinished work. The timer of a job that owes an undo stays due.
+ */
+async function postponeRetention(store: StateStore, jobs: FeatureState['jobs']): Promise<void> {
+  const names = Object.keys(jobs)
+    .filter((id) => jobs[id]?.state === 'failed' || jobs[id]?.state === 'cancelled')
+    .map((id) => STOPPED_PREFIX + id);
+  const { records } = await store.read(TIMER_KIND, names);
+  const due = { inMs: 2 * SOON_MS };
+  const writes = records
+    .filter((record) => record !== null)
+    .filter(({ value }) => value.includes('"undos":[]'))
+    .map(({ name, version, value }) => ({
+      kind: TIMER_KIND,
+      name,
+      ifVersion: version,
+      put: { version, value, due },
+    }));
+  if (writes.length > 0) await store.write(writes);
 }
 
 function idsIn(entries: readonly HistoryEntry[]) {
