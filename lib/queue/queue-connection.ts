@@ -8,12 +8,13 @@ import {
   type FeatureSettings,
   hasStateStore,
   InvalidQueueArgumentException,
+  isNotSetUp,
   LIMIT,
   type LimitStatus,
   MalformedJobSettledException,
   NAME,
-  nowOn,
   type NewJob,
+  nowOn,
   type ObservedConnection,
   parseArgument,
   QUEUE_NAMES,
@@ -278,11 +279,14 @@ export class QueueConnection implements ObservedConnection {
 
   async counts(queue: string): Promise<QueueCounts> {
     parseArgument('counts(): queue', NAME, queue);
+    // An outage of the state store must not hide the backend's counts.
+    let isPartial = false;
+    const leaveOut = (error: unknown): void => void (isPartial = !isNotSetUp(error));
     const [counts, parked] = await Promise.all([
       this.#count(queue),
-      // An outage of the state store must not hide the backend's counts.
-      this.hasStateStore ? this.parking?.count(queue).catch(() => 0) : 0,
+      this.hasStateStore ? this.parking?.count(queue).catch(leaveOut) : 0,
     ]);
+    if (isPartial) this.warnOnce('The counts leave out parked jobs while the state store cannot be read.');
     return parked ? { ...counts, parked } : counts;
   }
 

@@ -195,7 +195,7 @@ class Simulation {
         this.#cluster.killAll();
         await moveTo(HOST, ms + 1);
         this.#cluster.startWorkers(1);
-        await sleep(4_000);
+        await sleep(4_000 + 200 * (ledger.settings.workerLagMs ?? 0));
       }
       for (const { kind, name, value } of await this.#servers.storedRecords()) {
         const jobs = ledger.jobs.filter(({ id }) => name.includes(id) || value.includes(id));

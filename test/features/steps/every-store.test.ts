@@ -1,9 +1,15 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { FailJobException, type StepContext, StepFailedException } from '../../../lib/index.js';
+import { rabbitmq } from '../../../lib/rabbitmq.js';
+import { migrateSqlQueue } from '../../../lib/sql.js';
+import { testBackendContext } from '../../../lib/testing.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import type { Servers } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
+import { newVhost } from '../../support/rabbitmq/servers.js';
+import { isTested } from '../../support/servers.js';
+import { openBackend, temporaryFile } from '../../support/sql/files.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { Order, ShortLease, Site, throwing, Timed } from './support.js';
 
@@ -293,3 +299,21 @@ describeOnEachSite('durable steps', (servers, backend) => {
   // RabbitMQ redelivers only when a connection closes.
   if (backend !== 'rabbitmq') freezing(servers, RELEASE);
 });
+
+it.runIf(isTested('rabbitmq'))(
+  "deletes the steps of the jobs that RabbitMQ's retention has deleted",
+  RELEASE,
+  async () => {
+    const vhost = await newVhost();
+    const jobs = await rabbitmq({ url: vhost.url.href, failedJobs: { maxCount: 1 } })(testBackendContext());
+    const file = await temporaryFile();
+    await migrateSqlQueue({ driver: 'sqlite', file });
+    const state = await openBackend({ driver: 'sqlite', file });
+    onTestFinished(() => jobs.close().then(() => vhost.remove()));
+    const site = new Site({ jobs, state }, () => ({ history: { maxAgeSeconds: 1 } }));
+    const first = await site.run(throwing(new Error('No.')));
+    const second = await site.push();
+    await waitFor('the deletion', async () => (await first.steps()) === null);
+    expect(await second.steps()).not.toBeNull();
+  },
+);

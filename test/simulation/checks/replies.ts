@@ -90,7 +90,8 @@ export function* repliesAreTrue(ledger: Ledger) {
       yield broken`not-retryable: retry() does not find the failed ${job}.`;
     if (type === 'result' && !action.process.isRetired && !isOutcome(ledger, action))
       yield broken`wrong-result: result() of ${job} gives ${reply}.`;
-    if (type !== 'count') continue;
+    // Exception: in an outage of the state store, the counts leave out the parked jobs.
+    if (type !== 'count' || ledger.wasHeldUp(action.process, at, action.endedAt, 1_000)) continue;
     const waiting = affected.filter(
       (each) =>
         each.waits[0]?.at < at && stateDuring(each, action) === 'waiting' && !mayBeRemoved(ledger, each),
