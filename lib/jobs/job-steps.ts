@@ -19,8 +19,8 @@ export interface StepContext {
 /** An option of every step. */
 export interface AddedOption {
   /**
-   * Set it if a deploy adds this step before one with an undo. When an older job is undone without having finished this
-   * step, the step is skipped and **returns undefined**, so that the replay still finds the later undos.
+   * Set it if a deploy adds this step before one with an undo. When an older job is undone, this
+   * step is skipped and **returns undefined**, so that the replay still finds the later undos.
    */
   readonly added?: boolean;
 }

@@ -69,7 +69,10 @@ async function retry({ tracker }: Steps, id: string, queue: string): Promise<boo
   const { backend, keys } = tracker.connection;
   if (!keepsFailedJobs(backend)) return false;
   const stored = await backend.findFailed(id, queue);
-  if (stored === null) return !(await tracker.records.read(id)).value?.failedDelivery;
+  if (stored === null) {
+    const { value: status } = await tracker.records.read(id);
+    return status !== null && !status.failedDelivery;
+  }
   return (
     (await keys?.retake(stored)) !== false &&
     (await trackingFailedJobs(backend, tracker).retryFailed(id, queue)) !== 'duplicate'

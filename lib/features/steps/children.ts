@@ -45,6 +45,13 @@ export interface ChildOutcome
 
 type Parent = NonNullable<JobBody['parent']>;
 
+interface Resumption {
+  /** A child that has ended at another time has already been resumed. */
+  readonly endedAt: number;
+  /** The push of the child before it, which keeps them in order. */
+  readonly turn: Promise<void>;
+}
+
 const CANCELLED = { name: JobCancelledException.name, message: 'The child job was cancelled.' };
 const UNKNOWN = { name: UnknownJobException.name, message: 'The status of the child job was deleted.' };
 
@@ -79,14 +86,14 @@ export class Children {
   }
 
   /**
-   * Starts a child, or resumes one that ended at `endedAt`. It is safe to repeat. A child that the backend rejects for good
+   * Starts a child, or resumes one. It is safe to repeat. A child that the backend rejects for good
    * ends as failed.
    */
-  async push(push: CheckedPush, parent: Parent, endedAt: number | undefined): Promise<void> {
+  async push(push: CheckedPush, parent: Parent, resumption?: Resumption): Promise<void> {
     const tracker = this.#tracker;
     // The history may have dropped a child that an earlier call has pushed.
     const copies = await Promise.all([tracker.records.unsettled.read(push.id), this.outcomes.read(push.id)]);
-    if (endedAt === undefined && copies.some(({ value }) => value !== null)) return;
+    if (!resumption && copies.some(({ value }) => value !== null)) return;
     const spans = tracker.connection.telemetry.startPush(push.id, push.definition.name, push.queue);
     try {
       const plain = encodePush(push, spans.shared);
@@ -95,9 +102,9 @@ export class Children {
         plain.header,
       );
       const template = { queue: push.queue, header, body: JSON.parse(body) as JobBody };
-      const outcomes = await (endedAt === undefined
-        ? pushPending(tracker, [template])
-        : this.#resume(template, endedAt));
+      const outcomes = await (resumption
+        ? this.#resume(template, resumption)
+        : pushPending(tracker, [template]));
       assertWritten(outcomes.filter(staysPending));
       spans.end(undefined, outcomes);
     } catch (error) {
@@ -174,7 +181,7 @@ export class Children {
   }
 
   /** The new time of the push outdates the child's earlier messages. */
-  async #resume(template: JobTemplate, endedAt: number) {
+  async #resume(template: JobTemplate, { endedAt, turn }: Resumption) {
     const tracker = this.#tracker;
     const { records, connection } = tracker;
     const { id, parent, steps } = template.body;
@@ -191,6 +198,7 @@ export class Children {
     await records.unsettled.update(id, (copy) => (copy && copy.pushedAt < value.pushedAt ? null : undefined));
     const body = { ...template.body, pushedAt: new Date(value.pushedAt).toISOString() };
     const target = { push: connection.store.bind(connection), reject: tracker.reject.bind(tracker) };
+    await turn;
     return pushPending(target, [{ ...template, body }]);
   }
 

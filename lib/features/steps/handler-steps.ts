@@ -90,8 +90,7 @@ export class HandlerSteps extends JobSteps {
   /** While the job is undoing, the steps whose undos the replay has yet to reach. */
   readonly #missing: Set<string> | null;
   readonly #undos = new Map<string, Work>();
-  /** Children resume one by one, which keeps their order. */
-  #resuming = Promise.resolve();
+  #lastPush = Promise.resolve();
   #hasStarted = false;
 
   constructor(session: Session) {
@@ -203,8 +202,9 @@ export class HandlerSteps extends JobSteps {
         const child = { ...push, id: step.child as string };
         const parent = { id: session.delivery.job.id, deadlineAt: session.deadlineAt };
         await session.keepCopy();
-        const send = () => session.request(() => children.push(child, parent, stored?.resumes));
-        await (stored?.resumes === undefined ? send() : (this.#resuming = this.#resuming.then(send)));
+        const resumption =
+          stored?.resumes === undefined ? undefined : { endedAt: stored.resumes, turn: this.#lastPush };
+        await (this.#lastPush = session.request(() => children.push(child, parent, resumption)));
         step = await session.store({ ...step, isPushed: true });
       }
       const id = step.child as string;
@@ -253,11 +253,11 @@ export class HandlerSteps extends JobSteps {
     return result;
   }
 
-  /** No step with an undo can have depended on such a step, which has no value. */
+  /** No step with an undo can have depended on such a step, whose outcome may lead the replay away from the undos. */
   #isNewerThanDebts(name: string): boolean {
     const { journal } = this.#session;
     const step = journal.steps.get(name);
-    if (step?.state !== 'failed') return step?.state !== 'succeeded';
+    if (step === undefined || step.state === 'waiting') return true;
     return journal.undos.every((each) => journal.placeOf(each) < journal.placeOf(step));
   }
 

@@ -1,6 +1,8 @@
 import * as v from 'valibot';
+import type { StateWrite } from '../../contract/index.js';
 import { randomText } from '../../internal/random.js';
 import {
+  ABSENT,
   type AckCommit,
   assertWritten,
   NEW_VERSION,
@@ -31,6 +33,12 @@ export interface Page {
   readonly writer: string;
   readonly deadlineAt: number;
   readonly entries: readonly Entry[];
+}
+
+/** The pages that a journal had at some time. */
+export interface Extent {
+  readonly length: number;
+  readonly version: string;
 }
 
 /** The records of a job outlast its deadline, for its undos and for an operator's retry. */
@@ -64,6 +72,8 @@ export class Journal {
   readonly #starts = new Map<string, number>();
   readonly #places = new Map<string, number>();
   readonly #pages: Page[] = [];
+  /** The version of all pages. */
+  #version = NEW_VERSION;
   readonly #writer = randomText(9, 'base64url');
   readonly #records: Records<Page>;
   readonly #id: string;
@@ -81,6 +91,7 @@ export class Journal {
       );
       for (const { value, record } of await Promise.all(reads)) {
         if (record === null) return journal;
+        journal.#version = record.version;
         // A corrupt page keeps its number, or else no page could follow it.
         journal.#add(value ?? { writer: '', deadlineAt: 0, entries: [] });
       }
@@ -165,7 +176,7 @@ export class Journal {
   /** Creates the next page. Returns the store's time, or null if another worker has created it. It is safe to repeat. */
   async append(entries: readonly Entry[], deadlineAt: number): Promise<number | null> {
     const page = { writer: this.#writer, deadlineAt, entries };
-    const write = this.#records.creationOf(`${this.#id}:${this.#pages.length}`, page);
+    const write = this.#writeOf(this.#pages.length, page, null);
     const text = write.put?.value ?? '';
     const outcome = await this.#records.client.write(write);
     if ('error' in outcome) throw outcome.error;
@@ -177,17 +188,37 @@ export class Journal {
 
   /** Makes all pages outlast a new deadline. */
   async keepThrough(deadlineAt: number): Promise<void> {
-    const writes = this.#pages.map((page, index) => ({
-      ...this.#records.creationOf(`${this.#id}:${index}`, { ...page, deadlineAt }),
-      ifVersion: NEW_VERSION,
-    }));
-    assertWritten(await Promise.all(writes.map((write) => this.#records.client.write(write))));
+    await this.#writeAll(
+      this.#pages.map((page, index) => this.#writeOf(index, { ...page, deadlineAt }, this.#version)),
+    );
   }
 
   async delete(ack?: AckCommit): Promise<void> {
     await Promise.all(
-      this.#pages.map((_, index) => this.#records.deleteIf(`${this.#id}:${index}`, NEW_VERSION, ack)),
+      this.#pages.map((_, index) => this.#records.deleteIf(`${this.#id}:${index}`, this.#version, ack)),
     );
+  }
+
+  get extent(): Extent {
+    return { length: this.#pages.length, version: this.#version };
+  }
+
+  /** Deletes the pages of a forgotten job, also those behind a gap. */
+  erase({ length, version }: Extent): Promise<void> {
+    return this.#writeAll(Array.from({ length }, (_, index) => this.#writeOf(index, null, version)));
+  }
+
+  /** Call on an empty journal. A slow deletion of its predecessor then misses its pages. */
+  takeNewVersion(): void {
+    this.#version = this.#writer;
+  }
+
+  #writeOf(index: number, page: Page | null, ifVersion: string | null): StateWrite {
+    return { ...this.#records.replacementOf(`${this.#id}:${index}`, ABSENT, page, this.#version), ifVersion };
+  }
+
+  async #writeAll(writes: readonly StateWrite[]): Promise<void> {
+    assertWritten(await Promise.all(writes.map((write) => this.#records.client.write(write))));
   }
 
   #add(page: Page): void {

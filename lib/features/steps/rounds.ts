@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { newId } from '../../queue/index.js';
 import type { Entry } from './journal.js';
 import { queued, templateFrom } from './run-record.js';
-import type { Session } from './session.js';
+import { Interruption, type Session } from './session.js';
 import { failureFrom, type StoredStep } from './stored-step.js';
 import { logOwed } from './verdicts.js';
 
@@ -18,13 +18,22 @@ export async function takeUpRetry(session: Session): Promise<void> {
     delivery: { job },
   } = session;
   const { wake, round } = job.body.steps ?? {};
+  const { value: seen } = session.view;
   // The journal is gone, but the idempotency keys of its undone steps must not return.
-  if (round && journal.deadlineAt === null) await session.append({ retry: true, round });
-  if (session.view.value?.state !== 'failed' && !session.view.value?.isRetried) return;
+  if ((round ?? seen?.forgotten) && journal.deadlineAt === null) {
+    journal.takeNewVersion();
+    await session.append({ retry: true, round: round ?? 0 });
+  }
+  if (seen?.state !== 'failed' && !seen?.isRetried) return;
   const deadlineAt = (session.deadlineAt = session.newDeadline());
-  await session.updateRun((run, now) =>
-    queued({ ...run, wake, deadlineAt, job: templateFrom(job), isRetried: true }, now),
-  );
+  await session.updateRun((run, now) => {
+    if (run.forgotten ? !seen.forgotten : run.state !== 'failed' && !run.isRetried)
+      throw new Interruption('The steps of the job have just been forgotten.');
+    return queued(
+      { ...run, wake, deadlineAt, job: templateFrom(job), isRetried: true, forgotten: undefined },
+      now,
+    );
+  });
   await session.request(() => journal.keepThrough(deadlineAt));
   if (journal.isUndoable || claim.isForUndo) {
     await session.stopChildren();

@@ -9,7 +9,7 @@ import {
   TIMER_LEASE_MS,
   timerPrefix,
 } from '../../state/index.js';
-import { expiryAfter } from './journal.js';
+import { expiryAfter, type Extent } from './journal.js';
 import type { ShownStep } from './stored-step.js';
 
 export const STEPS_PREFIX = timerPrefix('steps');
@@ -64,6 +64,8 @@ export interface Run {
   readonly hasUndos?: boolean;
   /** The journal has yet to learn of an operator's retry. */
   readonly isRetried?: boolean;
+  /** These pages are being deleted. A retry finishes that, and starts afresh. */
+  readonly forgotten?: Extent | undefined;
   /** A hash of what the job had done, and how many attempts came before the one that did the last of it. */
   readonly progress?: { readonly mark: string; readonly attempts: number };
   /** The job knows of its cancellation, which therefore does not wake it again. */

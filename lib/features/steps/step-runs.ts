@@ -181,9 +181,11 @@ async function open(parts: SessionParts, delivery: HeldDelivery, state: State): 
   // Another delivery may have come between the check of the message and a slow claim.
   const view = delivery.durationMs < SLOW_MS ? state.view : await parts.steps.parking.admit(delivery.job);
   if (view === null) return park(OUTDATED);
-  const journal = await parts.outages.retry(delivery, SHORT_RETRY_MS, () =>
-    parts.steps.parking.readJournal(delivery.job.id),
-  );
+  const journal = await parts.outages.retry(delivery, SHORT_RETRY_MS, async () => {
+    const read = () => parts.steps.parking.readJournal(delivery.job.id);
+    if (view.value?.forgotten) await (await read()).erase(view.value.forgotten);
+    return read();
+  });
   const session = new Session(parts, delivery, claim, journal, view);
   await takeUpRetry(session);
   await resumeChildren(session);

@@ -153,6 +153,12 @@ export class Steps implements Feature, StepHooks {
     return this.parking.check(id).catch(() => undefined);
   }
 
+  async afterPurge(id: string): Promise<void> {
+    if ((await this.parking.records.read(id)).value?.state !== 'failed') return;
+    await this.stopped.retireChildren(await this.parking.readJournal(id));
+    await this.stopped.release(id);
+  }
+
   async afterDelete(job: QueuedJob, keepsDebts: boolean): Promise<void> {
     const { id, parent } = job.body;
     await this.stopped.adopt(job);
@@ -256,13 +262,13 @@ export class Steps implements Feature, StepHooks {
     const { value } = await this.tracker.records.update(
       id,
       (record, view) =>
-        record && isIdleSince(view, purgedAt)
+        record && !isFinished(record.state) && isIdleSince(view, purgedAt)
           ? { ...cancelled(record, view), timeline: seen.stepsSeconds ? [] : undefined }
           : undefined,
       status,
     );
     if (value?.state !== 'cancelled') return;
-    await this.stopped.release(id);
+    await this.afterPurge(id);
     await this.#batches.recordPurge(seen.batch);
     await Promise.all(this.tracker.onCancel.map((listener) => listener(id, value)));
   }

@@ -77,8 +77,9 @@ export class StoppedJobs {
         ...(job ? { listed: { group: OWING, position: since } } : { expires: expiryAfter(deadlineAt) }),
       }),
     });
+    const { onPruned } = connection.backend;
     // After an error, the records expire.
-    connection.backend.onPruned?.add((body) => void this.#notePruned(body).catch(() => undefined));
+    if (onPruned instanceof Set) onPruned.add((body) => void this.#notePruned(body).catch(() => undefined));
     connection.timers.on(STOPPED_PREFIX, (id, view, report) =>
       this.#check(id, this.records.viewOf(view), report),
     );
@@ -149,10 +150,10 @@ export class StoppedJobs {
     if ((await tracker.connection.keys?.retake(newJobOf(job))) === false) return 'duplicate';
     const view = await this.records.update(
       id,
-      (stored, { now }) => stored && { ...stored, isRetrying: true, checkAt: now + TIMER_LEASE_MS },
+      (stored, { now }) => stored?.job && { ...stored, isRetrying: true, checkAt: now + TIMER_LEASE_MS },
     );
     await this.#startUndos(id, view);
-    return view.value === null ? 'missing' : 'retried';
+    return view.value?.job ? 'retried' : 'missing';
   }
 
   /** Ends the round for the descendants. Only their owed undos are left. */
@@ -181,13 +182,23 @@ export class StoppedJobs {
     const view = await parking.records.find(id);
     if (view.value?.state !== 'failed' || isActive(await tracker.records.read(id))) return false;
     const journal = await parking.readJournal(id);
+    // This write decides a race with a retry.
+    const forgotten = view.value.forgotten ?? journal.extent;
+    const { value: run } = await parking.records.update(
+      id,
+      (stored, { record }) =>
+        stored && record?.version === view.record?.version
+          ? { ...stored, forgotten, cursors: {} }
+          : undefined,
+      view,
+    );
+    if (!run?.forgotten) return false;
     // The failed child of a job without undos is still worth a retry of its own.
     if (!isExpired || journal.isUndoable) await this.retireChildren(journal);
     if (isExpired)
       await tracker.records.update(id, (record) =>
         record?.state === 'failed' ? { ...record, timeline: keptTimeline(journal) } : undefined,
       );
-    if ((await parking.records.read(id)).record?.version !== view.record?.version) return false;
     for (const { name } of journal.owed)
       tracker.connection.reporter.warn(
         `Job ${id} was forgotten, so its step "${name}" will never be undone.`,
@@ -196,9 +207,11 @@ export class StoppedJobs {
     if ((journal.hasUndone || journal.round > 0) && (await children.outcomes.read(id)).value)
       await children.retire(id);
     await children.forget(journal);
-    await journal.delete();
-    await this.records.update(id, () => null);
-    await parking.records.update(id, (run) => (run?.state === 'failed' ? null : undefined), view);
+    await journal.erase(forgotten);
+    await this.records.update(id, async () =>
+      (await parking.records.read(id)).value?.forgotten ? null : undefined,
+    );
+    await parking.records.update(id, (stored) => (stored?.forgotten ? null : undefined));
     return true;
   }
 
@@ -262,7 +275,7 @@ export class StoppedJobs {
         report({ event: 'job.undo-failed', id, step: name, error });
       return this.records.deleteIf(id, record?.version ?? '');
     }
-    if (stopped.isRetrying) return this.#startUndos(id, view);
+    if (stopped.isRetrying && stopped.job) return this.#startUndos(id, view);
     const { tracker } = this.#parts;
     const { backend } = tracker.connection;
     const { job, parent, batch, queue, since } = stopped;

@@ -50,6 +50,8 @@ export async function cancelUnlessRunning(
   if (isUndoing(view.value)) await tracker.steps.afterCancel(id);
   else if (search && view.value?.isQueued && claimLeftMs(view) === 0)
     await removeCancelled(tracker, id, view.value, search);
+  else if (view.value?.isQueued && view.value.stepsSeconds && view.value.startedAt === undefined)
+    await tracker.steps.afterPurge(id);
   return view;
 }
 

@@ -42,6 +42,8 @@ export interface StepHooks {
   beforeCancel(id: string, record: JobRecord): Promise<void>;
   /** Starts the undos of a cancelled job that is not running. It never rejects. */
   afterCancel(id: string): Promise<void>;
+  /** Ends the tree of a retried job that was cancelled before its start, and that no worker may ever see. */
+  afterPurge(id: string): Promise<void>;
   /** Deletes the steps of a job that an operator has deleted from the failed jobs. */
   afterDelete(job: QueuedJob, keepsDebts: boolean): Promise<void>;
 }

@@ -111,6 +111,17 @@ describe('an undo after a deploy', () => {
     expect(site.ran).toEqual(['charge', 'undo charge']);
   });
 
+  it('is found behind an added step whose value has stopped the job', async () => {
+    const site = await shop();
+    const job = await site.begin((steps) => site.charge(steps).then(() => steps.waitFor('go')));
+    site.code = async (steps) => {
+      if (await steps.run('fraud', () => true, { added: true })) throw new Error('No.');
+      await site.charge(steps);
+    };
+    await job.signal('go').then(() => site.drain());
+    expect(site.ran).toEqual(['charge', 'undo charge']);
+  });
+
   it('is found behind added steps, which do not run', async () => {
     const { site } = await deployed(async (steps, { step, charge }) => {
       await step(steps, 'new', { added: true });

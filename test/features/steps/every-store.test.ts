@@ -9,7 +9,7 @@ import type { Servers } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
 import { newVhost } from '../../support/rabbitmq/servers.js';
 import { isTested } from '../../support/servers.js';
-import { openBackend, temporaryFile } from '../../support/sql/files.js';
+import { openBackend, openOrm, temporaryFile } from '../../support/sql/files.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { Order, ShortLease, Site, throwing, Timed } from './support.js';
 
@@ -308,7 +308,7 @@ it.runIf(isTested('rabbitmq'))(
     const jobs = await rabbitmq({ url: vhost.url.href, failedJobs: { maxCount: 1 } })(testBackendContext());
     const file = await temporaryFile();
     await migrateSqlQueue({ driver: 'sqlite', file });
-    const state = await openBackend({ driver: 'sqlite', file });
+    const state = await openBackend({ orm: await openOrm(file) });
     onTestFinished(() => jobs.close().then(() => vhost.remove()));
     const site = new Site({ jobs, state }, () => ({ history: { maxAgeSeconds: 1 } }));
     const first = await site.run(throwing(new Error('No.')));

@@ -14,7 +14,7 @@ import { type CrashPoint, forEachCrashPoint } from '../../support/crash-points.j
 import { deferred, waitFor } from '../../support/eventually.js';
 import type { FeatureFixture, Interceptor } from '../../support/feature-fixture.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
-import { DAY, manualSite, Order, throwing, Timed } from './support.js';
+import { DAY, manualSite, Order, shop, throwing, Timed } from './support.js';
 
 type End = 'succeeded' | 'failed' | 'cancelled';
 
@@ -337,4 +337,26 @@ it('does not count the cursors of failed steps towards the limit', async () => {
         .catch(() => undefined);
   });
   expect((await job.status())?.state).toBe('succeeded');
+});
+
+it('keeps the undo of a job that is retried during a slow forget()', async () => {
+  await forEachCrashPoint(async (crash) => {
+    const site = await shop();
+    site.down.add('check');
+    const job = await site.begin((steps) =>
+      site
+        .step(steps, 'check')
+        .then(() => site.charge(steps))
+        .then(() => steps.waitFor('go')),
+    );
+    const { intercept, thaw } = freezing(crash);
+    const forgetting = site.process({ intercept }).admin.steps.forget(job.id);
+    await crash.run(() => forgetting);
+    await site
+      .repair(job)
+      .then(thaw)
+      .then(() => forgetting);
+    await job.cancel().then(() => site.pass(10));
+    expect(site.ran).toEqual(['check', 'charge', 'undo charge']);
+  });
 });

@@ -190,6 +190,19 @@ describe.for([
     expect([site.ran, await site.stateOf(job)]).toEqual([['charge', 'undo charge'], 'failed']);
   });
 
+  it('ends the tree of a retried parent that is cleared', async () => {
+    const { site, job } = await family(
+      { order: (run) => run.charge().then(() => run.child('ship')) },
+      'ship',
+      'undo charge',
+    );
+    await site.admin.failed.retry(job.id, site.here);
+    await new ClearableQueue(site.main.queue).clear(site.name);
+    expect((await site.main.queue.counts(site.name)).failed).toBe(0);
+    await site.pass(10 * DAY).then(() => site.repair());
+    expect(site.ran).toEqual(['charge', 'undo charge']);
+  });
+
   it('forgets a child with its parent', async () => {
     const { site, job, child, end } = await family(
       { order: (run) => run.child('pay'), pay: (run) => run.step('ship') },
