@@ -258,7 +258,11 @@ export class Ledger {
       if (['remove', 'retryJobs'].includes(type) !== job.isBullMq) return false;
       const isRetryable =
         (job.hasEverFailed && job.failedAt <= endedAt) ||
-        (type.startsWith('retry') && job.tags.has('undo-failed'));
+        (type.startsWith('retry') &&
+          this.jobs.some(
+            (each) =>
+              each.ancestry.includes(job) && (each.failedAt < endedAt || each.tags.has('undo-failed')),
+          ));
       if (/^(retry\w*|forget|flush)$/.test(type) && !isRetryable) return false;
       // The retry of a child retries an ancestor that was undone.
       if (type === 'retry' && target.ancestry.includes(job)) return true;

@@ -212,6 +212,9 @@ export class StoppedJobs {
       (await parking.records.read(id)).value?.forgotten ? null : undefined,
     );
     await parking.records.update(id, (stored) => (stored?.forgotten ? null : undefined));
+    // Their journals may have stayed only for this job.
+    for (const child of journal.children)
+      await this.records.update(child, (stored, { now }) => stored && { ...stored, checkAt: now });
     return true;
   }
 

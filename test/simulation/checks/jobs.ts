@@ -81,8 +81,8 @@ export function* jobsEnd(ledger: Ledger) {
               each.ancestry.some((above) => mayBeRetried(ledger, above, 0, Infinity))),
         )) ||
       job.ancestry.some((each) => ledger.had(each, /^(forget|flush|remove)/));
-    // Exception: a job that the backend rejects before its first run has only its status.
-    const isRejected = tags.has('reject') && job.runs.length === 0;
+    // Exception: a job that the backend rejects before its first run has only its status. A child is retried through its parent.
+    const isRejected = tags.has('reject') && (job.runs.length === 0 || job.parent);
     // A retry does not run a member whose success its batch has counted.
     const isDone = mayBeRemoved(ledger, job) || (job.isMember && !hasStatus && job.results.length > 0);
     if (!isDeleted && !isRejected && !(ledger.had(job, /^retry/) && isDone))

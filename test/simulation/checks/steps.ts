@@ -17,15 +17,17 @@ function mayStartRound(ledger: Ledger, job: Job, from: number, to: number) {
   return isReset && job.ancestry.some((each) => mayBeRetried(ledger, each, from, to));
 }
 
+const mayRepeat = (ledger: Ledger, job: Job) => job.ancestry.some((each) => ledger.mayBeUnrecognized(each));
+
 export function* stepsStayFinished(ledger: Ledger) {
   for (const child of ledger.jobs.filter(({ parent, state }) => parent && state === 'succeeded')) {
     for (const twin of ledger.jobs.filter((each) => isSameWork(each, child))) {
       const [from, to] = [twin.firstTime('succeeded'), child.firstTime('succeeded')];
-      if (from < to && !mayStartRound(ledger, twin.parent, from, to))
+      if (from < to && !mayRepeat(ledger, child) && !mayStartRound(ledger, twin.parent, from, to))
         yield broken`child-repeated: Both ${twin} and ${child} succeed for one step.`;
     }
   }
-  for (const run of ledger.runs.filter(({ step, job }) => step && !ledger.mayBeUnrecognized(job)))
+  for (const run of ledger.runs.filter(({ step, job }) => step && !mayRepeat(ledger, job)))
     yield* (run.type === 'undo' ? undoIsDue : stepIsDue)(ledger, run);
 }
 
