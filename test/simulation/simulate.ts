@@ -220,6 +220,9 @@ class Simulation {
           continue;
         // Exception: a small record stands guard if a message of a child may be left.
         if (days === 2 && value.includes('mayReturn')) continue;
+        // So does one of a keyed job that a broker's clear() has cancelled, even if a worker has just dropped it.
+        const isCleared = (job) => job.key && job.state === 'cancelled' && ledger.had(job, /^clear/);
+        if (days === 2 && ledger.isBroker && kind === 'job-unsettled' && jobs.some(isCleared)) continue;
         if (days > 2)
           ledger.report(broken`kept-forever: The record ${kind} ${name} of [${jobs}] never goes.`);
         else if (jobs.some((job) => !isOpen(job.state) && job.storedAt < startedAt))

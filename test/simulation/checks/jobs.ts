@@ -99,7 +99,9 @@ function* statusesAgree(ledger: Ledger, job: Job) {
       before === 'cancelled' &&
       job.parent &&
       isRetried &&
-      !ledger.actionsOn(job, /^cancel$/, 0, at).some(({ reply, event }) => reply && !event.options?.removes);
+      !ledger
+        .actionsOn(job, /^cancel$/, 0, at - 1)
+        .some(({ reply, event }) => reply && !event.options?.removes);
     if (
       !isOpen(before) &&
       !isResumed &&
