@@ -12,7 +12,13 @@ import { Random } from '../../support/random.js';
 import { type CallEntry, KEYED_CALLS } from '../history/entries.js';
 import { type HistoryWriter, nowUs } from '../history/history-writer.js';
 import { faultVariable, type FeatureSetup, runHistory } from './fault-environment.js';
-import { type FeaturePlan, type FeatureRole, WORKFLOW_ENDINGS, type WorkflowEnding } from './feature-plan.js';
+import {
+  FEATURE_QUEUE,
+  type FeaturePlan,
+  type FeatureRole,
+  WORKFLOW_ENDINGS,
+  type WorkflowEnding,
+} from './feature-plan.js';
 import { FeatureJob, SteppedJob } from './feature.job.js';
 import { WorkflowJob } from './workflow.job.js';
 
@@ -21,6 +27,7 @@ const RETRY_MS = 50;
 const ROUNDS = { least: 4, most: 36 };
 /** A workflow takes about six deliveries, so there are fewer of them. */
 const MAX_WORKFLOWS = 12;
+const MAX_BACKLOG = 10;
 const MEMBERS = 4;
 const ENDINGS = ['retried', 'succeeds', 'fails', 'cancelled'] as const;
 
@@ -69,7 +76,7 @@ export class FeatureLoad {
   ): Promise<void> {
     const isOver = (): boolean => runHistory().includes('"kind":"faults-over"');
     for (let round = 0; round < ROUNDS.least || (round < most && !isOver()); round += 1) {
-      await step(round);
+      if (round < ROUNDS.least || !(await this.#hasBacklog())) await step(round);
       await sleep(this.#random.integer(0, longestPauseMs));
     }
   }
@@ -83,6 +90,14 @@ export class FeatureLoad {
     if (typeof id !== 'string' || round % 3 !== 0) return;
     await sleep(this.#random.integer(0, 100));
     await this.#cancel(of, id);
+  }
+
+  /** These jobs come first, so on a slow machine they could keep the plain ones from starting until the run gives up. */
+  #hasBacklog(): Promise<boolean> {
+    return this.queue.counts(FEATURE_QUEUE).then(
+      ({ ready }) => ready > MAX_BACKLOG,
+      () => false,
+    );
   }
 
   async #workflow(of: string, round: number): Promise<void> {
