@@ -45,7 +45,7 @@ export async function cancelUnlessRunning(
   const view = await tracker.records.update(id, (record, found) =>
     record === null || isFinished(record.state) || claimLeftMs(found) > 0
       ? undefined
-      : cancelled(record, found),
+      : cancelledSafely(tracker, id, record, found),
   );
   if (isUndoing(view.value)) await tracker.steps.afterCancel(id);
   else if (search && view.value?.isQueued && claimLeftMs(view) === 0)
@@ -53,6 +53,12 @@ export async function cancelUnlessRunning(
   else if (view.value?.isQueued && view.value.stepsSeconds && view.value.startedAt === undefined)
     await tracker.steps.afterPurge(id);
   return view;
+}
+
+/** A job with steps may have parked, and must learn of its cancellation even if the caller crashes. */
+function cancelledSafely(tracker: Tracker, id: string, record: JobRecord, view: StatusView) {
+  const next = cancelled(record, view);
+  return isUndoing(next) ? tracker.steps.beforeCancel(id, record).then(() => next) : next;
 }
 
 /** Takes a cancelled job out of its queue, which frees its unique key. If that fails, a worker drops the job. */
@@ -86,7 +92,7 @@ export function trackingRemovals(backend: BrowsingBackend, tracker: Tracker): Re
         if (kept === null && (await backend.findJob(queue, id)) === null) return undefined;
         const record = kept ?? waitingRecord(job.body, queue);
         const isOver = record.state === 'succeeded' || record.state === 'cancelled';
-        return isOver || claimLeftMs(view) > 0 ? undefined : cancelled(record, view);
+        return isOver || claimLeftMs(view) > 0 ? undefined : cancelledSafely(tracker, id, record, view);
       });
       const isAlone = (chain[0] ?? batch ?? parent ?? steps) === undefined;
       if (value?.state !== 'cancelled')
