@@ -46,7 +46,7 @@ export interface JobHeader {
   readonly attempts: number;
   /** How many times the job was deferred. */
   readonly deferrals: number;
-  /** How many times the job was requeued because a worker could not rebuild it. See also `UNSTARTED_MARK`. */
+  /** How many times the job was requeued because a worker could not rebuild it. See also `UNSTARTED_MARK` and `WAKE_MARK`. */
   readonly graceRounds: number;
   /** The job's lease in seconds, or null to use the connection's. */
   readonly leaseSeconds: number | null;

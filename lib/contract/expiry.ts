@@ -7,6 +7,12 @@
  */
 export const UNSTARTED_MARK = 1_000_000;
 
+/**
+ * A job that wakes between its steps has more marks than any that expires, and loses them only by an operator's retry
+ * (ADR 0070). A custom backend may store `graceRounds` in 32 bits.
+ */
+export const WAKE_MARK = 2_001 * UNSTARTED_MARK;
+
 /** The key of a backend's own clock, which a test can move. It returns milliseconds since 1970. */
 export const CLOCK = Symbol('kinetis-queue:clock');
 

@@ -29,6 +29,7 @@ import {
   TIMEOUT_SECONDS,
   type WaitOptions,
 } from '../contract/index.js';
+import { within } from '../internal/deadline.js';
 import { parseOptions } from '../internal/options.js';
 import type { JobRegistry } from '../jobs/index.js';
 import type { CommittedPush } from '../state/index.js';
@@ -53,6 +54,9 @@ import {
 } from './receiver.js';
 import { Settler } from './settler.js';
 import { TelemetryGuard } from './telemetry.js';
+
+/** How much longer than for the backend `counts()` waits for the state store. */
+const PARKED_COUNT_MS = 2_000;
 
 /** The name of the connection that `Queue` injects by class. */
 export const DEFAULT_CONNECTION = 'default';
@@ -282,10 +286,9 @@ export class QueueConnection implements ObservedConnection {
     // An outage of the state store must not hide the backend's counts.
     let isPartial = false;
     const leaveOut = (error: unknown): void => void (isPartial = !isNotSetUp(error));
-    const [counts, parked] = await Promise.all([
-      this.#count(queue),
-      this.hasStateStore ? this.parking?.count(queue).catch(leaveOut) : 0,
-    ]);
+    const parking = this.hasStateStore ? this.parking?.count(queue).catch(leaveOut) : undefined;
+    const counts = await this.#count(queue);
+    const parked = parking && (await within(PARKED_COUNT_MS, parking).catch(leaveOut));
     if (isPartial) this.warnOnce('The counts leave out parked jobs while the state store cannot be read.');
     return parked ? { ...counts, parked } : counts;
   }

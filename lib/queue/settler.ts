@@ -15,6 +15,7 @@ import {
   type Settlement,
   type SettleOutcome,
   StaleJobHandleException,
+  WAKE_MARK,
 } from '../contract/index.js';
 import type { Chains } from './chains.js';
 import { failureOf } from './failure-of.js';
@@ -56,8 +57,10 @@ export class Settler {
         return { operation: 'ack', receipt, followUps: [] };
       case 'retry':
         return releaseOf(job, verdict.delaySeconds, { attempts: header.attempts + 1 });
-      case 'postpone':
-        return releaseOf(job, verdict.delaySeconds, { graceRounds: verdict.graceRounds });
+      case 'postpone': {
+        const mark = header.graceRounds >= WAKE_MARK ? WAKE_MARK : 0;
+        return releaseOf(job, verdict.delaySeconds, { graceRounds: mark + verdict.graceRounds });
+      }
       case 'requeue':
         return releaseOf(job, verdict.delaySeconds, {});
       case 'defer': {

@@ -36,6 +36,7 @@ const ON_JOB = {
   reschedule: ({ admin, job, seconds = 0 }) => admin.reschedule(job.id, { delaySeconds: seconds }, QUEUE),
   retry: ({ admin, job }) => admin.failed.retry(job.id, QUEUE),
   retryUndos: ({ admin, job }) => admin.steps.retryUndos(job.id),
+  forgetSteps: ({ admin, job }) => admin.steps.forget(job.id),
   forget: ({ admin, job }) => admin.failed.forget(job.id, QUEUE),
   find: async ({ queue, job }) => (await queue.find(job.plan.options.uniqueKey, QUEUE))?.id,
   'cancel-batch': ({ queue, job }) => queue.batch(job.push.batch.id).cancel(),

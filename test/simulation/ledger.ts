@@ -69,6 +69,8 @@ export class Job {
   /** Log entries, events and callbacks. */
   readonly reports: { at: number; event: string; step?: string }[] = [];
   readonly waits: { step: StepPlan; at: number; endedAt: number; signal?: string }[] = [];
+  /** When a message of it was stored or acked. */
+  readonly moves: number[] = [];
   storedAt = Infinity;
   /** When its latest message was acked. */
   ackedAt = Infinity;
@@ -80,6 +82,8 @@ export class Job {
   hasFinishedStep = false;
   /** The steps whose undos `admin.steps.owing()` lists. */
   owed: string[] = [];
+  /** One of them has no value for its undo. */
+  isUncertain = false;
   purgedBy?: { hasWarnedOfClear?: boolean };
   scheduledAt?: number;
   /** What `delivery.results()` returned. */

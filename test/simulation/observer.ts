@@ -63,8 +63,11 @@ export class Observer {
 
   async #readDebts() {
     const { jobs } = await this.client.admin.steps.owing();
-    for (const job of this.ledger.jobs)
-      job.owed = jobs.find(({ id }) => id === job.id)?.undos.map(({ name }) => name) ?? [];
+    for (const job of this.ledger.jobs) {
+      const undos = jobs.find(({ id }) => id === job.id)?.undos ?? [];
+      job.owed = undos.map(({ name }) => name);
+      job.isUncertain = undos.some(({ error }) => error?.message.includes('by hand'));
+    }
   }
 
   async #readFailedJobs() {

@@ -249,13 +249,18 @@ export class Servers {
       );
     if (method === 'commit' && reply.status !== 'applied') return;
     for (const { operation, receipt } of settlementsIn(method, args[0]))
-      if (operation === 'ack') jobIn(receipt.entry).ackedAt = clock.now;
+      if (operation === 'ack') {
+        const job = jobIn(receipt.entry);
+        job.ackedAt = clock.now;
+        job.moves.push(clock.now);
+      }
     const stored =
       method === 'store'
         ? args[0].filter((_, index) => reply[index].status === 'applied')
         : (args[0]?.store ?? []);
     for (const message of stored) {
       const job = jobIn(message);
+      job.moves.push(clock.now);
       // Each wake-up and each retry of a batch is a message of its own.
       const name = `${job.id} ${JSON.parse(message.body).steps?.wake} ${job.parent && job.statuses.filter(({ state }) => /failed|cancelled/.test(state)).length} ${job.isMember && ledger.actionsOn(job, /retry-batch/).length}`;
       if (this.#messages.has(name)) ledger.tag('copy', job);

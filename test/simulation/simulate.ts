@@ -154,6 +154,12 @@ class Simulation {
     const failed = ledger.jobs.filter(
       (job) => job.isListedAsFailed && !job.parent && (this.plan.seed % 3 > 0 || job.tags.has('has-undo')),
     );
+    // Only an operator can settle the unknown effect of a child, and its ancestors start no round until then.
+    for (const job of ledger.jobs.filter((each) => each.parent && each.isUncertain)) {
+      if (!job.parent.ancestry.some(({ tags }) => tags.has('undo') || tags.has('undo-failed'))) continue;
+      this.#actions.start({ type: 'forgetSteps' }, job);
+      await sleep(1_500);
+    }
     for (const job of failed) {
       this.#actions.start(
         { type: job.isBullMq ? 'retryJobs' : this.plan.seed % 2 ? 'retry' : 'retryAll' },

@@ -5,6 +5,7 @@ import {
   type ReservedItem,
   ServerRefused,
   UNSTARTED_MARK,
+  WAKE_MARK,
 } from '../../contract/index.js';
 import { within } from '../../internal/deadline.js';
 import { utf8Text } from '../../internal/utf8.js';
@@ -163,9 +164,13 @@ function reservedItem(
   // A shovel keeps the delivery count of the dead-letter queue, which rises each time that queue is read.
   const wasDead = properties.headers?.['deathReason'] !== undefined;
   if (!fields.redelivered && wasDead) properties.headers = carriedHeaders(properties.headers);
-  // A job must not expire after a crash or a shovel, which no counter of a classic queue shows.
+  // A job must not expire after a crash or a shovel, which no counter of a classic queue shows. Only a shovel is a retry.
   const rounds: unknown = properties.headers?.['graceRounds'];
-  if ((fields.redelivered || wasDead) && typeof rounds === 'number' && rounds >= UNSTARTED_MARK)
+  if (
+    typeof rounds === 'number' &&
+    rounds >= UNSTARTED_MARK &&
+    (wasDead || (fields.redelivered && rounds < WAKE_MARK))
+  )
     properties.headers = { ...properties.headers, graceRounds: rounds % UNSTARTED_MARK };
   return {
     queue,

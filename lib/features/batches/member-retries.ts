@@ -34,7 +34,7 @@ export class MemberRetries {
     );
     if (failure === null) return null;
     if ((await keys?.retake(newJobOf(failure))) === false) return { status: 'duplicate' };
-    const markWaiting = await prepareRetry(this.#tracker.records, failure);
+    const markWaiting = await prepareRetry(this.#tracker, failure);
     await forgetReplaced(backend, failure);
     const status = keepsFailedJobs(backend)
       ? await backend.retryFailed(failure.body.id, failure.queue)

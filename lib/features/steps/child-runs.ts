@@ -4,6 +4,7 @@ import { FailJobException, type JobBody, keepsFailedJobs } from '../../contract/
 import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, storedResult, type Verdict } from '../../queue/index.js';
 import { cancelled, type Claim, type JobRecord, trackingFailedJobs } from '../tracking/index.js';
+import { type ChildOutcome, hasSucceeded } from './children.js';
 import type { Steps } from './steps.js';
 
 /** Returns a verdict if a child has already succeeded, or if its work is no longer wanted. */
@@ -13,16 +14,18 @@ export async function admitChild(
   claim: Claim,
 ): Promise<Verdict | undefined> {
   const { value: last } = await steps.children.outcomes.read(id);
-  if (last && (last.state === 'succeeded' || !last.error)) {
-    claim.extra = { result: last.result, exactResult: last.exactResult, error: last.error };
+  if (last && hasSucceeded(last)) {
+    const { result, exactResult, error, leftovers } = last;
+    claim.extra = { result, exactResult, error, leftovers };
     return { action: 'succeed' };
   }
-  const isRetried = last !== null && claim.view.value?.resumedAt === undefined;
-  const choice = last?.isRetired ? 'cancel' : await askAncestors(steps, id, parent?.id, isRetried);
+  const retried = claim.view.value?.resumedAt === undefined ? last : null;
+  const above = last?.ancestor ?? parent?.id;
+  const choice = last?.isRetired ? 'cancel' : await askAncestors(steps, id, above, retried);
   if (choice === 'run') return undefined;
   if (choice === 'refuse') {
     const error = new FailJobException(
-      `This child cannot run alone, because the work of its parent ${parent?.id} is undone. Retry that job.`,
+      `This child cannot run alone, because the work of its parent ${above} is undone. Retry that job.`,
     );
     return { action: 'fail', cause: 'fatal', error };
   }
@@ -39,9 +42,11 @@ async function askAncestors(
   steps: Steps,
   id: string,
   parent: string | undefined,
-  isRetried: boolean,
+  last: ChildOutcome | null,
 ): Promise<'run' | 'cancel' | 'refuse'> {
-  let [isUndone, isCause] = [false, isRetried];
+  const isRetried = last !== null;
+  // A second message looks like a retry too, so only one that was recorded may restart an ancestor.
+  let [isUndone, isCause] = [false, isRetried && last.retried === last.finishedAt];
   for (let [child, above] = [id, parent]; above !== undefined;) {
     const { value: status } = await steps.tracker.records.read(above);
     const isLive = status?.state === 'waiting' || status?.state === 'running';
@@ -59,7 +64,7 @@ async function askAncestors(
     const place = status ?? (await steps.stopped.records.read(above)).value;
     if (isUndone && isCause && place?.state === 'failed')
       return (await retry(steps, above, place.queue)) ? 'cancel' : 'refuse';
-    [child, above] = [above, place?.parent];
+    [child, above] = [above, (await steps.children.outcomes.read(above)).value?.ancestor ?? place?.parent];
   }
   return !isUndone ? 'run' : isRetried ? 'refuse' : 'cancel';
 }

@@ -1,10 +1,12 @@
 import * as v from 'valibot';
 import {
   encodeEnvelope,
+  type FailedJobsBackend,
   InvalidStepException,
   type JobBody,
   JobCancelledException,
   keepsFailedJobs,
+  type QueueBackend,
   type StoredResult,
   UnknownJobException,
 } from '../../contract/index.js';
@@ -29,10 +31,11 @@ import {
 } from '../tracking/index.js';
 import { expiryAfter, type Journal } from './journal.js';
 import type { Parking } from './parking.js';
+import { ENDED_MS } from './run-record.js';
 
 /** How a child has last ended. Version 0.3.0 stores only the time, the result and the error. */
 export interface ChildOutcome
-  extends StoredResult, Partial<Pick<JobRecord, 'state' | 'queue' | 'isSuspended'>> {
+  extends StoredResult, Partial<Pick<JobRecord, 'state' | 'queue' | 'isSuspended' | 'leftovers'>> {
   readonly finishedAt: number;
   readonly error: JobRecord['error'];
   readonly hasStarted?: boolean;
@@ -41,6 +44,12 @@ export interface ChildOutcome
   readonly mayReturn?: true;
   /** The child must never run again. */
   readonly isRetired?: true;
+  /** The parent is gone, and the record only serves to stop a late message. */
+  readonly isForgotten?: true;
+  /** The `finishedAt` of the last failure that an operator has retried. */
+  readonly retried?: number;
+  /** The ancestor that takes the place of a parent that has succeeded. */
+  readonly ancestor?: string;
 }
 
 type Parent = NonNullable<JobBody['parent']>;
@@ -67,7 +76,10 @@ export class Children {
     this.outcomes = new Records<ChildOutcome>(() => tracker.records.client, {
       kind: 'steps-child',
       schema: v.object({ finishedAt: v.number() }),
-      storage: ({ deadlineAt = 0 }) => ({ expires: expiryAfter(Math.max(deadlineAt, Date.now())) }),
+      storage: ({ deadlineAt = 0, isForgotten, mayReturn }) => ({
+        expires:
+          isForgotten && !mayReturn ? { inMs: ENDED_MS } : expiryAfter(Math.max(deadlineAt, Date.now())),
+      }),
     });
   }
 
@@ -123,33 +135,44 @@ export class Children {
   /** What the retry of its parent does with a child that has ended. A new child would repeat the work of one that has started. */
   async onRetry(id: string, outcome: ChildOutcome): Promise<'keep' | 'resume' | 'replace'> {
     const { state, error, isSuspended, hasStarted } = outcome;
-    if (state === 'succeeded' || !error) return 'keep';
+    if (hasSucceeded(outcome)) return 'keep';
     const { value: copy } = await this.outcomes.read(id);
     if (error === UNKNOWN || copy?.isRetired) return 'replace';
-    if (state === 'failed' || error.name !== CANCELLED.name) return 'resume';
+    if (state === 'failed' || error?.name !== CANCELLED.name) return 'resume';
     // Version 0.3.0 does not record who has cancelled a child, and deletes its steps.
     if (copy !== null && copy.state === undefined) return 'replace';
     if (isSuspended) return 'resume';
     return hasStarted || copy?.hasStarted ? 'keep' : 'replace';
   }
 
-  async keepOutcome(id: string, parent: Parent, known?: JobRecord | null): Promise<void> {
+  /** Returns null if nobody can need the outcome. */
+  async keepOutcome(id: string, parent: Parent, known?: JobRecord | null): Promise<ChildOutcome | null> {
     const record = known ?? (await this.#tracker.records.read(id)).value;
-    if (record === null || !isFinished(record.state) || !(await this.#parking.mayRun(parent.id))) return;
+    if (record === null || !isFinished(record.state)) return null;
+    const isNeeded = await this.#parking.mayRun(parent.id);
     const outcome = { ...outcomeIn(record), deadlineAt: parent.deadlineAt };
-    await this.outcomes.update(id, (stored) =>
-      stored?.state === 'succeeded'
+    const { value } = await this.outcomes.update(id, (stored) =>
+      stored?.state === 'succeeded' || !(isNeeded || stored?.ancestor)
         ? undefined
         : { ...stored, ...outcome, ...(stored?.hasStarted && { hasStarted: true }) },
     );
+    const ancestor = value?.ancestor ?? parent.id;
+    const adopt = (failed: string) =>
+      this.outcomes.update(failed, (stored) => stored && { ...stored, ancestor });
+    await Promise.all(value?.leftovers?.failed.map(adopt) ?? []);
+    return value;
   }
 
   /** Returns the descendants that have not succeeded, youngest first. An active one has no journal here, and answers for its own. */
-  async descendantsOf(parent: Journal): Promise<{ id: string; journal: Journal | null }[]> {
-    const branches = parent.unfinishedChildren.map(async ({ child: id }) => {
+  async descendantsOf({
+    dependents,
+  }: {
+    readonly dependents: readonly string[];
+  }): Promise<{ id: string; journal: Journal | null }[]> {
+    const branches = dependents.map(async (id) => {
       const outcome = await this.outcomeOf(id);
       if (outcome === null) return [{ id, journal: null }];
-      if (!outcome.error || outcome.state === 'succeeded') return [];
+      if (hasSucceeded(outcome)) return this.descendantsOf({ dependents: outcome.leftovers?.failed ?? [] });
       const journal = await this.#parking.readJournal(id);
       return [...(await this.descendantsOf(journal)), { id, journal }];
     });
@@ -174,10 +197,17 @@ export class Children {
     await this.#unlist(id);
   }
 
-  async forget(journal: Journal): Promise<void> {
-    const forget = (stored: ChildOutcome | null): ChildOutcome | null =>
-      stored?.mayReturn ? { ...stored, result: undefined, exactResult: undefined } : null;
-    await Promise.all([...journal.children].map((id) => this.outcomes.update(id, forget)));
+  /** Deletes the outcomes of some children and of the failed jobs that they have left, apart from those in `kept`. */
+  async forget(ids: Iterable<string>, kept: readonly string[] = []): Promise<void> {
+    const forget = async (stored: ChildOutcome | null): Promise<ChildOutcome | null> => {
+      await this.forget(stored?.leftovers?.failed ?? [], kept);
+      return (stored?.mayReturn ?? stored?.isRetired)
+        ? { ...stored, isForgotten: true, result: undefined, exactResult: undefined }
+        : null;
+    };
+    await Promise.all(
+      [...ids].filter((id) => !kept.includes(id)).map((id) => this.outcomes.update(id, forget)),
+    );
   }
 
   /** The new time of the push outdates the child's earlier messages. */
@@ -206,15 +236,25 @@ export class Children {
     const { backend } = this.#tracker.connection;
     const { state = 'failed', queue } = (await this.outcomes.read(id)).value ?? {};
     if (state !== 'failed') return;
-    const canFind =
-      keepsFailedJobs(backend) && (queue !== undefined || backend.capabilities.failedJobs === 'yes');
-    if (canFind && (await backend.forgetFailed(id, queue))) return;
+    if (await failedJobsOf(backend, queue)?.forgetFailed(id, queue)) return;
     if (queue === undefined || !(await isDeleted(this.#tracker, id, queue))) await this.#expectMessage(id);
   }
 
   async #expectMessage(id: string): Promise<void> {
     await this.outcomes.update(id, (stored) => stored && { ...stored, mayReturn: true });
   }
+}
+
+/** Version 0.3.0 stores no state. */
+export function hasSucceeded({ state, error }: ChildOutcome): boolean {
+  return state === 'succeeded' || !error;
+}
+
+/** Returns the backend if it can look up a failed job. One that scans needs the queue. */
+export function failedJobsOf(backend: QueueBackend, queue: string | undefined): FailedJobsBackend | null {
+  return keepsFailedJobs(backend) && (queue !== undefined || backend.capabilities.failedJobs === 'yes')
+    ? backend
+    : null;
 }
 
 function outcomeIn(record: JobRecord): ChildOutcome {
@@ -228,6 +268,7 @@ function outcomeIn(record: JobRecord): ChildOutcome {
     result,
     exactResult,
     error,
+    leftovers: record.leftovers,
     hasStarted: record.startedAt !== undefined,
   };
 }

@@ -212,9 +212,9 @@ export class HandlerSteps extends JobSteps {
         const outcome = session.outcomes.get(id);
         // The next delivery resumes a suspended child.
         if (outcome === undefined || outcome.isSuspended) return undefined;
-        const { error, finishedAt } = outcome;
+        const { error, finishedAt, leftovers } = outcome;
         if (error) return { ...failed(error, session.secrets()), finishedAt };
-        return { ...succeeded(outcome), shown: undefined, finishedAt };
+        return { ...succeeded(outcome), shown: undefined, finishedAt, leftovers };
       });
     });
   }

@@ -9,11 +9,12 @@ import {
   type Records,
   type RecordType,
 } from '../../state/index.js';
-import { UNFINISHED_SECONDS } from '../tracking/index.js';
+import { type Leftovers, UNFINISHED_SECONDS } from '../tracking/index.js';
 import { type Failure, keyOf, type StoredStep } from './stored-step.js';
 
 const FIRST_READ = 4;
 const LONGEST_READ = 64;
+const MAX_LEFTOVERS = 5_000;
 
 const NOT_RUN = { name: 'Error', message: 'The job ended before this undo could run.' };
 const UNCERTAIN = {
@@ -169,6 +170,19 @@ export class Journal {
     );
   }
 
+  /** The ids of the unfinished children, and of the failed jobs that the other children have left. */
+  get dependents(): string[] {
+    return [...this.steps.values()].flatMap(dependentsOf);
+  }
+
+  /** What the job leaves to its parent if it succeeds now. A child that is still at work goes on alone. */
+  get leftovers(): Leftovers | undefined {
+    const steps = [...this.steps.values()].filter(({ state }) => state !== 'waiting');
+    const failed = steps.flatMap(dependentsOf).slice(0, MAX_LEFTOVERS);
+    const hadUndos = steps.some(({ hasUndo, leftovers }) => hasUndo ?? leftovers?.hadUndos);
+    return hadUndos || failed.length > 0 ? { failed, hadUndos } : undefined;
+  }
+
   get openChildren(): ChildStep[] {
     return this.unfinishedChildren.filter(({ state }) => state === 'waiting');
   }
@@ -253,4 +267,8 @@ export class Journal {
     this.failure = null;
     this.length = 0;
   }
+}
+
+function dependentsOf({ state, child, leftovers }: StoredStep): string | readonly string[] {
+  return (state === 'succeeded' ? leftovers?.failed : child) ?? [];
 }

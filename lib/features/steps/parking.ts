@@ -1,11 +1,18 @@
 import * as v from 'valibot';
-import type { JobBody, QueuedJob, StoreOutcome } from '../../contract/index.js';
+import {
+  type JobBody,
+  keepsFailedJobs,
+  type QueuedJob,
+  type StoreOutcome,
+  WAKE_MARK,
+} from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import { jobIn, type QueueConnection, summaryOf } from '../../queue/index.js';
 import {
   type AckCommit,
   assertWritten,
   type Awaitable,
+  type JobTemplate,
   NEW_VERSION,
   newJobOf,
   pushPending,
@@ -29,7 +36,6 @@ import {
 import { expiryAfter, Journal, type Page, PAGES } from './journal.js';
 import {
   groupOf,
-  messageOf,
   newRun,
   newToken,
   queued,
@@ -129,7 +135,10 @@ export class Parking {
       wake = changed?.state === 'waking' && changed.wake !== run?.wake ? changed.wake : undefined;
       const job = changed?.job;
       if (!changed || !job || wake === undefined) return changed;
-      const completion = () => ({ value: queued(changed, now), store: [newJobOf(messageOf(job, wake))] });
+      const completion = () => ({
+        value: queued(changed, now),
+        store: [newJobOf(this.#messageOf(job, wake))],
+      });
       return new WithEffects(changed, { completion });
     };
     const view = await this.records.update(id, apply, known);
@@ -146,7 +155,9 @@ export class Parking {
         view,
       );
     const renew = () => whileWaking((run, now) => ({ ...run, checkAt: now + TIMER_LEASE_MS }));
-    const [outcome] = (await pushPending(this.#target, [messageOf(job, wake)], renew)) as [StoreOutcome];
+    const [outcome] = (await pushPending(this.#target, [this.#messageOf(job, wake)], renew)) as [
+      StoreOutcome,
+    ];
     report?.(
       'error' in outcome ? { event: 'timer.failed', id, error: outcome.error } : { event: 'timer.fired', id },
     );
@@ -162,11 +173,12 @@ export class Parking {
   /** Notes that a message has arrived, so that it is not pushed again. Returns null if the message is outdated. */
   async admit({ id, body, header }: QueuedJob): Promise<RunView | null> {
     const wake = body.steps?.wake;
+    const mayBeRetry = header.graceRounds < WAKE_MARK;
     const view = await this.change(id, async (run, now) => {
       if (run?.wake === wake) return run?.state === 'waking' ? queued(run, now) : undefined;
       // A signal has created this record, after the job's steps were forgotten.
       if (run?.state === 'queued' && run.wake === undefined && !run.job) return { ...run, wake };
-      if (run?.state !== 'failed') return undefined;
+      if (run?.state !== 'failed' || !mayBeRetry) return undefined;
       // A retry counts, whichever of the job's messages it brings.
       const { value: status } = await this.#tracker.records.read(id);
       const isRetried = status
@@ -174,7 +186,10 @@ export class Parking {
         : header.serial > 1 && header.attempts === 0;
       return isRetried ? { ...run, wake } : undefined;
     });
-    if (view.value === null || view.value.wake === body.steps?.wake) return view;
+    const hasEnded = view.value?.state === 'failed' || view.value?.state === 'ended';
+    // The outcome is settled and has left the history, so a claim would start the job again.
+    if (hasEnded && !mayBeRetry && (await this.#tracker.records.readKept(id)).value === null) return null;
+    if (view.value === null || view.value.wake === wake) return view;
     // The worker that parked the job may have crashed before its own check.
     await this.check(id, view);
     return null;
@@ -239,7 +254,7 @@ export class Parking {
     const isCancelled = status.value?.state === 'cancelled';
     if (isCancelled && isIdle && seen.state === 'parked' && !seen.hasUndos && children.length === 0) {
       await this.#tracker.records.cancelLaterSteps(seen.job.body);
-      const job = jobIn(newJobOf(messageOf(seen.job, seen.wake)));
+      const job = jobIn(newJobOf(this.#messageOf(seen.job, seen.wake)));
       if (job !== null) await this.#connection.recordEnd(job, { state: 'cancelled' });
       return this.#tracker.records.dequeued(id, seen.job.body);
     }
@@ -307,7 +322,7 @@ export class Parking {
     await this.records.end(ack, id, ended, known);
   }
 
-  /** Returns the number of parked jobs. */
+  /** Returns the number of jobs that are parked or being woken. */
   async count(queue: string): Promise<number> {
     const { client, kind } = this.records;
     return client.store.count(kind, groupOf(queue, 'parked'));
@@ -320,6 +335,17 @@ export class Parking {
       if ((await this.count(queue)) > 0) queues.push(queue);
     });
     return queues.sort();
+  }
+
+  #messageOf({ queue, header, body }: JobTemplate, wake: string | undefined): JobTemplate {
+    const { backend } = this.#connection;
+    // A redrive from a dead-letter queue that we do not know would keep the mark.
+    const isMarked = backend.capabilities.freeDeferral && keepsFailedJobs(backend);
+    return {
+      queue,
+      header: isMarked ? { ...header, graceRounds: WAKE_MARK } : header,
+      body: { ...body, readyAt: Date.now(), steps: body.steps && { ...body.steps, wake } },
+    };
   }
 
   async #listQueue(queue: string, deadlineAt: number): Promise<void> {

@@ -96,11 +96,11 @@ export async function startRound(session: Session): Promise<void> {
   } = session;
   if (!session.awaitsRound) return;
   const descendants = await session.request(() => steps.children.descendantsOf(journal));
-  const debtor = descendants.find((each) => each.journal?.debts.length);
+  const debtor = descendants.find((each) => each.journal?.owed.length);
   if (debtor) {
-    const message = `The job cannot start afresh while its descendant ${debtor.id} owes this undo.`;
+    const message = `The job cannot start afresh while its descendant ${debtor.id} owes this undo. Retry the undo, or do it by hand and forget that job's steps.`;
     return logOwed(session, {
-      ...(debtor.journal?.debts[0] as StoredStep),
+      ...(debtor.journal?.owed[0] as StoredStep),
       error: { name: 'Error', message },
     });
   }

@@ -15,7 +15,7 @@ import type { ShownStep } from './stored-step.js';
 export const STEPS_PREFIX = timerPrefix('steps');
 
 /** The record of a job that has ended only serves to recognize its outdated messages. */
-const ENDED_MS = 24 * 3_600_000;
+export const ENDED_MS = 24 * 3_600_000;
 
 /** A child or a batch reports its end. If that call crashes, the job notices after this long, or after as long as it has waited. */
 const CHECK_MS = 60_000;
@@ -124,7 +124,7 @@ export function runRecordType(kind: string): RecordType<Run> {
     storage({ state, job, deadlineAt, checkAt, parkedAt = 0 }) {
       if (job === undefined)
         return { expires: state === 'ended' ? { inMs: ENDED_MS } : expiryAfter(deadlineAt) };
-      const listed = { group: groupOf(job.queue, state === 'parked' ? state : 'queued'), position: parkedAt };
+      const listed = { group: groupOf(job.queue, state === 'queued' ? state : 'parked'), position: parkedAt };
       // The only copy of a job never expires, however long the workers are down.
       return { due: { at: checkAt }, listed, ...(state === 'queued' && { expires: expiryAfter(checkAt) }) };
     },
@@ -139,9 +139,4 @@ export function templateFrom({
 }: Pick<QueuedJob, 'queue' | 'header' | 'body'>): JobTemplate {
   const encoded = encodeEnvelope({ ...body, dueAt: undefined }, { ...header, uniqueKey: null });
   return { queue, header: encoded.header, body: JSON.parse(encoded.body) as JobBody };
-}
-
-export function messageOf(job: JobTemplate, wake: string | undefined): JobTemplate {
-  const { body } = job;
-  return { ...job, body: { ...body, readyAt: Date.now(), steps: body.steps && { ...body.steps, wake } } };
 }

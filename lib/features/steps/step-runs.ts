@@ -260,7 +260,7 @@ async function conclude(
       waits: verdict === state.verdict && lingerMs === undefined ? state.waits : undefined,
       lingerMs: lingerMs ?? run.lingerMs ?? 0,
       signals: session.signalsIn(run),
-      hasUndos: journal.owed.length + journal.unfinishedChildren.length > 0,
+      hasUndos: journal.owed.length + journal.dependents.length > 0,
       isUndoing,
     });
     const round = journal.round + Number(isUndoing && journal.isUndoable) || undefined;

@@ -159,6 +159,10 @@ export class Steps implements Feature, StepHooks {
     await this.stopped.release(id);
   }
 
+  beforeChildRetry(id: string): Promise<unknown> {
+    return this.children.outcomes.update(id, (stored) => stored && { ...stored, retried: stored.finishedAt });
+  }
+
   async afterDelete(job: QueuedJob, keepsDebts: boolean): Promise<void> {
     const { id, parent } = job.body;
     await this.stopped.adopt(job);
@@ -173,11 +177,11 @@ export class Steps implements Feature, StepHooks {
   /** Cleans up after the status has its outcome, and tells the parent. */
   async end(job: QueuedJob, state: JobEnd['state'], last: LastDelivery = {}): Promise<void> {
     const { id, parent, steps } = job.body;
-    if (parent) await this.children.keepOutcome(id, parent, last.status);
+    const outcome = parent && (await this.children.keepOutcome(id, parent, last.status));
     const journal = steps && (last.journal ?? (await this.parking.readJournal(id)));
     if (journal && (state === 'succeeded' || !(await this.#keep(job, state, journal, last))))
       await Promise.all([
-        this.children.forget(journal),
+        this.children.forget(journal.children, outcome?.leftovers?.failed),
         journal.delete(last.ack),
         this.parking.end(job.body, last),
       ]);
@@ -239,6 +243,12 @@ export class Steps implements Feature, StepHooks {
     const isSuspended = state === 'failed' || status?.isSuspended;
     if (!last.journal) await this.children.stop(journal, { isSuspended, isCurrent });
     if (!isSuspended) await this.stopped.retireChildren(journal);
+    const lasting = [...journal.steps.values()].filter(({ leftovers }) => leftovers?.hadUndos);
+    if (lasting.length > 0)
+      this.tracker.connection.reporter.warn(
+        `Job ${job.class} (${job.id}) has stopped, but ${lasting.length} of its children, such as ${lasting[0]?.child}, have ` +
+          'succeeded and are not undone. Put work that must be undone with a job in one of its own steps.',
+      );
     const isKept = isSuspended ?? journal.owed.length > 0;
     if (isKept) await this.stopped.note(job, journal, state, isCurrent);
     else await this.stopped.records.update(job.id, () => null);
@@ -302,8 +312,9 @@ export class Steps implements Feature, StepHooks {
       : new Records(() => records.client, runRecordType(timerKind(connection)));
   }
 
+  /** In this order, it cannot miss a job that is waking. */
   async #forEachRun(queue: string, visit: (id: string, run: Run) => Promise<void>): Promise<void> {
-    for (const state of this.tracker.connection.hasStateStore ? (['queued', 'parked'] as const) : [])
+    for (const state of this.tracker.connection.hasStateStore ? (['parked', 'queued'] as const) : [])
       await this.parking.records.forEach(groupOf(queue, state), (id, { value }) => value && visit(id, value));
   }
 }

@@ -20,7 +20,7 @@ import {
   type Tracker,
   undoingAgain,
 } from '../tracking/index.js';
-import type { Children } from './children.js';
+import { type Children, failedJobsOf } from './children.js';
 import { expiryAfter, type Journal } from './journal.js';
 import type { Parking } from './parking.js';
 import { templateFrom, woken } from './run-record.js';
@@ -206,7 +206,7 @@ export class StoppedJobs {
     // A resumed child would begin with the idempotency keys of its first round.
     if ((journal.hasUndone || journal.round > 0) && (await children.outcomes.read(id)).value)
       await children.retire(id);
-    await children.forget(journal);
+    await children.forget(journal.children);
     await journal.erase(forgotten);
     await this.records.update(id, async () =>
       (await parking.records.read(id)).value?.forgotten ? null : undefined,
@@ -224,9 +224,7 @@ export class StoppedJobs {
       records,
     } = this.#parts.tracker;
     const queue = (await records.read(id)).value?.queue;
-    const canFind =
-      keepsFailedJobs(backend) && (queue !== undefined || backend.capabilities.failedJobs === 'yes');
-    const stored = canFind ? await backend.findFailed(id, queue) : null;
+    const stored = await failedJobsOf(backend, queue)?.findFailed(id, queue);
     const job = stored && jobIn(stored);
     if (job) await this.adopt(job);
     return (await this.records.read(id)).value;
@@ -303,7 +301,7 @@ export class StoppedJobs {
     );
     if (value?.state !== 'failed') return;
     await journal.keepThrough(deadlineAt);
-    for (const child of journal.children)
+    for (const child of new Set([...journal.children, ...journal.dependents]))
       await children.outcomes.update(child, (stored) => stored && { ...stored, deadlineAt });
   }
 }

@@ -11,6 +11,7 @@ import {
 } from '../../contract/index.js';
 import { must, type Schema } from '../../internal/options.js';
 import { exactResultOf, failureOf, storable, storedResult, summaryOf } from '../../queue/index.js';
+import type { Leftovers } from '../tracking/index.js';
 
 const MAX_SHOWN_LENGTH = 200;
 const MAX_ERROR_FIELDS = 20;
@@ -42,6 +43,7 @@ export interface StoredStep extends ShownStep {
   readonly blockedAt?: number | undefined;
   /** The child ended at this time, and its next push resumes it. */
   readonly resumes?: number | undefined;
+  readonly leftovers?: Leftovers | undefined;
   /** The id of the signal that the step has taken. */
   readonly signal?: string | undefined;
   readonly isPushed?: true | undefined;

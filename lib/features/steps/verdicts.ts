@@ -56,7 +56,7 @@ export async function decide(session: Session, state: State, given: Verdict): Pr
     if (ending?.how === 'halted') return afterInterruption(session, ending.error as Interruption);
     if (ending?.how === 'waits') return waitFor(session, state, ending.steps);
     if (session.isUndoing) return afterUndos(session, state, new Error(NOT_FOUND));
-    claim.extra = { timeline: keptTimeline(journal) };
+    claim.extra = { timeline: keptTimeline(journal), leftovers: claim.job.body.parent && journal.leftovers };
   }
   if (verdict.action !== 'fail') return verdict;
   if (session.isUndoing) {
@@ -171,8 +171,8 @@ export function afterCancellation({ session, verdict: own }: State, claim: Claim
       ? own
       : { action: 'requeue', error: new Error(UNDO_NEXT), delaySeconds: 0 };
   }
-  const { undos, unfinishedChildren } = session.journal;
-  if (undos.length + unfinishedChildren.length === 0) return discard;
+  const { undos, dependents } = session.journal;
+  if (undos.length + dependents.length === 0) return discard;
   if (!claim.isForUndo) return park(UNDO_NEXT);
   return own !== undefined && 'delaySeconds' in own ? own : discard;
 }

@@ -63,7 +63,8 @@ export class Claim implements RecordWatcher<StatusView> {
   /** What this run has written to `JobRecords.unsettled`. */
   copy: StatusView | undefined;
   /** What steps add to the record at the end of the run. */
-  extra: Pick<JobRecord, 'timeline' | 'isFailing' | 'result' | 'exactResult' | 'error'> | undefined;
+  extra:
+    Pick<JobRecord, 'timeline' | 'leftovers' | 'isFailing' | 'result' | 'exactResult' | 'error'> | undefined;
 
   #steps: Set<object> | undefined;
   readonly #run: string;

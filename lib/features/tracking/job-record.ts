@@ -93,6 +93,7 @@ export interface JobRecord
   readonly parent?: string | undefined;
   /** The failure of an ancestor has cancelled the job, so a retry of that ancestor resumes it. */
   readonly isSuspended?: true | undefined;
+  readonly leftovers?: Leftovers | undefined;
   /** The time of the push with which the parent has resumed the job. */
   readonly resumedAt?: number | undefined;
   /** Only a job with steps or a parent has it, because `move` can take any other to a new connection. */
@@ -105,6 +106,14 @@ export interface JobRecord
   readonly metadata?: JobBody['metadata'] | undefined;
   /** They are exact, and are written when the job ends. */
   readonly args?: WireObject | undefined;
+}
+
+/** What a child that has succeeded leaves to its parent. */
+export interface Leftovers {
+  /** The ids of the descendants whose failures it has handled. */
+  readonly failed: readonly string[];
+  /** It or a descendant had steps with undos, which can no longer run. */
+  readonly hadUndos: boolean;
 }
 
 export type StoredAttempt = Pick<JobRecord, 'attempts' | 'worker' | 'startedAt' | 'finishedAt' | 'error'>;

@@ -1,6 +1,12 @@
 // A permanent failure is recorded before it is settled. If the worker dies in between, the job is redelivered, although
 // everyone else already treats it as over. Only an operator's retry may run such a job again.
-import type { Capabilities, FailureCause, JobHeader, QueuedJob } from '../../contract/index.js';
+import {
+  type Capabilities,
+  type FailureCause,
+  type JobHeader,
+  type QueuedJob,
+  WAKE_MARK,
+} from '../../contract/index.js';
 import type { Verdict } from '../../queue/index.js';
 
 /** How long after its lease a recorded failure may still be settled. */
@@ -40,12 +46,13 @@ export function failedDeliveryOf({ header, body }: QueuedJob, cause: FailureCaus
  * and raises the serial. On a backend that counts deliveries, such as SQS, it resets both.
  */
 export function repeatedFailure(
-  { header: { serial, attempts }, body, leaseSeconds }: QueuedJob,
+  { header: { serial, attempts, graceRounds }, body, leaseSeconds }: QueuedJob,
   recorded: RecordedFailure,
   { freeDeferral }: Pick<Capabilities, 'freeDeferral'>,
 ): Verdict | undefined {
   const { failedDelivery: failed, finishedAt = 0 } = recorded;
   if (failed === undefined || body.completed !== undefined) return undefined;
+  if (graceRounds >= WAKE_MARK) return failAgain(recorded);
   // In version 0.2.0, a batch's `retry()` pushes a later copy and leaves the status alone.
   if (body.batch?.index !== undefined && body.pushedAt > failed.pushedAt && !failed.isUnsettled)
     return undefined;

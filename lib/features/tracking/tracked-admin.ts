@@ -19,7 +19,6 @@ import {
   type StatusView,
   waitingRecord,
 } from './job-record.js';
-import type { JobRecords } from './job-records.js';
 import { recordRemoval, removeUntracked } from './removals.js';
 import type { Tracker } from './tracker.js';
 import { cancelled, retried } from './transitions.js';
@@ -144,12 +143,12 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
       const isSettling = async () => (await records.find(id)).value?.failedDelivery?.isUnsettled === true;
       for (let tries = 0; tries < 20 && (await isSettling().catch(() => false)); tries += 1) await sleep(50);
       const job = await find(id, queue);
-      const markWaiting = job && (await prepareRetry(records, job));
+      const markWaiting = job && (await prepareRetry(tracker, job));
       const outcome = await backend.retryFailed(id, queue);
       if (outcome === 'retried') await markWaiting?.();
       return outcome;
     },
-    retryAllFailed: (queue) => retryAllTracked(backend, records, queue),
+    retryAllFailed: (queue) => retryAllTracked(backend, tracker, queue),
     forgetFailed: (id, queue) => forgetOne(id, queue, false),
     flushOne: (id, queue) => forgetOne(id, queue, true),
     flushFailed: (queue) => flush(queue, null, () => backend.flushFailed(queue)),
@@ -159,11 +158,11 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
   };
 }
 
-async function retryAllTracked(backend: FailedJobsBackend, records: JobRecords, queue: string | undefined) {
+async function retryAllTracked(backend: FailedJobsBackend, tracker: Tracker, queue: string | undefined) {
   const retries = await mapFailed(backend, queue, async (job, { id }) => ({
     id,
     isUnique: job.header.uniqueKey !== null,
-    markWaiting: await prepareRetry(records, job),
+    markWaiting: await prepareRetry(tracker, job),
   }));
   // A job that is deleted meanwhile must not wait for nothing.
   const missed = new Set(retries.map(({ id }) => id));
@@ -208,7 +207,7 @@ async function forgetWithChain(
  * was faster. If it fails, the job is retried all the same, and its next delivery corrects the record.
  */
 export async function prepareRetry(
-  records: JobRecords,
+  { records, steps }: Tracker,
   { body, queue }: { readonly body: JobBody; readonly queue: string },
 ): Promise<(() => Promise<unknown>) | null> {
   await records.updateLaterSteps(
@@ -219,6 +218,7 @@ export async function prepareRetry(
     await records.beforeUntrackedRetry?.(body);
     return null;
   }
+  if (body.parent) await steps.beforeChildRetry(body.id);
   await records.unsettled.update(body.id, () => null);
   const before = await records.update(
     body.id,

@@ -44,6 +44,8 @@ export interface StepHooks {
   afterCancel(id: string): Promise<void>;
   /** Ends the tree of a retried job that was cancelled before its start, and that no worker may ever see. */
   afterPurge(id: string): Promise<void>;
+  /** Records that an operator asks for the retry of a child. */
+  beforeChildRetry(id: string): Promise<unknown>;
   /** Deletes the steps of a job that an operator has deleted from the failed jobs. */
   afterDelete(job: QueuedJob, keepsDebts: boolean): Promise<void>;
 }

@@ -7,13 +7,13 @@ import {
   type ReturnSettlement,
   type Settlement,
   UNSTARTED_MARK,
+  WAKE_MARK,
 } from '../../contract/index.js';
 import type { HeldDelivery, Verdict } from '../../queue/index.js';
 import { describeJob } from '../report/log.js';
 import { fail } from './verdict.js';
 
-/** A custom backend may store `graceRounds` in 32 bits. */
-const MOST_MARKS = 2_000;
+const MOST_MARKS = WAKE_MARK / UNSTARTED_MARK - 1;
 
 export interface ExpiringDelivery extends HeldDelivery {
   /** The result of `expiryOf()` for the job as it arrived, plus the time that its chunk took to fill. */

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { ConnectionFailed } from '../../../lib/contract/index.js';
 import { never } from '../../support/site.js';
 import { manualSite } from './support.js';
@@ -43,4 +43,23 @@ test('size() does not wait for the count of parked jobs', async () => {
   const site = await withParkedJobs();
   const { queue } = site.process({ intercept: (name, call) => (name.startsWith('state.') ? never : call()) });
   expect(await queue.size(site.name)).toBe(0);
+});
+
+test('counts() gives up on a state store that hangs', async () => {
+  const site = await withParkedJobs();
+  const { queue } = site.process({ intercept: (name, call) => (name.startsWith('state.') ? never : call()) });
+  vi.useFakeTimers();
+  onTestFinished(() => vi.useRealTimers());
+  const counting = queue.counts(site.name);
+  await vi.advanceTimersByTimeAsync(5_000);
+  expect(await Promise.race([counting, 'pending'])).toStrictEqual(EMPTY);
+});
+
+test('a job is counted while its wake-up cannot be pushed', async () => {
+  const site = await manualSite();
+  const job = await site.begin((steps) => steps.waitFor('go'));
+  const down = [{ status: 'unknown', error: new ConnectionFailed('Down.') }];
+  const { queue } = site.process({ intercept: async (name, call) => (name === 'store' ? down : call()) });
+  await queue.job(job.id).signal('go');
+  expect(await queue.counts(site.name)).toStrictEqual({ ...EMPTY, parked: 1 });
 });

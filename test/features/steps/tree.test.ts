@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { ClearableQueue } from '../../../lib/index.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { BROKER, DAY, Order, shop } from './support.js';
@@ -17,6 +17,10 @@ describe.for([
       handlers[label]({
         step: (name) => site.step(steps, name),
         charge: (name) => site.charge(steps, name),
+        entity: () =>
+          steps.run('entity', () => (site.call('entity'), site.down.has('value') ? new Map() : 1), {
+            undo() {},
+          }),
         nap: () => steps.sleep('nap', { seconds: 60 }),
         later: (name) => steps.sleep('later', { seconds: 5 }).then(() => site.step(steps, name)),
         child: (name, options = site.here) =>
@@ -66,6 +70,55 @@ describe.for([
     );
     await site.repair();
     expect(site.ran).toEqual(['charge', 'undo charge', 'charge', 'ship']);
+  });
+
+  it.for([0, 10])('sends once after %d days what failed below children that succeeded', async (days) => {
+    const { site, end } = await family(
+      {
+        order: (run) =>
+          run
+            .charge()
+            .then(() => run.child('upper'))
+            .then(() => run.step('check')),
+        upper: (run) => run.child('lower'),
+        lower: (run) => run.child('notify').catch(() => undefined),
+        notify: (run) => run.child('mail'),
+      },
+      'mail',
+      'check',
+    );
+    await site.pass(days * DAY).then(() => site.repair());
+    expect([site.ran, await end()]).toEqual([
+      ['charge', 'undo charge', 'charge', 'mail', 'check'],
+      ['succeeded', 0],
+    ]);
+  });
+
+  it('starts no round until an operator has dealt with the unknown effect of a child', async () => {
+    const { site, job, child, end } = await family(
+      { order: (run) => run.charge().then(() => run.child('pay')), pay: (run) => run.entity() },
+      'value',
+    );
+    await site.repair();
+    expect([site.ran.splice(0), await site.owed()]).toEqual([
+      ['charge', 'entity', 'undo charge'],
+      ['entity'],
+    ]);
+    await site.admin.steps.forget(child.id).then(() => site.repair(job));
+    expect([site.ran, await end()]).toEqual([
+      ['charge', 'entity'],
+      ['succeeded', 0],
+    ]);
+  });
+
+  it('warns that a child which has succeeded is not undone', async () => {
+    const { site, job, child } = await family({
+      order: (run) => run.child('pay').then(run.nap),
+      pay: (run) => run.charge(),
+    });
+    const warn = vi.spyOn(site.main.connection.reporter, 'warn');
+    await job.cancel().then(() => site.drain());
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining(child.id));
   });
 
   it('does not rerun an undone parent for a child whose failure it had handled', async () => {

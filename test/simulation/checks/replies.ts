@@ -92,14 +92,14 @@ export function* repliesAreTrue(ledger: Ledger) {
       yield broken`wrong-result: result() of ${job} gives ${reply}.`;
     // Exception: in an outage of the state store, the counts leave out the parked jobs.
     if (type !== 'count' || ledger.wasHeldUp(action.process, at, action.endedAt, 1_000)) continue;
-    // Exception: a job is in no count while its wake-up is being pushed.
-    const mayBeWaking = (each: Job) => ledger.settings.profile !== 'one-server' && ledger.isDisturbed(each);
+    // Exception: the counts are not one snapshot, so they can miss a job that parks or wakes meanwhile.
+    const hasMoved = ({ moves }: Job) => moves.some((time) => time >= at && time <= action.endedAt);
     const waiting = affected.filter(
       (each) =>
         each.waits[0]?.at < at &&
         stateDuring(each, action) === 'waiting' &&
         !mayBeRemoved(ledger, each) &&
-        !mayBeWaking(each),
+        !hasMoved(each),
     );
     const { failed: _, oldestReadySeconds: __, paused: ___, ...counts } = reply;
     if (Object.values(counts).reduce((sum, count) => sum + count) < waiting.length)

@@ -14,7 +14,10 @@ function mayStartRound(ledger: Ledger, job: Job, from: number, to: number) {
   const isReset = job.ancestry.some(
     (each) => hasUndone(each) || ledger.had(each, /^(forget|flush)/, from, to),
   );
-  return isReset && job.ancestry.some((each) => mayBeRetried(ledger, each, from, to));
+  // A second message starts a round only after an operator has retried or deleted the job.
+  const isRetried = (each: Job) =>
+    mayBeRetried(ledger, each, from, to) && ledger.had(each, /^(retry|forget|flush)/, 0, to);
+  return isReset && job.ancestry.some(isRetried);
 }
 
 const mayRepeat = (ledger: Ledger, job: Job) => job.ancestry.some((each) => ledger.mayBeUnrecognized(each));
@@ -41,7 +44,7 @@ function* stepIsDue(ledger: Ledger, { job, step, calledAt: at, idempotencyKey }:
         yield broken`step-repeated: ${step.name} of ${job} runs again.`;
     } else if (!mayStartRound(ledger, first.job, first.at, at))
       yield broken`charged-twice: ${step.name} of ${job} runs again under a new key.`;
-    else if (step.undo && finishedAt < at && refundedAt > at && !isForgotten(ledger, first.job)) {
+    else if (step.undo && refundedAt > at && !isForgotten(ledger, first.job)) {
       // Exception: a child that has succeeded is not undone with its parent.
       if (first.job === job || first.job.state !== 'succeeded')
         yield broken`round-before-undo: ${step.name} of ${job} runs in a new round, but was not undone.`;

@@ -1,0 +1,66 @@
+import { describe, expect, it } from 'vitest';
+import { LabelledJob } from '../../support/worker/worker-fixture.js';
+import { BROKER, shop } from './support.js';
+
+const UNDONE = ['charge', 'undo charge'];
+
+describe.for([
+  ['a database', 'kept', {}],
+  ['a broker', 'kept', BROKER],
+  ['a broker', 'dropped', BROKER],
+])('on %s, with the status %s', ([, status, memory]) => {
+  /** Runs an order, and keeps the last message of each job. */
+  async function order(...down: string[]) {
+    const site = await shop(() => ({ history: { maxAgeSeconds: 600 } }), memory);
+    const { jobs } = site.servers;
+    const [reserve, messages] = [jobs.reserve.bind(jobs), {}];
+    jobs.reserve = async (...request) => {
+      const items = await reserve(...request);
+      for (const { header, body } of items) messages[JSON.parse(body).args.label] = { header, body };
+      return items;
+    };
+    for (const name of down) site.down.add(name);
+    const job = await site.begin((steps) =>
+      site.charge(steps).then(() => steps.job('ship', new LabelledJob('ship'), site.here)),
+    );
+    site.down.clear();
+    await site.pass(status === 'kept' ? 100 : 1_000);
+    expect((await job.status()) === null).toBe(status === 'dropped');
+    const idOf = (label: string) => JSON.parse(messages[label].body).id;
+    /** A requeue gives the second message the serial of a retried job. */
+    const repeat = async (label: string) => {
+      await jobs.store([{ id: idOf(label), ...site.here, ...messages[label], delaySeconds: 0 }]);
+      const [{ receipt }] = await reserve([site.name], 1);
+      await jobs.settle([{ operation: 'release', receipt, changes: {}, delaySeconds: 0 }]);
+      await site.drain();
+    };
+    return { site, job, jobs, idOf, repeat };
+  }
+
+  it.for(['order', 'ship'])('a second message of the job "%s" restarts no undone order', async (label) => {
+    const { site, jobs, idOf, repeat } = await order('ship');
+    await jobs.forgetFailed(idOf(label));
+    await repeat(label);
+    expect(site.ran).toEqual(UNDONE);
+  });
+
+  it('a second message ships nothing for an undone order that was forgotten', async () => {
+    const { site, job, repeat } = await order('ship');
+    await site.admin.failed.forget(job.id, site.here);
+    await repeat('ship').then(() => site.repair());
+    expect(site.ran).toEqual(UNDONE);
+  });
+
+  it('a second message repeats nothing of an order that has succeeded', async () => {
+    const { site, repeat } = await order();
+    await repeat('order');
+    expect(site.ran).toEqual(['charge', 'ship']);
+  });
+
+  it('a tool without the state store can still retry an undone order', async () => {
+    const { site, job, jobs, repeat } = await order('ship');
+    await repeat('order');
+    await jobs.retryAllFailed(site.name).then(() => site.drain());
+    expect([site.ran, await site.stateOf(job)]).toEqual([[...UNDONE, 'charge', 'ship'], 'succeeded']);
+  });
+});
