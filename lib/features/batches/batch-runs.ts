@@ -18,6 +18,7 @@ import {
   claimOf,
   failAgain,
   failedAgain,
+  hasBegunSteps,
   isActive,
   isFinished,
   isUndoing,
@@ -38,6 +39,9 @@ import { chunkOf, MEMBER, type MemberStates } from './member-states.js';
 
 /** Set on a delivery that is dropped because its member has moved on. Its end says nothing about the member. */
 const IS_REPLACED = new DeliveryData<true>();
+
+/** Set on a member with steps once it may run. Until then, its admission decides what a cancellation means for it. */
+const IS_ADMITTED = new DeliveryData<true>();
 
 /** What this worker knows of a batch whose members it has received lately. */
 interface Seen extends RecordWatcher<BatchView> {
@@ -81,9 +85,10 @@ class Admission implements Feature {
         return { action: 'discard', error: cancellationOf(job) };
       // The states may be older than the failure after which an operator has retried this job.
       const mayBeRetried = job.header.serial > 1 && job.attempts === 1 && !job.body.track;
-      return seen.isRetried || mayBeRetried || state === MEMBER.failed
-        ? this.#afterFailure(id, index, seen, delivery)
-        : undefined;
+      if (seen.isRetried || mayBeRetried || state === MEMBER.failed)
+        return this.#afterFailure(id, index, seen, delivery);
+      if (job.body.steps) IS_ADMITTED.set(delivery, true);
+      return undefined;
     };
     const states = seen.chunks.get(chunkOf(index)) ?? this.#read(id, chunkOf(index), seen, delivery);
     if (!(states instanceof Promise)) return decide(states);
@@ -152,9 +157,9 @@ class Admission implements Feature {
   ): Promise<Verdict | undefined> {
     const { job } = delivery;
     try {
+      const status = job.body.steps && (await this.#connection.feature(Tracker).records.read(job.id)).value;
       // An owed undo runs whatever has become of the batch.
-      if (job.body.steps && isUndoing((await this.#connection.feature(Tracker).records.read(job.id)).value))
-        return undefined;
+      if (isUndoing(status)) return undefined;
       const read = () => this.#batches.records.readPart(id, 'failure', index);
       const failure = await this.#outages.retry(delivery, SHORT_RETRY_MS, read);
       if (isDropped(job.body, failure)) {
@@ -164,6 +169,10 @@ class Admission implements Feature {
         );
         return { action: 'discard', error };
       }
+      // A retry that has begun must be undone like any other member.
+      if (seen.isCancelled && status && hasBegunSteps(status) && !isFinished(status.state))
+        return await this.#cancelSteps(job);
+      if (job.body.steps && !seen.isCancelled) IS_ADMITTED.set(delivery, true);
       if (failure?.body.id !== job.id)
         return seen.isCancelled ? { action: 'discard', error: cancellationOf(job) } : undefined;
       // Nothing of a cancelled batch runs again, and dropping the job would lose its error.
@@ -223,8 +232,8 @@ class Admission implements Feature {
         if (seen.isCancelled || batch?.state !== 'cancelled') return;
         seen.isCancelled = true;
         for (const delivery of seen.running) {
-          if (delivery.job.body.steps) void this.#cancelSteps(delivery.job);
-          else delivery.abort(cancellationOf(delivery.job));
+          if (!delivery.job.body.steps) delivery.abort(cancellationOf(delivery.job));
+          else if (IS_ADMITTED.get(delivery)) void this.#cancelSteps(delivery.job);
         }
       },
     };

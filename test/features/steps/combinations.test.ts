@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { ServerRefused } from '../../../lib/contract/index.js';
 import { ClearableQueue, FailJobException, Job, QueueSchedules } from '../../../lib/index.js';
 import { jobDefinition } from '../../../lib/jobs/index.js';
@@ -73,6 +73,42 @@ it.for([1, 2, 3, 4, 5, 6])(
     expect(site.ran).toEqual(['a', 'undo a']);
   },
 );
+
+describe('a member that an operator retries', () => {
+  async function failedMember() {
+    const { site, queue, admin, here } = await open();
+    site.code = (steps, label) => (label === 'a' ? throwing(new Error('No.'))() : steps.waitFor('go'));
+    const batch = await queue.batch(['a', 'b'].map((label) => ({ job: new Order(label), ...here })));
+    await site.drain();
+    site.code = approval(site);
+    const stateOf = async () => [
+      (await queue.job(batch.ids[0]).status()).state,
+      (await queue.counts(site.name)).failed,
+    ];
+    return { site, batch, stateOf, retry: () => admin.failed.retry(batch.ids[0], here) };
+  }
+
+  it('is undone if its batch is cancelled later', async () => {
+    const { site, batch, stateOf, retry } = await failedMember();
+    await retry().then(() => site.drain());
+    // The worker then knows of the cancellation before it gets the member.
+    await site.main.queue.job(batch.ids[1]).signal('go');
+    await batch.cancel();
+    const worker = site.main.worker({ queues: [site.name] });
+    while ((await site.main.queue.counts(site.name)).ready > 0) await worker.processNext(0.001);
+    expect([site.ran.filter((name) => name.endsWith('a')), await stateOf()]).toEqual([
+      ['a', 'undo a'],
+      ['cancelled', 0],
+    ]);
+  });
+
+  it('stays failed if its batch is already cancelled', async () => {
+    const { site, batch, stateOf, retry } = await failedMember();
+    await batch.cancel().then(() => site.drain());
+    await retry().then(() => site.drain());
+    expect([site.ran, await stateOf()]).toEqual([[], ['failed', 1]]);
+  });
+});
 
 it('resumes in the retry of a flow, and passes on its result', async () => {
   const { site, queue, go, here } = await open();
