@@ -30,7 +30,7 @@ export type SleepOptions = ({ readonly seconds: number } | { readonly until: Dat
 
 /** The options of `steps.run()`. */
 export interface StepOptions<Value = unknown> extends AddedOption {
-  /** Shows the value as `[redacted]`, and removes its strings from the job's later values, errors and log lines. */
+  /** Shows the value as `[redacted]`, and removes its strings and numbers from the job's later values, errors and log lines. */
   readonly sensitive?: boolean;
   /** Defaults to the max attempts of the job. */
   readonly maxAttempts?: number;
@@ -46,6 +46,8 @@ export interface WaitForOptions extends AddedOption {
   readonly signals?: readonly string[];
   /** After this long, the wait returns null. By default it lasts until the job's deadline. */
   readonly timeoutSeconds?: number;
+  /** Removes the strings and numbers of the signal's data from the job's later values, errors and log lines. */
+  readonly sensitive?: boolean;
 }
 
 /** What `steps.waitFor()` returns. The type of `data` is not checked. */

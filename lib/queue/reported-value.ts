@@ -96,6 +96,7 @@ function withinLimit(value: WireValue, limit: number): WireValue {
 /** Turns a copy that the codec has checked into JSON data, with `[redacted]` in place of each secret. */
 export function displayed(value: unknown, redact: Redact): WireValue {
   if (typeof value === 'string' || typeof value === 'bigint') return redact(String(value));
+  if (typeof value === 'number' && redact(String(value)) === REDACTED) return REDACTED;
   if (typeof value !== 'object' || value === null) return value as WireValue;
   if (Array.isArray(value)) return value.map((each: unknown) => displayed(each, redact));
   const hasSecret = (text: string): boolean => redact(text) !== text;

@@ -6,12 +6,12 @@ import {
   type StoredBackoff,
   UnserializableResultException,
 } from '../../contract/index.js';
-import { hasObservable, lastValueOf, REDACTED, type StepContext } from '../../jobs/index.js';
+import { hasObservable, lastValueOf, type StepContext } from '../../jobs/index.js';
 import { storedResult } from '../../queue/index.js';
 import { checkedDelay, delayAfter, readable } from '../../worker/delivery/verdict.js';
 import type { Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
-import { failed, keyOf, smallValue, type StoredStep, succeeded, valueOf } from './stored-step.js';
+import { failed, HIDDEN, keyOf, smallValue, type StoredStep, succeeded, valueOf } from './stored-step.js';
 import { shownOf } from './timeline.js';
 
 const MAX_CURSOR_BYTES = 1_024;
@@ -103,8 +103,7 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
     if (stop !== undefined) throw stop;
     const outcome = succeeded(storedResult(`${job.class} (step "${work.name}")`, value, secrets));
     telemetry.endStep(span, job, undefined);
-    if (work.sensitive) session.hide(outcome);
-    const hidden = work.sensitive && ({ isSensitive: true, shown: REDACTED } as const);
+    const hidden = work.sensitive && HIDDEN;
     return { ...step, ...outcome, ...hidden, attempts, finishedAt: session.now, hasUndo: work.hasUndo };
   } catch (thrown) {
     const error = readable(thrown);

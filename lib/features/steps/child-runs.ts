@@ -31,7 +31,7 @@ export async function admitChild(
   }
   await steps.tracker.records.update(id, (record, view) =>
     record?.state === 'running' && claim.owns(record)
-      ? { ...cancelled(record, view), isSuspended: true }
+      ? { ...cancelled(record, view), isSuspended: last?.isRetired ? undefined : true }
       : undefined,
   );
   return { action: 'requeue', error: new Error('Its parent has stopped.'), delaySeconds: 0 };

@@ -61,7 +61,10 @@ interface Resumption {
   readonly turn: Promise<void>;
 }
 
-const CANCELLED = { name: JobCancelledException.name, message: 'The child job was cancelled.' };
+const CANCELLED = {
+  name: JobCancelledException.name,
+  message: 'The child job was cancelled. If it had started, a retry of its parent does not run it again.',
+};
 const UNKNOWN = { name: UnknownJobException.name, message: 'The status of the child job was deleted.' };
 
 /** The jobs of `steps.job()`. The outcome of each is copied, because the history may drop it before the parent runs again. */
@@ -150,51 +153,53 @@ export class Children {
     const record = known ?? (await this.#tracker.records.read(id)).value;
     if (record === null || !isFinished(record.state)) return null;
     const isNeeded = await this.#parking.mayRun(parent.id);
-    const outcome = { ...outcomeIn(record), deadlineAt: parent.deadlineAt };
-    const { value } = await this.outcomes.update(id, (stored) =>
-      stored?.state === 'succeeded' || !(isNeeded || stored?.ancestor)
-        ? undefined
-        : { ...stored, ...outcome, ...(stored?.hasStarted && { hasStarted: true }) },
-    );
-    const ancestor = value?.ancestor ?? parent.id;
+    const { value } = await this.outcomes.update(id, (stored) => {
+      if (stored?.state === 'succeeded' || !(isNeeded || stored?.ancestor)) return undefined;
+      const deadlineAt = Math.max(parent.deadlineAt, stored?.deadlineAt ?? 0);
+      return { ...stored, ...outcomeIn(record), deadlineAt, ...(stored?.hasStarted && { hasStarted: true }) };
+    });
+    const { ancestor = parent.id, deadlineAt = parent.deadlineAt } = value ?? {};
     const adopt = (failed: string) =>
-      this.outcomes.update(failed, (stored) => stored && { ...stored, ancestor });
+      this.outcomes.update(failed, (stored) => stored && { ...stored, ancestor, deadlineAt });
     await Promise.all(value?.leftovers?.failed.map(adopt) ?? []);
     return value;
   }
 
-  /** Returns the descendants that have not succeeded, youngest first. An active one has no journal here, and answers for its own. */
-  async descendantsOf({
-    dependents,
-  }: {
-    readonly dependents: readonly string[];
-  }): Promise<{ id: string; journal: Journal | null }[]> {
-    const branches = dependents.map(async (id) => {
+  /** Returns the jobs and their descendants that have not succeeded, youngest first. An active one has no journal here, and answers for its own. */
+  async treesOf(ids: readonly string[]): Promise<{ id: string; journal: Journal | null }[]> {
+    const branches = ids.map(async (id) => {
       const outcome = await this.outcomeOf(id);
       if (outcome === null) return [{ id, journal: null }];
-      if (hasSucceeded(outcome)) return this.descendantsOf({ dependents: outcome.leftovers?.failed ?? [] });
+      if (hasSucceeded(outcome)) return this.treesOf(outcome.leftovers?.failed ?? []);
       const journal = await this.#parking.readJournal(id);
-      return [...(await this.descendantsOf(journal)), { id, journal }];
+      return [...(await this.treesOf(journal.dependents)), { id, journal }];
     });
     return (await Promise.all(branches)).flat();
   }
 
   /** Cancels the descendants, and returns the ids of those whose handlers or undos have yet to end. */
   async stop(parent: Journal, how: Cancellation): Promise<string[]> {
-    const stops = (await this.descendantsOf(parent)).map(async ({ id, journal }) => {
-      if (journal !== null) return [];
+    // A retry resumes only the open children, so the others stop only if the round ends.
+    const ids =
+      how.isSuspended && !parent.isUndoable
+        ? parent.openChildren.map(({ child }) => child)
+        : (await this.treesOf(parent.dependents)).flatMap(({ id, journal }) => (journal ? [] : id));
+    const stops = ids.map(async (id) => {
       await cancelTracked(this.#tracker, id, how);
       return isActive(await this.#tracker.records.read(id)) ? [id] : [];
     });
     return (await Promise.all(stops)).flat();
   }
 
-  /** Keeps a child from running again, and removes it from the failed jobs. */
-  async retire(id: string): Promise<void> {
+  /** Keeps a child from running again, and removes it from the failed jobs. A retry of it stands, unless its parent is undone. */
+  async retire(id: string, isParentUndone = false): Promise<void> {
     const outcome = await this.outcomeOf(id);
-    if (outcome === null || outcome.error === UNKNOWN) return;
-    await this.outcomes.update(id, (stored) => ({ ...outcome, ...stored, isRetired: true }));
-    await this.#unlist(id);
+    if (outcome === null ? !isParentUndone : outcome.error === UNKNOWN) return;
+    await this.outcomes.update(id, (stored) => {
+      const last = stored ?? outcome;
+      return last && { ...outcome, ...last, isRetired: true };
+    });
+    await (outcome ? this.#unlist(id) : this.#expectMessage(id));
   }
 
   /** Deletes the outcomes of some children and of the failed jobs that they have left, apart from those in `kept`. */

@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import {
   DELAY_SECONDS,
   InvalidStepException,
+  type JobBody,
   POSITIVE_SECONDS,
   type StepType,
 } from '../../contract/index.js';
@@ -15,13 +16,15 @@ import {
   strictOptions,
 } from '../../internal/options.js';
 import {
-  type AddedOption,
   type ChildOptions,
   type Eventually,
+  type JobDefinition,
   type JobResult,
   JobSteps,
   type PushableJob,
   type ReceivedSignal,
+  redactArguments,
+  REDACTED,
   type SleepOptions,
   type StepContext,
   type StepOptions,
@@ -33,12 +36,21 @@ import {
   definitionOfPushed,
   encodePush,
   parsePushOptions,
+  redactor,
   storedResult,
 } from '../../queue/index.js';
 import { isInStep, makeAttempts, type Work } from './attempts.js';
 import { type Arrival, type Ending, Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
-import { errorOfStep, failed, STEP_NAME, type StoredStep, succeeded, valueOf } from './stored-step.js';
+import {
+  errorOfStep,
+  failed,
+  HIDDEN,
+  STEP_NAME,
+  type StoredStep,
+  succeeded,
+  valueOf,
+} from './stored-step.js';
 
 const MAX_STEPS = 1_000;
 /** How long the replay before the undos may be busy outside its steps, while an undo is still missing. */
@@ -69,6 +81,7 @@ const WAIT_OPTIONS = strictOptions({
     must('an array of 1 to 20 names', v.pipe(v.array(STEP_NAME), v.nonEmpty(), v.maxLength(20))),
   ),
   timeoutSeconds: v.optional(POSITIVE_SECONDS),
+  sensitive: FLAG,
   added: FLAG,
 } satisfies EntriesOf<WaitForOptions>);
 const CHILD_OPTIONS = ['queue', 'priority', 'maxAttempts', 'backoff', 'group', 'metadata', 'added'] as const;
@@ -136,7 +149,6 @@ export class HandlerSteps extends JobSteps {
       parse(`${subject}: the second argument`, FUNCTION, call);
       const { undo, sensitive, ...retries } = parse(subject, RUN_OPTIONS, options ?? {});
       const known = this.#session.journal.steps.get(name);
-      if (sensitive && known && !known.isSensitive) this.#session.hide(known);
       if (this.#missing?.delete(name)) {
         const undoStep = (step: StepContext): unknown => undo?.(this.#valueOf(known as StoredStep), step);
         if (undo) this.#undos.set(name, { name, type: 'undo', ...retries, call: undoStep });
@@ -161,7 +173,7 @@ export class HandlerSteps extends JobSteps {
 
   waitFor<Data>(name: string, options: WaitForOptions = {}): Promise<ReceivedSignal<Data>> {
     return this.#step('steps.waitFor()', name, 'signal', options, (subject) => {
-      const { signals = [name], timeoutSeconds } = parse(subject, WAIT_OPTIONS, options);
+      const { signals = [name], timeoutSeconds, sensitive } = parse(subject, WAIT_OPTIONS, options);
       if (signals.some((each) => this.#signalNames.add(each).size > MAX_STEPS))
         throw new InvalidStepException(
           `${subject}: a job can wait for ${MAX_STEPS} names. Put ids in the signal's data.`,
@@ -173,7 +185,7 @@ export class HandlerSteps extends JobSteps {
           ...(stored ?? (await this.#begin({ name, type: 'signal', signals }, endOf))),
           signals,
         };
-        return this.#await(step, () => this.#takeSignal(step) ?? this.#timeout(step, null));
+        return this.#await(step, () => this.#takeSignal(step, sensitive) ?? this.#timeout(step, null));
       };
     });
   }
@@ -190,7 +202,7 @@ export class HandlerSteps extends JobSteps {
         const options = parsePushOptions(call, pushOptions);
         const push = children.check({ job, definition: definitionOfPushed(job, call), options, call });
         // A job that is not serializable must fail here, because an error of the push counts as an outage.
-        encodePush(push, null);
+        this.#warnOfSecrets(push.definition, encodePush(push, null).body);
         // The id is stored first, so that a crash neither pushes a second child nor hides this one from a cancellation.
         step ??= await session.store({
           name,
@@ -212,9 +224,11 @@ export class HandlerSteps extends JobSteps {
         const outcome = session.outcomes.get(id);
         // The next delivery resumes a suspended child.
         if (outcome === undefined || outcome.isSuspended) return undefined;
-        const { error, finishedAt, leftovers } = outcome;
+        const { error, finishedAt, leftovers, result, exactResult } = outcome;
         if (error) return { ...failed(error, session.secrets()), finishedAt };
-        return { ...succeeded(outcome), shown: undefined, finishedAt, leftovers };
+        const hasSecrets = exactResult !== undefined && JSON.stringify(result).includes(REDACTED);
+        const hidden = hasSecrets && ({ isSensitive: true, value: { result, exactResult } } as const);
+        return { ...succeeded(outcome), shown: undefined, ...hidden, finishedAt, leftovers };
       });
     });
   }
@@ -224,7 +238,7 @@ export class HandlerSteps extends JobSteps {
     call: string,
     name: string,
     type: StepType,
-    options: AddedOption | undefined,
+    options: Pick<StepOptions, 'added' | 'sensitive'> | undefined,
     prepare: (subject: string) => Task,
   ): Promise<Value> {
     let step: Promise<StoredStep>;
@@ -236,6 +250,9 @@ export class HandlerSteps extends JobSteps {
         this.#checkName(call, name, type);
         const task = prepare(`${call} of "${name}"`);
         const id = { name, type };
+        const known = this.#session.journal.steps.get(name);
+        if (options?.sensitive && known?.state === 'succeeded' && !known.isSensitive)
+          this.#session.hideLate(known);
         if (this.#missing === null) step = this.runner.step(id, task);
         else
           step =
@@ -259,6 +276,17 @@ export class HandlerSteps extends JobSteps {
     const step = journal.steps.get(name);
     if (step === undefined || step.state === 'waiting') return true;
     return journal.undos.every((each) => journal.placeOf(each) < journal.placeOf(step));
+  }
+
+  /** Only its own class tells a viewer which arguments of a child are secret. */
+  #warnOfSecrets(child: JobDefinition, body: string): void {
+    const { secrets, parts } = this.#session;
+    if (secrets().length === 0) return;
+    const shown = JSON.stringify(redactArguments(child, (JSON.parse(body) as JobBody).args));
+    if (redactor(secrets())(shown) !== shown)
+      parts.steps.tracker.connection.warnOnce(
+        `Job ${child.name} gets a sensitive value of its parent, and shows it to viewers. Mark that argument as sensitive.`,
+      );
   }
 
   #checkName(call: string, name: string, type: StepType): void {
@@ -321,7 +349,10 @@ export class HandlerSteps extends JobSteps {
   }
 
   /** A signal that came after the timeout is left to the next wait, however late the job runs. */
-  #takeSignal({ signals = [], until = Infinity, startedAt }: StoredStep): Arrival | undefined {
+  #takeSignal(
+    { signals = [], until = Infinity, startedAt }: StoredStep,
+    isSensitive = false,
+  ): Arrival | undefined {
     const session = this.#session;
     const signal = session
       .signalsIn(session.view.value)
@@ -333,8 +364,13 @@ export class HandlerSteps extends JobSteps {
     try {
       const received = { name, data: valueOf(job, data) };
       const stored = storedResult(job, received.data === undefined ? { name } : received, () => []);
-      // Nothing marks the secrets in a signal's data, so only its name is shown.
-      return { ...succeeded(stored), shown: name, signal: id, finishedAt: Math.max(at, startedAt) };
+      // The data may have secrets that nothing marks, so at most the name is shown.
+      return {
+        ...succeeded(stored),
+        ...(isSensitive ? HIDDEN : { shown: name }),
+        signal: id,
+        finishedAt: Math.max(at, startedAt),
+      };
     } catch (error) {
       return { ...failed(error, session.secrets()), signal: id, finishedAt: at };
     }

@@ -113,6 +113,11 @@ export class Journal {
     return [...this.steps.values()].some(({ hasUndo }) => hasUndo);
   }
 
+  /** Whether any step has done more than wait. */
+  get hasWork(): boolean {
+    return [...this.steps.values()].some(({ type }) => type === 'run' || type === 'job');
+  }
+
   /** The steps that have yet to be undone, the latest first. */
   get debts(): StoredStep[] {
     return [...this.steps.values()]
@@ -164,12 +169,6 @@ export class Journal {
     return [...this.steps.values()].some(({ type }) => type === 'undo');
   }
 
-  get unfinishedChildren(): ChildStep[] {
-    return (this.children.size === 0 ? [] : [...this.steps.values()]).filter(
-      (step): step is ChildStep => step.child !== undefined && step.state !== 'succeeded',
-    );
-  }
-
   /** The ids of the unfinished children, and of the failed jobs that the other children have left. */
   get dependents(): string[] {
     return [...this.steps.values()].flatMap(dependentsOf);
@@ -184,7 +183,9 @@ export class Journal {
   }
 
   get openChildren(): ChildStep[] {
-    return this.unfinishedChildren.filter(({ state }) => state === 'waiting');
+    return (this.children.size === 0 ? [] : [...this.steps.values()]).filter(
+      (step): step is ChildStep => step.child !== undefined && step.state === 'waiting',
+    );
   }
 
   /** Creates the next page. Returns the store's time, or null if another worker has created it. It is safe to repeat. */

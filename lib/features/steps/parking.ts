@@ -186,7 +186,8 @@ export class Parking {
         : header.serial > 1 && header.attempts === 0;
       return isRetried ? { ...run, wake } : undefined;
     });
-    const hasEnded = view.value?.state === 'failed' || view.value?.state === 'ended';
+    const hasEnded =
+      (view.value?.state === 'failed' || view.value?.state === 'ended') && view.value.isGuarded;
     // The outcome is settled and has left the history, so a claim would start the job again.
     if (hasEnded && !mayBeRetry && (await this.#tracker.records.readKept(id)).value === null) return null;
     if (view.value === null || view.value.wake === wake) return view;
@@ -276,6 +277,13 @@ export class Parking {
     await Promise.all(children.map((child) => cancelTracked(this.#tracker, child, how)));
   }
 
+  /** Wakes a job if it is parked. */
+  async wake(id: string, fields?: Partial<Run>): Promise<void> {
+    await this.change(id, (run, now) =>
+      run?.state === 'parked' ? woken({ ...run, ...fields }, now) : undefined,
+    );
+  }
+
   /** Wakes a job if it is parked and waits for this child. */
   async childEnded(id: string, child: string): Promise<void> {
     await this.change(id, (run, now) => (run?.waits?.children.includes(child) ? woken(run, now) : undefined));
@@ -283,11 +291,7 @@ export class Parking {
 
   /** A worker cancels each of them. Ending one here would wait for the batch's update, which may be the caller. */
   async wakeMembers(batchId: string): Promise<void> {
-    await this.#members.forEach(batchId, (id) =>
-      this.change(id, (run, now) =>
-        run?.state === 'parked' ? woken({ ...run, isUndoing: true }, now) : undefined,
-      ),
-    );
+    await this.#members.forEach(batchId, (id) => this.wake(id, { isUndoing: true }));
   }
 
   /** Keeps what a retry needs of a job that has ended: its signals and its cursors. */
@@ -305,6 +309,7 @@ export class Parking {
         cursors: run?.cursors ?? {},
         signals: run?.signals.filter((signal) => !journal.takenSignals.has(signal.id)) ?? [],
         state: 'failed',
+        isGuarded: true,
       };
     });
   }
@@ -318,7 +323,7 @@ export class Parking {
     const ended = (run: Run | null): Run | null =>
       run?.wake === undefined && !wasRedelivered
         ? null
-        : { ...newRun(run?.deadlineAt ?? 0, steps?.wake), state: 'ended' };
+        : { ...newRun(run?.deadlineAt ?? 0, steps?.wake), state: 'ended', isGuarded: true };
     await this.records.end(ack, id, ended, known);
   }
 

@@ -1,6 +1,6 @@
 // What a delivery does before its replay: it takes up an operator's retry, and starts the next round once all is undone.
 import { createHash } from 'node:crypto';
-import { newId } from '../../queue/index.js';
+import { newId, type Verdict } from '../../queue/index.js';
 import type { Entry } from './journal.js';
 import { queued, templateFrom } from './run-record.js';
 import { Interruption, type Session } from './session.js';
@@ -38,7 +38,8 @@ export async function takeUpRetry(session: Session): Promise<void> {
   if (journal.isUndoable || claim.isForUndo) {
     await session.stopChildren();
     await session.request(async () => {
-      for (const { id } of await steps.children.descendantsOf(journal)) await steps.stopped.retryUndos(id);
+      for (const { id } of await steps.children.treesOf(journal.dependents))
+        await steps.stopped.retryUndos(id);
     });
     const entries: Entry[] = journal.debts.map(({ name }) => ({
       name,
@@ -88,26 +89,29 @@ function retryChild(
   });
 }
 
-/** Starts a retried job afresh, unless it or a descendant still owes an undo. Call it when the descendants have ended. */
-export async function startRound(session: Session): Promise<void> {
+/** Starts a retried job afresh once it has paid its undos, or fails it if a descendant has not. Call it when those have ended. */
+export async function startRound(session: Session): Promise<Verdict | undefined> {
   const {
     journal,
     parts: { steps },
   } = session;
-  if (!session.awaitsRound) return;
-  const descendants = await session.request(() => steps.children.descendantsOf(journal));
+  if (!session.awaitsRound) return undefined;
+  const descendants = await session.request(() => steps.children.treesOf(journal.dependents));
   const debtor = descendants.find((each) => each.journal?.owed.length);
   if (debtor) {
-    const message = `The job cannot start afresh while its descendant ${debtor.id} owes this undo. Retry the undo, or do it by hand and forget that job's steps.`;
-    return logOwed(session, {
-      ...(debtor.journal?.owed[0] as StoredStep),
-      error: { name: 'Error', message },
-    });
+    const undo = debtor.journal?.owed[0] as StoredStep;
+    const error = new Error(
+      `The job cannot start afresh while its descendant ${debtor.id} owes the undo of "${undo.name}". Retry that undo, ` +
+        "or do it by hand and forget that job's steps.",
+    );
+    logOwed(session, { ...undo, error });
+    return { action: 'fail', cause: 'fatal', error };
   }
   await session.request(() => steps.stopped.retireChildren(journal));
   await session.noteStuckUndos();
   await session.updateRun((run) => ({ ...run, isUndoing: false, cursors: {} }));
   await session.append({ retry: true });
+  return undefined;
 }
 
 /** Returns how many attempts came before the last one that has finished a step or moved a cursor. */

@@ -64,6 +64,8 @@ export interface Run {
   readonly hasUndos?: boolean;
   /** The journal has yet to learn of an operator's retry. */
   readonly isRetried?: boolean;
+  /** The job's outcome was kept until its message was settled. Version 0.3.0 does not do that. */
+  readonly isGuarded?: true;
   /** These pages are being deleted. A retry finishes that, and starts afresh. */
   readonly forgotten?: Extent | undefined;
   /** A hash of what the job had done, and how many attempts came before the one that did the last of it. */
@@ -92,7 +94,8 @@ export function wokenIfDue(run: Run, now: number): Run {
   if (!waits || waits.until <= now || signals.some(({ name }) => waits.signals.includes(name)))
     return woken(run, now);
   // A job that undoes its steps may wait for a grandchild, which does not report to it.
-  const checkMs = run.isUndoing ? CHECK_MS : Math.max(CHECK_MS, now - parkedAt);
+  const waitedMs = Math.max(now - parkedAt, 1_000);
+  const checkMs = run.isUndoing ? Math.min(CHECK_MS, waitedMs) : Math.max(CHECK_MS, waitedMs);
   const dependsOnOthers = waits.children.length > 0 || job?.body.batch !== undefined;
   return { ...run, checkAt: Math.min(waits.until, dependsOnOthers ? now + checkMs : Infinity) };
 }

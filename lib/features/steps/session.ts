@@ -6,15 +6,15 @@ import {
   type StoredResult,
 } from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
-import { addSecrets, secretsOf } from '../../jobs/index.js';
-import type { HeldDelivery } from '../../queue/index.js';
+import { addSecrets, type ReceivedSignal, secretsOf } from '../../jobs/index.js';
+import { displayed, type HeldDelivery, redactor } from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
 import type { ChildOutcome } from './children.js';
 import type { Entry, Journal } from './journal.js';
 import { newRun, type Run, type RunView } from './run-record.js';
 import type { Steps } from './steps.js';
-import { keyOf, type StoredStep, valueOf } from './stored-step.js';
+import { HIDDEN, keyOf, type StoredStep, valueOf } from './stored-step.js';
 
 const MAX_PAGE_BYTES = 512 * 1_024;
 const MAX_CURSORS = 100;
@@ -38,10 +38,11 @@ export class Session {
   hasFailed = false;
   hasWritten = false;
   /** The record after `keepCopy()`. */
-  copy: RunView | undefined;
+  #copy: RunView | undefined;
   /** The store's time was `now` at some moment between the `performance.now()` times `sentAt` and `at`. */
   #clock: { readonly now: number; readonly sentAt: number; readonly at: number };
   #secrets: readonly string[] | undefined;
+  #hasRedacted = false;
   #broken: Interruption | undefined;
   #copying: Promise<RunView> | undefined;
   #refreshing: Promise<number> | undefined;
@@ -66,12 +67,17 @@ export class Session {
       at: performance.now(),
     };
     this.deadlineAt = journal.deadlineAt ?? (view.value?.job ? view.value.deadlineAt : this.newDeadline());
-    for (const step of journal.steps.values()) if (step.isSensitive) this.hide(step);
+    for (const step of journal.steps.values()) if (step.isSensitive) this.#hide(step);
   }
 
   /** An estimate of the store's time. */
   get now(): number {
     return this.#clock.now + Math.floor(performance.now() - this.#clock.at);
+  }
+
+  /** The newest version of the run record that this delivery has seen, which saves a read before the next write. */
+  get latestRun(): RunView {
+    return this.view.value?.job ? this.view : (this.#copy ?? this.view);
   }
 
   /** The job has failed or was cancelled, so only its undos run. */
@@ -109,11 +115,19 @@ export class Session {
     return createHash('sha256').update(text).digest('hex').slice(0, 32);
   }
 
-  /** Keeps the value of a sensitive step out of whatever the job shows. */
-  hide({ value }: Pick<StoredStep, 'value'>): void {
-    addSecrets(this.delivery.job.args, valueOf(this.delivery.job.class, value));
-    this.#secrets = undefined;
-    this.claim.forgetSecrets();
+  /** A deploy has marked a step as sensitive after it had finished. */
+  hideLate(step: StoredStep): void {
+    this.#hide(Object.assign(step, HIDDEN));
+    const redact = redactor(this.secrets());
+    for (const each of this.journal.steps.values()) {
+      const error = each.error && { ...each.error, message: redact(each.error.message) };
+      Object.assign(each, { shown: displayed(each.shown, redact), error });
+    }
+    this.#hasRedacted = true;
+  }
+
+  async storeRedactions(): Promise<void> {
+    if (this.#hasRedacted) await this.request(() => this.journal.keepThrough(this.deadlineAt));
   }
 
   /** Returns the descendants that have yet to end. Only a cancellation on request is final. */
@@ -140,13 +154,14 @@ export class Session {
   /** A crash in the first delivery would otherwise leave only the job's message. */
   async keepCopy(): Promise<void> {
     if (this.view.value?.job !== undefined) return;
-    this.copy = await (this.#copying ??= this.request(() =>
+    this.#copy = await (this.#copying ??= this.request(() =>
       this.parts.steps.parking.keepCopy(this.delivery.job, this.deadlineAt),
     ));
   }
 
   /** Returns the step as a replay will read it. */
   async store(step: StoredStep): Promise<StoredStep> {
+    if (step.isSensitive) this.#hide(step);
     await this.append(step);
     return this.journal.steps.get(keyOf(step)) as StoredStep;
   }
@@ -249,6 +264,16 @@ export class Session {
 
   newDeadline(): number {
     return this.#clock.now + Math.ceil((this.delivery.job.body.steps?.deadlineSeconds ?? 0) * 1_000);
+  }
+
+  /** Keeps the value of a sensitive step out of whatever the job shows. Of a child's result, that is the redacted part. */
+  #hide({ type, value }: StoredStep): void {
+    const { args, class: name } = this.delivery.job;
+    const exact = valueOf(name, value);
+    const secret = type === 'signal' ? (exact as ReceivedSignal | null)?.data : exact;
+    addSecrets(args, secret, type === 'job' && value?.result);
+    this.#secrets = undefined;
+    this.claim.forgetSecrets();
   }
 
   #lose(): Interruption {

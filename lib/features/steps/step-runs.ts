@@ -23,7 +23,7 @@ import {
 import { admitChild, outcomeOfChild } from './child-runs.js';
 import { HandlerSteps } from './handler-steps.js';
 import { attemptsBeforeProgress, resumeChildren, startRound, takeUpRetry } from './rounds.js';
-import { type Run, woken } from './run-record.js';
+import type { Run } from './run-record.js';
 import { Interruption, Session, type SessionParts } from './session.js';
 import type { Steps } from './steps.js';
 import {
@@ -34,7 +34,9 @@ import {
   park,
   requeueAfter,
   type State,
+  UNDO_NEXT,
   waitForChildren,
+  withoutSteps,
 } from './verdicts.js';
 
 const SLOW_MS = 500;
@@ -182,9 +184,11 @@ async function open(parts: SessionParts, delivery: HeldDelivery, state: State): 
   const view = delivery.durationMs < SLOW_MS ? state.view : await parts.steps.parking.admit(delivery.job);
   if (view === null) return park(OUTDATED);
   const journal = await parts.outages.retry(delivery, SHORT_RETRY_MS, async () => {
-    const read = () => parts.steps.parking.readJournal(delivery.job.id);
-    if (view.value?.forgotten) await (await read()).erase(view.value.forgotten);
-    return read();
+    const stored = await parts.steps.parking.readJournal(delivery.job.id);
+    if (!view.value?.forgotten) return stored;
+    await parts.steps.stopped.retireChildren(stored);
+    await stored.erase(view.value.forgotten);
+    return parts.steps.parking.readJournal(delivery.job.id);
   });
   const session = new Session(parts, delivery, claim, journal, view);
   await takeUpRetry(session);
@@ -194,16 +198,20 @@ async function open(parts: SessionParts, delivery: HeldDelivery, state: State): 
   const { clear, browse } = parts.steps.tracker.connection.backend.capabilities;
   if (!state.isConverted && (key ?? schedule ?? (clear && !browse))) await session.keepCopy();
   const waiting = session.isUndoing ? await waitForChildren(session, state) : undefined;
-  if (!waiting) await startRound(session);
+  const unpaid = waiting ? undefined : await startRound(session);
   delivery.excusedAttempts = await attemptsBeforeProgress(session);
   state.session = session;
   if (waiting) return waiting;
+  // The message that joins the failed jobs must know its next round, because it can outlast the journal.
+  const isBehind = journal.isUndoable && (delivery.job.body.steps?.round ?? 0) <= journal.round;
+  if (isBehind && session.isUndoing && !claim.isForUndo) return park(UNDO_NEXT);
   if (session.isUndoing && journal.undos.length === 0) {
     state.isFinal = true;
-    return finalVerdict(session);
+    return unpaid ?? finalVerdict(session);
   }
   const missed = session.missedDeadline();
   if (missed !== null) return { action: 'fail', error: missed, cause: 'fatal' };
+  if (delivery.definition && !delivery.definition.steps && journal.hasWork) return withoutSteps(session);
   const steps = new HandlerSteps(session);
   if (!session.isUndoing) steps.runner.onLate = (gapMs) => void lingerLonger(session, state, gapMs);
   delivery.steps = steps;
@@ -221,9 +229,7 @@ async function lingerLonger({ parts, delivery }: Session, state: State, gapMs: n
   if (state.parking === undefined) return;
   await state.parking;
   await parts.steps.parking
-    .change(delivery.job.id, (run, now) =>
-      run?.state === 'parked' ? woken({ ...run, lingerMs }, now) : undefined,
-    )
+    .wake(delivery.job.id, { lingerMs })
     .catch((error: unknown) => parts.outages.log(delivery, error));
 }
 
@@ -242,14 +248,15 @@ async function conclude(
   const owned = claim.owns(claim.view.value) ? session : undefined;
   if (!('delaySeconds' in verdict)) {
     // A worker that was frozen has only learned of the outcome. The message that reached it must record it.
-    if (body.steps && !claim.owns(claim.view.value) && (await steps.parking.admit(job)) === null)
+    if (body.steps && !claim.owns(claim.view.value) && (await isOutdated(steps, job, claim)))
       return park(OUTDATED);
-    if (owned && verdict.action !== 'succeed')
+    // A handler that has caught the failure of such a step does not know of its effect either.
+    if (owned?.journal.uncertain.size)
       for (const undo of owned.journal.owed) if (owned.journal.uncertain.has(undo.name)) logOwed(owned, undo);
     await steps.end(job, END_STATES[verdict.action], {
       wasRedelivered: claim.hasPredecessor,
       ack,
-      known: owned?.view.value?.job ? owned.view : (owned?.copy ?? owned?.view),
+      known: owned?.latestRun,
       status: await outcomeOfChild(delivery, claim, state.verdict),
       journal: owned?.journal,
     });
@@ -265,7 +272,20 @@ async function conclude(
     });
     const round = journal.round + Number(isUndoing && journal.isUndoable) || undefined;
     const next = { queue, header, body: { ...body, steps: body.steps && { ...body.steps, round } } };
-    await steps.parking.park(next, session.deadlineAt, fields, session.view);
+    await steps.parking.park(next, session.deadlineAt, fields, session.latestRun);
   } else if (owned !== undefined && !state.isConverted) await steps.parking.keepCopy(job, owned.deadlineAt);
   return verdict;
+}
+
+/** Once the steps of a failed job are deleted, only its status knows which message has ended it. */
+async function isOutdated(
+  { parking }: Steps,
+  job: QueuedJob,
+  { view: { value: status } }: Claim,
+): Promise<boolean> {
+  const run = await parking.admit(job);
+  return (
+    run === null ||
+    (run.value === null && !!status?.failedDelivery && status.failedDelivery.wake !== job.body.steps?.wake)
+  );
 }

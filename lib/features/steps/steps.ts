@@ -166,8 +166,12 @@ export class Steps implements Feature, StepHooks {
   async afterDelete(job: QueuedJob, keepsDebts: boolean): Promise<void> {
     const { id, parent } = job.body;
     await this.stopped.adopt(job);
-    if (parent && (await this.parking.mayRun(parent.id))) await this.stopped.unlist(id);
-    else await (keepsDebts ? this.stopped.release(id) : this.stopped.forget(id));
+    const { value: stopped } = await this.stopped.unlist(id);
+    const owes = stopped?.job !== undefined;
+    if (owes && keepsDebts) return;
+    // A debt is given up, unless it holds up a parent.
+    if (!(await this.stopped.isNeeded(parent?.id, owes ? undefined : stopped?.batch)))
+      await this.stopped.forget(id);
   }
 
   async recordEnd(job: QueuedJob, { state }: JobEnd): Promise<void> {

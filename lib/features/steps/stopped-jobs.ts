@@ -134,16 +134,26 @@ export class StoppedJobs {
     return state !== 'failed' || isUnlisted === true || isDeleted(this.#parts.tracker, id, queue);
   }
 
+  /** Whether the parent or the batch of a job can still retry it. */
+  async isNeeded(parent: string | undefined, batch: string | undefined): Promise<boolean> {
+    const { parking, tracker } = this.#parts;
+    if (parent !== undefined) return parking.mayRun(parent);
+    return (
+      batch !== undefined && (await tracker.connection.feature(Batches).records.read(batch)).value !== null
+    );
+  }
+
   /** Runs the owed undos of a job, and nothing else. A failed job becomes a cancelled one. */
   async retryUndos(id: string): Promise<RetryOutcome> {
     const { tracker, parking } = this.#parts;
-    const journal = (await parking.records.find(id)).value && (await parking.readJournal(id));
+    const { value: run } = await parking.records.find(id);
+    const journal = run && !run.forgotten ? await parking.readJournal(id) : null;
     if (!journal?.debts.length) return 'missing';
     const { job, state } = (await this.records.read(id)).value ?? (await this.#findReleased(id)) ?? {};
     if (!job) return 'missing';
     if (state === 'waiting') {
       if (!journal.undos.some((step) => journal.undoOf(step)?.blockedAt)) return 'missing';
-      await parking.change(id, (run, now) => (run?.state === 'parked' ? woken(run, now) : undefined));
+      await parking.wake(id);
       return 'retried';
     }
     if (isActive(await tracker.records.read(id))) return 'missing';
@@ -153,13 +163,15 @@ export class StoppedJobs {
       (stored, { now }) => stored?.job && { ...stored, isRetrying: true, checkAt: now + TIMER_LEASE_MS },
     );
     await this.#startUndos(id, view);
-    return view.value?.job ? 'retried' : 'missing';
+    // A retry of the whole job may have come first.
+    const status = await tracker.records.read(id);
+    return view.value?.job && (isUndoing(status.value) || !isActive(status)) ? 'retried' : 'missing';
   }
 
   /** Ends the round for the descendants. Only their owed undos are left. */
   async retireChildren(parent: Journal): Promise<void> {
-    for (const { id } of await this.#parts.children.descendantsOf(parent)) {
-      await this.#parts.children.retire(id);
+    for (const { id } of await this.#parts.children.treesOf(parent.dependents)) {
+      await this.#parts.children.retire(id, parent.isUndoable);
       await this.release(id);
     }
   }
@@ -219,12 +231,9 @@ export class StoppedJobs {
   }
 
   async #findReleased(id: string): Promise<StoppedJob | null> {
-    const {
-      connection: { backend },
-      records,
-    } = this.#parts.tracker;
+    const { connection, records } = this.#parts.tracker;
     const queue = (await records.read(id)).value?.queue;
-    const stored = await failedJobsOf(backend, queue)?.findFailed(id, queue);
+    const stored = await failedJobsOf(connection.backend, queue)?.findFailed(id, queue);
     const job = stored && jobIn(stored);
     if (job) await this.adopt(job);
     return (await this.records.read(id)).value;
@@ -276,13 +285,13 @@ export class StoppedJobs {
         report({ event: 'job.undo-failed', id, step: name, error });
       return this.records.deleteIf(id, record?.version ?? '');
     }
-    if (stopped.isRetrying && stopped.job) return this.#startUndos(id, view);
-    const { tracker } = this.#parts;
+    const { tracker, parking } = this.#parts;
     const { backend } = tracker.connection;
     const { job, parent, batch, queue, since } = stopped;
-    const isNeeded =
-      (parent !== undefined && (await this.#parts.parking.mayRun(parent))) ||
-      (batch !== undefined && (await tracker.connection.feature(Batches).records.read(batch)).value !== null);
+    // The caller of `forget()` may have crashed.
+    if ((await parking.records.read(id)).value?.forgotten && (await this.forget(id, !job))) return;
+    if (stopped.isRetrying && job) return this.#startUndos(id, view);
+    const isNeeded = await this.isNeeded(parent, batch);
     if (!job && !isNeeded && (await this.isUnlisted(id, stopped)) && (await this.forget(id, true))) return;
     const isKeptLonger =
       now > stopped.deadlineAt + 15 * DAY_MS &&

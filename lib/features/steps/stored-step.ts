@@ -10,6 +10,7 @@ import {
   type WireValue,
 } from '../../contract/index.js';
 import { must, type Schema } from '../../internal/options.js';
+import { REDACTED } from '../../jobs/index.js';
 import { exactResultOf, failureOf, storable, storedResult, summaryOf } from '../../queue/index.js';
 import type { Leftovers } from '../tracking/index.js';
 
@@ -62,6 +63,9 @@ export interface Failure {
   /** The job starts afresh after its undos. */
   readonly startsAfresh?: true;
 }
+
+/** The fields of a step whose value is sensitive. */
+export const HIDDEN = { isSensitive: true, shown: REDACTED } as const;
 
 export const STEP_NAME: Schema<string> = must(
   'a string of 1 to 100 bytes without control characters',

@@ -1,11 +1,13 @@
 // Decides what follows a delivery of a job with steps: a wait, its undos or its end.
 import {
   JobCancelledException,
+  JobReconstructionException,
   JobTimeoutException,
   LeaseLostException,
   StepFailedException,
 } from '../../contract/index.js';
 import type { Verdict } from '../../queue/index.js';
+import { postponement } from '../../worker/delivery/verdict.js';
 import { type Claim, isUndoing } from '../tracking/index.js';
 import type { RunView, Waits } from './run-record.js';
 import type { Ending } from './runner.js';
@@ -17,7 +19,7 @@ const MAX_LISTED_WAITS = 10;
 /** The waits between the tries to start a blocked undo. */
 const BLOCKED_MS = { first: 1_000, longest: 30_000 };
 
-const UNDO_NEXT = 'The job undoes its steps next.';
+export const UNDO_NEXT = 'The job undoes its steps next.';
 const NOT_FOUND =
   'The replay did not find this undo. Deploy code that has it, and give any new step before it `added: true`.';
 
@@ -46,6 +48,7 @@ export function park(reason: string, delaySeconds = 0): Verdict {
 export async function decide(session: Session, state: State, given: Verdict): Promise<Verdict> {
   const { journal, claim } = session;
   const { ending } = state;
+  await session.storeRedactions();
   let verdict = given;
   if (ending?.how === 'halted' && !(ending.error instanceof Interruption)) {
     verdict = { action: 'fail', error: ending.error, cause: 'fatal' };
@@ -76,7 +79,7 @@ export async function waitForChildren(session: Session, state: State): Promise<V
   const { journal, now, undoDeadlineAt: until } = session;
   const active = await session.stopChildren();
   if (active.length === 0 || now >= until) return undefined;
-  const names = new Map(journal.unfinishedChildren.map(({ child, name }) => [child, name]));
+  const names = new Map([...journal.steps.values()].map(({ child, name }) => [child, name]));
   const wait = { type: 'job', state: 'waiting', startedAt: now, until } as const;
   return waitFor(
     session,
@@ -117,6 +120,18 @@ async function afterUndos(session: Session, state: State, error: unknown, hasRun
     if (leftMs > 0) return waitFor(session, state, [{ ...undo, until: now + Math.ceil(waitMs) }]);
   }
   return journal.undos.length > 0 || session.awaitsRound ? park(UNDO_NEXT) : finalVerdict(session);
+}
+
+/** A handler without steps would repeat the finished ones, so the job waits for other code, like a job of an unknown class. */
+export function withoutSteps(session: Session): Verdict {
+  const { delivery, parts } = session;
+  const error = new JobReconstructionException(
+    'unknown-class',
+    `Job ${delivery.job.class} has begun its steps, but its class no longer has \`steps: true\`. Deploy a version that has it.`,
+  );
+  const { capabilities } = parts.steps.tracker.connection.backend;
+  const verdict = postponement(delivery.job, error, capabilities, parts.worker.options.schemaGraceSeconds);
+  return verdict && !session.isUndoing ? verdict : { action: 'fail', cause: 'unknown-class', error };
 }
 
 export function logOwed({ parts, delivery }: Session, { name, error }: StoredStep): void {

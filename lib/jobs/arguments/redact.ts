@@ -65,7 +65,7 @@ function fieldValues(value: WireValue | undefined, fields: readonly string[]): r
 }
 
 /**
- * Returns the strings in a job's sensitive arguments, as stored and as decoded, so that they can be removed from its
+ * Returns the strings and numbers in a job's sensitive arguments, as stored and as decoded, so that they can be removed from its
  * errors. If the class is unknown, every argument counts as sensitive. Never throws.
  */
 export function secretsOf(definition: JobDefinition | null, args: WireObject): readonly string[] {
@@ -80,8 +80,10 @@ export function secretsOf(definition: JobDefinition | null, args: WireObject): r
 /** The secrets that each running job has come by, by its stored arguments. */
 const added = new WeakMap<WireObject, readonly string[]>();
 
-export function addSecrets(args: WireObject, value: unknown): void {
-  added.set(args, stringsIn([added.get(args), value]));
+/** Adds the strings of a value, apart from those that `shown` has too. */
+export function addSecrets(args: WireObject, value: unknown, shown?: unknown): void {
+  const harmless = new Set(stringsIn([shown]));
+  added.set(args, stringsIn([added.get(args), stringsIn([value]).filter((text) => !harmless.has(text))]));
 }
 
 function sensitiveValues(plans: readonly ArgumentPlan[], args: WireObject, all = false): readonly unknown[] {
@@ -127,7 +129,7 @@ function stringsIn(values: readonly unknown[]): readonly string[] {
 }
 
 function textsOf(value: unknown): string[] {
-  if (typeof value === 'string' || value instanceof URL) return [String(value)];
+  if (['string', 'number', 'bigint'].includes(typeof value) || value instanceof URL) return [String(value)];
   if (typeof value !== 'object' || value === null) return [];
   if (BUFFER_TAG in value && typeof value[BUFFER_TAG] === 'string')
     return textsOf(Buffer.from(value[BUFFER_TAG], 'base64'));

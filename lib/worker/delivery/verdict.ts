@@ -63,20 +63,29 @@ export function verdictOnError(
   // As after a crash, the attempt is spent and the crash limit decides whether the job runs again.
   if (interruption === 'lease-lost') return { action: 'retry', error, delaySeconds: 0 };
 
-  // Old and new code run together during a deploy, so a job that one cannot rebuild waits for the other.
   const notRebuilt = instance === null && error instanceof JobReconstructionException ? error.reason : null;
-  // If the backend counts every delivery as an attempt, it does not store the rounds.
-  const rounds = capabilities.freeDeferral ? job.header.graceRounds % UNSTARTED_MARK : job.header.attempts;
-  if (notRebuilt !== null && rounds < Math.ceil(schemaGraceSeconds / GRACE_ROUND_SECONDS)) {
-    const delaySeconds = Math.min(GRACE_ROUND_SECONDS, longest);
-    return { action: 'postpone', error, delaySeconds, graceRounds: rounds + 1 };
-  }
+  const postponed = notRebuilt && postponement(job, error, capabilities, schemaGraceSeconds);
+  if (postponed) return postponed;
   if (job.attempts >= maxAttempts)
     return fail(error, notRebuilt === 'unknown-class' ? notRebuilt : 'exhausted');
   const failed = { attempt: job.attempts, error, job: instance };
   const delay = delayAfter(job.body.backoff ?? definition?.backoff ?? 0, failed, longest, onForcedStop);
   if (delay instanceof Promise) return delay.then((awaited) => ({ action: 'retry', error, ...awaited }));
   return { action: 'retry', error, ...delay };
+}
+
+/** Old and new code run together during a deploy, so a job that one cannot run waits for the other. Returns null after its grace. */
+export function postponement(
+  { header }: HeldDelivery['job'],
+  error: unknown,
+  { freeDeferral, maxReleaseDelaySeconds }: Capabilities,
+  graceSeconds: number,
+): Verdict | null {
+  // If the backend counts every delivery as an attempt, it does not store the rounds.
+  const rounds = freeDeferral ? header.graceRounds % UNSTARTED_MARK : header.attempts;
+  if (rounds >= Math.ceil(graceSeconds / GRACE_ROUND_SECONDS)) return null;
+  const delaySeconds = Math.min(GRACE_ROUND_SECONDS, maxReleaseDelaySeconds);
+  return { action: 'postpone', error, delaySeconds, graceRounds: rounds + 1 };
 }
 
 /** Returns the delay before a retry. Never throws: if the backoff throws or gives no usable number, the delay is 0. */

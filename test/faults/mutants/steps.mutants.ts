@@ -62,7 +62,7 @@ export const stepMutants: SourceMutants = {
     'attempts',
     ', shown: REDACTED',
     '',
-    test('debts', 'shows a sensitive value only to the handler'),
+    test('sensitive', 'shows a sensitive value only to the handler'),
   ),
   'steps undo a parent before its child': mutant(
     'verdicts',

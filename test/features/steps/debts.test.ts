@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { UnserializableJobException } from '../../../lib/index.js';
+import { Job, UnserializableJobException } from '../../../lib/index.js';
+import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { DAY, Order, shop, throwing } from './support.js';
 
 /** A job that has failed or was cancelled, and whose refund has failed. */
@@ -57,6 +58,18 @@ describe('a failed undo', () => {
     await admin.failed.retry(job.id).then(() => job.signal('early'));
     await site.repair();
     expect(site.ran).toEqual(['charge', 'charge', 'ship']);
+  });
+
+  it('is not reported as retried if a retry of its job has come first', async () => {
+    const { site, job } = await debtor('failed');
+    let retry;
+    const { admin } = site.process({
+      async intercept(_, send, args) {
+        if (JSON.stringify(args).includes('isRetrying')) await (retry ??= site.admin.failed.retry(job.id));
+        return send();
+      },
+    });
+    expect([await admin.steps.retryUndos(job.id), await retry]).toEqual(['missing', 'retried']);
   });
 
   it('continues from its cursor', async () => {
@@ -134,7 +147,58 @@ describe('an undo after a deploy', () => {
   });
 });
 
+describe('a class that has lost its steps', () => {
+  async function deployed(first = 'charge') {
+    const site = await shop();
+    const job = await site.begin(async (steps) => {
+      if (first === 'charge') await site.charge(steps);
+      await steps.waitFor('go');
+    });
+    class Plain extends LabelledJob {}
+    Job({ name: 'Order', args: ['label', 'secret'] })(Plain);
+    const next = site.process({ jobs: [Plain] });
+    next.handler = site.note('whole handler');
+    return { site, job, runNext: () => site.drain(next) };
+  }
+
+  it('leaves a job with finished steps to other workers', async () => {
+    const { site, job, runNext } = await deployed();
+    await job.signal('go').then(runNext);
+    await site.pass(30);
+    expect([site.ran, await site.stateOf(job)]).toEqual([['charge'], 'succeeded']);
+  });
+
+  it('does not run a cancelled job, whose undo stays owed', async () => {
+    const { site, job, runNext } = await deployed();
+    await job.cancel().then(runNext);
+    expect(await site.owed()).toEqual(['charge']);
+    await site.pass(30);
+    expect(site.ran).toEqual(['charge', 'undo charge']);
+  });
+
+  it('runs a job that has only waited', async () => {
+    const { site, job, runNext } = await deployed('nothing');
+    await job.signal('go').then(runNext);
+    expect(site.ran).toEqual(['whole handler']);
+  });
+});
+
 describe('crashes', () => {
+  it.for([
+    ['before the job parks for its undos', /failure/, 'steps'],
+    ['between that and the ack', /waking/, 'failed'],
+  ])('%s bring no undone key back after forget()', async ([, request, part]) => {
+    const site = await shop();
+    site.down.add('ship');
+    site.code = (steps) => site.charge(steps).then(() => site.step(steps, 'ship'));
+    const job = await site.push();
+    await site.dieAfter(request, (process) => site.drain(process));
+    await site.pass(part === 'steps' ? 100 : 30);
+    expect(await site.admin[part].forget(job.id)).toBe(true);
+    await site.pass(100).then(() => site.repair());
+    expect(site.ran).toEqual(['charge', 'undo charge', ...(part === 'steps' ? ['charge', 'ship'] : [])]);
+  });
+
   it('of one undo leave the others to run', async () => {
     const site = await shop();
     site.code = async (steps) => {
@@ -190,6 +254,41 @@ it.for(['an entity', 'a crash'])(
   },
 );
 
+it('reports a step of unknown effect whose failure the handler has caught', async () => {
+  const site = await shop();
+  const job = await site.begin((steps) =>
+    steps.run('charge', () => new Map(), { undo() {} }).catch(() => site.step(steps, 'invoice')),
+  );
+  expect([await site.stateOf(job), site.main.logged('job.undo-failed')]).toMatchObject([
+    'succeeded',
+    [{ step: 'charge' }],
+  ]);
+});
+
+it.for(['flush', 'forget'])(
+  'resumes the child of a member that its batch retries after %s()',
+  async (how) => {
+    const site = await shop();
+    site.down.add('ship');
+    site.code = (steps, label) =>
+      label === 'order'
+        ? steps.job('pay', new Order('pay'), site.here)
+        : site.step(steps, 'charge').then(() => site.step(steps, 'ship'));
+    const batch = await site.main.queue.batch([{ job: new Order('order'), ...site.here }]);
+    await site.drain();
+    const { jobs } = await site.admin.failed.list(site.here);
+    await site.admin.failed[how](
+      how === 'flush' ? site.here : jobs.find(({ job }) => job.args.label === 'order').id,
+    );
+    site.down.clear();
+    await site
+      .pass(60)
+      .then(() => batch.retry())
+      .then(() => site.drain());
+    expect(site.ran).toEqual(['charge', 'ship']);
+  },
+);
+
 it('repeats a wake-up that the backend has rejected', async () => {
   const site = await shop();
   const job = await site.begin((steps) => steps.waitFor('go'));
@@ -220,29 +319,4 @@ it('keeps a journal exactly as long as its job can be retried', async () => {
   await Promise.all((await site.main.connection.timers.poll(() => undefined)).started);
   await site.admin.resume(site.name).then(() => site.repair());
   expect(site.ran).toEqual(['dropped', 'kept', 'ship']);
-});
-
-it('shows a sensitive value only to the handler', async () => {
-  const site = await shop();
-  const job = await site.begin(async (steps, _, delivery) => {
-    delivery.log('Begins.');
-    const { token } = await steps.run('login', () => ({ token: 'tok-123' }), {
-      sensitive: true,
-      undo: (value) => throwing(new Error(value.token))(),
-    });
-    delivery.log(token);
-    await steps.sleep('nap', { seconds: 1 });
-    await steps.run('url', site.note(`/?t=${token}`));
-    throw new Error(token);
-  });
-  await site.pass(1);
-  const { admin, main } = site;
-  const shown = [
-    await admin.explain(job.id),
-    await admin.failed.list(),
-    await admin.steps.owing(),
-    main.logged('job.failed'),
-  ];
-  expect([site.ran, await site.owed()]).toEqual([['/?t=tok-123'], ['login']]);
-  expect(JSON.stringify(shown)).not.toContain('tok-123');
 });

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { Steps } from '../../../lib/features/steps/index.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { BROKER, shop } from './support.js';
 
@@ -63,4 +64,19 @@ describe.for([
     await jobs.retryAllFailed(site.name).then(() => site.drain());
     expect([site.ran, await site.stateOf(job)]).toEqual([[...UNDONE, 'charge', 'ship'], 'succeeded']);
   });
+});
+
+it('lists a failure that version 0.3.0 has recorded but not settled, also without its status', async () => {
+  const site = await shop(() => ({ history: { maxAgeSeconds: 60 } }));
+  site.down.add('ship');
+  const job = await site.begin((steps) =>
+    steps.sleep('nap', { seconds: 1 }).then(() => site.step(steps, 'ship')),
+  );
+  site.clock.ms += 1_000;
+  await site.dieAfter(/isGuarded/, (process) => site.drain(process));
+  const { parking, tracker } = site.main.connection.feature(Steps);
+  await tracker.records.unsettled.update(job.id, () => null);
+  await parking.records.update(job.id, (run) => ({ ...run, isGuarded: undefined }));
+  await site.pass(1_000);
+  expect(await site.main.queue.counts(site.name)).toMatchObject({ failed: 1 });
 });

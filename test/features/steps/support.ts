@@ -142,6 +142,17 @@ export async function shop(...options: Parameters<typeof manualSite>) {
       const reply = await (job ? admin.failed.retry(job.id, here) : admin.failed.retryAll(here));
       return site.drain().then(() => reply);
     },
+    /** Acts in a new process, which dies once the first matching request has been applied. */
+    dieAfter: (request: RegExp, act: (process: FeatureFixture) => unknown) =>
+      new Promise((died) => {
+        let isDead = false;
+        const intercept = async (_, send, args) => {
+          const reply = isDead || (await send());
+          if (!isDead && request.test(JSON.stringify(args))) died((isDead = true));
+          return isDead ? new Promise(() => undefined) : reply;
+        };
+        void act(site.process({ intercept }));
+      }),
     crash: () => new Promise(() => onCrash()),
     /** Drains the queue in a new process after each `crash()`. Returns how many have crashed. */
     async survive(most = 20) {

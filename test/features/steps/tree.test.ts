@@ -1,9 +1,13 @@
 import { describe, expect, it, vi } from 'vitest';
 import { ClearableQueue } from '../../../lib/index.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
-import { BROKER, DAY, Order, shop } from './support.js';
+import { BROKER, DAY, Order, shop, Yearly } from './support.js';
 
 const childOf = async (job) => ({ id: (await job.steps()).steps.find(({ childId }) => childId).childId });
+
+async function inTurn(...calls: (() => unknown)[]) {
+  for (const call of calls) await call();
+}
 
 describe.for([
   ['a database', {}],
@@ -11,9 +15,9 @@ describe.for([
 ])('on %s', ([, memory]) => {
   /** Each handler is named after the label of its job. */
   async function family(handlers, ...down: string[]) {
-    const site = await shop(undefined, memory);
+    const site = await shop(undefined, { ...memory, failedJobs: { maxAgeSeconds: 365 * DAY } });
     for (const name of down) site.down.add(name);
-    const job = await site.begin((steps, label) =>
+    const code = (steps, label) =>
       handlers[label]({
         step: (name) => site.step(steps, name),
         charge: (name) => site.charge(steps, name),
@@ -22,11 +26,12 @@ describe.for([
             undo() {},
           }),
         nap: () => steps.sleep('nap', { seconds: 60 }),
+        months: () => steps.sleep('months', { seconds: 70 * DAY }),
         later: (name) => steps.sleep('later', { seconds: 5 }).then(() => site.step(steps, name)),
         child: (name, options = site.here) =>
           steps.job(name, new (name in handlers ? Order : LabelledJob)(name), options),
-      }),
-    );
+      });
+    const job = await site.begin(code, {}, new Yearly('order'));
     const end = async () => [await site.stateOf(job), (await site.main.queue.counts(site.name)).failed];
     return { site, job, end, child: await childOf(job) };
   }
@@ -94,6 +99,104 @@ describe.for([
     ]);
   });
 
+  it('sends once what failed below a child whose deadline is long past', async () => {
+    const { site } = await family(
+      {
+        order: (run) =>
+          inTurn(
+            run.charge,
+            () => run.child('middle'),
+            run.months,
+            () => run.step('check'),
+          ),
+        middle: (run) => run.child('mail').catch(() => undefined),
+      },
+      'mail',
+      'check',
+    );
+    for (let day = 0; day < 70; day += 10) await site.pass(10 * DAY);
+    await site.repair();
+    expect(site.ran).toEqual(['charge', 'undo charge', 'charge', 'mail']);
+  });
+
+  it.for(['order', 'middle'])(
+    'lets a retried child of "%s" go on if the order fails again',
+    async (parent) => {
+      const mail = (run) => run.child('mail').catch(() => undefined);
+      const { site, end } = await family(
+        {
+          order: (run) =>
+            inTurn(
+              () => (parent === 'order' ? mail(run) : run.child('middle')),
+              () => run.step('next'),
+              () => run.step('check'),
+            ),
+          middle: mail,
+          mail: (run) => run.step('render').then(() => run.later('send')),
+        },
+        'render',
+        'check',
+      );
+      site.down.delete('render');
+      await site.admin.failed.retryAll(site.here).then(() => site.drain());
+      await site.repair().then(() => site.pass(5));
+      expect([site.ran, await end()]).toEqual([
+        ['next', 'render', 'check', 'send'],
+        ['succeeded', 0],
+      ]);
+    },
+  );
+
+  describe.for([
+    ['failed.forget()', ({ admin, here }, id) => admin.failed.forget(id, here)],
+    ['failed.flush()', ({ admin, here }) => admin.failed.flush(here)],
+    ['steps.forget()', ({ admin }, id) => admin.steps.forget(id)],
+  ])('after %s of its parent', ([, forget]) => {
+    it.for([
+      ['charge', ['charge', 'undo charge']],
+      ['step', ['charge', 'ship']],
+    ])('a retried child ships only for an order that stands (%s)', async ([kind, ran]) => {
+      const { site, job, child } = await family(
+        { order: (run) => run[kind]('charge').then(() => run.child('ship')) },
+        'ship',
+      );
+      site.down.clear();
+      await site.admin.failed.retry(child.id, site.here);
+      await forget(site, job.id).then(() => site.drain());
+      expect(site.ran).toEqual(ran);
+    });
+  });
+
+  describe('after a crash in forget()', () => {
+    async function interrupted(forget, ...down: string[]) {
+      const tree = await family(
+        { order: (run) => run.charge().then(() => run.child('ship')) },
+        'ship',
+        ...down,
+      );
+      await tree.site.dieAfter(/forgotten/, ({ admin }) => forget(admin, tree.job.id, tree.site.here));
+      return tree;
+    }
+    const debtor = () => interrupted((admin, id, here) => admin.failed.forget(id, here), 'undo charge');
+
+    it('a retry still ships once', async () => {
+      const { site, job } = await interrupted((admin, id) => admin.steps.forget(id));
+      await site.repair(job).then(() => site.repair());
+      expect(site.ran).toEqual(['charge', 'undo charge', 'charge', 'ship']);
+    });
+
+    it('no undo is promised', async () => {
+      const { site, job } = await debtor();
+      expect(await site.admin.steps.retryUndos(job.id)).toBe('missing');
+    });
+
+    it('a worker finishes the call', async () => {
+      const { site, end } = await debtor();
+      await site.pass(60);
+      expect([await site.owed(), await end()]).toEqual([[], ['failed', 0]]);
+    });
+  });
+
   it('starts no round until an operator has dealt with the unknown effect of a child', async () => {
     const { site, job, child, end } = await family(
       { order: (run) => run.charge().then(() => run.child('pay')), pay: (run) => run.entity() },
@@ -104,6 +207,7 @@ describe.for([
       ['charge', 'entity', 'undo charge'],
       ['entity'],
     ]);
+    expect((await job.status()).error.message).toContain(child.id);
     await site.admin.steps.forget(child.id).then(() => site.repair(job));
     expect([site.ran, await end()]).toEqual([
       ['charge', 'entity'],
@@ -223,6 +327,20 @@ describe.for([
       ['succeeded', 0],
       [],
     ]);
+  });
+
+  it("goes on within seconds after a grandchild's debt is paid", async () => {
+    const { site, job } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('middle')),
+        middle: (run) => run.child('pay'),
+        pay: (run) => run.charge('b').then(() => run.step('ship')),
+      },
+      'ship',
+      'undo b',
+    );
+    await site.repair(job).then(() => site.pass(2));
+    expect(site.ran).toEqual(['a', 'b', 'undo a', 'undo b', 'a', 'b', 'ship']);
   });
 
   it('does not repeat a child that an operator has cancelled', async () => {
