@@ -34,6 +34,8 @@ const AREAS = [
   'steps undo bad-step bad-undo fail throw retry deadline timeout bad-value caught',
   'steps child undo parallel bad-step fail clear retry retryAll',
   'steps child undo parallel sleep bad-step bad-handler bad-undo fail cancel retry retryUndos forget few-failed',
+  'steps child undo caught bad-step bad-handler fail retry retryAll forget flush',
+  'steps batch undo sleep wait bad-step fail retry cancel-batch retry-batch flush',
   'steps wait sleep signal undo cancel other-connection count',
   'flow chain batch deadline track retry cancel-batch retry-batch bad-handler fail',
   'bad-handler track fail throw retry retryAll forget flush',

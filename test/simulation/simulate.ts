@@ -216,7 +216,10 @@ class Simulation {
           (jobs.length === 0 || jobs.some((job) => job.push === push));
         if (ledger.occurred.has('purged') && ledger.jobs.some(hasJustRun)) continue;
         // Exception: a retry that finds its job gone leaves the key's record alone, because another retry may have won.
-        const isContested = (job) => ledger.had(job, /^retry/) && ledger.had(job, /^(flush|forget)/);
+        const isContested = (job) =>
+          ledger.had(job, /^(flush|forget)/) &&
+          (ledger.had(job, /^retry/) ||
+            ledger.actions.some((each) => each.type === 'retry' && each.job === job));
         if (
           days === 2 &&
           ledger.settings.profile === 'broker' &&

@@ -1,5 +1,6 @@
 // Each job ends, at the right time and for a reason.
 import { broken, type Job, type Ledger } from '../ledger.js';
+import { isTracked } from '../plan.js';
 
 export const isOpen = (state?: string) => state === 'waiting' || state === 'running';
 
@@ -63,9 +64,19 @@ export function* jobsEnd(ledger: Ledger) {
     const isPurged =
       (tags.has('purged') && !tags.has('key') && !job.parent && !job.hasFinishedStep) ||
       ledger.jobs.some((each) => each.ancestry.includes(job) && each.purgedBy?.hasWarnedOfClear);
+    // So does a job whose worker crashed less than a lease before the purge.
+    const wasClaimed = ledger
+      .actionsOn(job, /^clear/)
+      .some(({ at }) =>
+        job.deliveries.some(
+          ({ process }) => process.killedAt <= at && process.killedAt + ledger.leaseMs > at,
+        ),
+      );
     // Exception: a push that is repeated or arrives after the job has left the history gives it a new status.
     const isForgotten = ledger.mayBeUnrecognized(job) && job.statuses.some((each) => !isOpen(each.state));
-    const isOver = hasStatus ? isPurged || isForgotten : mayBeRemoved(ledger, job);
+    const isOver = hasStatus
+      ? isPurged || (tags.has('purged') && wasClaimed && !job.hasFinishedStep) || isForgotten
+      : mayBeRemoved(ledger, job);
     if (isOpen(state) && !isOver && !dependenciesOf(ledger, job).some(blocks))
       yield broken`${hasStatus ? 'stranded' : 'lost'}: ${job} was accepted, but never ends.`;
     if (state !== 'failed' || ledger.withId(job.id).some((each) => each.isListedAsFailed)) continue;
@@ -129,7 +140,14 @@ function* runsHaveCauses(ledger: Ledger, job: Job) {
   // A chunk that times out has returned no outcome for any of its jobs.
   const costOfFail = plan.class === 'chunk' && mayTimeOut ? 1 : maxAttempts;
   for (const run of runs) {
-    if (run.at > succeededAt && (run.deliveredAt > succeededAt || !ledger.isAbandoned(run, run.at)))
+    // Exception: a worker without the new class knows nothing of the status that an untracked job got with its steps.
+    const isUnaware =
+      plan.class === 'gains-steps' && !isTracked(plan) && run.process.version === 'old' && isDisturbed;
+    if (
+      run.at > succeededAt &&
+      !isUnaware &&
+      (run.deliveredAt > succeededAt || !ledger.isAbandoned(run, run.at))
+    )
       yield broken`ran-again: ${job} runs after it has succeeded.`;
     const spent = runs
       .filter(({ at, code, abortReason }) => at < run.at && code === run.code && !abortReason)
