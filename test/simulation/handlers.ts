@@ -34,6 +34,7 @@ export class Handlers {
     else if (plan.class === 'gains-steps' && version === 'new') {
       await delivery.steps.run('all', ({ signal }) => this.#run({ job, type: 'handler' }, plan, signal));
       job.hasFinishedStep = true;
+      job.steppedAt = Math.min(job.steppedAt, clock.now);
       await delivery.steps.sleep('rest', { seconds: 2 });
     } else {
       const inputs = plan.options.after?.length > 0 && delivery.results().catch(() => undefined);

@@ -80,6 +80,8 @@ export class Job {
   /** The job before it in its chain. */
   previous?: Job;
   hasFinishedStep = false;
+  /** When a job that has gained steps first finished one. */
+  steppedAt = Infinity;
   /** The steps whose undos `admin.steps.owing()` lists. */
   owed: string[] = [];
   /** One of them has no value for its undo. */

@@ -8,7 +8,7 @@ import { clock, HOST, inVirtualTime, moveTo, runIn, sleep } from './clock.js';
 import { Cluster } from './cluster.js';
 import { HANG_MS } from './handlers.js';
 import { markKnownFaults } from './known-faults.js';
-import { broken, type Job, Ledger } from './ledger.js';
+import { broken, type Job, Ledger, SHUTDOWN_MS } from './ledger.js';
 import { Observer } from './observer.js';
 import type { Plan, PlannedEvent } from './plan.js';
 import { Servers } from './servers.js';
@@ -150,6 +150,11 @@ class Simulation {
   async #repair() {
     const { ledger } = this;
     Object.assign(ledger, { phase: 'repair', repairedAt: clock.now });
+    const needsSteps = ({ failures }: Job) => failures.at(-1)?.error === 'JobReconstructionException';
+    if (this.#cluster.version === 'old' && ledger.jobs.some(needsSteps)) {
+      this.#cluster.deploy();
+      await sleep(SHUTDOWN_MS + 1_000);
+    }
     // In the other runs, retention has to deal with failed jobs.
     const failed = ledger.jobs.filter(
       (job) => job.isListedAsFailed && !job.parent && (this.plan.seed % 3 > 0 || job.tags.has('has-undo')),

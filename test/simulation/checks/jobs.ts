@@ -149,6 +149,13 @@ function* runsHaveCauses(ledger: Ledger, job: Job) {
       (run.deliveredAt > succeededAt || !ledger.isAbandoned(run, run.at))
     )
       yield broken`ran-again: ${job} runs after it has succeeded.`;
+    if (
+      run.process.version === 'old' &&
+      run.deliveredAt > job.steppedAt &&
+      !isUnaware &&
+      !ledger.had(job.root, /^(forget|flush)/)
+    )
+      yield broken`step-repeated: ${job} runs without its steps, after it has finished one.`;
     const spent = runs
       .filter(({ at, code, abortReason }) => at < run.at && code === run.code && !abortReason)
       .reduce((sum, { outcome }) => sum + ({ throw: 1, fail: costOfFail }[outcome] ?? 0), 0);
@@ -181,6 +188,11 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
   const deliveries = job.deliveries.filter((each) => each.at >= since && each.at <= at);
   const outcomes = job.runs.filter((run) => run.at >= since && run.at <= at).map(({ outcome }) => outcome);
   if (error === 'UnserializableJobException') return ledger.occurred.has('reject');
+  // After a rollback, a job that has begun its steps waits for the class that has them.
+  if (error === 'JobReconstructionException')
+    return (
+      deliveries.at(-1)?.process.version === 'old' && job.runs.some((run) => run.process.version === 'new')
+    );
   if (error === 'JobExpiredException')
     return since === 0 && at >= ledger.withId(job.id)[0].push.at + job.plan.options.expiresInSeconds * 1_000;
   if (/StepsDeadline|InvalidStep/.test(error))
