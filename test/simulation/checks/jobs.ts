@@ -206,6 +206,11 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
     mayBeRetried(ledger, job, 0, at)
   )
     return true;
+  // A retried job starts no round while a descendant owes an undo.
+  const owes = (each: Job) =>
+    each.parent?.ancestry.includes(job) &&
+    (each.tags.has('undo-failed') || (each.tags.has('has-undo') && ledger.isDisturbed(each)));
+  if (error === 'Error' && cause === 'fatal' && job.failedAt < at && ledger.jobs.some(owes)) return true;
   if (cause === 'crash-limit') {
     const progress = [...ledger.charges.values()].findLast(
       ({ run, finishedAt }) => run.job === job && finishedAt < Math.min(run.endedAt + 1_000, at),
