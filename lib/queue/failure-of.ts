@@ -64,7 +64,27 @@ export function errorText(error: unknown): { readonly message: string; readonly 
 /** Returns a function that puts `[redacted]` in place of each secret. */
 export function redactor(secrets: readonly string[]): (text: string) => string {
   const spellings = spellingsOf(secrets);
-  return (text) => spellings.reduce((rest, spelling) => rest.replaceAll(spelling, REDACTED), text);
+  const numbers = new Set(spellings.filter((spelling) => /^[-\d.]+$/.test(spelling)));
+  const words = spellings.filter((spelling) => !numbers.has(spelling));
+  const hideWords = (text: string): string =>
+    words.reduce((rest, word) => rest.replaceAll(word, REDACTED), text);
+  if (numbers.size === 0) return hideWords;
+  const hideNumbers = numberRedactor(numbers);
+  return (text) => hideWords(text).replace(/[-\d.]+/g, hideNumbers);
+}
+
+/** One value can have thousands of numbers, so a text is not searched for each of them. */
+function numberRedactor(numbers: ReadonlySet<string>): (digits: string) => string {
+  const lengths = [...new Set([...numbers].map(({ length }) => length))];
+  return (digits) => {
+    let shown = '';
+    for (let at = 0; at < digits.length;) {
+      const found = lengths.find((length) => numbers.has(digits.slice(at, at + length)));
+      shown += found === undefined ? digits[at] : REDACTED;
+      at += found ?? 1;
+    }
+    return shown;
+  };
 }
 
 /** Returns the secrets in plain, JSON and URL form. The longest comes first, because one may contain another. */

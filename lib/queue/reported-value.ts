@@ -53,9 +53,11 @@ export function storedResult(job: string, value: unknown, secrets: () => readonl
         exactResult,
       };
     }
-    const result = withinLimit(found.length === 0 ? plain : displayed(plain, redactor(found)), limit);
-    const isExact = result === plain || JSON.stringify(result) === JSON.stringify(plain);
-    return isExact ? { result } : { result, exactResult: exactOf(plain) };
+    const result = found.length === 0 ? plain : displayed(plain, redactor(found));
+    const text = result === plain ? null : JSON.stringify(result);
+    if (text === null || text === JSON.stringify(plain)) return { result: withinLimit(plain, limit) };
+    // `[redacted]` can be longer than the secret, which must not cost a value that fits.
+    return { result: Buffer.byteLength(text) > limit ? REDACTED : result, exactResult: exactOf(plain) };
   } catch (error) {
     throw notStored('result', job, error);
   }

@@ -170,7 +170,7 @@ class Admission implements Feature {
         return { action: 'discard', error };
       }
       // A retry that has begun must be undone like any other member.
-      if (seen.isCancelled && status && hasBegunSteps(status) && !isFinished(status.state))
+      if (seen.isCancelled && status && hasBegunSteps(status) && status.state !== 'failed')
         return await this.#cancelSteps(job);
       if (job.body.steps && !seen.isCancelled) IS_ADMITTED.set(delivery, true);
       if (failure?.body.id !== job.id)

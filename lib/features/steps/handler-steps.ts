@@ -251,8 +251,9 @@ export class HandlerSteps extends JobSteps {
         const task = prepare(`${call} of "${name}"`);
         const id = { name, type };
         const known = this.#session.journal.steps.get(name);
-        if (options?.sensitive && known?.state === 'succeeded' && !known.isSensitive)
-          this.#session.hideLate(known);
+        // A wait that has timed out has nothing to hide.
+        const isShown = known?.state === 'succeeded' && !known.isSensitive && known.shown !== null;
+        if (options?.sensitive && isShown) this.#session.hideLate(known);
         if (this.#missing === null) step = this.runner.step(id, task);
         else
           step =

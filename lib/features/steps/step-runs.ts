@@ -186,7 +186,9 @@ async function open(parts: SessionParts, delivery: HeldDelivery, state: State): 
   const journal = await parts.outages.retry(delivery, SHORT_RETRY_MS, async () => {
     const stored = await parts.steps.parking.readJournal(delivery.job.id);
     if (!view.value?.forgotten) return stored;
-    await parts.steps.stopped.retireChildren(stored);
+    // A frozen worker may have read the next journal.
+    if (stored.extent.version === view.value.forgotten.version)
+      await parts.steps.stopped.retireChildren(stored);
     await stored.erase(view.value.forgotten);
     return parts.steps.parking.readJournal(delivery.job.id);
   });

@@ -6,7 +6,7 @@ import { migrateSqlQueue } from '../../../lib/sql.js';
 import { openBackend, openOrm, temporaryFile } from '../../support/sql/files.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { COMMITTED, memoryOutbox, OutboxFixture } from '../outbox/outbox-fixture.js';
-import { type Code, manualSite, Order, Site, throwing } from './support.js';
+import { type Code, Order, shop, Site, throwing } from './support.js';
 
 const approval =
   (site: Site): Code =>
@@ -16,7 +16,7 @@ const approval =
   };
 
 async function open(options?: Site['options']) {
-  const site = await manualSite(options);
+  const site = await shop(options);
   site.code = approval(site);
   const { queue, admin } = site.main;
   const go = (id: unknown) =>
@@ -100,6 +100,15 @@ describe('a member that an operator retries', () => {
       ['a', 'undo a'],
       ['cancelled', 0],
     ]);
+  });
+
+  it('stays cancelled if its worker crashes after the undo', async () => {
+    const { site, batch, stateOf, retry } = await failedMember();
+    await retry().then(() => site.drain());
+    await batch.cancel();
+    await site.dieAfter(/timeline.*undo/, (process) => site.drain(process));
+    await site.pass(100);
+    expect(await stateOf()).toEqual(['cancelled', 0]);
   });
 
   it('stays failed if its batch is already cancelled', async () => {

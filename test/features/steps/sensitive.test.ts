@@ -85,3 +85,21 @@ it.for([
   expect(warn).toHaveBeenCalledTimes(warnings);
   expect(JSON.stringify(warn.mock.calls)).not.toContain('tok-123');
 });
+
+it('keeps a value that is too large only in its redacted form', async () => {
+  const site = await shop();
+  const job = await site.begin(async (steps) => {
+    const year = await steps.run('card', () => 2_027, SENSITIVE);
+    return (await steps.run('years', () => Array(25_000).fill(year))).length;
+  });
+  expect(await job.result()).toBe(25_000);
+});
+
+it('shows that a wait has timed out', async () => {
+  const site = await shop();
+  const job = await site.begin((steps) =>
+    steps.waitFor('code', { ...SENSITIVE, timeoutSeconds: 1 }).then(() => steps.sleep('nap', { seconds: 1 })),
+  );
+  await site.pass(1).then(() => site.pass(1));
+  expect((await job.steps()).steps[0].value).toBeNull();
+});

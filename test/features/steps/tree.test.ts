@@ -185,6 +185,26 @@ describe.for([
       expect(site.ran).toEqual(['charge', 'undo charge', 'charge', 'ship']);
     });
 
+    it('a frozen worker leaves the children of the next journal alone', async () => {
+      const { site, job } = await family(
+        { order: (run) => run.child('pay'), pay: (run) => run.step('charge').then(() => run.step('ship')) },
+        'charge',
+        'ship',
+      );
+      await site.dieAfter(/forgotten/, ({ admin }) => admin.steps.forget(job.id));
+      site.down.delete('charge');
+      await site.admin.failed.retry(job.id, site.here);
+      let meanwhile;
+      const frozen = site.process({
+        async intercept(_, send, args) {
+          if (JSON.stringify(args).includes('steps-page')) await (meanwhile ??= site.pass(100));
+          return send();
+        },
+      });
+      await site.drain(frozen).then(() => site.repair(job));
+      expect(site.ran).toEqual(['charge', 'ship']);
+    });
+
     it('no undo is promised', async () => {
       const { site, job } = await debtor();
       expect(await site.admin.steps.retryUndos(job.id)).toBe('missing');
