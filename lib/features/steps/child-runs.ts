@@ -29,6 +29,7 @@ export async function admitChild(
     );
     return { action: 'fail', cause: 'fatal', error };
   }
+  await steps.beforeCancel(id, claim.view.value as JobRecord);
   await steps.tracker.records.update(id, (record, view) =>
     record?.state === 'running' && claim.owns(record)
       ? { ...cancelled(record, view), isSuspended: last?.isRetired ? undefined : true }

@@ -213,7 +213,9 @@ export class Parking {
       const run = stored ?? newRun(deadlineAt, steps?.wake);
       // Another delivery has parked the job, and only a replay can tell which of the two knew more.
       if (run.state === 'parked') return woken(run, now);
-      if (run.state !== 'queued' || run.wake !== steps?.wake) return undefined;
+      if (run.state !== 'queued') return undefined;
+      // A purge may have deleted the later message, and taken this delivery's claim for a sign of it.
+      if (run.wake !== steps?.wake) return run.job && { ...run, checkAt: now };
       const parked = {
         state: 'parked',
         wake: newToken(),

@@ -287,12 +287,26 @@ export class Steps implements Feature, StepHooks {
     await Promise.all(this.tracker.onCancel.map((listener) => listener(id, value)));
   }
 
-  /** Returns false if the cancellation has not been written. */
+  /** Returns false if the cancellation has not been written, or needs another look. */
   async #finishCancellation(id: string, { isBatch, parent }: NotedCancellation): Promise<boolean> {
+    const isSafe = isBatch ?? (canBrowse(this.tracker.connection.backend) || (await this.#outlastPurge(id)));
     const { value } = await (isBatch ? this.#batches : this.tracker).records.read(id);
     if (value?.state === 'cancelled') await (isBatch ? this.parking.wakeMembers(id) : this.parking.check(id));
     await this.#tellParent(id, parent);
-    return value === null || value.state === 'cancelled';
+    return value === null || (value.state === 'cancelled' && isSafe);
+  }
+
+  /** Ends a cancelled job that has no copy and nothing to undo, because a purge would strand it. Returns false while a worker has it. */
+  async #outlastPurge(id: string): Promise<boolean> {
+    const { records } = this.tracker;
+    const view = await records.update(id, async (record, seen) => {
+      if (!isUndoing(record) || claimLeftMs(seen) > 0 || (await this.parking.records.read(id)).value?.job)
+        return undefined;
+      const journal = await this.parking.readJournal(id);
+      if (journal.undos.length + journal.dependents.length > 0) return undefined;
+      return undone(record && { ...record, run: undefined }, seen, keptTimeline(journal));
+    });
+    return claimLeftMs(view) === 0;
   }
 
   async #tellParent(id: string, parent: string | undefined): Promise<void> {
