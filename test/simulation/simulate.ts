@@ -234,6 +234,10 @@ class Simulation {
           continue;
         // Exception: a small record stands guard if a message of a child may be left.
         if (days === 2 && value.includes('mayReturn')) continue;
+        // So does the outcome of a child whose parent has ended while it was written.
+        const endOf = ({ statuses }: Job) => statuses.at(-1)?.at;
+        const isLate = (job: Job) => job.parent && Math.abs(endOf(job.parent) - endOf(job)) < 1_000;
+        if (days === 2 && kind === 'steps-child' && jobs.some(isLate)) continue;
         // So does one of a keyed job that a broker's clear() has cancelled, even if a worker has just dropped it.
         const isCleared = (job) => job.key && job.state === 'cancelled' && ledger.had(job, /^clear/);
         if (days === 2 && ledger.isBroker && kind === 'job-unsettled' && jobs.some(isCleared)) continue;

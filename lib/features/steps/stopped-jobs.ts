@@ -11,7 +11,7 @@ import {
   TIMER_LEASE_MS,
   timerPrefix,
 } from '../../state/index.js';
-import { Batches } from '../batches/index.js';
+import { Batches, batchIn } from '../batches/index.js';
 import {
   isActive,
   isDeleted,
@@ -138,9 +138,8 @@ export class StoppedJobs {
   async isNeeded(parent: string | undefined, batch: string | undefined): Promise<boolean> {
     const { parking, tracker } = this.#parts;
     if (parent !== undefined) return parking.mayRun(parent);
-    return (
-      batch !== undefined && (await tracker.connection.feature(Batches).records.read(batch)).value !== null
-    );
+    const record = batch && batchIn(await tracker.connection.feature(Batches).records.read(batch));
+    return !!record && record.state !== 'cancelled';
   }
 
   /** Runs the owed undos of a job, and nothing else. A failed job becomes a cancelled one. */

@@ -111,6 +111,12 @@ describe('a member that an operator retries', () => {
     expect(await stateOf()).toEqual(['cancelled', 0]);
   });
 
+  it('loses its steps with a flush once its batch is cancelled', async () => {
+    const { site, batch } = await failedMember();
+    await batch.cancel().then(() => site.admin.failed.flush(site.here));
+    expect(await site.admin.steps.forget(batch.ids[0])).toBe(false);
+  });
+
   it('stays failed if its batch is already cancelled', async () => {
     const { site, batch, stateOf, retry } = await failedMember();
     await batch.cancel().then(() => site.drain());
