@@ -260,7 +260,8 @@ function* startsAreDue(ledger: Ledger, job: Job) {
     if (!ledger.isDisturbed(job) && others.length === 0) {
       if (move?.reply === true && move.endedAt < run.deliveredAt)
         dueAt = move.at + (move.event.options?.seconds ?? 0) * 1_000;
-      if (!move && last?.outcome === 'throw' && last.code === run.code && !last.abortReason)
+      const isResumed = job.ancestry.some((each) => ledger.had(each, /^retry/, last?.endedAt, run.at));
+      if (!move && !isResumed && last?.outcome === 'throw' && last.code === run.code && !last.abortReason)
         dueAt = last.endedAt + backoff * 1_000;
     }
     if (run.at < dueAt) yield broken`too-early: ${job} starts ${dueAt - run.at} ms before it is due.`;
