@@ -16,13 +16,13 @@ class Guarded {
 
 const definition = jobDefinition(Guarded);
 
-test('secrets are the texts of sensitive arguments, however deep, of four characters or more', () => {
+test('secrets are the texts and numbers of sensitive arguments, however deep, of four characters or more', () => {
   const args = {
     open: 'visible',
     token: 'top-secret',
     nested: { key: ['deep-secret', 'abc', 12_345, null, { more: 'abcd' }] },
   };
-  expect([...secretsOf(definition, args)].sort()).toEqual(['abcd', 'deep-secret', 'top-secret']);
+  expect([...secretsOf(definition, args)].sort()).toEqual(['12345', 'abcd', 'deep-secret', 'top-secret']);
   expect(secretsOf(definition, { open: 'visible' })).toEqual([]);
   // Of a class that nobody lists nothing tells which are sensitive.
   expect([...secretsOf(null, { open: 'visible' })]).toEqual(['visible']);
@@ -30,7 +30,10 @@ test('secrets are the texts of sensitive arguments, however deep, of four charac
 
 test('a long list of secrets is handled', () => {
   const nested = Array.from({ length: 200_000 }, (_, index) => (index < 10 ? `secret ${index}` : index));
-  expect(secretsOf(definition, { open: '', token: null, nested })).toHaveLength(10);
+  const secrets = secretsOf(definition, { open: '', token: null, nested });
+  expect(failureOf(new Error('secret 9, 199999 and 999'), 'fatal', secrets).message).toBe(
+    '[redacted], [redacted] and 999',
+  );
 });
 
 test('a secret is taken out of name, message and stack, also as JSON and URLs write it, the longest first', () => {

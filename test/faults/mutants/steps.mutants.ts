@@ -24,8 +24,8 @@ export const stepMutants: SourceMutants = {
   }),
   'steps lose a debt in a flush': mutant(
     'steps',
-    '(keepsDebts ?',
-    '(false ?',
+    'owes && keepsDebts',
+    'false',
     test('debts', 'is all that a retry runs of a job that was flushed'),
   ),
   'steps count a removed undo as paid': mutant(
@@ -59,7 +59,7 @@ export const stepMutants: SourceMutants = {
     test('debts', 'keeps a journal exactly as long as its job can be retried'),
   ),
   'steps show a sensitive value': mutant(
-    'attempts',
+    'stored-step',
     ', shown: REDACTED',
     '',
     test('sensitive', 'shows a sensitive value only to the handler'),
@@ -75,6 +75,24 @@ export const stepMutants: SourceMutants = {
     "if (isSuspended) return 'resume'",
     "if (isSuspended) return 'replace'",
     test('tree', 'resumes a listed child and its cancelled sibling'),
+  ),
+  'steps run the retried child of a parent that was undone and forgotten': mutant(
+    'stopped-jobs',
+    'retire(id, parent.isUndoable)',
+    'retire(id)',
+    test('tree', 'a retried child ships only for an order that stands'),
+  ),
+  'steps undo a job in a message that does not know its next round': mutant(
+    'step-runs',
+    'if (isBehind &&',
+    'if (false &&',
+    test('debts', 'before the job parks for its undos'),
+  ),
+  'steps run in a class that has lost them': mutant(
+    'step-runs',
+    '&& journal.hasWork',
+    '&& false',
+    test('debts', 'does not run a cancelled job'),
   ),
   'steps run the child of an undone parent': mutant(
     'child-runs',
