@@ -70,7 +70,7 @@ export class FeatureServers {
       const counts = await (await (this.#outboxQueue ??= this.outbox?.open()))?.backend.count(OUTBOX_QUEUE);
       const ids = idsIn(entries);
       const jobs = await statuses(ids.jobs, (id) => queue.job(id).status());
-      await postponeRetention(store, jobs);
+      await postponeRetention(store, jobs, entries);
       // Without a lease, the timers stay due.
       const { now, records, nextDueAt } = await store.claimDue(TIMER_KIND, { limit: 100, leaseMs: 0 });
       const dueInMs = (nextDueAt ?? Infinity) - now;
@@ -115,9 +115,20 @@ async function openReader({ driver, options }: FaultConnection) {
 
 /**
  * A job with steps has a retention timer for as long as it can be retried. A store reports only its earliest due time, so
- * these timers would hide unfinished work. The timer of a job that owes an undo stays due.
+ * these timers would hide unfinished work. The timer of a job that owes an undo stays due, unless the step was
+ * interrupted, because no undo can run without its value.
  */
-async function postponeRetention(store: StateStore, jobs: FeatureState['jobs']): Promise<void> {
+async function postponeRetention(
+  store: StateStore,
+  jobs: FeatureState['jobs'],
+  entries: readonly HistoryEntry[],
+): Promise<void> {
+  const received = new Set(
+    entries.flatMap((each) =>
+      each.kind === 'step' && each.event === 'received' ? `${STOPPED_PREFIX}${each.id} ${each.name}` : [],
+    ),
+  );
+  const undosIn = (value: string) => (JSON.parse(value) as { undos: { name: string }[] }).undos;
   const names = Object.keys(jobs)
     .filter((id) => jobs[id]?.state === 'failed' || jobs[id]?.state === 'cancelled')
     .map((id) => STOPPED_PREFIX + id);
@@ -125,7 +136,7 @@ async function postponeRetention(store: StateStore, jobs: FeatureState['jobs']):
   const due = { inMs: 2 * SOON_MS };
   const writes = records
     .filter((record) => record !== null)
-    .filter(({ value }) => value.includes('"undos":[]'))
+    .filter(({ name, value }) => !undosIn(value).some((undo) => received.has(`${name} ${undo.name}`)))
     .map(({ name, version, value }) => ({
       kind: TIMER_KIND,
       name,
