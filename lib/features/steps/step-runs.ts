@@ -15,6 +15,7 @@ import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   type Claim,
   claimOf,
+  isUndoing,
   KNOWN_STATUS,
   LONG_RETRY_MS,
   Outages,
@@ -262,17 +263,24 @@ async function conclude(
       status: await outcomeOfChild(delivery, claim, state.verdict),
       journal: owned?.journal,
     });
+    // The delivery that has claimed the job meanwhile may have an outdated message, so this one must stay.
+    if (
+      verdict.action === 'discard' &&
+      body.steps &&
+      isUndoing((await steps.tracker.records.read(job.id)).value)
+    )
+      return { action: 'requeue', error: new Error(UNDO_NEXT), delaySeconds: 1 };
   } else if (verdict.action === 'park' && session !== undefined) {
     const { journal } = session;
-    const isUndoing = session.isUndoing || given.action === 'discard';
+    const mustUndo = session.isUndoing || given.action === 'discard';
     const fields = (run: Run): Partial<Run> => ({
       waits: verdict === state.verdict && lingerMs === undefined ? state.waits : undefined,
       lingerMs: lingerMs ?? run.lingerMs ?? 0,
       signals: session.signalsIn(run),
       hasUndos: journal.owed.length + journal.dependents.length > 0,
-      isUndoing,
+      isUndoing: mustUndo,
     });
-    const round = journal.round + Number(isUndoing && journal.isUndoable) || undefined;
+    const round = journal.round + Number(mustUndo && journal.isUndoable) || undefined;
     const next = { queue, header, body: { ...body, steps: body.steps && { ...body.steps, round } } };
     await steps.parking.park(next, session.deadlineAt, fields, session.latestRun);
   } else if (owned !== undefined && !state.isConverted) await steps.parking.keepCopy(job, owned.deadlineAt);

@@ -80,19 +80,19 @@ export const stepMutants: SourceMutants = {
     'stopped-jobs',
     'retire(id, parent.isUndoable)',
     'retire(id)',
-    test('tree', 'a retried child ships only for an order that stands'),
+    test('tree', 'a retried child ships only for an order that stands (charge)'),
   ),
   'steps undo a job in a message that does not know its next round': mutant(
     'step-runs',
     'if (isBehind &&',
     'if (false &&',
-    test('debts', 'before the job parks for its undos'),
+    test('debts', 'before the job parks for its undos bring no undone key back after forget()'),
   ),
   'steps run in a class that has lost them': mutant(
     'step-runs',
     '&& journal.hasWork',
     '&& false',
-    test('debts', 'does not run a cancelled job'),
+    test('debts', 'does not run a cancelled job, whose undo stays owed'),
   ),
   'steps run the child of an undone parent': mutant(
     'child-runs',

@@ -80,3 +80,18 @@ it('lists a failure that version 0.3.0 has recorded but not settled, also withou
   await site.pass(1_000);
   expect(await site.main.queue.counts(site.name)).toMatchObject({ failed: 1 });
 });
+
+it('ends a cancelled job although an outdated message claims it at the last moment', async () => {
+  const site = await shop();
+  const job = await site.begin((steps) => site.charge(steps).then(() => steps.waitFor('go')));
+  await job.cancel();
+  const { records } = site.main.connection.feature(Steps).tracker;
+  let claiming;
+  const intercept = async (_, send, args) => {
+    if (JSON.stringify(args).includes('timeline'))
+      await (claiming ??= records.update(job.id, (record) => ({ ...record, run: 'outdated' })));
+    return send();
+  };
+  await site.drain(site.process({ intercept })).then(() => site.pass(10));
+  expect([site.ran, (await job.steps()).isUndoing]).toEqual([UNDONE, false]);
+});
