@@ -232,6 +232,11 @@ class Simulation {
           jobs.some(isContested)
         )
           continue;
+        // Exception: a broker's flush does not see a job that fails meanwhile, so its steps stay until they expire.
+        const isUnseen = (job: Job) =>
+          job.failures.some(({ at }) => ledger.had(job, /^flush/, at, at)) && job.mayHaveSteps;
+        const isInUnseenTree = ({ ancestry }: Job) => ancestry.some(isUnseen);
+        if (days === 2 && ledger.isBroker && jobs.some(isInUnseenTree)) continue;
         // Exception: a small record stands guard if a message of a child may be left.
         if (days === 2 && value.includes('mayReturn')) continue;
         // So does the outcome of a child whose parent has ended while it was written.

@@ -39,6 +39,8 @@ const IS_IGNORED: Record<string, Check> = {
     return runsAfter(job, endedAt) || (job.hasStatus && (isDeaf || job.firstTime('cancelled') > endedAt));
   },
   clear(ledger, job, { at, endedAt }) {
+    // A child that its parent has already stopped is not cleared, and resumes with that parent.
+    if (job.parent && job.stateAt(at) === 'cancelled') return false;
     const since = job.waits[0]?.at < at - 1_000 && job.stateAt(at - 1_000) === 'waiting' ? at - 1_000 : 0;
     const isIdle = job.storedAt < at && !job.deliveries.some((each) => each.at > since && each.at <= endedAt);
     // Exception: a job that a crashed or frozen worker holds counts as running.
