@@ -253,7 +253,10 @@ export class Steps implements Feature, StepHooks {
         `Job ${job.class} (${job.id}) has stopped, but ${lasting.length} of its children, such as ${lasting[0]?.child}, have ` +
           'succeeded and are not undone. Put work that must be undone with a job in one of its own steps.',
       );
-    const isKept = isSuspended ?? journal.owed.length > 0;
+    // Only this journal leads the parent to the debts below it, which come before its next round.
+    const below = !isSuspended && job.body.parent ? await this.children.treesOf(journal.dependents) : [];
+    const isKept =
+      isSuspended ?? (journal.owed.length > 0 || below.some((each) => each.journal?.owed.length));
     if (isKept) await this.stopped.note(job, journal, state, isCurrent);
     else await this.stopped.records.update(job.id, () => null);
     if (state === 'cancelled')

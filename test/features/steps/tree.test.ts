@@ -363,6 +363,21 @@ describe.for([
     expect(site.ran).toEqual(['a', 'b', 'undo a', 'undo b', 'a', 'b', 'ship']);
   });
 
+  it('pays the debt below a cancelled child before the next round', async () => {
+    const { site, job, child } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('middle')),
+        middle: (run) => run.child('pay'),
+        pay: (run) => run.charge('b').then(run.nap),
+      },
+      'undo b',
+    );
+    await site.admin.cancel(child.id).then(() => site.drain());
+    await site.pass(10).then(() => site.repair(job));
+    await site.pass(10);
+    expect(site.ran).toEqual(['a', 'b', 'undo a', 'undo b', 'a', 'b']);
+  });
+
   it('does not repeat a child that an operator has cancelled', async () => {
     const { site, job, child } = await family({
       order: (run) => run.child('pay'),
