@@ -212,19 +212,20 @@ export class Steps implements Feature, StepHooks {
   /** Starts the undos. A broker has deleted their messages, and those of the jobs that have woken meanwhile. */
   async afterClear(queue: string, scope: ClearScope, purgedAt: number): Promise<void> {
     const { records, connection } = this.tracker;
-    for (const state of connection.hasStateStore && !canBrowse(connection.backend)
-      ? (['waiting', 'running'] as const)
-      : [])
+    const isBroker = connection.hasStateStore && !canBrowse(connection.backend);
+    for (const state of isBroker ? (['waiting', 'running'] as const) : [])
       await records.forEach(records.groupOf(queue, state), (id, status) =>
         this.#cancelPurged(id, status, scope, purgedAt),
       );
     await this.#forEachRun(queue, async (id, seen) => {
       const { state, wake } = seen;
-      const status = await this.tracker.records.read(id);
-      const mustUndo = isUndoing(status.value) && claimLeftMs(status) === 0;
-      const mayBeGone = isIdleSince(status, purgedAt + PURGE_MS) && isCleared(seen, status, scope, purgedAt);
+      const status = await records.read(id);
+      // The message of a crashed worker may have been ready or delayed. That of an undo has no backoff to skip.
+      const within = status.value?.state === 'running' ? {} : scope;
+      const mustUndo = isUndoing(status.value) && (isBroker || claimLeftMs(status) === 0);
+      const mayBeGone = isIdleSince(status, purgedAt + PURGE_MS) && isCleared(seen, status, within, purgedAt);
       if (!mustUndo && (state === 'parked' || !mayBeGone)) return;
-      if (state === 'parked' || canBrowse(this.tracker.connection.backend)) return this.parking.check(id);
+      if (state === 'parked' || !isBroker) return this.parking.check(id);
       await this.parking.change(id, (run, now) =>
         run?.job && run.wake === wake ? woken(mustUndo ? { ...run, isUndoing: true } : run, now) : undefined,
       );
@@ -246,7 +247,7 @@ export class Steps implements Feature, StepHooks {
     const isCurrent = async (): Promise<boolean> => isSameEnd((await records.readKept(job.id)).value, status);
     const isSuspended = state === 'failed' || status?.isSuspended;
     if (!last.journal) await this.children.stop(journal, { isSuspended, isCurrent });
-    if (!isSuspended) await this.stopped.retireChildren(journal);
+    const hasDebtsBelow = !isSuspended && (await this.stopped.retireChildren(journal));
     const lasting = [...journal.steps.values()].filter(({ leftovers }) => leftovers?.hadUndos);
     if (lasting.length > 0)
       this.tracker.connection.reporter.warn(
@@ -254,9 +255,8 @@ export class Steps implements Feature, StepHooks {
           'succeeded and are not undone. Put work that must be undone with a job in one of its own steps.',
       );
     // Only this journal leads the parent to the debts below it, which come before its next round.
-    const below = !isSuspended && job.body.parent ? await this.children.treesOf(journal.dependents) : [];
     const isKept =
-      isSuspended ?? (journal.owed.length > 0 || below.some((each) => each.journal?.owed.length));
+      isSuspended ?? (journal.owed.length > 0 || (hasDebtsBelow && job.body.parent !== undefined));
     if (isKept) await this.stopped.note(job, journal, state, isCurrent);
     else await this.stopped.records.update(job.id, () => null);
     if (state === 'cancelled')

@@ -167,12 +167,14 @@ export class StoppedJobs {
     return view.value?.job && (isUndoing(status.value) || !isActive(status)) ? 'retried' : 'missing';
   }
 
-  /** Ends the round for the descendants. Only their owed undos are left. */
-  async retireChildren(parent: Journal): Promise<void> {
-    for (const { id } of await this.#parts.children.treesOf(parent.dependents)) {
+  /** Ends the round for the descendants. Only their owed undos are left, and it returns whether there are any. */
+  async retireChildren(parent: Journal): Promise<boolean> {
+    const descendants = await this.#parts.children.treesOf(parent.dependents);
+    for (const { id } of descendants) {
       await this.#parts.children.retire(id, parent.isUndoable);
       await this.release(id);
     }
+    return descendants.some(({ journal }) => journal?.owed.length);
   }
 
   /** Deletes the journal of a job that has left the failed jobs, unless it owes an undo. */

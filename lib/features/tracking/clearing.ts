@@ -12,7 +12,7 @@ import {
 import { uniqueText } from '../../internal/random.js';
 import { errorText, jobIn } from '../../queue/index.js';
 import { timerPrefix } from '../../state/index.js';
-import type { StatusView } from './job-record.js';
+import { claimLeftMs, type StatusView } from './job-record.js';
 import { retrying } from './outages.js';
 import { repairTimers } from './removals.js';
 import { trackingRemovals } from './tracked-admin.js';
@@ -34,8 +34,17 @@ const PURGE = {
 };
 
 /** Whether a job has neither run nor changed since a purge. Otherwise its message was not among the deleted ones. */
-export function isIdleSince({ record, value }: StatusView, purgedAt: number): boolean {
-  return (record?.updatedAt ?? 0) + (value?.claimMs ?? 0) <= purgedAt;
+export function isIdleSince(view: StatusView, purgedAt: number): boolean {
+  return (view.record?.updatedAt ?? 0) <= purgedAt && claimLeftMs(view) === 0;
+}
+
+/** A broker requeues the message of a crashed worker at once. Only the renewal of a claim shows that a purge has spared it. */
+async function hasClaimFromBefore({ records }: Tracker, { queue, at }: Purge): Promise<boolean> {
+  let isFound = false;
+  await records.forEach(records.groupOf(queue, 'running'), async (_, view) => {
+    isFound ||= (view.record?.updatedAt ?? 0) <= at && claimLeftMs(view) > 0;
+  });
+  return isFound;
 }
 
 /** Deletes the jobs of a scope, in the queue and in the features. Returns how many. */
@@ -58,10 +67,12 @@ export async function clearQueue(
   await note();
   const [purged] = await Promise.allSettled([clearJobs(tracker, queue, scope, purge)]);
   const at = await note();
+  const mustRepeat = purges && (await hasClaimFromBefore(tracker, { queue, scope, at }).catch(() => true));
   const after = await Promise.allSettled(features.map((each) => each.afterClear?.(queue, scope, at)));
   const failed = [...before, ...after].find((hook) => hook.status === 'rejected');
   if (failed?.reason instanceof QueueServerException) warnOfOutage(tracker, queue, failed.reason);
-  else if (purged.status === 'fulfilled') await purges?.update(id, () => null).catch(() => undefined);
+  else if (purged.status === 'fulfilled' && !mustRepeat)
+    await purges?.update(id, () => null).catch(() => undefined);
   if (purged.status === 'rejected') throw purged.reason;
   return before.reduce((sum, hook) => sum + ((hook.status === 'fulfilled' && hook.value) || 0), purged.value);
 }
@@ -70,6 +81,7 @@ export function repairPurges(tracker: Tracker): void {
   const [purges, { connection }] = [repairTimers<Purge>(tracker, PURGE), tracker];
   connection.timers.on(PURGE.prefix, async (id, view) => {
     const { value, record } = purges.viewOf(view);
+    if (value && (await hasClaimFromBefore(tracker, value))) return;
     if (value)
       await Promise.all(
         connection.features.map((each) => each.afterClear?.(value.queue, value.scope, value.at)),

@@ -64,19 +64,9 @@ export function* jobsEnd(ledger: Ledger) {
     const isPurged =
       (tags.has('purged') && !tags.has('key') && !job.parent && !job.hasFinishedStep) ||
       ledger.jobs.some((each) => each.ancestry.includes(job) && each.purgedBy?.hasWarnedOfClear);
-    // So does a job whose worker crashed less than a lease before the purge.
-    const wasClaimed = ledger
-      .actionsOn(job, /^clear/)
-      .some(({ at }) =>
-        job.deliveries.some(
-          ({ process }) => process.killedAt <= at && process.killedAt + ledger.leaseMs > at,
-        ),
-      );
     // Exception: a push that is repeated or arrives after the job has left the history gives it a new status.
     const isForgotten = ledger.mayBeUnrecognized(job) && job.statuses.some((each) => !isOpen(each.state));
-    const isOver = hasStatus
-      ? isPurged || (tags.has('purged') && wasClaimed && !job.hasFinishedStep) || isForgotten
-      : mayBeRemoved(ledger, job);
+    const isOver = hasStatus ? isPurged || isForgotten : mayBeRemoved(ledger, job);
     if (isOpen(state) && !isOver && !dependenciesOf(ledger, job).some(blocks))
       yield broken`${hasStatus ? 'stranded' : 'lost'}: ${job} was accepted, but never ends.`;
     if (state !== 'failed' || ledger.withId(job.id).some((each) => each.isListedAsFailed)) continue;
