@@ -69,10 +69,17 @@ function admitSteps(steps: Steps): WorkerFeature {
       beforeRun(delivery) {
         const { steps: stored, parent } = delivery.job.body;
         if (parent !== undefined) STATE.set(delivery, {});
-        if (stored === undefined && (delivery.definition?.steps === undefined || delivery.isCompleted))
-          return undefined;
+        const isPlain =
+          stored === undefined && (delivery.definition?.steps === undefined || delivery.isCompleted);
+        if (isPlain && (parent === undefined || delivery.job.attempts === 1)) return undefined;
         return outages
-          .retry(delivery, SHORT_RETRY_MS, () => admit(parts, delivery))
+          .retry(delivery, SHORT_RETRY_MS, async () =>
+            isPlain
+              ? (await steps.children.isOver(delivery.job.id))
+                ? park(OUTDATED)
+                : undefined
+              : admit(parts, delivery),
+          )
           .catch((error: unknown) => outages.requeue(error));
       },
       afterRun(delivery, verdict) {

@@ -66,6 +66,22 @@ describe.for([
   });
 });
 
+it('the first message of a resumed child does not bring back a status that the history has dropped', async () => {
+  const site = await shop(() => ({ history: { maxAgeSeconds: 5 } }));
+  site.down.add('ship');
+  site.code = (steps) => steps.job('ship', new LabelledJob('ship'), { queue: 'other', maxAttempts: 1 });
+  const job = await site.begin(site.code);
+  const ship = (process = site.main) => process.worker({ queues: ['other'] }).processNext(0.001);
+  await site.dieAfter(/"steps-child".*"failed/, ship);
+  await site.main.connection.feature(Steps).parking.wake(job.id);
+  await site.drain().then(() => site.repair(job));
+  await ship().then(() => site.drain());
+  const [{ childId }] = (await job.steps()).steps;
+  await site.pass(100).then(() => ship());
+  expect([site.ran, await site.stateOf({ id: childId })]).toEqual([['ship'], undefined]);
+  expect(await site.servers.jobs.count('other')).toMatchObject({ ready: 0, delayed: 0, reserved: 0 });
+});
+
 it('lists a failure that version 0.3.0 has recorded but not settled, also without its status', async () => {
   const site = await shop(() => ({ history: { maxAgeSeconds: 60 } }));
   site.down.add('ship');
