@@ -86,7 +86,10 @@ export function* debtsArePaid(ledger: Ledger) {
     const isReported =
       ledger.isDisturbed(job) ||
       job.reports.some((each) => each.event === 'job.undo-failed' && each.step === step.name);
-    if (isForgotten(ledger, job)) continue;
+    // Exception: a push that is repeated after the job has left the history gives it a new status.
+    const hasSucceeded =
+      ledger.mayBeUnrecognized(job) && job.statuses.some(({ state }) => state === 'succeeded');
+    if (hasSucceeded || isForgotten(ledger, job)) continue;
     if (!isReported || !job.owed.includes(step.name))
       yield broken`${finishedAt < Infinity ? 'undo-lost' : 'effect-unreported'}: ${step.name} of ${job} is neither undone nor kept as a debt.`;
     else if (
