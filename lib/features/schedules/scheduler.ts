@@ -15,7 +15,7 @@ import {
   WithEffects,
 } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
-import { cancelUnlessRunning, isActive, isIdleSince, Tracker } from '../tracking/index.js';
+import { cancelUnlessRunning, hasBegunSteps, isActive, isIdleSince, Tracker } from '../tracking/index.js';
 import type { DeclaredSchedule } from './declared-schedule.js';
 import { afterPush, allPushed, decideDue, type Fireable, pushJobs, type Step, withJob } from './firing.js';
 import {
@@ -112,6 +112,8 @@ export class Scheduler implements WorkerFeature {
     const { value: job, record, now } = view;
     if (job?.queue !== queue || record === null || !isActive(view) || !isIdleSince(view, purgedAt))
       return false;
+    // Only its steps know whether such a job is in its queue.
+    if (hasBegunSteps(job)) return false;
     const isDelayed = record.updatedAt + (job.delaySeconds ?? 0) * 1_000 > Math.min(now, purgedAt);
     return state !== (isDelayed ? 'ready' : 'delayed');
   }

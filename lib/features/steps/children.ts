@@ -135,12 +135,6 @@ export class Children {
     return (await this.outcomes.read(id)).value ?? { finishedAt: view.now, error: UNKNOWN };
   }
 
-  /** Whether a child has succeeded and left the history, so that a claim would give it a new status. */
-  async isOver(id: string): Promise<boolean> {
-    const { value: outcome } = await this.outcomes.read(id);
-    return !!outcome && hasSucceeded(outcome) && (await this.#tracker.records.readKept(id)).value === null;
-  }
-
   /** What the retry of its parent does with a child that has ended. A new child would repeat the work of one that has started. */
   async onRetry(id: string, outcome: ChildOutcome): Promise<'keep' | 'resume' | 'replace'> {
     const { state, error, isSuspended, hasStarted } = outcome;

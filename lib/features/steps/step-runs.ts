@@ -22,6 +22,7 @@ import {
   SHORT_RETRY_MS,
 } from '../tracking/index.js';
 import { admitChild, outcomeOfChild } from './child-runs.js';
+import { hasSucceeded } from './children.js';
 import { HandlerSteps } from './handler-steps.js';
 import { attemptsBeforeProgress, resumeChildren, startRound, takeUpRetry } from './rounds.js';
 import type { Run } from './run-record.js';
@@ -73,13 +74,7 @@ function admitSteps(steps: Steps): WorkerFeature {
           stored === undefined && (delivery.definition?.steps === undefined || delivery.isCompleted);
         if (isPlain && (parent === undefined || delivery.job.attempts === 1)) return undefined;
         return outages
-          .retry(delivery, SHORT_RETRY_MS, async () =>
-            isPlain
-              ? (await steps.children.isOver(delivery.job.id))
-                ? park(OUTDATED)
-                : undefined
-              : admit(parts, delivery),
-          )
+          .retry(delivery, SHORT_RETRY_MS, () => (isPlain ? admitPlainChild : admit)(parts, delivery))
           .catch((error: unknown) => outages.requeue(error));
       },
       afterRun(delivery, verdict) {
@@ -129,6 +124,13 @@ function runSteps(steps: Steps): WorkerFeature {
     };
   };
   return { inWorker };
+}
+
+/** A claim would give a new status to a child that has succeeded and left the history. */
+async function admitPlainChild({ steps }: SessionParts, { job }: HeldDelivery): Promise<Verdict | undefined> {
+  const { value: outcome } = await steps.children.outcomes.read(job.id);
+  if (!outcome || !hasSucceeded(outcome)) return undefined;
+  return (await steps.tracker.records.readKept(job.id)).value === null ? park(OUTDATED) : undefined;
 }
 
 async function admit({ steps: feature }: SessionParts, delivery: HeldDelivery): Promise<Verdict | undefined> {

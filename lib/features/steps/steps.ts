@@ -290,26 +290,27 @@ export class Steps implements Feature, StepHooks {
     await Promise.all(this.tracker.onCancel.map((listener) => listener(id, value)));
   }
 
-  /** Returns false if the cancellation has not been written, or needs another look. */
+  /** Returns false if the cancellation has not been written. */
   async #finishCancellation(id: string, { isBatch, parent }: NotedCancellation): Promise<boolean> {
-    const isSafe = isBatch ?? (canBrowse(this.tracker.connection.backend) || (await this.#outlastPurge(id)));
+    if (!isBatch && !canBrowse(this.tracker.connection.backend)) await this.#outlastPurge(id, parent);
     const { value } = await (isBatch ? this.#batches : this.tracker).records.read(id);
     if (value?.state === 'cancelled') await (isBatch ? this.parking.wakeMembers(id) : this.parking.check(id));
     await this.#tellParent(id, parent);
-    return value === null || (value.state === 'cancelled' && isSafe);
+    return value === null || value.state === 'cancelled';
   }
 
-  /** Ends a cancelled job that has no copy and nothing to undo, because a purge would strand it. Returns false while a worker has it. */
-  async #outlastPurge(id: string): Promise<boolean> {
-    const { records } = this.tracker;
-    const view = await records.update(id, async (record, seen) => {
-      if (!isUndoing(record) || claimLeftMs(seen) > 0 || (await this.parking.records.read(id)).value?.job)
-        return undefined;
+  /** Ends a cancelled job that has no copy and nothing new to undo, because a purge would strand it. It looks again after a claim. */
+  async #outlastPurge(id: string, parent: string | undefined): Promise<void> {
+    const view = await this.tracker.records.update(id, async (record, seen) => {
+      if (!isUndoing(record) || claimLeftMs(seen) > 0) return undefined;
+      if ((await this.stopped.records.read(id)).value?.isRetrying) return undefined;
+      const { value: run } = await this.parking.records.read(id);
+      if (run?.job) return undefined;
       const journal = await this.parking.readJournal(id);
-      if (journal.undos.length + journal.dependents.length > 0) return undefined;
+      if (run?.state !== 'failed' && journal.undos.length + journal.dependents.length > 0) return undefined;
       return undone(record && { ...record, run: undefined }, seen, keptTimeline(journal));
     });
-    return claimLeftMs(view) === 0;
+    if (claimLeftMs(view) > 0 && isUndoing(view.value)) await noteCancellation(this.tracker, id, { parent });
   }
 
   async #tellParent(id: string, parent: string | undefined): Promise<void> {

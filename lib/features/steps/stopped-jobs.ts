@@ -167,19 +167,22 @@ export class StoppedJobs {
     return view.value?.job && (isUndoing(status.value) || !isActive(status)) ? 'retried' : 'missing';
   }
 
-  /** Ends the round for the descendants. Only their owed undos are left, and it returns whether there are any. */
+  /** Ends the round for the descendants. Only their owed undos are left, and it returns whether there may be any. */
   async retireChildren(parent: Journal): Promise<boolean> {
     const descendants = await this.#parts.children.treesOf(parent.dependents);
     for (const { id } of descendants) {
       await this.#parts.children.retire(id, parent.isUndoable);
       await this.release(id);
     }
-    return descendants.some(({ journal }) => journal?.owed.length);
+    return descendants.some(mayOwe);
   }
 
-  /** Deletes the journal of a job that has left the failed jobs, unless it owes an undo. */
+  /** Deletes the journal of a job that has left the failed jobs, unless it owes an undo or leads its parent to one. */
   async release(id: string): Promise<void> {
-    if (!(await this.unlist(id)).value?.job) await this.forget(id);
+    const { value: stopped } = await this.unlist(id);
+    if (stopped?.job) return;
+    const tree = stopped?.parent === undefined ? [] : await this.#parts.children.treesOf([id]);
+    if (!tree.some(mayOwe)) await this.forget(id);
   }
 
   unlist(id: string): Promise<RecordView<StoppedJob>> {
@@ -314,4 +317,9 @@ export class StoppedJobs {
     for (const child of new Set([...journal.children, ...journal.dependents]))
       await children.outcomes.update(child, (stored) => stored && { ...stored, deadlineAt });
   }
+}
+
+/** A descendant that is still at work has no journal here, and may yet fail to undo a step. */
+function mayOwe({ journal }: { readonly journal: Journal | null }): boolean {
+  return journal?.owed.length !== 0;
 }

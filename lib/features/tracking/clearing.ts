@@ -11,7 +11,7 @@ import {
 } from '../../contract/index.js';
 import { uniqueText } from '../../internal/random.js';
 import { errorText, jobIn } from '../../queue/index.js';
-import { timerPrefix } from '../../state/index.js';
+import { TIMER_LEASE_MS, timerPrefix } from '../../state/index.js';
 import { claimLeftMs, type StatusView } from './job-record.js';
 import { retrying } from './outages.js';
 import { repairTimers } from './removals.js';
@@ -26,11 +26,13 @@ interface Purge {
   readonly queue: string;
   readonly scope: Pick<ClearScope, 'state' | 'group'>;
   readonly at: number;
+  readonly dueAt?: number;
 }
 
 const PURGE = {
   prefix: timerPrefix('purge'),
   schema: v.object({ queue: v.string(), scope: v.object({}), at: v.number() }),
+  dueAtOf: ({ dueAt }: Purge) => dueAt,
 };
 
 /** Whether a job has neither run nor changed since a purge. Otherwise its message was not among the deleted ones. */
@@ -38,13 +40,17 @@ export function isIdleSince(view: StatusView, purgedAt: number): boolean {
   return (view.record?.updatedAt ?? 0) <= purgedAt && claimLeftMs(view) === 0;
 }
 
-/** A broker requeues the message of a crashed worker at once. Only the renewal of a claim shows that a purge has spared it. */
-async function hasClaimFromBefore({ records }: Tracker, { queue, at }: Purge): Promise<boolean> {
-  let isFound = false;
-  await records.forEach(records.groupOf(queue, 'running'), async (_, view) => {
-    isFound ||= (view.record?.updatedAt ?? 0) <= at && claimLeftMs(view) > 0;
+/**
+ * A broker requeues the message of a crashed worker at once, so only the renewal of a claim shows that a purge has spared it.
+ * Returns when to look again, or null if no claim from before the purge lasts.
+ */
+async function nextLook({ records }: Tracker, purge: Purge): Promise<Purge | null> {
+  let endsAt = Infinity;
+  await records.forEach(records.groupOf(purge.queue, 'running'), (_, view) => {
+    if ((view.record?.updatedAt ?? 0) <= purge.at && claimLeftMs(view) > 0)
+      endsAt = Math.min(endsAt, view.now + claimLeftMs(view));
   });
-  return isFound;
+  return endsAt === Infinity ? null : { ...purge, dueAt: Math.ceil(endsAt) + TIMER_LEASE_MS };
 }
 
 /** Deletes the jobs of a scope, in the queue and in the features. Returns how many. */
@@ -67,12 +73,11 @@ export async function clearQueue(
   await note();
   const [purged] = await Promise.allSettled([clearJobs(tracker, queue, scope, purge)]);
   const at = await note();
-  const mustRepeat = purges && (await hasClaimFromBefore(tracker, { queue, scope, at }).catch(() => true));
+  const next = purges && (await nextLook(tracker, { queue, scope, at }).catch(() => undefined));
   const after = await Promise.allSettled(features.map((each) => each.afterClear?.(queue, scope, at)));
   const failed = [...before, ...after].find((hook) => hook.status === 'rejected');
   if (failed?.reason instanceof QueueServerException) warnOfOutage(tracker, queue, failed.reason);
-  else if (purged.status === 'fulfilled' && !mustRepeat)
-    await purges?.update(id, () => null).catch(() => undefined);
+  else if (purged.status === 'fulfilled') await purges?.update(id, () => next).catch(() => undefined);
   if (purged.status === 'rejected') throw purged.reason;
   return before.reduce((sum, hook) => sum + ((hook.status === 'fulfilled' && hook.value) || 0), purged.value);
 }
@@ -80,13 +85,14 @@ export async function clearQueue(
 export function repairPurges(tracker: Tracker): void {
   const [purges, { connection }] = [repairTimers<Purge>(tracker, PURGE), tracker];
   connection.timers.on(PURGE.prefix, async (id, view) => {
-    const { value, record } = purges.viewOf(view);
-    if (value && (await hasClaimFromBefore(tracker, value))) return;
+    const seen = purges.viewOf(view);
+    const { value } = seen;
+    const next = value && (await nextLook(tracker, value));
     if (value)
       await Promise.all(
         connection.features.map((each) => each.afterClear?.(value.queue, value.scope, value.at)),
       );
-    if (record) await purges.deleteIf(id, record.version);
+    if (seen.record) await purges.client.write(purges.replacementOf(id, seen, next));
   });
 }
 

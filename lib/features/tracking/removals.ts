@@ -26,16 +26,17 @@ export const LATE_MS = 60_000;
 /** The timers with which a worker finishes a call whose process has crashed, or whose job belongs to the connection `elsewhere`. */
 export function repairTimers<Value>(
   { records, connection }: Tracker,
-  type: Pick<RecordType<Value>, 'prefix' | 'schema'>,
+  type: Pick<RecordType<Value>, 'prefix' | 'schema'> & { dueAtOf?(value: Value): number | undefined },
   elsewhere?: string,
 ): Records<Value> {
   return new Records<Value>(() => records.client, {
     ...type,
     kind: timerKind(elsewhere ?? connection.name),
-    storage: () => ({
-      due: { inMs: elsewhere ? 250 : TIMER_LEASE_MS },
-      expires: keptFor(UNFINISHED_SECONDS),
-    }),
+    storage(value) {
+      const at = type.dueAtOf?.(value);
+      const due = at === undefined ? { inMs: elsewhere ? 250 : TIMER_LEASE_MS } : { at };
+      return { due, expires: keptFor(UNFINISHED_SECONDS) };
+    },
   });
 }
 

@@ -1,9 +1,9 @@
 // A broker does not say which messages it has deleted.
 import { describe, expect, it, vi } from 'vitest';
-import { ClearableQueue, DeferJobException } from '../../../lib/index.js';
+import { ClearableQueue, DeferJobException, Job, QueueSchedules } from '../../../lib/index.js';
 import { firedBy } from '../../support/feature-fixture.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
-import { BROKER, Order, shop } from './support.js';
+import { BROKER, DAY, Order, shop } from './support.js';
 
 /** Returns a process that awaits `meanwhile` before its first matching request. */
 function interrupted(site, request: RegExp, meanwhile: () => unknown) {
@@ -16,7 +16,11 @@ function interrupted(site, request: RegExp, meanwhile: () => unknown) {
   });
 }
 
-const clear = (site, queue = site.name) => new ClearableQueue(site.main.queue).clear(queue);
+const clear = (site, queue = site.name, scope = {}) =>
+  new ClearableQueue(site.main.queue).clear(queue, scope);
+
+class Export extends LabelledJob {}
+Job({ name: 'Export', args: ['label', 'secret'], track: true, leaseSeconds: 3_600 })(Export);
 
 it('undoes a job whose new message is purged while the old one runs', async () => {
   const site = await shop(undefined, BROKER);
@@ -56,8 +60,8 @@ async function crashAndPurge(site, { queue = site.name, state = 'ready' } = {}) 
   const [{ receipt }] = await reserve.mock.results[0].value;
   const delaySeconds = state === 'delayed' ? 20 : 0;
   await jobs.settle([{ operation: 'release', receipt, changes: {}, delaySeconds }]);
-  expect(await new ClearableQueue(site.main.queue).clear(queue, { state })).toBe(1);
-  for (let seconds = 0; seconds < 90; seconds += 10) await site.pass(10);
+  expect(await clear(site, queue, { state })).toBe(1);
+  await site.passEach(30, 5);
 }
 
 describe('a purge right after a crash', () => {
@@ -85,12 +89,81 @@ describe('a purge right after a crash', () => {
     expect(site.ran).toEqual(['charge', 'undo charge']);
   });
 
-  it('fails the step of a child without steps', async () => {
+  it('fails the step of a child without steps, whatever the lease of another job', async () => {
     const site = await shop(undefined, BROKER);
+    const busy = site.process({ jobs: [Export] });
+    await busy.queue.push(new Export('export'), { queue: 'other' });
+    await new Promise((started) => {
+      busy.handler = () => new Promise(started);
+      void busy.worker({ queues: ['other'] }).processNext(0.001);
+    });
     await site.begin((steps) =>
       site.charge(steps).then(() => steps.job('child', new LabelledJob('child'), { queue: 'other' })),
     );
     await crashAndPurge(site, { queue: 'other' });
     expect(site.ran).toEqual(['charge', 'undo charge']);
   });
+});
+
+it('leaves a sleeping scheduled job alone when the ready jobs are cleared', async () => {
+  const site = await shop(undefined, BROKER);
+  site.code = (steps) =>
+    site
+      .charge(steps)
+      .then(() => steps.sleep('nap', { seconds: 60 }))
+      .then(() => site.step(steps, 'ship'));
+  const schedules = new QueueSchedules(site.main.queue);
+  await schedules.upsert('s', {
+    job: new Order('order'),
+    everySeconds: 300 * DAY,
+    overlap: 'skip',
+    ...site.here,
+  });
+  await schedules.runNow('s').then(() => site.drain());
+  await clear(site, site.name, { state: 'ready' });
+  await site.passEach(40, 2);
+  expect(site.ran).toEqual(['charge', 'ship']);
+});
+
+it('goes on with a parent whose child is purged after it has handed on its retry', async () => {
+  const site = await shop(undefined, BROKER);
+  const other = () => site.main.worker({ queues: ['other'] }).processNext(0.001);
+  const runAll = async () => {
+    for (let time = 0; time < 20; time += 1) {
+      await site.pass(10);
+      while ((await site.servers.jobs.count('other')).ready > 0) await other();
+    }
+  };
+  site.down.add('ship');
+  const job = await site.begin((steps, label) =>
+    label === 'order'
+      ? site.charge(steps).then(() => steps.job('middle', new Order('middle'), { queue: 'other' }))
+      : steps.job('ship', new LabelledJob('ship'), site.here),
+  );
+  await runAll();
+  site.down.clear();
+  await site.admin.failed.retry((await job.steps()).steps[1].childId, { queue: 'other' }).then(other);
+  expect(await clear(site, 'other')).toBe(1);
+  await runAll();
+  expect(site.ran).toEqual(['charge', 'undo charge', 'charge', 'ship']);
+});
+
+it('runs a retried undo although the timer of the cancellation fires meanwhile', async () => {
+  const site = await shop(undefined, BROKER);
+  site.down.add('undo charge');
+  const job = await site.begin((steps) => site.charge(steps).then(() => steps.waitFor('go')));
+  await job.cancel().then(() => site.pass(4));
+  site.down.clear();
+  let firing;
+  const { admin } = site.process({
+    async intercept(name, send, args) {
+      const reply = await send();
+      if (name === 'state.write' && /isQueued/.test(JSON.stringify(args)))
+        await (firing ??= ((site.clock.ms += 1_500), firedBy(site.main.connection)));
+      return reply;
+    },
+  });
+  expect(await admin.steps.retryUndos(job.id)).toBe('retried');
+  await site.passEach(30, 3);
+  expect(site.ran).toEqual(['charge', 'undo charge']);
 });

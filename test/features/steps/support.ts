@@ -97,6 +97,9 @@ export async function manualSite(options?: Site['options'], { capabilities = {},
   return Object.assign(site, {
     clock,
     pass: (seconds: number) => ((clock.ms += seconds * 1_000), site.drain()),
+    async passEach(seconds: number, times: number) {
+      for (let time = 0; time < times; time += 1) await this.pass(seconds);
+    },
     async begin(code: Code, push?: PushOptions, job?: LabelledJob) {
       site.code = code;
       const tracked = await site.push(push, job);

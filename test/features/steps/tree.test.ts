@@ -366,8 +366,9 @@ describe.for([
   it('pays the debt below a cancelled child before the next round', async () => {
     const { site, job, child } = await family(
       {
-        order: (run) => run.charge('a').then(() => run.child('middle')),
-        middle: (run) => run.child('pay'),
+        order: (run) => run.charge('a').then(() => run.child('upper')),
+        upper: (run) => run.child('lower'),
+        lower: (run) => run.child('pay'),
         pay: (run) => run.charge('b').then(run.nap),
       },
       'undo b',
@@ -376,6 +377,41 @@ describe.for([
     await site.pass(10).then(() => site.repair(job));
     await site.pass(10);
     expect(site.ran).toEqual(['a', 'b', 'undo a', 'undo b', 'a', 'b']);
+  });
+
+  it('pays the debt below a child that is retried and cleared', async () => {
+    const { site, job, child } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('middle')),
+        middle: (run) => run.child('pay'),
+        pay: (run) => run.charge('b').then(() => run.step('ship')),
+      },
+      'undo b',
+      'ship',
+    );
+    await site.admin.failed.retry(child.id, site.here);
+    await new ClearableQueue(site.main.queue).clear(site.name);
+    await site.passEach(10, 3).then(() => site.repair(job));
+    await site.passEach(10, 3);
+    expect(site.ran).toEqual(['a', 'b', 'undo a', 'undo b', 'a', 'b', 'ship']);
+  });
+
+  it('starts no round over an undo that fails again below a cancelled child', async () => {
+    const { site, child } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('middle')),
+        middle: (run) => Promise.all([run.child('pay'), run.child('send')]),
+        pay: (run) => run.charge('b').then(run.nap),
+        send: (run) => run.later('ship'),
+      },
+      'undo b',
+      'ship',
+    );
+    await site.passEach(10, 2);
+    await site.admin.failed.retryAll(site.here);
+    await site.admin.cancel(child.id);
+    await site.passEach(10, 6);
+    expect(site.ran).toEqual(['a', 'b', 'undo a']);
   });
 
   it('does not repeat a child that an operator has cancelled', async () => {
