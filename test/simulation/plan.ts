@@ -194,6 +194,7 @@ class Generator extends Random {
     const changed = this.#jobs.find(
       (job) => job.class === 'gains-steps' || job.steps?.some((step) => step.added),
     );
+    if (this.#rates.get('child') >= 1 && this.chance(0.3)) return this.#incident();
     return [
       ...work,
       ...actions,
@@ -201,6 +202,43 @@ class Generator extends Random {
       ...weaknesses,
       changed && { ...this.#action('deploy', changed), next: this.#followUp(changed) },
     ].filter(Boolean);
+  }
+
+  /** One deep tree of jobs gets into debt, and an operator tries one thing after another on its members. */
+  #incident(): PlannedEvent[] {
+    this.#jobs.length = 0;
+    const work = { type: 'push', by: 'web1', jobs: [this.#branch(this.integer(2, 3))] };
+    const types = words('cancel cancel retry retry retryAll retryAll retryUndos forget flush clear');
+    let afterMs = 0;
+    const actions = this.#some(2, 8, () => {
+      const action = this.#action(this.pick(types), this.pick([this.#jobs[0], this.pick(this.#jobs)]));
+      const next = this.#maybe(0.4, {
+        ...this.#action(this.pick(types)),
+        when: undefined,
+        afterMs: undefined,
+      });
+      return { ...action, when: undefined, afterMs: (afterMs += this.pick([5, 100, 2_000, 6_000])), next };
+    });
+    return [work, ...actions, ...this.#some(0, this.pick([0, 2]), () => this.#faultEvent())];
+  }
+
+  #branch(depth: number): JobPlan {
+    const job: JobPlan = { name: `job${this.#jobs.length + 1}`, class: 'steps', options: {} };
+    this.#jobs.push(job);
+    const failing = (rate: number) => ({
+      does: this.#maybe(
+        rate,
+        this.#some(1, 3, () => 'fail'),
+      ),
+    });
+    const undo = depth === 0 ? failing(0.7) : this.#maybe(0.6, failing(0.15));
+    const rest = this.#some(1, depth > 1 ? 1 : 2, (index): StepPlan => {
+      const name = `step${index + 2}`;
+      if (depth > 0) return { name, type: 'child', parallel: true, child: this.#branch(depth - 1) };
+      return this.chance(0.5) ? { name, type: 'run', ...failing(0.8) } : { name, type: 'sleep', seconds: 4 };
+    });
+    job.steps = [{ name: 'step1', type: 'run', undo }, ...rest];
+    return job;
   }
 
   #work(): PlannedEvent {

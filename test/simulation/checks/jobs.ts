@@ -149,11 +149,9 @@ function* runsHaveCauses(ledger: Ledger, job: Job) {
     const spent = runs
       .filter(({ at, code, abortReason }) => at < run.at && code === run.code && !abortReason)
       .reduce((sum, { outcome }) => sum + ({ throw: 1, fail: costOfFail }[outcome] ?? 0), 0);
-    if (
-      !isDisturbed &&
-      plan.class !== 'gains-steps' &&
-      spent >= maxAttempts + retries * (2 * maxAttempts - 1)
-    )
+    // Each ancestor that is undone tries the owed undos below it.
+    const rounds = retries * (run.type === 'undo' ? job.ancestry.length : 1);
+    if (!isDisturbed && plan.class !== 'gains-steps' && spent >= maxAttempts + rounds * (2 * maxAttempts - 1))
       yield broken`too-many-attempts: ${job} runs although it has no attempt left.`;
   }
   const crashes = runs.filter(({ type, does }) => type === 'handler' && does === 'crash').length;
