@@ -180,15 +180,17 @@ export class Children {
   /** Cancels the descendants, and returns the ids of those whose handlers or undos have yet to end. */
   async stop(parent: Journal, how: Cancellation): Promise<string[]> {
     // A retry resumes only the open children, so the others stop only if the round ends.
-    const ids =
-      how.isSuspended && !parent.isUndoable
-        ? parent.openChildren.map(({ child }) => child)
-        : (await this.treesOf(parent.dependents)).flatMap(({ id, journal }) => (journal ? [] : id));
+    const isResumable = how.isSuspended && !parent.isUndoable;
+    const ids = isResumable
+      ? parent.openChildren.map(({ child }) => child)
+      : (await this.treesOf(parent.dependents)).flatMap(({ id, journal }) => (journal ? [] : id));
     const stops = ids.map(async (id) => {
       await cancelTracked(this.#tracker, id, how);
-      return isActive(await this.#tracker.records.read(id)) ? [id] : [];
+      return isActive(await this.#tracker.records.readKept(id)) ? [id] : [];
     });
-    return (await Promise.all(stops)).flat();
+    const active = (await Promise.all(stops)).flat();
+    // A retried job that has not started again ends at once, and no longer answers for its descendants.
+    return !isResumable && ids.length > 0 && active.length === 0 ? this.stop(parent, how) : active;
   }
 
   /** Keeps a child from running again, and removes it from the failed jobs. A retry of it stands, unless its parent is undone. */

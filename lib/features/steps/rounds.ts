@@ -5,7 +5,7 @@ import type { Entry } from './journal.js';
 import { queued, templateFrom } from './run-record.js';
 import { Interruption, type Session } from './session.js';
 import { failureFrom, type StoredStep } from './stored-step.js';
-import { logOwed } from './verdicts.js';
+import { logOwed, park, UNDO_NEXT } from './verdicts.js';
 
 const UNPAID = 'The job cannot start afresh, because an undo has failed.';
 
@@ -97,6 +97,9 @@ export async function startRound(session: Session): Promise<Verdict | undefined>
   } = session;
   if (!session.awaitsRound) return undefined;
   const descendants = await session.request(() => steps.children.treesOf(journal.dependents));
+  // An operator may have retried one of them just now.
+  if (descendants.some((each) => !each.journal) && session.now < session.undoDeadlineAt)
+    return park(UNDO_NEXT);
   const debtor = descendants.find((each) => each.journal?.owed.length);
   if (debtor) {
     const undo = debtor.journal?.owed[0] as StoredStep;

@@ -1,6 +1,6 @@
 // Steps in a worker. Their hooks surround those of tracking: a message is checked before it takes the claim, and a job parks
 // after it has ended the claim, so that its next delivery never has to wait for that claim.
-import { InvalidStepException, QueuedJob } from '../../contract/index.js';
+import { InvalidStepException, QueuedJob, WAKE_MARK } from '../../contract/index.js';
 import {
   DeliveryData,
   END_STATES,
@@ -74,7 +74,7 @@ function admitSteps(steps: Steps): WorkerFeature {
           stored === undefined && (delivery.definition?.steps === undefined || delivery.isCompleted);
         if (isPlain && (parent === undefined || delivery.job.attempts === 1)) return undefined;
         return outages
-          .retry(delivery, SHORT_RETRY_MS, () => (isPlain ? admitPlainChild : admit)(parts, delivery))
+          .retry(delivery, SHORT_RETRY_MS, () => (isPlain ? admitLateChild : admit)(parts, delivery))
           .catch((error: unknown) => outages.requeue(error));
       },
       afterRun(delivery, verdict) {
@@ -126,14 +126,15 @@ function runSteps(steps: Steps): WorkerFeature {
   return { inWorker };
 }
 
-/** A claim would give a new status to a child that has succeeded and left the history. */
-async function admitPlainChild({ steps }: SessionParts, { job }: HeldDelivery): Promise<Verdict | undefined> {
+/** A claim would give a new status to a child that has ended for good and left the history. */
+async function admitLateChild({ steps }: SessionParts, { job }: HeldDelivery): Promise<Verdict | undefined> {
   const { value: outcome } = await steps.children.outcomes.read(job.id);
-  if (!outcome || !hasSucceeded(outcome)) return undefined;
+  if (!outcome || !(outcome.isRetired ?? hasSucceeded(outcome))) return undefined;
   return (await steps.tracker.records.readKept(job.id)).value === null ? park(OUTDATED) : undefined;
 }
 
-async function admit({ steps: feature }: SessionParts, delivery: HeldDelivery): Promise<Verdict | undefined> {
+async function admit(parts: SessionParts, delivery: HeldDelivery): Promise<Verdict | undefined> {
+  const { steps: feature } = parts;
   const { parking, tracker } = feature;
   const { job, definition } = delivery;
   const [view, status] = await Promise.all([
@@ -142,6 +143,9 @@ async function admit({ steps: feature }: SessionParts, delivery: HeldDelivery): 
   ]);
   if (status?.value?.state === 'waiting') KNOWN_STATUS.set(delivery, status);
   if (view === null) return passKeyOn(feature, job).then(() => park(OUTDATED));
+  const mayBeLate = job.body.parent && status?.value === null && job.header.graceRounds >= WAKE_MARK;
+  const late = mayBeLate && (await admitLateChild(parts, delivery));
+  if (late) return late;
   // On SQS, only the lease tells the delivery of a frozen worker from a redrive.
   if (view.value?.state === 'failed' && (delivery.lease?.endsAt ?? Infinity) <= performance.now())
     return { action: 'requeue', error: new Error('Its lease has ended.'), delaySeconds: 0 };

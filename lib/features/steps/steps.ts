@@ -217,7 +217,9 @@ export class Steps implements Feature, StepHooks {
       await records.forEach(records.groupOf(queue, state), (id, status) =>
         this.#cancelPurged(id, status, scope, purgedAt),
       );
+    const handled = new Set<string>();
     await this.#forEachRun(queue, async (id, seen) => {
+      if (handled.has(id)) return;
       const { state, wake } = seen;
       const status = await records.read(id);
       // The message of a crashed worker may have been ready or delayed. That of an undo has no backoff to skip.
@@ -225,6 +227,7 @@ export class Steps implements Feature, StepHooks {
       const mustUndo = isUndoing(status.value) && (isBroker || claimLeftMs(status) === 0);
       const mayBeGone = isIdleSince(status, purgedAt + PURGE_MS) && isCleared(seen, status, within, purgedAt);
       if (!mustUndo && (state === 'parked' || !mayBeGone)) return;
+      handled.add(id);
       if (state === 'parked' || !isBroker) return this.parking.check(id);
       await this.parking.change(id, (run, now) =>
         run?.job && run.wake === wake ? woken(mustUndo ? { ...run, isUndoing: true } : run, now) : undefined,

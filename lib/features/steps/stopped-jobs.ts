@@ -155,7 +155,7 @@ export class StoppedJobs {
       await parking.wake(id);
       return 'retried';
     }
-    if (isActive(await tracker.records.read(id))) return 'missing';
+    if (isActive(await tracker.records.read(id)) && !(await this.#isHalfStarted(id))) return 'missing';
     if ((await tracker.connection.keys?.retake(newJobOf(job))) === false) return 'duplicate';
     const view = await this.records.update(
       id,
@@ -249,6 +249,13 @@ export class StoppedJobs {
     if ((await this.#parts.parking.records.find(id)).value?.wake === steps?.wake) await this.unlist(id);
   }
 
+  /** Whether the status says that the undos run, although nothing has woken the job. */
+  async #isHalfStarted(id: string): Promise<boolean> {
+    const { tracker, parking } = this.#parts;
+    const { value: run } = await parking.records.read(id);
+    return run?.state === 'failed' && isUndoing((await tracker.records.read(id)).value);
+  }
+
   /** It is safe to repeat. */
   async #startUndos(id: string, view: RecordView<StoppedJob>): Promise<void> {
     const { tracker, parking } = this.#parts;
@@ -294,7 +301,7 @@ export class StoppedJobs {
     const { job, parent, batch, queue, since } = stopped;
     // The caller of `forget()` may have crashed.
     if ((await parking.records.read(id)).value?.forgotten && (await this.forget(id, !job))) return;
-    if (stopped.isRetrying && job) return this.#startUndos(id, view);
+    if (job && (stopped.isRetrying || (await this.#isHalfStarted(id)))) return this.#startUndos(id, view);
     const isNeeded = await this.isNeeded(parent, batch);
     if (!job && !isNeeded && (await this.isUnlisted(id, stopped)) && (await this.forget(id, true))) return;
     const isKeptLonger =

@@ -72,6 +72,24 @@ describe('a failed undo', () => {
     expect([await admin.steps.retryUndos(job.id), await retry]).toEqual(['missing', 'retried']);
   });
 
+  it('can be retried after a slow retry has crashed halfway', async () => {
+    const { site, job } = await debtor('cancelled');
+    await new Promise((died) => {
+      let overtaking;
+      const intercept = async (name, send, args) => {
+        const [reply, request] = [await send(), name === 'state.write' ? JSON.stringify(args) : ''];
+        if (/isRetrying/.test(request))
+          await (overtaking ??= site.admin.steps.retryUndos(job.id).then(() => site.drain()));
+        return /isQueued/.test(request) ? new Promise(died) : reply;
+      };
+      void site.process({ intercept }).admin.steps.retryUndos(job.id);
+    });
+    site.down.clear();
+    expect(await site.admin.steps.retryUndos(job.id)).toBe('retried');
+    await site.drain();
+    expect(site.ran).toEqual(['charge', 'undo charge']);
+  });
+
   it('continues from its cursor', async () => {
     const site = await shop();
     const undo = ({ cursor, checkpoint }) =>

@@ -414,6 +414,30 @@ describe.for([
     expect(site.ran).toEqual(['a', 'b', 'undo a']);
   });
 
+  it('starts no round while a grandchild works below a child that was retried just now', async () => {
+    const { site, job, child } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('middle')),
+        middle: (run) => run.child('pay'),
+        pay: (run) => run.charge('b').then(() => run.step('ship')),
+      },
+      'undo b',
+      'ship',
+    );
+    const retry = ({ id }) => site.admin.failed.retry(id, site.here);
+    await retry(await childOf(site.main.queue.job(child.id)));
+    await site.dieAfter(/claimMs/, (process) => site.drain(process));
+    await retry(job);
+    let meanwhile;
+    const intercept = async (_, send, args) => {
+      if (/startsAfresh/.test(JSON.stringify(args))) await (meanwhile ??= retry(child));
+      return send();
+    };
+    await site.drain(site.process({ intercept }));
+    await site.passEach(60, 4);
+    expect(site.ran).toEqual(['a', 'b', 'undo a']);
+  });
+
   it('does not repeat a child that an operator has cancelled', async () => {
     const { site, job, child } = await family({
       order: (run) => run.child('pay'),
