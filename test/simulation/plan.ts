@@ -234,7 +234,9 @@ class Generator extends Random {
     const undo = depth === 0 ? failing(0.7) : this.#maybe(0.6, failing(0.15));
     const rest = this.#some(1, depth > 1 ? 1 : 2, (index): StepPlan => {
       const name = `step${index + 2}`;
-      if (depth > 0) return { name, type: 'child', parallel: true, child: this.#branch(depth - 1) };
+      const [caught, parallel] = [this.#maybe(0.1, true), this.#maybe(0.8, true)];
+      if (index > 0 && this.chance(0.3)) return { name, type: 'child', caught, child: this.#job('child', 2) };
+      if (depth > 0) return { name, type: 'child', caught, parallel, child: this.#branch(depth - 1) };
       return this.chance(0.5) ? { name, type: 'run', ...failing(0.8) } : { name, type: 'sleep', seconds: 4 };
     });
     job.steps = [{ name: 'step1', type: 'run', undo }, ...rest];

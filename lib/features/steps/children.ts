@@ -140,7 +140,8 @@ export class Children {
     const { state, error, isSuspended, hasStarted } = outcome;
     if (hasSucceeded(outcome)) return 'keep';
     const { value: copy } = await this.outcomes.read(id);
-    if (error === UNKNOWN || copy?.isRetired) return 'replace';
+    if (error === UNKNOWN || copy?.isRetired)
+      return (await this.treesOf([id])).some(mayOwe) ? 'keep' : 'replace';
     if (state === 'failed' || error?.name !== CANCELLED.name) return 'resume';
     // Version 0.3.0 does not record who has cancelled a child, and deletes its steps.
     if (copy !== null && copy.state === undefined) return 'replace';
@@ -250,6 +251,11 @@ export class Children {
   async #expectMessage(id: string): Promise<void> {
     await this.outcomes.update(id, (stored) => stored && { ...stored, mayReturn: true });
   }
+}
+
+/** A descendant that is still at work has no journal here, and may yet fail to undo a step. */
+export function mayOwe({ journal }: { readonly journal: Journal | null }): boolean {
+  return journal?.owed.length !== 0;
 }
 
 /** Version 0.3.0 stores no state. */

@@ -60,6 +60,8 @@ export class Journal {
   readonly takenSignals = new Set<string>();
   /** All children, also those from before a retry. */
   readonly children = new Set<string>();
+  /** The children from before the last retry. */
+  retriedChildren: ReadonlySet<string> = new Set();
   /** The steps whose effect is unknown. They are not undone, so they keep the round of their idempotency key. */
   readonly uncertain = new Map<string, { readonly round: number; readonly startedAt: number }>();
   failure: Failure | null = null;
@@ -261,6 +263,7 @@ export class Journal {
   #retry(round = this.round + Number(this.hasUndone)): void {
     if (round !== this.round) this.steps.clear();
     this.round = round;
+    this.retriedChildren = new Set(this.children);
     for (const { name } of this.unhandled) this.steps.delete(name);
     // A child that was not awaited to its end may have succeeded, so only its own outcome can fail its step.
     for (const { name, type, state } of this.steps.values())

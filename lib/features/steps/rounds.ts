@@ -60,11 +60,17 @@ export async function takeUpRetry(session: Session): Promise<void> {
   await session.updateRun((run) => ({ ...run, isRetried: false }));
 }
 
-/** Reads the outcomes of the children. One that was still undoing its steps when the job was retried resumes now. */
+/** Reads the outcomes of the children. One that was still undoing its steps when the job was retried resumes now. Any other that has stopped fails its step. */
 export async function resumeChildren(session: Session): Promise<void> {
   await session.readChildren();
-  for (const step of session.isUndoing ? [] : session.journal.openChildren)
-    if (session.outcomes.get(step.child)?.isSuspended) await session.append(await retryChild(session, step));
+  const { journal, outcomes } = session;
+  for (const step of session.isUndoing ? [] : journal.openChildren) {
+    const outcome = outcomes.get(step.child);
+    if (!outcome?.isSuspended) continue;
+    const next = journal.retriedChildren.has(step.child) ? await retryChild(session, step) : step;
+    if (next.isPushed) outcomes.set(step.child, { ...outcome, isSuspended: undefined });
+    else await session.append(next);
+  }
 }
 
 function retryChild(

@@ -20,10 +20,10 @@ import {
   type Tracker,
   undoingAgain,
 } from '../tracking/index.js';
-import { type Children, failedJobsOf } from './children.js';
+import { type Children, failedJobsOf, mayOwe } from './children.js';
 import { expiryAfter, type Journal } from './journal.js';
 import type { Parking } from './parking.js';
-import { templateFrom, woken } from './run-record.js';
+import { newRun, templateFrom, woken } from './run-record.js';
 import type { ShownStep } from './stored-step.js';
 import { keptTimeline, shownOf } from './timeline.js';
 
@@ -263,7 +263,10 @@ export class StoppedJobs {
     const { value: stopped } = view;
     if (!stopped?.job) return;
     const status = await tracker.records.update(id, async (record, seen) =>
-      isActive(seen) || (await parking.records.read(id)).value?.state !== 'failed'
+      isActive(seen) ||
+      (await parking.records.read(id)).value?.state !== 'failed' ||
+      // Another retry may have paid the debt by now.
+      !(await this.records.read(id)).value?.job
         ? undefined
         : undoingAgain(
             record ?? {
@@ -278,9 +281,11 @@ export class StoppedJobs {
       if (stopped.state === 'failed' && keepsFailedJobs(backend))
         await backend.forgetFailed(id, stopped.queue);
       await tracker.records.unsettled.update(id, () => null);
+      // If the steps were forgotten meanwhile, the job still needs a delivery to end.
+      const undoing = { job: stopped.job, isRetried: true, isUndoing: true, hasUndos: true };
       await parking.change(id, async (run, now) =>
-        run?.state === 'failed' && isUndoing((await tracker.records.read(id)).value)
-          ? woken({ ...run, job: stopped.job, isRetried: true, isUndoing: true, hasUndos: true }, now)
+        (run?.state ?? 'failed') === 'failed' && isUndoing((await tracker.records.read(id)).value)
+          ? woken({ ...(run ?? newRun(stopped.deadlineAt)), ...undoing }, now)
           : undefined,
       );
     }
@@ -324,9 +329,4 @@ export class StoppedJobs {
     for (const child of new Set([...journal.children, ...journal.dependents]))
       await children.outcomes.update(child, (stored) => stored && { ...stored, deadlineAt });
   }
-}
-
-/** A descendant that is still at work has no journal here, and may yet fail to undo a step. */
-function mayOwe({ journal }: { readonly journal: Journal | null }): boolean {
-  return journal?.owed.length !== 0;
 }

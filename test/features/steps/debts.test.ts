@@ -15,6 +15,20 @@ async function debtor(state: string, memory = {}, push = {}) {
   return { site, job, admin: site.admin };
 }
 
+/** Another retry of the undos runs to its end during this one, whose caller dies if it changes the status. */
+function overtakenRetry(site, job) {
+  return new Promise((ended) => {
+    let overtaking;
+    const intercept = async (name, send, args) => {
+      const [reply, request] = [await send(), name === 'state.write' ? JSON.stringify(args) : ''];
+      if (/isRetrying/.test(request))
+        await (overtaking ??= site.admin.steps.retryUndos(job.id).then(() => site.drain()));
+      return /isQueued/.test(request) ? new Promise(ended) : reply;
+    };
+    void site.process({ intercept }).admin.steps.retryUndos(job.id).then(ended);
+  });
+}
+
 describe('a failed undo', () => {
   it('is paid before the next round', async () => {
     const { site, job, admin } = await debtor('failed');
@@ -74,20 +88,38 @@ describe('a failed undo', () => {
 
   it('can be retried after a slow retry has crashed halfway', async () => {
     const { site, job } = await debtor('cancelled');
-    await new Promise((died) => {
-      let overtaking;
-      const intercept = async (name, send, args) => {
-        const [reply, request] = [await send(), name === 'state.write' ? JSON.stringify(args) : ''];
-        if (/isRetrying/.test(request))
-          await (overtaking ??= site.admin.steps.retryUndos(job.id).then(() => site.drain()));
-        return /isQueued/.test(request) ? new Promise(died) : reply;
-      };
-      void site.process({ intercept }).admin.steps.retryUndos(job.id);
-    });
+    await overtakenRetry(site, job);
     site.down.clear();
     expect(await site.admin.steps.retryUndos(job.id)).toBe('retried');
     await site.drain();
     expect(site.ran).toEqual(['charge', 'undo charge']);
+  });
+
+  it('of a child leaves its parent free if it is paid while a slow retry is under way', async () => {
+    const site = await shop();
+    site.down.add('undo charge').add('ship');
+    const job = await site.begin((steps, label) =>
+      label === 'order'
+        ? steps.job('pay', new Order('pay'), site.here)
+        : site.charge(steps).then(() => site.step(steps, 'ship')),
+    );
+    site.down.clear();
+    await overtakenRetry(site, { id: (await job.steps()).steps[0].childId });
+    await site.repair(job).then(() => site.passEach(10, 2));
+    expect(site.ran).toEqual(['charge', 'undo charge', 'charge', 'ship']);
+  });
+
+  it('leaves nothing behind if it is forgotten during a retry', async () => {
+    const { site, job, admin } = await debtor('cancelled');
+    let forgetting;
+    const intercept = async (name, send, args) => {
+      if (name === 'state.write' && /isQueued/.test(JSON.stringify(args)))
+        await (forgetting ??= admin.steps.forget(job.id));
+      return send();
+    };
+    await site.process({ intercept }).admin.steps.retryUndos(job.id);
+    await site.drain().then(() => site.pass(10 * DAY));
+    expect(await job.status()).toBeNull();
   });
 
   it('continues from its cursor', async () => {

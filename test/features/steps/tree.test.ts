@@ -438,6 +438,47 @@ describe.for([
     expect(site.ran).toEqual(['a', 'b', 'undo a']);
   });
 
+  it('does not resume a child whose undos are retried before its parent learns of its failure', async () => {
+    const { site, job, child } = await family(
+      {
+        order: (run) => run.child('pay', { queue: 'other' }),
+        pay: (run) => run.charge().then(() => run.step('ship')),
+      },
+      'undo charge',
+      'ship',
+    );
+    const pay = async () => {
+      while ((await site.servers.jobs.count('other')).ready > 0)
+        await site.main.worker({ queues: ['other'] }).processNext(0.001);
+    };
+    await pay().then(() => site.down.clear());
+    await site.admin.steps.retryUndos(child.id).then(pay);
+    await site.drain().then(pay);
+    expect([site.ran, await site.stateOf(job)]).toEqual([['charge', 'undo charge'], 'failed']);
+  });
+
+  it('replaces no child in debt if its parent is retried while the tree is forgotten', async () => {
+    const { site, job, child } = await family(
+      {
+        order: (run) => run.child('middle'),
+        middle: (run) => run.child('pay'),
+        pay: (run) => run.charge().then(() => run.step('ship')),
+      },
+      'undo charge',
+      'ship',
+    );
+    let meanwhile;
+    const intercept = async (_, send, args) => {
+      const reply = await send();
+      if (/isRetired/.test(JSON.stringify(args)))
+        await (meanwhile ??= site.admin.failed.retry(child.id, site.here).then(() => site.drain()));
+      return reply;
+    };
+    await site.process({ intercept }).admin.failed.forget(job.id, site.here);
+    await site.passEach(10, 2);
+    expect([site.ran, await site.owed()]).toEqual([['charge'], ['charge']]);
+  });
+
   it('does not repeat a child that an operator has cancelled', async () => {
     const { site, job, child } = await family({
       order: (run) => run.child('pay'),
