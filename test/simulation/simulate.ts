@@ -125,8 +125,8 @@ class Simulation {
   async #recover() {
     const { ledger } = this;
     const deadline = clock.now + RECOVERY_MS + ledger.leaseMs + OWN_WAITS_MS;
-    // A crashed process can leave a timer behind, which shows only when it is due.
-    const quietSeconds = ledger.faults.length > 0 ? 8 : 4;
+    // A crashed process can leave a timer behind, which shows only when it is due. So can a wake-up that was rejected.
+    const quietSeconds = ledger.occurred.has('reject') ? 18 : ledger.faults.length > 0 ? 8 : 4;
     for (
       let quiet = 0;
       quiet < quietSeconds && clock.now < deadline;

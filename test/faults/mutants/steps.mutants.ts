@@ -94,6 +94,18 @@ export const stepMutants: SourceMutants = {
     '&& false',
     test('debts', 'does not run a cancelled job, whose undo stays owed'),
   ),
+  'steps delete a journal that leads to a debt': mutant(
+    'stopped-jobs',
+    '!tree.some(mayOwe)',
+    'true',
+    test('tree', 'pays the debt below a cancelled child before the next round'),
+  ),
+  'steps resume a child without a retry': mutant(
+    'rounds',
+    'journal.retriedChildren.has(step.child)',
+    'true',
+    test('tree', 'does not resume a child whose undos are retried before its parent learns of its failure'),
+  ),
   'steps run the child of an undone parent': mutant(
     'child-runs',
     "choice === 'run'",
