@@ -1,6 +1,7 @@
 // What happened in one run. The checks read nothing else. Times are milliseconds since the start, and Infinity means never.
 import { clock, type Process } from './clock.js';
-import type { Code, JobPlan, Plan, PlannedEvent, StepPlan } from './plan.js';
+import type { Plan } from './generator.js';
+import type { Code, JobPlan, PlannedEvent, StepPlan } from './plan.js';
 
 /** A call of the public API. One that threw, or whose process was killed, never ends, because it can still take effect. */
 export interface Action {

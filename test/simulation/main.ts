@@ -7,7 +7,8 @@ import { GUARANTEES } from './checks/index.js';
 import { replaceTimeAndRandomness } from './clock.js';
 import { KNOWN_FAULTS } from './known-faults.js';
 import type { Ledger } from './ledger.js';
-import { type Plan, planOf, VOCABULARY } from './plan.js';
+import { type Plan, planOf } from './generator.js';
+import { VOCABULARY } from './plan.js';
 import { shrink } from './shrink.js';
 import { simulate } from './simulate.js';
 

@@ -1,4 +1,4 @@
-import type { Plan } from './plan.js';
+import type { Plan } from './generator.js';
 
 const REQUIRED = new Set(
   'seed settings leaseSeconds events type name options jobs child target job moment key id everySeconds calls'.split(

@@ -10,7 +10,8 @@ import { HANG_MS } from './handlers.js';
 import { markKnownFaults } from './known-faults.js';
 import { broken, type Job, Ledger, SHUTDOWN_MS } from './ledger.js';
 import { Observer } from './observer.js';
-import type { Plan, PlannedEvent } from './plan.js';
+import type { Plan } from './generator.js';
+import type { PlannedEvent } from './plan.js';
 import { Servers } from './servers.js';
 
 const RECOVERY_MS = 120_000;

@@ -98,13 +98,16 @@ export const stepMutants: SourceMutants = {
     'stopped-jobs',
     '!tree.some(mayOwe)',
     'true',
-    test('tree', 'pays the debt below a cancelled child before the next round'),
+    test('tree-debts', 'pays the debt below a cancelled child before the next round'),
   ),
   'steps resume a child without a retry': mutant(
     'rounds',
     'journal.retriedChildren.has(step.child)',
     'true',
-    test('tree', 'does not resume a child whose undos are retried before its parent learns of its failure'),
+    test(
+      'tree-debts',
+      'does not resume a child whose undos are retried before its parent learns of its failure',
+    ),
   ),
   'steps run the child of an undone parent': mutant(
     'child-runs',

@@ -175,3 +175,32 @@ export async function shop(...options: Parameters<typeof manualSite>) {
     },
   });
 }
+
+export const childOf = async (job) => ({
+  id: (await job.steps()).steps.find(({ childId }) => childId).childId,
+});
+
+/** Returns a function that begins a tree of jobs. Each handler is named after the label of its job. */
+export const families =
+  (memory) =>
+  async (handlers, ...down: string[]) => {
+    const site = await shop(undefined, { ...memory, failedJobs: { maxAgeSeconds: 365 * DAY } });
+    for (const name of down) site.down.add(name);
+    const code = (steps, label) =>
+      handlers[label]({
+        step: (name) => site.step(steps, name),
+        charge: (name) => site.charge(steps, name),
+        entity: () =>
+          steps.run('entity', () => (site.call('entity'), site.down.has('value') ? new Map() : 1), {
+            undo() {},
+          }),
+        nap: () => steps.sleep('nap', { seconds: 60 }),
+        months: () => steps.sleep('months', { seconds: 70 * DAY }),
+        later: (name) => steps.sleep('later', { seconds: 5 }).then(() => site.step(steps, name)),
+        child: (name, options = site.here) =>
+          steps.job(name, new (name in handlers ? Order : LabelledJob)(name), options),
+      });
+    const job = await site.begin(code, {}, new Yearly('order'));
+    const end = async () => [await site.stateOf(job), (await site.main.queue.counts(site.name)).failed];
+    return { site, job, end, child: await childOf(job) };
+  };

@@ -1,0 +1,159 @@
+import { describe, expect, it } from 'vitest';
+import { ClearableQueue } from '../../../lib/index.js';
+import { BROKER, childOf, families } from './support.js';
+
+describe.for([
+  ['a database', {}],
+  ['a broker', BROKER],
+])('on %s', ([, memory]) => {
+  const family = families(memory);
+
+  it("starts no round before a child's debt is paid", async () => {
+    const { site, job, end } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('pay')),
+        pay: (run) => run.charge('b').then(() => run.step('ship')),
+      },
+      'ship',
+      'undo b',
+    );
+    await site.admin.failed.retryAll(site.here).then(() => site.drain());
+    expect(site.ran.splice(0)).toEqual(['a', 'b', 'undo a']);
+    await site.repair(job);
+    expect([site.ran, await end(), await site.owed()]).toEqual([
+      ['undo b', 'a', 'b', 'ship'],
+      ['succeeded', 0],
+      [],
+    ]);
+  });
+
+  it("goes on within seconds after a grandchild's debt is paid", async () => {
+    const { site, job } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('middle')),
+        middle: (run) => run.child('pay'),
+        pay: (run) => run.charge('b').then(() => run.step('ship')),
+      },
+      'ship',
+      'undo b',
+    );
+    await site.repair(job).then(() => site.pass(2));
+    expect(site.ran).toEqual(['a', 'b', 'undo a', 'undo b', 'a', 'b', 'ship']);
+  });
+
+  it('pays the debt below a cancelled child before the next round', async () => {
+    const { site, job, child } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('upper')),
+        upper: (run) => run.child('lower'),
+        lower: (run) => run.child('pay'),
+        pay: (run) => run.charge('b').then(run.nap),
+      },
+      'undo b',
+    );
+    await site.admin.cancel(child.id).then(() => site.drain());
+    await site.pass(10).then(() => site.repair(job));
+    await site.pass(10);
+    expect(site.ran).toEqual(['a', 'b', 'undo a', 'undo b', 'a', 'b']);
+  });
+
+  it('pays the debt below a child that is retried and cleared', async () => {
+    const { site, job, child } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('middle')),
+        middle: (run) => run.child('pay'),
+        pay: (run) => run.charge('b').then(() => run.step('ship')),
+      },
+      'undo b',
+      'ship',
+    );
+    await site.admin.failed.retry(child.id, site.here);
+    await new ClearableQueue(site.main.queue).clear(site.name);
+    await site.passEach(10, 3).then(() => site.repair(job));
+    await site.passEach(10, 3);
+    expect(site.ran).toEqual(['a', 'b', 'undo a', 'undo b', 'a', 'b', 'ship']);
+  });
+
+  it('starts no round over an undo that fails again below a cancelled child', async () => {
+    const { site, child } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('middle')),
+        middle: (run) => Promise.all([run.child('pay'), run.child('send')]),
+        pay: (run) => run.charge('b').then(run.nap),
+        send: (run) => run.later('ship'),
+      },
+      'undo b',
+      'ship',
+    );
+    await site.passEach(10, 2);
+    await site.admin.failed.retryAll(site.here);
+    await site.admin.cancel(child.id);
+    await site.passEach(10, 6);
+    expect(site.ran).toEqual(['a', 'b', 'undo a']);
+  });
+
+  it('starts no round while a grandchild works below a child that was retried just now', async () => {
+    const { site, job, child } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('middle')),
+        middle: (run) => run.child('pay'),
+        pay: (run) => run.charge('b').then(() => run.step('ship')),
+      },
+      'undo b',
+      'ship',
+    );
+    const retry = ({ id }) => site.admin.failed.retry(id, site.here);
+    await retry(await childOf(site.main.queue.job(child.id)));
+    await site.dieAfter(/claimMs/, (process) => site.drain(process));
+    await retry(job);
+    let meanwhile;
+    const intercept = async (_, send, args) => {
+      if (/startsAfresh/.test(JSON.stringify(args))) await (meanwhile ??= retry(child));
+      return send();
+    };
+    await site.drain(site.process({ intercept }));
+    await site.passEach(60, 4);
+    expect(site.ran).toEqual(['a', 'b', 'undo a']);
+  });
+
+  it('does not resume a child whose undos are retried before its parent learns of its failure', async () => {
+    const { site, job, child } = await family(
+      {
+        order: (run) => run.child('pay', { queue: 'other' }),
+        pay: (run) => run.charge().then(() => run.step('ship')),
+      },
+      'undo charge',
+      'ship',
+    );
+    const pay = async () => {
+      while ((await site.servers.jobs.count('other')).ready > 0)
+        await site.main.worker({ queues: ['other'] }).processNext(0.001);
+    };
+    await pay().then(() => site.down.clear());
+    await site.admin.steps.retryUndos(child.id).then(pay);
+    await site.drain().then(pay);
+    expect([site.ran, await site.stateOf(job)]).toEqual([['charge', 'undo charge'], 'failed']);
+  });
+
+  it('replaces no child in debt if its parent is retried while the tree is forgotten', async () => {
+    const { site, job, child } = await family(
+      {
+        order: (run) => run.child('middle'),
+        middle: (run) => run.child('pay'),
+        pay: (run) => run.charge().then(() => run.step('ship')),
+      },
+      'undo charge',
+      'ship',
+    );
+    let meanwhile;
+    const intercept = async (_, send, args) => {
+      const reply = await send();
+      if (/isRetired/.test(JSON.stringify(args)))
+        await (meanwhile ??= site.admin.failed.retry(child.id, site.here).then(() => site.drain()));
+      return reply;
+    };
+    await site.process({ intercept }).admin.failed.forget(job.id, site.here);
+    await site.passEach(10, 2);
+    expect([site.ran, await site.owed()]).toEqual([['charge'], ['charge']]);
+  });
+});
