@@ -224,10 +224,11 @@ function* eventsAgree(ledger: Ledger, job: Job) {
   if (count('onSucceeded') > 0 && job.results.length === 0)
     yield broken`wrong-event: ${job} has an event of a success that never happened.`;
   if (ledger.isDisturbed(job) || job.tags.has('copy') || ledger.mayBeEvicted(job) || job.isBullMq) return;
+  // After a purge, a job with steps gets a second message in case its first is gone.
+  const isRepeated = count('onSucceeded') > 1 || count('onFailed') > job.failures.length;
+  if (ledger.isBroker && job.mayHaveSteps && isRepeated && ledger.had(job, /^clear/)) return;
   if (count('onFailed') !== job.failures.length)
     yield broken`wrong-event: ${job} has ${count('onFailed')} events of a failure.`;
-  // After a purge, a job with steps gets a second message in case its first is gone.
-  if (ledger.isBroker && job.mayHaveSteps && count('onSucceeded') > 1 && ledger.had(job, /^clear/)) return;
   if (ledger.settings.usesNest && job.hasStatus && count('onSucceeded') !== Number(job.state === 'succeeded'))
     yield broken`wrong-event: ${job} has ${count('onSucceeded')} events of a success.`;
   if (job.isListedAsFailed && job.state === 'succeeded')
