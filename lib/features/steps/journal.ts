@@ -60,8 +60,8 @@ export class Journal {
   readonly takenSignals = new Set<string>();
   /** All children, also those from before a retry. */
   readonly children = new Set<string>();
-  /** The children from before the last retry. */
-  retriedChildren: ReadonlySet<string> = new Set();
+  /** The children from before the last retry that it has yet to resume. */
+  retriedChildren = new Set<string>();
   /** The steps whose effect is unknown. They are not undone, so they keep the round of their idempotency key. */
   readonly uncertain = new Map<string, { readonly round: number; readonly startedAt: number }>();
   failure: Failure | null = null;
@@ -247,6 +247,9 @@ export class Journal {
       else if ('failure' in entry) this.failure = entry.failure;
       else {
         if (!this.steps.has(keyOf(entry))) this.#starts.set(keyOf(entry), entry.after ?? this.lastPlace);
+        const before = this.steps.get(keyOf(entry));
+        if (entry.child && entry.isPushed && before && !before.isPushed)
+          this.retriedChildren.delete(entry.child);
         this.steps.set(keyOf(entry), entry);
         this.#places.set(keyOf(entry), (this.lastPlace += 1));
         if (entry.signal !== undefined) this.takenSignals.add(entry.signal);

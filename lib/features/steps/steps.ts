@@ -311,9 +311,13 @@ export class Steps implements Feature, StepHooks {
       if (run?.job) return undefined;
       const journal = await this.parking.readJournal(id);
       if (run?.state !== 'failed' && journal.undos.length + journal.dependents.length > 0) return undefined;
+      // The job's delivery would have passed its retry on to the debts below it.
+      for (const each of await this.children.treesOf(journal.dependents))
+        await this.stopped.retryUndos(each.id);
       return undone(record && { ...record, run: undefined }, seen, keptTimeline(journal));
     });
-    if (claimLeftMs(view) > 0 && isUndoing(view.value)) await noteCancellation(this.tracker, id, { parent });
+    const isAwaited = isUndoing(view.value) || (view.value?.state === 'cancelled' && parent !== undefined);
+    if (claimLeftMs(view) > 0 && isAwaited) await noteCancellation(this.tracker, id, { parent });
   }
 
   async #tellParent(id: string, parent: string | undefined): Promise<void> {

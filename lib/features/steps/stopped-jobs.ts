@@ -281,8 +281,12 @@ export class StoppedJobs {
       if (stopped.state === 'failed' && keepsFailedJobs(backend))
         await backend.forgetFailed(id, stopped.queue);
       await tracker.records.unsettled.update(id, () => null);
+      // A worker drops a message from before the child was resumed.
+      const { resumedAt } = status.value ?? {};
+      const pushedAt = resumedAt ? new Date(resumedAt).toISOString() : stopped.job.body.pushedAt;
+      const job = { ...stopped.job, body: { ...stopped.job.body, pushedAt } };
       // If the steps were forgotten meanwhile, the job still needs a delivery to end.
-      const undoing = { job: stopped.job, isRetried: true, isUndoing: true, hasUndos: true };
+      const undoing = { job, isRetried: true, isUndoing: true, hasUndos: true };
       await parking.change(id, async (run, now) =>
         (run?.state ?? 'failed') === 'failed' && isUndoing((await tracker.records.read(id)).value)
           ? woken({ ...(run ?? newRun(stopped.deadlineAt)), ...undoing }, now)

@@ -3,7 +3,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { ClearableQueue, DeferJobException, Job, QueueSchedules } from '../../../lib/index.js';
 import { firedBy } from '../../support/feature-fixture.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
-import { BROKER, DAY, Order, shop } from './support.js';
+import { BROKER, childOf, DAY, Order, shop } from './support.js';
 
 /** Returns a process that awaits `meanwhile` before its first matching request. */
 function interrupted(site, request: RegExp, meanwhile: () => unknown) {
@@ -53,13 +53,14 @@ it('undoes a parent whose child is cancelled at its start, and then purged', asy
 });
 
 /** The worker of the next job crashes. A broker requeues the message at once, so it is purged while the claim lasts. */
-async function crashAndPurge(site, { queue = site.name, state = 'ready' } = {}) {
+async function crashAndPurge(site, { queue = site.name, state = 'ready', before = () => undefined } = {}) {
   const { jobs } = site.servers;
   const reserve = vi.spyOn(jobs, 'reserve');
   await site.dieAfter(/claimMs/, (process) => process.worker({ queues: [queue] }).processNext(0.001));
   const [{ receipt }] = await reserve.mock.results[0].value;
   const delaySeconds = state === 'delayed' ? 20 : 0;
   await jobs.settle([{ operation: 'release', receipt, changes: {}, delaySeconds }]);
+  await before();
   expect(await clear(site, queue, { state })).toBe(1);
   await site.passEach(30, 5);
 }
@@ -86,6 +87,19 @@ describe('a purge right after a crash', () => {
     site.clock.ms += 10_000;
     await firedBy(site.main.connection);
     await crashAndPurge(site);
+    expect(site.ran).toEqual(['charge', 'undo charge']);
+  });
+
+  it('tells a parent that its child was cancelled', async () => {
+    const site = await shop(undefined, BROKER);
+    const job = await site.begin((steps) =>
+      site.charge(steps).then(() => steps.job('child', new LabelledJob('child'), { queue: 'other' })),
+    );
+    await site.pass(DAY);
+    await crashAndPurge(site, {
+      queue: 'other',
+      before: async () => site.admin.cancel((await childOf(job)).id),
+    });
     expect(site.ran).toEqual(['charge', 'undo charge']);
   });
 
@@ -129,10 +143,7 @@ it('goes on with a parent whose child is purged after it has handed on its retry
   const site = await shop(undefined, BROKER);
   const other = () => site.main.worker({ queues: ['other'] }).processNext(0.001);
   const runAll = async () => {
-    for (let time = 0; time < 20; time += 1) {
-      await site.pass(10);
-      while ((await site.servers.jobs.count('other')).ready > 0) await other();
-    }
+    for (let time = 0; time < 20; time += 1) await site.pass(10).then(() => site.work('other'));
   };
   site.down.add('ship');
   const job = await site.begin((steps, label) =>
@@ -142,7 +153,7 @@ it('goes on with a parent whose child is purged after it has handed on its retry
   );
   await runAll();
   site.down.clear();
-  await site.admin.failed.retry((await job.steps()).steps[1].childId, { queue: 'other' }).then(other);
+  await site.admin.failed.retry((await childOf(job)).id, { queue: 'other' }).then(other);
   expect(await clear(site, 'other')).toBe(1);
   await runAll();
   expect(site.ran).toEqual(['charge', 'undo charge', 'charge', 'ship']);

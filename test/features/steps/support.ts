@@ -83,8 +83,13 @@ export class Site {
 
   async drain(fixture = this.main): Promise<void> {
     await firedBy(fixture.connection);
-    while ((await this.servers.jobs.count(this.name)).ready > 0)
-      await fixture.worker({ queues: [this.name] }).processNext(0.001);
+    await this.work(this.name, fixture);
+  }
+
+  /** Runs the ready jobs of one queue. */
+  async work(queue: string, fixture = this.main): Promise<void> {
+    while ((await this.servers.jobs.count(queue)).ready > 0)
+      await fixture.worker({ queues: [queue] }).processNext(0.001);
   }
 }
 

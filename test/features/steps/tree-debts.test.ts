@@ -116,8 +116,9 @@ describe.for([
     expect(site.ran).toEqual(['a', 'b', 'undo a']);
   });
 
-  it('does not resume a child whose undos are retried before its parent learns of its failure', async () => {
-    const { site, job, child } = await family(
+  /** The child is in a queue of its own, and has failed to refund. */
+  async function debtorElsewhere() {
+    const all = await family(
       {
         order: (run) => run.child('pay', { queue: 'other' }),
         pay: (run) => run.charge().then(() => run.step('ship')),
@@ -125,14 +126,51 @@ describe.for([
       'undo charge',
       'ship',
     );
-    const pay = async () => {
-      while ((await site.servers.jobs.count('other')).ready > 0)
-        await site.main.worker({ queues: ['other'] }).processNext(0.001);
+    return all.site.work('other').then(() => all);
+  }
+
+  it('does not resume a child whose undos are retried before its parent learns of its failure', async () => {
+    const { site, job, child } = await debtorElsewhere();
+    for (const isResumed of [false, true]) {
+      if (isResumed) {
+        site.down.add('undo charge').add('ship');
+        await site.admin.failed.retry(job.id, site.here).then(() => site.drain());
+        await site.work('other');
+      }
+      site.down.clear();
+      await site.admin.steps.retryUndos(child.id).then(() => site.work('other'));
+      await site.drain().then(() => site.work('other'));
+      expect([site.ran.splice(0), await site.stateOf(job)]).toEqual([['charge', 'undo charge'], 'failed']);
+    }
+  });
+
+  it('refunds a resumed child that is cancelled after its worker has crashed', async () => {
+    const { site, job } = await debtorElsewhere();
+    await site.drain().then(() => site.repair(job));
+    await site.dieAfter(/claimMs.*resumedAt/, (process) => site.work('other', process));
+    await job.cancel();
+    for (let time = 0; time < 20; time += 1) await site.pass(10).then(() => site.work('other'));
+    expect([site.ran, await site.owed()]).toEqual([['charge', 'undo charge'], []]);
+  });
+
+  it('pays the debt below a retried child whose queue has a backlog', async () => {
+    const { site, child } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('middle', { queue: 'other' })),
+        middle: (run) => run.child('pay'),
+        pay: (run) => run.charge('b').then(() => run.step('ship')),
+      },
+      'undo b',
+      'ship',
+    );
+    const runAll = async () => {
+      for (let time = 0; time < 10; time += 1) await site.work('other').then(() => site.pass(10));
     };
-    await pay().then(() => site.down.clear());
-    await site.admin.steps.retryUndos(child.id).then(pay);
-    await site.drain().then(pay);
-    expect([site.ran, await site.stateOf(job)]).toEqual([['charge', 'undo charge'], 'failed']);
+    await runAll().then(() => site.down.clear());
+    await site.admin.failed.retry(child.id, { queue: 'other' });
+    await site.main.worker({ queues: ['other'] }).processNext(0.001);
+    await site.drain().then(() => site.passEach(10, 3).then(runAll));
+    expect(site.ran).toEqual(['a', 'b', 'undo a', 'undo b', 'a', 'b', 'ship']);
   });
 
   it('replaces no child in debt if its parent is retried while the tree is forgotten', async () => {
