@@ -117,8 +117,9 @@ class Simulation {
 
   async #isBusy() {
     await this.#observer.read();
-    // The event of a success follows the reply to its ack.
-    if (this.ledger.jobs.some(({ ackedAt }) => Math.abs(clock.now - ackedAt) < 1_000)) return true;
+    // The event of an outcome follows the reply to its settlement.
+    const settled = this.ledger.jobs.flatMap(({ ackedAt, failures }) => [ackedAt, failures.at(-1)?.at]);
+    if (settled.some((at) => Math.abs(clock.now - at) < 1_000)) return true;
     return (await this.#observer.backlog()) > 0 || isUnfinished(this.ledger);
   }
 

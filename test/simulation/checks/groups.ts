@@ -45,7 +45,8 @@ export function* batchesEnd(ledger: Ledger) {
     const unsure = jobs.filter((job) =>
       mayBeRemoved(ledger, job)
         ? job.deliveries.length > 0
-        : (!job.hasStatus && ledger.isDisturbed(job)) || job.tags.has('reject'),
+        : ((!job.hasStatus || job.plan.class === 'gains-steps') && ledger.isDisturbed(job)) ||
+          job.tags.has('reject'),
     ).length;
     const isCounted = (name: string) =>
       Math.abs(push.batch[name] - members.filter((job) => job.state === name).length) <= unsure;

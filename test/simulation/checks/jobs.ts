@@ -61,9 +61,16 @@ export function* jobsEnd(ledger: Ledger) {
       (!plan.options.runAnyway || isOpen(other.state));
     // Exception: a broker does not say which messages it has cleared, so a job without a key, a parent or begun steps keeps
     // its status. So do any job and its parent after the warning of an outage.
+    // The same holds for one that reaches the queue during a purge whose caller crashes or gets no reply.
+    const isMissed = ({ purgedBy, storedAt }: Job) =>
+      purgedBy?.hasWarnedOfClear ||
+      ledger.actions.some(
+        ({ type, process, at, endedAt }) =>
+          type === 'clear' && process === purgedBy && endedAt === Infinity && at <= storedAt,
+      );
     const isPurged =
       (tags.has('purged') && !tags.has('key') && !job.parent && !job.hasFinishedStep) ||
-      ledger.jobs.some((each) => each.ancestry.includes(job) && each.purgedBy?.hasWarnedOfClear);
+      ledger.jobs.some((each) => each.ancestry.includes(job) && isMissed(each));
     // Exception: a push that is repeated or arrives after the job has left the history gives it a new status.
     const isForgotten = ledger.mayBeUnrecognized(job) && job.statuses.some((each) => !isOpen(each.state));
     const isOver = hasStatus ? isPurged || isForgotten : mayBeRemoved(ledger, job);
