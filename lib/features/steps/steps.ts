@@ -262,10 +262,13 @@ export class Steps implements Feature, StepHooks {
       isSuspended ?? (journal.owed.length > 0 || (hasDebtsBelow && job.body.parent !== undefined));
     if (isKept) await this.stopped.note(job, journal, state, isCurrent);
     else await this.stopped.records.update(job.id, () => null);
-    if (state === 'cancelled')
-      await records.update(job.id, (record, view) =>
+    if (state === 'cancelled') {
+      const { value: after } = await records.update(job.id, (record, view) =>
         isSameEnd(record, status) ? undone(record, view, keptTimeline(journal)) : undefined,
       );
+      // A worker has claimed the job meanwhile, and needs its records to end it.
+      if (isUndoing(after) && !last.journal) return true;
+    }
     if (isKept) await this.parking.keepForRetry(job.body, journal);
     return isKept;
   }

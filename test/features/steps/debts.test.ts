@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { Steps } from '../../../lib/features/steps/index.js';
 import { Job, UnserializableJobException } from '../../../lib/index.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { DAY, Order, shop, throwing } from './support.js';
@@ -338,6 +339,23 @@ it.for(['flush', 'forget'])(
     expect(site.ran).toEqual(['charge', 'ship']);
   },
 );
+
+it('ends a cancelled job that a worker claims while the caller of cancel() ends it', async () => {
+  const site = await shop();
+  const job = await site.begin((steps) => steps.waitFor('go'));
+  let claiming;
+  const claim = async () => {
+    await site.main.connection.feature(Steps).parking.wake(job.id);
+    await site.dieAfter(/claimMs.*isQueued|isQueued.*claimMs/, (process) => site.work(site.name, process));
+  };
+  const intercept = async (_, send, args) => {
+    if (/steps-stopped/.test(JSON.stringify(args))) await (claiming ??= claim());
+    return send();
+  };
+  await site.process({ intercept }).queue.job(job.id).cancel();
+  await site.passEach(60, 3).then(() => site.pass(10 * DAY));
+  expect(await job.status()).toBeNull();
+});
 
 it('repeats a wake-up that the backend has rejected', async () => {
   const site = await shop();
