@@ -71,8 +71,14 @@ export function* jobsEnd(ledger: Ledger) {
     const isPurged =
       (tags.has('purged') && !tags.has('key') && !job.parent && !job.hasFinishedStep) ||
       ledger.jobs.some((each) => each.ancestry.includes(job) && isMissed(each));
-    // Exception: a push that is repeated or arrives after the job has left the history gives it a new status.
-    const isForgotten = ledger.mayBeUnrecognized(job) && job.statuses.some((each) => !isOpen(each.state));
+    // Exception: a push that is repeated or arrives after the job has left the history gives it a new status. So does a retry.
+    const isRetriedLate =
+      ledger.settings.history &&
+      ledger
+        .actionsOn(job, /^retry/)
+        .some(({ process, at, endedAt }) => ledger.wasHeldUp(process, at, endedAt));
+    const isForgotten =
+      (ledger.mayBeUnrecognized(job) || isRetriedLate) && job.statuses.some((each) => !isOpen(each.state));
     const isOver = hasStatus ? isPurged || isForgotten : mayBeRemoved(ledger, job);
     if (isOpen(state) && !isOver && !dependenciesOf(ledger, job).some(blocks))
       yield broken`${hasStatus ? 'stranded' : 'lost'}: ${job} was accepted, but never ends.`;
