@@ -176,6 +176,11 @@ export class Journal {
     return [...this.steps.values()].flatMap(dependentsOf);
   }
 
+  /** The jobs whose outcomes are kept for this one. */
+  get relatives(): Set<string> {
+    return new Set([...this.children, ...this.dependents]);
+  }
+
   /** What the job leaves to its parent if it succeeds now. A child that is still at work goes on alone. */
   get leftovers(): Leftovers | undefined {
     const steps = [...this.steps.values()].filter(({ state }) => state !== 'waiting');

@@ -185,7 +185,7 @@ export class Steps implements Feature, StepHooks {
     const journal = steps && (last.journal ?? (await this.parking.readJournal(id)));
     if (journal && (state === 'succeeded' || !(await this.#keep(job, state, journal, last))))
       await Promise.all([
-        this.children.forget(journal.children, outcome?.leftovers?.failed),
+        this.children.forget(journal.relatives, outcome?.leftovers?.failed),
         journal.delete(last.ack),
         this.parking.end(job.body, last),
       ]);

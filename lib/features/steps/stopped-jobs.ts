@@ -222,7 +222,7 @@ export class StoppedJobs {
     // A resumed child would begin with the idempotency keys of its first round.
     if ((journal.hasUndone || journal.round > 0) && (await children.outcomes.read(id)).value)
       await children.retire(id);
-    await children.forget(journal.children);
+    await children.forget(journal.relatives);
     await journal.erase(forgotten);
     await this.records.update(id, async () =>
       (await parking.records.read(id)).value?.forgotten ? null : undefined,
@@ -330,7 +330,7 @@ export class StoppedJobs {
     );
     if (value?.state !== 'failed') return;
     await journal.keepThrough(deadlineAt);
-    for (const child of new Set([...journal.children, ...journal.dependents]))
+    for (const child of journal.relatives)
       await children.outcomes.update(child, (stored) => stored && { ...stored, deadlineAt });
   }
 }

@@ -163,9 +163,15 @@ export class TrackedRuns implements Feature {
       );
     const { unsettled } = this.#records;
     if (action === 'discard') {
-      // A discarded message may be the second one of a job whose outcome is not settled yet.
+      // A discarded message may be the second one of a job whose outcome is not settled yet. But if the job is cancelled,
+      // another outcome is that of a worker which has lost the race and crashed.
+      const isCancelled = claimOf(delivery)?.view.value?.state === 'cancelled';
       void this.#cleanUps.track(
-        logged(unsettled.update(id, (copy) => (copy?.state === 'cancelled' ? null : undefined))),
+        logged(
+          unsettled.update(id, (copy) =>
+            copy && (isCancelled || copy.state === 'cancelled') ? null : undefined,
+          ),
+        ),
       );
       return logged(this.#records.dequeued(id, body));
     }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { ClearableQueue } from '../../../lib/index.js';
-import { BROKER, childOf, families } from './support.js';
+import { BROKER, childOf, DAY, families } from './support.js';
 
 describe.for([
   ['a database', {}],
@@ -171,6 +171,29 @@ describe.for([
     await site.main.worker({ queues: ['other'] }).processNext(0.001);
     await site.drain().then(() => site.passEach(10, 3).then(runAll));
     expect(site.ran).toEqual(['a', 'b', 'undo a', 'undo b', 'a', 'b', 'ship']);
+  });
+
+  it('does not believe a success that a crashed worker has noted for a cancelled child', async () => {
+    const { site, job, child } = await family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('pay', { queue: 'other' })),
+        pay: (run) => run.charge('b'),
+      },
+      'undo b',
+    );
+    await new Promise((died) => {
+      let isDead = false;
+      const intercept = async (_, send, args) => {
+        if (!isDead && !/job-unsettled.*succeeded/.test(JSON.stringify(args))) return send();
+        if (!isDead) died(site.admin.cancel(child.id).then(send));
+        return ((isDead = true), new Promise(() => undefined));
+      };
+      void site.work('other', site.process({ intercept }));
+    });
+    for (let time = 0; time < 4; time += 1) await site.pass(60).then(() => site.work('other'));
+    await site.pass(10 * DAY).then(() => site.repair(job));
+    for (let time = 0; time < 2; time += 1) await site.work('other').then(() => site.drain());
+    expect(site.ran).toEqual(['a', 'b', 'undo a', 'undo b', 'a', 'b']);
   });
 
   it('replaces no child in debt if its parent is retried while the tree is forgotten', async () => {
