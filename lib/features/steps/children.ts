@@ -153,9 +153,9 @@ export class Children {
   async keepOutcome(id: string, parent: Parent, known?: JobRecord | null): Promise<ChildOutcome | null> {
     const record = known ?? (await this.#tracker.records.read(id)).value;
     if (record === null || !isFinished(record.state)) return null;
-    const isNeeded = await this.#parking.mayRun(parent.id);
-    const { value } = await this.outcomes.update(id, (stored) => {
-      if (stored?.state === 'succeeded' || !(isNeeded || stored?.ancestor)) return undefined;
+    const { value } = await this.outcomes.update(id, async (stored) => {
+      if (stored?.state === 'succeeded' || !(stored?.ancestor ?? (await this.#parking.mayRun(parent.id))))
+        return undefined;
       const deadlineAt = Math.max(parent.deadlineAt, stored?.deadlineAt ?? 0);
       return { ...stored, ...outcomeIn(record), deadlineAt, ...(stored?.hasStarted && { hasStarted: true }) };
     });

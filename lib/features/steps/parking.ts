@@ -120,7 +120,7 @@ export class Parking {
   async mayRun(id: string): Promise<boolean> {
     if (isActive(await this.#tracker.records.read(id))) return true;
     const { value: run } = await this.records.read(id);
-    return run?.state === 'failed' || run?.job !== undefined;
+    return (run?.state === 'failed' && !run.forgotten) || run?.job !== undefined;
   }
 
   readJournal(id: string): Promise<Journal> {
