@@ -14,9 +14,13 @@ function mayStartRound(ledger: Ledger, job: Job, from: number, to: number) {
   const isReset = job.ancestry.some(
     (each) => hasUndone(each) || ledger.had(each, /^(forget|flush)/, from, to),
   );
+  // The retry of an ancestor takes effect when that ancestor runs.
+  const since = ({ statuses }: Job) =>
+    statuses.findLast(({ at, state }) => at <= from && state === 'running')?.at ?? from;
   // A second message starts a round only after an operator has retried or deleted the job.
   const isRetried = (each: Job) =>
-    mayBeRetried(ledger, each, from, to) && ledger.had(each, /^(retry|forget|flush)/, 0, to);
+    mayBeRetried(ledger, each, each === job ? from : since(each), to) &&
+    ledger.had(each, /^(retry|forget|flush)/, 0, to);
   return isReset && job.ancestry.some(isRetried);
 }
 
