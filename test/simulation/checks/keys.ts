@@ -1,5 +1,6 @@
 // One job has a key at a time, and a push is a duplicate exactly while one does.
 import { type Action, broken, type Job, type Ledger } from '../ledger.js';
+import { isTracked } from '../plan.js';
 import { isOpen, mayBeRemoved, mayBeRetried, mayMissOwner } from './jobs.js';
 
 /** What the job must not share with another running one. BullMQ's deduplication only decides which jobs are added. */
@@ -20,7 +21,10 @@ export function* keysHaveOneOwner(ledger: Ledger) {
       const mayOverlap =
         other === job
           ? earlier.deliveredAt === run.deliveredAt ||
-            ((!job.hasStatus || job.tags.has('gains-steps')) && !job.key && ledger.isDisturbed(job))
+            (!job.hasStatus && !job.key && ledger.isDisturbed(job)) ||
+            // Exception: a worker without the steps can run a job whose conversion has crashed.
+            (job.tags.has('gains-steps') &&
+              (job.key ? job.tags.has('kill') && !isTracked(job.plan) : ledger.isDisturbed(job)))
           : !job.key && (isRetried(job) || isRetried(other));
       if (
         earlier.endedAt > at &&

@@ -88,7 +88,9 @@ export function* repliesAreTrue(ledger: Ledger) {
       job.isAccepted
     )
       yield broken`cancel-refused: cancel() returns false for the unfinished ${job}.`;
-    if (type === 'retry' && reply === 'missing' && isStillListed(ledger, job, action))
+    // Exception: if `batch.retry()` overtakes the settlement of a failure, the next failure can be listed under a new id.
+    const isOvertaken = () => job.tags.has('slow') && ledger.had(job, /^retry-batch/, 0, job.failures[0]?.at);
+    if (type === 'retry' && reply === 'missing' && isStillListed(ledger, job, action) && !isOvertaken())
       yield broken`not-retryable: retry() does not find the failed ${job}.`;
     if (type === 'result' && !action.process.isRetired && !isOutcome(ledger, action))
       yield broken`wrong-result: result() of ${job} gives ${reply}.`;
