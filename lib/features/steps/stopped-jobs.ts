@@ -224,10 +224,13 @@ export class StoppedJobs {
       await children.retire(id);
     await children.forget(journal.relatives);
     await journal.erase(forgotten);
+    // Nobody can bring back a cancelled job whose journal has expired, so any message that is left is outdated.
+    const isOver = isExpired && (await this.records.read(id)).value?.state === 'cancelled';
     await this.records.update(id, async () =>
       (await parking.records.read(id)).value?.forgotten ? null : undefined,
     );
-    await parking.records.update(id, (stored) => (stored?.forgotten ? null : undefined));
+    const rest = isOver ? ({ ...newRun(0, run.wake), state: 'ended', isGuarded: true } as const) : null;
+    await parking.records.update(id, (stored) => (stored?.forgotten ? rest : undefined));
     // Their journals may have stayed only for this job.
     for (const child of journal.children)
       await this.records.update(child, (stored, { now }) => stored && { ...stored, checkAt: now });
@@ -308,10 +311,11 @@ export class StoppedJobs {
     const { tracker, parking } = this.#parts;
     const { backend } = tracker.connection;
     const { job, parent, batch, queue, since } = stopped;
-    // The caller of `forget()` may have crashed.
-    if ((await parking.records.read(id)).value?.forgotten && (await this.forget(id, !job))) return;
-    if (job && (stopped.isRetrying || (await this.#isHalfStarted(id)))) return this.#startUndos(id, view);
     const isNeeded = await this.isNeeded(parent, batch);
+    // The caller of `forget()` may have crashed.
+    if ((await parking.records.read(id)).value?.forgotten && (await this.forget(id, !job && !isNeeded)))
+      return;
+    if (job && (stopped.isRetrying || (await this.#isHalfStarted(id)))) return this.#startUndos(id, view);
     if (!job && !isNeeded && (await this.isUnlisted(id, stopped)) && (await this.forget(id, true))) return;
     const isKeptLonger =
       now > stopped.deadlineAt + 15 * DAY_MS &&

@@ -1,7 +1,7 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { Steps } from '../../../lib/features/steps/index.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
-import { BROKER, shop } from './support.js';
+import { BROKER, Order, shop } from './support.js';
 
 const UNDONE = ['charge', 'undo charge'];
 
@@ -64,6 +64,30 @@ describe.for([
     await jobs.retryAllFailed(site.name).then(() => site.drain());
     expect([site.ran, await site.stateOf(job)]).toEqual([[...UNDONE, 'charge', 'ship'], 'succeeded']);
   });
+});
+
+it('an outdated message does not restart a cancelled child whose parent has left the failed jobs', async () => {
+  const site = await shop(() => ({ history: { maxAgeSeconds: 5 } }), { failedJobs: { maxCount: 1 } });
+  const { jobs } = site.servers;
+  const reserve = vi.spyOn(jobs, 'reserve');
+  site.down.add('ship');
+  await site.begin(async (steps, label) => {
+    if (label === 'pay')
+      return steps
+        .sleep('nap', { seconds: 1 })
+        .then(() => site.step(steps, 'pay'))
+        .then(() => steps.waitFor('go'));
+    const ship = steps.sleep('nap', { seconds: 5 }).then(() => site.step(steps, 'ship'));
+    await Promise.all([steps.job('pay', new Order('pay'), site.here), ship]);
+  });
+  await site.passEach(2, 4);
+  const items = (await Promise.all(reserve.mock.results.map(({ value }) => value))).flat();
+  const { header, body } = items.findLast((item) => JSON.parse(item.body).args.label === 'pay');
+  await site.push({}, new LabelledJob('ship')).then(() => site.drain());
+  await site.passEach(30, 6);
+  await jobs.store([{ id: JSON.parse(body).id, ...site.here, header, body, delaySeconds: 0 }]);
+  await site.passEach(2, 2);
+  expect(await site.stateOf({ id: JSON.parse(body).id })).toBeUndefined();
 });
 
 it('the first message of a resumed child does not bring back a status that the history has dropped', async () => {
