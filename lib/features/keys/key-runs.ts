@@ -150,13 +150,16 @@ export class KeyRuns implements Feature {
     const { holders } = this.#parts;
     const view = await this.#arrive(job, key);
     RECORD.set(delivery, view);
-    if (view.value === null || delivery.isCompleted || claimOf(delivery)?.isForUndo) return undefined;
-    const discard = await this.#ifReplaced(job, key, view);
+    if (view.value === null || delivery.isCompleted) return undefined;
+    // The undos of a cancelled job wait only while another job of the key runs.
+    const isForUndo = claimOf(delivery)?.isForUndo;
+    const discard = isForUndo ? undefined : await this.#ifReplaced(job, key, view);
     if (discard !== undefined) return discard;
     const { sent } = view.value;
     const place = sent.findIndex(({ id }) => id === job.id);
     const leftMs = sent[place]?.isPostponed ? sent[place].dueAt - view.now : 0;
-    if (leftMs > 0) return this.#outages.requeue(new Error('The job was rescheduled.'), leftMs / 1_000);
+    if (leftMs > 0 && !isForUndo)
+      return this.#outages.requeue(new Error('The job was rescheduled.'), leftMs / 1_000);
     const { sent: others } = await holders.inRecord({
       next: null,
       sent: sent.filter(({ id }) => id !== job.id),
@@ -164,12 +167,15 @@ export class KeyRuns implements Feature {
     // The backend gives out the key of a parked job, and a push of separate requests can miss that job in the record.
     const isEarlier = ({ id, status }: Holder) =>
       hasBegunSteps(status?.value) && sent.findIndex((each) => each.id === id) > place;
-    const owner = job.header.uniqueKey === null ? null : ownerOf({ sent: others.filter(isEarlier) }, 'drop');
+    const owner =
+      job.header.uniqueKey === null || isForUndo ? null : ownerOf({ sent: others.filter(isEarlier) }, 'drop');
     const rival = owner ?? others.find(({ status }) => status && claimLeftMs(status) > 0);
     if (rival?.status) return this.#outages.yieldTo(rival.status, 'unique key', Math.max(place, 0));
     // A retry of a job with steps does not take the key in the backend, so it can tie with a push.
     const queued =
-      job.header.uniqueKey === null && job.header.serial > 1 ? await holders.inBackend(key) : null;
+      job.header.uniqueKey === null && job.header.serial > 1 && !isForUndo
+        ? await holders.inBackend(key)
+        : null;
     return queued?.stored?.state === 'reserved' && queued.id !== job.id
       ? this.#outages.requeue(new Error('Another job with the same unique key is still running.'))
       : undefined;

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { Steps } from '../../../lib/features/steps/index.js';
 import { Job, UnserializableJobException } from '../../../lib/index.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
-import { DAY, Order, shop, throwing } from './support.js';
+import { BROKER, DAY, Order, shop, throwing } from './support.js';
 
 /** A job that has failed or was cancelled, and whose refund has failed. */
 async function debtor(state: string, memory = {}, push = {}) {
@@ -355,6 +355,30 @@ it('ends a cancelled job that a worker claims while the caller of cancel() ends 
   await site.process({ intercept }).queue.job(job.id).cancel();
   await site.passEach(60, 3).then(() => site.pass(10 * DAY));
   expect(await job.status()).toBeNull();
+});
+
+it('undoes nothing while another job of the key is running', async () => {
+  const site = await shop(undefined, BROKER);
+  let ship = async () => site.call('ship');
+  site.down.add('ship');
+  const code = (steps, label) =>
+    label === 'order' ? steps.run('ship', ship) : site.charge(steps).then(() => steps.waitFor('go'));
+  await site.begin(code, { uniqueKey: 'k' });
+  const second = await site.begin(code, { uniqueKey: 'k' }, new Order('second'));
+  // A tool without the state store does not ask who has the key.
+  await site.servers.jobs.retryAllFailed(site.name);
+  let running;
+  const finish = await new Promise<() => void>((started) => {
+    ship = () => new Promise((resolve) => started(() => resolve(site.call('shipped'))));
+    running = site
+      .process()
+      .worker({ queues: [site.name] })
+      .processNext(0.001);
+  });
+  await second.cancel().then(() => site.drain());
+  finish();
+  await running.then(() => site.pass(30));
+  expect(site.ran).toEqual(['charge', 'shipped', 'undo charge']);
 });
 
 it('repeats a wake-up that the backend has rejected', async () => {
