@@ -45,6 +45,8 @@ const MAX_SIGNAL_BYTES = 4_096;
 const MAX_KEYS = 2_000;
 /** How long a purge may have gone on after its caller last noted the time. A second message is safer than none. */
 const PURGE_MS = 2_000;
+/** Longer than a retry takes. */
+const PURGE_KEPT_MS = 3_600_000;
 
 const SIGNAL_OPTIONS = strictOptions({ key: v.optional(UNIQUE_KEY) } satisfies EntriesOf<SignalOptions>);
 
@@ -73,6 +75,8 @@ export class Steps implements Feature, StepHooks {
   /** The other connections with the same state store. A status from version 0.3.0 does not name its connection. */
   neighbours: readonly string[] = [];
   readonly #batches: Batches;
+  /** The last purge of each queue of a broker. */
+  readonly #purges: Records<object>;
 
   constructor(tracker: Tracker, batches: Batches) {
     this.tracker = tracker;
@@ -80,6 +84,12 @@ export class Steps implements Feature, StepHooks {
     this.children = new Children(tracker, this.parking);
     this.stopped = new StoppedJobs(this);
     this.#batches = batches;
+    this.#purges = new Records<object>(() => tracker.records.client, {
+      kind: 'steps-purge',
+      prefix: `${tracker.connection.name}:`,
+      schema: v.object({}),
+      storage: () => ({ expires: { inMs: PURGE_KEPT_MS } }),
+    });
     tracker.steps = this;
     // If one of these fails, the timer of the cancellation makes up for it.
     tracker.onCancel.push((id, { parent }) => this.#tellParent(id, parent).catch(() => undefined));
@@ -157,6 +167,20 @@ export class Steps implements Feature, StepHooks {
     if ((await this.parking.records.read(id)).value?.state !== 'failed') return;
     await this.stopped.retireChildren(await this.parking.readJournal(id));
     await this.stopped.release(id);
+  }
+
+  async notePurge(queue: string, { state }: ClearScope): Promise<void> {
+    // A retried job is ready.
+    if (state !== 'delayed') await this.#purges.update(queue, () => ({}));
+  }
+
+  /** A member is left to its batch, whose update may be the caller. */
+  async afterRetry(id: string, status: StatusView, since: number): Promise<void> {
+    const { value: job } = status;
+    if (job?.state !== 'waiting' || job.run !== undefined || job.batch !== undefined) return;
+    if ((job.parent ?? job.stepsSeconds) === undefined || canBrowse(this.tracker.connection.backend)) return;
+    const { record } = await this.#purges.read(job.queue);
+    if (record && record.updatedAt > since) await this.#cancelPurged(id, status, {}, status.now);
   }
 
   beforeChildRetry(id: string): Promise<unknown> {

@@ -72,6 +72,7 @@ export async function clearQueue(
   const before = await Promise.allSettled(features.map((each) => each.beforeClear?.(queue, scope)));
   await note();
   const [purged] = await Promise.allSettled([clearJobs(tracker, queue, scope, purge)]);
+  if (purges) await tracker.steps.notePurge(queue, scope).catch(() => undefined);
   const at = await note();
   const next = purges && (await nextLook(tracker, { queue, scope, at }).catch(() => undefined));
   const after = await Promise.allSettled(features.map((each) => each.afterClear?.(queue, scope, at)));

@@ -226,7 +226,11 @@ export async function prepareRetry(
   );
   if ((before.value?.state ?? 'failed') !== 'failed') return null;
   const markWaiting = (record: JobRecord | null) => retried(record, before.value, waitingRecord(body, queue));
-  return () => records.update(body.id, markWaiting, before).catch(() => undefined);
+  return () =>
+    records
+      .update(body.id, markWaiting, before)
+      .then((status) => steps.afterRetry(body.id, status, before.now))
+      .catch(() => undefined);
 }
 
 /** Calls `visit` for each failed job that concerns tracking. A backend that scans shows only its oldest failed jobs. */

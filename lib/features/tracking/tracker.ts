@@ -1,4 +1,5 @@
 import type {
+  ClearScope,
   JobBody,
   NewJob,
   QueuedJob,
@@ -28,7 +29,14 @@ import {
 } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import { withoutSecrets } from './job-details.js';
-import { type JobRecord, type JobStatus, type NewRecord, statusOf, waitingRecord } from './job-record.js';
+import {
+  type JobRecord,
+  type JobStatus,
+  type NewRecord,
+  statusOf,
+  waitingRecord,
+  type StatusView,
+} from './job-record.js';
 import { JobRecords } from './job-records.js';
 import { LONG_RETRY_MS, retrying } from './outages.js';
 import { TrackedRuns } from './tracked-runs.js';
@@ -44,6 +52,10 @@ export interface StepHooks {
   afterCancel(id: string): Promise<void>;
   /** Ends the tree of a retried job that was cancelled before its start, and that no worker may ever see. */
   afterPurge(id: string): Promise<void>;
+  /** Remembers that a broker has just purged a queue. Call it before the time of that purge is taken. */
+  notePurge(queue: string, scope: ClearScope): Promise<unknown>;
+  /** Cancels a retried job if a purge may have deleted it before its status was written. `since` is on the store's clock. */
+  afterRetry(id: string, status: StatusView, since: number): Promise<void>;
   /** Records that an operator asks for the retry of a child. */
   beforeChildRetry(id: string): Promise<unknown>;
   /** Deletes the steps of a job that an operator has deleted from the failed jobs. */

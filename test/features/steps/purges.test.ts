@@ -178,3 +178,17 @@ it('runs a retried undo although the timer of the cancellation fires meanwhile',
   await site.passEach(30, 3);
   expect(site.ran).toEqual(['charge', 'undo charge']);
 });
+
+it('cancels a job whose retry is purged before its status is written', async () => {
+  const site = await shop(undefined, BROKER);
+  site.down.add('ship').add('undo charge');
+  const job = await site.begin((steps) => site.charge(steps).then(() => site.step(steps, 'ship')));
+  await interrupted(
+    site,
+    /state\\":\\"waiting/,
+    () => ((site.clock.ms += 5), clear(site)),
+  ).admin.failed.retry(job.id, site.here);
+  expect(await site.stateOf(job)).toBe('cancelled');
+  await site.repair(job);
+  expect(site.ran).toEqual(['charge', 'undo charge']);
+});
