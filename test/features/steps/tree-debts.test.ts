@@ -7,6 +7,17 @@ describe.for([
   ['a broker', BROKER],
 ])('on %s', ([, memory]) => {
   const family = families(memory);
+  /** The order has failed and is undone, but its grandchild still owes a refund. */
+  const grandchildInDebt = () =>
+    family(
+      {
+        order: (run) => run.charge('a').then(() => run.child('middle')),
+        middle: (run) => run.child('pay'),
+        pay: (run) => run.charge('b').then(() => run.step('ship')),
+      },
+      'undo b',
+      'ship',
+    );
 
   it("starts no round before a child's debt is paid", async () => {
     const { site, job, end } = await family(
@@ -58,15 +69,7 @@ describe.for([
   });
 
   it('pays the debt below a child that is retried and cleared', async () => {
-    const { site, job, child } = await family(
-      {
-        order: (run) => run.charge('a').then(() => run.child('middle')),
-        middle: (run) => run.child('pay'),
-        pay: (run) => run.charge('b').then(() => run.step('ship')),
-      },
-      'undo b',
-      'ship',
-    );
+    const { site, job, child } = await grandchildInDebt();
     await site.admin.failed.retry(child.id, site.here);
     await new ClearableQueue(site.main.queue).clear(site.name);
     await site.passEach(10, 3).then(() => site.repair(job));
@@ -93,15 +96,7 @@ describe.for([
   });
 
   it('starts no round while a grandchild works below a child that was retried just now', async () => {
-    const { site, job, child } = await family(
-      {
-        order: (run) => run.charge('a').then(() => run.child('middle')),
-        middle: (run) => run.child('pay'),
-        pay: (run) => run.charge('b').then(() => run.step('ship')),
-      },
-      'undo b',
-      'ship',
-    );
+    const { site, job, child } = await grandchildInDebt();
     const retry = ({ id }) => site.admin.failed.retry(id, site.here);
     await retry(await childOf(site.main.queue.job(child.id)));
     await site.dieAfter(/claimMs/, (process) => site.drain(process));
