@@ -1,105 +1,269 @@
-import { InvalidQueueArgumentException, QueueServerException } from '../contract/index.js';
+import {
+  InvalidQueueArgumentException,
+  isRejection,
+  type NewJob,
+  PushManyException,
+  type StoreOutcome,
+} from '../contract/index.js';
 import { type KeyRule, Keys, RESERVED_MS } from '../features/keys/index.js';
-import { type PushRequest, requestOf } from '../queue/index.js';
+import { type Batch, Batcher } from '../internal/batcher.js';
+import { endsWithin } from '../internal/deadline.js';
+import { type CommitOptions, inParts, type PushRequest, requestOf } from '../queue/index.js';
 import { ABSENT, type Hold } from '../state/index.js';
-import { type Entry, findJob, findNative, hasEnded } from './find-jobs.js';
-import { type DeduplicationOptions, type JobsOptions, keepOf, unsupported } from './job-options.js';
-import { deleteJob } from './remove-jobs.js';
-import type { Original, Store } from './store.js';
-import { digestOf, type StoredForm } from './stored-job.js';
+import { CALL_BYTES, isOutage, type Scope, SOME_JOBS, WHOLE_QUEUE } from './calls.js';
+import {
+  type Adding,
+  afterAdding,
+  canShareCommit,
+  takeDeduplicationId,
+  withoutTwins,
+} from './deduplication.js';
+import { findNative } from './find-jobs.js';
+import { type JobsOptions, keepOf, unsupported } from './job-options.js';
+import type { Store } from './store.js';
+import { digestOf, type StoredForm, storedJobOf } from './stored-job.js';
 
+const sizeOf = ({ size, options }: StoredForm): number => size + (options.metadata?.['bullmq']?.length ?? 0);
 /** The limits of one `pushMany()`. A character has at most three bytes. */
-const MAX_JOBS = 5_000;
-const MAX_SIZE = 2_000_000;
-const LONGEST_GUESS_MS = 1_000;
+const PART = { maxCount: 5_000, maxSize: 2_000_000, sizeOf: ({ form }: Adding) => sizeOf(form) };
+/** How long an add that may be waiting for a transaction holds up later calls. */
+const BLOCKED_MS = 1_000;
+const MAX_TRANSACTION_IDS = 10_000;
 
 /** An integer could be the id of a job that was imported from BullMQ. */
 export function assertAddable({ jobId, deduplication, transaction }: JobsOptions): void {
-  if (jobId && /^(0|-?[1-9]\d*)$/.test(jobId))
+  if (jobId === '0') throw new InvalidQueueArgumentException("JobId cannot be '0' or start with '0:'");
+  if (jobId && /^-?[1-9]\d*$/.test(jobId))
     throw new InvalidQueueArgumentException('Custom Id cannot be integers');
-  if (jobId && ![1, 3].includes(jobId.split(':').length))
+  if (jobId?.includes(':') && jobId.split(':').length !== 3)
     throw new InvalidQueueArgumentException('Custom Id cannot contain :');
   if (deduplication && transaction !== undefined)
     throw unsupported('deduplication in a transaction', 'Use a jobId, or add the job after the commit.');
 }
 
-/** Adds the jobs of one `Queue`. A call that must look up its ids is not overtaken by later calls. */
-export class Adder {
-  /** Resolves when no earlier call can be overtaken. */
-  #line: Promise<unknown> | null = null;
-  /** The latest call for each deduplication id that changes a delayed job. */
-  readonly #changes = new Map<string, Promise<string>>();
+interface Call {
+  readonly forms: readonly StoredForm[];
+  readonly serial: number;
+  readonly bytes: number;
+}
 
-  /** The first call for each `jobId` that is being added. Any call could win a conflict, so the others wait for it. */
-  readonly #firsts = new Map<string, Promise<unknown>>();
+/** Adds the jobs of one queue in the order of the calls. The calls that are made during a request share the next one. */
+export class Adder {
+  readonly #batcher = new Batcher<Call, string[]>({
+    overlap: 'never',
+    maxSize: PART.maxSize,
+    sizeOf: ({ bytes }) => bytes,
+    send: (_, batch) => this.#send(batch),
+  });
+  /** The turn of the latest call that is not in the batcher yet. */
+  #waiting: Promise<unknown> | undefined;
+  readonly #transactionIds = new Set<string | undefined>();
+
+  constructor(private readonly store: Store) {}
 
   /** Returns the id of each job, or of the job that it duplicates. */
-  async add(store: Store, forms: readonly StoredForm[], transaction: unknown): Promise<string[]> {
-    const ids: string[] = [];
-    for (const part of partsOf(forms)) {
-      const stored = await this.#addPart(store, part, transaction);
-      ids.push(...part.map(({ label }, index) => (stored[index] ?? label.id) as string));
+  async add(forms: readonly StoredForm[], transaction?: unknown): Promise<string[]> {
+    if (transaction !== undefined) return this.#addInTransaction(forms, transaction);
+    if (forms.some(({ label }) => this.#transactionIds.has(label.id))) return this.#addAlone(forms);
+    const bytes = forms.reduce((sum, form) => sum + CALL_BYTES + sizeOf(form), 0);
+    const { serial, turn, leave } = this.store.calls.enter(scopeOf(forms), bytes);
+    try {
+      if (turn !== undefined || this.#waiting !== undefined) {
+        const waiting = (this.#waiting = Promise.resolve(this.#waiting).then(() => turn));
+        await waiting;
+        if (this.#waiting === waiting) this.#waiting = undefined;
+      }
+      return await this.#batcher.add({ forms, serial, bytes });
+    } finally {
+      leave();
     }
-    return ids;
   }
 
-  async #addPart(store: Store, part: StoredForm[], transaction: unknown): Promise<(string | null)[]> {
-    const [first] = part as [StoredForm];
-    const { deduplication } = first.label.opts;
-    const earlier = this.#line;
-    const isKept = async (id: string) => (await findNative(store, id)) !== null;
-    const ruleOf = (turn: KeyRule['turn']): KeyRule => ({
-      isKept,
-      turn,
-      mayGuess: earlier === null,
-      holds: part.map((form) => holdsOf(store, form)),
+  /** Adds the job that `keepLastIfActive` has kept for a deduplication id, unless that id is still taken. */
+  async addSuccessor(key: string): Promise<void> {
+    const { value, record } = await this.store.successors.read(key);
+    if (value === null) return;
+    const form = storedJobOf(this.store.queue, { ...value, timestamp: Date.now() });
+    idsOf(await addAll(this.store, [{ form, successorVersion: record?.version }]));
+  }
+
+  /** A transaction may wait for another one, so it has no place in the order. */
+  #addInTransaction(forms: readonly StoredForm[], transaction: unknown): Promise<string[]> {
+    const ids = this.#transactionIds;
+    for (const { label } of forms) if (label.id !== undefined) ids.add(label.id);
+    for (const oldest of ids) {
+      if (ids.size <= MAX_TRANSACTION_IDS) break;
+      ids.delete(oldest);
+    }
+    return addAll(this.store, forms.map(addingOf), transaction).then(idsOf);
+  }
+
+  /** An open transaction blocks an add with its `jobId`, and may itself wait for a later call. */
+  async #addAlone(forms: readonly StoredForm[]): Promise<string[]> {
+    const { adding } = await this.store.calls.run(WHOLE_QUEUE, async () => {
+      const started = addAll(this.store, forms.map(addingOf));
+      while (!(await endsWithin(BLOCKED_MS, started)) && this.store.calls.isInOutage);
+      return { adding: started };
     });
-    const add = async (turn?: KeyRule['turn']) =>
-      deduplication
-        ? [await this.#inTurn(store, first, deduplication, ruleOf(turn))]
-        : push(store, part, transaction, ruleOf(turn));
-    if (earlier === null && part.every(({ label }) => label.id === undefined))
-      return deduplication ? add() : push(store, part, transaction);
-    // A transaction may wait for another one, whose calls must therefore not wait for it.
-    if (transaction !== undefined) return add();
-    let pass!: (after?: unknown) => void;
-    const line = (this.#line = new Promise((resolve) => (pass = resolve)));
-    const ids = part.flatMap(({ label }) => label.id ?? []);
-    const rivals = ids.flatMap((id) => this.#firsts.get(id) ?? []);
-    const own = ids.filter((id) => !this.#firsts.has(id));
-    // A call that guesses or waits keeps its place until it knows, unless it is held up.
-    const timer = earlier === null || rivals.length > 0 ? setTimeout(pass, LONGEST_GUESS_MS) : undefined;
-    const adding = Promise.allSettled(rivals).then(() => add(() => (pass(earlier), line)));
-    for (const id of own) this.#firsts.set(id, adding);
-    try {
-      return await adding;
-    } finally {
-      for (const id of own) this.#firsts.delete(id);
-      clearTimeout(timer);
-      pass(earlier);
-      await line;
-      if (this.#line === line) this.#line = null;
-    }
+    return idsOf(await adding);
   }
 
-  /** The last call must win, but any of them may win a conflict. */
-  async #inTurn(store: Store, form: StoredForm, rule: DeduplicationOptions, ofId: KeyRule): Promise<string> {
-    const add = (): Promise<string> => addOnce(store, form, rule, ofId);
-    if (!rule.replace && !rule.reschedule) return add();
-    const id = String(rule.id);
-    // In an outage, each call would otherwise wait for the timeouts of all earlier ones.
-    const afterError = (error: unknown): Promise<string> => {
-      if (error instanceof QueueServerException) throw error;
-      return add();
-    };
-    const adding = this.#changes.get(id)?.then(add, afterError) ?? add();
-    this.#changes.set(id, adding);
-    try {
-      return await adding;
-    } finally {
-      if (this.#changes.get(id) === adding) this.#changes.delete(id);
+  async #send(batch: Batch<Call, string[]>): Promise<void> {
+    this.store.calls.assertWaiting(batch[0]?.request.serial ?? 0);
+    const all: Adding[] = [];
+    for (const { request } of batch) for (const form of request.forms) all.push(addingOf(form));
+    await addAll(this.store, all);
+    let next = 0;
+    for (const { request, resolve, reject } of batch) {
+      const own = all.slice(next, (next += request.forms.length));
+      try {
+        // One invalid job stops its whole batch, so each call is then tried by itself.
+        const untried = batch.length > 1 ? own.filter(({ outcome }) => !outcome || isRejection(outcome)) : [];
+        if (untried.length > 0) this.store.calls.assertWaiting(request.serial);
+        if (untried.length > 0) await addAll(this.store, untried);
+        resolve(idsOf(own));
+      } catch (error) {
+        reject(error);
+      }
     }
   }
+}
+
+const addingOf = (form: StoredForm): Adding => ({ form, nativeId: undefined, outcome: undefined });
+const isUnconditional = ({ form: { label } }: Adding): boolean =>
+  label.id === undefined && !label.opts.deduplication;
+const errorOf = ({ outcome }: Adding): Error | undefined =>
+  outcome && 'error' in outcome ? outcome.error : undefined;
+
+function scopeOf(forms: readonly StoredForm[]): Scope {
+  const scope = [...SOME_JOBS];
+  for (const { label } of forms) {
+    if (label.id !== undefined) scope.push([`job:${label.id}`, 'add']);
+    if (label.opts.deduplication) scope.push(['deduplication', 'add']);
+  }
+  return scope;
+}
+
+function idsOf(all: readonly Adding[]): string[] {
+  const ids = all.map(({ form, holder, nativeId }) => holder ?? form.label.id ?? nativeId ?? '');
+  const failed = all.find(errorOf);
+  if (failed === undefined) return ids;
+  const error = errorOf(failed) as Error;
+  if (all.length === 1 || failed.nativeId === undefined) throw error;
+  throw new PushManyException(
+    ids,
+    all.map(({ outcome }) => outcome ?? { status: 'refused', error }),
+  );
+}
+
+/** Gives the jobs their outcomes, and stops after a part that has an error. */
+async function addAll(store: Store, all: Adding[], transaction?: unknown): Promise<Adding[]> {
+  for (const part of inParts(all, { ...PART, newFilter: canShareCommit })) {
+    const order = store.events.nextOrder();
+    await push(store, withoutTwins(part), transaction);
+    if (part.some(({ form }) => form.label.opts.deduplication))
+      await addAll(store, await afterAdding(store, part));
+    // A transaction may still be rolled back.
+    if (transaction === undefined) for (const each of part) announce(store, each, order);
+    if (part.some(errorOf)) break;
+  }
+  return all;
+}
+
+function announce({ events }: Store, adding: Adding, order: number): void {
+  const { form, nativeId, outcome, holder, delayed, replaced } = adding;
+  const { id: jobId = nativeId as string, opts, timestamp } = form.label;
+  const dueAt = (opts.timestamp || timestamp || 0) + (opts.delay ?? 0);
+  const deduplicated = (kept: string, deduplicatedJobId: string) =>
+    events.publish(
+      'deduplicated',
+      kept,
+      { deduplicationId: String(opts.deduplication?.id), deduplicatedJobId },
+      order,
+    );
+  if (outcome?.status === 'applied') {
+    if (replaced) events.publish('removed', replaced, { prev: 'delayed' }, order);
+    if (replaced) deduplicated(jobId, replaced);
+    events.added(jobId, form.name, form.options.delaySeconds ? dueAt : undefined, order);
+  } else if (outcome?.status === 'duplicate' && adding.successorVersion === undefined) {
+    if (holder === undefined) return events.publish('duplicated', jobId, undefined, order);
+    deduplicated(holder, jobId);
+    if (delayed) events.publish('delayed', holder, { delay: dueAt }, order);
+  }
+}
+
+async function push(store: Store, part: readonly Adding[], transaction: unknown): Promise<void> {
+  const { connection, browser, failedJobs } = store;
+  const extra = {
+    ...(!(browser && failedJobs) && { track: true }),
+    ...(transaction !== undefined && { transaction }),
+  };
+  const send = async (jobs: readonly NewJob[], options?: CommitOptions) => {
+    part.forEach((each, index) => (each.nativeId = (each.job = jobs[index])?.id));
+    const attempt = () => storeOpen(store, part, options);
+    await (transaction === undefined ? store.calls.outlast(attempt) : attempt());
+    return part.map(({ outcome }) => outcome as StoreOutcome);
+  };
+  try {
+    const requests = part.map(({ form }) =>
+      requestOf('add()', { job: form.job, ...form.options, ...extra }, {}),
+    );
+    await (requests.length === 1
+      ? connection.pusher.push(requests[0] as PushRequest, send)
+      : connection.pusher.pushMany(requests, send));
+  } catch (error) {
+    // In a transaction, the statuses are written after the jobs.
+    if (transaction !== undefined && !part.some(errorOf)) throw error;
+    for (const each of part)
+      each.outcome ??= { status: each.job ? 'unknown' : 'refused', error: error as Error };
+  }
+}
+
+/** Stores the jobs that are not known to be stored, and throws in an outage. A job keeps its id in each try. */
+async function storeOpen(store: Store, part: readonly Adding[], options?: CommitOptions): Promise<void> {
+  const { connection } = store;
+  const unknown = part.filter(({ outcome }) => outcome?.status === 'unknown');
+  if (unknown.length > 0) await confirm(store, unknown);
+  const open = part.filter((each) => each.outcome === undefined || isOutage(errorOf(each)));
+  if (open.length === 0) return;
+  const jobs = open.map(({ job }) => job as NewJob);
+  const outcomes = await (open.every(isUnconditional)
+    ? connection.store(jobs, options)
+    : connection.feature(Keys).store(jobs, options, ruleOf(store, open)));
+  for (const [index, each] of open.entries()) {
+    const [before, outcome] = [each.outcome?.status, outcomes[index]];
+    // A request that was not sent says nothing about an earlier one.
+    const isUnsent = outcome?.status === 'refused' && isOutage(outcome.error);
+    if (before !== 'applied' && !(before === 'unknown' && isUnsent)) each.outcome = outcome;
+  }
+  const outage = open.map(errorOf).find(isOutage);
+  if (outage !== undefined) throw outage;
+}
+
+/** Looks for the jobs of a request that got no reply. A broker gets them again, and a job's status stops its copy. */
+async function confirm(store: Store, unknown: readonly Adding[]): Promise<void> {
+  const { staging, backend } = store.connection;
+  if (store.browser === null || staging !== null) return;
+  // Finding a plain job can take a scan, but the jobs without conditions are stored together or not at all.
+  const together = backend.capabilities.atomicPushMany === false ? [] : unknown.filter(isUnconditional);
+  const skipped = new Set(together.slice(1, -1).filter(({ form }) => !form.options.track));
+  const found = await Promise.all(
+    unknown.map(async (each) => !skipped.has(each) && findNative(store, each.nativeId as string)),
+  );
+  const stored = unknown.filter((_, index) => found[index]);
+  for (const each of stored.concat(stored.some(isUnconditional) ? together : []))
+    each.outcome = { status: 'applied' };
+}
+
+function ruleOf(store: Store, part: readonly Adding[]): KeyRule {
+  return {
+    isKept: async (id) => (await findNative(store, id)) !== null,
+    holds: part.map(({ form }) => holdsOf(store, form)),
+    take: part.map(
+      (each) =>
+        each.form.label.opts.deduplication && ((mayGuess) => takeDeduplicationId(store, each, mayGuess)),
+    ),
+  };
 }
 
 /**
@@ -109,99 +273,4 @@ export class Adder {
 function holdsOf({ idLocks }: Store, { label }: StoredForm): Hold[] {
   if (label.id === undefined || keepOf(label.opts.removeOnComplete).count === 0) return [];
   return [idLocks.holdOf(digestOf(label.id), ABSENT, { lastsMs: 0 }, { lastsMs: RESERVED_MS })];
-}
-
-function partsOf(forms: readonly StoredForm[]): StoredForm[][] {
-  const parts: StoredForm[][] = [];
-  let size = Infinity;
-  for (const form of forms) {
-    const own = form.label.opts.deduplication
-      ? Infinity
-      : form.size + (form.options.metadata?.['bullmq']?.length ?? 0);
-    const last = parts.at(-1);
-    const fits = last !== undefined && last.length < MAX_JOBS && size + own <= MAX_SIZE;
-    size = fits ? size + own : own;
-    if (fits) last.push(form);
-    else parts.push([form]);
-  }
-  return parts;
-}
-
-/** Returns null for a job whose `jobId` is taken. */
-async function push(
-  { client, connection, browser, failedJobs }: Store,
-  forms: readonly StoredForm[],
-  transaction: unknown,
-  rule?: KeyRule,
-) {
-  const mayBePlain = browser !== null && failedJobs !== null;
-  const extra = mayBePlain
-    ? transaction === undefined
-      ? null
-      : { transaction }
-    : { track: true, transaction };
-  const [first] = forms as [StoredForm];
-  const entries = () => forms.map(({ job, options }) => ({ job, ...options, ...extra }));
-  let ids: (string | null)[];
-  if (rule !== undefined) {
-    const [keys, requests] = [
-      connection.feature(Keys),
-      entries().map((entry) => requestOf('add()', entry, {})),
-    ];
-    ids =
-      forms.length === 1
-        ? [await keys.push(requests[0] as PushRequest, rule)]
-        : await keys.pushMany(requests, rule);
-  } else if (forms.length > 1) ids = await client.queue.pushMany(entries());
-  else ids = [await client.queue.push(first.job, extra ? { ...first.options, ...extra } : first.options)];
-  return forms.map(({ label }, index) => (ids[index] ? (label.id ?? ids[index]) : null));
-}
-
-/** Returns the id of the job that still has a deduplication id. A worker may have crashed before it freed that. */
-export async function holderOf(store: Store, original: Original | null, now: number): Promise<string | null> {
-  if (original?.id === undefined) return null;
-  if (original.until !== undefined) return original.until > now ? original.id : null;
-  return hasEnded((await findJob(store, original.id))?.state ?? 'completed') ? null : original.id;
-}
-
-/** A job is dropped only in favour of one that is stored, so a crash can cause a duplicate but never a loss. */
-async function addOnce(
-  store: Store,
-  form: StoredForm,
-  rule: DeduplicationOptions,
-  ofId: KeyRule,
-): Promise<string> {
-  const key = digestOf(String(rule.id));
-  const ttl = Math.max(Math.ceil(rule.ttl ?? 0), 0);
-  let [holder, delayed] = [null as string | null, null as Entry | null];
-  const take: KeyRule['take'] = async (nativeId, mayGuess) => {
-    // The end of a `ttl` needs the store's time.
-    const view = mayGuess && !ttl ? { ...ABSENT, now: Date.now() } : await store.originals.read(key);
-    const { value: original, now } = view;
-    if ((original?.lockedUntil ?? 0) > now) return 'busy';
-    holder = await holderOf(store, original, now);
-    const found = holder !== null && (rule.replace || rule.reschedule) ? await findJob(store, holder) : null;
-    delayed = found?.state === 'delayed' ? found : null;
-    if (holder !== null && !(rule.replace && delayed)) return null;
-    holder = null;
-    const until = delayed && !rule.extend ? original?.until : now + ttl;
-    const next = {
-      id: form.label.id ?? nativeId,
-      until: ttl ? until : undefined,
-      delay: form.label.opts.delay,
-    };
-    return store.originals.holdOf(key, view, next, { ...original, lockedUntil: now + RESERVED_MS }, nativeId);
-  };
-  const [id] = await push(store, [form], undefined, { ...ofId, take });
-  if (id && delayed) await deleteJob(store, delayed);
-  if (holder === null) return id ?? (form.label.id as string);
-  if (delayed)
-    await store.client.queue
-      .job(delayed.nativeId)
-      .reschedule({ delaySeconds: form.options.delaySeconds ?? 0 });
-  if (rule.extend && ttl && !rule.replace)
-    await store.originals.update(key, (stored, { now }) =>
-      stored?.id === holder ? { ...stored, until: now + ttl } : undefined,
-    );
-  return holder;
 }

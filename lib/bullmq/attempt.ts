@@ -1,13 +1,13 @@
 import { DeferJobException, FailJobException, type QueuedJob } from '../contract/index.js';
+import type { InFlight } from '../internal/in-flight.js';
 import { hasObservable, type JobDelivery, notSubscribed } from '../jobs/index.js';
 import { errorText, failureOf } from '../queue/index.js';
-import { isNamed, UnrecoverableError } from './errors.js';
+import { isNamed, UnrecoverableError, warnOnce } from './errors.js';
 import { type Entry, entryOfBody } from './find-jobs.js';
-import { type Keep, keepOf } from './job-options.js';
+import { type Keep, keepOf, processors } from './job-options.js';
 import { type Activity, type Job, jobOf, lastFitting } from './job.js';
 import type { QueueBase } from './queue-base.js';
 import type { FinishedStatus, Notes, Store } from './store.js';
-import { warnOnce } from './unsupported.js';
 import type { Processor, WorkerOptions } from './worker-options.js';
 
 /** What an attempt needs of its `Worker`. */
@@ -20,6 +20,7 @@ export type Owner = QueueBase & {
 
 const MAX_TRACE_BYTES = 128 * 1_024;
 const MAX_REASON_LENGTH = 16_384;
+const FROM_WAITING = { prev: 'waiting' };
 let tokens = 0;
 
 /** One delivery to a processor. It counts attempts as BullMQ does, and throws what makes the native worker agree. */
@@ -30,6 +31,8 @@ export class Attempt implements Activity {
   job: Job | undefined;
   notes: Notes = {};
   hasNotes = false;
+  isDiscarded = false;
+  writes: InFlight | undefined;
   dueAt: number | undefined;
   /** The result as JSON. */
   result = 'null';
@@ -37,7 +40,7 @@ export class Attempt implements Activity {
   failure: { readonly error: unknown; readonly retryMs: number | null } | undefined;
   controller: AbortController | undefined;
   #reject: ((error: Error) => void) | undefined;
-  #isAbandoned = false;
+  isAbandoned = false;
 
   constructor(
     private readonly owner: Owner,
@@ -61,21 +64,24 @@ export class Attempt implements Activity {
 
   /** Ends the attempt without waiting for its processor. */
   abandon(): void {
-    this.#isAbandoned = this.#reject !== undefined;
-    this.#reject?.(new Error('The worker was closed.'));
+    this.isAbandoned = this.#reject !== undefined;
+    this.#reject?.(new DeferJobException(0));
   }
 
   async #run(processor: Processor, data: unknown): Promise<unknown> {
     const { owner, entry } = this;
     const stalls = this.delivered.attempts - 1 - (this.notes.spent ?? 0);
     if (stalls > 0) await this.#recordStalls(stalls);
+    if (this.isAbandoned) return undefined;
     const job = (this.job = jobOf(owner, entry, this.notes, entry.label.isText ? undefined : data));
     job.processedOn = Date.now();
     job.processedBy = owner.opts.name;
     job.token = `${owner.id}:${(tokens += 1)}`;
     job.setActivity(this);
     const signal = processor.length > 2 ? this.#signal() : undefined;
+    this.#announceStart(job, stalls);
     owner.emit('active', job, 'waiting');
+    processors.running += 1;
     try {
       this.#assertMayStart(job, stalls);
       const returned: unknown = await processor(job, job.token, signal);
@@ -86,17 +92,40 @@ export class Attempt implements Activity {
         return entry.isTracked ? JSON.parse(this.result) : undefined;
       }
     } catch (error) {
-      if (this.#isAbandoned) throw error;
-      if (isNamed(error, 'RateLimitError')) this.dueAt ??= 0;
-      else if (error instanceof DeferJobException) this.dueAt = Date.now() + error.seconds * 1_000;
+      if (this.isAbandoned) throw error;
+      await this.writes?.ended();
+      if (isNamed(error, 'RateLimitError')) {
+        this.dueAt ??= 0;
+        // This worker may not have seen a new global rate yet.
+        await this.store.rate.readGlobal().catch(owner.emitAsError);
+      } else if (error instanceof DeferJobException) this.dueAt = Date.now() + error.seconds * 1_000;
       else if (this.dueAt === undefined) throw await this.#fail(job, error);
       else if (!isNamed(error, 'DelayedError') && !isNamed(error, 'WaitingError')) owner.emitAsError(error);
     } finally {
+      processors.running -= 1;
       job.setActivity(undefined);
+      if (this.writes !== undefined) await this.writes.ended();
     }
     const delay = Math.max(this.dueAt - Date.now(), 0);
     await this.#note(job, { delay, spent: this.#spentByDeferral });
     throw new DeferJobException(delay / 1_000);
+  }
+
+  #announceStart({ timestamp, opts }: Job, stalls: number): void {
+    const { events } = this.store;
+    const { id, pushedAt } = this.entry;
+    const { delay = opts.delay, processedOn = timestamp } = this.notes;
+    // The producer's clock may be ahead.
+    const order = events.nextOrder(pushedAt + 1);
+    // A job that starts early was promoted, which has its own event.
+    if (delay && stalls <= 0 && processedOn + delay <= Date.now() + 1)
+      events.publish('waiting', id, { prev: 'delayed' }, order);
+    events.publish('active', id, FROM_WAITING, order);
+  }
+
+  /** Without this note, the failed attempt of a native handler would count as a stall if a processor gets the job next. */
+  noteNativeFailure(): Promise<void> {
+    return this.#write({ spent: this.delivered.attempts });
   }
 
   #signal(): AbortSignal {
@@ -111,14 +140,14 @@ export class Attempt implements Activity {
     const counters = { attemptsStarted: attemptsStarted + stalls, stalledCounter: stalledCounter + stalls };
     this.notes = { ...this.notes, ...counters, spent: this.delivered.attempts - 1 };
     await this.#write(this.notes);
+    this.store.events.publish('waiting', this.entry.id, { prev: 'active' });
+    this.store.events.publish('stalled', this.entry.id);
     this.owner.emit('stalled', this.entry.id, 'active');
   }
 
   #assertMayStart(job: Job, stalls: number): void {
     const { maxStalledCount = 1, maxStartedAttempts } = this.owner.opts;
-    const { attempts, maxAttempts } = this.delivered;
-    // The failed attempts of a native worker look like stalls, so a job may always use its own attempts.
-    if (stalls > 0 && job.stalledCounter > maxStalledCount && attempts > (maxAttempts ?? 1))
+    if (stalls > 0 && job.stalledCounter > maxStalledCount)
       throw new UnrecoverableError('job stalled more than allowable limit');
     if (maxStartedAttempts && job.attemptsStarted > maxStartedAttempts)
       throw new UnrecoverableError('job started more than allowable limit');
@@ -159,7 +188,7 @@ export class Attempt implements Activity {
   async #retryMs(job: Job, error: unknown): Promise<number | null> {
     const { attempts, backoff } = job.opts;
     const isFatal = isNamed(error, 'UnrecoverableError') || error instanceof FailJobException;
-    if (isFatal || job.attemptsMade + 1 >= (attempts ?? 0)) return null;
+    if (isFatal || this.isDiscarded || job.attemptsMade + 1 >= (attempts ?? 0)) return null;
     if (!backoff || typeof backoff === 'number') return 0;
     const { type, delay = 0, jitter = 0 } = backoff;
     const factor = type === 'fixed' ? 1 : 2 ** Math.min(job.attemptsMade, 64);
@@ -182,8 +211,9 @@ export class Attempt implements Activity {
 
   /** If the write fails, the next delivery counts this attempt as a stall. */
   async #write(notes: Notes): Promise<void> {
-    if (this.#isAbandoned) return;
+    if (this.isAbandoned) return;
     this.hasNotes = true;
-    await this.store.annotate(this.entry.nativeId, () => notes).catch(this.owner.emitAsError);
+    const { store, entry, owner } = this;
+    await store.calls.outlast(() => store.annotate(entry.nativeId, () => notes)).catch(owner.emitAsError);
   }
 }

@@ -10,18 +10,26 @@ import {
   JobRegistry,
 } from '../jobs/index.js';
 import type { HostDependencies } from '../module/worker/build-worker.js';
-import { DeliveryData, errorText, type Feature, type HeldDelivery, type Verdict } from '../queue/index.js';
+import {
+  DeliveryData,
+  errorText,
+  type Feature,
+  type HeldDelivery,
+  ignoreOutage,
+  type Verdict,
+} from '../queue/index.js';
 import type { Awaitable } from '../state/index.js';
 import { checkedDelay, requeue } from '../worker/delivery/verdict.js';
 import { Attempt, type Owner } from './attempt.js';
 import { jobOf } from './job.js';
-import { OutcomeWriter } from './outcomes.js';
 import { deleteRecords, Retention } from './remove-jobs.js';
 import type { FinishedStatus, Store } from './store.js';
 import { classOf } from './stored-job.js';
 import type { Processor } from './worker-options.js';
 
 const ATTEMPT = new DeliveryData<Attempt>();
+const GLOBAL_RATE_MS = 2_000;
+const SUCCESSORS_MS = 30_000;
 const OUTAGE_WAIT_MS = 1_000;
 
 export interface AttemptsOptions {
@@ -57,7 +65,8 @@ class AnyName extends JobRegistry {
 /** Connects a native worker to a processor, and emits BullMQ's events. */
 export class Attempts implements Feature, DeliveryScopes {
   readonly registry: AnyName;
-  readonly outcomes: OutcomeWriter;
+  /** The deliveries that are not settled yet, also those that do not run. */
+  #unsettled = 0;
   /** The attempts whose last event is still to come. */
   readonly running = new BusyMap<Attempt, true>();
   /** The native worker frees a slot before the outcome is confirmed. The next job waits here, so that events stay in order. */
@@ -66,6 +75,7 @@ export class Attempts implements Feature, DeliveryScopes {
   readonly #opening = new BusyMap<string, Attempt[]>();
   readonly #retention: Retention;
   #finishedAt = 0;
+  #successorsAt = 0;
 
   constructor(
     private readonly owner: Owner,
@@ -73,8 +83,26 @@ export class Attempts implements Feature, DeliveryScopes {
     private readonly options: AttemptsOptions,
   ) {
     this.registry = new AnyName(store.queue, options.native?.registry);
-    this.outcomes = new OutcomeWriter(store, owner.emitAsError);
     this.#retention = new Retention(store);
+  }
+
+  get isBusy(): boolean {
+    return this.#unsettled + this.running.size > 0;
+  }
+
+  async beforeStart(): Promise<void> {
+    await this.store.rate.readGlobal().catch(ignoreOutage);
+  }
+
+  /** Notices a new global rate, and adds the successors that a crashed worker has left. */
+  async periodicTask(): Promise<number> {
+    const { rate, successors, adder, queue } = this.store;
+    await rate.readGlobal().catch(ignoreOutage);
+    if (performance.now() >= this.#successorsAt) {
+      this.#successorsAt = performance.now() + SUCCESSORS_MS;
+      await successors.forEach(queue, (key) => adder.addSuccessor(key)).catch(ignoreOutage);
+    }
+    return GLOBAL_RATE_MS;
   }
 
   beforeRun(delivery: HeldDelivery): Awaitable<Verdict | undefined> {
@@ -89,8 +117,12 @@ export class Attempts implements Feature, DeliveryScopes {
       ? new Promise<undefined>((resolve) => this.#waiting.set(attempt, resolve as () => void))
       : undefined;
     if (!isFull) this.running.set(attempt, true);
-    const isNew = job.header.serial <= 1 && this.store.browser !== null && !attempt.entry.label.opts.delay;
-    return isNew && !this.owner.opts.limiter ? room : this.#prepare(attempt, isNew, room);
+    const { opts, hasNotes } = attempt.entry.label;
+    const isNew =
+      job.header.serial <= 1 && this.store.browser?.rescheduleJob !== undefined && !opts.delay && !hasNotes;
+    return isNew && !this.owner.opts.limiter && !this.store.rate.global
+      ? room
+      : this.#prepare(attempt, isNew, room);
   }
 
   async #prepare(
@@ -98,12 +130,11 @@ export class Attempts implements Feature, DeliveryScopes {
     isNew: boolean,
     room: Promise<void> | undefined,
   ): Promise<Verdict | undefined> {
-    const { limiter } = this.owner.opts;
     await room;
     try {
       const [notes, waitMs] = await Promise.all([
         isNew ? null : this.store.notes.read(attempt.entry.nativeId),
-        limiter ? this.store.takeStart(limiter.max, limiter.duration) : 0,
+        this.store.rate.takeStart(this.owner.opts.limiter),
       ]);
       attempt.notes = notes?.value ?? {};
       attempt.hasNotes = Boolean(notes?.record);
@@ -124,6 +155,7 @@ export class Attempts implements Feature, DeliveryScopes {
     if (attempt !== undefined) attempt.view = view;
     const isNative = definition !== this.registry.fallback;
     const scope = this.options.native?.scopes.open(isNative ? definition : null, view);
+    this.#unsettled += 1;
     return {
       handle: (job) =>
         isNative
@@ -133,6 +165,7 @@ export class Attempts implements Feature, DeliveryScopes {
       failed: async (job, error) => scope?.failed?.(job, error),
       resolve: (provider) => (scope as DeliveryScope).resolve(provider),
       dispose: async () => {
+        this.#unsettled -= 1;
         this.running.delete(attempt as Attempt);
         this.admit();
         this.options.onEnd();
@@ -142,6 +175,8 @@ export class Attempts implements Feature, DeliveryScopes {
   }
 
   async #runNative(attempt: Attempt, scope: DeliveryScope, job: object): Promise<unknown> {
+    if (attempt.notes.data !== undefined)
+      Object.assign(job, { data: JSON.parse(attempt.notes.data) as unknown });
     const returned = await scope.handle(job);
     try {
       attempt.result =
@@ -165,10 +200,19 @@ export class Attempts implements Feature, DeliveryScopes {
     }
   }
 
-  afterRun(delivery: HeldDelivery, verdict: Verdict): Verdict | undefined {
+  afterRun(delivery: HeldDelivery, verdict: Verdict): Awaitable<Verdict | undefined> {
     this.#finishedAt = Date.now();
-    const { job, failure, dueAt } = ATTEMPT.get(delivery) ?? {};
-    if (job === undefined || (verdict.action !== 'retry' && verdict.action !== 'defer')) return undefined;
+    const attempt = ATTEMPT.get(delivery);
+    if (attempt === undefined || (verdict.action !== 'retry' && verdict.action !== 'defer')) return undefined;
+    const { job, failure, dueAt } = attempt;
+    if (job === undefined)
+      return verdict.action === 'retry' ? attempt.noteNativeFailure().then(() => undefined) : undefined;
+    // A spent attempt without a note is a stall, as after a crash.
+    if (attempt.isAbandoned && !failure && dueAt === undefined) return { ...verdict, action: 'retry' };
+    const delayMs = failure?.retryMs ?? (dueAt ?? 0) - Date.now();
+    if (delayMs > 0 || dueAt)
+      this.store.events.publish('delayed', attempt.entry.id, { delay: Date.now() + delayMs });
+    else this.store.events.publish('waiting', attempt.entry.id, { prev: 'active' });
     // BullMQ puts a retried or delayed job behind the others, and a native deferral would go ahead of every priority.
     if (verdict.action === 'defer')
       return { ...verdict, action: 'requeue', ...(dueAt !== 0 && { losesPlace: true }) };
@@ -215,11 +259,20 @@ export class Attempts implements Feature, DeliveryScopes {
 
   #announce({ job, entry, result, failure }: Attempt, state: FinishedStatus): void {
     const text = state === 'completed' ? result : (job?.failedReason ?? errorText(failure?.error).message);
-    this.outcomes.add([state, entry.id, text, entry.isTracked ? entry.nativeId : null, Date.now()]);
+    const { events } = this.store;
+    events.publish('outcome', null, [
+      state,
+      entry.id,
+      text,
+      entry.isTracked ? entry.nativeId : null,
+      Date.now(),
+    ]);
     if (job === undefined) return;
     job.finishedOn = Date.now();
     if (state === 'completed') job.attemptsMade += 1;
     else job.failedReason = text;
+    if (state === 'failed' && job.attemptsMade >= (job.opts.attempts ?? 0))
+      events.publish('retries-exhausted', entry.id, { attemptsMade: String(job.attemptsMade) });
     this.owner.emit(state, job, state === 'completed' ? job.returnvalue : failure?.error, 'active');
   }
 }

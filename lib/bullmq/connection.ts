@@ -5,11 +5,14 @@ import {
   hasStateStore,
   identityOf,
   MAX_DELAY_SECONDS,
+  OutcomeUnknown,
 } from '../contract/index.js';
+import { backoffMs } from '../internal/time.js';
 import { connectQueue, type QueueClient } from '../module/connect-queue.js';
 import type { QueueConnections } from '../module/queue-module-options.js';
+import { warnOnce } from './errors.js';
 import { unsupported } from './job-options.js';
-import { warnOnce } from './unsupported.js';
+import { Store } from './store.js';
 
 /** The default type of data and results. Programs that are written for BullMQ rely on it being `any`. */
 // oxlint-disable-next-line typescript/no-explicit-any
@@ -38,10 +41,15 @@ export interface QueueBaseOptions {
 
 export interface SharedClient {
   readonly opening: Promise<QueueClient>;
+  readonly stores: Map<string, { readonly opening: Promise<Store>; users: number }>;
   users: number;
   release(): Promise<void>;
 }
 
+/** A backend has no settings that say how long a call waits out an outage. */
+const BACKEND_PATIENCE_MS = 60_000;
+/** The bounds of BullMQ's default `retryStrategy`. */
+const RECONNECT = { firstMs: 1_000, longestMs: 20_000 };
 const DEFAULT_LOCK_MS = 30_000;
 /** The options of each job decide what is removed. */
 const KEEP_ALL = { maxAgeSeconds: MAX_DELAY_SECONDS, maxCount: 2 ** 31 - 1 };
@@ -57,6 +65,7 @@ export function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK
   const key = isBackend(connection) ? 0 : lockMs;
   const shared: SharedClient = byLock.get(key) ?? {
     opening: open(isBackend(connection) ? connection : redisOf(connection, lockMs)),
+    stores: new Map(),
     users: 0,
     async release() {
       const client = await shared.opening.catch(() => null);
@@ -70,6 +79,45 @@ export function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK
   shared.users += 1;
   clients.set(identityOf(connection), byLock.set(key, shared));
   return shared;
+}
+
+/** The objects of one queue on one client share a store, and so the order of their calls. */
+export function shareStore(connection: ConnectionOptions, queue: string, lockMs?: number) {
+  const shared = shareClient(connection, lockMs);
+  const store = shared.stores.get(queue) ?? {
+    opening: shared.opening.then(
+      (client) => new Store(client, queue, (error) => reconnects(connection, error)),
+    ),
+    users: 0,
+  };
+  store.users += 1;
+  shared.stores.set(queue, store);
+  return {
+    opening: store.opening,
+    release(): Promise<void> {
+      if ((store.users -= 1) === 0) shared.stores.delete(queue);
+      return shared.release();
+    },
+  };
+}
+
+/** Yields the delays of the reconnects through which ioredis would keep a command. */
+function* reconnects(connection: ConnectionOptions, error: Error): Generator<number, void> {
+  if (isBackend(connection)) return yield BACKEND_PATIENCE_MS;
+  const options: RedisOptions = connection['options'] ?? connection;
+  const { maxRetriesPerRequest = connection['isCluster'] ? null : 20, enableOfflineQueue } = options;
+  const {
+    retryStrategy = options['clusterRetryStrategy'] ?? ((times: number) => backoffMs(times, RECONNECT)),
+  } = options;
+  const mayRepeat = options['autoResendUnfulfilledCommands'] !== false || !(error instanceof OutcomeUnknown);
+  let leftMs: number =
+    enableOfflineQueue !== false && mayRepeat ? (options['commandTimeout'] ?? Infinity) : 0;
+  for (let times = 1; leftMs > 0 && times <= (maxRetriesPerRequest ?? Infinity); times += 1) {
+    const ms: unknown = retryStrategy?.(times);
+    if (typeof ms !== 'number') return;
+    yield Math.min(Math.max(ms, 1), leftMs);
+    leftMs -= Math.max(ms, 1);
+  }
 }
 
 function redisOf(connection: RedisOptions, lockMs: number): BackendFactory {

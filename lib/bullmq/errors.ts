@@ -54,3 +54,12 @@ export function missingJob(id: string | undefined, operation: string): Error {
 export function wrongState(id: string | undefined, state: string, operation: string): Error {
   return Object.assign(new Error(`Job ${id} is not in the ${state} state. ${operation}`), { code: -3 });
 }
+
+const warned = new Set<string>();
+
+/** A program's standard output stays its own. After 100 warnings there are no more, so that memory stays bounded. */
+export function warnOnce(message: string): void {
+  if (warned.has(message) || warned.size >= 100) return;
+  warned.add(message);
+  process.emitWarning(message, 'KinetisQueueWarning');
+}

@@ -8,7 +8,7 @@ import {
 import { isFinished, stateIn, type StatusView } from '../features/tracking/index.js';
 import { jobIn } from '../queue/index.js';
 import { keepOf } from './job-options.js';
-import { type JobState, NATIVE_STATES, type Store } from './store.js';
+import type { JobState, Store } from './store.js';
 import { keyOf, type Label, labelOf } from './stored-job.js';
 
 /** A stored job, from its queue, the failed jobs or its status. */
@@ -29,6 +29,7 @@ export interface Entry {
   readonly failure?: StoredFailedJob['failure'] | undefined;
 }
 
+export const NATIVE_STATES = { completed: 'succeeded', failed: 'failed' } as const;
 const PAGE_SIZE = 500;
 /** A status has its outcome before the job has left its queue. That is checked for this long. */
 const SETTLING_MS = 5_000;

@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
 import { BOOLEAN, finite, integer, must } from '../internal/options.js';
+import { warnOnce } from './errors.js';
 
 /** How many finished jobs are kept, and for how many seconds. `limit` bounds one removal by age. */
 export type KeepJobs = { count: number } | { age: number; count?: number; limit?: number };
@@ -19,6 +20,8 @@ export interface DeduplicationOptions {
   extend?: boolean;
   replace?: boolean;
   reschedule?: boolean;
+  /** The last job that is added while the other one is active follows it. `ttl` is then ignored. */
+  keepLastIfActive?: boolean;
 }
 
 /** The options that a queue can give to all its jobs. Times are milliseconds. */
@@ -89,7 +92,7 @@ const OPTIONS = v.object({
   jobId: v.nullish(must('a string', v.string(), { secret: true })),
   timestamp: TIME,
   delay: TIME,
-  priority: v.nullish(integer(0, PRIORITY_LIMIT)),
+  priority: v.nullish(integer(0)),
   attempts: v.nullish(must('a number', v.number())),
   backoff: v.nullish(must('milliseconds or { type, delay, jitter }', v.union([AMOUNT, BACKOFF]))),
   deduplication: v.nullish(must('an object with an id', DEDUPLICATION, { secret: true })),
@@ -97,19 +100,43 @@ const OPTIONS = v.object({
   removeOnFail: v.nullish(KEEP),
 });
 
+/** How many processors are running in this process. */
+export const processors = { running: 0 };
+
+/** In a processor it also warns, because the error would look like any failed attempt. */
 export function unsupported(what: string, alternative: string): Error {
-  return new InvalidQueueArgumentException(
-    `${what} is not supported by @kinetis/nestjs-queue/bullmq. ${alternative}`,
+  const message = `${what} is not supported by @kinetis/nestjs-queue/bullmq. ${alternative}`;
+  if (processors.running > 0) warnOnce(message);
+  return new InvalidQueueArgumentException(message);
+}
+
+/** The limit of a job's log, its progress and its updated data. */
+export const MAX_NOTE_BYTES = 256 * 1_024;
+
+export function assertFits(call: string, text: string): void {
+  if (Buffer.byteLength(text) <= MAX_NOTE_BYTES) return;
+  throw new InvalidQueueArgumentException(
+    `${call}: the value has more than ${MAX_NOTE_BYTES} bytes. Store it elsewhere and pass a reference.`,
   );
+}
+
+/** Programs test these messages, so they are the same as in BullMQ. */
+function problemOf({ priority = 0, deduplication, backoff }: JobsOptions): string | undefined {
+  const jitter = (typeof backoff === 'object' && backoff?.jitter) || 0;
+  if (jitter < 0 || jitter > 1) return 'Jitter should be between 0 and 1';
+  if (deduplication && (deduplication.id ?? '') === '') return 'Deduplication id must be provided';
+  if (priority % 1) return 'Priority should not be float';
+  // Earlier versions of BullMQ allow one more.
+  return priority > PRIORITY_LIMIT + 1 ? `Priority should be between 0 and ${PRIORITY_LIMIT}` : undefined;
 }
 
 /** Returns the options as `job.opts` shows them. An application's own keys stay, as they do in BullMQ. */
 export function checkedOptions(call: string, given: JobsOptions): JobsOptions {
+  const problem = problemOf(given);
+  if (problem) throw new InvalidQueueArgumentException(problem);
   parseArgument(call, OPTIONS, given);
   for (const [name, alternative] of UNSUPPORTED)
     if (Reflect.get(given, name)) throw unsupported(`${call}: the option ${name}`, alternative);
-  if (given.deduplication && Reflect.get(given.deduplication, 'keepLastIfActive'))
-    throw unsupported(`${call}: keepLastIfActive`, "Push a native job with onDuplicate: 'replace'.");
   const opts = { attempts: 0, ...given };
   if ('transaction' in opts) delete opts.transaction;
   if (typeof opts.backoff === 'number') opts.backoff = { type: 'fixed', delay: opts.backoff };

@@ -1,15 +1,20 @@
 import {
   DELAY_SECONDS,
   InvalidQueueArgumentException,
+  type JobBody,
   keepsFailedJobs,
   parseArgument,
 } from '../contract/index.js';
+import { allowProxies, markTarget } from '../internal/bind-members.js';
+import { InFlight } from '../internal/in-flight.js';
 import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
 import type { JobDelivery } from '../jobs/index.js';
+import { jobIn } from '../queue/index.js';
+import { oneJob, type Scope, UNORDERED } from './calls.js';
 import type { Untyped } from './connection.js';
 import { missingJob, wrongState } from './errors.js';
 import { type Entry, findJob, hasEnded } from './find-jobs.js';
-import { type JobsOptions, unsupported, USE_FLOWS } from './job-options.js';
+import { assertFits, type JobsOptions, MAX_NOTE_BYTES, unsupported, USE_FLOWS } from './job-options.js';
 import type { QueueBase } from './queue-base.js';
 import type { QueueEvents } from './queue-events.js';
 import { deleteJob, releaseOriginal, removeJob } from './remove-jobs.js';
@@ -29,6 +34,9 @@ export interface Activity {
   readonly entry: Entry;
   view: JobDelivery | undefined;
   hasNotes: boolean;
+  isDiscarded: boolean;
+  /** The writes of the job's methods. The attempt waits for them, even if the processor does not. */
+  writes: InFlight | undefined;
   /** The job is requeued for this time when its processor has ended. */
   dueAt: number | undefined;
 }
@@ -50,8 +58,7 @@ type Field =
   | 'repeatJobKey'
   | 'deduplicationId';
 
-const MAX_LOG_BYTES = 256 * 1_024;
-const MAX_PROGRESS_BYTES = 256 * 1_024;
+const MAX_STAMPED_LINES = 200;
 const DATA = taggedCodec([]);
 
 /**
@@ -90,6 +97,7 @@ export class Job<
     public opts: JobsOptions = {},
     public id?: string,
   ) {
+    markTarget(this);
     this.#queue = queue;
     this.delay = opts.delay as number;
     this.priority = opts.priority ?? 0;
@@ -102,10 +110,13 @@ export class Job<
     queue: QueueBase,
     id: string,
   ): Promise<Job<Data, Result, Name> | undefined> {
-    return queue.withStore(async (store) => {
-      const entry = await findJob(store, id);
-      return entry === null ? undefined : ((await loadJob(queue, store, entry)) as Job<Data, Result, Name>);
-    });
+    return queue.withStore(
+      async (store) => {
+        const entry = await findJob(store, id);
+        return entry === null ? undefined : ((await loadJob(queue, store, entry)) as Job<Data, Result, Name>);
+      },
+      oneJob(id, 'read'),
+    );
   }
 
   static create<Data, Added>(
@@ -115,6 +126,17 @@ export class Job<
     opts?: JobsOptions,
   ): Promise<Added> {
     return queue.add(name, data, opts);
+  }
+
+  static createBulk<Given, Added>(
+    queue: { addBulk(jobs: Given[]): Promise<Added[]> },
+    jobs: Given[],
+  ): Promise<Added[]> {
+    return queue.addBulk(jobs);
+  }
+
+  static addJobLog(queue: QueueBase, jobId: string, line: string, keepLogs = 0): Promise<number> {
+    return new Job(queue, '', null, { keepLogs }, jobId).log(line);
   }
 
   get queueName(): string {
@@ -163,7 +185,7 @@ export class Job<
 
   async getState(): Promise<JobState | 'unknown'> {
     if (this.#activity?.dueAt !== undefined) return this.#activity.dueAt > 0 ? 'delayed' : 'waiting';
-    const entry = await this.#queue.withStore((store) => findJob(store, this.id));
+    const entry = await this.#queue.withStore((store) => findJob(store, this.id), oneJob(this.id, 'read'));
     // The next job of a scheduler is stored only when it is due.
     const isUpcoming = this.repeatJobKey !== undefined && this.timestamp + this.delay > Date.now();
     return entry?.state ?? (isUpcoming ? 'delayed' : 'unknown');
@@ -201,24 +223,42 @@ export class Job<
   /** @internal */
   async storeProgress(progress: Progress): Promise<void> {
     const text = JSON.stringify(progress) ?? '0';
-    assertFits('updateProgress()', text, MAX_PROGRESS_BYTES);
+    assertFits('updateProgress()', text);
     this.progress = progress;
     void this.#activity?.view?.progress(JSON.parse(text));
-    await this.#annotate('updateProgress', () => ({ progress: JSON.parse(text) as JobProgress }));
+    const data = JSON.parse(text) as JobProgress;
+    await this.#annotate(
+      'updateProgress',
+      () => ({ progress: data }),
+      ({ events }, { id }) => events.publish('progress', id, { data }),
+    );
+  }
+
+  /** Later attempts and reads get this data. */
+  async updateData(data: Data): Promise<void> {
+    const text = JSON.stringify(data) ?? '{}';
+    assertFits('updateData()', JSON.stringify(text));
+    Object.defineProperty(this, 'data', { value: data, enumerable: true, writable: true });
+    await this.#annotate('updateData', () => ({ data: text }), markNotes);
+  }
+
+  /** Call it in the processor. If this attempt fails, the job is not retried. */
+  discard(): void {
+    if (this.#activity !== undefined) this.#activity.isDiscarded = true;
   }
 
   /** Returns the number of lines. The oldest are dropped beyond `keepLogs` or 256 KiB. */
   async log(line: string): Promise<number> {
-    assertFits('log()', JSON.stringify([String(line)]), MAX_LOG_BYTES);
-    if (this.#activity?.entry.isTracked) this.#activity.view?.log(String(line));
+    assertFits('log()', JSON.stringify([String(line)]));
+    const stamp = [Date.now(), this.#activity?.view?.attempts ?? this.attemptsMade] as const;
     let count = 0;
     await this.#annotate('addLog', (notes) => {
       const logs = lastFitting(
         [...(notes.logs ?? []), String(line)].slice(-(this.opts.keepLogs ?? 0)),
-        MAX_LOG_BYTES,
+        MAX_NOTE_BYTES,
       );
       count = logs.length;
-      return { logs };
+      return { logs, logged: [...(notes.logged ?? []), stamp].slice(-MAX_STAMPED_LINES) };
     });
     return count;
   }
@@ -232,7 +272,7 @@ export class Job<
   async remove(_options?: { removeChildren?: boolean }): Promise<void> {
     if (this.repeatJobKey !== undefined && this.attemptsStarted === 0 && (await this.isDelayed()))
       throw new Error(`Job ${this.id} belongs to a job scheduler. Call removeJobScheduler() instead.`);
-    if (!(await this.#queue.withStore((store) => removeById(store, this.id))))
+    if (!(await this.#queue.withStore((store) => removeById(store, this.id), oneJob(this.id))))
       throw new Error(`Job ${this.id} could not be removed because it is locked by another worker`);
     this.#queue.emit('removed', this);
   }
@@ -258,7 +298,12 @@ export class Job<
 
   /** The delay counts from now. */
   async changeDelay(delay: number): Promise<void> {
-    await this.#change('delayed', 'changeDelay', (store, entry) => delayJob(store, entry, delay));
+    await this.#change(
+      'delayed',
+      'changeDelay',
+      (store, entry) => delayJob(store, entry, delay),
+      oneJob(this.id),
+    );
     this.delay = delay;
   }
 
@@ -269,11 +314,9 @@ export class Job<
         'moveToDelayed(): pass the due time in milliseconds since 1970.',
       );
     if (this.#activity === undefined) {
-      const error = unsupported(
-        'Moving a job outside its processor',
-        'Call it on the job that the processor got.',
-      );
-      return this.#change('active', 'moveToDelayed', () => Promise.reject(error));
+      return this.#change('active', 'moveToDelayed', () => {
+        throw unsupported('Moving a job outside its processor', 'Call it on the job that the processor got.');
+      });
     }
     this.#activity.dueAt = timestamp;
     this.delay = Math.max(timestamp - Date.now(), 0);
@@ -290,34 +333,46 @@ export class Job<
     return waitForJob(this.#queue, this, queueEvents, ttl) as Promise<Result>;
   }
 
-  #annotate(operation: string, change: (notes: Notes) => Notes): Promise<unknown> {
+  #annotate(
+    operation: string,
+    change: (notes: Notes) => Notes,
+    after?: (store: Store, entry: Entry) => unknown,
+  ): Promise<void> {
     const activity = this.#activity;
-    if (activity !== undefined) activity.hasNotes = true;
-    return this.#queue.withStore(async (store) => {
+    const write = async (store: Store): Promise<void> => {
       const entry = activity?.entry ?? (await findJob(store, this.id));
+      if (entry === null && operation === 'clearLogs') return;
       if (entry === null) throw missingJob(this.id, operation);
       const end = hasEnded(entry.state) ? { state: entry.state, at: entry.at ?? Date.now() } : undefined;
-      return store.annotate(entry.nativeId, (notes) => ({ ...change(notes), end }));
-    });
+      const delay = entry.state === 'delayed' && { delay: entry.label.opts.delay ?? 0 };
+      await store.annotate(entry.nativeId, (notes) => ({ ...delay, ...notes, ...change(notes), end }));
+      await after?.(store, entry);
+    };
+    if (activity === undefined) return this.#queue.withStore(write, oneJob(this.id));
+    activity.hasNotes = true;
+    // Logs and progress share their writes. But data that is written again after an outage must not replace later data.
+    const scope: Scope = operation === 'updateData' ? [[`data:${this.id}`, 'alone']] : UNORDERED;
+    return (activity.writes ??= new InFlight()).track(this.#queue.withStore(write, scope));
   }
 
   #change(
     state: JobState,
     operation: string,
     apply: (store: Store, entry: Entry) => Promise<boolean>,
+    scope?: Scope,
   ): Promise<void> {
     return this.#queue.withStore(async (store) => {
       const entry = await findJob(store, this.id);
       if (entry === null && operation !== 'promote') throw missingJob(this.id, operation);
       if (entry?.state !== state || !(await apply(store, entry))) throw wrongState(this.id, state, operation);
-    });
+    }, scope);
   }
 }
 
+allowProxies(Job);
 rejectMembers(Job, {
-  'updateData() update()': 'Keep what a later attempt needs with updateProgress(), or add a new job.',
+  'update()': 'Use updateData().',
   'changePriority()': 'Remove the job, and add it again.',
-  discard: 'Throw UnrecoverableError.',
   'extendLock()': 'The worker renews its locks. Set lockDuration for longer ones.',
   'moveToCompleted() moveToFailed()': USE_PROCESSOR,
   'moveToWaitingChildren() getChildrenValues() getDependencies() getDependenciesCount()': USE_FLOWS,
@@ -325,11 +380,17 @@ rejectMembers(Job, {
     USE_FLOWS,
 });
 
-function assertFits(call: string, text: string, maxBytes: number): void {
-  if (Buffer.byteLength(text) <= maxBytes) return;
-  throw new InvalidQueueArgumentException(
-    `${call}: the value has more than ${maxBytes} bytes. Store it elsewhere and pass a reference.`,
-  );
+/** A worker reads no notes for the first delivery of a job without a delay, unless its label asks for that. */
+async function markNotes({ browser, queue }: Store, { nativeId, state, label }: Entry): Promise<void> {
+  if ((state !== 'waiting' && state !== 'prioritized') || label.hasNotes || label.opts.delay) return;
+  const stored = await browser?.findJob(queue, nativeId);
+  if (stored?.state !== 'ready' || jobIn(stored)?.header.serial !== 0) return;
+  const body = JSON.parse(Buffer.from(stored.body).toString()) as JobBody;
+  const metadata = { ...body.metadata, bullmq: JSON.stringify({ ...label, hasNotes: true }) };
+  await browser?.rescheduleJob?.(queue, nativeId, {
+    delaySeconds: 0,
+    body: JSON.stringify({ ...body, metadata }),
+  });
 }
 
 /** Drops the first lines until the JSON of the rest has at most `maxBytes`. */
@@ -349,6 +410,7 @@ function dataOf({ args, label }: Entry): unknown {
 export function jobOf(queue: QueueBase, entry: Entry, notes: Notes, data = dataOf(entry)): Job {
   const { label, state } = entry;
   const job = new Job<Untyped, Untyped, string>(queue, label.name ?? entry.name, data, label.opts, entry.id);
+  if (notes.data !== undefined) job.data = JSON.parse(notes.data);
   const made = notes.attemptsMade ?? label.attemptsMade ?? 0;
   job.timestamp = label.opts.timestamp || label.timestamp || entry.pushedAt;
   job.repeatJobKey = label.scheduler?.id;
@@ -380,7 +442,7 @@ export async function loadJob(queue: QueueBase, store: Store, entry: Entry): Pro
     job.stacktrace = failure?.stack ? [failure.stack] : [];
     job.attemptsMade = job.attemptsStarted = notes?.attemptsMade ?? record?.attempts ?? 1;
   }
-  if (entry.args === undefined)
+  if ((entry.args ?? notes?.data) === undefined)
     Object.defineProperty(job, 'data', { enumerable: false, get: throwWithoutData });
   return job;
 }
@@ -394,10 +456,15 @@ function throwWithoutData(): never {
 
 /** Returns false if the job is active. */
 export async function removeById(store: Store, id: string | undefined): Promise<boolean> {
-  const entry = await findJob(store, id);
-  if (entry === null || (await removeJob(store, entry))) return true;
-  const moved = await findJob(store, id);
-  return moved === null || removeJob(store, moved);
+  // The job may move between the lookup and the removal.
+  for (let tries = 0; tries < 2; tries += 1) {
+    const entry = await findJob(store, id);
+    if (entry === null) return true;
+    if (!(await removeJob(store, entry))) continue;
+    store.events.publish('removed', entry.id, { prev: entry.state === 'waiting' ? 'wait' : entry.state });
+    return true;
+  }
+  return false;
 }
 
 function resetsOf({ resetAttemptsMade, resetAttemptsStarted }: RetryOptions): Notes {
@@ -425,15 +492,19 @@ export async function retryJob(store: Store, entry: Entry, options: RetryOptions
 
 export async function delayJob(
   store: Store,
-  { nativeId, isTracked }: Entry,
+  { id, nativeId, isTracked }: Entry,
   delay: number,
 ): Promise<boolean> {
   const change = {
     delaySeconds: parseArgument('changeDelay(): delay', DELAY_SECONDS, Math.max(delay, 0) / 1_000),
   };
+  const order = store.events.nextOrder();
   const isMoved = await (isTracked
     ? store.client.queue.job(nativeId).reschedule(change)
     : store.browser?.rescheduleJob?.(store.queue, nativeId, change));
-  if (isMoved && delay > 0) await store.annotate(nativeId, () => ({ delay }));
-  return isMoved === true;
+  if (!isMoved) return false;
+  if (delay > 0) store.events.publish('delayed', id, { delay: Date.now() + delay }, order);
+  else store.events.publish('waiting', id, { prev: 'delayed' }, order);
+  if (delay > 0) await store.annotate(nativeId, () => ({ delay }));
+  return true;
 }

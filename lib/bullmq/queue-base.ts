@@ -1,10 +1,13 @@
 import { EventEmitter } from 'node:events';
 import { InvalidQueueArgumentException, QueueServerException } from '../contract/index.js';
+import { allowProxies, markTarget } from '../internal/bind-members.js';
+import { endsWithin } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
-import { type QueueBaseOptions, shareClient, type SharedClient, type Untyped } from './connection.js';
+import { READING, type Scope, WHOLE_QUEUE } from './calls.js';
+import { type QueueBaseOptions, shareStore, type Untyped } from './connection.js';
 import { unsupported } from './job-options.js';
-import { Store } from './store.js';
+import type { Store } from './store.js';
 import { queueNameOf } from './stored-job.js';
 import { rejectMembers, USE_MONITORING } from './unsupported.js';
 
@@ -17,6 +20,8 @@ export const BASE_OPTIONS = [
   'skipWaitingForReady',
 ];
 
+/** How long `close()` waits for calls in an outage. */
+const CLOSE_WAIT_MS = 10_000;
 const RECONNECT = { firstMs: 200, longestMs: 5_000 };
 
 type Listener = (...args: Untyped[]) => void;
@@ -32,13 +37,13 @@ export abstract class QueueBase<
   closing: Promise<void> | undefined;
   /** @internal */
   readonly closeController = new AbortController();
-  readonly #shared: SharedClient;
-  readonly #store: Promise<Store>;
+  readonly #shared: ReturnType<typeof shareStore>;
   readonly #calls = new InFlight();
   #isClosed = false;
 
   constructor(name: string, opts: QueueBaseOptions, lockMs?: number) {
     super();
+    markTarget(this);
     if (typeof name !== 'string' || name === '')
       throw new InvalidQueueArgumentException('Queue name must be provided');
     if (name.includes(':')) throw new InvalidQueueArgumentException('Queue name cannot contain :');
@@ -50,10 +55,9 @@ export abstract class QueueBase<
     this.name = name;
     this.qualifiedName = `${prefix}:${name}`;
     this.nativeName = queueNameOf(name, prefix);
-    this.#shared = shareClient(opts.connection ?? {}, lockMs);
-    this.#store = this.#shared.opening.then((client) => new Store(client, this.nativeName));
-    // Every call rejects with this error.
-    this.#store.catch(() => undefined);
+    this.#shared = shareStore(opts.connection ?? {}, this.nativeName, lockMs);
+    // Every call rejects with an error of the opening.
+    this.useStore(({ calls }) => calls.errorListeners.add(this.emitAsError)).catch(() => undefined);
   }
 
   override on<Name extends keyof Events>(event: Name, listener: Events[Name]): this;
@@ -83,7 +87,7 @@ export abstract class QueueBase<
 
   /** Waits for the server, and emits `error` for each failed try. */
   waitUntilReady(): Promise<void> {
-    return this.withStore(async ({ connection, statuses }) => {
+    return this.useStore(async ({ connection, statuses }) => {
       for (let failures = 1; ; failures += 1) {
         try {
           await connection.backend.connect();
@@ -106,10 +110,23 @@ export abstract class QueueBase<
     return this.close();
   }
 
-  /** @internal */
-  withStore<T>(work: (store: Store) => T | Promise<T>): Promise<T> {
+  /** @internal Runs a call in its turn, and again after an outage. It must not wait for a job or for another call. */
+  withStore<T>(
+    work: (store: Store, letPass: () => void) => T | Promise<T>,
+    scope: Scope = WHOLE_QUEUE,
+  ): Promise<T> {
+    return this.useStore((store) => store.calls.run(scope, (letPass) => work(store, letPass)));
+  }
+
+  /** @internal Like `withStore()`, for a call that changes nothing. */
+  readStore<T>(work: (store: Store) => T | Promise<T>): Promise<T> {
+    return this.withStore(work, READING);
+  }
+
+  /** @internal Runs `work` once, outside the order of the calls. */
+  useStore<T>(work: (store: Store) => T | Promise<T>): Promise<T> {
     if (this.#isClosed) return Promise.reject(new Error('Connection is closed.'));
-    return this.#calls.track(this.#store.then(work));
+    return this.#calls.track(this.#shared.opening.then(work));
   }
 
   /** @internal */
@@ -118,19 +135,15 @@ export abstract class QueueBase<
   protected async releaseStore(): Promise<void> {
     this.#isClosed = true;
     this.closeController.abort();
-    await this.#calls.ended();
+    const store = await this.#shared.opening.catch(() => undefined);
+    while (!(await endsWithin(CLOSE_WAIT_MS, this.#calls.ended())) && !store?.calls.isInOutage);
+    await store?.events.flush();
+    store?.calls.errorListeners.delete(this.emitAsError);
     await this.#shared.release();
-  }
-
-  /** Makes it an error to listen for an event that would never come. */
-  protected rejectEvents(names: readonly string[], alternative: string): void {
-    super.on('newListener', (event: string) => {
-      if (names.includes(event))
-        throw unsupported(`The event "${event}" of ${this.constructor.name}`, alternative);
-    });
   }
 }
 
+allowProxies(QueueBase);
 rejectMembers(QueueBase, {
   'client backend getBackend toKey redisVersion':
     'Open your own Redis client, and read jobs through the Queue.',

@@ -1,11 +1,13 @@
 import { UnserializableResultException } from '../contract/index.js';
+import { ListFollower } from '../features/tracking/index.js';
+import { allowProxies } from '../internal/bind-members.js';
 import { sleep } from '../internal/time.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
+import { eventsIn, KEPT_MS, type Outcome, type Page, type QueueEvent } from './event-pages.js';
 import { entryOfStatus, hasEnded } from './find-jobs.js';
 import { unsupported } from './job-options.js';
-import { KEPT_MS, type Outcome, OutcomeReader } from './outcomes.js';
 import { BASE_OPTIONS, QueueBase } from './queue-base.js';
-import type { Store } from './store.js';
+import type { JobProgress, Store } from './store.js';
 import { warnOfUnused } from './unsupported.js';
 
 /** The options of `QueueEvents`. */
@@ -13,20 +15,39 @@ export interface QueueEventsOptions extends QueueBaseOptions {
   autorun?: boolean;
 }
 
+type JobListener<Args = object> = (args: { jobId: string } & Args, id: string) => void;
+
 /** The events of `QueueEvents`. */
 export interface QueueEventsListener<Result = Untyped> {
   completed: (args: { jobId: string; returnvalue: Result; prev?: string }, id: string) => void;
   failed: (args: { jobId: string; failedReason: string; prev?: string }, id: string) => void;
   error: (error: Error) => void;
+  added?: JobListener<{ name: string }>;
+  waiting?: JobListener<{ prev?: string }>;
+  'waiting-children'?: JobListener;
+  /** `delay` is the due time. */
+  delayed?: JobListener<{ delay: number }>;
+  active?: JobListener<{ prev?: string }>;
+  progress?: JobListener<{ data: JobProgress }>;
+  stalled?: JobListener;
+  removed?: JobListener<{ prev: string }>;
+  duplicated?: JobListener;
+  deduplicated?: JobListener<{ deduplicationId: string; deduplicatedJobId: string }>;
+  'retries-exhausted'?: JobListener<{ attemptsMade: string }>;
+  cleaned?: (args: { count: string }, id: string) => void;
+  paused?: (args: object, id: string) => void;
+  resumed?: (args: object, id: string) => void;
+  drained?: (id: string) => void;
 }
 
 const POLL_MS = 100;
 /** An outcome in the history waits this long for its worker's page, which has the outcomes in order. */
 const PAGE_WAIT_MS = 1_000;
 const MAX_RECENT = 100;
-const OTHER_EVENTS =
-  'active added cleaned debounced deduplicated delayed drained duplicated paused progress removed resumed ' +
-  'retries-exhausted stalled waiting waiting-children';
+/** How late a page may be written. The mark of a listener is renewed this often. */
+const OVERLAP_MS = 5_000;
+/** A listener of only these events needs no order among the pages of different processes. */
+const OUTCOME_EVENTS = /^(completed|failed|outcome|error|drained)/;
 
 export function tooLarge(id: string | undefined): Error {
   return new UnserializableResultException(
@@ -35,17 +56,22 @@ export function tooLarge(id: string | undefined): Error {
 }
 
 /**
- * Emits the outcomes of a queue's jobs, whichever process ran them.
+ * Emits the events of a queue, whichever process caused them.
  *
  * @publicApi
  */
-export class QueueEvents<Result = Untyped> extends QueueBase<QueueEventsListener<Result>> {
+export class QueueEvents<Result = Untyped> extends QueueBase<Required<QueueEventsListener<Result>>> {
   readonly opts: QueueEventsOptions;
   /** @internal The latest outcomes, for a job that is removed before anything waits for it. */
   readonly recent: Outcome[] = [];
   /** The outcomes of tracked jobs arrive twice. This has those that have arrived once, and when. */
   readonly #emitted = new Map<string, { readonly at: number; readonly isFromPage: boolean }>();
-  #listening: Promise<OutcomeReader> | undefined;
+  #listening: Promise<unknown> | undefined;
+  #pages: ListFollower<Page, QueueEvent[]> | undefined;
+  /** The store's time and this process's, when the mark of a listener was last written. */
+  #marked = { now: 0, at: -Infinity };
+  /** These events wait one poll for earlier ones of other processes. */
+  #held: QueueEvent[] = [];
   #serial = 0;
 
   constructor(name: string, opts: QueueEventsOptions = { connection: {} }) {
@@ -57,7 +83,6 @@ export class QueueEvents<Result = Untyped> extends QueueBase<QueueEventsListener
     super(name, opts);
     this.opts = opts;
     warnOfUnused('QueueEvents', opts, [...BASE_OPTIONS, 'autorun', 'lastEventId']);
-    this.rejectEvents(OTHER_EVENTS.split(' '), 'Listen on the Worker or the Queue, or poll queue.getJob().');
     // Each call of waitUntilFinished() adds a listener.
     this.setMaxListeners(0);
     if (opts.autorun !== false) this.run().catch(this.emitAsError);
@@ -70,31 +95,54 @@ export class QueueEvents<Result = Untyped> extends QueueBase<QueueEventsListener
   /** Resolves when it has been closed. */
   async run(): Promise<void> {
     if (this.#listening !== undefined) throw new Error('Queue Events is already running.');
-    const since = new Date();
-    const connecting = super.waitUntilReady();
-    this.#listening = Promise.all([this.withStore((store) => new OutcomeReader(store)), connecting]).then(
-      async ([reader]) => {
-        if (!this.closing) await this.withStore(() => this.#poll(reader));
-        return reader;
-      },
-    );
+    const [since, startedAt] = [new Date(), performance.now()];
+    this.#listening = super
+      .waitUntilReady()
+      .then(() => (this.closing ? undefined : this.useStore((store) => this.#poll(store, startedAt))));
     try {
-      const reader = await this.#listening;
-      await this.withStore((store) =>
-        Promise.all([this.#followPages(reader), this.#followHistory(store, since)]),
+      await this.#listening;
+      await this.useStore((store) =>
+        Promise.all([this.#followPages(store, startedAt), this.#followHistory(store, since)]),
       );
     } catch (error) {
       if (!this.closing) throw error;
     }
   }
 
-  async #followPages(reader: OutcomeReader): Promise<void> {
-    while (await sleep(POLL_MS, this.closeController.signal)) await this.#poll(reader);
+  async #followPages(store: Store, startedAt: number): Promise<void> {
+    while (await sleep(this.#held.length > 0 ? POLL_MS / 2 : POLL_MS, this.closeController.signal))
+      await this.#poll(store, startedAt);
   }
 
-  async #poll(reader: OutcomeReader): Promise<void> {
+  async #read({ events, queue }: Store, startedAt: number): Promise<QueueEvent[]> {
+    if (performance.now() >= this.#marked.at + OVERLAP_MS) {
+      const { now } = await events.listeners.update('', () => ({}));
+      this.#marked = { now, at: performance.now() };
+      events.isHeard = true;
+    }
+    const from = this.#marked.now - (this.#marked.at - startedAt);
+    this.#pages ??= new ListFollower(events.pages, {
+      group: queue,
+      from,
+      overlapMs: OVERLAP_MS,
+      pageSize: 20,
+      itemOf: ({ id, value }) => value && { key: id, at: value.at, item: eventsIn(value, from) },
+    });
+    return (await this.#pages.poll(this.#marked.now)).flat();
+  }
+
+  async #poll(store: Store, startedAt: number): Promise<void> {
     try {
-      for (const outcome of await reader.poll()) this.#announce(outcome, true);
+      const all = this.#held.concat(await this.#read(store, startedAt)).sort((a, b) => a[3] - b[3]);
+      const needsOrder = this.eventNames().some((name) => !OUTCOME_EVENTS.test(String(name)));
+      const due = all.splice(0, needsOrder ? all.indexOf(this.#held.at(-1) as QueueEvent) + 1 : all.length);
+      this.#held = all;
+      for (const event of due) this.#emitStored(event);
+      if (this.listenerCount('drained') > 0 && due.some(([name]) => name === 'outcome')) {
+        const { ready, reserved } = await store.client.queue.counts(store.queue);
+        if (ready === 0 && !reserved && !all.some(([name]) => name === 'outcome'))
+          this.emit('drained', this.#nextId());
+      }
     } catch (error) {
       this.emitAsError(error);
       await sleep(PAGE_WAIT_MS, this.closeController.signal);
@@ -134,9 +182,27 @@ export class QueueEvents<Result = Untyped> extends QueueBase<QueueEventsListener
     if (this.recent.push(outcome) > MAX_RECENT) this.recent.shift();
     if (text === null) this.emitAsError(tooLarge(jobId));
     const detail = state === 'failed' ? { failedReason: text } : { returnvalue: JSON.parse(text ?? 'null') };
-    const args = [{ jobId, ...detail, prev: 'active' }, `${Date.now()}-${this.#serial++}`];
-    this.emit(state, ...args);
-    this.emit(`${state}:${jobId}`, ...args);
+    this.#emitOf(state, jobId, { ...detail, prev: 'active' });
     this.emit(`outcome:${jobId}`, outcome);
   }
+
+  #emitStored([name, jobId, args]: QueueEvent): void {
+    if (name === 'outcome') return this.#announce(args as Outcome, true);
+    if (name !== 'stored') return this.#emitOf(name, jobId, args);
+    const [jobName, delay] = args as [string, number | null];
+    this.#emitOf('added', jobId, { name: jobName });
+    this.#emitOf(delay ? 'delayed' : 'waiting', jobId, delay ? { delay } : null);
+  }
+
+  #emitOf(name: string, jobId: string | null, detail: object | null): void {
+    const args = [{ ...(jobId !== null && { jobId }), ...detail }, this.#nextId()];
+    this.emit(name, ...args);
+    if (jobId !== null) this.emit(`${name}:${jobId}`, ...args);
+  }
+
+  #nextId(): string {
+    return `${Date.now()}-${this.#serial++}`;
+  }
 }
+
+allowProxies(QueueEvents);

@@ -1,7 +1,8 @@
 import { parseArgument } from '../contract/index.js';
 import { oneOf } from '../internal/options.js';
-import { holderOf } from './add-jobs.js';
+import { oneJob } from './calls.js';
 import type { Untyped } from './connection.js';
+import { holderOf } from './deduplication.js';
 import { countJobs, type Entry, findJob, firstJobs, pagesOf, rangeOf } from './find-jobs.js';
 import { Job, loadJob } from './job.js';
 import { QueueBase } from './queue-base.js';
@@ -52,25 +53,28 @@ export abstract class QueueGetters<
   }
 
   getJobState(jobId: string): Promise<JobState | 'unknown'> {
-    return this.withStore(async (store) => (await findJob(store, jobId))?.state ?? 'unknown');
+    return this.withStore(
+      async (store) => (await findJob(store, jobId))?.state ?? 'unknown',
+      oneJob(jobId, 'read'),
+    );
   }
 
   /** The range includes `end`, and applies to each type. */
   getJobs(types?: JobType[] | JobType, start = 0, end = -1, asc = false): Promise<JobOfQueue[]> {
-    return this.withStore(async (store) => {
+    return this.readStore(async (store) => {
       const entries = await entriesOf(store, [types ?? []].flat(), Number(start), Number(end), asc);
       return Promise.all(entries.map((entry) => loadJob(this, store, entry))) as Promise<JobOfQueue[]>;
     });
   }
 
   getRanges(types: JobType[], start = 0, end = 1, asc = false): Promise<string[]> {
-    return this.withStore(async (store) =>
+    return this.readStore(async (store) =>
       (await entriesOf(store, types, start, end, asc)).map(({ id }) => id),
     );
   }
 
   getJobCounts(...given: JobType[]): Promise<Record<string, number>> {
-    return this.withStore(async (store) => {
+    return this.readStore(async (store) => {
       const types: readonly JobType[] = given.length === 0 ? STATES : given.flat();
       const counts = await countJobs(store, types.map(stateOf));
       if (types.includes('repeat'))
@@ -90,7 +94,7 @@ export abstract class QueueGetters<
 
   /** It reads all waiting jobs. */
   getCountsPerPriority(priorities: number[]): Promise<Record<string, number>> {
-    return this.withStore(async (store) => {
+    return this.readStore(async (store) => {
       const counts = new Map([[0, (await countJobs(store, ['waiting']))[0]]]);
       for await (const page of pagesOf(store, 'prioritized')) {
         for (const priority of page.map(({ label }) => label.opts.priority ?? 0))
@@ -107,7 +111,7 @@ export abstract class QueueGetters<
   /** With a `timestamp`, it counts the jobs that are due before then. */
   getDelayedCount(timestamp?: number): Promise<number> {
     if (timestamp === undefined) return this.getJobCountByTypes('delayed');
-    return this.withStore(
+    return this.readStore(
       async (store) =>
         (await firstJobs(store, 'delayed', Infinity, true, ({ at = 0 }) => at < timestamp)).length,
     );
@@ -162,7 +166,7 @@ export abstract class QueueGetters<
   }
 
   getJobLogs(jobId: string, start = 0, end = -1, asc = true): Promise<{ logs: string[]; count: number }> {
-    return this.withStore(async (store) => {
+    return this.readStore(async (store) => {
       const entry = await findJob(store, jobId);
       const logs = (entry && (await store.notes.read(entry.nativeId)).value?.logs) ?? [];
       return { logs: rangeOf(asc ? logs : logs.toReversed(), start, end), count: logs.length };
@@ -170,14 +174,14 @@ export abstract class QueueGetters<
   }
 
   getDeduplicationJobId(id: string): Promise<string | null> {
-    return this.withStore(async (store) => {
+    return this.readStore(async (store) => {
       const { value, now } = await store.originals.read(digestOf(String(id)));
       return holderOf(store, value, now);
     });
   }
 
   isPaused(): Promise<boolean> {
-    return this.withStore(async ({ client, queue }) => (await client.queue.counts(queue)).paused);
+    return this.readStore(async ({ client, queue }) => (await client.queue.counts(queue)).paused);
   }
 
   isMaxed(): Promise<boolean> {
@@ -187,24 +191,17 @@ export abstract class QueueGetters<
   }
 
   getGlobalConcurrency(): Promise<number | null> {
-    return this.withStore(
+    return this.readStore(
       async ({ client, queue }) => (await client.admin.limits(queue)).override?.concurrency ?? null,
     );
   }
 
   getGlobalRateLimit(): Promise<{ max: number; duration: number } | null> {
-    return this.withStore(async ({ client, queue }) => {
-      const rate = (await client.admin.limits(queue)).override?.rate;
-      return rate ? { max: rate.max, duration: Math.round(rate.perSeconds * 1_000) } : null;
-    });
+    return this.readStore(({ rate }) => rate.readGlobal());
   }
 
-  /** Returns the milliseconds that are left of the window of the workers' `limiter`. */
+  /** Returns the milliseconds that are left of the window of the global rate limit or the workers' `limiter`. */
   getRateLimitTtl(maxJobs?: number): Promise<number> {
-    return this.withStore(async (store) => {
-      const { value, now } = await store.windows.read('');
-      if (value === null) return maxJobs ? 0 : -2;
-      return value.starts >= (maxJobs ?? 0) ? value.until - now : 0;
-    });
+    return this.readStore(async ({ rate }) => rate.leftMs(maxJobs || (await rate.readGlobal())?.max));
   }
 }

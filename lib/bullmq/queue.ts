@@ -1,7 +1,9 @@
 import { canPause, InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
+import { allowProxies } from '../internal/bind-members.js';
 import { finite } from '../internal/options.js';
 import type { Records } from '../state/index.js';
-import { Adder, assertAddable } from './add-jobs.js';
+import { assertAddable } from './add-jobs.js';
+import { oneJob } from './calls.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
 import { type Entry, firstJobs, hasEnded, hasSameEnd, rangeOf } from './find-jobs.js';
 import {
@@ -50,6 +52,8 @@ type FieldOf<Given, Field extends keyof Job, Otherwise> = 0 extends 1 & Given
 
 /** `@nestjs/bullmq` passes its own options on. */
 const NEST_OPTIONS = ['name', 'configKey', 'processors', 'forceDisconnectOnShutdown', 'extraOptions'];
+/** As in BullMQ, later calls pass a bulk call after this many jobs, and `clean()` after ten times as many. */
+const JOBS_IN_TURN = 1_000;
 const TIME = finite('a number of milliseconds', -Infinity);
 
 /**
@@ -67,7 +71,6 @@ export class Queue<
 > extends QueueGetters<Job<Data, Result, Name>, QueueListener<Job<Data, Result, Name>>> {
   opts: QueueOptions;
   jobsOpts: JobsOptions;
-  readonly #adder = new Adder();
 
   constructor(name: string, opts: QueueOptions = { connection: {} }) {
     super(name, opts);
@@ -104,7 +107,7 @@ export class Queue<
       assertAddable(opts);
       return form;
     });
-    const ids = await this.withStore((store) => this.#adder.add(store, forms, transaction));
+    const ids = await this.useStore((store) => store.adder.add(forms, transaction));
     return forms.map(({ label }, index) => {
       const { name, data } = jobs[index] as SourceJob;
       const job = new Job<Data, Result, Name>(this, name as Name, data as Data, label.opts, ids[index]);
@@ -115,7 +118,7 @@ export class Queue<
 
   /** Returns 0 if the job is active, and otherwise 1. */
   async remove(jobId: string, _options?: { removeChildren?: boolean }): Promise<number> {
-    const isGone = await this.withStore((store) => removeById(store, jobId));
+    const isGone = await this.withStore((store) => removeById(store, jobId), oneJob(jobId));
     if (isGone) this.emit('removed', jobId);
     return Number(isGone);
   }
@@ -127,16 +130,22 @@ export class Queue<
   }
 
   addJobLog(jobId: string, line: string, keepLogs = 0): Promise<number> {
-    return new Job(this, '', null, { keepLogs }, jobId).log(line);
+    return Job.addJobLog(this, jobId, line, keepLogs);
   }
 
   async pause(): Promise<void> {
-    await this.withStore(({ client, queue }) => client.admin.pause(queue));
+    await this.withStore(({ client, queue, events }) =>
+      client.admin.pause(queue).then(() => events.publish('paused', null)),
+    );
     this.emit('paused');
   }
 
   async resume(): Promise<void> {
-    await this.withStore(({ client, queue }) => client.admin.resume(queue));
+    await this.withStore(async ({ client, queue, events }) => {
+      const order = events.nextOrder();
+      await client.admin.resume(queue);
+      events.publish('resumed', null, undefined, order);
+    });
     this.emit('resumed');
   }
 
@@ -154,11 +163,18 @@ export class Queue<
     const before = grace === 0 ? Infinity : Date.now() - parseArgument('clean(): grace', TIME, grace);
     const isOld = ({ state, at = 0, label, pushedAt }: Entry): boolean =>
       (hasEnded(state) ? at : label.opts.timestamp || pushedAt) <= before;
-    const removed = await this.withStore(async (store) => {
-      const old = await firstJobs(store, stateOf(type), limit > 0 ? limit : Infinity, true, isOld);
-      return inParts(old, (entry) => removeJob(store, entry));
+    let old: Entry[] | undefined;
+    const ids: string[] = [];
+    await this.withStore(async (store, letPass) => {
+      old ??= await firstJobs(store, stateOf(type), limit > 0 ? limit : Infinity, true, isOld);
+      while (old.length > 0) {
+        const removed = await inParts(old.slice(0, JOBS_IN_TURN), (entry) => removeJob(store, entry));
+        ids.push(...removed.map(({ id }) => id));
+        old.splice(0, JOBS_IN_TURN);
+        if (ids.length >= 10 * JOBS_IN_TURN) letPass();
+      }
+      store.events.publish('cleaned', null, { count: String(ids.length) });
     });
-    const ids = removed.map(({ id }) => id);
     this.emit('cleaned', ids, type === 'waiting' ? 'wait' : type);
     return ids;
   }
@@ -198,8 +214,11 @@ export class Queue<
   }
 
   promoteJobs(_options?: { count?: number }): Promise<void> {
-    return this.withStore(async (store) => {
-      for (const entry of await firstJobs(store, 'delayed', Infinity, true)) await delayJob(store, entry, 0);
+    return this.withStore(async (store, letPass) => {
+      for (const [index, entry] of (await firstJobs(store, 'delayed', Infinity, true)).entries()) {
+        if (index === JOBS_IN_TURN) letPass();
+        await delayJob(store, entry, 0);
+      }
     });
   }
 
@@ -250,20 +269,21 @@ export class Queue<
 
   /** Returns 1 if the limit was added or removed. */
   #setLimit(name: 'concurrency' | 'rate', value: unknown): Promise<number> {
-    return this.withStore(async ({ client, queue }) => {
+    return this.withStore(async ({ client, queue, rate }) => {
       const before = (await client.admin.limits(queue)).override?.[name] ?? null;
       if (before !== null || value !== null) await client.admin.setLimits(queue, { [name]: value });
+      await rate.readGlobal();
       return Number((before === null) !== (value === null));
     });
   }
 
-  /** Stops the workers that have a `limiter` from starting jobs for this long. */
+  /** Starts no job for this long. It needs a global rate limit, or a worker's `limiter`. */
   rateLimit(expireTimeMs: number): Promise<void> {
-    return this.withStore((store) => store.blockStarts(expireTimeMs));
+    return this.withStore((store) => store.rate.block(expireTimeMs));
   }
 
   removeRateLimitKey(): Promise<number> {
-    return this.withStore((store) => deleteRecord(store.windows, ''));
+    return this.withStore((store) => deleteRecord(store.rate.records, ''));
   }
 
   removeDeduplicationKey(id: string): Promise<number> {
@@ -277,6 +297,7 @@ async function deleteRecord<Value>(records: Records<Value>, id: string): Promise
   return Number(view.record !== null);
 }
 
+allowProxies(Queue);
 rejectMembers(Queue, {
   'getWorkers() getWorkersCount() getQueueEvents() getMetrics() getMeta() getVersion()': USE_MONITORING,
   'exportPrometheusMetrics() recordJobCountsMetric()': USE_MONITORING,

@@ -3,9 +3,17 @@ import { Keys } from '../features/keys/index.js';
 import { claimLeftMs } from '../features/tracking/index.js';
 import { Batchers } from '../internal/batcher.js';
 import { newView } from '../state/index.js';
-import { countJobs, type Entry, entryOfStatus, groupOf, hasEnded, pagesOf } from './find-jobs.js';
+import {
+  countJobs,
+  type Entry,
+  entryOfStatus,
+  groupOf,
+  hasEnded,
+  NATIVE_STATES,
+  pagesOf,
+} from './find-jobs.js';
 import type { Keep } from './job-options.js';
-import { type FinishedStatus, type JobState, NATIVE_STATES, type Store } from './store.js';
+import type { FinishedStatus, JobState, Store } from './store.js';
 import { digestOf, keyOf } from './stored-job.js';
 
 const AT_ONCE = 100;
@@ -73,21 +81,25 @@ export async function deleteRecords(
 export async function releaseOriginal(
   store: Store,
   { id, label, nativeId }: Pick<Entry, 'id' | 'label'> & Partial<Entry>,
-  unlessTimed = false,
+  hasFinished = false,
 ): Promise<boolean> {
   const { deduplication } = label.opts;
   if (!deduplication) return false;
   // The record gets the job's native id as its version, so a read is rarely needed.
   const guess = nativeId && !deduplication.ttl ? { ...newView('', nativeId), value: { id } } : undefined;
+  const key = digestOf(String(deduplication.id));
   let isOwn = false;
   await store.originals.update(
-    digestOf(String(deduplication.id)),
+    key,
     (original) => {
-      isOwn = original?.id === id && !original.lockedUntil && !(unlessTimed && original.until);
+      isOwn = original?.id === id && !original.lockedUntil && !(hasFinished && original.until);
       return isOwn ? null : undefined;
     },
     guess,
   );
+  if (!deduplication.keepLastIfActive) return isOwn;
+  if (hasFinished) await store.adder.addSuccessor(key);
+  else if (isOwn) await store.successors.update(key, () => null);
   return isOwn;
 }
 
@@ -120,8 +132,9 @@ export async function deleteRest(store: Store): Promise<void> {
   for (const state of ['succeeded', 'failed', 'cancelled'] as const)
     await connection.feature(Keys).trim(queue, state, 0);
   for (const group of ['open', 'completed', 'failed']) await store.notes.trim(`${queue}:${group}`, 0);
+  await store.successors.trim(queue, 0);
   await store.originals.trim(queue, 0);
-  await store.windows.update('', () => null);
+  await store.rate.records.update('', () => null);
 }
 
 /** Applies `removeOnComplete` and `removeOnFail` when a job has finished. Jobs that finish together share the requests. */
@@ -145,7 +158,6 @@ export class Retention {
   after(entry: Entry, state: FinishedStatus, keep: Keep, hasNotes: boolean): Promise<unknown> | undefined {
     const store = this.#store;
     const steps: Promise<unknown>[] = [];
-    if (entry.label.opts.deduplication) steps.push(releaseOriginal(store, entry, true));
     if (keep.count === 0) {
       if (entry.isTracked || hasNotes || state === 'failed')
         steps.push(deleteJob(store, { ...entry, state }, hasNotes));
@@ -154,6 +166,9 @@ export class Retention {
         steps.push(store.annotate(entry.nativeId, () => ({ end: { state, at: Date.now() } })));
       if ((keep.count ?? keep.age ?? null) !== null) steps.push(this.#trims.of(state).add(keep));
     }
+    // A successor may need the `jobId` that the removal frees.
+    if (entry.label.opts.deduplication)
+      return Promise.all(steps).then(() => releaseOriginal(store, entry, true));
     return steps.length === 0 ? undefined : Promise.all(steps);
   }
 

@@ -4,13 +4,22 @@ import {
   canBrowse,
   type FailedJobsBackend,
   keepsFailedJobs,
-  parseArgument,
 } from '../contract/index.js';
-import { type JobRecords, keptFor, Tracker, UNFINISHED_SECONDS } from '../features/tracking/index.js';
-import { finite } from '../internal/options.js';
+import {
+  type JobRecords,
+  keptFor,
+  type NotedLog,
+  Tracker,
+  UNFINISHED_SECONDS,
+} from '../features/tracking/index.js';
 import type { QueueClient } from '../module/connect-queue.js';
 import type { QueueConnection } from '../queue/index.js';
 import { Records, type RecordType } from '../state/index.js';
+import { Adder } from './add-jobs.js';
+import { Calls, type Patience } from './calls.js';
+import { EventPages } from './event-pages.js';
+import { RateWindow } from './rate-window.js';
+import type { SourceJob } from './stored-job.js';
 
 /** The states in which a job has ended. */
 export type FinishedStatus = 'completed' | 'failed';
@@ -22,9 +31,10 @@ export type JobType = JobState | 'repeat' | 'wait' | 'paused';
 export type JobProgress = string | boolean | number | object;
 
 /** What BullMQ shows of a job and a native job lacks. A job that just succeeds has no notes. */
-export interface Notes {
+export interface Notes extends NotedLog {
+  /** The JSON of `updateData()`. */
+  readonly data?: string;
   readonly progress?: JobProgress;
-  readonly logs?: readonly string[];
   readonly stacktrace?: readonly string[];
   readonly failedReason?: string | undefined;
   readonly processedOn?: number | undefined;
@@ -47,13 +57,8 @@ export interface Original {
   readonly lockedUntil?: number | undefined;
 }
 
-/** The starts of a `limiter` until a time. */
-export interface RateWindow {
-  readonly starts: number;
-  readonly until: number;
-}
-
-export const NATIVE_STATES = { completed: 'succeeded', failed: 'failed' } as const;
+/** The job keeps its first data, so notes with later data must not expire before it runs or is retried. */
+const UPDATED_DATA_MS = 365 * 24 * 3_600_000;
 
 /** One queue of a client, with the records that only BullMQ's behaviour needs. */
 export class Store {
@@ -64,22 +69,28 @@ export class Store {
   readonly statuses: JobRecords;
   readonly notes: Records<Notes>;
   readonly originals: Records<Original>;
-  readonly windows: Records<RateWindow>;
+  /** The jobs of `keepLastIfActive` that wait for an active job, under the same names as `originals`. */
+  readonly successors: Records<SourceJob>;
+  readonly rate: RateWindow;
+  readonly events: EventPages;
+  readonly calls: Calls;
+  readonly adder = new Adder(this);
   readonly idLocks: Records<{ readonly lastsMs: number }>;
 
   constructor(
     readonly client: QueueClient,
     readonly queue: string,
+    patience: Patience = () => [].values(),
   ) {
     this.connection = client.queue.connection;
-    this.connection.state('A BullMQ class');
+    this.calls = new Calls(patience, this.connection.state('A BullMQ class').closed);
     const { backend } = this.connection;
     this.browser = canBrowse(backend) ? backend : null;
     this.failedJobs = keepsFailedJobs(backend) && backend.capabilities.failedJobs === 'yes' ? backend : null;
     this.statuses = this.connection.feature(Tracker).records;
     const lifetime = (delay = 0) => keptFor(UNFINISHED_SECONDS + Math.max(delay, 0) / 1_000);
-    this.notes = this.records<Notes>('notes', ({ end, delay }) => ({
-      expires: lifetime(delay),
+    this.notes = this.records<Notes>('notes', ({ end, delay = 0, data }) => ({
+      expires: lifetime(delay + (data === undefined ? 0 : UPDATED_DATA_MS)),
       listed: { group: `${queue}:${end?.state ?? 'open'}`, position: end ? -end.at : 0 },
     }));
     this.originals = this.records<Original>('original', ({ until, delay, lockedUntil = 0 }) => ({
@@ -87,7 +98,9 @@ export class Store {
       listed: { group: queue, position: 0 },
     }));
     this.idLocks = this.records('adding', ({ lastsMs }) => ({ expires: { inMs: lastsMs } }));
-    this.windows = this.records<RateWindow>('window', ({ until }) => ({ expires: { at: until } }));
+    this.successors = this.records('successor', () => ({ listed: { group: queue, position: 0 } }));
+    this.rate = new RateWindow(this);
+    this.events = new EventPages(this);
   }
 
   records<Value>(kind: string, storage: RecordType<Value>['storage']): Records<Value> {
@@ -98,25 +111,5 @@ export class Store {
   async annotate(nativeId: string, change: (notes: Notes) => Notes): Promise<Notes> {
     const { value } = await this.notes.update(nativeId, (notes) => ({ ...notes, ...change(notes ?? {}) }));
     return value ?? {};
-  }
-
-  /** Uses one start of the rate. Returns 0, or the milliseconds until there is one. */
-  async takeStart(max: number, duration: number): Promise<number> {
-    let waitMs = 0;
-    await this.windows.update('', (window, { now }) => {
-      const { starts, until } =
-        window && window.until > now ? window : { starts: 0, until: now + Math.ceil(duration) };
-      waitMs = starts < max ? 0 : until - now;
-      return waitMs > 0 ? undefined : { starts: starts + 1, until };
-    });
-    return waitMs;
-  }
-
-  async blockStarts(ms: number): Promise<void> {
-    parseArgument('rateLimit()', finite('a number of milliseconds', 0, 1e15), ms);
-    await this.windows.update('', (_, { now }) => ({
-      starts: Number.MAX_SAFE_INTEGER,
-      until: now + Math.ceil(ms),
-    }));
   }
 }

@@ -5,7 +5,7 @@ import type { ScheduleOptions } from '../features/schedules/index.js';
 import { defineJob, type DefinedJobClass } from '../jobs/define-job.js';
 import type { DefinedJob } from '../jobs/index.js';
 import type { PushOptions } from '../queue/index.js';
-import { checkedOptions, type JobsOptions, keepOf, type RepeatOptions } from './job-options.js';
+import { assertFits, checkedOptions, type JobsOptions, keepOf, type RepeatOptions } from './job-options.js';
 
 export interface SourceJob {
   readonly name: string;
@@ -30,12 +30,15 @@ export interface Label {
   readonly attemptsMade?: number | undefined;
   /** The data is stored as a string of JSON, because a native job could not have it. */
   readonly isText?: true | undefined;
+  /** The job got notes before its first delivery. */
+  readonly hasNotes?: true;
   /** Orders the jobs of one producer that finish in the same millisecond. */
   readonly serial?: number | undefined;
   readonly scheduler?: { readonly id: string; readonly repeat: RepeatOptions } | undefined;
 }
 
 export interface StoredForm {
+  readonly name: string;
   readonly job: DefinedJob;
   readonly options: PushOptions;
   readonly label: Label;
@@ -108,6 +111,7 @@ export function storedJobOf(
     throw new InvalidQueueArgumentException(
       `The size of job ${name} exceeds the limit ${opts.sizeLimit} bytes`,
     );
+  if (opts.deduplication?.keepLastIfActive) assertFits(`${call} with keepLastIfActive`, text);
   const copy: unknown = JSON.parse(text);
   const id = source.id ?? (opts.jobId || undefined);
   const isClassName = typeof name === 'string' && name !== '' && name.isWellFormed();
@@ -135,7 +139,7 @@ export function storedJobOf(
     ...(id !== undefined && { uniqueKey: keyOf(id) }),
   };
   const job = new (classOf(isClassName ? name : 'unnamed'))(label.isText ? text : copy);
-  return { job, options, label, size: text.length };
+  return { name, job, options, label, size: text.length };
 }
 
 export interface SourceScheduler {

@@ -1,3 +1,4 @@
+import { warnOnce } from './errors.js';
 import { unsupported, USE_FLOWS } from './job-options.js';
 
 export const USE_MONITORING =
@@ -16,15 +17,6 @@ export function rejectMembers(type: Function, alternatives: Readonly<Record<stri
       Object.defineProperty(type.prototype, name.replace('()', ''), { ...member, configurable: true });
     }
   }
-}
-
-const warned = new Set<string>();
-
-/** A program's standard output stays its own. After 100 warnings there are no more, so that memory stays bounded. */
-export function warnOnce(message: string): void {
-  if (warned.has(message) || warned.size >= 100) return;
-  warned.add(message);
-  process.emitWarning(message, 'KinetisQueueWarning');
 }
 
 /** Warns once in a process about each option that is set, but has no effect. */

@@ -1,10 +1,11 @@
 import { setDeadline } from '../internal/deadline.js';
 import { sleep } from '../internal/time.js';
 import { ignoreOutage } from '../queue/index.js';
+import { oneJob } from './calls.js';
 import { missingJob } from './errors.js';
 import { findJob } from './find-jobs.js';
 import { unsupported } from './job-options.js';
-import type { Outcome } from './outcomes.js';
+import type { Outcome } from './event-pages.js';
 import type { QueueBase } from './queue-base.js';
 import { QueueEvents, tooLarge } from './queue-events.js';
 import type { Store } from './store.js';
@@ -28,10 +29,12 @@ export async function waitForJob(
   const done = new AbortController();
   const { signal } = done;
   const lookUp = async (): Promise<Outcome> => {
+    // An earlier retry of the job comes first. The queue may be closed already.
+    await queue.withStore(() => undefined, oneJob(id, 'read')).catch(() => undefined);
     await events.waitUntilReady();
     const ending = AbortSignal.any([signal, events.closeController.signal]);
     do {
-      const outcome = await events.withStore((store) => storedOutcome(store, id)).catch(ignoreOutage);
+      const outcome = await events.useStore((store) => storedOutcome(store, id)).catch(ignoreOutage);
       const known = outcome === 'gone' ? events.recent.findLast((each) => each[1] === id) : outcome;
       // A jobId may be in use again, and the later outcome may be on its way.
       if (outcome === 'gone') await sleep(known ? ARRIVAL_MS / 4 : ARRIVAL_MS, ending);
@@ -72,7 +75,7 @@ async function confirmed(
   outcome: Outcome,
   signal: AbortSignal,
 ): Promise<Outcome | undefined> {
-  const stored = await events.withStore((store) => storedOutcome(store, outcome[1]));
+  const stored = await events.useStore((store) => storedOutcome(store, outcome[1]));
   if (stored !== 'gone') return stored;
   await sleep(ARRIVAL_MS / 4, signal);
   return outcome;

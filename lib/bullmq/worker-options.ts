@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
-import { finite, integer, positive } from '../internal/options.js';
+import { finite, positive } from '../internal/options.js';
 import { isBackend, type QueueBaseOptions, type Untyped } from './connection.js';
 import type { KeepJobs } from './job-options.js';
 import type { Job } from './public-job.js';
@@ -59,14 +59,17 @@ const CHECKED = v.object({
   limiter: v.nullish(
     v.object({ max: finite('a number of 1 or more', 1), duration: positive('milliseconds') }),
   ),
-  maxStalledCount: v.optional(integer(0)),
-  maxStartedAttempts: v.optional(integer(0)),
+  maxStalledCount: v.optional(v.number()),
+  maxStartedAttempts: v.optional(v.number()),
 });
 const USED = 'name autorun concurrency settings removeOnComplete removeOnFail skipLockRenewal'.split(' ');
 
 export function checkWorkerOptions(opts: WorkerOptions | undefined): asserts opts is WorkerOptions {
   if (!opts?.connection) throw new InvalidQueueArgumentException('Worker requires a connection');
   parseArgument('Worker', CHECKED, opts);
+  for (const name of ['maxStalledCount', 'maxStartedAttempts'] as const)
+    if ((opts[name] ?? 0) < 0)
+      throw new InvalidQueueArgumentException(`${name} must be greater or equal than 0`);
   checkConcurrency(opts.concurrency ?? 1);
   const lock = isBackend(opts.connection) ? [] : ['lockDuration'];
   warnOfUnused('Worker', opts, [...BASE_OPTIONS, ...USED, ...Object.keys(CHECKED.entries), ...lock]);

@@ -1,10 +1,12 @@
 import { randomUUID } from 'node:crypto';
+import { allowProxies } from '../internal/bind-members.js';
 import { unlessAborted } from '../internal/time.js';
 import { withDefaults } from '../module/configuration/option.js';
 import { WORKER_OPTIONS } from '../module/configuration/worker-options.js';
 import { type HostDependencies, workerNameOf } from '../module/worker/build-worker.js';
 import { type LiveOptions, QueueWorker, type WorkerLogger } from '../worker/index.js';
 import { Attempts } from './attempts.js';
+import { UNORDERED } from './calls.js';
 import type { Untyped } from './connection.js';
 import { RateLimitError } from './errors.js';
 import { unsupported } from './job-options.js';
@@ -90,7 +92,10 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     };
     this.#processor = processor as Processor<Untyped, Untyped, Untyped>;
     this.#concurrency = opts.concurrency ?? 1;
-    this.rejectEvents(['locksRenewed'], 'Listen for lockRenewalFailed.');
+    this.addListener('newListener', (event) => {
+      if (event === 'locksRenewed')
+        throw unsupported('The event "locksRenewed"', 'Listen for lockRenewalFailed.');
+    });
     this.#ready = super.waitUntilReady().then(() => void this.emit('ready'));
     this.#ready.catch(() => undefined);
     if (opts.autorun !== false) this.run().catch(this.emitAsError);
@@ -138,7 +143,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     this.#isPaused = true;
     const updating = this.#update();
     if (!doNotWaitActive) await updating;
-    if (!doNotWaitActive && this.#attempts?.running.size)
+    if (!doNotWaitActive && this.#attempts?.isBusy)
       await new Promise<void>((resolve) => this.#onIdle.push(resolve));
     this.emit('paused');
   }
@@ -151,7 +156,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     await this.#update();
   }
 
-  /** Waits for the active jobs, however long they take. With `force`, it requeues them instead. */
+  /** Waits for the active jobs, however long they take. With `force`, they count as stalled instead. */
   override close(force = false): Promise<void> {
     if (force) {
       void this.#native?.forceStop();
@@ -164,7 +169,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   }
 
   rateLimit(expireTimeMs: number): Promise<void> {
-    return this.withStore((store) => store.blockStarts(expireTimeMs));
+    return this.withStore((store) => store.rate.block(expireTimeMs), UNORDERED);
   }
 
   /** Aborts the signal of a job of this worker. Returns false if there is none. */
@@ -184,7 +189,6 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     await this.#running?.catch(() => undefined);
     clearTimeout(this.#holdTimer);
     clearTimeout(this.#idleTimer);
-    await this.#attempts?.outcomes.writing;
     await this.releaseStore();
     this.emit('closed');
   }
@@ -192,7 +196,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   async #run(): Promise<void> {
     const linking = NativeHandlers.current?.takeOver(this.nativeName);
     if (linking === undefined) unlinked.add(this);
-    const prepared = Promise.all([this.withStore((store) => store), linking, this.#ready]);
+    const prepared = Promise.all([this.useStore((store) => store), linking, this.#ready]);
     const [store, handlers] =
       (await unlessAborted(
         prepared.catch((error: unknown) => (this.closing ? null : Promise.reject(error))),
@@ -212,7 +216,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
       hold: (ms) => this.#hold(ms),
       onEnd: () => {
         if (!this.closing) this.#idleTimer?.refresh();
-        if (attempts.running.size === 0) for (const resolve of this.#onIdle.splice(0)) resolve();
+        if (!attempts.isBusy) for (const resolve of this.#onIdle.splice(0)) resolve();
       },
     }));
     const own = {
@@ -272,13 +276,14 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     const hasRoom = (): boolean =>
       !this.closing && !this.#isPaused && (this.#native?.status.running ?? 0) < this.#concurrency;
     if (this.listenerCount('drained') === 0 || !hasRoom()) return;
-    const { ready } = await this.withStore(({ client, queue }) => client.queue.counts(queue));
+    const { ready } = await this.useStore(({ client, queue }) => client.queue.counts(queue));
     if (ready > 0 || !hasRoom()) return;
     if (this.#native?.expectsJobs) this.#idleTimer?.refresh();
     else this.emit('drained');
   }
 }
 
+allowProxies(Worker);
 rejectMembers(Worker, {
   'getNextJob() processJob() extendJobLocks() startStalledCheckTimer()': USE_PROCESSOR,
 });

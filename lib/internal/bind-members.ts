@@ -12,3 +12,24 @@ export function bindMembers<Instance extends object>(instance: Instance): Instan
   }
   return instance;
 }
+
+const TARGET = Symbol('target');
+
+/** Call it in the constructor of a class that `allowProxies()` has changed. */
+export function markTarget(instance: object): void {
+  Object.defineProperty(instance, TARGET, { value: instance });
+}
+
+/** Like `bindMembers()`, but the members stay on the prototype, where tests and tracing replace them. */
+export function allowProxies({ prototype }: { readonly prototype: object }): void {
+  for (const [name, member] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
+    for (const part of ['value', 'get', 'set'] as const) {
+      const original: unknown = member[part];
+      if (name === 'constructor' || typeof original !== 'function') continue;
+      member[part] = function (this: { [TARGET]?: object }, ...args: unknown[]): unknown {
+        return original.apply(this[TARGET] ?? this, args);
+      };
+    }
+    Object.defineProperty(prototype, name, member);
+  }
+}

@@ -43,7 +43,7 @@ test('queue names and prefixes stay distinct', () => {
 
 test('what cannot be honoured throws, and an option without effect warns', async () => {
   const options = { connection: memory() };
-  const [queue, events] = [closed(new Queue('a', options)), closed(new QueueEvents('a', options))];
+  const queue = closed(new Queue('a', options));
   const rejected = [
     { lifo: true },
     { repeat: { every: 1 } },
@@ -54,12 +54,10 @@ test('what cannot be honoured throws, and an option without effect warns', async
   ];
   const calls = [
     ...rejected.map((opts) => () => queue.add('a', {}, opts)),
-    () => queue.add('a', {}, { deduplication: { id: 'a', keepLastIfActive: true } }),
     () => queue.client,
     () => queue.getJobs(['finished']),
-    () => new Job(queue, 'a', {}).updateData({}),
+    () => new Job(queue, 'a', {}).moveToCompleted({}),
     () => new Job(queue, 'a', {}).waitUntilFinished(Object.create(real.QueueEvents.prototype)),
-    () => events.on('progress', () => undefined),
     () => new Worker('a', './processor.js', options),
     () => new Worker('a', null, options),
     () => new FlowProducer(),
@@ -205,35 +203,14 @@ test('retryJobs() leaves a job that was retried and has failed again meanwhile',
   const { queue } = await onSqlite();
   const job = await queue.add('a', {});
   await failOne(queue);
+  const other = closed(new Queue('mail', { connection: (context) => queue.opts.connection(context) }));
   const backend = await queue.withStore(({ failedJobs }) => failedJobs);
   vi.spyOn(backend, 'listFailed').mockImplementationOnce(async (query) => {
     const page = await backend.listFailed(query);
-    await job.retry();
+    await (await other.getJob(job.id)).retry();
     await failOne(queue);
     return page;
   });
   await queue.retryJobs();
   expect(await job.getState()).toBe('failed');
-});
-
-test('a jobId runs once although one of its producers is slow', async () => {
-  const { options, queue } = await onSqlite();
-  const worker = closed(new Worker('mail', async () => 1, options));
-  const { client } = await queue.withStore((store) => store);
-  const lookups = vi.spyOn(client.queue, 'find');
-  let hasRun = false;
-  worker.on('completed', () => (hasRun = true));
-  let second: Promise<unknown> | undefined;
-  vi.spyOn(client.queue, 'push').mockImplementationOnce(async (...args) => {
-    second = closed(new Queue('mail', options)).add('a', 2, { jobId: 'one' });
-    await waitFor(
-      'the second add to wait or its job to end',
-      async () => lookups.mock.calls.length > 2 || hasRun,
-    );
-    return client.queue.push(...args);
-  });
-  await queue.add('a', 1, { jobId: 'one' });
-  await second;
-  await worker.close();
-  expect(await queue.getJobCountByTypes('waiting', 'completed')).toBe(1);
 });

@@ -1,5 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import { Adder } from '../../lib/bullmq/add-jobs.js';
 import { findNative } from '../../lib/bullmq/find-jobs.js';
 import { Store } from '../../lib/bullmq/store.js';
 import { digestOf, storedJobOf } from '../../lib/bullmq/stored-job.js';
@@ -24,10 +23,10 @@ describe.for([
   async function open() {
     const site = await openSite(capabilities);
     const { queue } = site.process((_, call) => sleep(1).then(call));
-    const [store, adder] = [new Store({ queue }, 'default'), new Adder()];
+    const store = new Store({ queue }, 'default');
     return {
       store,
-      add: (...forms) => adder.add(store, forms, undefined),
+      add: (...forms) => store.adder.add(forms),
       names: async () =>
         (await site.servers.jobs.reserve(['default'], 100)).map(({ body }) => JSON.parse(body).class),
     };

@@ -1,6 +1,7 @@
 import { describe, test } from 'vitest';
 import { LONG } from '../support/long.js';
 import { isTested } from '../support/servers.js';
+import { callScenarios } from './support/call-scenarios.js';
 import { jobScenarios } from './support/job-scenarios.js';
 import { onBullMq, type Site, useSite } from './support/program.js';
 import { queueScenarios, randomCalls, redisScenarios } from './support/queue-scenarios.js';
@@ -10,6 +11,7 @@ const SEEDS = Array.from({ length: LONG ? 12 : 1 }, (_, index) => SEED + index);
 const ALL = {
   ...jobScenarios,
   ...queueScenarios,
+  ...callScenarios,
   ...Object.fromEntries(SEEDS.map((seed) => [`random calls of seed ${seed}`, randomCalls(seed, 120)])),
 };
 const expected: Record<string, Promise<unknown[]>> = {};

@@ -8,7 +8,6 @@ export const KNOWN_FAULTS = {
   'On a broker, retryJobs() misses a job that has left the history':
     'retry-ignored: broker retryJobs short-history',
   'retryJobs() brings back a job that remove() has removed': 'remove-ignored: remove retryJobs',
-  'add() overtakes remove()': 'key-not-freed: bullmq remove',
 };
 
 /** What a job has been through. */

@@ -13,7 +13,7 @@ import { findNode } from '../../features/batches/index.js';
 import { Keys } from '../../features/keys/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
 import { Steps } from '../../features/steps/index.js';
-import { detailsOf, type JobAttempt, type JobLog } from '../../features/tracking/index.js';
+import { type JobAttempt, type JobLog, readDetails, Tracker } from '../../features/tracking/index.js';
 import { BOOLEAN, type EntriesOf, strictOptions } from '../../internal/options.js';
 import { displayed, jobIn, type QueueConnection } from '../../queue/index.js';
 import { monitoredWorkers } from './diagnose.js';
@@ -106,7 +106,7 @@ export async function explain(
     ...summary,
     args: summary.args ?? (body ? summarizer.ofBody(summary.queue, body, null).args : null),
     runAt: summary.runAt ?? holder?.runAt ?? null,
-    ...recorded(located, body, summarizer, timeline),
+    ...(await recorded(connection, located, body, summarizer, timeline)),
   };
   const isWaiting = job.state === 'waiting' || (job.state === 'cancelled' && timeline?.isUndoing === true);
   const reasons = isWaiting
@@ -148,14 +148,18 @@ function runningSummary(
   return run ? { ...fieldsOf(id, run.queue), state: 'running' } : null;
 }
 
-function recorded(
+async function recorded(
+  connection: QueueConnection,
   { id, status, stored }: Located,
   body: JobBody | undefined,
   summarizer: Summarizer,
   timeline: StepTimeline | null,
-): Omit<ExplainedJob, keyof JobSummary | 'reasons'> {
+): Promise<Omit<ExplainedJob, keyof JobSummary | 'reasons'>> {
   const record = status?.value;
-  const details = status && !record?.isTemporary ? detailsOf(id, status) : null;
+  const details =
+    status && !record?.isTemporary
+      ? await readDetails(connection.feature(Tracker).records, id, status)
+      : null;
   const redact = summarizer.redactorOf(body?.class ?? record?.name ?? null, body?.args ?? record?.args);
   const failure = stored && 'failure' in stored ? stored.failure : null;
   const redactStep = (step: StepTimeline['steps'][number]): typeof step => ({

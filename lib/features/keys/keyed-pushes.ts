@@ -77,13 +77,13 @@ export class KeyedPush {
   }
 
   get #mayGuess(): boolean {
-    return this.#tries === 0 && this.#rule?.mayGuess === true && !this.#isInTransaction;
+    return this.#tries === 0 && this.#rule !== undefined && !this.#isInTransaction;
   }
 
   async #try(entries: readonly Entry[]): Promise<void> {
     const { connection, holders } = this.#parts;
     for (const entry of entries)
-      entry.conditions = { holds: [...(this.#rule?.holds?.[entry.index] ?? [])], checks: [] };
+      entry.conditions = { holds: [...(this.#rule?.holds[entry.index] ?? [])], checks: [] };
     const direct = entries.filter(({ isOffered }) => !isOffered);
     // The relay of an outbox decides later, and a backend that cannot find a holder decides alone.
     const isDecidedHere =
@@ -99,7 +99,7 @@ export class KeyedPush {
       await this.#askRecords([...firsts, ...contested].filter(({ key }) => key !== null));
     if (this.#rule) await this.#askRule(this.#rule, entries.filter(isReady));
     const sent = firsts.filter((entry) => isReady(entry) && !entry.isOffered);
-    if (sent.length > 0) await this.#send(sent, isDecidedHere);
+    await allEnded(this.#commitsOf(sent).map((each) => this.#send(each, isDecidedHere)));
 
     if (sent.every(({ outcome }) => outcome?.status === 'refused'))
       for (const entry of entries) entry.outcome ??= sent[0]?.outcome;
@@ -153,14 +153,24 @@ export class KeyedPush {
     else if (this.#tries <= 1) entry.conditions?.checks.push(records.replacementOf(key, view, null));
   }
 
-  async #askRule({ take, turn }: KeyRule, entries: readonly Entry[]): Promise<void> {
-    for (const entry of take ? entries : []) {
-      const hold = await take?.(entry.job.id, this.#mayGuess);
-      if (hold === 'busy') entry.conditions = null;
-      else if (hold) entry.conditions?.holds.push(hold);
-      else entry.outcome = DUPLICATE;
-    }
-    if (!this.#mayGuess) await turn?.();
+  async #askRule({ take }: KeyRule, entries: readonly Entry[]): Promise<void> {
+    await this.#inTurns(
+      entries.filter(({ index }) => take[index]),
+      async (entry) => {
+        const holds = await take[entry.index]?.(this.#mayGuess);
+        if (holds === 'busy') entry.conditions = null;
+        else if (holds) entry.conditions?.holds.push(...holds);
+        else entry.outcome = DUPLICATE;
+      },
+    );
+  }
+
+  /** One conflict fails a whole commit. After several, each job with a hold gets its own, so that the call cannot starve. */
+  #commitsOf(entries: readonly Entry[]): (readonly Entry[])[] {
+    const isAlone = ({ conditions }: Entry) =>
+      this.#tries > 2 && conditions?.holds.length && !this.#isInTransaction;
+    const others = entries.filter((entry) => !isAlone(entry));
+    return [...entries.filter(isAlone).map((entry) => [entry]), ...(others.length > 0 ? [others] : [])];
   }
 
   /** Stores the entries in one request, as a call without keys would. */
@@ -295,10 +305,15 @@ export class KeyedPush {
   ): Promise<void> {
     const size = this.#isInTransaction ? 1 : LOOKUPS_AT_ONCE;
     for (let from = 0; from < entries.length; from += size)
-      await Promise.all(entries.slice(from, from + size).map((entry, index) => visit(entry, from + index)));
+      await allEnded(entries.slice(from, from + size).map((entry, index) => visit(entry, from + index)));
   }
 }
 
 function isReady({ outcome, conditions }: Entry): boolean {
   return outcome === undefined && conditions !== null;
+}
+
+/** A call that is still in flight after the error of another could change an outcome that was already returned. */
+async function allEnded(calls: readonly Promise<void>[]): Promise<void> {
+  for (const result of await Promise.allSettled(calls)) if (result.status === 'rejected') throw result.reason;
 }

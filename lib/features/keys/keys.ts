@@ -70,20 +70,20 @@ export class Keys implements WorkerFeature, KeyStore {
       rescheduleInRecord(this.#parts, id, record, delaySeconds);
   }
 
-  /** Pushes a job that joins, replaces or has a rule. */
-  async push(request: PushRequest, rule?: KeyRule): Promise<string | null> {
-    const { requests, store } = this.#prepare([request], rule);
+  /** Pushes a job that joins or replaces. */
+  async push(request: PushRequest): Promise<string | null> {
+    const { requests, store } = this.#prepare([request]);
     return this.#parts.connection.pusher.push(requests[0] as PushRequest, store);
   }
 
-  /** Pushes jobs of which some join, replace or have a rule. */
-  async pushMany(given: readonly PushRequest[], rule?: KeyRule): Promise<(string | null)[]> {
-    const { requests, store } = this.#prepare(given, rule);
+  /** Pushes jobs of which some join or replace. */
+  async pushMany(given: readonly PushRequest[]): Promise<(string | null)[]> {
+    const { requests, store } = this.#prepare(given);
     return this.#parts.connection.pusher.pushMany(requests, store);
   }
 
-  store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {
-    return new KeyedPush(this.#parts, options).store(jobs);
+  store(jobs: readonly NewJob[], options?: StoreOptions, rule?: KeyRule): Promise<readonly StoreOutcome[]> {
+    return new KeyedPush(this.#parts, options, rule).store(jobs);
   }
 
   /** An outage of the state store must not hide the backend's counts. */
@@ -183,7 +183,7 @@ export class Keys implements WorkerFeature, KeyStore {
   }
 
   /** Checks what does not need the encoded jobs. The pusher gets the requests without their `onDuplicate`. */
-  #prepare(given: readonly PushRequest[], rule?: KeyRule) {
+  #prepare(given: readonly PushRequest[]) {
     const { connection, holders } = this.#parts;
     const { delivers } = connection.backend.capabilities;
     const policies: OnDuplicate[] = [];
@@ -208,7 +208,7 @@ export class Keys implements WorkerFeature, KeyStore {
       return { ...request, options: { ...options, track: options.track || true } };
     });
     const store = (jobs: readonly NewJob[], options?: StoreOptions) =>
-      new KeyedPush(this.#parts, options, rule).store(jobs, policies);
+      new KeyedPush(this.#parts, options).store(jobs, policies);
     return { requests, store: delivers ? store : undefined };
   }
 

@@ -84,12 +84,11 @@ export function replaces(next: NextJob, status: JobRecord | null, pushedAt: numb
 export interface KeyRule {
   /** Whether the last tracked job of a key is still kept, and so still has the key. */
   readonly isKept: (id: string) => Promise<boolean>;
-  /** Takes a further key, which has its own record. Returns null if another job has that. */
-  readonly take?: ((id: string, mayGuess: boolean) => Promise<Hold | 'busy' | null>) | undefined;
+  /**
+   * Takes a further key for a job of the call, or returns null if another job has that. The first try may save its reads by
+   * guessing that the key is new.
+   */
+  readonly take: readonly (((mayGuess: boolean) => Promise<Hold[] | 'busy' | null>) | undefined)[];
   /** A further condition for each job of the call. It does not apply in a transaction. */
-  readonly holds?: readonly (readonly Hold[])[];
-  /** The first try saves its reads by assuming that the keys are new. */
-  readonly mayGuess?: boolean;
-  /** Awaited between the reads and the commit. */
-  readonly turn?: (() => Promise<unknown>) | undefined;
+  readonly holds: readonly (readonly Hold[])[];
 }

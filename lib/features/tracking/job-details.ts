@@ -1,6 +1,8 @@
+import * as v from 'valibot';
 import type { JobBody, WireObject } from '../../contract/index.js';
 import { type JobDefinition, secretsOf } from '../../jobs/index.js';
 import { displayed, redactor, storable } from '../../queue/index.js';
+import { Records } from '../../state/index.js';
 import {
   type JobRecord,
   type JobStatus,
@@ -75,6 +77,32 @@ export function detailsOf<Result>(id: string, view: StatusView): JobDetails<Resu
     metadata,
     group,
   };
+}
+
+/** The log of a job of the BullMQ classes. It has its own record, because that job may have no status. */
+export interface NotedLog {
+  readonly logs?: readonly string[];
+  /** These belong to the last lines. Version 0.3.0 copied its lines into the status instead. */
+  readonly logged?: readonly (readonly [at: number, attempt: number])[];
+}
+
+const NOTES = { kind: 'bullmq-notes', schema: v.object({}), storage: () => null };
+
+/** Like `detailsOf()`, with a log that is stored outside the status. */
+export async function readDetails<Result>(
+  { client }: Records<JobRecord>,
+  id: string,
+  view: StatusView,
+): Promise<JobDetails<Result> | null> {
+  const details = detailsOf<Result>(id, view);
+  if (details?.metadata['bullmq'] === undefined) return details;
+  const { logs = [], logged = [] } =
+    (await new Records<NotedLog>(() => client, NOTES).read(`${details.queue}:${id}`)).value ?? {};
+  const noted = logged.flatMap(([at, attempt], index) => {
+    const text = logs.at(index - logged.length);
+    return text === undefined ? [] : { at: new Date(at), attempt, text };
+  });
+  return { ...details, log: { ...details.log, lines: [...details.log.lines, ...noted] } };
 }
 
 /** The error of an attempt whose claim expired. */

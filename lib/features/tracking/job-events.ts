@@ -3,8 +3,14 @@ import { NAME, parseArgument, POSITIVE_SECONDS } from '../../contract/index.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import { sleep, unlessAborted } from '../../internal/time.js';
 import { ignoreOutage } from '../../queue/index.js';
-import { POLL_MS } from '../../state/index.js';
-import { FINISHED_STATES, type FinishedJobState, type JobStatus, statusOf } from './job-record.js';
+import { POLL_MS, type Records, type RecordView } from '../../state/index.js';
+import {
+  FINISHED_STATES,
+  type FinishedJobState,
+  type JobRecord,
+  type JobStatus,
+  statusOf,
+} from './job-record.js';
 import type { JobRecords } from './job-records.js';
 
 /** How often the overlap is read. The polls in between stop at the first job that they know. */
@@ -28,6 +34,8 @@ export type JobOutcomeEvent =
   | { readonly type: FinishedJobState; readonly job: JobStatus }
   | { readonly type: 'gap'; readonly queue: string };
 
+type Poll = () => Promise<JobOutcomeEvent[]>;
+
 const OPTIONS = strictOptions({
   queues: v.pipe(
     must('an array of queue names', v.array(NAME)),
@@ -45,92 +53,117 @@ export function jobEvents(
 ): AsyncGenerator<JobOutcomeEvent, void, undefined> {
   const { queues, since, overlapSeconds, signal } = parseArgument('events()', OPTIONS, options);
   const readers = [...new Set(queues)].flatMap((queue) =>
-    FINISHED_STATES.map(
-      (state) => new HistoryReader(records, queue, state, since.getTime(), overlapSeconds * 1_000),
+    FINISHED_STATES.map((state) =>
+      historyPoll(records, queue, state, since.getTime(), overlapSeconds * 1_000),
     ),
   );
   return stream(readers, AbortSignal.any([records.client.closed, ...(signal ? [signal] : [])]));
 }
 
 async function* stream(
-  readers: readonly HistoryReader[],
+  readers: readonly Poll[],
   signal: AbortSignal,
 ): AsyncGenerator<JobOutcomeEvent, void, undefined> {
   while (!signal.aborted) {
-    const polls = Promise.all(readers.map((reader) => reader.poll().catch(ignoreOutage)));
+    const polls = Promise.all(readers.map((poll) => poll().catch(ignoreOutage)));
     for (const events of (await unlessAborted(polls, signal)) ?? [])
       for (const event of events ?? []) if (!signal.aborted) yield event;
     await sleep(POLL_MS, signal);
   }
 }
 
-/** Follows one list of the history, which has its newest job first. */
-class HistoryReader {
-  /** The times of the outcomes in the overlap that were already returned. */
+/** An item of a followed list. Its key identifies it, and `at` is its time. */
+interface Listed<Item> {
+  readonly key: string;
+  readonly at: number;
+  readonly item: Item;
+}
+
+interface Following<Value, Item> {
+  readonly group: string;
+  /** Earlier items are left out. */
+  readonly from: number;
+  /** How late an item may be written. */
+  readonly overlapMs: number;
+  readonly pageSize: number;
+  itemOf(view: RecordView<Value> & { readonly id: string }): Listed<Item> | null;
+  /** Called before a poll returns items without having met an earlier one. */
+  onNoEarlier?(count: number): Promise<void>;
+}
+
+/** Follows a list of records that has its newest first. */
+export class ListFollower<Value, Item> {
+  /** The times of the items in the overlap that were already returned. */
   readonly #seen = new Map<string, number>();
-  #polledAt: number;
+  #from: number;
   #overlapReadAt = 0;
 
   constructor(
-    private readonly records: JobRecords,
-    private readonly queue: string,
-    private readonly state: FinishedJobState,
-    private from: number,
-    private readonly overlapMs: number,
+    private readonly records: Records<Value>,
+    private readonly list: Following<Value, Item>,
   ) {
-    this.#polledAt = from;
+    this.#from = list.from;
   }
 
-  /** A poll that throws changes nothing. */
-  async poll(): Promise<JobOutcomeEvent[]> {
-    const now = Date.now();
+  /** Returns the new items, oldest first. `now` is on the clock of their times. A poll that throws changes nothing. */
+  async poll(now: number): Promise<Item[]> {
+    const { group, pageSize, overlapMs } = this.list;
     const readsOverlap = now - this.#overlapReadAt >= OVERLAP_POLL_MS;
-    const { fresh, hasMetEarlier } = await this.#read(readsOverlap);
-    const { maxAgeSeconds, maxCount } = this.records.historyOf(this.queue);
-    // A full list may also have been trimmed between two pages.
-    const isFull = async (): Promise<boolean> =>
-      fresh.size >= maxCount ||
-      (fresh.size >= FIRST_PAGE_SIZE &&
-        (await this.records.client.store.count(this.records.kind, this.#group)) >= maxCount);
-    const hasGap = !hasMetEarlier && (now - this.#polledAt > maxAgeSeconds * 1_000 || (await isFull()));
-    this.#polledAt = now;
+    const fresh = new Map<string, Listed<Item>>();
+    let hasMetEarlier = false;
+    for (let cursor: string | null | undefined; cursor !== null;) {
+      const page = await this.records.list(group, cursor === undefined ? FIRST_PAGE_SIZE : pageSize, cursor);
+      cursor = page.cursor;
+      for (const each of page.views.flatMap((view) => this.list.itemOf(view) ?? [])) {
+        if (each.at >= this.#from && !this.#seen.has(each.key)) fresh.set(each.key, each);
+        else hasMetEarlier = true;
+        if (each.at < this.#from || (hasMetEarlier && !readsOverlap)) cursor = null;
+      }
+    }
+    if (!hasMetEarlier) await this.list.onNoEarlier?.(fresh.size);
     for (const [key, { at }] of fresh) this.#seen.set(key, at);
     if (readsOverlap) {
       this.#overlapReadAt = now;
-      this.from = Math.max(this.from, now - this.overlapMs);
-      for (const [key, at] of this.#seen) if (at < this.from) this.#seen.delete(key);
+      this.#from = Math.max(this.#from, now - overlapMs);
+      for (const [key, at] of this.#seen) if (at < this.#from) this.#seen.delete(key);
     }
-    const events = [...fresh.values()].toReversed().map(({ job }) => ({ type: this.state, job }));
-    return hasGap ? [{ type: 'gap', queue: this.queue }, ...events] : events;
+    return [...fresh.values()].toReversed().map(({ item }) => item);
   }
+}
 
-  get #group(): string {
-    return this.records.groupOf(this.queue, this.state);
-  }
-
-  async #read(readsOverlap: boolean) {
-    const fresh = new Map<string, { readonly at: number; readonly job: JobStatus }>();
-    let hasMetEarlier = false;
-    for (let cursor: string | null | undefined; cursor !== null;) {
-      const page = await this.records.list(
-        this.#group,
-        cursor === undefined ? FIRST_PAGE_SIZE : PAGE_SIZE,
-        cursor,
-      );
-      cursor = page.cursor;
-      for (const view of page.views) {
-        const job = statusOf(view.id, view);
-        if (job?.state !== this.state) continue;
-        const key = `${job.id}:${view.value?.finishedAt}`;
-        const at = Math.max(
-          Number(job.finishedAt),
-          this.state === 'cancelled' ? (view.record?.updatedAt ?? 0) : 0,
-        );
-        if (at >= this.from && !this.#seen.has(key)) fresh.set(key, { at, job });
-        else hasMetEarlier = true;
-        if (at < this.from || (hasMetEarlier && !readsOverlap)) cursor = null;
-      }
-    }
-    return { fresh, hasMetEarlier };
-  }
+/** Returns the poll of one list of the history. */
+function historyPoll(
+  records: JobRecords,
+  queue: string,
+  type: FinishedJobState,
+  from: number,
+  overlapMs: number,
+): Poll {
+  const group = records.groupOf(queue, type);
+  const { maxAgeSeconds, maxCount } = records.historyOf(queue);
+  let [polledAt, now, hasGap] = [from, from, false];
+  const follower = new ListFollower<JobRecord, JobOutcomeEvent>(records, {
+    group,
+    from,
+    overlapMs,
+    pageSize: PAGE_SIZE,
+    itemOf(view) {
+      const job = statusOf(view.id, view);
+      if (job?.state !== type) return null;
+      const at = Math.max(Number(job.finishedAt), type === 'cancelled' ? (view.record?.updatedAt ?? 0) : 0);
+      return { key: `${job.id}:${view.value?.finishedAt}`, at, item: { type, job } };
+    },
+    async onNoEarlier(count) {
+      hasGap = now - polledAt > maxAgeSeconds * 1_000 || count >= maxCount;
+      // A full list may also have been trimmed between two pages.
+      hasGap ||=
+        count >= FIRST_PAGE_SIZE && (await records.client.store.count(records.kind, group)) >= maxCount;
+    },
+  });
+  return async () => {
+    [now, hasGap] = [Date.now(), false];
+    const events = await follower.poll(now);
+    polledAt = now;
+    return hasGap ? [{ type: 'gap', queue }, ...events] : events;
+  };
 }

@@ -3,7 +3,7 @@ import { NAME, parseArgument } from '../../contract/index.js';
 import { BOOLEAN, type EntriesOf, oneOf } from '../../internal/options.js';
 import { deletionOptions, timeAgo } from '../../queue/index.js';
 import { assertWritten, PAGE } from '../../state/index.js';
-import { detailsOf, type JobDetails } from './job-details.js';
+import { type JobDetails, readDetails } from './job-details.js';
 import {
   claimLeftMs,
   FINISHED_STATES,
@@ -64,10 +64,12 @@ export class JobHistory {
   }> {
     const { queue, state, limit, cursor, details } = parseArgument('history.list()', LIST_OPTIONS, options);
     const page = await this.#records.list(this.#records.groupOf(queue, state), limit, cursor);
-    return {
-      jobs: page.views.flatMap((view) => (details ? detailsOf : statusOf)(view.id, view) ?? []),
-      cursor: page.cursor,
-    };
+    const jobs = await Promise.all(
+      page.views.map(async (view) =>
+        details ? readDetails(this.#records, view.id, view) : statusOf(view.id, view),
+      ),
+    );
+    return { jobs: jobs.filter((job) => job !== null), cursor: page.cursor };
   }
 
   /** Returns the number of jobs in each state. An expired job may count until a worker removes it. */

@@ -9,7 +9,7 @@ import {
 import { exactResultOf } from '../../queue/index.js';
 import type { ResultOptions, WatchOptions } from '../../state/index.js';
 import { cancelTracked } from './cancellation.js';
-import { detailsOf, type JobDetails } from './job-details.js';
+import { type JobDetails, readDetails } from './job-details.js';
 import { isFinished, type JobRecord, type JobStatus, stateIn, statusOf } from './job-record.js';
 import type { JobRecords } from './job-records.js';
 import { delayOf, type RescheduleOptions, rescheduleTracked } from './reschedule.js';
@@ -40,7 +40,7 @@ export class TrackedJob<Result = unknown> {
 
   /** Like `status()`, with the job's log, its attempts and any arguments that were kept. */
   async details(): Promise<JobDetails<Result> | null> {
-    return detailsOf(this.id, await this.#records.find(this.id));
+    return readDetails(this.#records, this.id, await this.#records.find(this.id));
   }
 
   /**

@@ -30,6 +30,10 @@ export class Program {
     this.queue = this.closeLater(new lib.Queue('{mail}', this.options));
   }
 
+  get isBullMq(): boolean {
+    return this.lib === real;
+  }
+
   closeLater<T extends { close(): Promise<void> }>(closable: T): T {
     this.#open.unshift(closable);
     return closable;

@@ -178,9 +178,40 @@ export function randomCalls(seed: number, steps: number): Scenario {
       data: jobs.length + offset,
       opts: randomOptions(random),
     });
+    let burstData = 100_000;
+    /** Makes calls without awaiting them. BullMQ sends each within a turn of the event loop, but not always at once. */
+    const burst = async () => {
+      const pending: Promise<unknown>[] = [];
+      const id = () => random.pick([...'abcd', some().id]);
+      const addOne = () => queue.add('c', (burstData += 1), randomOptions(random));
+      const choices = [
+        addOne,
+        addOne,
+        addOne,
+        () => queue.remove(id()),
+        () => queue.remove(id()),
+        () => queue.getJob(id()),
+        () => queue.getJobCounts(),
+        () => some().promote(),
+        () => queue.drain(),
+        () => queue.removeDeduplicationKey(random.pick([...'xyz'])),
+      ];
+      while (pending.length < 12) {
+        pending.push(
+          random
+            .pick<() => Promise<unknown>>(choices)()
+            .catch((error) => error),
+        );
+        if (p.isBullMq) await new Promise(setImmediate);
+      }
+      return Promise.all(pending);
+    };
     const calls = Object.entries({
       add,
       addAgain: add,
+      burst,
+      burstAgain: burst,
+      updateData: () => ((job) => job.updateData(job.data + 1_000))(some()),
       addBulk: async () => jobs.push(...(await queue.addBulk([0, 1, 2].map(entry)))),
       work: () => runReadyJobs(p),
       getState: () => some().getState(),

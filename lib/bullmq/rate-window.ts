@@ -1,0 +1,57 @@
+import { parseArgument } from '../contract/index.js';
+import { Limits } from '../features/limits/index.js';
+import { finite } from '../internal/options.js';
+import type { Records } from '../state/index.js';
+import type { Store } from './store.js';
+import type { RateLimiterOptions } from './worker-options.js';
+
+const BLOCKED = Number.MAX_SAFE_INTEGER;
+
+/** Counts the starts of a queue's current window. The backend enforces a global rate, but does not know `rateLimit()`. */
+export class RateWindow {
+  readonly records: Records<{ readonly starts: number; readonly until: number }>;
+  /** The global rate when it was last read. */
+  global: RateLimiterOptions | null = null;
+
+  constructor(private readonly store: Store) {
+    this.records = store.records('window', ({ until }) => ({ expires: { at: until } }));
+  }
+
+  async readGlobal(): Promise<RateLimiterOptions | null> {
+    const rate = (await this.store.connection.feature(Limits).status(this.store.queue, 0)).override?.rate;
+    return (this.global = rate ? { max: rate.max, duration: Math.round(rate.perSeconds * 1_000) } : null);
+  }
+
+  /** Uses one start. Returns 0, or the milliseconds until there is one. */
+  async takeStart(limiter: RateLimiterOptions | undefined): Promise<number> {
+    const { global } = this;
+    if (limiter || !global) return limiter ? this.#count(limiter) : 0;
+    const waitMs = await this.leftMs(BLOCKED);
+    // Only `getRateLimitTtl()` needs this count, so the job does not wait for it.
+    if (waitMs === 0) this.#count({ ...global, max: BLOCKED }).catch(() => undefined);
+    return waitMs;
+  }
+
+  /** Returns how long the window lasts if it has `max` starts, as `getRateLimitTtl()` does. */
+  async leftMs(max = 0): Promise<number> {
+    const { value, now } = await this.records.read('');
+    if (value === null) return max ? 0 : -2;
+    return value.starts >= max ? Math.max(value.until - now, 0) : 0;
+  }
+
+  async block(ms: number): Promise<void> {
+    parseArgument('rateLimit()', finite('a number of milliseconds', 0, 1e15), ms);
+    await this.records.update('', (_, { now }) => ({ starts: BLOCKED, until: now + Math.ceil(ms) }));
+  }
+
+  async #count({ max, duration }: RateLimiterOptions): Promise<number> {
+    let waitMs = 0;
+    await this.records.update('', (window, { now }) => {
+      const { starts, until } =
+        window && window.until > now ? window : { starts: 0, until: now + Math.ceil(duration) };
+      waitMs = starts < max ? 0 : until - now;
+      return waitMs > 0 ? undefined : { starts: starts + 1, until };
+    });
+    return waitMs;
+  }
+}
