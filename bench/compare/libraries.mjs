@@ -75,6 +75,12 @@ const classes = setup('classes', { removes: true }, KEPT, {
   driver: driverAt('bullmq-program'),
   process: 'classes',
 });
+/** The classes keep the data of a finished job, so the native jobs that they are compared with do too. */
+const keptAlike = [
+  setup('tracked-with-data', { tracked: true, keepsData: true }, KEPT, { process: 'tracked' }),
+  setup('tracked-with-key', { tracked: true, keepsData: true, keyed: true }, KEPT, { process: 'tracked' }),
+  { ...classes, name: 'classes-with-id', title: undefined, options: { removes: false, keyed: true } },
+];
 const scoped = setup('request-scoped', { scoped: true }, ['drain.c100'], { process: 'request-scoped' });
 
 /** Some peers need Node 24. The libraries that they are compared with then run on it too. */
@@ -89,6 +95,7 @@ export const comparisons = {
       tracked,
       classes,
       { ...classes, name: 'classes-keeping-jobs', options: { removes: false }, keepsJobs: true },
+      ...keptAlike,
       peer('redis', 'bee-queue', 'Bee-Queue'),
       peer('redis', 'bullmq', 'BullMQ'),
       peer('redis', 'bullmq', 'BullMQ', {

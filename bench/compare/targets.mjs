@@ -67,6 +67,11 @@ const targets = {
       'enqueue.bulk': 1,
     }),
     ...ratios(BUSY, 'classes-keeping-jobs', 'bullmq-keeping-jobs', atLeast(1.2)),
+    ...Object.entries({
+      classes: 'ours',
+      'classes-keeping-jobs': 'tracked-with-data',
+      'classes-with-id': 'tracked-with-key',
+    }).flatMap(([classes, native]) => ratios([...DRAINS, ...SINGLE_AND_BULK], classes, native, atLeast(0.9))),
     ...ratios(['result'], 'tracked', 'bullmq-keeping-jobs', atMost(1.5)),
     ...ratios(['rssMb'], 'tracked', 'nestjs-bullmq', atMost(1)),
   ],

@@ -81,10 +81,10 @@ export class Adder {
 
   /** Adds the job that `keepLastIfActive` has kept for a deduplication id, unless that id is still taken. */
   async addSuccessor(key: string): Promise<void> {
-    const { value, record } = await this.store.successors.read(key);
+    const { value } = await this.store.successors.read(key);
     if (value === null) return;
     const form = storedJobOf(this.store.queue, { ...value, timestamp: Date.now() });
-    idsOf(await addAll(this.store, [{ form, successorVersion: record?.version }]));
+    idsOf(await addAll(this.store, [{ form, successorToken: value.token }]));
   }
 
   /** A transaction may wait for another one, so it has no place in the order. */
@@ -185,7 +185,7 @@ function announce({ events }: Store, adding: Adding, order: number): void {
     if (replaced) events.publish('removed', replaced, { prev: 'delayed' }, order);
     if (replaced) deduplicated(jobId, replaced);
     events.added(jobId, form.name, form.options.delaySeconds ? dueAt : undefined, order);
-  } else if (outcome?.status === 'duplicate' && adding.successorVersion === undefined) {
+  } else if (outcome?.status === 'duplicate' && adding.successorToken === undefined) {
     if (holder === undefined) return events.publish('duplicated', jobId, undefined, order);
     deduplicated(holder, jobId);
     if (delayed) events.publish('delayed', holder, { delay: dueAt }, order);

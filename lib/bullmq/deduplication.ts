@@ -1,6 +1,6 @@
 import type { NewJob, StoreOutcome } from '../contract/index.js';
 import { RESERVED_MS } from '../features/keys/index.js';
-import { randomText } from '../internal/random.js';
+import { randomText, uniqueText } from '../internal/random.js';
 import { ABSENT, type Hold } from '../state/index.js';
 import { type Entry, findJob, hasEnded } from './find-jobs.js';
 import type { DeduplicationOptions } from './job-options.js';
@@ -11,8 +11,8 @@ import { digestOf, type StoredForm } from './stored-job.js';
 /** A job on its way into the queue. */
 export interface Adding {
   readonly form: StoredForm;
-  /** The job comes from this version of a record in `Store.successors`. */
-  readonly successorVersion?: string | undefined;
+  /** The job comes from the record in `Store.successors` that has this token. */
+  readonly successorToken?: string | undefined;
   job?: NewJob | undefined;
   nativeId?: string | undefined;
   outcome?: StoreOutcome | undefined;
@@ -78,7 +78,7 @@ export async function takeDeduplicationId(
   adding: Adding,
   mayGuess: boolean,
 ): Promise<Hold[] | 'busy' | null> {
-  const { form, nativeId, successorVersion } = adding;
+  const { form, nativeId, successorToken } = adding;
   const { id, ttl: givenTtl, replace, reschedule, extend, keepLastIfActive } = ruleOf(adding);
   const key = digestOf(String(id));
   const ttl = keepLastIfActive ? 0 : Math.max(Math.ceil(givenTtl ?? 0), 0);
@@ -95,7 +95,7 @@ export async function takeDeduplicationId(
   if (adding.outcome?.status === 'applied') return null;
   // A `jobId` that is taken comes before the deduplication, and only the next try reads that.
   if (holder && mayGuess && form.label.id !== undefined) return 'busy';
-  if (successorVersion && (holder || successorVersion !== successor.record?.version)) return null;
+  if (successorToken && (holder || successorToken !== successor.value?.token)) return null;
   const found = replace || reschedule || keepLastIfActive ? await findJob(store, holder) : null;
   const delayed = found?.state === 'delayed' && (replace || reschedule) ? found : undefined;
   // A holder that has just ended has not seen this job's data either.
@@ -154,8 +154,10 @@ async function applyRule(store: Store, adding: Adding): Promise<void> {
   if (outcome?.status === 'applied' && delayed) await deleteJob(store, delayed);
   if (outcome?.status !== 'duplicate') return;
   // A successor whose `jobId` is taken would otherwise stay.
-  if (adding.successorVersion && (await findJob(store, form.label.id)) && !(await isTaken(store, key)))
-    await store.successors.deleteIf(key, adding.successorVersion);
+  if (adding.successorToken && (await findJob(store, form.label.id)) && !(await isTaken(store, key)))
+    await store.successors.update(key, (stored) =>
+      stored?.token === adding.successorToken ? null : undefined,
+    );
   if (holder === undefined) return;
   if (delayed)
     await store.client.queue
@@ -164,7 +166,7 @@ async function applyRule(store: Store, adding: Adding): Promise<void> {
   if (keepLastIfActive && adding.isHolderActive) {
     const { name, job, label } = twins?.at(-1)?.form ?? form;
     const data: unknown = label.isText ? JSON.parse(job.data as string) : job.data;
-    await store.successors.update(key, () => ({ name, data, opts: label.opts }));
+    await store.successors.update(key, () => ({ name, data, opts: label.opts, token: uniqueText() }));
     // The holder's worker may have looked for a successor already.
     if (!(await isTaken(store, key))) await store.adder.addSuccessor(key);
   } else if (extend && ttl > 0 && !replace && !keepLastIfActive)

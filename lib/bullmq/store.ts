@@ -70,7 +70,7 @@ export class Store {
   readonly notes: Records<Notes>;
   readonly originals: Records<Original>;
   /** The jobs of `keepLastIfActive` that wait for an active job, under the same names as `originals`. */
-  readonly successors: Records<SourceJob>;
+  readonly successors: Records<SourceJob & { readonly token: string }>;
   readonly rate: RateWindow;
   readonly events: EventPages;
   readonly calls: Calls;

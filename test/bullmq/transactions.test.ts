@@ -5,7 +5,7 @@ import { deferred } from '../support/eventually.js';
 import { connectionTo, describeOnEachServer, newDatabase, openServerOrm } from '../support/sql/servers.js';
 
 describeOnEachServer('add() in a transaction', (driver) => {
-  it('does not wait for another transaction that waits for its jobId', async () => {
+  it('does not wait for another call that waits for its jobId', async () => {
     const database = await newDatabase(driver);
     await migrateSqlQueue(connectionTo(driver, database));
     const orm = await openServerOrm(driver, database);
@@ -25,5 +25,15 @@ describeOnEachServer('add() in a transaction', (driver) => {
       );
     await Promise.all([first, second]);
     expect((await queue.getWaiting()).map(({ data }) => data)).toEqual([1, 3]);
+
+    // A call outside the transaction waits for it too, and must not hold up the calls that the transaction awaits.
+    let blocked;
+    await orm.em.fork().transactional(async (transaction) => {
+      await queue.add('a', 4, { jobId: 'y', transaction });
+      blocked = queue.add('a', 5, { jobId: 'y' });
+      await queue.add('a', 6);
+    });
+    await blocked;
+    expect((await queue.getWaiting()).map(({ data }) => data)).toEqual([1, 3, 4, 6]);
   });
 });

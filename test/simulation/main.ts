@@ -15,6 +15,7 @@ import { simulate } from './simulate.js';
 /** Fewer runs can miss a rare feature by chance. */
 const RUNS_FOR_COVERAGE = 500;
 const MAX_STORIES = 3;
+const CLASSES = [...VOCABULARY.jobs, 'bullmq'];
 const USAGE = `Usage: npm run test:simulation -- [options]
   --seed=N      The first seed. Each further run has the next one. Defaults to a random seed.
   --runs=M      Defaults to 1,000.
@@ -41,8 +42,8 @@ function readOptions() {
     }
     if ('rule' in values && !guaranteeOf(values.rule))
       throw new Error(`--rule must be one of: ${Object.values(GUARANTEES).join(' ')}`);
-    if ('only' in values && !VOCABULARY.jobs.includes(values.only))
-      throw new Error(`--only must be one of: ${VOCABULARY.jobs.join(' ')}`);
+    if ('only' in values && !CLASSES.includes(values.only))
+      throw new Error(`--only must be one of: ${CLASSES.join(' ')}`);
     if (!values.help)
       return {
         seed: randomInt(2 ** 31),

@@ -1,7 +1,8 @@
 // A program that is written for BullMQ, on our classes.
+import { randomUUID } from 'node:crypto';
 import { Queue, Worker } from '../../../dist/lib/bullmq.js';
 
-export async function open({ redis: connection }, { removes }) {
+export async function open({ redis: connection }, { removes, keyed }) {
   // The Redis server of the comparison has no persistence on purpose.
   process
     .removeAllListeners('warning')
@@ -11,10 +12,11 @@ export async function open({ redis: connection }, { removes }) {
     defaultJobOptions: { removeOnComplete: removes, removeOnFail: removes },
   });
   await queue.waitUntilReady();
+  const opts = () => keyed && { jobId: randomUUID() };
   let worker = null;
   return {
-    push: (payload) => queue.add('invoice', payload),
-    pushMany: (payloads) => queue.addBulk(payloads.map((data) => ({ name: 'invoice', data }))),
+    push: (payload) => queue.add('invoice', payload, opts()),
+    pushMany: (payloads) => queue.addBulk(payloads.map((data) => ({ name: 'invoice', data, opts: opts() }))),
     async work(concurrency, onJob) {
       worker = new Worker('bench', async (job) => onJob(job.data), { connection, concurrency });
       await worker.waitUntilReady();

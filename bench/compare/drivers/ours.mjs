@@ -1,6 +1,7 @@
 // The whole package: a Nest application, a job class with an injected provider, a listener for each success, and a log
 // line for each success that is built and discarded. Debug lines are off.
 import 'reflect-metadata';
+import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Inject, Injectable, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -36,7 +37,7 @@ class Listener {
 }
 OnJobEvent(JobSucceeded)(Listener.prototype, 'succeeded');
 
-function jobOver(provider) {
+function jobOver(provider, options) {
   class SendInvoice {
     constructor(invoice, address, at, note) {
       this.invoice = invoice;
@@ -49,12 +50,16 @@ function jobOver(provider) {
       return mailer.handled(this);
     }
   }
-  Job({ name: 'bench.invoice', inject: [provider] })(SendInvoice);
+  Job({ name: 'bench.invoice', inject: [provider], ...options })(SendInvoice);
   Handle()(SendInvoice.prototype, 'handle', Object.getOwnPropertyDescriptor(SendInvoice.prototype, 'handle'));
   return SendInvoice;
 }
 
-const JOBS = { static: jobOver(Static), scoped: jobOver(Scoped) };
+const JOBS = {
+  static: jobOver(Static),
+  scoped: jobOver(Scoped),
+  kept: jobOver(Static, { track: { args: true } }),
+};
 
 const ChunkedInvoice = lib.defineJob?.('bench.chunked-invoice');
 
@@ -84,8 +89,11 @@ async function connectionOf({ name, options }, features) {
   return { backend: () => store, isShared: true };
 }
 
-export async function open(where, { scoped = false, tracked = false, queues, prefetch, fanOut, chunk }) {
-  const SendInvoice = scoped ? JOBS.scoped : JOBS.static;
+export async function open(
+  where,
+  { scoped = false, tracked = false, keepsData, keyed, queues, prefetch, fanOut, chunk },
+) {
+  const SendInvoice = scoped ? JOBS.scoped : keepsData ? JOBS.kept : JOBS.static;
   const job = chunk
     ? (payload) => new ChunkedInvoice(payload)
     : ({ invoice, address, at, note }) => new SendInvoice(invoice, address, at, note);
@@ -112,10 +120,12 @@ export async function open(where, { scoped = false, tracked = false, queues, pre
 
   let pusher = await application();
   const workers = [];
+  const key = () => ({ uniqueKey: randomUUID() });
   const queue = pusher.get(Queue);
   return {
-    push: (payload) => queue.push(job(payload)),
-    pushMany: (payloads) => queue.pushMany(payloads.map(job)),
+    push: (payload) => queue.push(job(payload), keyed && key()),
+    pushMany: (payloads) =>
+      queue.pushMany(payloads.map(keyed ? (each) => ({ job: job(each), ...key() }) : job)),
     result: async (payload) => queue.job(await queue.push(job(payload))).result(),
     async fanOut(parts, parent) {
       if (fanOut === 'flow') {

@@ -1,0 +1,176 @@
+import { once } from 'node:events';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Queue, QueueEvents, Worker } from '../../lib/bullmq.js';
+import { ConnectionFailed, connectQueue, OutcomeUnknown, ServerRefused } from '../../lib/index.js';
+import { sleep } from '../../lib/internal/time.js';
+import { deferred } from '../support/eventually.js';
+import { type Interceptor, memoryServers, wrap } from '../support/feature-fixture.js';
+import { never, slow } from '../support/site.js';
+import { useVirtualTime } from '../support/time.js';
+
+useVirtualTime();
+
+const KINDS = [{ removeOnComplete: true }, {}, { jobId: 'one' }, { deduplication: { id: 'one' } }];
+const dataOf = async (queue: Queue) => (await queue.getWaiting()).map(({ data }) => data);
+
+/** Returns a function that starts a process. All processes share one server. */
+async function openServer() {
+  const { jobs } = await memoryServers({ stateStore: true });
+  return (intercept?: Interceptor) => {
+    const stateStore = () => wrap(jobs.stateStore(), {}, intercept, 'state.');
+    const options = { connection: () => wrap(jobs, { stateStore, close: async () => undefined }, intercept) };
+    const opened = (each) => (onTestFinished(() => void each.close(true)), each.on('error', () => undefined));
+    return {
+      ...options,
+      queue: () => opened(new Queue('mail', options)),
+      events: () => opened(new QueueEvents('mail', options)),
+      worker: (processor, more = {}) => opened(new Worker('mail', processor, { ...options, ...more })),
+    };
+  };
+}
+
+function outageOf(ms: number): Interceptor {
+  const until = Date.now() + ms;
+  return (_, call) => (Date.now() < until ? Promise.reject(new ConnectionFailed('Down.')) : call());
+}
+
+describe('in an outage', () => {
+  test('the calls of two Queue objects wait, and keep their order', async () => {
+    const process = (await openServer())(outageOf(500));
+    const [first, second, calls] = [process.queue(), process.queue(), [] as unknown[]];
+    for (const [data, opts] of KINDS.entries()) await sleep(calls.push(first.add('a', data, opts)));
+    await Promise.all([
+      ...calls,
+      second.remove('one'),
+      first.add('a', 4, { jobId: 'one' }),
+      second.add('a', 5),
+    ]);
+    expect(await dataOf(first)).toEqual([0, 1, 3, 4, 5]);
+  });
+
+  test('the waiting calls are bounded, and give up together', async () => {
+    const queue = (await openServer())(outageOf(65_000)).queue();
+    const calls = [queue.add('a', 1), queue.drain(), queue.add('a', 2)].map((call) =>
+      call.catch((error) => error),
+    );
+    await once(queue, 'error');
+    const many = Array.from({ length: 50_000 }, () => ({ name: 'a', data: {} }));
+    await expect(queue.addBulk(many)).rejects.toThrow(ServerRefused);
+    vi.advanceTimersByTime(61_000);
+    for (const error of await Promise.all(calls)) expect(error).toBeInstanceOf(ConnectionFailed);
+  });
+
+  test.for(KINDS)('jobs with %j are stored once if a request or its reply is lost', async (opts) => {
+    for (const isApplied of [true, false]) {
+      let stores = 0;
+      const queue = (await openServer())(async (name, call, [jobs]) => {
+        if (name !== 'store' || (stores += 1) > 1) return call();
+        if (isApplied) await call();
+        return jobs.map(() => ({ status: 'unknown', error: new OutcomeUnknown('No reply.') }));
+      }).queue();
+      await Promise.all([opts, KINDS[0], KINDS[0], KINDS[0]].map((each, data) => queue.add('a', data, each)));
+      expect(await dataOf(queue)).toEqual([0, 1, 2, 3]);
+    }
+  });
+});
+
+test('an invalid job does not fail the others of its request', async () => {
+  const queue = (await openServer())().queue();
+  const calls = [{}, { note: 'x'.repeat(70_000) }, {}].map((opts, data) => queue.add('a', data, opts));
+  expect((await Promise.allSettled(calls)).map(({ status }) => status)).toEqual([
+    'fulfilled',
+    'rejected',
+    'fulfilled',
+  ]);
+  expect(await dataOf(queue)).toEqual([0, 2]);
+});
+
+test('a jobId that has failed runs once, although one of its producers is slow', async () => {
+  const start = await openServer();
+  const [near, far, processor] = [
+    start().queue(),
+    start(slow(20, () => true)).queue(),
+    vi.fn().mockRejectedValue(new Error('No.')),
+  ];
+  start().worker(processor);
+  const delays = [0, 10, 30, 50, 70];
+  for (const ms of delays) {
+    const add = (queue) => queue.add('a', ms, { jobId: `j${ms}`, removeOnComplete: true });
+    await Promise.all([add(far), sleep(ms).then(() => add(near))]);
+  }
+  await sleep(100);
+  expect(processor.mock.calls.map(([{ data }]) => data)).toEqual(delays);
+});
+
+test('no job is active once pause() has resolved', async () => {
+  const start = await openServer();
+  const queue = start().queue();
+  await queue.addBulk(Array.from({ length: 20 }, () => ({ name: 'a', data: {} })));
+  const worker = start(slow(40, (name) => /reserve|settle/.test(name))).worker(() => sleep(10), {
+    concurrency: 4,
+  });
+  await once(worker, 'completed');
+  await worker.pause();
+  expect(await queue.getActiveCount()).toBe(0);
+});
+
+test('the job of keepLastIfActive runs although the worker of the active one crashes at its end', async () => {
+  const [start, crashed] = [await openServer(), deferred()];
+  const queue = start().queue();
+  const add = (data) => queue.add('a', data, { deduplication: { id: 'one', keepLastIfActive: true } });
+  let isDead = false;
+  await add(1);
+  start(async (name, call) => {
+    const reply = await (isDead ? never : call());
+    if (name === 'settle') crashed.resolve((isDead = true));
+    return reply;
+  }).worker(() => add(2).then(() => null));
+  await crashed.promise;
+  const [job] = await once(
+    start().worker(async () => 1),
+    'completed',
+  );
+  expect(job.data).toBe(2);
+});
+
+test('the events of a job keep their order if its producer is slower than its worker', async () => {
+  const start = await openServer();
+  const [events, heard] = [start().events(), [] as string[]];
+  for (const name of ['waiting', 'active', 'completed']) events.on(name, () => heard.push(name));
+  await Promise.all([
+    events.waitUntilReady(),
+    start()
+      .worker(async () => 1)
+      .waitUntilReady(),
+  ]);
+  await start(slow(10, () => true))
+    .queue()
+    .add('a', {});
+  await once(events, 'completed');
+  expect(heard).toEqual(['waiting', 'active', 'completed']);
+});
+
+test('the native tools show the log of a processor', async () => {
+  const process = (await openServer())();
+  const { id } = await process.queue().add('a', {});
+  await once(
+    process.worker(async (job) => void job.log('sent')),
+    'completed',
+  );
+  const client = await connectQueue(process.connection, { logger: false });
+  for (const { log } of [await client.queue.job(id).details(), (await client.admin.explain(id)).job])
+    expect(log.lines).toMatchObject([{ attempt: 1, text: 'sent' }]);
+  await client.close();
+});
+
+test('an unsupported call in a processor warns once, even if its error is caught', async () => {
+  const process = (await openServer())();
+  const warning = vi.spyOn(globalThis.process, 'emitWarning').mockReturnValue();
+  onTestFinished(() => warning.mockRestore());
+  await process.queue().add('a', {});
+  await once(
+    process.worker((job) => Promise.allSettled([job.extendLock(), job.extendLock()])),
+    'completed',
+  );
+  expect(warning.mock.calls.filter(([message]) => message.includes('extendLock'))).toHaveLength(1);
+});
