@@ -20,7 +20,14 @@ export { Queue, type QueueListener, type QueueOptions } from './bullmq/queue.js'
 export { QueueEvents, type QueueEventsListener, type QueueEventsOptions } from './bullmq/queue-events.js';
 export type { JobSchedulerJson } from './bullmq/schedulers.js';
 export type { FinishedStatus, JobProgress, JobState, JobType } from './bullmq/store.js';
-export { FlowProducer } from './bullmq/unsupported.js';
+export { FlowProducer } from './bullmq/flow-producer.js';
+export type {
+  FlowJob,
+  FlowJob as FlowChildJob,
+  FlowOpts,
+  JobNode,
+  NodeOpts,
+} from './bullmq/flow-producer.js';
 export { Worker, type WorkerListener } from './bullmq/worker.js';
 export type {
   BackoffStrategy,

@@ -4,6 +4,7 @@ import { hasObservable, type JobDelivery, notSubscribed } from '../jobs/index.js
 import { errorText, failureOf } from '../queue/index.js';
 import { isNamed, UnrecoverableError, warnOnce } from './errors.js';
 import { type Entry, entryOfBody } from './find-jobs.js';
+import { assertChildrenDone } from './flow-children.js';
 import { type Keep, keepOf, processors } from './job-options.js';
 import { type Activity, type Job, jobOf, lastFitting } from './job.js';
 import type { QueueBase } from './queue-base.js';
@@ -84,6 +85,7 @@ export class Attempt implements Activity {
     processors.running += 1;
     try {
       this.#assertMayStart(job, stalls);
+      if (entry.label.flow?.failsWithChild) await assertChildrenDone(this.store, entry);
       const returned: unknown = await processor(job, job.token, signal);
       if (hasObservable(returned)) warnOnce(notSubscribed(`The processor of the queue "${owner.name}"`));
       if (this.dueAt === undefined) {

@@ -117,9 +117,11 @@ export class Attempts implements Feature, DeliveryScopes {
       ? new Promise<undefined>((resolve) => this.#waiting.set(attempt, resolve as () => void))
       : undefined;
     if (!isFull) this.running.set(attempt, true);
-    const { opts, hasNotes } = attempt.entry.label;
+    const { opts, hasNotes, flow } = attempt.entry.label;
     const isNew =
-      job.header.serial <= 1 && this.store.browser?.rescheduleJob !== undefined && !opts.delay && !hasNotes;
+      job.header.serial <= 1 &&
+      this.store.browser?.rescheduleJob !== undefined &&
+      !(opts.delay || hasNotes || flow?.isParent);
     return isNew && !this.owner.opts.limiter && !this.store.rate.global
       ? room
       : this.#prepare(attempt, isNew, room);

@@ -5,8 +5,10 @@ import {
   type StoredFailedJob,
   type StoredJob,
 } from '../contract/index.js';
+import { Keys } from '../features/keys/index.js';
 import { isFinished, stateIn, type StatusView } from '../features/tracking/index.js';
 import { jobIn } from '../queue/index.js';
+import { findHeld } from './flow-members.js';
 import { keepOf } from './job-options.js';
 import type { JobState, Store } from './store.js';
 import { keyOf, type Label, labelOf } from './stored-job.js';
@@ -104,12 +106,16 @@ export async function findJob(store: Store, id: string | undefined): Promise<Ent
 
 export async function findByOwnId(store: Store, id: string): Promise<Entry | null> {
   const holder = await store.client.queue.find(keyOf(id), { queue: store.queue });
-  return holder && findNative(store, holder.id);
+  // A parent has its key before it reaches its queue.
+  const found = holder ?? (await store.connection.feature(Keys).lastOf(store.queue, keyOf(id)));
+  return found ? findNative(store, found.id) : null;
 }
 
 /** Looks in the order in which a job moves, so that it is not missed. */
 export async function findNative(store: Store, id: string): Promise<Entry | null> {
   const { queue, browser, failedJobs, statuses } = store;
+  const held = await findHeld(store, id);
+  if (held !== null) return entryOfBody(held, 'waiting-children');
   let status = await statuses.read(id);
   const { value, record, now } = status;
   if (value !== null && (value.queue !== queue || value.state === 'cancelled')) return null;
@@ -143,7 +149,7 @@ export async function* pagesOf(
   firstSize = PAGE_SIZE,
   from?: string,
 ): AsyncGenerator<Entry[]> {
-  if (state === 'waiting-children') return;
+  if ((state as string) === 'none') return;
   let cursor: string | null | undefined = from;
   for (let limit = Math.min(firstSize, PAGE_SIZE); cursor !== null; limit = PAGE_SIZE) {
     const page = await pageOf(store, state, limit, cursor);
@@ -154,6 +160,11 @@ export async function* pagesOf(
 
 async function pageOf(store: Store, state: JobState, limit: number, cursor: string | undefined) {
   const { queue, browser, failedJobs, statuses } = store;
+  if (state === 'waiting-children') {
+    const page = await store.parents.list(queue, limit, cursor);
+    const held = await Promise.all(page.views.map(({ id }) => findHeld(store, id, true)));
+    return { entries: held.map((body) => body && entryOfBody(body, state)), cursor: page.cursor };
+  }
   const query = { queue, limit, ...(cursor !== undefined && { cursor }) };
   const browsed = BROWSED[state];
   const stored = await (state === 'failed'

@@ -40,7 +40,9 @@ export interface DefaultJobOptions {
 }
 
 /** The options of one job. */
-export interface JobsOptions extends DefaultJobOptions {
+export interface JobsOptions extends DefaultJobOptions, Partial<Record<FailureOption, boolean>> {
+  /** Only a `FlowProducer` can set it. */
+  parent?: { id: string; queue: string };
   jobId?: string;
   deduplication?: DeduplicationOptions;
   /** An open database transaction. The job is stored only if it commits. BullMQ has no such option. */
@@ -66,18 +68,31 @@ export interface RepeatOptions {
 /** The largest `priority`. */
 export const PRIORITY_LIMIT = 2 ** 21 - 1;
 
-export const USE_FLOWS = 'Use queue.flow() of the native API (docs/guides/batches.md).';
+export const USE_FLOWS = 'Add a whole tree with FlowProducer, or use native steps (docs/guides/steps.md).';
+
+/** What the failure of a child means for its parent: the native rule, and the flag in `job.parent`. */
+export const FAILURE_OPTIONS = {
+  removeDependencyOnFailure: { rule: 'drop', flag: 'rdof' },
+  failParentOnFailure: { rule: 'release', flag: 'fpof' },
+  ignoreDependencyOnFailure: { rule: 'ignore', flag: 'idof' },
+} as const;
+
+type FailureOption = keyof typeof FAILURE_OPTIONS;
+
+export function failureOptionOf(opts: JobsOptions): FailureOption | undefined {
+  const names = (Object.keys(FAILURE_OPTIONS) as FailureOption[]).filter((name) => opts[name]);
+  if (names.length <= 1) return names[0];
+  throw new InvalidQueueArgumentException(
+    `The following options cannot be used together: ${names.join(', ')}`,
+  );
+}
 
 const UNSUPPORTED = Object.entries({
   lifo: 'Give the other jobs a priority, which makes them run later.',
   repeat: 'Use upsertJobScheduler(), as in BullMQ 6.',
   debounce: 'Use deduplication, as in BullMQ 6.',
   telemetry: 'Use the telemetry of native jobs (docs/operations/observability.md).',
-  parent: USE_FLOWS,
-  failParentOnFailure: USE_FLOWS,
-  continueParentOnFailure: USE_FLOWS,
-  ignoreDependencyOnFailure: USE_FLOWS,
-  removeDependencyOnFailure: USE_FLOWS,
+  continueParentOnFailure: 'Use ignoreDependencyOnFailure or failParentOnFailure.',
 });
 
 const AMOUNT = v.nullish(finite('a number of 0 or more', 0));

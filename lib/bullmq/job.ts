@@ -10,10 +10,11 @@ import { InFlight } from '../internal/in-flight.js';
 import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
 import type { JobDelivery } from '../jobs/index.js';
 import { jobIn } from '../queue/index.js';
-import { oneJob, type Scope, UNORDERED } from './calls.js';
+import { oneJob, READING, type Scope, UNORDERED } from './calls.js';
 import type { Untyped } from './connection.js';
 import { missingJob, wrongState } from './errors.js';
 import { type Entry, findJob, hasEnded } from './find-jobs.js';
+import { type Dependencies, dependenciesOf, JobWithChildren, removeTree } from './flow-children.js';
 import { assertFits, type JobsOptions, MAX_NOTE_BYTES, unsupported, USE_FLOWS } from './job-options.js';
 import type { QueueBase } from './queue-base.js';
 import type { QueueEvents } from './queue-events.js';
@@ -69,7 +70,7 @@ export class Job<
   Result = Untyped,
   Name extends string = string,
   Progress extends JobProgress = JobProgress,
-> {
+> extends JobWithChildren {
   progress = 0 as Progress;
   returnvalue = null as Result;
   stacktrace: string[] | null = null;
@@ -97,6 +98,7 @@ export class Job<
     public opts: JobsOptions = {},
     public id?: string,
   ) {
+    super(opts);
     markTarget(this);
     this.#queue = queue;
     this.delay = opts.delay as number;
@@ -212,7 +214,14 @@ export class Job<
   }
 
   async isWaitingChildren(): Promise<boolean> {
-    return false;
+    return (await this.getState()) === 'waiting-children';
+  }
+
+  protected readDependencies(): Promise<Dependencies> {
+    return this.#queue.withStore(
+      async (store) => dependenciesOf(store, this.#activity?.entry ?? (await findJob(store, this.id))),
+      this.#activity ? UNORDERED : READING,
+    );
   }
 
   async updateProgress(progress: Progress): Promise<void> {
@@ -269,10 +278,15 @@ export class Job<
     }));
   }
 
-  async remove(_options?: { removeChildren?: boolean }): Promise<void> {
+  async remove(options?: { removeChildren?: boolean }): Promise<void> {
     if (this.repeatJobKey !== undefined && this.attemptsStarted === 0 && (await this.isDelayed()))
       throw new Error(`Job ${this.id} belongs to a job scheduler. Call removeJobScheduler() instead.`);
-    if (!(await this.#queue.withStore((store) => removeById(store, this.id), oneJob(this.id))))
+    if (
+      !(await this.#queue.withStore(
+        (store) => removeById(store, this.id, options?.removeChildren),
+        oneJob(this.id),
+      ))
+    )
       throw new Error(`Job ${this.id} could not be removed because it is locked by another worker`);
     this.#queue.emit('removed', this);
   }
@@ -375,9 +389,8 @@ rejectMembers(Job, {
   'changePriority()': 'Remove the job, and add it again.',
   'extendLock()': 'The worker renews its locks. Set lockDuration for longer ones.',
   'moveToCompleted() moveToFailed()': USE_PROCESSOR,
-  'moveToWaitingChildren() getChildrenValues() getDependencies() getDependenciesCount()': USE_FLOWS,
-  'getIgnoredChildrenFailures() getFailedChildrenValues() removeChildDependency() removeUnprocessedChildren()':
-    USE_FLOWS,
+  'moveToWaitingChildren() removeChildDependency() removeUnprocessedChildren()': USE_FLOWS,
+  'getFailedChildrenValues()': 'Use getIgnoredChildrenFailures().',
 });
 
 /** A worker reads no notes for the first delivery of a job without a delay, unless its label asks for that. */
@@ -455,12 +468,16 @@ function throwWithoutData(): never {
 }
 
 /** Returns false if the job is active. */
-export async function removeById(store: Store, id: string | undefined): Promise<boolean> {
+export async function removeById(
+  store: Store,
+  id: string | undefined,
+  withChildren = true,
+): Promise<boolean> {
   // The job may move between the lookup and the removal.
   for (let tries = 0; tries < 2; tries += 1) {
     const entry = await findJob(store, id);
     if (entry === null) return true;
-    if (!(await removeJob(store, entry))) continue;
+    if (!(await (withChildren ? removeTree : removeJob)(store, entry))) continue;
     store.events.publish('removed', entry.id, { prev: entry.state === 'waiting' ? 'wait' : entry.state });
     return true;
   }
@@ -477,6 +494,7 @@ function resetsOf({ resetAttemptsMade, resetAttemptsStarted }: RetryOptions): No
 export async function retryJob(store: Store, entry: Entry, options: RetryOptions = {}): Promise<boolean> {
   const { client, queue, connection } = store;
   const { id, nativeId, label, state } = entry;
+  if (label.flow && state === 'completed') throw unsupported('Retrying a completed job of a flow', USE_FLOWS);
   const cleared = { failedReason: undefined, processedOn: undefined, end: undefined, spent: 0 };
   const notes = await store.annotate(nativeId, () => ({ ...cleared, ...resetsOf(options) }));
   if (state === 'failed' && keepsFailedJobs(connection.backend))

@@ -2,9 +2,9 @@ import type { DynamicModule, Type } from '@nestjs/common';
 import { type DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { QueueConfigurationException } from '../contract/index.js';
 import type { QueueBaseOptions } from './connection.js';
+import { FlowProducer } from './flow-producer.js';
 import { QueueEvents } from './queue-events.js';
 import { Queue } from './queue.js';
-import { FlowProducer } from './unsupported.js';
 import { Worker } from './worker.js';
 
 interface BullModuleClass {

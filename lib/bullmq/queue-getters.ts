@@ -24,7 +24,7 @@ const TYPE = oneOf(...STATES, 'wait', 'paused', 'repeat');
 /** As in BullMQ 6, the jobs of a paused queue are `waiting`. The other types become a state that no job has. */
 export function stateOf(type: JobType): JobState {
   parseArgument('The type of jobs', TYPE, type);
-  if (type === 'paused' || type === 'repeat') return 'waiting-children';
+  if (type === 'paused' || type === 'repeat') return 'none' as JobState;
   return type === 'wait' ? 'waiting' : type;
 }
 
@@ -89,7 +89,7 @@ export abstract class QueueGetters<
 
   /** Counts the jobs that are yet to start. */
   count(): Promise<number> {
-    return this.getJobCountByTypes('waiting', 'prioritized', 'delayed');
+    return this.getJobCountByTypes('waiting', 'prioritized', 'delayed', 'waiting-children');
   }
 
   /** It reads all waiting jobs. */

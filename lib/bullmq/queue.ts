@@ -12,13 +12,12 @@ import {
   type JobsOptions,
   type RepeatOptions,
   unsupported,
-  USE_FLOWS,
 } from './job-options.js';
 import { delayJob, removeById, retryJob } from './job.js';
 import { Job } from './public-job.js';
 import { BASE_OPTIONS } from './queue-base.js';
 import { QueueGetters, stateOf } from './queue-getters.js';
-import { deleteRest, drain, inParts, removeJob } from './remove-jobs.js';
+import { deleteRest, drain, inParts, removeJob, removeParentsOf } from './remove-jobs.js';
 import { findScheduler, type JobSchedulerJson, listSchedulers, upsertScheduler } from './schedulers.js';
 import type { FinishedStatus, JobProgress, JobType } from './store.js';
 import { digestOf, scheduleNameOf, type SourceJob, storedJobOf } from './stored-job.js';
@@ -117,8 +116,11 @@ export class Queue<
   }
 
   /** Returns 0 if the job is active, and otherwise 1. */
-  async remove(jobId: string, _options?: { removeChildren?: boolean }): Promise<number> {
-    const isGone = await this.withStore((store) => removeById(store, jobId), oneJob(jobId));
+  async remove(jobId: string, options?: { removeChildren?: boolean }): Promise<number> {
+    const isGone = await this.withStore(
+      (store) => removeById(store, jobId, options?.removeChildren),
+      oneJob(jobId),
+    );
     if (isGone) this.emit('removed', jobId);
     return Number(isGone);
   }
@@ -167,6 +169,7 @@ export class Queue<
     const ids: string[] = [];
     await this.withStore(async (store, letPass) => {
       old ??= await firstJobs(store, stateOf(type), limit > 0 ? limit : Infinity, true, isOld);
+      await removeParentsOf(store, old);
       while (old.length > 0) {
         const removed = await inParts(old.slice(0, JOBS_IN_TURN), (entry) => removeJob(store, entry));
         ids.push(...removed.map(({ id }) => id));
@@ -190,6 +193,10 @@ export class Queue<
       await inParts(await listSchedulers(this, store), ({ key }) =>
         client.schedules.remove(scheduleNameOf(queue, key)),
       );
+      // A parent in another queue must not wait for a failed child that is gone.
+      const failed = await firstJobs(store, 'failed', Infinity, false, ({ label }) => Boolean(label.flow));
+      await removeParentsOf(store, [...active, ...failed]);
+      await inParts(failed, (entry) => removeJob(store, entry));
       await inParts(active, ({ nativeId }) => client.queue.job(nativeId).cancel());
       await drain(store, true);
       await deleteRest(store);
@@ -305,5 +312,5 @@ rejectMembers(Queue, {
   'getDebounceJobId() removeDebounceKey()': 'Use getDeduplicationJobId() and removeDeduplicationKey().',
   'trimEvents() removeDeprecatedPriorityKey() removeOrphanedJobs()':
     'There is no such data, so remove the call.',
-  'getDependencies()': USE_FLOWS,
+  'getDependencies()': 'Use job.getDependencies().',
 });

@@ -6,12 +6,14 @@ import { newView } from '../state/index.js';
 import {
   countJobs,
   type Entry,
+  entryOfBody,
   entryOfStatus,
   groupOf,
   hasEnded,
   NATIVE_STATES,
   pagesOf,
 } from './find-jobs.js';
+import { afterMember, leaveFlow, parentsOf } from './flow-members.js';
 import type { Keep } from './job-options.js';
 import type { FinishedStatus, JobState, Store } from './store.js';
 import { digestOf, keyOf } from './stored-job.js';
@@ -44,10 +46,10 @@ export async function removeJob(store: Store, entry: Entry): Promise<boolean> {
 export async function deleteJob(store: Store, entry: Entry, hasNotes = true): Promise<boolean> {
   const { client, queue, browser, connection } = store;
   const { nativeId, state } = entry;
-  if (state === 'active') return false;
+  if (state === 'active' || (entry.label.flow && !(await leaveFlow(store, entry)))) return false;
   if (state === 'failed' && keepsFailedJobs(connection.backend)) {
     if (!(await client.admin.failed.forget(nativeId, { queue })) && store.failedJobs !== null) return false;
-  } else if (!hasEnded(state)) {
+  } else if (!hasEnded(state) && state !== 'waiting-children') {
     const isQueued = browser !== null && entry.status === undefined;
     if (
       !(await (isQueued ? client.admin.browse.remove(queue, nativeId) : client.queue.job(nativeId).cancel()))
@@ -59,12 +61,8 @@ export async function deleteJob(store: Store, entry: Entry, hasNotes = true): Pr
 }
 
 /** Does nothing if the status shows that the job has moved on from `state`. */
-export async function deleteRecords(
-  store: Store,
-  { nativeId, isTracked, label }: Entry,
-  state: string,
-  hasNotes = true,
-) {
+export async function deleteRecords(store: Store, entry: Entry, state: string, hasNotes = true) {
+  const { nativeId, isTracked, label } = entry;
   if (isTracked) {
     // Only its status keeps a cancelled job that is still queued from running.
     const { value } = await store.statuses.update(nativeId, (record, view) =>
@@ -74,6 +72,7 @@ export async function deleteRecords(
     if (label.id !== undefined)
       await store.connection.feature(Keys).forgetLast(store.queue, keyOf(label.id), nativeId);
   }
+  if (label.flow) await afterMember(store, entry, { count: 0 });
   if (hasNotes) await store.notes.update(nativeId, () => null);
 }
 
@@ -103,6 +102,12 @@ export async function releaseOriginal(
   return isOwn;
 }
 
+/** As in BullMQ, draining or cleaning the last pending child removes a parent in the same queue. */
+export async function removeParentsOf(store: Store, entries: readonly Entry[]): Promise<void> {
+  for (const body of await parentsOf(store, entries))
+    await removeJob(store, entryOfBody(body, 'waiting-children'));
+}
+
 export async function drain(store: Store, includesDelayed: boolean): Promise<void> {
   const states: JobState[] = ['waiting', 'prioritized', ...(includesDelayed ? ['delayed' as const] : [])];
   const tracked: Entry[] = [];
@@ -112,6 +117,7 @@ export async function drain(store: Store, includesDelayed: boolean): Promise<voi
         ...page.filter(({ isTracked }) => isTracked).map((entry) => ({ ...entry, args: undefined })),
       );
   }
+  await removeParentsOf(store, tracked);
   if (store.browser === null || !isClearing(store.browser)) {
     await inParts(tracked, (entry) => removeJob(store, entry));
     return;
@@ -162,6 +168,7 @@ export class Retention {
       if (entry.isTracked || hasNotes || state === 'failed')
         steps.push(deleteJob(store, { ...entry, state }, hasNotes));
     } else {
+      if (entry.label.flow) steps.push(afterMember(store, entry, state === 'completed' ? keep : undefined));
       if (hasNotes && state === 'completed')
         steps.push(store.annotate(entry.nativeId, () => ({ end: { state, at: Date.now() } })));
       if ((keep.count ?? keep.age ?? null) !== null) steps.push(this.#trims.of(state).add(keep));
@@ -196,6 +203,7 @@ export class Retention {
     const old = views
       .flatMap((view) => entryOfStatus(view.id, view) ?? [])
       .filter((entry) => entry.state === state);
+    await inParts(old, (entry) => leaveFlow(store, entry));
     await inParts(old, (entry) => (isIndexed ? deleteRecords(store, entry, state) : deleteJob(store, entry)));
   }
 

@@ -69,6 +69,8 @@ export class Store {
   readonly statuses: JobRecords;
   readonly notes: Records<Notes>;
   readonly originals: Records<Original>;
+  /** Lists the unfinished parents of flows by their native ids, which begin with their time. */
+  readonly parents: Records<object>;
   /** The jobs of `keepLastIfActive` that wait for an active job, under the same names as `originals`. */
   readonly successors: Records<SourceJob & { readonly token: string }>;
   readonly rate: RateWindow;
@@ -95,6 +97,10 @@ export class Store {
     }));
     this.originals = this.records<Original>('original', ({ until, delay, lockedUntil = 0 }) => ({
       expires: until === undefined ? lifetime(delay) : { at: Math.max(until, lockedUntil) },
+      listed: { group: queue, position: 0 },
+    }));
+    this.parents = this.records('parent', () => ({
+      expires: lifetime(365 * 24 * 3_600_000),
       listed: { group: queue, position: 0 },
     }));
     this.idLocks = this.records('adding', ({ lastsMs }) => ({ expires: { inMs: lastsMs } }));

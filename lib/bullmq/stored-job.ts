@@ -2,10 +2,18 @@
 import { createHash } from 'node:crypto';
 import { InvalidQueueArgumentException, isName, type StoredBackoff } from '../contract/index.js';
 import type { ScheduleOptions } from '../features/schedules/index.js';
-import { defineJob, type DefinedJobClass } from '../jobs/define-job.js';
+import { type DefinedJobClass, defineJob } from '../jobs/define-job.js';
 import type { DefinedJob } from '../jobs/index.js';
 import type { PushOptions } from '../queue/index.js';
-import { assertFits, checkedOptions, type JobsOptions, keepOf, type RepeatOptions } from './job-options.js';
+import {
+  assertFits,
+  checkedOptions,
+  type JobsOptions,
+  keepOf,
+  type RepeatOptions,
+  unsupported,
+  USE_FLOWS,
+} from './job-options.js';
 
 export interface SourceJob {
   readonly name: string;
@@ -17,6 +25,7 @@ export interface SourceJob {
   readonly id?: string | undefined;
   readonly attemptsMade?: number | undefined;
   readonly scheduler?: Label['scheduler'];
+  readonly flow?: Label['flow'];
 }
 
 /** What the metadata says about a job. */
@@ -35,6 +44,8 @@ export interface Label {
   /** Orders the jobs of one producer that finish in the same millisecond. */
   readonly serial?: number | undefined;
   readonly scheduler?: { readonly id: string; readonly repeat: RepeatOptions } | undefined;
+  readonly flow?:
+    { queueName: string; prefix: string; isParent: boolean; failsWithChild: boolean } | undefined;
 }
 
 export interface StoredForm {
@@ -106,6 +117,7 @@ export function storedJobOf(
 ): StoredForm {
   const { name, data = {}, attemptsMade = 0 } = source;
   const opts = checkedOptions(call, source.opts ?? {});
+  if (opts.parent && !source.flow) throw unsupported(`${call}: the option parent`, USE_FLOWS);
   const text = JSON.stringify(data) ?? '{}';
   if (opts.sizeLimit && Buffer.byteLength(text) > opts.sizeLimit)
     throw new InvalidQueueArgumentException(
@@ -123,6 +135,7 @@ export function storedJobOf(
     name: isClassName ? undefined : String(name ?? ''),
     attemptsMade: attemptsMade || undefined,
     scheduler: source.scheduler,
+    flow: source.flow,
     isText: text.includes('\\ud') || isDeeper(copy, MAX_LEVELS) || undefined,
     serial: isPlain ? undefined : (serial += 1),
   };

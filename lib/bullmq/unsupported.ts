@@ -1,5 +1,5 @@
 import { warnOnce } from './errors.js';
-import { unsupported, USE_FLOWS } from './job-options.js';
+import { unsupported } from './job-options.js';
 
 export const USE_MONITORING =
   'Use the dashboard, QueueAdmin or OpenTelemetry (docs/operations/observability.md).';
@@ -26,13 +26,5 @@ export function warnOfUnused(subject: string, options: object, used: readonly st
     warnOnce(
       `The option ${name} of ${subject} has no effect. See docs/guides/bullmq-classes.md, and remove it.`,
     );
-  }
-}
-
-/** BullMQ's flows are not supported, so the constructor throws. */
-// oxlint-disable-next-line typescript/no-extraneous-class -- programs call it with `new`
-export class FlowProducer {
-  constructor(_options?: unknown) {
-    throw unsupported('FlowProducer', USE_FLOWS);
   }
 }

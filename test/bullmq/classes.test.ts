@@ -5,7 +5,7 @@ import Database from 'better-sqlite3';
 import * as real from 'bullmq';
 import { defer } from 'rxjs';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { FlowProducer, Job, Queue, QueueEvents, Worker } from '../../lib/bullmq.js';
+import { Job, Queue, QueueEvents, Worker } from '../../lib/bullmq.js';
 import { priorityOf, queueNameOf } from '../../lib/bullmq/stored-job.js';
 import { connectQueue, defineJob, InvalidQueueArgumentException, memory } from '../../lib/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
@@ -60,7 +60,6 @@ test('what cannot be honoured throws, and an option without effect warns', async
     () => new Job(queue, 'a', {}).waitUntilFinished(Object.create(real.QueueEvents.prototype)),
     () => new Worker('a', './processor.js', options),
     () => new Worker('a', null, options),
-    () => new FlowProducer(),
   ];
   for (const call of calls)
     await expect(async () => call(), String(call)).rejects.toThrow(InvalidQueueArgumentException);

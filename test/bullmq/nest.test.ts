@@ -1,5 +1,6 @@
 import {
   BullModule,
+  InjectFlowProducer,
   InjectQueue,
   OnQueueEvent,
   OnWorkerEvent,
@@ -10,7 +11,7 @@ import {
 } from '@nestjs/bullmq';
 import { Injectable, type ModuleMetadata } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { type Job, type Queue, UnrecoverableError } from 'bullmq';
+import { type FlowProducer, type Job, type Queue, UnrecoverableError } from 'bullmq';
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
 import * as ours from '../../lib/bullmq.js';
 import {
@@ -114,6 +115,24 @@ test.runIf(isTested('redis'))(
 test('the same application runs on our classes', async () => {
   ours.useKinetisQueue(BullModule);
   await expectMail({ connection: memory(), forceDisconnectOnShutdown: true });
+});
+
+test.for([
+  ['registerFlowProducer', {}],
+  ['registerFlowProducerAsync', { useFactory: () => ({}) }],
+] as const)('%s() provides a producer whose trees reach the processors', async ([register, options]) => {
+  @Injectable()
+  class Campaigns {
+    constructor(@InjectFlowProducer('campaigns') readonly flows: FlowProducer) {}
+  }
+  ours.useKinetisQueue(BullModule);
+  const imports = [BullModule[register]({ name: 'campaigns', ...options })];
+  const app = await (await compile({ connection: memory() }, { imports, providers: [Campaigns] })).init();
+  const mail = (to: string) => ({ name: 'welcome', queueName: '{mail}', data: { to } });
+  const { job } = await app.get(Campaigns).flows.add({ ...mail('ada'), children: [mail('bob')] });
+  expect(await job.waitUntilFinished(app.get(MailEvents).queueEvents)).toBe('sent to ada');
+  expect(Object.values(await job.getChildrenValues())).toEqual(['sent to bob']);
+  await app.close();
 });
 
 test('a waiting job goes to the native handler of its name, and the others to the processor', async () => {

@@ -2,6 +2,7 @@ import { describe, test } from 'vitest';
 import { LONG } from '../support/long.js';
 import { isTested } from '../support/servers.js';
 import { callScenarios } from './support/call-scenarios.js';
+import { flowScenarios } from './support/flow-scenarios.js';
 import { jobScenarios } from './support/job-scenarios.js';
 import { onBullMq, type Site, useSite } from './support/program.js';
 import { queueScenarios, randomCalls, redisScenarios } from './support/queue-scenarios.js';
@@ -12,6 +13,7 @@ const ALL = {
   ...jobScenarios,
   ...queueScenarios,
   ...callScenarios,
+  ...flowScenarios,
   ...Object.fromEntries(SEEDS.map((seed) => [`random calls of seed ${seed}`, randomCalls(seed, 120)])),
 };
 const expected: Record<string, Promise<unknown[]>> = {};

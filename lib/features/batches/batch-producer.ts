@@ -23,14 +23,15 @@ import {
   newId,
   type PushSpans,
   type QueueConnection,
+  templateOf,
 } from '../../queue/index.js';
 import { assertWritten, dueAtTime } from '../../state/index.js';
-import { type BatchRequest, MAX_MEMBERS, type Steps } from './batch-options.js';
+import { type BatchRequest, MAX_MEMBERS, parseFlow, type Steps } from './batch-options.js';
 import type { BatchRecord, Callback } from './batch-record.js';
 import type { BatchRecords, MemberReport } from './batch-records.js';
 import { Batches } from './batches.js';
 import { labelPages, type MemberLabel } from './member-labels.js';
-import { chunkOf, MEMBER, MemberStates, type Tally } from './member-states.js';
+import { chunkOf, type Dependent, FAILURE_RULES, MEMBER, MemberStates, type Tally } from './member-states.js';
 
 /** One call of the backend stays below the limits of `pushMany()`. A character has at most three bytes. */
 const PART = { maxCount: 5_000, maxSize: 2_500_000 };
@@ -97,6 +98,38 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
     return { outcomes, result: idsOf(members, outcomes) };
   });
   return { id, ids };
+}
+
+export type TreeMember = Pick<Dependent, 'after' | 'onFailure'> & {
+  id: string;
+  name: string;
+  request: Steps[0];
+};
+
+/** Checks and encodes a tree of tracked jobs. Returns the call that stores it without starting it, and is safe to repeat. */
+export function prepareTree(connection: QueueConnection, id: string, tree: readonly TreeMember[]) {
+  if (chunkOf(tree.length - 1) > 0)
+    throw new InvalidQueueArgumentException('add(): a flow can have at most 20000 jobs. Split it.');
+  const { records } = connection.feature(Batches);
+  const dependents = tree.map((member, index) => ({ ...member, index, runAnyway: false }));
+  const flow = { names: tree.map(({ name }) => name), dependents };
+  const request = { ...parseFlow({}, { deadlineSeconds: 365 * 24 * 3_600 }), flow };
+  const held = dependents.map(({ index, name, ...member }) => {
+    const pushes: Pushes = [
+      { ...(connection.pusher.check([member.request])[0] as CheckedPush), id: member.id },
+    ];
+    const job = encodePush(pushes[0], null, [], { id, index, name });
+    assertMember(pushes, undefined, request.deadlineSeconds);
+    // This throws for a job that a record or the backend cannot take.
+    templateOf(pushes[0], connection.backend, job);
+    return { key: index, pushes, job };
+  });
+  const members = held.map(({ pushes }) => pushes);
+  const { batch, parts } = firstRecords({ connection, records, id, request, members, held }, []);
+  return async (): Promise<void> => {
+    assertWritten(await Promise.all(parts.map((write) => records.client.write(write))));
+    assertWritten([await records.client.write(records.creationOf(id, batch))]);
+  };
 }
 
 /** Adds members to a batch. Only one of its own jobs may add to a sealed batch, which cannot finish while that job runs. */
@@ -221,7 +254,8 @@ async function storeInTransaction(creation: Creation): Promise<readonly StoreOut
 }
 
 /** Returns a new batch that has the held jobs and the `stored` members, and the writes that create its parts. */
-function firstRecords({ records, id, request, members, held }: Creation, stored: readonly MemberReport[]) {
+function firstRecords(creation: Omit<Creation, 'queued' | 'spans'>, stored: readonly MemberReport[]) {
+  const { records, id, request, members, held } = creation;
   const { flow, deadlineSeconds, retentionSeconds } = request;
   const tallies: Record<number, Tally> = {};
   const batch: BatchRecord = {
@@ -235,7 +269,7 @@ function firstRecords({ records, id, request, members, held }: Creation, stored:
     deadlineMs: Math.ceil(deadlineSeconds * 1_000),
     retentionMs: retentionSeconds && Math.ceil(retentionSeconds * 1_000),
     finishedAt: null,
-    numbered: request.members.length,
+    numbered: members.length,
     sealsWhenFull: !request.open,
     tallies,
     callbacks: Object.fromEntries(request.callbacks.map(([name]) => [name, 'held'])),
@@ -250,7 +284,8 @@ function firstRecords({ records, id, request, members, held }: Creation, stored:
       ),
   );
   const graph = flow?.dependents.map(
-    ({ index, runAnyway, after }) => [index, Number(runAnyway), ...after] as const,
+    ({ index, runAnyway, onFailure, after }) =>
+      [index, onFailure ? FAILURE_RULES.indexOf(onFailure) + 2 : Number(runAnyway), ...after] as const,
   );
   if (graph !== undefined) parts.push(records.parts(id, 'graph', batch).creationOf('0', graph));
   for (const [key, page] of labelPages(0, labelsOf(members, flow?.names)))

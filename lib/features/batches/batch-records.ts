@@ -31,6 +31,7 @@ import { type MemberFailure, pushedAtTime } from './member-failure.js';
 import {
   chunkOf,
   type Dependent,
+  FAILURE_RULES,
   MEMBER,
   type MemberState,
   MemberStates,
@@ -81,8 +82,8 @@ interface Parts {
   /** By member. Null stands for a large result, which is a `result` of its own. */
   readonly results: Readonly<Record<number, MemberResult | null>>;
   readonly result: MemberResult;
-  /** Lists of numbers, so that the largest graph fits into a record. */
-  readonly graph: readonly (readonly [index: number, runAnyway: number, ...after: number[]])[];
+  /** Lists of numbers, so that the largest graph fits into a record. Mode 1 is `runAnyway`, and `FAILURE_RULES` follow. */
+  readonly graph: readonly (readonly [index: number, mode: number, ...after: number[]])[];
   readonly states: string;
   readonly labels: LabelPage;
 }
@@ -255,7 +256,12 @@ export class BatchRecords extends Records<BatchRecord> {
     const graph =
       graphs.get(id) ??
       this.readPart(id, 'graph', 0).then((lists) =>
-        (lists ?? []).map(([index, runAnyway, ...after]) => ({ index, runAnyway: runAnyway === 1, after })),
+        (lists ?? []).map(([index, mode, ...after]) => ({
+          index,
+          runAnyway: mode === 1,
+          onFailure: FAILURE_RULES[mode - 2],
+          after,
+        })),
       );
     graph.catch(() => graphs.delete(id));
     graphs.delete(id);

@@ -165,6 +165,11 @@ export class Batches implements Feature {
     await this.#enqueue(id, await this.#writeJournal(id, reports, true));
   }
 
+  /** Releases the leaves of a tree, through a report that changes no member. It is safe to repeat. */
+  startTree(id: string): Promise<void> {
+    return this.applyDurably(id, [{ index: 0, state: MEMBER.queued }]);
+  }
+
   async #flush(): Promise<void> {
     this.#flushes += 1;
     for (const line of this.#waiting.values()) line.checkPause?.();

@@ -26,6 +26,7 @@ const { absent, held, released, retried, queued, succeeded, failed, cancelled, s
 const REPLACES: Partial<Record<MemberState, readonly MemberState[]>> = {
   [queued]: [absent],
   [retried]: [failed],
+  [skipped]: [held, skipped],
   [failed]: [absent, released, retried, queued],
   [cancelled]: [absent, released, retried, queued, failed],
   [succeeded]: [absent, released, retried, queued, failed, cancelled],
@@ -49,7 +50,12 @@ export interface Dependent {
   readonly index: number;
   readonly after: readonly number[];
   readonly runAnyway: boolean;
+  /** Every job of a tree has this, with or without dependencies. */
+  readonly onFailure?: (typeof FAILURE_RULES)[number] | undefined;
 }
+
+/** A failed job of a tree blocks its parent, is ignored or dropped by it, or releases it at once. */
+export const FAILURE_RULES = ['block', 'ignore', 'drop', 'release'] as const;
 
 export function chunkOf(index: number): number {
   return Math.floor(index / CHUNK_SIZE);
@@ -88,9 +94,9 @@ export class MemberStates {
     this.#states[index - this.#first] = state.charCodeAt(0);
   }
 
-  /** Ignores a report that is repeated or out of date. */
+  /** Ignores a report that is repeated or out of date. A report of `skipped` cancels a job that is not released yet. */
   report(index: number, state: MemberState): void {
-    if (REPLACES[state]?.includes(this.get(index))) this.set(index, state);
+    if (REPLACES[state]?.includes(this.get(index))) this.set(index, state === skipped ? cancelled : state);
   }
 
   /** Call after a push. A member may have finished already. */
@@ -105,10 +111,23 @@ export class MemberStates {
     return found;
   }
 
+  /** Whether the parent of a job in a tree waits for that job. */
+  isAwaited(index: number, tree: readonly Dependent[]): boolean {
+    const state = this.get(index);
+    return state === failed ? tree[index]?.onFailure === 'block' : state !== succeeded && state !== cancelled;
+  }
+
   /** Releases or skips the jobs of a flow that have not been pushed. A skipped job is held again after a retry. */
   advanceFlow(dependents: readonly Dependent[], isCancelled = false): void {
-    for (const { index, after, runAnyway } of dependents) {
+    for (const { index, after, runAnyway, onFailure } of dependents) {
       if (this.get(index) !== held && this.get(index) !== skipped) continue;
+      if (onFailure !== undefined) {
+        const releases = (each: number) =>
+          dependents[each]?.onFailure === 'release' && this.get(each) === failed;
+        const isDue = after.some(releases) || !after.some((each) => this.isAwaited(each, dependents));
+        this.set(index, isDue && !isCancelled ? released : held);
+        continue;
+      }
       let isWaiting = isCancelled;
       let isBlocked = false;
       for (const state of after.map((each) => this.get(each))) {

@@ -118,6 +118,20 @@ export class Keys implements WorkerFeature, KeyStore {
     }
   }
 
+  /** Gives a key to a job that is pushed later, unless its last job is kept. Only pushes with a rule respect that. */
+  async takeLast(queue: string, uniqueKey: string, id: string, isKept: KeyRule['isKept']): Promise<boolean> {
+    const key = keyIdOf(queue, hashUniqueKey(uniqueKey));
+    const { value } = await this.#parts.nextJobs.records.update(key, async (state) => {
+      if (state?.last && (state.last.id === id || (await isKept(state.last.id)))) return undefined;
+      return { ...(state ?? UNUSED_KEY), last: { id, pushedAt: Date.now() } };
+    });
+    return value?.last?.id === id;
+  }
+
+  async lastOf(queue: string, uniqueKey: string): Promise<KeyState['last']> {
+    return (await this.#read(keyIdOf(queue, hashUniqueKey(uniqueKey)))).value?.last;
+  }
+
   /** Call when the status of a key's last job was deleted. The key's record would stay for the whole retention. */
   async forgetLast(queue: string, uniqueKey: string, id: string): Promise<void> {
     await this.#parts.nextJobs.records.update(keyIdOf(queue, hashUniqueKey(uniqueKey)), (state) =>

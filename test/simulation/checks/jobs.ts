@@ -119,6 +119,8 @@ function* statusesAgree(ledger: Ledger, job: Job) {
     if (
       !isOpen(before) &&
       !isResumed &&
+      // Exception: a delayed request is recognized only while the job's status is kept.
+      !(job.isBullMq && job.tags.has('late-request') && ledger.mayBeUnrecognized(job)) &&
       !(before === 'failed' && (isRetried || state === 'cancelled' || job.tags.has('reject')))
     )
       yield broken`outcome-changed: ${job} was ${before}, and then ${state}.`;

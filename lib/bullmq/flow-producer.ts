@@ -1,0 +1,203 @@
+import {
+  Batches,
+  memberIdOf,
+  newTreeId,
+  prepareTree,
+  readChildren,
+  type TreeMember,
+} from '../features/batches/index.js';
+import { Keys } from '../features/keys/index.js';
+import { requestOf } from '../queue/index.js';
+import { assertAddable } from './add-jobs.js';
+import type { QueueBaseOptions, Untyped } from './connection.js';
+import { warnOnce } from './errors.js';
+import { findJob, findNative } from './find-jobs.js';
+import { FAILURE_OPTIONS, failureOptionOf, type JobsOptions, unsupported } from './job-options.js';
+import { loadJob } from './job.js';
+import { Job } from './public-job.js';
+import { QueueBase } from './queue-base.js';
+import { Queue, type QueueOptions } from './queue.js';
+import { inParts } from './remove-jobs.js';
+import { Store } from './store.js';
+import { keyOf, type Label, storedJobOf } from './stored-job.js';
+
+/** A job that runs after its children. */
+export interface FlowJob {
+  name: string;
+  queueName: string;
+  data?: Untyped;
+  prefix?: string;
+  opts?: Omit<JobsOptions, (typeof NOT_IN_FLOWS)[number]>;
+  children?: FlowJob[];
+}
+
+/** The `defaultJobOptions` of a flow's jobs, by the name of their queue. */
+export interface FlowOpts {
+  queuesOptions: Record<string, Omit<QueueOptions, 'connection' | 'prefix'>>;
+}
+
+/** A stored job with its children. */
+export interface JobNode {
+  job: Job;
+  children?: JobNode[];
+}
+
+/** Where `getFlow()` begins. It reads 10 levels and 20 children of each job by default. */
+export interface NodeOpts extends Pick<FlowJob, 'queueName' | 'prefix'> {
+  id: string;
+  depth?: number;
+  maxChildren?: number;
+}
+
+type Member = TreeMember & { readonly queue: string; readonly label: Label };
+
+const NOT_IN_FLOWS = ['parent', 'deduplication', 'transaction', 'repeat'] as const;
+
+/**
+ * BullMQ's `FlowProducer`, for trees whose jobs are all known when they are added.
+ *
+ * @publicApi
+ */
+export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
+  readonly opts: QueueBaseOptions;
+  /** The returned jobs make their calls through these. */
+  readonly #queues = new Map<string, Queue>();
+
+  constructor(given?: QueueBaseOptions) {
+    const opts = { prefix: 'bull', ...given, connection: given?.connection ?? {} };
+    super('flow-producer', opts);
+    this.opts = opts;
+  }
+
+  /** Stores the whole tree or none of it. It stores nothing if the `jobId` of the root is taken. */
+  async add(flow: FlowJob, opts?: FlowOpts): Promise<JobNode> {
+    return (await this.addBulk([flow], opts))[0] as JobNode;
+  }
+
+  /** Checks all trees, and then stores one after another. */
+  async addBulk(flows: FlowJob[], opts?: FlowOpts): Promise<JobNode[]> {
+    if (this.closing) throw new Error('Connection is closed.');
+    const trees = flows.map((flow) => this.#treeOf(flow, opts));
+    let steps: (() => Promise<void>)[] | undefined;
+    await this.withStore(async (store) => {
+      if (store.browser === null)
+        throw unsupported('FlowProducer on a broker', 'Use the native queue.flow().');
+      steps ??= (await Promise.all(trees.map(({ id, members }) => stepsOf(store, id, members)))).flat();
+      // A repeated call goes on with the step that failed. Storing a tree again after it has finished would run it twice.
+      for (; steps[0] !== undefined; steps.shift()) await steps[0]();
+    });
+    return trees.map(({ root }) => root);
+  }
+
+  /** As in BullMQ, it returns undefined for an unknown job. */
+  getFlow({ id: rootId, depth = 10, maxChildren = 20, ...root }: NodeOpts): Promise<JobNode> {
+    return this.withStore(async ({ client, connection }) => {
+      const read = async (nativeName: string, id: string, level: number): Promise<JobNode[]> => {
+        const store = new Store(client, nativeName);
+        const entry = await findJob(store, id);
+        if (entry === null) return [];
+        const job = await loadJob(this.#queueOf(entry.label.flow ?? root), store, entry);
+        const all =
+          level < depth && entry.label.flow?.isParent && (await readChildren(connection, entry.nativeId));
+        if (!all || all.length === 0) return [{ job }];
+        const children = all
+          .slice(0, maxChildren)
+          .map((child) => read(child.queue as string, child.id as string, level + 1));
+        return [{ job, children: (await Promise.all(children)).flat() }];
+      };
+      return (await read(this.#queueOf(root).nativeName, rootId, 1))[0] as JobNode;
+    });
+  }
+
+  protected override async releaseStore(): Promise<void> {
+    await super.releaseStore();
+    await Promise.all([...this.#queues.values()].map((queue) => queue.close()));
+  }
+
+  #queueOf({ queueName, prefix = this.opts.prefix ?? 'bull' }: Pick<FlowJob, 'queueName' | 'prefix'>): Queue {
+    const key = `${prefix}:${queueName}`;
+    const queue = this.#queues.get(key) ?? new Queue(queueName, { connection: this.opts.connection, prefix });
+    this.#queues.set(key, queue);
+    return queue;
+  }
+
+  /** Checks the options, and numbers the jobs so that each follows its children. */
+  #treeOf(root: FlowJob, flowOpts: FlowOpts | undefined) {
+    const [treeId, timestamp, members] = [newTreeId(), Date.now(), [] as Member[]];
+    const visit = (node: FlowJob, parent?: JobsOptions['parent'], siblings: number[] = []): JobNode => {
+      const [{ name, data, queueName }, queue] = [node, this.#queueOf(node)];
+      const given = { ...flowOpts?.queuesOptions?.[queueName]?.defaultJobOptions, ...node.opts };
+      const rejected = NOT_IN_FLOWS.find((option) => Reflect.get(given, option));
+      if (rejected) throw unsupported(`The option ${rejected} in a flow`, 'Remove it, or use queue.add().');
+      const index = members.length + sizeOf(node) - 1;
+      const [id, after] = [memberIdOf(treeId, index), [] as number[]];
+      const self = { id: given.jobId || id, queue: queue.qualifiedName };
+      const children = node.children?.map((child) => visit(child, self, after)) ?? [];
+      const failsWithChild = children.some(({ job }) => job.opts.failParentOnFailure);
+      const flow = {
+        queueName,
+        prefix: queue.opts.prefix as string,
+        isParent: after.length > 0,
+        failsWithChild,
+      };
+      const opts = { ...given, ...(parent && { parent }) };
+      const form = storedJobOf(queue.nativeName, { name, data, opts, timestamp, flow });
+      assertAddable(given);
+      const option = failureOptionOf(given);
+      const onFailure = option ? FAILURE_OPTIONS[option].rule : 'block';
+      const request = requestOf('add()', { job: form.job, ...form.options }, {});
+      const key = `${self.queue}:${self.id}`;
+      members.push({ id, queue: queue.nativeName, name: key, label: form.label, request, after, onFailure });
+      siblings.push(index);
+      const job = new Job(queue, name, data, form.label.opts, self.id);
+      job.timestamp = opts.timestamp || timestamp;
+      return flow.isParent ? { job, children } : { job };
+    };
+    return { id: treeId, members, root: visit(root) };
+  }
+}
+
+function sizeOf({ children }: FlowJob): number {
+  return (children ?? []).reduce((sum, child) => sum + sizeOf(child), 1);
+}
+
+/** Checks a tree, and returns the steps that add it. Each is safe to repeat. */
+async function stepsOf({ client, connection }: Store, treeId: string, members: readonly Member[]) {
+  const storeTree = prepareTree(connection, treeId, members);
+  const [batches, keys] = [connection.feature(Batches), connection.feature(Keys)];
+  const root = members.at(-1) as Member;
+  const isTaken = async ({ queue, label }: Member) =>
+    (await findJob(new Store(client, queue), label.id)) !== null;
+  const isLost = async ({ queue, label, id }: Member): Promise<boolean> => {
+    const isKept = async (other: string) => (await findNative(new Store(client, queue), other)) !== null;
+    return !(await keys.takeLast(queue, keyOf(label.id as string), id, isKept));
+  };
+  const conflict = () =>
+    unsupported('A child whose jobId is taken', 'Use another id, or remove that job first.');
+  // A root takes its id first, so it is looked up last.
+  const named = members.filter(({ label }) => label.id !== undefined).toReversed();
+  const taken = await inParts(named, isTaken);
+  if (await isTaken(root)) {
+    if (members.length > 1 && taken.length < members.length)
+      warnOnce('A flow was dropped with its children, because its root has the jobId of another job.');
+    return [];
+  }
+  if (taken.some((each) => each !== root) || new Set(named.map(({ name }) => name)).size < named.length)
+    throw conflict();
+  const stage = async (): Promise<void> => {
+    await storeTree();
+    await inParts(
+      members.filter(({ after }) => after.length > 0),
+      ({ queue, id }) => new Store(client, queue).parents.update(id, () => ({})),
+    );
+  };
+  const takeIds = async (): Promise<void> => {
+    // The first id alone decides between two calls with the same tree.
+    const lost = (await inParts(named.slice(0, 1), isLost))[0] ?? (await inParts(named.slice(1), isLost))[0];
+    if (lost === undefined) return;
+    const dropped = { state: 'cancelled', reason: 'not-stored', retentionMs: 1 } as const;
+    await batches.progress.update(treeId, (batch) => ({ ...batch, ...dropped }));
+    if (lost !== root) throw conflict();
+  };
+  return [stage, takeIds, () => batches.startTree(treeId)];
+}
