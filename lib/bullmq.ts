@@ -1,5 +1,9 @@
 export type { ConnectionOptions, QueueBaseOptions, RedisOptions } from './bullmq/connection.js';
 export { DelayedError, RateLimitError, UnrecoverableError, WaitingError } from './bullmq/errors.js';
+export * from './bullmq/constants.js';
+export * from './bullmq/helpers.js';
+export * from './bullmq/unused-constants.js';
+export type * from './bullmq/type-names.js';
 export type { RetryOptions } from './bullmq/job.js';
 export {
   type BackoffOptions,

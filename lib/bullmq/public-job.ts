@@ -13,7 +13,7 @@ export interface Job<
   Result = Untyped,
   Name extends string = string,
   Progress extends JobProgress = JobProgress,
-> extends Omit<JobClass<Data, Result, Name, Progress>, 'setActivity' | 'storeProgress'> {}
+> extends Omit<JobClass<Data, Result, Name, Progress>, 'discard' | 'setActivity' | 'storeProgress'> {}
 
 /** The class of every job. */
 export const Job = JobClass;

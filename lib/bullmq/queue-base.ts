@@ -7,6 +7,7 @@ import { backoffMs, sleep } from '../internal/time.js';
 import { READING, type Scope, WHOLE_QUEUE } from './calls.js';
 import { type QueueBaseOptions, shareStore, type Untyped } from './connection.js';
 import { unsupported } from './job-options.js';
+import { openRedisClient } from './redis-client.js';
 import type { Store } from './store.js';
 import { queueNameOf } from './stored-job.js';
 import { rejectMembers, USE_MONITORING } from './unsupported.js';
@@ -39,6 +40,8 @@ export abstract class QueueBase<
   readonly closeController = new AbortController();
   readonly #shared: ReturnType<typeof shareStore>;
   readonly #calls = new InFlight();
+  readonly #released = new AbortController();
+  #client: Promise<unknown> | undefined;
   #isClosed = false;
 
   constructor(name: string, opts: QueueBaseOptions, lockMs?: number) {
@@ -58,6 +61,16 @@ export abstract class QueueBase<
     this.#shared = shareStore(opts.connection ?? {}, this.nativeName, lockMs);
     // Every call rejects with an error of the opening.
     this.useStore(({ calls }) => calls.errorListeners.add(this.emitAsError)).catch(() => undefined);
+  }
+
+  /** On Redis, an ioredis client that is closed with this object. The jobs are not under BullMQ's keys. */
+  get client(): Promise<Untyped> {
+    const { signal } = this.#released;
+    this.#client ??= this.#shared.opening.then((store) =>
+      openRedisClient(store, `${this.qualifiedName}:`, signal),
+    );
+    this.#client.catch(() => undefined);
+    return this.#client;
   }
 
   override on<Name extends keyof Events>(event: Name, listener: Events[Name]): this;
@@ -139,13 +152,13 @@ export abstract class QueueBase<
     while (!(await endsWithin(CLOSE_WAIT_MS, this.#calls.ended())) && !store?.calls.isInOutage);
     await store?.events.flush();
     store?.calls.errorListeners.delete(this.emitAsError);
+    this.#released.abort();
     await this.#shared.release();
   }
 }
 
 allowProxies(QueueBase);
 rejectMembers(QueueBase, {
-  'client backend getBackend toKey redisVersion':
-    'Open your own Redis client, and read jobs through the Queue.',
+  'backend getBackend toKey keys redisVersion': 'Use client for Redis, and read jobs through the Queue.',
   'jobScheduler repeat': 'Use queue.upsertJobScheduler() and its related methods.',
 });

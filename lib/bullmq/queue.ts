@@ -16,7 +16,8 @@ import {
 import { delayJob, removeById, retryJob } from './job.js';
 import { Job } from './public-job.js';
 import { BASE_OPTIONS } from './queue-base.js';
-import { QueueGetters, stateOf } from './queue-getters.js';
+import { stateOf } from './queue-getters.js';
+import { QueueMonitoring } from './queue-monitoring.js';
 import { deleteRest, drain, inParts, removeJob, removeParentsOf } from './remove-jobs.js';
 import { findScheduler, type JobSchedulerJson, listSchedulers, upsertScheduler } from './schedulers.js';
 import type { FinishedStatus, JobProgress, JobType } from './store.js';
@@ -67,7 +68,7 @@ export class Queue<
   Data = FieldOf<DataOrJob, 'data', DataOrJob>,
   Result = FieldOf<DataOrJob, 'returnvalue', DefaultResult>,
   Name extends string = FieldOf<DataOrJob, 'name', DefaultName>,
-> extends QueueGetters<Job<Data, Result, Name>, QueueListener<Job<Data, Result, Name>>> {
+> extends QueueMonitoring<Job<Data, Result, Name>, QueueListener<Job<Data, Result, Name>>> {
   opts: QueueOptions;
   jobsOpts: JobsOptions;
 
@@ -306,8 +307,7 @@ async function deleteRecord<Value>(records: Records<Value>, id: string): Promise
 
 allowProxies(Queue);
 rejectMembers(Queue, {
-  'getWorkers() getWorkersCount() getQueueEvents() getMetrics() getMeta() getVersion()': USE_MONITORING,
-  'exportPrometheusMetrics() recordJobCountsMetric()': USE_MONITORING,
+  'getQueueEvents() recordJobCountsMetric()': USE_MONITORING,
   'getRepeatableJobs() removeRepeatable() removeRepeatableByKey()': 'Use job schedulers, as in BullMQ 6.',
   'getDebounceJobId() removeDebounceKey()': 'Use getDeduplicationJobId() and removeDeduplicationKey().',
   'trimEvents() removeDeprecatedPriorityKey() removeOrphanedJobs()':

@@ -17,6 +17,7 @@ import { afterMember, leaveFlow, parentsOf } from './flow-members.js';
 import type { Keep } from './job-options.js';
 import type { FinishedStatus, JobState, Store } from './store.js';
 import { digestOf, keyOf } from './stored-job.js';
+import { reportsOf } from './worker-report.js';
 
 const AT_ONCE = 100;
 /** Finding the oldest failed jobs reads all that are kept, so a large count may be exceeded by this share. */
@@ -139,6 +140,8 @@ export async function deleteRest(store: Store): Promise<void> {
     await connection.feature(Keys).trim(queue, state, 0);
   for (const group of ['open', 'completed', 'failed']) await store.notes.trim(`${queue}:${group}`, 0);
   await store.successors.trim(queue, 0);
+  for (const records of [reportsOf(store).totals, reportsOf(store).minutes])
+    for (const state of ['completed', 'failed']) await records.update(state, () => null);
   await store.originals.trim(queue, 0);
   await store.rate.records.update('', () => null);
 }

@@ -34,7 +34,7 @@ export interface Label {
   readonly timestamp?: number | undefined;
   /** Without it, the job shows its native id. */
   readonly id?: string | undefined;
-  /** Set if the name cannot be that of a class. */
+  /** Version 0.3.0 set it only if it could not be that of a class. The dashboard needs it to show the data. */
   readonly name?: string | undefined;
   readonly attemptsMade?: number | undefined;
   /** The data is stored as a string of JSON, because a native job could not have it. */
@@ -132,7 +132,7 @@ export function storedJobOf(
     opts,
     timestamp: source.timestamp,
     id,
-    name: isClassName ? undefined : String(name ?? ''),
+    name: isClassName && name.length > 100 ? undefined : String(name ?? ''),
     attemptsMade: attemptsMade || undefined,
     scheduler: source.scheduler,
     flow: source.flow,

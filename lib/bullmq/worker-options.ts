@@ -21,7 +21,7 @@ export type BackoffStrategy = (
   attemptsMade: number,
   type?: string,
   error?: Error,
-  job?: Job,
+  job?: Untyped,
 ) => Promise<number> | number;
 
 /** The workers of a queue together start at most `max` jobs in each window of `duration` milliseconds. */
@@ -45,6 +45,7 @@ export interface WorkerOptions extends QueueBaseOptions {
   skipLockRenewal?: boolean;
   maxStalledCount?: number;
   maxStartedAttempts?: number;
+  metrics?: { maxDataPoints?: number };
   /** The remaining options have no effect. */
   stalledInterval?: number;
   skipStalledCheck?: boolean;
@@ -52,10 +53,10 @@ export interface WorkerOptions extends QueueBaseOptions {
   drainDelay?: number;
   runRetryDelay?: number;
   maximumRateLimitDelay?: number;
-  metrics?: { maxDataPoints?: number };
 }
 
 const CHECKED = v.object({
+  metrics: v.optional(v.unknown()),
   limiter: v.nullish(
     v.object({ max: finite('a number of 1 or more', 1), duration: positive('milliseconds') }),
   ),

@@ -21,6 +21,7 @@ import {
   type Processor,
   type WorkerOptions,
 } from './worker-options.js';
+import { WorkerReport } from './worker-report.js';
 
 /** The events of a `Worker`. */
 export interface WorkerListener<Data = Untyped, Result = Untyped, Name extends string = string> {
@@ -71,6 +72,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   #concurrency: number;
   #native: QueueWorker | undefined;
   #attempts: Attempts | undefined;
+  #report: WorkerReport | undefined;
   #running: Promise<void> | undefined;
   #isPaused = false;
   #holdTimer: NodeJS.Timeout | undefined;
@@ -96,7 +98,9 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
       if (event === 'locksRenewed')
         throw unsupported('The event "locksRenewed"', 'Listen for lockRenewalFailed.');
     });
-    this.#ready = super.waitUntilReady().then(() => void this.emit('ready'));
+    this.#ready = Promise.all([this.useStore((store) => store), super.waitUntilReady()])
+      .then(([store]) => (this.#report = new WorkerReport(this, store)).start())
+      .then(() => void this.emit('ready'));
     this.#ready.catch(() => undefined);
     if (opts.autorun !== false) this.run().catch(this.emitAsError);
   }
@@ -189,6 +193,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     await this.#running?.catch(() => undefined);
     clearTimeout(this.#holdTimer);
     clearTimeout(this.#idleTimer);
+    await this.#report?.stop();
     await this.releaseStore();
     this.emit('closed');
   }
@@ -222,7 +227,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     const own = {
       registry: attempts.registry,
       scopes: attempts,
-      features: [attempts],
+      features: [this.#report as WorkerReport, attempts],
       logger: this.#logger(attempts),
     };
     return new QueueWorker(

@@ -132,7 +132,11 @@ export interface BackendContext {
 }
 
 /** A configured backend: the result of `memory()` or `sql()`, or a custom function. */
-export type BackendFactory = (context: BackendContext) => QueueBackend | Promise<QueueBackend>;
+export type BackendFactory = {
+  (context: BackendContext): QueueBackend | Promise<QueueBackend>;
+  /** It is never set. TypeScript accepts a `connection` of BullMQ 5 only if it has one of its options. */
+  readonly skipVersionCheck?: never;
+};
 
 /**
  * Lets the users of one configured backend recognize it, and share its connections. `@nestjs/observe` replaces a function in

@@ -47,8 +47,10 @@ export function jobParams(
 export function jobLink(
   site: Site,
   job: { readonly id: string; readonly queue: string | null; readonly name: string | null },
+  ownId?: string | null,
 ): Html {
-  return markup`${link(jobParams(site, job), nameOf(job))} <code class="quiet">…${job.id.slice(-6)}</code>`;
+  const id = ownId && ownId !== job.id ? truncateText(ownId, 60) : `…${job.id.slice(-6)}`;
+  return markup`${link(jobParams(site, job), nameOf(job))} <code class="quiet">${id}</code>`;
 }
 
 export function nameOf({ name }: { readonly name: string | null }): string {

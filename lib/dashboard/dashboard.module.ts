@@ -17,7 +17,7 @@ import {
   UseGuards,
   VERSION_NEUTRAL,
 } from '@nestjs/common';
-import { HttpAdapterHost } from '@nestjs/core';
+import { DiscoveryService, HttpAdapterHost } from '@nestjs/core';
 import * as v from 'valibot';
 import { Queue } from '../api/index.js';
 import { QueueConfigurationException } from '../contract/index.js';
@@ -78,26 +78,47 @@ export class QueueDashboardModule {
   static registerAsync<Request = unknown>(options: QueueDashboardAsyncOptions<Request>): DynamicModule {
     parseOptions('QueueDashboardModule', ASYNC_OPTIONS, options, QueueConfigurationException);
     const { path = 'queues', guards = [], imports = [], inject = [] } = options;
-    const useFactory = async (directory: ConnectionDirectory, ...injected: unknown[]): Promise<Dashboard> => {
-      const settings = dashboardSettings(await options.useFactory(...injected), guards.length > 0);
+    const useFactory = async (
+      discovery: DiscoveryService,
+      directory?: ConnectionDirectory,
+      ...rest: unknown[]
+    ) => {
+      const settings = dashboardSettings(await options.useFactory(...rest), guards.length > 0);
+      const dashboard = new Dashboard([], settings, new Logger('QueueDashboard'));
+      if (!directory)
+        return Object.assign(dashboard, { onModuleInit: () => addBullMq(dashboard, discovery) });
       const connections = settings.connections?.map((name) => directory.get(name)) ?? directory.all();
-      return new Dashboard(
-        connections.map((each) => new Queue(each, directory)),
-        settings,
-        new Logger('QueueDashboard'),
-      );
+      for (const each of connections) dashboard.add(new Queue(each, directory));
+      return dashboard;
     };
+    const own = [DiscoveryService, { token: ConnectionDirectory, optional: true }];
     return {
       module: QueueDashboardModule,
       imports,
       controllers: [controllerOf(path, guards)],
       providers: [
-        { provide: Dashboard, inject: [ConnectionDirectory, ...inject], useFactory },
+        DiscoveryService,
+        { provide: Dashboard, inject: [...own, ...inject], useFactory },
         // Nest 10 merges dynamic modules whose metadata looks the same.
         { provide: 'kinetis-queue:dashboard-path', useValue: path },
       ],
     };
   }
+}
+
+/** The connections of `BullModule` have no names, so all but the first are named after their first queue. */
+async function addBullMq(dashboard: Dashboard, discovery: DiscoveryService): Promise<void> {
+  const added = new Set<Queue>();
+  for (const { token, instance } of discovery.getProviders()) {
+    if (typeof token !== 'string' || !token.startsWith('BullQueue_') || !instance?.nativeName) continue;
+    const queue: Queue = await instance.useStore((store: { client: { queue: Queue } }) => store.client.queue);
+    if (!added.has(queue)) dashboard.add(queue, added.size === 0 ? queue.name : instance.qualifiedName);
+    added.add(queue);
+  }
+  if (added.size > 0) return;
+  throw new QueueConfigurationException(
+    'QueueDashboardModule has no queues. Import KinetisQueueModule, or call useKinetisQueue() and BullModule.registerQueue().',
+  );
 }
 
 /** Fastify wraps Node's request, and Express extends it. */

@@ -45,7 +45,7 @@ export interface DashboardResponse {
 
 /** Serves the dashboard, whatever the framework. It ignores the path of a request. */
 export class Dashboard {
-  readonly #sites: readonly Site[];
+  readonly #sites: Site[] = [];
   readonly #changes: Changes;
   readonly #pages = new Map<string, (visit: Visit) => Page | Promise<Page>>([
     ['overview', overviewPage],
@@ -68,10 +68,13 @@ export class Dashboard {
     private readonly settings: DashboardSettings,
     private readonly logger: DashboardLogger,
   ) {
-    this.#sites = queues
-      .filter(({ connection }) => connection.backend.capabilities.delivers)
-      .map((queue) => new Site(queue, settings.timeoutMs));
+    for (const queue of queues) this.add(queue);
     this.#changes = new Changes(logger);
+  }
+
+  add(queue: Queue, name = queue.name): void {
+    if (queue.connection.backend.capabilities.delivers && this.settings.connections?.includes(name) !== false)
+      this.#sites.push(new Site(queue, this.settings.timeoutMs, name));
   }
 
   /** `request` is passed to `authorize`, and `body` is the form if a framework has read it. Never rejects. */

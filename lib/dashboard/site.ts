@@ -28,7 +28,6 @@ export interface QueueRow extends QueueCounts {
 
 /** One connection, with the reads that all viewers share. */
 export class Site {
-  readonly name: string;
   readonly connection: QueueConnection;
   readonly admin: QueueAdmin;
   readonly #entries = new Map<string, Entry>();
@@ -36,8 +35,8 @@ export class Site {
   constructor(
     readonly queue: Queue,
     private readonly timeoutMs: number,
+    readonly name = queue.name,
   ) {
-    this.name = queue.name;
     this.connection = queue.connection;
     this.admin = new QueueAdmin(queue);
   }

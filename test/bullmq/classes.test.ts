@@ -54,7 +54,7 @@ test('what cannot be honoured throws, and an option without effect warns', async
   ];
   const calls = [
     ...rejected.map((opts) => () => queue.add('a', {}, opts)),
-    () => queue.client,
+    () => queue.toKey('wait'),
     () => queue.getJobs(['finished']),
     () => new Job(queue, 'a', {}).moveToCompleted({}),
     () => new Job(queue, 'a', {}).waitUntilFinished(Object.create(real.QueueEvents.prototype)),
@@ -130,7 +130,9 @@ test.each([true, false])('no record is left after removeOnComplete: %s and clean
   );
   await ended(worker, 6).finally(() => worker.close());
   if (!remove) for (const state of ['completed', 'failed']) await queue.clean(0, 0, state);
-  expect(database.prepare('select kind, name from kinetis_queue_state_records').all()).toEqual([]);
+  // One record lists the queues of the connection.
+  const records = database.prepare('select kind, name from kinetis_queue_state_records where name != ?');
+  expect(records.all('bullmq-queues')).toEqual([]);
 });
 
 test('calls that are not awaited keep their order, and close() waits for them', async () => {

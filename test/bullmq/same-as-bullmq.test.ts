@@ -4,6 +4,7 @@ import { isTested } from '../support/servers.js';
 import { callScenarios } from './support/call-scenarios.js';
 import { flowScenarios } from './support/flow-scenarios.js';
 import { jobScenarios } from './support/job-scenarios.js';
+import { monitoringScenarios } from './support/monitoring-scenarios.js';
 import { onBullMq, type Site, useSite } from './support/program.js';
 import { queueScenarios, randomCalls, redisScenarios } from './support/queue-scenarios.js';
 
@@ -14,6 +15,7 @@ const ALL = {
   ...queueScenarios,
   ...callScenarios,
   ...flowScenarios,
+  ...monitoringScenarios,
   ...Object.fromEntries(SEEDS.map((seed) => [`random calls of seed ${seed}`, randomCalls(seed, 120)])),
 };
 const expected: Record<string, Promise<unknown[]>> = {};

@@ -2,19 +2,31 @@ import { resolve } from 'node:path';
 import ts from 'typescript';
 import { expect, test } from 'vitest';
 
-test("a program compiles against BullMQ's declarations and against ours", () => {
-  const original = resolve('test/bullmq/support/typed-program.ts');
-  const switched = original.replace(/\.ts$/, '.switched.ts');
-  const text = ts.sys.readFile(original)?.replace("from 'bullmq'", "from '@kinetis/nestjs-queue/bullmq'");
-  const options = {
-    strict: true,
-    skipLibCheck: true,
-    experimentalDecorators: true,
-    module: ts.ModuleKind.NodeNext,
-    types: ['node'],
-  };
-  const host = ts.createCompilerHost(options);
-  host.readFile = (file) => (resolve(file) === switched ? text : ts.sys.readFile(file));
-  const problems = ts.getPreEmitDiagnostics(ts.createProgram([original, switched], options, host));
+const ORIGINAL = resolve('test/bullmq/support/typed-program.ts');
+const SWITCHED = ORIGINAL.replace(/\.ts$/, '.switched.ts');
+const MIXED = resolve('test/bullmq/support/mixed-program.ts');
+const OPTIONS = {
+  strict: true,
+  skipLibCheck: true,
+  experimentalDecorators: true,
+  module: ts.ModuleKind.NodeNext,
+  types: ['node'],
+};
+
+const host = ts.createCompilerHost(OPTIONS);
+const { getSourceFile } = host;
+const parsed: Record<string, ts.SourceFile | undefined> = {};
+host.getSourceFile = (file, ...rest) => (parsed[file] ??= getSourceFile(file, ...rest));
+host.readFile = (file) =>
+  resolve(file) === SWITCHED
+    ? ts.sys.readFile(ORIGINAL)?.replace("from 'bullmq'", "from '@kinetis/nestjs-queue/bullmq'")
+    : ts.sys.readFile(file);
+
+test.for([
+  ['bullmq', [ORIGINAL, SWITCHED, MIXED]],
+  ['bullmq-5', [SWITCHED, MIXED]],
+] as const)('programs compile against our declarations alongside those of %s', ([installed, files]) => {
+  const paths = { bullmq: [resolve(`node_modules/${installed}/dist/esm/index.d.ts`)] };
+  const problems = ts.getPreEmitDiagnostics(ts.createProgram(files, { ...OPTIONS, paths }, host));
   expect(ts.formatDiagnostics(problems, host)).toBe('');
 });

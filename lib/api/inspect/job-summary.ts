@@ -62,6 +62,11 @@ export interface JobFilter {
 
 /** An empty filter would select every job for a deletion. */
 const TERM = v.optional(must('a non-empty string', v.pipe(v.string(), v.nonEmpty()), { secret: true }));
+const BULLMQ_LABEL = v.pipe(
+  v.string(),
+  v.parseJson(),
+  v.object({ name: v.string(), id: v.optional(v.string()) }),
+);
 
 export const JOB_FILTER = {
   name: TERM,
@@ -134,6 +139,15 @@ export function signatureOf(job: JobSummary): string {
     .slice(0, 12);
 }
 
+/**
+ * Returns null unless the BullMQ classes added the job, which have no sensitive arguments. A native job can inherit the
+ * metadata of such a job, so the name in it must match.
+ */
+export function bullMqIdOf({ id, name, metadata }: JobSummary): string | null {
+  const { success, output } = v.safeParse(BULLMQ_LABEL, metadata['bullmq']);
+  return success && (output.name || 'unnamed') === name ? (output.id ?? id) : null;
+}
+
 /** Turns stored jobs and records into summaries. */
 export class Summarizer {
   constructor(
@@ -194,7 +208,7 @@ export class Summarizer {
   #redacted(job: JobSummary): JobSummary {
     if (job.args === null) return job;
     const definition = this.registry?.().find(job.name ?? '');
-    if (!definition) return this.showArgs ? job : { ...job, args: null };
+    if (!definition) return this.showArgs || bullMqIdOf(job) !== null ? job : { ...job, args: null };
     const { group, metadata, error } = job;
     const redact = this.redactorOf(job.name, job.args);
     return {

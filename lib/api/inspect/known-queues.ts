@@ -1,5 +1,5 @@
 import { canListQueues, keepsFailedJobs, QueueNotAdministrableException } from '../../contract/index.js';
-import { Monitoring } from '../../features/monitoring/index.js';
+import { BULLMQ_QUEUES, Monitoring } from '../../features/monitoring/index.js';
 import { DEFAULT_CONNECTION, ignoreOutage, type QueueConnection } from '../../queue/index.js';
 
 /** The queues of this many of the newest failed jobs are listed too. */
@@ -20,6 +20,7 @@ export async function knownQueues(connection: QueueConnection): Promise<string[]
     isListed ? connection.queues() : connection.parkedQueues(),
     queuesWithFailures(connection),
     connection.feature(Monitoring).queues().catch(ignoreOutage),
+    connection.feature(Monitoring).queues(BULLMQ_QUEUES).catch(ignoreOutage),
   ]);
   const names = [...new Set([...registered, ...found.flatMap((each) => each ?? [])])].sort();
   if (names.length > 0 || isListed) return names;

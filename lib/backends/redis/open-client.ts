@@ -81,16 +81,30 @@ export function openClient(ioredis: IoRedis, source: RedisSource, sockets: Socke
     const client = source.client as Redis;
     return sockets.watchLogin(client.duplicate({ ...overrides(client.options), retryStrategy }));
   }
+  return sockets.watchLogin(serverClient(ioredis, source, overrides(source.options)));
+}
+
+/** Returns a client with the application's own settings, which connects at once. */
+export function plainClient(ioredis: IoRedis, source: RedisSource): RedisClient {
+  const eager = { lazyConnect: false };
+  if (source.kind === 'cluster')
+    return new ioredis.Cluster([...source.nodes], { ...source.options, ...eager } as object);
+  if (source.kind !== 'client') return serverClient(ioredis, source, eager);
+  const { client } = source;
+  return client.isCluster ? (client as Cluster).duplicate([], eager) : (client as Redis).duplicate(eager);
+}
+
+function serverClient(ioredis: IoRedis, source: RedisSource & { kind: 'server' }, overrides: object): Redis {
   const { url, options: given } = source;
   // Behind Sentinel, ioredis ignores `tls` unless this option is set too, and would talk to the master unencrypted.
   const needsTls = given.sentinels !== undefined && (given.tls !== undefined || url?.startsWith('rediss:'));
-  const options = {
+  const options: object = {
     retryStrategy,
     ...(needsTls && { enableTLSForSentinelMode: true }),
     ...given,
-    ...overrides(given),
+    ...overrides,
   };
-  return sockets.watchLogin(url === undefined ? new ioredis.Redis(options) : new ioredis.Redis(url, options));
+  return url === undefined ? new ioredis.Redis(options) : new ioredis.Redis(url, options);
 }
 
 function clusterOptions(options: ClusterOptions, overrides: typeof OVERRIDES) {

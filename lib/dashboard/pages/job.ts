@@ -1,4 +1,4 @@
-import { type ExplainedJob, searchStateOf } from '../../api/index.js';
+import { bullMqIdOf, type ExplainedJob, searchStateOf } from '../../api/index.js';
 import type { JobAttempt } from '../../features/tracking/index.js';
 import { formatCount, formatMs } from '../../internal/format.js';
 import { button } from '../actions.js';
@@ -69,7 +69,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
     failure?.stack && markup`<details><summary>Stack trace</summary>${pre(failure.stack)}</details>`;
   return {
     title: nameOf(job),
-    lead: [badge(job.runAt ? searchStateOf(job) : state), markup` <code>${id}</code>`],
+    lead: [badge(job.runAt ? searchStateOf(job) : state), markup` <code>${bullMqIdOf(job) ?? id}</code>`],
     actions: [
       failure && [
         job.name !== null && button(visit, site, 'retry-job', target),

@@ -1,4 +1,10 @@
-import { hasTerms, type JobSearchOptions, type JobSummary, searchStateOf } from '../../api/index.js';
+import {
+  bullMqIdOf,
+  hasTerms,
+  type JobSearchOptions,
+  type JobSummary,
+  searchStateOf,
+} from '../../api/index.js';
 import { ID_PATTERN } from '../../contract/index.js';
 import { formatErrorLine, formatJobs, UNKNOWN } from '../../internal/format.js';
 import { truncate } from '../../queue/truncate.js';
@@ -66,6 +72,7 @@ function rowOf(job: JobSummary) {
     : data.slice(0, PREVIEW_LENGTH) + (data.length > PREVIEW_LENGTH ? '…' : '');
   return {
     id,
+    ownId: bullMqIdOf(job),
     queue,
     name: nameOf(job),
     group,
@@ -90,7 +97,11 @@ export async function jobList(
   const rows = [...first, ...page.jobs.filter(({ id }) => !first.some((each) => each.id === id))];
   const queueColumn: Column<JobRow> = ['Queue', ({ queue }) => queueLink(site, queue)];
   const list = table(rows, ({ id }) => id, [
-    ['Job', (job) => [jobLink(site, job), markup`<code class="preview">${job.preview}</code>`], 'wide'],
+    [
+      'Job',
+      (job) => [jobLink(site, job, job.ownId), markup`<code class="preview">${job.preview}</code>`],
+      'wide',
+    ],
     ...(visit.params['queue'] ? [] : [queueColumn]),
     ['State', ({ state }) => badge(state)],
     ['Group', ({ group }) => group ?? UNKNOWN],

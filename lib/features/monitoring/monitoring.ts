@@ -29,6 +29,8 @@ import {
 const FIRST_MERGE_MS = 10_000;
 const STOP_WAIT_MS = 5_000;
 const QUEUES = 'queues';
+/** The workers of the BullMQ classes always note their queues. This separate record does not turn monitoring on. */
+export const BULLMQ_QUEUES = 'bullmq-queues';
 const MAX_QUEUES = 5_000;
 /** These records can have tens of kilobytes, and a large reply would block Redis. */
 const READ_SIZE = 25;
@@ -95,7 +97,7 @@ export class Monitoring implements WorkerFeature {
     const noteQueues = async (): Promise<void> => {
       const { queues } = worker.options;
       const outline = [hourOf(Date.now()), ...queues].join();
-      if (outline !== noted) await this.#noteQueues(queues);
+      if (outline !== noted) await this.noteQueues(queues);
       noted = outline;
     };
     let mergeAt = performance.now() + FIRST_MERGE_MS;
@@ -138,9 +140,9 @@ export class Monitoring implements WorkerFeature {
   }
 
   /** Returns the queues that monitored workers have watched in the last week. */
-  async queues(): Promise<string[]> {
+  async queues(record = QUEUES): Promise<string[]> {
     if (!this.#connection.hasStateStore) return [];
-    return (await this.#queues.read(QUEUES)).value?.map(([name]) => name) ?? [];
+    return (await this.#queues.read(record)).value?.map(([name]) => name) ?? [];
   }
 
   async workers(): Promise<WorkerInfo[]> {
@@ -200,9 +202,9 @@ export class Monitoring implements WorkerFeature {
     );
   }
 
-  async #noteQueues(queues: readonly string[]): Promise<void> {
+  async noteQueues(queues: readonly string[], record = QUEUES): Promise<void> {
     const hour = hourOf(Date.now());
-    await this.#queues.update(QUEUES, (stored) => {
+    await this.#queues.update(record, (stored) => {
       const kept = stored?.filter(([, last]) => last >= hour - hourOf(METRICS_KEPT_MS));
       const seen = new Map(kept?.map((entry) => [entry[0], entry]));
       if (queues.every((queue) => (seen.get(queue)?.[1] ?? 0) >= hour)) return undefined;

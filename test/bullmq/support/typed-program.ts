@@ -1,6 +1,7 @@
 // It must compile as it is, and with our classes in place of "bullmq".
 import { BullModule, Processor as NestProcessor, WorkerHost } from '@nestjs/bullmq';
 import {
+  type AdvancedOptions,
   type BackoffStrategy,
   type BulkJobOptions,
   type ConnectionOptions,
@@ -11,6 +12,8 @@ import {
   type JobsOptions,
   type JobState,
   type JobType,
+  type Metrics,
+  MetricsTime,
   type MinimalJob,
   type Processor,
   Queue,
@@ -52,7 +55,8 @@ const backoffStrategy: BackoffStrategy = (made: number, _type?: string, _error?:
 const working: WorkerOptions = {
   connection: new Redis(),
   limiter: { max: 1, duration: 1 },
-  settings: { backoffStrategy },
+  settings: { backoffStrategy } satisfies AdvancedOptions,
+  metrics: { maxDataPoints: MetricsTime.ONE_WEEK * 2 },
 };
 
 const processor: Processor<Mail, number, 'send'> = async (job, token, signal) => {
@@ -103,6 +107,8 @@ export const numbers: number[] = [
   (await queue.clean(0, 0, 'wait')).length,
   (await queue.getJobCounts(...types)).failed,
 ];
+export const metrics: Metrics = await queue.getMetrics('failed', 0, 1);
+export const workers: string[] = (await queue.getWorkers()).map(({ rawname }) => rawname);
 export const state: JobState | 'unknown' = await added.getState();
 export const schedulers: JobSchedulerJson<Mail>[] = await queue.getJobSchedulers();
 export const calls: Promise<void>[] = [
