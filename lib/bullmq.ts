@@ -2,7 +2,6 @@ export type { ConnectionOptions, QueueBaseOptions, RedisOptions } from './bullmq
 export { DelayedError, RateLimitError, UnrecoverableError, WaitingError } from './bullmq/errors.js';
 export * from './bullmq/constants.js';
 export * from './bullmq/helpers.js';
-export * from './bullmq/unused-constants.js';
 export type * from './bullmq/type-names.js';
 export type { RetryOptions } from './bullmq/job.js';
 export {
@@ -33,9 +32,5 @@ export type {
   NodeOpts,
 } from './bullmq/flow-producer.js';
 export { Worker, type WorkerListener } from './bullmq/worker.js';
-export type {
-  BackoffStrategy,
-  Processor,
-  RateLimiterOptions,
-  WorkerOptions,
-} from './bullmq/worker-options.js';
+export type { BackoffStrategy, Processor, WorkerOptions } from './bullmq/worker-options.js';
+export type { RateLimiterOptions } from './bullmq/rate-window.js';

@@ -15,10 +15,11 @@ import {
   type Adding,
   afterAdding,
   canShareCommit,
+  holderOf,
   takeDeduplicationId,
   withoutTwins,
 } from './deduplication.js';
-import { findNative } from './find-jobs.js';
+import { findJob, findNative } from './find-jobs.js';
 import { type JobsOptions, keepOf, unsupported } from './job-options.js';
 import type { Store } from './store.js';
 import { digestOf, type StoredForm, storedJobOf } from './stored-job.js';
@@ -47,8 +48,31 @@ interface Call {
   readonly bytes: number;
 }
 
+const adders = new WeakMap<Store, Adder>();
+
+/** Returns the id of each job, or of the job that it duplicates. */
+export function addJobs(
+  store: Store,
+  forms: readonly StoredForm[],
+  transaction?: unknown,
+): Promise<string[]> {
+  if (!adders.has(store)) adders.set(store, new Adder(store));
+  return (adders.get(store) as Adder).add(forms, transaction);
+}
+
+/** Adds the job that `keepLastIfActive` has kept for a deduplication id, unless that id is still taken. */
+export async function addSuccessor(store: Store, key: string): Promise<void> {
+  const { value } = await store.successors.read(key);
+  if (value === null || (await holderOf(store, await store.originals.read(key))) !== null) return;
+  const form = storedJobOf(store.queue, { ...value, timestamp: Date.now() });
+  // Like any job, it is dropped if its `jobId` is taken.
+  if (await findJob(store, form.label.id))
+    await store.successors.update(key, (stored) => (stored?.token === value.token ? null : undefined));
+  else idsOf(await addAll(store, [{ form, successorToken: value.token }]));
+}
+
 /** Adds the jobs of one queue in the order of the calls. The calls that are made during a request share the next one. */
-export class Adder {
+class Adder {
   readonly #batcher = new Batcher<Call, string[]>({
     overlap: 'never',
     maxSize: PART.maxSize,
@@ -61,7 +85,6 @@ export class Adder {
 
   constructor(private readonly store: Store) {}
 
-  /** Returns the id of each job, or of the job that it duplicates. */
   async add(forms: readonly StoredForm[], transaction?: unknown): Promise<string[]> {
     if (transaction !== undefined) return this.#addInTransaction(forms, transaction);
     if (forms.some(({ label }) => this.#transactionIds.has(label.id))) return this.#addAlone(forms);
@@ -77,14 +100,6 @@ export class Adder {
     } finally {
       leave();
     }
-  }
-
-  /** Adds the job that `keepLastIfActive` has kept for a deduplication id, unless that id is still taken. */
-  async addSuccessor(key: string): Promise<void> {
-    const { value } = await this.store.successors.read(key);
-    if (value === null) return;
-    const form = storedJobOf(this.store.queue, { ...value, timestamp: Date.now() });
-    idsOf(await addAll(this.store, [{ form, successorToken: value.token }]));
   }
 
   /** A transaction may wait for another one, so it has no place in the order. */
@@ -162,7 +177,7 @@ async function addAll(store: Store, all: Adding[], transaction?: unknown): Promi
     const order = store.events.nextOrder();
     await push(store, withoutTwins(part), transaction);
     if (part.some(({ form }) => form.label.opts.deduplication))
-      await addAll(store, await afterAdding(store, part));
+      await addAll(store, await afterAdding(store, part, (key) => addSuccessor(store, key)));
     // A transaction may still be rolled back.
     if (transaction === undefined) for (const each of part) announce(store, each, order);
     if (part.some(errorOf)) break;

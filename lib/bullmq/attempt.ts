@@ -115,10 +115,12 @@ export class Attempt implements Activity {
 
   #announceStart({ timestamp, opts }: Job, stalls: number): void {
     const { events } = this.store;
-    const { id, pushedAt } = this.entry;
+    const { id, pushedAt, label } = this.entry;
     const { delay = opts.delay, processedOn = timestamp } = this.notes;
     // The producer's clock may be ahead.
     const order = events.nextOrder(pushedAt + 1);
+    if (label.flow?.isParent && this.delivered.header.serial <= 1)
+      events.publish('waiting', id, { prev: 'waiting-children' }, order);
     // A job that starts early was promoted, which has its own event.
     if (delay && stalls <= 0 && processedOn + delay <= Date.now() + 1)
       events.publish('waiting', id, { prev: 'delayed' }, order);

@@ -20,11 +20,12 @@ import {
 } from '../queue/index.js';
 import type { Awaitable } from '../state/index.js';
 import { checkedDelay, requeue } from '../worker/delivery/verdict.js';
+import { addSuccessor } from './add-jobs.js';
 import { Attempt, type Owner } from './attempt.js';
 import { jobOf } from './job.js';
 import { deleteRecords, Retention } from './remove-jobs.js';
 import type { FinishedStatus, Store } from './store.js';
-import { classOf } from './stored-job.js';
+import { classOf, digestOf } from './stored-job.js';
 import type { Processor } from './worker-options.js';
 
 const ATTEMPT = new DeliveryData<Attempt>();
@@ -96,11 +97,11 @@ export class Attempts implements Feature, DeliveryScopes {
 
   /** Notices a new global rate, and adds the successors that a crashed worker has left. */
   async periodicTask(): Promise<number> {
-    const { rate, successors, adder, queue } = this.store;
+    const { rate, successors, queue } = this.store;
     await rate.readGlobal().catch(ignoreOutage);
     if (performance.now() >= this.#successorsAt) {
       this.#successorsAt = performance.now() + SUCCESSORS_MS;
-      await successors.forEach(queue, (key) => adder.addSuccessor(key)).catch(ignoreOutage);
+      await successors.forEach(queue, (key) => addSuccessor(this.store, key)).catch(ignoreOutage);
     }
     return GLOBAL_RATE_MS;
   }
@@ -253,6 +254,9 @@ export class Attempts implements Feature, DeliveryScopes {
     );
     if (removing === undefined) return announce();
     return removing.catch(this.owner.emitAsError).then(async () => {
+      const { id, keepLastIfActive } = attempt.entry.label.opts.deduplication ?? {};
+      if (keepLastIfActive)
+        await addSuccessor(this.store, digestOf(String(id))).catch(this.owner.emitAsError);
       announce();
       // The history orders jobs by milliseconds, so a tie could make it drop the newer one.
       if (keep.count && this.owner.concurrency === 1 && Date.now() === this.#finishedAt) await sleep(1);

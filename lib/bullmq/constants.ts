@@ -31,3 +31,132 @@ export const RATE_LIMIT_ERROR = 'bullmq:rateLimitExceeded';
 export const UNRECOVERABLE_ERROR = 'bullmq:unrecoverable';
 export const WAITING_CHILDREN_ERROR = 'bullmq:movedToWaitingChildren';
 export const WAITING_ERROR = 'bullmq:movedToWait';
+
+// The rest have no meaning for our classes. They exist so that a program that imports them from BullMQ still starts.
+
+/** The kinds of Redis connections. */
+export enum ClientType {
+  blocking = 'blocking',
+  normal = 'normal',
+}
+
+/** The kinds of spans. */
+export enum SpanKind {
+  INTERNAL,
+  SERVER,
+  CLIENT,
+  PRODUCER,
+  CONSUMER,
+}
+
+/** The names of BullMQ's OpenTelemetry metrics. */
+export enum MetricNames {
+  QueueJobsCount = 'bullmq.queue.jobs',
+  JobsCompleted = 'bullmq.jobs.completed',
+  JobsFailed = 'bullmq.jobs.failed',
+  JobsDelayed = 'bullmq.jobs.delayed',
+  JobsRetried = 'bullmq.jobs.retried',
+  JobsWaiting = 'bullmq.jobs.waiting',
+  JobsWaitingChildren = 'bullmq.jobs.waiting_children',
+  JobDuration = 'bullmq.job.duration',
+  JobsAdded = 'bullmq.jobs.added',
+}
+
+/** The attributes of BullMQ's spans. */
+export enum TelemetryAttributes {
+  QueueName = 'bullmq.queue.name',
+  QueueOperation = 'bullmq.queue.operation',
+  BulkCount = 'bullmq.job.bulk.count',
+  BulkNames = 'bullmq.job.bulk.names',
+  JobName = 'bullmq.job.name',
+  JobId = 'bullmq.job.id',
+  JobKey = 'bullmq.job.key',
+  JobIds = 'bullmq.job.ids',
+  JobAttemptsMade = 'bullmq.job.attempts.made',
+  DeduplicationKey = 'bullmq.job.deduplication.key',
+  JobOptions = 'bullmq.job.options',
+  JobProgress = 'bullmq.job.progress',
+  QueueDrainDelay = 'bullmq.queue.drain.delay',
+  QueueGrace = 'bullmq.queue.grace',
+  QueueCleanLimit = 'bullmq.queue.clean.limit',
+  QueueRateLimit = 'bullmq.queue.rate.limit',
+  JobType = 'bullmq.job.type',
+  QueueOptions = 'bullmq.queue.options',
+  QueueEventMaxLength = 'bullmq.queue.event.max.length',
+  QueueJobsState = 'bullmq.queue.jobs.state',
+  WorkerOptions = 'bullmq.worker.options',
+  WorkerName = 'bullmq.worker.name',
+  WorkerId = 'bullmq.worker.id',
+  WorkerRateLimit = 'bullmq.worker.rate.limit',
+  WorkerDoNotWaitActive = 'bullmq.worker.do.not.wait.active',
+  WorkerForceClose = 'bullmq.worker.force.close',
+  WorkerStalledJobs = 'bullmq.worker.stalled.jobs',
+  WorkerFailedJobs = 'bullmq.worker.failed.jobs',
+  WorkerJobsToExtendLocks = 'bullmq.worker.jobs.to.extend.locks',
+  JobFinishedTimestamp = 'bullmq.job.finished.timestamp',
+  JobAttemptFinishedTimestamp = 'bullmq.job.attempt_finished_timestamp',
+  JobProcessedTimestamp = 'bullmq.job.processed.timestamp',
+  JobResult = 'bullmq.job.result',
+  JobFailedReason = 'bullmq.job.failed.reason',
+  FlowName = 'bullmq.flow.name',
+  JobSchedulerId = 'bullmq.job.scheduler.id',
+  JobStatus = 'bullmq.job.status',
+  JobState = 'bullmq.job.state',
+  QueueCleanCount = 'bullmq.queue.clean.count',
+}
+
+/** The messages to a sandbox. */
+export enum ChildCommand {
+  Init,
+  Start,
+  Stop,
+  GetChildrenValuesResponse,
+  GetIgnoredChildrenFailuresResponse,
+  GetDependenciesCountResponse,
+  MoveToWaitingChildrenResponse,
+  Cancel,
+  GetDependenciesResponse,
+}
+
+/** The messages from a sandbox. */
+export enum ParentCommand {
+  Completed,
+  Error,
+  Failed,
+  InitFailed,
+  InitCompleted,
+  Log,
+  MoveToDelayed,
+  MoveToWait,
+  Progress,
+  Update,
+  GetChildrenValues,
+  GetIgnoredChildrenFailures,
+  GetDependenciesCount,
+  MoveToWaitingChildren,
+  GetDependencies,
+}
+
+/** The `code` of an error of a relay. */
+export enum RelayErrorCode {
+  InvalidTopic = -1,
+  InvalidPattern = -2,
+  NodeNotRegistered = -3,
+  DataTooLarge = -4,
+  InvalidId = -5,
+  IncompatibleLayout = -6,
+}
+
+export const LEGACY_REPEATABLE_JOBS_MIGRATION_URL =
+  'https://docs.bullmq.io/guide/migrations/migrate-from-v5-to-v6';
+export const RELAY_MINIMUM_REDIS_VERSION = '6.2.0';
+export const RELAY_LAYOUT_VERSION = '1';
+export const DELAY_TIME_5 = 5000;
+export const DELAY_TIME_1 = 100;
+export const QUEUE_EVENT_SUFFIX = ':qe';
+export const MINIMUM_POSTGRES_VERSION = 13;
+export const RECOMMENDED_POSTGRES_VERSION = 14;
+export const BULLMQ_MAJOR_VERSION = 6;
+export const MIGRATION_ADVISORY_LOCK_KEY = 1112886348;
+export const DEFAULT_SCHEMA = 'bullmq';
+export const LATEST_SCHEMA_VERSION = 13;

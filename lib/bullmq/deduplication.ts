@@ -1,7 +1,7 @@
 import type { NewJob, StoreOutcome } from '../contract/index.js';
 import { RESERVED_MS } from '../features/keys/index.js';
 import { randomText, uniqueText } from '../internal/random.js';
-import { ABSENT, type Hold } from '../state/index.js';
+import { ABSENT, type Hold, type RecordView } from '../state/index.js';
 import { type Entry, findJob, hasEnded } from './find-jobs.js';
 import type { DeduplicationOptions } from './job-options.js';
 import { deleteJob } from './remove-jobs.js';
@@ -27,10 +27,15 @@ export interface Adding {
   twins?: Adding[] | undefined;
 }
 
+type AddSuccessor = (key: string) => Promise<void>;
+
 const ruleOf = ({ form }: Adding) => form.label.opts.deduplication as DeduplicationOptions;
 
 /** Returns the id of the job that still has a deduplication id. A worker may have crashed before it freed that. */
-export async function holderOf(store: Store, original: Original | null, now: number): Promise<string | null> {
+export async function holderOf(
+  store: Store,
+  { value: original, now }: RecordView<Original>,
+): Promise<string | null> {
   if (original?.id === undefined) return null;
   if (original.until !== undefined) return original.until > now ? original.id : null;
   return hasEnded((await findJob(store, original.id))?.state ?? 'completed') ? null : original.id;
@@ -89,7 +94,7 @@ export async function takeDeduplicationId(
   ]);
   const { value: original, now } = view;
   if ((original?.lockedUntil ?? 0) > now) return 'busy';
-  const holder = (await holderOf(store, original, now)) ?? undefined;
+  const holder = (await holderOf(store, view)) ?? undefined;
   // A request that got no reply has arrived after all.
   if (view.record?.version === nativeId) adding.outcome = { status: 'applied' };
   if (adding.outcome?.status === 'applied') return null;
@@ -121,10 +126,14 @@ export async function takeDeduplicationId(
 }
 
 /** Applies the rest of each job's rule. Returns the jobs whose `jobId` an earlier job of the part has only now freed. */
-export async function afterAdding(store: Store, part: readonly Adding[]): Promise<Adding[]> {
+export async function afterAdding(
+  store: Store,
+  part: readonly Adding[],
+  addSuccessor: AddSuccessor,
+): Promise<Adding[]> {
   const finish = async (sent: Adding): Promise<void> => {
     await store.calls
-      .outlast(() => applyRule(store, sent))
+      .outlast(() => applyRule(store, sent, addSuccessor))
       .catch((error: Error) => (sent.outcome = { status: 'unknown', error }));
     const { outcome, holder = sent.nativeId, twins = [] } = sent;
     let [isStored, replaced] = [outcome?.status === 'applied', sent.delayed?.id];
@@ -147,18 +156,12 @@ export async function afterAdding(store: Store, part: readonly Adding[]): Promis
   });
 }
 
-async function applyRule(store: Store, adding: Adding): Promise<void> {
+async function applyRule(store: Store, adding: Adding, addSuccessor: AddSuccessor): Promise<void> {
   const { form, outcome, holder, delayed, twins } = adding;
   const { id, ttl = 0, extend, replace, keepLastIfActive } = ruleOf(adding);
   const key = digestOf(String(id));
   if (outcome?.status === 'applied' && delayed) await deleteJob(store, delayed);
-  if (outcome?.status !== 'duplicate') return;
-  // A successor whose `jobId` is taken would otherwise stay.
-  if (adding.successorToken && (await findJob(store, form.label.id)) && !(await isTaken(store, key)))
-    await store.successors.update(key, (stored) =>
-      stored?.token === adding.successorToken ? null : undefined,
-    );
-  if (holder === undefined) return;
+  if (outcome?.status !== 'duplicate' || holder === undefined) return;
   if (delayed)
     await store.client.queue
       .job(delayed.nativeId)
@@ -168,14 +171,9 @@ async function applyRule(store: Store, adding: Adding): Promise<void> {
     const data: unknown = label.isText ? JSON.parse(job.data as string) : job.data;
     await store.successors.update(key, () => ({ name, data, opts: label.opts, token: uniqueText() }));
     // The holder's worker may have looked for a successor already.
-    if (!(await isTaken(store, key))) await store.adder.addSuccessor(key);
+    await addSuccessor(key);
   } else if (extend && ttl > 0 && !replace && !keepLastIfActive)
     await store.originals.update(key, (stored, { now }) =>
       stored?.id === holder ? { ...stored, until: now + Math.ceil(ttl) } : undefined,
     );
-}
-
-async function isTaken(store: Store, key: string): Promise<boolean> {
-  const { value, now } = await store.originals.read(key);
-  return (await holderOf(store, value, now)) !== null;
 }

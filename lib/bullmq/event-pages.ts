@@ -5,11 +5,10 @@ import { Wakeup } from '../internal/time.js';
 import { inParts } from '../queue/index.js';
 import { assertWritten, type Records } from '../state/index.js';
 import { isOutage } from './calls.js';
-import type { FinishedStatus, Store } from './store.js';
 
 /** `text` is the result as JSON, or the reason of the failure. It is null for a result that is too large. */
 export type Outcome = readonly [
-  state: FinishedStatus,
+  state: 'completed' | 'failed',
   id: string,
   text: string | null,
   trackedId: string | null,
@@ -51,8 +50,6 @@ export function eventsIn({ at, outcomes, events, time = 0 }: Page, since: number
 }
 
 export class EventPages {
-  readonly pages: Records<Page>;
-  readonly listeners: Records<object>;
   /** The last look has found a listener. */
   isHeard = true;
   readonly #wakeup = new Wakeup();
@@ -62,14 +59,11 @@ export class EventPages {
   #order = 0;
   #lastAt = 0;
 
-  constructor(private readonly store: Store) {
-    const expires = { inMs: KEPT_MS };
-    this.pages = store.records<Page>('outcomes', ({ at }) => ({
-      expires,
-      listed: { group: store.queue, position: -at },
-    }));
-    this.listeners = store.records('listener', () => ({ expires }));
-  }
+  constructor(
+    readonly pages: Records<Page>,
+    readonly listeners: Records<object>,
+    private readonly onError: (error: unknown) => void,
+  ) {}
 
   /** Call it before a change that makes a job ready, so that its event comes before those of a worker. */
   nextOrder(notBefore = 0): number {
@@ -99,7 +93,7 @@ export class EventPages {
       const [events, flushes] = [this.#waiting.splice(0), this.#flushes.splice(0)];
       const [id, until] = [randomText(12, 'hex'), performance.now() + KEPT_MS];
       const mayRepeat = (error: unknown): boolean => {
-        if (!isOutage(error)) this.store.calls.report(error);
+        if (!isOutage(error)) this.onError(error);
         return (
           isOutage(error) &&
           this.isHeard &&

@@ -7,8 +7,10 @@ import {
   type TreeMember,
 } from '../features/batches/index.js';
 import { Keys } from '../features/keys/index.js';
+import { allowProxies } from '../internal/bind-members.js';
 import { requestOf } from '../queue/index.js';
 import { assertAddable } from './add-jobs.js';
+import { oneJob, type Scope, SOME_JOBS } from './calls.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
 import { warnOnce } from './errors.js';
 import { findJob, findNative } from './find-jobs.js';
@@ -49,7 +51,7 @@ export interface NodeOpts extends Pick<FlowJob, 'queueName' | 'prefix'> {
   maxChildren?: number;
 }
 
-type Member = TreeMember & { readonly queue: string; readonly label: Label };
+type Member = TreeMember & { readonly owner: Queue; readonly queue: string; readonly label: Label };
 
 const NOT_IN_FLOWS = ['parent', 'deduplication', 'transaction', 'repeat'] as const;
 
@@ -79,19 +81,34 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
     if (this.closing) throw new Error('Connection is closed.');
     const trees = flows.map((flow) => this.#treeOf(flow, opts));
     let steps: (() => Promise<void>)[] | undefined;
-    await this.withStore(async (store) => {
-      if (store.browser === null)
-        throw unsupported('FlowProducer on a broker', 'Use the native queue.flow().');
-      steps ??= (await Promise.all(trees.map(({ id, members }) => stepsOf(store, id, members)))).flat();
-      // A repeated call goes on with the step that failed. Storing a tree again after it has finished would run it twice.
-      for (; steps[0] !== undefined; steps.shift()) await steps[0]();
-    });
+    const all = trees.flatMap(({ members }) => members);
+    // The earlier calls for these jobs come first.
+    const opening = Promise.all(
+      all.map(({ owner, label }) =>
+        owner.withStore((store) => store, label.id === undefined ? SOME_JOBS : oneJob(label.id)),
+      ),
+    );
+    const named: Scope = [...new Set(all.map(({ name }) => name))].map((name) => [name, 'alone']);
+    opening.catch(() => undefined);
+    await this.withStore(
+      async (store) => {
+        const stores = new Map((await opening).map((each) => [each.queue, each]));
+        if (store.browser === null)
+          throw unsupported('FlowProducer on a broker', 'Use the native queue.flow().');
+        steps ??= (
+          await Promise.all(trees.map(({ id, members }) => stepsOf(store, stores, id, members)))
+        ).flat();
+        // A repeated call goes on with the step that failed. Storing a tree again after it has finished would run it twice.
+        for (; steps[0] !== undefined; steps.shift()) await steps[0]();
+      },
+      [...SOME_JOBS, ...named],
+    );
     return trees.map(({ root }) => root);
   }
 
   /** As in BullMQ, it returns undefined for an unknown job. */
   getFlow({ id: rootId, depth = 10, maxChildren = 20, ...root }: NodeOpts): Promise<JobNode> {
-    return this.withStore(async ({ client, connection }) => {
+    return this.readStore(async ({ client, connection }) => {
       const read = async (nativeName: string, id: string, level: number): Promise<JobNode[]> => {
         const store = new Store(client, nativeName);
         const entry = await findJob(store, id);
@@ -147,7 +164,16 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
       const onFailure = option ? FAILURE_OPTIONS[option].rule : 'block';
       const request = requestOf('add()', { job: form.job, ...form.options }, {});
       const key = `${self.queue}:${self.id}`;
-      members.push({ id, queue: queue.nativeName, name: key, label: form.label, request, after, onFailure });
+      members.push({
+        id,
+        owner: queue,
+        queue: queue.nativeName,
+        name: key,
+        label: form.label,
+        request,
+        after,
+        onFailure,
+      });
       siblings.push(index);
       const job = new Job(queue, name, data, form.label.opts, self.id);
       job.timestamp = opts.timestamp || timestamp;
@@ -157,19 +183,31 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
   }
 }
 
+function announce({ events }: Store, { id, label, request, after }: Member): void {
+  const { id: jobId = id, name = request.definition.name, opts } = label;
+  if (after.length === 0) return events.added(jobId, name, opts.delay && Date.now() + opts.delay);
+  events.publish('added', jobId, { name });
+  events.publish('waiting-children', jobId);
+}
+
 function sizeOf({ children }: FlowJob): number {
   return (children ?? []).reduce((sum, child) => sum + sizeOf(child), 1);
 }
 
 /** Checks a tree, and returns the steps that add it. Each is safe to repeat. */
-async function stepsOf({ client, connection }: Store, treeId: string, members: readonly Member[]) {
+async function stepsOf(
+  { connection }: Store,
+  stores: Map<string, Store>,
+  treeId: string,
+  members: readonly Member[],
+) {
+  const storeOf = (queue: string) => stores.get(queue) as Store;
   const storeTree = prepareTree(connection, treeId, members);
   const [batches, keys] = [connection.feature(Batches), connection.feature(Keys)];
   const root = members.at(-1) as Member;
-  const isTaken = async ({ queue, label }: Member) =>
-    (await findJob(new Store(client, queue), label.id)) !== null;
+  const isTaken = async ({ queue, label }: Member) => (await findJob(storeOf(queue), label.id)) !== null;
   const isLost = async ({ queue, label, id }: Member): Promise<boolean> => {
-    const isKept = async (other: string) => (await findNative(new Store(client, queue), other)) !== null;
+    const isKept = async (other: string) => (await findNative(storeOf(queue), other)) !== null;
     return !(await keys.takeLast(queue, keyOf(label.id as string), id, isKept));
   };
   const conflict = () =>
@@ -180,6 +218,7 @@ async function stepsOf({ client, connection }: Store, treeId: string, members: r
   if (await isTaken(root)) {
     if (members.length > 1 && taken.length < members.length)
       warnOnce('A flow was dropped with its children, because its root has the jobId of another job.');
+    storeOf(root.queue).events.publish('duplicated', root.label.id as string);
     return [];
   }
   if (taken.some((each) => each !== root) || new Set(named.map(({ name }) => name)).size < named.length)
@@ -188,16 +227,19 @@ async function stepsOf({ client, connection }: Store, treeId: string, members: r
     await storeTree();
     await inParts(
       members.filter(({ after }) => after.length > 0),
-      ({ queue, id }) => new Store(client, queue).parents.update(id, () => ({})),
+      ({ queue, id }) => storeOf(queue).parents.update(id, () => ({})),
     );
   };
   const takeIds = async (): Promise<void> => {
     // The first id alone decides between two calls with the same tree.
     const lost = (await inParts(named.slice(0, 1), isLost))[0] ?? (await inParts(named.slice(1), isLost))[0];
-    if (lost === undefined) return;
+    if (lost === undefined)
+      return members.toReversed().forEach((member) => announce(storeOf(member.queue), member));
     const dropped = { state: 'cancelled', reason: 'not-stored', retentionMs: 1 } as const;
     await batches.progress.update(treeId, (batch) => ({ ...batch, ...dropped }));
     if (lost !== root) throw conflict();
   };
   return [stage, takeIds, () => batches.startTree(treeId)];
 }
+
+allowProxies(FlowProducer);

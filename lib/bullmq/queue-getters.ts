@@ -175,8 +175,7 @@ export abstract class QueueGetters<
 
   getDeduplicationJobId(id: string): Promise<string | null> {
     return this.readStore(async (store) => {
-      const { value, now } = await store.originals.read(digestOf(String(id)));
-      return holderOf(store, value, now);
+      return holderOf(store, await store.originals.read(digestOf(String(id))));
     });
   }
 

@@ -2,7 +2,7 @@ import { canPause, InvalidQueueArgumentException, parseArgument } from '../contr
 import { allowProxies } from '../internal/bind-members.js';
 import { finite } from '../internal/options.js';
 import type { Records } from '../state/index.js';
-import { assertAddable } from './add-jobs.js';
+import { addJobs, assertAddable } from './add-jobs.js';
 import { oneJob } from './calls.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
 import { type Entry, firstJobs, hasEnded, hasSameEnd, rangeOf } from './find-jobs.js';
@@ -107,7 +107,7 @@ export class Queue<
       assertAddable(opts);
       return form;
     });
-    const ids = await this.useStore((store) => store.adder.add(forms, transaction));
+    const ids = await this.useStore((store) => addJobs(store, forms, transaction));
     return forms.map(({ label }, index) => {
       const { name, data } = jobs[index] as SourceJob;
       const job = new Job<Data, Result, Name>(this, name as Name, data as Data, label.opts, ids[index]);

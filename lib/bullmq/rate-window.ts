@@ -1,24 +1,29 @@
 import { parseArgument } from '../contract/index.js';
-import { Limits } from '../features/limits/index.js';
+import type { Limits } from '../features/limits/index.js';
 import { finite } from '../internal/options.js';
 import type { Records } from '../state/index.js';
-import type { Store } from './store.js';
-import type { RateLimiterOptions } from './worker-options.js';
+
+/** The workers of a queue together start at most `max` jobs in each window of `duration` milliseconds. */
+export interface RateLimiterOptions {
+  max: number;
+  duration: number;
+}
 
 const BLOCKED = Number.MAX_SAFE_INTEGER;
 
 /** Counts the starts of a queue's current window. The backend enforces a global rate, but does not know `rateLimit()`. */
 export class RateWindow {
-  readonly records: Records<{ readonly starts: number; readonly until: number }>;
   /** The global rate when it was last read. */
   global: RateLimiterOptions | null = null;
 
-  constructor(private readonly store: Store) {
-    this.records = store.records('window', ({ until }) => ({ expires: { at: until } }));
-  }
+  constructor(
+    private readonly limits: Limits,
+    private readonly queue: string,
+    readonly records: Records<{ readonly starts: number; readonly until: number }>,
+  ) {}
 
   async readGlobal(): Promise<RateLimiterOptions | null> {
-    const rate = (await this.store.connection.feature(Limits).status(this.store.queue, 0)).override?.rate;
+    const rate = (await this.limits.status(this.queue, 0)).override?.rate;
     return (this.global = rate ? { max: rate.max, duration: Math.round(rate.perSeconds * 1_000) } : null);
   }
 

@@ -64,6 +64,8 @@ export async function deleteJob(store: Store, entry: Entry, hasNotes = true): Pr
 /** Does nothing if the status shows that the job has moved on from `state`. */
 export async function deleteRecords(store: Store, entry: Entry, state: string, hasNotes = true) {
   const { nativeId, isTracked, label } = entry;
+  // Until its flow knows of its end, only its status keeps a member from being pushed again.
+  if (label.flow) await afterMember(store, entry);
   if (isTracked) {
     // Only its status keeps a cancelled job that is still queued from running.
     const { value } = await store.statuses.update(nativeId, (record, view) =>
@@ -80,7 +82,7 @@ export async function deleteRecords(store: Store, entry: Entry, state: string, h
 /** Frees the deduplication id of a job, and returns whether the job had it. */
 export async function releaseOriginal(
   store: Store,
-  { id, label, nativeId }: Pick<Entry, 'id' | 'label'> & Partial<Entry>,
+  { id, label, nativeId, state = 'completed' }: Pick<Entry, 'id' | 'label'> & Partial<Entry>,
   hasFinished = false,
 ): Promise<boolean> {
   const { deduplication } = label.opts;
@@ -97,9 +99,8 @@ export async function releaseOriginal(
     },
     guess,
   );
-  if (!deduplication.keepLastIfActive) return isOwn;
-  if (hasFinished) await store.adder.addSuccessor(key);
-  else if (isOwn) await store.successors.update(key, () => null);
+  if (isOwn && !hasFinished && !hasEnded(state) && deduplication.keepLastIfActive)
+    await store.successors.update(key, () => null);
   return isOwn;
 }
 
@@ -167,6 +168,7 @@ export class Retention {
   after(entry: Entry, state: FinishedStatus, keep: Keep, hasNotes: boolean): Promise<unknown> | undefined {
     const store = this.#store;
     const steps: Promise<unknown>[] = [];
+    if (entry.label.opts.deduplication) steps.push(releaseOriginal(store, entry, true));
     if (keep.count === 0) {
       if (entry.isTracked || hasNotes || state === 'failed')
         steps.push(deleteJob(store, { ...entry, state }, hasNotes));
@@ -176,9 +178,6 @@ export class Retention {
         steps.push(store.annotate(entry.nativeId, () => ({ end: { state, at: Date.now() } })));
       if ((keep.count ?? keep.age ?? null) !== null) steps.push(this.#trims.of(state).add(keep));
     }
-    // A successor may need the `jobId` that the removal frees.
-    if (entry.label.opts.deduplication)
-      return Promise.all(steps).then(() => releaseOriginal(store, entry, true));
     return steps.length === 0 ? undefined : Promise.all(steps);
   }
 

@@ -5,6 +5,7 @@ import {
   type FailedJobsBackend,
   keepsFailedJobs,
 } from '../contract/index.js';
+import { Limits } from '../features/limits/index.js';
 import {
   type JobRecords,
   keptFor,
@@ -15,15 +16,14 @@ import {
 import type { QueueClient } from '../module/connect-queue.js';
 import type { QueueConnection } from '../queue/index.js';
 import { Records, type RecordType } from '../state/index.js';
-import { Adder } from './add-jobs.js';
 import { Calls, type Patience } from './calls.js';
-import { EventPages } from './event-pages.js';
+import { EventPages, KEPT_MS } from './event-pages.js';
 import { RateWindow } from './rate-window.js';
 import type { SourceJob } from './stored-job.js';
 
 /** The states in which a job has ended. */
 export type FinishedStatus = 'completed' | 'failed';
-/** The state of a job. No job is ever `waiting-children`. */
+/** The state of a job. */
 export type JobState = FinishedStatus | 'active' | 'delayed' | 'prioritized' | 'waiting' | 'waiting-children';
 /** Selects jobs to list or count. */
 export type JobType = JobState | 'repeat' | 'wait' | 'paused';
@@ -76,7 +76,6 @@ export class Store {
   readonly rate: RateWindow;
   readonly events: EventPages;
   readonly calls: Calls;
-  readonly adder = new Adder(this);
   readonly idLocks: Records<{ readonly lastsMs: number }>;
 
   constructor(
@@ -105,8 +104,17 @@ export class Store {
     }));
     this.idLocks = this.records('adding', ({ lastsMs }) => ({ expires: { inMs: lastsMs } }));
     this.successors = this.records('successor', () => ({ listed: { group: queue, position: 0 } }));
-    this.rate = new RateWindow(this);
-    this.events = new EventPages(this);
+    this.rate = new RateWindow(
+      this.connection.feature(Limits),
+      queue,
+      this.records('window', ({ until }) => ({ expires: { at: until } })),
+    );
+    const expires = { inMs: KEPT_MS };
+    this.events = new EventPages(
+      this.records('outcomes', ({ at }) => ({ expires, listed: { group: queue, position: -at } })),
+      this.records('listener', () => ({ expires })),
+      (error) => this.calls.report(error),
+    );
   }
 
   records<Value>(kind: string, storage: RecordType<Value>['storage']): Records<Value> {

@@ -5,6 +5,7 @@ import { isBackend, type QueueBaseOptions, type Untyped } from './connection.js'
 import type { KeepJobs } from './job-options.js';
 import type { Job } from './public-job.js';
 import { BASE_OPTIONS } from './queue-base.js';
+import type { RateLimiterOptions } from './rate-window.js';
 import type { JobProgress } from './store.js';
 import { warnOfUnused } from './unsupported.js';
 
@@ -23,12 +24,6 @@ export type BackoffStrategy = (
   error?: Error,
   job?: Untyped,
 ) => Promise<number> | number;
-
-/** The workers of a queue together start at most `max` jobs in each window of `duration` milliseconds. */
-export interface RateLimiterOptions {
-  max: number;
-  duration: number;
-}
 
 /** The options of `Worker`. */
 export interface WorkerOptions extends QueueBaseOptions {

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { addJobs } from '../../lib/bullmq/add-jobs.js';
 import { findNative } from '../../lib/bullmq/find-jobs.js';
 import { Store } from '../../lib/bullmq/store.js';
 import { digestOf, storedJobOf } from '../../lib/bullmq/stored-job.js';
@@ -26,7 +27,7 @@ describe.for([
     const store = new Store({ queue }, 'default');
     return {
       store,
-      add: (...forms) => store.adder.add(forms),
+      add: (...forms) => addJobs(store, forms),
       names: async () =>
         (await site.servers.jobs.reserve(['default'], 100)).map(({ body }) => JSON.parse(body).class),
     };

@@ -104,6 +104,14 @@ export function* jobsEnd(ledger: Ledger) {
   }
 }
 
+/** The first request of a push can be that of its status, which does not name the job yet. */
+function hasLateRequest({ faults }: Ledger, { push }: Job) {
+  return faults.some(
+    ({ type, process, at }) =>
+      type === 'late-request' && process === push.process && at >= push.at && at <= push.endedAt,
+  );
+}
+
 function* statusesAgree(ledger: Ledger, job: Job) {
   for (const [index, { at, state, result }] of job.statuses.entries()) {
     const before = job.statuses[index - 1]?.state ?? 'waiting';
@@ -120,7 +128,12 @@ function* statusesAgree(ledger: Ledger, job: Job) {
       !isOpen(before) &&
       !isResumed &&
       // Exception: a delayed request is recognized only while the job's status is kept.
-      !(job.isBullMq && job.tags.has('late-request') && ledger.mayBeUnrecognized(job)) &&
+      !(
+        job.isBullMq &&
+        state === 'waiting' &&
+        hasLateRequest(ledger, job) &&
+        (job.tags.has('auto-remove') || ledger.had(job, /^remove/))
+      ) &&
       !(before === 'failed' && (isRetried || state === 'cancelled' || job.tags.has('reject')))
     )
       yield broken`outcome-changed: ${job} was ${before}, and then ${state}.`;
