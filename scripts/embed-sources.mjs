@@ -86,6 +86,9 @@ const VARIANTS = [
   'freely',
   'storing',
   'removing',
+  'timed',
+  'sliced',
+  'reversed',
 ];
 
 /** Replaces each line `@include name` with that file of `state/parts`. */
@@ -101,10 +104,13 @@ const CONDITIONAL = /\/\*if ([a-z ]+):\s([\s\S]*?)\*\//g;
 /** Replaces named parameters (`:queue`) with the dialect's placeholders, and returns the names in binding order. */
 function compile(dialect, statement, variants) {
   const names = [];
+  const sentAt = dialect === 'postgresql' ? ':sentAt::bigint' : ':sentAt';
   const sql = statement
     .replace(CONDITIONAL, (_, when, text) =>
       variants.join(' ').includes(when) || when.includes(dialect) ? text : '',
     )
+    // `NewJob.runAt` counts only if the producer's clock agrees with that of the database.
+    .replace(/kinetis_run_at\((.+?)\)/g, `case when abs(kinetis_now() - ${sentAt}) < 2000 then $1 end`)
     .replaceAll('kinetis_now()', () => clocks[dialect])
     .replaceAll('kinetis_seq_is_given()', () => seqConditions[dialect])
     .replaceAll('kinetis_limit()', () => limits[dialect])

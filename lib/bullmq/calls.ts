@@ -13,6 +13,9 @@ export const READING: Scope = [['queue', 'read']];
 export const SOME_JOBS: Scope = [['queue', 'jobs']];
 export const UNORDERED: Scope = [];
 
+/** As in BullMQ, later calls pass a bulk call after this many jobs, and `clean()` after ten times as many. */
+export const JOBS_IN_TURN = 1_000;
+
 /** Any job may have a deduplication id, which its own id does not show. */
 export function oneJob(id: string | undefined, use: 'read' | 'alone' = 'alone'): Scope {
   return [...SOME_JOBS, [`job:${id}`, use], ['deduplication', 'job']];

@@ -52,7 +52,7 @@ const BACKEND_PATIENCE_MS = 60_000;
 const RECONNECT = { firstMs: 1_000, longestMs: 20_000 };
 const DEFAULT_LOCK_MS = 30_000;
 /** The options of each job decide what is removed. */
-const KEEP_ALL = { maxAgeSeconds: MAX_DELAY_SECONDS, maxCount: 2 ** 31 - 1 };
+export const KEEP_ALL = { maxAgeSeconds: MAX_DELAY_SECONDS, maxCount: 2 ** 31 - 1 };
 const clients = new WeakMap<object, Map<number, SharedClient>>();
 
 export function isBackend(connection: ConnectionOptions): connection is BackendFactory | QueueConnections {

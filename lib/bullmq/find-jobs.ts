@@ -1,13 +1,19 @@
+import { locate } from '../api/inspect/index.js';
 import {
   ID_PATTERN,
+  isBuiltIn,
   type JobBody,
   type JobState as NativeState,
+  keepsFailedJobs,
+  MAX_FAILED_SCAN,
+  type Slice,
   type StoredFailedJob,
   type StoredJob,
 } from '../contract/index.js';
 import { Keys } from '../features/keys/index.js';
-import { isFinished, stateIn, type StatusView } from '../features/tracking/index.js';
+import { isSameEnd, stateIn, type StatusView } from '../features/tracking/index.js';
 import { jobIn } from '../queue/index.js';
+import { KEEP_ALL } from './connection.js';
 import { findHeld } from './flow-members.js';
 import { keepOf } from './job-options.js';
 import type { JobState, Store } from './store.js';
@@ -29,12 +35,15 @@ export interface Entry {
   readonly at?: number | undefined;
   readonly status?: StatusView | undefined;
   readonly failure?: StoredFailedJob['failure'] | undefined;
+  /** Tells one failure of a job from the next. */
+  readonly serial?: number | undefined;
 }
 
 export const NATIVE_STATES = { completed: 'succeeded', failed: 'failed' } as const;
 const PAGE_SIZE = 500;
-/** A status has its outcome before the job has left its queue. That is checked for this long. */
-const SETTLING_MS = 5_000;
+/** The most jobs that one request reads. */
+const MAX_SLICE = 10_000;
+const ANY = (_entry: Entry) => true;
 const NO_LABEL: Label = { opts: {} };
 const BROWSED: Partial<Record<JobState, NativeState>> = {
   waiting: 'ready',
@@ -62,8 +71,10 @@ export function entryOfBody(body: JobBody, state: JobState): Entry {
 function entryOfStored(stored: StoredJob | StoredFailedJob): Entry | null {
   const job = jobIn(stored);
   if (job === null) return null;
-  if ('failure' in stored)
-    return { ...entryOfBody(job.body, 'failed'), at: stored.failedAt.getTime(), failure: stored.failure };
+  if ('failure' in stored) {
+    const { failure, failedAt } = stored;
+    return { ...entryOfBody(job.body, 'failed'), at: failedAt.getTime(), failure, serial: job.header.serial };
+  }
   const states = {
     ready: job.priority < 0 ? 'prioritized' : 'waiting',
     delayed: 'delayed',
@@ -101,45 +112,53 @@ export function entryOfStatus(nativeId: string, status: StatusView): Entry | nul
 export async function findJob(store: Store, id: string | undefined): Promise<Entry | null> {
   if (!id) return null;
   const native = ID_PATTERN.test(id) ? await findNative(store, id) : null;
-  return native ?? findByOwnId(store, String(id));
+  const found = native ?? (await findByOwnId(store, String(id)));
+  return found ?? (await deadLetters(store)).find((entry) => entry.id === id) ?? null;
 }
 
 export async function findByOwnId(store: Store, id: string): Promise<Entry | null> {
-  const holder = await store.client.queue.find(keyOf(id), { queue: store.queue });
-  // A parent has its key before it reaches its queue.
-  const found = holder ?? (await store.connection.feature(Keys).lastOf(store.queue, keyOf(id)));
-  return found ? findNative(store, found.id) : null;
+  // The retry of a completed job passes its id to a new job, which may happen between the two lookups.
+  for (let missed: string | undefined; ;) {
+    const holder = await store.client.queue.find(keyOf(id), { queue: store.queue });
+    const nativeId = holder?.id ?? (await store.connection.feature(Keys).lastIdOf(store.queue, keyOf(id)));
+    if (nativeId === undefined || nativeId === missed) return null;
+    const entry = await findNative(store, (missed = nativeId));
+    if (entry !== null) return entry;
+  }
 }
 
-/** Looks in the order in which a job moves, so that it is not missed. */
 export async function findNative(store: Store, id: string): Promise<Entry | null> {
-  const { queue, browser, failedJobs, statuses } = store;
+  const { queue, browser, failedJobs, connection } = store;
   const held = await findHeld(store, id);
   if (held !== null) return entryOfBody(held, 'waiting-children');
-  let status = await statuses.read(id);
-  const { value, record, now } = status;
-  if (value !== null && (value.queue !== queue || value.state === 'cancelled')) return null;
-  const hasOutcome = value !== null && isFinished(value.state);
-  const isUnsettled = value?.failedDelivery?.isUnsettled === true;
-  if (browser !== null && (!hasOutcome || isUnsettled || now - (record?.updatedAt ?? 0) < SETTLING_MS)) {
-    const stored = await browser.findJob(queue, id, value === null || isUnsettled ? 'all' : 'newest');
-    if (stored !== null) return entryOfStored(stored);
-    if (value !== null && !hasOutcome) status = await statuses.read(id);
-  }
-  const entry = entryOfStatus(id, status);
+  const { status, stored } = await locate(connection, { id, queue, isRoutine: true });
+  if ((stored ?? status?.value)?.queue !== queue) return null;
+  if (stored !== null) return entryOfStored(stored);
+  const entry = status && entryOfStatus(id, status);
   // A native worker, or one that crashed, leaves the status of a job that asks to be removed.
   if (entry?.state === 'completed')
     return keepOf(entry.label.opts.removeOnComplete).count === 0 ? null : entry;
-  const failed = await failedJobs?.findFailed(id, queue);
-  if (failed?.queue === queue) return entryOfStored(failed);
   if (entry?.state === 'failed') return failedJobs === null ? entry : null;
-  return browser === null || store.connection.staging !== null ? entry : null;
+  return browser === null || connection.staging !== null ? entry : null;
 }
 
 /** Whether a finished job is still kept, and has not run again. */
-export async function hasSameEnd(store: Store, { nativeId, status, at }: Entry): Promise<boolean> {
-  if (status !== undefined) return entryOfStatus(nativeId, await store.statuses.read(nativeId))?.at === at;
-  return (await store.failedJobs?.findFailed(nativeId, store.queue))?.failedAt.getTime() === at;
+export async function hasSameEnd(store: Store, { nativeId, status, serial }: Entry): Promise<boolean> {
+  const { backend } = store.connection;
+  if (status === undefined && keepsFailedJobs(backend))
+    return (await backend.findFailed(nativeId, store.queue))?.header?.serial === serial;
+  return isSameEnd((await store.statuses.read(nativeId)).value, status?.value ?? null);
+}
+
+/** Returns a broker's failed jobs, newest first, if they can outlive their statuses in a limited history. */
+export async function deadLetters({ connection: { backend }, failedJobs, statuses, queue }: Store) {
+  const { maxCount, maxAgeSeconds } = statuses.historyOf(queue);
+  const isLimited = maxCount < KEEP_ALL.maxCount || maxAgeSeconds < KEEP_ALL.maxAgeSeconds;
+  if (!isLimited || failedJobs !== null || !keepsFailedJobs(backend)) return [];
+  const { jobs } = await backend.listFailed({ queue, limit: MAX_FAILED_SCAN });
+  const entries = jobs.flatMap((job) => entryOfStored(job) ?? []);
+  const views = await Promise.all(entries.map(({ nativeId }) => statuses.read(nativeId)));
+  return entries.filter((_, index) => views[index]?.value?.state !== 'cancelled').toReversed();
 }
 
 /** Yields the jobs of a state in the order of their storage. Finished ones begin with the newest. */
@@ -149,7 +168,6 @@ export async function* pagesOf(
   firstSize = PAGE_SIZE,
   from?: string,
 ): AsyncGenerator<Entry[]> {
-  if ((state as string) === 'none') return;
   let cursor: string | null | undefined = from;
   for (let limit = Math.min(firstSize, PAGE_SIZE); cursor !== null; limit = PAGE_SIZE) {
     const page = await pageOf(store, state, limit, cursor);
@@ -194,14 +212,63 @@ function compare(a: Entry, b: Entry): number {
   return starts || a.pushedAt - b.pushedAt || (a.label.serial ?? 0) - (b.label.serial ?? 0);
 }
 
-/** Returns the first `count` matching jobs in BullMQ's order. Unless they are stored in that order, all are read. */
+/** Reads only the jobs of a slice, or returns null if the server cannot skip the others. */
+async function readSlice(store: Store, state: JobState, slice: Slice): Promise<Entry[] | null> {
+  if (slice.limit > MAX_SLICE || state === 'waiting-children') return null;
+  const backend = state === 'failed' ? store.failedJobs : store.browser;
+  if (state === 'completed' || (state === 'failed' && backend === null))
+    return readEnded(store, state, slice);
+  if (backend === null || !isBuiltIn(backend)) return null;
+  const list = state === 'prioritized' ? 'low' : (BROWSED[state] ?? 'failed');
+  const jobs = await backend.listSlice(store.queue, list, slice);
+  return jobs && jobs.flatMap((job) => entryOfStored(job) ?? []);
+}
+
+/** The history does not order the jobs of one millisecond, so the slice is widened until it splits none of those. */
+async function readEnded(store: Store, state: JobState, slice: Slice, margin = 2): Promise<Entry[] | null> {
+  const { statuses } = store;
+  if (!isBuiltIn(statuses.client.store)) return null;
+  const before = Math.min(margin, slice.offset);
+  const wider = { ...slice, offset: slice.offset - before, limit: before + slice.limit + margin };
+  const { now, records } = await statuses.client.store.listSlice(statuses.kind, groupOf(store, state), wider);
+  const entries = records
+    .flatMap((record) => (record && entryOfStatus(record.name, statuses.viewOf({ now, record }))) ?? [])
+    .sort(slice.isReversed ? compare : (a, b) => compare(b, a));
+  if (entries.length < records.length) return null;
+  const page = entries.slice(before, before + slice.limit);
+  const splitsFirst = wider.offset > 0 && page.length > 0 && entries[0]?.at === page[0]?.at;
+  const splitsLast = entries.length === wider.limit && entries.at(-1)?.at === page.at(-1)?.at;
+  return splitsFirst || splitsLast ? readEnded(store, state, slice, margin * 4) : page;
+}
+
+/** Returns the jobs from `start` to `end` in BullMQ's order, with the indexes of `rangeOf()`. */
+export async function jobsInRange(store: Store, state: JobState, start: number, end: number, asc: boolean) {
+  if (start === 0 && end === -1) return scanJobs(store, state, Infinity, asc);
+  const [total = Infinity] = start < 0 || end < 0 || end > MAX_SLICE ? await countJobs(store, [state]) : [];
+  const offset = Math.trunc(start < 0 ? Math.max(total + start, 0) : start || 0);
+  const reach = Math.trunc(Math.min((end < 0 ? total + end : end) + 1, total));
+  if (!(reach > offset)) return [];
+  const slice = { offset, limit: reach - offset, isReversed: asc === hasEnded(state) };
+  return (await readSlice(store, state, slice)) ?? (await scanJobs(store, state, reach, asc)).slice(offset);
+}
+
+/** Returns the first `count` matching jobs in BullMQ's order. Among finished jobs, those that match must come first. */
 export async function firstJobs(
   store: Store,
   state: JobState,
   count: number,
   isAscending: boolean,
-  matches: (entry: Entry) => boolean = () => true,
+  matches = ANY,
 ): Promise<Entry[]> {
+  const slice = { offset: 0, limit: Math.trunc(count), isReversed: isAscending === hasEnded(state) };
+  const first = (await readSlice(store, state, slice))?.filter((entry) => entry.state === state);
+  if (first && first.length === count && (hasEnded(state) || first.every(matches)))
+    return first.filter(matches);
+  return scanJobs(store, state, count, isAscending, matches);
+}
+
+/** Unless the jobs are stored in the order that is asked for, all are read. */
+async function scanJobs(store: Store, state: JobState, count: number, isAscending: boolean, matches = ANY) {
   const isForward = isAscending !== hasEnded(state);
   const isSorted = (state !== 'delayed' && state !== 'prioritized') || store.connection.driver === 'redis';
   const sorted = (entries: Entry[]): Entry[] =>
@@ -221,7 +288,7 @@ export function rangeOf<Item>(items: readonly Item[], start: number, end: number
   return items.slice(start, end === -1 ? undefined : end + 1);
 }
 
-export async function countJobs(store: Store, states: readonly JobState[]): Promise<number[]> {
+export async function countJobs(store: Store, states: readonly (JobState | null)[]): Promise<number[]> {
   const { queue, browser, statuses } = store;
   const listed = (state: JobState) => statuses.client.store.count(statuses.kind, groupOf(store, state));
   const scanned = async (state: JobState): Promise<number> => {
@@ -231,7 +298,7 @@ export async function countJobs(store: Store, states: readonly JobState[]): Prom
   };
   const [counts, low] = await Promise.all([
     states.some((state) => state !== 'completed') ? browser?.count(queue) : undefined,
-    browser && states.some((state) => BROWSED[state] === 'ready')
+    browser && states.some((state) => state && BROWSED[state] === 'ready')
       ? (browser.countLowPriority?.(queue) ?? scanned('prioritized'))
       : 0,
   ]);
@@ -243,6 +310,8 @@ export async function countJobs(store: Store, states: readonly JobState[]): Prom
     failed: store.failedJobs && counts.failed,
   };
   return Promise.all(
-    states.map(async (state) => known?.[state] ?? (hasEnded(state) ? listed : scanned)(state)),
+    states.map(async (state) =>
+      state === null ? 0 : (known?.[state] ?? (hasEnded(state) ? listed : scanned)(state)),
+    ),
   );
 }

@@ -2,7 +2,6 @@ import {
   DELAY_SECONDS,
   InvalidQueueArgumentException,
   type JobBody,
-  keepsFailedJobs,
   parseArgument,
 } from '../contract/index.js';
 import { allowProxies, markTarget } from '../internal/bind-members.js';
@@ -18,9 +17,9 @@ import { type Dependencies, dependenciesOf, JobWithChildren, removeTree } from '
 import { assertFits, type JobsOptions, MAX_NOTE_BYTES, unsupported, USE_FLOWS } from './job-options.js';
 import type { QueueBase } from './queue-base.js';
 import type { QueueEvents } from './queue-events.js';
-import { deleteJob, releaseOriginal, removeJob } from './remove-jobs.js';
+import { releaseOriginal, removeJob } from './remove-jobs.js';
+import { retryJob } from './retry-jobs.js';
 import type { FinishedStatus, JobProgress, JobState, Notes, Store } from './store.js';
-import { storedJobOf } from './stored-job.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
 import { waitForJob } from './wait-for-job.js';
 
@@ -297,7 +296,11 @@ export class Job<
 
   /** Runs a finished job again. Its attempts keep counting, unless you reset them. */
   async retry(state: FinishedStatus = 'failed', options: RetryOptions = {}): Promise<void> {
-    await this.#change(state, 'reprocessJob', (store, entry) => retryJob(store, entry, options));
+    // A repetition after an outage must not retry a later failure.
+    let seen: Entry | undefined;
+    await this.#change(state, 'reprocessJob', (store, entry) =>
+      retryJob(store, (seen ??= entry), loadJob.bind(null, this.#queue), resetsOf(options)),
+    );
     Object.assign(
       this,
       { failedReason: null, finishedOn: null, processedOn: null, returnvalue: null },
@@ -489,23 +492,6 @@ function resetsOf({ resetAttemptsMade, resetAttemptsStarted }: RetryOptions): No
     ...(resetAttemptsMade && { attemptsMade: 0 }),
     ...(resetAttemptsStarted && { attemptsStarted: 0 }),
   };
-}
-
-export async function retryJob(store: Store, entry: Entry, options: RetryOptions = {}): Promise<boolean> {
-  const { client, queue, connection } = store;
-  const { id, nativeId, label, state } = entry;
-  if (label.flow && state === 'completed') throw unsupported('Retrying a completed job of a flow', USE_FLOWS);
-  const cleared = { failedReason: undefined, processedOn: undefined, end: undefined, spent: 0 };
-  const notes = await store.annotate(nativeId, () => ({ ...cleared, ...resetsOf(options) }));
-  if (state === 'failed' && keepsFailedJobs(connection.backend))
-    return (await client.admin.failed.retry(nativeId, { queue })) === 'retried';
-  // Only its status is left of the job, so a new one takes over its id.
-  if (entry.args === undefined) throwWithoutData();
-  const made = (notes.attemptsMade ?? label.attemptsMade ?? 0) + Number(state === 'completed');
-  const source = { id, name: label.name ?? entry.name, data: dataOf(entry), opts: label.opts };
-  const form = storedJobOf(queue, { ...source, attemptsMade: options.resetAttemptsMade ? 0 : made });
-  const pushed = await client.queue.push(form.job, { ...form.options, delaySeconds: 0 });
-  return pushed !== null && deleteJob(store, entry);
 }
 
 export async function delayJob(

@@ -3,7 +3,7 @@ import { oneOf } from '../internal/options.js';
 import { oneJob } from './calls.js';
 import type { Untyped } from './connection.js';
 import { holderOf } from './deduplication.js';
-import { countJobs, type Entry, findJob, firstJobs, pagesOf, rangeOf } from './find-jobs.js';
+import { countJobs, type Entry, findJob, firstJobs, jobsInRange, pagesOf, rangeOf } from './find-jobs.js';
 import { Job, loadJob } from './job.js';
 import { QueueBase } from './queue-base.js';
 import { listSchedulers } from './schedulers.js';
@@ -21,10 +21,10 @@ const STATES = [
 ] as const;
 const TYPE = oneOf(...STATES, 'wait', 'paused', 'repeat');
 
-/** As in BullMQ 6, the jobs of a paused queue are `waiting`. The other types become a state that no job has. */
-export function stateOf(type: JobType): JobState {
+/** As in BullMQ 6, the jobs of a paused queue are `waiting`. So `paused` has no state, like `repeat`. */
+export function stateOf(type: JobType): JobState | null {
   parseArgument('The type of jobs', TYPE, type);
-  if (type === 'paused' || type === 'repeat') return 'none' as JobState;
+  if (type === 'paused' || type === 'repeat') return null;
   return type === 'wait' ? 'waiting' : type;
 }
 
@@ -35,12 +35,11 @@ async function entriesOf(
   end: number,
   asc: boolean,
 ): Promise<Entry[]> {
-  const count = start < 0 || end < 0 ? Infinity : end + 1;
-  const states = new Set(types.length === 0 ? STATES : types.map(stateOf));
-  const lists = await Promise.all([...states].map((state) => firstJobs(store, state, count, asc)));
-  return [
-    ...new Map(lists.flatMap((list) => rangeOf(list, start, end)).map((entry) => [entry.id, entry])).values(),
-  ];
+  const states = new Set(types.length === 0 ? STATES : types.flatMap((type) => stateOf(type) ?? []));
+  const lists = await Promise.all(
+    [...states].map((state) => jobsInRange(store, state, Number(start), Number(end), Boolean(asc))),
+  );
+  return [...new Map(lists.flat().map((entry) => [entry.id, entry])).values()];
 }
 
 /** The methods of `Queue` that change nothing. */
@@ -62,7 +61,7 @@ export abstract class QueueGetters<
   /** The range includes `end`, and applies to each type. */
   getJobs(types?: JobType[] | JobType, start = 0, end = -1, asc = false): Promise<JobOfQueue[]> {
     return this.readStore(async (store) => {
-      const entries = await entriesOf(store, [types ?? []].flat(), Number(start), Number(end), asc);
+      const entries = await entriesOf(store, [types ?? []].flat(), start, end, asc);
       return Promise.all(entries.map((entry) => loadJob(this, store, entry))) as Promise<JobOfQueue[]>;
     });
   }

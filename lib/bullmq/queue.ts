@@ -3,22 +3,22 @@ import { allowProxies } from '../internal/bind-members.js';
 import { finite } from '../internal/options.js';
 import type { Records } from '../state/index.js';
 import { addJobs, assertAddable } from './add-jobs.js';
-import { oneJob } from './calls.js';
+import { JOBS_IN_TURN, oneJob } from './calls.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
-import { type Entry, firstJobs, hasEnded, hasSameEnd, rangeOf } from './find-jobs.js';
-import {
-  type DefaultJobOptions,
-  type JobSchedulerTemplateOptions,
-  type JobsOptions,
-  type RepeatOptions,
-  unsupported,
+import { type Entry, firstJobs, hasEnded, rangeOf } from './find-jobs.js';
+import type {
+  DefaultJobOptions,
+  JobSchedulerTemplateOptions,
+  JobsOptions,
+  RepeatOptions,
 } from './job-options.js';
-import { delayJob, removeById, retryJob } from './job.js';
+import { delayJob, loadJob, removeById } from './job.js';
 import { Job } from './public-job.js';
 import { BASE_OPTIONS } from './queue-base.js';
 import { stateOf } from './queue-getters.js';
 import { QueueMonitoring } from './queue-monitoring.js';
 import { deleteRest, drain, inParts, removeJob, removeParentsOf } from './remove-jobs.js';
+import { retryingJobs } from './retry-jobs.js';
 import { findScheduler, type JobSchedulerJson, listSchedulers, upsertScheduler } from './schedulers.js';
 import type { FinishedStatus, JobProgress, JobType } from './store.js';
 import { digestOf, scheduleNameOf, type SourceJob, storedJobOf } from './stored-job.js';
@@ -52,8 +52,6 @@ type FieldOf<Given, Field extends keyof Job, Otherwise> = 0 extends 1 & Given
 
 /** `@nestjs/bullmq` passes its own options on. */
 const NEST_OPTIONS = ['name', 'configKey', 'processors', 'forceDisconnectOnShutdown', 'extraOptions'];
-/** As in BullMQ, later calls pass a bulk call after this many jobs, and `clean()` after ten times as many. */
-const JOBS_IN_TURN = 1_000;
 const TIME = finite('a number of milliseconds', -Infinity);
 
 /**
@@ -169,7 +167,8 @@ export class Queue<
     let old: Entry[] | undefined;
     const ids: string[] = [];
     await this.withStore(async (store, letPass) => {
-      old ??= await firstJobs(store, stateOf(type), limit > 0 ? limit : Infinity, true, isOld);
+      const state = stateOf(type);
+      old ??= state ? await firstJobs(store, state, limit > 0 ? limit : Infinity, true, isOld) : [];
       await removeParentsOf(store, old);
       while (old.length > 0) {
         const removed = await inParts(old.slice(0, JOBS_IN_TURN), (entry) => removeJob(store, entry));
@@ -209,16 +208,9 @@ export class Queue<
   /** Retries the jobs that had finished by `timestamp`, oldest first. */
   retryJobs({
     state = 'failed',
-    timestamp = Infinity,
+    timestamp,
   }: { count?: number; state?: FinishedStatus; timestamp?: number } = {}): Promise<void> {
-    return this.withStore(async (store) => {
-      if (!hasEnded(state))
-        throw unsupported('Retrying jobs that have not finished', "Pass the state 'failed' or 'completed'.");
-      for (const entry of await firstJobs(store, state, Infinity, true, ({ at = 0 }) => at <= timestamp)) {
-        // Another caller may have retried or removed the job since it was listed.
-        if (await hasSameEnd(store, entry)) await retryJob(store, entry);
-      }
-    });
+    return this.withStore(retryingJobs(loadJob.bind(null, this), state, timestamp));
   }
 
   promoteJobs(_options?: { count?: number }): Promise<void> {

@@ -1,6 +1,6 @@
 import { isClearing, keepsFailedJobs, stateCursorOf } from '../contract/index.js';
 import { Keys } from '../features/keys/index.js';
-import { claimLeftMs } from '../features/tracking/index.js';
+import { cancelled, claimLeftMs } from '../features/tracking/index.js';
 import { Batchers } from '../internal/batcher.js';
 import { newView } from '../state/index.js';
 import {
@@ -10,6 +10,7 @@ import {
   entryOfStatus,
   groupOf,
   hasEnded,
+  jobsInRange,
   NATIVE_STATES,
   pagesOf,
 } from './find-jobs.js';
@@ -20,7 +21,8 @@ import { digestOf, keyOf } from './stored-job.js';
 import { reportsOf } from './worker-report.js';
 
 const AT_ONCE = 100;
-/** Finding the oldest failed jobs reads all that are kept, so a large count may be exceeded by this share. */
+const MAX_TRIMMED = 5_000;
+/** Finding the oldest failed jobs passes all that are kept, so a large count may be exceeded by this share. */
 const FAILED_SLACK = 0.01;
 /** The notes and keys of trimmed jobs are invisible, so they are trimmed only this often. */
 const LEFTOVERS_MS = 1_000;
@@ -49,7 +51,8 @@ export async function deleteJob(store: Store, entry: Entry, hasNotes = true): Pr
   const { nativeId, state } = entry;
   if (state === 'active' || (entry.label.flow && !(await leaveFlow(store, entry)))) return false;
   if (state === 'failed' && keepsFailedJobs(connection.backend)) {
-    if (!(await client.admin.failed.forget(nativeId, { queue })) && store.failedJobs !== null) return false;
+    const isForgotten = await client.admin.failed.forget(nativeId, { queue });
+    if (!isForgotten && (store.failedJobs !== null || !(await cancelFailed(store, nativeId)))) return false;
   } else if (!hasEnded(state) && state !== 'waiting-children') {
     const isQueued = browser !== null && entry.status === undefined;
     if (
@@ -59,6 +62,14 @@ export async function deleteJob(store: Store, entry: Entry, hasNotes = true): Pr
   }
   await deleteRecords(store, entry, hasEnded(state) ? NATIVE_STATES[state] : 'cancelled', hasNotes);
   return true;
+}
+
+/** A job that a broker does not show as failed may be on its way back to its queue. Only its status can stop it there. */
+async function cancelFailed({ statuses }: Store, nativeId: string): Promise<boolean> {
+  const { value } = await statuses.update(nativeId, (record, view) =>
+    record?.state === 'failed' ? cancelled(record, view) : undefined,
+  );
+  return value?.state === 'cancelled';
 }
 
 /** Does nothing if the status shows that the job has moved on from `state`. */
@@ -212,10 +223,7 @@ export class Retention {
   async #trimFailed(count: number): Promise<void> {
     const [stored = 0] = await countJobs(this.#store, ['failed']);
     if (stored <= count * (1 + FAILED_SLACK)) return;
-    let toSkip = count;
-    for await (const page of pagesOf(this.#store, 'failed')) {
-      await inParts(page.slice(toSkip), (entry) => deleteJob(this.#store, entry));
-      toSkip = Math.max(toSkip - page.length, 0);
-    }
+    const excess = await jobsInRange(this.#store, 'failed', count, count + MAX_TRIMMED - 1, false);
+    await inParts(excess, (entry) => deleteJob(this.#store, entry));
   }
 }

@@ -4,7 +4,7 @@ import { InvalidQueueArgumentException, isName, type StoredBackoff } from '../co
 import type { ScheduleOptions } from '../features/schedules/index.js';
 import { type DefinedJobClass, defineJob } from '../jobs/define-job.js';
 import type { DefinedJob } from '../jobs/index.js';
-import type { PushOptions } from '../queue/index.js';
+import { type PushOptions, RUN_AT } from '../queue/index.js';
 import {
   assertFits,
   checkedOptions,
@@ -152,6 +152,8 @@ export function storedJobOf(
     ...(id !== undefined && { uniqueKey: keyOf(id) }),
   };
   const job = new (classOf(isClassName ? name : 'unnamed'))(label.isText ? text : copy);
+  if (mayBePlain && opts.delay)
+    RUN_AT.set(job, Math.ceil((opts.timestamp || source.timestamp || Date.now()) + opts.delay));
   return { name, job, options, label, size: text.length };
 }
 

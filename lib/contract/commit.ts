@@ -1,4 +1,5 @@
 // What a built-in backend offers when it is its own state store (ADR 0039). It is not a public API.
+import type { JobState, StoredFailedJob, StoredJob } from './optional-methods.js';
 import type { QueueBackend, ReservedItem, ReserveOptions } from './queue-backend.js';
 import type { Receipt } from './settlement.js';
 import type { StateRecord, StateSnapshot, StateStore, StateWrite } from './state-store.js';
@@ -61,6 +62,13 @@ export interface ClaimedItem extends ReservedItem {
   readonly claimedAt?: number | undefined;
 }
 
+/** A part of a list. A reversed one counts from the end, and begins with the last item. */
+export type Slice = { readonly offset: number; readonly limit: number; readonly isReversed: boolean };
+
+/** `low` has the jobs of `countLowPriority()` by rank, and `ready` the other ready ones. `delayed` is ordered by due time. */
+export type JobList = JobState | 'low' | 'failed';
+export type SlicedJobs = readonly (StoredJob | StoredFailedJob)[] | null;
+
 export interface CommittingBackend extends QueueBackend {
   /** False if no change can be applied at once, as on a cluster. */
   readonly canCommit: boolean;
@@ -69,6 +77,8 @@ export interface CommittingBackend extends QueueBackend {
    * never fail each other. `settlesBeforeReserve` holds for its ack.
    */
   commit(change: Commit): Promise<CommitOutcome>;
+  /** Transfers no other jobs. Returns null if the queue can only be read page by page. */
+  listSlice(queue: string, list: JobList, slice: Slice): Promise<SlicedJobs>;
 }
 
 /** Asks for a record, or for any one record of a group. */
@@ -79,6 +89,12 @@ export type StateQuery =
 export interface QueryingStateStore extends StateStore {
   /** Like `read()`, for any kinds. A record that has its `knownVersion` is not transferred. Only SQL is asked for groups. */
   lookUp(queries: readonly StateQuery[]): Promise<StateSnapshot<StateRecord | null | 'unchanged'>>;
+  /** Transfers no other records. One that has expired or moved may leave a null. */
+  listSlice(kind: string, group: string, slice: Slice): Promise<StateSnapshot<StateRecord | null>>;
+}
+
+export function sliceOf<Item>(items: readonly Item[], { offset, limit, isReversed }: Slice): Item[] {
+  return (isReversed ? items.toReversed() : items).slice(offset, offset + limit);
 }
 
 type Bypassed = Partial<Record<'store' | 'settle' | 'reserve' | 'removeJob' | 'read' | 'write', unknown>>;

@@ -308,8 +308,11 @@ export const MAX_FAILED_SCAN = 1_000;
 export interface FailedJobsBackend extends QueueBackend {
   listFailed(query: FailedJobsQuery): Promise<FailedJobsPage>;
   findFailed(id: string, queue?: string): Promise<StoredFailedJob | null>;
-  /** Requeues a failed job, and resets its attempts, deferrals and grace rounds. Its serial keeps counting. */
-  retryFailed(id: string, queue?: string): Promise<RetryOutcome>;
+  /**
+   * Requeues a failed job, and resets its attempts, deferrals and grace rounds. Its serial keeps counting. With `serial`, a job
+   * whose header has another one is `missing`. If a backend ignores that, two concurrent retries can both run the job.
+   */
+  retryFailed(id: string, queue?: string, serial?: number): Promise<RetryOutcome>;
   /**
    * Calls `onRetried` for each job that it has requeued, before it resolves. A backend may ignore that argument, but a tracked
    * job that is deleted during the call then keeps the status `waiting`.

@@ -9,6 +9,13 @@ export interface NewJob {
   readonly body: string;
   /** Seconds before the job may be delivered. A backend may round it up, but never down. */
   readonly delaySeconds: number;
+  /**
+   * When the delay ends by the producer's clock. A built-in backend uses it instead of `delaySeconds` if its own clock is within
+   * two seconds of that one. Jobs with the same time then keep their order, however late each is stored.
+   *
+   * @internal
+   */
+  readonly runAt?: number | undefined;
   /** The group in the job's body. Only a backend with the capability `groups` reads it. */
   readonly group?: string | undefined;
 }
@@ -53,9 +60,10 @@ export function areUniform(jobs: readonly NewJob[]): jobs is readonly [NewJob, .
   return first !== undefined && jobs.every((job) => isUniformWith(first, job));
 }
 
-function isUniformWith(first: NewJob, { queue, delaySeconds, header, group }: NewJob): boolean {
+function isUniformWith(first: NewJob, { queue, delaySeconds, runAt, header, group }: NewJob): boolean {
   return (
     header.uniqueKey === null &&
+    runAt === undefined &&
     queue === first.queue &&
     group === first.group &&
     delaySeconds === first.delaySeconds &&

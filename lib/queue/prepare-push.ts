@@ -52,6 +52,9 @@ const ADD_OUTBOX = "add `outbox: '<name of a SQL connection>'` to the connection
 /** The stored form of a chain's step is never shorter than this, without its arguments and metadata. */
 export const STEP_BYTES = 150;
 
+/** The `NewJob.runAt` of delayed jobs without a group. No public option sets it. */
+export const RUN_AT = new WeakMap<PushableJob, number>();
+
 /** A job to push, with its validated options. */
 export interface PushRequest {
   readonly job: PushableJob;
@@ -250,7 +253,7 @@ export function encodePush(
   later: readonly CheckedPush[] = [],
   batch?: Membership,
 ): NewJob {
-  const { definition } = push;
+  const { definition, id, queue, delaySeconds, group } = push;
   const budget = new SizeBudget(MAX_BODY_BYTES);
   const { args, undefinedArgs } = argumentsOf(push, budget);
   const chain = later.length === 0 ? [] : encodeSteps(push, later, budget, batch);
@@ -285,7 +288,8 @@ export function encodePush(
     throw jobTooLarge(definition);
   if (definition.steps !== undefined || chain.some(hasSteps))
     assertFitsRecord(push, { body }, 'for a job or a chain with steps');
-  return { id: push.id, queue: push.queue, delaySeconds: push.delaySeconds, header, body, group: push.group };
+  const job = { id, queue, delaySeconds, header, body, group };
+  return delaySeconds > 0 && RUN_AT.has(push.job) ? { ...job, runAt: RUN_AT.get(push.job) } : job;
 }
 
 function argumentsOf({ definition, job, target }: CheckedPush, budget: SizeBudget): StoredArguments {

@@ -5,6 +5,7 @@ import { callScenarios } from './support/call-scenarios.js';
 import { flowScenarios } from './support/flow-scenarios.js';
 import { jobScenarios } from './support/job-scenarios.js';
 import { monitoringScenarios } from './support/monitoring-scenarios.js';
+import { pageScenarios } from './support/page-scenarios.js';
 import { onBullMq, type Site, useSite } from './support/program.js';
 import { queueScenarios, randomCalls, redisScenarios } from './support/queue-scenarios.js';
 
@@ -16,6 +17,7 @@ const ALL = {
   ...callScenarios,
   ...flowScenarios,
   ...monitoringScenarios,
+  ...pageScenarios,
   ...Object.fromEntries(SEEDS.map((seed) => [`random calls of seed ${seed}`, randomCalls(seed, 120)])),
 };
 const expected: Record<string, Promise<unknown[]>> = {};

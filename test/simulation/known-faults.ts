@@ -3,12 +3,7 @@
 import type { Job, Ledger } from './ledger.js';
 
 /** Each is `rules: tags`. It covers a violation of one of the rules whose jobs have all of the tags. `a|b` means either. */
-export const KNOWN_FAULTS = {
-  // The BullMQ classes
-  'On a broker, retryJobs() misses a job that has left the history':
-    'retry-ignored: broker retryJobs short-history',
-  'retryJobs() brings back a job that remove() has removed': 'remove-ignored: remove retryJobs',
-};
+export const KNOWN_FAULTS: Record<string, string> = {};
 
 /** What a job has been through. */
 function tagsOf(ledger: Ledger, job: Job) {

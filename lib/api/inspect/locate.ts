@@ -9,7 +9,7 @@ import {
 import { debounceRecordType, type DebounceState } from '../../features/debounce/index.js';
 import { entryOf, outboxOf, unwrapped } from '../../features/outbox/index.js';
 import { Steps } from '../../features/steps/index.js';
-import { type StatusView, Tracker } from '../../features/tracking/index.js';
+import { isSameEnd, type StatusView, Tracker } from '../../features/tracking/index.js';
 import { inParts, type QueueConnection } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import type { JobSummary, Summarizer } from './job-summary.js';
@@ -17,6 +17,8 @@ import { knownQueues } from './known-queues.js';
 
 /** Redis runs the scans that arrive together without a break. */
 const QUEUES_AT_ONCE = 10;
+/** A status has its outcome before the job has left its queue. That is checked for this long. */
+const SETTLING_MS = 5_000;
 
 /** What the servers of a connection have of one job. */
 export interface Located {
@@ -32,25 +34,41 @@ interface Wanted {
   readonly id: string;
   readonly queue?: string | undefined;
   readonly scanAll?: boolean | undefined;
+  /** A program asks, and not an operator. The search never gives up, but leaves outboxes and dead letters to the status. */
+  readonly isRoutine?: boolean;
 }
 
 export function debounceRecords(connection: QueueConnection): Records<DebounceState> {
   return new Records(() => connection.state('A debounced job'), debounceRecordType(connection.timers.kind));
 }
 
-/** Looks in the order in which a job moves, so that one that moves meanwhile is still found. */
-export async function locate(connection: QueueConnection, { id, queue, scanAll }: Wanted): Promise<Located> {
+/**
+ * Looks in the order in which a job moves, so that one that moves meanwhile is still found. A retry moves a job back, so a
+ * routine search that finds nothing is repeated, until the job has not run in between. `known` is the status for that.
+ */
+export async function locate(
+  connection: QueueConnection,
+  wanted: Wanted,
+  known?: StatusView,
+): Promise<Located> {
+  const { id, isRoutine } = wanted;
+  const { browse, failedJobs } = connection.backend.capabilities;
   const readStatus = async () =>
     connection.hasStateStore ? connection.feature(Tracker).records.find(id) : null;
-  const status = await readStatus();
+  const status = known ?? (await readStatus());
+  const { state, queue = wanted.queue } = status?.value ?? {};
   const notes: string[] = [];
-  if (status?.value?.state === 'succeeded' || status?.value?.state === 'cancelled')
-    return { id, status, stored: null, isInOutbox: false, notes };
-  const staged = await findInOutbox(connection, id);
+  const located = { id, status, stored: null, isInOutbox: false, notes };
+  const isSettling = isRoutine && status?.record && status.now - status.record.updatedAt < SETTLING_MS;
+  if (state === 'cancelled' || (state === 'succeeded' && !isSettling)) return located;
+  if (isRoutine && !browse && failedJobs !== 'yes') return located;
+  const staged = isRoutine ? null : await findInOutbox(connection, id);
   const stored =
-    staged ??
-    (await findInBackend(connection, { id, queue: status?.value?.queue ?? queue, scanAll }, status, notes));
+    staged ?? (await findInBackend(connection, { ...wanted, queue }, status, notes, known !== undefined));
+  if (isRoutine && (stored !== null || state === 'succeeded')) return { ...located, stored };
   const latest = await readStatus();
+  if (isRoutine && latest)
+    return known && isSameEnd(known.value, latest.value) ? located : locate(connection, wanted, latest);
   const owing = latest && !latest.value && !stored ? await owingStatus(connection, id) : null;
   return { id, status: owing ?? latest, stored, isInOutbox: staged !== null, notes: stored ? [] : notes };
 }
@@ -81,9 +99,10 @@ export function stagedJobOf(row: StoredJob): StoredJob | null {
 
 async function findInBackend(
   connection: QueueConnection,
-  { id, queue, scanAll }: Wanted,
+  { id, queue, scanAll, isRoutine }: Wanted,
   status: StatusView | null,
   notes: string[],
+  isRepeat: boolean,
 ): Promise<Located['stored']> {
   const { backend, driver } = connection;
   const unlisted = (error: unknown): string[] => {
@@ -92,9 +111,17 @@ async function findInBackend(
     return [];
   };
   const queues = queue === undefined ? await knownQueues(connection).catch(unlisted) : [queue];
-  if (canBrowse(backend)) {
-    const locateJob = !scanAll && ID_PATTERN.test(id) ? backend.locateJob?.bind(backend) : undefined;
-    let found = await findIn(queues, (name) => locateJob?.(name, id, true) ?? backend.findJob(name, id));
+  const { state, failedDelivery } = status?.value ?? {};
+  const hasLeftQueue = isRoutine && !isRepeat && failedDelivery && !failedDelivery.isUnsettled;
+  if (canBrowse(backend) && !hasLeftQueue) {
+    // A tracked job is found without a scan, and one that has just been retried is among the newest.
+    const search = isRoutine && (isRepeat || (state && !failedDelivery)) ? 'newest' : 'all';
+    const locateJob =
+      !scanAll && !isRoutine && ID_PATTERN.test(id) ? backend.locateJob?.bind(backend) : undefined;
+    let found = await findIn(
+      queues,
+      (name) => locateJob?.(name, id, true) ?? backend.findJob(name, id, search),
+    );
     if (locateJob && Array.isArray(found) && found.length > 0) {
       const failed = keepsFailedJobs(backend) ? await backend.findFailed(id, queue) : null;
       if (failed !== null) return failed;
@@ -107,10 +134,10 @@ async function findInBackend(
       );
   } else if (!status?.value)
     notes.push(`The ${driver} backend cannot look up a waiting job, unless the job is tracked.`);
-  if (!keepsFailedJobs(backend)) return null;
+  if (!keepsFailedJobs(backend) || state === 'succeeded') return null;
   if (backend.capabilities.failedJobs !== 'scan') return backend.findFailed(id, queue);
   // Reading a broker's failed jobs requeues them.
-  if (status?.value && status.value.state !== 'failed') return null;
+  if (isRoutine || (state && state !== 'failed')) return null;
   for (const name of queues) {
     const job = await backend.findFailed(id, name);
     if (job !== null) return job;

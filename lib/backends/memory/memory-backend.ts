@@ -18,6 +18,7 @@ import {
   type FailedJobsQuery,
   type FailedJobsRetention,
   type GroupingBackend,
+  type JobList,
   type JobReschedule,
   leaseSecondsOf,
   type LimitControls,
@@ -36,6 +37,9 @@ import {
   type RetryOutcome,
   type Settlement,
   type SettleOutcome,
+  type Slice,
+  type SlicedJobs,
+  sliceOf,
   type StateStore,
   type StateStoreBackend,
   type StoredFailedJob,
@@ -55,6 +59,8 @@ export interface MemoryClock {
 }
 
 export const MEMORY_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, durable: false };
+
+export const SYSTEM_CLOCK: MemoryClock = { now: () => Date.now() };
 
 /** A test can move its clock at any time, so a wait never lasts longer than this. */
 const MAX_PAUSE_MS = 1_000;
@@ -230,9 +236,9 @@ export class MemoryBackend
     return this.#failed?.find(id) ?? null;
   }
 
-  async retryFailed(id: string): Promise<RetryOutcome> {
+  async retryFailed(id: string, _queue?: string, serial?: number): Promise<RetryOutcome> {
     const entry = this.#failed?.entry(id);
-    if (entry === undefined) return 'missing';
+    if (entry === undefined || (serial !== undefined && serial !== entry.header?.serial)) return 'missing';
     const queue = this.#queue(entry.queue);
     if (queue.holdsKey(entry.header?.uniqueKey ?? null)) return 'duplicate';
     this.#failed?.remove(id);
@@ -264,6 +270,15 @@ export class MemoryBackend
 
   async listJobs(query: BrowseQuery): Promise<BrowsePage> {
     return this.#queue(query.queue).list(query, this.#clock.now());
+  }
+
+  async listSlice(queue: string, list: JobList, slice: Slice): Promise<SlicedJobs> {
+    if (list === 'failed') return sliceOf((await this.listFailed({ queue, limit: Infinity })).jobs, slice);
+    const { jobs } = await this.listJobs({ queue, state: list === 'low' ? 'ready' : list, limit: Infinity });
+    if (list === 'reserved') return sliceOf(jobs, slice);
+    const placeOf = ({ dueAt, header }: StoredJob) => dueAt?.getTime() ?? -Number(header?.priority);
+    const own = jobs.filter((job) => (list === 'ready' ? placeOf(job) <= 0 : placeOf(job) > 0));
+    return sliceOf(list === 'ready' ? own : own.sort((a, b) => placeOf(a) - placeOf(b)), slice);
   }
 
   async findJob(queue: string, id: string): Promise<StoredJob | null> {
@@ -315,7 +330,7 @@ export class MemoryBackend
     const queue = this.#queue(job.queue);
     if (queue.holdsKey(job.header?.uniqueKey ?? null)) return { status: 'duplicate' };
     this.#seq += 1;
-    queue.add(job, this.#seq, this.#clock.now());
+    queue.add(job, this.#seq, this.#clock.now(), this.#clock === SYSTEM_CLOCK ? job.runAt : undefined);
     this.#notifier.notifyAll();
     return APPLIED;
   }

@@ -78,7 +78,7 @@ export class MemoryQueue {
     return found?.find(isWaiting) ?? found?.[0];
   }
 
-  add(job: NewJob, seq: number, now: number): void {
+  add(job: NewJob, seq: number, now: number, runAt?: number): void {
     const entry: MemoryEntry = {
       id: job.id,
       queue: job.queue,
@@ -91,7 +91,7 @@ export class MemoryQueue {
       dueAt: now,
     };
     this.#enter(entry);
-    this.#place(entry, now, job.delaySeconds);
+    this.#place(entry, now, job.delaySeconds, runAt);
   }
 
   /** Puts a failed job back as if it had just been pushed. Its serial keeps counting. */
@@ -283,8 +283,8 @@ export class MemoryQueue {
     this.#ready.push(entry);
   }
 
-  #place(entry: MemoryEntry, now: number, delaySeconds: number): void {
-    entry.dueAt = now + Math.ceil(delaySeconds * 1_000);
+  #place(entry: MemoryEntry, now: number, delaySeconds: number, runAt?: number): void {
+    entry.dueAt = runAt ?? now + Math.ceil(delaySeconds * 1_000);
     entry.state = delaySeconds > 0 ? 'delayed' : 'ready';
     (delaySeconds > 0 ? this.#delayed : this.#ready).push(entry);
   }

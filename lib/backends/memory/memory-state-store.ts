@@ -4,6 +4,8 @@ import {
   placeOfStateCursor,
   type QueryingStateStore,
   type ReserveClaim,
+  type Slice,
+  sliceOf,
   type StateCheck,
   stateCursorOf,
   type StateOutcome,
@@ -137,6 +139,11 @@ export class MemoryStateStore implements QueryingStateStore {
     const last = found.length > limit ? found[limit - 1] : undefined;
     const records = found.slice(0, limit).map(({ record }) => record);
     return { now, records, cursor: last === undefined ? null : stateCursorOf(placeOf(last)) };
+  }
+
+  async listSlice(kind: string, group: string, slice: Slice): Promise<StateSnapshot<StateRecord>> {
+    const { now, records } = await this.list(kind, group, { limit: Infinity });
+    return { now, records: sliceOf(records, slice) };
   }
 
   async count(kind: string, group: string): Promise<number> {

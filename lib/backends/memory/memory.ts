@@ -11,7 +11,7 @@ import {
   withIdentity,
 } from '../../contract/index.js';
 import { type EntriesOf, parseOptions, positive, unknownOptions } from '../../internal/options.js';
-import { MemoryBackend, type MemoryClock } from './memory-backend.js';
+import { MemoryBackend, type MemoryClock, SYSTEM_CLOCK } from './memory-backend.js';
 
 /** Options of `memory()`. */
 export interface MemoryOptions extends FeatureOptions {
@@ -28,7 +28,7 @@ const OPTIONS = v.object({
   failedJobs: FAILED_JOBS,
   clock: v.optional(
     v.custom<MemoryClock>(() => true),
-    { now: () => Date.now() },
+    SYSTEM_CLOCK,
   ),
   ...FEATURE_OPTIONS,
 } satisfies EntriesOf<MemoryOptions>);

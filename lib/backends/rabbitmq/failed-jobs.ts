@@ -107,8 +107,12 @@ export class RabbitMqFailedJobs {
     return lookups.map(({ id }) => found.get(id) ?? scanning.then(() => null));
   }
 
-  async retry(id: string, queue?: string): Promise<RetryOutcome> {
-    return (await this.find(id, queue, (letter) => this.#republish(letter))) === null ? 'missing' : 'retried';
+  async retry(id: string, queue?: string, serial?: number): Promise<RetryOutcome> {
+    const isWanted = ({ header }: StoredFailedJob) => serial === undefined || header?.serial === serial;
+    const job = await this.find(id, queue, async (letter) => {
+      if (isWanted(letter.job)) await this.#republish(letter);
+    });
+    return job !== null && isWanted(job) ? 'retried' : 'missing';
   }
 
   async retryAll(queue?: string, onRetried?: (id: string) => void): Promise<RetryAllResult> {

@@ -150,8 +150,8 @@ export class RabbitMqBackend
     return this.#failed.find(id, queue);
   }
 
-  retryFailed(id: string, queue?: string): Promise<RetryOutcome> {
-    return this.#failed.retry(id, queue);
+  retryFailed(id: string, queue?: string, serial?: number): Promise<RetryOutcome> {
+    return this.#failed.retry(id, queue, serial);
   }
 
   retryAllFailed(queue?: string, onRetried?: (id: string) => void): Promise<RetryAllResult> {

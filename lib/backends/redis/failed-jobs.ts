@@ -6,6 +6,7 @@ import {
   pageOf,
   type RetryAllResult,
   type RetryOutcome,
+  type Slice,
   type StoredFailedJob,
 } from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
@@ -60,6 +61,10 @@ export class FailedJobs {
     );
   }
 
+  async slice(queue: string, { offset, limit, isReversed }: Slice): Promise<StoredFailedJob[]> {
+    return (await this.#page(queue, isReversed ? '-inf' : '+inf', limit, offset)).map(({ job }) => job);
+  }
+
   async find(id: string, queue?: string): Promise<StoredFailedJob | null> {
     for (const name of await this.#queuesStartingWith(queue)) {
       const [record, largeBody] = await this.#keyspace.run<Buffer[]>('findFailed', name, [id]);
@@ -68,9 +73,9 @@ export class FailedJobs {
     return null;
   }
 
-  async retry(id: string, queue?: string): Promise<RetryOutcome> {
+  async retry(id: string, queue?: string, serial?: number): Promise<RetryOutcome> {
     for (const name of await this.#queuesStartingWith(queue)) {
-      const [outcome = 'missing'] = await this.#retryIn(name, [id]);
+      const [outcome = 'missing'] = await this.#retryIn(name, [id], serial);
       if (outcome !== 'missing') return outcome;
     }
     return 'missing';
@@ -112,16 +117,16 @@ export class FailedJobs {
     return deleted;
   }
 
-  async #page(queue: string, bound: string, limit: number): Promise<Listed[]> {
-    const reply = await this.#keyspace.run<Buffer[]>('listFailed', queue, [bound, limit]);
+  async #page(queue: string, bound: string, limit: number, offset = 0): Promise<Listed[]> {
+    const reply = await this.#keyspace.run<Buffer[]>('listFailed', queue, [bound, limit, offset]);
     return Array.from({ length: reply.length / 3 }, (_, index) => {
       const [id, record, largeBody] = reply.slice(3 * index, 3 * index + 3);
       return readRecord(queue, String(id), record as Buffer, largeBody);
     });
   }
 
-  async #retryIn(queue: string, ids: readonly string[]): Promise<readonly RetryOutcome[]> {
-    const replies = await this.#keyspace.run<number[]>('retryFailed', queue, ids);
+  async #retryIn(queue: string, ids: readonly string[], serial?: number): Promise<RetryOutcome[]> {
+    const replies = await this.#keyspace.run<number[]>('retryFailed', queue, [serial ?? '', ...ids]);
     const outcomes = replies.map((reply) => OUTCOMES[reply] ?? 'missing');
     if (outcomes.includes('retried')) this.#onRetried(queue);
     return outcomes;

@@ -6,6 +6,7 @@ import {
   type JobState,
   pageOf,
   placeOfCursor,
+  type Slice,
   type StoredJob,
 } from '../../contract/index.js';
 import type { Argument } from './connection.js';
@@ -35,18 +36,28 @@ export async function listJobs(keyspace: Keyspace, query: BrowseQuery): Promise<
   const [, first = query.cursor, second] = /^(\d+)-(\d+)$/.exec(query.cursor ?? '') ?? [];
   const [skip, merged] = [placeOfCursor(first, 0), placeOfCursor(second, 0)];
   const reply = await keyspace.run<(Buffer | null)[]>('browse', queue, [state, skip, limit + 1, merged]);
-  const indexes = Array.from({ length: reply.length / 3 }, (_, index) => index);
-  const jobsAt = (index: number): StoredJob[] => {
-    const [member, dueAt, largeBody] = reply.slice(3 * index, 3 * index + 3);
-    // A script that stopped between two writes can leave a token without a job.
-    return member ? [storedJobOf(queue, state, member, dueAt, largeBody)] : [];
-  };
+  const found = jobsIn(reply, queue, state);
   const cursorAfter = (index: number): string => {
     const mergedSoFar = state === 'ready' ? Number(reply[3 * index + 1]) : 0;
     return `${skip + index + 1}${mergedSoFar > 0 ? `-${mergedSoFar}` : ''}`;
   };
-  const { jobs, cursor } = pageOf(indexes, limit, jobsAt, cursorAfter);
+  const { jobs, cursor } = pageOf([...found.keys()], limit, (index) => found[index] ?? [], cursorAfter);
   return { jobs: jobs.flat(), cursor };
+}
+
+export async function sliceJobs(keyspace: Keyspace, queue: string, list: JobState | 'low', slice: Slice) {
+  const { offset, limit, isReversed } = slice;
+  const args = [list === 'ready' ? 'usual' : list, offset, limit, isReversed ? 'end' : 'start'];
+  const jobs = jobsIn(await keyspace.run('browse', queue, args), queue, list === 'low' ? 'ready' : list);
+  return (isReversed ? jobs.toReversed() : jobs).flat();
+}
+
+function jobsIn(reply: readonly (Buffer | null)[], queue: string, state: JobState): StoredJob[][] {
+  return Array.from({ length: reply.length / 3 }, (_, index) => {
+    const [member, dueAt, largeBody] = reply.slice(3 * index, 3 * index + 3);
+    // A script that stopped between two writes can leave a token without a job.
+    return member ? [storedJobOf(queue, state, member, dueAt, largeBody)] : [];
+  });
 }
 
 /** Runs a script that includes scripts/parts/search.lua, until it returns something other than a cursor. */

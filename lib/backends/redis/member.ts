@@ -122,10 +122,12 @@ export function isOnlyTracked({ delaySeconds, header, group, body }: NewJob): bo
 
 /** Returns the 8 arguments that scripts/parts/store-job.lua reads for a new job. */
 export function argumentsOf(job: NewJob): Argument[] {
-  const { id, header, body, delaySeconds } = job;
+  const { id, header, body, delaySeconds, runAt } = job;
   const ref = refOf(body);
   const head = `${headOf(header)}|${id}`;
-  return [delayMsOf(delaySeconds), rankOf(job), header.uniqueKey ?? '', id, head, ref, body, job.group ?? ''];
+  const delayMs = delayMsOf(delaySeconds);
+  const delay = runAt === undefined ? delayMs : `${delayMs} ${runAt} ${Date.now()}`;
+  return [delay, rankOf(job), header.uniqueKey ?? '', id, head, ref, body, job.group ?? ''];
 }
 
 /**

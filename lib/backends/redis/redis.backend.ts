@@ -18,6 +18,7 @@ import {
   type FailedJobsQuery,
   type Finding,
   type GroupingBackend,
+  type JobList,
   type JobReschedule,
   type JobSearch,
   type LimitControls,
@@ -34,6 +35,8 @@ import {
   type RetryOutcome,
   type Settlement,
   type SettleOutcome,
+  type Slice,
+  type SlicedJobs,
   type StateStore,
   type StateStoreBackend,
   type StoredFailedJob,
@@ -51,7 +54,7 @@ import { Commits } from './commits.js';
 import { RedisConnection } from './connection.js';
 import { diagnoseRedis, durabilityWarnings } from './diagnose.js';
 import { FailedJobs } from './failed-jobs.js';
-import { findByKey, findJob, listJobs, locateJob, QUICK, runOnJob } from './job-browser.js';
+import { findByKey, findJob, listJobs, locateJob, QUICK, runOnJob, sliceJobs } from './job-browser.js';
 import { Keyspace, notificationChannel, queueKey } from './keyspace.js';
 import { limitControls } from './limit-controls.js';
 import { readLimitStatus } from './limit-status.js';
@@ -311,8 +314,8 @@ export class RedisBackend
     return translated('failed jobs', this.#failed.find(id, queue));
   }
 
-  retryFailed(id: string, queue?: string): Promise<RetryOutcome> {
-    return translated('failed jobs', this.#failed.retry(id, queue));
+  retryFailed(id: string, queue?: string, serial?: number): Promise<RetryOutcome> {
+    return translated('failed jobs', this.#failed.retry(id, queue, serial));
   }
 
   retryAllFailed(queue?: string, onRetried?: (id: string) => void): Promise<RetryAllResult> {
@@ -333,6 +336,11 @@ export class RedisBackend
 
   listJobs(query: BrowseQuery): Promise<BrowsePage> {
     return translated('browse()', listJobs(this.#keyspace, query));
+  }
+
+  listSlice(queue: string, list: JobList, slice: Slice): Promise<SlicedJobs> {
+    if (list === 'failed') return translated('failed jobs', this.#failed.slice(queue, slice));
+    return translated('browse()', sliceJobs(this.#keyspace, queue, list, slice));
   }
 
   locateJob(queue: string, id: string, isQuick: boolean): Promise<StoredJob | null | undefined> {

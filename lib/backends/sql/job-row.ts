@@ -52,7 +52,7 @@ export interface NewJobColumns extends JobColumns {
 
 /** Returns the named values of the insert statements. `body` is the encoded body. */
 export function columnsOf(job: NewJob, body = encodeStoredBody(job.body)): NewJobColumns {
-  const { id, queue, delaySeconds, header } = job;
+  const { id, queue, delaySeconds, runAt = null, header } = job;
   const { rank, v, serial, attempts, deferrals, graceRounds, leaseSeconds, priority, uniqueKey } = header;
   const { state, delayMs, groupName, groupState } = placeOf(delayMsOf(delaySeconds), job.group);
   return {
@@ -60,6 +60,8 @@ export function columnsOf(job: NewJob, body = encodeStoredBody(job.body)): NewJo
     queue,
     state,
     delayMs,
+    runAt,
+    sentAt: runAt && Date.now(),
     groupName,
     groupState,
     rank,
@@ -84,6 +86,12 @@ function placeOf(delayMs: number, group: string | undefined) {
 
 export function hasGroup({ group }: NewJob): boolean {
   return group !== undefined;
+}
+
+/** Names the variant of insert.sql that has the columns of these jobs. */
+export function insertOf(jobs: readonly NewJob[]) {
+  const name = jobs.some(hasGroup) ? 'insertGrouped' : 'insert';
+  return jobs.some(({ runAt }) => runAt !== undefined) ? (`${name}Timed` as const) : name;
 }
 
 export function readyQueuesOf(jobs: readonly NewJob[]): ReadonlySet<string> {

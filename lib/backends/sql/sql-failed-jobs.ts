@@ -39,11 +39,14 @@ export class SqlFailedJobs {
     return row === undefined ? null : storedFailedJobOf(row);
   }
 
-  async retry(id: string): Promise<RetryOutcome> {
+  async retry(id: string, serial?: number): Promise<RetryOutcome> {
     if (!isStorableId(id)) return 'missing';
     const batch = await this.#run(async (session, dialect) => {
       const row = await first(session, dialect.sql.findFailed, { id });
-      return row === null ? null : dialect.retryFailed(session, [Number(row['seq'])]);
+      if (row === null || (serial !== undefined && Number(row['serial']) !== serial)) return null;
+      // SQLite may have given the seq to another failure by the time of the lock.
+      const isSame = (locked: SqlRow) => locked['id'] === row['id'] && locked['serial'] === row['serial'];
+      return dialect.retryFailed(session, [Number(row['seq'])], isSame);
     });
     const [queue] = batch?.queues ?? [];
     if (queue === undefined) return batch?.duplicates === 1 ? 'duplicate' : 'missing';

@@ -20,6 +20,7 @@ import {
   type Finding,
   type FindOptions,
   type GroupingBackend,
+  type JobList,
   type JobReschedule,
   type LimitControls,
   type LimitStatus,
@@ -38,6 +39,7 @@ import {
   type SchemaState,
   type Settlement,
   type SettleOutcome,
+  type Slice,
   type StateStoreBackend,
   type StoredFailedJob,
   type StoredJob,
@@ -51,10 +53,10 @@ import { clearMatching } from './clear-matching.js';
 import { CommitBatches } from './commit-batches.js';
 import { diagnoseSql } from './diagnose.js';
 import type { CommonName, ReserveRequest } from './dialects/sql-dialect.js';
-import { all, first, run, type Values } from './dialects/statement.js';
+import { all, run, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FailedJobsPruner } from './failed-jobs-pruner.js';
-import { changeJob, hasGroupedJobs, listJobs } from './groups/grouped-jobs.js';
+import { changeJob, countJobs, hasGroupedJobs, listJobs, sliceJobs } from './groups/grouped-jobs.js';
 import { limitControls } from './groups/limit-controls.js';
 import { SqlGroups } from './groups/sql-groups.js';
 import {
@@ -262,12 +264,7 @@ export class SqlBackend
   }
 
   async count(queue: string): Promise<QueueCounts> {
-    const row = await this.#run('count()', async (session, { sql, groupSql }) => {
-      const plain = (await first(session, sql.count, { queue })) ?? {};
-      return Number(plain['grouped_jobs']) > 0
-        ? ((await first(session, groupSql.count, { queue })) ?? {})
-        : plain;
-    });
+    const row = await this.#run('count()', (session, dialect) => countJobs(session, dialect, queue));
     return countsOf(row, this.capabilities.failedJobs !== 'no');
   }
 
@@ -339,8 +336,8 @@ export class SqlBackend
     return this.#failed.find(id);
   }
 
-  retryFailed(id: string): Promise<RetryOutcome> {
-    return this.#failed.retry(id);
+  retryFailed(id: string, _queue?: string, serial?: number): Promise<RetryOutcome> {
+    return this.#failed.retry(id, serial);
   }
 
   retryAllFailed(queue?: string, onRetried?: (id: string) => void): Promise<RetryAllResult> {
@@ -363,6 +360,12 @@ export class SqlBackend
     const position = { queue, state, seq: placeOfCursor(cursor, 0), limit: limit + 1 };
     const rows = await this.#run('browse()', (session, dialect) => listJobs(session, dialect, position));
     return pageOf(rows, limit, storedJobOf, (row) => row['seq']);
+  }
+
+  listSlice(queue: string, list: JobList, slice: Slice) {
+    return this.#run('browse()', (session, dialect) =>
+      sliceJobs(session, dialect, { queue, list, ...slice }),
+    );
   }
 
   async findJob(queue: string, id: string): Promise<StoredJob | null> {

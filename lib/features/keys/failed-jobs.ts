@@ -43,10 +43,10 @@ export function retriesWithKeys(
 ): FailedJobChanges {
   return {
     ...changes,
-    async retryFailed(id, queue) {
-      return (await takeKey(parts, await backend.findFailed(id, queue)))
-        ? changes.retryFailed(id, queue)
-        : 'duplicate';
+    async retryFailed(id, queue, serial) {
+      const stored = await backend.findFailed(id, queue);
+      if (serial !== undefined && stored?.header?.serial !== serial) return 'missing';
+      return (await takeKey(parts, stored)) ? changes.retryFailed(id, queue, serial) : 'duplicate';
     },
     async retryAllFailed(queue) {
       const query = { limit: MAX_FAILED_SCAN, ...(queue !== undefined && { queue }) };

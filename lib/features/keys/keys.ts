@@ -128,8 +128,9 @@ export class Keys implements WorkerFeature, KeyStore {
     return value?.last?.id === id;
   }
 
-  async lastOf(queue: string, uniqueKey: string): Promise<KeyState['last']> {
-    return (await this.#read(keyIdOf(queue, hashUniqueKey(uniqueKey)))).value?.last;
+  /** Returns the last tracked job that had a key. `find()` misses it if it is retried meanwhile. */
+  async lastIdOf(queue: string, uniqueKey: string): Promise<string | undefined> {
+    return (await this.#read(keyIdOf(queue, hashUniqueKey(uniqueKey)))).value?.last?.id;
   }
 
   /** Call when the status of a key's last job was deleted. The key's record would stay for the whole retention. */

@@ -112,7 +112,6 @@ async function removeWithChain(tracker: Tracker, place: WaitingJobs, job: Queued
 
 /** A retried job is waiting again. A forgotten job stays failed, and the rest of its chain is cancelled. */
 export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker): FailedJobChanges {
-  const records = tracker.records;
   const find = async (id: string, queue?: string) => trackedJobOf(await backend.findFailed(id, queue));
   const flush = async (queue: string | undefined, before: Date | null, flushRest: () => Promise<number>) => {
     const chains = await mapFailed(backend, queue, async (job, { failedAt }) =>
@@ -138,13 +137,11 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
   };
   const flushBefore = backend.flushFailedBefore?.bind(backend);
   return {
-    async retryFailed(id, queue) {
-      // A status reads `failed` a moment before its job joins the failed jobs.
-      const isSettling = async () => (await records.find(id)).value?.failedDelivery?.isUnsettled === true;
-      for (let tries = 0; tries < 20 && (await isSettling().catch(() => false)); tries += 1) await sleep(50);
+    async retryFailed(id, queue, serial) {
+      await untilSettled(tracker, id);
       const job = await find(id, queue);
-      const markWaiting = job && (await prepareRetry(tracker, job));
-      const outcome = await backend.retryFailed(id, queue);
+      const markWaiting = job && (await prepareRetry(tracker, job, serial));
+      const outcome = await backend.retryFailed(id, queue, serial);
       if (outcome === 'retried') await markWaiting?.();
       return outcome;
     },
@@ -156,6 +153,12 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
       flushFailedBefore: (time, queue) => flush(queue, time, () => flushBefore(time, queue)),
     }),
   };
+}
+
+/** A status reads `failed` a moment before its job joins the failed jobs. */
+export async function untilSettled({ records }: Tracker, id: string): Promise<void> {
+  const isSettling = async () => (await records.find(id)).value?.failedDelivery?.isUnsettled === true;
+  for (let tries = 0; tries < 20 && (await isSettling().catch(() => false)); tries += 1) await sleep(50);
 }
 
 async function retryAllTracked(backend: FailedJobsBackend, tracker: Tracker, queue: string | undefined) {
@@ -209,6 +212,7 @@ async function forgetWithChain(
 export async function prepareRetry(
   { records, steps }: Tracker,
   { body, queue }: { readonly body: JobBody; readonly queue: string },
+  serial = Infinity,
 ): Promise<(() => Promise<unknown>) | null> {
   await records.updateLaterSteps(
     body,
@@ -219,10 +223,11 @@ export async function prepareRetry(
     return null;
   }
   if (body.parent) await steps.beforeChildRetry(body.id);
-  await records.unsettled.update(body.id, () => null);
-  const before = await records.update(
-    body.id,
-    (record) => record?.failedDelivery && { ...record, failedDelivery: undefined },
+  // The record of a later failure must still keep its redelivery from running.
+  const isLater = (record: JobRecord | null) => (record?.failedDelivery?.serial ?? 0) > serial;
+  await records.unsettled.update(body.id, (record) => (isLater(record) ? undefined : null));
+  const before = await records.update(body.id, (record) =>
+    record?.failedDelivery && !isLater(record) ? { ...record, failedDelivery: undefined } : undefined,
   );
   if ((before.value?.state ?? 'failed') !== 'failed') return null;
   const markWaiting = (record: JobRecord | null) => retried(record, before.value, waitingRecord(body, queue));

@@ -196,7 +196,8 @@ export const failedCases = [
   failedCase('a retry of what is not there is missing, and so is a second one', async (session) => {
     expectSame(await storeOf(session).retryFailed('f'.repeat(32), session.queue), 'missing', 'an unknown id');
     const id = await failNote(session, 'a');
-    expectSame(await storeOf(session).retryFailed(id, session.queue), 'retried', 'retryFailed()');
+    const serial = Number((await storeOf(session).findFailed(id, session.queue))?.header?.serial);
+    expectSame(await storeOf(session).retryFailed(id, session.queue, serial), 'retried', 'retryFailed()');
     expectSame(await storeOf(session).retryFailed(id, session.queue), 'missing', 'a second retry');
     await session.expectCounts({ ready: 1 }, 'a job that was retried once');
   }),

@@ -42,6 +42,8 @@ export const callScenarios: Record<string, Scenario> = {
     seeEvents(p, async () => {
       await p.queue.add('a', {}, { jobId: 'one', attempts: 2, backoff: 50 });
       await p.work(2, (job) => job.updateProgress({ n: 1 }).then(fail), {}, '');
+      await p.queue.retryJobs();
+      await p.work(1, async () => 1, {}, '');
       await p.queue.add('a', {}, { jobId: 'two', attempts: 2, removeOnComplete: true, removeOnFail: true });
       const drained = once(await p.events(), 'drained');
       await p.work(2, async ({ attemptsMade }) => attemptsMade || fail(), {}, '');

@@ -160,11 +160,7 @@ export const postgresqlMutants: SourceMutants = {
   },
   'postgresql stores a job whose unique key is held': {
     patches: [
-      statement(
-        'insert',
-        'id, queue, state, kinetis_now() + delay_ms, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds,\n      priority, unique_key, kinetis_now(), body',
-        'id, queue, state, kinetis_now() + delay_ms, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds,\n      priority, null, kinetis_now(), body',
-      ),
+      statement('insert', 'priority, unique_key, kinetis_now(), body', 'priority, null, kinetis_now(), body'),
     ],
     caughtBy: caughtBy('unique: a duplicate of a waiting job is refused with null'),
   },

@@ -8,6 +8,7 @@ import {
   placeOfStateCursor,
   type QueryingStateStore,
   ServerRefused,
+  type Slice,
   stateCursorOf,
   type StateOutcome,
   type StatePage,
@@ -191,9 +192,7 @@ export class RedisStateStore implements QueryingStateStore {
     { limit, cursor }: { limit: number; cursor?: string },
   ): Promise<StatePage> {
     const after = cursor === undefined ? '' : placeText(placeOfStateCursor(cursor));
-    const args = [fieldOf(kind, group), after, limit + 1];
-    const replies = await this.#shards.onAll<Buffer[]>('list', args);
-    const members = replies.flatMap(({ reply }) => reply.map(String)).sort();
+    const { replies, members } = await this.#startOf(kind, group, limit + 1, after);
     const page = members.slice(0, limit);
     const last = page.at(-1);
     if (last === undefined) return { now: timeOf(replies), records: [], cursor: null };
@@ -203,6 +202,16 @@ export class RedisStateStore implements QueryingStateStore {
       records: records.filter((record) => record !== null),
       cursor: members.length > limit ? stateCursorOf(placeIn(last)) : null,
     };
+  }
+
+  /** No shard knows where the slice begins, so the index is read up to its end. */
+  async listSlice(kind: string, group: string, slice: Slice): Promise<StateSnapshot<StateRecord | null>> {
+    const reach = slice.offset + slice.limit;
+    const { members } = await (slice.isReversed
+      ? this.#endOf(kind, group, reach)
+      : this.#startOf(kind, group, reach));
+    const page = members.slice(slice.offset, reach);
+    return this.read(kind, page.map(nameIn), page.map(storedPlaceIn));
   }
 
   async count(kind: string, group: string): Promise<number> {
@@ -242,6 +251,11 @@ export class RedisStateStore implements QueryingStateStore {
     const replies = await this.#shards.on<AcquireReply>('acquire', new Map([[shardOf(name), args]]));
     const [starts, permits, reason, waitMs, now] = (replies[0] as ShardReply<AcquireReply>).reply;
     return { starts, permits, heldBy: (String(reason) || null) as Acquired['heldBy'], waitMs, now };
+  }
+
+  async #startOf(kind: string, group: string, limit: number, after = '') {
+    const replies = await this.#shards.onAll<Buffer[]>('list', [fieldOf(kind, group), after, limit]);
+    return { replies, members: replies.flatMap(({ reply }) => reply.map(String)).sort() };
   }
 
   /** Counts a group, and returns at least its last `limit` members, last first. */

@@ -1,6 +1,13 @@
 import { areUniform, delayMsOf, type NewJob, UnserializableJobException } from '../../../contract/index.js';
 import type { SqlSession, SqlValue } from '../executor/sql-executor.js';
-import { columnsOf, encodeStoredBody, hasGroup, type JobColumns, type NewJobColumns } from '../job-row.js';
+import {
+  columnsOf,
+  encodeStoredBody,
+  hasGroup,
+  insertOf,
+  type JobColumns,
+  type NewJobColumns,
+} from '../job-row.js';
 import { classifyMysql } from './driver-errors.js';
 import { escapedBytesOf, type MysqlServer, type Packing } from './mysql-server.js';
 import { type CallersTransaction, uniqueKeyOf } from './sql-dialect.js';
@@ -88,13 +95,11 @@ export class MysqlInserter {
   async #store(session: SqlSession, jobs: readonly NewJob[]): Promise<ReadonlySet<unknown>> {
     const keyedIds = new Set<unknown>();
     if (jobs.length === 0) return keyedIds;
-    const { sql } = this.#server;
-    const isGrouped = jobs.some(hasGroup);
-    if (jobs.length >= MANY_JOBS && !isGrouped && areUniform(jobs)) {
+    if (jobs.length >= MANY_JOBS && !jobs.some(hasGroup) && areUniform(jobs)) {
       await this.#storeUniform(session, jobs);
       return keyedIds;
     }
-    const statement = isGrouped ? sql.insertGrouped : sql.insert;
+    const statement = this.#server.sql[insertOf(jobs)];
     const rows = jobs.map((job) => columnsOf(job));
     const chunks = await this.#server.split(session, rows, ROWS);
     const hasKeys = jobs.some(hasKey);
@@ -147,8 +152,7 @@ export class MysqlInserter {
 
   async #insertFor(session: SqlSession, jobs: readonly NewJob[]): Promise<Statement> {
     const { sql } = this.#server;
-    if (jobs.some(hasGroup)) return sql.insertGrouped;
-    if (jobs.length < MANY_JOBS || !areUniform(jobs)) return sql.insert;
+    if (jobs.length < MANY_JOBS || jobs.some(hasGroup) || !areUniform(jobs)) return sql[insertOf(jobs)];
     const now = Number((await first(session, sql.now))?.['now']);
     const dueAt = now + delayMsOf(jobs[0].delaySeconds);
     return withNumbers(sql.insertUniform, { ...columnsOf(jobs[0]), now, dueAt });

@@ -6,6 +6,7 @@ import {
   encodeStoredBody,
   extensionMsOf,
   hasGroup,
+  insertOf,
   printable,
   queuesOf,
   returnOf,
@@ -53,17 +54,13 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     const { notify = [], lockWaitMs = LOCK_WAIT_MS } = options;
     const body = this.bodiesOf(jobs);
     const shared = { body, notify: [...notify], channel: this.notificationChannel, lockWaitMs };
-    const isGrouped = jobs.some(hasGroup);
-    if (!isGrouped && areUniform(jobs)) {
+    if (!jobs.some(hasGroup) && areUniform(jobs)) {
       const id = jobs.map((job) => job.id);
       await all(session, this.sql.insertUniform, { ...columnsOf(jobs[0], body), ...shared, id });
       return jobs.map(() => true);
     }
     const lists = listsOf(jobs.map((job) => columnsOf(job, '')));
-    const rows = await all(session, isGrouped ? this.sql.insertGrouped : this.sql.insert, {
-      ...lists,
-      ...shared,
-    });
+    const rows = await all(session, this.sql[insertOf(jobs)], { ...lists, ...shared, sentAt: Date.now() });
     const stored = new Set(rows.map((row) => row['id']));
     return jobs.map(({ id }) => stored.has(id));
   }

@@ -230,9 +230,9 @@ export abstract class SqlDialect<Name extends string = never> {
   }
 
   /** Moves failed jobs back to their queues, and returns the queue of each. A job whose unique key is held stays failed. */
-  retryFailed(session: SqlSession, seqs: readonly number[]) {
+  retryFailed(session: SqlSession, seqs: readonly number[], isWanted = (_row: SqlRow) => true) {
     return session.atomically(async () => {
-      const failed = await all(session, this.sql.lockFailed, seqList(seqs));
+      const failed = (await all(session, this.sql.lockFailed, seqList(seqs))).filter(isWanted);
       const retried = await this.requeue(session, oldestOfEachKey(failed));
       await run(session, this.sql.removeFailed, seqList(seqsOf(retried)));
       const ids = retried.map((row) => String(row['id']));

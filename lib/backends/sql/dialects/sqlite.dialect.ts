@@ -8,7 +8,15 @@ import {
 } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import type { GROUP_STATEMENTS } from '../groups/statements.generated.js';
-import { columnsOf, encodeStoredBody, extensionMsOf, hasGroup, queuesOf, returnOf } from '../job-row.js';
+import {
+  columnsOf,
+  encodeStoredBody,
+  extensionMsOf,
+  hasGroup,
+  insertOf,
+  queuesOf,
+  returnOf,
+} from '../job-row.js';
 import { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import type { TableNames } from '../tables.js';
 import { classifySqlite } from './driver-errors.js';
@@ -64,7 +72,7 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
   }
 
   #insertEach(session: SqlSession, jobs: readonly NewJob[]): Promise<boolean[]> {
-    const insert = jobs.some(hasGroup) ? this.sql.insertGrouped : this.sql.insert;
+    const insert = this.sql[insertOf(jobs)];
     return eachAtomically(session, jobs, async (job) => (await run(session, insert, columnsOf(job))) === 1);
   }
 
@@ -73,8 +81,8 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     const insert = jobs.some(hasGroup) ? this.sql.insertListGrouped : this.sql.insertList;
     const lists = jobs
       .map((job) => columnsOf(job))
-      .map((row) => this.sql.insertGrouped.names.map((name) => row[name]));
-    await run(session, insert, { given: JSON.stringify(lists) });
+      .map((row) => [...this.sql.insertGrouped.names, 'runAt'].map((name) => row[name]));
+    await run(session, insert, { given: JSON.stringify(lists), sentAt: Date.now() });
     const keyed = jobs.flatMap(({ id, header }) => (header.uniqueKey === null ? [] : id));
     const rows =
       keyed.length === 0 ? [] : await all(session, this.sql.stored, { given: JSON.stringify(keyed) });

@@ -1,8 +1,15 @@
-import type { JobState, NewJob, ReturnSettlement, Settlement } from '../../../contract/index.js';
+import type {
+  JobList,
+  JobState,
+  NewJob,
+  ReturnSettlement,
+  Settlement,
+  Slice,
+} from '../../../contract/index.js';
 import type { FencedSettlement, SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first, run, seqList } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { decodeStoredBody, JOB_STATES, standingOf } from '../job-row.js';
+import { decodeStoredBody, foundJobOf, JOB_STATES, standingOf, storedFailedJobOf } from '../job-row.js';
 import { decodeGroup } from './group-row.js';
 
 // The operations on the jobs of a queue that may have grouped jobs. Each uses the columns of groups only after it has found
@@ -14,6 +21,13 @@ export async function hasGroupedJobs(
   queue: string,
 ): Promise<boolean> {
   return (await first(session, dialect.groupSql.hasJobs, { queue })) !== null;
+}
+
+export async function countJobs(session: SqlSession, { sql, groupSql }: SqlDialect, queue: string) {
+  const plain = (await first(session, sql.count, { queue })) ?? {};
+  return Number(plain['grouped_jobs']) > 0
+    ? ((await first(session, groupSql.count, { queue })) ?? {})
+    : plain;
 }
 
 /** How many positions per job of a page are read by the primary key. */
@@ -39,6 +53,20 @@ export async function listJobs(
   const plain = page.state === 'ready' ? dialect.sql.browseReady : dialect.sql.browseWaiting;
   const statement = (await hasGroupedJobs(session, dialect, page.queue)) ? dialect.groupSql.browse : plain;
   return all(session, statement, values);
+}
+
+export async function sliceJobs(
+  session: SqlSession,
+  dialect: SqlDialect,
+  { list, isReversed, ...part }: Slice & { queue: string; list: JobList },
+) {
+  const [{ sql }, order] = [dialect, isReversed ? 'Reversed' : ''] as const;
+  const values = { ...part, reach: part.offset + part.limit, seq: Number.MAX_SAFE_INTEGER };
+  if (list === 'failed')
+    return (await all(session, sql[`listFailedOfQueueSliced${order}`], values)).map(storedFailedJobOf);
+  if (await hasGroupedJobs(session, dialect, part.queue)) return null;
+  const number = list === 'low' ? -1 : JOB_STATES.indexOf(list);
+  return (await all(session, sql[`slice${order}`], { ...values, list: number })).map(foundJobOf);
 }
 
 /** Removes or promotes a job. The group of a removed job is woken, because the job may have held it. */

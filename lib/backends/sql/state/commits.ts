@@ -97,6 +97,7 @@ async function inCommitStatement(
   );
   const statement = sql[`commit${jobs.length > 0 ? 'Storing' : ''}${removals.length > 0 ? 'Removing' : ''}`];
   Object.assign(records, listsOf(removals), listsOf(jobs.map((job) => columnsOf(job, ''))), {
+    sentAt: Date.now(),
     jobOwner: changes.flatMap(({ store }, owner) => store.map(() => owner)),
     body: queue.bodiesOf(jobs),
   });

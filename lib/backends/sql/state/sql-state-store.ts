@@ -5,6 +5,7 @@ import {
   placeOfStateCursor,
   type QueryingStateStore,
   SchemaOutdatedException,
+  type Slice,
   stateCursorOf,
   type StateOutcome,
   type StatePage,
@@ -159,6 +160,14 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
       const last = rows.length > limit ? rows[limit - 1] : undefined;
       const page = await snapshotOf(session, dialect, rows.slice(0, limit));
       return { ...page, cursor: last === undefined ? null : stateCursorOf(placeOf(last)) };
+    });
+  }
+
+  listSlice(kind: string, group: string, { isReversed, ...part }: Slice) {
+    const values = { kind, group, position: START[0], name: START[1], ...part };
+    return this.#run(async (session, dialect) => {
+      const rows = await all(session, dialect.sql[isReversed ? 'listSlicedReversed' : 'listSliced'], values);
+      return snapshotOf(session, dialect, rows);
     });
   }
 

@@ -5,6 +5,7 @@ insert into kinetis_queue_jobs (
   stored_at, body /*if grouped: , group_name, group_state */
 )
 values (
-  :id, :queue, :state, kinetis_now() + :delayMs, :rank, :v, :serial, :attempts, :deferrals, :graceRounds,
+  :id, :queue, :state, /*if timed: coalesce(kinetis_run_at(:runAt), */kinetis_now() + :delayMs/*if timed: ) */,
+  :rank, :v, :serial, :attempts, :deferrals, :graceRounds,
   :leaseSeconds, :priority, :uniqueKey, kinetis_now(), :body /*if grouped: , :groupName, :groupState */
 )/*if sqlite:  on conflict (queue, unique_key) where unique_key is not null do nothing */;

@@ -21,16 +21,17 @@ with
       stored_at, body /*if grouped: , group_name, group_state */
     )
     select
-      id, queue, state, kinetis_now() + delay_ms, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds,
+      id, queue, state, /*if timed: coalesce(kinetis_run_at(run_at), */ kinetis_now() + delay_ms /*if timed: ) */,
+      rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds,
       priority, unique_key, kinetis_now(), body /*if grouped: , group_name, group_state */
     from unnest(
       :id::text[], :queue::text[], :state::smallint[], :delayMs::bigint[], :rank::integer[], :v::bigint[],
       :serial::bigint[], :attempts::bigint[], :deferrals::bigint[], :graceRounds::bigint[],
-      :leaseSeconds::double precision[], :priority::integer[], :uniqueKey::text[],
+      :leaseSeconds::double precision[], :priority::integer[], :uniqueKey::text[], /*if timed: :runAt::bigint[], */
       (string_to_array(:body, e'\x1e'))[2:] /*if grouped: , :groupName::text[], :groupState::smallint[] */
     ) with ordinality as given (
       id, queue, state, delay_ms, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority,
-      unique_key, body /*if grouped: , group_name, group_state */, place
+      unique_key, /*if timed: run_at, */ body /*if grouped: , group_name, group_state */, place
     )
     where exists (select from limited)
     order by place

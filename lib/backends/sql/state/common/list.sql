@@ -6,5 +6,5 @@ where
   kind = :kind and list_group = :group and (list_position, name) > (:position, :name)
   /*if postgresql: and list_group between :group and :group and kind between :kind and :kind */
   and (expires_at is null or expires_at > kinetis_now())
-order by list_position, name
-limit :limit;
+order by list_position /*if reversed: desc */, name /*if reversed: desc */
+limit :limit /*if sliced: offset :offset */;

@@ -4,5 +4,5 @@ from kinetis_queue_state_records force index (kinetis_queue_state_records_list)
 where
   kind = :kind and list_group = :group and (list_position > :position or (list_position = :position and name > :name))
   and (expires_at is null or expires_at > kinetis_now())
-order by list_position, name
-limit :limit;
+order by list_position /*if reversed: desc */, name /*if reversed: desc */
+limit :limit /*if sliced: offset :offset */;

@@ -21,9 +21,10 @@ with
       (select :delayMs::bigint[]), (select :rank::integer[]), (select :v::bigint[]), (select :serial::bigint[]),
       (select :attempts::bigint[]), (select :deferrals::bigint[]), (select :graceRounds::bigint[]),
       (select :leaseSeconds::double precision[]), (select :priority::integer[]), (select :uniqueKey::text[]),
-      (select (string_to_array(:body, e'\x1e'))[2:])
+      (select (string_to_array(:body, e'\x1e'))[2:]), (select :runAt::bigint[])
     ) as given (
-      owner, id, queue, state, delay_ms, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body
+      owner, id, queue, state, delay_ms, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key,
+      body, run_at
     )
   ), */
   failed as materialized (
@@ -51,8 +52,8 @@ with
       id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, stored_at, body
     )
     select
-      id, queue, state, (select kinetis_now()) + delay_ms, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds,
-      priority, unique_key, (select kinetis_now()), body
+      id, queue, state, coalesce(kinetis_run_at(run_at), (select kinetis_now()) + delay_ms), rank, v, serial, attempts,
+      deferrals, grace_rounds, lease_seconds, priority, unique_key, (select kinetis_now()), body
     from pushed where owner not in (select owner from failed)
   ), */
   @include replace-records,
