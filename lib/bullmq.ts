@@ -21,6 +21,7 @@ export { NativeHandlers } from './bullmq/native-handlers.js';
 export { useKinetisQueue } from './bullmq/nest.js';
 export { Queue, type QueueListener, type QueueOptions } from './bullmq/queue.js';
 export { QueueEvents, type QueueEventsListener, type QueueEventsOptions } from './bullmq/queue-events.js';
+export type { RepeatableJob } from './bullmq/queue-schedulers.js';
 export type { JobSchedulerJson } from './bullmq/schedulers.js';
 export type { FinishedStatus, JobProgress, JobState, JobType } from './bullmq/store.js';
 export { FlowProducer } from './bullmq/flow-producer.js';

@@ -1,14 +1,13 @@
 import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
 import {
-  assertBelongsTo,
-  checkTiming,
+  aheadOf,
   GROUP,
   jobOf,
   type MissedPolicy,
   newestPlan,
   type OverlapPolicy,
-  parseSettings,
+  planOf,
   pushJobs,
   SCHEDULE_NAME,
   type ScheduleOptions,
@@ -18,19 +17,14 @@ import {
   type ScheduleView,
   stateIn,
   upcomingOf,
+  withdrawDelayed,
   withExtraJob,
   withPlan,
   withTimesUpTo,
 } from '../features/schedules/index.js';
+import { Tracker } from '../features/tracking/index.js';
 import type { InCall, PushableJob, Usage } from '../jobs/index.js';
-import {
-  type CheckedPush,
-  definitionOfPushed,
-  errorText,
-  newId,
-  type QueueConnection,
-  templateOf,
-} from '../queue/index.js';
+import { errorText, newId, type QueueConnection } from '../queue/index.js';
 import { PAGE, type StateView } from '../state/index.js';
 import type { Queue } from './queue.js';
 
@@ -108,25 +102,7 @@ export class QueueSchedules {
   ): Promise<Schedule> {
     const call = 'upsert()';
     parseArgument(`${call}: name`, SCHEDULE_NAME, name);
-    const { rules, push } = parseSettings(call, options, ['job'], InvalidQueueArgumentException);
-    const request = {
-      job: options.job,
-      definition: definitionOfPushed(options.job, call),
-      options: push,
-      call,
-    };
-    assertBelongsTo(this.#connection, request);
-    const template = templateOf(
-      this.#connection.pusher.check([request])[0] as CheckedPush,
-      this.#connection.backend,
-    );
-    await checkTiming(this.#connection, call, name, rules, InvalidQueueArgumentException);
-    const plan = {
-      ...rules,
-      job: template.body.class,
-      queue: template.queue,
-      followsJob: push.queue === undefined,
-    };
+    const { plan, template } = await planOf(this.#connection, call, name, options);
     const view = await this.#scheduler.update(name, (state, { now }) => {
       if (this.#scheduler.declared.has(name) || state?.template === null) {
         throw new InvalidQueueArgumentException(
@@ -179,7 +155,8 @@ export class QueueSchedules {
       );
     }
     let existed = false;
-    await records.update(name, (_, { record }) => {
+    await records.update(name, async (state, { record }) => {
+      if (state) await withdrawDelayed(this.#connection.feature(Tracker), state);
       existed = record !== null;
       return null;
     });
@@ -220,10 +197,11 @@ export class QueueSchedules {
   }
 
   async #setPaused(call: string, name: string, paused: boolean): Promise<boolean> {
-    const change = (_: unknown, view: ScheduleView) => {
+    const change = async (_: unknown, view: ScheduleView) => {
       const [state, { now }] = [stateIn(view), view];
       if (state === null || state.paused === paused) return undefined;
-      return { ...state, paused, cursor: Math.max(state.cursor, now) };
+      const kept = paused ? await withdrawDelayed(this.#connection.feature(Tracker), state) : state;
+      return { ...kept, paused, cursor: Math.max(state.cursor, now) };
     };
     const { record } = await this.#scheduler.update(name, change, await this.#read(call, name));
     return record !== null;
@@ -245,7 +223,7 @@ async function scheduleOf(name: string, view: ScheduleView): Promise<Omit<Schedu
   try {
     const state = withTimesUpTo(view.now, stateIn(view) as ScheduleState);
     const { job, queue, cron, timeZone, everySeconds, missed, overlap, seenAt } = newestPlan(state);
-    const next = state.paused ? Infinity : (await upcomingOf(name, state)).first;
+    const next = state.paused ? Infinity : (aheadOf(state)?.at ?? (await upcomingOf(name, state)).first);
     const isDeclared = state.template === null;
     return {
       name,
@@ -260,7 +238,8 @@ async function scheduleOf(name: string, view: ScheduleView): Promise<Omit<Schedu
       paused: state.paused,
       nextRunAt: next === Infinity ? null : new Date(next),
       lastRunAt: state.lastRunAt === null ? null : new Date(state.lastRunAt),
-      lastJobId: state.jobIds.at(-1) ?? null,
+      lastJobId:
+        state.jobIds.at(-1) ?? (state.ahead === undefined ? null : state.firings?.at(-1)?.id) ?? null,
       lastSeenAt: isDeclared ? new Date(seenAt) : null,
       error: state.error,
     };

@@ -32,7 +32,8 @@ const BLOCKED_MS = 1_000;
 const MAX_TRANSACTION_IDS = 10_000;
 
 /** An integer could be the id of a job that was imported from BullMQ. */
-export function assertAddable({ jobId, deduplication, transaction }: JobsOptions): void {
+export function assertAddable({ jobId, deduplication, transaction, repeat }: JobsOptions): void {
+  if (repeat) throw unsupported('The option repeat outside add()', 'Pass it to add() for each job.');
   if (jobId === '0') throw new InvalidQueueArgumentException("JobId cannot be '0' or start with '0:'");
   if (jobId && /^-?[1-9]\d*$/.test(jobId))
     throw new InvalidQueueArgumentException('Custom Id cannot be integers');
@@ -154,7 +155,7 @@ function scopeOf(forms: readonly StoredForm[]): Scope {
   const scope = [...SOME_JOBS];
   for (const { label } of forms) {
     if (label.id !== undefined) scope.push([`job:${label.id}`, 'add']);
-    if (label.opts.deduplication) scope.push(['deduplication', 'add']);
+    if (label.opts.deduplication) scope.push(['lookup', 'deduplication']);
   }
   return scope;
 }

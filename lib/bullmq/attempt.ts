@@ -8,6 +8,7 @@ import { assertChildrenDone } from './flow-children.js';
 import { type Keep, keepOf, processors } from './job-options.js';
 import { type Activity, type Job, jobOf, lastFitting } from './job.js';
 import type { QueueBase } from './queue-base.js';
+import { advanceScheduler } from './schedulers.js';
 import type { FinishedStatus, Notes, Store } from './store.js';
 import type { Processor, WorkerOptions } from './worker-options.js';
 
@@ -73,8 +74,9 @@ export class Attempt implements Activity {
     const { owner, entry } = this;
     const stalls = this.delivered.attempts - 1 - (this.notes.spent ?? 0);
     if (stalls > 0) await this.#recordStalls(stalls);
-    if (this.isAbandoned) return undefined;
     const job = (this.job = jobOf(owner, entry, this.notes, entry.label.isText ? undefined : data));
+    if (entry.label.scheduler) await advanceScheduler(owner, this.store, entry, job).catch(owner.emitAsError);
+    if (this.isAbandoned) return undefined;
     job.processedOn = Date.now();
     job.processedBy = owner.opts.name;
     job.token = `${owner.id}:${(tokens += 1)}`;
@@ -151,7 +153,8 @@ export class Attempt implements Activity {
 
   #assertMayStart(job: Job, stalls: number): void {
     const { maxStalledCount = 1, maxStartedAttempts } = this.owner.opts;
-    if (stalls > 0 && job.stalledCounter > maxStalledCount)
+    // BullMQ exempts the jobs of schedulers. The native crash limit still applies to them.
+    if (stalls > 0 && job.stalledCounter > maxStalledCount && !job.repeatJobKey)
       throw new UnrecoverableError('job stalled more than allowable limit');
     if (maxStartedAttempts && job.attemptsStarted > maxStartedAttempts)
       throw new UnrecoverableError('job started more than allowable limit');

@@ -231,7 +231,10 @@ export class Attempts implements Feature, DeliveryScopes {
     // Tracking skips a job that has its outcome already, or that was removed.
     const attempt = ATTEMPT.get(delivery) ?? new Attempt(this.owner, this.store, delivery.job);
     if (verdict.action === 'discard')
-      return deleteRecords(this.store, attempt.entry, 'cancelled').catch(this.owner.emitAsError);
+      return deleteRecords(this.store, attempt.entry, 'cancelled').then(
+        () => undefined,
+        this.owner.emitAsError,
+      );
     if (verdict.action !== 'succeed' && verdict.action !== 'fail') {
       if (attempt.failure) this.owner.emit('failed', attempt.job, attempt.failure.error, 'active');
       return undefined;

@@ -16,9 +16,9 @@ export const UNORDERED: Scope = [];
 /** As in BullMQ, later calls pass a bulk call after this many jobs, and `clean()` after ten times as many. */
 export const JOBS_IN_TURN = 1_000;
 
-/** Any job may have a deduplication id, which its own id does not show. */
+/** A deduplication id or a scheduler may stand for any job, so calls that look jobs up in different ways take turns. */
 export function oneJob(id: string | undefined, use: 'read' | 'alone' = 'alone'): Scope {
-  return [...SOME_JOBS, [`job:${id}`, use], ['deduplication', 'job']];
+  return [...SOME_JOBS, [`job:${id}`, use], ['lookup', 'job']];
 }
 
 /** Yields the milliseconds of each further reconnect that a call with this error waits for. */

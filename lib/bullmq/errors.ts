@@ -45,10 +45,15 @@ export function isNamed(error: unknown, name: string): boolean {
   );
 }
 
-// Programs test the codes and the messages of the next two, so those are the same as in BullMQ.
+// Programs test the codes and the messages of the next three, so those are the same as in BullMQ.
 
 export function missingJob(id: string | undefined, operation: string): Error {
   return Object.assign(new Error(`Missing key for job ${id}. ${operation}`), { code: -1 });
+}
+
+export function ownedByScheduler(id: string | undefined): Error {
+  const message = `Job ${id} belongs to a job scheduler and cannot be removed directly. removeJob`;
+  return Object.assign(new Error(message), { code: -8 });
 }
 
 export function wrongState(id: string | undefined, state: string, operation: string): Error {

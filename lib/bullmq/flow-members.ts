@@ -32,7 +32,11 @@ export async function findHeld(store: Store, nativeId: string, isListing = false
 }
 
 /** Call when a member has ended or was removed. Resolves when its parent has moved on. Without `keep`, it may be retried. */
-export async function afterMember(store: Store, { nativeId, label }: Member, keep?: Keep): Promise<void> {
+export async function afterMember(
+  store: Store,
+  { nativeId, label }: Omit<Member, 'state'>,
+  keep?: Keep,
+): Promise<void> {
   const place = placeOf(nativeId);
   if (place === null) return;
   const batches = store.connection.feature(Batches);

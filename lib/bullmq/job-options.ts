@@ -45,6 +45,10 @@ export interface JobsOptions extends DefaultJobOptions, Partial<Record<FailureOp
   parent?: { id: string; queue: string };
   jobId?: string;
   deduplication?: DeduplicationOptions;
+  /** Makes `add()` upsert a job scheduler, as in BullMQ 5. */
+  repeat?: RepeatOptions;
+  /** The due time of a job whose scheduler has a pattern. */
+  prevMillis?: number;
   /** An open database transaction. The job is stored only if it commits. BullMQ has no such option. */
   transaction?: unknown;
 }
@@ -63,6 +67,12 @@ export interface RepeatOptions {
   startDate?: Date | string | number;
   endDate?: Date | string | number;
   immediately?: boolean;
+  /** The number of a job's run, which its scheduler sets. */
+  count?: number;
+  /** These three are for the option `repeat` of BullMQ 5. */
+  key?: string;
+  jobId?: string;
+  utc?: boolean;
 }
 
 /** The largest `priority`. */
@@ -89,7 +99,6 @@ export function failureOptionOf(opts: JobsOptions): FailureOption | undefined {
 
 const UNSUPPORTED = Object.entries({
   lifo: 'Give the other jobs a priority, which makes them run later.',
-  repeat: 'Use upsertJobScheduler(), as in BullMQ 6.',
   debounce: 'Use deduplication, as in BullMQ 6.',
   telemetry: 'Use the telemetry of native jobs (docs/operations/observability.md).',
   continueParentOnFailure: 'Use ignoreDependencyOnFailure or failParentOnFailure.',

@@ -1,23 +1,18 @@
-import {
-  DELAY_SECONDS,
-  InvalidQueueArgumentException,
-  type JobBody,
-  parseArgument,
-} from '../contract/index.js';
+import { InvalidQueueArgumentException } from '../contract/index.js';
 import { allowProxies, markTarget } from '../internal/bind-members.js';
 import { InFlight } from '../internal/in-flight.js';
 import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
 import type { JobDelivery } from '../jobs/index.js';
-import { jobIn } from '../queue/index.js';
 import { oneJob, READING, type Scope, UNORDERED } from './calls.js';
+import { delayJob, markNotes, removeById } from './change-job.js';
 import type { Untyped } from './connection.js';
-import { missingJob, wrongState } from './errors.js';
+import { missingJob, ownedByScheduler, wrongState } from './errors.js';
 import { type Entry, findJob, hasEnded } from './find-jobs.js';
-import { type Dependencies, dependenciesOf, JobWithChildren, removeTree } from './flow-children.js';
+import { type Dependencies, dependenciesOf, JobWithChildren } from './flow-children.js';
 import { assertFits, type JobsOptions, MAX_NOTE_BYTES, unsupported, USE_FLOWS } from './job-options.js';
 import type { QueueBase } from './queue-base.js';
 import type { QueueEvents } from './queue-events.js';
-import { releaseOriginal, removeJob } from './remove-jobs.js';
+import { releaseOriginal } from './remove-jobs.js';
 import { retryJob } from './retry-jobs.js';
 import type { FinishedStatus, JobProgress, JobState, Notes, Store } from './store.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
@@ -187,8 +182,8 @@ export class Job<
   async getState(): Promise<JobState | 'unknown'> {
     if (this.#activity?.dueAt !== undefined) return this.#activity.dueAt > 0 ? 'delayed' : 'waiting';
     const entry = await this.#queue.withStore((store) => findJob(store, this.id), oneJob(this.id, 'read'));
-    // The next job of a scheduler is stored only when it is due.
-    const isUpcoming = this.repeatJobKey !== undefined && this.timestamp + this.delay > Date.now();
+    // On a broker, the next job of a scheduler is stored only when it is due, and has no `jobId`.
+    const isUpcoming = this.opts.repeat && !this.opts.jobId && this.timestamp + this.delay > Date.now();
     return entry?.state ?? (isUpcoming ? 'delayed' : 'unknown');
   }
 
@@ -278,14 +273,10 @@ export class Job<
   }
 
   async remove(options?: { removeChildren?: boolean }): Promise<void> {
-    if (this.repeatJobKey !== undefined && this.attemptsStarted === 0 && (await this.isDelayed()))
-      throw new Error(`Job ${this.id} belongs to a job scheduler. Call removeJobScheduler() instead.`);
-    if (
-      !(await this.#queue.withStore(
-        (store) => removeById(store, this.id, options?.removeChildren),
-        oneJob(this.id),
-      ))
-    )
+    if (this.opts.repeat && !this.opts.jobId && this.attemptsStarted === 0 && (await this.isDelayed()))
+      throw ownedByScheduler(this.id);
+    const remove = (store: Store) => removeById(store, this.id, options?.removeChildren);
+    if (!(await this.#queue.withStore(remove, oneJob(this.id))))
       throw new Error(`Job ${this.id} could not be removed because it is locked by another worker`);
     this.#queue.emit('removed', this);
   }
@@ -396,19 +387,6 @@ rejectMembers(Job, {
   'getFailedChildrenValues()': 'Use getIgnoredChildrenFailures().',
 });
 
-/** A worker reads no notes for the first delivery of a job without a delay, unless its label asks for that. */
-async function markNotes({ browser, queue }: Store, { nativeId, state, label }: Entry): Promise<void> {
-  if ((state !== 'waiting' && state !== 'prioritized') || label.hasNotes || label.opts.delay) return;
-  const stored = await browser?.findJob(queue, nativeId);
-  if (stored?.state !== 'ready' || jobIn(stored)?.header.serial !== 0) return;
-  const body = JSON.parse(Buffer.from(stored.body).toString()) as JobBody;
-  const metadata = { ...body.metadata, bullmq: JSON.stringify({ ...label, hasNotes: true }) };
-  await browser?.rescheduleJob?.(queue, nativeId, {
-    delaySeconds: 0,
-    body: JSON.stringify({ ...body, metadata }),
-  });
-}
-
 /** Drops the first lines until the JSON of the rest has at most `maxBytes`. */
 export function lastFitting(lines: string[], maxBytes: number): string[] {
   let bytes = Buffer.byteLength(JSON.stringify(lines));
@@ -470,45 +448,9 @@ function throwWithoutData(): never {
   );
 }
 
-/** Returns false if the job is active. */
-export async function removeById(
-  store: Store,
-  id: string | undefined,
-  withChildren = true,
-): Promise<boolean> {
-  // The job may move between the lookup and the removal.
-  for (let tries = 0; tries < 2; tries += 1) {
-    const entry = await findJob(store, id);
-    if (entry === null) return true;
-    if (!(await (withChildren ? removeTree : removeJob)(store, entry))) continue;
-    store.events.publish('removed', entry.id, { prev: entry.state === 'waiting' ? 'wait' : entry.state });
-    return true;
-  }
-  return false;
-}
-
 function resetsOf({ resetAttemptsMade, resetAttemptsStarted }: RetryOptions): Notes {
   return {
     ...(resetAttemptsMade && { attemptsMade: 0 }),
     ...(resetAttemptsStarted && { attemptsStarted: 0 }),
   };
-}
-
-export async function delayJob(
-  store: Store,
-  { id, nativeId, isTracked }: Entry,
-  delay: number,
-): Promise<boolean> {
-  const change = {
-    delaySeconds: parseArgument('changeDelay(): delay', DELAY_SECONDS, Math.max(delay, 0) / 1_000),
-  };
-  const order = store.events.nextOrder();
-  const isMoved = await (isTracked
-    ? store.client.queue.job(nativeId).reschedule(change)
-    : store.browser?.rescheduleJob?.(store.queue, nativeId, change));
-  if (!isMoved) return false;
-  if (delay > 0) store.events.publish('delayed', id, { delay: Date.now() + delay }, order);
-  else store.events.publish('waiting', id, { prev: 'delayed' }, order);
-  if (delay > 0) await store.annotate(nativeId, () => ({ delay }));
-  return true;
 }

@@ -4,24 +4,20 @@ import { finite } from '../internal/options.js';
 import type { Records } from '../state/index.js';
 import { addJobs, assertAddable } from './add-jobs.js';
 import { JOBS_IN_TURN, oneJob } from './calls.js';
+import { delayJob, removeById } from './change-job.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
-import { type Entry, firstJobs, hasEnded, rangeOf } from './find-jobs.js';
-import type {
-  DefaultJobOptions,
-  JobSchedulerTemplateOptions,
-  JobsOptions,
-  RepeatOptions,
-} from './job-options.js';
-import { delayJob, loadJob, removeById } from './job.js';
+import { type Entry, firstJobs, hasEnded } from './find-jobs.js';
+import type { DefaultJobOptions, JobsOptions } from './job-options.js';
+import { loadJob } from './job.js';
 import { Job } from './public-job.js';
 import { BASE_OPTIONS } from './queue-base.js';
 import { stateOf } from './queue-getters.js';
-import { QueueMonitoring } from './queue-monitoring.js';
+import { QueueSchedulers } from './queue-schedulers.js';
 import { deleteRest, drain, inParts, removeJob, removeParentsOf } from './remove-jobs.js';
 import { retryingJobs } from './retry-jobs.js';
-import { findScheduler, type JobSchedulerJson, listSchedulers, upsertScheduler } from './schedulers.js';
+import { listSchedulers, removeScheduler, restoreNextJob } from './schedulers.js';
 import type { FinishedStatus, JobProgress, JobType } from './store.js';
-import { digestOf, scheduleNameOf, type SourceJob, storedJobOf } from './stored-job.js';
+import { digestOf, type SourceJob, storedJobOf } from './stored-job.js';
 import { rejectMembers, USE_MONITORING, warnOfUnused } from './unsupported.js';
 
 /** The options of `Queue`. */
@@ -66,7 +62,7 @@ export class Queue<
   Data = FieldOf<DataOrJob, 'data', DataOrJob>,
   Result = FieldOf<DataOrJob, 'returnvalue', DefaultResult>,
   Name extends string = FieldOf<DataOrJob, 'name', DefaultName>,
-> extends QueueMonitoring<Job<Data, Result, Name>, QueueListener<Job<Data, Result, Name>>> {
+> extends QueueSchedulers<Job<Data, Result, Name>, QueueListener<Job<Data, Result, Name>>, Data, Name> {
   opts: QueueOptions;
   jobsOpts: JobsOptions;
 
@@ -83,6 +79,7 @@ export class Queue<
 
   /** For a duplicate, it stores nothing and returns a job with the id of the original. */
   async add(name: Name, data: Data, opts?: JobsOptions): Promise<Job<Data, Result, Name>> {
+    if (opts?.repeat) return this.addRepeatable(name, data, opts);
     const [job] = await this.#add('add()', [{ name, data, opts }]);
     this.emit('waiting', job);
     return job as Job<Data, Result, Name>;
@@ -152,7 +149,9 @@ export class Queue<
 
   /** Removes the waiting and prioritized jobs, and optionally the delayed ones. */
   drain(delayed = false): Promise<void> {
-    return this.withStore((store) => drain(store, delayed));
+    return this.withStore(async (store) => {
+      await inParts(await drain(store, delayed), (entry) => restoreNextJob(this, store, entry));
+    });
   }
 
   /** Removes up to `limit` jobs that are at least `grace` milliseconds old, and returns their ids. 0 means no limit. */
@@ -190,9 +189,7 @@ export class Queue<
       if (pauses) await client.admin.pause(queue).then(() => this.emit('paused'));
       const active = await firstJobs(store, 'active', Infinity, true);
       if (active.length > 0 && !force) throw new Error('Cannot obliterate queue with active jobs');
-      await inParts(await listSchedulers(this, store), ({ key }) =>
-        client.schedules.remove(scheduleNameOf(queue, key)),
-      );
+      await inParts(await listSchedulers(this, store), ({ key }) => removeScheduler(store, key));
       // A parent in another queue must not wait for a failed child that is gone.
       const failed = await firstJobs(store, 'failed', Infinity, false, ({ label }) => Boolean(label.flow));
       await removeParentsOf(store, [...active, ...failed]);
@@ -220,34 +217,6 @@ export class Queue<
         await delayJob(store, entry, 0);
       }
     });
-  }
-
-  upsertJobScheduler(
-    id: Name,
-    repeat: RepeatOptions,
-    template?: { name?: Name; data?: Data; opts?: JobSchedulerTemplateOptions },
-  ): Promise<Job<Data, Result, Name>> {
-    const source = { id, repeat, template: { ...template, opts: { ...this.jobsOpts, ...template?.opts } } };
-    return this.withStore((store) => upsertScheduler(this, store, source)) as Promise<
-      Job<Data, Result, Name>
-    >;
-  }
-
-  getJobScheduler(id: string): Promise<JobSchedulerJson<Data> | undefined> {
-    return this.withStore((store) => findScheduler(this, store, id));
-  }
-
-  async getJobSchedulers(start = 0, end = -1, asc = false): Promise<JobSchedulerJson<Data>[]> {
-    const all = await this.withStore((store) => listSchedulers(this, store));
-    return rangeOf(asc ? all : all.toReversed(), start, end);
-  }
-
-  getJobSchedulersCount(): Promise<number> {
-    return this.getJobCountByTypes('repeat');
-  }
-
-  removeJobScheduler(id: string): Promise<boolean> {
-    return this.withStore(({ client, queue }) => client.schedules.remove(scheduleNameOf(queue, id)));
   }
 
   setGlobalConcurrency(concurrency: number): Promise<number> {
@@ -300,7 +269,6 @@ async function deleteRecord<Value>(records: Records<Value>, id: string): Promise
 allowProxies(Queue);
 rejectMembers(Queue, {
   'getQueueEvents() recordJobCountsMetric()': USE_MONITORING,
-  'getRepeatableJobs() removeRepeatable() removeRepeatableByKey()': 'Use job schedulers, as in BullMQ 6.',
   'getDebounceJobId() removeDebounceKey()': 'Use getDeduplicationJobId() and removeDeduplicationKey().',
   'trimEvents() removeDeprecatedPriorityKey() removeOrphanedJobs()':
     'There is no such data, so remove the call.',

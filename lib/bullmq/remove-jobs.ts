@@ -18,6 +18,7 @@ import { afterMember, leaveFlow, parentsOf } from './flow-members.js';
 import type { Keep } from './job-options.js';
 import type { FinishedStatus, JobState, Store } from './store.js';
 import { digestOf, keyOf } from './stored-job.js';
+import { isNextJob } from './stored-scheduler.js';
 import { reportsOf } from './worker-report.js';
 
 const AT_ONCE = 100;
@@ -38,9 +39,9 @@ export async function inParts<Item>(
   return items.filter((_, index) => results[index] === true);
 }
 
-/** Returns false if the job is active, or has left the state in which it was found. */
+/** Returns false if the job is active, is the next one of a scheduler, or has left the state in which it was found. */
 export async function removeJob(store: Store, entry: Entry): Promise<boolean> {
-  if (!(await deleteJob(store, entry))) return false;
+  if ((await isNextJob(store, entry)) || !(await deleteJob(store, entry))) return false;
   await releaseOriginal(store, entry);
   return true;
 }
@@ -60,8 +61,14 @@ export async function deleteJob(store: Store, entry: Entry, hasNotes = true): Pr
     )
       return false;
   }
-  await deleteRecords(store, entry, hasEnded(state) ? NATIVE_STATES[state] : 'cancelled', hasNotes);
-  return true;
+  const isDeleted = await deleteRecords(
+    store,
+    entry,
+    hasEnded(state) ? NATIVE_STATES[state] : 'cancelled',
+    hasNotes,
+  );
+  // A retry may have replaced a completed job.
+  return isDeleted || state !== 'completed';
 }
 
 /** A job that a broker does not show as failed may be on its way back to its queue. Only its status can stop it there. */
@@ -72,22 +79,32 @@ async function cancelFailed({ statuses }: Store, nativeId: string): Promise<bool
   return value?.state === 'cancelled';
 }
 
-/** Does nothing if the status shows that the job has moved on from `state`. */
-export async function deleteRecords(store: Store, entry: Entry, state: string, hasNotes = true) {
+/** Returns whether it has deleted the status. Does nothing if that shows that the job has moved on from `state`. */
+export async function deleteRecords(
+  store: Store,
+  entry: Pick<Entry, 'nativeId' | 'isTracked' | 'label'>,
+  state: string,
+  hasNotes = true,
+): Promise<boolean> {
   const { nativeId, isTracked, label } = entry;
+  let isDeleted = false;
+  // Only this status shows a scheduler that its next job has not run.
+  if (state === 'cancelled' && (await isNextJob(store, { nativeId, label, state: 'waiting' }))) return false;
   // Until its flow knows of its end, only its status keeps a member from being pushed again.
   if (label.flow) await afterMember(store, entry);
   if (isTracked) {
     // Only its status keeps a cancelled job that is still queued from running.
-    const { value } = await store.statuses.update(nativeId, (record, view) =>
-      record?.state === state && !record.isQueued && claimLeftMs(view) === 0 ? null : undefined,
-    );
-    if (value !== null && value.state !== 'cancelled') return;
+    const { value } = await store.statuses.update(nativeId, (record, view) => {
+      isDeleted = record?.state === state && !record.isQueued && claimLeftMs(view) === 0;
+      return isDeleted ? null : undefined;
+    });
+    if (value !== null && value.state !== 'cancelled') return false;
     if (label.id !== undefined)
       await store.connection.feature(Keys).forgetLast(store.queue, keyOf(label.id), nativeId);
   }
   if (label.flow) await afterMember(store, entry, { count: 0 });
   if (hasNotes) await store.notes.update(nativeId, () => null);
+  return isDeleted;
 }
 
 /** Frees the deduplication id of a job, and returns whether the job had it. */
@@ -121,7 +138,8 @@ export async function removeParentsOf(store: Store, entries: readonly Entry[]): 
     await removeJob(store, entryOfBody(body, 'waiting-children'));
 }
 
-export async function drain(store: Store, includesDelayed: boolean): Promise<void> {
+/** Returns the jobs of schedulers that it could not spare. */
+export async function drain(store: Store, includesDelayed: boolean): Promise<Entry[]> {
   const states: JobState[] = ['waiting', 'prioritized', ...(includesDelayed ? ['delayed' as const] : [])];
   const tracked: Entry[] = [];
   for (const state of states) {
@@ -133,7 +151,7 @@ export async function drain(store: Store, includesDelayed: boolean): Promise<voi
   await removeParentsOf(store, tracked);
   if (store.browser === null || !isClearing(store.browser)) {
     await inParts(tracked, (entry) => removeJob(store, entry));
-    return;
+    return [];
   }
   await store.client.clearable.clear(store.queue, includesDelayed ? {} : { state: 'ready' });
   await inParts(tracked, async (entry) => {
@@ -141,6 +159,7 @@ export async function drain(store: Store, includesDelayed: boolean): Promise<voi
     if (((await store.statuses.read(entry.nativeId)).value?.state ?? 'cancelled') !== 'cancelled') return;
     await Promise.all([deleteRecords(store, entry, 'cancelled'), releaseOriginal(store, entry)]);
   });
+  return tracked.filter(({ label }) => label.scheduler);
 }
 
 /** Deletes the finished jobs and every record of the queue. */

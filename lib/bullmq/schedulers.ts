@@ -1,19 +1,20 @@
-import { InvalidQueueArgumentException, stateCursorOf } from '../contract/index.js';
-import {
-  firingId,
-  GROUP,
-  newestPlan,
-  Scheduler,
-  type ScheduleState,
-  upcomingOf,
-} from '../features/schedules/index.js';
+// A job scheduler is a native schedule whose next job is pushed ahead: by the upsert, and then whenever a job starts.
+import { stateCursorOf } from '../contract/index.js';
+import { latestOf, newestPlan, Scheduler, type ScheduleState } from '../features/schedules/index.js';
+import { Tracker } from '../features/tracking/index.js';
+import { LONGEST_TIMER_MS } from '../internal/deadline.js';
+import { checkPush, requestOf, templateOf } from '../queue/index.js';
+import { CLOCK_TOLERANCE_MS, dueAtTime, type JobTemplate } from '../state/index.js';
 import type { Untyped } from './connection.js';
-import { entryOfBody, findJob, hasEnded } from './find-jobs.js';
+import { type Entry, entryOfBody } from './find-jobs.js';
 import type { JobSchedulerTemplateOptions, RepeatOptions } from './job-options.js';
 import { type Job, jobOf } from './job.js';
 import type { QueueBase } from './queue-base.js';
+import { deleteRecords } from './remove-jobs.js';
 import type { Store } from './store.js';
-import { labelOf, scheduleNameOf, type SourceScheduler, storedSchedulerOf } from './stored-job.js';
+import { labelOf, scheduleNameOf, storedJobOf } from './stored-job.js';
+import { recordsOf, type SourceScheduler, storedSchedulerOf } from './stored-scheduler.js';
+import * as schedules from '../features/schedules/index.js';
 
 /** A job scheduler. Times are milliseconds since 1970. */
 export interface JobSchedulerJson<Data = Untyped> extends Omit<RepeatOptions, 'immediately'> {
@@ -27,60 +28,195 @@ export interface JobSchedulerJson<Data = Untyped> extends Omit<RepeatOptions, 'i
   template?: { data?: Data; opts?: JobSchedulerTemplateOptions };
 }
 
-const recordsOf = ({ connection }: Store) => connection.feature(Scheduler).records;
-
-function problemOf({ pattern, every, immediately, startDate, endDate }: RepeatOptions): string | undefined {
-  if (!pattern === !every) return 'set exactly one of pattern and every.';
-  if (immediately && startDate) return 'set only one of immediately and startDate.';
-  return endDate && new Date(endDate).getTime() < Date.now() ? 'endDate must not be in the past.' : undefined;
+export interface Upsert extends SourceScheduler {
+  /** It stays the same when a call is repeated after a lost reply, so that no second job starts at once. */
+  readonly calledAt: number;
+  /** The option `repeat` of BullMQ 5 counts an interval from 1970, and does not start at once. */
+  readonly isRepeatable?: boolean;
 }
 
-/** Returns the scheduler's next job, or undefined if it has ended. */
-export async function upsertScheduler(
-  queue: QueueBase,
-  store: Store,
-  source: SourceScheduler,
-): Promise<Job<Untyped, Untyped, Untyped> | undefined> {
-  const problem = problemOf(source.repeat);
-  if (problem) throw new InvalidQueueArgumentException(`upsertJobScheduler(): ${problem}`);
-  const { schedules } = store.client;
+/** `now` is the store's time, and `at` follows the clock of this process. `dueAt` is for a job that was moved. */
+type Run = Readonly<{ id: string; at: number; dueAt?: number; repeat: RepeatOptions; now: number }>;
+
+const CALL = 'upsertJobScheduler()';
+
+const changeScheduler = (store: Store, id: string, change: Parameters<Scheduler['updateAndPush']>[1]) =>
+  store.connection.feature(Scheduler).updateAndPush(scheduleNameOf(store.queue, id), change);
+const repeatIn = (template?: JobTemplate | null) => labelOf(template?.body.metadata)?.scheduler?.repeat ?? {};
+/** Otherwise the timer pushes each job when it is due. A broker limits delays, and cannot replace a job. */
+const pushesAhead = (store: Store, state: ScheduleState) => store.browser !== null && !state.paused;
+
+/** Replaces the scheduler's next job and returns the new one, or undefined if the scheduler has ended. */
+export async function upsertScheduler(queue: QueueBase, store: Store, source: Upsert) {
+  const { connection } = store;
+  const { id, calledAt } = source;
+  const { immediately, ...given } = source.repeat;
   const { name, options } = storedSchedulerOf(store.queue, source);
-  const { value: before } = await recordsOf(store).read(name);
-  const [was, is] = [before?.template?.body, options].map((each) =>
-    JSON.stringify(labelOf(each?.metadata)?.scheduler),
-  );
-  // An unchanged scheduler keeps its due times and its remaining runs, also if it was imported.
-  const { startAt, maxRuns } =
-    before !== null && was === is
-      ? newestPlan(before)
-      : {
-          maxRuns: options.maxRuns && options.maxRuns + (before?.runs ?? 0),
-        };
-  const { nextRunAt, lastJobId } = await schedules.upsert(name, {
-    ...options,
-    ...(startAt !== undefined && { startAt: new Date(startAt) }),
-    ...(maxRuns !== undefined && { maxRuns }),
+  const { plan, template } = await schedules.planOf(connection, CALL, name, options);
+  const repeat = repeatIn(template);
+  let job: Job | undefined;
+  let replaced: schedules.Firing | undefined;
+  const order = store.events.nextOrder();
+  await changeScheduler(store, id, async (stored, now) => {
+    const old = repeatIn(stored?.template);
+    const mayReplace = stored !== null && pushesAhead(store, stored);
+    const before = mayReplace ? await schedules.withdrawLatest(connection.feature(Tracker), stored) : stored;
+    replaced = stored && before !== stored ? latestOf(stored) : undefined;
+
+    // An unchanged scheduler keeps its due times and its remaining runs, also if it was imported.
+    const kept = before && timingOf(old, calledAt) === timingOf(repeat, calledAt) ? newestPlan(before) : null;
+    const isSame = kept !== null && JSON.stringify(old) === JSON.stringify(repeat);
+    const maxRuns = isSame ? kept.maxRuns : plan.maxRuns && plan.maxRuns + (before?.runs ?? 0);
+    const startAt = kept ? kept.startAt : startOf(source);
+    const state = schedules.withPlan(
+      before && schedules.caughtUp(before),
+      { ...plan, startAt, maxRuns },
+      template,
+      now,
+    );
+
+    const { first, next } = await schedules.upcomingOf(name, state);
+    let at = kept ? (replaced?.at ?? first) : next(Math.max(calledAt, startAt ?? 0) - 1);
+    if (immediately && repeat.pattern && (mayReplace || !kept)) at = calledAt;
+    if (immediately && repeat.every && source.isRepeatable && !kept) at = next(calledAt - repeat.every);
+    while (state.firings?.some((firing) => firing.at === at)) at = next(at);
+
+    const count = repeat.limit ? repeat.limit - schedules.runsLeft(state, newestPlan(state)) + 1 : 1;
+    const added = await withRun(queue, store, state, { id, at, now, repeat: { ...given, ...repeat, count } });
+    job = added?.job;
+    return added?.state ?? (stored ? state : undefined);
   });
-  const { every, immediately, startDate = 0 } = source.repeat;
-  const startsNow = was !== is && (every ? new Date(startDate).getTime() <= Date.now() : immediately);
-  const pending = await findJob(store, lastJobId ?? undefined);
-  const isPending = pending !== null && !hasEnded(pending.state);
-  const firstId = startsNow && !isPending ? await runFirst(store, name, before?.runs ?? 0) : null;
-  const id = firstId ?? (nextRunAt && firingId(store.connection.name, name, nextRunAt.getTime()));
-  const body = (await recordsOf(store).read(name)).value?.template?.body;
-  if (id === null || body === undefined) return undefined;
-  const delay = firstId === null ? Math.max(Number(nextRunAt) - Date.now(), 0) : 0;
-  return jobOf(queue, entryOfBody({ ...body, id }, 'delayed'), { delay });
+  connection.timers.expect();
+  announce(store, job, order);
+  await forgetCancelled(store, id, replaced);
+  return job as Job | undefined;
 }
 
-/** Replicas that boot together all see a new scheduler, but only one may run its first job. */
-async function runFirst(store: Store, name: string, runs: number): Promise<string | null> {
-  let isFirst = false;
-  await recordsOf(store).update(name, (state) => {
-    isFirst = state !== null && (state.runs ?? 0) === runs && Reflect.get(state, 'ranFirstAfter') !== runs;
-    return isFirst && state ? { ...state, ranFirstAfter: runs } : undefined;
+/** A start that has passed makes no difference. */
+function timingOf({ pattern, every, tz, offset, startDate }: RepeatOptions, now: number): string {
+  return JSON.stringify([pattern, Number(every), tz, offset || 0, Math.max(Number(startDate ?? 0), now)]);
+}
+
+/** Nothing is due before this time, and an interval counts from it. */
+function startOf({ repeat: { every, offset, startDate }, calledAt, isRepeatable }: Upsert): number {
+  const start = Math.max(new Date(startDate || 0).getTime(), calledAt);
+  if (!every) return start + 1;
+  if (!isRepeatable && (start > calledAt || !offset)) return start;
+  return Math.round((Math.floor((start - (offset ?? 0)) / every) + 1) * every + (offset ?? 0));
+}
+
+/** Returns the job of a due time and the state that pushes it, or undefined if the scheduler ends before that. */
+async function withRun(queue: QueueBase, store: Store, state: ScheduleState, run: Run) {
+  const { id, at, repeat, now, dueAt } = run;
+  const { connection } = store;
+  const plan = newestPlan(state);
+  if (!state.template || at > (plan.endAt ?? Number.MAX_VALUE) || schedules.runsLeft(state, plan) <= 0)
+    return undefined;
+  const name = scheduleNameOf(store.queue, id);
+  const entry = entryOfBody(state.template.body, 'delayed');
+  const [jobId, timestamp] = [`repeat:${id}:${at}`, Date.now()];
+  const delay = Math.max(dueAt === undefined ? at - timestamp : dueAt - now, 0);
+  const isPushed = pushesAhead(store, state) || (delay === 0 && !state.paused);
+  const own = { delay, timestamp, repeat, ...(repeat.pattern && { prevMillis: at }) };
+  const opts = { ...entry.label.opts, ...own, ...(isPushed && { jobId }) };
+  const shownId = isPushed ? jobId : schedules.firingId(connection.name, name, at);
+  const job = jobOf(queue, { ...entry, id: shownId, label: { ...entry.label, opts } }, {});
+  if (!isPushed) return { job, state };
+
+  const form = storedJobOf(store.queue, {
+    name: job.name,
+    data: job.data,
+    opts,
+    scheduler: { id, repeat: {} },
   });
-  return isFirst ? store.client.schedules.runNow(name) : null;
+  const push = checkPush(requestOf(CALL, form.job, form.options), connection);
+  const template = dueAtTime(templateOf(push, connection.backend), now + delay);
+  const body = { ...template.body, pushedAt: new Date(now).toISOString(), schedule: { name, at } };
+  const { next } = await schedules.upcomingOf(name, state);
+  const pushing: ScheduleState = {
+    ...schedules.withPlan(state, { ...plan, startAt: next(at) }, state.template, now),
+    pending: [...state.pending, { ...template, body, delaySeconds: delay / 1_000 }],
+    ahead: { id: body.id, at },
+    cursor: Math.min(state.cursor, at),
+    runs: (state.runs ?? 0) + 1,
+  };
+  if (delay > 0 && Math.abs(timestamp - now) > CLOCK_TOLERANCE_MS) promoteAt(queue, body.id, at);
+  return { job, state: pushing };
+}
+
+/** Makes a job due by the clock of this process, which an application's test may have faked. A moved job is left alone. */
+function promoteAt(queue: QueueBase, id: string, at: number): void {
+  const promote = async ({ notes, browser, queue: name }: Store) =>
+    (await notes.read(id)).value ?? browser?.promoteJob(name, id);
+  const onTime = () =>
+    Date.now() < at ? promoteAt(queue, id, at) : queue.useStore(promote).catch(() => null);
+  setTimeout(onTime, Math.min(at - Date.now(), LONGEST_TIMER_MS)).unref();
+}
+
+/** Adds the job that follows one that is starting. If this fails, the timer pushes that job when it is due. */
+export async function advanceScheduler(queue: QueueBase, store: Store, { nativeId }: Entry, job: Job) {
+  const id = job.repeatJobKey as string;
+  const name = scheduleNameOf(store.queue, id);
+  let added: Awaited<ReturnType<typeof withRun>>;
+  await changeScheduler(store, id, async (stored, now) => {
+    added = undefined;
+    const latest = stored && latestOf(stored);
+    if (stored === null || latest?.id !== nativeId) return undefined;
+    // A job that the timer has pushed has only the options of the template.
+    const own = job.opts.repeat ?? { ...repeatIn(stored.template), count: stored.runs ?? 1 };
+    job.opts = { ...job.opts, repeat: own, ...(own.pattern && { prevMillis: latest.at }) };
+    // A job that has started holds up no other, even if it then waits for a retry.
+    const state = { ...schedules.caughtUp(stored), ahead: null, jobIds: [] };
+    const { next } = await schedules.upcomingOf(name, state);
+    const at = next(
+      Math.max(latest.at, Date.now() - (own.every ? 1 : 0), (newestPlan(state).startAt ?? 0) - 1),
+    );
+    const repeat = { ...own, count: (own.count ?? 0) + 1 };
+    added = await withRun(queue, store, state, { id, at, repeat, now });
+    return added?.state ?? state;
+  });
+  announce(store, added?.job);
+}
+
+function announce({ events }: Store, job: Job | undefined, order?: number): void {
+  if (job?.opts.jobId) events.added(job.opts.jobId, job.name, job.delay && job.timestamp + job.delay, order);
+}
+
+/** Pushes a job again that `drain()` has cleared, if it was the next one of its scheduler. */
+export async function restoreNextJob(queue: QueueBase, store: Store, { label, nativeId, at = 0 }: Entry) {
+  const id = label.scheduler?.id as string;
+  let cleared: schedules.Firing | undefined;
+  await changeScheduler(store, id, async (stored, now) => {
+    if (stored === null || latestOf(stored)?.id !== nativeId) return undefined;
+    const state = await schedules.withdrawLatest(store.connection.feature(Tracker), stored);
+    cleared = state === stored ? undefined : latestOf(stored);
+    const repeat = label.opts.repeat ?? repeatIn(state.template);
+    return (
+      cleared && (await withRun(queue, store, state, { id, at: cleared.at, dueAt: at, repeat, now }))?.state
+    );
+  });
+  await forgetCancelled(store, id, cleared);
+}
+
+/** Its next job is removed too, unless that is due already. Returns false if there is no such scheduler. */
+export async function removeScheduler(store: Store, id: string): Promise<boolean> {
+  const name = scheduleNameOf(store.queue, id);
+  const { value } = await recordsOf(store).read(name);
+  const existed = await store.client.schedules.remove(name);
+  const latest = value ? latestOf(value) : undefined;
+  if (await forgetCancelled(store, id, latest))
+    store.events.publish('removed', `repeat:${id}:${latest?.at}`, { prev: 'delayed' });
+  return existed;
+}
+
+async function forgetCancelled(
+  store: Store,
+  id: string,
+  job: schedules.Firing | undefined,
+): Promise<boolean> {
+  if (job === undefined) return false;
+  const label = { opts: {}, id: `repeat:${id}:${job.at}` };
+  return deleteRecords(store, { nativeId: job.id, isTracked: true, label }, 'cancelled');
 }
 
 export async function findScheduler(
@@ -89,7 +225,7 @@ export async function findScheduler(
   id: string,
 ): Promise<JobSchedulerJson | undefined> {
   const name = scheduleNameOf(store.queue, id);
-  return jsonOf(queue, name, (await recordsOf(store).read(name)).value);
+  return jsonOf(queue, store, name, (await recordsOf(store).read(name)).value);
 }
 
 /** Returns the schedulers of a queue, with the one that is due next first. */
@@ -97,9 +233,9 @@ export async function listSchedulers(queue: QueueBase, store: Store): Promise<Jo
   const prefix = scheduleNameOf(store.queue, '');
   const found: (JobSchedulerJson | undefined)[] = [];
   for (let cursor: string | null = stateCursorOf([0, prefix]); cursor !== null;) {
-    const page = await recordsOf(store).list(GROUP, 200, cursor);
+    const page = await recordsOf(store).list(schedules.GROUP, 200, cursor);
     const own = page.views.filter(({ id }) => id.startsWith(prefix));
-    found.push(...(await Promise.all(own.map(({ id, value }) => jsonOf(queue, id, value)))));
+    found.push(...(await Promise.all(own.map(({ id, value }) => jsonOf(queue, store, id, value)))));
     cursor = own.length < page.views.length ? null : page.cursor;
   }
   return found.filter((each) => each !== undefined).sort((a, b) => (a.next ?? 0) - (b.next ?? 0));
@@ -107,13 +243,20 @@ export async function listSchedulers(queue: QueueBase, store: Store): Promise<Jo
 
 async function jsonOf(
   queue: QueueBase,
+  store: Store,
   name: string,
   state: ScheduleState | null,
 ): Promise<JobSchedulerJson | undefined> {
   const entry = state?.template && entryOfBody(state.template.body, 'delayed');
   if (!state || !entry?.label.scheduler) return undefined;
   const { id: key, repeat } = entry.label.scheduler;
-  const { first } = await upcomingOf(name, state);
+  const { first } = await schedules.upcomingOf(name, state);
+  const { startAt, since } = newestPlan(state);
+  // Only a Worker of this version records that a job has started.
+  const latest = latestOf(state);
+  const status = latest && (await store.statuses.read(latest.id)).value;
+  const waiting = status && status.startedAt === undefined ? latest : undefined;
+  const next = waiting?.at ?? first;
   const { name: jobName, data, opts } = jobOf(queue, entry, {});
   if (opts.attempts === 0) delete opts.attempts;
   const parts = Object.entries({ data, opts }).filter(([, part]) => JSON.stringify(part) !== '{}');
@@ -121,8 +264,9 @@ async function jsonOf(
     ...(repeat as Partial<JobSchedulerJson>),
     key,
     name: jobName,
-    iterationCount: (state.runs ?? 0) + Number(first !== Infinity),
-    ...(first !== Infinity && { next: first }),
+    iterationCount: (state.runs ?? 0) + Number(!waiting && first !== Infinity),
+    offset: repeat.every ? repeat.offset || (startAt ?? since) % repeat.every : 0,
+    ...(next !== Infinity && { next }),
     ...(parts.length > 0 && { template: Object.fromEntries(parts) }),
   };
 }

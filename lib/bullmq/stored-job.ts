@@ -1,7 +1,6 @@
 // How a BullMQ job is stored: as a `defineJob()` job of the same name and data, with its BullMQ options in its metadata.
 import { createHash } from 'node:crypto';
 import { InvalidQueueArgumentException, isName, type StoredBackoff } from '../contract/index.js';
-import type { ScheduleOptions } from '../features/schedules/index.js';
 import { type DefinedJobClass, defineJob } from '../jobs/define-job.js';
 import type { DefinedJob } from '../jobs/index.js';
 import { type PushOptions, RUN_AT } from '../queue/index.js';
@@ -155,47 +154,6 @@ export function storedJobOf(
   if (mayBePlain && opts.delay)
     RUN_AT.set(job, Math.ceil((opts.timestamp || source.timestamp || Date.now()) + opts.delay));
   return { name, job, options, label, size: text.length };
-}
-
-export interface SourceScheduler {
-  readonly id: string;
-  readonly repeat: RepeatOptions;
-  readonly template?: Partial<Pick<SourceJob, 'name' | 'data' | 'opts'>> | undefined;
-  /** These two are for a scheduler that BullMQ has stored: its next due time, and how many of its jobs came before that. */
-  readonly next?: number | undefined;
-  readonly runs?: number | undefined;
-}
-
-/** Returns the arguments of `schedules.upsert()`. */
-export function storedSchedulerOf(
-  queue: string,
-  { id, repeat: given, template = {}, next, runs = 0 }: SourceScheduler,
-): { readonly name: string; readonly options: ScheduleOptions<DefinedJob> } {
-  const source = { name: template.name ?? id, data: template.data, opts: template.opts };
-  const { job, options, label } = storedJobOf(queue, source, false, 'upsertJobScheduler()');
-  const { delaySeconds: _delay, uniqueKey: _key, track: _track, ...push } = options;
-  const { pattern, every, tz, limit, offset } = given;
-  const [startDate, endDate] = [given.startDate, given.endDate].map((date) =>
-    date ? new Date(date).getTime() : undefined,
-  );
-  const repeat = { pattern, every, tz, limit, offset, startDate, endDate };
-  const startAt = next ?? startDate ?? (every && offset ? offset : undefined);
-  const stored = { ...label, id: undefined, serial: undefined, scheduler: { id, repeat } };
-  return {
-    name: scheduleNameOf(queue, id),
-    options: {
-      ...push,
-      job,
-      metadata: { bullmq: JSON.stringify(stored) },
-      // BullMQ never has more than one job of a scheduler waiting.
-      overlap: 'skip',
-      ...(pattern && { cron: pattern, timeZone: tz ?? new Intl.DateTimeFormat().resolvedOptions().timeZone }),
-      ...(every && { everySeconds: every / 1_000 }),
-      ...(startAt !== undefined && { startAt: new Date(startAt) }),
-      ...(endDate !== undefined && { endAt: new Date(endDate) }),
-      ...(limit && { maxRuns: Math.max(limit - runs, 0) }),
-    },
-  };
 }
 
 /** Returns undefined for a custom strategy, which only a `Worker` knows. */

@@ -44,14 +44,7 @@ test('queue names and prefixes stay distinct', () => {
 test('what cannot be honoured throws, and an option without effect warns', async () => {
   const options = { connection: memory() };
   const queue = closed(new Queue('a', options));
-  const rejected = [
-    { lifo: true },
-    { repeat: { every: 1 } },
-    { parent: {} },
-    { priority: 0.5 },
-    { delay: NaN },
-    { sizeLimit: 1 },
-  ];
+  const rejected = [{ lifo: true }, { parent: {} }, { priority: 0.5 }, { delay: NaN }, { sizeLimit: 1 }];
   const calls = [
     ...rejected.map((opts) => () => queue.add('a', {}, opts)),
     () => queue.toKey('wait'),

@@ -1,5 +1,6 @@
 import type { JobsOptions, RepeatOptions } from '../../bullmq/job-options.js';
-import type { SourceJob, SourceScheduler } from '../../bullmq/stored-job.js';
+import type { SourceJob } from '../../bullmq/stored-job.js';
+import type { SourceScheduler } from '../../bullmq/stored-scheduler.js';
 import { InvalidQueueArgumentException } from '../../contract/index.js';
 import type { BullJob, BullScheduler } from './source.js';
 

@@ -1,6 +1,7 @@
 import { type Queue, QueueAdmin, QueueSchedules } from '../../api/index.js';
 import { Store } from '../../bullmq/store.js';
-import { digestOf, keyOf, storedJobOf, storedSchedulerOf } from '../../bullmq/stored-job.js';
+import { digestOf, keyOf, storedJobOf } from '../../bullmq/stored-job.js';
+import { storedSchedulerOf } from '../../bullmq/stored-scheduler.js';
 import {
   InvalidQueueArgumentException,
   isRejection,

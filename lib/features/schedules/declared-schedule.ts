@@ -2,6 +2,7 @@ import { InvalidQueueArgumentException, QueueConfigurationException } from '../.
 import { parseOptions } from '../../internal/options.js';
 import type { JobDefinition, PushableJob } from '../../jobs/index.js';
 import {
+  type CheckedPush,
   checkPush,
   DEFAULT_CONNECTION,
   definitionOfPushed,
@@ -17,6 +18,7 @@ import {
   parseSettings,
   type Rules,
   type ScheduleDeclaration,
+  type ScheduleOptions,
 } from './schedule-options.js';
 import { type ScheduleState, withPlan } from './schedule-record.js';
 
@@ -95,8 +97,29 @@ export class DeclaredSchedule {
   }
 }
 
+/** Validates a run-time schedule, and returns what `withPlan()` stores of it. */
+export async function planOf(
+  connection: QueueConnection,
+  call: string,
+  name: string,
+  options: ScheduleOptions<PushableJob>,
+) {
+  const { rules, push } = parseSettings(call, options, ['job'], InvalidQueueArgumentException);
+  const request = {
+    job: options.job,
+    definition: definitionOfPushed(options.job, call),
+    options: push,
+    call,
+  };
+  assertBelongsTo(connection, request);
+  const template = templateOf(connection.pusher.check([request])[0] as CheckedPush, connection.backend);
+  await checkTiming(connection, call, name, rules, InvalidQueueArgumentException);
+  const followsJob = push.queue === undefined;
+  return { plan: { ...rules, job: template.body.class, queue: template.queue, followsJob }, template };
+}
+
 /** A schedule pushes only to its own connection. */
-export function assertBelongsTo({ name }: QueueConnection, { definition, call }: PushRequest): void {
+function assertBelongsTo({ name }: QueueConnection, { definition, call }: PushRequest): void {
   if (definition.connection === null || definition.connection === name) return;
   throw new InvalidQueueArgumentException(
     `${call}: job ${definition.name} belongs to the connection "${definition.connection}", but the schedule belongs to ` +

@@ -21,6 +21,7 @@ import {
   removeCancelled,
   Tracker,
 } from '../tracking/index.js';
+import { rewound } from './ahead.js';
 import type { Rules } from './schedule-options.js';
 import {
   type Firing,
@@ -129,6 +130,8 @@ async function unfinishedJob(connection: QueueConnection, state: ScheduleState):
   for (const id of state.jobIds.toReversed()) {
     const view = await tracker.records.read(id);
     if (view.value === null || !isActive(view)) continue;
+    // A schedule that pushes ahead waits only for the start of its job.
+    if (state.ahead !== undefined && view.value.startedAt !== undefined) continue;
     if (hasBegunSteps(view.value)) return id;
     // If the search missed the job, the cancellation keeps it from overlapping the next one.
     // The queue that a schedule has left may have no worker any more.
@@ -176,7 +179,13 @@ export async function pushJobs(
   const spans = templates.map(({ queue, body }) =>
     connection.telemetry.startPush(body.id, body.class, queue),
   );
-  const outcomes = await pushPending(tracker, templates, renew);
+  // The time that a job was pending counts towards its delay.
+  const jobs = templates.map((job) => ({
+    ...job,
+    delaySeconds:
+      job.delaySeconds && Math.max(job.delaySeconds - (now - Date.parse(job.body.pushedAt)) / 1_000, 0),
+  }));
+  const outcomes = await pushPending(tracker, jobs, renew);
   for (const [index, outcome] of outcomes.entries())
     spans[index]?.end('error' in outcome ? outcome.error : undefined, [outcome]);
   for (const [index, template] of templates.entries()) {
@@ -224,7 +233,10 @@ export function afterPush(
     if (!isRetried) unpushed.push(failedFiring(id, at, outcome.error, now));
     return isRetried;
   });
-  return { state: { ...unpushed.reduce(withFiring, state), pending, error }, reports };
+  const next = { ...unpushed.reduce(withFiring, state), pending, error };
+  // The timer fires the due time of a job that could not be pushed ahead.
+  const ahead = unpushed.find(({ id }) => id === state.ahead?.id);
+  return { state: ahead ? rewound(next, ahead) : next, reports };
 }
 
 function failedFiring(id: string, at: number, error: unknown, now: number): Firing {

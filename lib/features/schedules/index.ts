@@ -1,3 +1,4 @@
+export * from './ahead.js';
 export * from './declared-schedule.js';
 export * from './due-schedules.js';
 export * from './firing.js';

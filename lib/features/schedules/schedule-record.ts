@@ -59,6 +59,8 @@ export interface ScheduleState {
   readonly cursor: number;
   /** The jobs that were decided on, but may not be in their queue yet. */
   readonly pending: readonly JobTemplate[];
+  /** The job that was pushed before its due time. It is absent if the schedule never did that. Read it with `aheadOf()`. */
+  readonly ahead?: Firing | null;
   /** A call of `runNow()` from a process that cannot create the job. */
   readonly requested: { readonly id: string; readonly at: number } | null;
   /** The latest jobs, which `overlap` checks. The last one is the newest. */
@@ -97,6 +99,7 @@ const STATE = v.object({
   paused: v.boolean(),
   cursor: TIME,
   pending: v.array(TEMPLATE),
+  ahead: v.nullish(v.object({ id: v.string(), at: TIME })),
   requested: v.nullable(v.object({ id: v.string(), at: TIME })),
   jobIds: v.array(v.string()),
   lastRunAt: v.nullable(TIME),
@@ -132,6 +135,11 @@ export function withTimesUpTo(now: number, state: ScheduleState): ScheduleState 
 
 export function newestPlan({ plans }: ScheduleState): Plan {
   return plans.at(-1) as Plan;
+}
+
+/** Version 0.3.0 moves the cursor past such a job without clearing the field. */
+export function aheadOf({ ahead, cursor }: ScheduleState): Firing | undefined {
+  return ahead && ahead.at >= cursor ? ahead : undefined;
 }
 
 /** The due times of one plan that are still to be handled. */
@@ -215,5 +223,7 @@ async function storageOf(state: ScheduleState, name: string): Promise<Storage> {
   if (state.pending.length > 0) return { ...put, ...expiry, due: { inMs: TIMER_LEASE_MS } };
   if (state.template === null || state.paused) return { ...put, ...expiry };
   const { first } = await upcomingOf(name, state);
-  return first === Infinity ? put : { ...put, due: { at: first } };
+  const checkAt = Math.max(aheadOf(state)?.at ?? Infinity, newestPlan(state).seenAt) + TIMER_LEASE_MS;
+  const at = Math.min(first, checkAt);
+  return at === Infinity ? put : { ...put, due: { at } };
 }

@@ -4,18 +4,22 @@ import {
   type QueuedJob,
   type StoreOutcome,
 } from '../../contract/index.js';
+import { sleep } from '../../internal/time.js';
 import type { JobRegistry } from '../../jobs/index.js';
 import type { ClearScope, Feature, QueueConnection } from '../../queue/index.js';
 import {
   CLOCK_TOLERANCE_MS,
+  newJobOf,
   type RecordChange,
   Records,
   type Report,
   type StateView,
+  TIMER_LEASE_MS,
   WithEffects,
 } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import { cancelUnlessRunning, hasBegunSteps, isActive, isIdleSince, Tracker } from '../tracking/index.js';
+import { checkAhead } from './ahead.js';
 import type { DeclaredSchedule } from './declared-schedule.js';
 import { afterPush, allPushed, decideDue, type Fireable, pushJobs, type Step, withJob } from './firing.js';
 import {
@@ -34,6 +38,7 @@ import { isSameTiming } from './timing.js';
 
 /** How often one of the workers records that a schedule is still declared. */
 const SEEN_EVERY_MS = 60_000;
+const PENDING_POLL_MS = 20;
 
 /**
  * Fires the schedules of one connection. Every worker takes part, and conditional writes decide which of them fires.
@@ -151,6 +156,30 @@ export class Scheduler implements WorkerFeature {
     return this.records.update(name, repairing, known);
   }
 
+  /** Stores a change that may add pending jobs, and pushes those. It first waits up to a lease for another process's push. */
+  async updateAndPush(
+    name: string,
+    change: (state: ScheduleState | null, now: number) => Promise<ScheduleState | undefined>,
+  ): Promise<void> {
+    const tracker = this.#connection.feature(Tracker);
+    for (let waitedMs = 0; ; waitedMs += PENDING_POLL_MS) {
+      let [isBusy, isChanged] = [false, false];
+      const view = await this.update(name, async (state, { now }) => {
+        isBusy = Boolean(state?.pending.length) && waitedMs < TIMER_LEASE_MS;
+        const next = isBusy ? undefined : await change(state, now);
+        isChanged = next !== undefined;
+        if (!next?.pending.length || state?.pending.length) return next;
+        const store = next.pending.map(newJobOf);
+        const writes = store.map((job) => tracker.records.creationOf(job.id, tracker.recordOf(job)));
+        const value = allPushed(next, now).state;
+        return new WithEffects(next, { completion: () => ({ value, store, writes }) });
+      });
+      if (isChanged) await this.#push(name, view, () => undefined);
+      if (!isBusy) return;
+      await sleep(PENDING_POLL_MS);
+    }
+  }
+
   /** Returns the schedule as this process can fire it, or null if only other code can create its job. */
   fireable(name: string, state: ScheduleState): (Fireable & { readonly plan: Plan }) | null {
     const { template } = state;
@@ -200,7 +229,8 @@ export class Scheduler implements WorkerFeature {
   /** Decides on the due jobs and pushes them. Returns when the schedule is due again. */
   async #fire(name: string, known: StateView, report: Report): Promise<number> {
     const decided = await this.#commit(name, known, report, async (stored, now) => {
-      const state = this.#inQueueOfJob(name, stored);
+      const checked = await checkAhead(this.#connection.feature(Tracker), stored, now);
+      const state = this.#inQueueOfJob(name, checked);
       const schedule = this.fireable(name, state);
       // Pending jobs belong to the worker that decided on them, until its lease ends.
       if (schedule === null || state.pending.length > 0) return undefined;
@@ -208,7 +238,8 @@ export class Scheduler implements WorkerFeature {
         return withJob({ state: { ...state, requested: null }, reports: [] }, schedule, state.requested, now);
       if (state.paused) return undefined;
       const upcoming = await upcomingOf(name, state, schedule.plan);
-      return upcoming.first > now ? undefined : decideDue(this.#connection, schedule, state, upcoming, now);
+      if (upcoming.first <= now) return decideDue(this.#connection, schedule, state, upcoming, now);
+      return checked === stored ? undefined : { state, reports: [] };
     });
     const { value: state, now } = decided.isApplied ? await this.#push(name, decided, report) : decided;
     const schedule = state && this.fireable(name, state);

@@ -103,8 +103,8 @@ export async function ended(worker: real.Worker, attempts: number): Promise<void
   await waitFor(`${attempts} attempts`, () => count >= attempts);
 }
 
-export async function onBullMq(scenario: Scenario): Promise<unknown[]> {
-  const [program, client] = [new Program(real, { url: redisTestUrl().href }), plainClient()];
+export async function onBullMq(scenario: Scenario, lib = real): Promise<unknown[]> {
+  const [program, client] = [new Program(lib, { url: redisTestUrl().href }), plainClient()];
   try {
     return await program.run(scenario);
   } finally {

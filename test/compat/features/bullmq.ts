@@ -155,7 +155,13 @@ export async function bullSchedulers(deploy: Deploy): Promise<void> {
 
   const view = await deploy.handOver((client) =>
     Promise.all(
-      Object.keys(schedulers).map((key) => client.call('bullQueue', queue, 'getJobScheduler', key)),
+      Object.keys(schedulers).map(async (key) => ({
+        ...((await client.call('bullQueue', queue, 'getJobScheduler', key)) as object),
+        // Version 0.3.0 shows the due time after the job that is already stored, and computes no offset.
+        next: null,
+        iterationCount: null,
+        offset: null,
+      })),
     ),
   );
   const template = { opts: { attempts: 2 } };
@@ -179,8 +185,13 @@ export async function bullSchedulers(deploy: Deploy): Promise<void> {
   expect(await writer.call('bullQueue', queue, 'getJobSchedulersCount')).toBe(3);
   await deploy.expectRuns({ 'bull twice': 2, 'bull yearly': 1, 'bull leap day für Zoë': 0 });
   expect(ticks(), 'runs with both versions').toBeLessThanOrEqual(Math.ceil((Date.now() - since) / 1_000) + 2);
-  const ids = deploy.runs('bull ticks').map(({ id }) => id);
-  expect(ids, 'the jobs of a scheduler').toEqual([...new Set(ids)]);
+  const times = deploy.runs('bull ticks').map(dueTimeOf);
+  expect(times, 'the due times of a scheduler').toEqual([...new Set(times)]);
+}
+
+/** BullMQ's id ends with the due time, and the id of a job that a timer has pushed begins with it. */
+function dueTimeOf({ id }: { id: string }): number {
+  return id.startsWith('repeat:') ? Number(id.split(':').at(-1)) : Number.parseInt(id.slice(0, 12), 16);
 }
 
 /** The workers of the queue `limited` start one job in an hour. */

@@ -1,0 +1,58 @@
+import { DELAY_SECONDS, type JobBody, parseArgument } from '../contract/index.js';
+import { jobIn } from '../queue/index.js';
+import { ownedByScheduler } from './errors.js';
+import { type Entry, findJob } from './find-jobs.js';
+import { removeTree } from './flow-children.js';
+import { removeJob } from './remove-jobs.js';
+import type { Store } from './store.js';
+import { isNextJob } from './stored-scheduler.js';
+
+/** Returns false if the job is active. */
+export async function removeById(
+  store: Store,
+  id: string | undefined,
+  withChildren = true,
+): Promise<boolean> {
+  // The job may move between the lookup and the removal.
+  for (let tries = 0; tries < 2; tries += 1) {
+    const entry = await findJob(store, id);
+    if (entry === null) return true;
+    if (await isNextJob(store, entry)) throw ownedByScheduler(id);
+    if (!(await (withChildren ? removeTree : removeJob)(store, entry))) continue;
+    store.events.publish('removed', entry.id, { prev: entry.state === 'waiting' ? 'wait' : entry.state });
+    return true;
+  }
+  return false;
+}
+
+export async function delayJob(
+  store: Store,
+  { id, nativeId, isTracked }: Entry,
+  delay: number,
+): Promise<boolean> {
+  const change = {
+    delaySeconds: parseArgument('changeDelay(): delay', DELAY_SECONDS, Math.max(delay, 0) / 1_000),
+  };
+  const order = store.events.nextOrder();
+  const isMoved = await (isTracked
+    ? store.client.queue.job(nativeId).reschedule(change)
+    : store.browser?.rescheduleJob?.(store.queue, nativeId, change));
+  if (!isMoved) return false;
+  if (delay > 0) store.events.publish('delayed', id, { delay: Date.now() + delay }, order);
+  else store.events.publish('waiting', id, { prev: 'delayed' }, order);
+  if (delay > 0) await store.annotate(nativeId, () => ({ delay }));
+  return true;
+}
+
+/** A worker reads no notes for the first delivery of a job without a delay, unless its label asks for that. */
+export async function markNotes({ browser, queue }: Store, { nativeId, state, label }: Entry): Promise<void> {
+  if ((state !== 'waiting' && state !== 'prioritized') || label.hasNotes || label.opts.delay) return;
+  const stored = await browser?.findJob(queue, nativeId);
+  if (stored?.state !== 'ready' || jobIn(stored)?.header.serial !== 0) return;
+  const body = JSON.parse(Buffer.from(stored.body).toString()) as JobBody;
+  const metadata = { ...body.metadata, bullmq: JSON.stringify({ ...label, hasNotes: true }) };
+  await browser?.rescheduleJob?.(queue, nativeId, {
+    delaySeconds: 0,
+    body: JSON.stringify({ ...body, metadata }),
+  });
+}

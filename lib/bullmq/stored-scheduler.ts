@@ -1,0 +1,57 @@
+import { latestOf, type ScheduleOptions, Scheduler } from '../features/schedules/index.js';
+import type { DefinedJob } from '../jobs/index.js';
+import { type Entry, hasEnded } from './find-jobs.js';
+import type { RepeatOptions } from './job-options.js';
+import type { Store } from './store.js';
+import { scheduleNameOf, type SourceJob, storedJobOf } from './stored-job.js';
+
+export interface SourceScheduler {
+  readonly id: string;
+  readonly repeat: RepeatOptions;
+  readonly template?: Partial<Pick<SourceJob, 'name' | 'data' | 'opts'>> | undefined;
+  /** These two are for a scheduler that BullMQ has stored: its next due time, and how many of its jobs came before that. */
+  readonly next?: number | undefined;
+  readonly runs?: number | undefined;
+}
+
+/** Returns the arguments of `schedules.upsert()`. */
+export function storedSchedulerOf(
+  queue: string,
+  { id, repeat: given, template = {}, next, runs = 0 }: SourceScheduler,
+): { readonly name: string; readonly options: ScheduleOptions<DefinedJob> } {
+  const { repeat: _repeat, ...opts } = template.opts ?? {};
+  const source = { name: template.name ?? id, data: template.data, opts };
+  const { job, options, label } = storedJobOf(queue, source, false, 'upsertJobScheduler()');
+  const { delaySeconds: _delay, uniqueKey: _key, track: _track, ...push } = options;
+  const { pattern, every, tz = given.utc ? 'UTC' : undefined, limit, offset } = given;
+  const [startDate, endDate] = [given.startDate, given.endDate].map((date) =>
+    date ? new Date(date).getTime() : undefined,
+  );
+  const repeat = { pattern, every, tz, limit, offset, startDate, endDate };
+  const startAt = next ?? startDate ?? (every && offset ? offset : undefined);
+  const stored = { ...label, id: undefined, serial: undefined, scheduler: { id, repeat } };
+  return {
+    name: scheduleNameOf(queue, id),
+    options: {
+      ...push,
+      job,
+      metadata: { bullmq: JSON.stringify(stored) },
+      // BullMQ never has more than one job of a scheduler waiting.
+      overlap: 'skip',
+      ...(pattern && { cron: pattern, timeZone: tz ?? new Intl.DateTimeFormat().resolvedOptions().timeZone }),
+      ...(every && { everySeconds: every / 1_000 }),
+      ...(startAt !== undefined && { startAt: new Date(startAt) }),
+      ...(endDate !== undefined && { endAt: new Date(endDate) }),
+      ...(typeof limit === 'number' && limit < Infinity && { maxRuns: Math.max(limit - runs, 0) }),
+    },
+  };
+}
+
+export const recordsOf = ({ connection }: Store) => connection.feature(Scheduler).records;
+
+/** Whether this is the next job of a scheduler, which `remove()`, `drain()` and `clean()` leave alone. */
+export async function isNextJob(store: Store, job: Pick<Entry, 'label' | 'nativeId' | 'state'>) {
+  if (job.label.scheduler === undefined || hasEnded(job.state)) return false;
+  const { value } = await recordsOf(store).read(scheduleNameOf(store.queue, job.label.scheduler.id));
+  return value !== null && latestOf(value)?.id === job.nativeId;
+}

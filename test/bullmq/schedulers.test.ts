@@ -1,0 +1,102 @@
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Queue, Worker } from '../../lib/bullmq.js';
+import { storedSchedulerOf } from '../../lib/bullmq/stored-scheduler.js';
+import { memory } from '../../lib/index.js';
+import { ended, HOUR } from './support/program.js';
+
+const START = Date.UTC(2040, 0);
+const HOURLY = { pattern: '0 * * * *', tz: 'UTC' };
+const NAME = 'bullmq/mail/a';
+const idAt = (hours: number) => `repeat:a:${START + hours * HOUR}`;
+
+describe.for(['its own', 'a separate'])('a scheduler on a backend with %s state store', (kind) => {
+  async function setUp() {
+    vi.useFakeTimers({ toFake: ['Date'], now: START });
+    onTestFinished(() => void vi.useRealTimers());
+    const connection =
+      kind === 'its own' ? memory() : { default: memory({ stateStore: 'state' }), state: memory() };
+    const queue = new Queue('mail', { connection });
+    onTestFinished(() => queue.close());
+    const store = await queue.withStore((each) => each);
+    return {
+      queue,
+      store,
+      schedules: store.client.schedules,
+      /** Runs the timers a few seconds after this hour, and returns the number of unfinished jobs. */
+      async countAt(hours: number): Promise<number> {
+        vi.setSystemTime(START + hours * HOUR + 10_000);
+        await Promise.all((await store.connection.timers.poll(() => undefined)).started);
+        return queue.count();
+      },
+      async work(processor = async (_job: unknown): Promise<unknown> => null): Promise<void> {
+        const worker = new Worker('mail', processor, { connection });
+        await ended(worker, 1);
+        await worker.close();
+      },
+    };
+  }
+
+  test('has one waiting job while no worker runs, and an upsert keeps that run', async () => {
+    const { queue, countAt, work } = await setUp();
+    await queue.upsertJobScheduler('a', HOURLY);
+    expect([await countAt(1), await countAt(2), await countAt(3)]).toEqual([1, 1, 1]);
+    await queue.upsertJobScheduler('a', HOURLY, { data: 2 });
+    await work();
+    expect(await queue.getCompleted()).toMatchObject([{ id: idAt(1), data: 2 }]);
+    expect(await queue.getDelayed()).toMatchObject([{ id: idAt(4) }]);
+  });
+
+  test('stops and continues with its native schedule', async () => {
+    const { queue, schedules, countAt, work } = await setUp();
+    await queue.upsertJobScheduler('a', HOURLY);
+    expect(await schedules.get(NAME)).toMatchObject({ nextRunAt: new Date(START + HOUR), lastRunAt: null });
+    await schedules.pause(NAME);
+    await queue.upsertJobScheduler('a', HOURLY);
+    expect(await queue.count()).toBe(0);
+    await schedules.resume(NAME);
+    expect(await countAt(1)).toBe(1);
+    await work();
+    expect(await queue.getDelayed()).toMatchObject([{ id: idAt(2) }]);
+    await schedules.remove(NAME);
+    expect(await countAt(2)).toBe(0);
+  });
+
+  test('keeps its due time if an upsert fails after it has removed the next job', async () => {
+    const { queue, store, countAt } = await setUp();
+    await queue.upsertJobScheduler('a', { ...HOURLY, limit: 1 });
+    vi.spyOn(store.statuses.client.commits, 'write').mockRejectedValueOnce(new Error('crash'));
+    await expect(queue.upsertJobScheduler('a', { ...HOURLY, limit: 1 })).rejects.toThrow('crash');
+    expect([await countAt(0), await countAt(1)]).toEqual([0, 1]);
+  });
+
+  test('carries on from a schedule that has not pushed ahead, such as an imported one', async () => {
+    const { queue, schedules, countAt, work } = await setUp();
+    const { name, options } = storedSchedulerOf('mail', { id: 'a', repeat: HOURLY });
+    await schedules.upsert(name, options);
+    await countAt(1);
+    await work(async ({ opts }) => [opts.repeat.count, opts.prevMillis]);
+    expect(await queue.getCompleted()).toMatchObject([{ returnvalue: [1, START + HOUR] }]);
+    expect(await queue.getDelayed()).toMatchObject([{ id: idAt(2), opts: { repeat: { count: 2 } } }]);
+  });
+
+  test('adds one next job for a run that is delivered again', async () => {
+    const { queue, work } = await setUp();
+    await queue.upsertJobScheduler('a', { every: HOUR });
+    await work(async (job) => job.attemptsStarted === 1 && job.moveToWait());
+    expect(await queue.getDelayed()).toMatchObject([{ id: idAt(1) }]);
+  });
+
+  test('keeps a promoted job ready through a drain', async () => {
+    const { queue } = await setUp();
+    await (await queue.upsertJobScheduler('a', HOURLY)).promote();
+    await queue.drain();
+    expect(await queue.getWaiting()).toMatchObject([{ id: idAt(1) }]);
+  });
+
+  test('leaves no status of the jobs that it has replaced', async () => {
+    const { queue, store } = await setUp();
+    for (const data of [1, 2, 3]) await queue.upsertJobScheduler('a', HOURLY, { data });
+    await queue.removeJobScheduler('a');
+    expect((await store.statuses.list(store.statuses.groupOf('mail', 'cancelled'), 10)).views).toEqual([]);
+  });
+});
