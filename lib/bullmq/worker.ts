@@ -10,8 +10,9 @@ import { UNORDERED } from './calls.js';
 import type { Untyped } from './connection.js';
 import { RateLimitError } from './errors.js';
 import { unsupported } from './job-options.js';
-import type { Job } from './public-job.js';
+import { warnOfLeftBehind } from './left-behind.js';
 import { NativeHandlers, unlinked } from './native-handlers.js';
+import type { Job } from './public-job.js';
 import { QueueBase } from './queue-base.js';
 import type { JobProgress, Store } from './store.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
@@ -208,6 +209,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
         this.closeController.signal,
       )) ?? [];
     if (store === undefined || this.closing) return;
+    void warnOfLeftBehind(store, this.qualifiedName, this.closeController.signal);
     this.#idleTimer = setTimeout(() => void this.#checkDrained().catch(this.emitAsError), IDLE_MS);
     this.#native = this.#build(store, handlers);
     const { exitCode, reason, error } = await this.#native.run();

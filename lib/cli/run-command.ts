@@ -18,12 +18,12 @@ import { environmentNames } from '../module/environment-connections.js';
 import { errorText } from '../queue/index.js';
 import { type Command, type ExitCode, exitCodeOf } from './command.js';
 import { BATCH_COMMANDS } from './commands/batches.js';
+import { BULLMQ_COMMANDS } from './commands/bullmq.js';
 import { dashboardCommand } from './commands/dashboard.js';
 import { demandCommand } from './commands/demand.js';
 import { doctorCommand } from './commands/doctor.js';
 import { FAILED_COMMANDS } from './commands/failed.js';
 import { historyClearCommand } from './commands/history.js';
-import { importBullmqCommand } from './commands/import-bullmq.js';
 import { jobCancelCommand, jobRescheduleCommand, jobSearchCommand, jobShowCommand } from './commands/jobs.js';
 import { LIMIT_COMMANDS } from './commands/limits.js';
 import { migrateCommand } from './commands/migrate.js';
@@ -56,7 +56,7 @@ export const COMMANDS: readonly Command[] = [
   resumeCommand,
   clearCommand,
   moveCommand,
-  importBullmqCommand,
+  ...BULLMQ_COMMANDS,
   migrateCommand,
   doctorCommand,
   dashboardCommand,

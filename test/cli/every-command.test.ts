@@ -124,8 +124,9 @@ test.each([...STORES, ...BROKERS])(
       queues: [{ moved: 2 + delayed, delayed }],
     });
     await run('stats --connection=ledger', 0, { total: { ready: 2, delayed } });
-    // The tests in import/ run it on each backend.
+    // The tests in import/ and export/ run these on each backend.
     await run('import bullmq', 64);
+    await run('export bullmq', 64);
     const hasNoTables = isBroker || name === 'redis';
     await runUnless(hasNoTables, 'migrate --check', 0, { isCurrent: true });
     await runUnless(hasNoTables, 'migrate', 0, { connection: 'default' });

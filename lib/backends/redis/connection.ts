@@ -85,6 +85,11 @@ export class RedisConnection {
     }
   }
 
+  /** For a library or a scan that needs the client itself. */
+  async client(): Promise<RedisClient> {
+    return (await this.#open()).client;
+  }
+
   /** Returns a separate client, which the caller disconnects. On a cluster it goes to a random node. */
   async newSubscriber(): Promise<Redis> {
     const { client, ioredis } = await this.#open();

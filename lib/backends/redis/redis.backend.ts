@@ -173,6 +173,11 @@ export class RedisBackend
     return this.#settings;
   }
 
+  /** @internal Reaches the keys of BullMQ on the same server. */
+  redisConnection(): RedisConnection {
+    return this.#connection;
+  }
+
   async connect(): Promise<void> {
     await translated('connect()', this.#connection.send('ping', []));
     const warnings = await translated('connect()', durabilityWarnings(this.#connection));

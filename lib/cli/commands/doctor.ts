@@ -17,6 +17,7 @@ import { CONNECTION, queuesOption } from '../options.js';
 import { listQueues, warnOfSimilarQueues } from '../queue-counts.js';
 import { formatAge, formatTable, shellWord, type Terminal } from '../terminal.js';
 import { checkBatches } from './batches.js';
+import { checkBullmq } from './doctor-bullmq.js';
 import { checkOutbox } from './doctor-outbox.js';
 import { checkSteps, checkUndos } from './steps.js';
 
@@ -66,6 +67,7 @@ export const doctorCommand = command({
       findings.push(...(await checking.catch((error: unknown) => [errorFinding(topic, error)])));
     if (server.exitCode === 0) {
       await add('queues', checkQueues(queue, queues, terminal, waitedSeconds, observeSeconds));
+      await add('bullmq', checkBullmq(queue, queues));
       if (queue.connection.hasStateStore && store.exitCode === 0) {
         await add('schedules', checkSchedules(queue, waitedSeconds));
         await add('batches', checkBatches(queue, waitedSeconds));

@@ -11,6 +11,7 @@ import { MoveTally } from '../move/move-tally.js';
 import { queuesOption, REQUIRED, required } from '../options.js';
 import { Progress } from '../progress.js';
 import { countQueues, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
+import { printTallies } from '../transfer.js';
 import { quoted } from '../../module/connections.js';
 
 const CONNECTION_NAME = { schema: NAME, takes: 'name', defaultText: REQUIRED };
@@ -77,10 +78,8 @@ export const moveCommand = command({
         await moveQueue(source, destination, tally, row, context);
       }
     } finally {
-      terminal.printJson({ from, to, queues: tallies });
-      for (const tally of tallies) terminal.print(tally.toString());
+      printTallies(context, { from, to }, tallies);
     }
-    if (stop.aborted) terminal.note('Interrupted by a signal. Run the command again to continue.');
     return stop.aborted || tallies.some((tally) => tally.skipped > 0) ? 1 : 0;
   },
 });

@@ -2,7 +2,7 @@ import type { JobsOptions, RepeatOptions } from '../../bullmq/job-options.js';
 import type { SourceJob } from '../../bullmq/stored-job.js';
 import type { SourceScheduler } from '../../bullmq/stored-scheduler.js';
 import { InvalidQueueArgumentException } from '../../contract/index.js';
-import type { BullJob, BullScheduler } from './source.js';
+import type { BullJob, BullScheduler, Hash } from './source.js';
 
 /** BullMQ stores some options under short names. */
 const LONG_NAMES = new Map([
@@ -29,6 +29,10 @@ function optionsOf(text: string | undefined): JobsOptions {
   // It concerns the jobs that are added later.
   if (opts.deduplication instanceof Object) Reflect.deleteProperty(opts.deduplication, 'keepLastIfActive');
   return opts;
+}
+
+export function storedOptionsOf({ deduplication, keepLogs, ...rest }: JobsOptions): string {
+  return JSON.stringify({ ...rest, de: deduplication, kl: keepLogs });
 }
 
 export function sourceJobOf(job: BullJob): SourceJob {
@@ -58,7 +62,8 @@ export function isRepeatable({ fields }: BullScheduler): boolean {
 /** If the scheduler's job is overdue or off its schedule, it is imported as a job, and the schedule starts after it. */
 export function sourceSchedulerOf(scheduler: BullScheduler): SourceScheduler {
   const { id, next, fields, job } = scheduler;
-  const template = isRepeatable(scheduler) ? job.fields : fields;
+  // After its first run, a repeatable job looks like a scheduler without options.
+  const template: Hash = isRepeatable(scheduler) ? job.fields : { opts: job.fields['opts'], ...fields };
   if (template['name'] === undefined)
     throw new InvalidQueueArgumentException(
       'It has ended, or has an old format. Create it again with upsertJobScheduler().',

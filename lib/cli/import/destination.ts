@@ -11,7 +11,6 @@ import {
 } from '../../contract/index.js';
 import { checkTiming, parseSettings } from '../../features/schedules/index.js';
 import { isFinished, Tracker } from '../../features/tracking/index.js';
-import type { QueueClient } from '../../module/connect-queue.js';
 import {
   assertFitsRecord,
   checkPush,
@@ -23,20 +22,12 @@ import {
   templateOf,
 } from '../../queue/index.js';
 import { NEW_VERSION } from '../../state/index.js';
+import { type CopyResult, isStored } from '../transfer-tally.js';
 import { isOnSchedule, sourceJobOf, sourceSchedulerOf } from './convert.js';
 import type { BullJob, BullScheduler, Hash } from './source.js';
 
-const PAUSE_MEMORY_MS = 30 * 86_400_000;
-
 export interface Copy extends NewJob {
   readonly source: BullJob;
-}
-
-/** An error says why the destination rejects the job. */
-export type CopyResult = 'imported' | 'alreadyImported' | 'idInUse' | Error;
-
-export function isStored(result: CopyResult | undefined): result is 'imported' | 'alreadyImported' {
-  return result === 'imported' || result === 'alreadyImported';
 }
 
 /** Returns an error that concerns one job or scheduler, and throws any other. */
@@ -55,14 +46,13 @@ export class Destination {
   #latestDueAt = 0;
 
   constructor(
-    queue: Queue,
+    store: Store,
     readonly name: string,
     readonly isDryRun: boolean,
   ) {
-    this.#queue = queue;
-    this.#tracker = queue.connection.feature(Tracker);
-    // The records need no other part of a client.
-    this.#store = new Store({ queue } as QueueClient, name);
+    this.#queue = store.client.queue;
+    this.#tracker = store.connection.feature(Tracker);
+    this.#store = store;
   }
 
   /** The native id comes from the source job, which tells the copy of an earlier run from another job with that `jobId`. */
@@ -89,13 +79,13 @@ export class Destination {
 
   /** Stores the jobs in order. If it throws, none of them may be removed from BullMQ. */
   async store(copies: readonly Copy[]): Promise<Map<Copy, CopyResult>> {
-    const results = new Map<Copy, CopyResult>(copies.map((copy) => [copy, 'imported']));
+    const results = new Map<Copy, CopyResult>(copies.map((copy) => [copy, 'moved']));
     if (copies.length === 0) return results;
     const lookUp = async (copy: Copy): Promise<unknown> =>
-      results.set(copy, (await this.#holderOf(copy)) ?? 'imported');
+      results.set(copy, (await this.#holderOf(copy)) ?? 'moved');
     await Promise.all((this.isDryRun ? copies : await this.#createStatuses(copies)).map(lookUp));
     if (this.isDryRun) return results;
-    const fresh = copies.filter((copy) => results.get(copy) !== 'alreadyImported');
+    const fresh = copies.filter((copy) => results.get(copy) !== 'alreadyThere');
     const { backend } = this.#queue.connection;
     // Jobs whose keys are in the state store would overtake each other within one call.
     const isSerial = keepsKeysInStateStore(backend) && backend.capabilities.keepsOrder;
@@ -107,16 +97,6 @@ export class Destination {
     const stored = copies.filter((copy) => isStored(results.get(copy)));
     await Promise.all(stored.map((copy) => this.#holdDeduplicationId(copy)));
     return results;
-  }
-
-  /** Pauses the queue, unless an earlier run has: someone may have resumed it since. Returns whether it is paused. */
-  async pauseOnce(): Promise<boolean> {
-    const marks = this.#store.records<object>('imported', () => ({ expires: { inMs: PAUSE_MEMORY_MS } }));
-    if ((await marks.read('pause')).value !== null) return (await this.#queue.counts(this.name)).paused;
-    if (this.isDryRun) return true;
-    await new QueueAdmin(this.#queue).pause(this.name);
-    await marks.update('pause', () => ({}));
-    return true;
   }
 
   /** Copies the global limits that the application has not set here, and returns their names. */
@@ -187,11 +167,11 @@ export class Destination {
     return known.filter((_, index) => !isRenewed[index]);
   }
 
-  async #holderOf({ id, source }: Copy): Promise<'alreadyImported' | 'idInUse' | null> {
+  async #holderOf({ id, source }: Copy): Promise<'alreadyThere' | 'idInUse' | null> {
     const found = await this.#queue.find(keyOf(source.id), { queue: this.name });
     const status = await found?.status();
     if (!status || status.state === 'cancelled') return null;
-    if (status.id === id) return 'alreadyImported';
+    if (status.id === id) return 'alreadyThere';
     return isFinished(status.state) ? null : 'idInUse';
   }
 
@@ -207,9 +187,9 @@ export class Destination {
   }
 
   async #resultOf(copy: Copy, outcome: StoreOutcome): Promise<CopyResult> {
-    if (outcome.status === 'applied') return 'imported';
+    if (outcome.status === 'applied') return 'moved';
     if ('error' in outcome && !isRejection(outcome)) throw outcome.error;
-    if ((await this.#holderOf(copy)) === 'alreadyImported') return 'alreadyImported';
+    if ((await this.#holderOf(copy)) === 'alreadyThere') return 'alreadyThere';
     await this.#tracker.records.deleteIf(copy.id, NEW_VERSION);
     return 'error' in outcome ? outcome.error : 'idInUse';
   }

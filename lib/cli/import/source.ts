@@ -1,6 +1,7 @@
 import type { Argument, RedisConnection } from '../../backends/redis/connection.js';
 import { translated } from '../../backends/redis/server-errors.js';
 import { ServerRefused } from '../../contract/index.js';
+import type { Removal } from '../transfer-tally.js';
 import { FIELDS, READ_JOBS, REMOVE_JOBS, REMOVE_SCHEDULER } from './source-scripts.js';
 
 /** Where jobs wait, in the order in which BullMQ would run them. Only BullMQ 5 uses `paused`. */
@@ -12,10 +13,8 @@ const PAGE_BYTES = 2 * 1_024 * 1_024;
 const SCORES_PER_MS = 4_096;
 
 export type WaitingState = (typeof WAITING_STATES)[number];
-export type SourceCounts = Readonly<Record<(typeof COUNTED)[number], number>>;
+type SourceCounts = Readonly<Record<(typeof COUNTED)[number], number>>;
 export type Hash = Readonly<Record<string, string | undefined>>;
-/** A `changed` job is still in BullMQ, but was edited or has left its state. */
-export type Removal = 'removed' | 'changed' | 'gone';
 
 /** A field that the job does not have is an empty string. */
 export interface BullJob extends Readonly<Record<(typeof FIELDS)[number], string>> {
@@ -42,24 +41,18 @@ export interface BullScheduler {
  * opens a queue, and scans the whole list to remove the oldest job.
  */
 export class Source {
-  readonly #redis: RedisConnection;
-  readonly #isCluster: boolean;
   readonly #base: string;
 
   constructor(
-    redis: RedisConnection,
-    isCluster: boolean,
+    readonly redis: RedisConnection,
     readonly prefix: string,
     readonly name: string,
   ) {
-    this.#redis = redis;
-    this.#isCluster = isCluster;
     this.#base = `${prefix}:${name}:`;
   }
 
-  /** The queue's settings. They are empty if BullMQ has no such queue. */
-  meta(): Promise<Hash> {
-    return this.#hash('meta');
+  async has(set: 'completed' | 'repeat', id: string): Promise<boolean> {
+    return (await this.#send('zscore', this.#base + set, id)) !== null;
   }
 
   async counts(): Promise<SourceCounts> {
@@ -72,7 +65,7 @@ export class Source {
 
   /** A worker names its connection. Where clients cannot be listed, its last check for stalled jobs shows it. */
   async worker(): Promise<'connected' | 'recent' | null> {
-    const names = this.#isCluster ? null : await this.#clientNames();
+    const names = (await this.redis.client()).isCluster ? null : await this.#clientNames();
     if (names === null)
       return Number(await this.#send('exists', `${this.#base}stalled-check`)) ? 'recent' : null;
     const unnamed = `${this.prefix}:${Buffer.from(this.name).toString('base64')}`;
@@ -109,8 +102,8 @@ export class Source {
     const next = Number(await this.#send('zscore', `${this.#base}repeat`, id));
     const jobId = `repeat:${id}:${next}`;
     const [fields, job, score] = await Promise.all([
-      this.#hash(`repeat:${id}`),
-      this.#hash(jobId),
+      this.hash(`repeat:${id}`),
+      this.hash(jobId),
       this.#send('zscore', `${this.#base}delayed`, jobId),
     ]);
     return { id, next, fields, job: { id: jobId, fields: job, dueAt: dueAtOf(score) } };
@@ -138,7 +131,7 @@ export class Source {
     }
   }
 
-  async #hash(key: string): Promise<Hash> {
+  async hash(key: string): Promise<Hash> {
     const flat = (await this.#run("return redis.call('HGETALL', KEYS[1] .. ARGV[1])", key)).map(String);
     return Object.fromEntries(flat.flatMap((name, at) => (at % 2 === 0 ? [[name, flat[at + 1]]] : [])));
   }
@@ -148,12 +141,8 @@ export class Source {
   }
 
   #send<Reply>(command: string, ...args: Argument[]): Promise<Reply> {
-    return translated(`The BullMQ queue "${this.name}"`, this.#redis.send(command, args) as Promise<Reply>);
+    return translated(`The BullMQ queue "${this.name}"`, this.redis.send(command, args) as Promise<Reply>);
   }
-}
-
-export function waitingIn(counts: SourceCounts): number {
-  return WAITING_STATES.reduce((sum, state) => sum + counts[state], 0);
 }
 
 function dueAtOf(score: unknown): number {

@@ -12,10 +12,8 @@ import {
   type StoreOutcome,
 } from '../../contract/index.js';
 import { isQueued, storeEach } from '../../queue/index.js';
+import { BATCH_SIZE } from '../transfer.js';
 import type { MoveTally, SkipReason } from './move-tally.js';
-
-/** A killed move leaves at most this many jobs in both stores. */
-export const BATCH_SIZE = 100;
 
 export type StoreResult = 'stored' | 'already-there' | 'unique-key' | 'refused';
 

@@ -9,7 +9,8 @@ import {
   type Settlement,
 } from '../../contract/index.js';
 import { requeueOf, settleAll, splitBySize } from '../../queue/index.js';
-import { BATCH_SIZE, type Destination, type StoreResult } from './destination.js';
+import { BATCH_SIZE, listedPages } from '../transfer.js';
+import type { Destination, StoreResult } from './destination.js';
 import type { MoveTally, SkipReason } from './move-tally.js';
 
 /** A move stops when it holds this many jobs that cannot be moved. */
@@ -56,17 +57,10 @@ export async function moveListed(
       tally.mayRunTwice += 1;
     }
   };
-  while (!stop.aborted && tally.processed < target && skipped.size < maxSkipped) {
-    // Always read the first page, because moved jobs are gone from it. Only the skipped ones remain.
-    const { jobs } = await from.listJobs({
-      queue: tally.queue,
-      state,
-      limit: BATCH_SIZE + skipped.size,
-    });
-    const page = jobs.filter(({ id }) => !skipped.has(id));
-    if (page.length === 0) return;
+  for await (const page of listedPages(from, tally.queue, state)) {
+    if (stop.aborted || tally.processed >= target || skipped.size >= maxSkipped) return;
     const toStore: NewJob[] = [];
-    for (const stored of page) {
+    for (const stored of page.filter(({ id }) => !skipped.has(id))) {
       const job = to.convert(stored, Math.max(0, ((stored.dueAt?.getTime() ?? 0) - Date.now()) / 1_000));
       if (typeof job === 'string') await finish(stored, job);
       else if (await to.has(job)) await finish(job, 'already-there');

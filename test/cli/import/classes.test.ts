@@ -3,17 +3,7 @@ import { type Job, Queue, Worker } from '../../../lib/bullmq.js';
 import { redis } from '../../../lib/redis.js';
 import { waitFor } from '../../support/eventually.js';
 import { isTested } from '../../support/servers.js';
-import { closing, HOUR, importFixture } from './fixture.js';
-
-const fieldsOf = ({ id, name, data, opts, attemptsMade, timestamp, priority }: Job) => ({
-  id,
-  name,
-  data,
-  opts,
-  attemptsMade,
-  timestamp,
-  priority,
-});
+import { closing, fieldsOf, HOUR, importFixture } from './fixture.js';
 
 describe.runIf(isTested('redis')).each([5, 6] as const)('after an import from BullMQ %i', (version) => {
   async function setUp() {

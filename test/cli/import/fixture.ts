@@ -1,3 +1,5 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import * as bullmq6 from 'bullmq';
 import * as bullmq5 from 'bullmq-5';
 import { onTestFinished } from 'vitest';
@@ -7,6 +9,7 @@ import { jobIn } from '../../../lib/queue/index.js';
 import { newPrefix } from '../../support/redis/queue.js';
 import { keysOf, redisTestUrl } from '../../support/redis/servers.js';
 import { commandLine, type CommandLineOptions } from '../support/command-line.js';
+import { BIN } from '../support/kinetis-queue.js';
 import type { Store } from '../support/sqlite-store.js';
 import { redisStore } from '../support/stores.js';
 
@@ -26,6 +29,24 @@ export function viewOf(stored: StoredJob) {
     data: job.args['data'],
     dueAt: Number(stored.dueAt),
   };
+}
+
+export const fieldsOf = ({ id, name, data, opts, attemptsMade, timestamp, priority }: bullmq6.Job) => ({
+  id,
+  name,
+  data,
+  opts,
+  attemptsMade,
+  timestamp,
+  priority,
+});
+
+/** Kills the command `afterMs` after its first report of progress. Returns how it ended. */
+export async function killed(argv: string[], env: Record<string, string>, afterMs: number): Promise<unknown> {
+  const child = spawn(process.execPath, [BIN, ...argv], { env, stdio: ['ignore', 'ignore', 'pipe'] });
+  child.stderr.once('data', () => setTimeout(() => child.kill('SIGKILL'), afterMs));
+  const [code, signal] = await once(child, 'close');
+  return signal ?? code;
 }
 
 interface FixtureOptions {

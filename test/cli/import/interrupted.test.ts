@@ -1,14 +1,12 @@
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { RedisConnection } from '../../../lib/backends/redis/connection.js';
 import { NoResponse } from '../../../lib/backends/redis/server-errors.js';
 import { Source } from '../../../lib/cli/import/source.js';
 import { isTested } from '../../support/servers.js';
 import { commandLine, jsonOf } from '../support/command-line.js';
-import { BIN, kinetisQueue } from '../support/kinetis-queue.js';
+import { kinetisQueue } from '../support/kinetis-queue.js';
 import { STORES } from '../support/stores.js';
-import { closing, HOUR, importFixture } from './fixture.js';
+import { closing, HOUR, importFixture, killed } from './fixture.js';
 
 /** Runs `action` when the first page is in both stores. */
 function beforeRemoval(action: () => unknown): void {
@@ -18,14 +16,6 @@ function beforeRemoval(action: () => unknown): void {
     return this.remove(...args);
   });
   onTestFinished(() => spy.mockRestore());
-}
-
-/** Kills the command `afterMs` after its first report of progress. Returns how it ended. */
-async function killed(argv: string[], env: Record<string, string>, afterMs: number): Promise<unknown> {
-  const child = spawn(process.execPath, [BIN, ...argv], { env, stdio: ['ignore', 'ignore', 'pipe'] });
-  child.stderr.once('data', () => setTimeout(() => child.kill('SIGKILL'), afterMs));
-  const [code, signal] = await once(child, 'close');
-  return signal ?? code;
 }
 
 describe.runIf(isTested('redis'))('import bullmq', () => {

@@ -33,20 +33,28 @@ test.runIf(isTested('redis'))(
   },
 );
 
-test.runIf(isTested('redis-cluster'))('it imports from a cluster', { tags: ['release'] }, async () => {
-  const cluster = await startRedisCluster();
-  onTestFinished(() => cluster.remove());
-  const old = closing(new Queue('{mail}', { connection: cluster.client }));
-  await old.add('welcome', {}, { delay: HOUR });
-  await old.upsertJobScheduler('hourly', { every: HOUR });
-  const folder = await folderWith({
-    'config.mjs': `
+test.runIf(isTested('redis-cluster'))(
+  'it imports from a cluster and exports to it',
+  { tags: ['release'] },
+  async () => {
+    const cluster = await startRedisCluster();
+    onTestFinished(() => cluster.remove());
+    const old = closing(new Queue('{mail}', { connection: cluster.client }));
+    await old.add('welcome', {}, { delay: HOUR });
+    await old.upsertJobScheduler('hourly', { every: HOUR });
+    const folder = await folderWith({
+      'config.mjs': `
       import { redis } from ${JSON.stringify(`${process.cwd()}/lib/redis.ts`)};
       export default { default: redis(${JSON.stringify({ cluster: { nodes: cluster.nodes }, stateStore: true })}) };`,
-  });
-  const argv = ['import', 'bullmq', '--queue={mail}', '--config=config.mjs'];
-  expect(await jsonOf(argv, { folder })).toMatchObject({ code: 0, json: { queues: [{ imported: 2 }] } });
-  closing(new Worker(old.name, async () => {}, { connection: cluster.client }));
-  await waitFor('the worker', async () => (await cluster.client.exists(old.toKey('stalled-check'))) === 1);
-  expect(await commandLine(argv, { folder })).toMatchObject({ code: 1 });
-});
+    });
+    const argv = ['import', 'bullmq', '--queue={mail}', '--config=config.mjs'];
+    expect(await jsonOf(argv, { folder })).toMatchObject({ code: 0, json: { queues: [{ imported: 2 }] } });
+    expect(await commandLine(argv.with(0, 'export'), { folder })).toMatchObject({ code: 0 });
+    expect([await old.count(), await old.getJobSchedulersCount()]).toEqual([3, 1]);
+    const { json } = await jsonOf(['doctor', '--queue=_mail_,plain', '--config=config.mjs'], { folder });
+    expect(json.findings.filter(({ topic }) => topic === 'bullmq')).toMatchObject([{ level: 'warning' }]);
+    closing(new Worker(old.name, async () => {}, { connection: cluster.client }));
+    await waitFor('the worker', async () => (await cluster.client.exists(old.toKey('stalled-check'))) === 1);
+    expect(await commandLine(argv, { folder })).toMatchObject({ code: 1 });
+  },
+);

@@ -17,8 +17,9 @@ end
 
 -- Removes a waiting job that parts/search.lua has found. Returns 1, or 2 if the job may have held its group.
 local function remove_job(found)
-  -- LREM searches from the end at which jobs join, as the scan does.
-  if found.name == 'pending' then redis.call('LREM', PENDING, 1, found.value) else redis.call('ZREM', KEY[found.name], found.value) end
+  -- LREM searches from the end at which the job was found.
+  local from = (found.index or 0) < 0 and -1 or 1
+  if found.name == 'pending' then redis.call('LREM', PENDING, from, found.value) else redis.call('ZREM', KEY[found.name], found.value) end
   if string.find(found.name, '^group') then discard_entry(found.value) else free(found.job) end
   -- clear-matching.lua gives locators to other jobs too.
   if found.job[1] ~= '1' and not has_locator(found.job) then redis.pcall('HDEL', LOCATORS, found.job[10]) end

@@ -34,6 +34,22 @@ local function scan(id)
   end
 end
 
+-- A move or an export removes the oldest jobs, which the scan would reach last.
+local function among_oldest(id)
+  local values = redis.call('LRANGE', PENDING, -100, -1)
+  for i = #values, 1, -1 do
+    local found = job_at('pending', values[i], id)
+    if found then
+      found.index = i - #values - 1
+      return found
+    end
+  end
+  for _, value in ipairs(redis.call('ZRANGE', KEY.prioritized, 0, 99)) do
+    local found = job_at('prioritized', value, id)
+    if found then return found end
+  end
+end
+
 -- Returns the job with the name of its key, the value in that key and its member. Otherwise returns nil, and a cursor if
 -- the scan is not finished.
 local function search(id, is_known_to_exist)
@@ -45,5 +61,7 @@ local function search(id, is_known_to_exist)
   elseif not is_known_to_exist and has_ended(id) then
     return nil
   end
+  local oldest = ARGV[2] == '' and ARGV[3] == '' and among_oldest(id)
+  if oldest then return oldest end
   return scan(id)
 end

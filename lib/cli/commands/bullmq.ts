@@ -1,0 +1,96 @@
+import { QueueAdmin, QueueSchedules } from '../../api/index.js';
+import type { RedisBackend } from '../../backends/redis/redis.backend.js';
+import { Store } from '../../bullmq/store.js';
+import { queueNameOf } from '../../bullmq/stored-job.js';
+import { hasStateStore, isName } from '../../contract/index.js';
+import { usageError } from '../../module/configuration/flags.js';
+import { checkOption, listOf, SECRET, SWITCH, TEXT } from '../../module/configuration/option.js';
+import type { QueueClient } from '../../module/connect-queue.js';
+import { RedisConnection } from '../../backends/redis/connection.js';
+import { REDIS_URL } from '../../backends/redis/redis-url.js';
+import { redisSettings } from '../../backends/redis/redis.options.js';
+import { command, type CommandContext } from '../command.js';
+import { QueueExport } from '../export/queue-export.js';
+import { QueueImport } from '../import/queue-import.js';
+import { Source } from '../import/source.js';
+import { CONNECTION, queuesOption, REQUIRED, required } from '../options.js';
+import { TransferTally } from '../transfer-tally.js';
+import { printTallies } from '../transfer.js';
+
+const DIRECTIONS = [
+  { direction: 'import', Transfer: QueueImport, flag: 'from', theirs: 'source', ours: 'destination' },
+  { direction: 'export', Transfer: QueueExport, flag: 'to', theirs: 'destination', ours: 'source' },
+] as const;
+
+const SERVER = {
+  ...SECRET,
+  summary: "BullMQ's Redis server, as a URL or as the name of a Redis connection.",
+  defaultText: 'the server of --connection',
+};
+
+export const BULLMQ_COMMANDS = DIRECTIONS.map(({ direction, Transfer, flag, theirs, ours }) =>
+  command({
+    name: `${direction} bullmq`,
+    summary: `Moves waiting jobs and job schedulers ${flag} BullMQ 5 or 6.`,
+    details: [
+      'Jobs keep their id, data, options, due time, attempts, priority and order. Active jobs, failed jobs and',
+      'unfinished flows stay where they are. Stop the workers of both libraries first. Each job is stored before',
+      `it is removed from its source, so an interrupted ${direction} loses no jobs. Run it again to continue.`,
+    ],
+    options: {
+      queues: { ...queuesOption(REQUIRED), ...listOf(/./, 'names of BullMQ queues') },
+      server: { ...SERVER, flag, takes: theirs },
+      prefix: { ...TEXT, flag: 'prefix', takes: 'prefix', summary: "BullMQ's key prefix.", default: 'bull' },
+      connection: { ...CONNECTION, summary: `The ${ours} connection.` },
+      dryRun: { ...SWITCH, flag: 'dry-run', summary: 'Report what would happen, and change nothing.' },
+    },
+    async run({ queues, server, prefix, dryRun }, context) {
+      const names = required('queue', queues);
+      const client = await openClient(`${direction} bullmq`, context);
+      const { name: connection, backend } = client.queue.connection;
+      const redis = await openRedis(flag, server ?? connection, context);
+      const transfers = names.map((name) => {
+        const store = new Store(client, queueNameOf(name, prefix));
+        const tally = new TransferTally(direction, name, store.queue);
+        return new Transfer(tally, new Source(redis, prefix, name), store, dryRun, context);
+      });
+      try {
+        for (const each of transfers) await each.check();
+        await backend.connect();
+        for (const each of transfers) await each.run();
+      } finally {
+        if (!isName(server ?? connection)) await redis.close();
+        const tallies = transfers.filter((each) => each.hasStarted).map((each) => each.tally);
+        if (tallies.length > 0) printTallies(context, { connection, dryRun }, tallies);
+      }
+      if (dryRun) context.terminal.print('This was a dry run. Nothing was changed.');
+      return transfers.every(({ tally }) => tally.isComplete) ? 0 : 1;
+    },
+  }),
+);
+
+/** Like the BullMQ classes, it uses the connection's own state store unless another is set. It has no workers. */
+async function openClient(neededBy: string, { connections }: CommandContext): Promise<QueueClient> {
+  const queue = await connections.open();
+  const { connection } = queue;
+  if (!connection.hasStateStore && hasStateStore(connection.backend)) connection.useStateStore(connection);
+  connection.state(neededBy);
+  return { queue, admin: new QueueAdmin(queue), schedules: new QueueSchedules(queue) } as QueueClient;
+}
+
+/** A connection can describe what a URL cannot: a cluster, sentinels or a private certificate authority. */
+async function openRedis(flag: string, server: string, context: CommandContext): Promise<RedisConnection> {
+  if (!isName(server)) {
+    const settings = redisSettings({
+      url: checkOption({ ...SERVER, schema: REDIS_URL }, `--${flag}`, server),
+    });
+    const warn = (text: string): void => context.terminal.note(`warning: ${text}`);
+    for (const warning of settings.warnings) warn(warning);
+    return new RedisConnection(settings, undefined, warn);
+  }
+  const { backend } = (await context.connections.openJobs(server)).connection;
+  if ('redisConnection' in backend) return (backend as RedisBackend).redisConnection();
+  throw usageError(
+    `The connection "${server}" is not on Redis. Name BullMQ's server with --${flag}=redis://host:6379.`,
+  );
+}

@@ -1,0 +1,64 @@
+import type { Store } from '../bullmq/store.js';
+import { type CommandContext, CommandRefusedException } from './command.js';
+import type { Source } from './import/source.js';
+import { Progress } from './progress.js';
+import type { TransferTally } from './transfer-tally.js';
+
+const MARK_MS = 30 * 86_400_000;
+
+/** What the source has. `waiting` includes prioritized and delayed jobs. */
+export type Counts = Readonly<Record<'waiting' | 'active' | 'failed' | 'flow' | 'repeat', number>>;
+
+/** Imports or exports one queue. `bull` is BullMQ's side, and `store` is ours. */
+export abstract class QueueTransfer {
+  /** Until the jobs have been counted, the tally would claim that there are none. */
+  hasStarted = false;
+
+  constructor(
+    readonly tally: TransferTally,
+    protected readonly bull: Source,
+    protected readonly store: Store,
+    protected readonly isDryRun: boolean,
+    protected readonly context: CommandContext,
+  ) {}
+
+  /** Throws if the queue cannot be moved now. It changes nothing. */
+  abstract check(): Promise<void>;
+  protected abstract counts(): Promise<Counts>;
+  protected abstract moveAll(before: Counts, progress: Progress): Promise<void>;
+
+  async run(): Promise<void> {
+    const { tally } = this;
+    const before = await this.counts();
+    this.hasStarted = true;
+    const progress = new Progress(this.context.terminal, tally.queue, before.waiting);
+    try {
+      await this.moveAll(before, progress);
+    } finally {
+      progress.end();
+      const after = this.isDryRun ? null : await this.counts().catch(() => null);
+      tally.leave('notReached', (after ? after.waiting + tally.removed : before.waiting) - tally.total);
+      for (const reason of ['active', 'failed', 'flow'] as const)
+        tally.leave(reason, (after ?? before)[reason]);
+      const { schedulers } = tally;
+      schedulers.left = after?.repeat ?? before.repeat - schedulers.moved - schedulers.alreadyThere;
+    }
+  }
+
+  /** Copies settings, unless an earlier run in this direction has: someone may have changed them since. */
+  protected async once(copy: (() => Promise<unknown>) | null): Promise<boolean> {
+    const marks = this.store.records<object>('imported', () => ({ expires: { inMs: MARK_MS } }));
+    const [own, opposite] = this.tally.direction === 'import' ? ['pause', 'export'] : ['export', 'pause'];
+    if (!this.isDryRun) await marks.update(opposite, () => null);
+    if (copy === null || (await marks.read(own)).value !== null) return false;
+    if (!this.isDryRun) await copy().then(() => marks.update(own, () => ({})));
+    return true;
+  }
+
+  /** A dry run only warns. */
+  protected refuseWorker(worker: string, wait = ''): void {
+    const message = `${worker} is consuming "${this.bull.name}", so jobs could run twice. Stop the queue's workers`;
+    if (!this.isDryRun) throw new CommandRefusedException(`${message},${wait} and run the command again.`);
+    this.context.terminal.note(`warning: ${message} before the ${this.tally.direction}.`);
+  }
+}
