@@ -8,7 +8,13 @@ import {
 import { type KeyRule, Keys, RESERVED_MS } from '../features/keys/index.js';
 import { type Batch, Batcher } from '../internal/batcher.js';
 import { endsWithin } from '../internal/deadline.js';
-import { type CommitOptions, inParts, type PushRequest, requestOf } from '../queue/index.js';
+import {
+  type CommitOptions,
+  inParts,
+  type PushOptions,
+  type PushRequest,
+  requestOf,
+} from '../queue/index.js';
 import { ABSENT, type Hold } from '../state/index.js';
 import { CALL_BYTES, isOutage, type Scope, SOME_JOBS, WHOLE_QUEUE } from './calls.js';
 import {
@@ -145,14 +151,19 @@ class Adder {
   }
 }
 
-const addingOf = (form: StoredForm): Adding => ({ form, nativeId: undefined, outcome: undefined });
+const addingOf = (form: StoredForm): Adding => ({
+  form,
+  job: undefined,
+  nativeId: undefined,
+  outcome: undefined,
+});
 const isUnconditional = ({ form: { label } }: Adding): boolean =>
   label.id === undefined && !label.opts.deduplication;
 const errorOf = ({ outcome }: Adding): Error | undefined =>
   outcome && 'error' in outcome ? outcome.error : undefined;
 
 function scopeOf(forms: readonly StoredForm[]): Scope {
-  const scope = [...SOME_JOBS];
+  const scope = SOME_JOBS.slice();
   for (const { label } of forms) {
     if (label.id !== undefined) scope.push([`job:${label.id}`, 'add']);
     if (label.opts.deduplication) scope.push(['lookup', 'deduplication']);
@@ -174,11 +185,14 @@ function idsOf(all: readonly Adding[]): string[] {
 
 /** Gives the jobs their outcomes, and stops after a part that has an error. */
 async function addAll(store: Store, all: Adding[], transaction?: unknown): Promise<Adding[]> {
-  for (const part of inParts(all, { ...PART, newFilter: canShareCommit })) {
+  const deduplicates = all.some(({ form }) => form.label.opts.deduplication);
+  for (const part of all.length === 1
+    ? [all]
+    : inParts(all, deduplicates ? { ...PART, newFilter: canShareCommit } : PART)) {
     const order = store.events.nextOrder();
-    await push(store, withoutTwins(part), transaction);
-    if (part.some(({ form }) => form.label.opts.deduplication))
-      await addAll(store, await afterAdding(store, part, (key) => addSuccessor(store, key)));
+    for (const each of part) each.outcome = each.job = undefined;
+    await push(store, deduplicates ? withoutTwins(part) : part, transaction);
+    if (deduplicates) await addAll(store, await afterAdding(store, part, (key) => addSuccessor(store, key)));
     // A transaction may still be rolled back.
     if (transaction === undefined) for (const each of part) announce(store, each, order);
     if (part.some(errorOf)) break;
@@ -210,10 +224,12 @@ function announce({ events }: Store, adding: Adding, order: number): void {
 
 async function push(store: Store, part: readonly Adding[], transaction: unknown): Promise<void> {
   const { connection, browser, failedJobs } = store;
-  const extra = {
-    ...(!(browser && failedJobs) && { track: true }),
-    ...(transaction !== undefined && { transaction }),
-  };
+  const extra =
+    browser && failedJobs
+      ? transaction === undefined
+        ? null
+        : { transaction }
+      : { track: true, transaction };
   const send = async (jobs: readonly NewJob[], options?: CommitOptions) => {
     part.forEach((each, index) => (each.nativeId = (each.job = jobs[index])?.id));
     const attempt = () => storeOpen(store, part, options);
@@ -221,9 +237,7 @@ async function push(store: Store, part: readonly Adding[], transaction: unknown)
     return part.map(({ outcome }) => outcome as StoreOutcome);
   };
   try {
-    const requests = part.map(({ form }) =>
-      requestOf('add()', { job: form.job, ...form.options, ...extra }, {}),
-    );
+    const requests = part.map(({ form }) => pushRequestOf(form, extra));
     await (requests.length === 1
       ? connection.pusher.push(requests[0] as PushRequest, send)
       : connection.pusher.pushMany(requests, send));
@@ -233,6 +247,13 @@ async function push(store: Store, part: readonly Adding[], transaction: unknown)
     for (const each of part)
       each.outcome ??= { status: each.job ? 'unknown' : 'refused', error: error as Error };
   }
+}
+
+/** Only a delay or a backoff can still be invalid, so other options are not validated a second time. */
+function pushRequestOf({ job, options }: StoredForm, extra: PushOptions | null): PushRequest {
+  return extra || options.delaySeconds || options.backoff
+    ? requestOf('add()', { job, ...options, ...extra }, {})
+    : requestOf('add()', job, options);
 }
 
 /** Stores the jobs that are not known to be stored, and throws in an outage. A job keeps its id in each try. */

@@ -8,6 +8,7 @@ import {
   jobDefinition,
   type JobDelivery,
   JobRegistry,
+  NOTHING_TO_DISPOSE,
 } from '../jobs/index.js';
 import type { HostDependencies } from '../module/worker/build-worker.js';
 import {
@@ -167,12 +168,12 @@ export class Attempts implements Feature, DeliveryScopes {
       handlesFailure: scope?.handlesFailure,
       failed: async (job, error) => scope?.failed?.(job, error),
       resolve: (provider) => (scope as DeliveryScope).resolve(provider),
-      dispose: async () => {
+      dispose: () => {
         this.#unsettled -= 1;
         this.running.delete(attempt as Attempt);
         this.admit();
         this.options.onEnd();
-        await scope?.dispose();
+        return scope?.dispose() ?? NOTHING_TO_DISPOSE;
       },
     };
   }
@@ -195,6 +196,7 @@ export class Attempts implements Feature, DeliveryScopes {
 
   /** Lets waiting attempts start, as far as the concurrency allows. */
   admit(): void {
+    if (this.#waiting.size === 0) return;
     for (const [attempt, start] of this.#waiting) {
       if (this.running.size >= this.owner.concurrency) return;
       this.#waiting.delete(attempt);

@@ -62,7 +62,7 @@ export function canShareCommit(): (adding: Adding) => boolean {
 /** Returns the jobs to send. Of those with one deduplication id the first counts, or the last if it would replace the others. */
 export function withoutTwins(part: readonly Adding[]): Adding[] {
   const byId = new Map<string, Adding[]>();
-  for (const each of part) each.outcome = each.job = each.twins = undefined;
+  for (const each of part) each.twins = undefined;
   for (const each of part.filter(ruleOf)) {
     const id = String(ruleOf(each).id);
     if (!byId.get(id)?.push(each)) byId.set(id, [each]);

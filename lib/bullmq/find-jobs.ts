@@ -11,7 +11,7 @@ import {
   type StoredJob,
 } from '../contract/index.js';
 import { Keys } from '../features/keys/index.js';
-import { isSameEnd, stateIn, type StatusView } from '../features/tracking/index.js';
+import { isSameEnd, stateIn, type StatusView, timeOf } from '../features/tracking/index.js';
 import { jobIn } from '../queue/index.js';
 import { KEEP_ALL } from './connection.js';
 import { findHeld } from './flow-members.js';
@@ -63,7 +63,7 @@ export function entryOfBody(body: JobBody, state: JobState): Entry {
     name,
     label,
     args,
-    pushedAt: Date.parse(body.pushedAt),
+    pushedAt: timeOf(body.pushedAt),
     isTracked,
   };
 }

@@ -97,18 +97,22 @@ export function failureOptionOf(opts: JobsOptions): FailureOption | undefined {
   );
 }
 
-const UNSUPPORTED = Object.entries({
-  lifo: 'Give the other jobs a priority, which makes them run later.',
-  debounce: 'Use deduplication, as in BullMQ 6.',
-  telemetry: 'Use the telemetry of native jobs (docs/operations/observability.md).',
-  continueParentOnFailure: 'Use ignoreDependencyOnFailure or failParentOnFailure.',
-});
+const UNSUPPORTED = new Map(
+  Object.entries({
+    lifo: 'Give the other jobs a priority, which makes them run later.',
+    debounce: 'Use deduplication, as in BullMQ 6.',
+    telemetry: 'Use the telemetry of native jobs (docs/operations/observability.md).',
+    continueParentOnFailure: 'Use ignoreDependencyOnFailure or failParentOnFailure.',
+  }),
+);
 
 const AMOUNT = v.nullish(finite('a number of 0 or more', 0));
 const TIME = v.nullish(finite('a number of milliseconds', -Infinity));
-const KEEP = must(
-  'true, false, a count or { age, count }',
-  v.union([BOOLEAN, v.number(), v.object({ age: AMOUNT, count: v.nullish(v.number()), limit: AMOUNT })]),
+const KEEP = v.nullish(
+  must(
+    'true, false, a count or { age, count }',
+    v.union([BOOLEAN, v.number(), v.object({ age: AMOUNT, count: v.nullish(v.number()), limit: AMOUNT })]),
+  ),
 );
 const BACKOFF = v.object({ type: v.string(), delay: AMOUNT, jitter: v.nullish(finite('from 0 to 1', 0, 1)) });
 const DEDUPLICATION = v.object({ id: v.union([v.pipe(v.string(), v.nonEmpty()), v.number()]), ttl: TIME });
@@ -120,9 +124,10 @@ const OPTIONS = v.object({
   attempts: v.nullish(must('a number', v.number())),
   backoff: v.nullish(must('milliseconds or { type, delay, jitter }', v.union([AMOUNT, BACKOFF]))),
   deduplication: v.nullish(must('an object with an id', DEDUPLICATION, { secret: true })),
-  removeOnComplete: v.nullish(KEEP),
-  removeOnFail: v.nullish(KEEP),
+  removeOnComplete: KEEP,
+  removeOnFail: KEEP,
 });
+const SCHEMAS = new Map<string, v.GenericSchema>(Object.entries(OPTIONS.entries));
 
 /** How many processors are running in this process. */
 export const processors = { running: 0 };
@@ -158,10 +163,15 @@ function problemOf({ priority = 0, deduplication, backoff }: JobsOptions): strin
 export function checkedOptions(call: string, given: JobsOptions): JobsOptions {
   const problem = problemOf(given);
   if (problem) throw new InvalidQueueArgumentException(problem);
-  parseArgument(call, OPTIONS, given);
-  for (const [name, alternative] of UNSUPPORTED)
-    if (Reflect.get(given, name)) throw unsupported(`${call}: the option ${name}`, alternative);
-  const opts = { attempts: 0, ...given };
+  // Most jobs have few options, so only those are looked at.
+  for (const name in given) {
+    const [value, schema] = [Reflect.get(given, name), SCHEMAS.get(name)];
+    if (schema && !(schema === KEEP && typeof value === 'boolean') && !v.is(schema, value))
+      parseArgument(call, OPTIONS, given);
+    if (value && UNSUPPORTED.has(name))
+      throw unsupported(`${call}: the option ${name}`, UNSUPPORTED.get(name) as string);
+  }
+  const opts = Object.assign({ attempts: 0 }, given);
   if ('transaction' in opts) delete opts.transaction;
   if (typeof opts.backoff === 'number') opts.backoff = { type: 'fixed', delay: opts.backoff };
   // JSON would turn Infinity into null.
@@ -175,7 +185,9 @@ export interface Keep {
   readonly limit?: number;
 }
 
+const [KEEP_NONE, KEEP_ANY] = [{ count: 0 }, {}];
+
 export function keepOf(option: DefaultJobOptions['removeOnComplete']): Keep {
   if (typeof option === 'number') return { count: option };
-  return option === true ? { count: 0 } : option || {};
+  return option === true ? KEEP_NONE : option || KEEP_ANY;
 }

@@ -91,14 +91,15 @@ export class Queue<
 
   async #add(call: string, jobs: readonly SourceJob[]): Promise<Job<Data, Result, Name>[]> {
     const transaction = jobs[0]?.opts?.transaction;
+    // The time is stored, so that every copy of the job shows the same one.
+    const timestamp = Date.now();
     const forms = jobs.map(({ name, data, opts: own }) => {
-      const opts = { ...this.jobsOpts, ...own };
+      const opts = own ? Object.assign({}, this.jobsOpts, own) : this.jobsOpts;
       if (opts.transaction !== transaction)
         throw new InvalidQueueArgumentException(
           `${call}: give every job the same transaction in its own options, or none.`,
         );
-      // The time is stored, so that every copy of the job shows the same one.
-      const form = storedJobOf(this.nativeName, { name, data, opts, timestamp: Date.now() }, true, call);
+      const form = storedJobOf(this.nativeName, { name, data, opts, timestamp }, true, call);
       assertAddable(opts);
       return form;
     });

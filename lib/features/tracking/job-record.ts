@@ -224,7 +224,7 @@ export function waitingRecord(
 let parsed = { text: '', time: Number.NaN };
 
 /** Neighbouring jobs were often pushed in the same millisecond, and parsing a date is slow. */
-function timeOf(text: string): number {
+export function timeOf(text: string): number {
   if (text !== parsed.text) parsed = { text, time: Date.parse(text) };
   return parsed.time;
 }
