@@ -1,13 +1,12 @@
 import {
   InvalidQueueArgumentException,
-  isRejection,
   type NewJob,
   PushManyException,
+  ServerRefused,
   type StoreOutcome,
 } from '../contract/index.js';
 import { type KeyRule, Keys, RESERVED_MS } from '../features/keys/index.js';
 import { type Batch, Batcher } from '../internal/batcher.js';
-import { endsWithin } from '../internal/deadline.js';
 import {
   type CommitOptions,
   inParts,
@@ -16,7 +15,7 @@ import {
   requestOf,
 } from '../queue/index.js';
 import { ABSENT, type Hold } from '../state/index.js';
-import { CALL_BYTES, isOutage, type Scope, SOME_JOBS, WHOLE_QUEUE } from './calls.js';
+import { ADDING, CALL_BYTES, hasCause, isOutage, type Scope } from './calls.js';
 import {
   type Adding,
   afterAdding,
@@ -33,9 +32,8 @@ import { digestOf, type StoredForm, storedJobOf } from './stored-job.js';
 const sizeOf = ({ size, options }: StoredForm): number => size + (options.metadata?.['bullmq']?.length ?? 0);
 /** The limits of one `pushMany()`. A character has at most three bytes. */
 const PART = { maxCount: 5_000, maxSize: 2_000_000, sizeOf: ({ form }: Adding) => sizeOf(form) };
-/** How long an add that may be waiting for a transaction holds up later calls. */
-const BLOCKED_MS = 1_000;
-const MAX_TRANSACTION_IDS = 10_000;
+/** How long an add that a transaction blocks holds up later calls. That transaction may be waiting for one of them. */
+const IN_ORDER = { maxLockWaitMs: 250 };
 
 /** An integer could be the id of a job that was imported from BullMQ. */
 export function assertAddable({ jobId, deduplication, transaction, repeat }: JobsOptions): void {
@@ -49,10 +47,16 @@ export function assertAddable({ jobId, deduplication, transaction, repeat }: Job
     throw unsupported('deduplication in a transaction', 'Use a jobId, or add the job after the commit.');
 }
 
+interface AddOptions {
+  readonly transaction?: unknown;
+  readonly maxLockWaitMs?: number;
+}
+
 interface Call {
   readonly forms: readonly StoredForm[];
   readonly serial: number;
   readonly bytes: number;
+  readonly leave: () => void;
 }
 
 const adders = new WeakMap<Store, Adder>();
@@ -63,8 +67,10 @@ export function addJobs(
   forms: readonly StoredForm[],
   transaction?: unknown,
 ): Promise<string[]> {
+  // A transaction may wait for another one, so it has no place in the order.
+  if (transaction !== undefined) return addAll(store, forms.map(addingOf), { transaction }).then(idsOf);
   if (!adders.has(store)) adders.set(store, new Adder(store));
-  return (adders.get(store) as Adder).add(forms, transaction);
+  return (adders.get(store) as Adder).add(forms);
 }
 
 /** Adds the job that `keepLastIfActive` has kept for a deduplication id, unless that id is still taken. */
@@ -88,13 +94,10 @@ class Adder {
   });
   /** The turn of the latest call that is not in the batcher yet. */
   #waiting: Promise<unknown> | undefined;
-  readonly #transactionIds = new Set<string | undefined>();
 
   constructor(private readonly store: Store) {}
 
-  async add(forms: readonly StoredForm[], transaction?: unknown): Promise<string[]> {
-    if (transaction !== undefined) return this.#addInTransaction(forms, transaction);
-    if (forms.some(({ label }) => this.#transactionIds.has(label.id))) return this.#addAlone(forms);
+  async add(forms: readonly StoredForm[]): Promise<string[]> {
     const bytes = forms.reduce((sum, form) => sum + CALL_BYTES + sizeOf(form), 0);
     const { serial, turn, leave } = this.store.calls.enter(scopeOf(forms), bytes);
     try {
@@ -103,47 +106,32 @@ class Adder {
         await waiting;
         if (this.#waiting === waiting) this.#waiting = undefined;
       }
-      return await this.#batcher.add({ forms, serial, bytes });
+      return await this.#batcher.add({ forms, serial, bytes, leave });
     } finally {
       leave();
     }
   }
 
-  /** A transaction may wait for another one, so it has no place in the order. */
-  #addInTransaction(forms: readonly StoredForm[], transaction: unknown): Promise<string[]> {
-    const ids = this.#transactionIds;
-    for (const { label } of forms) if (label.id !== undefined) ids.add(label.id);
-    for (const oldest of ids) {
-      if (ids.size <= MAX_TRANSACTION_IDS) break;
-      ids.delete(oldest);
-    }
-    return addAll(this.store, forms.map(addingOf), transaction).then(idsOf);
-  }
-
-  /** An open transaction blocks an add with its `jobId`, and may itself wait for a later call. */
-  async #addAlone(forms: readonly StoredForm[]): Promise<string[]> {
-    const { adding } = await this.store.calls.run(WHOLE_QUEUE, async () => {
-      const started = addAll(this.store, forms.map(addingOf));
-      while (!(await endsWithin(BLOCKED_MS, started)) && this.store.calls.isInOutage);
-      return { adding: started };
-    });
-    return idsOf(await adding);
-  }
-
   async #send(batch: Batch<Call, string[]>): Promise<void> {
-    this.store.calls.assertWaiting(batch[0]?.request.serial ?? 0);
+    const { store } = this;
     const all: Adding[] = [];
     for (const { request } of batch) for (const form of request.forms) all.push(addingOf(form));
-    await addAll(this.store, all);
+    if (!store.calls.timeoutOf(batch[0]?.request.serial ?? 0)) await addAll(store, all, IN_ORDER);
     let next = 0;
     for (const { request, resolve, reject } of batch) {
       const own = all.slice(next, (next += request.forms.length));
+      const timeout = store.calls.timeoutOf(request.serial);
       try {
-        // One invalid job stops its whole batch, so each call is then tried by itself.
-        const untried = batch.length > 1 ? own.filter(({ outcome }) => !outcome || isRejection(outcome)) : [];
-        if (untried.length > 0) this.store.calls.assertWaiting(request.serial);
-        if (untried.length > 0) await addAll(this.store, untried);
-        resolve(idsOf(own));
+        // One invalid or blocked job stops its whole batch, so each call is then tried by itself.
+        if (timeout) for (const each of own) each.outcome ??= { status: 'refused', error: timeout };
+        else if (batch.length > 1 && own.some(isUnstored))
+          await addAll(store, own.filter(isUnstored), IN_ORDER);
+        if (own.map(errorOf).some((error) => error instanceof ServerRefused && error.isBlocked)) {
+          request.leave();
+          addAll(store, own.filter(isUnstored))
+            .then(() => idsOf(own))
+            .then(resolve, reject);
+        } else resolve(idsOf(own));
       } catch (error) {
         reject(error);
       }
@@ -151,6 +139,7 @@ class Adder {
   }
 }
 
+const isUnstored = ({ outcome }: Adding): boolean => outcome === undefined || outcome.status === 'refused';
 const addingOf = (form: StoredForm): Adding => ({
   form,
   job: undefined,
@@ -163,10 +152,11 @@ const errorOf = ({ outcome }: Adding): Error | undefined =>
   outcome && 'error' in outcome ? outcome.error : undefined;
 
 function scopeOf(forms: readonly StoredForm[]): Scope {
-  const scope = SOME_JOBS.slice();
+  const scope = ADDING.slice();
   for (const { label } of forms) {
     if (label.id !== undefined) scope.push([`job:${label.id}`, 'add']);
-    if (label.opts.deduplication) scope.push(['lookup', 'deduplication']);
+    if (label.opts.deduplication)
+      scope.push([`deduplication:${label.opts.deduplication.id}`, 'add'], ['lookup', 'deduplication']);
   }
   return scope;
 }
@@ -184,17 +174,19 @@ function idsOf(all: readonly Adding[]): string[] {
 }
 
 /** Gives the jobs their outcomes, and stops after a part that has an error. */
-async function addAll(store: Store, all: Adding[], transaction?: unknown): Promise<Adding[]> {
+async function addAll(store: Store, all: Adding[], options: AddOptions = {}): Promise<Adding[]> {
   const deduplicates = all.some(({ form }) => form.label.opts.deduplication);
   for (const part of all.length === 1
     ? [all]
     : inParts(all, deduplicates ? { ...PART, newFilter: canShareCommit } : PART)) {
     const order = store.events.nextOrder();
     for (const each of part) each.outcome = each.job = undefined;
-    await push(store, deduplicates ? withoutTwins(part) : part, transaction);
-    if (deduplicates) await addAll(store, await afterAdding(store, part, (key) => addSuccessor(store, key)));
+    await push(store, deduplicates ? withoutTwins(part) : part, options);
+    const again = deduplicates ? await afterAdding(store, part, (key) => addSuccessor(store, key)) : [];
     // A transaction may still be rolled back.
-    if (transaction === undefined) for (const each of part) announce(store, each, order);
+    if (options.transaction === undefined)
+      for (const each of part) if (!again.includes(each)) announce(store, each, order);
+    if (again.length > 0) await addAll(store, again, options);
     if (part.some(errorOf)) break;
   }
   return all;
@@ -222,7 +214,11 @@ function announce({ events }: Store, adding: Adding, order: number): void {
   }
 }
 
-async function push(store: Store, part: readonly Adding[], transaction: unknown): Promise<void> {
+async function push(
+  store: Store,
+  part: readonly Adding[],
+  { transaction, maxLockWaitMs }: AddOptions,
+): Promise<void> {
   const { connection, browser, failedJobs } = store;
   const extra =
     browser && failedJobs
@@ -232,6 +228,8 @@ async function push(store: Store, part: readonly Adding[], transaction: unknown)
       : { track: true, transaction };
   const send = async (jobs: readonly NewJob[], options?: CommitOptions) => {
     part.forEach((each, index) => (each.nativeId = (each.job = jobs[index])?.id));
+    if (maxLockWaitMs && connection.backend.capabilities.transactionalPush && !part.every(isUnconditional))
+      for (const job of jobs) Object.assign(job, { maxLockWaitMs });
     const attempt = () => storeOpen(store, part, options);
     await (transaction === undefined ? store.calls.outlast(attempt) : attempt());
     return part.map(({ outcome }) => outcome as StoreOutcome);
@@ -261,7 +259,9 @@ async function storeOpen(store: Store, part: readonly Adding[], options?: Commit
   const { connection } = store;
   const unknown = part.filter(({ outcome }) => outcome?.status === 'unknown');
   if (unknown.length > 0) await confirm(store, unknown);
-  const open = part.filter((each) => each.outcome === undefined || isOutage(errorOf(each)));
+  const open = part.filter(
+    (each) => each.outcome === undefined || (isOutage(errorOf(each)) && !mayHaveRun(each)),
+  );
   if (open.length === 0) return;
   const jobs = open.map(({ job }) => job as NewJob);
   const outcomes = await (open.every(isUnconditional)
@@ -269,12 +269,18 @@ async function storeOpen(store: Store, part: readonly Adding[], options?: Commit
     : connection.feature(Keys).store(jobs, options, ruleOf(store, open)));
   for (const [index, each] of open.entries()) {
     const [before, outcome] = [each.outcome?.status, outcomes[index]];
-    // A request that was not sent says nothing about an earlier one.
-    const isUnsent = outcome?.status === 'refused' && isOutage(outcome.error);
-    if (before !== 'applied' && !(before === 'unknown' && isUnsent)) each.outcome = outcome;
+    // A rejected request says nothing about an earlier one.
+    if (before !== 'applied' && !(before === 'unknown' && outcome?.status === 'refused'))
+      each.outcome = outcome;
   }
-  const outage = open.map(errorOf).find(isOutage);
+  const outage = outcomes.map((outcome) => 'error' in outcome && outcome.error).find(isOutage);
   if (outage !== undefined) throw outage;
+}
+
+/** A slow server usually still applies a request, and this job leaves no trace. ioredis repeats only after a lost connection. */
+function mayHaveRun({ form, outcome }: Adding): boolean {
+  const isLate = outcome?.status === 'unknown' && hasCause(outcome.error, 'code', /^ETIMEDOUT$/);
+  return isLate && keepOf(form.label.opts.removeOnComplete).count === 0;
 }
 
 /** Looks for the jobs of a request that got no reply. A broker gets them again, and a job's status stops its copy. */
@@ -289,7 +295,7 @@ async function confirm(store: Store, unknown: readonly Adding[]): Promise<void> 
   );
   const stored = unknown.filter((_, index) => found[index]);
   for (const each of stored.concat(stored.some(isUnconditional) ? together : []))
-    each.outcome = { status: 'applied' };
+    Object.assign(each, { outcome: { status: 'applied' }, isConfirmed: true });
 }
 
 function ruleOf(store: Store, part: readonly Adding[]): KeyRule {

@@ -1,7 +1,8 @@
 import { DeferJobException, FailJobException, type QueuedJob } from '../contract/index.js';
-import type { InFlight } from '../internal/in-flight.js';
+import { Batcher } from '../internal/batcher.js';
 import { hasObservable, type JobDelivery, notSubscribed } from '../jobs/index.js';
 import { errorText, failureOf } from '../queue/index.js';
+import { CALL_BYTES, UNORDERED } from './calls.js';
 import { isNamed, UnrecoverableError, warnOnce } from './errors.js';
 import { type Entry, entryOfBody } from './find-jobs.js';
 import { assertChildrenDone } from './flow-children.js';
@@ -34,7 +35,9 @@ export class Attempt implements Activity {
   notes: Notes = {};
   hasNotes = false;
   isDiscarded = false;
-  writes: InFlight | undefined;
+  #changes: Batcher<(notes: Notes) => Notes, undefined> | undefined;
+  /** The last write of the job's methods. The attempt waits for it, even if the processor does not. */
+  #written: Promise<unknown> | undefined;
   dueAt: number | undefined;
   /** The result as JSON. */
   result = 'null';
@@ -62,6 +65,26 @@ export class Attempt implements Activity {
       this.#reject = reject;
       this.#run(processor, data).then(resolve, reject);
     });
+  }
+
+  /** Applies the changes of the job's methods in order. Those that are made during a write share the next one. */
+  async annotate(...[change, bytes, after]: Parameters<Activity['annotate']>): Promise<void> {
+    const { store, entry } = this;
+    if (this.isAbandoned) throw new Error('Connection is closed.');
+    const { leave } = store.calls.enter(UNORDERED, CALL_BYTES + bytes);
+    this.hasNotes = true;
+    this.#changes ??= new Batcher({
+      overlap: 'never',
+      send: async (all) => {
+        await store.annotate(entry.nativeId, (first) =>
+          all.reduce((notes, each) => ({ ...notes, ...each(notes), end: undefined }), first),
+        );
+        return all.map(() => undefined);
+      },
+    });
+    const writing = this.#changes.add(change).then(() => after?.(store, entry));
+    this.#written = writing.then(leave, leave);
+    await writing;
   }
 
   /** Ends the attempt without waiting for its processor. */
@@ -97,7 +120,7 @@ export class Attempt implements Activity {
       }
     } catch (error) {
       if (this.isAbandoned) throw error;
-      await this.writes?.ended();
+      await this.#written;
       if (isNamed(error, 'RateLimitError')) {
         this.dueAt ??= 0;
         // This worker may not have seen a new global rate yet.
@@ -108,7 +131,7 @@ export class Attempt implements Activity {
     } finally {
       processors.running -= 1;
       job.setActivity(undefined);
-      if (this.writes !== undefined) await this.writes.ended();
+      if (this.#written !== undefined) await this.#written;
     }
     const delay = Math.max(this.dueAt - Date.now(), 0);
     await this.#note(job, { delay, spent: this.#spentByDeferral });
@@ -220,7 +243,6 @@ export class Attempt implements Activity {
   async #write(notes: Notes): Promise<void> {
     if (this.isAbandoned) return;
     this.hasNotes = true;
-    const { store, entry, owner } = this;
-    await store.calls.outlast(() => store.annotate(entry.nativeId, () => notes)).catch(owner.emitAsError);
+    await this.store.annotate(this.entry.nativeId, () => notes).catch(this.owner.emitAsError);
   }
 }

@@ -8,8 +8,10 @@ import { backoffMs, sleep } from '../internal/time.js';
 /** What a call uses, and how. Calls that use a resource in the same way run together, unless that way is `alone`. */
 export type Scope = readonly (readonly [resource: string, use: string])[];
 
-export const WHOLE_QUEUE: Scope = [['queue', 'alone']];
-export const READING: Scope = [['queue', 'read']];
+// Adds have their own resource, so that a slow call can let them pass and still hold up the other calls.
+export const ADDING: Scope = [['adds', 'add']];
+export const WHOLE_QUEUE: Scope = Object.entries({ queue: 'alone', adds: 'alone' });
+export const READING: Scope = Object.entries({ queue: 'read', adds: 'read' });
 export const SOME_JOBS: Scope = [['queue', 'jobs']];
 export const UNORDERED: Scope = [];
 
@@ -19,6 +21,23 @@ export const JOBS_IN_TURN = 1_000;
 /** A deduplication id or a scheduler may stand for any job, so calls that look jobs up in different ways take turns. */
 export function oneJob(id: string | undefined, use: 'read' | 'alone' = 'alone'): Scope {
   return [...SOME_JOBS, [`job:${id}`, use], ['lookup', 'job']];
+}
+
+export function deduplicationScope(id: string | undefined): Scope {
+  return [...SOME_JOBS, [`deduplication:${id}`, 'alone'], ['lookup', 'deduplication']];
+}
+
+/** For a call that puts a job behind the waiting ones. */
+export function movingJob(id: string | undefined): Scope {
+  return [...oneJob(id), ['adds', 'move']];
+}
+
+/** How a long call gives way. */
+export interface Place {
+  /** Lets all later calls pass. */
+  leave(): void;
+  /** Lets later adds pass in a second. Call it once their jobs can no longer be changed by this call. */
+  yieldToAdds(): void;
 }
 
 /** Yields the milliseconds of each further reconnect that a call with this error waits for. */
@@ -34,15 +53,27 @@ interface Group {
   onEnd?: () => void;
 }
 
+const YIELD_MS = 1_000;
 const RETRY = { firstMs: 20, longestMs: 500, jitter: true };
 const REDIS_OUTAGES = ['LOADING', 'READONLY', 'MASTERDOWN', 'CLUSTERDOWN', 'TRYAGAIN'];
+/** The codes of a wrong password, database or certificate in SQL and TLS. */
+const MISCONFIGURED = /^(28...|3D000)$|ACCESS_DENIED|BAD_DB|CANTOPEN|CERT/;
 /** The estimated memory of a waiting call or job without its data, and the most that a queue holds in an outage. */
 export const CALL_BYTES = 2_000;
 const MAX_WAITING_BYTES = 100_000_000;
 
+export function hasCause(error: unknown, field: string, pattern: RegExp): boolean {
+  return (
+    error instanceof Error &&
+    (pattern.test(String(Reflect.get(error, field))) || hasCause(error.cause, field, pattern))
+  );
+}
+
 /** A full server, a wrong password or a missing permission does not go away by waiting. */
 export function isOutage(error: unknown): error is QueueServerException {
   if (!(error instanceof QueueServerException)) return false;
+  // A transaction that holds the only connection may be waiting for this call.
+  if (hasCause(error, 'code', MISCONFIGURED) || hasCause(error, 'reason', /^held$/)) return false;
   const reply = replyCodeOf(error.cause);
   return reply === undefined ? !(error instanceof ServerRefused) : REDIS_OUTAGES.includes(reply);
 }
@@ -83,32 +114,39 @@ export class Calls {
     const leave = (): void => {
       this.#bytes -= bytes;
       bytes = 0;
-      for (const group of groups.splice(0)) {
-        if ((group.calls -= 1) > 0) continue;
-        if (group.onEnd) group.onEnd();
-        else this.#lastGroups.delete(group.resource);
-      }
+      for (const group of groups.splice(0)) this.#leave(group);
     };
     const mustWait = groups.some(({ turn }) => turn);
     const turn = mustWait ? Promise.all(groups.flatMap((group) => group.turn ?? [])) : undefined;
-    return { serial: (this.#serial += 1), turn, leave };
+    return { serial: (this.#serial += 1), turn, leave, groups };
   }
 
-  /** `work` must be safe to repeat. It can let later calls pass before it has ended. */
-  async run<T>(scope: Scope, work: (letPass: () => void) => T | Promise<T>): Promise<T> {
-    const { serial, turn, leave } = this.enter(scope);
+  /** `work` must be safe to repeat. */
+  async run<T>(scope: Scope, work: (place: Place) => T | Promise<T>): Promise<T> {
+    const { serial, turn, leave, groups } = this.enter(scope);
+    let timer: NodeJS.Timeout | undefined;
+    const leaveAdds = async (): Promise<void> => {
+      const adds = groups.find(({ resource }) => resource === 'adds');
+      await adds?.turn;
+      if (adds === undefined || !groups.includes(adds) || this.isInOutage) return;
+      groups.splice(groups.indexOf(adds), 1);
+      this.#leave(adds);
+    };
+    const yieldToAdds = (): void => void (timer ??= setTimeout(() => void leaveAdds(), YIELD_MS));
     try {
+      if (scope === READING) yieldToAdds();
       if (turn !== undefined) await turn;
-      this.assertWaiting(serial);
-      return await this.outlast(() => work(leave));
+      if (this.timeoutOf(serial)) throw this.timeoutOf(serial);
+      return await this.outlast(() => work({ leave, yieldToAdds }));
     } finally {
+      clearTimeout(timer);
       leave();
     }
   }
 
   /** When a call gives up on an outage, so do those behind it. Otherwise their waits would add up. */
-  assertWaiting(serial: number): void {
-    if (this.#timeout && serial <= this.#timeout.serial) throw this.#timeout.error;
+  timeoutOf(serial: number): Error | undefined {
+    return this.#timeout && serial <= this.#timeout.serial ? this.#timeout.error : undefined;
   }
 
   /** Repeats `work` until an outage has ended, or until the connection's settings say to give up. */
@@ -120,7 +158,8 @@ export class Calls {
         try {
           return await work();
         } catch (error) {
-          if (!isOutage(error)) throw error;
+          // A nested call may have given up already.
+          if (!isOutage(error) || error === this.#timeout?.error) throw error;
           this.#outage = error;
           if ((failures += 1) === 1 && (this.#retrying += 1) === 1) this.report(error);
           waits ??= this.patience(error);
@@ -136,6 +175,12 @@ export class Calls {
   #giveUp(error: Error): never {
     this.#timeout = { serial: this.#serial, error };
     throw error;
+  }
+
+  #leave(group: Group): void {
+    if ((group.calls -= 1) > 0) return;
+    if (group.onEnd) group.onEnd();
+    else this.#lastGroups.delete(group.resource);
   }
 
   #join(resource: string, use: string): Group {

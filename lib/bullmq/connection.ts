@@ -50,6 +50,8 @@ export interface SharedClient {
 const BACKEND_PATIENCE_MS = 60_000;
 /** The bounds of BullMQ's default `retryStrategy`. */
 const RECONNECT = { firstMs: 1_000, longestMs: 20_000 };
+/** ioredis waits for a stalled server without a limit. A request that timed out would leave its outcome unknown. */
+const COMMAND_TIMEOUT_MS = 30_000;
 const DEFAULT_LOCK_MS = 30_000;
 /** The options of each job decide what is removed. */
 export const KEEP_ALL = { maxAgeSeconds: MAX_DELAY_SECONDS, maxCount: 2 ** 31 - 1 };
@@ -121,7 +123,9 @@ function* reconnects(connection: ConnectionOptions, error: Error): Generator<num
 }
 
 function redisOf(connection: RedisOptions, lockMs: number): BackendFactory {
-  const settings = { leaseSeconds: lockMs / 1_000, failedJobs: KEEP_ALL };
+  const { enableOfflineQueue, commandTimeout } = connection['options'] ?? connection;
+  const waits = enableOfflineQueue !== false && !commandTimeout && { commandTimeoutMs: COMMAND_TIMEOUT_MS };
+  const settings = { leaseSeconds: lockMs / 1_000, failedJobs: KEEP_ALL, ...waits };
   if (typeof connection['defineCommand'] === 'function')
     return redis({ ...settings, client: connection as never });
   if (typeof connection['connect'] === 'function' || 'connectionString' in connection)

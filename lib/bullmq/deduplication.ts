@@ -19,6 +19,9 @@ export interface Adding {
   /** The id of the job that has its deduplication id, and whether that job is running. */
   holder?: string | undefined;
   isHolderActive?: boolean;
+  /** It was found after a lost reply. A separate state store has then taken back `original`, its deduplication id. */
+  isConfirmed?: true;
+  original?: { readonly before: string | undefined; readonly value: Original };
   /** The job that it replaces or reschedules. */
   delayed?: Entry | undefined;
   /** The id of the job that it has replaced, which may be a twin. */
@@ -113,6 +116,7 @@ export async function takeDeduplicationId(
     until: ttl ? until : undefined,
     delay: form.label.opts.delay,
   };
+  adding.original = { before: original?.id, value: next };
   const hold = store.originals.holdOf(
     key,
     view,
@@ -157,9 +161,13 @@ export async function afterAdding(
 }
 
 async function applyRule(store: Store, adding: Adding, addSuccessor: AddSuccessor): Promise<void> {
-  const { form, outcome, holder, delayed, twins } = adding;
+  const { form, outcome, holder, delayed, twins, original } = adding;
   const { id, ttl = 0, extend, replace, keepLastIfActive } = ruleOf(adding);
   const key = digestOf(String(id));
+  if (adding.isConfirmed && store.originals.client.commits.backend === null)
+    await store.originals.update(key, (stored) =>
+      stored?.id === original?.before ? original?.value : undefined,
+    );
   if (outcome?.status === 'applied' && delayed) await deleteJob(store, delayed);
   if (outcome?.status !== 'duplicate' || holder === undefined) return;
   if (delayed)

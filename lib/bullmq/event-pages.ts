@@ -36,6 +36,8 @@ export interface Page {
 /** How long events are gathered, with a listener and without one. */
 const WRITE_MS = 25;
 const UNHEARD_MS = 250;
+/** More events would outlive garbage collections, which slows a busy process. */
+const MAX_WAITING = 1_000;
 /** How long a page and the mark of a listener last. */
 export const KEPT_MS = 60_000;
 const MAX_BYTES = 256 * 1_024;
@@ -72,6 +74,7 @@ export class EventPages {
 
   publish(name: string, jobId: string | null, args?: object, order = this.nextOrder()): void {
     this.#waiting.push([name, jobId, args ?? null, order, Math.ceil(performance.now())]);
+    if (this.#waiting.length === MAX_WAITING) this.#wakeup.wake();
     this.#writing ??= this.#writeAll();
   }
 

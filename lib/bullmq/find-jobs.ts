@@ -116,7 +116,7 @@ export async function findJob(store: Store, id: string | undefined): Promise<Ent
   return found ?? (await deadLetters(store)).find((entry) => entry.id === id) ?? null;
 }
 
-export async function findByOwnId(store: Store, id: string): Promise<Entry | null> {
+async function findByOwnId(store: Store, id: string): Promise<Entry | null> {
   // The retry of a completed job passes its id to a new job, which may happen between the two lookups.
   for (let missed: string | undefined; ;) {
     const holder = await store.client.queue.find(keyOf(id), { queue: store.queue });

@@ -1,9 +1,8 @@
 import { InvalidQueueArgumentException } from '../contract/index.js';
 import { allowProxies, markTarget } from '../internal/bind-members.js';
-import { InFlight } from '../internal/in-flight.js';
 import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
 import type { JobDelivery } from '../jobs/index.js';
-import { oneJob, READING, type Scope, UNORDERED } from './calls.js';
+import { deduplicationScope, movingJob, oneJob, READING, UNORDERED } from './calls.js';
 import { delayJob, markNotes, removeById } from './change-job.js';
 import type { Untyped } from './connection.js';
 import { missingJob, ownedByScheduler, wrongState } from './errors.js';
@@ -28,10 +27,12 @@ export interface RetryOptions {
 export interface Activity {
   readonly entry: Entry;
   view: JobDelivery | undefined;
-  hasNotes: boolean;
   isDiscarded: boolean;
-  /** The writes of the job's methods. The attempt waits for them, even if the processor does not. */
-  writes: InFlight | undefined;
+  annotate(
+    change: (notes: Notes) => Notes,
+    bytes: number,
+    after?: (store: Store, entry: Entry) => unknown,
+  ): Promise<void>;
   /** The job is requeued for this time when its processor has ended. */
   dueAt: number | undefined;
 }
@@ -232,6 +233,7 @@ export class Job<
     const data = JSON.parse(text) as JobProgress;
     await this.#annotate(
       'updateProgress',
+      text.length,
       () => ({ progress: data }),
       ({ events }, { id }) => events.publish('progress', id, { data }),
     );
@@ -242,7 +244,7 @@ export class Job<
     const text = JSON.stringify(data) ?? '{}';
     assertFits('updateData()', JSON.stringify(text));
     Object.defineProperty(this, 'data', { value: data, enumerable: true, writable: true });
-    await this.#annotate('updateData', () => ({ data: text }), markNotes);
+    await this.#annotate('updateData', text.length, () => ({ data: text }), markNotes);
   }
 
   /** Call it in the processor. If this attempt fails, the job is not retried. */
@@ -255,7 +257,7 @@ export class Job<
     assertFits('log()', JSON.stringify([String(line)]));
     const stamp = [Date.now(), this.#activity?.view?.attempts ?? this.attemptsMade] as const;
     let count = 0;
-    await this.#annotate('addLog', (notes) => {
+    await this.#annotate('addLog', String(line).length, (notes) => {
       const logs = lastFitting(
         [...(notes.logs ?? []), String(line)].slice(-(this.opts.keepLogs ?? 0)),
         MAX_NOTE_BYTES,
@@ -267,7 +269,7 @@ export class Job<
   }
 
   async clearLogs(keepLogs = 0): Promise<void> {
-    await this.#annotate('clearLogs', ({ logs = [] }) => ({
+    await this.#annotate('clearLogs', 0, ({ logs = [] }) => ({
       logs: keepLogs > 0 ? logs.slice(-keepLogs) : [],
     }));
   }
@@ -282,15 +284,16 @@ export class Job<
   }
 
   removeDeduplicationKey(): Promise<boolean> {
-    return this.#queue.withStore((store) => releaseOriginal(store, { id: this.id ?? '', label: this }));
+    return this.#queue.withStore(
+      (store) => releaseOriginal(store, { id: this.id ?? '', label: this }),
+      deduplicationScope(this.deduplicationId),
+    );
   }
 
   /** Runs a finished job again. Its attempts keep counting, unless you reset them. */
   async retry(state: FinishedStatus = 'failed', options: RetryOptions = {}): Promise<void> {
-    // A repetition after an outage must not retry a later failure.
-    let seen: Entry | undefined;
     await this.#change(state, 'reprocessJob', (store, entry) =>
-      retryJob(store, (seen ??= entry), loadJob.bind(null, this.#queue), resetsOf(options)),
+      retryJob(store, entry, loadJob.bind(null, this.#queue), resetsOf(options)),
     );
     Object.assign(
       this,
@@ -343,36 +346,37 @@ export class Job<
 
   #annotate(
     operation: string,
+    bytes: number,
     change: (notes: Notes) => Notes,
     after?: (store: Store, entry: Entry) => unknown,
   ): Promise<void> {
     const activity = this.#activity;
-    const write = async (store: Store): Promise<void> => {
-      const entry = activity?.entry ?? (await findJob(store, this.id));
+    if (activity !== undefined) return activity.annotate(change, bytes, after);
+    return this.#queue.withStore(async (store) => {
+      const entry = await findJob(store, this.id);
       if (entry === null && operation === 'clearLogs') return;
       if (entry === null) throw missingJob(this.id, operation);
       const end = hasEnded(entry.state) ? { state: entry.state, at: entry.at ?? Date.now() } : undefined;
       const delay = entry.state === 'delayed' && { delay: entry.label.opts.delay ?? 0 };
       await store.annotate(entry.nativeId, (notes) => ({ ...delay, ...notes, ...change(notes), end }));
       await after?.(store, entry);
-    };
-    if (activity === undefined) return this.#queue.withStore(write, oneJob(this.id));
-    activity.hasNotes = true;
-    // Logs and progress share their writes. But data that is written again after an outage must not replace later data.
-    const scope: Scope = operation === 'updateData' ? [[`data:${this.id}`, 'alone']] : UNORDERED;
-    return (activity.writes ??= new InFlight()).track(this.#queue.withStore(write, scope));
+    }, oneJob(this.id));
   }
 
   #change(
     state: JobState,
     operation: string,
     apply: (store: Store, entry: Entry) => Promise<boolean>,
-    scope?: Scope,
+    scope = movingJob(this.id),
   ): Promise<void> {
     return this.#queue.withStore(async (store) => {
       const entry = await findJob(store, this.id);
       if (entry === null && operation !== 'promote') throw missingJob(this.id, operation);
-      if (entry?.state !== state || !(await apply(store, entry))) throw wrongState(this.id, state, operation);
+      let tries = 0;
+      const isApplied =
+        entry?.state === state && (await store.calls.outlast(() => ((tries += 1), apply(store, entry))));
+      // After a lost reply, the job has usually left its state because of the first try.
+      if (!isApplied && tries <= 1) throw wrongState(this.id, state, operation);
     }, scope);
   }
 }

@@ -4,7 +4,7 @@ import { allowProxies, markTarget } from '../internal/bind-members.js';
 import { endsWithin } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
-import { READING, type Scope, WHOLE_QUEUE } from './calls.js';
+import { type Place, READING, type Scope, WHOLE_QUEUE } from './calls.js';
 import { type QueueBaseOptions, shareStore, type Untyped } from './connection.js';
 import { unsupported } from './job-options.js';
 import { openRedisClient } from './redis-client.js';
@@ -124,11 +124,8 @@ export abstract class QueueBase<
   }
 
   /** @internal Runs a call in its turn, and again after an outage. It must not wait for a job or for another call. */
-  withStore<T>(
-    work: (store: Store, letPass: () => void) => T | Promise<T>,
-    scope: Scope = WHOLE_QUEUE,
-  ): Promise<T> {
-    return this.useStore((store) => store.calls.run(scope, (letPass) => work(store, letPass)));
+  withStore<T>(work: (store: Store, place: Place) => T | Promise<T>, scope: Scope = WHOLE_QUEUE): Promise<T> {
+    return this.useStore((store) => store.calls.run(scope, (place) => work(store, place)));
   }
 
   /** @internal Like `withStore()`, for a call that changes nothing. */

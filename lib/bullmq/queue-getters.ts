@@ -1,6 +1,6 @@
 import { parseArgument } from '../contract/index.js';
 import { oneOf } from '../internal/options.js';
-import { oneJob } from './calls.js';
+import { deduplicationScope, oneJob } from './calls.js';
 import type { Untyped } from './connection.js';
 import { holderOf } from './deduplication.js';
 import { countJobs, type Entry, findJob, firstJobs, jobsInRange, pagesOf, rangeOf } from './find-jobs.js';
@@ -165,17 +165,21 @@ export abstract class QueueGetters<
   }
 
   getJobLogs(jobId: string, start = 0, end = -1, asc = true): Promise<{ logs: string[]; count: number }> {
-    return this.readStore(async (store) => {
-      const entry = await findJob(store, jobId);
-      const logs = (entry && (await store.notes.read(entry.nativeId)).value?.logs) ?? [];
-      return { logs: rangeOf(asc ? logs : logs.toReversed(), start, end), count: logs.length };
-    });
+    return this.withStore(
+      async (store) => {
+        const entry = await findJob(store, jobId);
+        const logs = (entry && (await store.notes.read(entry.nativeId)).value?.logs) ?? [];
+        return { logs: rangeOf(asc ? logs : logs.toReversed(), start, end), count: logs.length };
+      },
+      oneJob(jobId, 'read'),
+    );
   }
 
   getDeduplicationJobId(id: string): Promise<string | null> {
-    return this.readStore(async (store) => {
-      return holderOf(store, await store.originals.read(digestOf(String(id))));
-    });
+    return this.withStore(
+      async (store) => holderOf(store, await store.originals.read(digestOf(String(id)))),
+      deduplicationScope(id),
+    );
   }
 
   isPaused(): Promise<boolean> {

@@ -3,7 +3,7 @@ import { allowProxies } from '../internal/bind-members.js';
 import { finite } from '../internal/options.js';
 import type { Records } from '../state/index.js';
 import { addJobs, assertAddable } from './add-jobs.js';
-import { JOBS_IN_TURN, oneJob } from './calls.js';
+import { deduplicationScope, JOBS_IN_TURN, oneJob } from './calls.js';
 import { delayJob, removeById } from './change-job.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
 import { type Entry, firstJobs, hasEnded } from './find-jobs.js';
@@ -166,7 +166,7 @@ export class Queue<
       (hasEnded(state) ? at : label.opts.timestamp || pushedAt) <= before;
     let old: Entry[] | undefined;
     const ids: string[] = [];
-    await this.withStore(async (store, letPass) => {
+    await this.withStore(async (store, place) => {
       const state = stateOf(type);
       old ??= state ? await firstJobs(store, state, limit > 0 ? limit : Infinity, true, isOld) : [];
       await removeParentsOf(store, old);
@@ -174,7 +174,7 @@ export class Queue<
         const removed = await inParts(old.slice(0, JOBS_IN_TURN), (entry) => removeJob(store, entry));
         ids.push(...removed.map(({ id }) => id));
         old.splice(0, JOBS_IN_TURN);
-        if (ids.length >= 10 * JOBS_IN_TURN) letPass();
+        if (ids.length >= 10 * JOBS_IN_TURN) place.leave();
       }
       store.events.publish('cleaned', null, { count: String(ids.length) });
     });
@@ -212,10 +212,12 @@ export class Queue<
   }
 
   promoteJobs(_options?: { count?: number }): Promise<void> {
-    return this.withStore(async (store, letPass) => {
-      for (const [index, entry] of (await firstJobs(store, 'delayed', Infinity, true)).entries()) {
-        if (index === JOBS_IN_TURN) letPass();
-        await delayJob(store, entry, 0);
+    return this.withStore(async (store, place) => {
+      const delayed = await firstJobs(store, 'delayed', Infinity, true);
+      place.yieldToAdds();
+      for (const [index, entry] of delayed.entries()) {
+        if (index === JOBS_IN_TURN) place.leave();
+        await store.calls.outlast(() => delayJob(store, entry, 0));
       }
     });
   }
@@ -257,7 +259,10 @@ export class Queue<
   }
 
   removeDeduplicationKey(id: string): Promise<number> {
-    return this.withStore((store) => deleteRecord(store.originals, digestOf(String(id))));
+    return this.withStore(
+      (store) => deleteRecord(store.originals, digestOf(String(id))),
+      deduplicationScope(id),
+    );
   }
 }
 

@@ -4,7 +4,7 @@ import { type KeyRule, Keys } from '../features/keys/index.js';
 import { Tracker, trackingFailedJobs, untilSettled } from '../features/tracking/index.js';
 import { backoffMs, sleep } from '../internal/time.js';
 import { requestOf } from '../queue/index.js';
-import { JOBS_IN_TURN } from './calls.js';
+import { JOBS_IN_TURN, type Place } from './calls.js';
 import { deadLetters, type Entry, findNative, firstJobs, hasEnded, hasSameEnd } from './find-jobs.js';
 import { unsupported, USE_FLOWS } from './job-options.js';
 import { deleteJob } from './remove-jobs.js';
@@ -27,15 +27,16 @@ export function retryingJobs(load: Load, state: FinishedStatus, timestamp: numbe
     // The server's clock may be ahead. The notes have the worker's time, which BullMQ compares.
     return ((await store.notes.read(nativeId)).value?.end?.at ?? 0) <= calledAt;
   };
-  return async (store: Store, letPass: () => void): Promise<void> => {
+  return async (store: Store, place: Place): Promise<void> => {
     if (!hasEnded(state))
       throw unsupported('Retrying jobs that have not finished', "Pass the state 'failed' or 'completed'.");
+    place.yieldToAdds();
     left ??= [
       ...(await firstJobs(store, state, Infinity, false)),
       ...(state === 'failed' ? await deadLetters(store) : []),
     ];
     for (const total = left.length; left.length > 0; left.pop()) {
-      if (total - left.length === JOBS_IN_TURN) letPass();
+      if (total - left.length === JOBS_IN_TURN) place.leave();
       const oldest = left.at(-1) as Entry;
       if (await isInTime(store, oldest)) await retryJob(store, oldest, load);
     }

@@ -13,6 +13,7 @@ import {
   Tracker,
   UNFINISHED_SECONDS,
 } from '../features/tracking/index.js';
+import { uniqueText } from '../internal/random.js';
 import type { QueueClient } from '../module/connect-queue.js';
 import type { QueueConnection } from '../queue/index.js';
 import { Records, type RecordType } from '../state/index.js';
@@ -32,6 +33,8 @@ export type JobProgress = string | boolean | number | object;
 
 /** What BullMQ shows of a job and a native job lacks. A job that just succeeds has no notes. */
 export interface Notes extends NotedLog {
+  /** Identifies the last change. */
+  readonly write?: string;
   /** The JSON of `updateData()`. */
   readonly data?: string;
   readonly progress?: JobProgress;
@@ -122,8 +125,11 @@ export class Store {
     return new Records(() => this.connection.state('A BullMQ class'), type);
   }
 
-  async annotate(nativeId: string, change: (notes: Notes) => Notes): Promise<Notes> {
-    const { value } = await this.notes.update(nativeId, (notes) => ({ ...notes, ...change(notes ?? {}) }));
-    return value ?? {};
+  /** It waits out an outage, and applies the change once even if a reply is lost. */
+  async annotate(nativeId: string, change: (notes: Notes) => Notes): Promise<void> {
+    const write = uniqueText();
+    const once = (notes: Notes | null) =>
+      notes?.write === write ? undefined : { ...notes, ...change(notes ?? {}), write };
+    await this.calls.outlast(() => this.notes.update(nativeId, once));
   }
 }

@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { allowProxies } from '../internal/bind-members.js';
+import { endsWithin } from '../internal/deadline.js';
 import { unlessAborted } from '../internal/time.js';
 import { withDefaults } from '../module/configuration/option.js';
 import { WORKER_OPTIONS } from '../module/configuration/worker-options.js';
@@ -44,6 +45,8 @@ export interface WorkerListener<Data = Untyped, Result = Untyped, Name extends s
 
 /** The queue is checked for `drained` when no job has ended for this long. */
 const IDLE_MS = 20;
+/** How long `close(true)` waits for the requests in flight. */
+const FORCED_CLOSE_MS = 2_000;
 /** How soon a worker that waits for its limiter notices `removeRateLimitKey()`. */
 const LONGEST_HOLD_MS = 30_000;
 /** Every other warning or error of the native worker becomes an `error` event. */
@@ -168,7 +171,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
       for (const attempt of this.#attempts?.running.keys() ?? []) attempt.abandon();
     }
     if (this.closing) return this.closing;
-    this.closing = this.#close();
+    this.closing = this.#close(force);
     this.emit('closing', 'closing queue');
     return this.closing;
   }
@@ -188,14 +191,14 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     for (const { controller } of this.#attempts?.running.keys() ?? []) controller?.abort(reason);
   }
 
-  async #close(): Promise<void> {
+  async #close(force: boolean): Promise<void> {
     this.closeController.abort();
     this.#native?.stopFetching();
     await this.#running?.catch(() => undefined);
     clearTimeout(this.#holdTimer);
     clearTimeout(this.#idleTimer);
-    await this.#report?.stop();
-    await this.releaseStore();
+    const releasing = Promise.resolve(this.#report?.stop()).then(() => this.releaseStore());
+    await (force ? endsWithin(FORCED_CLOSE_MS, releasing) : releasing);
     this.emit('closed');
   }
 

@@ -174,6 +174,8 @@ export class ServerRefused extends QueueServerException {
   readonly code = 'QUEUE_SERVER_REFUSED';
   /** @internal The user lacks a permission. */
   declare isForbidden?: boolean;
+  /** @internal Another transaction holds a row or a unique key. */
+  declare isBlocked?: boolean;
 }
 
 /** Whether a request needs a table or a permission that a deployment without its feature may lack. */

@@ -16,6 +16,8 @@ export interface NewJob {
    * @internal
    */
   readonly runAt?: number | undefined;
+  /** @internal A SQL backend rejects the job if a transaction blocks it for this long. */
+  readonly maxLockWaitMs?: number;
   /** The group in the job's body. Only a backend with the capability `groups` reads it. */
   readonly group?: string | undefined;
 }

@@ -157,7 +157,11 @@ export class Commits {
         const status = outcomes.get(job)?.status;
         const withdrawn =
           status === 'applied' || status === 'unknown' ? [] : applied(creates, created).map(deletionOf);
-        const ended = applied(holds, held).map((hold) => ({
+        // A hold whose reply was lost may have been taken too.
+        const taken = holds.filter(
+          (_, at) => held[at]?.status === 'applied' || held[at]?.status === 'unknown',
+        );
+        const ended = taken.map((hold) => ({
           ...hold,
           ifVersion: hold.meanwhile.version,
           put: status === 'applied' ? hold.put : hold.before,

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Queue, QueueEvents, Worker } from '../../lib/bullmq.js';
 import { ConnectionFailed, connectQueue, OutcomeUnknown, ServerRefused } from '../../lib/index.js';
+import { DeadlineExceeded } from '../../lib/internal/deadline.js';
 import { sleep } from '../../lib/internal/time.js';
 import { deferred } from '../support/eventually.js';
 import { type Interceptor, memoryServers, wrap } from '../support/feature-fixture.js';
@@ -72,6 +73,62 @@ describe('in an outage', () => {
       expect(await dataOf(queue)).toEqual([0, 1, 2, 3]);
     }
   });
+});
+
+describe('after a lost reply', () => {
+  /** Runs a program once for each of its writes, whose reply is then lost. */
+  async function atEachWrite(program: (process, arm: () => void) => Promise<void>) {
+    for (let [nth, left] = [1, 0]; left <= 0; nth += 1) {
+      left = Infinity;
+      const process = (await openServer())(async (name, call) => {
+        const [reply, error] = [await call(), new OutcomeUnknown('No reply.')];
+        if (!/write|store|remove|clear|resched/.test(name) || (left -= 1) !== 0) return reply;
+        return Array.isArray(reply) ? reply.map(() => ({ status: 'unknown', error })) : Promise.reject(error);
+      });
+      await program(process, () => (left = nth));
+    }
+  }
+
+  test.for(['remove', 'drain'])('%s() frees a deduplication id, and add() takes it', (method) =>
+    atEachWrite(async (process, arm) => {
+      const queue = process.queue();
+      const add = (data) => queue.add('a', data, { deduplication: { id: 'one', ttl: 60_000 } });
+      const { id } = await add(1);
+      arm();
+      await queue[method](id);
+      for (const data of [2, 3]) await add(data);
+      expect(await dataOf(queue)).toEqual([2]);
+    }),
+  );
+
+  test('the lines of a log are stored once and in order', () =>
+    atEachWrite(async (process, arm) => {
+      const queue = process.queue();
+      const { id } = await queue.add('a', {});
+      const worker = process.worker(async (job) => {
+        arm();
+        for (const line of 'abc') await sleep(2, void job.log(line));
+      });
+      await new Promise((resolve) => worker.once('completed', resolve));
+      expect((await queue.getJobLogs(id)).logs).toEqual([...'abc']);
+    }));
+
+  test('a job that timed out and leaves no trace is not sent again', async () => {
+    const error = new OutcomeUnknown('Late.', { cause: new DeadlineExceeded(1) });
+    const store = vi.fn(async () => [{ status: 'unknown', error }]);
+    const queue = (await openServer())((name, call) => (name === 'store' ? store() : call())).queue();
+    await expect(queue.add('a', {}, { removeOnComplete: true })).rejects.toBe(error);
+    expect(store).toHaveBeenCalledOnce();
+  });
+});
+
+test('an add passes a slow read and a slow promoteJobs(), which leaves its job alone', async () => {
+  const queue = (await openServer())(slow(2_000, (name) => name === 'rescheduleJob')).queue();
+  const add = (data) => queue.add('a', data, { delay: 60_000 });
+  await add(1);
+  const earlier = Promise.all([queue.promoteJobs(), queue.count()]);
+  expect(await Promise.race([earlier, add(2)])).toMatchObject({ data: 2 });
+  expect(await dataOf(queue)).toEqual([1]);
 });
 
 test('an invalid job does not fail the others of its request', async () => {

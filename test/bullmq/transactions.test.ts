@@ -27,9 +27,11 @@ describeOnEachServer('add() in a transaction', (driver) => {
     expect((await queue.getWaiting()).map(({ data }) => data)).toEqual([1, 3]);
 
     // A call outside the transaction waits for it too, and must not hold up the calls that the transaction awaits.
+    const other = new Queue('mail', { connection: sql({ orm, stateStore: true }) });
+    onTestFinished(() => other.close());
     let blocked;
     await orm.em.fork().transactional(async (transaction) => {
-      await queue.add('a', 4, { jobId: 'y', transaction });
+      await other.add('a', 4, { jobId: 'y', transaction });
       blocked = queue.add('a', 5, { jobId: 'y' });
       await queue.add('a', 6);
     });

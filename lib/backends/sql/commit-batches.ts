@@ -160,6 +160,7 @@ export class CommitBatches {
       acquireTimeoutMs,
       longestLockWaitMs: (changes) =>
         changes.some(({ store }) => store.length > 0) ? commandTimeoutMs : this.client.longestLockWaitMs,
+      maxLockWaitMsOf: ({ store }) => store[0]?.maxLockWaitMs,
       isOfOneRequest: lacksTable,
       onBlocked: ({ ack }) => ack && this.settlements.stopWaitingFor(ack),
       run: async (changes, timeoutMs, wasBlocked) => {

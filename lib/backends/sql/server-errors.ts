@@ -82,7 +82,10 @@ export function translateError(error: unknown, action: string): unknown {
   if (kind === 'unreachable') return new ConnectionFailed(message, { cause });
   if (kind === 'unknown') return new OutcomeUnknown(message, { cause });
   if (kind === 'schema') return new SchemaOutdatedException(message, { cause });
-  return Object.assign(new ServerRefused(message, { cause }), { isForbidden: kind === 'forbidden' });
+  return Object.assign(new ServerRefused(message, { cause }), {
+    isForbidden: kind === 'forbidden',
+    isBlocked: error instanceof Blocked,
+  });
 }
 
 /** Returns the result of a request, or throws its error as `translateError()` does. */

@@ -31,6 +31,8 @@ interface SqlBatcherOptions<Request, Result> extends Omit<
   ) => Promise<readonly Result[]>;
   /** How long a request may wait after `run` rejected with `Blocked`. */
   readonly longestLockWaitMs: (requests: readonly Request[]) => number;
+  /** A shorter limit that one request may have. */
+  readonly maxLockWaitMsOf?: (request: Request) => number | undefined;
   /** True for a request that is more likely than others to have blocked its batch. */
   readonly isSuspect?: (request: Request) => boolean;
   /** True for a further error that a single request may have caused. */
@@ -216,7 +218,10 @@ export class SqlBatcher<Request, Result> extends Batcher<Request, Result> {
   #rejectExpired(): void {
     const now = performance.now();
     this.#blocked = this.#blocked.filter(({ batch, error, deadline }) => {
-      if (deadline > now && !this.#isClosed) return true;
+      const mayWait = batch.some(
+        ({ request, addedAt }) => now - addedAt < (this.#options.maxLockWaitMsOf?.(request) ?? Infinity),
+      );
+      if (deadline > now && mayWait && !this.#isClosed) return true;
       rejectAll(batch, error);
       this.#unblock(batch);
       return false;

@@ -27,6 +27,7 @@ export class StoreBatches {
       sizeOf: storeWeightOf,
       acquireTimeoutMs: settings.acquireTimeoutMs,
       longestLockWaitMs: () => settings.commandTimeoutMs,
+      maxLockWaitMsOf: ([job]) => job?.maxLockWaitMs,
       isSuspect: (jobs) => jobs.some(({ header }) => header.uniqueKey !== null),
       async run(pushes, timeoutMs, wasBlocked) {
         // flat() is many times slower.
