@@ -1,3 +1,4 @@
+import { claimOf } from '../features/tracking/index.js';
 import { BusyMap } from '../internal/busy-map.js';
 import { sleep } from '../internal/time.js';
 import {
@@ -247,8 +248,19 @@ export class Attempts implements Feature, DeliveryScopes {
       if (delivery.definition === this.registry.fallback)
         attempt.job ??= jobOf(this.owner, attempt.entry, attempt.notes);
     }
+    // A worker whose lease had ended has recorded the success, but has not emitted it. A first delivery is only a second message.
+    if (
+      delivery.isSkipped &&
+      state === 'completed' &&
+      delivery.job.header.serial > 1 &&
+      delivery.definition === this.registry.fallback
+    ) {
+      attempt.job = jobOf(this.owner, attempt.entry, attempt.notes);
+      attempt.job.returnvalue = claimOf(delivery)?.view.value?.result ?? null;
+      attempt.result = JSON.stringify(attempt.job.returnvalue);
+    }
     const announce = (): undefined => {
-      if (!delivery.isSkipped || state === 'failed') this.#announce(attempt, state);
+      if (!delivery.isSkipped || state === 'failed' || attempt.job) this.#announce(attempt, state);
     };
     const keep = attempt.keep(state);
     const removing = this.#retention.after(

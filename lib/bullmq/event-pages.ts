@@ -33,7 +33,8 @@ export interface Page {
   readonly time?: number;
 }
 
-/** How long events are gathered, with a listener and without one. */
+/** How long events are gathered: with a listener in this process, with one elsewhere, and without one. */
+const NEARBY_MS = 10;
 const WRITE_MS = 25;
 const UNHEARD_MS = 250;
 /** More events would outlive garbage collections, which slows a busy process. */
@@ -54,6 +55,8 @@ export function eventsIn({ at, outcomes, events, time = 0 }: Page, since: number
 export class EventPages {
   /** The last look has found a listener. */
   isHeard = true;
+  /** The listeners that share this store. They poll as soon as it has written a page. */
+  readonly nearby = new Set<Wakeup>();
   readonly #wakeup = new Wakeup();
   #waiting: QueueEvent[] = [];
   #writing: Promise<void> | undefined;
@@ -92,7 +95,8 @@ export class EventPages {
 
   async #writeAll(): Promise<void> {
     while (this.#waiting.length + this.#flushes.length > 0) {
-      if (this.#flushes.length === 0) await this.#wakeup.wait(this.isHeard ? WRITE_MS : UNHEARD_MS);
+      if (this.#flushes.length === 0)
+        await this.#wakeup.wait(this.nearby.size > 0 ? NEARBY_MS : this.isHeard ? WRITE_MS : UNHEARD_MS);
       const [events, flushes] = [this.#waiting.splice(0), this.#flushes.splice(0)];
       const [id, until] = [randomText(12, 'hex'), performance.now() + KEPT_MS];
       const mayRepeat = (error: unknown): boolean => {
@@ -106,6 +110,7 @@ export class EventPages {
       };
       while (events.length > 0 && (await this.#write(id, events).catch(mayRepeat)))
         await this.#wakeup.wait(UNHEARD_MS);
+      for (const { wake } of this.nearby) wake();
       for (const resolve of flushes) resolve();
     }
     this.#writing = undefined;

@@ -159,8 +159,19 @@ function problemOf({ priority = 0, deduplication, backoff }: JobsOptions): strin
   return priority > PRIORITY_LIMIT + 1 ? `Priority should be between 0 and ${PRIORITY_LIMIT}` : undefined;
 }
 
+/** BullMQ accepts strings of digits for some numbers, and `ConfigService.get<number>()` returns such strings. */
+export function withNumbers<Options>(options: Options, ...names: string[]): Options {
+  for (const name of names) {
+    const value = (options as Record<string, unknown> | undefined)?.[name];
+    if (typeof value === 'string' && /^\d+$/.test(value)) options = { ...options, [name]: Number(value) };
+  }
+  return options;
+}
+
 /** Returns the options as `job.opts` shows them. An application's own keys stay, as they do in BullMQ. */
 export function checkedOptions(call: string, given: JobsOptions): JobsOptions {
+  given = withNumbers(given, 'delay', 'attempts');
+  if (given.backoff) given = { ...given, backoff: withNumbers(given.backoff, 'delay') };
   const problem = problemOf(given);
   if (problem) throw new InvalidQueueArgumentException(problem);
   // Most jobs have few options, so only those are looked at.

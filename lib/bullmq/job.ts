@@ -116,6 +116,16 @@ export class Job<
     );
   }
 
+  /** Rebuilds a job from the result of `asJSON()`. */
+  static fromJSON(queue: QueueBase, json: ReturnType<Job['asJSON']>, jobId?: string): Job {
+    return Object.assign(new Job(queue, json.name, null, json.opts), json, {
+      id: json.id || jobId,
+      data: JSON.parse(json.data ?? '{}'),
+      returnvalue: JSON.parse(json.returnvalue ?? 'null'),
+      stacktrace: JSON.parse(json.stacktrace ?? 'null') ?? [],
+    });
+  }
+
   static create<Data, Added>(
     queue: { add(name: string, data: Data, opts?: JobsOptions): Promise<Added> },
     name: string,
@@ -372,9 +382,14 @@ export class Job<
     return this.#queue.withStore(async (store) => {
       const entry = await findJob(store, this.id);
       if (entry === null && operation !== 'promote') throw missingJob(this.id, operation);
+      // BullMQ calls a due job delayed until a worker has seen it.
+      const isReady = entry?.state === 'waiting' || entry?.state === 'prioritized';
+      const isDue =
+        state === 'delayed' && isReady && this.delay > 0 && this.timestamp + this.delay <= Date.now();
       let tries = 0;
       const isApplied =
-        entry?.state === state && (await store.calls.outlast(() => ((tries += 1), apply(store, entry))));
+        (isDue || entry?.state === state) &&
+        (await store.calls.outlast(() => ((tries += 1), apply(store, entry))));
       // After a lost reply, the job has usually left its state because of the first try.
       if (!isApplied && tries <= 1) throw wrongState(this.id, state, operation);
     }, scope);

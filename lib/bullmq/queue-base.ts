@@ -5,7 +5,7 @@ import { endsWithin } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
 import { type Place, READING, type Scope, WHOLE_QUEUE } from './calls.js';
-import { type QueueBaseOptions, shareStore, type Untyped } from './connection.js';
+import { type QueueBaseOptions, type RedisOptions, shareStore, type Untyped } from './connection.js';
 import { unsupported } from './job-options.js';
 import { openRedisClient } from './redis-client.js';
 import type { Store } from './store.js';
@@ -39,6 +39,7 @@ export abstract class QueueBase<
   /** @internal */
   readonly closeController = new AbortController();
   readonly #shared: ReturnType<typeof shareStore>;
+  readonly #connection: RedisOptions;
   readonly #calls = new InFlight();
   readonly #released = new AbortController();
   #client: Promise<unknown> | undefined;
@@ -58,7 +59,8 @@ export abstract class QueueBase<
     this.name = name;
     this.qualifiedName = `${prefix}:${name}`;
     this.nativeName = queueNameOf(name, prefix);
-    this.#shared = shareStore(opts.connection ?? {}, this.nativeName, lockMs);
+    this.#connection = opts.connection ?? {};
+    this.#shared = shareStore(this.#connection, this.nativeName, lockMs);
     // Every call rejects with an error of the opening.
     this.useStore(({ calls }) => calls.errorListeners.add(this.emitAsError)).catch(() => undefined);
   }
@@ -135,8 +137,13 @@ export abstract class QueueBase<
 
   /** @internal Runs `work` once, outside the order of the calls. */
   useStore<T>(work: (store: Store) => T | Promise<T>): Promise<T> {
-    if (this.#isClosed) return Promise.reject(new Error('Connection is closed.'));
-    return this.#calls.track(this.#shared.opening.then(work));
+    if (!this.#isClosed) return this.#calls.track(this.#shared.opening.then(work));
+    if (this.#connection['status'] !== 'ready') return Promise.reject(new Error('Connection is closed.'));
+    // BullMQ leaves an application's ioredis client open, so a listener can still use the job of a closed worker.
+    const borrowed = shareStore(this.#connection, this.nativeName);
+    return borrowed.opening.then(work).finally(async () => {
+      await borrowed.opening.then(({ events }) => events.flush()).finally(() => borrowed.release());
+    });
   }
 
   /** @internal */

@@ -1,7 +1,7 @@
 import { UnserializableResultException } from '../contract/index.js';
 import { ListFollower } from '../features/tracking/index.js';
 import { allowProxies } from '../internal/bind-members.js';
-import { sleep } from '../internal/time.js';
+import { sleep, Wakeup } from '../internal/time.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
 import { eventsIn, KEPT_MS, type Outcome, type Page, type QueueEvent } from './event-pages.js';
 import { entryOfStatus, hasEnded } from './find-jobs.js';
@@ -110,8 +110,16 @@ export class QueueEvents<Result = Untyped> extends QueueBase<Required<QueueEvent
   }
 
   async #followPages(store: Store, startedAt: number): Promise<void> {
-    while (await sleep(this.#held.length > 0 ? POLL_MS / 2 : POLL_MS, this.closeController.signal))
+    const [{ signal }, wakeup] = [this.closeController, new Wakeup()];
+    signal.addEventListener('abort', wakeup.wake);
+    store.events.nearby.add(wakeup);
+    while (!signal.aborted) {
+      await (this.#held.length > 0 ? sleep(POLL_MS / 2, signal) : wakeup.wait(POLL_MS));
+      // The last poll has the events of the calls before `close()`.
+      if (signal.aborted) await store.events.flush();
       await this.#poll(store, startedAt);
+    }
+    store.events.nearby.delete(wakeup);
   }
 
   async #read({ events, queue }: Store, startedAt: number): Promise<QueueEvent[]> {
@@ -134,17 +142,18 @@ export class QueueEvents<Result = Untyped> extends QueueBase<Required<QueueEvent
   async #poll(store: Store, startedAt: number): Promise<void> {
     try {
       const all = this.#held.concat(await this.#read(store, startedAt)).sort((a, b) => a[3] - b[3]);
-      const needsOrder = this.eventNames().some((name) => !OUTCOME_EVENTS.test(String(name)));
+      const needsOrder =
+        !this.closing && this.eventNames().some((name) => !OUTCOME_EVENTS.test(String(name)));
       const due = all.splice(0, needsOrder ? all.indexOf(this.#held.at(-1) as QueueEvent) + 1 : all.length);
       this.#held = all;
       for (const event of due) this.#emitStored(event);
       if (this.listenerCount('drained') > 0 && due.some(([name]) => name === 'outcome')) {
-        const { ready, reserved } = await store.client.queue.counts(store.queue);
-        if (ready === 0 && !reserved && !all.some(([name]) => name === 'outcome'))
+        const { ready, delayed, reserved } = await store.client.queue.counts(store.queue);
+        if (ready === 0 && !delayed && !reserved && !all.some(([name]) => name === 'outcome'))
           this.emit('drained', this.#nextId());
       }
     } catch (error) {
-      this.emitAsError(error);
+      if (!this.closing) this.emitAsError(error);
       await sleep(PAGE_WAIT_MS, this.closeController.signal);
     }
     for (const [key, { at }] of this.#emitted) {

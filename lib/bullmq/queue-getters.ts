@@ -204,6 +204,9 @@ export abstract class QueueGetters<
 
   /** Returns the milliseconds that are left of the window of the global rate limit or the workers' `limiter`. */
   getRateLimitTtl(maxJobs?: number): Promise<number> {
-    return this.readStore(async ({ rate }) => rate.leftMs(maxJobs || (await rate.readGlobal())?.max));
+    return this.readStore(async ({ rate }) => {
+      await rate.counting;
+      return rate.leftMs(maxJobs || (await rate.readGlobal())?.max);
+    });
   }
 }

@@ -15,6 +15,8 @@ const BLOCKED = Number.MAX_SAFE_INTEGER;
 export class RateWindow {
   /** The global rate when it was last read. */
   global: RateLimiterOptions | null = null;
+  /** Resolves when the latest start under the global rate has been counted. */
+  counting: Promise<unknown> | undefined;
 
   constructor(
     private readonly limits: Limits,
@@ -33,7 +35,7 @@ export class RateWindow {
     if (limiter || !global) return limiter ? this.#count(limiter) : 0;
     const waitMs = await this.leftMs(BLOCKED);
     // Only `getRateLimitTtl()` needs this count, so the job does not wait for it.
-    if (waitMs === 0) this.#count({ ...global, max: BLOCKED }).catch(() => undefined);
+    if (waitMs === 0) this.counting = this.#count({ ...global, max: BLOCKED }).catch(() => undefined);
     return waitMs;
   }
 

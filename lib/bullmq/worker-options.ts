@@ -41,17 +41,18 @@ export interface WorkerOptions extends QueueBaseOptions {
   maxStalledCount?: number;
   maxStartedAttempts?: number;
   metrics?: { maxDataPoints?: number };
+  maximumRateLimitDelay?: number;
   /** The remaining options have no effect. */
   stalledInterval?: number;
   skipStalledCheck?: boolean;
   lockRenewTime?: number;
   drainDelay?: number;
   runRetryDelay?: number;
-  maximumRateLimitDelay?: number;
 }
 
 const CHECKED = v.object({
   metrics: v.optional(v.unknown()),
+  maximumRateLimitDelay: v.optional(v.unknown()),
   limiter: v.nullish(
     v.object({ max: finite('a number of 1 or more', 1), duration: positive('milliseconds') }),
   ),

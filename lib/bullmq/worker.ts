@@ -10,7 +10,7 @@ import { Attempts } from './attempts.js';
 import { UNORDERED } from './calls.js';
 import type { Untyped } from './connection.js';
 import { RateLimitError } from './errors.js';
-import { unsupported } from './job-options.js';
+import { unsupported, withNumbers } from './job-options.js';
 import { warnOfLeftBehind } from './left-behind.js';
 import { NativeHandlers, unlinked } from './native-handlers.js';
 import type { Job } from './public-job.js';
@@ -83,6 +83,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   #idleTimer: NodeJS.Timeout | undefined;
 
   constructor(name: string, processor: Processor<Data, Result, Name>, opts?: WorkerOptions) {
+    if (opts?.limiter) opts = { ...opts, limiter: withNumbers(opts.limiter, 'max', 'duration') };
     checkWorkerOptions(opts);
     if (!processor) throw unsupported('A Worker without a processor', USE_PROCESSOR);
     if (typeof processor !== 'function')
@@ -278,7 +279,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
       this.#holdTimer = undefined;
       void this.#update();
     };
-    this.#holdTimer = setTimeout(release, Math.min(ms, LONGEST_HOLD_MS));
+    this.#holdTimer = setTimeout(release, Math.min(ms, this.opts.maximumRateLimitDelay || LONGEST_HOLD_MS));
     void this.#update();
   }
 

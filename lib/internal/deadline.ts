@@ -4,15 +4,16 @@ export const LONGEST_TIMER_MS = 2_147_483_647;
 const STEPS = 10;
 /** The share of a step that counts when the event loop was blocked. It is not zero, so that every deadline expires. */
 const BLOCKED_SHARE = 0.1;
+const SMALLEST_JUMP_MS = 50;
 
 /**
  * Calls `expired` after `timeoutMs`, unless the returned function cancels it first. Use it for every wait on a server.
  *
  * A plain timer would blame the server for a blocked event loop: it fires before the waiting reply is read, or before the
  * request was even written. Here a block uses up at most a tenth of the timeout, however long it lasts, and sockets are
- * read once more before the deadline expires.
+ * read once more before the deadline expires. With `ignoresJumps`, the time that a test skips with fake timers does not count.
  */
-export function setDeadline(timeoutMs: number, expired: () => void): () => void {
+export function setDeadline(timeoutMs: number, expired: () => void, ignoresJumps = false): () => void {
   const stepMs = Math.min(Math.ceil(timeoutMs / STEPS), LONGEST_TIMER_MS);
   let leftMs = timeoutMs;
   let timer: NodeJS.Timeout | undefined;
@@ -23,7 +24,11 @@ export function setDeadline(timeoutMs: number, expired: () => void): () => void 
   const step = (): void => {
     const waitMs = Math.min(stepMs, leftMs);
     const dueAt = performance.now() + waitMs;
+    const offsetMs = ignoresJumps ? Date.now() - (dueAt - waitMs) : Infinity;
     timer = setTimeout(() => {
+      // Only Date has jumped. A timer that is set now would fire within the same jump.
+      if (Date.now() - performance.now() - offsetMs > Math.max(waitMs / 2, SMALLEST_JUMP_MS))
+        return void setImmediate(() => isCancelled || step());
       const wasBlocked = performance.now() - dueAt > stepMs;
       leftMs -= wasBlocked ? stepMs * BLOCKED_SHARE : waitMs;
       if (leftMs > 0) step();
@@ -37,6 +42,9 @@ export function setDeadline(timeoutMs: number, expired: () => void): () => void 
     clearTimeout(timer?.unref());
   };
 }
+
+/** A deadline for a socket, which knows nothing of an application's fake timers. */
+export const setSocketDeadline = (ms: number, expired: () => void) => setDeadline(ms, expired, true);
 
 /** A server did not respond in time. It has a code, as network errors do. */
 export class DeadlineExceeded extends Error {

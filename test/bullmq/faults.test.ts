@@ -159,6 +159,25 @@ test('a jobId that has failed runs once, although one of its producers is slow',
   expect(processor.mock.calls.map(([{ data }]) => data)).toEqual(delays);
 });
 
+test('a success is emitted by the next worker if its own has crashed before the ack', async () => {
+  const [start, crashed] = [await openServer(), deferred()];
+  await start().queue().add('a', {});
+  let isDead = false;
+  start((name, call) => ((isDead ||= name === 'settle') ? (crashed.resolve(), never) : call())).worker(
+    async () => 1,
+  );
+  await crashed.promise;
+  vi.advanceTimersByTime(100_000);
+  expect(
+    (
+      await once(
+        start().worker(async () => 2),
+        'completed',
+      )
+    )[1],
+  ).toBe(1);
+});
+
 test('no job is active once pause() has resolved', async () => {
   const start = await openServer();
   const queue = start().queue();

@@ -3,6 +3,7 @@ import { LONG } from '../support/long.js';
 import { isTested } from '../support/servers.js';
 import { callScenarios } from './support/call-scenarios.js';
 import { flowScenarios } from './support/flow-scenarios.js';
+import { clientScenarios, habitScenarios } from './support/habit-scenarios.js';
 import { jobScenarios } from './support/job-scenarios.js';
 import { monitoringScenarios } from './support/monitoring-scenarios.js';
 import { pageScenarios } from './support/page-scenarios.js';
@@ -16,6 +17,7 @@ const ALL = {
   ...queueScenarios,
   ...callScenarios,
   ...flowScenarios,
+  ...habitScenarios,
   ...monitoringScenarios,
   ...pageScenarios,
   ...Object.fromEntries(SEEDS.map((seed) => [`random calls of seed ${seed}`, randomCalls(seed, 120)])),
@@ -27,7 +29,7 @@ for (const site of ['redis', 'postgres', 'memory', 'sqlite', 'mariadb', 'rabbitm
   describe.runIf(isTested('redis') && isTested(site))(`as on BullMQ (${site})`, { tags }, () => {
     const { run } = useSite(site);
     const scenarios = Object.entries(site === 'rabbitmq' || site === 'sqs' ? jobScenarios : ALL);
-    if (site === 'redis') scenarios.push(...Object.entries(redisScenarios));
+    if (site === 'redis') scenarios.push(...Object.entries({ ...redisScenarios, ...clientScenarios }));
 
     test.concurrent.for(scenarios)('%s', async ([name, scenario], { expect }) => {
       const [ours, theirs] = await Promise.all([run(scenario), (expected[name] ??= onBullMq(scenario))]);

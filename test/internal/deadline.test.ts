@@ -1,5 +1,11 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { DeadlineExceeded, endsWithin, setDeadline, within } from '../../lib/internal/deadline.js';
+import {
+  DeadlineExceeded,
+  endsWithin,
+  setDeadline,
+  setSocketDeadline,
+  within,
+} from '../../lib/internal/deadline.js';
 
 let blockedMs = 0;
 
@@ -53,6 +59,19 @@ describe('setDeadline', () => {
     cancel();
     vi.runAllTimers();
     expect(expired).not.toHaveBeenCalled();
+  });
+});
+
+describe('setSocketDeadline', () => {
+  it('does not count the time that only the fake timers have skipped', () => {
+    const expired = vi.fn();
+    const now = vi.spyOn(performance, 'now').mockReturnValue(Date.now());
+    setSocketDeadline(1_000, expired);
+    vi.advanceTimersByTime(5_000);
+    expect(expired).not.toHaveBeenCalled();
+    now.mockImplementation(() => Date.now() - 5_000);
+    vi.advanceTimersByTime(1_200);
+    expect(expired).toHaveBeenCalledOnce();
   });
 });
 

@@ -1,5 +1,5 @@
 import type { Cluster, Command, Redis } from 'ioredis';
-import { DeadlineExceeded, setDeadline } from '../../internal/deadline.js';
+import { DeadlineExceeded, setSocketDeadline } from '../../internal/deadline.js';
 import { FreezeWatch } from '../../internal/freeze.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { databaseWarning } from './misplaced-jobs.js';
@@ -191,7 +191,7 @@ export class RedisConnection {
         reject(error);
         this.#onFailure?.(error);
       };
-      const cancelDeadline = setDeadline(commandTimeoutMs, () => {
+      const cancelDeadline = setSocketDeadline(commandTimeoutMs, () => {
         waiting.delete(entry);
         fail(Object.assign(new DeadlineExceeded(commandTimeoutMs), { cause: this.#lastError }));
       });

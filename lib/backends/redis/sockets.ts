@@ -2,7 +2,7 @@ import { connect, type NetConnectOpts, type Socket } from 'node:net';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { connect as connectTls, TLSSocket } from 'node:tls';
 import type { AbstractConnector, Redis, RedisOptions as ClientOptions } from 'ioredis';
-import { DeadlineExceeded, setDeadline } from '../../internal/deadline.js';
+import { DeadlineExceeded, setSocketDeadline } from '../../internal/deadline.js';
 import { responds } from '../../internal/freeze.js';
 import { isReply } from './server-errors.js';
 
@@ -52,7 +52,9 @@ export class Sockets {
     let cancel: (() => void) | undefined;
     client.on('connect', () => {
       const { stream } = client;
-      cancel = setDeadline(this.#timeoutMs, () => stream.destroy(new DeadlineExceeded(this.#timeoutMs)));
+      cancel = setSocketDeadline(this.#timeoutMs, () =>
+        stream.destroy(new DeadlineExceeded(this.#timeoutMs)),
+      );
     });
     for (const event of ['ready', 'close']) client.on(event, () => cancel?.());
     return client;
@@ -96,7 +98,9 @@ export class Sockets {
     if (socket.destroyed) return;
     let cancel: (() => void) | undefined;
     const expectData = (): void => {
-      cancel ??= setDeadline(this.#timeoutMs, () => socket.destroy(new DeadlineExceeded(this.#timeoutMs)));
+      cancel ??= setSocketDeadline(this.#timeoutMs, () =>
+        socket.destroy(new DeadlineExceeded(this.#timeoutMs)),
+      );
     };
     const stopWaiting = (): void => {
       cancel?.();

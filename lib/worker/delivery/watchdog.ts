@@ -10,6 +10,7 @@ const LAG_LIMIT = 1 / 3;
 const LONG_RUN_LEASES = 10;
 /** Stands in for the lease on a backend without leases. */
 const USUAL_LEASE_MS = 90_000;
+const FAKED_EARLY_MS = 50;
 
 /**
  * One timer for the leases and timeouts of all deliveries. It is reset only when something is due sooner, so short jobs
@@ -73,7 +74,9 @@ export class Watchdog {
       delivery.check(now);
       next = Math.min(next, this.#dueAtOf(delivery, now));
     }
-    this.#wakeAt(next);
+    // A timer this early is faked, and the next one would fire again and again within the same jump of the clock.
+    if (lagMs < -FAKED_EARLY_MS) setImmediate(() => this.#wakeAt(next));
+    else this.#wakeAt(next);
   }
 
   #dueAtOf(delivery: Delivery, now: number): number {

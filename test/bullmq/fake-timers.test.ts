@@ -1,0 +1,31 @@
+import { once } from 'node:events';
+import { setImmediate as nextIteration } from 'node:timers/promises';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { isTested } from '../support/servers.js';
+import { HOUR, useSite } from './support/program.js';
+
+describe.runIf(isTested('redis'))("an application's test with fake timers", () => {
+  const { run } = useSite('redis');
+
+  test('jumps a day ahead in a processor, while a request is in flight', async () => {
+    vi.useFakeTimers({
+      toFake: ['Date', 'setTimeout', 'clearTimeout'],
+      shouldAdvanceTime: true,
+      shouldClearNativeTimers: true,
+    });
+    onTestFinished(() => void vi.useRealTimers());
+    const seen = await run(async (p) => {
+      await p.queue.add('a', {});
+      // Each timer of the worker reads this clock.
+      const reads = vi.spyOn(performance, 'now');
+      const jump = async () => {
+        const counting = p.queue.getActiveCount();
+        await nextIteration();
+        vi.advanceTimersByTime(24 * HOUR);
+        p.see(await counting, reads.mock.calls.length < 1_000);
+      };
+      await once(p.worker(jump, {}, ''), 'completed').finally(() => reads.mockRestore());
+    });
+    expect(seen).toEqual([[1, true]]);
+  });
+});
