@@ -6,8 +6,8 @@ import { CALL_BYTES, UNORDERED } from './calls.js';
 import { isNamed, UnrecoverableError, warnOnce } from './errors.js';
 import { type Entry, entryOfBody } from './find-jobs.js';
 import { assertChildrenDone } from './flow-children.js';
-import { type Keep, keepOf, processors } from './job-options.js';
-import { type Activity, type Job, jobOf, lastFitting } from './job.js';
+import { type Keep, keepOf, lastFitting, processors } from './job-options.js';
+import { type Activity, type Job, jobOf } from './job.js';
 import type { QueueBase } from './queue-base.js';
 import { advanceScheduler } from './schedulers.js';
 import type { FinishedStatus, Notes, Store } from './store.js';
@@ -98,6 +98,7 @@ export class Attempt implements Activity {
     const stalls = this.delivered.attempts - 1 - (this.notes.spent ?? 0);
     if (stalls > 0) await this.#recordStalls(stalls);
     const job = (this.job = jobOf(owner, entry, this.notes, entry.label.isText ? undefined : data));
+    this.#announceStart(job, stalls);
     if (entry.label.scheduler) await advanceScheduler(owner, this.store, entry, job).catch(owner.emitAsError);
     if (this.isAbandoned) return undefined;
     job.processedOn = Date.now();
@@ -105,7 +106,6 @@ export class Attempt implements Activity {
     job.token = `${owner.id}:${(tokens += 1)}`;
     job.setActivity(this);
     const signal = processor.length > 2 ? this.#signal() : undefined;
-    this.#announceStart(job, stalls);
     owner.emit('active', job, 'waiting');
     processors.running += 1;
     try {

@@ -89,7 +89,7 @@ export class Calls {
   #timeout: { readonly serial: number; readonly error: Error } | undefined;
 
   constructor(
-    private readonly patience: Patience,
+    readonly patience: Patience,
     private readonly closed: AbortSignal,
   ) {}
 

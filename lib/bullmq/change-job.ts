@@ -1,9 +1,8 @@
 import { DELAY_SECONDS, type JobBody, parseArgument } from '../contract/index.js';
 import { jobIn } from '../queue/index.js';
 import { ownedByScheduler } from './errors.js';
-import { type Entry, findJob, findNative } from './find-jobs.js';
+import { type Entry, findJob } from './find-jobs.js';
 import { removeTree } from './flow-children.js';
-import { deleteRecords, releaseOriginal, removeJob } from './remove-jobs.js';
 import type { Store } from './store.js';
 import { isNextJob } from './stored-scheduler.js';
 
@@ -18,17 +17,7 @@ export async function removeById(
     const entry = await findJob(store, id);
     if (entry === null) return true;
     if (await isNextJob(store, entry)) throw ownedByScheduler(id);
-    let [isRemoved, requests] = [false, 0];
-    await store.calls.outlast(async () => {
-      // After a lost reply the job may be gone, but not its records.
-      const isGone = (requests += 1) > 1 && (await findNative(store, entry.nativeId)) === null;
-      isRemoved = (await (withChildren ? removeTree : removeJob)(store, entry)) || isGone;
-      if (isGone)
-        await Promise.all([deleteRecords(store, entry, 'cancelled'), releaseOriginal(store, entry)]);
-    });
-    if (!isRemoved) continue;
-    store.events.publish('removed', entry.id, { prev: entry.state === 'waiting' ? 'wait' : entry.state });
-    return true;
+    if (await removeTree(store, entry, withChildren)) return true;
   }
   return false;
 }

@@ -90,18 +90,23 @@ export async function assertChildrenDone(store: Store, entry: Entry): Promise<vo
 }
 
 /** Returns false if one of the jobs is active. Each parent goes before its children, whose removal would release it. */
-export async function removeTree(store: Store, root: Entry): Promise<boolean> {
+export async function removeTree(store: Store, root: Entry, withChildren: boolean): Promise<boolean> {
   const jobs = [{ store, entry: root }];
   // The list grows while it is read.
-  for (const { entry: parent } of jobs) {
+  for (const { entry: parent } of withChildren ? jobs : []) {
     const children = parent.label.flow?.isParent && (await readChildren(store.connection, parent.nativeId));
     await inParts(children || [], async ({ id, queue }) => {
-      const own = new Store(store.client, queue as string);
+      const own =
+        queue === store.queue ? store : new Store(store.client, queue as string, store.calls.patience);
       const entry = await findNative(own, id as string);
       if (entry !== null) jobs.push({ store: own, entry });
     });
   }
-  if (jobs.some(({ entry }) => entry.state === 'active') || !(await removeJob(store, root))) return false;
-  for (const job of jobs.slice(1)) await removeJob(job.store, job.entry);
+  if (jobs.some(({ entry }) => entry.state === 'active')) return false;
+  for (const { store: own, entry } of jobs) {
+    const prev = entry.state === 'waiting' ? 'wait' : entry.state;
+    if (await removeJob(own, entry)) own.events.publish('removed', entry.id, { prev });
+    else if (entry === root) return false;
+  }
   return true;
 }

@@ -1,11 +1,11 @@
 // A tree of jobs is one native flow. Each member is named by its BullMQ key, and its native id says where it is in that flow.
 import type { JobBody } from '../contract/index.js';
 import { Batches, batchIn, MEMBER, memberIdOf, placeOf } from '../features/batches/index.js';
-import { failureOptionOf, type Keep } from './job-options.js';
-import type { JobState, Store } from './store.js';
+import type { Keep } from './job-options.js';
+import type { Store } from './store.js';
 import type { Label } from './stored-job.js';
 
-type Member = { readonly nativeId: string; readonly state: JobState; readonly label: Label };
+type Member = { readonly nativeId: string; readonly label: Label };
 
 /** How long a flow outlasts its root. Even the shortest time must cover a repair, which could otherwise repeat a job. */
 const KEPT_SECONDS = { removed: 60, byCount: 3_600, longest: 30 * 24 * 3_600 };
@@ -24,19 +24,17 @@ export async function findHeld(store: Store, nativeId: string, isListing = false
     if (isListing) await store.parents.update(nativeId, () => null);
     return null;
   }
-  if (states.get(0) === MEMBER.held)
-    return isListing ? null : batches.startTree(id).then(() => findHeld(store, nativeId, true));
+  if (states.get(0) === MEMBER.held && isListing) return null;
+  // A worker of version 0.3.0 skips a parent after any failure. A start decides about it again.
+  if (states.get(0) === MEMBER.held || state === MEMBER.skipped)
+    return batches.startTree(id).then(() => findHeld(store, nativeId, true));
   if (state === MEMBER.released && (await store.statuses.read(nativeId)).value?.startedAt) return null;
   const job = await batches.records.readPart(id, 'held', index);
   return job?.queue === store.queue ? job.body : null;
 }
 
 /** Call when a member has ended or was removed. Resolves when its parent has moved on. Without `keep`, it may be retried. */
-export async function afterMember(
-  store: Store,
-  { nativeId, label }: Omit<Member, 'state'>,
-  keep?: Keep,
-): Promise<void> {
+export async function afterMember(store: Store, { nativeId, label }: Member, keep?: Keep): Promise<void> {
   const place = placeOf(nativeId);
   if (place === null) return;
   const batches = store.connection.feature(Batches);
@@ -49,14 +47,11 @@ export async function afterMember(
   await batches.progress.update(place.id, (batch) => ({ ...batch, retentionMs }));
 }
 
-/** Call before a job is deleted, so that its parent stops waiting. Returns false if a held job was released meanwhile. */
-export async function leaveFlow(store: Store, { nativeId, state, label }: Member): Promise<boolean> {
+/** Removes a job that waits for its children. Returns false if it was released meanwhile. */
+export async function removeHeld(store: Store, nativeId: string): Promise<boolean> {
   const [place, batches] = [placeOf(nativeId), store.connection.feature(Batches)];
   if (place === null) return true;
   const { id, index } = place;
-  if (state === 'failed' && !failureOptionOf(label.opts))
-    await batches.applyDurably(id, [{ index, state: MEMBER.cancelled }]);
-  if (state !== 'waiting-children') return true;
   await batches.applyDurably(id, [{ index, state: MEMBER.skipped }]);
   return (await batches.records.readStates(id, 0)).get(index) === MEMBER.cancelled;
 }

@@ -10,9 +10,8 @@ import { Keys } from '../features/keys/index.js';
 import { allowProxies } from '../internal/bind-members.js';
 import { requestOf } from '../queue/index.js';
 import { assertAddable } from './add-jobs.js';
-import { oneJob, type Scope, SOME_JOBS } from './calls.js';
+import { oneJob, SOME_JOBS } from './calls.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
-import { warnOnce } from './errors.js';
 import { findJob, findNative } from './find-jobs.js';
 import { FAILURE_OPTIONS, failureOptionOf, type JobsOptions, unsupported } from './job-options.js';
 import { loadJob } from './job.js';
@@ -71,7 +70,7 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
     this.opts = opts;
   }
 
-  /** Stores the whole tree or none of it. It stores nothing if the `jobId` of the root is taken. */
+  /** Stores the whole tree or none of it. If a `jobId` is taken, it throws unless every job of the tree exists. */
   async add(flow: FlowJob, opts?: FlowOpts): Promise<JobNode> {
     return (await this.addBulk([flow], opts))[0] as JobNode;
   }
@@ -88,21 +87,17 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
         owner.withStore((store) => store, label.id === undefined ? SOME_JOBS : oneJob(label.id)),
       ),
     );
-    const named: Scope = [...new Set(all.map(({ name }) => name))].map((name) => [name, 'alone']);
     opening.catch(() => undefined);
-    await this.withStore(
-      async (store) => {
-        const stores = new Map((await opening).map((each) => [each.queue, each]));
-        if (store.browser === null)
-          throw unsupported('FlowProducer on a broker', 'Use the native queue.flow().');
-        steps ??= (
-          await Promise.all(trees.map(({ id, members }) => stepsOf(store, stores, id, members)))
-        ).flat();
-        // A repeated call goes on with the step that failed. Storing a tree again after it has finished would run it twice.
-        for (; steps[0] !== undefined; steps.shift()) await steps[0]();
-      },
-      [...SOME_JOBS, ...named],
-    );
+    await this.withStore(async (store) => {
+      const stores = new Map((await opening).map((each) => [each.queue, each]));
+      if (store.browser === null)
+        throw unsupported('FlowProducer on a broker', 'Use the native queue.flow().');
+      steps ??= (
+        await Promise.all(trees.map(({ id, members }) => stepsOf(store, stores, id, members)))
+      ).flat();
+      // A repeated call goes on with the step that failed. Storing a tree again after it has finished would run it twice.
+      for (; steps[0] !== undefined; steps.shift()) await steps[0]();
+    });
     return trees.map(({ root }) => root);
   }
 
@@ -196,7 +191,7 @@ function sizeOf({ children }: FlowJob): number {
 
 /** Checks a tree, and returns the steps that add it. Each is safe to repeat. */
 async function stepsOf(
-  { connection }: Store,
+  { connection, client }: Store,
   stores: Map<string, Store>,
   treeId: string,
   members: readonly Member[],
@@ -208,21 +203,33 @@ async function stepsOf(
   const isTaken = async ({ queue, label }: Member) => (await findJob(storeOf(queue), label.id)) !== null;
   const isLost = async ({ queue, label, id }: Member): Promise<boolean> => {
     const isKept = async (other: string) => (await findNative(storeOf(queue), other)) !== null;
-    return !(await keys.takeLast(queue, keyOf(label.id as string), id, isKept));
+    const key = keyOf(label.id as string);
+    if (!(await keys.takeLast(queue, key, id, isKept))) return true;
+    // A job that is not tracked has its key only in the backend.
+    return ((await client.queue.find(key, { queue }))?.id ?? id) !== id;
   };
   const conflict = () =>
-    unsupported('A child whose jobId is taken', 'Use another id, or remove that job first.');
+    unsupported(
+      'A flow with both a taken jobId and a new job',
+      'Use another id, or remove the job that has it.',
+    );
+  const dropAsDuplicate = async (): Promise<void> => {
+    const holder = await findJob(storeOf(root.queue), root.label.id);
+    // The other tree may not have taken the ids of its children yet.
+    const added = await inParts([...members.slice(0, -1).entries()], async ([index, child]) => {
+      const twin = holder && (await findNative(storeOf(child.queue), memberIdOf(holder.nativeId, index)));
+      return !(twin && twin.id === child.label.id) && !(await isTaken(child));
+    });
+    if (added.length > 0) throw conflict();
+    storeOf(root.queue).events.publish('duplicated', root.label.id as string);
+  };
   // A root takes its id first, so it is looked up last.
   const named = members.filter(({ label }) => label.id !== undefined).toReversed();
   const taken = await inParts(named, isTaken);
-  if (await isTaken(root)) {
-    if (members.length > 1 && taken.length < members.length)
-      warnOnce('A flow was dropped with its children, because its root has the jobId of another job.');
-    storeOf(root.queue).events.publish('duplicated', root.label.id as string);
-    return [];
-  }
+  if (await isTaken(root)) return dropAsDuplicate().then(() => []);
   if (taken.some((each) => each !== root) || new Set(named.map(({ name }) => name)).size < named.length)
     throw conflict();
+  let lost: Member | undefined;
   const stage = async (): Promise<void> => {
     await storeTree();
     await inParts(
@@ -232,12 +239,12 @@ async function stepsOf(
   };
   const takeIds = async (): Promise<void> => {
     // The first id alone decides between two calls with the same tree.
-    const lost = (await inParts(named.slice(0, 1), isLost))[0] ?? (await inParts(named.slice(1), isLost))[0];
-    if (lost === undefined)
-      return members.toReversed().forEach((member) => announce(storeOf(member.queue), member));
+    lost ??= (await inParts(named.slice(0, 1), isLost))[0] ?? (await inParts(named.slice(1), isLost))[0];
+    if (lost === undefined) return members.forEach((member) => announce(storeOf(member.queue), member));
     const dropped = { state: 'cancelled', reason: 'not-stored', retentionMs: 1 } as const;
     await batches.progress.update(treeId, (batch) => ({ ...batch, ...dropped }));
     if (lost !== root) throw conflict();
+    await dropAsDuplicate();
   };
   return [stage, takeIds, () => batches.startTree(treeId)];
 }

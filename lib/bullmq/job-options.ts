@@ -149,6 +149,13 @@ export function assertFits(call: string, text: string): void {
   );
 }
 
+/** Drops the first lines until the JSON of the rest has at most `maxBytes`. */
+export function lastFitting(lines: string[], maxBytes: number): string[] {
+  let bytes = Buffer.byteLength(JSON.stringify(lines));
+  while (bytes > maxBytes) bytes -= Buffer.byteLength(JSON.stringify(lines.shift())) + 1;
+  return lines;
+}
+
 /** Programs test these messages, so they are the same as in BullMQ. */
 function problemOf({ priority = 0, deduplication, backoff }: JobsOptions): string | undefined {
   const jitter = (typeof backoff === 'object' && backoff?.jitter) || 0;

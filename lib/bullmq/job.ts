@@ -8,7 +8,14 @@ import type { Untyped } from './connection.js';
 import { missingJob, ownedByScheduler, wrongState } from './errors.js';
 import { type Entry, findJob, hasEnded } from './find-jobs.js';
 import { type Dependencies, dependenciesOf, JobWithChildren } from './flow-children.js';
-import { assertFits, type JobsOptions, MAX_NOTE_BYTES, unsupported, USE_FLOWS } from './job-options.js';
+import {
+  assertFits,
+  type JobsOptions,
+  lastFitting,
+  MAX_NOTE_BYTES,
+  unsupported,
+  USE_FLOWS,
+} from './job-options.js';
 import type { QueueBase } from './queue-base.js';
 import type { QueueEvents } from './queue-events.js';
 import { releaseOriginal } from './remove-jobs.js';
@@ -405,13 +412,6 @@ rejectMembers(Job, {
   'moveToWaitingChildren() removeChildDependency() removeUnprocessedChildren()': USE_FLOWS,
   'getFailedChildrenValues()': 'Use getIgnoredChildrenFailures().',
 });
-
-/** Drops the first lines until the JSON of the rest has at most `maxBytes`. */
-export function lastFitting(lines: string[], maxBytes: number): string[] {
-  let bytes = Buffer.byteLength(JSON.stringify(lines));
-  while (bytes > maxBytes) bytes -= Buffer.byteLength(JSON.stringify(lines.shift())) + 1;
-  return lines;
-}
 
 function dataOf({ args, label }: Entry): unknown {
   const stored = args?.['data'];

@@ -1,4 +1,5 @@
 import { isClearing, keepsFailedJobs, stateCursorOf } from '../contract/index.js';
+import { Batches } from '../features/batches/index.js';
 import { Keys } from '../features/keys/index.js';
 import { cancelled, claimLeftMs } from '../features/tracking/index.js';
 import { Batchers } from '../internal/batcher.js';
@@ -8,13 +9,14 @@ import {
   type Entry,
   entryOfBody,
   entryOfStatus,
+  findNative,
   groupOf,
   hasEnded,
   jobsInRange,
   NATIVE_STATES,
   pagesOf,
 } from './find-jobs.js';
-import { afterMember, leaveFlow, parentsOf } from './flow-members.js';
+import { afterMember, parentsOf, removeHeld } from './flow-members.js';
 import type { Keep } from './job-options.js';
 import type { FinishedStatus, JobState, Store } from './store.js';
 import { digestOf, keyOf } from './stored-job.js';
@@ -40,17 +42,29 @@ export async function inParts<Item>(
 }
 
 /** Returns false if the job is active, is the next one of a scheduler, or has left the state in which it was found. */
-export async function removeJob(store: Store, entry: Entry): Promise<boolean> {
-  if ((await isNextJob(store, entry)) || !(await deleteJob(store, entry))) return false;
-  await releaseOriginal(store, entry);
-  return true;
+export function removeJob(store: Store, entry: Entry): Promise<boolean> {
+  let tries = 0;
+  return store.calls.outlast(async () => {
+    tries += 1;
+    if (await isNextJob(store, entry)) return false;
+    if (!(await deleteJob(store, entry))) {
+      // After a lost reply the job may be gone, but not its records.
+      if (tries === 1 || (await findNative(store, entry.nativeId)) !== null) return false;
+      await deleteRecords(store, entry, endOf(entry));
+    }
+    await releaseOriginal(store, entry);
+    return true;
+  });
 }
+
+const endOf = ({ state }: Entry) => (hasEnded(state) ? NATIVE_STATES[state] : 'cancelled');
 
 /** Like `removeJob()`, but the job's deduplication id stays taken. */
 export async function deleteJob(store: Store, entry: Entry, hasNotes = true): Promise<boolean> {
   const { client, queue, browser, connection } = store;
   const { nativeId, state } = entry;
-  if (state === 'active' || (entry.label.flow && !(await leaveFlow(store, entry)))) return false;
+  if (state === 'active' || (state === 'waiting-children' && !(await removeHeld(store, nativeId))))
+    return false;
   if (state === 'failed' && keepsFailedJobs(connection.backend)) {
     const isForgotten = await client.admin.failed.forget(nativeId, { queue });
     if (!isForgotten && (store.failedJobs !== null || !(await cancelFailed(store, nativeId)))) return false;
@@ -61,12 +75,7 @@ export async function deleteJob(store: Store, entry: Entry, hasNotes = true): Pr
     )
       return false;
   }
-  const isDeleted = await deleteRecords(
-    store,
-    entry,
-    hasEnded(state) ? NATIVE_STATES[state] : 'cancelled',
-    hasNotes,
-  );
+  const isDeleted = await deleteRecords(store, entry, endOf(entry), hasNotes);
   // A retry may have replaced a completed job.
   return isDeleted || state !== 'completed';
 }
@@ -153,12 +162,16 @@ export async function drain(store: Store, includesDelayed: boolean): Promise<Ent
     await inParts(tracked, (entry) => removeJob(store, entry));
     return [];
   }
-  await store.client.clearable.clear(store.queue, includesDelayed ? {} : { state: 'ready' });
-  await inParts(tracked, async (entry) => {
+  // A second list would miss the jobs that are gone, so only these steps are repeated after an outage.
+  await store.calls.outlast(() =>
+    store.client.clearable.clear(store.queue, includesDelayed ? {} : { state: 'ready' }),
+  );
+  const forget = async (entry: Entry): Promise<void> => {
     // A worker may have taken the job since it was listed.
     if (((await store.statuses.read(entry.nativeId)).value?.state ?? 'cancelled') !== 'cancelled') return;
     await Promise.all([deleteRecords(store, entry, 'cancelled'), releaseOriginal(store, entry)]);
-  });
+  };
+  await store.calls.outlast(() => inParts(tracked, forget));
   return tracked.filter(({ label }) => label.scheduler);
 }
 
@@ -235,7 +248,8 @@ export class Retention {
     const old = views
       .flatMap((view) => entryOfStatus(view.id, view) ?? [])
       .filter((entry) => entry.state === state);
-    await inParts(old, (entry) => leaveFlow(store, entry));
+    if (isIndexed)
+      await inParts(old, ({ nativeId }) => store.connection.feature(Batches).dropFailed(nativeId));
     await inParts(old, (entry) => (isIndexed ? deleteRecords(store, entry, state) : deleteJob(store, entry)));
   }
 

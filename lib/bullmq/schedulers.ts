@@ -11,7 +11,7 @@ import type { JobSchedulerTemplateOptions, RepeatOptions } from './job-options.j
 import { type Job, jobOf } from './job.js';
 import type { QueueBase } from './queue-base.js';
 import { deleteRecords } from './remove-jobs.js';
-import type { Store } from './store.js';
+import type { Notes, Store } from './store.js';
 import { labelOf, scheduleNameOf, storedJobOf } from './stored-job.js';
 import { recordsOf, type SourceScheduler, storedSchedulerOf } from './stored-scheduler.js';
 import * as schedules from '../features/schedules/index.js';
@@ -106,7 +106,7 @@ function startOf({ repeat: { every, offset, startDate }, calledAt, isRepeatable 
 }
 
 /** Returns the job of a due time and the state that pushes it, or undefined if the scheduler ends before that. */
-async function withRun(queue: QueueBase, store: Store, state: ScheduleState, run: Run) {
+async function withRun(queue: QueueBase, store: Store, state: ScheduleState, run: Run, notes?: Notes) {
   const { id, at, repeat, now, dueAt } = run;
   const { connection } = store;
   const plan = newestPlan(state);
@@ -120,7 +120,7 @@ async function withRun(queue: QueueBase, store: Store, state: ScheduleState, run
   const own = { delay, timestamp, repeat, ...(repeat.pattern && { prevMillis: at }) };
   const opts = { ...entry.label.opts, ...own, ...(isPushed && { jobId }) };
   const shownId = isPushed ? jobId : schedules.firingId(connection.name, name, at);
-  const job = jobOf(queue, { ...entry, id: shownId, label: { ...entry.label, opts } }, {});
+  const job = jobOf(queue, { ...entry, id: shownId, label: { ...entry.label, opts } }, notes ?? {});
   if (!isPushed) return { job, state };
 
   const form = storedJobOf(store.queue, {
@@ -132,6 +132,7 @@ async function withRun(queue: QueueBase, store: Store, state: ScheduleState, run
   const push = checkPush(requestOf(CALL, form.job, form.options), connection);
   const template = dueAtTime(templateOf(push, connection.backend), now + delay);
   const body = { ...template.body, pushedAt: new Date(now).toISOString(), schedule: { name, at } };
+  if (notes) await store.annotate(body.id, () => notes);
   const { next } = await schedules.upcomingOf(name, state);
   const pushing: ScheduleState = {
     ...schedules.withPlan(state, { ...plan, startAt: next(at) }, state.template, now),
@@ -185,15 +186,15 @@ function announce({ events }: Store, job: Job | undefined, order?: number): void
 /** Pushes a job again that `drain()` has cleared, if it was the next one of its scheduler. */
 export async function restoreNextJob(queue: QueueBase, store: Store, { label, nativeId, at = 0 }: Entry) {
   const id = label.scheduler?.id as string;
+  const { value: notes } = await store.notes.read(nativeId);
   let cleared: schedules.Firing | undefined;
   await changeScheduler(store, id, async (stored, now) => {
     if (stored === null || latestOf(stored)?.id !== nativeId) return undefined;
     const state = await schedules.withdrawLatest(store.connection.feature(Tracker), stored);
     cleared = state === stored ? undefined : latestOf(stored);
     const repeat = label.opts.repeat ?? repeatIn(state.template);
-    return (
-      cleared && (await withRun(queue, store, state, { id, at: cleared.at, dueAt: at, repeat, now }))?.state
-    );
+    const run = cleared && { id, at: cleared.at, dueAt: at, repeat, now };
+    return run && (await withRun(queue, store, state, run, notes ?? undefined))?.state;
   });
   await forgetCancelled(store, id, cleared);
 }

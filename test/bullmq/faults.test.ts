@@ -1,34 +1,19 @@
 import { once } from 'node:events';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { Queue, QueueEvents, Worker } from '../../lib/bullmq.js';
+import type { Queue } from '../../lib/bullmq.js';
 import { ConnectionFailed, connectQueue, OutcomeUnknown, ServerRefused } from '../../lib/index.js';
 import { DeadlineExceeded } from '../../lib/internal/deadline.js';
 import { sleep } from '../../lib/internal/time.js';
 import { deferred } from '../support/eventually.js';
-import { type Interceptor, memoryServers, wrap } from '../support/feature-fixture.js';
+import type { Interceptor } from '../support/feature-fixture.js';
 import { never, slow } from '../support/site.js';
 import { useVirtualTime } from '../support/time.js';
+import { openServer } from './support/server.js';
 
 useVirtualTime();
 
 const KINDS = [{ removeOnComplete: true }, {}, { jobId: 'one' }, { deduplication: { id: 'one' } }];
 const dataOf = async (queue: Queue) => (await queue.getWaiting()).map(({ data }) => data);
-
-/** Returns a function that starts a process. All processes share one server. */
-async function openServer() {
-  const { jobs } = await memoryServers({ stateStore: true });
-  return (intercept?: Interceptor) => {
-    const stateStore = () => wrap(jobs.stateStore(), {}, intercept, 'state.');
-    const options = { connection: () => wrap(jobs, { stateStore, close: async () => undefined }, intercept) };
-    const opened = (each) => (onTestFinished(() => void each.close(true)), each.on('error', () => undefined));
-    return {
-      ...options,
-      queue: () => opened(new Queue('mail', options)),
-      events: () => opened(new QueueEvents('mail', options)),
-      worker: (processor, more = {}) => opened(new Worker('mail', processor, { ...options, ...more })),
-    };
-  };
-}
 
 function outageOf(ms: number): Interceptor {
   const until = Date.now() + ms;
@@ -163,9 +148,9 @@ test('a success is emitted by the next worker if its own has crashed before the 
   const [start, crashed] = [await openServer(), deferred()];
   await start().queue().add('a', {});
   let isDead = false;
-  start((name, call) => ((isDead ||= name === 'settle') ? (crashed.resolve(), never) : call())).worker(
-    async () => 1,
-  );
+  start((name, call) =>
+    isDead || name === 'settle' ? (crashed.resolve((isDead = true)), never) : call(),
+  ).worker(async () => 1);
   await crashed.promise;
   vi.advanceTimersByTime(100_000);
   expect(

@@ -1,15 +1,8 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { FlowProducer, Queue, Worker } from '../../lib/bullmq.js';
-import { Store } from '../../lib/bullmq/store.js';
-import {
-  InvalidQueueArgumentException,
-  memory,
-  OutcomeUnknown,
-  UnknownBatchException,
-} from '../../lib/index.js';
-import { waitFor } from '../support/eventually.js';
+import { defineJob, InvalidQueueArgumentException, memory, UnknownBatchException } from '../../lib/index.js';
+import { Batches, MEMBER, placeOf } from '../../lib/features/batches/index.js';
 import { firedBy } from '../support/feature-fixture.js';
-import { never, openSite } from '../support/site.js';
 import { node } from './support/flow-scenarios.js';
 import { ended } from './support/program.js';
 
@@ -60,10 +53,11 @@ test('a tree that cannot be honoured throws before any tree is stored', async ()
   expect([await queue.count(), (await batches()).running]).toEqual([1, 0]);
 });
 
-test('a tree waits for weeks, and is kept until its root is removed', async () => {
+test('a tree waits for months, and is kept until its root is removed', async () => {
   const { flows, skip, work, batches } = open();
-  const { job } = await flows.add({ ...TREE, opts: { removeOnComplete: true } });
-  await skip(20 * DAY);
+  const { job } = await flows.add({ ...TREE, opts: { jobId: 'p', removeOnComplete: true } });
+  await skip(300 * DAY);
+  expect(await job.getState()).toBe('waiting-children');
   await work(3, async ({ name }) => (name === 'p' ? Promise.reject(new Error('No.')) : name));
   await skip(2 * DAY);
   await job.retry();
@@ -72,6 +66,35 @@ test('a tree waits for weeks, and is kept until its root is removed', async () =
   expect(values).toEqual({ 'bull:{mail}:a': 'a', 'bull:{mail}:b': 'b' });
   await skip(61);
   expect(Object.values(await batches())).toEqual([0, 0, 0, 0]);
+});
+
+test('a tree whose root is taken throws if it has a new child', async () => {
+  const { queue, flows } = open();
+  await flows.add(TREE);
+  for (const jobId of ['c', undefined])
+    await expect(flows.add(node('p', [node('c', [], { jobId })]))).rejects.toThrow(
+      InvalidQueueArgumentException,
+    );
+  expect(await queue.getWaitingCount()).toBe(2);
+});
+
+test.for(['forget', 'flush'])('a native %s of a failed child releases its parent', async (call) => {
+  const { queue, flows, work } = open();
+  const { job, children } = await flows.add(node('p', [node('a', [], { jobId: undefined })]));
+  await work(1, () => Promise.reject(new Error('No.')));
+  await queue.withStore(({ client }) =>
+    client.admin.failed[call](call === 'flush' ? {} : children[0].job.id),
+  );
+  expect(await job.getState()).toBe('waiting');
+});
+
+test('a parent runs although a native job has taken its key', async () => {
+  const { queue, flows, work } = open();
+  await flows.add(TREE);
+  const options = { queue: '_mail_', uniqueKey: 'p', delaySeconds: DAY };
+  await queue.withStore(({ client }) => client.queue.push(new (defineJob('native'))({}), options));
+  await work(3, async () => 1);
+  expect(await queue.getCompletedCount()).toBe(3);
 });
 
 test('a parent never sees an empty list in place of results that are gone', async () => {
@@ -83,33 +106,11 @@ test('a parent never sees an empty list in place of results that are gone', asyn
   await expect(job.getChildrenValues()).rejects.toThrow(UnknownBatchException);
 });
 
-test.for(['crash', 'lost reply'])(
-  'after a %s at any request, a tree is stored whole and once',
-  async (fault) => {
-    for (let at = 1, isHit = true; isHit; at += 1) {
-      const site = await openSite();
-      const ready = async () => (await site.servers.jobs.count('_mail_')).ready;
-      const addIn = ({ queue }, tree) => {
-        const store = new Store({ queue }, 'default');
-        const withStore = (work) => work(store).catch(() => work(store));
-        return Object.assign(closed(new FlowProducer({ connection: memory() })), { withStore }).add(tree);
-      };
-      let [requests, isAdded] = [0, false];
-      const faulty = site.process((name, call) => {
-        // Reading the backend's clock is not a request.
-        if (name.startsWith('Symbol')) return call();
-        const number = (requests += 1);
-        if (fault === 'crash' && number >= at) return never;
-        if (number !== at) return call();
-        return call().then(() => Promise.reject(new OutcomeUnknown('The reply was lost.')));
-      });
-      void addIn(faulty, TREE).then(() => (isAdded = true));
-      await waitFor('the end of the call', () => isAdded || (fault === 'crash' && requests >= at));
-      isHit = requests >= at;
-      await site.skip(6);
-      expect(isAdded ? [2] : [0, 2], `request ${at}`).toContain(await ready());
-      await addIn(site, TREE);
-      expect(await ready(), `request ${at}`).toBe(2);
-    }
-  },
-);
+test('a lookup releases a parent that a worker of version 0.3.0 has skipped', async () => {
+  const { queue, flows } = open();
+  const child = node('a', [], { ignoreDependencyOnFailure: true });
+  const { job } = await flows.add(node('p', [child], { jobId: undefined }));
+  const { records } = await queue.withStore(({ connection }) => connection.feature(Batches));
+  await records.parts(placeOf(job.id).id, 'states').update('0', () => `9:${MEMBER.failed}${MEMBER.skipped}`);
+  expect(await job.getState()).toBe('waiting');
+});

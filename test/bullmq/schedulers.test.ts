@@ -86,6 +86,17 @@ describe.for(['its own', 'a separate'])('a scheduler on a backend with %s state 
     expect(await queue.getDelayed()).toMatchObject([{ id: idAt(1) }]);
   });
 
+  test('keeps its next job if a repair overtakes the push', async () => {
+    const { queue, store, countAt } = await setUp();
+    const { backend } = store.connection;
+    vi.spyOn(backend, 'store').mockImplementationOnce(async (jobs) => {
+      await backend.store(jobs);
+      return backend.store(jobs);
+    });
+    await queue.upsertJobScheduler('a', HOURLY);
+    expect(await countAt(1)).toBe(1);
+  });
+
   test('keeps a promoted job ready through a drain', async () => {
     const { queue } = await setUp();
     await (await queue.upsertJobScheduler('a', HOURLY)).promote();

@@ -214,6 +214,8 @@ class Simulation {
         const jobs = ledger.jobs.filter(({ id }) => name.includes(id) || value.includes(id));
         // Exception: as in BullMQ, a job stays unless its options remove it.
         if (jobs.some((job) => job.isBullMq)) continue;
+        // The Worker that has just started reports itself and its queue.
+        if (name === 'bullmq-queues' || kind === 'bullmq-worker') continue;
         // Exception: nobody knows that a broker has deleted a job, so its records and those of its batch stay longer.
         const isPurged = ({ tags, push }) => tags.has('purged') && jobs.some((job) => job.push === push);
         if (days === 2 && ledger.jobs.some(isPurged)) continue;

@@ -27,7 +27,7 @@ import {
 } from '../../queue/index.js';
 import { assertWritten, dueAtTime } from '../../state/index.js';
 import { type BatchRequest, MAX_MEMBERS, parseFlow, type Steps } from './batch-options.js';
-import type { BatchRecord, Callback } from './batch-record.js';
+import { type BatchRecord, type Callback, TREE_SECONDS } from './batch-record.js';
 import type { BatchRecords, MemberReport } from './batch-records.js';
 import { Batches } from './batches.js';
 import { labelPages, type MemberLabel } from './member-labels.js';
@@ -113,7 +113,7 @@ export function prepareTree(connection: QueueConnection, id: string, tree: reado
   const { records } = connection.feature(Batches);
   const dependents = tree.map((member, index) => ({ ...member, index, runAnyway: false }));
   const flow = { names: tree.map(({ name }) => name), dependents };
-  const request = { ...parseFlow({}, { deadlineSeconds: 365 * 24 * 3_600 }), flow };
+  const request = { ...parseFlow({}, { deadlineSeconds: TREE_SECONDS }), flow };
   const held = dependents.map(({ index, name, ...member }) => {
     const pushes: Pushes = [
       { ...(connection.pusher.check([member.request])[0] as CheckedPush), id: member.id },

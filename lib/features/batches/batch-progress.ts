@@ -215,6 +215,12 @@ export class BatchProgress {
     const jobs = await Promise.all(keys.map((key) => this.#records.heldJob(id, key)));
     const found = jobs.filter((job) => job !== null);
     const pushed = [...(await pushPending(this.#tracker, found, renew))];
+    // Only the job of a tree has a key. If a native push or a transaction has taken that meanwhile, both jobs run.
+    for (const [place, job] of found.entries()) {
+      if (pushed[place]?.status !== 'duplicate') continue;
+      const keyless = { ...job, header: { ...job.header, uniqueKey: null } };
+      pushed.splice(place, 1, ...(await pushPending(this.#tracker, [keyless])));
+    }
     return { jobs, outcomes: jobs.map((job) => this.#logged(id, (job && pushed.shift()) ?? LOST)) };
   }
 

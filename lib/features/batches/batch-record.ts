@@ -1,3 +1,4 @@
+import { newId } from '../../queue/index.js';
 import type { RecordView } from '../../state/index.js';
 import type { Counts, Tally } from './member-states.js';
 
@@ -177,4 +178,23 @@ export function batchStatusOf(id: string, batch: BatchRecord): BatchStatus {
     deadlineAt: new Date(deadlineOf(batch)),
     finishedAt: finishedAt === null ? null : new Date(finishedAt),
   };
+}
+
+/** The id of a tree ends like this. A member has its number in place of the last four digits, so it needs no index. */
+const ID_END = 'f10fffff';
+/** The deadline of a tree. */
+export const TREE_SECONDS = 365 * 24 * 3_600;
+
+export function newTreeId(): string {
+  return newId().slice(0, -ID_END.length) + ID_END;
+}
+
+export function memberIdOf(treeId: string, index: number): string {
+  return treeId.slice(0, -4) + index.toString(16).padStart(4, '0');
+}
+
+/** The id of another job can have this form by chance. Its tree is then unknown. */
+export function placeOf(jobId: string): { readonly id: string; readonly index: number } | null {
+  const id = `${jobId.slice(0, -4)}ffff`;
+  return id.endsWith(ID_END) ? { id, index: Number.parseInt(jobId.slice(-4), 16) } : null;
 }

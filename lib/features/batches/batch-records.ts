@@ -312,7 +312,7 @@ export class BatchRecords extends Records<BatchRecord> {
   async #storing<Value>(id: string, keys: readonly (number | Callback)[], value: Value) {
     if (keys.length === 0 || keys.length > PUSH_LIMIT) return undefined;
     const jobs = await Promise.all(keys.map((key) => this.heldJob(id, key)));
-    return jobs.every((job) => job !== null) ? this.#tracker.storing(jobs, value) : undefined;
+    return jobs.every((job) => job !== null) ? this.#tracker.storing(jobs, value, true) : undefined;
   }
 
   #storageOf(batch: BatchRecord, id: string): Storage {

@@ -29,7 +29,7 @@ import {
   Tracker,
   waitingRecord,
 } from '../tracking/index.js';
-import type { BatchView } from './batch-record.js';
+import { type BatchView, placeOf } from './batch-record.js';
 import { BATCH_PREFIX } from './batch-records.js';
 import { Batches, type MemberOutcome } from './batches.js';
 import { readResults } from './flow-results.js';
@@ -209,7 +209,8 @@ class Admission implements Feature {
   #join(id: string, delivery: HeldDelivery): Seen {
     const now = performance.now();
     const seen = this.#seen.get(id) ?? this.#watch(id, now);
-    if (now - seen.readAt >= POLL_MS) {
+    // A job of a tree may leave no status, and then only the current states keep its copy from running.
+    if (now - seen.readAt >= POLL_MS || placeOf(delivery.job.id)) {
       seen.chunks.clear();
       seen.readAt = now;
     }

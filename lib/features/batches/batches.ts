@@ -26,7 +26,7 @@ import {
 import { assertWritten, holdLease, NEW_VERSION, type Report, type StateView } from '../../state/index.js';
 import { failedDeliveryOf, type Tracker } from '../tracking/index.js';
 import { BatchProgress } from './batch-progress.js';
-import { type BatchRecord, countsOf, deadlineOf } from './batch-record.js';
+import { type BatchRecord, countsOf, deadlineOf, placeOf } from './batch-record.js';
 import { BATCH_PREFIX, BatchRecords, type MemberReport } from './batch-records.js';
 import { noteRetry } from './member-retries.js';
 import { MEMBER } from './member-states.js';
@@ -108,6 +108,7 @@ export class Batches implements Feature {
     this.progress = new BatchProgress(this.records, tracker);
     // An operator can retry such a job while the state store is down.
     tracker.records.beforeUntrackedRetry = (job) => noteRetry(this.records, job).catch(ignoreOutage);
+    tracker.beforeForget = (id) => this.dropFailed(id);
     connection.timers.on(BATCH_PREFIX, (id, view, report) => this.#handleDue(id, view, report));
   }
 
@@ -168,6 +169,13 @@ export class Batches implements Feature {
   /** Releases the leaves of a tree, through a report that changes no member. It is safe to repeat. */
   startTree(id: string): Promise<void> {
     return this.applyDurably(id, [{ index: 0, state: MEMBER.queued }]);
+  }
+
+  /** Lets the parent of a failed job in a tree stop waiting for a retry. It ignores other jobs. */
+  async dropFailed(jobId: string): Promise<void> {
+    const place = this.#connection.hasStateStore && placeOf(jobId);
+    if (place && (await this.records.readGraph(place.id))[place.index]?.onFailure === 'block')
+      await this.applyDurably(place.id, [{ index: place.index, state: MEMBER.cancelled }]);
   }
 
   async #flush(): Promise<void> {

@@ -52,6 +52,8 @@ export interface LastJob {
   readonly id: string;
   /** By the producer's clock. */
   readonly pushedAt?: number;
+  /** How long the job may wait before it is pushed. */
+  readonly heldSeconds?: number;
   /** Set once the job has ended. The record then lasts as long as the job's status. */
   readonly end?: { readonly state: FinishedJobState; readonly keepSeconds: number };
 }
@@ -237,7 +239,7 @@ export function keyRecordType(kind: string, keyExpirySeconds: number): RecordTyp
       return { expires: keptFor(UNFINISHED_SECONDS + delaySeconds + keyExpirySeconds), ...listed('sent') };
     }
     if (last === undefined) return reservedUntil ? { expires: { inMs: RESERVED_MS } } : null;
-    if (last.end === undefined) return { expires: keptFor(UNFINISHED_SECONDS) };
+    if (last.end === undefined) return { expires: keptFor(UNFINISHED_SECONDS + (last.heldSeconds ?? 0)) };
     return { expires: keptFor(last.end.keepSeconds), ...listed(last.end.state, -Date.now()) };
   };
   return { kind, prefix: KEY_PREFIX, schema: SCHEMA, storage };

@@ -20,6 +20,7 @@ import {
 } from '../../queue/index.js';
 import { isAhead, type JobTemplate } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
+import { TREE_SECONDS } from '../batches/index.js';
 import {
   type FailedJobChanges,
   type FinishedJobState,
@@ -123,7 +124,7 @@ export class Keys implements WorkerFeature, KeyStore {
     const key = keyIdOf(queue, hashUniqueKey(uniqueKey));
     const { value } = await this.#parts.nextJobs.records.update(key, async (state) => {
       if (state?.last && (state.last.id === id || (await isKept(state.last.id)))) return undefined;
-      return { ...(state ?? UNUSED_KEY), last: { id, pushedAt: Date.now() } };
+      return { ...(state ?? UNUSED_KEY), last: { id, pushedAt: Date.now(), heldSeconds: TREE_SECONDS } };
     });
     return value?.last?.id === id;
   }

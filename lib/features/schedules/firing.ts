@@ -130,8 +130,8 @@ async function unfinishedJob(connection: QueueConnection, state: ScheduleState):
   for (const id of state.jobIds.toReversed()) {
     const view = await tracker.records.read(id);
     if (view.value === null || !isActive(view)) continue;
-    // A schedule that pushes ahead waits only for the start of its job.
-    if (state.ahead !== undefined && view.value.startedAt !== undefined) continue;
+    // A Worker pushes the next job ahead when this one starts. If it has not, a retry must not stop the schedule.
+    if (state.ahead !== undefined && view.value.error) continue;
     if (hasBegunSteps(view.value)) return id;
     // If the search missed the job, the cancellation keeps it from overlapping the next one.
     // The queue that a schedule has left may have no worker any more.

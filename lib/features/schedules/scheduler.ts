@@ -9,7 +9,6 @@ import type { JobRegistry } from '../../jobs/index.js';
 import type { ClearScope, Feature, QueueConnection } from '../../queue/index.js';
 import {
   CLOCK_TOLERANCE_MS,
-  newJobOf,
   type RecordChange,
   Records,
   type Report,
@@ -169,10 +168,8 @@ export class Scheduler implements WorkerFeature {
         const next = isBusy ? undefined : await change(state, now);
         isChanged = next !== undefined;
         if (!next?.pending.length || state?.pending.length) return next;
-        const store = next.pending.map(newJobOf);
-        const writes = store.map((job) => tracker.records.creationOf(job.id, tracker.recordOf(job)));
-        const value = allPushed(next, now).state;
-        return new WithEffects(next, { completion: () => ({ value, store, writes }) });
+        const completion = () => tracker.storing(next.pending, allPushed(next, now).state, true);
+        return new WithEffects(next, { completion });
       });
       if (isChanged) await this.#push(name, view, () => undefined);
       if (!isBusy) return;

@@ -114,11 +114,11 @@ async function removeWithChain(tracker: Tracker, place: WaitingJobs, job: Queued
 export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker): FailedJobChanges {
   const find = async (id: string, queue?: string) => trackedJobOf(await backend.findFailed(id, queue));
   const flush = async (queue: string | undefined, before: Date | null, flushRest: () => Promise<number>) => {
-    const chains = await mapFailed(backend, queue, async (job, { failedAt }) =>
-      (before === null || failedAt < before) && (job.body.steps || job.body.chain.some(({ track }) => track))
-        ? job
-        : [],
-    );
+    const chains = await mapFailed(backend, queue, async (job, { failedAt }) => {
+      if (before !== null && failedAt >= before) return [];
+      await tracker.beforeForget?.(job.id);
+      return job.body.steps || job.body.chain.some(({ track }) => track) ? job : [];
+    });
     const forget = async (job: QueuedJob) => ((await forgetWithChain(backend, tracker, job)) ? job : []);
     const deleted = (await Promise.all(chains.flat().map(forget))).flat();
     // The steps come last, because they take failed children along, which would not be counted.
@@ -131,6 +131,7 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
     const job = await find(id, queue);
     // A second failed message of a job is listed under another id.
     if (job?.id !== id) return backend.forgetFailed(id, queue);
+    await tracker.beforeForget?.(id);
     const isDeleted = await forgetWithChain(backend, tracker, job);
     if (isDeleted) await deleteSteps(job, keepsDebts);
     return isDeleted;

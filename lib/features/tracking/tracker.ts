@@ -72,6 +72,8 @@ export class Tracker implements WorkerFeature, PushTarget {
   readonly records: JobRecords;
   /** Each is called when `cancel()` has cancelled a job. It must not reject. */
   readonly onCancel: ((id: string, record: JobRecord) => Promise<void>)[] = [];
+  /** Called before a failed job is deleted by hand. */
+  beforeForget: ((id: string) => Promise<void>) | undefined;
   /** Reschedules a job that waits outside its queue, and returns null for any other. */
   onReschedule:
     ((id: string, record: JobRecord, delaySeconds: number) => Promise<boolean | null>) | undefined;
@@ -146,10 +148,10 @@ export class Tracker implements WorkerFeature, PushTarget {
     return withoutSecrets(record, this.connection.registry?.().find(record.name), () => args);
   }
 
-  /** The completion that stores new tracked jobs, and leaves `value`. A job with a unique key must ask for that first. */
-  storing<Value>(templates: readonly JobTemplate[], value: Value): Completion<Value> | undefined {
-    if (templates.some(({ header }) => header.uniqueKey !== null)) return undefined;
-    const store = templates.map(newJobOf);
+  /** The completion that stores new tracked jobs, and leaves `value`. A job with a unique key must have taken that first. */
+  storing<Value>(jobs: readonly JobTemplate[], value: Value, hasKeys = false): Completion<Value> | undefined {
+    if (!hasKeys && jobs.some(({ header }) => header.uniqueKey !== null)) return undefined;
+    const store = jobs.map(newJobOf);
     return { value, store, writes: store.map((job) => this.records.creationOf(job.id, this.recordOf(job))) };
   }
 
@@ -181,9 +183,10 @@ export class Tracker implements WorkerFeature, PushTarget {
     const outcomes = await Promise.all(
       jobs.map(async (job, index): Promise<StoreOutcome> => {
         const outcome = (isNew[index] && stored.shift()) || { status: 'applied' };
-        // The unique key may be held by this very job, if an earlier call stored it.
-        const mayBeOwnKey = outcome.status === 'duplicate' && created[index]?.status === 'conflict';
-        return mayBeOwnKey && (await this.#wasStored(job)) ? { status: 'applied' } : outcome;
+        // The unique key may be held by this very job, if another call has stored it.
+        return outcome.status === 'duplicate' && (await this.#wasStored(job))
+          ? { status: 'applied' }
+          : outcome;
       }),
     );
     // After an error the record stays, because callers may have the id and the push is repeated.

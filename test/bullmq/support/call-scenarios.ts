@@ -5,10 +5,10 @@ import { fail } from './job-scenarios.js';
 import { ended, HOUR, type Program, type Scenario } from './program.js';
 
 const EVENTS =
-  'added waiting delayed active progress completed failed retries-exhausted removed duplicated deduplicated cleaned resumed';
+  'added waiting waiting-children delayed active progress completed failed retries-exhausted removed duplicated deduplicated cleaned resumed';
 
 /** Records the events that `act` causes. */
-async function seeEvents(p: Program, act: () => Promise<unknown>): Promise<void> {
+export async function seeEvents(p: Program, act: () => Promise<unknown>): Promise<void> {
   const [events, heard] = [await p.events(), [] as unknown[]];
   // BullMQ may be ready before it reads its stream.
   let isHeard = false;

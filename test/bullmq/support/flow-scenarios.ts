@@ -1,4 +1,5 @@
 import { waitFor } from '../../support/eventually.js';
+import { seeEvents } from './call-scenarios.js';
 import { ended, HOUR, type Program, type Scenario } from './program.js';
 
 /** A job whose name is also its id. */
@@ -159,6 +160,18 @@ export const flowScenarios: Record<string, Scenario> = {
     await work(1);
     await p.queue.obliterate();
     await states('px');
+  },
+
+  async 'the jobs of a tree reach QueueEvents'(p) {
+    const { flows, work } = open(p);
+    await seeEvents(p, async () => {
+      await flows.add(node('p', [node('b'), node('q', [node('a')])]));
+      await work(4);
+      await p.queue.remove('p');
+    });
+    // Only the events of one job have the same order.
+    const [heard] = p.seen.pop();
+    p.see([...'pqab'].map((id) => heard.filter(([, { jobId }]) => jobId === id)));
   },
 
   'a child with ignoreDependencyOnFailure': afterFailure({ ignoreDependencyOnFailure: true }),

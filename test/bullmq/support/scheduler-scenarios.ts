@@ -1,4 +1,5 @@
 import type { Job } from 'bullmq';
+import { seeEvents } from './call-scenarios.js';
 import { HOUR, type Program, type Scenario } from './program.js';
 
 const START = Date.UTC(2040, 5);
@@ -46,6 +47,7 @@ export const schedulerScenarios: Record<string, Scenario> = {
     await p.queue.add('plain', {}, { removeOnComplete: true });
     await p.attempt(() => job.remove());
     p.see(await p.queue.remove(job.id).catch(({ code }) => code));
+    await job.updateData(2);
     await p.queue.drain(true);
     p.see(runOf(await p.queue.getJob(job.id)), await job.getState());
     p.see(await p.queue.clean(0, 0, 'delayed'), await p.queue.clean(0, 0, 'wait'));
@@ -54,6 +56,13 @@ export const schedulerScenarios: Record<string, Scenario> = {
     await seeQueue(p);
     p.see(await job.getState());
   },
+  'the jobs of a scheduler reach QueueEvents': (p) =>
+    seeEvents(p, async () => {
+      for (const data of [1, 2]) await p.queue.upsertJobScheduler('a', LEAP_DAY, { data });
+      await p.queue.promoteJobs();
+      await p.work(1, async () => 1, {}, '');
+      await p.queue.removeJobScheduler('a');
+    }),
   async 'the retry of a run adds no further run'(p) {
     const job = await p.queue.upsertJobScheduler('a', LEAP_DAY, { opts: { attempts: 2 } });
     await job.promote();

@@ -1,0 +1,102 @@
+import { expect, test, vi } from 'vitest';
+import { OutcomeUnknown } from '../../lib/index.js';
+import { sleep } from '../../lib/internal/time.js';
+import { waitFor } from '../support/eventually.js';
+import { firedBy } from '../support/feature-fixture.js';
+import { never, slow } from '../support/site.js';
+import { useVirtualTime } from '../support/time.js';
+import { node } from './support/flow-scenarios.js';
+import { ended } from './support/program.js';
+import { openServer } from './support/server.js';
+
+useVirtualTime();
+
+const job = (name: string, children?: unknown[], opts = {}) => node(name, children, opts, 'mail');
+const far = (ms: number) => slow(ms, (name) => !name.includes('Symbol'));
+
+test.for([{}, { limiter: { max: 1, duration: 1_200 } }])(
+  'each run of a scheduler has its id and count in a slow worker with %j',
+  async (options) => {
+    const [start, runs] = [await openServer(), [] as unknown[]];
+    await start().queue().upsertJobScheduler('a', { every: 50, limit: 4 });
+    const processor = async ({ id, opts }) => runs.push([id.slice(0, 9), opts.repeat?.count]);
+    // The worker of another queue also fires the timers.
+    start().worker(processor, { prefix: 'other' });
+    await ended(start(far(60)).worker(processor, options), 4);
+    expect(runs).toEqual([1, 2, 3, 4].map((count) => ['repeat:a:', count]));
+  },
+);
+
+test('trees keep the order of their calls', async () => {
+  const process = (await openServer())(far(1));
+  const flows = process.flows();
+  await Promise.all(
+    [job('p', [job('a')]), job('b', [], { jobId: undefined })].map((tree) => flows.add(tree)),
+  );
+  expect((await process.queue().getWaiting()).map(({ name }) => name)).toEqual(['a', 'b']);
+});
+
+test.for(['job', 'tree'])('a tree that races with a %s for its id is stored or throws', async (rival) => {
+  for (let ms = 0; ms < 100; ms += 5) {
+    const start = await openServer();
+    const [queue, flows] = [start().queue(), start().flows()];
+    const addRival = () =>
+      rival === 'tree'
+        ? flows.add(job('p', [job('b')]))
+        : queue.add('b', {}, { jobId: 'p', removeOnComplete: true, removeOnFail: true });
+    const [{ status }] = await Promise.allSettled([
+      start(far(10))
+        .flows()
+        .add(job('p', [job('a')])),
+      sleep(ms).then(addRival),
+    ]);
+    expect(await queue.getWaiting()).toMatchObject([{ name: status === 'fulfilled' ? 'a' : 'b' }]);
+  }
+});
+
+test('a child with removeOnComplete runs once if a repair pushes it again', async () => {
+  const [process, runs] = [(await openServer())(), [] as string[]];
+  const queue = process.queue();
+  await process
+    .flows()
+    .add(job('p', [job('a', [], { removeOnComplete: true }), job('b', [], { delay: 500 })]));
+  const { browser } = await queue.withStore((store) => store);
+  const [copy] = (await browser.listJobs({ queue: 'mail', state: 'ready', limit: 1 })).jobs;
+  const worker = process.worker(async ({ name }) => runs.push(name));
+  await ended(worker, 1);
+  await browser.store([{ ...copy, body: Buffer.from(copy.body).toString(), delaySeconds: 0 }]);
+  await ended(worker, 2);
+  expect(runs).toEqual(['a', 'b', 'p']);
+  expect(await (await queue.getJob('p')).getChildrenValues()).toEqual({ 'bull:mail:a': 1, 'bull:mail:b': 2 });
+});
+
+test.for(['crash', 'lost reply'])(
+  'after a %s at any request, a tree is stored whole and once',
+  async (fault) => {
+    const tree = job('p', [job('a'), job('b')]);
+    for (let at = 1, isHit = true; isHit; at += 1) {
+      const start = await openServer();
+      let [requests, isAdded] = [0, false];
+      const faulty = start((name, call) => {
+        // Reading the backend's clock is not a request.
+        if (name.includes('Symbol')) return call();
+        const number = (requests += 1);
+        if (fault === 'crash' && number >= at) return never;
+        if (number !== at) return call();
+        return call().then(() => Promise.reject(new OutcomeUnknown('The reply was lost.')));
+      });
+      void faulty
+        .flows()
+        .add(tree)
+        .then(() => (isAdded = true));
+      await waitFor('the end of the call', () => isAdded || (fault === 'crash' && requests >= at));
+      isHit = requests >= at;
+      const queue = start().queue();
+      vi.advanceTimersByTime(6_000);
+      await queue.withStore(({ connection }) => firedBy(connection));
+      expect(isAdded ? [2] : [0, 2], `request ${at}`).toContain(await queue.getWaitingCount());
+      await start().flows().add(tree);
+      expect(await queue.getWaitingCount(), `request ${at}`).toBe(2);
+    }
+  },
+);
