@@ -3,7 +3,7 @@ export { DelayedError, RateLimitError, UnrecoverableError, WaitingError } from '
 export * from './bullmq/constants.js';
 export * from './bullmq/helpers.js';
 export type * from './bullmq/type-names.js';
-export type { RetryOptions } from './bullmq/job.js';
+export type { RetryOptions } from './bullmq/retry-jobs.js';
 export {
   type BackoffOptions,
   type JobsOptions as BaseJobOptions,

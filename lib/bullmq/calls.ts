@@ -85,6 +85,8 @@ export class Calls {
   #outage: Error | undefined;
   #retrying = 0;
   #serial = 0;
+  /** The running calls that let adds pass. */
+  readonly #yielding = new Set<number>();
   #bytes = 0;
   #timeout: { readonly serial: number; readonly error: Error } | undefined;
 
@@ -125,21 +127,25 @@ export class Calls {
   async run<T>(scope: Scope, work: (place: Place) => T | Promise<T>): Promise<T> {
     const { serial, turn, leave, groups } = this.enter(scope);
     let timer: NodeJS.Timeout | undefined;
-    const leaveAdds = async (): Promise<void> => {
+    const leaveAdds = async (isSlow: boolean): Promise<void> => {
       const adds = groups.find(({ resource }) => resource === 'adds');
       await adds?.turn;
       if (adds === undefined || !groups.includes(adds) || this.isInOutage) return;
+      // A read that waits behind such a call must not hold up the adds in its place.
+      if (!isSlow && this.#yielding.size === 0) return;
+      if (isSlow) this.#yielding.add(serial);
       groups.splice(groups.indexOf(adds), 1);
       this.#leave(adds);
     };
-    const yieldToAdds = (): void => void (timer ??= setTimeout(() => void leaveAdds(), YIELD_MS));
+    const yieldToAdds = (): void => void (timer ??= setTimeout(() => void leaveAdds(true), YIELD_MS));
     try {
-      if (scope === READING) yieldToAdds();
+      if (scope === READING && turn !== undefined) void leaveAdds(false);
       if (turn !== undefined) await turn;
       if (this.timeoutOf(serial)) throw this.timeoutOf(serial);
       return await this.outlast(() => work({ leave, yieldToAdds }));
     } finally {
       clearTimeout(timer);
+      this.#yielding.delete(serial);
       leave();
     }
   }

@@ -19,16 +19,10 @@ import {
 import type { QueueBase } from './queue-base.js';
 import type { QueueEvents } from './queue-events.js';
 import { releaseOriginal } from './remove-jobs.js';
-import { retryJob } from './retry-jobs.js';
+import { resetsOf, retryJob, type RetryOptions } from './retry-jobs.js';
 import type { FinishedStatus, JobProgress, JobState, Notes, Store } from './store.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
 import { waitForJob } from './wait-for-job.js';
-
-/** The options of `job.retry()`. */
-export interface RetryOptions {
-  resetAttemptsMade?: boolean;
-  resetAttemptsStarted?: boolean;
-}
 
 /** What a job shares with its worker while the processor runs. */
 export interface Activity {
@@ -465,11 +459,4 @@ function throwWithoutData(): never {
     'Reading the data of this job',
     'It waits in a broker or an outbox, or it finished with more than 256 KiB. Read the data in the processor.',
   );
-}
-
-function resetsOf({ resetAttemptsMade, resetAttemptsStarted }: RetryOptions): Notes {
-  return {
-    ...(resetAttemptsMade && { attemptsMade: 0 }),
-    ...(resetAttemptsStarted && { attemptsStarted: 0 }),
-  };
 }

@@ -131,7 +131,7 @@ export abstract class QueueBase<
   }
 
   /** @internal Like `withStore()`, for a call that changes nothing. */
-  readStore<T>(work: (store: Store) => T | Promise<T>): Promise<T> {
+  readStore<T>(work: (store: Store, place: Place) => T | Promise<T>): Promise<T> {
     return this.withStore(work, READING);
   }
 

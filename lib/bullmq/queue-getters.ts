@@ -60,7 +60,8 @@ export abstract class QueueGetters<
 
   /** The range includes `end`, and applies to each type. */
   getJobs(types?: JobType[] | JobType, start = 0, end = -1, asc = false): Promise<JobOfQueue[]> {
-    return this.readStore(async (store) => {
+    return this.readStore(async (store, place) => {
+      place.yieldToAdds();
       const entries = await entriesOf(store, [types ?? []].flat(), start, end, asc);
       return Promise.all(entries.map((entry) => loadJob(this, store, entry))) as Promise<JobOfQueue[]>;
     });

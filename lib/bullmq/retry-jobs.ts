@@ -11,6 +11,12 @@ import { deleteJob } from './remove-jobs.js';
 import type { FinishedStatus, Notes, Store } from './store.js';
 import { type SourceJob, storedJobOf } from './stored-job.js';
 
+/** The options of `job.retry()`. */
+export interface RetryOptions {
+  resetAttemptsMade?: boolean;
+  resetAttemptsStarted?: boolean;
+}
+
 /** Reads a job as the program sees it. */
 type Load = (store: Store, entry: Entry) => Promise<SourceJob>;
 
@@ -108,4 +114,11 @@ async function replace(store: Store, entry: Entry, source: SourceJob): Promise<b
   // A caller that has lost also cleans up, because the winner may have crashed.
   await deleteJob(store, entry);
   return pushed !== null;
+}
+
+export function resetsOf({ resetAttemptsMade, resetAttemptsStarted }: RetryOptions): Notes {
+  return {
+    ...(resetAttemptsMade && { attemptsMade: 0 }),
+    ...(resetAttemptsStarted && { attemptsStarted: 0 }),
+  };
 }
