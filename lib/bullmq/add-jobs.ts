@@ -2,7 +2,7 @@ import {
   InvalidQueueArgumentException,
   type NewJob,
   PushManyException,
-  ServerRefused,
+  type ServerRefused,
   type StoreOutcome,
 } from '../contract/index.js';
 import { type KeyRule, Keys, RESERVED_MS } from '../features/keys/index.js';
@@ -15,7 +15,7 @@ import {
   requestOf,
 } from '../queue/index.js';
 import { ABSENT, type Hold } from '../state/index.js';
-import { ADDING, CALL_BYTES, hasCause, isOutage, type Scope } from './calls.js';
+import { ADDING, CALL_BYTES, hasCause, isOutage, type Scope, SOME_JOBS } from './calls.js';
 import {
   type Adding,
   afterAdding,
@@ -28,6 +28,7 @@ import { findJob, findNative } from './find-jobs.js';
 import { type JobsOptions, keepOf, unsupported } from './job-options.js';
 import type { Store } from './store.js';
 import { digestOf, type StoredForm, storedJobOf } from './stored-job.js';
+import { reportsOf } from './worker-report.js';
 
 const sizeOf = ({ size, options }: StoredForm): number => size + (options.metadata?.['bullmq']?.length ?? 0);
 /** The limits of one `pushMany()`. A character has at most three bytes. */
@@ -125,8 +126,8 @@ class Adder {
         // One invalid or blocked job stops its whole batch, so each call is then tried by itself.
         if (timeout) for (const each of own) each.outcome ??= { status: 'refused', error: timeout };
         else if (batch.length > 1 && own.some(isUnstored))
-          await addAll(store, own.filter(isUnstored), IN_ORDER);
-        if (own.map(errorOf).some((error) => error instanceof ServerRefused && error.isBlocked)) {
+          await addAll(store, own.filter(isUnstored), own.some(isBlocked) ? { maxLockWaitMs: 1 } : IN_ORDER);
+        if (own.some(isBlocked)) {
           request.leave();
           addAll(store, own.filter(isUnstored))
             .then(() => idsOf(own))
@@ -139,6 +140,7 @@ class Adder {
   }
 }
 
+const isBlocked = (adding: Adding) => (errorOf(adding) as ServerRefused | undefined)?.isBlocked;
 const isUnstored = ({ outcome }: Adding): boolean => outcome === undefined || outcome.status === 'refused';
 const addingOf = (form: StoredForm): Adding => ({
   form,
@@ -154,6 +156,8 @@ const errorOf = ({ outcome }: Adding): Error | undefined =>
 function scopeOf(forms: readonly StoredForm[]): Scope {
   const scope = ADDING.slice();
   for (const { label } of forms) {
+    // It changes another job, so it must not pass a call that may change that job too.
+    if (label.opts.deduplication?.replace || label.opts.deduplication?.reschedule) scope.push(...SOME_JOBS);
     if (label.id !== undefined) scope.push([`job:${label.id}`, 'add']);
     if (label.opts.deduplication)
       scope.push([`deduplication:${label.opts.deduplication.id}`, 'add'], ['lookup', 'deduplication']);
@@ -259,8 +263,9 @@ async function storeOpen(store: Store, part: readonly Adding[], options?: Commit
   const { connection } = store;
   const unknown = part.filter(({ outcome }) => outcome?.status === 'unknown');
   if (unknown.length > 0) await confirm(store, unknown);
+  const late = unknown.length > 0 ? await mayHaveRun(store, unknown) : undefined;
   const open = part.filter(
-    (each) => each.outcome === undefined || (isOutage(errorOf(each)) && !mayHaveRun(each)),
+    (each) => each.outcome === undefined || (isOutage(errorOf(each)) && !late?.has(each)),
   );
   if (open.length === 0) return;
   const jobs = open.map(({ job }) => job as NewJob);
@@ -277,10 +282,15 @@ async function storeOpen(store: Store, part: readonly Adding[], options?: Commit
   if (outage !== undefined) throw outage;
 }
 
-/** A slow server usually still applies a request, and this job leaves no trace. ioredis repeats only after a lost connection. */
-function mayHaveRun({ form, outcome }: Adding): boolean {
-  const isLate = outcome?.status === 'unknown' && hasCause(outcome.error, 'code', /^ETIMEDOUT$/);
-  return isLate && keepOf(form.label.opts.removeOnComplete).count === 0;
+/** Returns the jobs that timed out and may leave no trace. A slow server usually still applies their request. */
+async function mayHaveRun(store: Store, unknown: readonly Adding[]): Promise<Set<Adding>> {
+  let workersRemove = false;
+  await reportsOf(store).workers.forEach(
+    store.queue,
+    (_, { value }) => (workersRemove ||= Boolean(value?.removes)),
+  );
+  const isRemoved = ({ form }: Adding) => (form.label.opts.removeOnComplete ?? workersRemove) !== false;
+  return new Set(unknown.filter((each) => isRemoved(each) && hasCause(errorOf(each), 'code', /^ETIMEDOUT$/)));
 }
 
 /** Looks for the jobs of a request that got no reply. A broker gets them again, and a job's status stops its copy. */

@@ -75,6 +75,8 @@ export class Attempt implements Activity {
     this.hasNotes = true;
     this.#changes ??= new Batcher({
       overlap: 'never',
+      // Each line measures the whole log, so a larger batch would block the event loop.
+      maxCount: 100,
       send: async (all) => {
         await store.annotate(entry.nativeId, (first) =>
           all.reduce((notes, each) => ({ ...notes, ...each(notes), end: undefined }), first),

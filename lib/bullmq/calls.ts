@@ -1,7 +1,7 @@
 // BullMQ sends each call as one command on one socket, and ioredis keeps those commands through an outage. Here a call
 // takes several requests, so it waits for the earlier calls that it depends on, and is repeated after an outage.
 import { replyCodeOf } from '../backends/redis/server-errors.js';
-import { QueueServerException, ServerRefused } from '../contract/index.js';
+import { ConnectionFailed, QueueServerException, ServerRefused } from '../contract/index.js';
 import { BusyMap } from '../internal/busy-map.js';
 import { backoffMs, sleep } from '../internal/time.js';
 
@@ -118,7 +118,7 @@ export class Calls {
       bytes = 0;
       for (const group of groups.splice(0)) this.#leave(group);
     };
-    const mustWait = groups.some(({ turn }) => turn);
+    const mustWait = groups.some(({ turn }) => turn !== undefined);
     const turn = mustWait ? Promise.all(groups.flatMap((group) => group.turn ?? [])) : undefined;
     return { serial: (this.#serial += 1), turn, leave, groups };
   }
@@ -141,7 +141,8 @@ export class Calls {
     try {
       if (scope === READING && turn !== undefined) void leaveAdds(false);
       if (turn !== undefined) await turn;
-      if (this.timeoutOf(serial)) throw this.timeoutOf(serial);
+      const timeout = this.timeoutOf(serial);
+      if (timeout) throw timeout;
       return await this.outlast(() => work({ leave, yieldToAdds }));
     } finally {
       clearTimeout(timer);
@@ -167,7 +168,13 @@ export class Calls {
           // A nested call may have given up already.
           if (!isOutage(error) || error === this.#timeout?.error) throw error;
           this.#outage = error;
-          if ((failures += 1) === 1 && (this.#retrying += 1) === 1) this.report(error);
+          if ((failures += 1) === 1 && (this.#retrying += 1) === 1)
+            this.report(
+              new ConnectionFailed(
+                "The queue's server is unreachable. Calls wait for it, and reject if it stays away.",
+                { cause: error },
+              ),
+            );
           waits ??= this.patience(error);
           while (until <= performance.now()) until += waits.next().value ?? this.#giveUp(error);
           if (!(await sleep(backoffMs(failures, RETRY), this.closed))) this.#giveUp(error);

@@ -50,8 +50,6 @@ export interface SharedClient {
 const BACKEND_PATIENCE_MS = 60_000;
 /** The bounds of BullMQ's default `retryStrategy`. */
 const RECONNECT = { firstMs: 1_000, longestMs: 20_000 };
-/** ioredis waits for a stalled server without a limit. A request that timed out would leave its outcome unknown. */
-const COMMAND_TIMEOUT_MS = 30_000;
 const DEFAULT_LOCK_MS = 30_000;
 /** The options of each job decide what is removed. */
 export const KEEP_ALL = { maxAgeSeconds: MAX_DELAY_SECONDS, maxCount: 2 ** 31 - 1 };
@@ -124,7 +122,10 @@ function* reconnects(connection: ConnectionOptions, error: Error): Generator<num
 
 function redisOf(connection: RedisOptions, lockMs: number): BackendFactory {
   const { enableOfflineQueue, commandTimeout } = connection['options'] ?? connection;
-  const waits = enableOfflineQueue !== false && !commandTimeout && { commandTimeoutMs: COMMAND_TIMEOUT_MS };
+  // ioredis waits for a stalled server without a limit. But a dead socket must be replaced before a lease ends.
+  const waits = enableOfflineQueue !== false &&
+    !commandTimeout &&
+    lockMs >= DEFAULT_LOCK_MS && { commandTimeoutMs: DEFAULT_LOCK_MS / 3 };
   const settings = { leaseSeconds: lockMs / 1_000, failedJobs: KEEP_ALL, ...waits };
   if (typeof connection['defineCommand'] === 'function')
     return redis({ ...settings, client: connection as never });

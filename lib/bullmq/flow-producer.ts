@@ -64,6 +64,9 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
   /** The returned jobs make their calls through these. */
   readonly #queues = new Map<string, Queue>();
 
+  constructor(opts?: QueueBaseOptions);
+  /** Version 0.3.0 declared this type. */
+  constructor(opts?: unknown);
   constructor(given?: QueueBaseOptions) {
     const opts = { prefix: 'bull', ...given, connection: given?.connection ?? {} };
     super('flow-producer', opts);
@@ -129,7 +132,7 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
   #queueOf({ queueName, prefix = this.opts.prefix ?? 'bull' }: Pick<FlowJob, 'queueName' | 'prefix'>): Queue {
     const key = `${prefix}:${queueName}`;
     const queue = this.#queues.get(key) ?? new Queue(queueName, { connection: this.opts.connection, prefix });
-    this.#queues.set(key, queue);
+    if (!this.#queues.has(key)) this.#queues.set(key, queue.on('error', this.emitAsError));
     return queue;
   }
 

@@ -1,4 +1,4 @@
-import { InvalidQueueArgumentException } from '../contract/index.js';
+import { InvalidQueueArgumentException, OutcomeUnknown } from '../contract/index.js';
 import { allowProxies, markTarget } from '../internal/bind-members.js';
 import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
 import type { JobDelivery } from '../jobs/index.js';
@@ -387,12 +387,15 @@ export class Job<
       const isReady = entry?.state === 'waiting' || entry?.state === 'prioritized';
       const isDue =
         state === 'delayed' && isReady && this.delay > 0 && this.timestamp + this.delay <= Date.now();
-      let tries = 0;
-      const isApplied =
-        (isDue || entry?.state === state) &&
-        (await store.calls.outlast(() => ((tries += 1), apply(store, entry))));
-      // After a lost reply, the job has usually left its state because of the first try.
-      if (!isApplied && tries <= 1) throw wrongState(this.id, state, operation);
+      if (!isDue && entry?.state !== state) throw wrongState(this.id, state, operation);
+      let isReplyLost = false;
+      const noteLoss = (error: unknown): never => {
+        isReplyLost ||= error instanceof OutcomeUnknown;
+        throw error;
+      };
+      if (await store.calls.outlast(() => apply(store, entry).catch(noteLoss))) return;
+      // A job that has left its state after a lost reply was promoted or retried. But it has not been postponed.
+      if (!isReplyLost || operation === 'changeDelay') throw wrongState(this.id, state, operation);
     }, scope);
   }
 }

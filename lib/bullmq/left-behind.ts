@@ -25,5 +25,5 @@ export async function warnOfLeftBehind(store: Store, name: string, closed: Abort
     // The user may not read BullMQ's keys, or the name has no hash tag, which BullMQ needs on a cluster.
     if (/NOPERM|CROSSSLOT/.test(String(error))) return;
   }
-  setTimeout(warnOfLeftBehind, CHECK_MS, store, name, closed).unref();
+  setTimeout(() => void warnOfLeftBehind(store, name, closed), CHECK_MS).unref();
 }

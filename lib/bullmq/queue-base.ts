@@ -141,9 +141,9 @@ export abstract class QueueBase<
     if (this.#connection['status'] !== 'ready') return Promise.reject(new Error('Connection is closed.'));
     // BullMQ leaves an application's ioredis client open, so a listener can still use the job of a closed worker.
     const borrowed = shareStore(this.#connection, this.nativeName);
-    return borrowed.opening.then(work).finally(async () => {
-      await borrowed.opening.then(({ events }) => events.flush()).finally(() => borrowed.release());
-    });
+    const working = borrowed.opening.then(work);
+    void releaseAfter(borrowed, working).catch(this.emitAsError);
+    return working;
   }
 
   /** @internal */
@@ -152,13 +152,29 @@ export abstract class QueueBase<
   protected async releaseStore(): Promise<void> {
     this.#isClosed = true;
     this.closeController.abort();
-    const store = await this.#shared.opening.catch(() => undefined);
-    while (!(await endsWithin(CLOSE_WAIT_MS, this.#calls.ended())) && !store?.calls.isInOutage);
-    await store?.events.flush();
+    const store = await releaseAfter(this.#shared, this.#calls.ended()).finally(() => this.#released.abort());
     store?.calls.errorListeners.delete(this.emitAsError);
-    this.#released.abort();
-    await this.#shared.release();
   }
+
+  /** Makes it an error to listen for an event that would never come. */
+  protected rejectEvents(names: readonly string[], alternative: string): void {
+    super.on('newListener', (event: string) => {
+      if (names.includes(event))
+        throw unsupported(`The event "${event}" of ${this.constructor.name}`, alternative);
+    });
+  }
+}
+
+/** The last release also ends the calls that still wait out an outage. */
+async function releaseAfter(
+  shared: ReturnType<typeof shareStore>,
+  calls: Promise<unknown>,
+): Promise<Store | undefined> {
+  const store = await shared.opening.catch(() => undefined);
+  while (!(await endsWithin(CLOSE_WAIT_MS, calls)) && !store?.calls.isInOutage);
+  await store?.events.flush();
+  await shared.release();
+  return store;
 }
 
 allowProxies(QueueBase);

@@ -150,7 +150,7 @@ function promoteAt(queue: QueueBase, id: string, at: number): void {
   const promote = async ({ notes, browser, queue: name }: Store) =>
     (await notes.read(id)).value ?? browser?.promoteJob(name, id);
   const onTime = () =>
-    Date.now() < at ? promoteAt(queue, id, at) : queue.useStore(promote).catch(() => null);
+    Date.now() < at ? promoteAt(queue, id, at) : void queue.useStore(promote).catch(() => null);
   setTimeout(onTime, Math.min(at - Date.now(), LONGEST_TIMER_MS)).unref();
 }
 

@@ -14,7 +14,12 @@ export interface Metrics {
   count: number;
 }
 
-type Options = { prefix?: string; name?: string; metrics?: { maxDataPoints?: number } };
+type Options = {
+  prefix?: string;
+  name?: string;
+  removeOnComplete?: object;
+  metrics?: { maxDataPoints?: number };
+};
 
 const WRITE_MS = 1_000;
 const HEARTBEAT_MS = 10_000;
@@ -24,10 +29,13 @@ export const counting = new Set<WorkerReport>();
 export function reportsOf(store: Store) {
   const lifetime = () => ({ expires: { inMs: MetricsTime.ONE_MONTH * MINUTE_MS } });
   return {
-    workers: store.records<{ addr: string; rawname: string; since: number }>('worker', ({ since }) => ({
-      expires: { inMs: 3 * HEARTBEAT_MS },
-      listed: { group: store.queue, position: since },
-    })),
+    workers: store.records<{ addr: string; rawname: string; since: number; removes: boolean }>(
+      'worker',
+      ({ since }) => ({
+        expires: { inMs: 3 * HEARTBEAT_MS },
+        listed: { group: store.queue, position: since },
+      }),
+    ),
     totals: store.records<Metrics['meta']>('totals', lifetime),
     // The minutes can be many, so they are not rewritten with each count.
     minutes: store.records<Pick<Metrics, 'data'>>('minutes', lifetime),
@@ -52,13 +60,18 @@ export class WorkerReport implements Feature {
     const { id, name, opts, closing } = this.owner;
     if (closing) return;
     const rawname = `${opts.prefix ?? 'bull'}:${Buffer.from(name).toString('base64')}${opts.name ? `:w:${opts.name}` : ''}`;
-    const record = { addr: `${hostname()}:${process.pid}`, rawname, since: Date.now() };
+    const record = {
+      addr: `${hostname()}:${process.pid}`,
+      rawname,
+      since: Date.now(),
+      removes: Boolean(opts.removeOnComplete),
+    };
     const beat = () =>
       this.#attempt([
         this.#records.workers.update(id, () => record),
         this.store.connection.feature(Monitoring).noteQueues([this.store.queue], BULLMQ_QUEUES),
       ]);
-    this.#timers.push(setInterval(beat, HEARTBEAT_MS).unref());
+    this.#timers.push(setInterval(() => void beat(), HEARTBEAT_MS).unref());
     if (opts.metrics?.maxDataPoints) {
       counting.add(this);
       this.#timers.push(setInterval(() => void this.flush(), WRITE_MS).unref());

@@ -99,10 +99,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     };
     this.#processor = processor as Processor<Untyped, Untyped, Untyped>;
     this.#concurrency = opts.concurrency ?? 1;
-    this.addListener('newListener', (event) => {
-      if (event === 'locksRenewed')
-        throw unsupported('The event "locksRenewed"', 'Listen for lockRenewalFailed.');
-    });
+    this.rejectEvents(['locksRenewed'], 'Listen for lockRenewalFailed.');
     this.#ready = Promise.all([this.useStore((store) => store), super.waitUntilReady()])
       .then(([store]) => (this.#report = new WorkerReport(this, store)).start())
       .then(() => void this.emit('ready'));

@@ -1,3 +1,4 @@
+import { placeOf } from '../features/batches/index.js';
 import { formatAge, formatCount, UNKNOWN } from '../internal/format.js';
 import { truncate, truncateText } from '../queue/truncate.js';
 import { type Content, href, type Html, markup, type Params } from './html.js';
@@ -49,7 +50,7 @@ export function jobLink(
   job: { readonly id: string; readonly queue: string | null; readonly name: string | null },
   ownId?: string | null,
 ): Html {
-  const id = ownId && ownId !== job.id ? truncateText(ownId, 60) : `…${job.id.slice(-6)}`;
+  const id = ownId && ownId !== job.id ? truncateText(ownId, 60) : `…${shortIdOf(job.id)}`;
   return markup`${link(jobParams(site, job), nameOf(job))} <code class="quiet">${id}</code>`;
 }
 
@@ -180,4 +181,9 @@ export function hidden(params: Params): Content {
 export function progress(label: string, done: number, total: number): Html {
   return markup`<span class="progress"><progress aria-label="${label}" value="${done}" max="${total || 1}"></progress>
     ${formatCount(done)} of ${formatCount(total)}</span>`;
+}
+
+/** The ids of different trees of jobs end alike, so they need more digits. */
+export function shortIdOf(id: string): string {
+  return id.slice(placeOf(id) ? -14 : -6);
 }

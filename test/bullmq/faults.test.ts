@@ -98,12 +98,25 @@ describe('after a lost reply', () => {
       expect((await queue.getJobLogs(id)).logs).toEqual([...'abc']);
     }));
 
-  test('a job that timed out and leaves no trace is not sent again', async () => {
-    const error = new OutcomeUnknown('Late.', { cause: new DeadlineExceeded(1) });
-    const store = vi.fn(async () => [{ status: 'unknown', error }]);
-    const queue = (await openServer())((name, call) => (name === 'store' ? store() : call())).queue();
-    await expect(queue.add('a', {}, { removeOnComplete: true })).rejects.toBe(error);
-    expect(store).toHaveBeenCalledOnce();
+  test.for([true, undefined])(
+    'a job that timed out is not sent again if it or a worker removes it',
+    async (removeOnComplete) => {
+      const error = new OutcomeUnknown('Late.', { cause: new DeadlineExceeded(1) });
+      const store = vi.fn(async () => [{ status: 'unknown', error }]);
+      const process = (await openServer())((name, call) => (name === 'store' ? store() : call()));
+      if (!removeOnComplete)
+        await process.worker(vi.fn(), { removeOnComplete: { count: 0 } }).waitUntilReady();
+      await expect(process.queue().add('a', {}, { removeOnComplete })).rejects.toBe(error);
+      expect(store).toHaveBeenCalledOnce();
+    },
+  );
+
+  test('changeDelay() rejects if its job has run meanwhile', async () => {
+    const [start, outage] = [await openServer(), outageOf(200)];
+    const queue = start((name, call) => (name === 'rescheduleJob' ? outage(name, call) : call())).queue();
+    const job = await queue.add('a', {}, { delay: 50 });
+    start().worker(async () => 1);
+    await expect(job.changeDelay(60_000)).rejects.toMatchObject({ code: -3 });
   });
 });
 

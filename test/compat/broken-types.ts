@@ -160,9 +160,9 @@ class Comparison {
           isInput,
         );
       });
-    // A class may be a part of an intersection, as in the result of `batch()`.
-    const isOfClass = ({ valueDeclaration }: ts.Symbol) =>
-      valueDeclaration !== undefined && ts.isClassLike(valueDeclaration.parent);
+    // A class may be a part of an intersection, as in the result of `batch()`, or be mapped, as BullMQ's `Job` is.
+    const isOfClass = ({ declarations }: ts.Symbol) =>
+      declarations?.some(({ parent }) => ts.isClassLike(parent));
     const added =
       isInput && !isClass(before)
         ? now.getProperties().filter((each) => isPublic(each) && !isOfClass(each))

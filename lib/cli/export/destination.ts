@@ -29,6 +29,8 @@ return 1`;
 export interface Copy {
   readonly job: Job;
   readonly dueAt: number | undefined;
+  /** It is the next job of a scheduler, which would stop if a completed job stood in for it. */
+  readonly hasScheduler?: true;
   /** Commands that apply together with the job. Their keys leave out the queue's prefix. */
   readonly commands: readonly unknown[][];
 }
@@ -54,7 +56,7 @@ export class Destination {
 
   /** Stores the jobs in order. If it throws, none of them may be removed here. */
   async store(copies: readonly Copy[]): Promise<CopyResult[]> {
-    const holders = await Promise.all(copies.map(({ job }) => this.#holderOf(job)));
+    const holders = await Promise.all(copies.map((copy) => this.#holderOf(copy)));
     const fresh = copies.filter((_, index) => holders[index] === null);
     const added = await this.change((queue) => add(queue, fresh));
     return holders.map((holder) => holder ?? (added?.shift() === 0 ? 'idInUse' : 'moved'));
@@ -78,13 +80,14 @@ export class Destination {
     return translated(`The BullMQ queue "${name}"`, working);
   }
 
-  async #holderOf({ id = '', timestamp, data, repeatJobKey }: Job): Promise<CopyResult | null> {
+  async #holderOf({ job, hasScheduler }: Copy): Promise<CopyResult | null> {
+    const { id = '', timestamp, data, repeatJobKey } = job;
     const held = await this.keys.hash(id);
     if (Object.keys(held).length === 0) return null;
     const isCopy = held['timestamp'] === String(timestamp) && held['data'] === JSON.stringify(data);
     // The id of a scheduler's job stands for one due time.
-    if (isCopy || (repeatJobKey && held['rjk'] === repeatJobKey)) return 'alreadyThere';
-    return held['finishedOn'] && (await this.keys.has('completed', id)) ? null : 'idInUse';
+    if (!hasScheduler && (isCopy || (repeatJobKey && held['rjk'] === repeatJobKey))) return 'alreadyThere';
+    return held['finishedOn'] && (await this.keys.isCompleted(id)) ? null : 'idInUse';
   }
 }
 
@@ -106,7 +109,9 @@ async function add(queue: BullMQ.Queue, copies: readonly Copy[]): Promise<unknow
     const fields = { opts, progress, atm, ats, deid, delay: job.delay, rjk: job.repeatJobKey };
     const rest = [hashCommand(id, fields), ...commands].map((command) => command.map(textOf));
     multi.eval(FREE_ID, 1, queue.toKey(''), id);
-    await new Job(queue, job.name, job.data, { timestamp, delay, priority }, id).addJob(multi);
+    const bare = new Job(queue, job.name, job.data, { timestamp, delay, priority }, id);
+    // Earlier versions of BullMQ 5 would reject the integer id of an imported job.
+    await Object.assign(bare, { validateOptions: () => undefined }).addJob(multi);
     multi.eval(IF_ADDED, 1, queue.toKey(''), id, timestamp, JSON.stringify(rest));
   }
   const replies = (await multi.exec()) ?? [];

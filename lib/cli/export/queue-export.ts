@@ -143,14 +143,18 @@ export class QueueExport extends QueueTransfer {
     // A job that the timer has pushed shows its native id.
     const firedId = (state.lastRunAt ?? 0) === next ? state.jobIds.at(-1) : undefined;
     const entry = await findJob(store, firedId ?? `repeat:${key}:${next}`);
-    const isNew = !(await this.bull.has('repeat', key));
+    const isNew = !(await this.bull.hasLiveScheduler(key));
     const replacesJob = entry !== null && (isNew || entry.state === 'delayed');
     if (replacesJob) this.#nextJobs.add(entry.nativeId);
     if (isNew && next !== undefined) {
       const [result] = await this.#to.store([
         await this.#nextRunOf(scheduler, entry, newestPlan(state).maxRuns),
       ]);
-      if (result !== 'moved') return tally.explain(key, `Remove the job repeat:${key}:${next} from BullMQ.`);
+      if (result !== 'moved')
+        return tally.explain(
+          key,
+          `Another job has the id of its next run. Remove repeat:${key}:${next} from BullMQ.`,
+        );
     }
     if (!this.isDryRun) await removeScheduler(store, key);
     if (!this.isDryRun && replacesJob && !(await removeJob(store, entry)))
@@ -170,6 +174,6 @@ export class QueueExport extends QueueTransfer {
     Object.assign(job, { id, repeatJobKey: key, opts: { repeat, ...job.opts, jobId: id, prevMillis: next } });
     const fields = { name, ...timing, ic: count, data: JSON.stringify(data), opts: storedOptionsOf(opts) };
     const commands = [hashCommand(`repeat:${key}`, fields), ['ZADD', 'repeat', next, key]];
-    return { job, dueAt: entry ? entry.at : next, commands };
+    return { job, dueAt: entry ? entry.at : next, commands, hasScheduler: true };
   }
 }

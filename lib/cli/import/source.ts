@@ -51,8 +51,8 @@ export class Source {
     this.#base = `${prefix}:${name}:`;
   }
 
-  async has(set: 'completed' | 'repeat', id: string): Promise<boolean> {
-    return (await this.#send('zscore', this.#base + set, id)) !== null;
+  async isCompleted(id: string): Promise<boolean> {
+    return (await this.#send('zscore', `${this.#base}completed`, id)) !== null;
   }
 
   async counts(): Promise<SourceCounts> {
@@ -107,6 +107,13 @@ export class Source {
       this.#send('zscore', `${this.#base}delayed`, jobId),
     ]);
     return { id, next, fields, job: { id: jobId, fields: job, dueAt: dueAtOf(score) } };
+  }
+
+  /** A scheduler goes on only when its next job starts. */
+  async hasLiveScheduler(id: string): Promise<boolean> {
+    const next = await this.#send('zscore', `${this.#base}repeat`, id);
+    const { timestamp, finishedOn } = await this.hash(`repeat:${id}:${Number(next)}`);
+    return timestamp !== undefined && finishedOn === undefined;
   }
 
   async removeScheduler({ id, job }: BullScheduler, withJob: boolean): Promise<void> {

@@ -12,6 +12,7 @@ import {
   link,
   nextPage,
   progress,
+  shortIdOf,
   siteCards,
   table,
   tabs,
@@ -25,7 +26,7 @@ import { type Page, Rejection, type Visit } from '../visit.js';
 const PAGE_SIZE = 60;
 const RECENT_PER_STATE = 10;
 
-const titleOf = ({ name, kind, id }: BatchStatus): string => name ?? `${kind} …${id.slice(-6)}`;
+const titleOf = ({ name, kind, id }: BatchStatus): string => name ?? `${kind} …${shortIdOf(id)}`;
 const bar = ({ total, succeeded }: BatchStatus): Content => progress('Succeeded jobs', succeeded, total);
 
 export function batchesPage(visit: Visit): Page {

@@ -16,6 +16,7 @@ import {
   pre,
   progress,
   queueLink,
+  shortIdOf,
   time,
 } from '../components.js';
 import { type Content, href, markup } from '../html.js';
@@ -156,7 +157,7 @@ function details(site: Site, job: ExplainedJob): Content {
     Finished: job.finishedAt && time(job.finishedAt),
     Worker: worker && workerLink(site, worker),
     'Batch or flow':
-      batchId && link({ page: 'batch', connection: site.name, id: batchId }, `…${batchId.slice(-6)}`),
+      batchId && link({ page: 'batch', connection: site.name, id: batchId }, `…${shortIdOf(batchId)}`),
     Schedule: schedule && link({ page: 'schedules', connection: site.name, name: schedule }, schedule),
   });
 }

@@ -1,3 +1,5 @@
+import { once } from 'node:events';
+import { Worker as OldWorker } from 'bullmq-5';
 import { describe, expect, test } from 'vitest';
 import { Worker } from '../../../lib/bullmq.js';
 import { isTested } from '../../support/servers.js';
@@ -14,6 +16,19 @@ describe.runIf(isTested('redis'))('export bullmq', () => {
     expect(await run(['--dry-run'])).toMatchObject({ code: 0 });
     await worker.close();
     expect(await run()).toMatchObject({ code: 0, tally: { exported: 1 } });
+  });
+
+  test('a scheduler replaces one in BullMQ whose next job has completed', async () => {
+    const { ours, old, run } = await exportFixture({ version: 5 });
+    const add = (queue) => queue.add('report', {}, { repeat: { pattern: '0 3 1 7 *' } });
+    await (await add(old)).promote();
+    const worker = closing(new OldWorker(old.name, async () => {}, old.opts));
+    await once(worker, 'completed');
+    await worker.close();
+    await add(old);
+    const { id } = await add(ours);
+    expect(await run()).toMatchObject({ code: 0 });
+    expect(await old.getJobState(id)).toBe('delayed');
   });
 
   test('BullMQ 5 recognizes a repeatable job that was added here', async () => {

@@ -38,6 +38,17 @@ describe.runIf(isTested('redis')).each([5, 6] as const)('after an import from Bu
     expect(seen).toEqual(expect.arrayContaining([...before, { ...before[0], attemptsMade: 2 }]));
   });
 
+  test('a due time has one job, although a promotion and an upsert have left BullMQ with another', async () => {
+    const { old, ours, take, run } = await setUp();
+    const upsert = (queue) => queue.upsertJobScheduler('yearly', { pattern: '0 3 1 7 *' });
+    await (await upsert(old)).promote();
+    await take('complete');
+    await upsert(old);
+    expect(await run()).toMatchObject({ code: 0 });
+    await upsert(ours);
+    expect([await old.count(), await ours.count()]).toEqual([0, 1]);
+  });
+
   test('job ids, deduplication ids and global limits still apply', async () => {
     const { old, ours, add, run } = await setUp();
     const rules = [
