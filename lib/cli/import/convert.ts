@@ -51,7 +51,9 @@ export function sourceJobOf(job: BullJob): SourceJob {
 
 /** Whether the scheduler's job still waits for its due time, and was not promoted or postponed. */
 export function isOnSchedule({ job, next }: BullScheduler): boolean {
-  return Math.abs(job.dueAt - next) < 1_000 && job.fields['processedOn'] === undefined;
+  // After a promoted job has finished, an upsert delays it again with the times of that run.
+  const { processedOn, finishedOn } = job.fields;
+  return Math.abs(job.dueAt - next) < 1_000 && (processedOn === undefined || finishedOn !== undefined);
 }
 
 /** Whether it comes from the option `repeat` of BullMQ 5. Its data and options are then only in its job. */

@@ -1,7 +1,4 @@
-import { scheduleNameOf } from '../../bullmq/stored-job.js';
-import { recordsOf } from '../../bullmq/stored-scheduler.js';
 import { canPause } from '../../contract/index.js';
-import { aheadOf, upcomingOf } from '../../features/schedules/index.js';
 import { CommandRefusedException } from '../command.js';
 import type { Progress } from '../progress.js';
 import { type Counts, QueueTransfer } from '../queue-transfer.js';
@@ -85,17 +82,14 @@ export class QueueImport extends QueueTransfer {
       const page = await this.bull.jobs(state, offset);
       if (page.length === 0) return;
       const copies: Copy[] = [];
-      const replaced: BullJob[] = [];
       for (const job of page.filter(({ id }) => !this.#replacedJobs.has(id))) {
         const copy = this.#reasonToLeave(job) ?? this.#to.copyOf(job);
         if (typeof copy === 'string' || copy instanceof Error) await this.tally.count(job.id, copy);
-        else if (await this.#isLaterRun(job)) replaced.push(job);
         else copies.push(copy);
       }
       const results = await this.#to.store(copies);
       const stored = copies.filter((copy) => isStored(results.get(copy))).map((copy) => copy.source);
-      const removals = isDryRun ? [] : await this.bull.remove(state, [...stored, ...replaced]);
-      this.tally.scheduled += replaced.length;
+      const removals = isDryRun ? [] : await this.bull.remove(state, stored);
       for (const [copy, result] of results) {
         const removal = removals[stored.indexOf(copy.source)];
         await this.tally.count(copy.source.id, result, removal, () => this.#to.withdraw(copy));
@@ -104,17 +98,6 @@ export class QueueImport extends QueueTransfer {
       offset += page.length - removals.length;
       progress.update(this.tally.total);
     }
-  }
-
-  /** After a promotion and an upsert, BullMQ can have a second job for a due time that the schedule will also fire. */
-  async #isLaterRun({ id, rjk, dueAt }: BullJob): Promise<boolean> {
-    const at = Number(id.slice(`repeat:${rjk}:`.length));
-    if (rjk === '' || !(Math.abs(Number(dueAt) - at) < 1_000)) return false;
-    const name = scheduleNameOf(this.store.queue, rjk);
-    const { value: state } = await recordsOf(this.store).read(name);
-    if (state === null) return false;
-    const { first, next } = await upcomingOf(name, state);
-    return at === aheadOf(state)?.at || (at >= first && next(at - 1) === at);
   }
 
   #reasonToLeave(job: BullJob): LeftReason | Error | null {

@@ -38,7 +38,7 @@ describe.runIf(isTested('redis')).each([5, 6] as const)('after an import from Bu
     expect(seen).toEqual(expect.arrayContaining([...before, { ...before[0], attemptsMade: 2 }]));
   });
 
-  test('a due time has one job, although a promotion and an upsert have left BullMQ with another', async () => {
+  test('a due time has one job, although a promotion and an upsert have made a completed job delayed again', async () => {
     const { old, ours, take, run } = await setUp();
     const upsert = (queue) => queue.upsertJobScheduler('yearly', { pattern: '0 3 1 7 *' });
     await (await upsert(old)).promote();
