@@ -112,8 +112,20 @@ export function entryOfStatus(nativeId: string, status: StatusView): Entry | nul
 export async function findJob(store: Store, id: string | undefined): Promise<Entry | null> {
   if (!id) return null;
   const native = ID_PATTERN.test(id) ? await findNative(store, id) : null;
-  const found = native ?? (await findByOwnId(store, String(id)));
-  return found ?? (await deadLetters(store)).find((entry) => entry.id === id) ?? null;
+  return native ?? (await findByOwnId(store, String(id))) ?? findBeyondHistory(store, String(id));
+}
+
+function hasLimitedHistory({ statuses, queue }: Store): boolean {
+  const { maxCount, maxAgeSeconds } = statuses.historyOf(queue);
+  return maxCount < KEEP_ALL.maxCount || maxAgeSeconds < KEEP_ALL.maxAgeSeconds;
+}
+
+/** A failed job can outlive the record of its id in a limited history. */
+async function findBeyondHistory(store: Store, id: string): Promise<Entry | null> {
+  const matches = (entry: Entry): boolean => entry.id === id;
+  if (store.failedJobs === null) return (await deadLetters(store)).find(matches) ?? null;
+  if (!hasLimitedHistory(store)) return null;
+  return (await scanJobs(store, 'failed', 1, false, matches))[0] ?? null;
 }
 
 async function findByOwnId(store: Store, id: string): Promise<Entry | null> {
@@ -151,10 +163,10 @@ export async function hasSameEnd(store: Store, { nativeId, status, serial }: Ent
 }
 
 /** Returns a broker's failed jobs, newest first, if they can outlive their statuses in a limited history. */
-export async function deadLetters({ connection: { backend }, failedJobs, statuses, queue }: Store) {
-  const { maxCount, maxAgeSeconds } = statuses.historyOf(queue);
-  const isLimited = maxCount < KEEP_ALL.maxCount || maxAgeSeconds < KEEP_ALL.maxAgeSeconds;
-  if (!isLimited || failedJobs !== null || !keepsFailedJobs(backend)) return [];
+export async function deadLetters(store: Store): Promise<Entry[]> {
+  const { connection, failedJobs, statuses, queue } = store;
+  const { backend } = connection;
+  if (!hasLimitedHistory(store) || failedJobs !== null || !keepsFailedJobs(backend)) return [];
   const { jobs } = await backend.listFailed({ queue, limit: MAX_FAILED_SCAN });
   const entries = jobs.flatMap((job) => entryOfStored(job) ?? []);
   const views = await Promise.all(entries.map(({ nativeId }) => statuses.read(nativeId)));

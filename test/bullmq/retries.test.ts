@@ -117,16 +117,19 @@ describe.for([
     ));
 });
 
-it('on a broker, a failed job that has left the history can be retried and removed', async () => {
-  const site = await open(BROKER, 'failed', { jobId: 'a' }, { history: { maxAgeSeconds: 1 } });
-  for (const removes of [false, true]) {
-    await sleep(1_100);
-    if (removes) await site.near.remove('a');
-    await site.near.retryJobs();
-    await site.work();
-    expect(site.runs).toBe(2);
-  }
-});
+it.each([{}, BROKER])(
+  'a failed job that has left the history can be retried and removed: %j',
+  async (kind) => {
+    const site = await open(kind, 'failed', { jobId: 'a' }, { history: { maxAgeSeconds: 1 } });
+    for (const removes of [false, true]) {
+      await sleep(1_100);
+      if (removes) await site.near.remove('a');
+      await site.near.retryJobs();
+      await site.work();
+      expect(site.runs).toBe(2);
+    }
+  },
+);
 
 it('on a broker, a failed job that another reader hides for a moment is retried', async () => {
   const site = await open(BROKER, 'failed');
