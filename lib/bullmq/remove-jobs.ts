@@ -1,7 +1,13 @@
 import { isClearing, keepsFailedJobs, stateCursorOf } from '../contract/index.js';
 import { Batches } from '../features/batches/index.js';
 import { Keys } from '../features/keys/index.js';
-import { cancelled, claimLeftMs } from '../features/tracking/index.js';
+import {
+  type Cancellation,
+  cancelled,
+  cancelTracked,
+  claimLeftMs,
+  Tracker,
+} from '../features/tracking/index.js';
 import { Batchers } from '../internal/batcher.js';
 import { newView } from '../state/index.js';
 import {
@@ -29,6 +35,7 @@ const MAX_TRIMMED = 5_000;
 const FAILED_SLACK = 0.01;
 /** The notes and keys of trimmed jobs are invisible, so they are trimmed only this often. */
 const LEFTOVERS_MS = 1_000;
+const UNLESS_ACTIVE: Cancellation = { isCurrent: (status) => Promise.resolve(claimLeftMs(status) === 0) };
 
 /** Returns the items for which `work` gave true. */
 export async function inParts<Item>(
@@ -70,10 +77,10 @@ export async function deleteJob(store: Store, entry: Entry, hasNotes = true): Pr
     if (!isForgotten && (store.failedJobs !== null || !(await cancelFailed(store, nativeId)))) return false;
   } else if (!hasEnded(state) && state !== 'waiting-children') {
     const isQueued = browser !== null && entry.status === undefined;
-    if (
-      !(await (isQueued ? client.admin.browse.remove(queue, nativeId) : client.queue.job(nativeId).cancel()))
-    )
-      return false;
+    const isRemoved = isQueued
+      ? await client.admin.browse.remove(queue, nativeId)
+      : await cancelTracked(connection.feature(Tracker), nativeId, UNLESS_ACTIVE);
+    if (!isRemoved) return false;
   }
   const isDeleted = await deleteRecords(store, entry, endOf(entry), hasNotes);
   // A retry may have replaced a completed job.

@@ -137,3 +137,19 @@ it('on a broker, a failed job that another reader hides for a moment is retried'
   await site.near.retryJobs();
   expect(await site.near.getJobState(site.id)).toBe('waiting');
 });
+
+it('on a broker, a job that starts during its removal is not reported as removed', () =>
+  atEachRequest(
+    () => open(BROKER, 'completed'),
+    (site) => {
+      const processor = () => ((site.hasStarted = true), sleep(1_000));
+      site.worker = new bullmq.Worker('mail', processor, { connection: () => site.backend });
+      return sleep(20);
+    },
+    async (site) => {
+      await site.near.add('b', {}, { jobId: 'b' });
+      const removed = await site.far.remove('b');
+      await site.worker?.close();
+      expect(removed).toBe(site.hasStarted ? 0 : 1);
+    },
+  ));

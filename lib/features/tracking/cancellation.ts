@@ -7,10 +7,10 @@ import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
 import { cancelled } from './transitions.js';
 
-/** How a parent cancels its child. */
+/** A cancellation with a condition, such as that of a child by its parent. */
 export interface Cancellation extends Pick<JobRecord, 'isSuspended'> {
-  /** Keeps a slow caller from cancelling a child that has been resumed since. */
-  isCurrent(): Promise<boolean>;
+  /** Keeps a slow caller from cancelling a job that has started or been resumed since. */
+  isCurrent(status: StatusView): Promise<boolean>;
 }
 
 /** A job or a batch is about to be cancelled, and a parked job must learn of that. */
@@ -25,7 +25,7 @@ export async function cancelTracked(tracker: Tracker, id: string, how?: Cancella
   const { records, connection } = tracker;
   const before = await records.find(id);
   const { value: seen } = before;
-  if (seen === null || isFinished(seen.state) || (await how?.isCurrent()) === false) return false;
+  if (seen === null || isFinished(seen.state) || (await how?.isCurrent(before)) === false) return false;
   if (seen.startedAt !== undefined && !(await preventCompletion(connection.backend, id))) return false;
   await tracker.steps.beforeCancel(id, seen);
   let record = undefined as JobRecord | undefined;
