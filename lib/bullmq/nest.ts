@@ -7,6 +7,8 @@ import { QueueEvents } from './queue-events.js';
 import { Queue } from './queue.js';
 import { Worker } from './worker.js';
 
+const ORIGINAL = Symbol.for('kinetis-queue.registerWorkers');
+
 interface BullModuleClass {
   queueClass: Type;
   workerClass: Type;
@@ -19,6 +21,7 @@ interface Explorer {
   readonly discoveryService: DiscoveryService;
   getQueueOptions(token: string, name: string): QueueBaseOptions;
   registerWorkers(): void;
+  [ORIGINAL]?: () => void;
   registerQueueEventListeners(): void;
 }
 
@@ -39,8 +42,8 @@ export function useKinetisQueue(bullModule: BullModuleClass): void {
       'useKinetisQueue(): pass the BullModule of @nestjs/bullmq 10, 11 or 12.',
     );
   Object.assign(bullModule, { queueClass: Queue, workerClass: Worker, flowProducerClass: FlowProducer });
-  if (explorer.registerQueueEventListeners === registerListeners) return;
-  const { registerWorkers } = explorer;
+  // After a reload of this package, the earlier check must go, because it would refuse the new classes.
+  const registerWorkers = (explorer[ORIGINAL] ??= explorer.registerWorkers);
   explorer.registerQueueEventListeners = registerListeners;
   explorer.registerWorkers = function (this: Explorer): void {
     assertOwnQueues(this);
