@@ -6,6 +6,7 @@ import type {
   JobState,
   QueueLimits,
 } from '../../contract/index.js';
+import { sleep } from '../../internal/time.js';
 import { hashUniqueKey } from '../../queue/index.js';
 import { type ConformanceCase, type Needs, runInSession } from './conformance-case.js';
 import { at, expectSame, textOf } from './expect.js';
@@ -278,7 +279,8 @@ export const optionalCases = [
     const failNew = async (queue: string): Promise<Date> => {
       const job = await s.pushAndTake('a', { queue });
       await s.fail(job);
-      await s.pass(0.01);
+      // A harness that advances its due times may still stamp failures with the real time.
+      await Promise.all([s.pass(0.01), sleep(10)]);
       return (await backend.findFailed(job.id))?.failedAt ?? assert.fail('Expected a failed job.');
     };
     await failNew(other);
