@@ -46,7 +46,18 @@ export interface Schedule {
   readonly missed: MissedPolicy | null;
   readonly overlap: OverlapPolicy | null;
   readonly paused: boolean;
-  /** The next due time, or null if the schedule is paused or has ended. A past time means that no worker has fired it yet. */
+  /** True if the schedule was deleted from the code: workers of its queue ran, and none declared it. A declaration revives it. */
+  readonly retired?: boolean;
+  /** Set while due times are dropped, because the previous job is unfinished or another job holds the unique key. */
+  readonly blocked?: {
+    /** The job that blocks the schedule, or null if it is not known. */
+    readonly jobId: string | null;
+    /** The first due time that was dropped. */
+    readonly since: Date;
+    /** How many due times were dropped. */
+    readonly skipped: number;
+  };
+  /** The next due time, or null if the schedule is paused, retired or has ended. A past time means that no worker has fired it yet. */
   readonly nextRunAt: Date | null;
   /** The due time of the latest job. */
   readonly lastRunAt: Date | null;
