@@ -1,4 +1,4 @@
-import { BATCH_STATES, type BatchNode, type BatchStatus } from '../../features/batches/index.js';
+import { BATCH_STATES, type BatchNode, type BatchStatus, COUNTS } from '../../features/batches/index.js';
 import { formatCount, formatErrorLine, UNKNOWN } from '../../internal/format.js';
 import { truncateText } from '../../queue/truncate.js';
 import { button } from '../actions.js';
@@ -66,29 +66,33 @@ export function batchesPage(visit: Visit): Page {
 }
 
 export async function batchPage(visit: Visit): Promise<Page> {
-  const {
-    site,
-    params: { cursor },
-  } = visit;
+  const { site, params } = visit;
+  const { cursor } = params;
+  const state = COUNTS.find((each) => each === params['state']);
   const id = visit.required('id');
   await visit.assertMay('view', site, null);
-  const [batch, page] = await site.cached(['batch', id, cursor], () =>
+  const [batch, page] = await site.cached(['batch', id, state, cursor], () =>
     Promise.all([
       site.queue.batch(id).status(),
-      site.admin.batches.nodes(id, { limit: PAGE_SIZE, ...(cursor && { cursor }) }),
+      site.admin.batches.nodes(id, { state, limit: PAGE_SIZE, ...(cursor && { cursor }) }),
     ]),
   );
   if (batch === null || page === null)
     throw new Rejection(404, 'There is no such batch or flow, or its retention has ended.');
-  const nodes = await visit.visible(site, page.nodes);
+  const visible = await visit.visible(site, page.nodes);
+  const nodes = await Promise.all(visible.map((node) => withoutHidden(visit, node)));
   const isDrawn = batch.kind === 'flow' && nodes.length > 0 && nodes.length === batch.total;
-  const counts = {
-    Pending: batch.pending,
-    Succeeded: batch.succeeded,
-    Failed: batch.failed,
-    Cancelled: batch.cancelled,
-    Skipped: batch.skipped,
-  };
+  const tiles = COUNTS.map((each) => [
+    each.charAt(0).toUpperCase() + each.slice(1),
+    link({ page: 'batch', connection: site.name, id, state: each }, formatCount(batch[each])),
+  ]);
+  const isPartial = cursor !== undefined || page.cursor !== null;
+  const none = `No jobs were found${isPartial ? ' on this page. The other pages were not searched' : ''}.`;
+  const list = [
+    nodes.length > 0 && nodeTable(site, nodes),
+    page.nodes.length === 0 && empty(none),
+    nodes.length < page.nodes.length && empty('The jobs of queues that you may not view are left out.'),
+  ];
   const end = batch.finishedAt
     ? ['finished ', time(batch.finishedAt)]
     : ['deadline ', time(batch.deadlineAt)];
@@ -108,14 +112,21 @@ export async function batchPage(visit: Visit): Promise<Page> {
         button(visit, site, 'cancel-batch', { id }),
     ],
     body: [
-      facts(
-        Object.fromEntries(Object.entries(counts).map(([name, count]) => [name, formatCount(count)])),
-        'tiles',
-      ),
+      facts(Object.fromEntries(tiles), 'tiles'),
       isDrawn && card('Graph', flowGraph(site, nodes)),
-      card('Jobs', [nodeTable(site, nodes), nextPage(visit, site, page.cursor)], bar(batch)),
+      tabs(visit, 'state', ['all', ...COUNTS], state ?? 'all'),
+      card('Jobs', [list, nextPage(visit, site, page.cursor)], bar(batch)),
     ],
   };
+}
+
+/** Hides the names of the dependencies that the user may not view, and the message of an error, which may quote them. */
+async function withoutHidden(visit: Visit, node: BatchNode): Promise<BatchNode> {
+  const after = node.after.map((name, index) => ({ name, queue: node.afterQueues?.[index] ?? null }));
+  const shown = new Set((await visit.visible(visit.site, after)).map(({ name }) => name));
+  if (after.every(({ name }) => shown.has(name))) return node;
+  const waitsFor = node.waitsFor.map((name) => (shown.has(name) ? name : '(hidden)'));
+  return { ...node, waitsFor, error: node.error && { name: node.error.name, message: '(hidden)' } };
 }
 
 function nodeTable(site: Site, nodes: readonly BatchNode[]): Content {

@@ -37,6 +37,8 @@ export interface BatchNode {
   readonly state: BatchNodeState;
   /** The names of its dependencies. */
   readonly after: readonly string[];
+  /** The queue of each dependency, in the order of `after`. It is absent if there is none. */
+  readonly afterQueues?: readonly (string | null)[];
   /** The dependencies that block it now. One that has failed blocks it until a retry succeeds. */
   readonly waitsFor: readonly string[];
   /** Why it failed, or why the previous attempt of a tracked job did. */
@@ -95,6 +97,7 @@ export class NodeReader {
         queue: label?.queue ?? null,
         state,
         after: after.map(nameOf),
+        ...(after.length > 0 && { afterQueues: after.map((each) => labels.get(each)?.queue ?? null) }),
         waitsFor:
           state === 'blocked' ? after.filter((each) => blocks(stateOf(each), runAnyway)).map(nameOf) : [],
         error: failure?.error ?? error,

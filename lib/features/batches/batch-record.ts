@@ -160,6 +160,11 @@ function totalOf({ pending, succeeded, failed, cancelled, skipped }: Counts): nu
   return pending + succeeded + failed + cancelled + skipped;
 }
 
+/** Removing jobs from a tree is no failure. */
+export function shownStateOf(id: string, { state, reason }: BatchRecord): BatchState {
+  return reason === 'members-cancelled' && id.endsWith(ID_END) ? 'cancelled' : state;
+}
+
 export function batchStatusOf(id: string, batch: BatchRecord): BatchStatus {
   const { kind, name, state, reason, sealed, finishedAt } = batch;
   const counts = countsOf(batch);
@@ -167,7 +172,7 @@ export function batchStatusOf(id: string, batch: BatchRecord): BatchStatus {
     id,
     kind,
     name,
-    state,
+    state: shownStateOf(id, batch),
     reason,
     sealed,
     total: totalOf(counts),

@@ -24,6 +24,7 @@ import {
   deadlineOf,
   dueCallbacks,
   hasCancelledJobs,
+  shownStateOf,
   withPushed,
   withTallies,
 } from './batch-record.js';
@@ -321,7 +322,7 @@ export class BatchRecords extends Records<BatchRecord> {
     if (batch.removal !== undefined)
       return batch.removal === 'done' ? { expires } : { expires, due: afterLease };
     // An id begins with its time, so the newest batch is listed first.
-    const listed = { group: `batch:${batch.state}`, position: -timeOfId(id) };
+    const listed = { group: `batch:${shownStateOf(id, batch)}`, position: -timeOfId(id) };
     const notifies = batch.state !== 'running';
     if (dueCallbacks(batch).length > 0) return { expires, listed, notifies, due: afterLease };
     const at = batch.state === 'running' ? deadlineOf(batch) : this.removalAt(batch);

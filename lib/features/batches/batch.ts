@@ -20,10 +20,11 @@ import {
 import { type BatchRecords, lifetimeMs, PUSH_LIMIT } from './batch-records.js';
 import { Batches } from './batches.js';
 import { readResults } from './flow-results.js';
-import { chunkOf, MEMBER, type MemberStates } from './member-states.js';
+import { CHUNK_SIZE, chunkOf, COUNTS, MEMBER, type MemberStates, statesCountedAs } from './member-states.js';
 
 /** After a retry, a batch has at least this long between its deadline and its expiry, so that its callbacks are pushed. */
 const EXPIRY_MARGIN_MS = 3_600_000;
+const MAX_SEARCHED = 200_000;
 
 /** A member that failed permanently. It has none of the job's arguments. */
 export interface FailedMember {
@@ -58,6 +59,7 @@ export interface BatchListOptions extends BatchPageOptions {
 const PAGE_OPTIONS = strictOptions(PAGE);
 const NODE_OPTIONS = strictOptions({
   ...PAGE,
+  state: v.optional(oneOf(...COUNTS)),
   cursor: v.optional(must('the cursor of the previous page', v.pipe(v.string(), v.regex(/^\d{1,9}$/))), '0'),
 });
 const LIST_OPTIONS = strictOptions({ ...PAGE, state: v.optional(oneOf(...BATCH_STATES), 'running') });
@@ -286,21 +288,31 @@ export class BatchList {
 
   /**
    * Returns a page of up to 1,000 members with their states, each after its dependencies, or null if the batch is unknown.
-   * `cursor` is null on the last page, and an earlier page may be short.
+   * `cursor` is null on the last page, and an earlier page may be short. `state` selects the members behind one count of the
+   * status, and one call searches up to 200,000 members for them.
    */
   async nodes(
     id: string,
-    options: BatchPageOptions = {},
+    options: BatchPageOptions & { readonly state?: (typeof COUNTS)[number] | undefined } = {},
   ): Promise<{ readonly nodes: readonly BatchNode[]; readonly cursor: string | null } | null> {
     parseArgument('batches.nodes(): id', must('a string', v.string()), id);
-    const { limit, cursor } = parseArgument('batches.nodes()', NODE_OPTIONS, options);
+    const { limit, cursor, state } = parseArgument('batches.nodes()', NODE_OPTIONS, options);
     const batch = batchIn(await this.#records.find(id));
     if (batch === null) return null;
-    const start = Number(cursor);
-    const end = Math.min(start + Math.min(limit, MAX_NODES), batch.numbered);
-    const indexes = Array.from({ length: end - start }, (_, place) => start + place);
+    const wanted = state && statesCountedAs(state, batch.state === 'cancelled');
+    const indexes: number[] = [];
+    let states: MemberStates | undefined;
+    let next = Number(cursor);
+    for (const end = Math.min(next + MAX_SEARCHED, batch.numbered); next < end; next += 1) {
+      if (wanted) {
+        if (!states || next % CHUNK_SIZE === 0) states = await this.#records.readStates(id, chunkOf(next));
+        if (!wanted.includes(states.get(next))) continue;
+      }
+      if (indexes.length === Math.min(limit, MAX_NODES)) break;
+      indexes.push(next);
+    }
     const nodes = await new NodeReader(this.#connection, id, batch).read(indexes);
-    return { nodes, cursor: end < batch.numbered ? String(end) : null };
+    return { nodes, cursor: next < batch.numbered ? String(next) : null };
   }
 
   /** Returns the number of batches in each state. An expired batch may count until a worker removes it. */

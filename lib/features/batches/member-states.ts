@@ -40,6 +40,14 @@ export interface Counts {
   readonly skipped: number;
 }
 
+export const COUNTS = ['pending', 'succeeded', 'failed', 'cancelled', 'skipped'] as const;
+
+/** Returns the states behind one count of a batch's status. The pending members of a cancelled batch count as cancelled. */
+export function statesCountedAs(count: keyof Counts, isCancelled: boolean): MemberState[] {
+  const pending = count === (isCancelled ? 'cancelled' : 'pending') ? [held, released, retried, queued] : [];
+  return count === 'pending' ? pending : [MEMBER[count], ...pending];
+}
+
 /** The counts of one chunk. Of two tallies, the one with the higher revision is the newer one. */
 export interface Tally extends Counts {
   readonly revision: number;

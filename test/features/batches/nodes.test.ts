@@ -108,3 +108,25 @@ describeOnEachSite(
   },
   (backend) => backend !== 'sqs' && backend !== 'rabbitmq',
 );
+
+it('selects the members behind each count, across chunks', async () => {
+  const { queue, admin, fixture, runAll } = await open();
+  const failing = [3, 20_001];
+  const batch = await queue.batch(
+    Array.from({ length: 20_003 }, (_, index) => ({
+      job: job(),
+      delaySeconds: failing.includes(index) ? 0 : 3_600,
+    })),
+  );
+  fixture.handler = () => Promise.reject(new Error('no'));
+  await runAll();
+  const page = (state: string, cursor?: string) => admin.batches.nodes(batch.id, { state, limit: 1, cursor });
+  const first = await page('failed');
+  expect(first.nodes).toMatchObject([{ name: '3' }]);
+  expect(await page('failed', first.cursor)).toMatchObject({ nodes: [{ name: '20001' }], cursor: null });
+  expect((await page('pending', '3')).nodes).toMatchObject([{ name: '4' }]);
+  await batch.cancel();
+  expect(await page('pending')).toEqual({ nodes: [], cursor: null });
+  expect((await page('cancelled')).nodes).toMatchObject([{ name: '0' }]);
+  await expect(page('lost')).rejects.toThrow('state');
+});
