@@ -2,7 +2,10 @@ import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
 import {
   aheadOf,
+  blockerOf,
+  droppedIn,
   GROUP,
+  isRetired,
   jobOf,
   type MissedPolicy,
   newestPlan,
@@ -20,6 +23,7 @@ import {
   withdrawDelayed,
   withExtraJob,
   withPlan,
+  withRetired,
   withTimesUpTo,
 } from '../features/schedules/index.js';
 import { Tracker } from '../features/tracking/index.js';
@@ -212,7 +216,8 @@ export class QueueSchedules {
       const [state, { now }] = [stateIn(view), view];
       if (state === null || state.paused === paused) return undefined;
       const kept = paused ? await withdrawDelayed(this.#connection.feature(Tracker), state) : state;
-      return { ...kept, paused, cursor: Math.max(state.cursor, now) };
+      const next = { ...kept, paused, cursor: Math.max(state.cursor, now), dropped: undefined };
+      return withRetired(next, isRetired(state));
     };
     const { record } = await this.#scheduler.update(name, change, await this.#read(call, name));
     return record !== null;
@@ -220,7 +225,13 @@ export class QueueSchedules {
 
   async #withRuns(name: string, view: ScheduleView): Promise<Schedule> {
     const recentRuns = view.value === null ? [] : await this.#scheduler.runs.list(name, view.value);
-    return { ...(await scheduleOf(name, view)), recentRuns };
+    const schedule = { ...(await scheduleOf(name, view)), recentRuns };
+    const dropped = view.value && droppedIn(view.value);
+    if (!view.value || !dropped || schedule.nextRunAt === null) return schedule;
+    // The state store can list schedules while the server of their jobs is down.
+    const jobId = await blockerOf(this.#connection, view.value).catch(() => null);
+    if (jobId === undefined) return schedule;
+    return { ...schedule, blocked: { jobId, since: new Date(dropped.since), skipped: dropped.count } };
   }
 
   async #read(call: string, name: string): Promise<ScheduleView> {
@@ -234,7 +245,9 @@ async function scheduleOf(name: string, view: ScheduleView): Promise<Omit<Schedu
   try {
     const state = withTimesUpTo(view.now, stateIn(view) as ScheduleState);
     const { job, queue, cron, timeZone, everySeconds, missed, overlap, seenAt } = newestPlan(state);
-    const next = state.paused ? Infinity : (aheadOf(state)?.at ?? (await upcomingOf(name, state)).first);
+    const retired = isRetired(state);
+    const next =
+      state.paused || retired ? Infinity : (aheadOf(state)?.at ?? (await upcomingOf(name, state)).first);
     const isDeclared = state.template === null;
     return {
       name,
@@ -247,6 +260,7 @@ async function scheduleOf(name: string, view: ScheduleView): Promise<Omit<Schedu
       missed,
       overlap,
       paused: state.paused,
+      ...(retired && { retired }),
       nextRunAt: next === Infinity ? null : new Date(next),
       lastRunAt: state.lastRunAt === null ? null : new Date(state.lastRunAt),
       lastJobId:

@@ -76,12 +76,17 @@ function onQueue(
   };
 }
 
-function onSchedule(method: 'pause' | 'resume' | 'runNow', message: string): Action['prepare'] {
+function onSchedule(method: 'pause' | 'resume' | 'runNow' | 'remove', message: string): Action['prepare'] {
   return async (visit) => {
     const { schedules } = visit.site.admin;
     const schedule = await schedules.get(visit.required('schedule'));
     if (schedule === null) throw new Rejection(404, 'This schedule no longer exists.');
-    return { queues: [schedule.queue], run: () => outcome(schedules[method](schedule.name), message) };
+    const run = async (): Promise<string> => {
+      if (method === 'remove' && !schedule.retired && schedule.source !== null)
+        throw new Rejection(409, 'This schedule is in use, so it was not removed. Pause it instead.');
+      return outcome(schedules[method](schedule.name), message);
+    };
+    return { queues: [schedule.queue], run };
   };
 }
 
@@ -284,6 +289,11 @@ export const ACTIONS = {
     label: 'Run now',
     permission: 'run',
     prepare: onSchedule('runNow', 'Its job was pushed.'),
+  },
+  'remove-schedule': {
+    label: 'Remove',
+    permission: 'delete',
+    prepare: onSchedule('remove', 'The schedule was removed.'),
   },
   'retry-batch': { label: 'Retry failed jobs', permission: 'retry', asks: true, prepare: onBatch('retry') },
   'cancel-batch': { label: 'Cancel jobs', permission: 'cancel', asks: true, prepare: onBatch('cancel') },

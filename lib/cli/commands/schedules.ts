@@ -50,7 +50,9 @@ const listCommand = command({
 function rowOf(schedule: Schedule): string[] {
   const { name, job, queue, cron, timeZone, everySeconds, source, paused, nextRunAt, lastRunAt } = schedule;
   const timing = cron === null ? everySeconds && `every ${everySeconds} s` : `${cron} (${timeZone})`;
-  const next = paused ? 'paused' : nextRunAt?.toISOString();
+  const { retired, blocked } = schedule;
+  const due = blocked ? `blocked (${blocked.skipped} skipped)` : nextRunAt?.toISOString();
+  const next = retired ? 'retired' : paused ? 'paused' : due;
   const states = (schedule.recentRuns ?? []).map(({ state }) => state);
   const counts = [...new Set(states)].map(
     (state) => `${states.filter((each) => each === state).length} ${state}`,
@@ -111,7 +113,9 @@ const runCommand = command({
   ],
   options,
   async run(flags, context) {
-    const { connection, schedules, name, source } = await find(flags.name, context);
+    const { connection, schedules, name, source, schedule } = await find(flags.name, context);
+    if (schedule.retired)
+      context.terminal.note(`warning: "${name}" is retired. Its job waits until a worker declares it again.`);
     const id = await schedules.runNow(name);
     if (id === null) {
       throw new CommandRefusedException(
@@ -130,8 +134,8 @@ const removeCommand = command({
   options: { ...options, force: FORCE },
   async run(flags, context) {
     const { terminal } = context;
-    const { connection, schedules, name, source } = await find(flags.name, context);
-    if (source === 'code')
+    const { connection, schedules, name, source, schedule } = await find(flags.name, context);
+    if (source === 'code' && !schedule.retired)
       terminal.note(
         `warning: A worker that still declares "${name}" stores it again. To stop it, pause it instead.`,
       );

@@ -5,6 +5,7 @@ import {
   badge,
   empty,
   jobParams,
+  link,
   nextPage,
   queueLink,
   siteCards,
@@ -26,10 +27,12 @@ export function schedulesPage(visit: Visit): Page {
         : schedules.list(cursor ? { cursor } : {});
     });
     const rows = await visit.visible(site, page.schedules);
-    const controls = ({ name, queue, paused }: Schedule): Content =>
-      (['run-schedule', paused ? 'resume-schedule' : 'pause-schedule'] as const).map((action) =>
-        button(visit, site, action, { schedule: name, queue: queue ?? undefined }),
-      );
+    const controls = ({ name, queue, paused, retired, source }: Schedule): Content => {
+      const target = { schedule: name, queue: queue ?? undefined };
+      if (retired || source === null) return button(visit, site, 'remove-schedule', target);
+      const actions = ['run-schedule', paused ? 'resume-schedule' : 'pause-schedule'] as const;
+      return actions.map((action) => button(visit, site, action, target));
+    };
     const list = table(rows, ({ name }) => name, [
       [
         'Schedule',
@@ -41,7 +44,7 @@ export function schedulesPage(visit: Visit): Page {
         ({ cron, timeZone, everySeconds }) =>
           cron ? markup`<code>${cron}</code> ${timeZone}` : `every ${formatCount(everySeconds)} s`,
       ],
-      ['Next', ({ paused, nextRunAt }) => (paused ? badge('paused') : time(nextRunAt))],
+      ['Next', (schedule) => nextRun(site, schedule)],
       ['Last', ({ lastRunAt }) => time(lastRunAt)],
       ['Recent jobs, newest first', (schedule) => outcomes(site, schedule), 'wide'],
       ['Actions', controls, 'controls'],
@@ -52,6 +55,14 @@ export function schedulesPage(visit: Visit): Page {
     ];
   });
   return { title: 'Schedules', body };
+}
+
+function nextRun(site: Site, { retired, paused, blocked, queue, nextRunAt }: Schedule): Content {
+  if (retired) return markup`${badge('retired')}<div class="quiet">No worker declares it.</div>`;
+  if (!blocked) return paused ? badge('paused') : time(nextRunAt);
+  const { jobId: id, skipped, since } = blocked;
+  return markup`${badge('blocked')} ${id && link(jobParams(site, { id, queue }), 'by this job')}
+    <div class="quiet">${formatCount(skipped)} skipped, the first ${time(since)}</div>`;
 }
 
 function outcomes(site: Site, { recentRuns = [], queue, error }: Schedule): Content {

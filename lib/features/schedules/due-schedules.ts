@@ -1,6 +1,7 @@
 import type { StateView } from '../../state/index.js';
 import {
   GROUP,
+  isRetired,
   newestPlan,
   type ScheduleView,
   UNUSED_MS,
@@ -43,6 +44,7 @@ export class DueSchedules {
     const state = value && withTimesUpTo(now, value);
     // A worker must store a new or changed declaration, and renew one before it expires.
     if (state?.template !== null) return own?.queue;
+    if (own === undefined && isRetired(state)) return undefined;
     const plan = own === undefined ? newestPlan(state) : this.#scheduler.fireable(name, state)?.plan;
     if (plan === undefined) return own?.queue;
     const isDue =

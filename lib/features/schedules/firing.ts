@@ -11,6 +11,7 @@ import {
   type TimerReport,
 } from '../../state/index.js';
 import { Keys } from '../keys/index.js';
+import { keyOf } from '../keys/key-record.js';
 import { Steps } from '../steps/index.js';
 import {
   cancelled,
@@ -22,8 +23,10 @@ import {
   Tracker,
 } from '../tracking/index.js';
 import { rewound } from './ahead.js';
+import { withDropped } from './blocking.js';
 import type { Rules } from './schedule-options.js';
 import {
+  type Dropped,
   type Firing,
   runsLeft,
   type ScheduleState,
@@ -89,13 +92,16 @@ export async function decideDue(
   );
   const [oldest = first] = times;
   const reports = oldest > first ? [skipped(first, `the due times before ${isoOf(oldest)} were missed`)] : [];
-  const drop = (reason: string): Step => ({
-    state: { ...state, cursor: oldest },
+  const drop = (reason: string, noted = state): Step => ({
+    state: { ...noted, cursor: oldest },
     reports: [...reports, skipped(oldest, reason)],
   });
   if (missed === 'skip' && now - oldest > LATE_MS) return drop('the due time was missed');
   const unfinished = overlap === 'skip' ? await unfinishedJob(connection, state) : undefined;
-  if (unfinished !== undefined) return drop(`the previous job ${unfinished} has not finished`);
+  if (unfinished !== undefined) {
+    const noted = withDropped(state, { since: oldest, count: 1, jobId: unfinished });
+    return drop(`the previous job ${unfinished} has not finished`, noted);
+  }
 
   let step: Step = { state, reports };
   let bytes = 0;
@@ -214,6 +220,7 @@ export function afterPush(
   const reports: Step['reports'][number][] = [];
   let error: string | null = null;
   const unpushed: Firing[] = [];
+  const dropped: Dropped[] = [];
   const pending = state.pending.filter((template) => {
     const { id, schedule } = template.body;
     const outcome = outcomes.get(id);
@@ -223,6 +230,7 @@ export function afterPush(
     const at = schedule?.at ?? now;
     if (outcome.status === 'duplicate') {
       unpushed.push({ id, at, isDuplicate: true });
+      dropped.push({ since: at, count: 1, key: keyOf(newJobOf(template)) });
       reports.push({ event: 'schedule.skipped', ...firing, reason: 'another job has the same unique key' });
     }
     if (!('error' in outcome)) return false;
@@ -236,7 +244,7 @@ export function afterPush(
   const next = { ...unpushed.reduce(withFiring, state), pending, error };
   // The timer fires the due time of a job that could not be pushed ahead.
   const ahead = unpushed.find(({ id }) => id === state.ahead?.id);
-  return { state: ahead ? rewound(next, ahead) : next, reports };
+  return { state: ahead ? rewound(next, ahead) : dropped.reduce(withDropped, next), reports };
 }
 
 function failedFiring(id: string, at: number, error: unknown, now: number): Firing {

@@ -1,4 +1,5 @@
 export * from './ahead.js';
+export * from './blocking.js';
 export * from './declared-schedule.js';
 export * from './due-schedules.js';
 export * from './firing.js';

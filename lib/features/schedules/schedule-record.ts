@@ -15,7 +15,9 @@ import { isSameTiming, type NextTime, nextTimeOf } from './timing.js';
 /** A schedule from code expires when no worker has declared it for this long. */
 export const UNUSED_MS = 30 * 24 * 3_600_000;
 /** A timing that no worker has declared for this long belongs to a deployment that has ended. */
-const RETIRED_MS = 5 * 60_000;
+const OLD_TIMING_MS = 5 * 60_000;
+/** How often one of the workers records that a schedule is still declared. */
+export const SEEN_EVERY_MS = 60_000;
 
 export const GROUP = 'all';
 export const RECENT_RUNS = 10;
@@ -42,6 +44,16 @@ export interface Plan extends Rules {
   readonly seenAt: number;
   /** Whether `upsert()` left the queue to the job's class. It is absent on declared schedules, and if it is not known. */
   readonly followsJob?: boolean;
+  /** The cursor at the retirement. A worker of any version revives the schedule, by replacing its plan or moving the cursor. */
+  readonly retiredAtCursor?: number | undefined;
+}
+
+/** Due times in a row that were dropped for an unfinished job, or for a unique key with this record id. */
+export interface Dropped {
+  readonly since: number;
+  readonly count: number;
+  readonly jobId?: string;
+  readonly key?: string | null;
 }
 
 /** The stored form of a schedule. Times are milliseconds since 1970 on the store's clock. */
@@ -68,6 +80,10 @@ export interface ScheduleState {
   readonly lastRunAt: number | null;
   /** The latest firings, oldest first. They are only displayed, because version 0.2.0 does not keep them up. */
   readonly firings?: readonly Firing[];
+  /** Read it with `droppedIn()`. */
+  readonly dropped?: Dropped | undefined;
+  /** When a process last revived the schedule without firing it. */
+  readonly revivedAt?: number;
   /** Why the latest firing pushed no job. */
   readonly error: string | null;
 }
@@ -137,6 +153,15 @@ export function newestPlan({ plans }: ScheduleState): Plan {
   return plans.at(-1) as Plan;
 }
 
+export function isRetired({ plans, cursor }: ScheduleState): boolean {
+  return plans.every(({ retiredAtCursor }) => retiredAtCursor === cursor);
+}
+
+export function withRetired(state: ScheduleState, retired: boolean): ScheduleState {
+  const retiredAtCursor = retired ? state.cursor : undefined;
+  return { ...state, plans: state.plans.map((plan) => ({ ...plan, retiredAtCursor })) };
+}
+
 /** Version 0.3.0 moves the cursor past such a job without clearing the field. */
 export function aheadOf({ ahead, cursor }: ScheduleState): Firing | undefined {
   return ahead && ahead.at >= cursor ? ahead : undefined;
@@ -174,7 +199,7 @@ export function withPlan(
   const same = state.plans.find((each) => isSameTiming(each, given));
   const plan = { ...given, since: same?.since ?? now, seenAt: now };
   const isShared = template === null && state.template === null;
-  const kept = state.plans.filter((each) => each === same || (isShared && each.seenAt > now - RETIRED_MS));
+  const kept = state.plans.filter((each) => each === same || (isShared && each.seenAt > now - OLD_TIMING_MS));
   const plans = same === undefined ? [...kept, plan] : kept.map((each) => (each === same ? plan : each));
   const isBounded = plans.some((each) => (each.startAt ?? each.endAt ?? each.maxRuns) !== undefined);
   return { ...state, v: isBounded ? 2 : 1, plans, template };

@@ -21,22 +21,24 @@ import { cancelUnlessRunning, hasBegunSteps, isActive, isIdleSince, Tracker } fr
 import { checkAhead } from './ahead.js';
 import type { DeclaredSchedule } from './declared-schedule.js';
 import { afterPush, allPushed, decideDue, type Fireable, pushJobs, type Step, withJob } from './firing.js';
+import { retireSchedules } from './retirement.js';
 import {
   GROUP,
+  isRetired,
   newestPlan,
   type Plan,
   scheduleRecordType,
   type ScheduleState,
   type ScheduleView,
+  SEEN_EVERY_MS,
   stateIn,
   upcomingOf,
+  withRetired,
   withTimesUpTo,
 } from './schedule-record.js';
 import { ScheduleRuns } from './schedule-runs.js';
 import { isSameTiming } from './timing.js';
 
-/** How often one of the workers records that a schedule is still declared. */
-const SEEN_EVERY_MS = 60_000;
 const PENDING_POLL_MS = 20;
 
 /**
@@ -84,9 +86,10 @@ export class Scheduler implements WorkerFeature {
     return this.#declared;
   }
 
-  inWorker({ registry }: WorkerContext): Feature {
-    this.#registry = registry;
+  inWorker(worker: WorkerContext): Feature {
+    this.#registry = worker.registry;
     return {
+      ...(this.#connection.hasStateStore && { periodicTask: retireSchedules(this, worker) }),
       afterSettle: ({ job }, verdict) => ('delaySeconds' in verdict ? undefined : this.runs.record(job)),
     };
   }
@@ -134,14 +137,15 @@ export class Scheduler implements WorkerFeature {
     );
   }
 
-  /** Stores the declared schedules that the store lacks, so that they can be managed before a worker has started. */
+  /** Stores or revives the declared schedules, so that they can be managed before a worker has started. */
   async register(names: Iterable<string> = this.#declared.keys()): Promise<void> {
     const schedules = [...names].flatMap((name) => this.#declared.get(name) ?? []);
     await Promise.all(
       schedules.map((schedule) =>
-        this.update(schedule.name, (_, { record, now }) =>
-          record === null ? schedule.seenIn(null, now) : undefined,
-        ),
+        this.update(schedule.name, (state, { record, now }) => {
+          if (record === null) return schedule.seenIn(null, now);
+          return state && isRetired(state) ? { ...withRetired(state, false), revivedAt: now } : undefined;
+        }),
       ),
     );
   }
@@ -216,7 +220,7 @@ export class Scheduler implements WorkerFeature {
   #see(schedule: DeclaredSchedule, known: StateView): Promise<ScheduleView> {
     const change: RecordChange<ScheduleState> = (state, { now }) => {
       const plan = state?.template === null ? this.fireable(schedule.name, state)?.plan : undefined;
-      return plan !== undefined && now < plan.seenAt + SEEN_EVERY_MS
+      return plan !== undefined && plan.retiredAtCursor === undefined && now < plan.seenAt + SEEN_EVERY_MS
         ? undefined
         : schedule.seenIn(state, now);
     };
