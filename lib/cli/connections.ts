@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { Queue } from '../api/index.js';
-import { type BackendContext, QueueConfigurationException } from '../contract/index.js';
+import { type BackendContext, GIVEN_FEATURES, QueueConfigurationException } from '../contract/index.js';
 import { linkOutbox, type Outbox } from '../features/outbox/index.js';
 import { describe } from '../internal/describe.js';
 import { inspectEnvironment } from '../module/configuration/inspect-environment.js';
@@ -14,6 +14,7 @@ import { createConnection } from '../module/features.js';
 import { ConnectionDirectory, DEFAULT_CONNECTION, QueueConnection } from '../queue/index.js';
 import { CommandRefusedException } from './exit-codes.js';
 import { CONNECTION } from './options.js';
+import { holdsOwnRecords, protectingRecords, type Selection } from './unconfigured-store.js';
 
 type Warn = (message: string) => void;
 
@@ -37,13 +38,26 @@ export class Connections {
     this.#options = options;
   }
 
-  /** Opens the selected connection and its state store, without contacting their servers. `neededBy` requires a store. */
+  /** Opens the selected connection and its state store. `neededBy` requires a store. */
   async open(neededBy?: string): Promise<Queue> {
-    const queue = await this.openJobs();
-    await this.openStateStore(queue.connection);
-    await this.openOutbox(queue.connection);
+    const queue = await this.openFor({});
     if (neededBy !== undefined) queue.connection.state(neededBy);
     return queue;
+  }
+
+  /** Like `open()`. The selected jobs help to find a state store that is not configured. */
+  async openFor(selection: Selection, name?: string): Promise<Queue> {
+    const queue = await this.openJobs(name);
+    await this.openStateStore(queue.connection, undefined, selection);
+    await this.openOutbox(queue.connection);
+    return this.protect(queue);
+  }
+
+  /** Without a state store, the returned queue rejects changes to the jobs that need one. */
+  protect(queue: Queue): Queue {
+    return mayMissStore(queue.connection)
+      ? new Queue(protectingRecords(queue.connection), this.#directory)
+      : queue;
   }
 
   /** Like `open()`, for every connection that the CLI can use, unless `--connection` names one. */
@@ -51,10 +65,8 @@ export class Connections {
     const queues: Queue[] = [];
     for (const name of this.#options.connection ? [] : Object.keys(await this.#readFactories())) {
       const connection = await this.#create(name, this.#options.warn);
-      if (!connection.backend.capabilities.durable) continue;
-      await this.openStateStore(connection);
-      await this.openOutbox(connection);
-      queues.push(new Queue(connection, this.#directory));
+      const { durable, delivers } = connection.backend.capabilities;
+      if (durable && delivers) queues.push(await this.openFor({}, name));
     }
     return queues.length > 0 ? queues : [await this.open()];
   }
@@ -70,7 +82,14 @@ export class Connections {
   }
 
   /** Gives a connection its state store. Returns the connection whose server that is, or null if it is off. */
-  async openStateStore(connection: QueueConnection, warn?: Warn): Promise<QueueConnection | null> {
+  async openStateStore(
+    connection: QueueConnection,
+    warn?: Warn,
+    selection: Selection = {},
+  ): Promise<QueueConnection | null> {
+    // The search fails on a broker, and without the store's table or permissions.
+    if (mayMissStore(connection))
+      connection.settings.stateStore ||= await holdsOwnRecords(connection, selection).catch(() => false);
     await this.#createIfConfigured(connection.stateStoreName, warn);
     return this.#directory.linkStateStore(connection);
   }
@@ -173,6 +192,11 @@ export class Connections {
         'database. Set DB_URL for this command to confirm the database.',
     );
   }
+}
+
+/** Only an explicit `false` says that the application has no state store. */
+export function mayMissStore({ hasStateStore, backend }: QueueConnection): boolean {
+  return !hasStateStore && GIVEN_FEATURES.get(backend)?.stateStore !== false;
 }
 
 function isInstalled(name: string, folder: string): boolean {

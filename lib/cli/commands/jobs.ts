@@ -32,6 +32,7 @@ import {
   formatTable,
   UNKNOWN,
 } from '../terminal.js';
+import { storeAdvice } from '../unconfigured-store.js';
 import { timelineFields } from './steps.js';
 
 const SCAN_ALL = { ...SWITCH, flag: 'scan-all', summary: 'Search to the end, however long the queues are.' };
@@ -78,6 +79,9 @@ async function* select(
   from: Queue,
   { ids = [], keys = [], queue: named }: Settings<typeof options>,
 ): AsyncGenerator<Selected> {
+  const unsearched = from.connection.hasStateStore
+    ? ''
+    : ` No state store was searched. ${storeAdvice(from.connection)}`;
   for (const id of ids) {
     const admin = new QueueAdmin(from);
     const query = { id, queue: named };
@@ -87,14 +91,13 @@ async function* select(
       cancel: () => admin.cancel(id, query),
       reschedule: (time) => admin.reschedule(id, time, query),
     };
-    const ifUnknown =
-      'no such job. A job that has succeeded is kept only if it is tracked, and until its retention ends.';
+    const ifUnknown = `no such job. A job that has succeeded is kept only if it is tracked, and until its retention ends.${unsearched}`;
     yield { label: id, query, job, ifUnknown };
   }
   const queue = named ?? 'default';
   for (const [index, key] of keys.entries()) {
     const job = await from.find(key, { queue });
-    const ifUnknown = `no job of the queue "${queue}" has this key. For another queue, pass --queue.`;
+    const ifUnknown = `no job of the queue "${queue}" has this key. For another queue, pass --queue.${unsearched}`;
     yield {
       label: job?.id ?? `--key${keys.length > 1 ? ` number ${index + 1}` : ''}`,
       query: { key, queue },
@@ -114,7 +117,7 @@ export const jobShowCommand = command({
   options: { ...options, showArgs: SHOW_ARGS, scanAll: SCAN_ALL },
   async run({ showArgs, scanAll, ...given }, { terminal, connections }) {
     assertSelects(given);
-    const queue = await connections.open();
+    const queue = await connections.openFor({ ids: given.ids, queues: [given.queue ?? 'default'] });
     const jobs: (ExplainedJob & { readonly notes: readonly string[] })[] = [];
     let isAnyUnknown = false;
     for await (const { label, query, ifUnknown } of select(queue, given)) {
@@ -208,7 +211,7 @@ export const jobSearchCommand = command({
     ...pageOptions('jobs'),
   },
   async run({ queues, states, key, scanAll, limit, cursor, ...flags }, { terminal, connections, stop }) {
-    const queue = await connections.open();
+    const queue = await connections.openFor({ queues });
     const query = { ...filterOf(flags), queues, states, key };
     const admin = new QueueAdmin(queue);
     const endsAt = performance.now() + SEARCH_MS;
@@ -253,7 +256,7 @@ export const jobCancelCommand = command({
   options,
   async run(given, { terminal, connections }) {
     assertSelects(given);
-    const queue = await connections.open();
+    const queue = await connections.openFor({ ids: given.ids, queues: [given.queue ?? 'default'] });
     const jobs: { id: string | null; state: string | null }[] = [];
     for await (const { label, job, ifUnknown } of select(queue, given)) {
       const state = (await job?.cancel()) ? 'cancelled' : ((await job?.status())?.state ?? null);
@@ -295,7 +298,7 @@ export const jobRescheduleCommand = command({
     assertSelects(given);
     if ((runAt === undefined) === (delaySeconds === undefined))
       throw usageError('Pass either --run-at or --delay.');
-    const queue = await connections.open();
+    const queue = await connections.openFor({ ids: given.ids, queues: [given.queue ?? 'default'] });
     const jobs: { id: string | null; rescheduled: boolean }[] = [];
     for await (const { label, job, ifUnknown } of select(queue, given)) {
       const rescheduled =

@@ -4,6 +4,7 @@ import { describeParked } from '../../features/steps/index.js';
 import { oneOf } from '../../internal/options.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { assertForced, command, type CommandContext } from '../command.js';
+import { mayMissStore } from '../connections.js';
 import {
   CONNECTION,
   describeAge,
@@ -16,6 +17,7 @@ import {
 import { Progress } from '../progress.js';
 import { countQueues, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
 import { formatJobs, type Terminal } from '../terminal.js';
+import { storeAdvice } from '../unconfigured-store.js';
 
 const options = {
   connection: CONNECTION,
@@ -101,13 +103,18 @@ export const clearCommand = command({
     const names = required('queue', queues);
     if (group !== undefined && (state ?? olderThan) !== undefined)
       throw usageError('--group deletes all waiting jobs of the group. Remove --state and --older-than.');
-    const queue = await connections.openJobs();
-    // Schedules learn of the deleted jobs through the state store, but the command also works without it.
-    await connections.tryStateStore(queue);
+    const opened = await connections.openJobs();
+    // Plain jobs can be cleared without the state store.
+    await connections.tryStateStore(opened);
+    const queue = connections.protect(opened);
     if (group !== undefined) return clearGroup(queue, { names, group, force }, context);
     const clearable = new ClearableQueue(queue);
     const filter = { state, olderThanSeconds: olderThan?.seconds };
     assertCanFilter(queue.connection, filter);
+    if (mayMissStore(opened.connection) && !opened.connection.backend.capabilities.browse)
+      terminal.note(
+        `warning: If the application has a state store, it will not learn of the deletion. ${storeAdvice(opened.connection)}`,
+      );
     const inState = (counts: QueueCounts): number =>
       state === undefined ? waitingJobs(counts) : (counts[state] ?? 0);
     const rows = await countQueues(queue, names);
