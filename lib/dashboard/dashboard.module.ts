@@ -22,6 +22,7 @@ import * as v from 'valibot';
 import { Queue } from '../api/index.js';
 import { QueueConfigurationException } from '../contract/index.js';
 import { type EntriesOf, must, parseOptions, strictOptions } from '../internal/options.js';
+import { randomText } from '../internal/random.js';
 import { ConnectionDirectory } from '../queue/index.js';
 import { Dashboard } from './handler.js';
 import { dashboardSettings, FUNCTION, type QueueDashboardOptions } from './options.js';
@@ -31,6 +32,8 @@ export interface QueueDashboardRoute {
   /** It follows the application's global prefix. Defaults to `queues`. */
   readonly path?: string | undefined;
   readonly guards?: readonly (Type<CanActivate> | CanActivate)[] | undefined;
+  /** Decorators for the dashboard's routes, such as `[Public(), SkipThrottle()]`. They need `guards` or a `password`. */
+  readonly decorators?: readonly (ClassDecorator | MethodDecorator)[] | undefined;
   /** The modules that export what the guards or the factory inject. */
   readonly imports?: ModuleMetadata['imports'];
 }
@@ -41,11 +44,16 @@ export interface QueueDashboardAsyncOptions<Request = unknown>
     QueueDashboardRoute,
     Pick<FactoryProvider<QueueDashboardOptions<Request>>, 'inject' | 'useFactory'> {}
 
+/** Nest runs these from both the class and the handler. */
+const ENHANCERS = new Set(['__guards__', '__interceptors__', '__pipes__', '__exceptionFilters__']);
+const FASTIFY_CONFIG = '__fastify_route_config__';
+
 const LIST = v.optional(must('an array', v.array(v.unknown())));
 const ASYNC_OPTIONS = strictOptions({
   path: v.optional(must('a string', v.string())),
   // Nest ignores a guard that it cannot call, which would leave the dashboard open.
   guards: v.optional(must('an array of guards', v.array(v.custom(isGuard)))),
+  decorators: v.optional(must('an array of decorators', v.array(v.function()))),
   imports: LIST,
   inject: LIST,
   useFactory: FUNCTION,
@@ -68,22 +76,33 @@ export class QueueDashboardModule {
   static register<Request = unknown>({
     path,
     guards,
+    decorators,
     imports,
     ...options
   }: QueueDashboardRoute & QueueDashboardOptions<Request> = {}): DynamicModule {
-    return QueueDashboardModule.registerAsync({ path, guards, imports, useFactory: () => options });
+    return QueueDashboardModule.registerAsync({
+      path,
+      guards,
+      decorators,
+      imports,
+      useFactory: () => options,
+    });
   }
 
   /** Like `register()`, with options from other providers, such as a password from `ConfigService`. */
   static registerAsync<Request = unknown>(options: QueueDashboardAsyncOptions<Request>): DynamicModule {
     parseOptions('QueueDashboardModule', ASYNC_OPTIONS, options, QueueConfigurationException);
-    const { path = 'queues', guards = [], imports = [], inject = [] } = options;
+    const { path = 'queues', guards = [], decorators = [], imports = [], inject = [] } = options;
     const useFactory = async (
       discovery: DiscoveryService,
       directory?: ConnectionDirectory,
       ...rest: unknown[]
     ) => {
-      const settings = dashboardSettings(await options.useFactory(...rest), guards.length > 0);
+      const settings = dashboardSettings(
+        await options.useFactory(...rest),
+        guards.length > 0,
+        decorators.length > 0,
+      );
       const dashboard = new Dashboard([], settings, new Logger('QueueDashboard'));
       if (!directory)
         return Object.assign(dashboard, { onModuleInit: () => addBullMq(dashboard, discovery) });
@@ -94,8 +113,8 @@ export class QueueDashboardModule {
     const own = [DiscoveryService, { token: ConnectionDirectory, optional: true }];
     return {
       module: QueueDashboardModule,
-      imports,
-      controllers: [controllerOf(path, guards)],
+      imports: [...imports, FastifyFormsModule],
+      controllers: [controllerOf(path, guards, routeDecorator(decorators))],
       providers: [
         DiscoveryService,
         { provide: Dashboard, inject: [...own, ...inject], useFactory },
@@ -121,11 +140,70 @@ async function addBullMq(dashboard: Dashboard, discovery: DiscoveryService): Pro
   );
 }
 
+/** Without a form parser, Fastify rejects forms. Ours then get a private content type, so other routes are not affected. */
+@Module({})
+class FastifyFormsModule {
+  constructor(@Inject(HttpAdapterHost) private readonly host: HttpAdapterHost) {}
+
+  /** Nest calls this before it registers the routes. */
+  configure(): void {
+    if (this.host.httpAdapter.getType() !== 'fastify') return;
+    const fastify = this.host.httpAdapter.getInstance();
+    const type = `application/x-${randomText(8, 'hex')}`;
+    const relabel = async (request: Pick<IncomingMessage, 'headers'>): Promise<void> => {
+      if (!fastify.hasContentTypeParser('application/x-www-form-urlencoded'))
+        request.headers = { ...request.headers, 'content-type': type };
+    };
+    fastify.addContentTypeParser(type, { parseAs: 'string' }, async (_: unknown, form: string) => form);
+    fastify.addHook('onRoute', (route: { config?: { isQueueDashboard?: true }; preParsing?: unknown }) => {
+      if (route.config?.isQueueDashboard) route.preParsing = [relabel, route.preParsing ?? []].flat();
+    });
+  }
+}
+
+/** Decorates a handler, and copies its metadata to the class, because a guard may read only one of them. */
+function routeDecorator(decorators: NonNullable<QueueDashboardRoute['decorators']>): MethodDecorator {
+  return (prototype, name, descriptor: PropertyDescriptor) => {
+    const controller = prototype.constructor;
+    for (const [index, decorator] of [...decorators.entries()].toReversed()) {
+      const isForClass = decorator.length === 1;
+      if (isForClass && name !== 'read') continue;
+      try {
+        const result: unknown = Reflect.apply(
+          decorator,
+          undefined,
+          isForClass ? [controller] : [prototype, name, descriptor],
+        );
+        if (typeof result === 'function' && result !== controller)
+          throw new TypeError('It returned a function.');
+        if (!isForClass) Object.assign(descriptor, result);
+      } catch (cause) {
+        const message = `QueueDashboardModule: decorators[${index}] cannot decorate a route. Pass a call, such as Public().`;
+        throw new QueueConfigurationException(message, { cause });
+      }
+    }
+    // Inside `applyDecorators()`, a class decorator gets the prototype.
+    for (const source of name === 'read' ? [prototype, descriptor.value] : [])
+      for (const key of Reflect.getOwnMetadataKeys(source))
+        if (source === prototype || !ENHANCERS.has(key)) {
+          const value = Reflect.getMetadata(key, source);
+          const earlier = ENHANCERS.has(key) && Reflect.getMetadata(key, controller);
+          Reflect.defineMetadata(key, earlier ? [...earlier, ...value] : value, controller);
+        }
+    const config = { ...Reflect.getMetadata(FASTIFY_CONFIG, descriptor.value), isQueueDashboard: true };
+    Reflect.defineMetadata(FASTIFY_CONFIG, config, descriptor.value);
+  };
+}
+
 /** Fastify wraps Node's request, and Express extends it. */
 type FrameworkRequest = IncomingMessage & { readonly raw?: IncomingMessage; readonly body?: unknown };
 
 /** Pages, assets and changes all share one path, so nothing can get around the guards. */
-function controllerOf(path: string, guards: NonNullable<QueueDashboardRoute['guards']>): Type {
+function controllerOf(
+  path: string,
+  guards: NonNullable<QueueDashboardRoute['guards']>,
+  Decorated: MethodDecorator,
+): Type {
   @Controller({ path, version: VERSION_NEUTRAL })
   @UseGuards(...guards)
   @SetMetadata('swagger/apiExcludeController', [true])
@@ -136,7 +214,18 @@ function controllerOf(path: string, guards: NonNullable<QueueDashboardRoute['gua
     ) {}
 
     @Get()
-    async read(@Req() request: FrameworkRequest, @Res() response: unknown): Promise<void> {
+    @Decorated
+    read(@Req() request: FrameworkRequest, @Res() response: unknown): Promise<void> {
+      return this.respond(request, response);
+    }
+
+    @Post()
+    @Decorated
+    change(@Req() request: FrameworkRequest, @Res() response: unknown): Promise<void> {
+      return this.respond(request, response);
+    }
+
+    private async respond(request: FrameworkRequest, response: unknown): Promise<void> {
       const { status, headers, body } = await this.dashboard.handle(
         request.raw ?? request,
         request,
@@ -145,11 +234,6 @@ function controllerOf(path: string, guards: NonNullable<QueueDashboardRoute['gua
       for (const [name, value] of Object.entries(headers))
         this.host.httpAdapter.setHeader(response, name, value);
       await this.host.httpAdapter.reply(response, body, status);
-    }
-
-    @Post()
-    change(@Req() request: FrameworkRequest, @Res() response: unknown): Promise<void> {
-      return this.read(request, response);
     }
   }
   return QueueDashboardController;

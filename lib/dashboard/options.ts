@@ -25,7 +25,7 @@ export type DashboardAction =
 export interface QueueDashboardOptions<Request = unknown> {
   /** Asks for this password with HTTP Basic authentication, after any guards. The user name is ignored. */
   readonly password?: string | undefined;
-  /** Confirms that something else protects the dashboard, such as a global guard or a proxy. */
+  /** Confirms that something else protects the dashboard, such as a global guard or a proxy. It is not enough with `decorators`. */
   readonly allowAnonymous?: boolean;
   /** Rejects every change. Defaults to false. */
   readonly readOnly?: boolean;
@@ -62,11 +62,18 @@ const OPTIONS = strictOptions({
 
 export type DashboardSettings = v.InferOutput<typeof OPTIONS>;
 
-export function dashboardSettings(options: unknown, hasGuards = false): DashboardSettings {
+export function dashboardSettings(
+  options: unknown,
+  hasGuards = false,
+  hasDecorators = false,
+): DashboardSettings {
   const settings = parseOptions('QueueDashboardModule', OPTIONS, options, QueueConfigurationException);
-  if (hasGuards || settings.password !== undefined || settings.allowAnonymous) return settings;
+  if (hasGuards || settings.password !== undefined) return settings;
+  if (settings.allowAnonymous && !hasDecorators) return settings;
+  const advice = hasDecorators
+    ? '`allowAnonymous` is not enough with `decorators`, because they can turn a global guard off.'
+    : 'If a global guard or a proxy protects it, set `allowAnonymous: true`.';
   throw new QueueConfigurationException(
-    'QueueDashboardModule would let anyone read and delete jobs. Give it `guards` or a `password`. If a global guard or ' +
-      'a proxy protects it, set `allowAnonymous: true`.',
+    `QueueDashboardModule would let anyone read and delete jobs. Give it \`guards\` or a \`password\`. ${advice}`,
   );
 }
