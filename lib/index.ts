@@ -127,6 +127,7 @@ export type {
 export type {
   MetricsOptions,
   MetricsPoint,
+  ErrorSample,
   OutcomeCounts,
   Percentiles,
   QueueMetrics,
@@ -158,6 +159,7 @@ export type {
   JobSearchPage,
   JobSummary,
   QueueFinding,
+  HealthFinding,
   SearchState,
   WaitReason,
 } from './api/index.js';

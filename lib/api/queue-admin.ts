@@ -46,6 +46,7 @@ import {
 } from '../features/tracking/index.js';
 import { oneOf } from '../internal/options.js';
 import { deletionOptions, type QueueConnection, timeAgo } from '../queue/index.js';
+import { findingsOf, type HealthFinding } from './findings/index.js';
 import {
   diagnose,
   type DiagnoseOptions,
@@ -97,7 +98,12 @@ export class QueueAdmin {
     return search(this.#connection, options);
   }
 
-  /** Returns the queues that are paused, have no worker or have a backlog, each with its cause. */
+  /** Returns all that needs attention, as `doctor` and the dashboard list it. A check that fails becomes a finding too. */
+  findings(options: DiagnoseOptions = {}): Promise<HealthFinding[]> {
+    return findingsOf(this.#connection, options);
+  }
+
+  /** Returns only the queues that are paused, have no worker or have a backlog. `findings()` checks much more. */
   diagnose(options: DiagnoseOptions = {}): Promise<QueueFinding[]> {
     return diagnose(this.#connection, options);
   }

@@ -1,11 +1,12 @@
 // Everything that the dashboard can change. The handler checks the origin and the permission before it runs any of it.
-import { ClearableQueue, describeOwed, type ExplainedJob } from '../api/index.js';
+import { ClearableQueue, describeOwed, type ExplainedJob, hiddenName } from '../api/index.js';
 import type { LimitsOverride } from '../contract/index.js';
 import { describeParked } from '../features/steps/index.js';
 import { formatJobs } from '../internal/format.js';
 import { isNamedLikeOutbox, outboxOf } from '../features/outbox/index.js';
+import { REDACTED } from '../jobs/index.js';
 import { within } from '../internal/deadline.js';
-import { onFailures } from './bulk.js';
+import { type JobChange, onFailures, onSelected } from './bulk.js';
 import { FINAL, hidden } from './components.js';
 import { type Content, href, type Html, markup, type Params } from './html.js';
 import type { DashboardAction } from './options.js';
@@ -42,11 +43,7 @@ function questionAbout({ chain, timeline }: ExplainedJob, verb: Verb | undefined
   return `${verb} 1 job${chain.length > 0 ? ` and the ${formatJobs(chain.length, 'later')} of its chain` : ''}?${loss}`;
 }
 
-function onJob(
-  message: string,
-  change: (visit: Visit, id: string, place: { queue: string }) => Promise<unknown>,
-  verb?: Verb,
-): Action['prepare'] {
+function onJob(message: string, change: JobChange, verb?: Verb): Action['prepare'] {
   return async (visit) => {
     const { job } = await visit.site.admin.explain({
       id: visit.required('id'),
@@ -90,12 +87,21 @@ function onSchedule(method: 'pause' | 'resume' | 'runNow' | 'remove', message: s
   };
 }
 
+/** A form has only the fingerprint of a sensitive name. */
+async function groupOf(visit: Visit, queue: string): Promise<string> {
+  const label = visit.required('group');
+  if (!label.startsWith(REDACTED)) return label;
+  const { largestGroups, pausedGroups = [] } = await visit.site.admin.limits(queue, { groups: 100 });
+  const names = [...largestGroups.map(({ group }) => group), ...pausedGroups];
+  const name = names.find((each) => each === label || hiddenName(each) === label);
+  if (name === undefined) throw new Rejection(404, 'This group is no longer listed.');
+  return name;
+}
+
 async function clear(visit: Visit): Promise<Change> {
-  const {
-    site,
-    params: { group },
-  } = visit;
+  const { site, params } = visit;
   const queue = visit.required('queue');
+  const group = params['group'] && (await groupOf(visit, queue));
   return {
     queues: [queue],
     caveat: isNamedLikeOutbox(queue)
@@ -105,7 +111,7 @@ async function clear(visit: Visit): Promise<Change> {
     async question() {
       const status = group ? await site.admin.group(queue, group) : null;
       const jobs = `${status?.hasMoreWaiting ? 'more than ' : ''}${formatJobs(status?.waiting ?? (await site.queue.size(queue)), 'waiting')}`;
-      return `Delete ${jobs} of ${group ? `the group "${group}" in ` : ''}${queue}${await describeParked(site.connection, [queue], group !== undefined)}? Running and failed jobs are kept. ${FINAL}`;
+      return `Delete ${jobs} of ${group ? `the group "${params['group']}" in ` : ''}${queue}${await describeParked(site.connection, [queue], group !== undefined)}? Running and failed jobs are kept. ${FINAL}`;
     },
     run: async () =>
       `Deleted ${formatJobs(await (group ? site.admin.clearGroup(queue, group) : new ClearableQueue(site.queue).clear(queue)))}.`,
@@ -177,30 +183,33 @@ function setLimits({ site, params }: Visit, queue: string): Promise<void> {
   return site.admin.setLimits(queue, { ...limitsOf(concurrency, rate), ...perGroup });
 }
 
+const retry: JobChange = ({ site }, ...job) => site.admin.failed.retry(...job);
+const forget: JobChange = ({ site }, ...job) => site.admin.failed.forget(...job);
+const cancel: JobChange = ({ site }, ...job) => site.admin.cancel(...job);
+const runNow: JobChange = ({ site }, id, place) => site.admin.reschedule(id, { delaySeconds: 0 }, place);
+
 export const ACTIONS = {
   'retry-job': {
     label: 'Retry',
     permission: 'retry',
-    prepare: onJob('The job was retried.', ({ site }, ...job) => site.admin.failed.retry(...job)),
+    prepare: onJob('The job was retried.', retry),
   },
   'delete-job': {
     label: 'Delete',
     permission: 'delete',
     asks: true,
-    prepare: onJob('The job was deleted.', ({ site }, ...job) => site.admin.failed.forget(...job), 'Delete'),
+    prepare: onJob('The job was deleted.', forget, 'Delete'),
   },
   'cancel-job': {
     label: 'Cancel job',
     permission: 'cancel',
     asks: true,
-    prepare: onJob('The job was cancelled.', ({ site }, ...job) => site.admin.cancel(...job), 'Cancel'),
+    prepare: onJob('The job was cancelled.', cancel, 'Cancel'),
   },
   'run-job': {
     label: 'Run now',
     permission: 'reschedule',
-    prepare: onJob('The job is ready now.', ({ site }, id, place) =>
-      site.admin.reschedule(id, { delaySeconds: 0 }, place),
-    ),
+    prepare: onJob('The job is ready now.', runNow),
   },
   'reschedule-job': {
     label: 'Reschedule',
@@ -231,6 +240,20 @@ export const ACTIONS = {
       'Forget',
     ),
   },
+  'retry-jobs': { label: 'Retry', permission: 'retry', asks: true, prepare: onSelected('Retry', retry) },
+  'delete-jobs': {
+    label: 'Delete',
+    permission: 'delete',
+    asks: true,
+    prepare: onSelected('Delete', forget, true),
+  },
+  'run-jobs': { label: 'Run now', permission: 'reschedule', asks: true, prepare: onSelected('Run', runNow) },
+  'cancel-jobs': {
+    label: 'Cancel jobs',
+    permission: 'cancel',
+    asks: true,
+    prepare: onSelected('Cancel', cancel, true),
+  },
   'retry-failures': { label: 'Retry', permission: 'retry', asks: true, prepare: onFailures('retryMatching') },
   'delete-failures': {
     label: 'Delete',
@@ -251,15 +274,15 @@ export const ACTIONS = {
   'pause-group': {
     label: 'Pause',
     permission: 'pause',
-    prepare: onQueue('The group is paused.', (visit, queue) =>
-      visit.site.admin.pauseGroup(queue, visit.required('group')),
+    prepare: onQueue('The group is paused.', async (visit, queue) =>
+      visit.site.admin.pauseGroup(queue, await groupOf(visit, queue)),
     ),
   },
   'resume-group': {
     label: 'Resume',
     permission: 'resume',
-    prepare: onQueue('The group was resumed.', (visit, queue) =>
-      visit.site.admin.resumeGroup(queue, visit.required('group')),
+    prepare: onQueue('The group was resumed.', async (visit, queue) =>
+      visit.site.admin.resumeGroup(queue, await groupOf(visit, queue)),
     ),
   },
   clear: { label: 'Clear', permission: 'clear', asks: true, prepare: clear },
@@ -332,4 +355,34 @@ export async function button(
   return action.asks
     ? markup`<form data-key="${name}">${hidden({ page: 'confirm', ...params })}${submit}</form>`
     : markup`<form data-key="${name}" class="${fields ? 'fields' : ''}" method="post" action="${href(params)}">${fields}${submit}</form>`;
+}
+
+const SELECTABLE = [
+  ['retry-jobs', ['failed']],
+  ['run-jobs', ['delayed']],
+  ['delete-jobs', ['failed']],
+  ['cancel-jobs', ['ready', 'delayed', 'parked', 'running', 'stalled']],
+] as const;
+
+/** Returns the form to which the checkboxes of a list belong, or nothing if the user can change none of its jobs. */
+export async function selectionForm(
+  visit: Visit,
+  site: Site,
+  id: string,
+  jobs: readonly { readonly queue: string; readonly state: string }[],
+): Promise<Html | null> {
+  const buttons: Html[] = [];
+  for (const [name, states] of SELECTABLE) {
+    const action = ACTIONS[name];
+    const allowed = jobs
+      .filter((job) => states.some((state) => state === job.state))
+      .map(({ queue }) => visit.may(action.permission, site, queue));
+    if ((await Promise.all(allowed)).includes(true))
+      buttons.push(
+        markup`<button name="do" value="${name}" data-key="${name}" class="${isDestructive(action) && 'danger'}">${action.label}</button>`,
+      );
+  }
+  if (buttons.length === 0) return null;
+  return markup`<form id="${id}" class="note actions selection" data-key="selection">${hidden({ page: 'confirm', connection: site.name, back: href(visit.params) })}
+    <label><input type="checkbox" data-selects-all>Select all on this page</label>${buttons}</form>`;
 }

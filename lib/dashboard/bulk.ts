@@ -1,10 +1,14 @@
-import type { BulkOptions } from '../api/index.js';
+import type { BulkOptions, ExplainedJob } from '../api/index.js';
 import { within } from '../internal/deadline.js';
 import { formatJobs } from '../internal/format.js';
-import { FINAL } from './components.js';
+import { FINAL, nameOf } from './components.js';
+import { shownError } from './errors.js';
 import type { Params } from './html.js';
 import { type Change, Rejection, type Visit } from './visit.js';
 
+const MAX_SELECTED = 100;
+
+export type JobChange = (visit: Visit, id: string, place: { queue: string }) => Promise<unknown>;
 type Method = 'retryMatching' | 'forgetMatching';
 
 /** Retries or deletes the failed jobs that the question counted. Its form has the time of each queue's last one. */
@@ -20,11 +24,13 @@ export function onFailures(method: Method): (visit: Visit) => Promise<Change> {
 }
 
 async function ask(
-  { site, filter, filterParams, settings }: Visit,
+  visit: Visit,
   method: Method,
   queues: readonly string[],
   remember: (params: Params) => void,
 ): Promise<string> {
+  const { site, filter, settings } = visit;
+  const { signature, ...named } = visit.filterParams;
   const { failed } = site.admin;
   const times: number[] = [];
   let count = 0;
@@ -41,9 +47,14 @@ async function ask(
       : groups.reduce((sum, group) => sum + group.count, 0);
     hasMore ||= !isComplete && site.scansFailedJobs;
     times.push(until);
+    for (const group of signature ? groups : [])
+      Object.assign(named, {
+        name: nameOf(group),
+        error: await shownError(visit, site, group.exampleId, group.error),
+      });
   }
   remember({ until: times.join(), asked: String(count) });
-  const terms = Object.entries(filterParams).flatMap(([name, value]) => (value ? `${name} "${value}"` : []));
+  const terms = Object.entries(named).flatMap(([name, value]) => (value ? `the ${name} "${value}"` : []));
   const jobs = `${formatJobs(count, 'failed')} of ${queues.join(', ')}${terms.length > 0 ? `, with ${terms.join(' and ')}` : ''}`;
   const rest = hasMore
     ? ' Only the oldest failed jobs can be read at once, so more may match afterwards.'
@@ -84,4 +95,56 @@ async function run(
   const skipped =
     sum.duplicates > 0 ? ` Skipped ${formatJobs(sum.duplicates)} whose unique key is in use.` : '';
   return `${method === 'retryMatching' ? 'Retried' : 'Deleted'} ${formatJobs(sum.changed)}.${skipped}${sum.isComplete ? '' : ' More may match, so do it again.'}`;
+}
+
+/** The checkboxes of a list have the names `job:<id>`, and their values are the queues. */
+export function selectedIn({ params }: Visit): { readonly id: string; readonly queue: string | undefined }[] {
+  return Object.entries(params).flatMap(([name, queue]) =>
+    name.startsWith('job:') ? { id: name.slice(4), queue } : [],
+  );
+}
+
+/** Changes each selected job. It skips one that is gone, or whose state does not allow the change. */
+export function onSelected(
+  verb: string,
+  change: JobChange,
+  isFinal = false,
+): (visit: Visit) => Promise<Change> {
+  return async (visit) => {
+    const selected = selectedIn(visit);
+    if (selected.length === 0 || selected.length > MAX_SELECTED)
+      throw new Rejection(400, `Select from 1 to ${MAX_SELECTED} jobs.`);
+    const jobs: ExplainedJob[] = [];
+    // Two scans of a broker's queue would hide jobs from each other.
+    for (const query of selected) {
+      const { job } = await visit.site.admin.explain({ ...query, scanAll: true });
+      if (job !== null) jobs.push(job);
+    }
+    if (jobs.length === 0) throw new Rejection(404, 'These jobs no longer exist.');
+    const losses = [
+      jobs.some(({ chain, batchId }) => chain.length > 0 || batchId) &&
+        'This also affects the rest of their chains, batches or flows.',
+      verb === 'Delete' &&
+        jobs.some(({ timeline }) => timeline?.owed) &&
+        'Some owe undos, which will then never run.',
+    ];
+    return {
+      queues: [...new Set(jobs.map(({ queue }) => queue))],
+      caveat: isFinal ? [...losses.filter(Boolean), FINAL].join(' ') : null,
+      question: async () =>
+        `${verb} ${formatJobs(jobs.length, 'selected')}: ${[...new Set(jobs.map(nameOf))].join(', ')}?`,
+      async run() {
+        let changed = 0;
+        for (const { id, queue } of jobs) {
+          const result = await change(visit, id, { queue });
+          if (result === true || result === 'retried') changed += 1;
+        }
+        const rest =
+          changed < selected.length
+            ? ' The others are gone, in another state, or blocked by their unique key.'
+            : '';
+        return `Changed ${changed} of ${formatJobs(selected.length)}.${rest}`;
+      },
+    };
+  };
 }

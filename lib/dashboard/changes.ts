@@ -3,6 +3,7 @@ import { printable } from '../internal/describe.js';
 import { formatJobs } from '../internal/format.js';
 import { randomText } from '../internal/random.js';
 import { isDestructive, prepareChange } from './actions.js';
+import { selectedIn } from './bulk.js';
 import { badge, card, empty, link, notes, progress } from './components.js';
 import { href, markup, type Params } from './html.js';
 import type { Site } from './site.js';
@@ -89,6 +90,7 @@ export class Changes {
       connection: site.name,
       queues: change.queues,
       ...fields,
+      ...(selectedIn(visit).length > 0 && { jobs: selectedIn(visit) }),
     };
     const log = (text: string): void =>
       this.logger.log(printable(`${params['do']} ${JSON.stringify(entry)}: ${text}`));

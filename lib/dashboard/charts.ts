@@ -1,75 +1,151 @@
 import type { BatchNode } from '../features/batches/index.js';
-import type { MetricsPoint, QueueMetrics } from '../features/monitoring/index.js';
-import { formatCount, formatJobs, UNKNOWN } from '../internal/format.js';
-import { jobParams, time, toneOf } from './components.js';
+import { type MetricsPoint, type QueueMetrics, RECENT_MS } from '../features/monitoring/index.js';
+import { formatAge, formatCount, formatJobs, formatMs, formatWhen, UNKNOWN } from '../internal/format.js';
+import { attempt, card, empty, jobParams, tabs, time, toneOf } from './components.js';
 import { type Content, href, type Html, markup } from './html.js';
 import type { Site } from './site.js';
+import type { Visit } from './visit.js';
+
+const RANGES = { minutes: RECENT_MS / 1_000, hour: 3_600, day: 86_400, week: 604_800 };
+/** With fewer periods, the first one would fill the chart. */
+const MIN_POINTS = 18;
 
 /** A null leaves a gap. The series of a chart differ by their dashes too. */
 type Series = Readonly<Record<string, (point: MetricsPoint) => number | null | undefined>>;
 
-/** Each value takes one unit of the width, and the height is 100. A lone value is drawn as a dot. */
-function pathOf(values: readonly (number | null)[], max: number): string {
-  const steps = values.map((value, x) =>
-    value === null
-      ? ''
-      : `${(values[x - 1] ?? null) === null ? 'M' : 'L'}${x + 0.5} ${Math.round(100 - (100 * value) / max)}${(values[x + 1] ?? null) === null ? 'h.4' : ''}`,
+/** The history of one queue, or else of all. It opens with the last minutes, unless there is much more to see. */
+export async function historyCard(
+  visit: Visit,
+  queue: string | undefined,
+  draw: (histories: QueueMetrics[]) => Content,
+): Promise<Html | null> {
+  const read = async (seconds: number): Promise<QueueMetrics[]> => {
+    const ofSite = async (site: Site) => visit.visible(site, await site.histories(seconds, queue));
+    if (queue) return ofSite(visit.site);
+    // The list of each connection says why it has no history.
+    return (await Promise.all(visit.selectedSites.map((site) => ofSite(site).catch(() => [])))).flat();
+  };
+  const hour = await read(RANGES.hour).catch(() => []);
+  if (!queue && hour.length === 0) return null;
+  const hasOlder = hour.some(({ points }) =>
+    points.slice(0, -RANGES.minutes / 60).some(({ runMs }) => runMs),
   );
+  const ranges = Object.entries(RANGES).slice(0, queue ? undefined : 2);
+  const [range, seconds] =
+    ranges.find(([name]) => name === visit.params['range']) ??
+    (hasOlder ? ['hour', RANGES.hour] : ['minutes', RANGES.minutes]);
+  const body = attempt(visit, async () => {
+    const histories = await read(seconds);
+    return histories.some(({ monitoredSince, total }) => monitoredSince ?? total.runMs)
+      ? markup`<div class="charts">${draw(histories)}</div>`
+      : empty('There is no history until a worker with `monitoring: true` has run.');
+  });
+  return card(
+    'History',
+    body,
+    tabs(
+      visit,
+      'range',
+      ranges.map(([name]) => name),
+      range,
+    ),
+  );
+}
+
+/** Each value takes one unit of the width, and the height is 100. Values that are further apart than `reach` are not joined. */
+function pathOf(values: readonly (number | null)[], max: number, reach = 1): string {
+  const steps = values.map((value, x) => {
+    const isJoined = values.slice(Math.max(0, x - reach), x).some((each) => each !== null);
+    return value === null
+      ? ''
+      : `${isJoined ? 'L' : 'M'}${x + 0.5} ${Math.round(100 - (100 * value) / max)}${isJoined ? '' : 'h.2'}`;
+  });
   return steps.join('');
 }
 
-/** Leaves out the time before monitoring began, and the current minute. Most of it is not reported yet, which would look like a drop. */
-function reported({
-  points: all,
-  total,
-  stepSeconds,
-  monitoredSince,
-}: QueueMetrics): Pick<QueueMetrics, 'points' | 'total'> {
-  const first = all.findIndex(
-    ({ from, runMs }) =>
-      runMs !== null || Number(from) + stepSeconds * 1_000 > (monitoredSince?.getTime() ?? Infinity),
+/** Leaves out most of the time before monitoring began. */
+function shownPoints({ points, monitoredSince }: QueueMetrics): readonly MetricsPoint[] {
+  const first = points.findIndex(
+    ({ from, runMs }) => runMs !== null || (monitoredSince && from > monitoredSince),
   );
-  const points = first < 0 ? [] : all.slice(first);
-  const whole = points.slice(0, -1);
-  return { total, points: stepSeconds === 60 && whole.some(({ runMs }) => runMs !== null) ? whole : points };
+  return first < 0 ? points.slice(-MIN_POINTS) : points.slice(Math.min(first, points.length - MIN_POINTS));
 }
 
-export function sparkline(metrics: QueueMetrics): Content {
-  const { points, total } = reported(metrics);
-  if (points.length === 0) return UNKNOWN;
-  const values = points.map(({ succeeded, failed }) => succeeded + failed);
-  const path = pathOf(values, Math.max(1, ...values));
-  const label = `${formatJobs(total.succeeded)} succeeded and ${formatCount(total.failed)} failed in the last hour`;
-  return markup`<svg class="sparkline" role="img" viewBox="0 0 ${values.length} 100" preserveAspectRatio="none">
-    <title>${label}</title><path class="area" d="${path}V100H.5Z"/><path class="line" d="${path}"/></svg>`;
+function barsOf(values: readonly number[], max: number): string {
+  return values
+    .map((value, x) => (value > 0 ? `M${x + 0.1} 100v-${Math.ceil((100 * value) / max)}h.8V100Z` : ''))
+    .join('');
+}
+
+export function sparkline(metrics: QueueMetrics | undefined): Content {
+  if (!metrics?.total.runMs) return UNKNOWN;
+  const { total } = metrics;
+  const points = shownPoints(metrics);
+  const failures = points.map(({ failed, retried }) => failed + retried);
+  const all = points.map(({ succeeded, failed, retried }) => succeeded + failed + retried);
+  const label = `${formatJobs(total.succeeded)} succeeded and ${formatCount(total.failed + total.retried)} attempts failed in the last hour`;
+  return markup`<svg class="sparkline" role="img" viewBox="0 0 ${all.length} 100" preserveAspectRatio="none"><title>${label}</title>
+    <path class="grid" d="M0 100H${all.length}"/><path class="bars" d="${barsOf(all, Math.max(...all))}"/><path class="bars bad" d="${barsOf(failures, Math.max(...all))}"/></svg>`;
+}
+
+/** Stacks the outcomes of one or more queues. */
+export function outcomeChart(histories: readonly QueueMetrics[]): Html {
+  const longest = histories.reduce((a, b) => (shownPoints(b).length > shownPoints(a).length ? b : a));
+  const byTime = histories.map(({ points }) => new Map(points.map((point) => [Number(point.from), point])));
+  const sum =
+    (key: 'succeeded' | 'retried' | 'failed') =>
+    (point: MetricsPoint): number =>
+      histories.reduce(
+        (count, { total }, index) =>
+          count + ((point === longest.total ? total : byTime[index]?.get(Number(point.from)))?.[key] ?? 0),
+        0,
+      );
+  const series = { succeeded: sum('succeeded'), retried: sum('retried'), failed: sum('failed') };
+  return chart(`Attempts per ${formatAge(longest.stepSeconds)}`, longest, series, 'stacked');
+}
+
+/** Returns a round number of at least `highest`, whose half is round too. A time is round in the unit in which it is shown. */
+function topOfAxis(highest: number, isTime: boolean): number {
+  const unit = (isTime && [86_400_000, 3_600_000, 60_000].find((each) => highest > 2 * each)) || 1;
+  const step = 2 * unit * 10 ** Math.floor(Math.log10(highest / unit / 2));
+  return Math.ceil(highest / step) * step;
 }
 
 export function chart(
   title: string,
   metrics: QueueMetrics,
   series: Series,
-  format: (value: number | null) => string,
-  tone = '',
+  kind: 'stacked' | 'counts' | 'times',
 ): Html {
-  const { points, total } = reported(metrics);
+  const { total, stepSeconds } = metrics;
+  const points = shownPoints(metrics);
+  const format = kind === 'times' ? formatMs : formatCount;
   const lines = Object.values(series).map((valueOf) => points.map((point) => valueOf(point) ?? null));
-  const highest = Math.max(2, ...lines.flat().map(Number));
-  const unit = 2 * 10 ** Math.floor(Math.log10(highest / 2));
-  const max = Math.ceil(highest / unit) * unit;
+  const stacks = lines.map((_, index) =>
+    points.map((__, x) => lines.slice(index).reduce((sum, line) => sum + Number(line[x]), 0)),
+  );
+  const max = topOfAxis(
+    Math.max(2, ...(kind === 'stacked' ? stacks : lines).flat().map(Number)),
+    kind === 'times',
+  );
+  const paths =
+    kind === 'stacked'
+      ? stacks.map((values, index) => markup`<path class="bars series-${index}" d="${barsOf(values, max)}"/>`)
+      : lines.map(
+          (values, index) =>
+            markup`<path class="line series-${index}" d="${pathOf(values, max, Math.ceil(60 / stepSeconds))}"/>`,
+        );
   const describe = (point: MetricsPoint): string[] =>
     Object.entries(series).map(([name, valueOf]) => `${name} ${format(valueOf(point) ?? null)}`);
   const tips = points.map(
     (point, x) =>
-      markup`<rect x="${x}" width="1" height="100"><title>${point.from.toISOString()}: ${describe(point).join(', ')}</title></rect>`,
+      markup`<rect x="${x}" width="1" height="100"><title>${formatWhen(point.from)}: ${describe(point).join(', ')}</title></rect>`,
   );
-  const [first = []] = lines;
-  return markup`<figure class="chart ${tone}">
-    <figcaption><strong>${title}</strong>${describe(total).map((text, index) => markup`<span class="series-${index}">${text}</span>`)}</figcaption>
+  return markup`<figure class="chart ${kind}">
+    <figcaption><strong>${title}</strong>${kind === 'stacked' && 'In total:'}${describe(total).map((text, index) => markup`<span class="series-${index}">${text}</span>`)}</figcaption>
     <div class="y-axis"><span>${format(max)}</span><span>${format(max / 2)}</span><span>0</span></div>
     <svg role="img" aria-label="${title}: ${describe(total).join(', ')}" viewBox="0 0 ${points.length} 100" preserveAspectRatio="none">
-      <path class="grid" d="M0 0H${points.length}M0 50H${points.length}M0 100H${points.length}"/>
-      <path class="area" d="${!first.includes(null) && `${pathOf(first, max)}V100H.5Z`}"/>
-      ${lines.map((values, index) => markup`<path class="line series-${index}" d="${pathOf(values, max)}"/>`)}${tips}
+      <path class="grid" d="M0 0H${points.length}M0 50H${points.length}M0 100H${points.length}"/>${paths}${tips}
     </svg>
     <div class="x-axis">${time(points[0]?.from)}<span>now</span></div>
   </figure>`;

@@ -1,5 +1,5 @@
 import { placeOf } from '../features/batches/index.js';
-import { formatAge, formatCount, UNKNOWN } from '../internal/format.js';
+import { formatCount, formatWhen, UNKNOWN } from '../internal/format.js';
 import { truncate, truncateText } from '../queue/truncate.js';
 import { type Content, href, type Html, markup, type Params } from './html.js';
 import type { Site } from './site.js';
@@ -11,8 +11,8 @@ const MAX_VALUE_LENGTH = 2_000;
 
 /** Each state has a symbol and its name, so that colour is never the only sign. */
 const TONES = [
-  ['good', '✓', ['succeeded', 'active', 'ok']],
-  ['bad', '✕', ['failed', 'problem', 'silent', 'unavailable']],
+  ['good', '✓', ['succeeded', 'ok']],
+  ['bad', '✕', ['failed', 'problem', 'silent', 'stalled', 'unavailable']],
   ['busy', '▸', ['running']],
   ['warn', '▲', ['warning', 'paused', 'stopping', 'blocked', 'held']],
   ['idle', '–', ['cancelled']],
@@ -34,8 +34,7 @@ export function link(params: Params, text: Content): Html {
 }
 
 export function queueLink(site: Site, queue: string, text: Content = queue, more: Params = {}): Html {
-  const url = href({ page: 'queue', connection: site.name, queue, ...more });
-  return markup`<a href="${url}${more['state'] && '#jobs'}">${text}</a>`;
+  return link({ page: 'queue', connection: site.name, queue, ...more }, text);
 }
 
 export function jobParams(
@@ -60,19 +59,18 @@ export function nameOf({ name }: { readonly name: string | null }): string {
 
 export function time(at: Date | null | undefined): Content {
   if (!at || Number.isNaN(at.getTime())) return UNKNOWN;
-  const seconds = (Date.now() - at.getTime()) / 1_000;
-  const text =
-    Math.abs(seconds) < 1
-      ? 'just now'
-      : seconds > 0
-        ? `${formatAge(seconds)} ago`
-        : `in ${formatAge(-seconds)}`;
-  return markup`<time datetime="${at.toISOString()}" title="${at.toISOString()}">${text}</time>`;
+  return markup`<time datetime="${at.toISOString()}" title="${at.toISOString()}">${formatWhen(at)}</time>`;
 }
 
-/** Shows the parts of a message that are in backticks as code. */
+/** Shows the parts of a message that are in backticks, and its commands, as code. */
 export function prose(message: string): Content {
-  return message.split('`').map((part, index) => (index % 2 === 1 ? markup`<code>${part}</code>` : part));
+  return message
+    .replaceAll(
+      /(?<!`)(npx kinetis-queue|node dist\/worker)[a-z ]*(?<! )( --[a-z]+=('[^']*'|\S*\w))*/g,
+      '`$&`',
+    )
+    .split('`')
+    .map((part, index) => (index % 2 === 1 ? markup`<code>${part}</code>` : part));
 }
 
 export function empty(message: string): Html {

@@ -3,12 +3,14 @@ import {
   type CanActivate,
   Controller,
   type DynamicModule,
+  type ExecutionContext,
   type FactoryProvider,
   Get,
   Inject,
   Logger,
   Module,
   type ModuleMetadata,
+  Optional,
   Post,
   Req,
   Res,
@@ -110,13 +112,17 @@ export class QueueDashboardModule {
       for (const each of connections) dashboard.add(new Queue(each, directory));
       return dashboard;
     };
+    const repeated = decorators.length > 0 ? guards : [];
     const own = [DiscoveryService, { token: ConnectionDirectory, optional: true }];
     return {
       module: QueueDashboardModule,
       imports: [...imports, FastifyFormsModule],
-      controllers: [controllerOf(path, guards, routeDecorator(decorators))],
+      controllers: [
+        controllerOf(path, [...repeated.map(withoutDecorators), ...guards], routeDecorator(decorators)),
+      ],
       providers: [
         DiscoveryService,
+        ...repeated.filter((guard) => typeof guard === 'function'),
         { provide: Dashboard, inject: [...own, ...inject], useFactory },
         // Nest 10 merges dynamic modules whose metadata looks the same.
         { provide: 'kinetis-queue:dashboard-path', useValue: path },
@@ -159,6 +165,27 @@ class FastifyFormsModule {
       if (route.config?.isQueueDashboard) route.preParsing = [relabel, route.preParsing ?? []].flat();
     });
   }
+}
+
+/** A guard that honours `Public()` would let everyone in, so without a password it must also allow an undecorated route. */
+function withoutDecorators(guard: Type<CanActivate> | CanActivate): Type<CanActivate> {
+  class UndecoratedGuard {
+    constructor(
+      @Inject(Dashboard) private readonly dashboard: Dashboard,
+      @Optional()
+      @Inject(typeof guard === 'function' ? guard : Symbol())
+      private readonly instance: CanActivate = guard as CanActivate,
+    ) {}
+
+    canActivate(context: ExecutionContext): ReturnType<CanActivate['canActivate']> {
+      const route = { getClass: () => UndecoratedGuard, getHandler: () => withoutDecorators };
+      return (
+        this.dashboard.settings.password !== undefined ||
+        this.instance.canActivate(Object.assign(Object.create(context), route))
+      );
+    }
+  }
+  return UndecoratedGuard;
 }
 
 /** Decorates a handler, and copies its metadata to the class, because a guard may read only one of them. */

@@ -65,7 +65,7 @@ export class Dashboard {
 
   constructor(
     queues: readonly Queue[],
-    private readonly settings: DashboardSettings,
+    readonly settings: DashboardSettings,
     private readonly logger: DashboardLogger,
   ) {
     for (const queue of queues) this.add(queue);

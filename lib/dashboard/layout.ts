@@ -6,6 +6,7 @@ import type { Page, Visit } from './visit.js';
 
 const SECTIONS = {
   overview: 'Overview',
+  search: 'Jobs',
   failures: 'Failures',
   batches: 'Batches',
   schedules: 'Schedules',
@@ -24,7 +25,7 @@ export function layout(
   { title, lead, actions, body }: Page,
   message?: string,
 ): Html {
-  const current = params['page'] === 'batch' ? 'batches' : (params['page'] ?? 'overview');
+  const current = { batch: 'batches', job: 'search' }[String(params['page'])] ?? params['page'] ?? 'overview';
   const links = Object.entries(SECTIONS).map(
     ([page, label]) =>
       markup`<a href="${href({ page })}" aria-current="${String(page === current)}">${label}</a>`,

@@ -1,7 +1,6 @@
-import { owingQueues, type Queue, QueueAdmin, type QueueFinding } from '../api/index.js';
+import { findingsOf, type HealthFinding, monitoredFleet, type Queue, QueueAdmin } from '../api/index.js';
 import type { QueueCounts } from '../contract/index.js';
-import type { QueueMetrics, WorkerInfo } from '../features/monitoring/index.js';
-import type { WaitingJob } from '../features/steps/index.js';
+import { type Fleet, Monitoring, type QueueMetrics } from '../features/monitoring/index.js';
 import { DeadlineExceeded, endsWithin } from '../internal/deadline.js';
 import type { QueueConnection } from '../queue/index.js';
 
@@ -14,8 +13,6 @@ const PATIENCE_MS = 40;
 const MAX_AGE_MS = 60_000;
 const MAX_ENTRIES = 2_000;
 const COUNTS_AT_ONCE = 4;
-const MAX_OWING = 1_000;
-const MAX_WAITING = 200;
 
 interface Entry {
   settled?: { readonly result: Promise<unknown>; readonly at: number; readonly freshUntil: number };
@@ -31,6 +28,8 @@ export class Site {
   readonly connection: QueueConnection;
   readonly admin: QueueAdmin;
   readonly #entries = new Map<string, Entry>();
+  /** What the latest diagnosis has found so far. */
+  #found: HealthFinding[] = [];
 
   constructor(
     readonly queue: Queue,
@@ -96,45 +95,31 @@ export class Site {
     });
   }
 
-  metrics(queue: string, sinceSeconds = 3_600): Promise<QueueMetrics> {
-    return this.cached(['metrics', queue, sinceSeconds], () => this.admin.metrics(queue, { sinceSeconds }), {
-      freshMs: SLOW_FRESH_MS,
+  /** The history of one queue, or else of all. */
+  histories(sinceSeconds: number, queue?: string): Promise<QueueMetrics[]> {
+    const read = async (): Promise<QueueMetrics[]> =>
+      this.connection.feature(Monitoring).histories(queue ? [queue] : await this.names(), sinceSeconds);
+    return this.cached(['history', sinceSeconds, queue], read, {
+      freshMs: sinceSeconds > 3_600 ? SLOW_FRESH_MS : FRESH_MS,
     });
   }
 
-  workers(): Promise<WorkerInfo[]> {
-    return this.cached('workers', () => this.admin.workers());
+  /** Returns null without monitoring. */
+  fleet(): Promise<Fleet | null> {
+    return this.cached('fleet', () => monitoredFleet(this.connection));
   }
 
-  async owingQueues(): ReturnType<typeof owingQueues> {
-    if (!this.connection.hasStateStore) return { queues: [], isComplete: true };
-    return this.cached('owing queues', () => owingQueues(this.admin.steps, MAX_OWING));
-  }
-
-  /** Returns one parked job of each queue in which the backend rejects some. */
-  rejectedJobs(): Promise<WaitingJob[]> {
-    const find = async (): Promise<WaitingJob[]> => {
-      const rejected: WaitingJob[] = [];
-      for (const { queue } of (await this.rows()).filter(({ parked }) => parked)) {
-        const { jobs } = await this.admin.steps.waiting({ queue, limit: MAX_WAITING });
-        const job = jobs.find(({ rejection }) => rejection);
-        if (job) rejected.push(job);
-      }
-      return rejected;
+  /** A diagnosis watches the queues for a moment, so a page does not wait for its end. */
+  async findings(): Promise<{ readonly findings: readonly HealthFinding[]; readonly isComplete: boolean }> {
+    const reads = {
+      counts: async () => new Map((await this.rows()).map((row) => [row.queue, row])),
+      fleet: () => this.fleet(),
+      lastHour: () => this.histories(3_600),
     };
-    return this.cached('rejected', find, { freshMs: SLOW_FRESH_MS });
-  }
-
-  /** A diagnosis watches the queues for a moment, so this returns null until the first one has ended. */
-  async findings(): Promise<QueueFinding[] | null> {
-    const diagnose = async (): Promise<QueueFinding[]> => {
-      const queues = (await this.rows())
-        .filter(({ ready, paused }) => ready > 0 || paused)
-        .map(({ queue }) => queue);
-      return this.admin.diagnose({ queues, observeSeconds: 1 });
-    };
-    const findings = this.cached('findings', diagnose, { timeoutMs: MAX_AGE_MS });
-    return (await endsWithin(2 * PATIENCE_MS, findings)) ? findings : null;
+    const diagnose = () => findingsOf(this.connection, { observeSeconds: 1 }, reads, (this.#found = []));
+    const findings = this.cached('findings', diagnose, { timeoutMs: MAX_AGE_MS / 2 });
+    const isComplete = await endsWithin(2 * PATIENCE_MS, findings);
+    return { findings: isComplete ? await findings : this.#found, isComplete };
   }
 }
 

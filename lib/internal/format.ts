@@ -38,3 +38,10 @@ export function formatMs(ms: number | null | undefined): string {
 export function secondsSince(time: Date): number {
   return Math.max(0, Date.now() - time.getTime()) / 1_000;
 }
+
+/** Returns "5 min ago" or "in 5 min". */
+export function formatWhen(time: Date): string {
+  const seconds = (time.getTime() - Date.now()) / 1_000;
+  if (Math.abs(seconds) < 1) return 'just now';
+  return seconds < 0 ? `${formatAge(-seconds)} ago` : `in ${formatAge(seconds)}`;
+}

@@ -212,6 +212,9 @@ export class DeliveryData<Value> {
   }
 }
 
+/** The errors of the steps that have failed an attempt in a delivery and are retried, which no verdict shows. */
+export const RETRIED_STEPS = new DeliveryData<unknown[]>();
+
 /** What the worker does with a delivery. `error` is the reason, usually what the job threw. */
 export type Verdict =
   | { readonly action: 'succeed'; readonly followUps?: FollowUps }

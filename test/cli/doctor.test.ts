@@ -40,7 +40,7 @@ describe.each(STORES)('on %s', (_, open) => {
     await backend.store([newJob(), newJob()]);
     const lonely = await doctor(env, '--waited=0.000001');
     expect(lonely.code).toBe(1);
-    expect(lonely.about('queue mail')).toEqual([
+    expect(lonely.about('queue mail')).toMatchObject([
       {
         topic: 'queue mail',
         queue: 'mail',
@@ -64,7 +64,7 @@ describe.each(STORES)('on %s', (_, open) => {
     await commandLine(['pause', '--queue=mail'], { env });
     const { code, about } = await doctor(env, '--waited=0.000001');
     expect(code).toBe(0);
-    expect(about('queue mail')).toEqual([
+    expect(about('queue mail')).toMatchObject([
       {
         topic: 'queue mail',
         queue: 'mail',
@@ -84,9 +84,10 @@ test('it prints a line for each finding, with the fix below it', async () => {
   const { code, out, err } = await commandLine(argv, { env });
   expect({ code, err }).toEqual({ code: 1, err: '' });
   const { findings } = await doctor(env, '--waited=0.000001');
-  const lines = findings.flatMap(({ level, topic, mend }) => [
+  const lines = findings.flatMap(({ level, topic, mend, link }) => [
     expect.stringMatching(mentions(level, topic)),
     ...(mend === null ? [] : [expect.stringContaining(mend)]),
+    ...(link ? [expect.stringContaining(link.command)] : []),
   ]);
   expect(out.trimEnd().split('\n')).toEqual(lines);
 });

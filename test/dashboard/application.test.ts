@@ -133,9 +133,22 @@ describe('decorators', () => {
   ] as const)('for %s reach a guard that reads %s()', async (_, place, decorator) => {
     const canActivate = (context: ExecutionContext) => Reflect.hasMetadata('isPublic', context[place]());
     const { get, post } = await start([
-      QueueDashboardModule.register({ guards: [{ canActivate }], decorators: [decorator] }),
+      QueueDashboardModule.register({ password, guards: [{ canActivate }], decorators: [decorator] }),
     ]);
     expect([(await get()).status, (await post()).status]).toEqual([200, 303]);
+  });
+
+  test('cannot turn off a guard that is the only protection', async () => {
+    const imports = [JwtModule.register({ secret: 'test' })];
+    const { app, get, post } = await start([
+      QueueDashboardModule.register({ imports, guards: [JwtGuard], decorators: [Public()] }),
+    ]);
+    const responses = [
+      await get(''),
+      await post('queues', ''),
+      await get(`Bearer ${app.get(JwtService).sign({})}`),
+    ];
+    expect(responses.map(({ status }) => status)).toEqual([401, 401, 200]);
   });
 
   test('run each guard and wrapper once per request', async () => {
@@ -150,7 +163,7 @@ describe('decorators', () => {
     const guardClass: ClassDecorator = (target) => UseGuards(guard('class'))(target);
     const decorators = [UseGuards(guard('method')), applyDecorators(guardClass), wrap];
     const { get, post } = await start([
-      QueueDashboardModule.register({ guards: [guard('option')], decorators }),
+      QueueDashboardModule.register({ password, guards: [guard('option')], decorators }),
     ]);
     for (const send of [get, post]) {
       seen.mockClear();

@@ -22,7 +22,7 @@ test('an operator sees a waiting job with its steps, and sends it a signal', asy
   maySignal = true;
   expect((await get({})).text).toContain(site.name);
   expect((await get({ page: 'queue', queue: site.name })).text).toContain(job.id);
-  expect((await get({ page: 'confirm', do: 'clear', queue: site.name })).text).toContain('1 job');
+  expect((await get({ page: 'confirm', do: 'clear', queue: site.name })).text).toContain('1 parked');
   const { text } = await get({ page: 'job', id: job.id });
   expect(text).toMatch(/reserved \[redacted\].*name="signal" value="approval"/s);
   expect(text).not.toMatch(/s3cret|<x-injected|reschedule-job/);
@@ -42,7 +42,7 @@ test('the overview and the queue page count parked jobs', async () => {
     { connections: { default: () => site.main.backend } },
   );
   expect((await get({})).text).toMatch(/"Parked"><a [^>]+>2</);
-  expect((await get({ page: 'queue', queue: site.name })).text).toContain('Parked</dt><dd>2<');
+  expect((await get({ page: 'queue', queue: site.name })).text).toMatch(/state=parked">2</);
   expect((await get({ page: 'queue', queue: 'other' })).text).not.toContain('Parked');
 });
 

@@ -36,6 +36,11 @@ async function runClock(finished: AbortSignal): Promise<void> {
   }
 }
 
+/** Advances virtual time in steps. One jump gives work that takes many event loop iterations only one for each timer. */
+export async function passInSteps(seconds: number, stepMs = 20): Promise<void> {
+  for (const end = Date.now() + seconds * 1_000; Date.now() < end;) await vi.advanceTimersByTimeAsync(stepMs);
+}
+
 /** Returns the milliseconds until the promise resolves. Only virtual time makes an upper bound on them reliable. */
 export async function msUntil(promise: Promise<unknown>): Promise<number> {
   const start = performance.now();

@@ -1,4 +1,4 @@
-// Finds out why the ready jobs of a queue wait. `doctor`, the health check and the dashboard all give this answer.
+// Finds out why the ready jobs of a queue wait. The findings and the health check both give this answer.
 import * as v from 'valibot';
 import { ok, problem, warning } from '../../contract/findings.js';
 import {
@@ -10,13 +10,14 @@ import {
   type QueueCounts,
 } from '../../contract/index.js';
 import { Limits } from '../../features/limits/index.js';
-import { Monitoring, type WorkerInfo } from '../../features/monitoring/index.js';
+import { type Fleet, Monitoring, type WorkerInfo } from '../../features/monitoring/index.js';
 import { isNamedLikeOutbox } from '../../features/outbox/index.js';
 import { formatAge, formatJobs } from '../../internal/format.js';
 import { type EntriesOf, finite, must, strictOptions } from '../../internal/options.js';
 import { sleep } from '../../internal/time.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
-import type { Schedule } from '../queue-schedules.js';
+import { groupLabels } from './group-names.js';
+import type { JobSummary } from './job-summary.js';
 import { knownQueues } from './known-queues.js';
 
 const CHECKED_GROUPS = 100;
@@ -34,7 +35,7 @@ export const LIMIT_NAMES: Readonly<Record<LimitReason, string>> = {
   order: 'earlier job',
 };
 
-/** The options of `QueueAdmin.diagnose()`. */
+/** The options of `QueueAdmin.findings()` and `diagnose()`. */
 export interface DiagnoseOptions {
   /** Defaults to `QueueAdmin.queues()`. */
   readonly queues?: readonly string[] | undefined;
@@ -51,22 +52,39 @@ export interface QueueFinding extends Finding {
 }
 
 const SECONDS = finite('a number of seconds from 0', 0);
-const OPTIONS = strictOptions({
+export const DIAGNOSE_OPTIONS = strictOptions({
   queues: v.optional(must('an array of queue names', v.array(NAME))),
   waitedSeconds: v.optional(SECONDS, 60),
   observeSeconds: v.optional(SECONDS, 2),
 } satisfies EntriesOf<DiagnoseOptions>);
 
 /** Returns null if monitoring is off. */
-export async function monitoredWorkers(connection: QueueConnection): Promise<WorkerInfo[] | null> {
+export async function monitoredFleet(connection: QueueConnection): Promise<Fleet | null> {
   const monitoring = connection.feature(Monitoring);
-  return (await monitoring.isOn()) ? monitoring.workers() : null;
+  return (await monitoring.isOn()) ? monitoring.fleet() : null;
 }
 
 /** Returns the workers that are fetching from a queue. */
 export function workersOf(queue: string, workers: readonly WorkerInfo[]): WorkerInfo[] {
-  return workers.filter(
-    ({ state, queues }) => state === 'running' && queues.some(({ name }) => name === queue),
+  return workers.filter((worker) => worker.state === 'running' && watches(worker, queue));
+}
+
+export function watches({ queues }: WorkerInfo, queue: string): boolean {
+  return queues.some(({ name }) => name === queue);
+}
+
+/** Whether a job only looks as if it were running, because its worker has stopped reporting and its lease has not ended. */
+export function isStalled(
+  { id, queue, state, attempts }: Pick<JobSummary, 'id' | 'queue' | 'attempts'> & { readonly state: string },
+  fleet: Fleet | null,
+): boolean {
+  if (state !== 'running' || fleet === null) return false;
+  const hasJob = ({ jobs }: WorkerInfo): boolean =>
+    jobs.some((job) => job.id === id && job.attempts >= attempts);
+  const live = fleet.workers.filter((worker) => worker.state !== 'silent' && watches(worker, queue));
+  return (
+    !live.some(hasJob) &&
+    fleet.silent.some((worker) => hasJob(worker) || (live.length === 0 && watches(worker, queue)))
   );
 }
 
@@ -88,7 +106,7 @@ export async function diagnose(
     queues = await knownQueues(connection),
     waitedSeconds,
     observeSeconds,
-  } = parseArgument('diagnose()', OPTIONS, options);
+  } = parseArgument('diagnose()', DIAGNOSE_OPTIONS, options);
   // The counts still say a lot while the state store is down.
   const isMonitored = await connection
     .feature(Monitoring)
@@ -114,7 +132,7 @@ export async function diagnose(
             .catch(() => null),
         );
   }
-  const all = isMonitored && watched.length > 0 ? await monitoredWorkers(connection).catch(() => null) : null;
+  const all = isMonitored && watched.length > 0 ? await monitoredFleet(connection).catch(() => null) : null;
   const counted = new Map<string, QueueCounts>();
   const countAgain = async (queue: string): Promise<QueueCounts> => {
     const counts = counted.get(queue) ?? (await connection.counts(queue));
@@ -125,10 +143,11 @@ export async function diagnose(
   for (const suspect of suspects) {
     const { queue } = suspect;
     const flags = `${connection.name === DEFAULT_CONNECTION ? '' : `--connection=${connection.name} `}--queue=${queue}`;
-    const workers = all && !isNamedLikeOutbox(queue) ? workersOf(queue, all) : null;
+    const workers = all && !isNamedLikeOutbox(queue) ? workersOf(queue, all.workers) : null;
     const after = suspect.before.paused ? suspect.before : await countAgain(queue);
     const isIgnored = workers !== null && (await areIgnoring(queue, workers, countAgain));
-    const finding = findingOf({ ...suspect, after, workers, isIgnored, observeSeconds }, flags);
+    const labelOf = suspect.limits[0]?.groups ? await groupLabels(connection, queue) : String;
+    const finding = findingOf({ ...suspect, labelOf, after, workers, isIgnored, observeSeconds }, flags);
     if (finding !== null) findings.push({ ...finding, queue });
   }
   return findings;
@@ -158,6 +177,7 @@ interface Observation {
   readonly observeSeconds: number;
   readonly isLate: boolean;
   readonly isIgnored: boolean;
+  readonly labelOf: (group: string) => string;
   readonly limits: (LimitStatus | null)[];
   /** Null without monitoring. */
   readonly workers: readonly WorkerInfo[] | null;
@@ -179,8 +199,10 @@ function findingOf(seen: Observation, flags: string): Omit<QueueFinding, 'queue'
     };
   }
   if (seen.after.ready === 0 || (workers === null && !seen.isLate)) return null;
-  const backlog = `has ${formatJobs(ready)} waiting${oldestReadySeconds === null ? '' : `, the oldest for ${formatAge(oldestReadySeconds)}`}`;
-  const limit = seen.limits.map((status) => status && limitHolding(status, ready)).find(Boolean);
+  const backlog = `has ${formatJobs(ready, 'ready')}${oldestReadySeconds === null ? '' : `, the oldest for ${formatAge(oldestReadySeconds)}`}`;
+  const limit = seen.limits
+    .map((status) => status && limitHolding(status, ready, seen.labelOf))
+    .find(Boolean);
   const { slots, free } = slotsFor(queue, workers ?? []);
   const missing = missingWorker(seen, Boolean(limit));
   if (missing !== null) {
@@ -204,9 +226,13 @@ function findingOf(seen: Observation, flags: string): Omit<QueueFinding, 'queue'
       ...warning(topic, `${backlog}, although ${free} of ${slots} slots are free`, fix),
     };
   }
+  const doubt =
+    seen.after.ready < ready
+      ? ''
+      : 'check that its running jobs do not hang and that their workers are alive. Otherwise ';
   const fix = isNamedLikeOutbox(queue)
     ? 'run doctor for the connection whose outbox this is'
-    : `add workers for ${flags}, or raise their --concurrency`;
+    : `${doubt}add workers for ${flags}, or raise their --concurrency`;
   return { cause: 'workers-busy', ...warning(topic, `${backlog}, and its workers are behind`, fix) };
 }
 
@@ -229,7 +255,11 @@ function missingWorker(
 }
 
 /** Names the limit that holds back most ready jobs of a queue, if one does. Of many groups, only the largest are checked. */
-function limitHolding({ heldBy, groups, largestGroups }: LimitStatus, ready: number): string | null {
+function limitHolding(
+  { heldBy, groups, largestGroups }: LimitStatus,
+  ready: number,
+  labelOf: Observation['labelOf'],
+): string | null {
   if (heldBy !== null) return `its ${LIMIT_NAMES[heldBy]}`;
   const held = largestGroups.filter((group) => group.heldBy !== null && group.waiting > 0);
   const [first] = held;
@@ -240,22 +270,5 @@ function limitHolding({ heldBy, groups, largestGroups }: LimitStatus, ready: num
   )
     return null;
   if (held.length > 1) return 'the limits or pauses of their groups';
-  return `the ${first.isPausedUntilResumed ? 'pause' : LIMIT_NAMES[first.heldBy]} of the group "${first.group}"`;
-}
-
-/** Describes the failures of a schedule's jobs since its last success, or returns null if there are none. */
-export function whyFailing({
-  recentRuns = [],
-  paused,
-}: Schedule): { readonly id: string; readonly count: number; readonly message: string } | null {
-  const ended = recentRuns.filter(({ state }) => state === 'failed' || state === 'succeeded');
-  const [last] = ended;
-  if (paused || last?.state !== 'failed') return null;
-  const success = ended.findIndex(({ state }) => state === 'succeeded');
-  const count = success < 0 ? ended.length : success;
-  return {
-    id: last.id,
-    count,
-    message: `is failing: its last ${count === 1 ? 'job' : formatJobs(count)} failed`,
-  };
+  return `the ${first.isPausedUntilResumed ? 'pause' : LIMIT_NAMES[first.heldBy]} of the group "${labelOf(first.group)}"`;
 }

@@ -14,12 +14,14 @@ import { Keys } from '../../features/keys/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
 import { Steps } from '../../features/steps/index.js';
 import { type JobAttempt, type JobLog, readDetails, Tracker } from '../../features/tracking/index.js';
+import { formatWhen } from '../../internal/format.js';
 import { BOOLEAN, type EntriesOf, strictOptions } from '../../internal/options.js';
 import { displayed, jobIn, type QueueConnection } from '../../queue/index.js';
-import { monitoredWorkers } from './diagnose.js';
+import { isStalled, monitoredFleet } from './diagnose.js';
 import { fieldsOf, type JobSummary, Summarizer } from './job-summary.js';
 import { debounceRecords, locate, type Located, summaryOfLocated } from './locate.js';
-import { type WaitReason, waitReasons, when } from './wait-reasons.js';
+import { isRetrying, lostErrors } from './search.js';
+import { type WaitReason, waitReasons } from './wait-reasons.js';
 
 /** Names a job by its id or by its unique key. */
 export interface JobQuery {
@@ -39,7 +41,7 @@ export interface JobQuery {
  * @publicApi
  */
 export interface ExplainedJob extends JobSummary {
-  /** Why a waiting job is not running, most important first. */
+  /** Why a waiting or stalled job is not running, most important first. */
   readonly reasons: readonly WaitReason[];
   readonly isTracked: boolean;
   readonly startedAt: Date | null;
@@ -86,10 +88,11 @@ export async function explain(
     query.key === undefined ? null : await connection.feature(Keys).find(query.queue ?? 'default', query.key);
   const id = query.id ?? holder?.id;
   if (id === undefined) return { job: null, notes: [] };
-  const [located, workers] = await Promise.all([
+  const [located, fleet] = await Promise.all([
     locate(connection, { ...query, id, queue: holder?.queue ?? query.queue }),
-    monitoredWorkers(connection),
+    monitoredFleet(connection),
   ]);
+  const workers = fleet?.workers ?? null;
   const summarizer = new Summarizer(connection.registry, query.showArgs);
   const found = summaryOfLocated(located, summarizer) ?? runningSummary(connection, id, workers);
   const mayBeBlocked =
@@ -118,16 +121,18 @@ export async function explain(
   const run = job.state === 'running' && !job.worker ? runOf(id, workers, job.attempts) : undefined;
   const live = workers?.filter(({ state }) => state !== 'silent');
   const isConfirmed = job.worker
-    ? live?.some(({ name }) => name === job.worker)
+    ? live?.some(({ name, startedAt }) => name === job.worker && startedAt <= (job.startedAt ?? startedAt))
     : runOf(id, live ?? null, job.attempts);
+  if (isStalled(job, fleet)) reasons.push({ code: 'stalled', message: 'Its worker has stopped reporting.' });
   if (job.state === 'running' && live && !isConfirmed) notes.push(doubtOf(located));
+  if (isRetrying(job) && !job.isTracked) notes.push(...(await lostErrors(connection, job.queue, job.name)));
   return { job: { ...job, ...run, batchId, reasons }, notes };
 }
 
 /** The job of a crashed worker looks like a running one until its lease ends. */
 function doubtOf({ stored }: Located): string {
-  const time = stored && 'dueAt' in stored && stored.dueAt ? ` at ${when(stored.dueAt)}` : '';
-  return `A worker has reserved it, but no live monitored worker has reported it. If its worker has crashed, it is redelivered${time}.`;
+  const time = stored && 'dueAt' in stored && stored.dueAt ? ` ${formatWhen(stored.dueAt)}` : '';
+  return `No live monitored worker has reported it. If its worker has crashed, it is redelivered${time}.`;
 }
 
 /** The record of a killed worker may still list an attempt before `attempts`. */

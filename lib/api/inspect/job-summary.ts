@@ -42,6 +42,8 @@ export interface JobSummary {
   /** When a delayed job becomes ready. */
   readonly runAt: Date | null;
   readonly finishedAt: Date | null;
+  /** A search sets it for a job that is parked between its steps, and says what the job waits for. */
+  readonly parkedFor?: string;
 }
 
 /** Selects jobs. A job must match every field that is set. */

@@ -1,35 +1,25 @@
 import * as v from 'valibot';
-import {
-  canBrowse,
-  type JobState,
-  keepsFailedJobs,
-  MAX_FAILED_SCAN,
-  NAME,
-  parseArgument,
-  type StoredFailedJob,
-  type StoredJob,
-  UNIQUE_KEY,
-} from '../../contract/index.js';
-import { DEBOUNCE } from '../../features/debounce/index.js';
+import { canBrowse, NAME, parseArgument, UNIQUE_KEY } from '../../contract/index.js';
 import { Keys } from '../../features/keys/index.js';
 import { Monitoring } from '../../features/monitoring/index.js';
-import { outboxOf } from '../../features/outbox/index.js';
-import { runGroupOf, Steps } from '../../features/steps/index.js';
-import { type TrackedJobState, Tracker } from '../../features/tracking/index.js';
-import { formatCount } from '../../internal/format.js';
-import { type EntriesOf, must, oneOf, strictOptions } from '../../internal/options.js';
+import { formatJobs, formatWhen } from '../../internal/format.js';
+import { BOOLEAN, type EntriesOf, must, oneOf, strictOptions } from '../../internal/options.js';
 import type { QueueConnection } from '../../queue/index.js';
-import { PAGE, type Records, type RecordView } from '../../state/index.js';
-import { JOB_FILTER, type JobFilter, type JobSummary, matches, Summarizer } from './job-summary.js';
+import { PAGE } from '../../state/index.js';
+import type { FailureGroup } from './failed-selection.js';
+import { type ListedJob, Lists, SEARCH_STATES, type SearchState } from './job-lists.js';
+import {
+  errorPatternOf,
+  JOB_FILTER,
+  type JobFilter,
+  type JobSummary,
+  matches,
+  signatureOf,
+  Summarizer,
+} from './job-summary.js';
 import { knownQueues } from './known-queues.js';
-import { debounceRecords, locate, stagedJobOf, summaryOfLocated } from './locate.js';
-import { failedSource, queuedSource, scan, type Scanned, type Source } from './scan.js';
-
-/** In the order of a search. A backlog can be the longest list by far, so it comes last. */
-export const SEARCH_STATES = ['running', 'failed', 'succeeded', 'cancelled', 'delayed', 'ready'] as const;
-
-/** The lists that a search reads. Only tracked jobs are kept once they have succeeded or were cancelled. */
-export type SearchState = (typeof SEARCH_STATES)[number];
+import { locate, summaryOfLocated } from './locate.js';
+import { scan } from './scan.js';
 
 /** The options of `QueueAdmin.search()`. */
 export interface JobSearchOptions extends JobFilter {
@@ -37,6 +27,10 @@ export interface JobSearchOptions extends JobFilter {
   readonly queues?: readonly string[] | undefined;
   /** Defaults to all. */
   readonly states?: readonly SearchState[] | undefined;
+  /** Selects the waiting jobs that have failed an attempt, also of a step, or that no worker could rebuild. */
+  readonly retrying?: boolean | undefined;
+  /** Of the delayed jobs, true selects only those that are parked between their steps, and false only the others. */
+  readonly parked?: boolean | undefined;
   /** A whole unique key. It needs no scan. */
   readonly key?: string | undefined;
   /** The most jobs on a page. Defaults to 50. */
@@ -63,13 +57,52 @@ const OPTIONS = strictOptions({
   queues: v.optional(must('an array of queue names', v.array(NAME))),
   states: v.optional(must('an array of states', v.array(oneOf(...SEARCH_STATES))), [...SEARCH_STATES]),
   key: v.optional(UNIQUE_KEY),
+  retrying: v.optional(BOOLEAN),
+  parked: v.optional(BOOLEAN),
 } satisfies EntriesOf<JobSearchOptions>);
 
-interface Entry extends Scanned {
-  readonly job: JobSummary;
+type RetryGroup = Omit<FailureGroup, 'firstFailedAt' | 'lastFailedAt'>;
+
+/** The lists that the dashboard's tabs and `--state` name. */
+export const LIST_NAMES = [
+  'ready',
+  'running',
+  'delayed',
+  'parked',
+  'retrying',
+  'failed',
+  'succeeded',
+  'cancelled',
+] as const;
+
+export function listOptions(name: string): JobSearchOptions {
+  if (name === 'retrying') return { states: ['delayed', 'ready'], retrying: true };
+  if (name === 'parked' || name === 'delayed') return { states: ['delayed'], parked: name === 'parked' };
+  return { states: SEARCH_STATES.filter((state) => name === 'all' || state === name) };
 }
 
-export function searchStateOf({ state, runAt }: JobSummary): SearchState {
+const STATES_BY_REASON = Object.entries({
+  stalled: ['stalled'],
+  parked: ['step'],
+  blocked: ['flow', 'not-queued'],
+  delayed: ['delayed', 'backoff', 'debounced'],
+});
+
+/** The name that a job's state has on every page and in every command's text. */
+export function stateNameOf(
+  job: JobSummary & { readonly reasons?: readonly { readonly code: string }[] },
+): string {
+  if (job.state === 'cancelled') return job.state;
+  const [named] =
+    STATES_BY_REASON.find(([, codes]) => job.reasons?.some(({ code }) => codes.includes(code))) ?? [];
+  return named ?? (job.parkedFor === undefined ? searchStateOf(job) : 'parked');
+}
+
+export function isRetrying({ state, attempts, error }: JobSummary): boolean {
+  return state === 'waiting' && (attempts > 0 || error !== null);
+}
+
+function searchStateOf({ state, runAt }: JobSummary): SearchState {
   return state !== 'waiting' ? state : runAt === null ? 'ready' : 'delayed';
 }
 
@@ -83,22 +116,31 @@ export async function search(connection: QueueConnection, options: JobSearchOpti
     notes.add(
       'Without monitoring, a queue that is empty now may be left out. Name it to search its finished jobs.',
     );
+  const isSelected = (job: JobSummary): boolean =>
+    matches(job, query) && isRetrying(job) === (query.retrying ?? isRetrying(job));
   if (query.key !== undefined) {
     const jobs: JobSummary[] = [];
     for (const queue of queues) {
       const holder = await connection.feature(Keys).find(queue, query.key);
       const job = holder && summaryOfLocated(await locate(connection, holder), summarizer);
-      if (job && matches(job, query) && query.states.includes(searchStateOf(job))) jobs.push(job);
+      if (job && isSelected(job) && query.states.includes(searchStateOf(job))) jobs.push(job);
     }
     return { jobs, scanned: jobs.length, cursor: null, stoppedAt: null, notes: [...notes] };
   }
-  for (const state of query.states) lists.add(state, queues, query.queues === undefined);
-  const isMatch = ({ job }: Entry): boolean => {
+  for (const state of query.states) lists.add(state, queues, query.queues === undefined, query.parked);
+  const wantsErrors = query.retrying ?? query.error ?? query.text;
+  const withLostErrors = new Set(wantsErrors && !canBrowse(connection.backend) ? queues : []);
+  const isMatch = ({ job }: ListedJob): boolean => {
     if (query.queues?.includes(job.queue) === false) return false;
     if (query.text !== undefined && job.args === null && job.name !== null) notes.add(whyNoArgs(job));
-    return matches(job, query);
+    if (wantsErrors && isRetrying(job) && !job.error) withLostErrors.add(job.queue);
+    return isSelected(job);
   };
   const { found, scanned, cursor, stoppedAt } = await scan(lists.sources, isMatch, query);
+  if (found.length === 0 && connection.hasStateStore && query.states.includes('succeeded'))
+    notes.add('A job that has succeeded is kept only with `track: true`, and until its retention ends.');
+  for (const queue of withLostErrors)
+    for (const note of await lostErrors(connection, queue, query.name)) notes.add(note);
   return {
     jobs: found.map(({ job }) => job),
     scanned,
@@ -108,119 +150,60 @@ export async function search(connection: QueueConnection, options: JobSearchOpti
   };
 }
 
+/** Groups the retrying jobs of one page of a search by job name and error, largest first. */
+export async function retrySummary(
+  connection: QueueConnection,
+  options: JobSearchOptions,
+): Promise<{ readonly groups: readonly RetryGroup[]; readonly notes: readonly string[] }> {
+  const page = await search(connection, { ...options, ...listOptions('retrying'), limit: 10_000 });
+  const groups = new Map<string, RetryGroup>();
+  for (const job of page.jobs) {
+    const { id: exampleId, queue, name } = job;
+    const signature = signatureOf(job);
+    const count = (groups.get(queue + signature)?.count ?? 0) + 1;
+    groups.set(queue + signature, {
+      signature,
+      queue,
+      name,
+      error: job.error ? errorPatternOf(job) : '(not kept)',
+      count,
+      exampleId,
+    });
+  }
+  return {
+    groups: [...groups.values()].sort((a, b) => b.count - a.count),
+    notes: [...page.notes, ...describeStop(page)],
+  };
+}
+
+export function describeStop({ stoppedAt, scanned }: Pick<JobSearchPage, 'stoppedAt' | 'scanned'>): string[] {
+  return stoppedAt === null ? [] : [`The search stopped in the ${stoppedAt}, after ${formatJobs(scanned)}.`];
+}
+
+/** An untracked job does not store the error of an attempt, but monitored workers report samples. */
+export async function lostErrors(
+  connection: QueueConnection,
+  queue: string,
+  name?: string | null,
+): Promise<string[]> {
+  const monitoring = connection.feature(Monitoring);
+  const { errors = [] } = (await monitoring.isOn())
+    ? await monitoring.metrics(queue, { sinceSeconds: 86_400 })
+    : {};
+  return [
+    'A job that waits for its retry keeps its error only with `track: true`. With `monitoring`, workers report samples.',
+    ...errors
+      .filter((each) => !each.isTracked && each.name === (name ?? each.name))
+      .slice(0, 5)
+      .map(
+        (each) =>
+          `An attempt of ${each.name} in "${queue}" failed ${formatWhen(new Date(each.at))} with ${each.error}`,
+      ),
+  ];
+}
+
 function whyNoArgs({ state }: JobSummary): string {
   return state === 'succeeded' || state === 'cancelled'
     ? 'The arguments of some finished jobs were not searched. They are kept only with `track: { args: true }`.'
     : 'The arguments of some jobs were not searched, because this process cannot tell which are sensitive. Use showArgs or --show-args.';
-}
-
-/** Collects the lists in which a connection has its jobs. A key is a digit for the order, and then a description. */
-class Lists {
-  readonly sources = new Map<string, Source<Entry>>();
-  readonly notes = new Set<string>();
-
-  constructor(
-    private readonly connection: QueueConnection,
-    private readonly summarizer: Summarizer,
-  ) {}
-
-  add(state: SearchState, queues: readonly string[], areAll: boolean): void {
-    const { backend, hasStateStore } = this.connection;
-    const add = (where: string, source: Source<Entry> | null): void => {
-      if (source !== null) this.sources.set(`${SEARCH_STATES.indexOf(state)}${state} jobs ${where}`, source);
-    };
-    if (
-      state === 'failed' &&
-      areAll &&
-      keepsFailedJobs(backend) &&
-      backend.capabilities.failedJobs !== 'scan'
-    )
-      return add('of all queues', this.#stored(failedSource(backend, undefined)));
-    for (const queue of queues) add(`of "${queue}"`, this.#of(state, queue));
-    const outbox = outboxOf(this.connection);
-    if (outbox && (state === 'ready' || state === 'delayed'))
-      add('in the outbox', this.#stored(queuedSource(outbox.backend, outbox.queue, state), true));
-    if (outbox && state === 'ready')
-      add(
-        'in the relay of the outbox',
-        this.#stored(queuedSource(outbox.backend, outbox.queue, 'reserved'), true),
-      );
-    if (state !== 'delayed' || !hasStateStore) return;
-    const debounced = recordSource(
-      debounceRecords(this.connection),
-      DEBOUNCE,
-      (_, { waiting }) =>
-        waiting &&
-        this.summarizer.ofBody(waiting.template.queue, waiting.template.body, new Date(waiting.dueAt)),
-    );
-    add('that are debounced', debounced);
-    // On a broker, they are among the tracked jobs that wait.
-    for (const queue of canBrowse(backend) ? queues : []) {
-      const { records } = this.connection.feature(Steps).parking;
-      const parked = recordSource(records, runGroupOf(queue, 'parked'), (_, { job, waits, deadlineAt }) =>
-        job
-          ? this.summarizer.ofBody(queue, job.body, new Date(Math.min(waits?.until ?? Infinity, deadlineAt)))
-          : null,
-      );
-      add(`between steps in "${queue}"`, parked);
-    }
-  }
-
-  #of(state: SearchState, queue: string): Source<Entry> | null {
-    const { backend, driver } = this.connection;
-    if (state === 'succeeded' || state === 'cancelled') return this.#tracked(state, queue);
-    if (state === 'failed') {
-      if (backend.capabilities.failedJobs === 'scan')
-        this.notes.add(
-          `The ${driver} backend can read only the oldest ${formatCount(MAX_FAILED_SCAN)} failed jobs of a queue.`,
-        );
-      if (keepsFailedJobs(backend)) return this.#stored(failedSource(backend, queue));
-      this.notes.add(`The ${driver} backend cannot list its failed jobs, so only tracked ones are found.`);
-      return this.#tracked(state, queue);
-    }
-    const stored: JobState = state === 'running' ? 'reserved' : state;
-    if (canBrowse(backend)) return this.#stored(queuedSource(backend, queue, stored));
-    this.notes.add(
-      `The ${driver} backend cannot list waiting or running jobs. Only tracked ones are found, and delayed ones count as ready.`,
-    );
-    return state === 'delayed' ? null : this.#tracked(state === 'ready' ? 'waiting' : state, queue);
-  }
-
-  #stored(source: Source<StoredJob | StoredFailedJob>, isOutbox = false): Source<Entry> {
-    return async (page) => {
-      const { jobs, cursor } = await source(page);
-      const entries = jobs.map((stored) => {
-        const job = (isOutbox && 'state' in stored && stagedJobOf(stored)) || stored;
-        return { id: stored.id, body: stored.body, job: this.summarizer.ofStored(job) };
-      });
-      return { jobs: entries, cursor };
-    };
-  }
-
-  #tracked(state: TrackedJobState, queue: string): Source<Entry> | null {
-    const { records } = this.connection.feature(Tracker);
-    if (this.connection.hasStateStore)
-      return recordSource(records, records.groupOf(queue, state), (...given) =>
-        this.summarizer.ofRecord(...given),
-      );
-    this.notes.add(
-      'Finished jobs are not kept. Add `stateStore` to the connection and `track: true` to the job.',
-    );
-    return null;
-  }
-}
-
-function recordSource<Value>(
-  records: Records<Value>,
-  group: string,
-  jobOf: (id: string, value: Value, view: RecordView<Value>) => JobSummary | null,
-): Source<Entry> {
-  return async (page) => {
-    const { views, cursor } = await records.list(group, page.limit, page.cursor);
-    const jobs = views.flatMap((view) => {
-      const job = view.value && jobOf(view.id, view.value, view);
-      return job ? [{ id: job.id, body: view.record?.value ?? '', job }] : [];
-    });
-    return { jobs, cursor };
-  };
 }

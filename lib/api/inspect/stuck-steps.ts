@@ -3,31 +3,17 @@ import type { StepStatus } from '../../contract/index.js';
 import { describeWait, type OwingJob, type StepsAdmin, type WaitingJob } from '../../features/steps/index.js';
 import { formatErrorLine } from '../../internal/format.js';
 
-const PAGE_SIZE = 100;
 const MAX_ERROR_WIDTH = 200;
 
-interface OwingQueue {
-  readonly queue: string;
-  readonly oldest: OwingJob;
-  readonly count: number;
-}
-
-/** Groups the jobs that owe undos by queue. It reads only the oldest `maxJobs`. */
-export async function owingQueues(
-  steps: StepsAdmin,
-  maxJobs = Infinity,
-): Promise<{ readonly queues: OwingQueue[]; readonly isComplete: boolean }> {
-  const queues = new Map<string, OwingQueue>();
-  let cursor: string | null | undefined;
-  for (let read = 0; cursor !== null && read < maxJobs; read += PAGE_SIZE) {
-    const page = await steps.owing({ limit: PAGE_SIZE, cursor });
-    for (const job of page.jobs) {
-      const { oldest = job, count = 0 } = queues.get(job.queue) ?? {};
-      queues.set(job.queue, { queue: job.queue, oldest, count: count + 1 });
-    }
+/** Returns the jobs that owe undos, oldest first. It stops once it has `maxJobs`. */
+export async function owingJobs(steps: StepsAdmin, maxJobs = Infinity): Promise<OwingJob[]> {
+  const jobs: OwingJob[] = [];
+  for (let cursor: string | null | undefined; cursor !== null && jobs.length < maxJobs;) {
+    const page = await steps.owing({ limit: 100, cursor });
+    jobs.push(...page.jobs);
     cursor = page.cursor;
   }
-  return { queues: [...queues.values()], isComplete: cursor === null };
+  return jobs;
 }
 
 /** Names the step of the first owed undo, with the reason. */
@@ -42,6 +28,9 @@ export function describeRejection(rejection: string): string {
   return `Its wait is over, but the backend rejects it: ${rejection}`;
 }
 
-export function whyWaiting({ waitingFor, rejection }: WaitingJob): string {
+export function whyWaiting({
+  waitingFor,
+  rejection,
+}: Pick<WaitingJob, 'waitingFor'> & { readonly rejection?: string | undefined }): string {
   return rejection ? describeRejection(rejection) : waitingFor.slice(0, 2).map(describeWait).join(' ');
 }

@@ -12,7 +12,7 @@ import type { BatchNode } from '../../features/batches/index.js';
 import { Limits } from '../../features/limits/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
 import { describeWait, Steps } from '../../features/steps/index.js';
-import { formatAge, formatCount, formatJobs } from '../../internal/format.js';
+import { formatCount, formatJobs, formatWhen } from '../../internal/format.js';
 import { jobIn, type QueueConnection } from '../../queue/index.js';
 import { LIMIT_NAMES, slotsFor, workersOf } from './diagnose.js';
 import type { JobSummary } from './job-summary.js';
@@ -28,6 +28,8 @@ export interface WaitReason {
   /** Such as `delayed`, `paused` or `no-worker`. docs/operations/monitoring.md lists them, and later versions may add more. */
   readonly code: string;
   readonly message: string;
+  /** The queues of the other jobs that the message names. */
+  readonly queues?: readonly (string | null)[];
 }
 
 interface Facts {
@@ -82,22 +84,26 @@ export async function waitReasons(connection: QueueConnection, facts: Facts): Pr
 async function ownReasons(connection: QueueConnection, { job, located, node }: Facts): Promise<WaitReason[]> {
   const { stored, status, isInOutbox } = located;
   const record = status?.value;
-  if (node?.waitsFor.length)
-    return reason('flow', `It waits for these jobs of its flow: ${node.waitsFor.join(', ')}.`);
+  if (node?.waitsFor.length) {
+    const queues = node.waitsFor.map((name) => node.afterQueues?.[node.after.indexOf(name)] ?? null);
+    return [
+      { code: 'flow', message: `It waits for these jobs of its flow: ${node.waitsFor.join(', ')}.`, queues },
+    ];
+  }
   if (isInOutbox)
     return reason(
       'outbox',
-      `It is in the outbox until ${job.runAt ? when(job.runAt) : 'a worker relays it'}.`,
+      `It is in the outbox ${job.runAt ? `and is due ${formatWhen(job.runAt)}` : 'until a worker relays it'}.`,
     );
   if (stored && 'state' in stored && stored.state === 'reserved')
     return reason(
       'reserved',
-      `A worker has reserved it, but is not running it. If that worker has crashed, it is redelivered at ${when(stored.dueAt ?? new Date())}.`,
+      `A worker has reserved it, but is not running it. If that worker has crashed, it is redelivered ${formatWhen(stored.dueAt ?? new Date())}.`,
     );
   if (!stored && record?.debounceKey) {
     const waiting = (await debounceRecords(connection).read(record.debounceKey)).value?.waiting;
     if (waiting?.template.body.id === job.id)
-      return reason('debounced', `It is debounced until ${when(new Date(waiting.dueAt))}.`);
+      return reason('debounced', `It is debounced, and is due ${formatWhen(new Date(waiting.dueAt))}.`);
   }
   const recordedDueAt = (status?.record?.updatedAt ?? 0) + (record?.delaySeconds ?? 0) * 1_000;
   const runAt = job.runAt ?? (!stored && recordedDueAt > (status?.now ?? 0) ? new Date(recordedDueAt) : null);
@@ -105,21 +111,17 @@ async function ownReasons(connection: QueueConnection, { job, located, node }: F
     if (Number(stored?.header?.graceRounds) % UNSTARTED_MARK > 0)
       return reason(
         'not-rebuilt',
-        `A worker could not rebuild it, because its class is unknown or has changed. It is tried again at ${when(runAt)}.`,
+        `A worker could not rebuild it, because its class is unknown or has changed. It is tried again ${formatWhen(runAt)}.`,
       );
     return job.attempts > 0
-      ? reason('backoff', `Attempt ${job.attempts} failed, and it is retried at ${when(runAt)}.`)
-      : reason('delayed', `It is delayed until ${when(runAt)}.`);
+      ? reason('backoff', `Attempt ${job.attempts} failed, and it is retried ${formatWhen(runAt)}.`)
+      : reason('delayed', `It is delayed, and is due ${formatWhen(runAt)}.`);
   }
   if (stored || !canBrowse(connection.backend)) return [];
   const earlier = record?.uniqueKey
     ? 'the running job that has its unique key'
     : 'an earlier job of its chain';
   return reason('not-queued', `It is not in its queue. It waits for ${earlier}, or its queue was cleared.`);
-}
-
-export function when(time: Date): string {
-  return `${time.toISOString().replace(/\.\d+/, '')} (in ${formatAge(Math.max(0, time.getTime() - Date.now()) / 1_000)})`;
 }
 
 /** A limit that is reached now says nothing about a job that is due later, but a pause does. */

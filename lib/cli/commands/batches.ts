@@ -1,28 +1,15 @@
-import { type Queue, QueueAdmin } from '../../api/index.js';
-import { ok, problem, warning } from '../../contract/findings.js';
-import type { Finding } from '../../contract/index.js';
+import { QueueAdmin } from '../../api/index.js';
 import { BATCH_STATES, type BatchStatus } from '../../features/batches/batch-record.js';
-import type { BatchNode, FailedMember } from '../../features/batches/index.js';
+import { type BatchNode, COUNTS as MEMBER_STATES, type FailedMember } from '../../features/batches/index.js';
 import { oneOf } from '../../internal/options.js';
 import { TEXT } from '../../module/configuration/option.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { CONNECTION, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
-import {
-  formatAge,
-  formatCount,
-  formatErrorLine,
-  formatFields,
-  formatJobs,
-  formatTable,
-  UNKNOWN,
-} from '../terminal.js';
+import { formatCount, formatErrorLine, formatFields, formatJobs, formatTable, UNKNOWN } from '../terminal.js';
 
-const COUNTS = ['total', 'pending', 'succeeded', 'failed', 'cancelled', 'skipped'] as const;
+const COUNTS = ['total', ...MEMBER_STATES] as const;
 const MAX_ERROR_WIDTH = 80;
 const MAX_NAMED_DEPENDENCIES = 5;
-/** How many batches of each state `doctor` reads, and how many findings it lists. */
-const MAX_CHECKED = 1_000;
-const MAX_FINDINGS = 10;
 
 const options = {
   connection: CONNECTION,
@@ -81,6 +68,13 @@ const showCommand = command({
   options: {
     ...options,
     ...pageOptions('members and of failed members'),
+    state: {
+      schema: oneOf(...MEMBER_STATES),
+      flag: 'state',
+      takes: 'state',
+      summary: `List only these members: ${MEMBER_STATES.join(', ')}.`,
+      defaultText: 'all',
+    },
     nodesCursor: {
       ...TEXT,
       flag: 'nodes-cursor',
@@ -89,14 +83,14 @@ const showCommand = command({
       defaultText: 'the first page',
     },
   },
-  async run({ id, nodesCursor, ...flags }, context) {
+  async run({ id, state, nodesCursor, ...flags }, context) {
     const { terminal } = context;
     const { connection, queue, batch, status } = await find(id, context);
     const { members, cursor } = await batch.failed(pageQuery(flags));
-    const page = await new QueueAdmin(queue).batches.nodes(
-      batch.id,
-      pageQuery({ ...flags, cursor: nodesCursor }),
-    );
+    const page = await new QueueAdmin(queue).batches.nodes(batch.id, {
+      ...pageQuery({ ...flags, cursor: nodesCursor }),
+      state,
+    });
     const { nodes = [], cursor: next = null } = page ?? {};
     terminal.printJson({
       connection,
@@ -202,37 +196,4 @@ async function find(flag: string | undefined, { connections }: CommandContext) {
     `The connection "${queue.name}" has no batch or flow with this id, or its retention has ended. Run \`batch list\` ` +
       'to see the ids.',
   );
-}
-
-/** For `doctor`: finds the batches that are unfinished after their deadline. */
-export async function checkBatches(queue: Queue, waitedSeconds: number): Promise<Finding[]> {
-  const { batches } = new QueueAdmin(queue);
-  // A batch is listed as running until a worker has handled its deadline, but its status already says that it has failed.
-  const running = (await batches.list({ state: 'running', limit: MAX_CHECKED })).batches;
-  const failed = (await batches.list({ state: 'failed', limit: MAX_CHECKED })).batches;
-  const findings = [...running, ...failed].filter(isOverdue).map((batch): Finding => {
-    const { id, name, kind, sealed, pending, deadlineAt } = batch;
-    const topic = `${kind} ${name ?? id}`;
-    const lateSeconds = Math.max((Date.now() - deadlineAt.getTime()) / 1_000, 0);
-    const state = sealed ? `has ${formatJobs(pending)} pending` : 'was never sealed';
-    const message = `passed its deadline ${formatAge(lateSeconds)} ago and ${state}`;
-    if (lateSeconds >= waitedSeconds && running.includes(batch)) {
-      const fix = `start a worker for the connection "${queue.name}", which pushes its callbacks`;
-      return problem(topic, `${message}, and no worker has noticed`, fix);
-    }
-    const cause = sealed ? 'check that the queues of its jobs have workers' : 'call seal()';
-    return warning(topic, message, `${cause}, or run npx kinetis-queue batch cancel --id=${id}`);
-  });
-  const unlisted = findings.splice(MAX_FINDINGS);
-  if (unlisted.length > 0) {
-    const summary = unlisted.some(({ level }) => level === 'problem') ? problem : warning;
-    const message = `${formatCount(unlisted.length)} more have passed their deadline`;
-    findings.push(summary('batches', message, 'npx kinetis-queue batch list --state=failed'));
-  }
-  if (findings.length > 0 || running.length === 0) return findings;
-  return [ok('batches', `no batch is overdue (${formatCount(running.length)} checked)`)];
-}
-
-function isOverdue({ reason }: BatchStatus): boolean {
-  return reason === 'deadline' || reason === 'never-sealed';
 }

@@ -1,27 +1,19 @@
-import { diagnose, type Queue, QueueSchedules, type Schedule, whyFailing } from '../../api/index.js';
+import { checkOutbox, findingsOf, type HealthFinding } from '../../api/index.js';
 import { ok, problem, warning } from '../../contract/findings.js';
 import {
   canDiagnose,
-  canListQueues,
   type Finding,
   type QueueBackend,
   QueueException,
   SchemaOutdatedException,
 } from '../../contract/index.js';
-import { Monitoring } from '../../features/monitoring/index.js';
-import { timingWarnings } from '../../features/schedules/index.js';
 import { SECONDS } from '../../module/configuration/option.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
 import { CONNECTION, queuesOption } from '../options.js';
-import { listQueues, warnOfSimilarQueues } from '../queue-counts.js';
-import { formatAge, formatTable, shellWord, type Terminal } from '../terminal.js';
-import { checkBatches } from './batches.js';
+import { warnOfSimilarQueues } from '../queue-counts.js';
+import { formatTable } from '../terminal.js';
 import { checkBullmq } from './doctor-bullmq.js';
-import { checkOutbox } from './doctor-outbox.js';
-import { checkSteps, checkUndos } from './steps.js';
-
-const MAX_SCHEDULES = 1_000;
 
 export const doctorCommand = command({
   name: 'doctor',
@@ -32,7 +24,7 @@ export const doctorCommand = command({
   ],
   options: {
     connection: CONNECTION,
-    queues: queuesOption('all queues that have jobs'),
+    queues: queuesOption('all known queues'),
     waitedSeconds: {
       ...SECONDS,
       flag: 'waited',
@@ -57,7 +49,7 @@ export const doctorCommand = command({
     const store = await checkStateStore(queue.connection, connections, warn, server);
     // The diagnosis may repeat a warning, and then it also has a fix.
     const isNew = (text: string): boolean => !server.findings.some(({ message }) => text.includes(message));
-    const findings = [
+    const findings: Shown[] = [
       ok('connection', `"${name}" uses ${backend.driver}, configured by ${connections.origin()}`),
       ...server.findings,
       ...store.findings,
@@ -65,22 +57,16 @@ export const doctorCommand = command({
     ];
     const add = async (topic: string, checking: Promise<Finding[]>) =>
       findings.push(...(await checking.catch((error: unknown) => [errorFinding(topic, error)])));
+    const { connection } = queue;
+    await add(
+      'outbox',
+      connections.openOutbox(connection, () => undefined).then(() => []),
+    );
     if (server.exitCode === 0) {
-      await add('queues', checkQueues(queue, queues, terminal, waitedSeconds, observeSeconds));
+      await warnOfSimilarQueues(queue, queues, terminal);
       await add('bullmq', checkBullmq(queue, queues));
-      if (queue.connection.hasStateStore && store.exitCode === 0) {
-        await add('schedules', checkSchedules(queue, waitedSeconds));
-        await add('batches', checkBatches(queue, waitedSeconds));
-        await add('steps', checkSteps(queue, queues, waitedSeconds));
-        await add('steps', checkUndos(queue, queues));
-      }
-    }
-    try {
-      const outbox = await connections.openOutbox(queue.connection, () => undefined);
-      if (outbox !== null) findings.push(...(await checkOutbox(outbox, name, waitedSeconds, observeSeconds)));
-    } catch (error) {
-      findings.push({ ...errorFinding('outbox', error), topic: 'outbox' });
-    }
+      await add('queues', findingsOf(connection, { queues, waitedSeconds, observeSeconds }));
+    } else await add('outbox', checkOutbox({ connection, waitedSeconds, observeSeconds }));
     terminal.printJson({ connection: name, findings });
     terminal.print(formatTable(findings.flatMap(rowsOf)));
     return server.exitCode || store.exitCode || (findings.some(({ level }) => level === 'problem') ? 1 : 0);
@@ -92,8 +78,14 @@ interface Check {
   readonly exitCode: ExitCode;
 }
 
-function rowsOf({ level, topic, message, mend }: Finding): string[][] {
-  return [[level, topic, message], ...(mend === null ? [] : [['', '', `fix: ${mend}`]])];
+type Shown = Finding & Partial<HealthFinding>;
+
+function rowsOf({ level, topic, message, mend, detail, example, link }: Shown): string[][] {
+  const more = Object.entries({ error: detail ?? example?.error, fix: mend, jobs: link?.command });
+  return [
+    [level, topic, message],
+    ...more.flatMap(([name, text]) => (text ? [['', '', `${name}: ${text}`]] : [])),
+  ];
 }
 
 /** Turns an expected error, such as a missing permission, into a finding. Any other error is thrown. */
@@ -147,59 +139,4 @@ async function checkStateStore(
     }
     return { findings: [found], exitCode: exitCodeOf(error) === 69 ? 69 : 1 };
   }
-}
-
-/** Finds queues that are paused, or whose jobs no worker fetches. */
-async function checkQueues(
-  queue: Queue,
-  names: readonly string[] | undefined,
-  terminal: Terminal,
-  waitedSeconds: number,
-  observeSeconds: number,
-): Promise<Finding[]> {
-  const { backend } = queue.connection;
-  if (!canListQueues(backend))
-    names ??= await queue.connection
-      .feature(Monitoring)
-      .queues()
-      .catch(() => []);
-  if (names?.length === 0) {
-    const message = `no queue was checked, because the ${backend.driver} backend cannot list its queues`;
-    return [warning('queues', message, 'name them, as in --queue=mail,default')];
-  }
-  await warnOfSimilarQueues(queue, names, terminal);
-  const queues = names ?? (await listQueues(queue));
-  const findings = await diagnose(queue.connection, { queues, waitedSeconds, observeSeconds });
-  if (findings.length > 0) return findings;
-  return [
-    ok('queues', queues.length === 0 ? 'no queue has jobs' : `no queue is stuck (${queues.length} checked)`),
-  ];
-}
-
-/** Finds schedules that cannot fire, or that no worker fires. The latter may have been deleted from the code on purpose. */
-async function checkSchedules(queue: Queue, waitedSeconds: number): Promise<Finding[]> {
-  const { schedules, cursor } = await new QueueSchedules(queue).list({ limit: MAX_SCHEDULES });
-  const findings = schedules.flatMap((schedule) => scheduleFindings(schedule, waitedSeconds));
-  if (findings.length > 0 || schedules.length === 0) return findings;
-  const checked = `${cursor === null ? '' : 'the first '}${schedules.length} checked`;
-  return [ok('schedules', `no schedule is failing or overdue (${checked})`)];
-}
-
-function scheduleFindings(schedule: Schedule, waitedSeconds: number): Finding[] {
-  const { name, error, nextRunAt } = schedule;
-  const topic = `schedule ${name}`;
-  if (error !== null) return [problem(topic, error, 'see Failures in docs/guides/schedules.md')];
-  const warnings = timingWarnings(schedule).map((text) => warning(topic, text));
-  const failing = whyFailing(schedule);
-  if (failing !== null) {
-    const level = failing.count > 1 ? problem : warning;
-    warnings.unshift(
-      level(topic, failing.message, `to see why, run npx kinetis-queue job show --id=${failing.id}`),
-    );
-  }
-  const lateSeconds = nextRunAt === null ? 0 : (Date.now() - nextRunAt.getTime()) / 1_000;
-  if (lateSeconds < waitedSeconds) return warnings;
-  const message = `was due ${formatAge(lateSeconds)} ago, and no worker has fired it`;
-  const fix = `start a worker that has it, or run npx kinetis-queue schedules remove --name=${shellWord(name)}`;
-  return [warning(topic, message, fix), ...warnings];
 }

@@ -1,6 +1,13 @@
-import { type FailureSummary, type JobFilter, type Queue, QueueAdmin } from '../../api/index.js';
+import {
+  type FailureSummary,
+  type JobFilter,
+  type Queue,
+  QueueAdmin,
+  retrySummary,
+} from '../../api/index.js';
 import { MAX_FAILED_SCAN, QueueConfigurationException } from '../../contract/index.js';
 import { COUNT, SWITCH } from '../../module/configuration/option.js';
+import { errorText } from '../../queue/index.js';
 import { assertForced, command, type CommandContext, type ExitCode } from '../command.js';
 import { CONNECTION, FILTER_OPTIONS, filterOf, queuesOption } from '../options.js';
 import { Progress } from '../progress.js';
@@ -21,7 +28,7 @@ export function assertQueueNamed({ connection: { backend, name } }: Queue, flag:
 
 export const summaryCommand = command({
   name: 'failed summary',
-  summary: 'Groups failed jobs by job name and error, most common first.',
+  summary: 'Groups failed and retrying jobs by job name and error, most common first.',
   details: ['Pass the signature of a row to `failed list`, `failed retry` or `failed forget`.'],
   options: {
     connection: CONNECTION,
@@ -40,7 +47,15 @@ export const summaryCommand = command({
     const omitted = groups.splice(limit).length;
     const scanned = parts.reduce((sum, part) => sum + part.scanned, 0);
     const isComplete = parts.every((part) => part.isComplete);
-    terminal.printJson({ connection: queue.name, groups, omitted, scanned, isComplete });
+    await connections.tryStateStore(queue);
+    // The failed jobs can be listed while the state store is down.
+    const retrying = await retrySummary(queue.connection, { ...filterOf(flags), queues }).catch(
+      (error: unknown) => ({
+        groups: [],
+        notes: [`The retrying jobs were not searched. ${errorText(error).message}`],
+      }),
+    );
+    terminal.printJson({ connection: queue.name, groups, omitted, scanned, isComplete, retrying });
     const rows = groups.map((each) => [
       formatCount(each.count),
       each.signature,
@@ -54,6 +69,15 @@ export const summaryCommand = command({
     if (rows.length === 0) await warnOfSimilarQueues(queue, queues, terminal);
     if (omitted > 0) terminal.note(`${formatCount(omitted)} more rows are not listed. Raise --limit.`);
     if (!isComplete) terminal.note(`This covers ${formatJobs(scanned, 'failed')}, and there are more.`);
+    const retries = retrying.groups.map((each) => [
+      formatCount(each.count),
+      each.queue,
+      each.name ?? UNKNOWN,
+      each.error,
+    ]);
+    if (retries.length > 0)
+      terminal.print(`\n${formatTable([['retrying', 'queue', 'name', 'error'], ...retries], ['retrying'])}`);
+    if (!terminal.isJson) for (const note of retrying.notes) terminal.note(note);
     return 0;
   },
 });

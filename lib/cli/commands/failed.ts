@@ -2,7 +2,7 @@ import {
   type FailedJob,
   type FailedJobs,
   hasTerms,
-  owingQueues,
+  owingJobs,
   type Queue,
   QueueAdmin,
 } from '../../api/index.js';
@@ -278,7 +278,7 @@ export const FAILED_COMMANDS = [
 async function queuesWithOwedUndos(from: Queue, { terminal }: CommandContext): Promise<string[]> {
   if (!from.connection.hasStateStore) return [];
   try {
-    return (await owingQueues(new QueueAdmin(from).steps)).queues.map(({ queue }) => queue);
+    return [...new Set((await owingJobs(new QueueAdmin(from).steps)).map(({ queue }) => queue))];
   } catch (error) {
     if (!isNotSetUp(error)) terminal.note('warning: The owed undos could not be listed. Try again later.');
     return [];

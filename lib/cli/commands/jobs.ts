@@ -1,11 +1,14 @@
 import * as v from 'valibot';
 import {
+  describeStop,
   type ExplainedJob,
   type JobQuery,
+  LIST_NAMES,
+  listOptions,
   type Queue,
   QueueAdmin,
   SEARCH_STATES,
-  searchStateOf,
+  stateNameOf,
 } from '../../api/index.js';
 import { DELAY_SECONDS, NAME, UNIQUE_KEY } from '../../contract/index.js';
 import type { TrackedJob } from '../../features/tracking/index.js';
@@ -139,7 +142,7 @@ function describeJob(job: ExplainedJob, notes: readonly string[]): string {
     id,
     name,
     queue,
-    state,
+    state: _,
     reasons,
     attemptHistory,
     log,
@@ -150,6 +153,7 @@ function describeJob(job: ExplainedJob, notes: readonly string[]): string {
     timeline,
     ...rest
   } = job;
+  const state = stateNameOf(job);
   const attempts = attemptHistory?.map(({ attempt, worker, startedAt, finishedAt, error }) => [
     String(attempt),
     startedAt.toISOString(),
@@ -193,10 +197,10 @@ export const jobSearchCommand = command({
     queues: queuesOption('all known queues'),
     states: {
       parse: (text: string) => text.split(','),
-      schema: v.array(oneOf(...SEARCH_STATES)),
+      schema: v.array(oneOf(...LIST_NAMES)),
       flag: 'state',
       takes: 'states',
-      summary: `Comma-separated states: ${SEARCH_STATES.join(', ')}.`,
+      summary: `Comma-separated states: ${SEARCH_STATES.join(', ')}. Or one of parked and retrying.`,
       defaultText: 'all',
     },
     key: {
@@ -212,7 +216,13 @@ export const jobSearchCommand = command({
   },
   async run({ queues, states, key, scanAll, limit, cursor, ...flags }, { terminal, connections, stop }) {
     const queue = await connections.openFor({ queues });
-    const query = { ...filterOf(flags), queues, states, key };
+    const narrow = states?.find((state) => state === 'parked' || state === 'retrying');
+    if (narrow && states?.length !== 1)
+      throw usageError(`--state=${narrow} cannot be combined with other states.`);
+    const lists = narrow
+      ? listOptions(narrow)
+      : { states: SEARCH_STATES.filter((state) => states?.includes(state) ?? true) };
+    const query = { ...filterOf(flags), queues, ...lists, key };
     const admin = new QueueAdmin(queue);
     const endsAt = performance.now() + SEARCH_MS;
     const goesOn = (found: number): boolean =>
@@ -228,7 +238,7 @@ export const jobSearchCommand = command({
       job.id,
       job.queue,
       job.name ?? UNKNOWN,
-      searchStateOf(job),
+      stateNameOf(job),
       job.group ?? '',
       job.pushedAt?.toISOString() ?? UNKNOWN,
       job.error ? formatErrorLine(job.error.name, job.error.message, 60) : '',
@@ -239,9 +249,7 @@ export const jobSearchCommand = command({
     );
     if (rows.length === 0) await warnOfSimilarQueues(queue, queues, terminal);
     if (terminal.isJson) return 0;
-    for (const note of page.notes) terminal.note(note);
-    if (page.stoppedAt !== null)
-      terminal.note(`The search stopped in the ${page.stoppedAt}, after ${formatJobs(page.scanned)}.`);
+    for (const note of [...page.notes, ...describeStop(page)]) terminal.note(note);
     terminal.noteNextPage(page.cursor);
     return 0;
   },

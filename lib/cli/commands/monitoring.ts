@@ -41,8 +41,10 @@ export const workersCommand = command({
       (worker) => !queues || worker.queues.some(({ name }) => isWanted(name)),
     );
     const running = workers
-      .flatMap(({ jobs: all, name: worker, seenAt }) =>
-        all.filter((job) => isWanted(job.queue)).map((job) => ({ ...job, worker, seenAt })),
+      .flatMap(({ jobs: all, name: worker, seenAt, state }) =>
+        all
+          .filter((job) => isWanted(job.queue))
+          .map((job) => ({ ...job, worker, seenAt, state: state === 'silent' ? 'stalled' : 'running' })),
       )
       .sort((a, b) => Number(a.startedAt) - Number(b.startedAt));
     terminal.printJson({ connection: queue.name, ...(jobs ? { jobs: running } : { workers }) });
@@ -53,12 +55,13 @@ export const workersCommand = command({
         job.id,
         job.queue,
         job.name,
+        job.state,
         String(job.attempts),
         age(job.startedAt),
         job.worker,
         `${age(job.seenAt)} ago`,
       ]);
-      const titles = ['id', 'queue', 'name', 'attempt', 'running for', 'worker', 'reported'];
+      const titles = ['id', 'queue', 'name', 'state', 'attempt', 'running for', 'worker', 'reported'];
       terminal.print(
         rows.length === 0
           ? 'no job was running when the workers last reported'

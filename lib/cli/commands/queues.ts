@@ -135,7 +135,7 @@ export const clearCommand = command({
         inState(await queue.counts(row.queue)),
       );
       cleared.push({ queue: row.queue, removed });
-      const kept = row.reserved ? `, and kept ${formatJobs(row.reserved)} that workers have reserved` : '';
+      const kept = row.reserved ? `, and kept ${formatJobs(row.reserved, 'running')}` : '';
       terminal.print(`"${row.queue}": deleted ${formatJobs(removed, state)}${kept}`);
     }
     terminal.printJson({ connection: queue.name, cleared });
@@ -171,7 +171,7 @@ async function clearGroup(
       async () => (await admin.group(name, group)).waiting,
     );
     cleared.push({ queue: name, removed });
-    const kept = running > 0 ? `, and kept ${formatJobs(running)} that workers have reserved` : '';
+    const kept = running > 0 ? `, and kept ${formatJobs(running, 'running')}` : '';
     terminal.print(`${placeOf(name, group)}: deleted ${formatJobs(removed)}${kept}`);
   }
   terminal.printJson({ connection: queue.name, group, cleared });

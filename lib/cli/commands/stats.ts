@@ -146,7 +146,7 @@ function statsTable(queues: readonly NamedCounts[], total: Counts): string {
   const titles = [
     'ready',
     'delayed',
-    'reserved',
+    'running',
     'failed',
     ...(total.parked ? ['parked'] : []),
     'oldest ready',
@@ -164,7 +164,7 @@ function outboxLine(outbox: Sample['outbox']): string {
   const { connection, ready, delayed, failed, oldestReadySeconds, paused } = outbox;
   const oldest = oldestReadySeconds === null ? '' : ` (the oldest for ${formatAge(oldestReadySeconds)})`;
   return (
-    `\n\noutbox on "${connection}": ${formatCount(ready)} waiting${oldest}, ${formatCount(delayed)} delayed, ` +
+    `\n\noutbox on "${connection}": ${formatCount(ready)} ready${oldest}, ${formatCount(delayed)} delayed, ` +
     `${formatCount(failed)} failed${paused ? ', paused' : ''}`
   );
 }

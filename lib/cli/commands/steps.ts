@@ -1,30 +1,18 @@
 import * as v from 'valibot';
-import { describeOwed, owingQueues, type Queue, QueueAdmin, whyWaiting } from '../../api/index.js';
-import { problem, warning } from '../../contract/findings.js';
-import {
-  type Finding,
-  NAME,
-  type RetryOutcome,
-  type StepTimeline,
-  UNIQUE_KEY,
-} from '../../contract/index.js';
-import { Steps, type WaitingJob } from '../../features/steps/index.js';
+import { describeOwed, type Queue, QueueAdmin, whyWaiting } from '../../api/index.js';
+import { NAME, type RetryOutcome, type StepTimeline, UNIQUE_KEY } from '../../contract/index.js';
+import { Steps } from '../../features/steps/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { TEXT } from '../../module/configuration/option.js';
 import { assertForced, command, type CommandContext } from '../command.js';
 import { CONNECTION, FORCE, IDS, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
 import { formatErrorLine, formatJobs, formatMs, formatTable } from '../terminal.js';
 
-/** How many waiting jobs of a queue `doctor` reads. */
-const MAX_CHECKED = 200;
-/** `doctor` warns of a job that has waited for this share of the time that it had left. */
-const NEAR_DEADLINE = 0.9;
-
 const QUEUE = { schema: NAME, flag: 'queue', takes: 'name', default: 'default' };
 
 const waitingCommand = command({
   name: 'job waiting',
-  summary: 'Lists the jobs that wait between their steps, with the longest wait first.',
+  summary: 'Lists the jobs that are parked between their steps, with the longest wait first.',
   options: {
     connection: CONNECTION,
     queue: { ...QUEUE, summary: 'The queue of the jobs.' },
@@ -41,7 +29,7 @@ const waitingCommand = command({
     const rows = page.jobs.map((job) => [job.id, job.name, job.since.toISOString(), whyWaiting(job)]);
     terminal.print(
       rows.length === 0
-        ? `no waiting jobs in the queue "${queue}"`
+        ? `no parked jobs in the queue "${queue}"`
         : formatTable([['id', 'name', 'since', 'why'], ...rows]),
     );
     if (!terminal.isJson) terminal.noteNextPage(page.cursor);
@@ -190,65 +178,6 @@ export function timelineFields({ steps, signals, deadline, owed = [] }: StepTime
   };
 }
 
-export async function checkUndos(from: Queue, named: readonly string[] | undefined): Promise<Finding[]> {
-  const { queues } = await owingQueues(new QueueAdmin(from).steps);
-  return queues
-    .filter(({ queue }) => named?.includes(queue) ?? true)
-    .map(({ queue, count, oldest: { id, name, undos } }) =>
-      problem(
-        'steps',
-        `"${queue}" has ${formatJobs(count)} with a stuck undo. ${name} ${id} owes the undo of ${describeOwed(undos)}.`,
-        `Fix the cause and run npx kinetis-queue job undo --id=${id} (it cancels a failed job). ` +
-          'Or undo the step by hand and use `job forget-steps`. `job owing` lists the jobs.',
-      ),
-    );
-}
-
-/** Reports the waiting jobs that the backend rejects or no worker wakes, and those that are about to miss their deadline. */
-export async function checkSteps(
-  from: Queue,
-  named: readonly string[] | undefined,
-  waitedSeconds: number,
-): Promise<Finding[]> {
-  const findings: Finding[] = [];
-  const now = Date.now();
-  const endOf = ({ waitingFor, deadline }: WaitingJob): number => Number(waitingFor[0]?.until ?? deadline);
-  for (const queue of named ?? (await from.connection.feature(Steps).parking.queues())) {
-    const { jobs } = await new QueueAdmin(from).steps.waiting({ queue, limit: MAX_CHECKED });
-    const late = jobs.filter((job) => now - endOf(job) > waitedSeconds * 1_000).length;
-    const ending = jobs.filter(
-      ({ waitingFor, since, deadline }) =>
-        !waitingFor[0]?.until && now - +since > (+deadline - +since) * NEAR_DEADLINE,
-    ).length;
-    const rejected = jobs.filter(({ rejection }) => rejection);
-    if (rejected[0])
-      findings.push(
-        problem(
-          'steps',
-          `"${queue}" has ${formatJobs(rejected.length)} whose wait is over, but that the backend rejects. Job ${rejected[0].id}: ${rejected[0].rejection}`,
-          `Fix the cause. Workers keep trying. To list the jobs, run npx kinetis-queue job waiting --queue=${queue}`,
-        ),
-      );
-    if (late > 0)
-      findings.push(
-        problem(
-          'steps',
-          `"${queue}" has ${formatJobs(late)} whose wait is over, but that no worker has woken.`,
-          'Start a worker of this version for the connection.',
-        ),
-      );
-    else if (ending > 0)
-      findings.push(
-        warning(
-          'steps',
-          `"${queue}" has ${formatJobs(ending)} that will soon fail at the deadline.`,
-          `See what they wait for: kinetis-queue job waiting --queue=${queue}`,
-        ),
-      );
-  }
-  return findings;
-}
-
 /** For `move`, which must also work while the state store is down. */
 export async function noteWaitingJobs(
   { connection }: Queue,
@@ -260,7 +189,7 @@ export async function noteWaitingJobs(
   for (const queue of await find().catch(() => [])) {
     if (named?.includes(queue) === false) continue;
     terminal.note(
-      `Jobs of "${queue}" wait between their steps, and are not moved. Keep a worker for "${connection.name}" until ` +
+      `Jobs of "${queue}" are parked between their steps, and are not moved. Keep a worker for "${connection.name}" until ` +
         `\`job waiting --queue=${queue}\` lists none.`,
     );
   }

@@ -18,7 +18,7 @@ function patch(current, fresh) {
   for (const name of current.getAttributeNames())
     if (!fresh.hasAttribute(name) && name !== 'open') current.removeAttribute(name);
   for (const { name, value } of fresh.attributes)
-    if (current.getAttribute(name) !== value) current.setAttribute(name, value);
+    if (current.getAttribute(name) !== value && name !== 'open') current.setAttribute(name, value);
   const unused = [...current.childNodes];
   const children = [...fresh.childNodes].map((child) => {
     const index = unused.findIndex((node) => keyOf(node) === keyOf(child));
@@ -40,7 +40,8 @@ function show(state) {
   toggle.dataset.state = state;
 }
 
-const isHeld = () => isPaused || document.hidden || !getSelection().isCollapsed;
+const isHeld = () =>
+  isPaused || document.hidden || !getSelection().isCollapsed || main.querySelector(':checked');
 
 async function update() {
   if (main.dataset.live !== 'true') return 'Refresh';
@@ -71,6 +72,11 @@ toggle.addEventListener('click', () => {
 });
 show(main.dataset.live === 'true' ? 'Live' : 'Refresh');
 setTimeout(() => void keepUpdating(), INTERVAL_MS);
+
+main.addEventListener('change', ({ target }) => {
+  if (target.matches('[data-selects-all]'))
+    for (const box of target.form.elements) box.checked = target.checked;
+});
 
 // A tab or a filter loads the same page again, which should not jump to its top.
 for (const [type, selector] of [

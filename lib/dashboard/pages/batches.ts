@@ -1,5 +1,5 @@
 import { BATCH_STATES, type BatchNode, type BatchStatus, COUNTS } from '../../features/batches/index.js';
-import { formatCount, formatErrorLine, UNKNOWN } from '../../internal/format.js';
+import { formatCount, UNKNOWN } from '../../internal/format.js';
 import { truncateText } from '../../queue/truncate.js';
 import { button } from '../actions.js';
 import { flowGraph } from '../charts.js';
@@ -18,7 +18,8 @@ import {
   tabs,
   time,
 } from '../components.js';
-import { type Content, markup } from '../html.js';
+import { errorPreview } from '../errors.js';
+import type { Content } from '../html.js';
 import type { Site } from '../site.js';
 import { type Page, Rejection, type Visit } from '../visit.js';
 
@@ -89,7 +90,7 @@ export async function batchPage(visit: Visit): Promise<Page> {
   const isPartial = cursor !== undefined || page.cursor !== null;
   const none = `No jobs were found${isPartial ? ' on this page. The other pages were not searched' : ''}.`;
   const list = [
-    nodes.length > 0 && nodeTable(site, nodes),
+    nodes.length > 0 && nodeTable(visit, site, nodes),
     page.nodes.length === 0 && empty(none),
     nodes.length < page.nodes.length && empty('The jobs of queues that you may not view are left out.'),
   ];
@@ -129,15 +130,9 @@ async function withoutHidden(visit: Visit, node: BatchNode): Promise<BatchNode> 
   return { ...node, waitsFor, error: node.error && { name: node.error.name, message: '(hidden)' } };
 }
 
-function nodeTable(site: Site, nodes: readonly BatchNode[]): Content {
+function nodeTable(visit: Visit, site: Site, nodes: readonly BatchNode[]): Content {
   return table(nodes, ({ name }) => name, [
-    [
-      'Node',
-      ({ name, error }) => [
-        name,
-        error && markup`<code class="preview">${formatErrorLine(error.name, error.message, 120)}</code>`,
-      ],
-    ],
+    ['Node', ({ name, id, error }) => [name, errorPreview(visit, site, id ?? '', error)]],
     ['Job', ({ id, queue, job }) => (id ? jobLink(site, { id, queue, name: job }) : UNKNOWN)],
     ['State', ({ state }) => badge(state)],
     ['Waits for', ({ waitsFor }) => truncateText(waitsFor.join(', '), 300)],

@@ -1,7 +1,8 @@
-import type { FailureSummary } from '../../api/index.js';
+import { type FailureSummary, retrySummary } from '../../api/index.js';
 import { formatCount, formatJobs } from '../../internal/format.js';
 import { button } from '../actions.js';
-import { card, empty, nameOf, notes, queueLink, siteCards, table, time } from '../components.js';
+import { empty, nameOf, notes, queueLink, siteCards, table, tabs, time } from '../components.js';
+import { errorPreview } from '../errors.js';
 import { type Content, markup } from '../html.js';
 import type { Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
@@ -12,11 +13,52 @@ const MAX_ROWS = 50;
 export function failuresPage(visit: Visit): Page {
   const { queue } = visit.params;
   visit.isLive = !visit.selectedSites.some((site) => site.scansFailedJobs);
+  const isRetrying = visit.params['state'] === 'retrying';
   return {
     title: 'Failures',
-    lead: `The jobs${queue ? ` of ${queue}` : ''} that failed permanently, by job and error.`,
-    body: [siteCards(visit, 'Errors', (site) => errors(visit, site)), card('Filter', filterForm(visit))],
+    lead: `The jobs${queue ? ` of ${queue}` : ''} that ${isRetrying ? 'wait for a retry' : 'failed permanently'}, by job and error.`,
+    actions: tabs(visit, 'state', ['failed', 'retrying'], isRetrying ? 'retrying' : 'failed'),
+    body: [
+      markup`<div class="card">${filterForm(visit)}</div>`,
+      siteCards(visit, 'Errors', (site) => (isRetrying ? retries : errors)(visit, site)),
+    ],
   };
+}
+
+async function retries(visit: Visit, site: Site): Promise<Content> {
+  const { filter, filterParams, params } = visit;
+  const queues = await visit.visible(site, params['queue'] ? [params['queue']] : await site.names());
+  const { groups, notes: remarks } = await visit.read(site, ['retries', queues, filter], () =>
+    retrySummary(site.connection, { ...filter, queues }),
+  );
+  const list = table(groups.slice(0, MAX_ROWS), ({ queue, signature }) => queue + signature, [
+    [
+      'Retrying job and error',
+      (row) => [
+        queueLink(site, row.queue, nameOf(row), {
+          ...filterParams,
+          state: 'retrying',
+          signature: row.signature,
+        }),
+        errorPreview(visit, site, row.exampleId, row.error),
+      ],
+      'wide',
+    ],
+    ['Queue', ({ queue }) => queueLink(site, queue)],
+    ['Jobs', ({ count }) => formatCount(count), 'number'],
+  ]);
+  return [
+    groups.length === 0 ? empty('No retrying jobs were found.') : list,
+    unlisted(groups.length),
+    notes(remarks),
+  ];
+}
+
+function unlisted(count: number): Content {
+  return (
+    count > MAX_ROWS &&
+    notes([`${formatCount(count - MAX_ROWS)} rarer errors are not listed. Use the filter to see them.`])
+  );
 }
 
 /** Retries or deletes what the filter of the current page selects. */
@@ -53,7 +95,7 @@ async function errors(visit: Visit, site: Site): Promise<Content> {
       .filter((part) => !part.isComplete)
       .map(({ scanned }) => `This covers ${formatJobs(scanned, 'failed')}, and there are more.`),
   );
-  if (groups.length === 0) return [empty('No failed jobs were found.'), cut];
+  if (groups.length === 0) return [empty('No failed jobs were found.'), cut, await retries(visit, site)];
   const list = table(groups.slice(0, MAX_ROWS), ({ queue, signature }) => queue + signature, [
     [
       'Job and error',
@@ -63,7 +105,7 @@ async function errors(visit: Visit, site: Site): Promise<Content> {
           state: 'failed',
           signature: row.signature,
         }),
-        markup`<code class="preview">${row.error}</code>`,
+        errorPreview(visit, site, row.exampleId, row.error),
       ],
       'wide',
     ],
@@ -80,10 +122,10 @@ async function errors(visit: Visit, site: Site): Promise<Content> {
       'controls',
     ],
   ]);
-  const rest =
-    groups.length > MAX_ROWS &&
-    notes([
-      `${formatCount(groups.length - MAX_ROWS)} rarer errors are not listed. Use the filter to see them.`,
-    ]);
-  return [list, rest, cut, bulkButtons(visit, site, [...new Set(groups.map(({ queue }) => queue))])];
+  return [
+    list,
+    unlisted(groups.length),
+    cut,
+    bulkButtons(visit, site, [...new Set(groups.map(({ queue }) => queue))]),
+  ];
 }

@@ -1,4 +1,4 @@
-import { bullMqIdOf, type ExplainedJob, searchStateOf } from '../../api/index.js';
+import { bullMqIdOf, type ExplainedJob, stateNameOf } from '../../api/index.js';
 import type { JobAttempt } from '../../features/tracking/index.js';
 import { formatCount, formatMs } from '../../internal/format.js';
 import { button } from '../actions.js';
@@ -19,6 +19,7 @@ import {
   shortIdOf,
   time,
 } from '../components.js';
+import { HIDDEN_ERROR, hidesErrors } from '../errors.js';
 import { type Content, href, markup } from '../html.js';
 import type { Site } from '../site.js';
 import { type Page, Rejection, type Visit } from '../visit.js';
@@ -44,9 +45,9 @@ function readJob(visit: Visit) {
 
 export async function jobPage(visit: Visit): Promise<Page> {
   const { site } = visit;
-  const { job, values, unknowns } = await readJob(visit);
-  if (job === null) return notFound(visit, unknowns);
-  await visit.assertMay('view', site, job.queue);
+  const { job: found, values, unknowns } = await readJob(visit);
+  if (found === null) return notFound(visit, unknowns);
+  const job = await viewableOf(visit, found);
   visit.isLive ||= job.isTracked && job.state !== 'failed';
   const { id, queue, state, reasons, error, failure } = job;
   const chain = await visit.visible(site, job.chain.slice(0, MAX_CHAIN));
@@ -70,7 +71,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
     failure?.stack && markup`<details><summary>Stack trace</summary>${pre(failure.stack)}</details>`;
   return {
     title: nameOf(job),
-    lead: [badge(job.runAt ? searchStateOf(job) : state), markup` <code>${bullMqIdOf(job) ?? id}</code>`],
+    lead: [badge(stateNameOf(job)), markup` <code>${bullMqIdOf(job) ?? id}</code>`],
     actions: [
       failure && [
         job.name !== null && button(visit, site, 'retry-job', target),
@@ -81,8 +82,8 @@ export async function jobPage(visit: Visit): Promise<Page> {
         button(visit, site, 'cancel-job', target),
     ],
     body: [
-      (state === 'waiting' || reasons.length > 0) &&
-        card('Why it waits', [
+      (state === 'waiting' || reasons.length + unknowns.length > 0) &&
+        card(state === 'running' ? 'Its worker' : 'Why it waits', [
           markup`<ul class="list">${reasons.map(({ message }) => markup`<li>${message}</li>`)}</ul>`,
           notes(unknowns),
           reschedule,
@@ -101,6 +102,36 @@ export async function jobPage(visit: Visit): Promise<Page> {
           ),
       chainCard(site, chain),
     ],
+  };
+}
+
+/** Throws unless the user may view the job. It hides what the job says about jobs that the user may not view. */
+async function viewableOf(visit: Visit, job: ExplainedJob): Promise<ExplainedJob> {
+  const { site } = visit;
+  const { error, failure, attemptHistory, timeline: steps } = job;
+  await visit.assertMay('view', site, job.queue);
+  const reasons = await Promise.all(
+    job.reasons.map(async ({ code, message, queues = [] }) => {
+      const allowed = await Promise.all(queues.map((queue) => visit.may('view', site, queue)));
+      return { code, message: allowed.includes(false) ? 'It waits for other jobs of its flow.' : message };
+    }),
+  );
+  const errors = [job, ...(attemptHistory ?? []), ...(steps?.steps ?? [])].flatMap(
+    (each) => each.error?.name ?? [],
+  );
+  if (errors.length === 0 || !(await hidesErrors(visit, site, job.id, errors.join())))
+    return { ...job, reasons };
+  const hidden = { name: 'Hidden', message: HIDDEN_ERROR };
+  return {
+    ...job,
+    reasons,
+    error: error && hidden,
+    failure: failure && { ...failure, stack: null },
+    attemptHistory: attemptHistory?.map((each) => ({ ...each, error: each.error && hidden })) ?? null,
+    timeline: steps && {
+      ...steps,
+      steps: steps.steps.map((step) => (step.childId && step.error ? { ...step, error: hidden } : step)),
+    },
   };
 }
 
@@ -163,13 +194,13 @@ function details(site: Site, job: ExplainedJob): Content {
 }
 
 function timeline(site: Site, job: ExplainedJob): Content {
-  const { attemptHistory, state, attempts } = job;
+  const { attemptHistory, attempts } = job;
   if (!attemptHistory?.length && job.timeline && (job.startedAt || job.timeline.owed))
     return empty('Each step has its own attempts.');
   if (!attemptHistory?.length)
     return empty(attempts === 0 ? 'The job has not started yet.' : 'Its worker did not record the attempts.');
   const item = ({ attempt, worker, startedAt, finishedAt, error }: JobAttempt): Content =>
-    markup`<li><strong>Attempt ${attempt}</strong> ${badge(error ? 'failed' : state)}
+    markup`<li><strong>Attempt ${attempt}</strong> ${badge(error ? 'failed' : stateNameOf(job))}
       <div class="quiet">Started ${time(startedAt)}${worker && [' on ', workerLink(site, worker)]}${finishedAt && `, and took ${formatMs(Number(finishedAt) - Number(startedAt))}`}</div>
       ${error && markup`<code>${error.name}: ${error.message}</code>`}</li>`;
   return markup`<ol class="timeline">${attemptHistory.map(item)}</ol>`;

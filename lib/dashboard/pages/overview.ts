@@ -1,233 +1,199 @@
-import { describeOwed, type QueueFinding, whyFailing, whyWaiting } from '../../api/index.js';
-import type { MetricsPoint, QueueMetrics } from '../../features/monitoring/index.js';
+import type { HealthFinding } from '../../api/index.js';
+import type { QueueMetrics } from '../../features/monitoring/index.js';
 import { outboxOf } from '../../features/outbox/index.js';
-import { formatAge, formatCount, formatJobs, secondsSince, UNKNOWN } from '../../internal/format.js';
-import { sparkline } from '../charts.js';
+import { formatAge, formatCount, formatJobs, UNKNOWN } from '../../internal/format.js';
+import { historyCard, outcomeChart, sparkline } from '../charts.js';
 import {
   attempt,
   badge,
   card,
   type Column,
   empty,
-  jobLink,
+  facts,
   link,
+  prose,
   queueLink,
   siteCards,
   table,
 } from '../components.js';
+import { errorPreview } from '../errors.js';
 import { type Content, markup } from '../html.js';
 import type { QueueRow, Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
 
-const LATE_SECONDS = 60;
-const RECENT_MINUTES = 10;
-const MAX_SCHEDULES = 1_000;
-const SHOWN_CONCERNS = 8;
-const LEVELS = ['unavailable', 'problem', 'warning', 'checking'] as const;
+const SHOWN_CONCERNS = 6;
+const LEVELS = ['unavailable', 'problem', 'warning', 'checking', 'ok', 'note'] as const;
+const COUNTS = [
+  ['Ready', 'ready'],
+  ['Running', 'reserved'],
+  ['Delayed', 'delayed'],
+  ['Parked', 'parked'],
+  ['Failed', 'failed'],
+] as const;
 
 interface Concern {
   readonly level: (typeof LEVELS)[number];
   readonly text: Content;
 }
 
-const ADVICE: Readonly<Record<QueueFinding['cause'], string>> = {
-  paused: '',
-  'no-worker': 'Start a worker for it.',
-  limit: 'More workers would not help.',
-  'workers-busy': 'Add workers, or raise their concurrency.',
-  'slow-fetch': 'Check the load of the server and of the workers.',
-};
-
 export function overviewPage(visit: Visit): Page {
+  const sites = visit.selectedSites;
   const body = [
     card(
       'Needs attention',
       attempt(visit, () => attention(visit)),
     ),
+    totals(visit),
+    historyCard(visit, undefined, outcomeChart),
     siteCards(visit, 'Queues', (site) => queues(visit, site)),
-    visit.selectedSites.map((site) => outboxCard(visit, site)),
+    sites.map((site) => outboxCard(visit, site)),
   ];
   return { title: 'Overview', body };
 }
 
 async function attention(visit: Visit): Promise<Content> {
-  const ofSite = async (site: Site): Promise<Concern[]> => {
-    const results = await Promise.allSettled(
-      [stuckQueues, owedUndos, rejectedJobs, risingFailures, failingSchedules, stuckOutbox].map((check) =>
-        check(visit, site),
-      ),
-    );
-    const concerns = results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
-    // A feature that is off is no concern.
-    const outage = results
-      .flatMap((result) => (result.status === 'rejected' ? visit.rejectionOf(result.reason) : []))
-      .find(({ status }) => status >= 500);
-    return outage
-      ? [
-          { level: 'unavailable', text: `The connection ${site.name} cannot be checked. ${outage.message}` },
-          ...concerns,
-        ]
-      : concerns;
-  };
-  const items = (await Promise.all(visit.selectedSites.map(ofSite)))
-    .flat()
+  const concerns = (await Promise.all(visit.selectedSites.map((site) => concernsOf(visit, site)))).flat();
+  if (concerns.every(({ level }) => level === 'note'))
+    concerns.push({ level: 'ok', text: 'Nothing needs attention.' });
+  const items = concerns
     .sort((a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level))
-    .map(({ level, text }) => markup`<li>${badge(level)}<span>${text}</span></li>`);
+    .map(({ level, text }) => markup`<li>${badge(level)}<div>${text}</div></li>`);
   const more = items.splice(SHOWN_CONCERNS);
   return [
-    markup`<ul class="list">${items.length > 0 ? items : markup`<li>${badge('ok')}<span>Nothing needs attention.</span></li>`}</ul>`,
+    markup`<ul class="list">${items}</ul>`,
     more.length > 0 &&
       markup`<details><summary>${more.length} more</summary><ul class="list">${more}</ul></details>`,
   ];
 }
 
-async function stuckQueues(visit: Visit, site: Site): Promise<Concern[]> {
-  const [findings] = await Promise.all([site.findings(), site.rows()]);
-  if (findings === null)
-    return [{ level: 'checking', text: `Watching whether the jobs of the connection ${site.name} move…` }];
-  return (await visit.visible(site, findings)).flatMap(({ level, queue, message, cause }) =>
-    level === 'ok'
-      ? []
-      : { level, text: markup`The queue ${queueLink(site, queue)} ${message}. ${ADVICE[cause]}` },
+async function concernsOf(visit: Visit, site: Site): Promise<Concern[]> {
+  // The counts and the workers show an outage sooner than a whole diagnosis does.
+  const results = await Promise.allSettled([site.findings(), site.rows(), site.fleet()]);
+  const { findings = [], isComplete = true } = results[0].status === 'fulfilled' ? results[0].value : {};
+  const outage = results.find((result) => result.status === 'rejected');
+  const concerns: Concern[] = [];
+  if (outage)
+    concerns.push({
+      level: 'unavailable',
+      text: prose(
+        `The connection ${site.name} cannot be checked. ${visit.rejectionOf(outage.reason).message}`,
+      ),
+    });
+  else if (!isComplete) concerns.push({ level: 'checking', text: `Watching the connection ${site.name}…` });
+  for (const finding of findings) {
+    const { cause, level, queue = null } = finding;
+    const isShown =
+      cause === 'unchecked' ? !outage : cause !== 'checked' && (await visit.may('view', site, queue));
+    if (isShown)
+      concerns.push({ level: level === 'ok' ? 'note' : level, text: describe(visit, site, finding) });
+  }
+  return concerns;
+}
+
+function describe(
+  visit: Visit,
+  site: Site,
+  { topic, message, mend, link: target, example, cause }: HealthFinding,
+): Content {
+  const sentence = (text: string): Content => [prose(text), !text.endsWith('.') && '.'];
+  const params = Object.fromEntries(new URLSearchParams(target?.query));
+  // An outbox is on another connection, which this dashboard may not show.
+  const home = cause === 'outbox' ? visit.sites.find(({ name }) => name === params['connection']) : site;
+  const subject = target && home ? link({ ...params, connection: home.name }, topic) : topic;
+  return [
+    markup`${visit.sites.length > 1 ? `On ${site.name}, the` : 'The'} ${subject}${cause === 'schedule-timing' && ':'} ${sentence(message)}`,
+    example && errorPreview(visit, site, example.id, example.error),
+    mend && markup`<div class="quiet">${sentence(mend.charAt(0).toUpperCase() + mend.slice(1))}</div>`,
+  ];
+}
+
+/** The counts that the rows have. Only a connection with parked jobs counts those. */
+function countsOf(rows: readonly QueueRow[]): (typeof COUNTS)[number][] {
+  return COUNTS.filter(([, key]) => key !== 'parked' || rows.some(({ parked }) => parked));
+}
+
+/** A plus marks a sum that lacks a part. */
+function formatSum(values: readonly (number | null | undefined)[]): string {
+  if (values.length > 0 && values.every((value) => value === null)) return UNKNOWN;
+  return (
+    formatCount(values.reduce<number>((sum, value) => sum + (value ?? 0), 0)) +
+    (values.includes(null) ? '+' : '')
   );
 }
 
-async function owedUndos(visit: Visit, site: Site): Promise<Concern[]> {
-  const { queues: owing, isComplete } = await site.owingQueues();
-  return (await visit.visible(site, owing)).map(({ queue, count, oldest }) => {
-    const jobs = link({ page: 'owing', connection: site.name }, `${formatJobs(count)} with a stuck undo`);
-    return {
-      level: 'problem',
-      text: markup`The queue ${queueLink(site, queue)} has ${!isComplete && 'at least '}${jobs}. ${jobLink(site, oldest)} owes the undo of ${describeOwed(oldest.undos)}.`,
-    };
-  });
+/** Tiles that lead to the jobs. A null row stands for a connection that cannot be read. */
+export function countTiles(
+  rows: readonly (QueueRow | null)[],
+  linkTo: (state: string, text: string) => Content,
+): Record<string, Content> {
+  const tiles = countsOf(rows.filter((row) => row !== null)).map(([title, key]) => [
+    title,
+    linkTo(title.toLowerCase(), formatSum(rows.map((row) => row && row[key]))),
+  ]);
+  return Object.fromEntries(tiles);
 }
 
-async function rejectedJobs(visit: Visit, site: Site): Promise<Concern[]> {
-  return (await visit.visible(site, await site.rejectedJobs())).map((job) => ({
-    level: 'problem',
-    text: markup`In ${queueLink(site, job.queue)}, ${jobLink(site, job)} cannot continue. ${whyWaiting(job)}`,
-  }));
-}
-
-function lastHour(site: Site): Promise<QueueMetrics[]> {
-  return site.cached('last hour', async () => {
-    const all: QueueMetrics[] = [];
-    // The reads of one moment share a request, whose reply must stay small.
-    for (const names = [...(await site.names())]; names.length > 0;)
-      all.push(...(await Promise.all(names.splice(0, 20).map((queue) => site.metrics(queue)))));
-    return all;
-  });
-}
-
-async function risingFailures(visit: Visit, site: Site): Promise<Concern[]> {
-  const rateOf = (points: readonly MetricsPoint[]) => {
-    const failures = points.reduce((sum, { failed, retried }) => sum + failed + retried, 0);
-    const attempts = points.reduce((sum, { succeeded }) => sum + succeeded, failures);
-    return { failures, attempts, percent: Math.round((100 * failures) / (attempts || 1)) };
-  };
-  return (await visit.visible(site, await lastHour(site))).flatMap(({ queue, points }) => {
-    const [before, now] = [rateOf(points.slice(0, -RECENT_MINUTES)), rateOf(points.slice(-RECENT_MINUTES))];
-    // When most attempts fail, that stays a concern although it no longer rises.
-    if (now.failures < 5 || now.percent < Math.min(50, Math.max(5, 2 * before.percent))) return [];
-    const failures = link(
-      { page: 'failures', connection: site.name, queue },
-      `${now.percent} % of attempts failed`,
-    );
-    const earlier = before.attempts > 0 && `, against ${before.percent} % before`;
-    return {
-      level: 'warning',
-      text: markup`In ${queueLink(site, queue)}, ${failures} in the last ${RECENT_MINUTES} minutes${earlier}.`,
-    };
-  });
-}
-
-async function failingSchedules(visit: Visit, site: Site): Promise<Concern[]> {
-  const { schedules } = await site.cached('all schedules', () =>
-    site.admin.schedules.list({ limit: MAX_SCHEDULES }),
-  );
-  return (await visit.visible(site, schedules)).flatMap((schedule) => {
-    const { name, error, nextRunAt } = schedule;
-    const lateSeconds = nextRunAt ? secondsSince(nextRunAt) : 0;
-    const late =
-      lateSeconds > LATE_SECONDS && `was due ${formatAge(lateSeconds)} ago, and no worker has fired it`;
-    const message = error === null ? (whyFailing(schedule)?.message ?? late) : 'could not push its job';
-    const named = link({ page: 'schedules', connection: site.name, name }, name);
-    return message ? { level: 'problem', text: markup`The schedule ${named} ${message}.` } : [];
-  });
-}
-
-async function readOutbox(visit: Visit, site: Site) {
-  const outbox = outboxOf(site.connection);
-  if (outbox === null || !(await visit.may('view', site, null))) return null;
-  const home = visit.sites.find(({ name }) => name === outbox.name);
-  const isShown = home && (await visit.may('view', home, outbox.queue));
-  const text = `outbox of ${site.name}`;
-  return {
-    ...(await site.cached('outbox', () => outbox.counts())),
-    link: (state: string): Content => (isShown ? queueLink(home, outbox.queue, text, { state }) : text),
-  };
+async function totals(visit: Visit): Promise<Content> {
+  const { connection } = visit.params;
+  const ofSites = <Value>(read: (site: Site) => Promise<Value>) =>
+    Promise.all(visit.selectedSites.map((site) => read(site).catch(() => null)));
+  const [rows, workers] = await Promise.all([
+    ofSites(async (site) => visit.visible(site, await site.rows())),
+    ofSites(async (site) => {
+      await visit.assertMay('view', site, null);
+      return (await site.fleet())?.workers.filter(({ state }) => state !== 'silent').length ?? null;
+    }),
+  ]);
+  const counts = countTiles(rows.flat(), (state, text) => link({ page: 'search', connection, state }, text));
+  return facts({ ...counts, Workers: link({ page: 'workers', connection }, formatSum(workers)) }, 'tiles');
 }
 
 /** No queue counts these jobs, and their number matters most while the broker is down. */
-function outboxCard(visit: Visit, site: Site): Content {
-  const describe = async (): Promise<Content> => {
-    const outbox = await readOutbox(visit, site);
-    return (
-      outbox &&
-      markup`<p class="note">The ${outbox.link('all')} has ${formatJobs(outbox.ready)} to relay now, and ${formatCount(outbox.delayed)} for later.</p>`
-    );
-  };
-  return (
-    outboxOf(site.connection) &&
-    visit
-      .may('view', site, null)
-      .then((may) => may && card(`Outbox of ${site.name}`, attempt(visit, describe)))
-  );
-}
-
-async function stuckOutbox(visit: Visit, site: Site): Promise<Concern[]> {
-  const outbox = await readOutbox(visit, site);
-  if (outbox === null) return [];
-  const { ready, failed, oldestReadySeconds } = outbox;
-  const concern = (state: string, text: string): Concern => ({
-    level: 'problem',
-    text: markup`The ${outbox.link(state)} ${text}`,
+async function outboxCard(visit: Visit, site: Site): Promise<Content> {
+  const outbox = outboxOf(site.connection);
+  if (outbox === null || !(await visit.may('view', site, null))) return null;
+  const home = visit.sites.find(({ name }) => name === outbox.name);
+  const subject =
+    home && (await visit.may('view', home, outbox.queue))
+      ? queueLink(home, outbox.queue, 'outbox')
+      : 'outbox';
+  const body = attempt(visit, async () => {
+    const { ready, delayed } = await site.cached('outbox', () => outbox.counts());
+    return markup`<p class="note">The ${subject} has ${formatJobs(ready)} to relay now, and ${formatCount(delayed)} for later.</p>`;
   });
-  const stuck = `has ${formatJobs(ready)} waiting, the oldest for ${formatAge(oldestReadySeconds)}. Check its workers and its server.`;
-  return [
-    ...((oldestReadySeconds ?? 0) >= LATE_SECONDS ? [concern('ready', stuck)] : []),
-    ...(failed ? [concern('failed', `has ${formatJobs(failed)} that the server rejected.`)] : []),
-  ];
+  return card(`Outbox of ${site.name}`, body);
 }
 
 async function queues(visit: Visit, site: Site): Promise<Content> {
   const history = new Map<string, QueueMetrics>();
   const readHistory = async (): Promise<undefined> => {
-    for (const metrics of await lastHour(site)) history.set(metrics.queue, metrics);
+    for (const metrics of await site.histories(3_600)) history.set(metrics.queue, metrics);
   };
   const [all, whyNoHistory] = await Promise.all([site.rows(), attempt(visit, readHistory)]);
   const rows = await visit.visible(site, all);
   if (rows.length === 0) return empty('There are no queues yet. One appears with its first `queue.push()`.');
-  const count = (queue: string, state: string | undefined, value: number | null): Content =>
-    value
-      ? queueLink(site, queue, formatCount(value), { state })
-      : markup`<span class="quiet">${formatCount(value)}</span>`;
-  const trend = (metrics: QueueMetrics | undefined): Content => (metrics ? sparkline(metrics) : UNKNOWN);
-  const parkedColumn: Column<QueueRow> = [
-    'Parked',
-    ({ queue, parked = 0 }) => count(queue, undefined, parked),
+  // Recent attempts count too, or a fast queue would change its place whenever it is empty for a moment.
+  const workOf = ({ queue, ready, reserved }: QueueRow): number =>
+    (history.get(queue)?.points.slice(-5) ?? []).reduce(
+      (sum, { succeeded, failed, retried }) => sum + succeeded + failed + retried,
+      ready + Number(reserved),
+    );
+  const restOf = ({ delayed, failed, parked = 0 }: QueueRow): number =>
+    Number(delayed) + Number(failed) + parked;
+  rows.sort((a, b) => workOf(b) - workOf(a) || restOf(b) - restOf(a));
+  const columns = countsOf(rows).map(([title, key]): Column<QueueRow> => [
+    title,
+    ({ queue, [key]: count = 0 }) =>
+      count
+        ? queueLink(site, queue, formatCount(count), { state: title.toLowerCase() })
+        : markup`<span class="quiet">${formatCount(count)}</span>`,
     'number',
-  ];
+  ]);
   const list = table(rows, ({ queue }) => queue, [
     ['Queue', ({ queue, paused }) => [queueLink(site, queue), ' ', paused && badge('paused')]],
-    ['Ready', ({ queue, ready }) => count(queue, 'ready', ready), 'number'],
-    ['Running', ({ queue, reserved }) => count(queue, 'running', reserved), 'number'],
-    ['Delayed', ({ queue, delayed }) => count(queue, 'delayed', delayed), 'number'],
-    ...(rows.some(({ parked }) => parked) ? [parkedColumn] : []),
-    ['Failed', ({ queue, failed }) => count(queue, 'failed', failed), 'number'],
+    ...columns,
     ['Oldest wait', ({ oldestReadySeconds }) => formatAge(oldestReadySeconds), 'number'],
-    ['Last hour', ({ queue }) => trend(history.get(queue)), 'number'],
+    ['Last hour', ({ queue }) => sparkline(history.get(queue)), 'number'],
   ]);
   return [list, whyNoHistory];
 }

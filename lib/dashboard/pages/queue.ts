@@ -1,4 +1,4 @@
-import { LIMIT_NAMES, SEARCH_STATES } from '../../api/index.js';
+import { groupLabels, LIMIT_NAMES } from '../../api/index.js';
 import {
   canPause,
   type GroupStatus,
@@ -9,37 +9,31 @@ import {
   type LimitStatus,
   type RateLimit,
 } from '../../contract/index.js';
-import { formatAge, formatCount, formatMs } from '../../internal/format.js';
+import type { QueueMetrics } from '../../features/monitoring/index.js';
+import { formatAge, formatCount } from '../../internal/format.js';
 import { button } from '../actions.js';
-import { chart } from '../charts.js';
-import { attempt, badge, card, empty, facts, field, notes, queueLink, table, tabs } from '../components.js';
+import { chart, historyCard, outcomeChart } from '../charts.js';
+import { attempt, badge, card, empty, facts, field, notes, queueLink, table } from '../components.js';
 import { type Content, markup } from '../html.js';
-import type { Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
 import { bulkButtons } from './failures.js';
-import { filterForm, jobList } from './search.js';
-import { waitingCard } from './steps.js';
+import { countTiles } from './overview.js';
+import { filterForm, jobList, stateOf, stateTabs } from './search.js';
 
-const RANGES = { hour: 3_600, day: 86_400, week: 604_800 };
-const STATES = ['ready', 'running', 'delayed', 'failed', 'succeeded', 'cancelled', 'all'];
 const LARGEST_GROUPS = 10;
+/** Until the user picks a list, the jobs leave room for the charts. */
+const PREVIEWED_JOBS = 5;
 
 export async function queuePage(visit: Visit): Promise<Page> {
   const { site, params } = visit;
   const { backend } = site.connection;
   const queue = visit.required('queue');
   await visit.assertMay('view', site, queue);
-  const state = STATES.find((each) => each === params['state']) ?? 'ready';
-  const states = SEARCH_STATES.filter((each) => state === 'all' || each === state);
-  visit.isLive = !(site.scansFailedJobs && states.includes('failed'));
-  const [range = 'hour', seconds] = Object.entries(RANGES).find(([name]) => name === params['range']) ?? [];
+  const state = stateOf(visit, site.scansFailedJobs ? 'ready' : 'all');
+  visit.isLive = !(site.scansFailedJobs && ['failed', 'all'].includes(state));
   const status = () =>
     visit.read(site, ['limits', queue], () => site.admin.limits(queue, { groups: LARGEST_GROUPS }));
-  const history = card(
-    'History',
-    attempt(visit, () => charts(site, queue, seconds)),
-    tabs(visit, 'range', Object.keys(RANGES), range),
-  );
+  const history = historyCard(visit, queue, charts);
   const controls = markup`<div class="columns" data-key="controls">${card(
     'Limits',
     attempt(visit, async () => limits(visit, queue, await status())),
@@ -51,64 +45,53 @@ export async function queuePage(visit: Visit): Promise<Page> {
         attempt(visit, async () => groups(visit, queue, await status())),
       )
     }</div>`;
-  const list = attempt(visit, () => jobList(visit, site, { queues: [queue], states }));
-  const { ready, reserved, delayed, parked, failed, oldestReadySeconds, paused } = await visit.read(
-    site,
-    ['counts', queue],
-    () => site.queue.counts(queue),
+  const isPreview = !params['state'] && !params['cursor'] && !Object.values(visit.filterParams).some(Boolean);
+  const list = attempt(visit, () =>
+    jobList(visit, site, state, { queues: [queue], ...(isPreview && { limit: PREVIEWED_JOBS }) }),
   );
+  const counts = await visit.read(site, ['counts', queue], () => site.queue.counts(queue));
+  const { failed, oldestReadySeconds, paused } = counts;
+  const isKnown =
+    Object.values(counts).some(Boolean) || (await site.names().catch((): string[] => [])).includes(queue);
   const bulk =
     state === 'failed' && keepsFailedJobs(backend) && failed !== 0 && bulkButtons(visit, site, [queue]);
-  const jobs = card('Jobs', [filterForm(visit), list, bulk], tabs(visit, 'state', STATES, state));
-  const tiles = {
-    Ready: formatCount(ready),
-    Running: formatCount(reserved),
-    Delayed: formatCount(delayed),
-    Parked: parked !== undefined && formatCount(parked),
-    Failed: formatCount(failed),
-    'Oldest wait': formatAge(oldestReadySeconds),
-  };
-  const waiting = attempt(visit, () => waitingCard(visit, queue));
-  const anchored = markup`<div id="jobs" data-key="jobs">${jobs}</div>`;
+  const jobs = card('Jobs', [filterForm(visit), list, bulk], stateTabs(visit, state));
+  const tiles = countTiles([{ queue, ...counts }], (name, text) =>
+    queueLink(site, queue, text, { state: name }),
+  );
   return {
     title: queue,
-    lead: [
-      badge(paused ? 'paused' : 'active'),
-      ` A queue of the connection ${site.name}, on ${backend.driver}`,
-    ],
+    lead: isKnown
+      ? [paused && badge('paused'), ` A queue of the connection ${site.name}, on ${backend.driver}`]
+      : [
+          badge('warning', 'unknown'),
+          ` No queued job, job class or monitored worker of the connection ${site.name} uses this name.`,
+        ],
     actions: [
-      canPause(backend) && button(visit, site, paused ? 'resume-queue' : 'pause-queue', { queue }),
-      isClearing(backend) && button(visit, site, 'clear', { queue }),
+      isKnown && canPause(backend) && button(visit, site, paused ? 'resume-queue' : 'pause-queue', { queue }),
+      isKnown && isClearing(backend) && button(visit, site, 'clear', { queue }),
     ],
-    body: [facts(tiles, 'tiles'), history, controls, waiting, anchored],
+    body: [
+      facts({ ...tiles, 'Oldest wait': formatAge(oldestReadySeconds) }, 'tiles'),
+      jobs,
+      history,
+      controls,
+    ],
   };
 }
 
-async function charts(site: Site, queue: string, seconds: number | undefined): Promise<Content> {
-  const metrics = await site.metrics(queue, seconds);
-  if (metrics.monitoredSince === null && metrics.total.runMs === null)
-    return empty('No worker with `monitoring: true` has watched this queue, so it has no history.');
-  const per = metrics.stepSeconds === 60 ? 'per minute' : `per ${metrics.stepSeconds / 60} min`;
-  const times = (title: string, key: 'waitMs' | 'runMs'): Content =>
-    chart(
-      title,
-      metrics,
-      { p50: (point) => point[key]?.p50, p95: (point) => point[key]?.p95, p99: (point) => point[key]?.p99 },
-      formatMs,
-    );
-  return markup`<div class="charts">${[
-    chart(`Throughput ${per}`, metrics, { succeeded: (point) => point.succeeded }, formatCount),
-    chart(
-      `Failures ${per}`,
-      metrics,
-      { failed: (point) => point.failed, retried: (point) => point.retried },
-      formatCount,
-      'bad',
-    ),
-    chart('Depth', metrics, { 'most ready': (point) => point.depth }, formatCount),
-    times('Wait', 'waitMs'),
-    times('Run time', 'runMs'),
-  ]}</div>`;
+function charts(histories: readonly QueueMetrics[]): Content {
+  const percentiles = (key: 'waitMs' | 'runMs'): Parameters<typeof chart>[2] => ({
+    p50: (point) => point[key]?.p50,
+    p95: (point) => point[key]?.p95,
+    p99: (point) => point[key]?.p99,
+  });
+  return histories.map((metrics) => [
+    outcomeChart([metrics]),
+    chart('Depth', metrics, { 'most ready': (point) => point.depth }, 'counts'),
+    chart('Wait', metrics, percentiles('waitMs'), 'times'),
+    chart('Run time', metrics, percentiles('runMs'), 'times'),
+  ]);
 }
 
 type Limit = RateLimit | number | null | undefined;
@@ -171,20 +154,25 @@ async function groups(visit: Visit, queue: string, status: LimitStatus): Promise
     return empty(
       'No job has a group now. With `@Job({ group })`, tenants take turns and can be paused one by one.',
     );
-  const stateOf = ({ isPausedUntilResumed, heldBy, waiting }: GroupStatus): Content =>
+  const badgeOf = ({ isPausedUntilResumed, heldBy, waiting }: GroupStatus): Content =>
     isPausedUntilResumed ? badge('paused') : waiting > 0 && heldBy && badge('held', LIMIT_NAMES[heldBy]);
-  const list = table(rows, ({ group }) => group, [
-    [
-      'Group',
-      (row) => [queueLink(site, queue, row.group, { group: row.group, state: 'ready' }), ' ', stateOf(row)],
-    ],
+  const labelOf = await visit.read(site, ['labels', queue, rows.map(({ group }) => group).sort()], () =>
+    groupLabels(site.connection, queue),
+  );
+  const nameOf = (group: string): Content =>
+    labelOf(group) === group ? queueLink(site, queue, group, { group, state: 'ready' }) : labelOf(group);
+  const list = table(rows, ({ group }) => labelOf(group), [
+    ['Group', (row) => [nameOf(row.group), ' ', badgeOf(row)]],
     ['Waiting', ({ waiting, hasMoreWaiting }) => [formatCount(waiting), hasMoreWaiting && '+'], 'number'],
     ['Running', ({ running }) => formatCount(running), 'number'],
     [
       'Actions',
       ({ group, isPausedUntilResumed }) => [
-        button(visit, site, isPausedUntilResumed ? 'resume-group' : 'pause-group', { queue, group }),
-        button(visit, site, 'clear', { queue, group }),
+        button(visit, site, isPausedUntilResumed ? 'resume-group' : 'pause-group', {
+          queue,
+          group: labelOf(group),
+        }),
+        button(visit, site, 'clear', { queue, group: labelOf(group) }),
       ],
       'controls',
     ],

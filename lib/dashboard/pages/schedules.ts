@@ -1,5 +1,5 @@
 import type { Schedule } from '../../api/index.js';
-import { formatCount, formatErrorLine } from '../../internal/format.js';
+import { formatCount, formatWhen } from '../../internal/format.js';
 import { button } from '../actions.js';
 import {
   badge,
@@ -13,6 +13,7 @@ import {
   time,
   toneOf,
 } from '../components.js';
+import { errorPreview } from '../errors.js';
 import { type Content, href, markup } from '../html.js';
 import type { Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
@@ -46,7 +47,7 @@ export function schedulesPage(visit: Visit): Page {
       ],
       ['Next', (schedule) => nextRun(site, schedule)],
       ['Last', ({ lastRunAt }) => time(lastRunAt)],
-      ['Recent jobs, newest first', (schedule) => outcomes(site, schedule), 'wide'],
+      ['Recent jobs, newest first', (schedule) => outcomes(visit, site, schedule), 'wide'],
       ['Actions', controls, 'controls'],
     ]);
     return [
@@ -65,18 +66,14 @@ function nextRun(site: Site, { retired, paused, blocked, queue, nextRunAt }: Sch
     <div class="quiet">${formatCount(skipped)} skipped, the first ${time(since)}</div>`;
 }
 
-function outcomes(site: Site, { recentRuns = [], queue, error }: Schedule): Content {
+function outcomes(visit: Visit, site: Site, { recentRuns = [], queue, error }: Schedule): Content {
   const links = recentRuns.map(({ id, state, scheduledAt }) => {
-    const [{ tone, symbol }, label] = [toneOf(state), `${state}, due ${scheduledAt.toISOString()}`];
+    const [{ tone, symbol }, label] = [toneOf(state), `${state}, due ${formatWhen(scheduledAt)}`];
     return markup`<a class="run ${tone}" href="${href(jobParams(site, { id, queue }))}" title="${label}" aria-label="${label}">${symbol}</a>`;
   });
-  const last = recentRuns[0]?.error;
   // The error of a push may name a host.
   const problem = error
-    ? 'Its job could not be pushed. "kinetis-queue schedules list" says why.'
-    : last && formatErrorLine(last.name, last.message, 80);
-  return [
-    links.length === 0 ? 'None yet' : links,
-    problem && markup`<code class="preview">${problem}</code>`,
-  ];
+    ? markup`<code class="preview">Its job could not be pushed. "kinetis-queue schedules list" says why.</code>`
+    : recentRuns[0] && errorPreview(visit, site, recentRuns[0].id, recentRuns[0].error);
+  return [links.length === 0 ? 'None yet' : links, problem];
 }

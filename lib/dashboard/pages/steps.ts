@@ -1,6 +1,6 @@
-import { describeOwed, type ExplainedJob, whyWaiting } from '../../api/index.js';
+import { describeOwed, type ExplainedJob } from '../../api/index.js';
 import type { StepStatus } from '../../contract/index.js';
-import { formatAge, formatCount, formatMs } from '../../internal/format.js';
+import { formatCount, formatMs } from '../../internal/format.js';
 import { button } from '../actions.js';
 import {
   badge,
@@ -15,6 +15,7 @@ import {
   siteCards,
   table,
   time,
+  toneOf,
 } from '../components.js';
 import { type Content, href, markup } from '../html.js';
 import type { Site } from '../site.js';
@@ -45,7 +46,7 @@ export function stepsCard(visit: Visit, { id, queue, state, timeline }: Explaine
   return card(
     'Steps',
     [
-      markup`<ol class="timeline">${steps.slice(-MAX_STEPS).map((step) => stepItem(visit, step))}</ol>`,
+      steps.length > 0 && stepChart(visit, steps.slice(-MAX_STEPS)),
       notes(remarks.filter((remark) => remark !== false)),
       takesSignals && button(visit, site, 'signal-job', { id, queue }, { fields }),
     ],
@@ -98,40 +99,36 @@ async function owingList(visit: Visit, site: Site): Promise<Content> {
   return [list, nextPage(visit, site, page.cursor)];
 }
 
+/** Draws each step as a bar on one axis, which ends with the last step, or now. */
+function stepChart(visit: Visit, steps: readonly StepStatus[]): Content {
+  const now = Date.now();
+  const endOf = ({ state, startedAt, finishedAt }: StepStatus): number =>
+    Math.max(Number(startedAt), Number(finishedAt ?? (state === 'abandoned' ? 0 : now)));
+  const start = Math.min(...steps.map(({ startedAt }) => Number(startedAt)));
+  const spanMs = Math.max(2, ...steps.map((step) => endOf(step) - start));
+  // The last percent is room for the least width of a bar.
+  const percent = (ms: number, least = 0): string => `${(least + (99 * ms) / spanMs).toFixed(1)}%`;
+  const items = steps.map(
+    (
+      step,
+    ) => markup`<li><div>${stepItem(visit, step)}</div><svg aria-hidden="true" class="${toneOf(step.state).tone}">
+      <rect class="bars" x="${percent(Number(step.startedAt) - start)}" width="${percent(endOf(step) - Number(step.startedAt), 1)}" height="100%" rx="2"/></svg></li>`,
+  );
+  const ticks = [0.5, 1].map((share) => markup`<span>+${formatMs(spanMs * share)}</span>`);
+  return markup`<ol class="steps"><li><div class="x-axis quiet">${time(new Date(start))}${ticks}</div></li>${items}</ol>`;
+}
+
 function stepItem({ site }: Visit, step: StepStatus): Content {
   const { name, type, state, attempts, startedAt, finishedAt, until, childId, value, error } = step;
   const tookMs = finishedAt && Math.max(Number(finishedAt) - Number(startedAt), 0);
   const text = error ? `${error.name}: ${error.message}` : JSON.stringify(value);
   const parts = [
-    tookMs !== null && `, and took ${tookMs < 60_000 ? formatMs(tookMs) : formatAge(tookMs / 1_000)}`,
+    tookMs !== null && `, and took ${formatMs(tookMs)}`,
     state === 'waiting' &&
       until && [type === 'signal' ? ', and times out ' : ', and continues ', time(until)],
     attempts > 1 && ` (${attempts} attempts)`,
     childId && [' · ', jobLink(site, { id: childId, queue: null, name: 'Child job' })],
   ];
-  return markup`<li><strong>${name}</strong> <span class="quiet">${type}</span> ${badge(state)}
-    <div class="quiet">Started ${time(startedAt)}${parts}</div>${text && markup`<code>${text}</code>`}</li>`;
-}
-
-/** The jobs of a queue that wait between their steps, if it has any. */
-export async function waitingCard(visit: Visit, queue: string): Promise<Content> {
-  const { site, params } = visit;
-  if (!site.connection.hasStateStore) return null;
-  const query = { queue, limit: PAGE_SIZE, cursor: params['waiting'] };
-  const { jobs, cursor } = await site.cached(['waiting', query], () => site.admin.steps.waiting(query));
-  if (jobs.length === 0 && cursor === null) return null;
-  const count = await site.cached(['waiting', queue], () => site.admin.steps.count(queue));
-  const list = table(jobs, ({ id }) => id, [
-    ['Job', (job) => jobLink(site, job)],
-    ['Why', whyWaiting, 'wide'],
-    ['Since', ({ since }) => time(since)],
-    ['Deadline', ({ deadline }) => time(deadline)],
-  ]);
-  const next =
-    cursor !== null && markup`<p class="note">${link({ ...params, waiting: cursor }, 'Next page →')}</p>`;
-  return card(
-    'Waiting between steps',
-    [list, next],
-    markup`<span class="quiet">${formatCount(count)}</span>`,
-  );
+  return markup`<strong>${name}</strong> <span class="quiet">${type}</span> ${badge(state)}
+    <div class="quiet">Started ${time(startedAt)}${parts}</div>${text && markup`<code>${text}</code>`}`;
 }

@@ -35,7 +35,9 @@ async function read(
   site: Site,
 ): Promise<{ readonly workers: WorkerInfo[]; readonly queues: ReadonlySet<string> }> {
   await visit.assertMay('view', site, null);
-  const workers = (await site.workers()).filter(({ name }) => name === (visit.params['name'] ?? name));
+  const workers = (await site.cached('workers', () => site.admin.workers())).filter(
+    ({ name }) => name === (visit.params['name'] ?? name),
+  );
   const names = new Set(
     workers.flatMap(({ queues, jobs }) => [
       ...queues.map(({ name }) => name),
@@ -83,10 +85,10 @@ async function workerTable(visit: Visit, site: Site): Promise<Content> {
 
 async function jobTable(visit: Visit, site: Site): Promise<Content> {
   const { workers, queues } = await read(visit, site);
-  const rows = workers.flatMap(({ name: worker, jobs }) =>
+  const rows = workers.flatMap(({ name: worker, jobs, state }) =>
     jobs
       .filter(({ queue }) => queues.has(queue))
-      .map((job) => ({ job, worker, at: job.startedAt.getTime() })),
+      .map((job) => ({ job, worker, state, at: job.startedAt.getTime() })),
   );
   if (rows.length === 0) return empty('No monitored worker has reported a running job.');
   const list = table(
@@ -95,6 +97,7 @@ async function jobTable(visit: Visit, site: Site): Promise<Content> {
     [
       ['Job', ({ job }) => jobLink(site, job)],
       ['Queue', ({ job }) => queueLink(site, job.queue)],
+      ['State', ({ state }) => badge(state === 'silent' ? 'stalled' : 'running')],
       ['Worker', ({ worker }) => worker],
       ['Attempt', ({ job }) => job.attempts, 'number'],
       ['Started', ({ job }) => time(job.startedAt), 'number'],

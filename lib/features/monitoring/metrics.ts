@@ -3,13 +3,18 @@
 export const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
 export const METRICS_KEPT_MS = 7 * 24 * HOUR_MS;
+/** The last ten minutes are also kept in slices of ten seconds. */
+export const RECENT_MS = 10 * MINUTE_MS;
+export const SLICE_MS = 10_000;
 
 const MAX_JOB_NAMES = 100;
+const MAX_MERGE_MARKS = 2_000;
+const MAX_ERRORS = 20;
 const OTHER_JOBS = '(other jobs)';
 /** A percentile is then within 12 % of the exact value. */
 const BINS_PER_DOUBLING = 3;
 
-/** How deliveries ended. `retried` counts the failed attempts that were not the last. */
+/** How deliveries ended. `retried` counts the failed attempts of jobs and steps that were not the last. */
 export interface OutcomeCounts {
   succeeded: number;
   failed: number;
@@ -35,8 +40,21 @@ export interface MetricsPoint extends Readonly<OutcomeCounts> {
   readonly oldestReadySeconds: number | null;
 }
 
+/** The error of one failed attempt. Workers report a few, also of jobs that are not tracked. */
+export interface ErrorSample {
+  readonly id: string;
+  /** The job's name. */
+  readonly name: string;
+  readonly queue: string;
+  readonly isTracked: boolean;
+  /** One line, in which sensitive arguments are redacted. */
+  readonly error: string;
+  /** In milliseconds since 1970. */
+  readonly at: number;
+}
+
 /**
- * The history of one queue, as its monitored workers counted it. Each adds its counts once a minute and when it stops.
+ * The history of one queue, as its monitored workers counted it.
  *
  * @publicApi
  */
@@ -50,6 +68,8 @@ export interface QueueMetrics {
   readonly points: readonly MetricsPoint[];
   /** The totals by job name. They cover whole hours, so they can be larger than `total`. */
   readonly jobs: readonly (Readonly<OutcomeCounts> & { readonly name: string })[];
+  /** Up to 20 different errors, newest first. It is always set, and optional only for test doubles. */
+  readonly errors?: readonly ErrorSample[];
 }
 
 /** Counts by bin. Empty bins are left out. */
@@ -75,6 +95,34 @@ export interface HourRecord {
   readonly sampled?: number;
 }
 
+/** The record of a queue's last minutes. */
+export interface RecentRecord {
+  /** By the time at which each slice began. */
+  readonly slices: Record<number, Bucket>;
+  readonly merged: readonly (readonly [worker: string, serial: number, at: number])[];
+  readonly errors: readonly ErrorSample[];
+}
+
+/** What one worker counted for one queue in the slice that began `at`. */
+export interface Tally {
+  readonly queue: string;
+  readonly at: number;
+  readonly serial: number;
+  readonly bucket: Bucket;
+  readonly jobs: Iterable<[string, OutcomeCounts]>;
+}
+
+/** What one worker has yet to add to the shared records. */
+export interface Unmerged {
+  readonly worker: string;
+  readonly tallies: readonly Tally[];
+  readonly errors: readonly ErrorSample[];
+}
+
+export function hourOf(ms: number): number {
+  return Math.floor(ms / HOUR_MS);
+}
+
 export function emptyBucket(): Bucket {
   return { succeeded: 0, failed: 0, retried: 0, cancelled: 0, wait: {}, run: {} };
 }
@@ -94,14 +142,14 @@ export function totalsOf(jobs: JobTotals, name: string): OutcomeCounts {
   return counts;
 }
 
-export function addOutcomes(sum: OutcomeCounts, more: OutcomeCounts): void {
+function addOutcomes(sum: OutcomeCounts, more: OutcomeCounts): void {
   sum.succeeded += more.succeeded;
   sum.failed += more.failed;
   sum.retried += more.retried;
   sum.cancelled += more.cancelled;
 }
 
-export function addBucket(sum: Bucket, more: Bucket): void {
+function addBucket(sum: Bucket, more: Bucket): void {
   addOutcomes(sum, more);
   for (const key of ['wait', 'run'] as const)
     for (const bin in more[key]) sum[key][bin] = (sum[key][bin] ?? 0) + (more[key][bin] ?? 0);
@@ -109,21 +157,71 @@ export function addBucket(sum: Bucket, more: Bucket): void {
     if (more[key] !== undefined) sum[key] = Math.max(sum[key] ?? 0, more[key]);
 }
 
-/** `hours` are keyed by the hours since 1970. The other times are milliseconds, and whole minutes. */
+/** Keeps the newest sample of each job name and error. */
+export function latestErrors(errors: readonly ErrorSample[]): ErrorSample[] {
+  const keyOf = ({ queue, name, error }: ErrorSample): string =>
+    [queue, name, error.replaceAll(/\w*\d\w*/g, '')].join();
+  const latest = new Map(errors.toSorted((a, b) => a.at - b.at).map((each) => [keyOf(each), each]));
+  return [...latest.values()].sort((a, b) => b.at - a.at).slice(0, MAX_ERRORS);
+}
+
+/** Adds the tallies of one queue to an hour, unless it has them. It changes `stored`, which is parsed anew for each call. */
+export function mergedHour(
+  stored: HourRecord | null,
+  hour: number,
+  { worker, tallies }: Unmerged,
+): HourRecord {
+  const { minutes = {}, merged: marks = [] } = stored ?? {};
+  const jobs: JobTotals = new Map(stored?.jobs);
+  let last = marks.find(([name]) => name === worker)?.[1] ?? 0;
+  for (const tally of tallies) {
+    if (tally.serial <= last || hourOf(tally.at) !== hour) continue;
+    last = tally.serial;
+    addBucket((minutes[Math.floor(tally.at / MINUTE_MS) % 60] ??= emptyBucket()), tally.bucket);
+    for (const [name, counts] of tally.jobs) addOutcomes(totalsOf(jobs, name), counts);
+  }
+  const others = marks.filter(([name]) => name !== worker).slice(-MAX_MERGE_MARKS);
+  return { ...stored, minutes, jobs: [...jobs], merged: [...others, [worker, last]] };
+}
+
+/** Like `mergedHour()`. It also drops the slices that are no longer recent. */
+export function mergedRecent(
+  stored: RecentRecord | null,
+  { worker, tallies, errors }: Unmerged,
+  now: number,
+): RecentRecord {
+  const { slices = {}, merged: marks = [] } = stored ?? {};
+  const last = marks.find(([name]) => name === worker)?.[1] ?? 0;
+  for (const { at, serial, bucket } of tallies)
+    if (serial > last) addBucket((slices[at] ??= emptyBucket()), bucket);
+  const others = marks.filter(([name, , at]) => name !== worker && at > now - RECENT_MS);
+  return {
+    slices: Object.fromEntries(Object.entries(slices).filter(([at]) => Number(at) > now - RECENT_MS)),
+    merged: [...others, [worker, Math.max(last, tallies.at(-1)?.serial ?? 0), now]],
+    errors: latestErrors([...(stored?.errors ?? []), ...errors]),
+  };
+}
+
+/** `hours` are keyed by the hours since 1970. The other times are milliseconds. */
 export function metricsOf(
   queue: string,
   hours: ReadonlyMap<number, HourRecord>,
+  recent: RecentRecord | null,
   { from, to, stepMs }: Record<'from' | 'to' | 'stepMs', number>,
 ): Omit<QueueMetrics, 'monitoredSince'> {
   const buckets = Array.from({ length: Math.ceil((to - from) / stepMs) }, emptyBucket);
+  const add = (at: number, more: Bucket): void => {
+    const bucket = buckets[Math.floor((at - from) / stepMs)];
+    if (bucket !== undefined) addBucket(bucket, more);
+  };
   const jobs: JobTotals = new Map();
   for (const [hour, record] of hours) {
     for (const [name, counts] of record.jobs) addOutcomes(totalsOf(jobs, name), counts);
-    for (const [minute, more] of Object.entries(record.minutes)) {
-      const bucket = buckets[Math.floor((hour * HOUR_MS + Number(minute) * MINUTE_MS - from) / stepMs)];
-      if (bucket !== undefined) addBucket(bucket, more);
-    }
+    for (const [minute, more] of Object.entries(record.minutes))
+      add(hour * HOUR_MS + Number(minute) * MINUTE_MS, more);
   }
+  if (stepMs === SLICE_MS)
+    for (const [at, more] of Object.entries(recent?.slices ?? {})) add(Number(at), more);
   const total = emptyBucket();
   for (const bucket of buckets) addBucket(total, bucket);
   return {
@@ -132,6 +230,7 @@ export function metricsOf(
     total: pointOf(from, total),
     points: buckets.map((bucket, index) => pointOf(from + index * stepMs, bucket)),
     jobs: [...jobs].map(([name, counts]) => ({ name, ...counts })),
+    errors: recent?.errors.filter(({ at }) => at >= from) ?? [],
   };
 }
 

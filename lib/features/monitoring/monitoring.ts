@@ -8,15 +8,23 @@ import { Records } from '../../state/index.js';
 import { errorFields, type WorkerContext, type WorkerFeature } from '../../worker/index.js';
 import {
   HOUR_MS,
+  hourOf,
   type HourRecord,
+  mergedHour,
+  mergedRecent,
   METRICS_KEPT_MS,
   metricsOf,
   MINUTE_MS,
   type QueueMetrics,
+  RECENT_MS,
+  type RecentRecord,
+  SLICE_MS,
+  type Unmerged,
 } from './metrics.js';
-import { hourIdOf, Recorder } from './recorder.js';
+import { hourIdOf, Recorder, unmergedOf } from './recorder.js';
 import {
   Heartbeat,
+  LISTED_MS,
   TICK_MS,
   type WorkerInfo,
   workerInfoOf,
@@ -25,7 +33,7 @@ import {
   WORKERS_GROUP,
 } from './worker-record.js';
 
-/** A new worker merges early, so that its first jobs show soon. */
+/** A new worker measures the depth of its queues early. */
 const FIRST_MERGE_MS = 10_000;
 const STOP_WAIT_MS = 5_000;
 const QUEUES = 'queues';
@@ -49,11 +57,22 @@ const METRICS_OPTIONS = strictOptions({
   stepSeconds: v.optional(PERIOD),
 } satisfies EntriesOf<MetricsOptions>);
 
+/** What the records of the workers say. */
+export interface Fleet {
+  readonly workers: WorkerInfo[];
+  /** The workers that have stopped reporting, including those that have left `workers`. */
+  readonly silent: WorkerInfo[];
+  readonly unmerged: Unmerged[];
+}
+
 /** The records of one connection's workers and of the history of its queues. */
 export class Monitoring implements WorkerFeature {
   readonly #connection: QueueConnection;
   readonly #workers: Records<WorkerRecord>;
   readonly #hours: Records<HourRecord>;
+  readonly #recent: Records<RecentRecord>;
+  /** The histories of many queues share one read of the workers. */
+  #shared: { readonly fleet: Promise<Fleet>; readonly until: number } | null = null;
   /** When workers watched each queue. Backends forget empty queues, and brokers list none. */
   readonly #queues: Records<[queue: string, lastHour: number, sinceMs: number][]>;
 
@@ -68,6 +87,12 @@ export class Monitoring implements WorkerFeature {
       kind,
       prefix: 'hour:',
       schema: v.object({ minutes: v.object({}), jobs: list, merged: list }),
+      storage,
+    });
+    this.#recent = new Records(client, {
+      kind,
+      prefix: 'recent:',
+      schema: v.object({ slices: v.object({}), merged: list, errors: list }),
       storage,
     });
     this.#queues = new Records(client, {
@@ -85,8 +110,8 @@ export class Monitoring implements WorkerFeature {
     const { monitoring, appVersion } = this.#connection.settings;
     if (!monitoring) return {};
     const id = randomText(6, 'hex');
-    const heartbeat = new Heartbeat(this.#workers, id, worker, appVersion);
-    const recorder = new Recorder(this.#connection, this.#hours, id);
+    const recorder = new Recorder(this.#connection, this.#hours, this.#recent, id);
+    const heartbeat = new Heartbeat(this.#workers, id, worker, recorder, appVersion);
     let warnedAt = -Infinity;
     const warn = (error: unknown): void => {
       if (worker.stopped.aborted || performance.now() - warnedAt < MINUTE_MS) return;
@@ -147,13 +172,27 @@ export class Monitoring implements WorkerFeature {
 
   async workers(): Promise<WorkerInfo[]> {
     await this.assertOn('The list of workers');
-    const workers: WorkerInfo[] = [];
+    return (await this.fleet()).workers;
+  }
+
+  fleet(): Promise<Fleet> {
+    this.#shared = { fleet: this.#readFleet(), until: performance.now() + TICK_MS };
+    return this.#shared.fleet;
+  }
+
+  async #readFleet(): Promise<Fleet> {
+    const fleet: Fleet = { workers: [], silent: [], unmerged: [] };
     for (let cursor: string | null | undefined; cursor !== null;) {
       const page = await this.#workers.list(WORKERS_GROUP, READ_SIZE, cursor);
-      workers.push(...page.views.flatMap((view) => workerInfoOf(view.id, view) ?? []));
+      for (const view of page.views) {
+        const worker = workerInfoOf(view.id, view);
+        if (worker && view.now - Number(worker.seenAt) < LISTED_MS) fleet.workers.push(worker);
+        if (worker?.state === 'silent') fleet.silent.push(worker);
+        if (view.value?.unmerged) fleet.unmerged.push(view.value.unmerged);
+      }
       cursor = page.cursor;
     }
-    return workers;
+    return fleet;
   }
 
   async metrics(queue: string, options: MetricsOptions): Promise<QueueMetrics> {
@@ -163,17 +202,52 @@ export class Monitoring implements WorkerFeature {
       METRICS_OPTIONS,
       options,
     );
-    await this.assertOn('The history of a queue');
     const to = wholeMinutes(Date.now() + 1);
-    const from = to - wholeMinutes(sinceSeconds * 1_000);
+    return this.#history(
+      queue,
+      to - wholeMinutes(sinceSeconds * 1_000),
+      to,
+      wholeMinutes(stepSeconds * 1_000),
+    );
+  }
+
+  /** The history of several queues. That of the last minutes has finer steps, and leaves out workers of version 0.3.0. */
+  async histories(queues: readonly string[], sinceSeconds = 3_600): Promise<QueueMetrics[]> {
+    const to = (Math.floor(Date.now() / SLICE_MS) + 1) * SLICE_MS;
+    const read = (queue: string): Promise<QueueMetrics> =>
+      sinceSeconds * 1_000 > RECENT_MS
+        ? this.metrics(queue, { sinceSeconds })
+        : this.#history(queue, to - RECENT_MS, to, SLICE_MS);
+    const all: QueueMetrics[] = [];
+    for (const part of inParts(queues, { maxCount: READ_SIZE }))
+      all.push(...(await Promise.all(part.map(read))));
+    return all;
+  }
+
+  /** The workers are read first. A count that is merged meanwhile is then seen twice, which its serial shows. */
+  async #history(queue: string, from: number, to: number, stepMs: number): Promise<QueueMetrics> {
+    await this.assertOn('The history of a queue');
+    const fleet = await (this.#shared && performance.now() < this.#shared.until
+      ? this.#shared.fleet
+      : this.fleet());
+    const unmerged = fleet.unmerged
+      .map((each) => unmergedOf(queue, each))
+      .filter(({ tallies }) => tallies.length > 0);
     const hours = new Map<number, HourRecord>();
-    await forEachHour(from, async (hour) => {
+    const readHour = async (hour: number): Promise<void> => {
       const { value } = await this.#hours.read(hourIdOf(queue, hour));
-      if (value !== null) hours.set(hour, value);
-    });
+      const inHour = unmerged.filter(({ tallies }) => tallies.some(({ at }) => hourOf(at) === hour));
+      const record = inHour.reduce((sum, each) => mergedHour(sum, hour, each), value);
+      if (record !== null) hours.set(hour, record);
+    };
+    const [{ value }] = await Promise.all([
+      this.#recent.read(queue),
+      stepMs > SLICE_MS && forEachHour(from, readHour),
+    ]);
+    const recent = unmerged.reduce((sum, each) => mergedRecent(sum, each, Date.now()), value);
     const since = (await this.#queues.read(QUEUES)).value?.find(([name]) => name === queue)?.[2];
     return {
-      ...metricsOf(queue, hours, { from, to, stepMs: wholeMinutes(stepSeconds * 1_000) }),
+      ...metricsOf(queue, hours, recent, { from, to, stepMs }),
       monitoredSince: since === undefined ? null : new Date(since),
     };
   }
@@ -183,6 +257,7 @@ export class Monitoring implements WorkerFeature {
     await forEachHour(Date.now() - METRICS_KEPT_MS - HOUR_MS, (hour) =>
       this.#hours.update(hourIdOf(queue, hour), () => null),
     );
+    await this.#recent.update(queue, () => null);
     const workers = (await this.isOn()) ? await this.workers() : [];
     const isWatched = workers.some(({ queues }) => queues.some(({ name }) => name === queue));
     await this.#queues.update(QUEUES, (stored) => {
@@ -212,10 +287,6 @@ export class Monitoring implements WorkerFeature {
       return [...seen.values()].sort((a, b) => b[1] - a[1]).slice(0, MAX_QUEUES);
     });
   }
-}
-
-function hourOf(ms: number): number {
-  return Math.floor(ms / HOUR_MS);
 }
 
 function wholeMinutes(ms: number): number {

@@ -1,30 +1,41 @@
-import type { HeldDelivery, QueueConnection, Verdict } from '../../queue/index.js';
+import { formatErrorLine } from '../../internal/format.js';
+import { secretsOf } from '../../jobs/index.js';
+import {
+  type HeldDelivery,
+  type QueueConnection,
+  RETRIED_STEPS,
+  storable,
+  summaryOf,
+  type Verdict,
+} from '../../queue/index.js';
 import type { Records } from '../../state/index.js';
 import {
-  addBucket,
-  addOutcomes,
-  type Bucket,
   emptyBucket,
+  type ErrorSample,
+  hourOf,
   type HourRecord,
   type JobTotals,
+  latestErrors,
+  mergedHour,
+  mergedRecent,
   MINUTE_MS,
   observe,
+  type OutcomeCounts,
+  type RecentRecord,
+  SLICE_MS,
+  type Tally,
   totalsOf,
+  type Unmerged,
 } from './metrics.js';
 
 /** During an outage of the state store, the oldest counts beyond this many are dropped. */
-const MAX_UNMERGED = 5_000;
-const MAX_MERGE_MARKS = 2_000;
+const MAX_UNMERGED = 30_000;
+/** A worker's record has this many of its unmerged counts. The others show after the next merge. */
+const MAX_REPORTED = 100;
+/** Redacting an error is slow, so only the first few of a job name in each slice are sampled. */
+const SAMPLES_PER_SLICE = 3;
 
-/** What one worker counted for one queue in one minute. */
-interface Tally {
-  readonly queue: string;
-  /** Since 1970. */
-  readonly minute: number;
-  readonly serial: number;
-  readonly bucket: Bucket;
-  readonly jobs: JobTotals;
-}
+type OpenTally = Tally & { readonly jobs: JobTotals };
 
 export function hourIdOf(queue: string, hour: number): string {
   return `${queue}:${hour}`;
@@ -32,26 +43,30 @@ export function hourIdOf(queue: string, hour: number): string {
 
 /** Counts the deliveries of one worker in memory, and adds them to the shared records exactly once. */
 export class Recorder {
+  /** A delivery has ended since the last `report()`. */
+  hasNews = false;
   /** By queue. A tally leaves this map before it is sent, and never changes after that. */
-  readonly #open = new Map<string, Tally>();
+  readonly #open = new Map<string, OpenTally>();
   #unmerged: Tally[] = [];
+  #errors: ErrorSample[] = [];
   readonly #backlogged = new Set<string>();
   #serial = 0;
   #turn = Math.floor(Math.random() * 1_000);
-  #minute = 0;
+  #sliceAt = 0;
   /** Jobs that were pushed together have the same time, which is slow to parse. */
   #pushed = { text: '', at: 0 };
 
   constructor(
     private readonly connection: QueueConnection,
     private readonly hours: Records<HourRecord>,
+    private readonly recent: Records<RecentRecord>,
     private readonly worker: string,
   ) {}
 
   /** Call it when the handler has ended. */
   measure({ job, instance, durationMs, isRepeating }: HeldDelivery): undefined {
     const now = Date.now();
-    this.#minute = Math.floor(now / MINUTE_MS);
+    this.#sliceAt = now - (now % SLICE_MS);
     if (instance === null || isRepeating) return;
     const { header, body } = job;
     const { bucket } = this.#tally(job.queue);
@@ -65,12 +80,43 @@ export class Recorder {
   }
 
   /** Call it when the backend has applied the verdict. */
-  count({ job }: HeldDelivery, { action }: Verdict): void {
-    const counts = totalsOf(this.#tally(job.queue).jobs, job.class);
-    if (action === 'succeed') counts.succeeded += 1;
-    else if (action === 'fail') counts.failed += 1;
-    else if (action === 'retry') counts.retried += 1;
-    else if (action === 'discard') counts.cancelled += 1;
+  count(delivery: HeldDelivery, verdict: Verdict): void {
+    const { action } = verdict;
+    this.hasNews = true;
+    RETRIED_STEPS.get(delivery)?.forEach((error) => this.#add(delivery, 'retried', error));
+    if (action === 'succeed') this.#add(delivery, 'succeeded');
+    else if (action === 'fail') this.#add(delivery, 'failed', verdict.error);
+    else if (action === 'retry') this.#add(delivery, 'retried', verdict.error);
+    else if (action === 'discard') this.#add(delivery, 'cancelled');
+    else if (action === 'postpone') this.#add(delivery, null, verdict.error);
+  }
+
+  #add({ job, definition }: HeldDelivery, outcome: keyof OutcomeCounts | null, thrown?: unknown): void {
+    const { bucket, jobs } = this.#tally(job.queue);
+    const counts = totalsOf(jobs, job.class);
+    if (outcome !== null) {
+      bucket[outcome] += 1;
+      counts[outcome] += 1;
+    }
+    if (thrown === undefined || counts.failed + counts.retried > SAMPLES_PER_SLICE) return;
+    const { name, message } = summaryOf(thrown, secretsOf(definition, job.args));
+    const error = formatErrorLine(name, message, 200);
+    const sample = {
+      id: job.id,
+      name: storable(job.class, 200),
+      queue: job.queue,
+      isTracked: job.body.track !== undefined,
+      error,
+      at: Date.now(),
+    };
+    this.#errors = latestErrors([...this.#errors, sample]);
+  }
+
+  /** For the worker's record, from which readers have the counts long before the next merge. */
+  report(): Unmerged {
+    this.hasNews = false;
+    const tallies = this.#unmerged.slice(0, MAX_REPORTED).map((each) => ({ ...each, jobs: [...each.jobs] }));
+    return { worker: this.worker, tallies, errors: this.#errors };
   }
 
   /**
@@ -80,7 +126,8 @@ export class Recorder {
   async sample(watched: readonly string[], running: readonly string[]): Promise<void> {
     const busy = new Set([...this.#open.keys(), ...this.#backlogged, ...running]);
     const idle = watched.filter((queue) => !busy.has(queue));
-    const minute = Math.floor(Date.now() / MINUTE_MS);
+    const now = Date.now();
+    const minute = Math.floor(now / MINUTE_MS);
     const queues = [...busy, ...idle.splice((this.#turn += 1) % idle.length, 1)];
     const turns = await Promise.all(queues.map((queue) => this.#takesTurn(queue, minute, busy.has(queue))));
     this.#backlogged.clear();
@@ -89,7 +136,7 @@ export class Recorder {
       const { ready, oldestReadySeconds } = await this.connection.backend.count(queue);
       if (ready > 0 && watched.includes(queue)) this.#backlogged.add(queue);
       if (ready === 0 && !busy.has(queue)) continue;
-      this.#minute = Math.max(this.#minute, minute);
+      this.#sliceAt = Math.max(this.#sliceAt, now - (now % SLICE_MS));
       Object.assign(this.#tally(queue).bucket, { depth: ready, oldest: oldestReadySeconds ?? undefined });
     }
   }
@@ -107,25 +154,29 @@ export class Recorder {
   /** Counts that could not be merged stay for the next call. Calls may overlap. */
   async merge(): Promise<void> {
     this.#open.clear();
-    const byRecord = new Map<string, Tally[]>();
-    for (const tally of this.#unmerged) {
-      const id = hourIdOf(tally.queue, Math.floor(tally.minute / 60));
-      byRecord.set(id, [...(byRecord.get(id) ?? []), tally]);
-    }
-    await Promise.all(
-      [...byRecord].map(async ([id, tallies]) => {
-        await this.hours.update(id, (stored) => merged(stored, this.worker, tallies));
-        this.#unmerged = this.#unmerged.filter((tally) => !tallies.includes(tally));
-      }),
-    );
+    const all = { worker: this.worker, tallies: this.#unmerged, errors: this.#errors };
+    const mergeQueue = async (queue: string): Promise<void> => {
+      const own = unmergedOf(queue, all);
+      const hours = [...new Set(own.tallies.map(({ at }) => hourOf(at)))];
+      await Promise.all([
+        ...hours.map((hour) =>
+          this.hours.update(hourIdOf(queue, hour), (stored) => mergedHour(stored, hour, own)),
+        ),
+        this.recent.update(queue, (stored) => mergedRecent(stored, own, Date.now())),
+      ]);
+      const sent = new Set([...own.tallies, ...own.errors]);
+      this.#unmerged = this.#unmerged.filter((each) => !sent.has(each));
+      this.#errors = this.#errors.filter((each) => !sent.has(each));
+    };
+    await Promise.all([...new Set(all.tallies.map(({ queue }) => queue))].map(mergeQueue));
   }
 
-  #tally(queue: string): Tally {
+  #tally(queue: string): OpenTally {
     const open = this.#open.get(queue);
-    if (open?.minute === this.#minute) return open;
-    const tally: Tally = {
+    if (open?.at === this.#sliceAt) return open;
+    const tally: OpenTally = {
       queue,
-      minute: this.#minute,
+      at: this.#sliceAt,
       serial: (this.#serial += 1),
       bucket: emptyBucket(),
       jobs: new Map(),
@@ -136,21 +187,7 @@ export class Recorder {
   }
 }
 
-/** It changes `stored`, which is parsed anew for each call. */
-function merged(stored: HourRecord | null, worker: string, tallies: readonly Tally[]): HourRecord {
-  const { minutes = {}, merged: marks = [] } = stored ?? {};
-  const jobs: JobTotals = new Map(stored?.jobs);
-  let last = marks.find(([name]) => name === worker)?.[1] ?? 0;
-  for (const tally of tallies) {
-    if (tally.serial <= last) continue;
-    last = tally.serial;
-    const bucket = (minutes[tally.minute % 60] ??= emptyBucket());
-    addBucket(bucket, tally.bucket);
-    for (const [name, counts] of tally.jobs) {
-      addOutcomes(bucket, counts);
-      addOutcomes(totalsOf(jobs, name), counts);
-    }
-  }
-  const others = marks.filter(([name]) => name !== worker).slice(-MAX_MERGE_MARKS);
-  return { ...stored, minutes, jobs: [...jobs], merged: [...others, [worker, last]] };
+export function unmergedOf(queue: string, { worker, tallies, errors }: Unmerged): Unmerged {
+  const isOwn = (each: Tally | ErrorSample): boolean => each.queue === queue;
+  return { worker, tallies: tallies.filter(isOwn), errors: errors.filter(isOwn) };
 }

@@ -5,6 +5,8 @@ import { VERSION } from '../../internal/version.generated.js';
 import { storable } from '../../queue/index.js';
 import type { Records, RecordType, RecordView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
+import { HOUR_MS, type Unmerged } from './metrics.js';
+import type { Recorder } from './recorder.js';
 
 export const WORKERS_GROUP = 'workers';
 export const TICK_MS = 1_000;
@@ -12,7 +14,9 @@ const BUSY_INTERVAL_MS = 5_000;
 const IDLE_INTERVAL_MS = 10_000;
 /** A worker is silent this long after its second missed report. */
 const GRACE_MS = 5_000;
-const KEPT_MS = 50_000;
+export const LISTED_MS = 50_000;
+/** The record of a killed worker explains its stalled jobs, so it stays this long, or while their leases last. */
+const KEPT_MS = 300_000;
 const MAX_RUNNING = 100;
 const MAX_JOB_NAMES = 500;
 
@@ -23,6 +27,7 @@ export interface RunningJobInfo {
   readonly queue: string;
   readonly attempts: number;
   readonly startedAt: Date;
+  readonly timeoutSeconds?: number | undefined;
 }
 
 /**
@@ -59,6 +64,8 @@ export interface WorkerInfo {
 export interface WorkerRecord extends Omit<WorkerInfo, 'id' | 'jobs' | 'startedAt' | 'seenAt'> {
   readonly startedAt: number;
   readonly jobs: readonly (Omit<RunningJobInfo, 'startedAt'> & { readonly startedAt: number })[];
+  readonly longestLeaseMs?: number;
+  readonly unmerged?: Unmerged;
 }
 
 export function workerRecordType(kind: string): RecordType<WorkerRecord> {
@@ -67,8 +74,8 @@ export function workerRecordType(kind: string): RecordType<WorkerRecord> {
     kind,
     prefix: 'worker:',
     schema: v.object({ name: v.string(), startedAt: v.number(), queues: list, jobs: list }),
-    storage: ({ startedAt }) => ({
-      expires: { inMs: KEPT_MS },
+    storage: ({ startedAt, longestLeaseMs = 0 }) => ({
+      expires: { inMs: KEPT_MS + Math.min(Math.ceil(longestLeaseMs), HOUR_MS) },
       listed: { group: WORKERS_GROUP, position: startedAt },
     }),
   };
@@ -80,9 +87,10 @@ export function workerInfoOf(
 ): WorkerInfo | null {
   if (value === null || record === null) return null;
   const intervalMs = value.running > 0 ? BUSY_INTERVAL_MS : IDLE_INTERVAL_MS;
+  const { unmerged: _, longestLeaseMs: __, ...shown } = value;
   return {
     id,
-    ...value,
+    ...shown,
     state: now - record.updatedAt > 2 * intervalMs + GRACE_MS ? 'silent' : value.state,
     jobs: value.jobs.map((job) => ({ ...job, startedAt: new Date(job.startedAt) })),
     startedAt: new Date(value.startedAt),
@@ -103,6 +111,7 @@ export class Heartbeat {
     private readonly records: Records<WorkerRecord>,
     private readonly id: string,
     private readonly worker: WorkerContext,
+    private readonly recorder: Recorder,
     private readonly appVersion: string | null = packageVersion(),
   ) {}
 
@@ -114,7 +123,9 @@ export class Heartbeat {
     const hasLongJob = running().some(({ durationMs }) => durationMs > TICK_MS / 2);
     const outline = [this.#state, options.concurrency, ...options.queues].join();
     const intervalMs =
-      running().length > 0 || this.#view.value?.running ? BUSY_INTERVAL_MS : IDLE_INTERVAL_MS;
+      running().length > 0 || this.#view.value?.running || this.recorder.hasNews
+        ? BUSY_INTERVAL_MS
+        : IDLE_INTERVAL_MS;
     const hasChanged = outline !== this.#written.outline || (hasLongJob && !this.#written.hasLongJob);
     try {
       if (this.#hasEnded || (!hasChanged && now - this.#written.at < intervalMs)) return;
@@ -139,12 +150,13 @@ export class Heartbeat {
 
   #record(): WorkerRecord {
     const { options, registry, running } = this.worker;
-    const jobs = running().map(({ job, durationMs }) => ({
+    const jobs = running().map(({ job, durationMs, definition }) => ({
       id: job.id,
       name: storable(job.class, 200),
       queue: job.queue,
       attempts: job.attempts,
       startedAt: Math.round(Date.now() - durationMs),
+      timeoutSeconds: definition?.timeoutSeconds ?? undefined,
     }));
     const names = registry.names();
     return {
@@ -166,6 +178,11 @@ export class Heartbeat {
       memoryBytes: process.memoryUsage.rss(),
       eventLoopDelayMs: Math.round(this.#delayMs),
       startedAt: this.#startedAt,
+      longestLeaseMs: running().reduce(
+        (ms, { lease }) => Math.max(ms, (lease?.endsAt ?? 0) - performance.now()),
+        0,
+      ),
+      unmerged: this.recorder.report(),
     };
   }
 }

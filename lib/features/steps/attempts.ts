@@ -7,7 +7,7 @@ import {
   UnserializableResultException,
 } from '../../contract/index.js';
 import { hasObservable, lastValueOf, type StepContext } from '../../jobs/index.js';
-import { storedResult } from '../../queue/index.js';
+import { RETRIED_STEPS, storedResult } from '../../queue/index.js';
 import { checkedDelay, delayAfter, readable } from '../../worker/delivery/verdict.js';
 import type { Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
@@ -204,6 +204,7 @@ async function afterError(
   );
   if (warning !== null) log.job('warn', 'job.backoff-refused', job, null, { warning });
   log.job('warn', 'job.step-threw', job, null, { ...fields, delaySeconds });
+  RETRIED_STEPS.set(session.delivery, [...(RETRIED_STEPS.get(session.delivery) ?? []), outcome.error]);
   return {
     ...step,
     attempts,

@@ -3,4 +3,4 @@ export * from './step-runs.js';
 export * from './steps-admin.js';
 export * from './steps.js';
 export { STOPPED_PREFIX } from './stopped-jobs.js';
-export { describeWait } from './timeline.js';
+export { describeWait, stepStatusOf } from './timeline.js';

@@ -161,5 +161,5 @@ export async function describeParked(
   const admin = new StepsAdmin(connection.feature(Steps));
   const counts = await Promise.all(queues.map((queue) => admin.count(queue).catch(() => 0)));
   const total = counts.reduce((sum, count) => sum + count, 0);
-  return total === 0 ? '' : `, and ${isFiltered ? 'up to ' : ''}${formatJobs(total)} waiting between steps`;
+  return total === 0 ? '' : `, and ${isFiltered ? 'up to ' : ''}${formatJobs(total, 'parked')}`;
 }

@@ -1,4 +1,5 @@
 import type { StepStatus, StepTimeline } from '../../contract/index.js';
+import { formatWhen } from '../../internal/format.js';
 import { claimLeftMs, isFinished, isUndoing, type StatusView } from '../tracking/index.js';
 import type { Journal } from './journal.js';
 import type { Run } from './run-record.js';
@@ -76,7 +77,7 @@ export function timelineOf(status: StatusView, journal: Journal, run: Run | null
 /** Says what a step waits for, as a sentence for an operator. */
 export function describeWait({ name, type, until, signals, childId, attempts }: StepStatus): string {
   const step = `The ${type === 'undo' ? 'undo of the ' : ''}step "${name}"`;
-  const time = until === null ? '' : ` until ${until.toISOString()}`;
+  const time = until === null ? '' : ` (${type === 'signal' ? 'timeout' : 'due'} ${formatWhen(until)})`;
   if (type === 'sleep') return `${step} sleeps${time}.`;
   if (type === 'job') return `${step} waits for the job ${childId}.`;
   if (type === 'signal') return `${step} waits for the signal "${signals.join('" or "')}"${time}.`;

@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import type { JobBody, WireObject } from '../../contract/index.js';
-import { type JobDefinition, secretsOf } from '../../jobs/index.js';
+import { hasSensitiveArgs, type JobDefinition, secretsOf } from '../../jobs/index.js';
 import { displayed, redactor, storable } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import {
@@ -130,11 +130,7 @@ export function withoutSecrets(
   args: () => WireObject,
 ): JobRecord {
   const { group, metadata } = record;
-  if (
-    (group ?? metadata) === undefined ||
-    !definition?.args.some((plan) => plan.sensitive || plan.sensitiveFields || plan.parts)
-  )
-    return record;
+  if ((group ?? metadata) === undefined || !definition || !hasSensitiveArgs(definition)) return record;
   const redact = redactor(secretsOf(definition, args()));
   return {
     ...record,

@@ -73,7 +73,7 @@ const WORKER_MESSAGES = {
   'worker.not-started': 'The worker could not start',
   'worker.close-failed': 'A shutdown hook threw',
   'worker.defect': 'An internal or configuration error is stopping the worker',
-  'worker.observer-failed': 'A listener or hook threw',
+  'worker.observer-failed': 'A listener, a hook or a background task failed',
   'worker.observable-ignored': 'An Observable was ignored',
 } as const;
 

@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest';
 import { ConnectionFailed } from '../../../lib/index.js';
 import { deferred, waitFor } from '../../support/eventually.js';
 import { FeatureFixture, memoryServers } from '../../support/feature-fixture.js';
-import { useVirtualTime } from '../../support/time.js';
+import { passInSteps, useVirtualTime } from '../../support/time.js';
 import { newJob, openClient, range } from '../../support/worker/client.js';
 
 useVirtualTime();
@@ -101,7 +101,7 @@ test('a wait counts from the due time, and only for the first attempt', async ()
   const worker = await client.workers.start({ queues: [Job.queue, Late.queue] });
   await client.queue.chain([new Job({ n: 4 }), { job: new Job({ n: 5 }), delaySeconds: 60 }]);
   await push(Job, [9]);
-  await pass(70);
+  await passInSteps(70);
   await client.admin.failed.retryAll();
   await pass(1);
   await worker.stop();

@@ -1,0 +1,145 @@
+// Finds failing jobs. The stored jobs show an incident for as long as it lasts, and the history tells it from stray failures.
+import { problem, warning } from '../../contract/findings.js';
+import type { QueueCounts } from '../../contract/index.js';
+import { type OutcomeCounts, type QueueMetrics, RECENT_MS } from '../../features/monitoring/index.js';
+import { isNamedLikeOutbox } from '../../features/outbox/index.js';
+import { formatCount, formatErrorLine, formatJobs, secondsSince } from '../../internal/format.js';
+import { truncateText } from '../../queue/truncate.js';
+import { firstJobs, isRetrying, type JobSummary, NOT_REBUILT } from '../inspect/index.js';
+import { aboutJobs, type HealthFinding, type Scope } from './finding.js';
+
+const RECENT_MINUTES = RECENT_MS / 60_000;
+/** Fewer failures count only if no job of their name succeeds. */
+const MIN_FAILURES = 3;
+/** A job name that fails less often than this is healthy. */
+const MIN_SHARE = 0.05;
+/** A worker tries every 30 seconds to rebuild a postponed job. */
+const POSTPONED_MS = 60_000;
+
+const DEPLOY = 'deploy workers that have the class, or give the renamed class its old name in `aliases`';
+const FIX = 'fix the cause or roll back the last deploy, and then retry or delete the failed jobs';
+
+export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
+  const { connection } = scope;
+  const histories = (await scope.fleet()) ? await scope.lastHour() : [];
+  const findings: HealthFinding[] = [];
+  for (const [queue, counts] of await scope.counts()) {
+    if (isNamedLikeOutbox(queue)) continue;
+    const history = histories.find((each) => each.queue === queue);
+    const states = (['failed', 'delayed', 'parked'] as const).filter((state) => counts[state] !== 0);
+    const jobs = await firstJobs(
+      connection,
+      queue,
+      counts.parked ? states : states.filter((state) => state !== 'parked'),
+    );
+    const isUnknown = ({ error }: JobSummary): boolean => error?.name === NOT_REBUILT.name;
+    const postponed = history?.errors?.find(
+      ({ error, at }) =>
+        counts.delayed !== 0 && error.startsWith(NOT_REBUILT.name) && Date.now() - at < POSTPONED_MS,
+    );
+    const unknown = jobs.find((job) => isUnknown(job) && isRetrying(job)) ?? postponed;
+    if (unknown)
+      findings.push({
+        ...problem(
+          `queue ${queue}`,
+          `has jobs named ${nameOf(unknown.name)}, whose class its workers lack or cannot rebuild`,
+          DEPLOY,
+        ),
+        ...aboutJobs(connection, 'unknown-class', queue, 'retrying'),
+      });
+    const failing = failingIn(
+      scope,
+      queue,
+      counts,
+      jobs.filter((job) => !isUnknown(job) || !isRetrying(job)),
+      history,
+    );
+    if (failing) findings.push(failing);
+  }
+  return findings;
+}
+
+const nameOf = (name: string | null): string => truncateText(name ?? '(malformed)', 120);
+
+function failingIn(
+  { connection }: Scope,
+  queue: string,
+  counts: QueueCounts,
+  jobs: readonly JobSummary[],
+  history: QueueMetrics | undefined,
+): HealthFinding | null {
+  const names = [...new Set(jobs.map(({ name }) => name))];
+  const [worst = []] = names
+    .map((name) => failuresOf(name, jobs, history))
+    .sort((a, b) => b.length - a.length);
+  const [job] = worst;
+  const rate = history && failureRate(history);
+  // Reading a broker's failed jobs would requeue them, so only their number is known.
+  const isUnread = connection.backend.capabilities.failedJobs !== 'yes' && !history?.total.succeeded;
+  const unread =
+    isUnread &&
+    Number(counts.failed) >= MIN_FAILURES &&
+    `it has ${formatJobs(Number(counts.failed), 'failed')}`;
+  const stored =
+    job &&
+    `at least ${formatJobs(worst.length)} named ${nameOf(job.name)} failed ${worst.some(isRetrying) ? 'an attempt' : 'permanently'}`;
+  const message = rate?.message ?? stored ?? unread;
+  if (!message) return null;
+  const sample = history?.errors?.find(({ name }) => name === (job?.name ?? rate?.name ?? name));
+  const hasFailed = job ? !isRetrying(job) : counts.failed !== 0 && !history?.total.retried;
+  return {
+    ...(rate?.isTotal ? problem : warning)(`queue ${queue}`, `is failing: ${message}`, FIX),
+    ...aboutJobs(connection, 'failing', queue, hasFailed ? 'failed' : 'retrying'),
+    example: job?.error
+      ? { id: job.id, error: formatErrorLine(job.error.name, job.error.message, 200) }
+      : sample && { id: sample.id, error: sample.error },
+  };
+}
+
+/** Returns the failed and retrying jobs of one name, unless they are stray ones. A failure counts for longer while nothing succeeds. */
+function failuresOf(
+  name: string | null,
+  jobs: readonly JobSummary[],
+  history: QueueMetrics | undefined,
+): JobSummary[] {
+  const { succeeded, failures } = sumOf(history?.jobs.filter((each) => each.name === name) ?? []);
+  const maxAgeSeconds = succeeded > 0 ? 3_600 : 86_400;
+  const found = jobs.filter(
+    (job) =>
+      job.name === name && (job.finishedAt ? secondsSince(job.finishedAt) < maxAgeSeconds : isRetrying(job)),
+  );
+  const count = Math.max(found.length, failures, ...found.filter(isRetrying).map(({ attempts }) => attempts));
+  if (history?.monitoredSince && succeeded === 0 && !found.every(isRetrying)) return found;
+  return count >= MIN_FAILURES && count / (count + succeeded) >= MIN_SHARE ? found : [];
+}
+
+/** Describes a share of failures that has risen or is high. One job name can also fail among many that succeed. */
+function failureRate({
+  points,
+  jobs,
+  errors = [],
+}: QueueMetrics): { message: string; isTotal: boolean; name?: string } | null {
+  const [before, now] = [sumOf(points.slice(0, -RECENT_MINUTES)), sumOf(points.slice(-RECENT_MINUTES))];
+  if (now.failures < 5) return null;
+  if (now.share >= Math.min(0.5, Math.max(MIN_SHARE, 2 * before.share)))
+    return {
+      message: `${formatCount(now.failures)} attempts failed and ${formatJobs(now.succeeded)} succeeded in the last ${RECENT_MINUTES} minutes`,
+      isTotal:
+        sumOf(points.filter((point) => point.succeeded + point.failed + point.retried > 0).slice(-2))
+          .succeeded === 0,
+    };
+  const { name } =
+    errors.find((sample) => {
+      const { failures, share } = sumOf(jobs.filter((each) => each.name === sample.name));
+      return Date.now() - sample.at < RECENT_MS && failures >= 5 && share > 0.5;
+    }) ?? {};
+  return name === undefined
+    ? null
+    : { message: `most attempts of ${nameOf(name)} fail`, isTotal: false, name };
+}
+
+function sumOf(all: readonly OutcomeCounts[]): Record<'failures' | 'succeeded' | 'share', number> {
+  const failures = all.reduce((sum, { failed, retried }) => sum + failed + retried, 0);
+  const succeeded = all.reduce((sum, each) => sum + each.succeeded, 0);
+  return { failures, succeeded, share: failures / (failures + succeeded || 1) };
+}

@@ -1,0 +1,294 @@
+// Finds the work that is stuck outside the queues: in schedules, batches, steps, debounces and the outbox.
+import { ok, problem, warning } from '../../contract/findings.js';
+import type { Finding } from '../../contract/index.js';
+import { BatchList, type BatchStatus } from '../../features/batches/index.js';
+import { DEBOUNCE } from '../../features/debounce/index.js';
+import { LONGEST_RELAY_PAUSE_MS, type Outbox, outboxOf } from '../../features/outbox/index.js';
+import { timingWarnings } from '../../features/schedules/index.js';
+import { Steps, StepsAdmin } from '../../features/steps/index.js';
+import {
+  formatAge,
+  formatCount,
+  formatErrorLine,
+  formatJobs,
+  formatWhen,
+  secondsSince,
+} from '../../internal/format.js';
+import { sleep } from '../../internal/time.js';
+import { debounceRecords, describeOwed, owingJobs } from '../inspect/index.js';
+import type { Queue } from '../queue.js';
+import { QueueSchedules, type Schedule } from '../queue-schedules.js';
+import { aboutJobs, commandFor, type HealthFinding, linkTo, type Scope } from './finding.js';
+
+/** How many schedules, owing jobs and batches of each state are read. */
+const MAX_CHECKED = 1_000;
+/** How many parked jobs of a queue are read, and how many debounced jobs. */
+const MAX_WAITING = 200;
+const MAX_BATCH_FINDINGS = 10;
+/** A failed batch needs attention for this long. */
+const FAILED_SECONDS = 86_400;
+/** A parked job gets a warning once it has waited for this share of the time that it had left. */
+const NEAR_DEADLINE = 0.9;
+
+const START_WORKER = 'start a worker of this version for the connection';
+
+function checked(topic: string, message: string, count: number): HealthFinding[] {
+  const extent = `${count < MAX_CHECKED ? '' : 'the first '}${formatCount(count)} checked`;
+  return count === 0 ? [] : [{ ...ok(topic, `${message} (${extent})`), cause: 'checked' }];
+}
+
+export async function checkSchedules(scope: Scope): Promise<HealthFinding[]> {
+  const { schedules } = await new QueueSchedules({ connection: scope.connection } as Queue).list({
+    limit: MAX_CHECKED,
+  });
+  const findings = schedules.flatMap((schedule) => scheduleFindings(scope, schedule));
+  return findings.length > 0
+    ? findings
+    : checked('schedules', 'no schedule is failing, blocked or overdue', schedules.length);
+}
+
+function scheduleFindings({ connection, waitedSeconds }: Scope, schedule: Schedule): HealthFinding[] {
+  const { name, queue, error, nextRunAt, blocked, recentRuns = [] } = schedule;
+  const topic = `schedule ${name}`;
+  const about = (cause: string, finding: Finding, id?: string | null): HealthFinding => ({
+    ...finding,
+    cause: `schedule-${cause}`,
+    queue: queue ?? undefined,
+    link: id ? linkTo(connection, 'job', { id }) : linkTo(connection, 'schedules', { name }),
+  });
+  const remove = `run ${commandFor(connection, 'schedules remove', { name })}`;
+  if (schedule.retired)
+    return [
+      about(
+        'retired',
+        ok(topic, 'is retired, because no worker declares it any more', `to remove it, ${remove}`),
+      ),
+    ];
+  if (error !== null)
+    return [
+      {
+        ...about(
+          'error',
+          problem(topic, 'could not push its job.', 'see Failures in docs/guides/schedules.md'),
+        ),
+        detail: error,
+      },
+    ];
+  const findings: HealthFinding[] = [];
+  if (nextRunAt && secondsSince(nextRunAt) > waitedSeconds) {
+    const message = `was due ${formatWhen(nextRunAt)}, and no worker has fired it`;
+    findings.push(about('overdue', warning(topic, message, `start a worker that has it, or ${remove}`)));
+  }
+  // A job that is only a little slower than its schedule is what `overlap` is for.
+  if (blocked && secondsSince(blocked.since) >= waitedSeconds * (blocked.skipped > 2 ? 0.5 : 5)) {
+    const message = `is blocked by a job that has not finished. It has skipped ${formatCount(blocked.skipped)} of its due times, the first ${formatWhen(blocked.since)}`;
+    const fix = 'see why that job runs or waits, and cancel it if it hangs';
+    findings.push(about('blocked', warning(topic, message, fix), blocked.jobId));
+  }
+  const ended = recentRuns.filter(({ state }) => state === 'failed' || state === 'succeeded');
+  const [last] = ended;
+  if (!schedule.paused && last?.state === 'failed') {
+    const success = ended.findIndex(({ state }) => state === 'succeeded');
+    const count = success < 0 ? ended.length : success;
+    const message = `is failing: its last ${count === 1 ? 'job' : formatJobs(count)} failed`;
+    findings.push({
+      ...about(
+        'failing',
+        (count > 1 ? problem : warning)(topic, message, 'fix the cause, and then retry the job'),
+        last.id,
+      ),
+      ...(last.error && {
+        example: { id: last.id, error: formatErrorLine(last.error.name, last.error.message, 200) },
+      }),
+    });
+  }
+  return [
+    ...findings,
+    ...timingWarnings(schedule).map((text) => about('timing', warning(topic, text, 'change its timing'))),
+  ];
+}
+
+export async function checkBatches(scope: Scope): Promise<HealthFinding[]> {
+  const list = new BatchList(scope.connection);
+  // A batch is listed as running until a worker has handled its deadline, but its status already says that it has failed.
+  const running = (await list.list({ state: 'running', limit: MAX_CHECKED })).batches;
+  const failed = (await list.list({ state: 'failed', limit: MAX_CHECKED })).batches;
+  const findings = [...running, ...failed].flatMap(
+    (batch) => batchFinding(scope, batch, running.includes(batch)) ?? [],
+  );
+  const unlisted = findings.splice(MAX_BATCH_FINDINGS);
+  if (unlisted.length > 0) {
+    const level = unlisted.some((each) => each.level === 'problem') ? problem : warning;
+    findings.push({
+      ...level(
+        'batches',
+        `include ${formatCount(unlisted.length)} more that have failed or are overdue`,
+        'retry, cancel or remove them',
+      ),
+      cause: 'batch-failed',
+      link: linkTo(scope.connection, 'batches', { state: 'failed' }),
+    });
+  }
+  return findings.length > 0
+    ? findings
+    : checked('batches', 'no batch has failed or is overdue', running.length);
+}
+
+function batchFinding(
+  { connection, waitedSeconds }: Scope,
+  batch: BatchStatus,
+  isListedAsRunning: boolean,
+): HealthFinding | null {
+  const { id, name, kind, reason, sealed, pending, failed, skipped, deadlineAt, finishedAt } = batch;
+  const topic = `${kind} ${name ?? id}`;
+  if (reason === 'deadline' || reason === 'never-sealed') {
+    const message = `passed its deadline ${formatWhen(deadlineAt)} and ${sealed ? `has ${formatJobs(pending)} pending` : 'was never sealed'}`;
+    const fix = `${sealed ? 'check that the queues of its jobs have workers' : 'call seal()'}, or run ${commandFor(connection, 'batch cancel', { id })}`;
+    const finding =
+      isListedAsRunning && secondsSince(deadlineAt) >= waitedSeconds
+        ? problem(
+            topic,
+            `${message}, and no worker has noticed`,
+            `${START_WORKER}, which pushes its callbacks`,
+          )
+        : warning(topic, message, fix);
+    return { ...finding, cause: 'batch-overdue', link: linkTo(connection, 'batch', { id }) };
+  }
+  if (failed === 0 || (finishedAt && secondsSince(finishedAt) > FAILED_SECONDS)) return null;
+  const message = `has ${formatJobs(failed, 'failed')}${skipped > 0 ? `, and has skipped ${formatCount(skipped)} more` : ''}`;
+  return {
+    ...warning(
+      topic,
+      message,
+      `fix the cause, and then run ${commandFor(connection, 'batch retry', { id })}`,
+    ),
+    cause: 'batch-failed',
+    link: linkTo(connection, 'batch', { id, state: 'failed' }),
+  };
+}
+
+export async function checkUndos({ connection, named }: Scope): Promise<HealthFinding[]> {
+  const all = await owingJobs(new StepsAdmin(connection.feature(Steps)), named ? Infinity : MAX_CHECKED);
+  const jobs = all.filter(({ queue }) => named?.includes(queue) ?? true);
+  const oldest = new Map(jobs.toReversed().map((job) => [job.queue, job]));
+  return [...oldest.values()].map(({ id, name, queue, undos }) => {
+    const count = `${all.length < MAX_CHECKED ? '' : 'at least '}${formatJobs(jobs.filter((job) => job.queue === queue).length)}`;
+    const fix = `fix the cause, and run ${commandFor(connection, 'job undo', { id })} (it cancels a failed job). Or undo the step by hand, and use \`job forget-steps\``;
+    const message = `of ${count} in "${queue}" cannot be undone. ${name} owes the undo of ${describeOwed(undos)}`;
+    return {
+      ...problem('steps', message, fix),
+      cause: 'undo-owed',
+      queue,
+      link: linkTo(connection, 'owing'),
+    };
+  });
+}
+
+/** Finds the parked jobs that the backend rejects or no worker wakes, and those that are about to miss their deadline. */
+export async function checkSteps({ connection, named, waitedSeconds }: Scope): Promise<HealthFinding[]> {
+  const steps = connection.feature(Steps);
+  const findings: HealthFinding[] = [];
+  for (const queue of named ?? (await steps.parking.queues())) {
+    const { jobs, cursor } = await new StepsAdmin(steps).waiting({ queue, limit: MAX_WAITING });
+    const add = (cause: string, level: typeof problem, count: number, text: string, fix: string): void => {
+      const message = `of ${cursor === null ? '' : 'at least '}${formatJobs(count, 'parked')} in "${queue}" ${text}`;
+      if (count > 0)
+        findings.push({ ...level('steps', message, fix), ...aboutJobs(connection, cause, queue, 'parked') });
+    };
+    const rejected = jobs.filter(({ rejection }) => rejection);
+    const late = jobs.filter(
+      ({ waitingFor, deadline }) => secondsSince(waitingFor[0]?.until ?? deadline) > waitedSeconds,
+    );
+    const ending = jobs.filter(
+      ({ waitingFor, since, deadline }) =>
+        !waitingFor[0]?.until && Date.now() - +since > (+deadline - +since) * NEAR_DEADLINE,
+    );
+    add(
+      'rejected',
+      problem,
+      rejected.length,
+      `are due, but the backend rejects them: ${rejected[0]?.rejection}`,
+      'fix the cause. Workers keep trying',
+    );
+    add('no-worker', problem, late.length, 'are due, but no worker continues them', START_WORKER);
+    if (late.length === 0)
+      add(
+        'near-deadline',
+        warning,
+        ending.length,
+        'will soon fail at the deadline',
+        'see what they wait for',
+      );
+  }
+  return findings;
+}
+
+export async function checkDebounces({ connection, named, waitedSeconds }: Scope): Promise<HealthFinding[]> {
+  const { views } = await debounceRecords(connection).list(DEBOUNCE, MAX_WAITING);
+  const queues = views.flatMap(({ value, now }) =>
+    value?.waiting && now - value.waiting.dueAt > waitedSeconds * 1_000 ? value.waiting.template.queue : [],
+  );
+  return [...new Set(queues.filter((queue) => named?.includes(queue) ?? true))].map((queue) => ({
+    ...problem(`queue ${queue}`, 'has debounced jobs that are due, but no worker pushes them', START_WORKER),
+    ...aboutJobs(connection, 'no-worker', queue, 'delayed'),
+  }));
+}
+
+/** Finds an outbox that nothing relays, and jobs that its target rejected. */
+export async function checkOutbox({
+  connection,
+  waitedSeconds,
+  observeSeconds,
+}: Pick<Scope, 'connection' | 'waitedSeconds' | 'observeSeconds'>): Promise<HealthFinding[]> {
+  const outbox = outboxOf(connection);
+  if (outbox === null) return [];
+  const { name, queue, backend } = outbox;
+  const findings: HealthFinding[] = [];
+  const add = (level: typeof problem, message: string, fix: string, state = 'ready'): number =>
+    findings.push({
+      ...level('outbox', message, fix),
+      cause: 'outbox',
+      link: linkTo(outbox, 'queue', { queue, state }),
+    });
+  await backend.connect();
+  const { ready, failed, oldestReadySeconds, paused } = await outbox.counts();
+  const backlog = `has ${formatJobs(ready, 'ready')}`;
+  if (paused)
+    add(warning, `is paused, and ${backlog}`, `to resume it, run ${commandFor(outbox, 'resume', { queue })}`);
+  else if (oldestReadySeconds !== null && oldestReadySeconds >= waitedSeconds) {
+    const late = `${backlog}, the oldest for ${formatAge(oldestReadySeconds)}`;
+    if (await isRelayed(outbox, observeSeconds))
+      add(
+        warning,
+        `${late}, because its relays are failing or behind`,
+        `look for outbox.failing in the logs of the workers of "${connection.name}"`,
+      );
+    else
+      add(
+        problem,
+        `${late}, and no worker is relaying them`,
+        `start a worker that has the outbox option: node dist/worker --connection=${connection.name}`,
+      );
+  }
+  if (failed)
+    add(
+      warning,
+      `has ${formatJobs(failed)} that "${connection.name}" rejected`,
+      'fix the cause, and then retry them',
+      'failed',
+    );
+  return findings.length > 0
+    ? findings
+    : [{ ...ok('outbox', `is on the connection "${name}", and ${backlog}`), cause: 'checked' }];
+}
+
+/** Relays do not register anywhere, but each try changes the first row, even if it fails. */
+async function isRelayed({ backend, queue }: Outbox, observeSeconds: number): Promise<boolean> {
+  const firstRow = async () => (await backend.listJobs({ queue, state: 'ready', limit: 1 })).jobs[0];
+  const before = await firstRow();
+  if ((await backend.count(queue)).reserved) return true;
+  // If the row was tried before, its relay may be pausing.
+  await sleep(observeSeconds * 1_000 + (before?.header?.serial ? LONGEST_RELAY_PAUSE_MS : 0));
+  const after = await firstRow();
+  return after?.id !== before?.id || after?.header?.serial !== before?.header?.serial;
+}

@@ -1,0 +1,142 @@
+// Finds backlogs, hung jobs and dead workers.
+import { ok, problem, warning } from '../../contract/findings.js';
+import {
+  type Fleet,
+  Monitoring,
+  type RunningJobInfo,
+  type WorkerInfo,
+} from '../../features/monitoring/index.js';
+import { formatAge, formatJobs, formatWhen, secondsSince } from '../../internal/format.js';
+import { sleep } from '../../internal/time.js';
+import { diagnose, firstJobs, isStalled, watches, workersOf } from '../inspect/index.js';
+import { aboutJobs, type HealthFinding, linkTo, type Scope } from './finding.js';
+
+/** A job that holds up no other may run this many times as long before it counts as hung. */
+const LONE_FACTOR = 5;
+/** A worker reports a long job within this time. */
+const REPORT_MS = 2_000;
+
+const UNMONITORED = ' Dead workers and hung jobs were not checked, because `monitoring` is off.';
+const NO_STORE = ' Neither were schedules, batches and steps, because no `stateStore` is set here.';
+const UNHANG = 'cancel the jobs or restart their workers, and give the job class `timeoutSeconds`';
+const REVIVE = 'check whether it has crashed, has a blocked event loop or cannot reach the state store';
+
+export async function checkBacklogs(scope: Scope): Promise<HealthFinding[]> {
+  const { connection, waitedSeconds, observeSeconds } = scope;
+  const counts = await scope.counts();
+  const queues = [...counts].filter(([, { ready, paused }]) => ready > 0 || paused).map(([queue]) => queue);
+  const backlogs = await diagnose(connection, { queues, waitedSeconds, observeSeconds });
+  // Another check reports an outage of the state store.
+  const fleet = await scope.fleet().catch(() => undefined);
+  const workers = fleet?.workers.filter(({ state }) => state !== 'silent') ?? [];
+  const histories = workers.length > 0 ? await scope.lastHour() : [];
+  const usualMs = new Map(histories.map(({ queue, total }) => [queue, total.runMs?.p99]));
+  const isOverdue = ({ queue, startedAt }: RunningJobInfo, factor = 1): boolean =>
+    secondsSince(startedAt) >= factor * Math.max(waitedSeconds, (2 * (usualMs.get(queue) ?? 0)) / 1_000);
+  const running = workers.flatMap(({ jobs }) => jobs);
+  const findings: HealthFinding[] = [];
+  for (const [queue, { ready }] of counts) {
+    const backlog = backlogs.find((each) => each.queue === queue);
+    const holders = backlog?.cause === 'workers-busy' ? slotHolders(queue, workers) : [];
+    if (holders.length > 0 && holders.every((job) => isOverdue(job))) {
+      findings.push({
+        ...hung(scope, queue, holders, `${formatJobs(ready, 'ready')}, but all its slots are held by `),
+        level: 'problem',
+      });
+      continue;
+    }
+    const overdue = running.filter(
+      (job) =>
+        job.queue === queue &&
+        secondsSince(job.startedAt) > (job.timeoutSeconds ?? 0) &&
+        isOverdue(job, backlog ? 1 : LONE_FACTOR),
+    );
+    if (overdue.length > 0) findings.push(hung(scope, queue, overdue));
+    if (backlog)
+      findings.push({
+        ...backlog,
+        ...aboutJobs(connection, backlog.cause, queue, ready > 0 ? 'ready' : 'delayed'),
+      });
+  }
+  const message = `are not stuck (${counts.size} checked).${fleet === null ? UNMONITORED : ''}${connection.hasStateStore ? '' : NO_STORE}`;
+  return findings.length > 0
+    ? findings
+    : [{ ...ok('queues', message), cause: fleet === null ? 'partly-checked' : 'checked' }];
+}
+
+function hung(
+  { connection }: Scope,
+  queue: string,
+  jobs: readonly RunningJobInfo[],
+  prefix = '',
+): HealthFinding {
+  const age = formatAge(Math.min(...jobs.map(({ startedAt }) => secondsSince(startedAt))));
+  const areListed = connection.backend.capabilities.browse && jobs.every((job) => job.queue === queue);
+  return {
+    ...warning(
+      `queue ${queue}`,
+      `has ${prefix}${formatJobs(jobs.length)} that may be hung, after running for ${age} or more`,
+      UNHANG,
+    ),
+    ...aboutJobs(connection, 'hung', queue, 'running'),
+    ...(!areListed && { link: linkTo(connection, 'workers') }),
+  };
+}
+
+/** Returns the jobs whose end would free a slot for the queue. */
+function slotHolders(queue: string, workers: readonly WorkerInfo[]): RunningJobInfo[] {
+  return workersOf(queue, workers).flatMap(({ queues, jobs }) =>
+    queues.some(({ name, slots, running }) => name === queue && running >= slots)
+      ? jobs.filter((job) => job.queue === queue)
+      : jobs,
+  );
+}
+
+export async function checkWorkers(scope: Scope): Promise<HealthFinding[]> {
+  const { connection, named } = scope;
+  const fleet = await scope.fleet();
+  if (!fleet?.silent.length) return [];
+  const suspects = [...(await scope.counts())].filter(
+    ([queue, { reserved }]) => reserved !== 0 && fleet.silent.some((worker) => watches(worker, queue)),
+  );
+  const findings = (await Promise.all(suspects.map(([queue]) => stalledIn(scope, queue, fleet)))).flat();
+  const silent = fleet.silent
+    .filter((worker) => named?.some((queue) => watches(worker, queue)) ?? true)
+    .sort((a, b) => Number(b.seenAt) - Number(a.seenAt));
+  const [last] = silent;
+  // One crash is history once the worker has left the list, but several may be a crash loop.
+  if (!last || (silent.length < 3 && !fleet.workers.includes(last))) return findings;
+  const others = silent.length > 1 ? `, and so did ${silent.length - 1} more before it` : '';
+  const message = `stopped reporting ${formatWhen(last.seenAt)}${others}`;
+  return [
+    ...findings,
+    {
+      ...warning(`worker ${last.name}`, message, REVIVE),
+      cause: 'silent-worker',
+      link: linkTo(connection, 'workers'),
+    },
+  ];
+}
+
+async function stalledIn({ connection }: Scope, queue: string, fleet: Fleet): Promise<HealthFinding[]> {
+  const isIdle = ({ workers }: Fleet): boolean =>
+    workers.every((worker) => worker.state === 'silent' || worker.running === 0 || !watches(worker, queue));
+  const running = await firstJobs(connection, queue, ['running']);
+  let stalled = running.filter((job) => isStalled(job, fleet));
+  // A job that kills its worker at once was never reported. It stays reserved while the live workers are idle.
+  if (stalled.length === 0 && running.length > 0 && isIdle(fleet)) {
+    await sleep(REPORT_MS);
+    const later = isIdle(await connection.feature(Monitoring).fleet())
+      ? await firstJobs(connection, queue, ['running'])
+      : [];
+    stalled = later.filter(({ id, attempts }) =>
+      running.some((job) => job.id === id && job.attempts === attempts),
+    );
+  }
+  if (stalled.length === 0) return [];
+  const message = `has at least ${formatJobs(stalled.length, 'stalled')}, whose worker has stopped reporting`;
+  const fix = `${REVIVE}. A stalled job is redelivered when its lease ends`;
+  return [
+    { ...warning(`queue ${queue}`, message, fix), ...aboutJobs(connection, 'stalled', queue, 'running') },
+  ];
+}

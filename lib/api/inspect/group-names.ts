@@ -1,0 +1,39 @@
+import { createHash } from 'node:crypto';
+import { canBrowse } from '../../contract/index.js';
+import { hasSensitiveArgs, REDACTED } from '../../jobs/index.js';
+import { jobIn, type QueueConnection } from '../../queue/index.js';
+import { Summarizer } from './job-summary.js';
+
+const SAMPLE_SIZE = 50;
+
+/**
+ * Returns a function that gives the name of a group as it may be shown. A backend lists groups without their jobs, so the
+ * first jobs of the queue must tell whether a name is a sensitive argument. A hidden name gets a fingerprint.
+ */
+export async function groupLabels(
+  { backend, registry }: QueueConnection,
+  queue: string,
+): Promise<(group: string) => string> {
+  const classes = registry?.().definitions().filter(hasSensitiveArgs) ?? [];
+  if (classes.length === 0 || !canBrowse(backend)) return (group) => group;
+  const unseen = new Set(
+    classes.filter((each) => each.group && each.queue === queue).map(({ name }) => name),
+  );
+  const isSecret = new Map<string, boolean>();
+  for (const state of ['ready', 'delayed', 'reserved'] as const)
+    for (const stored of (await backend.listJobs({ queue, state, limit: SAMPLE_SIZE })).jobs) {
+      const { group, class: name = '', args } = jobIn(stored)?.body ?? {};
+      if (group === undefined) continue;
+      unseen.delete(name);
+      isSecret.set(
+        group,
+        isSecret.get(group) || new Summarizer(registry).redactorOf(name, args)(group) !== group,
+      );
+    }
+  const hidesOthers = unseen.size > 0 || [...isSecret.values()].includes(true);
+  return (group) => ((isSecret.get(group) ?? hidesOthers) ? hiddenName(group) : group);
+}
+
+export function hiddenName(group: string): string {
+  return `${REDACTED} ${createHash('sha256').update(group).digest('hex').slice(0, 8)}`;
+}

@@ -1,0 +1,273 @@
+// Stages incidents in virtual time. Each must be on the overview, with a link that leads to one of its jobs.
+import { expect, test } from 'vitest';
+import { Dashboard } from '../../../lib/dashboard/handler.js';
+import { dashboardSettings } from '../../../lib/dashboard/options.js';
+import { DeclaredSchedule, Scheduler } from '../../../lib/features/schedules/index.js';
+import { ConnectionFailed, defineJob } from '../../../lib/index.js';
+import { memoryServers } from '../../support/feature-fixture.js';
+import { owingJob } from '../../support/stuck-steps.js';
+import { passInSteps, useVirtualTime } from '../../support/time.js';
+import { range } from '../../support/worker/client.js';
+import { LabelledJob } from '../../support/worker/worker-fixture.js';
+import { BROKER, Order, Site } from '../steps/support.js';
+
+useVirtualTime();
+
+const RETRIES = { maxAttempts: 10, backoff: 7_200 };
+const pass = (seconds) => passInSteps(seconds, Math.max(5, seconds / 2));
+const never = () => new Promise(() => undefined);
+
+/** A job's label says what it does: it fails, hangs, or runs for that many seconds. */
+function act(label) {
+  if (label === 'fail') throw new Error('connect ETIMEDOUT for s3cret');
+  return label === 'hang' ? never() : Number(label) && new Promise((end) => setTimeout(end, label * 1_000));
+}
+
+async function stage({ monitoring = true, capabilities = {} } = {}) {
+  const servers = await memoryServers();
+  Object.assign(servers.jobs, { capabilities: { ...servers.jobs.capabilities, ...capabilities } });
+  const site = new Site(servers, () => ({ monitoring }));
+  site.plain = act;
+  site.code = (steps, label) =>
+    label === 'wait' ? steps.waitFor('approval') : steps.run('charge', () => act(label));
+  const { queue, admin } = site.main;
+  const here = { queue: site.name };
+  return {
+    site,
+    queue,
+    admin,
+    here,
+    /** Returns the ids. */
+    push: (label, count = 1, options = {}, Job = LabelledJob) =>
+      queue.pushMany(
+        range(count).map(() => new Job(label)),
+        { ...here, ...options },
+      ),
+    /** Lets time pass with a new worker. */
+    async work(seconds, options = {}, schedule = undefined) {
+      let isDead = false;
+      const process = site.process({ intercept: (_, call) => (isDead ? never() : call()) });
+      if (schedule)
+        process.connection
+          .feature(Scheduler)
+          .declare(new DeclaredSchedule({ name: 'import', everySeconds: 2, ...here, ...schedule }));
+      const worker = process.worker({ queues: [site.name], concurrency: 2, ...options });
+      const run = worker.run();
+      await pass(seconds);
+      return { kill: () => (isDead = true), stop: () => (worker.stop(), run) };
+    },
+  };
+}
+
+/** Pushes jobs, lets a worker run, and returns their ids. */
+const working =
+  (seconds, ...jobs) =>
+  async ({ push, work }) => {
+    const ids = [];
+    for (const job of jobs) ids.push(...(await push(...job)));
+    await work(seconds);
+    return ids;
+  };
+
+const scheduled =
+  (label, seconds, overlap = 'skip') =>
+  async ({ work, admin }) => {
+    await work(seconds, {}, { overlap, job: () => new LabelledJob(label) });
+    return (await admin.schedules.get('import')).recentRuns.map(({ id }) => id);
+  };
+
+const crash =
+  (runSeconds, laterSeconds) =>
+  async ({ push, work }) => {
+    const { kill } = await work(3.2);
+    const ids = await push('hang');
+    await pass(runSeconds);
+    kill();
+    await work(laterSeconds);
+    return ids;
+  };
+
+const renamed = async ({ queue, here, work }) => {
+  const id = await queue.push(new (defineJob('OldName'))({}), here);
+  await work(10);
+  return [id];
+};
+
+const OFF = { monitoring: false };
+
+const INCIDENTS = [
+  ['every job fails after a deploy', 'failing', working(10, ['fail', 20])],
+  ['every job fails, without monitoring', 'failing', working(5, ['fail', 20]), OFF],
+  [
+    'the only job of the night has failed',
+    'failing',
+    async (s) => {
+      const ids = await s.push('fail');
+      await (await s.work(1)).stop();
+      await pass(6 * 3_600);
+      return ids;
+    },
+  ],
+  [
+    'one class fails among many jobs that succeed',
+    'failing',
+    working(10, ['0', 200], ['fail', 5, {}, Order]),
+  ],
+  ['plain jobs wait for their retry', 'failing', working(10, ['fail', 20, RETRIES])],
+  [
+    'tracked jobs have waited for their retry for a while',
+    'failing',
+    working(700, ['fail', 20, { ...RETRIES, track: true }]),
+  ],
+  ['steps throw', 'failing', working(10, ['fail', 20, RETRIES, Order])],
+  ['steps throw, without monitoring', 'failing', working(5, ['fail', 20, RETRIES, Order]), OFF],
+  ['steps throw on a broker', 'failing', working(10, ['fail', 20, RETRIES, Order]), BROKER],
+  ['no worker has the class', 'unknown-class', renamed],
+  ['no worker has the class, without monitoring', 'unknown-class', renamed, OFF],
+  ['every slot hangs', 'hung', working(70, ['hang', 5])],
+  ['one job hangs', 'hung', working(310, ['hang'], ['0', 5])],
+  ['a worker has died with its job', 'stalled', crash(3, 60)],
+  ['a job has killed its worker at once', 'stalled', crash(0.1, 60)],
+  ['no worker runs', 'no-worker', ({ push }) => push('0')],
+  [
+    'no worker pushes a debounced job',
+    'no-worker',
+    async ({ queue, here }) => {
+      const id = await queue.push(new LabelledJob('0'), { ...here, debounce: { key: 'a', seconds: 1 } });
+      await pass(70);
+      return [id];
+    },
+  ],
+  ['the workers are behind', 'workers-busy', working(70, ['10', 40])],
+  ['the queue is paused', 'paused', (s) => s.admin.pause(s.site.name).then(() => working(1, ['0'])(s))],
+  [
+    'a tenant is paused',
+    'limit',
+    (s) => s.admin.pauseGroup(s.site.name, 'a').then(() => working(70, ['0', 3, { group: 'a' }])(s)),
+  ],
+  ['a hung job blocks a schedule', 'schedule-blocked', scheduled('hang', 40)],
+  ['the jobs of a schedule fail', ['failing', 'schedule-failing'], scheduled('fail', 10)],
+  [
+    'the fleet of a schedule is at zero, and another one runs',
+    'schedule-overdue',
+    async ({ work, admin }) => {
+      await (await work(3, {}, { job: () => new LabelledJob('0') })).stop();
+      await work(80, { queues: ['other'] });
+      return [(await admin.schedules.get('import')).lastJobId];
+    },
+  ],
+  [
+    'a flow has failed',
+    'batch-failed',
+    async ({ queue, here, work, push }) => {
+      await push('0');
+      const flow = await queue.flow({
+        a: { job: new LabelledJob('fail'), ...here },
+        b: { job: new LabelledJob('0'), after: ['a'], ...here },
+      });
+      await work(10);
+      return Object.values(flow.ids);
+    },
+  ],
+  ['an undo is stuck', 'undo-owed', async ({ site }) => [(await owingJob(site, 'cancelled')).id]],
+];
+
+const HEALTHY = [
+  ['an idle worker', working(30)],
+  ['a fleet at zero with delayed jobs', ({ push }) => push('0', 5, { delaySeconds: 600 })],
+  ['a burst of jobs', working(20, ['1', 100])],
+  ['a few failures among many jobs', working(10, ['0', 200], ['fail', 3], ['fail', 3, RETRIES])],
+  ['jobs that wait for a signal', working(120, ['wait', 10, {}, Order])],
+  [
+    'a job that is as slow as its predecessors',
+    async (s) => {
+      await working(401, ['400'])(s);
+      await working(350, ['400'])(s);
+    },
+  ],
+  ['a schedule that skips a due time now and then', scheduled('3', 70)],
+  [
+    'a deploy that deletes a schedule',
+    async ({ work, admin }) => {
+      await (await work(3, {}, { job: () => new LabelledJob('0') })).stop();
+      await work(80);
+      expect(await admin.schedules.get('import')).toMatchObject({ retired: true });
+    },
+  ],
+  ['a job that another worker has taken over', crash(3, 110)],
+];
+
+const concernsOf = async ({ admin }) =>
+  (await admin.findings({ observeSeconds: 0.2 })).filter(({ level }) => level !== 'ok');
+
+function pagesOf({ queue }) {
+  const dashboard = new Dashboard([queue], dashboardSettings({ allowAnonymous: true }), { warn() {} });
+  return async (url = '') => {
+    for (;;) {
+      const { body } = await dashboard.handle({ url, headers: {} });
+      if (!body.includes('checking')) return body.replaceAll('&#38;', '&');
+      await pass(0.5);
+    }
+  };
+}
+
+test.each(INCIDENTS)('when %s, the cause is %s', async (_, causes, happen, options = undefined) => {
+  const staged = await stage(options);
+  const ids = await happen(staged);
+  const open = pagesOf(staged);
+  const [concerns, overview] = await Promise.all([concernsOf(staged), open()]);
+  expect(concerns.map(({ cause }) => cause)).toEqual([causes].flat());
+  for (const { mend, link, cause, example } of concerns) {
+    expect(mend).toBeTruthy();
+    expect(overview.split('</section>')[0]).toContain(link.query);
+    const page = await open(link.query);
+    expect(ids.some((id) => page.includes(id))).toBe(true);
+    if (cause === 'failing') for (const text of [example.error, page]) expect(text).toContain('ETIMEDOUT');
+    expect(overview + page).not.toContain('s3cret');
+  }
+});
+
+test.each(HEALTHY)('nothing is raised for %s', async (_, happen) => {
+  const staged = await stage();
+  await happen(staged);
+  expect(await concernsOf(staged)).toEqual([]);
+});
+
+test('an outage of the state store is a finding, and hides no backlog', async () => {
+  const { site, push } = await stage();
+  await push('0');
+  await pass(70);
+  const cutOff = site.process({
+    intercept: (name, call) =>
+      name.startsWith('state.') ? Promise.reject(new ConnectionFailed('db.internal')) : call(),
+  });
+  expect((await concernsOf(cutOff)).map(({ cause }) => cause).sort()).toEqual(['no-worker', 'unchecked']);
+  expect(await pagesOf(cutOff)()).not.toMatch(/db\.internal|badge good/);
+});
+
+test('the job of a dead worker is stalled on every page', async () => {
+  const staged = await stage();
+  const [id] = await crash(3, 20)(staged);
+  for (const page of ['workers', 'search', `job&id=${id}`])
+    expect(await pagesOf(staged)(`?page=${page}`)).toContain('stalled');
+});
+
+test.each([
+  ['plain jobs', {}, LabelledJob, 0],
+  ['tracked jobs', { track: true }, LabelledJob, 4],
+  ['steps', {}, Order, 4],
+])(
+  'the failed attempts of %s are counted once and soon, and their error is found',
+  async (_, options, Job, found) => {
+    const { work, push, admin, site } = await stage();
+    const worker = await work(20);
+    await push('fail', 4, { ...RETRIES, ...options }, Job);
+    for (const seconds of [7, ...range(25).fill(3)]) {
+      await pass(seconds);
+      expect((await admin.metrics(site.name)).total.retried).toBe(4);
+    }
+    await worker.stop();
+    const page = await admin.search({ error: 'etimedout' });
+    expect([page.jobs.length, JSON.stringify(page).includes('ETIMEDOUT')]).toEqual([found, true]);
+  },
+);
