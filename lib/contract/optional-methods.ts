@@ -307,6 +307,8 @@ export const MAX_FAILED_SCAN = 1_000;
  */
 export interface FailedJobsBackend extends QueueBackend {
   listFailed(query: FailedJobsQuery): Promise<FailedJobsPage>;
+  /** Names each queue that has failed jobs once, and possibly other queues. A summary then reads each queue separately. */
+  failedQueues?(): Promise<readonly string[]>;
   findFailed(id: string, queue?: string): Promise<StoredFailedJob | null>;
   /**
    * Requeues a failed job, and resets its attempts, deferrals and grace rounds. Its serial keeps counting. With `serial`, a job

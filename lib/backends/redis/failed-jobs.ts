@@ -26,7 +26,9 @@ interface Listed {
 }
 
 function newestFirst(pages: readonly (readonly Listed[])[]): Listed[] {
-  return pages.flat().sort((a, b) => b.time - a.time || (a.job.queue < b.job.queue ? -1 : 1));
+  return ([] as Listed[])
+    .concat(...pages)
+    .sort((a, b) => b.time - a.time || (a.job.queue < b.job.queue ? -1 : 1));
 }
 
 /** Each queue keeps its failed jobs in a hash and an index. A call without a queue merges all of them. */
@@ -119,10 +121,10 @@ export class FailedJobs {
 
   async #page(queue: string, bound: string, limit: number, offset = 0): Promise<Listed[]> {
     const reply = await this.#keyspace.run<Buffer[]>('listFailed', queue, [bound, limit, offset]);
-    return Array.from({ length: reply.length / 3 }, (_, index) => {
-      const [id, record, largeBody] = reply.slice(3 * index, 3 * index + 3);
-      return readRecord(queue, String(id), record as Buffer, largeBody);
-    });
+    const page: Listed[] = [];
+    for (let at = 0; at < reply.length; at += 3)
+      page.push(readRecord(queue, (reply[at] as Buffer).toString(), reply[at + 1] as Buffer, reply[at + 2]));
+    return page;
   }
 
   async #retryIn(queue: string, ids: readonly string[], serial?: number): Promise<RetryOutcome[]> {
@@ -152,12 +154,12 @@ function boundsAfter(cursor: string | undefined): (queue: string) => string {
 }
 
 /** Reads a record that scripts/parts/failed.lua wrote. */
-function readRecord(queue: string, id: string, record: Buffer, largeBody: Buffer | undefined): Listed {
-  const afterTime = record.indexOf('|');
-  const afterLength = record.indexOf('|', afterTime + 1);
-  const time = Number(record.toString('latin1', 0, afterTime));
-  const end = afterLength + 1 + Number(record.toString('latin1', afterTime + 1, afterLength));
-  const failure = JSON.parse(record.toString('utf8', afterLength + 1, end)) as Failure;
+function readRecord(queue: string, id: string, record: Buffer, largeBody: unknown): Listed {
+  const [at = '', length = ''] = record.toString('latin1', 0, 32).split('|', 2);
+  const time = Number(at);
+  const start = at.length + length.length + 2;
+  const end = start + Number(length);
+  const failure = JSON.parse(record.toString('utf8', start, end)) as Failure;
   const { header, body } = readMember(record.subarray(end), largeBody);
   return { time, job: { id, queue, header, body, failure, failedAt: new Date(time / 1_000) } };
 }

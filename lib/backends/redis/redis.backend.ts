@@ -315,6 +315,10 @@ export class RedisBackend
     return translated('failed jobs', this.#failed.list(query));
   }
 
+  failedQueues(): Promise<readonly string[]> {
+    return translated('failed jobs', this.#keyspace.queues());
+  }
+
   findFailed(id: string, queue?: string): Promise<StoredFailedJob | null> {
     return translated('failed jobs', this.#failed.find(id, queue));
   }

@@ -232,9 +232,8 @@ export class SqlBackend
     for (const [index, settlement] of settlements.entries()) {
       if (outcomes[index]?.status !== 'applied') continue;
       const { queue: settledIn } = asSqlReceipt(settlement.receipt);
-      if (settlement.operation !== 'extend' && this.#groups.limitsConcurrency(settledIn)) {
+      if (settlement.operation !== 'extend' && this.#groups.limitsConcurrency(settledIn))
         this.#notifications.notify(settledIn);
-      }
       if (settlement.operation === 'ack') {
         for (const queue of readyQueuesOf(settlement.followUps)) this.#notifications.notify(queue);
       } else if (settlement.operation === 'fail') {
@@ -332,6 +331,10 @@ export class SqlBackend
     return this.#failed.list(query);
   }
 
+  async failedQueues(): Promise<readonly string[]> {
+    return queuesOf(await this.#read('failed jobs', 'failedQueues'));
+  }
+
   findFailed(id: string): Promise<StoredFailedJob | null> {
     return this.#failed.find(id);
   }
@@ -363,9 +366,7 @@ export class SqlBackend
   }
 
   listSlice(queue: string, list: JobList, slice: Slice) {
-    return this.#run('browse()', (session, dialect) =>
-      sliceJobs(session, dialect, { queue, list, ...slice }),
-    );
+    return this.#run('browse()', (...args) => sliceJobs(...args, { queue, list, ...slice }));
   }
 
   async findJob(queue: string, id: string): Promise<StoredJob | null> {

@@ -104,6 +104,8 @@ export const failedCases = [
     }
     await failNote(session, 'there', { queue: other });
     expectEach(await listed(session), 'id', ids);
+    const names = await storeOf(session).failedQueues?.();
+    if (names) expectSame(names.filter((name) => name === other).length, 1, 'the queue in failedQueues()');
     await session.expectCounts({ failed: 1 }, 'the other queue', other);
   }),
   indexedCase('a list comes in pages that repeat and leave out nothing', async (session) => {

@@ -71,7 +71,7 @@ describe.runIf(isTested('postgres'))('the plans of the statements on PostgreSQL'
     beforeAll(() => backlog.refillAfterVacuum());
 
     // The others serve operators, and may be slow until the server has analyzed the tables again.
-    const ofWorkers = cases.filter(({ name }) => !/Failed|queues|scan/.test(name));
+    const ofWorkers = cases.filter(({ name }) => !/Failed|[qQ]ueues|scan/.test(name));
 
     it.each(ofWorkers)('$name: no backlog is walked or sorted ($mode)', async ({ mode, name }) => {
       expect(await growsOnPostgresql(backlog, name, mode)).toEqual([]);

@@ -46,6 +46,7 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   listFailedOfQueue: { seq: 20_000 },
   findFailed: { id: 'failed7777' },
   lastFailed: {},
+  failedQueues: {},
   oldestFailed: RANGE,
   oldestFailedOfQueue: RANGE,
   lockFailed: { seqs: HELD },
