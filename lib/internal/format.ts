@@ -1,3 +1,5 @@
+import { stripVTControlCharacters } from 'node:util';
+
 /** Stands for a value that the backend cannot report. */
 export const UNKNOWN = '–';
 
@@ -18,10 +20,55 @@ export function formatAge(seconds: number | null): string {
   return `${formatCount(Math.floor(seconds / 86_400))} d`;
 }
 
-/** Shortens an error for a cell of a table. */
+/** Separates the message of an error from those of its causes. */
+export const CAUSE = '; cause: ';
+
+/** The call, then a code frame or the arguments, then the reason. */
+const PRISMA = /Invalid `([^`\n]+)` invocation(?::| in\n.*)(?:\n(?:[ →{}+?].*)?)*\n([^]+)/;
+const DRIZZLE = /(?<=Failed query): [^]*(?:\nparams: |\.\.\.)[^]*/;
+/** Knex and MikroORM put the query before the reason. */
+const QUERY = /(?<=^|: )\s*(?:select [^]*?\sfrom|insert into|update \S+ set|delete from|with \S+ as)\s/i;
+/** A pattern also reads a list that was cut short. Zod 3 can put the message before the path. */
+const ZOD_ISSUE = /(?:"message": "(.*)",\s+)?"path": \[([^[\]]*)\](?:,\s+"message": "(.*)")?/g;
+/** A first line that only introduces the next ones. */
+const INTRODUCTION = /[:[{]\s*$|(?:^|: )(?:Command failed|Validation (?:failed|error)|✖)/;
+
+/** Returns one line for an error and one for each of its causes, without queries, code frames and colors. */
+export function reasonsOf(message: string): string[] {
+  const parts = (message.includes('\u001B') ? stripVTControlCharacters(message) : message).split(CAUSE);
+  return parts.map((part, index) => reasonOf(index < parts.length - 1 ? part.replace(DRIZZLE, '') : part));
+}
+
+function reasonOf(message: string): string {
+  const queryAt = message.includes(' - ') ? message.search(QUERY) : -1;
+  const text = queryAt < 0 ? message : message.slice(0, queryAt) + afterQuery(message.slice(queryAt));
+  if (!text.includes('\n')) return text;
+  if (PRISMA.test(text)) return oneLine(text.replace(PRISMA, ' $2 (in $1)'));
+  const [first = ''] = text.trimStart().split('\n', 1);
+  if (!INTRODUCTION.test(first)) return first;
+  const issues = [...text.matchAll(ZOD_ISSUE)].flatMap(([whole, before, path = '', reason = before]) => {
+    const field = path.match(/(?<=").+(?=")/g)?.join('.');
+    if (reason === undefined || whole.includes('...')) return [];
+    return (field ? `field "${field}": ` : '') + reason.replaceAll('\\"', '"');
+  });
+  return issues.length === 0
+    ? oneLine(text)
+    : first.replace(/\[$/, '') + [...new Set(issues)].sort().join('; ');
+}
+
+const afterQuery = (text: string): string =>
+  text.replace(/\n - (?:detail|hint): [^]*/, '').replace(/^[^]* - /, '');
+const oneLine = (text: string): string => text.replaceAll(/\n +at .*|\s+/g, ' ').trim();
+
+/** Shortens an error for a cell of a table. Its last cause gets most of the room. */
 export function formatErrorLine(name: string, message: string, width: number): string {
-  const [line = ''] = `${name}: ${message}`.split('\n', 1);
-  return line.length > width ? `${line.slice(0, width - 1)}…` : line;
+  const cut = (text: string, most: number): string =>
+    text.length > most ? `${text.slice(0, most - 1)}…` : text;
+  const reasons = reasonsOf(message);
+  const line = oneLine(`${name}: ${reasons.join(CAUSE)}`);
+  if (line.length <= width || reasons.length === 1) return cut(line, width);
+  const last = ` ${reasons.at(-1)?.replace(/^\w+: /, '')}`;
+  return cut(cut(line, Math.max(width / 4, width - last.length)) + last, width);
 }
 
 /** Quotes a name, so that a suggested command is safe to paste. */

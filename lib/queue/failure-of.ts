@@ -1,6 +1,7 @@
-import { types } from 'node:util';
+import { inspect, types } from 'node:util';
 import { type Failure, type FailureCause, QueueServerException } from '../contract/index.js';
 import { DeadlineExceeded } from '../internal/deadline.js';
+import { CAUSE } from '../internal/format.js';
 import { REDACTED } from '../jobs/index.js';
 
 /** The limits of a stored error, in characters. */
@@ -61,9 +62,37 @@ export function errorText(error: unknown): { readonly message: string; readonly 
   return { message: message || name, stack: stack ?? undefined };
 }
 
+/** A shorter secret is hidden only as a whole value, because it is also a part of ordinary words and numbers. */
+const MIN_PART_LENGTH = 4;
+const SHORT_VALUE = /^.{3}$|(?<=[='"]|":|: )\w{3}\b/g;
+
 /** Returns a function that puts `[redacted]` in place of each secret. */
 export function redactor(secrets: readonly string[]): (text: string) => string {
-  const spellings = spellingsOf(secrets);
+  if (secrets.length === 0) return (text) => text;
+  const short = new Set(secrets.filter(({ length }) => length < MIN_PART_LENGTH));
+  const hideParts = partRedactor(spellingsOf(secrets));
+  const hideShort = (value: string): string => (short.has(value) ? REDACTED : value);
+  const hide = (text: string): string =>
+    short.size === 0 ? hideParts(text) : hideParts(text).replace(SHORT_VALUE, hideShort);
+  return (text) => {
+    const shown = hide(text);
+    // Each URL encoder escapes other characters, so a text is shown decoded if that reveals another secret.
+    const plain = decoded(shown);
+    return plain === shown || hide(plain) === plain ? shown : hide(plain);
+  };
+}
+
+/** Undoes URL and form encoding, also if it is nested, and joins the lines into which `inspect()` splits a string. */
+function decoded(text: string): string {
+  if (!/[%+]/.test(text)) return text;
+  return text
+    .replaceAll(/\\n['"`] \+\n *['"`]/g, '\\n')
+    .replaceAll(/%(?:25)+/g, '%')
+    .replaceAll(/(?:%[\da-f][\da-f])+/gi, (bytes) => Buffer.from(bytes.replaceAll('%', ''), 'hex').toString())
+    .replaceAll('+', ' ');
+}
+
+function partRedactor(spellings: readonly string[]): (text: string) => string {
   const numbers = new Set(spellings.filter((spelling) => /^[-\d.]+$/.test(spelling)));
   const words = spellings.filter((spelling) => !numbers.has(spelling));
   const hideWords = (text: string): string =>
@@ -87,16 +116,27 @@ function numberRedactor(numbers: ReadonlySet<string>): (digits: string) => strin
   };
 }
 
-/** Returns the secrets in plain, JSON and URL form. The longest comes first, because one may contain another. */
+/** Returns the secrets in plain, escaped and URL form. The longest comes first, because one may contain another. */
 function spellingsOf(secrets: readonly string[]): readonly string[] {
-  if (secrets.length === 0) return secrets;
-  const spellings = new Set<string>();
+  const spellings = new Set(secrets);
   for (const secret of secrets) {
-    spellings.add(secret);
-    spellings.add(JSON.stringify(secret).slice(1, -1));
+    if (!/[^\w.-]/.test(secret)) continue;
     spellings.add(encodeURIComponent(secret.toWellFormed()));
+    spellings.add(String(new URLSearchParams([['', secret]])).slice(1));
+    for (const form of escapedForms(secret)) spellings.add(form).add(decoded(form));
   }
-  return [...spellings].sort((a, b) => b.length - a.length);
+  return [...spellings].filter(({ length }) => length >= MIN_PART_LENGTH).sort((a, b) => b.length - a.length);
+}
+
+/** As JSON, `inspect()` and SQL write a string, also one that is already JSON. */
+function escapedForms(secret: string): readonly string[] {
+  if (!/['"\\\p{C}]/u.test(secret)) return [secret];
+  return [secret, JSON.stringify(secret).slice(1, -1)].flatMap((text) => {
+    // With the other two quotes in a string, inspect() has to escape its apostrophes.
+    const inspected = inspect(`${text}"\``, { breakLength: Infinity, maxStringLength: null }).slice(1, -3);
+    const json = JSON.stringify(text).slice(1, -1);
+    return [text, json, inspected, inspected.replaceAll("\\'", "'"), text.replaceAll("'", "''")];
+  });
 }
 
 /** Databases reject NUL and lone surrogates, and recording a failure must never fail because of its text. */
@@ -179,12 +219,12 @@ function messageOfThrown(thrown: unknown, clean: Clean): string {
     const nested = attempt(() => nestedIn(value).filter((each) => each !== undefined && each !== null)) ?? [];
     let text = attempt(() => ownText(value, nested.length > 0, isCause, clean)) ?? '(unreadable)';
     if (isCause && isError(value)) text = `${clean(nameOfThrown(value))}: ${text}`;
-    if (text !== '') parts.push(parts.length === 0 ? text : `cause: ${text}`);
+    if (text !== '') parts.push(text);
     for (const each of nested) visit(each);
   };
   visit(thrown);
   if (parts.length === 0 && isObject(thrown) && !isError(thrown)) return clean(nameOfThrown(thrown));
-  return parts.join('; ');
+  return parts.join(CAUSE);
 }
 
 /** An ordinary error explains itself, so its other fields are not searched. */
@@ -207,7 +247,11 @@ function nestedIn(value: unknown): readonly unknown[] {
     ];
   }
   const isBundle = value instanceof AggregateError || textAt(value, 'name') === 'AggregateError';
-  return [read(value, 'cause'), isBundle ? read(value, 'errors') : undefined];
+  // Nest's HttpException uses its class as the message if its response has a list of messages, or none.
+  const response = typeof read(value, 'getResponse') === 'function' ? read(value, 'response') : undefined;
+  const details = isObject(response) ? (read(response, 'message') ?? response) : undefined;
+  const cause = read(value, textAt(value, 'name')?.startsWith('Sequelize') ? 'original' : 'cause');
+  return [isObject(details) ? details : undefined, cause, isBundle ? read(value, 'errors') : undefined];
 }
 
 function ownText(value: unknown, hasNested: boolean, isCause: boolean, clean: Clean): string {

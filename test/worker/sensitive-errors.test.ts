@@ -1,6 +1,8 @@
+import { escape } from 'node:querystring';
+import { inspect } from 'node:util';
 import { expect, test } from 'vitest';
 import { Job, jobDefinition, secretsOf, Sensitive } from '../../lib/jobs/index.js';
-import { failureOf } from '../../lib/queue/index.js';
+import { displayed, failureOf, redactor } from '../../lib/queue/index.js';
 import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 @Job({ args: ['open', 'token', 'nested'] })
@@ -16,13 +18,13 @@ class Guarded {
 
 const definition = jobDefinition(Guarded);
 
-test('secrets are the texts and numbers of sensitive arguments, however deep, of four characters or more', () => {
+test('secrets are the texts and numbers of sensitive arguments, however deep, of three characters or more', () => {
   const args = {
     open: 'visible',
     token: 'top-secret',
-    nested: { key: ['deep-secret', 'abc', 12_345, null, { more: 'abcd' }] },
+    nested: { key: ['deep-secret', 'ab', 12_345, null, { more: 'abc' }] },
   };
-  expect([...secretsOf(definition, args)].sort()).toEqual(['12345', 'abcd', 'deep-secret', 'top-secret']);
+  expect([...secretsOf(definition, args)].sort()).toEqual(['12345', 'abc', 'deep-secret', 'top-secret']);
   expect(secretsOf(definition, { open: 'visible' })).toEqual([]);
   // Of a class that nobody lists nothing tells which are sensitive.
   expect([...secretsOf(null, { open: 'visible' })]).toEqual(['visible']);
@@ -84,4 +86,41 @@ test('what the failed jobs and the log keep of an error shows no sensitive argum
     failure: { message: 'refused: [redacted] of label', stack: expect.stringContaining('[redacted]') },
   });
   expect(JSON.stringify(fixture.lines)).not.toContain('s3cret');
+});
+
+const form = (text: string) => String(new URLSearchParams({ text }));
+const strict = (text: string) =>
+  escape(text).replaceAll(/[!'()*]/g, (each) => `%${each.charCodeAt(0).toString(16)}`);
+
+test.each<[string, (text: string) => string]>([
+  ['a form', form],
+  ['querystring', escape],
+  ['RFC 3986', strict],
+  ['encodeURI()', encodeURI],
+  ['lower-case escapes', (text) => form(text).replaceAll(/%../g, (each) => each.toLowerCase())],
+  ['a URL in a URL', (text) => escape(form(text))],
+  ['JSON in a form', (text) => form(JSON.stringify({ text }))],
+  ['JSON in JSON', (text) => JSON.stringify(JSON.stringify({ text }))],
+  ['inspect()', (text) => inspect({ text })],
+  ['inspect() of JSON', (text) => inspect(JSON.stringify({ text }))],
+  ['SQL', (text) => `like '%${text.replaceAll("'", "''")}%'`],
+])('a secret is hidden as %s writes it', (_, encode) => {
+  const middles = ['!', ' +/~*', 'é😀', '%41%', `'\\`, '"\u001B', '\'"`', `\n${'x'.repeat(90)}\n`];
+  for (const secret of middles.map((middle) => `Faded${middle}jam`)) {
+    const { message, stack } = failureOf(new Error(`${encode(secret)} was rejected`), 'fatal', [secret]);
+    expect(message + stack).not.toMatch(/Faded|jam/);
+    expect(message).toContain('was rejected');
+  }
+});
+
+test('an encoded text without a secret stays as it is', () => {
+  expect(redactor(['top secret'])('a+b%20c%ff 100%')).toBe('a+b%20c%ff 100%');
+});
+
+test('a short secret is hidden only as a whole value', () => {
+  const redact = redactor(secretsOf(definition, { nested: [737, 1, 987_654_321] }));
+  const hidden = [737, '737', 'cvc=737&a', '{"cvc":737}', "{ cvc: '737' }", '{ cvc: 737 }', 987_654_321];
+  expect(JSON.stringify(displayed(hidden, redact))).not.toMatch(/\d/);
+  const kept = [1, 17_370, 'order=7370', 'pay.js:737:5'];
+  expect(displayed(kept, redact)).toEqual(kept);
 });

@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import * as v from 'valibot';
 import { type FailedJobsBackend, MAX_FAILED_SCAN, NAME } from '../../contract/index.js';
 import { BOOLEAN, type EntriesOf, must, strictOptions } from '../../internal/options.js';
@@ -13,7 +14,10 @@ import {
 } from './job-summary.js';
 import { failedSource, pagesOf } from './scan.js';
 
-const MAX_SUMMARIZED = 20_000;
+/** A summary stops when it has passed both limits, which is well before the dashboard's timeout. */
+const SUMMARY_LIMITS = { jobs: 20_000, ms: 2_500 };
+const MAX_CACHED_PATTERNS = 1_000;
+const READS_AT_ONCE = 3;
 const CHANGES_AT_ONCE = 10;
 
 /** Selects failed jobs. */
@@ -30,7 +34,7 @@ export interface FailureGroup {
   readonly signature: string;
   readonly queue: string;
   readonly name: string | null;
-  /** The first line of the error, with `*` for numbers, ids and email addresses. */
+  /** The error and its causes on one line, with `*` for numbers, ids and email addresses. */
   readonly error: string;
   readonly count: number;
   readonly firstFailedAt: Date;
@@ -43,7 +47,7 @@ export interface FailureSummary {
   /** Largest first. */
   readonly groups: readonly FailureGroup[];
   readonly scanned: number;
-  /** False if there are more failed jobs than were read: about the newest 20,000, or on RabbitMQ the oldest 1,000. */
+  /** False if there are more failed jobs than could be read in 2.5 seconds. RabbitMQ reads only the oldest 1,000. */
   readonly isComplete: boolean;
 }
 
@@ -89,9 +93,12 @@ export class FailedSelection {
 
   async summary(): Promise<FailureSummary> {
     const groups = new Map<string, { -readonly [Key in keyof FailureGroup]: FailureGroup[Key] }>();
+    const patterns = new Map<string, string>();
     const add = (job: JobSummary, at: Date): void => {
       const { queue, name, id: exampleId } = job;
-      const error = errorPatternOf(job);
+      const text = `${job.error?.name}\n${job.error?.message}`;
+      const error = patterns.get(text) ?? errorPatternOf(job);
+      if (patterns.size < MAX_CACHED_PATTERNS) patterns.set(text, error);
       const key = `${queue}\n${name}\n${error}`;
       const group = groups.get(key) ?? {
         signature: signatureOf(job),
@@ -105,11 +112,15 @@ export class FailedSelection {
       };
       groups.set(key, group);
       group.count += 1;
-      if (at < group.firstFailedAt) group.firstFailedAt = at;
-      if (at > group.lastFailedAt) group.lastFailedAt = at;
+      if (at.getTime() < group.firstFailedAt.getTime()) group.firstFailedAt = at;
+      if (at.getTime() > group.lastFailedAt.getTime()) group.lastFailedAt = at;
     };
-    const extent = await this.#forEach(add, (scanned) => scanned >= MAX_SUMMARIZED);
-    return { groups: [...groups.values()].sort((a, b) => b.count - a.count), ...extent };
+    const endsAt = performance.now() + SUMMARY_LIMITS.ms;
+    const queues = this.filter.queue === undefined ? await this.backend.failedQueues?.() : undefined;
+    const stops = (scanned: number): boolean => scanned >= SUMMARY_LIMITS.jobs && performance.now() > endsAt;
+    const extent = await this.#forEach(add, stops, queues);
+    const newestFirst = [...groups.values()].sort((a, b) => Number(b.lastFailedAt) - Number(a.lastFailedAt));
+    return { groups: newestFirst.sort((a, b) => b.count - a.count), ...extent };
   }
 
   /** Selects the jobs first, so that one that fails again meanwhile is not retried twice. The oldest is changed first. */
@@ -141,18 +152,33 @@ export class FailedSelection {
     return this.backend.capabilities.failedJobs === 'scan';
   }
 
-  async #forEach(visit: (job: JobSummary, failedAt: Date) => unknown, stops: (scanned: number) => boolean) {
+  /** The queues take turns and each gets at least one page, so a flood in one queue does not hide the others. */
+  async #forEach(
+    visit: (job: JobSummary, failedAt: Date) => unknown,
+    stops: (scanned: number) => boolean,
+    queues: readonly (string | undefined)[] = [this.filter.queue],
+  ) {
     const summarizer = new Summarizer(this.registry, this.filter.showArgs, this.filter.text !== undefined);
+    const lists = queues.map((queue) => pagesOf(failedSource(this.backend, queue)));
     let scanned = 0;
-    for await (const { jobs, next } of pagesOf(failedSource(this.backend, this.filter.queue))) {
-      for (const stored of jobs) {
-        if (this.filter.failedUntil && stored.failedAt > this.filter.failedUntil) continue;
-        const job = summarizer.ofStored(stored);
-        if (matches(job, this.filter)) visit(job, stored.failedAt);
+    let isComplete = true;
+    const read = async (): Promise<void> => {
+      for (let list = lists.shift(); list !== undefined; list = lists.shift()) {
+        const { jobs = [], next = null } = (await list.next()).value ?? {};
+        for (const stored of jobs) {
+          if (this.filter.failedUntil && stored.failedAt > this.filter.failedUntil) continue;
+          const job = summarizer.ofStored(stored);
+          if (matches(job, this.filter, true)) visit(job, stored.failedAt);
+        }
+        scanned += jobs.length;
+        if (next === null) continue;
+        // Memory and SQLite never wait, so a long scan would block the process.
+        if (scanned > SUMMARY_LIMITS.jobs) await setImmediate();
+        if (stops(scanned)) isComplete = false;
+        else lists.push(list);
       }
-      scanned += jobs.length;
-      if (next !== null && stops(scanned)) return { scanned, isComplete: false };
-    }
-    return { scanned, isComplete: !this.#scans || scanned < MAX_FAILED_SCAN };
+    };
+    await Promise.all(Array.from({ length: READS_AT_ONCE }, read));
+    return { scanned, isComplete: isComplete && (!this.#scans || scanned < MAX_FAILED_SCAN) };
   }
 }

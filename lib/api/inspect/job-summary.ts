@@ -16,6 +16,7 @@ import {
   type StatusView,
   type TrackedJobState,
 } from '../../features/tracking/index.js';
+import { CAUSE, reasonsOf } from '../../internal/format.js';
 import { BOOLEAN, type EntriesOf, must } from '../../internal/options.js';
 import { redactArguments, secretsOf } from '../../jobs/index.js';
 import { displayed, jobIn, type QueueConnection, type Redact, redactor } from '../../queue/index.js';
@@ -56,7 +57,7 @@ export interface JobFilter {
   readonly error?: string | undefined;
   /** The `signature` of a row of `failed.summary()`. */
   readonly signature?: string | undefined;
-  /** The job's id, or a part of its name, group, metadata, error or arguments, in any case. */
+  /** The job's id or short id (`…3fa9c1`), or a part of its name, group, metadata, error or arguments, in any case. */
   readonly text?: string | undefined;
   /** Reads the arguments of jobs whose class is not registered in this process, although they may be sensitive. */
   readonly showArgs?: boolean | undefined;
@@ -95,9 +96,11 @@ export function hasTerms({ name, group, metadata, error, signature, text }: JobF
   return (name ?? group ?? metadata ?? error ?? signature ?? text) !== undefined;
 }
 
+/** For a bulk change, a short id needs its ellipsis, because an order number can also be the end of an id. */
 export function matches(
   job: JobSummary,
   { name, group, metadata = {}, error, signature, text }: JobFilter,
+  isBulk = false,
 ): boolean {
   const failure = job.error && `${job.error.name}: ${job.error.message}`;
   return (
@@ -107,9 +110,14 @@ export function matches(
     (error === undefined || contains([failure, job.error && errorPatternOf(job)], error.toLowerCase())) &&
     (signature === undefined || signatureOf(job) === signature) &&
     (text === undefined ||
-      job.id === text ||
+      isIdOf(job, text.trim(), isBulk) ||
       contains([job.name, job.group, failure, ownMetadata(job), job.args], text.toLowerCase()))
   );
+}
+
+function isIdOf({ id }: JobSummary, text: string, needsEllipsis: boolean): boolean {
+  const [, ellipsis, end] = /^(…|\.{3})?([\da-f]{6,})$/.exec(text.toLowerCase()) ?? [];
+  return id === text || (end !== undefined && id.endsWith(end) && (ellipsis !== undefined || !needsEllipsis));
 }
 
 /** The random digits of a trace would match many numbers. */
@@ -122,19 +130,35 @@ function contains(value: unknown, part: string): boolean {
   return value !== null && Object.values(value).some((each) => contains(each, part));
 }
 
-/** Returns the first line of the error without what usually differs between jobs: numbers, ids and email addresses. */
-export function errorPatternOf({ error }: JobSummary): string {
-  const [line = ''] = (error?.message ?? '').slice(0, 200).toWellFormed().split('\n', 1);
-  const pattern = line.replaceAll(/[\w@+-]+(?:\.[\w@+-]+)*/g, (word, at: number) => {
-    const isStatus =
-      /^[45]\d\d$/.test(word) &&
-      /(^|status|code|http|smtp|error|with|responded|returned|answered)\W*$/i.test(line.slice(0, at));
-    return /[\d@]/.test(word) && !isStatus ? '*' : word;
+/** The values that PostgreSQL, MySQL, MongoDB and Zod quote in their messages. */
+const QUOTED_VALUE =
+  /(invalid input [\w ."]{1,80}: |Duplicate entry |Incorrect \w+ value: |dup key: |', received )(?:".*"|'.*?'(?!\w)|\{.*\})/g;
+/** A word that has a digit or an `@`. */
+const VARYING_WORD = /(?<![\w@+-]\.?)(?:[a-z_+-]\.?)*[\d@](?:\.?[\w@+-])*/gi;
+/** Words whose digits name a cause: statuses, error codes, constraints and fields. */
+const STABLE_WORDS: readonly (readonly [word: RegExp, before: RegExp])[] = [
+  [/^[45]\d\d$/, /(^|status|code|http|smtp|error|with|responded|returned|answered)\W*$/i],
+  [/^(P[1-6]0\d\d|ORA-\d+)$/, /(^|code|error|prisma|with|[([])\W*$/i],
+  [/^[\w-]{2,6}$/, /(error ?code|errno|sqlstate|(^|[(.] ?)code:)\W*$/i],
+  [/^[a-z]/i, /(constraint:?|\* for key) ["'`]$/i],
+  [/^[a-z_.]+\d{1,3}[a-z_.]*$/i, /(field|column|argument|relation|fields: [^)]*) ?["'`]$/i],
+];
+const MAX_REASON_LENGTH = 400;
+
+/** Returns the error and its causes without what usually differs between jobs: numbers, ids and email addresses. */
+export function errorPatternOf({ error }: Pick<JobSummary, 'error'>): string {
+  const patterns = reasonsOf((error?.message ?? '').replace(QUOTED_VALUE, '$1*')).map((line) => {
+    const mask = (word: string, at: number): string =>
+      STABLE_WORDS.some(([shape, before]) => shape.test(word) && before.test(line.slice(0, at))) ? word : '*';
+    return line
+      .slice(0, 2 * MAX_REASON_LENGTH)
+      .replace(VARYING_WORD, mask)
+      .slice(0, MAX_REASON_LENGTH);
   });
-  return `${error?.name}: ${pattern}`;
+  return `${error?.name}: ${[...new Set(patterns)].join(CAUSE).toWellFormed()}`;
 }
 
-export function signatureOf(job: JobSummary): string {
+export function signatureOf(job: Pick<JobSummary, 'name' | 'error'>): string {
   return createHash('sha256')
     .update(`${job.name}\n${errorPatternOf(job)}`)
     .digest('hex')

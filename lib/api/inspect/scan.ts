@@ -21,6 +21,7 @@ const MAX_SCAN_MS = 400;
 export interface Scanned {
   readonly id: string;
   readonly body: { readonly length: number };
+  readonly failure?: StoredFailedJob['failure'] | undefined;
 }
 
 /** Reads one page of a list. */
@@ -49,7 +50,9 @@ export async function* pagesOf<Item extends Scanned>(
       ...(cursor !== undefined && { cursor }),
     });
     yield { jobs: page.jobs, limit, cursor, next: page.cursor };
-    const bytes = page.jobs.reduce((sum, { body }) => sum + body.length, 1);
+    let bytes = 1;
+    for (const { body, failure } of page.jobs)
+      bytes += body.length + (failure?.message.length ?? 0) + (failure?.stack?.length ?? 0);
     limit = Math.min(MAX_PAGE_SIZE, Math.ceil((PAGE_BYTES * Math.max(page.jobs.length, 1)) / bytes));
     cursor = page.cursor;
   }

@@ -9,8 +9,8 @@ import { copyWireValue, isPlainObject, isWireObject } from './wire-value.js';
 
 export { REDACTED };
 
-/** Removing shorter strings would remove ordinary words from every message. */
-const MIN_SECRET_LENGTH = 4;
+/** Hiding shorter values would hide ordinary counts and flags. */
+const MIN_SECRET_LENGTH = 3;
 
 /**
  * Copies stored arguments for logs and events. An argument is replaced by `[redacted]` if it is sensitive or the class
@@ -59,9 +59,9 @@ export function redactFields(value: unknown, fields: readonly string[]): unknown
 /** Returns the values that `redactFields()` hides. */
 function fieldValues(value: WireValue | undefined, fields: readonly string[]): readonly unknown[] {
   if (!isWireObject(value)) return [value];
-  return Object.entries(value).flatMap(([key, field]) =>
-    fields.includes(key) ? [field] : TAG.test(key) ? fieldValues(field, fields) : [],
-  );
+  return Object.keys(value)
+    .filter((key) => fields.includes(key) || TAG.test(key))
+    .map((key) => (fields.includes(key) ? value[key] : fieldValues(value[key], fields)));
 }
 
 /**
@@ -87,7 +87,7 @@ export function addSecrets(args: WireObject, value: unknown, shown?: unknown): v
 }
 
 function sensitiveValues(plans: readonly ArgumentPlan[], args: WireObject, all = false): readonly unknown[] {
-  return plans.flatMap((plan, index) => {
+  const values = plans.map((plan, index) => {
     const { property, sensitive, sensitiveFields, codec, parts } = plan;
     const value = Object.hasOwn(args, property) ? args[property] : undefined;
     const isSecret = all || sensitive;
@@ -97,12 +97,13 @@ function sensitiveValues(plans: readonly ArgumentPlan[], args: WireObject, all =
     const outputs = codec.isCustom ? [decoded.get(args)?.[index], decodeAgain(plan, value)] : [];
     if (fields === null) return [codec === bufferCodec ? { [BUFFER_TAG]: value } : value, outputs, nested];
     const { schema } = codec;
-    const input = value === undefined ? value : schema?.input.decode(value, []);
-    return [
-      fieldValues(value, fields),
-      schema && outputs.map((output) => secretParts(schema.parse, input, output, fields)),
-    ];
+    if (schema === undefined) return fieldValues(value, fields);
+    const input = value === undefined ? value : schema.input.decode(value, []);
+    const derived = outputs.map((output) => secretParts(schema.parse, input, output, fields));
+    return [fieldValues(value, fields), derived];
   });
+  // A summary runs this for each failed job, and flatMap() is several times slower.
+  return ([] as unknown[]).concat(...values);
 }
 
 /** The arguments of each running job, by their stored form. Decoding them again would not find a generated secret. */
@@ -123,9 +124,10 @@ function decodeAgain(plan: ArgumentPlan, value: WireValue | undefined): unknown 
 
 function stringsIn(values: readonly unknown[]): readonly string[] {
   if (values.length === 0) return [];
-  return [...new Set([...partsOf(values)].flatMap(textsOf))].filter(
-    ({ length }) => length >= MIN_SECRET_LENGTH,
-  );
+  const texts = new Set<string>();
+  const parts = values.some((value) => typeof value === 'object') ? partsOf(values) : values;
+  for (const part of parts) for (const text of textsOf(part)) texts.add(text);
+  return [...texts].filter(({ length }) => length >= MIN_SECRET_LENGTH);
 }
 
 function textsOf(value: unknown): string[] {
