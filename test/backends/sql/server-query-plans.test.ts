@@ -103,7 +103,7 @@ describe.each(tested)('the plans of the statements on $server', ({ server, grows
       await backlog.all('analyze table kinetis_queue_jobs, kinetis_queue_failed_jobs');
     });
 
-    it.each([...cases, { name: 'queues' as const }])(
+    it.each([...cases, { name: 'queues' as const }, { name: 'failedQueues' as const }])(
       '$name: no backlog is walked or sorted',
       async ({ name }) => {
         expect(await growsOn(backlog, name)).toEqual([]);

@@ -37,7 +37,6 @@ export const MYSQL_PLANS: { readonly [Name in StatementName]?: PlanValues } = {
   listFailedOfQueue: { seq: 20_000 },
   findFailed: { id: 'failed7777' },
   lastFailed: {},
-  failedQueues: {},
   oldestFailed: RANGE,
   oldestFailedOfQueue: RANGE,
   lockFailed: { given: JSON.stringify(HELD) },
