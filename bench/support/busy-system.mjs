@@ -4,7 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
-import { Heartbeat, workerRecordType } from '../../dist/lib/features/monitoring/index.js';
+import { Heartbeat, SLICE_MS, workerRecordType } from '../../dist/lib/features/monitoring/index.js';
 import { connectQueue, defineJob } from '../../dist/lib/index.js';
 import { migrateSqlQueue } from '../../dist/lib/sql.js';
 import { Records } from '../../dist/lib/state/index.js';
@@ -113,6 +113,20 @@ async function failAll(backend, queue) {
   }
 }
 
+/** What a worker has counted in ten busy queues, halfway between two merges. */
+function unmergedOf(worker, queues) {
+  const counts = { succeeded: 50, failed: 0, retried: 0, cancelled: 0 };
+  const times = Object.fromEntries(range(5, 20).map((bin) => [bin, 10]));
+  const tallies = range(30).map((n) => ({
+    queue: queues[n % 10],
+    at: Math.floor(Date.now() / SLICE_MS - 2 + Math.floor(n / 10)) * SLICE_MS,
+    serial: n + 1,
+    bucket: { ...counts, wait: times, run: times },
+    jobs: [['bench.order', counts]],
+  }));
+  return { worker, tallies, errors: [] };
+}
+
 /** Keeps the records of `count` workers fresh, whose slots are all busy. Returns a function that removes them. */
 export async function reportWorkers({ queue: { connection } }, queues, count = 200) {
   const records = new Records(
@@ -129,12 +143,17 @@ export async function reportWorkers({ queue: { connection } }, queues, count = 2
       },
       durationMs: 1_000 * slot,
     }));
-    return new Heartbeat(records, `fleet-${n}`, {
-      options: { name: `worker-${n}`, concurrency: SLOTS, queues },
-      registry: connection.registry(),
-      running: () => running,
-      stopping: new AbortController().signal,
-    });
+    return new Heartbeat(
+      records,
+      `fleet-${n}`,
+      {
+        options: { name: `worker-${n}`, concurrency: SLOTS, queues },
+        registry: connection.registry(),
+        running: () => running,
+        stopping: new AbortController().signal,
+      },
+      { report: () => unmergedOf(`fleet-${n}`, queues) },
+    );
   });
   for (const heartbeat of heartbeats) await heartbeat.tick();
   let turn = 0;

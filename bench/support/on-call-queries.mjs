@@ -15,7 +15,7 @@ export function queriesOf({ admin, queue }, { queues, ids }) {
     stats: () => forAll((name) => Promise.all([queue.counts(name), admin.limits(name)])),
     'stats --since=1h': () => forAll((name) => admin.metrics(name)),
     'doctor, without its wait': async () =>
-      (await admin.diagnose({ waitedSeconds: 0, observeSeconds: 0 })).length > 0,
+      (await admin.findings({ waitedSeconds: 0, observeSeconds: 0 })).length > 0,
     ...Object.fromEntries(shows),
     'job show: unknown': async () => (await admin.explain('0'.repeat(32))).job === null,
     'job search: all': search({ text: 'nowhere' }),
@@ -40,7 +40,7 @@ export function pagesOf({ queues: [flooded, grouped], ids }) {
     'queue with groups': `page=queue&queue=${grouped}&range=week`,
     job: `page=job&queue=${flooded}&id=${ids.ready}`,
     ...Object.fromEntries(
-      ['failures', 'workers', 'batches', 'schedules'].map((page) => [page, `page=${page}`]),
+      ['failures', 'search', 'workers', 'batches', 'schedules'].map((page) => [page, `page=${page}`]),
     ),
   };
 }

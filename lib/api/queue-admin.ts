@@ -83,7 +83,7 @@ export class QueueAdmin {
     }
   }
 
-  /** Returns the sorted names of the queues that have jobs, recent failures, registered job classes or monitored workers. */
+  /** Returns the sorted names of the queues that have jobs, failed jobs, registered job classes or monitored workers. */
   queues(): Promise<string[]> {
     return knownQueues(this.#connection);
   }

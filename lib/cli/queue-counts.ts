@@ -7,7 +7,7 @@ export interface NamedCounts extends QueueCounts {
   readonly queue: string;
 }
 
-/** Counts the jobs of the named queues. Without names, it counts all queues that have jobs or recent failures. */
+/** Counts the jobs of the named queues. Without names, it counts all queues that have waiting, running or failed jobs. */
 export async function countQueues(
   queue: Queue,
   names: readonly string[] | undefined,
@@ -60,12 +60,8 @@ export async function listQueues({ connection }: Queue): Promise<readonly string
       `The ${backend.driver} backend of the connection "${name}" cannot list its queues. Name them, as in --queue=mail,default.`,
     );
   }
-  const names = [
-    await backend.queues(),
-    await connection.parkedQueues(),
-    await queuesWithFailures(connection),
-  ];
-  return [...new Set(names.flat())].sort();
+  const known = [...(await backend.queues()), ...(await connection.parkedQueues())];
+  return [...new Set([...known, ...(await queuesWithFailures(connection, known))])].sort();
 }
 
 export function waitingJobs({ ready, delayed }: Pick<QueueCounts, 'ready' | 'delayed'>): number {

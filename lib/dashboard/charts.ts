@@ -8,7 +8,7 @@ import type { Visit } from './visit.js';
 
 const RANGES = { minutes: RECENT_MS / 1_000, hour: 3_600, day: 86_400, week: 604_800 };
 /** With fewer periods, the first one would fill the chart. */
-const MIN_POINTS = 18;
+const MIN_POINTS = 19;
 
 /** A null leaves a gap. The series of a chart differ by their dashes too. */
 type Series = Readonly<Record<string, (point: MetricsPoint) => number | null | undefined>>;
@@ -107,7 +107,7 @@ export function outcomeChart(histories: readonly QueueMetrics[]): Html {
 /** Returns a round number of at least `highest`, whose half is round too. A time is round in the unit in which it is shown. */
 function topOfAxis(highest: number, isTime: boolean): number {
   const unit = (isTime && [86_400_000, 3_600_000, 60_000].find((each) => highest > 2 * each)) || 1;
-  const step = 2 * unit * 10 ** Math.floor(Math.log10(highest / unit / 2));
+  const step = unit * Math.max(2, 10 ** Math.floor(Math.log10(highest / unit)));
   return Math.ceil(highest / step) * step;
 }
 

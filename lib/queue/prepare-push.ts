@@ -33,6 +33,7 @@ import {
   type PushableJob,
   SizeBudget,
   uniqueKeyOf,
+  secretGroupWarning,
   unstableSchemaWarning,
 } from '../jobs/index.js';
 import { type JobTemplate, MAX_TEMPLATE_BYTES } from '../state/index.js';
@@ -292,9 +293,9 @@ export function encodePush(
   return delaySeconds > 0 && RUN_AT.has(push.job) ? { ...job, runAt: RUN_AT.get(push.job) } : job;
 }
 
-function argumentsOf({ definition, job, target }: CheckedPush, budget: SizeBudget): StoredArguments {
+function argumentsOf({ definition, job, target, group }: CheckedPush, budget: SizeBudget): StoredArguments {
   const stored = encodeArguments(definition, job, budget);
-  const warning = unstableSchemaWarning(definition);
+  const warning = unstableSchemaWarning(definition) ?? secretGroupWarning(definition, stored.args, group);
   if (warning !== undefined) target.warnOnce(warning);
   return stored;
 }

@@ -17,7 +17,7 @@ const MIN_SHARE = 0.05;
 const POSTPONED_MS = 60_000;
 
 const DEPLOY = 'deploy workers that have the class, or give the renamed class its old name in `aliases`';
-const FIX = 'fix the cause or roll back the last deploy, and then retry or delete the failed jobs';
+const FIX = 'fix the cause of the error, or roll back the last deploy';
 
 export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
   const { connection } = scope;
@@ -88,7 +88,11 @@ function failingIn(
   const sample = history?.errors?.find(({ name }) => name === (job?.name ?? rate?.name ?? name));
   const hasFailed = job ? !isRetrying(job) : counts.failed !== 0 && !history?.total.retried;
   return {
-    ...(rate?.isTotal ? problem : warning)(`queue ${queue}`, `is failing: ${message}`, FIX),
+    ...(rate?.isTotal ? problem : warning)(
+      `queue ${queue}`,
+      `is failing: ${message}`,
+      hasFailed ? `${FIX}. Then retry or delete the failed jobs` : FIX,
+    ),
     ...aboutJobs(connection, 'failing', queue, hasFailed ? 'failed' : 'retrying'),
     example: job?.error
       ? { id: job.id, error: formatErrorLine(job.error.name, job.error.message, 200) }

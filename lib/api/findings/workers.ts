@@ -1,5 +1,5 @@
 // Finds backlogs, hung jobs and dead workers.
-import { ok, problem, warning } from '../../contract/findings.js';
+import { ok, warning } from '../../contract/findings.js';
 import {
   type Fleet,
   Monitoring,

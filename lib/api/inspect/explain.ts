@@ -111,6 +111,9 @@ export async function explain(
     runAt: summary.runAt ?? holder?.runAt ?? null,
     ...(await recorded(connection, located, body, summarizer, timeline)),
   };
+  // The status knows nothing of the attempts of a step.
+  const retried = job.timeline?.waitingFor.find(({ error }) => error);
+  if (retried && !job.error) Object.assign(job, { error: retried.error, attempts: retried.attempts });
   const isWaiting = job.state === 'waiting' || (job.state === 'cancelled' && timeline?.isUndoing === true);
   const reasons = isWaiting
     ? await waitReasons(connection, { job, located, workers, node: member?.node, timeline })

@@ -147,7 +147,7 @@ export class Lists {
           (isOutbox && 'state' in stored && stagedJobOf(stored)) || stored,
         );
         const error = job.error ?? (await this.#lastError(stored, job));
-        return { id: stored.id, body: stored.body, job: error === job.error ? job : { ...job, error } };
+        return { ...stored, job: error === job.error ? job : { ...job, error } };
       });
       return { jobs: await Promise.all(entries), cursor };
     };

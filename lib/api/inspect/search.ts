@@ -129,7 +129,9 @@ export async function search(connection: QueueConnection, options: JobSearchOpti
   }
   for (const state of query.states) lists.add(state, queues, query.queues === undefined, query.parked);
   const wantsErrors = query.retrying ?? query.error ?? query.text;
-  const withLostErrors = new Set(wantsErrors && !canBrowse(connection.backend) ? queues : []);
+  // A broker's jobs cannot be read, and a short backoff leaves no job to find.
+  const mayMissJobs = !canBrowse(connection.backend) || (query.retrying && queues.length === 1);
+  const withLostErrors = new Set(wantsErrors && mayMissJobs ? queues : []);
   const isMatch = ({ job }: ListedJob): boolean => {
     if (query.queues?.includes(job.queue) === false) return false;
     if (query.text !== undefined && job.args === null && job.name !== null) notes.add(whyNoArgs(job));

@@ -232,6 +232,10 @@ export class MemoryBackend
     return this.#failed?.list(query) ?? { jobs: [], cursor: null };
   }
 
+  async failedQueues(): Promise<readonly string[]> {
+    return this.#failed?.queues() ?? [];
+  }
+
   async findFailed(id: string): Promise<StoredFailedJob | null> {
     return this.#failed?.find(id) ?? null;
   }

@@ -30,6 +30,10 @@ export class MemoryFailedJobs {
     this.#retention = retention;
   }
 
+  queues(): string[] {
+    return [...this.#counts.keys()];
+  }
+
   count(queue: string): number {
     return this.#counts.get(queue) ?? 0;
   }

@@ -38,7 +38,7 @@ export const statsCommand = command({
   ],
   options: {
     connection: CONNECTION,
-    queues: queuesOption('all queues that have jobs or recent failures'),
+    queues: queuesOption('all queues that have jobs, including failed ones'),
     since: {
       schema: AGE,
       flag: 'since',

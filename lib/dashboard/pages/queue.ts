@@ -33,7 +33,6 @@ export async function queuePage(visit: Visit): Promise<Page> {
   visit.isLive = !(site.scansFailedJobs && ['failed', 'all'].includes(state));
   const status = () =>
     visit.read(site, ['limits', queue], () => site.admin.limits(queue, { groups: LARGEST_GROUPS }));
-  const history = historyCard(visit, queue, charts);
   const controls = markup`<div class="columns" data-key="controls">${card(
     'Limits',
     attempt(visit, async () => limits(visit, queue, await status())),
@@ -74,13 +73,14 @@ export async function queuePage(visit: Visit): Promise<Page> {
     body: [
       facts({ ...tiles, 'Oldest wait': formatAge(oldestReadySeconds) }, 'tiles'),
       jobs,
-      history,
+      historyCard(visit, queue, (histories) => charts(histories, counts.ready)),
       controls,
     ],
   };
 }
 
-function charts(histories: readonly QueueMetrics[]): Content {
+/** Workers measure the depth only once a minute, so its line ends with the current count. */
+function charts(histories: readonly QueueMetrics[], ready: number): Content {
   const percentiles = (key: 'waitMs' | 'runMs'): Parameters<typeof chart>[2] => ({
     p50: (point) => point[key]?.p50,
     p95: (point) => point[key]?.p95,
@@ -88,7 +88,17 @@ function charts(histories: readonly QueueMetrics[]): Content {
   });
   return histories.map((metrics) => [
     outcomeChart([metrics]),
-    chart('Depth', metrics, { 'most ready': (point) => point.depth }, 'counts'),
+    chart(
+      'Depth',
+      metrics,
+      {
+        'most ready': (point) =>
+          point === metrics.total || point === metrics.points.at(-1)
+            ? Math.max(ready, Number(point.depth))
+            : point.depth,
+      },
+      'counts',
+    ),
     chart('Wait', metrics, percentiles('waitMs'), 'times'),
     chart('Run time', metrics, percentiles('runMs'), 'times'),
   ]);
@@ -152,7 +162,7 @@ async function groups(visit: Visit, queue: string, status: LimitStatus): Promise
   const rows = [...largestGroups, ...(await Promise.all(counted))];
   if (rows.length === 0)
     return empty(
-      'No job has a group now. With `@Job({ group })`, tenants take turns and can be paused one by one.',
+      'No queued job has a group now. With `@Job({ group })`, tenants take turns and can be paused one by one.',
     );
   const badgeOf = ({ isPausedUntilResumed, heldBy, waiting }: GroupStatus): Content =>
     isPausedUntilResumed ? badge('paused') : waiting > 0 && heldBy && badge('held', LIMIT_NAMES[heldBy]);

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { NAME } from '../../contract/index.js';
+import { storable } from '../../queue/index.js';
 import {
   isAhead,
   type JobTemplate,
@@ -235,7 +236,7 @@ export function withFiring(state: ScheduleState, firing: Firing): ScheduleState 
 }
 
 export function shortError({ name, message }: ErrorSummary): ErrorSummary {
-  return { name, message: message.slice(0, MAX_ERROR_LENGTH).toWellFormed() };
+  return { name, message: storable(message, MAX_ERROR_LENGTH) };
 }
 
 /**

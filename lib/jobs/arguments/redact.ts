@@ -77,6 +77,20 @@ export function secretsOf(definition: JobDefinition | null, args: WireObject): r
   }
 }
 
+const checkedForGroups = new WeakSet<JobDefinition>();
+
+/** Only the first grouped push of a class is checked, because finding the secrets is slow. */
+export function secretGroupWarning(
+  definition: JobDefinition,
+  args: WireObject,
+  group?: string,
+): string | undefined {
+  if (group === undefined || checkedForGroups.has(definition)) return undefined;
+  checkedForGroups.add(definition);
+  if (!secretsOf(definition, args).some((secret) => group.includes(secret))) return undefined;
+  return `Job ${definition.name}: its group contains a sensitive argument, which the CLI and traces will show. Use an id or a hash as the group.`;
+}
+
 /** The secrets that each running job has come by, by its stored arguments. */
 const added = new WeakMap<WireObject, readonly string[]>();
 
