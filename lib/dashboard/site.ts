@@ -112,6 +112,7 @@ export class Site {
   /** A diagnosis watches the queues for a moment, so a page does not wait for its end. */
   async findings(): Promise<{ readonly findings: readonly HealthFinding[]; readonly isComplete: boolean }> {
     const reads = {
+      isCached: true,
       counts: async () => new Map((await this.rows()).map((row) => [row.queue, row])),
       fleet: () => this.fleet(),
       lastHour: () => this.histories(3_600),

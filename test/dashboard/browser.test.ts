@@ -86,7 +86,7 @@ test('clicks answer the questions of an engineer on call, on accessible pages', 
   // Where is the job of order 4711, and why is it not running?
   await page.getByRole('searchbox').fill('4711');
   await page.keyboard.press('Enter');
-  await see('Filter', '');
+  await see('filter', '');
   await audit(page);
   await open('DeliverWebhook');
   await see('Why it waits', /acme.*paused/);
@@ -99,6 +99,12 @@ test('clicks answer the questions of an engineer on call, on accessible pages', 
   await see('Attempts', /Attempt 3/);
   await see('Log', 'Posting order');
   await audit(page);
+  await open('Jobs');
+  await open('failed');
+  await page.getByLabel('Select all').check();
+  await audit(page);
+  await page.getByRole('button', { name: 'Delete' }).click();
+  await see('Delete', /[1-9]/);
   await open('Failures');
   await audit(page);
   await row('503').getByRole('button', { name: 'Retry' }).click();
@@ -142,10 +148,12 @@ test(
     const { page, errors } = await openPage(
       `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/ops/jobs`,
     );
-    await page.getByRole('link', { name: 'pay' }).click();
+    await page.getByRole('link', { name: 'pay', exact: true }).click();
     await page.getByRole('button', { name: 'Pause', exact: true }).click();
     await page.getByRole('status').waitFor();
+    await page.locator('summary', { hasText: 'Filter' }).click();
     await page.getByLabel('Job name').fill('half');
+    await page.evaluate('scrollTo(0, 100)');
     const scrolled = await page.evaluate('scrollY');
     expect(scrolled).toBeGreaterThan(0);
     await queue.push(new Pay('first-note'));

@@ -53,7 +53,7 @@ test.each([
   const site = new Site(await memoryServers());
   const { id } = await owingJob(site, 'failed', `charge ${MARKUP}`);
   const allowed: string[] = [];
-  const { get, post } = await startDashboard(
+  const { get, open, post } = await startDashboard(
     { allowAnonymous: true, authorize: (_, asked) => allowed.includes(asked) },
     { connections: { default: () => site.main.backend } },
   );
@@ -63,7 +63,7 @@ test.each([
   allowed.push(permission);
   const questions = permission === 'delete' ? ['confirm&do=delete-job', 'confirm&do=forget-steps'] : [];
   for (const page of ['overview', 'owing', 'job', ...questions]) {
-    const { text } = await get(`page=${page}&id=${id}`);
+    const text = await open(`page=${page}&id=${id}`);
     expect(text).toMatch(/charge.*No refund/);
     expect(text).not.toMatch(/s3cret|<x-injected/);
   }
@@ -81,7 +81,7 @@ test('the overview and the queue page say why the backend rejects a parked job',
   const { id } = await site.push();
   await site.drain();
   await rejectWakeUp(site, id, 'Too large');
-  const { get } = await startDashboard(undefined, { connections: { default: () => site.main.backend } });
+  const { open } = await startDashboard(undefined, { connections: { default: () => site.main.backend } });
   for (const page of ['overview', 'queue'])
-    expect((await get({ page, queue: site.name })).text).toContain('Too large');
+    expect(await open({ page, queue: site.name })).toContain('Too large');
 });

@@ -16,6 +16,7 @@ import {
   QueueWorkers,
   Sensitive,
 } from '../../lib/index.js';
+import { waitFor } from '../support/eventually.js';
 
 export const MARKUP = `"'><x-injected a=&b>`;
 
@@ -72,8 +73,11 @@ export async function startDashboard(
       location: response.headers.get('location'),
     };
   };
+  /** Returns a page once its diagnosis has ended. */
+  const open = (params: Params | string) =>
+    waitFor('the diagnosis', () => get(params).then(({ text }) => !text.includes('checking') && text));
   const post = (form: Params, headers: Params = { origin }) =>
     get({}, { method: 'POST', headers, body: new URLSearchParams(form) });
   const [queue, admin] = [app.get(Queue), await app.resolve(QueueAdmin)];
-  return { origin, url, get, post, queue, admin, logged, workers: app.get(QueueWorkers) };
+  return { origin, url, get, open, post, queue, admin, logged, workers: app.get(QueueWorkers) };
 }

@@ -28,6 +28,8 @@ export interface Scope {
   readonly observeSeconds: number;
   /** The queues that the caller has asked about, if not all. */
   readonly named: readonly string[] | undefined;
+  /** The reads may be too old to tell whether jobs move. */
+  readonly isCached?: boolean;
   counts(): Promise<ReadonlyMap<string, QueueCounts>>;
   /** Null without monitoring. */
   fleet(): Promise<Fleet | null>;

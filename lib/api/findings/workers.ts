@@ -25,7 +25,11 @@ export async function checkBacklogs(scope: Scope): Promise<HealthFinding[]> {
   const { connection, waitedSeconds, observeSeconds } = scope;
   const counts = await scope.counts();
   const queues = [...counts].filter(([, { ready, paused }]) => ready > 0 || paused).map(([queue]) => queue);
-  const backlogs = await diagnose(connection, { queues, waitedSeconds, observeSeconds });
+  const backlogs = await diagnose(
+    connection,
+    { queues, waitedSeconds, observeSeconds },
+    scope.isCached ? undefined : counts,
+  );
   // Another check reports an outage of the state store.
   const fleet = await scope.fleet().catch(() => undefined);
   const workers = fleet?.workers.filter(({ state }) => state !== 'silent') ?? [];

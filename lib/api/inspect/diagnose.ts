@@ -101,6 +101,7 @@ export function slotsFor(queue: string, workers: readonly WorkerInfo[]): { slots
 export async function diagnose(
   connection: QueueConnection,
   options: DiagnoseOptions,
+  justCounted?: ReadonlyMap<string, QueueCounts>,
 ): Promise<QueueFinding[]> {
   const {
     queues = await knownQueues(connection),
@@ -115,7 +116,7 @@ export async function diagnose(
   const suspects: Pick<Observation, 'queue' | 'before' | 'isLate' | 'limits'>[] = [];
   // One at a time, to add little load to a busy server.
   for (const queue of queues) {
-    const before = await connection.counts(queue);
+    const before = justCounted?.get(queue) ?? (await connection.counts(queue));
     const isLate = (before.oldestReadySeconds ?? Infinity) >= waitedSeconds;
     if (before.paused || (before.ready > 0 && (isLate || isMonitored)))
       suspects.push({ queue, before, isLate, limits: [] });

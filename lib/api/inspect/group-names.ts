@@ -8,7 +8,7 @@ const SAMPLE_SIZE = 50;
 
 /**
  * Returns a function that gives the name of a group as it may be shown. A backend lists groups without their jobs, so the
- * first jobs of the queue must tell whether a name is a sensitive argument. A hidden name gets a fingerprint.
+ * first jobs of the queue must tell whether a name is a sensitive argument. Without any, all are hidden. A hidden name gets a fingerprint.
  */
 export async function groupLabels(
   { backend, registry }: QueueConnection,
@@ -30,7 +30,10 @@ export async function groupLabels(
         isSecret.get(group) || new Summarizer(registry).redactorOf(name, args)(group) !== group,
       );
     }
-  const hidesOthers = unseen.size > 0 || [...isSecret.values()].includes(true);
+  const hidesOthers =
+    unseen.size > 0 ||
+    (isSecret.size === 0 && classes.some((each) => each.queue === queue)) ||
+    [...isSecret.values()].includes(true);
   return (group) => ((isSecret.get(group) ?? hidesOthers) ? hiddenName(group) : group);
 }
 

@@ -166,39 +166,40 @@ export function latestErrors(errors: readonly ErrorSample[]): ErrorSample[] {
 }
 
 /** Adds the tallies of one queue to an hour, unless it has them. It changes `stored`, which is parsed anew for each call. */
-export function mergedHour(
-  stored: HourRecord | null,
-  hour: number,
-  { worker, tallies }: Unmerged,
-): HourRecord {
-  const { minutes = {}, merged: marks = [] } = stored ?? {};
+export function mergedHour(stored: HourRecord | null, hour: number, all: readonly Unmerged[]): HourRecord {
+  const { minutes = {} } = stored ?? {};
   const jobs: JobTotals = new Map(stored?.jobs);
-  let last = marks.find(([name]) => name === worker)?.[1] ?? 0;
-  for (const tally of tallies) {
-    if (tally.serial <= last || hourOf(tally.at) !== hour) continue;
-    last = tally.serial;
-    addBucket((minutes[Math.floor(tally.at / MINUTE_MS) % 60] ??= emptyBucket()), tally.bucket);
-    for (const [name, counts] of tally.jobs) addOutcomes(totalsOf(jobs, name), counts);
-  }
-  const others = marks.filter(([name]) => name !== worker).slice(-MAX_MERGE_MARKS);
-  return { ...stored, minutes, jobs: [...jobs], merged: [...others, [worker, last]] };
+  const marks = new Map(stored?.merged);
+  for (const { worker, tallies } of all)
+    for (const tally of tallies) {
+      if (tally.serial <= (marks.get(worker) ?? 0) || hourOf(tally.at) !== hour) continue;
+      // The mark moves to the end, so that the oldest ones are dropped.
+      marks.delete(worker);
+      marks.set(worker, tally.serial);
+      addBucket((minutes[Math.floor(tally.at / MINUTE_MS) % 60] ??= emptyBucket()), tally.bucket);
+      for (const [name, counts] of tally.jobs) addOutcomes(totalsOf(jobs, name), counts);
+    }
+  return { ...stored, minutes, jobs: [...jobs], merged: [...marks].slice(-MAX_MERGE_MARKS) };
 }
 
-/** Like `mergedHour()`. It also drops the slices that are no longer recent. */
+/** Like `mergedHour()`. It also drops what is no longer recent. */
 export function mergedRecent(
   stored: RecentRecord | null,
-  { worker, tallies, errors }: Unmerged,
+  all: readonly Unmerged[],
   now: number,
 ): RecentRecord {
-  const { slices = {}, merged: marks = [] } = stored ?? {};
-  const last = marks.find(([name]) => name === worker)?.[1] ?? 0;
-  for (const { at, serial, bucket } of tallies)
-    if (serial > last) addBucket((slices[at] ??= emptyBucket()), bucket);
-  const others = marks.filter(([name, , at]) => name !== worker && at > now - RECENT_MS);
+  const { slices = {}, errors = [] } = stored ?? {};
+  const marks = new Map(stored?.merged.map((mark) => [mark[0], mark]));
+  for (const { worker, tallies } of all)
+    for (const { at, serial, bucket } of tallies) {
+      if (serial <= (marks.get(worker)?.[1] ?? 0)) continue;
+      marks.set(worker, [worker, serial, now]);
+      addBucket((slices[at] ??= emptyBucket()), bucket);
+    }
   return {
     slices: Object.fromEntries(Object.entries(slices).filter(([at]) => Number(at) > now - RECENT_MS)),
-    merged: [...others, [worker, Math.max(last, tallies.at(-1)?.serial ?? 0), now]],
-    errors: latestErrors([...(stored?.errors ?? []), ...errors]),
+    merged: [...marks.values()].filter(([, , at]) => at > now - RECENT_MS),
+    errors: latestErrors([...errors, ...all.flatMap((each) => each.errors)]),
   };
 }
 
@@ -206,7 +207,7 @@ export function mergedRecent(
 export function metricsOf(
   queue: string,
   hours: ReadonlyMap<number, HourRecord>,
-  recent: RecentRecord | null,
+  recent: RecentRecord,
   { from, to, stepMs }: Record<'from' | 'to' | 'stepMs', number>,
 ): Omit<QueueMetrics, 'monitoredSince'> {
   const buckets = Array.from({ length: Math.ceil((to - from) / stepMs) }, emptyBucket);
@@ -220,8 +221,7 @@ export function metricsOf(
     for (const [minute, more] of Object.entries(record.minutes))
       add(hour * HOUR_MS + Number(minute) * MINUTE_MS, more);
   }
-  if (stepMs === SLICE_MS)
-    for (const [at, more] of Object.entries(recent?.slices ?? {})) add(Number(at), more);
+  if (stepMs === SLICE_MS) for (const [at, more] of Object.entries(recent.slices)) add(Number(at), more);
   const total = emptyBucket();
   for (const bucket of buckets) addBucket(total, bucket);
   return {
@@ -230,7 +230,7 @@ export function metricsOf(
     total: pointOf(from, total),
     points: buckets.map((bucket, index) => pointOf(from + index * stepMs, bucket)),
     jobs: [...jobs].map(([name, counts]) => ({ name, ...counts })),
-    errors: recent?.errors.filter(({ at }) => at >= from) ?? [],
+    errors: recent.errors.filter(({ at }) => at >= from),
   };
 }
 

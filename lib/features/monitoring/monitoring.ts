@@ -236,15 +236,13 @@ export class Monitoring implements WorkerFeature {
     const hours = new Map<number, HourRecord>();
     const readHour = async (hour: number): Promise<void> => {
       const { value } = await this.#hours.read(hourIdOf(queue, hour));
-      const inHour = unmerged.filter(({ tallies }) => tallies.some(({ at }) => hourOf(at) === hour));
-      const record = inHour.reduce((sum, each) => mergedHour(sum, hour, each), value);
-      if (record !== null) hours.set(hour, record);
+      hours.set(hour, mergedHour(value, hour, unmerged));
     };
     const [{ value }] = await Promise.all([
       this.#recent.read(queue),
       stepMs > SLICE_MS && forEachHour(from, readHour),
     ]);
-    const recent = unmerged.reduce((sum, each) => mergedRecent(sum, each, Date.now()), value);
+    const recent = mergedRecent(value, unmerged, Date.now());
     const since = (await this.#queues.read(QUEUES)).value?.find(([name]) => name === queue)?.[2];
     return {
       ...metricsOf(queue, hours, recent, { from, to, stepMs }),

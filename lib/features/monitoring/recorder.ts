@@ -160,9 +160,9 @@ export class Recorder {
       const hours = [...new Set(own.tallies.map(({ at }) => hourOf(at)))];
       await Promise.all([
         ...hours.map((hour) =>
-          this.hours.update(hourIdOf(queue, hour), (stored) => mergedHour(stored, hour, own)),
+          this.hours.update(hourIdOf(queue, hour), (stored) => mergedHour(stored, hour, [own])),
         ),
-        this.recent.update(queue, (stored) => mergedRecent(stored, own, Date.now())),
+        this.recent.update(queue, (stored) => mergedRecent(stored, [own], Date.now())),
       ]);
       const sent = new Set([...own.tallies, ...own.errors]);
       this.#unmerged = this.#unmerged.filter((each) => !sent.has(each));
