@@ -23,6 +23,8 @@ export interface DiagnosingBackend extends QueueBackend {
    * return a finding with the topic "server". Throws a `QueueServerException` if the server is unreachable.
    */
   diagnose(queues: readonly string[]): Promise<readonly Finding[]>;
+  /** Returns a problem if the server can be read, but rejects pushes. It changes nothing, and the dashboard calls it often. */
+  checkWrites?(): Promise<readonly Finding[]>;
 }
 
 export function canDiagnose(backend: QueueBackend): backend is DiagnosingBackend {

@@ -94,7 +94,11 @@ async function groupOf(visit: Visit, queue: string): Promise<string> {
   const { largestGroups, pausedGroups = [] } = await visit.site.admin.limits(queue, { groups: 100 });
   const names = [...largestGroups.map(({ group }) => group), ...pausedGroups];
   const name = names.find((each) => each === label || hiddenName(each) === label);
-  if (name === undefined) throw new Rejection(404, 'This group is no longer listed.');
+  if (name === undefined)
+    throw new Rejection(
+      404,
+      'This group is no longer listed, or another process showed its page. Try again, or use the CLI.',
+    );
   return name;
 }
 

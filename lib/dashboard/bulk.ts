@@ -2,7 +2,7 @@ import type { BulkOptions, ExplainedJob } from '../api/index.js';
 import { within } from '../internal/deadline.js';
 import { formatJobs } from '../internal/format.js';
 import { FINAL, nameOf } from './components.js';
-import { shownError } from './errors.js';
+import { searchable, shownError } from './errors.js';
 import type { Params } from './html.js';
 import { type Change, Rejection, type Visit } from './visit.js';
 
@@ -15,6 +15,17 @@ type Method = 'retryMatching' | 'forgetMatching';
 export function onFailures(method: Method): (visit: Visit) => Promise<Change> {
   return async (visit) => {
     const queues = visit.required('queue').split(',');
+    const { site, settings, params } = visit;
+    for (const queue of settings.authorize && (params['error'] ?? params['text'])
+      ? await visit.visible(site, queues)
+      : []) {
+      const { groups } = await site.admin.failed.summary({ queue });
+      if ((await searchable(visit, site, groups)).length < groups.length)
+        throw new Rejection(
+          403,
+          'Some of these errors are hidden from you, so remove the text and the error from the filter.',
+        );
+    }
     return {
       queues,
       question: (remember) => ask(visit, method, queues, remember),

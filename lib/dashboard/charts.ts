@@ -1,4 +1,4 @@
-import type { BatchNode } from '../features/batches/index.js';
+import type { ExplainedNode } from '../api/index.js';
 import { type MetricsPoint, type QueueMetrics, RECENT_MS } from '../features/monitoring/index.js';
 import { formatAge, formatCount, formatJobs, formatMs, formatWhen, UNKNOWN } from '../internal/format.js';
 import { attempt, card, empty, jobParams, tabs, time, toneOf } from './components.js';
@@ -154,7 +154,7 @@ export function chart(
 const NODE = { width: 168, height: 52, stepX: 224, stepY: 68, characters: 18 };
 
 /** Draws each node to the right of its dependencies, which come before it in the list. */
-export function flowGraph(site: Site, nodes: readonly BatchNode[]): Html {
+export function flowGraph(site: Site, nodes: readonly ExplainedNode[]): Html {
   const sizes: number[] = [];
   const cells = new Map<string, { readonly column: number; readonly row: number }>();
   for (const { name, after } of nodes) {

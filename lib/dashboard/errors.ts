@@ -33,6 +33,19 @@ export async function shownError(visit: Visit, site: Site, id: string, text: str
   return (await hidesErrors(visit, site, id, text).catch(() => true)) ? HIDDEN_ERROR : text;
 }
 
+/** Leaves out the groups whose error is hidden, if the filter would let the user guess that error. */
+export async function searchable<Group extends { exampleId: string; error: string }>(
+  visit: Visit,
+  site: Site,
+  groups: readonly Group[],
+): Promise<Group[]> {
+  if (!visit.params['error'] && !visit.params['text']) return [...groups];
+  const shown = await Promise.all(
+    groups.map(({ exampleId, error }) => shownError(visit, site, exampleId, error)),
+  );
+  return groups.filter((_, index) => shown[index] !== HIDDEN_ERROR);
+}
+
 export function errorPreview(
   visit: Visit,
   site: Site,

@@ -49,7 +49,7 @@ export class Site {
   async cached<Value>(
     key: unknown,
     load: () => Promise<Value>,
-    { freshMs = FRESH_MS, timeoutMs = this.timeoutMs, allowsStale = true } = {},
+    { freshMs = FRESH_MS, timeoutMs = this.timeoutMs, allowsStale = true, maxStaleMs = MAX_AGE_MS / 2 } = {},
   ): Promise<Value> {
     const name = JSON.stringify(key);
     const entry = this.#entries.get(name) ?? {};
@@ -62,7 +62,7 @@ export class Site {
     this.#entries.set(name, entry);
     if (now >= (entry.settled?.freshUntil ?? 0)) {
       entry.loading ??= refresh(entry, Promise.resolve().then(load), freshMs, timeoutMs);
-      await (allowsStale && entry.settled && now - entry.settled.at < MAX_AGE_MS
+      await (allowsStale && entry.settled && now - entry.settled.freshUntil < maxStaleMs
         ? endsWithin(PATIENCE_MS, entry.loading)
         : entry.loading);
     }
@@ -79,8 +79,8 @@ export class Site {
   }
 
   /** It leaves most of a connection pool to the application. */
-  rows(): Promise<QueueRow[]> {
-    return this.cached('rows', async () => {
+  rows(allowsStale = true): Promise<QueueRow[]> {
+    const read = async (): Promise<QueueRow[]> => {
       const names = (await this.admin.queues()).entries();
       const rows: QueueRow[] = [];
       const count = async (): Promise<void> => {
@@ -92,7 +92,8 @@ export class Site {
       };
       await Promise.all(Array.from({ length: COUNTS_AT_ONCE }, count));
       return rows;
-    });
+    };
+    return this.cached('rows', read, { allowsStale });
   }
 
   /** The history of one queue, or else of all. */
@@ -105,21 +106,26 @@ export class Site {
   }
 
   /** Returns null without monitoring. */
-  fleet(): Promise<Fleet | null> {
-    return this.cached('fleet', () => monitoredFleet(this.connection));
+  fleet(allowsStale = true): Promise<Fleet | null> {
+    return this.cached('fleet', () => monitoredFleet(this.connection), { allowsStale });
   }
 
   /** A diagnosis watches the queues for a moment, so a page does not wait for its end. */
   async findings(): Promise<{ readonly findings: readonly HealthFinding[]; readonly isComplete: boolean }> {
     const reads = {
       isCached: true,
-      counts: async () => new Map((await this.rows()).map((row) => [row.queue, row])),
-      fleet: () => this.fleet(),
+      counts: async () => new Map((await this.rows(false)).map((row) => [row.queue, row])),
+      fleet: () => this.fleet(false),
       lastHour: () => this.histories(3_600),
     };
     const diagnose = () => findingsOf(this.connection, { observeSeconds: 1 }, reads, (this.#found = []));
-    const findings = this.cached('findings', diagnose, { timeoutMs: MAX_AGE_MS / 2 });
-    const isComplete = await endsWithin(2 * PATIENCE_MS, findings);
+    const findings = this.cached('findings', diagnose, {
+      timeoutMs: MAX_AGE_MS / 2,
+      maxStaleMs: SLOW_FRESH_MS,
+    });
+    const { freshUntil = -Infinity } = this.#entries.get(JSON.stringify('findings'))?.settled ?? {};
+    const isComplete =
+      performance.now() - freshUntil < SLOW_FRESH_MS || (await endsWithin(2 * PATIENCE_MS, findings));
     return { findings: isComplete ? await findings : this.#found, isComplete };
   }
 }

@@ -27,7 +27,8 @@ export const CAUSE = '; cause: ';
 const PRISMA = /Invalid `([^`\n]+)` invocation(?::| in\n.*)(?:\n(?:[ →{}+?].*)?)*\n([^]+)/;
 const DRIZZLE = /(?<=Failed query): [^]*(?:\nparams: |\.\.\.)[^]*/;
 /** Knex and MikroORM put the query before the reason. */
-const QUERY = /(?<=^|: )\s*(?:select [^]*?\sfrom|insert into|update \S+ set|delete from|with \S+ as)\s/i;
+const QUERY =
+  /(?<=^|: )\s*(?:select [^]*?\sfrom|insert into|update \S+ set|delete from|with \S+ as|SELECT|INSERT|UPDATE|DELETE FROM|WITH)\s(?=[^]{0,200}["`(=*])/;
 /** A pattern also reads a list that was cut short. Zod 3 can put the message before the path. */
 const ZOD_ISSUE = /(?:"message": "(.*)",\s+)?"path": \[([^[\]]*)\](?:,\s+"message": "(.*)")?/g;
 /** A first line that only introduces the next ones. */

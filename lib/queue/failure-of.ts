@@ -121,7 +121,7 @@ function spellingsOf(secrets: readonly string[]): readonly string[] {
   const spellings = new Set(secrets);
   for (const secret of secrets) {
     if (!/[^\w.-]/.test(secret)) continue;
-    spellings.add(encodeURIComponent(secret.toWellFormed()));
+    spellings.add(encodeURIComponent(secret.toWellFormed())).add(encodeURI(secret.toWellFormed()));
     spellings.add(String(new URLSearchParams([['', secret]])).slice(1));
     for (const form of escapedForms(secret)) spellings.add(form).add(decoded(form));
   }
@@ -250,7 +250,9 @@ function nestedIn(value: unknown): readonly unknown[] {
   // Nest's HttpException uses its class as the message if its response has a list of messages, or none.
   const response = typeof read(value, 'getResponse') === 'function' ? read(value, 'response') : undefined;
   const details = isObject(response) ? (read(response, 'message') ?? response) : undefined;
-  const cause = read(value, textAt(value, 'name')?.startsWith('Sequelize') ? 'original' : 'cause');
+  const cause =
+    read(value, 'cause') ??
+    (textAt(value, 'name')?.startsWith('Sequelize') ? read(value, 'original') : undefined);
   return [isObject(details) ? details : undefined, cause, isBundle ? read(value, 'errors') : undefined];
 }
 

@@ -182,6 +182,8 @@ export interface HeldDelivery {
   aroundHandler: ((handler: () => Promise<unknown>) => Promise<unknown>) | undefined;
   /** Null on a backend without leases. `endsAt` is a `performance.now()` time. */
   readonly lease: { readonly endsAt: number } | null;
+  /** The deliveries of one chunk share this object, and their slot. */
+  readonly chunk?: object | null;
   /** The time since the worker received the job. */
   readonly durationMs: number;
   /** Aborts on a timeout, a lost lease, a forced stop or `abort()`. */
@@ -212,8 +214,11 @@ export class DeliveryData<Value> {
   }
 }
 
-/** The errors of the steps that have failed an attempt in a delivery and are retried, which no verdict shows. */
+/** The errors of the steps that have thrown in a delivery and will run again, which no verdict shows. */
 export const RETRIED_STEPS = new DeliveryData<unknown[]>();
+
+/** When a delivery last reported progress, began a step or stored a checkpoint. */
+export const PROGRESS_AT = new DeliveryData<number>();
 
 /** What the worker does with a delivery. `error` is the reason, usually what the job threw. */
 export type Verdict =

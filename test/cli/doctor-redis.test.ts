@@ -37,6 +37,17 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
     expect((await findingsOn(server.url, 'settings')).findings).toMatchObject([{ level: 'ok' }]);
   });
 
+  test.each(['--maxmemory', '--min-replicas-to-write'])(
+    'reports a server that rejects pushes because of %s',
+    async (flag) => {
+      const { url } = await privateRedis([flag, '1']);
+      expect(await findingsOn(url, 'server')).toMatchObject({
+        code: 1,
+        findings: [{ level: 'ok' }, { cause: 'rejecting' }],
+      });
+    },
+  );
+
   test('reports exactly the documented permissions that a user lacks', async () => {
     const server = await privateRedis(['--appendonly', 'yes']);
     const client = clientOf(server);

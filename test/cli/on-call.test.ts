@@ -58,7 +58,12 @@ test.each(STORES)('one command answers each question on %s', async (_, open) => 
   expect((await run('failed list --error=404')).json.jobs).toHaveLength(1);
   expect((await run('failed retry --error=503 --dry-run')).json).toMatchObject({ matched: 2, changed: 0 });
   expect((await run(`failed retry --signature=${groups[0].signature}`)).json).toMatchObject({ changed: 2 });
-  expect((await run('doctor --observe=0.05')).json.findings).toEqual(
+  const { findings } = (await run('doctor --observe=0.05')).json;
+  const linksIn = (all) => all.flatMap(({ link }) => link ?? []);
+  expect(linksIn(findings)).toEqual(linksIn(await client.admin.findings({ observeSeconds: 0.05 })));
+  for (const { command } of linksIn(findings))
+    expect((await run(command.replace('npx kinetis-queue ', ''))).json.jobs).not.toEqual([]);
+  expect(findings).toEqual(
     expect.arrayContaining([
       expect.objectContaining({ queue: Failing.queue, cause: 'no-worker' }),
       expect.objectContaining({ topic: 'schedule nightly', level: 'warning' }),

@@ -62,6 +62,10 @@ test.each([
       isShown,
     );
   expect((await get('page=search&error=salary')).text.includes(id)).toBe(isShown);
+  expect((await get('page=failures&error=salary')).text.includes(signature)).toBe(isShown);
+  expect((await get(`page=confirm&do=retry-failures&queue=${site.name}&error=other`)).status).toBe(
+    isShown ? 200 : 403,
+  );
 });
 
 test('a job does not name the node of a forbidden queue for which it waits', async () => {

@@ -1,7 +1,13 @@
 // Finds failing jobs. The stored jobs show an incident for as long as it lasts, and the history tells it from stray failures.
 import { problem, warning } from '../../contract/findings.js';
 import type { QueueCounts } from '../../contract/index.js';
-import { type OutcomeCounts, type QueueMetrics, RECENT_MS } from '../../features/monitoring/index.js';
+import {
+  type ErrorSample,
+  type MetricsPoint,
+  type OutcomeCounts,
+  type QueueMetrics,
+  RECENT_MS,
+} from '../../features/monitoring/index.js';
 import { isNamedLikeOutbox } from '../../features/outbox/index.js';
 import { formatCount, formatErrorLine, formatJobs, secondsSince } from '../../internal/format.js';
 import { truncateText } from '../../queue/truncate.js';
@@ -11,6 +17,8 @@ import { aboutJobs, type HealthFinding, type Scope } from './finding.js';
 const RECENT_MINUTES = RECENT_MS / 60_000;
 /** Fewer failures count only if no job of their name succeeds. */
 const MIN_FAILURES = 3;
+const MIN_FOR_RATE = 5;
+const DEFERRING = { minutes: 3, times: 20 };
 /** A job name that fails less often than this is healthy. */
 const MIN_SHARE = 0.05;
 /** A worker tries every 30 seconds to rebuild a postponed job. */
@@ -26,12 +34,11 @@ export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
   for (const [queue, counts] of await scope.counts()) {
     if (isNamedLikeOutbox(queue)) continue;
     const history = histories.find((each) => each.queue === queue);
-    const states = (['failed', 'delayed', 'parked'] as const).filter((state) => counts[state] !== 0);
-    const jobs = await firstJobs(
-      connection,
-      queue,
-      counts.parked ? states : states.filter((state) => state !== 'parked'),
+    // A null is a count that the backend does not know.
+    const states = (['failed', 'delayed', 'parked'] as const).filter(
+      (state) => counts[state] === null || counts[state],
     );
+    const jobs = await firstJobs(connection, queue, states);
     const isUnknown = ({ error }: JobSummary): boolean => error?.name === NOT_REBUILT.name;
     const postponed = history?.errors?.find(
       ({ error, at }) =>
@@ -54,11 +61,36 @@ export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
       jobs.filter((job) => !isUnknown(job) || !isRetrying(job)),
       history,
     );
-    if (failing) findings.push(failing);
+    findings.push(...(failing ? [failing] : history ? deferringIn(scope, counts, history) : []));
   }
   return findings;
 }
 
+/** A deferral spends no attempt, so such jobs never fail. */
+function deferringIn(
+  { connection }: Scope,
+  { ready, delayed, parked }: QueueCounts,
+  { queue, points, errors }: QueueMetrics,
+): HealthFinding[] {
+  const minutes = sinceSuccess(points)
+    .slice(-RECENT_MINUTES)
+    .flatMap(({ deferred }) => deferred ?? []);
+  const count = minutes.reduce((sum, each) => sum + each, 0);
+  if (minutes.length < DEFERRING.minutes || count < DEFERRING.times || (delayed === 0 && !ready && !parked))
+    return [];
+  const message = `has jobs that deferred themselves ${formatCount(count)} times in the last ${RECENT_MINUTES} minutes, and none has succeeded since`;
+  return [
+    {
+      ...warning(`queue ${queue}`, message, 'check the service that they wait for'),
+      ...aboutJobs(connection, 'deferring', queue, delayed ? 'delayed' : parked ? 'parked' : 'ready'),
+      example: errors?.find(isDeferral),
+    },
+  ];
+}
+
+const sinceSuccess = (points: readonly MetricsPoint[]): MetricsPoint[] =>
+  points.slice(points.findLastIndex(({ succeeded }) => succeeded > 0) + 1);
+const isDeferral = ({ error }: ErrorSample): boolean => error.startsWith('DeferJobException');
 const nameOf = (name: string | null): string => truncateText(name ?? '(malformed)', 120);
 
 function failingIn(
@@ -73,7 +105,14 @@ function failingIn(
     .map((name) => failuresOf(name, jobs, history))
     .sort((a, b) => b.length - a.length);
   const [job] = worst;
-  const rate = history && failureRate(history);
+  const isOver =
+    counts.failed === 0 &&
+    counts.delayed === 0 &&
+    counts.ready === 0 &&
+    !counts.parked &&
+    !!history?.total.succeeded &&
+    sumOf(history.points.slice(-2)).failures === 0;
+  const rate = history && !isOver ? failureRate(history) : null;
   // Reading a broker's failed jobs would requeue them, so only their number is known.
   const isUnread = connection.backend.capabilities.failedJobs !== 'yes' && !history?.total.succeeded;
   const unread =
@@ -85,10 +124,14 @@ function failingIn(
     `at least ${formatJobs(worst.length)} named ${nameOf(job.name)} failed ${worst.some(isRetrying) ? 'an attempt' : 'permanently'}`;
   const message = rate?.message ?? stored ?? unread;
   if (!message) return null;
-  const sample = history?.errors?.find(({ name }) => name === (job?.name ?? rate?.name ?? name));
-  const hasFailed = job ? !isRetrying(job) : counts.failed !== 0 && !history?.total.retried;
+  const sample = history?.errors?.find(
+    (each) => !isDeferral(each) && each.name === (job?.name ?? rate?.name ?? each.name),
+  );
+  const hasFailed = job
+    ? !isRetrying(job)
+    : counts.failed !== 0 && !(history?.total.retried && !history.total.failed);
   return {
-    ...(rate?.isTotal ? problem : warning)(
+    ...(rate?.isTotal && worst.length !== 1 ? problem : warning)(
       `queue ${queue}`,
       `is failing: ${message}`,
       hasFailed ? `${FIX}. Then retry or delete the failed jobs` : FIX,
@@ -96,7 +139,7 @@ function failingIn(
     ...aboutJobs(connection, 'failing', queue, hasFailed ? 'failed' : 'retrying'),
     example: job?.error
       ? { id: job.id, error: formatErrorLine(job.error.name, job.error.message, 200) }
-      : sample && { id: sample.id, error: sample.error },
+      : sample,
   };
 }
 
@@ -124,18 +167,22 @@ function failureRate({
   errors = [],
 }: QueueMetrics): { message: string; isTotal: boolean; name?: string } | null {
   const [before, now] = [sumOf(points.slice(0, -RECENT_MINUTES)), sumOf(points.slice(-RECENT_MINUTES))];
-  if (now.failures < 5) return null;
+  const { failures: streak } = sumOf(sinceSuccess(points));
+  if (streak >= (before.succeeded + now.succeeded > 0 ? MIN_FOR_RATE : MIN_FAILURES))
+    return {
+      message: `${formatCount(streak)} attempts have failed, and no job has succeeded since`,
+      isTotal: streak >= MIN_FOR_RATE,
+    };
+  if (now.failures < MIN_FOR_RATE) return null;
   if (now.share >= Math.min(0.5, Math.max(MIN_SHARE, 2 * before.share)))
     return {
       message: `${formatCount(now.failures)} attempts failed and ${formatJobs(now.succeeded)} succeeded in the last ${RECENT_MINUTES} minutes`,
-      isTotal:
-        sumOf(points.filter((point) => point.succeeded + point.failed + point.retried > 0).slice(-2))
-          .succeeded === 0,
+      isTotal: false,
     };
   const { name } =
     errors.find((sample) => {
       const { failures, share } = sumOf(jobs.filter((each) => each.name === sample.name));
-      return Date.now() - sample.at < RECENT_MS && failures >= 5 && share > 0.5;
+      return Date.now() - sample.at < RECENT_MS && failures >= MIN_FOR_RATE && share > 0.5;
     }) ?? {};
   return name === undefined
     ? null

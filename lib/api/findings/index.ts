@@ -1,6 +1,11 @@
 // The one list of what needs attention, which `doctor` and the dashboard's overview both present.
 import { problem, warning } from '../../contract/findings.js';
-import { parseArgument, type QueueCounts, QueueNotAdministrableException } from '../../contract/index.js';
+import {
+  canDiagnose,
+  parseArgument,
+  type QueueCounts,
+  QueueNotAdministrableException,
+} from '../../contract/index.js';
 import { Monitoring } from '../../features/monitoring/index.js';
 import { errorText, type QueueConnection, safeError } from '../../queue/index.js';
 import { DIAGNOSE_OPTIONS, type DiagnoseOptions, knownQueues, monitoredFleet } from '../inspect/index.js';
@@ -14,13 +19,21 @@ import {
   checkUndos,
 } from './features.js';
 import type { HealthFinding, Scope } from './finding.js';
-import { checkBacklogs, checkWorkers } from './workers.js';
+import { checkBacklogs, checkStalled, checkWorkers } from './workers.js';
 
 export { checkOutbox, type HealthFinding };
 
 type Check = (scope: Scope) => Promise<HealthFinding[]>;
 
-const STATE_CHECKS = [checkWorkers, checkSchedules, checkBatches, checkSteps, checkUndos, checkDebounces];
+const STATE_CHECKS = [
+  checkWorkers,
+  checkStalled,
+  checkSchedules,
+  checkBatches,
+  checkSteps,
+  checkUndos,
+  checkDebounces,
+];
 
 /** The dashboard passes the reads that it has cached, and shows each finding as it arrives. */
 export async function findingsOf(
@@ -40,6 +53,7 @@ export async function findingsOf(
     return added;
   };
   const checks = [
+    checkWrites,
     checkBacklogs,
     checkFailures,
     ...(connection.hasStateStore ? STATE_CHECKS : []),
@@ -48,6 +62,13 @@ export async function findingsOf(
   const findings = (await Promise.all(checks.map(run))).flat();
   const isAnyQueueNamed = findings.some(({ topic }) => topic.startsWith('queue '));
   return findings.filter(({ topic }) => topic !== 'queues' || !isAnyQueueNamed);
+}
+
+export async function checkWrites({
+  connection: { backend },
+}: Pick<Scope, 'connection'>): Promise<HealthFinding[]> {
+  const findings = (canDiagnose(backend) && (await backend.checkWrites?.())) || [];
+  return findings.map((each) => ({ ...each, cause: 'rejecting' }));
 }
 
 function scopeOf(connection: QueueConnection, options: DiagnoseOptions): Scope {

@@ -1,5 +1,5 @@
 // Finds backlogs, hung jobs and dead workers.
-import { ok, warning } from '../../contract/findings.js';
+import { ok, problem, warning } from '../../contract/findings.js';
 import {
   type Fleet,
   Monitoring,
@@ -8,7 +8,7 @@ import {
 } from '../../features/monitoring/index.js';
 import { formatAge, formatJobs, formatWhen, secondsSince } from '../../internal/format.js';
 import { sleep } from '../../internal/time.js';
-import { diagnose, firstJobs, isStalled, watches, workersOf } from '../inspect/index.js';
+import { diagnose, firstJobs, isStalled, SAMPLE_SIZE, watches, workersOf } from '../inspect/index.js';
 import { aboutJobs, type HealthFinding, linkTo, type Scope } from './finding.js';
 
 /** A job that holds up no other may run this many times as long before it counts as hung. */
@@ -16,9 +16,9 @@ const LONE_FACTOR = 5;
 /** A worker reports a long job within this time. */
 const REPORT_MS = 2_000;
 
-const UNMONITORED = ' Dead workers and hung jobs were not checked, because `monitoring` is off.';
-const NO_STORE = ' Neither were schedules, batches and steps, because no `stateStore` is set here.';
-const UNHANG = 'cancel the jobs or restart their workers, and give the job class `timeoutSeconds`';
+const UNHANG =
+  'restart their workers, or cancel the jobs if they are tracked. To prevent this, give the job class `timeoutSeconds`';
+const END_LOOP = 'read their logs. A stalled job may be killing its workers, so consider pausing its queue';
 const REVIVE = 'check whether it has crashed, has a blocked event loop or cannot reach the state store';
 
 export async function checkBacklogs(scope: Scope): Promise<HealthFinding[]> {
@@ -35,8 +35,13 @@ export async function checkBacklogs(scope: Scope): Promise<HealthFinding[]> {
   const workers = fleet?.workers.filter(({ state }) => state !== 'silent') ?? [];
   const histories = workers.length > 0 ? await scope.lastHour() : [];
   const usualMs = new Map(histories.map(({ queue, total }) => [queue, total.runMs?.p99]));
-  const isOverdue = ({ queue, startedAt }: RunningJobInfo, factor = 1): boolean =>
-    secondsSince(startedAt) >= factor * Math.max(waitedSeconds, (2 * (usualMs.get(queue) ?? 0)) / 1_000);
+  const isOverdue = (
+    { queue, startedAt, progressAt, timeoutSeconds = 0 }: RunningJobInfo,
+    factor = 1,
+  ): boolean =>
+    secondsSince(startedAt) > timeoutSeconds &&
+    secondsSince(new Date(progressAt ?? startedAt)) >=
+      factor * Math.max(waitedSeconds, (2 * (usualMs.get(queue) ?? 0)) / 1_000);
   const running = workers.flatMap(({ jobs }) => jobs);
   const findings: HealthFinding[] = [];
   for (const [queue, { ready }] of counts) {
@@ -49,12 +54,7 @@ export async function checkBacklogs(scope: Scope): Promise<HealthFinding[]> {
       });
       continue;
     }
-    const overdue = running.filter(
-      (job) =>
-        job.queue === queue &&
-        secondsSince(job.startedAt) > (job.timeoutSeconds ?? 0) &&
-        isOverdue(job, backlog ? 1 : LONE_FACTOR),
-    );
+    const overdue = running.filter((job) => job.queue === queue && isOverdue(job, backlog ? 1 : LONE_FACTOR));
     if (overdue.length > 0) findings.push(hung(scope, queue, overdue));
     if (backlog)
       findings.push({
@@ -62,10 +62,22 @@ export async function checkBacklogs(scope: Scope): Promise<HealthFinding[]> {
         ...aboutJobs(connection, backlog.cause, queue, ready > 0 ? 'ready' : 'delayed'),
       });
   }
-  const message = `are not stuck (${counts.size} checked).${fleet === null ? UNMONITORED : ''}${connection.hasStateStore ? '' : NO_STORE}`;
+  const isSampled = [...counts.values()].some(
+    ({ delayed, parked = 0 }) => Math.max(Number(delayed), parked) > SAMPLE_SIZE,
+  );
+  const gaps = [
+    fleet === null && 'Dead workers and hung jobs were not checked, because `monitoring` is off.',
+    !connection.hasStateStore &&
+      'Neither were schedules, batches and steps, because no `stateStore` is set here.',
+    !scope.named &&
+      !connection.backend.capabilities.listQueues &&
+      'A queue that no job class or monitored worker names cannot be found on this backend.',
+    isSampled && `Only the first ${SAMPLE_SIZE} delayed and parked jobs of a queue were read.`,
+  ].filter(Boolean);
+  const summary = ok('queues', [`are not stuck (${counts.size} checked).`, ...gaps].join(' '));
   return findings.length > 0
     ? findings
-    : [{ ...ok('queues', message), cause: fleet === null ? 'partly-checked' : 'checked' }];
+    : [{ ...summary, cause: gaps.length > 0 && counts.size > 0 ? 'partly-checked' : 'checked' }];
 }
 
 function hung(
@@ -90,36 +102,34 @@ function hung(
 /** Returns the jobs whose end would free a slot for the queue. */
 function slotHolders(queue: string, workers: readonly WorkerInfo[]): RunningJobInfo[] {
   return workersOf(queue, workers).flatMap(({ queues, jobs }) =>
-    queues.some(({ name, slots, running }) => name === queue && running >= slots)
+    queues.some(({ name, slots, running, busySlots = running }) => name === queue && busySlots >= slots)
       ? jobs.filter((job) => job.queue === queue)
       : jobs,
   );
 }
 
-export async function checkWorkers(scope: Scope): Promise<HealthFinding[]> {
-  const { connection, named } = scope;
-  const fleet = await scope.fleet();
-  if (!fleet?.silent.length) return [];
-  const suspects = [...(await scope.counts())].filter(
-    ([queue, { reserved }]) => reserved !== 0 && fleet.silent.some((worker) => watches(worker, queue)),
-  );
-  const findings = (await Promise.all(suspects.map(([queue]) => stalledIn(scope, queue, fleet)))).flat();
-  const silent = fleet.silent
+export async function checkWorkers({ connection, named, fleet }: Scope): Promise<HealthFinding[]> {
+  const { workers = [], silent: all = [] } = (await fleet()) ?? {};
+  const silent = all
     .filter((worker) => named?.some((queue) => watches(worker, queue)) ?? true)
     .sort((a, b) => Number(b.seenAt) - Number(a.seenAt));
   const [last] = silent;
-  // One crash is history once the worker has left the list, but several may be a crash loop.
-  if (!last || (silent.length < 3 && !fleet.workers.includes(last))) return findings;
+  // A crash is history once the worker has left the list, unless its replacements die too.
+  const isLoop = silent.filter(({ startedAt }) => silent.some(({ seenAt }) => seenAt < startedAt)).length > 1;
+  if (!last || (!isLoop && !workers.includes(last))) return [];
   const others = silent.length > 1 ? `, and so did ${silent.length - 1} more before it` : '';
   const message = `stopped reporting ${formatWhen(last.seenAt)}${others}`;
-  return [
-    ...findings,
-    {
-      ...warning(`worker ${last.name}`, message, REVIVE),
-      cause: 'silent-worker',
-      link: linkTo(connection, 'workers'),
-    },
-  ];
+  const finding = (isLoop ? problem : warning)(`worker ${last.name}`, message, isLoop ? END_LOOP : REVIVE);
+  return [{ ...finding, cause: 'silent-worker', link: linkTo(connection, 'workers') }];
+}
+
+export async function checkStalled(scope: Scope): Promise<HealthFinding[]> {
+  const fleet = await scope.fleet();
+  if (fleet === null) return [];
+  const suspects = [...(await scope.counts())].filter(
+    ([queue, { reserved }]) => reserved !== 0 && fleet.silent.some((worker) => watches(worker, queue)),
+  );
+  return (await Promise.all(suspects.map(([queue]) => stalledIn(scope, queue, fleet)))).flat();
 }
 
 async function stalledIn({ connection }: Scope, queue: string, fleet: Fleet): Promise<HealthFinding[]> {

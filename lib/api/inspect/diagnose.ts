@@ -91,9 +91,13 @@ export function isStalled(
 export function slotsFor(queue: string, workers: readonly WorkerInfo[]): { slots: number; free: number } {
   const sum = { slots: 0, free: 0 };
   for (const worker of workers) {
-    const { slots = 0, running = 0 } = worker.queues.find(({ name }) => name === queue) ?? {};
+    const {
+      slots = 0,
+      running = 0,
+      busySlots = running,
+    } = worker.queues.find(({ name }) => name === queue) ?? {};
     sum.slots += slots;
-    sum.free += Math.max(0, Math.min(slots - running, worker.slots - worker.running));
+    sum.free += Math.max(0, Math.min(slots - busySlots, worker.slots - (worker.busySlots ?? worker.running)));
   }
   return sum;
 }
@@ -209,13 +213,13 @@ function findingOf(seen: Observation, flags: string): Omit<QueueFinding, 'queue'
   if (missing !== null) {
     const fix = isNamedLikeOutbox(queue)
       ? 'start a worker for the connection whose outbox this is'
-      : `start a worker for it: node dist/worker ${flags}`;
+      : `start a worker with node dist/worker ${flags}, or resume a paused one`;
     return { cause: 'no-worker', ...problem(topic, `${backlog}, and ${missing}`, fix) };
   }
   if (!seen.isLate) return null;
   const isIdle = free > slots / 2;
   if (limit || (isIdle && seen.limits[0]?.limits)) {
-    const fix = `to see the limits, run npx kinetis-queue stats ${flags}. More workers would not help.`;
+    const fix = `${seen.limits[0]?.pausedGroups?.length ? 'resume the paused groups with `resume --group`. To' : 'to'} see the limits, run npx kinetis-queue stats ${flags}. More workers would not help.`;
     return { cause: 'limit', ...warning(topic, `${backlog}, held back by ${limit ?? 'its limits'}`, fix) };
   }
   // If the backend cannot report ages, a queue that moves counts as healthy.

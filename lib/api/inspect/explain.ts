@@ -9,18 +9,18 @@ import {
   UNIQUE_KEY,
   type WireValue,
 } from '../../contract/index.js';
-import { findNode } from '../../features/batches/index.js';
+import { type BatchNode, findNode } from '../../features/batches/index.js';
 import { Keys } from '../../features/keys/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
 import { Steps } from '../../features/steps/index.js';
 import { type JobAttempt, type JobLog, readDetails, Tracker } from '../../features/tracking/index.js';
 import { formatWhen } from '../../internal/format.js';
 import { BOOLEAN, type EntriesOf, strictOptions } from '../../internal/options.js';
-import { displayed, jobIn, type QueueConnection } from '../../queue/index.js';
+import { displayed, ignoreOutage, jobIn, type QueueConnection } from '../../queue/index.js';
 import { isStalled, monitoredFleet } from './diagnose.js';
 import { fieldsOf, type JobSummary, Summarizer } from './job-summary.js';
 import { debounceRecords, locate, type Located, summaryOfLocated } from './locate.js';
-import { isRetrying, lostErrors } from './search.js';
+import { isRetrying, lostErrors, stateNameOf } from './search.js';
 import { type WaitReason, waitReasons } from './wait-reasons.js';
 
 /** Names a job by its id or by its unique key. */
@@ -67,6 +67,8 @@ export interface JobExplanation {
   /** Sentences that say what could not be checked, and why. */
   readonly notes: readonly string[];
 }
+
+const MAX_EXPLAINED_NODES = 5;
 
 const QUERY = v.pipe(
   strictOptions({
@@ -126,10 +128,42 @@ export async function explain(
   const isConfirmed = job.worker
     ? live?.some(({ name, startedAt }) => name === job.worker && startedAt <= (job.startedAt ?? startedAt))
     : runOf(id, live ?? null, job.attempts);
-  if (isStalled(job, fleet)) reasons.push({ code: 'stalled', message: 'Its worker has stopped reporting.' });
+  const hasDeadWorker =
+    job.state === 'running' && !isConfirmed && fleet?.silent.some(({ name }) => name === job.worker);
+  if (hasDeadWorker || isStalled(job, fleet))
+    reasons.push({ code: 'stalled', message: 'Its worker has stopped reporting.' });
   if (job.state === 'running' && live && !isConfirmed) notes.push(doubtOf(located));
   if (isRetrying(job) && !job.isTracked) notes.push(...(await lostErrors(connection, job.queue, job.name)));
   return { job: { ...job, ...run, batchId, reasons }, notes };
+}
+
+/** A member of a batch or flow for display. */
+export type ExplainedNode = Omit<BatchNode, 'state'> & {
+  readonly state: string;
+  readonly why?: string | undefined;
+};
+
+/** If only a few members are waiting, it adds their exact states and their reasons. */
+export function explainNodes(
+  connection: QueueConnection,
+  nodes: readonly BatchNode[],
+): Promise<ExplainedNode[]> {
+  const areFew = nodes.filter(({ state }) => state === 'waiting').length <= MAX_EXPLAINED_NODES;
+  const explained = nodes.map(async (node) => {
+    const { id, queue, state } = node;
+    const found =
+      areFew && id && queue && state === 'waiting'
+        ? await explain(connection, { id, queue }).catch(ignoreOutage)
+        : null;
+    return found?.job
+      ? {
+          ...node,
+          state: stateNameOf(found.job),
+          why: found.job.reasons.find(({ queues }) => !queues)?.message,
+        }
+      : node;
+  });
+  return Promise.all(explained);
 }
 
 /** The job of a crashed worker looks like a running one until its lease ends. */

@@ -1,10 +1,12 @@
-import { createHash } from 'node:crypto';
+import { createHmac, randomBytes } from 'node:crypto';
 import { canBrowse } from '../../contract/index.js';
 import { hasSensitiveArgs, REDACTED } from '../../jobs/index.js';
 import { jobIn, type QueueConnection } from '../../queue/index.js';
+import { SAMPLE_SIZE } from './job-lists.js';
 import { Summarizer } from './job-summary.js';
 
-const SAMPLE_SIZE = 50;
+/** A short secret could be guessed from a plain hash. */
+const FINGERPRINT_KEY = randomBytes(16);
 
 /**
  * Returns a function that gives the name of a group as it may be shown. A backend lists groups without their jobs, so the
@@ -38,5 +40,5 @@ export async function groupLabels(
 }
 
 export function hiddenName(group: string): string {
-  return `${REDACTED} ${createHash('sha256').update(group).digest('hex').slice(0, 8)}`;
+  return `${REDACTED} ${createHmac('sha256', FINGERPRINT_KEY).update(group).digest('hex').slice(0, 8)}`;
 }

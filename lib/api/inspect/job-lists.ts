@@ -12,7 +12,7 @@ import { outboxOf } from '../../features/outbox/index.js';
 import { runGroupOf, Steps, stepStatusOf } from '../../features/steps/index.js';
 import { type TrackedJobState, Tracker } from '../../features/tracking/index.js';
 import { formatCount } from '../../internal/format.js';
-import { jobIn, type QueueConnection } from '../../queue/index.js';
+import { ignoreOutage, jobIn, type QueueConnection } from '../../queue/index.js';
 import type { Awaitable, Records, RecordView } from '../../state/index.js';
 import { type JobSummary, Summarizer } from './job-summary.js';
 import { debounceRecords, stagedJobOf } from './locate.js';
@@ -35,7 +35,7 @@ export const NOT_REBUILT = {
   message: 'A worker could not rebuild the job, because its class is unknown or has changed.',
 };
 
-const SAMPLE_SIZE = 50;
+export const SAMPLE_SIZE = 50;
 
 /** Returns the first jobs of some lists. On a broker it has only tracked jobs, so that it requeues no message. */
 export async function firstJobs(
@@ -160,7 +160,10 @@ export class Lists {
       return state === 'waiting' && Number(graceRounds) % UNSTARTED_MARK > 0 ? NOT_REBUILT : null;
     const body = jobIn(stored)?.body;
     if (!body?.track || !this.connection.hasStateStore) return null;
-    const error = (await this.connection.feature(Tracker).records.read(body.id)).value?.error;
+    const status = await this.connection.feature(Tracker).records.read(body.id).catch(ignoreOutage);
+    if (!status)
+      this.notes.add('The errors of retrying jobs were not searched, because the state store is down.');
+    const error = status?.value?.error;
     return error
       ? { ...error, message: this.summarizer.redactorOf(body.class, body.args)(error.message) }
       : null;

@@ -61,7 +61,7 @@ const OPTIONS = strictOptions({
   parked: v.optional(BOOLEAN),
 } satisfies EntriesOf<JobSearchOptions>);
 
-type RetryGroup = Omit<FailureGroup, 'firstFailedAt' | 'lastFailedAt'>;
+export type RetryGroup = Omit<FailureGroup, 'firstFailedAt' | 'lastFailedAt'>;
 
 /** The lists that the dashboard's tabs and `--state` name. */
 export const LIST_NAMES = [
@@ -142,7 +142,8 @@ export async function search(connection: QueueConnection, options: JobSearchOpti
   if (found.length === 0 && connection.hasStateStore && query.states.includes('succeeded'))
     notes.add('A job that has succeeded is kept only with `track: true`, and until its retention ends.');
   for (const queue of withLostErrors)
-    for (const note of await lostErrors(connection, queue, query.name)) notes.add(note);
+    for (const note of await lostErrors(connection, queue, query.name, query.error ?? query.text))
+      notes.add(note);
   return {
     jobs: found.map(({ job }) => job),
     scanned,
@@ -187,15 +188,22 @@ export async function lostErrors(
   connection: QueueConnection,
   queue: string,
   name?: string | null,
+  part = '',
 ): Promise<string[]> {
-  const monitoring = connection.feature(Monitoring);
-  const { errors = [] } = (await monitoring.isOn())
-    ? await monitoring.metrics(queue, { sinceSeconds: 86_400 })
-    : {};
+  // This fails without monitoring, and in an outage of the state store.
+  const history = await connection
+    .feature(Monitoring)
+    .metrics(queue, { sinceSeconds: 86_400 })
+    .catch(() => null);
   return [
     'A job that waits for its retry keeps its error only with `track: true`. With `monitoring`, workers report samples.',
-    ...errors
-      .filter((each) => !each.isTracked && each.name === (name ?? each.name))
+    ...(history?.errors ?? [])
+      .filter(
+        (each) =>
+          !each.isTracked &&
+          each.name === (name ?? each.name) &&
+          each.error.toLowerCase().includes(part.toLowerCase()),
+      )
       .slice(0, 5)
       .map(
         (each) =>

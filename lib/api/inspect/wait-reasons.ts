@@ -113,6 +113,11 @@ async function ownReasons(connection: QueueConnection, { job, located, node }: F
         'not-rebuilt',
         `A worker could not rebuild it, because its class is unknown or has changed. It is tried again ${formatWhen(runAt)}.`,
       );
+    if (stored?.header?.deferrals && job.attempts === 0)
+      return reason(
+        'delayed',
+        `It has deferred itself (${Number(stored.header.deferrals)} so far), and is due ${formatWhen(runAt)}.`,
+      );
     return job.attempts > 0
       ? reason('backoff', `Attempt ${job.attempts} failed, and it is retried ${formatWhen(runAt)}.`)
       : reason('delayed', `It is delayed, and is due ${formatWhen(runAt)}.`);

@@ -28,6 +28,20 @@ export async function diagnoseRedis(
   ];
 }
 
+/** With XX, the command stores nothing. Of a cluster, it checks one node. */
+export async function checkWrites(connection: RedisConnection, prefix: string): Promise<Finding[]> {
+  try {
+    await connection.send('zadd', [`${registryKey(prefix)}:${ANY_QUEUE}`, 'XX', '0', ANY_QUEUE]);
+  } catch (error) {
+    if (!isReply(error)) throw error;
+    const code = replyCodeOf(error);
+    const fix =
+      code === 'OOM' ? 'raise `maxmemory`, or delete data' : 'check its role, its replicas and its disk';
+    if (code !== 'NOPERM') return [problem('server', `rejects pushes with ${code}`, fix)];
+  }
+  return [];
+}
+
 async function checkGrants(keyspace: Keyspace, prefix: string): Promise<Finding> {
   const topic = 'grants';
   let missing: string[];

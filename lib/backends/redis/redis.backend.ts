@@ -52,7 +52,7 @@ import { bindMembers } from '../../internal/bind-members.js';
 import { clearMatching } from './clear-matching.js';
 import { Commits } from './commits.js';
 import { RedisConnection } from './connection.js';
-import { diagnoseRedis, durabilityWarnings } from './diagnose.js';
+import { checkWrites, diagnoseRedis, durabilityWarnings } from './diagnose.js';
 import { FailedJobs } from './failed-jobs.js';
 import { findByKey, findJob, listJobs, locateJob, QUICK, runOnJob, sliceJobs } from './job-browser.js';
 import { Keyspace, notificationChannel, queueKey } from './keyspace.js';
@@ -410,6 +410,10 @@ export class RedisBackend
 
   diagnose(): Promise<readonly Finding[]> {
     return translated('diagnose()', diagnoseRedis(this.#connection, this.#keyspace, this.#settings));
+  }
+
+  checkWrites(): Promise<readonly Finding[]> {
+    return translated('findings()', checkWrites(this.#connection, this.#settings.prefix));
   }
 
   async close(): Promise<void> {

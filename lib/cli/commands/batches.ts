@@ -1,6 +1,6 @@
-import { QueueAdmin } from '../../api/index.js';
+import { type ExplainedNode, explainNodes, QueueAdmin } from '../../api/index.js';
 import { BATCH_STATES, type BatchStatus } from '../../features/batches/batch-record.js';
-import { type BatchNode, COUNTS as MEMBER_STATES, type FailedMember } from '../../features/batches/index.js';
+import { COUNTS as MEMBER_STATES, type FailedMember } from '../../features/batches/index.js';
 import { oneOf } from '../../internal/options.js';
 import { TEXT } from '../../module/configuration/option.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
@@ -102,7 +102,10 @@ const showCommand = command({
     });
     terminal.print(formatFields(status));
     const titles = ['member', 'job', 'id', 'queue', 'state', 'detail'];
-    if (nodes.length > 0) terminal.print(`\n${formatTable([titles, ...nodes.map(nodeRowOf)])}`);
+    if (nodes.length > 0)
+      terminal.print(
+        `\n${formatTable([titles, ...(await explainNodes(queue.connection, nodes)).map(nodeRowOf)])}`,
+      );
     if (next !== null && !terminal.isJson) terminal.note(`More members: --nodes-cursor=${next}`);
     const rows = [['failed member', 'job', 'queue', 'attempts', 'error'], ...members.map(memberRowOf)];
     if (members.length > 0) terminal.print(`\n${formatTable(rows, ['attempts'])}`);
@@ -111,14 +114,14 @@ const showCommand = command({
   },
 });
 
-function nodeRowOf({ name, job, id, queue, state, waitsFor, error }: BatchNode): string[] {
+function nodeRowOf({ name, job, id, queue, state, waitsFor, error, why }: ExplainedNode): string[] {
   const unnamed = waitsFor.length - MAX_NAMED_DEPENDENCIES;
   const names =
     waitsFor.slice(0, MAX_NAMED_DEPENDENCIES).join(', ') +
     (unnamed > 0 ? ` and ${formatCount(unnamed)} more` : '');
   const detail = error
     ? formatErrorLine(error.name, error.message, MAX_ERROR_WIDTH)
-    : names && `waits for ${names}`;
+    : (why ?? (names && `waits for ${names}`));
   return [name, job ?? UNKNOWN, id ?? UNKNOWN, queue ?? UNKNOWN, state, detail];
 }
 

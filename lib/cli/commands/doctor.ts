@@ -1,4 +1,4 @@
-import { checkOutbox, findingsOf, type HealthFinding } from '../../api/index.js';
+import { checkOutbox, checkWrites, findingsOf, type HealthFinding } from '../../api/index.js';
 import { ok, problem, warning } from '../../contract/findings.js';
 import {
   canDiagnose,
@@ -126,7 +126,10 @@ async function checkStateStore(
       return { findings: [], exitCode: 0 };
     await connection.state('doctor').store.connect();
     const { backend, description } = holder;
-    const diagnosis = holder !== connection && canDiagnose(backend) ? await backend.diagnose([]) : [];
+    const diagnosis =
+      holder !== connection && canDiagnose(backend)
+        ? [...(await backend.diagnose([])), ...(await checkWrites({ connection: holder }))]
+        : [];
     const problems = diagnosis.filter(({ level }) => level !== 'ok').map((each) => ({ ...each, topic }));
     return { findings: [ok(topic, `is ready on ${description}`), ...problems], exitCode: 0 };
   } catch (error) {

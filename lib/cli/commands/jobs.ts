@@ -2,9 +2,11 @@ import * as v from 'valibot';
 import {
   describeStop,
   type ExplainedJob,
+  isStalled,
   type JobQuery,
   LIST_NAMES,
   listOptions,
+  monitoredFleet,
   type Queue,
   QueueAdmin,
   SEARCH_STATES,
@@ -12,7 +14,7 @@ import {
 } from '../../api/index.js';
 import { DELAY_SECONDS, NAME, UNIQUE_KEY } from '../../contract/index.js';
 import type { TrackedJob } from '../../features/tracking/index.js';
-import { must, oneOf } from '../../internal/options.js';
+import { must } from '../../internal/options.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { numeric, type Settings, SWITCH } from '../../module/configuration/option.js';
 import { command } from '../command.js';
@@ -94,7 +96,7 @@ async function* select(
       cancel: () => admin.cancel(id, query),
       reschedule: (time) => admin.reschedule(id, time, query),
     };
-    const ifUnknown = `no such job. A job that has succeeded is kept only if it is tracked, and until its retention ends.${unsearched}`;
+    const ifUnknown = `no such job. A job that has succeeded is kept only if it is tracked, and until its retention ends. For a short id or a BullMQ id, use \`job search --text\`.${unsearched}`;
     yield { label: id, query, job, ifUnknown };
   }
   const queue = named ?? 'default';
@@ -197,7 +199,7 @@ export const jobSearchCommand = command({
     queues: queuesOption('all known queues'),
     states: {
       parse: (text: string) => text.split(','),
-      schema: v.array(oneOf(...LIST_NAMES)),
+      schema: must(`a list of ${LIST_NAMES.join(', ')}`, v.array(v.picklist(LIST_NAMES))),
       flag: 'state',
       takes: 'states',
       summary: `Comma-separated states: ${SEARCH_STATES.join(', ')}. Or one of parked and retrying.`,
@@ -234,11 +236,12 @@ export const jobSearchCommand = command({
       page = { ...next, jobs: [...page.jobs, ...next.jobs], scanned: page.scanned + next.scanned, notes };
     }
     terminal.printJson({ connection: queue.name, ...page });
+    const fleet = await monitoredFleet(queue.connection).catch(() => null);
     const rows = page.jobs.map((job) => [
       job.id,
       job.queue,
       job.name ?? UNKNOWN,
-      stateNameOf(job),
+      isStalled(job, fleet) ? 'stalled' : stateNameOf(job),
       job.group ?? '',
       job.pushedAt?.toISOString() ?? UNKNOWN,
       job.error ? formatErrorLine(job.error.name, job.error.message, 60) : '',

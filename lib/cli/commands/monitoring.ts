@@ -78,13 +78,13 @@ export const workersCommand = command({
 const age = (time: Date): string => formatAge(secondsSince(time));
 
 function workersTable(workers: readonly WorkerInfo[]): string {
-  const numeric = ['jobs/slots', 'memory', 'loop delay', 'up', 'reported'];
+  const numeric = ['busy slots', 'memory', 'loop delay', 'up', 'reported'];
   const rows = workers.map((each) => [
     each.name,
     each.state,
     each.appVersion ?? UNKNOWN,
     each.packageVersion,
-    `${each.running}/${each.slots}`,
+    `${each.busySlots ?? each.running}/${each.slots}`,
     `${formatCount(Math.round(each.memoryBytes / 2 ** 20))} MiB`,
     formatMs(each.eventLoopDelayMs),
     age(each.startedAt),

@@ -1,4 +1,5 @@
-import { BATCH_STATES, type BatchNode, type BatchStatus, COUNTS } from '../../features/batches/index.js';
+import { type ExplainedNode, explainNodes } from '../../api/index.js';
+import { BATCH_STATES, type BatchStatus, COUNTS } from '../../features/batches/index.js';
 import { formatCount, UNKNOWN } from '../../internal/format.js';
 import { truncateText } from '../../queue/truncate.js';
 import { button } from '../actions.js';
@@ -75,7 +76,11 @@ export async function batchPage(visit: Visit): Promise<Page> {
   const [batch, page] = await site.cached(['batch', id, state, cursor], () =>
     Promise.all([
       site.queue.batch(id).status(),
-      site.admin.batches.nodes(id, { state, limit: PAGE_SIZE, ...(cursor && { cursor }) }),
+      site.admin.batches
+        .nodes(id, { state, limit: PAGE_SIZE, ...(cursor && { cursor }) })
+        .then(
+          async (found) => found && { ...found, nodes: await explainNodes(site.connection, found.nodes) },
+        ),
     ]),
   );
   if (batch === null || page === null)
@@ -122,7 +127,7 @@ export async function batchPage(visit: Visit): Promise<Page> {
 }
 
 /** Hides the names of the dependencies that the user may not view, and the message of an error, which may quote them. */
-async function withoutHidden(visit: Visit, node: BatchNode): Promise<BatchNode> {
+async function withoutHidden(visit: Visit, node: ExplainedNode): Promise<ExplainedNode> {
   const after = node.after.map((name, index) => ({ name, queue: node.afterQueues?.[index] ?? null }));
   const shown = new Set((await visit.visible(visit.site, after)).map(({ name }) => name));
   if (after.every(({ name }) => shown.has(name))) return node;
@@ -130,11 +135,11 @@ async function withoutHidden(visit: Visit, node: BatchNode): Promise<BatchNode> 
   return { ...node, waitsFor, error: node.error && { name: node.error.name, message: '(hidden)' } };
 }
 
-function nodeTable(visit: Visit, site: Site, nodes: readonly BatchNode[]): Content {
+function nodeTable(visit: Visit, site: Site, nodes: readonly ExplainedNode[]): Content {
   return table(nodes, ({ name }) => name, [
     ['Node', ({ name, id, error }) => [name, errorPreview(visit, site, id ?? '', error)]],
     ['Job', ({ id, queue, job }) => (id ? jobLink(site, { id, queue, name: job }) : UNKNOWN)],
     ['State', ({ state }) => badge(state)],
-    ['Waits for', ({ waitsFor }) => truncateText(waitsFor.join(', '), 300)],
+    ['Waits for', ({ waitsFor, why }) => why ?? truncateText(waitsFor.join(', '), 300)],
   ]);
 }

@@ -1,14 +1,27 @@
-import { type FailureSummary, retrySummary } from '../../api/index.js';
+import { type FailureSummary, type RetryGroup, retrySummary } from '../../api/index.js';
 import { formatCount, formatJobs } from '../../internal/format.js';
 import { button } from '../actions.js';
-import { empty, nameOf, notes, queueLink, siteCards, table, tabs, time } from '../components.js';
-import { errorPreview } from '../errors.js';
+import {
+  attempt,
+  type Column,
+  empty,
+  nameOf,
+  notes,
+  queueLink,
+  siteCards,
+  table,
+  tabs,
+  time,
+} from '../components.js';
+import { errorPreview, searchable } from '../errors.js';
 import { type Content, markup } from '../html.js';
 import type { Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
 import { filterForm } from './search.js';
 
 const MAX_ROWS = 50;
+
+const keyOf = ({ queue, signature }: RetryGroup): string => queue + signature;
 
 export function failuresPage(visit: Visit): Page {
   const { queue } = visit.params;
@@ -25,32 +38,28 @@ export function failuresPage(visit: Visit): Page {
   };
 }
 
-async function retries(visit: Visit, site: Site): Promise<Content> {
-  const { filter, filterParams, params } = visit;
-  const queues = await visit.visible(site, params['queue'] ? [params['queue']] : await site.names());
-  const { groups, notes: remarks } = await visit.read(site, ['retries', queues, filter], () =>
-    retrySummary(site.connection, { ...filter, queues }),
-  );
-  const list = table(groups.slice(0, MAX_ROWS), ({ queue, signature }) => queue + signature, [
-    [
-      'Retrying job and error',
-      (row) => [
-        queueLink(site, row.queue, nameOf(row), {
-          ...filterParams,
-          state: 'retrying',
-          signature: row.signature,
-        }),
-        errorPreview(visit, site, row.exampleId, row.error),
-      ],
-      'wide',
-    ],
+function columnsOf(visit: Visit, site: Site, state: 'failed' | 'retrying'): Column<RetryGroup>[] {
+  const describe = (row: RetryGroup): Content => [
+    queueLink(site, row.queue, nameOf(row), { ...visit.filterParams, state, signature: row.signature }),
+    errorPreview(visit, site, row.exampleId, row.error),
+  ];
+  return [
+    ['Job and error', describe, 'wide'],
     ['Queue', ({ queue }) => queueLink(site, queue)],
-    ['Jobs', ({ count }) => formatCount(count), 'number'],
-  ]);
+    [state === 'failed' ? 'Jobs' : 'Retrying jobs', ({ count }) => formatCount(count), 'number'],
+  ];
+}
+
+async function retries(visit: Visit, site: Site): Promise<Content> {
+  const named = visit.params['queue'];
+  const query = { ...visit.filter, queues: await visit.visible(site, named ? [named] : await site.names()) };
+  const summary = await visit.read(site, ['retries', query], () => retrySummary(site.connection, query));
+  const groups = await searchable(visit, site, summary.groups);
+  const list = table(groups.slice(0, MAX_ROWS), keyOf, columnsOf(visit, site, 'retrying'));
   return [
     groups.length === 0 ? empty('No retrying jobs were found.') : list,
     unlisted(groups.length),
-    notes(remarks),
+    notes(summary.notes),
   ];
 }
 
@@ -84,33 +93,17 @@ async function errors(visit: Visit, site: Site): Promise<Content> {
         site.admin.failed.summary({ ...filter, queue }),
       ),
     );
-  const groups = (
-    await visit.visible(
-      site,
-      parts.flatMap((part) => part.groups),
-    )
-  ).sort((a, b) => b.count - a.count);
+  const all = parts.flatMap((part) => part.groups).sort((a, b) => b.count - a.count);
+  const groups = await searchable(visit, site, await visit.visible(site, all));
   const cut = notes(
     parts
       .filter((part) => !part.isComplete)
       .map(({ scanned }) => `This covers ${formatJobs(scanned, 'failed')}, and there are more.`),
   );
-  if (groups.length === 0) return [empty('No failed jobs were found.'), cut, await retries(visit, site)];
-  const list = table(groups.slice(0, MAX_ROWS), ({ queue, signature }) => queue + signature, [
-    [
-      'Job and error',
-      (row) => [
-        queueLink(site, row.queue, nameOf(row), {
-          ...filterParams,
-          state: 'failed',
-          signature: row.signature,
-        }),
-        errorPreview(visit, site, row.exampleId, row.error),
-      ],
-      'wide',
-    ],
-    ['Queue', ({ queue }) => queueLink(site, queue)],
-    ['Jobs', ({ count }) => formatCount(count), 'number'],
+  if (groups.length === 0)
+    return [empty('No failed jobs were found.'), cut, attempt(visit, () => retries(visit, site))];
+  const list = table(groups.slice(0, MAX_ROWS), keyOf, [
+    ...columnsOf(visit, site, 'failed'),
     ['First', ({ firstFailedAt }) => time(firstFailedAt), 'number'],
     ['Last', ({ lastFailedAt }) => time(lastFailedAt), 'number'],
     [

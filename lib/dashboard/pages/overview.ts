@@ -141,7 +141,10 @@ async function totals(visit: Visit): Promise<Content> {
     ofSites(async (site) => visit.visible(site, await site.rows())),
     ofSites(async (site) => {
       await visit.assertMay('view', site, null);
-      return (await site.fleet())?.workers.filter(({ state }) => state !== 'silent').length ?? null;
+      return (
+        (await site.fleet())?.workers.filter(({ state }) => state !== 'silent').length ??
+        ((await site.rows()).length > 0 || visit.sites.length === 1 ? null : 0)
+      );
     }),
   ]);
   const counts = countTiles(rows.flat(), (state, text) => link({ page: 'search', connection, state }, text));

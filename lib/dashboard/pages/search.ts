@@ -100,6 +100,7 @@ function rowOf(job: JobSummary) {
     state: stateNameOf(job),
     hasError: error !== null,
     at: job.finishedAt ?? job.runAt ?? job.pushedAt,
+    event: job.finishedAt ? 'ended ' : job.runAt ? 'due ' : 'pushed ',
     preview,
   };
 }
@@ -146,7 +147,7 @@ export async function jobList(
     ['State', (job) => badge(job.state)],
     ['Group', ({ group }) => group ?? UNKNOWN],
     ['Attempts', ({ attempts }) => attempts, 'number'],
-    ['When', ({ at }) => time(at), 'number'],
+    ['When', ({ at, event }) => [event, time(at)], 'number'],
   ]);
   const isCut = page.stoppedAt !== null && page.jobs.length < Number(query.limit);
   const nothing = hasTerms(query)

@@ -73,7 +73,11 @@ async function workerTable(visit: Visit, site: Site): Promise<Content> {
         markup`<div class="quiet">${watched(worker)}</div>`,
       ],
     ],
-    ['Busy slots', ({ running, slots }) => progress('Busy slots', Math.min(running, slots), slots), 'wide'],
+    [
+      'Busy slots',
+      ({ running, busySlots = running, slots }) => progress('Busy slots', Math.min(busySlots, slots), slots),
+      'wide',
+    ],
     ['Version', ({ appVersion }) => appVersion ?? UNKNOWN],
     ['Package', ({ packageVersion }) => packageVersion],
     ['Memory', ({ memoryBytes }) => `${formatCount(Math.round(memoryBytes / 2 ** 20))} MiB`, 'number'],

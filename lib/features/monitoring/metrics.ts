@@ -32,6 +32,8 @@ export interface Percentiles {
 /** What happened in one period. A null was not measured. */
 export interface MetricsPoint extends Readonly<OutcomeCounts> {
   readonly from: Date;
+  /** How often a job or a step threw `DeferJobException`. It is absent if none did. */
+  readonly deferred?: number;
   /** From a job's due time to the start of its first attempt. */
   readonly waitMs: Percentiles | null;
   readonly runMs: Percentiles | null;
@@ -78,6 +80,7 @@ export type Histogram = Record<number, number>;
 export interface Bucket extends OutcomeCounts {
   readonly wait: Histogram;
   readonly run: Histogram;
+  deferred?: number;
   depth?: number | undefined;
   oldest?: number | undefined;
 }
@@ -151,6 +154,7 @@ function addOutcomes(sum: OutcomeCounts, more: OutcomeCounts): void {
 
 function addBucket(sum: Bucket, more: Bucket): void {
   addOutcomes(sum, more);
+  if (more.deferred) sum.deferred = (sum.deferred ?? 0) + more.deferred;
   for (const key of ['wait', 'run'] as const)
     for (const bin in more[key]) sum[key][bin] = (sum[key][bin] ?? 0) + (more[key][bin] ?? 0);
   for (const key of ['depth', 'oldest'] as const)

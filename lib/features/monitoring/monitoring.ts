@@ -252,11 +252,18 @@ export class Monitoring implements WorkerFeature {
 
   async clear(queue: string): Promise<void> {
     parseArgument('clearMetrics(): queue', NAME, queue);
+    const { workers, unmerged } = await this.fleet();
+    // Without the marks of its merges, the counts in a worker's report would look new.
+    const keepsMarks = (stored: HourRecord | RecentRecord): boolean =>
+      stored.merged.some(([id]) => unmerged.some(({ worker }) => worker === id));
     await forEachHour(Date.now() - METRICS_KEPT_MS - HOUR_MS, (hour) =>
-      this.#hours.update(hourIdOf(queue, hour), () => null),
+      this.#hours.update(hourIdOf(queue, hour), (stored) =>
+        stored && keepsMarks(stored) ? { ...stored, minutes: {}, jobs: [] } : null,
+      ),
     );
-    await this.#recent.update(queue, () => null);
-    const workers = (await this.isOn()) ? await this.workers() : [];
+    await this.#recent.update(queue, (stored) =>
+      stored && keepsMarks(stored) ? { ...stored, slices: {}, errors: [] } : null,
+    );
     const isWatched = workers.some(({ queues }) => queues.some(({ name }) => name === queue));
     await this.#queues.update(QUEUES, (stored) => {
       const others = stored?.filter(([name]) => name !== queue);

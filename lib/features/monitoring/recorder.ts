@@ -1,3 +1,4 @@
+import { DeferJobException } from '../../contract/index.js';
 import { formatErrorLine } from '../../internal/format.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
@@ -88,17 +89,20 @@ export class Recorder {
     else if (action === 'fail') this.#add(delivery, 'failed', verdict.error);
     else if (action === 'retry') this.#add(delivery, 'retried', verdict.error);
     else if (action === 'discard') this.#add(delivery, 'cancelled');
-    else if (action === 'postpone') this.#add(delivery, null, verdict.error);
+    else if (action === 'postpone' || (action === 'defer' && verdict.error instanceof DeferJobException))
+      this.#add(delivery, null, verdict.error);
   }
 
   #add({ job, definition }: HeldDelivery, outcome: keyof OutcomeCounts | null, thrown?: unknown): void {
     const { bucket, jobs } = this.#tally(job.queue);
     const counts = totalsOf(jobs, job.class);
-    if (outcome !== null) {
+    const deferrals =
+      thrown instanceof DeferJobException ? (bucket.deferred = (bucket.deferred ?? 0) + 1) : null;
+    if (outcome !== null && deferrals === null) {
       bucket[outcome] += 1;
       counts[outcome] += 1;
     }
-    if (thrown === undefined || counts.failed + counts.retried > SAMPLES_PER_SLICE) return;
+    if (thrown === undefined || (deferrals ?? counts.failed + counts.retried) > SAMPLES_PER_SLICE) return;
     const { name, message } = summaryOf(thrown, secretsOf(definition, job.args));
     const error = formatErrorLine(name, message, 200);
     const sample = {

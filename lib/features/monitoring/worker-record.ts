@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import * as v from 'valibot';
 import { VERSION } from '../../internal/version.generated.js';
-import { storable } from '../../queue/index.js';
+import { type HeldDelivery, PROGRESS_AT, storable } from '../../queue/index.js';
 import type { Records, RecordType, RecordView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { HOUR_MS, type Unmerged } from './metrics.js';
@@ -28,6 +28,8 @@ export interface RunningJobInfo {
   readonly attempts: number;
   readonly startedAt: Date;
   readonly timeoutSeconds?: number | undefined;
+  /** When it last reported progress, began a step or stored a checkpoint, in milliseconds since 1970. */
+  readonly progressAt?: number | undefined;
 }
 
 /**
@@ -46,9 +48,16 @@ export interface WorkerInfo {
   /** A `silent` worker has missed two reports. It was killed, is blocked, or cannot reach the state store. */
   readonly state: 'running' | 'paused' | 'stopping' | 'silent';
   /** Each watched queue, with the most slots that it may use and the number of its running jobs. */
-  readonly queues: readonly { readonly name: string; readonly slots: number; readonly running: number }[];
+  readonly queues: readonly {
+    readonly name: string;
+    readonly slots: number;
+    readonly running: number;
+    readonly busySlots?: number;
+  }[];
   readonly slots: number;
   readonly running: number;
+  /** The jobs of a chunk share a slot. Where it is absent, use `running`. */
+  readonly busySlots?: number;
   /** The 100 jobs that have run longest, longest first. */
   readonly jobs: readonly RunningJobInfo[];
   /** The names and aliases of its job classes, or null if it does not list them. */
@@ -150,13 +159,18 @@ export class Heartbeat {
 
   #record(): WorkerRecord {
     const { options, registry, running } = this.worker;
-    const jobs = running().map(({ job, durationMs, definition }) => ({
+    const deliveries = running();
+    const slotsOf = (all: readonly HeldDelivery[]): number =>
+      new Set(all.map((each) => each.chunk ?? each)).size;
+    const progressTimes = deliveries.map((each) => PROGRESS_AT.get(each));
+    const jobs = deliveries.map(({ job, durationMs, definition }, index) => ({
       id: job.id,
       name: storable(job.class, 200),
       queue: job.queue,
       attempts: job.attempts,
       startedAt: Math.round(Date.now() - durationMs),
       timeoutSeconds: definition?.timeoutSeconds ?? undefined,
+      progressAt: progressTimes[index],
     }));
     const names = registry.names();
     return {
@@ -170,9 +184,13 @@ export class Heartbeat {
         name,
         slots: Math.min(options.concurrencyByQueue?.get(name) ?? Infinity, options.concurrency),
         running: jobs.filter(({ queue }) => queue === name).length,
+        ...(deliveries.some(({ chunk }) => chunk) && {
+          busySlots: slotsOf(deliveries.filter(({ job }) => job.queue === name)),
+        }),
       })),
       slots: options.concurrency,
       running: jobs.length,
+      busySlots: slotsOf(deliveries),
       jobs: jobs.sort((a, b) => a.startedAt - b.startedAt).slice(0, MAX_RUNNING),
       jobNames: names === null || names.length > MAX_JOB_NAMES ? null : names,
       memoryBytes: process.memoryUsage.rss(),

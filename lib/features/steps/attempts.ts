@@ -7,7 +7,7 @@ import {
   UnserializableResultException,
 } from '../../contract/index.js';
 import { hasObservable, lastValueOf, type StepContext } from '../../jobs/index.js';
-import { RETRIED_STEPS, storedResult } from '../../queue/index.js';
+import { PROGRESS_AT, RETRIED_STEPS, storedResult } from '../../queue/index.js';
 import { checkedDelay, delayAfter, readable } from '../../worker/delivery/verdict.js';
 import type { Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
@@ -95,6 +95,7 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
   const hide = claim.showStep({ ...shownOf(step), state: 'running' });
   let stop: unknown;
   const context = contextOf(session, runner, work, attempts, (error) => (stop = error));
+  PROGRESS_AT.set(delivery, Date.now());
   running += 1;
   try {
     const value = await inStep.run(session, () =>
@@ -155,6 +156,7 @@ function contextOf(
       );
     }
     await session.storeCursor(idempotencyKey, cursor);
+    PROGRESS_AT.set(session.delivery, Date.now());
     assertMayWork(session, runner);
   };
   return {
@@ -185,8 +187,12 @@ async function afterError(
   const isOverdue =
     work.type === 'undo' &&
     (session.now > session.undoDeadlineAt || session.journal.length >= 2 * MAX_ENTRIES);
-  if (error instanceof DeferJobException && !isOverdue)
+  const noteRetry = (thrown: unknown): void =>
+    RETRIED_STEPS.set(session.delivery, [...(RETRIED_STEPS.get(session.delivery) ?? []), thrown]);
+  if (error instanceof DeferJobException && !isOverdue) {
+    noteRetry(error);
     return { ...step, until: await after(checkedDelay(error.seconds, longest, error.name).delaySeconds) };
+  }
   const attempts = (step.attempts ?? 0) + 1;
   const outcome = failed(error, session.secrets());
   const fields = { step: work.name, stepAttempt: attempts, error: outcome.error.message };
@@ -204,7 +210,7 @@ async function afterError(
   );
   if (warning !== null) log.job('warn', 'job.backoff-refused', job, null, { warning });
   log.job('warn', 'job.step-threw', job, null, { ...fields, delaySeconds });
-  RETRIED_STEPS.set(session.delivery, [...(RETRIED_STEPS.get(session.delivery) ?? []), outcome.error]);
+  noteRetry(outcome.error);
   return {
     ...step,
     attempts,

@@ -18,6 +18,7 @@ import {
   type Feature,
   type HeldDelivery,
   ignoreOutage,
+  PROGRESS_AT,
   type QueueConnection,
   type ReadRecord,
   storedResult,
@@ -127,6 +128,7 @@ export class TrackedRuns implements Feature {
   }
 
   onProgress(delivery: HeldDelivery, value: unknown): Promise<void> | undefined {
+    PROGRESS_AT.set(delivery, Date.now());
     return RUN.get(delivery)?.claim.progress(value);
   }
 

@@ -81,6 +81,8 @@ test.each([
     'update failed - product * has no discount code *',
   ],
   ['connect ECONNREFUSED 10.0.0.1:5432 ...v2', 'connect ECONNREFUSED *:* ...*'],
+  ['Delete from CRM (north) failed - giving up', 'Delete from CRM (north) failed - giving up'],
+  ['select a plan from the list - see docs', 'select a plan from the list - see docs'],
   ['Declined\nfor Ann', 'Declined'],
   ['P2002: order 7', 'P2002: order *'],
   ['Raw query failed. Code: `22P02`', 'Raw query failed. Code: `22P02`'],

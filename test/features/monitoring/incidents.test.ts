@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { Dashboard } from '../../../lib/dashboard/handler.js';
 import { dashboardSettings } from '../../../lib/dashboard/options.js';
 import { DeclaredSchedule, Scheduler } from '../../../lib/features/schedules/index.js';
-import { ConnectionFailed, defineJob } from '../../../lib/index.js';
+import { ConnectionFailed, DeferJobException, defineJob } from '../../../lib/index.js';
 import { memoryServers } from '../../support/feature-fixture.js';
 import { owingJob } from '../../support/stuck-steps.js';
 import { passInSteps, useVirtualTime } from '../../support/time.js';
@@ -17,9 +17,10 @@ const RETRIES = { maxAttempts: 10, backoff: 7_200 };
 const pass = (seconds) => passInSteps(seconds, Math.max(5, seconds / 2));
 const never = () => new Promise(() => undefined);
 
-/** A job's label says what it does: it fails, hangs, or runs for that many seconds. */
+/** A job's label says what it does: it fails, defers, hangs, or runs for that many seconds. */
 function act(label) {
   if (label === 'fail') throw new Error('connect ETIMEDOUT for s3cret');
+  if (label === 'defer') throw new DeferJobException(20);
   return label === 'hang' ? never() : Number(label) && new Promise((end) => setTimeout(end, label * 1_000));
 }
 
@@ -113,6 +114,22 @@ const INCIDENTS = [
     'failing',
     working(10, ['0', 200], ['fail', 5, {}, Order]),
   ],
+  [
+    'jobs begin to fail after a burst of successes',
+    'failing',
+    async (s) => {
+      await working(70, ['0', 200])(s);
+      return working(10, ['fail', 5])(s);
+    },
+  ],
+  [
+    'failing steps wait behind many healthy jobs',
+    'failing',
+    async (s) => {
+      await working(10, ['wait', 55, {}, Order])(s);
+      return working(700, ['fail', 5, RETRIES, Order])(s);
+    },
+  ],
   ['plain jobs wait for their retry', 'failing', working(10, ['fail', 20, RETRIES])],
   [
     'tracked jobs have waited for their retry for a while',
@@ -124,6 +141,8 @@ const INCIDENTS = [
   ['steps throw on a broker', 'failing', working(10, ['fail', 20, RETRIES, Order]), BROKER],
   ['no worker has the class', 'unknown-class', renamed],
   ['no worker has the class, without monitoring', 'unknown-class', renamed, OFF],
+  ['jobs keep deferring', 'deferring', working(190, ['defer', 5])],
+  ['steps keep deferring', 'deferring', working(190, ['defer', 5, {}, Order])],
   ['every slot hangs', 'hung', working(70, ['hang', 5])],
   ['one job hangs', 'hung', working(310, ['hang'], ['0', 5])],
   ['a worker has died with its job', 'stalled', crash(3, 60)],
@@ -175,6 +194,24 @@ const INCIDENTS = [
 const HEALTHY = [
   ['an idle worker', working(30)],
   ['a fleet at zero with delayed jobs', ({ push }) => push('0', 5, { delaySeconds: 600 })],
+  [
+    'failures that were retried with success',
+    async (s) => {
+      await working(10, ['fail', 10])(s);
+      s.site.plain = () => undefined;
+      await s.admin.failed.retryAll();
+      await pass(130);
+    },
+  ],
+  [
+    'a long job that reports its progress',
+    (s) => {
+      s.site.code = async (_steps, _label, delivery) => {
+        for (const part of range(20)) await act('30').then(() => delivery.progress(part));
+      };
+      return working(320, ['long', 1, {}, Order])(s);
+    },
+  ],
   ['a burst of jobs', working(20, ['1', 100])],
   ['a few failures among many jobs', working(10, ['0', 200], ['fail', 3], ['fail', 3, RETRIES])],
   ['jobs that wait for a signal', working(120, ['wait', 10, {}, Order])],
@@ -245,6 +282,49 @@ test('an outage of the state store is a finding, and hides no backlog', async ()
   expect(await pagesOf(cutOff)()).not.toMatch(/db\.internal|badge good/);
 });
 
+test('an overview that is opened again does not show its old diagnosis', async () => {
+  const staged = await stage();
+  const open = pagesOf(staged);
+  await open();
+  await staged.push('0');
+  await pass(40);
+  expect(await open()).not.toContain('badge good');
+});
+
+test('retrying jobs are listed while the state store is down', async () => {
+  const staged = await stage();
+  await working(5, ['fail', 3, { ...RETRIES, backoff: 10, track: true }], ['hang', 2])(staged);
+  await pass(10);
+  const { admin } = staged.site.process({
+    intercept: (name, call) =>
+      name.startsWith('state.') ? Promise.reject(new ConnectionFailed('down')) : call(),
+  });
+  expect(
+    (await admin.search({ queues: [staged.site.name], states: ['ready'], text: 'labelled' })).jobs,
+  ).toHaveLength(3);
+});
+
+test('cleared counts do not return from the report of a worker', async () => {
+  const staged = await stage();
+  await working(12, ['0', 8])(staged);
+  await staged.admin.clearMetrics(staged.site.name);
+  expect((await staged.admin.metrics(staged.site.name)).total.succeeded).toBe(0);
+});
+
+test('workers that die one after another are a problem, also without a stalled job', async () => {
+  const staged = await stage();
+  for (const _ of range(3)) (await staged.work(3)).kill();
+  await staged.work(60);
+  expect(await concernsOf(staged)).toMatchObject([{ cause: 'silent-worker', level: 'problem' }]);
+});
+
+test("a flow's page says what its stuck job waits for", async () => {
+  const staged = await stage();
+  const { id } = await staged.queue.flow({ a: { job: new Order('wait'), ...staged.here } });
+  await staged.work(3);
+  expect(await pagesOf(staged)(`?page=batch&id=${id}`)).toMatch(/parked.*approval/s);
+});
+
 test('the job of a dead worker is stalled on every page', async () => {
   const staged = await stage();
   const [id] = await crash(3, 20)(staged);
@@ -271,3 +351,16 @@ test.each([
     expect([page.jobs.length, JSON.stringify(page).includes('ETIMEDOUT')]).toEqual([found, true]);
   },
 );
+
+test('a chart moves within 15 seconds, and its axis reaches the values of its legend', async () => {
+  const staged = await stage();
+  const open = () => pagesOf(staged)(`?page=queue&queue=${staged.site.name}`);
+  await working(75, ['0', 3], ['58'])(staged);
+  await staged.push('0', 5);
+  await pass(12);
+  const [attempts, , , runTime] = (await open()).split('<figure').slice(1);
+  expect(attempts).toContain('succeeded 9');
+  expect(attempts.match(/ 100v-/g).length).toBeGreaterThan(2);
+  const [, legend, axis] = /p99 (\d+) s.*?y-axis"><span>(\d+) s/s.exec(runTime);
+  expect(Number(axis)).toBeGreaterThanOrEqual(Number(legend));
+});

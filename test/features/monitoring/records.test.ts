@@ -167,3 +167,23 @@ test('events() yields an outcome that is recorded late, and reports a gap when t
   await fixture.stop();
   expect((await events.next()).done).toBe(true);
 });
+
+test('the jobs of a chunk share one slot', async () => {
+  const { client, push, gate } = await openClient(await memoryServers(), { monitoring: true });
+  const Job = newJob();
+  client.handle(Job, () => gate.promise, { chunk: { size: 5 } });
+  await push(Job, range(5));
+  await client.workers.start({ queues: [Job.queue], concurrency: 3 });
+  await passInSteps(7);
+  expect(await client.admin.workers()).toMatchObject([
+    { running: 5, busySlots: 1, queues: [{ busySlots: 1 }] },
+  ]);
+});
+
+test('a push warns of a group that is a sensitive argument, without showing it', async () => {
+  const { push, log } = await openClient(await memoryServers());
+  await push(newJob({ sensitive: ['n'] }), [987_654], { group: 'acme' });
+  expect(JSON.stringify(log)).not.toContain('sensitive');
+  await push(newJob({ sensitive: ['n'] }), [987_654], { group: 987_654 });
+  expect(JSON.stringify(log)).toMatch(/^(?!.*987654).*sensitive/);
+});
