@@ -16,7 +16,6 @@ import {
   metricsOf,
   MINUTE_MS,
   type QueueMetrics,
-  RECENT_MS,
   type RecentRecord,
   SLICE_MS,
   type Unmerged,
@@ -202,22 +201,14 @@ export class Monitoring implements WorkerFeature {
       METRICS_OPTIONS,
       options,
     );
-    const to = wholeMinutes(Date.now() + 1);
-    return this.#history(
+    return (await this.#historyReader(wholeMinutes(sinceSeconds * 1_000), wholeMinutes(stepSeconds * 1_000)))(
       queue,
-      to - wholeMinutes(sinceSeconds * 1_000),
-      to,
-      wholeMinutes(stepSeconds * 1_000),
     );
   }
 
-  /** The history of several queues. That of the last minutes has finer steps, and leaves out workers of version 0.3.0. */
+  /** The history of several queues in 60 steps. Steps of less than a minute leave out workers of version 0.3.0. */
   async histories(queues: readonly string[], sinceSeconds = 3_600): Promise<QueueMetrics[]> {
-    const to = (Math.floor(Date.now() / SLICE_MS) + 1) * SLICE_MS;
-    const read = (queue: string): Promise<QueueMetrics> =>
-      sinceSeconds * 1_000 > RECENT_MS
-        ? this.metrics(queue, { sinceSeconds })
-        : this.#history(queue, to - RECENT_MS, to, SLICE_MS);
+    const read = await this.#historyReader(sinceSeconds * 1_000, (sinceSeconds * 1_000) / 60);
     const all: QueueMetrics[] = [];
     for (const part of inParts(queues, { maxCount: READ_SIZE }))
       all.push(...(await Promise.all(part.map(read))));
@@ -225,28 +216,32 @@ export class Monitoring implements WorkerFeature {
   }
 
   /** The workers are read first. A count that is merged meanwhile is then seen twice, which its serial shows. */
-  async #history(queue: string, from: number, to: number, stepMs: number): Promise<QueueMetrics> {
+  async #historyReader(sinceMs: number, stepMs: number): Promise<(queue: string) => Promise<QueueMetrics>> {
     await this.assertOn('The history of a queue');
-    const fleet = await (this.#shared && performance.now() < this.#shared.until
-      ? this.#shared.fleet
-      : this.fleet());
-    const unmerged = fleet.unmerged
-      .map((each) => unmergedOf(queue, each))
-      .filter(({ tallies }) => tallies.length > 0);
-    const hours = new Map<number, HourRecord>();
-    const readHour = async (hour: number): Promise<void> => {
-      const { value } = await this.#hours.read(hourIdOf(queue, hour));
-      hours.set(hour, mergedHour(value, hour, unmerged));
-    };
-    const [{ value }] = await Promise.all([
-      this.#recent.read(queue),
-      stepMs > SLICE_MS && forEachHour(from, readHour),
+    const [fleet, { value: watched }] = await Promise.all([
+      this.#shared && performance.now() < this.#shared.until ? this.#shared.fleet : this.fleet(),
+      this.#queues.read(QUEUES),
     ]);
-    const recent = mergedRecent(value, unmerged, Date.now());
-    const since = (await this.#queues.read(QUEUES)).value?.find(([name]) => name === queue)?.[2];
-    return {
-      ...metricsOf(queue, hours, recent, { from, to, stepMs }),
-      monitoredSince: since === undefined ? null : new Date(since),
+    const unitMs = Math.min(stepMs, MINUTE_MS);
+    const to = (Math.floor(Date.now() / unitMs) + 1) * unitMs;
+    return async (queue) => {
+      const unmerged = fleet.unmerged.map((each) => unmergedOf(queue, each));
+      const hours = new Map<number, HourRecord>();
+      const readHour = async (hour: number): Promise<unknown> =>
+        hours.set(hour, mergedHour((await this.#hours.read(hourIdOf(queue, hour))).value, hour, unmerged));
+      const [{ value }] = await Promise.all([
+        this.#recent.read(queue),
+        stepMs > SLICE_MS && forEachHour(to - sinceMs, readHour),
+      ]);
+      const since = watched?.find(([name]) => name === queue)?.[2];
+      return {
+        ...metricsOf(queue, hours, mergedRecent(value, unmerged, Date.now()), {
+          from: to - sinceMs,
+          to,
+          stepMs,
+        }),
+        monitoredSince: since === undefined ? null : new Date(since),
+      };
     };
   }
 
