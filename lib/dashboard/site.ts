@@ -16,6 +16,8 @@ const COUNTS_AT_ONCE = 4;
 
 interface Entry {
   settled?: { readonly result: Promise<unknown>; readonly at: number; readonly freshUntil: number };
+  /** The last read took too long to be worth waiting for. */
+  isSlow?: boolean;
   loading?: Promise<unknown> | undefined;
 }
 
@@ -63,7 +65,7 @@ export class Site {
     if (now >= (entry.settled?.freshUntil ?? 0)) {
       entry.loading ??= refresh(entry, Promise.resolve().then(load), freshMs, timeoutMs);
       await (allowsStale && entry.settled && now - entry.settled.freshUntil < maxStaleMs
-        ? endsWithin(PATIENCE_MS, entry.loading)
+        ? entry.isSlow || endsWithin(PATIENCE_MS, entry.loading)
         : entry.loading);
     }
     return entry.settled?.result as Promise<Value>;
@@ -140,6 +142,7 @@ async function refresh(
   const start = performance.now();
   const settling = Promise.allSettled([result]).then(([{ status }]) => {
     const at = performance.now();
+    entry.isSlow = at - start > 2 * PATIENCE_MS;
     const restMs = Math.min(Math.max(freshMs, (at - start) * REST_FACTOR), MAX_AGE_MS / 2);
     return { result, at, freshUntil: at + (status === 'fulfilled' ? restMs : FRESH_MS) };
   });

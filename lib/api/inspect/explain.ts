@@ -151,6 +151,7 @@ export function explainNodes(
   const areFew = nodes.filter(({ state }) => state === 'waiting').length <= MAX_EXPLAINED_NODES;
   const explained = nodes.map(async (node) => {
     const { id, queue, state } = node;
+    if (node.isSkipped) return { ...node, state: 'skipped' };
     const found =
       areFew && id && queue && state === 'waiting'
         ? await explain(connection, { id, queue }).catch(ignoreOutage)

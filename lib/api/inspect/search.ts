@@ -84,6 +84,7 @@ export function listOptions(name: string): JobSearchOptions {
 const STATES_BY_REASON = Object.entries({
   stalled: ['stalled'],
   parked: ['step'],
+  skipped: ['skipped'],
   blocked: ['flow', 'not-queued'],
   delayed: ['delayed', 'backoff', 'debounced'],
 });

@@ -88,6 +88,9 @@ async function ownReasons(connection: QueueConnection, { job, located, node }: F
     const queues = node.waitsFor.map((name) => node.afterQueues?.[node.after.indexOf(name)] ?? null);
     return [
       { code: 'flow', message: `It waits for these jobs of its flow: ${node.waitsFor.join(', ')}.`, queues },
+      ...(node.isSkipped
+        ? reason('skipped', 'A job that it depends on has not succeeded, so it runs only after a retry.')
+        : []),
     ];
   }
   if (isInOutbox)

@@ -108,13 +108,15 @@ export async function locateJob(
     if (job !== undefined && job.id < id) low = middle;
     else high = middle;
   }
-  for (let distance = 0; distance <= neighbours; distance += NEIGHBOURS_PAGE) {
+  for (let distance = 0, reach = neighbours; distance <= reach; distance += NEIGHBOURS_PAGE) {
     const offsets = [low + distance, low - distance - NEIGHBOURS_PAGE].filter(
       (offset) => offset > -NEIGHBOURS_PAGE && offset < ready,
     );
     const pages = await Promise.all(offsets.map((offset) => read(Math.max(0, offset), NEIGHBOURS_PAGE)));
     const job = pages.flat().find((each) => each.id === id);
     if (job !== undefined) return job;
+    // The ids of one millisecond are in no order, and a large push has thousands.
+    reach = pages.flat().some((each) => each.id.startsWith(id.slice(0, 12))) ? THOROUGH.depth : neighbours;
   }
   return undefined;
 }

@@ -34,7 +34,7 @@ export const statsCommand = command({
     'Delayed jobs that are due and jobs with an expired lease count as ready. A dash means that the backend',
     'cannot report the value. With --watch, waiting/s is the change per second in ready and delayed jobs,',
     'and failed/s is the change per second in failed jobs. A queue with limits or groups also shows what',
-    'holds it back, and its largest groups. Jobs that wait between their steps count as parked.',
+    'holds it back, and its largest groups. Jobs that wait between their steps count as parked, and in no group.',
   ],
   options: {
     connection: CONNECTION,

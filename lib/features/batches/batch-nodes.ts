@@ -35,6 +35,8 @@ export interface BatchNode {
   readonly id: string | null;
   readonly queue: string | null;
   readonly state: BatchNodeState;
+  /** A `blocked` member counts as skipped once a dependency has not succeeded. */
+  readonly isSkipped?: true;
   /** The names of its dependencies. */
   readonly after: readonly string[];
   /** The queue of each dependency, in the order of `after`. It is absent if there is none. */
@@ -96,6 +98,7 @@ export class NodeReader {
         id: label?.id ?? null,
         queue: label?.queue ?? null,
         state,
+        ...(state === 'blocked' && stateOf(index) === MEMBER.skipped && { isSkipped: true }),
         after: after.map(nameOf),
         ...(after.length > 0 && { afterQueues: after.map((each) => labels.get(each)?.queue ?? null) }),
         waitsFor:

@@ -127,7 +127,10 @@ function storedError(thrown: unknown): StoredError {
 }
 
 export function errorOfStep({ name, thrown }: StoredStep): StepFailedException {
-  return new StepFailedException(name, Object.assign(new Error(), thrown));
+  const error = new StepFailedException(name, Object.assign(new Error(), thrown));
+  // Its own frames are those of this package.
+  if (error.cause.stack) error.stack += `\nCaused by: ${error.cause.stack}`;
+  return error;
 }
 
 export function failureFrom(error: unknown, cause: FailureCause): Failure {

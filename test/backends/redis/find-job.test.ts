@@ -62,6 +62,16 @@ describe.runIf(isTested('redis'))('the search for a job', () => {
     expect(await locate('0'.repeat(32))).toBeUndefined();
   });
 
+  it('locates a job among many of the same millisecond', async () => {
+    const backend = await openRedis({ prefix: newPrefix().prefix });
+    const jobs = Array.from({ length: 3_000 }, (_, n) => ({
+      ...newJob(),
+      id: String(9_999 - n).padStart(32, '0'),
+    }));
+    await backend.store(jobs);
+    expect(await backend.locateJob('mail', jobs[1_400].id, true)).toMatchObject({ id: jobs[1_400].id });
+  });
+
   it('gives up after the newest jobs of a backlog if it is asked to', async () => {
     const backend = await openRedis({ prefix: newPrefix().prefix });
     const jobs = Array.from({ length: 2_100 }, () => newJob());

@@ -364,3 +364,10 @@ test('a chart moves within 15 seconds, and its axis reaches the values of its le
   const [, legend, axis] = /p99 (\d+) s.*?y-axis"><span>(\d+) s/s.exec(runTime);
   expect(Number(axis)).toBeGreaterThanOrEqual(Number(legend));
 });
+
+test('the stack of a job whose step has failed leads to the code of that step', async () => {
+  const staged = await stage();
+  const [id] = await working(3, ['fail', 1, {}, Order])(staged);
+  const { stack } = (await staged.admin.explain(id)).job.failure;
+  expect([stack.includes('at act '), stack.includes('s3cret')]).toEqual([true, false]);
+});
