@@ -66,7 +66,7 @@ export class Visit {
     readonly sites: readonly Site[],
     readonly settings: DashboardSettings,
     readonly request: unknown,
-    private readonly warn: (message: string) => void,
+    readonly warn: (message: string) => void,
   ) {}
 
   get site(): Site {

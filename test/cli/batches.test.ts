@@ -87,7 +87,7 @@ describe.each(STORES)('on %s', (_, open) => {
     });
     const { out } = await text(`batch show --id=${id}`);
     expect(out).toContain('No access with');
-    expect(out).toMatch(/publish.*blocked.*video/);
+    expect(out).toMatch(/publish.*skipped.*video/);
     const { nodesCursor } = (await json(`batch show --id=${id} --limit=1`)).json;
     expect((await json(`batch show --id=${id} --nodes-cursor=${nodesCursor}`)).json).toMatchObject({
       nodes: [{ name: 'publish' }],

@@ -9,6 +9,7 @@ import {
   RECENT_MS,
 } from '../../features/monitoring/index.js';
 import { isNamedLikeOutbox } from '../../features/outbox/index.js';
+import { Steps } from '../../features/steps/index.js';
 import { formatCount, formatErrorLine, formatJobs, secondsSince } from '../../internal/format.js';
 import { truncateText } from '../../queue/truncate.js';
 import { firstJobs, isRetrying, type JobSummary, NOT_REBUILT } from '../inspect/index.js';
@@ -54,7 +55,7 @@ export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
         ),
         ...aboutJobs(connection, 'unknown-class', queue, 'retrying'),
       });
-    const failing = failingIn(
+    const failing = await failingIn(
       scope,
       queue,
       counts,
@@ -93,26 +94,34 @@ const sinceSuccess = (points: readonly MetricsPoint[]): MetricsPoint[] =>
 const isDeferral = ({ error }: ErrorSample): boolean => error.startsWith('DeferJobException');
 const nameOf = (name: string | null): string => truncateText(name ?? '(malformed)', 120);
 
-function failingIn(
+/** The history still has the failures of jobs that have since succeeded, or have gone on to later steps. */
+async function hasRecovered(
+  connection: Scope['connection'],
+  { failed, delayed, ready, parked }: QueueCounts,
+  { total, points, errors = [] }: QueueMetrics,
+): Promise<boolean> {
+  const timeline = errors[0] && parked ? await connection.feature(Steps).timeline(errors[0].id) : null;
+  if (timeline) return timeline.waitingFor.length > 0 && timeline.steps.every(({ error }) => !error);
+  return (
+    [failed, delayed, ready, sumOf(points.slice(-2)).failures].every((count) => count === 0) &&
+    total.succeeded > 0
+  );
+}
+
+async function failingIn(
   { connection }: Scope,
   queue: string,
   counts: QueueCounts,
   jobs: readonly JobSummary[],
   history: QueueMetrics | undefined,
-): HealthFinding | null {
+): Promise<HealthFinding | null> {
   const names = [...new Set(jobs.map(({ name }) => name))];
   const [worst = []] = names
     .map((name) => failuresOf(name, jobs, history))
     .sort((a, b) => b.length - a.length);
   const [job] = worst;
-  const isOver =
-    counts.failed === 0 &&
-    counts.delayed === 0 &&
-    counts.ready === 0 &&
-    !counts.parked &&
-    !!history?.total.succeeded &&
-    sumOf(history.points.slice(-2)).failures === 0;
-  const rate = history && !isOver ? failureRate(history) : null;
+  const found = history && failureRate(history);
+  const rate = found && (job || !(await hasRecovered(connection, counts, history))) ? found : null;
   // Reading a broker's failed jobs would requeue them, so only their number is known.
   const isUnread = connection.backend.capabilities.failedJobs !== 'yes' && !history?.total.succeeded;
   const unread =

@@ -61,7 +61,7 @@ export async function findingsOf(
   ];
   const findings = (await Promise.all(checks.map(run))).flat();
   const isAnyQueueNamed = findings.some(({ topic }) => topic.startsWith('queue '));
-  return findings.filter(({ topic }) => topic !== 'queues' || !isAnyQueueNamed);
+  return findings.filter(({ topic, level }) => topic !== 'queues' || level !== 'ok' || !isAnyQueueNamed);
 }
 
 export async function checkWrites({
@@ -89,7 +89,7 @@ function once<Value>(load: () => Promise<Value>): () => Promise<Value> {
   return () => (result ??= load());
 }
 
-function unchecked({ name, driver }: QueueConnection, thrown: unknown): HealthFinding {
+function unchecked({ driver }: QueueConnection, thrown: unknown): HealthFinding {
   if (thrown instanceof QueueNotAdministrableException) {
     const message = `were not checked, because the ${driver} backend cannot list them`;
     return {
@@ -100,7 +100,7 @@ function unchecked({ name, driver }: QueueConnection, thrown: unknown): HealthFi
   const { error, message } = safeError(thrown);
   return {
     ...problem(
-      `connection ${name}`,
+      'queues',
       `could not be checked completely. ${message}`,
       `see ${error} in docs/reference/errors.md`,
     ),

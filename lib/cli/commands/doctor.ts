@@ -65,7 +65,10 @@ export const doctorCommand = command({
     if (server.exitCode === 0) {
       await warnOfSimilarQueues(queue, queues, terminal);
       await add('bullmq', checkBullmq(queue, queues));
-      await add('queues', findingsOf(connection, { queues, waitedSeconds, observeSeconds }));
+      await add(
+        'queues',
+        findingsOf(connection, { queues, waitedSeconds, observeSeconds }).then((all) => all.map(withDetail)),
+      );
     } else await add('outbox', checkOutbox({ connection, waitedSeconds, observeSeconds }));
     terminal.printJson({ connection: name, findings });
     terminal.print(formatTable(findings.flatMap(rowsOf)));
@@ -80,8 +83,12 @@ interface Check {
 
 type Shown = Finding & Partial<HealthFinding>;
 
-function rowsOf({ level, topic, message, mend, detail, example, link }: Shown): string[][] {
-  const more = Object.entries({ error: detail ?? example?.error, fix: mend, jobs: link?.command });
+function withDetail({ detail, ...finding }: HealthFinding): Shown {
+  return { ...finding, message: detail ?? finding.message };
+}
+
+function rowsOf({ level, topic, message, mend, example, link }: Shown): string[][] {
+  const more = Object.entries({ error: example?.error, fix: mend, jobs: link?.command });
   return [
     [level, topic, message],
     ...more.flatMap(([name, text]) => (text ? [['', '', `${name}: ${text}`]] : [])),

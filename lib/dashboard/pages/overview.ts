@@ -81,7 +81,8 @@ async function concernsOf(visit: Visit, site: Site): Promise<Concern[]> {
     });
   else if (!isComplete) concerns.push({ level: 'checking', text: `Watching the connection ${site.name}…` });
   for (const finding of findings) {
-    const { cause, level, queue = null } = finding;
+    const { cause, level, detail, queue = null } = finding;
+    if (cause === 'unchecked' && detail) visit.warn(detail);
     const isShown =
       cause === 'unchecked' ? !outage : cause !== 'checked' && (await visit.may('view', site, queue));
     if (isShown)

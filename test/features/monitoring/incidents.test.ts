@@ -212,6 +212,16 @@ const HEALTHY = [
       return working(320, ['long', 1, {}, Order])(s);
     },
   ],
+  [
+    'steps that succeeded on their retry, in jobs that now wait',
+    (s) => {
+      s.site.code = async (steps) => {
+        await steps.run('charge', ({ attempt }) => act(attempt === 1 ? 'fail' : '0'));
+        await steps.waitFor('approval');
+      };
+      return working(20, ['flaky', 10, { maxAttempts: 2 }, Order])(s);
+    },
+  ],
   ['a burst of jobs', working(20, ['1', 100])],
   ['a few failures among many jobs', working(10, ['0', 200], ['fail', 3], ['fail', 3, RETRIES])],
   ['jobs that wait for a signal', working(120, ['wait', 10, {}, Order])],
