@@ -75,7 +75,7 @@ test('clicks answer the questions of an engineer on call, on accessible pages', 
   await open('webhooks');
   await see('History', /succeeded [1-9]/);
   expect(await page.locator('[data-key="Groups"] tbody tr').first().innerText()).toContain('acme');
-  await row('acme').getByRole('button', { name: 'Pause' }).click();
+  await page.locator('tr[data-key="acme"]').getByRole('button', { name: 'Pause' }).click();
   await see('Groups', 'paused');
   await page.locator('[data-key="Limits"] summary').press('Enter');
   await page.getByLabel('Concurrency', { exact: true }).fill('5');

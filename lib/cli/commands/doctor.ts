@@ -65,10 +65,9 @@ export const doctorCommand = command({
     if (server.exitCode === 0) {
       await warnOfSimilarQueues(queue, queues, terminal);
       await add('bullmq', checkBullmq(queue, queues));
-      await add(
-        'queues',
-        findingsOf(connection, { queues, waitedSeconds, observeSeconds }).then((all) => all.map(withDetail)),
-      );
+      const found = await findingsOf(connection, { queues, waitedSeconds, observeSeconds });
+      // An outage of the state store is listed already.
+      findings.push(...found.filter(({ detail }) => !detail || store.exitCode === 0).map(withDetail));
     } else await add('outbox', checkOutbox({ connection, waitedSeconds, observeSeconds }));
     terminal.printJson({ connection: name, findings });
     terminal.print(formatTable(findings.flatMap(rowsOf)));

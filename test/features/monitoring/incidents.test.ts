@@ -1,5 +1,5 @@
 // Stages incidents in virtual time. Each must be on the overview, with a link that leads to one of its jobs.
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { Dashboard } from '../../../lib/dashboard/handler.js';
 import { dashboardSettings } from '../../../lib/dashboard/options.js';
 import { DeclaredSchedule, Scheduler } from '../../../lib/features/schedules/index.js';
@@ -25,6 +25,8 @@ function act(label) {
 }
 
 async function stage({ monitoring = true, capabilities = {} } = {}) {
+  // The history is kept by minute and hour, so most incidents here cross both.
+  vi.setSystemTime('2030-01-01T00:59:55Z');
   const servers = await memoryServers();
   Object.assign(servers.jobs, { capabilities: { ...servers.jobs.capabilities, ...capabilities } });
   const site = new Site(servers, () => ({ monitoring }));
