@@ -14,7 +14,7 @@ export default defineConfig({
   test: {
     include: ['test/**/*.test.ts'],
     // These have their own runners.
-    exclude: [...configDefaults.exclude, 'test/node24/**', 'test/compat/**', 'test/orms/**'],
+    exclude: [...configDefaults.exclude, 'test/package/node24/**', 'test/compat/**', 'test/backends/orms/**'],
     globalSetup: process.env['KINETIS_TEST_SERVER'] ? ['test/support/server-version.ts'] : [],
     setupFiles: ['test/support/setup.ts'],
     env: {

@@ -13,8 +13,8 @@ const MIKRO_ORM = ['core', 'knex', 'migrations', 'postgresql', 'mariadb', 'mysql
   (name) => `@mikro-orm/${name}`,
 );
 
-const conformance = (backend) => `test/conformance/${backend}.test.ts`;
-const NEST_TESTS = ['module', 'jobs/scope', 'listeners', 'health', 'testing', 'multi-tenant'].map(
+const conformance = (backend) => `test/backends/conformance/${backend}.test.ts`;
+const NEST_TESTS = ['module', 'jobs/scope', 'listeners', 'health', 'testing', 'docs/multi-tenant'].map(
   (name) => `test/${name}/`,
 );
 // Nest 10 itself leaves a rejection unhandled when a constructor in a request-scoped forwardRef() cycle throws.

@@ -43,7 +43,7 @@ async function install(folder) {
   const { tarball } = await pack(folder);
   const [runtime, place] = [join(folder, 'runtime'), join(folder, 'application')];
   await mkdir(runtime);
-  await cp(join(root, 'test/node24'), place, { recursive: true });
+  await cp(join(root, 'test/package/node24'), place, { recursive: true });
   const npm = ['install', '--no-audit', '--no-fund', '--prefer-offline'];
   await mustRun('npm', [...npm, '--prefix', runtime, NODE], { cwd: runtime });
   await mustRun('npm', [...npm, tarball], { cwd: place });

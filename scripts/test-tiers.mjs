@@ -63,10 +63,10 @@ function serverTests(run, options = {}) {
   return vitest({ ...run, vitestArguments }, { files, tags: '!release', builds, ...options });
 }
 
-/** Installs the libraries of test/orms unless they are current, and runs its tests. */
+/** Installs the libraries of test/backends/orms unless they are current, and runs its tests. */
 async function ormTests(run) {
   if (!run.backends.some((name) => ['postgres', 'mariadb', 'mysql'].includes(name))) return null;
-  const cwd = join(root, 'test/orms');
+  const cwd = join(root, 'test/backends/orms');
   if ((await runProgram('npm', ['ls'], { cwd, capture: true })).code !== 0)
     await mustRun('npm', ['ci'], { cwd });
   // Generating a client needs no engine. Naming an existing file keeps Prisma from downloading one.
@@ -74,7 +74,7 @@ async function ormTests(run) {
   for (const schema of readdirSync(join(cwd, 'prisma'))) {
     await mustRun('npx', ['--no-install', 'prisma', 'generate', `--schema=prisma/${schema}`], { cwd, env });
   }
-  const vitestArguments = ['--config=test/orms/vitest.config.ts', ...run.vitestArguments];
+  const vitestArguments = ['--config=test/backends/orms/vitest.config.ts', ...run.vitestArguments];
   return vitest({ ...run, vitestArguments }, { files: () => true, tags: '!release', builds: ['lib'] });
 }
 

@@ -24,7 +24,7 @@ async function statusOf(url: string, headers: Record<string, string> = {}): Prom
   return response.status;
 }
 
-// test/security/board-guard.test.ts tries every route of the guard.
+// test/bull-board/guard.test.ts tries every route of the guard.
 test('the sample guards its board with SAMPLE_BOARD_PASSWORD', async () => {
   const { env } = await sampleFolder();
   const { address } = await startWeb({ ...env, SAMPLE_BOARD_PASSWORD: PASSWORD });

@@ -2,7 +2,7 @@ import { Injectable, Module, type Type } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
 import { expect, test } from 'vitest';
 import { KinetisQueueModule, memory } from '../../lib/index.js';
-import { AppModule, WorkerModule } from '../guide/schedule.modules.js';
+import { AppModule, WorkerModule } from '../docs/guide/schedule.modules.js';
 import { start } from './support/run.js';
 
 async function warningsOf(module: Type) {

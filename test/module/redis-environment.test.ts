@@ -25,7 +25,7 @@ import { inspectEnvironment } from '../../lib/module/configuration/inspect-envir
 import { PrivateRedis } from '../support/redis/private-server.js';
 import { keysOf, plainClient } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
-import { Eavesdropper } from '../security/support/eavesdropper.js';
+import { Eavesdropper } from '../backends/security/support/eavesdropper.js';
 import { Journal, Note } from './support/jobs.js';
 import { LogLines } from '../support/log-lines.js';
 import { start } from './support/run.js';

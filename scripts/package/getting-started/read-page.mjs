@@ -3,7 +3,7 @@
 //   <!-- start: worker -->         a command that keeps running, in a terminal with this name
 //   <!-- stop: worker -->          Ctrl-C there; no block
 //   <!-- prints -->                what the commands before it print, or <!-- prints: worker --> that terminal
-//   <!-- file: test/getting-started/<stage>/a.ts -->   an example, which becomes src/a.ts of the new project
+//   <!-- file: test/docs/getting-started/<stage>/a.ts -->   an example, which becomes src/a.ts of the new project
 //   <!-- write: .env -->           any other whole file of the new project
 //   <!-- adds to: a.json -->       members of an existing JSON file
 // With ", on nest 11" or ", on postgres and node 20" the step runs only under those conditions.
@@ -11,7 +11,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { root } from '../../run.mjs';
 
-const examples = 'test/getting-started/';
+const examples = 'test/docs/getting-started/';
 const comment = /^<!-- (run|start|stop|prints|file|write|adds to)(?:: (\S+?))?(?:, on (.+))? -->$/;
 /** Markers of the checks in test/docs. */
 const otherComment = /^<!-- (\/?generated|external names|not compiled|prettier-ignore)/;

@@ -2,7 +2,7 @@ import type { CaughtBy, SourceMutants } from './mutant.js';
 
 function caughtBy(backend: string): CaughtBy {
   return {
-    file: 'test/conformance/process-clock.test.ts',
+    file: 'test/backends/conformance/process-clock.test.ts',
     tests: ['is the same for a process whose clock is an hour behind'],
     backend,
   };

@@ -1,0 +1,34 @@
+import { expect, test, vi } from 'vitest';
+import { sampleFolder, SampleProcess } from '../../support/processes/sample-process.js';
+import { MailModule, Welcomes } from '../../../sample/readme/mail.module.js';
+import { AppModule } from '../../../sample/readme/app.module.js';
+import { Test } from '@nestjs/testing';
+
+// A worker process that starts on a machine that is busy with other tests.
+vi.setConfig({ testTimeout: 120_000 });
+
+test('the example in the README runs its job', async () => {
+  const { env } = await sampleFolder();
+  await new SampleProcess(env, 'dist/readme/quick-start.js').printed(/Welcome, ada@example\.com/);
+});
+
+test('a worker process runs a job that another process pushed', async () => {
+  const { env } = await sampleFolder();
+  expect(await new SampleProcess(env, 'dist/readme/migrate.js').exit()).toBe(0);
+  vi.stubEnv('QUEUE_FILE', env['QUEUE_FILE']);
+  const app = await Test.createTestingModule({ imports: [AppModule] }).compile();
+  try {
+    const welcomes = app.select(MailModule).get(Welcomes);
+    await welcomes.welcome('ada@example.com', 'a-secret-token');
+    expect(await welcomes.waiting()).toBe(0);
+  } finally {
+    await app.close();
+    vi.unstubAllEnvs();
+  }
+  const worker = new SampleProcess(env, 'dist/readme/worker.js', '--queue=mail,default', '--concurrency=10');
+  await worker.printed(/A mail to ada@example\.com/);
+  await worker.printed(/"event":"job\.succeeded"/);
+  expect(worker.output).not.toContain('a-secret-token');
+  worker.signal('SIGTERM');
+  expect(await worker.exit()).toBe(0);
+});

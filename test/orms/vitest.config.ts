@@ -1,7 +1,0 @@
-import { defineConfig } from 'vitest/config';
-import base from '../../vitest.config.js';
-
-export default defineConfig({
-  ...base,
-  test: { ...base.test, include: ['test/orms/*.test.ts'], exclude: [] },
-});
