@@ -1,13 +1,14 @@
 import { once } from 'node:events';
 import { BullModule, getQueueToken } from '@nestjs/bullmq';
 import { Test } from '@nestjs/testing';
-import { expect, onTestFinished, test } from 'vitest';
-import { type Queue, useKinetisQueue, Worker } from '../../lib/bullmq.js';
+import { beforeEach, expect, onTestFinished, test } from 'vitest';
+import { type Queue, Worker } from '../../lib/bullmq.js';
 import { QueueDashboardModule } from '../../lib/dashboard.js';
 import { connectQueue, defineJob, memory, QueueConfigurationException } from '../../lib/index.js';
+import { switchNestForTest } from './support/nest-switch.js';
 import { useSite } from './support/program.js';
 
-useKinetisQueue(BullModule);
+beforeEach(switchNestForTest);
 const sqlite = useSite('sqlite');
 
 async function start(queues: { name: string; connection?: object }[], options = {}) {

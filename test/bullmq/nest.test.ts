@@ -25,6 +25,7 @@ import {
 import { waitFor } from '../support/eventually.js';
 import { deleteKeys, plainClient, redisTestUrl } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
+import { switchNestForTest } from './support/nest-switch.js';
 import { newPrefix, useSite } from './support/program.js';
 
 const seen: unknown[] = [];
@@ -94,7 +95,6 @@ async function expectMail(options: object): Promise<void> {
   await app.close();
 }
 
-// The switch cannot be undone, so this test comes first.
 test.runIf(isTested('redis'))(
   'the application runs on BullMQ, and does not boot after a late switch',
   async () => {
@@ -105,7 +105,7 @@ test.runIf(isTested('redis'))(
     onTestFinished(() => deleteKeys(client, options.prefix).finally(() => client.disconnect()));
     await expectMail(options);
     const late = await compile(options);
-    ours.useKinetisQueue(BullModule);
+    switchNestForTest();
     await expect(late.init()).rejects.toThrow('useKinetisQueue()');
     await late.get(Mailer).queue.waitUntilReady();
     await late.get(Mailer).queue.close();
@@ -113,7 +113,7 @@ test.runIf(isTested('redis'))(
 );
 
 test('the same application runs on our classes', async () => {
-  ours.useKinetisQueue(BullModule);
+  switchNestForTest();
   await expectMail({ connection: memory(), forceDisconnectOnShutdown: true });
 });
 
@@ -125,7 +125,7 @@ test.for([
   class Campaigns {
     constructor(@InjectFlowProducer('campaigns') readonly flows: FlowProducer) {}
   }
-  ours.useKinetisQueue(BullModule);
+  switchNestForTest();
   const imports = [BullModule[register]({ name: 'campaigns', ...options })];
   const app = await (await compile({ connection: memory() }, { imports, providers: [Campaigns] })).init();
   const mail = (to: string) => ({ name: 'welcome', queueName: '{mail}', data: { to } });
@@ -144,7 +144,7 @@ test('a waiting job goes to the native handler of its name, and the others to th
       return `native ${data.to}`;
     }
   }
-  ours.useKinetisQueue(BullModule);
+  switchNestForTest();
   const { connection } = sqlite;
   const app = await compile(
     { connection },

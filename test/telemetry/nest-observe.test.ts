@@ -21,6 +21,7 @@ import {
   sync,
 } from '../../lib/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
+import { switchNestForTest } from '../bullmq/support/nest-switch.js';
 import { LogLines } from '../support/log-lines.js';
 
 const { ObserveInstrument: instrument } = createObserveModule();
@@ -204,7 +205,7 @@ test('a handler with steps, a second token and a schedule runs without a warning
 });
 
 test('a queue of @nestjs/bullmq shares its backend with the other users of its connection', async () => {
-  bullmq.useKinetisQueue(BullModule);
+  switchNestForTest();
   const connection = memory();
   const { app } = await boot([], sync(), {
     imports: [BullModule.forRoot({ connection }), BullModule.registerQueue({ name: 'mail' })],
