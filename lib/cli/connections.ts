@@ -1,6 +1,5 @@
-import { existsSync } from 'node:fs';
-import { createRequire } from 'node:module';
-import { resolve } from 'node:path';
+import { readFileSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { Queue } from '../api/index.js';
 import { type BackendContext, GIVEN_FEATURES, QueueConfigurationException } from '../contract/index.js';
@@ -9,7 +8,13 @@ import { describe } from '../internal/describe.js';
 import { inspectEnvironment } from '../module/configuration/inspect-environment.js';
 import { type Environment, Variables } from '../module/configuration/variables.js';
 import { assertBackend, type ConnectionFactories, quoted } from '../module/connections.js';
-import { dotEnvAdvice, environmentFactories, environmentNames } from '../module/environment-connections.js';
+import {
+  dotEnvAdvice,
+  environmentFactories,
+  environmentFactory,
+  environmentNames,
+  type GivenServer,
+} from '../module/environment-connections.js';
 import { createConnection } from '../module/features.js';
 import { ConnectionDirectory, DEFAULT_CONNECTION, QueueConnection } from '../queue/index.js';
 import { CommandRefusedException } from './exit-codes.js';
@@ -20,7 +25,8 @@ type Warn = (message: string) => void;
 
 interface ConnectionsOptions {
   readonly environment: Environment;
-  /** The values of `--config`, `--env-file` and `--connection`. */
+  /** The values of `--url`, `--config`, `--env-file` and `--connection`. */
+  readonly server: GivenServer | undefined;
   readonly config: string | undefined;
   readonly envFile: string | undefined;
   readonly connection: string | undefined;
@@ -60,10 +66,11 @@ export class Connections {
       : queue;
   }
 
-  /** Like `open()`, for every connection that the CLI can use, unless `--connection` names one. */
+  /** Like `open()`, for every connection that the CLI can use, unless `--connection` or `--url` names one. */
   async openAll(): Promise<Queue[]> {
     const queues: Queue[] = [];
-    for (const name of this.#options.connection ? [] : Object.keys(await this.#readFactories())) {
+    const isNamed = this.#options.connection ?? this.#options.server;
+    for (const name of isNamed ? [] : Object.keys(await this.#readFactories())) {
       const connection = await this.#create(name, this.#options.warn);
       const { durable, delivers } = connection.backend.capabilities;
       if (durable && delivers) queues.push(await this.openFor({}, name));
@@ -119,10 +126,16 @@ export class Connections {
     }
   }
 
-  /** Names the file or the variables that the connections come from. */
+  /** Names the flag, the file or the variables that the connections come from. */
   origin(): string {
-    const { config } = this.#options;
+    const { config, server } = this.#options;
+    if (server !== undefined) return '--url';
     return config === undefined ? `the variables ${this.#inspect().used.join(', ')}` : `the file ${config}`;
+  }
+
+  /** Whether the command has looked for a connection, and could not create any. */
+  get foundNone(): boolean {
+    return this.#factories !== undefined && this.#directory.all().length === 0;
   }
 
   async close(): Promise<void> {
@@ -142,7 +155,7 @@ export class Connections {
   async #create(name: string, warn: Warn): Promise<QueueConnection> {
     const opened = this.#directory.all().find((connection) => connection.name === name);
     if (opened !== undefined) return opened;
-    const { config, environment } = this.#options;
+    const { config, server, environment } = this.#options;
     const factories = await this.#readFactories();
     const factory = factories[name];
     if (factory === undefined) {
@@ -156,7 +169,8 @@ export class Connections {
     assertBackend(name, backend);
     const connection = createConnection({ name, backend, reporter: { warn, error: warn } });
     this.#directory.add(connection);
-    if (name === DEFAULT_CONNECTION && config === undefined) this.#warnOfMikroOrm(warn);
+    if (name === DEFAULT_CONNECTION && config === undefined && server === undefined)
+      this.#warnOfMikroOrm(warn);
     return connection;
   }
 
@@ -177,19 +191,22 @@ export class Connections {
 
   #fromEnvironment(): ConnectionFactories {
     for (const warning of this.#inspect().warnings) this.#options.warn(warning);
-    return environmentFactories(this.#options.environment, this.#reader);
+    const { environment, server } = this.#options;
+    const factories = environmentFactories(environment, this.#reader);
+    if (server === undefined) return factories;
+    const name = this.#selected();
+    return {
+      ...factories,
+      [name]: environmentFactory(new Variables(environment, name), this.#reader, server),
+    };
   }
 
   /** The CLI cannot see whether the application registers MikroORM, in which case it ignores `DATABASE_URL`. */
   #warnOfMikroOrm(warn: Warn): void {
-    if (
-      !this.#inspect().used.includes('DATABASE_URL') ||
-      !isInstalled('@mikro-orm/core', this.#options.folder)
-    )
-      return;
+    if (!this.#inspect().used.includes('DATABASE_URL') || !dependsOnMikroOrm(this.#options.folder)) return;
     warn(
       "This command uses DATABASE_URL, but an application that registers MikroORM keeps its jobs in MikroORM's " +
-        'database. Set DB_URL for this command to confirm the database.',
+        'database. Pass --url or set DB_URL to confirm the database.',
     );
   }
 }
@@ -199,9 +216,18 @@ export function mayMissStore({ hasStateStore, backend }: QueueConnection): boole
   return !hasStateStore && GIVEN_FEATURES.get(backend)?.stateStore !== false;
 }
 
-function isInstalled(name: string, folder: string): boolean {
-  const folders = createRequire(resolve(folder, 'package.json')).resolve.paths(name) ?? [];
-  return folders.some((each) => existsSync(resolve(each, name)));
+/** Reads the nearest package.json. A MikroORM that is merely installed may belong to another package. */
+function dependsOnMikroOrm(folder: string): boolean {
+  try {
+    const { dependencies, devDependencies } = JSON.parse(
+      readFileSync(resolve(folder, 'package.json'), 'utf8').trim(),
+    );
+    return Object.keys({ ...dependencies, ...devDependencies }).some((name) =>
+      name.startsWith('@mikro-orm/'),
+    );
+  } catch {
+    return dirname(folder) !== folder && dependsOnMikroOrm(dirname(folder));
+  }
 }
 
 function backendContext(connection: string, warn: Warn): BackendContext {

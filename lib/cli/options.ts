@@ -7,6 +7,7 @@ import {
   COUNT,
   listOf,
   type OptionTable,
+  SECRET,
   type Settings,
   SWITCH,
   TEXT,
@@ -15,6 +16,13 @@ import { WORKER_OPTIONS } from '../module/configuration/worker-options.js';
 
 /** The flags of every command. */
 export const COMMON_OPTIONS = {
+  url: {
+    ...SECRET,
+    flag: 'url',
+    takes: 'url',
+    summary: 'The URL of the SQL, Redis or RabbitMQ server, or the name of a variable that holds it.',
+    defaultText: 'environment variables',
+  },
   config: {
     ...TEXT,
     flag: 'config',

@@ -36,6 +36,7 @@ import { STEPS_COMMANDS } from './commands/steps.js';
 import { Connections } from './connections.js';
 import { COMMON_OPTIONS } from './options.js';
 import { type OutputStream, shellWord, Terminal } from './terminal.js';
+import { readUrlFlag, shownUrlFlag, suggestUrlFlags } from './url-flag.js';
 
 export const COMMANDS: readonly Command[] = [
   statsCommand,
@@ -61,6 +62,11 @@ export const COMMANDS: readonly Command[] = [
   doctorCommand,
   dashboardCommand,
 ];
+
+const SUGGESTED = new RegExp(
+  `npx kinetis-queue (${COMMANDS.map(({ name }) => name).join('|')})(?![\\w-])`,
+  'g',
+);
 
 /** The parts of a process that a command uses. */
 interface CommandProcess {
@@ -100,22 +106,39 @@ async function run({ argv, env, folder, out, err, stop }: CommandProcess): Promi
     out.write(commandHelp(command));
     return 0;
   }
-  const { config, envFile, json, connection }: Given<typeof COMMON_OPTIONS> & { connection?: string } = given;
-  const flags = Object.entries({ config, 'env-file': envFile }).map(([flag, file]) =>
-    file === undefined ? '' : ` --${flag}=${shellWord(file)}`,
+  const { url, config, envFile, json, connection }: Given<typeof COMMON_OPTIONS> & { connection?: string } =
+    given;
+  if (url !== undefined && config !== undefined)
+    throw usageError('--url and --config cannot be used together.');
+  const flags = Object.entries({ url: url && shownUrlFlag(url, env), config, 'env-file': envFile }).map(
+    ([flag, value]) => (value === undefined ? '' : ` --${flag}=${shellWord(value)}`),
   );
-  const terminal = new Terminal(out, err, json, flags.join(''));
+  const terminal = new Terminal(out, err, json, (text) =>
+    text.replaceAll(SUGGESTED, (suggested) => suggested + flags.join('')),
+  );
   const warn = (message: string): void => terminal.note(`warning: ${message}`);
   if (envFile !== undefined) {
     const { variables, invalidLines } = loadEnvFile(envFile, folder);
     addVariables(env, variables, (name, problem) => warn(`${name} in ${envFile} ${problem}`));
     for (const line of invalidLines) warn(`Line ${line} of ${envFile} is ignored. Write it as NAME=value.`);
   }
-  const connections = new Connections({ environment: env, config, envFile, connection, folder, warn });
+  const server = url === undefined ? undefined : readUrlFlag(url, env);
+  const connections = new Connections({
+    environment: env,
+    server,
+    config,
+    envFile,
+    connection,
+    folder,
+    warn,
+  });
   try {
     return await command.run(withDefaults(options, given), { terminal, connections, stop });
   } catch (error) {
     terminal.note(formatError(error));
+    if (connections.foundNone && (url ?? config) === undefined)
+      for (const advice of suggestUrlFlags(argv, env, envFile === undefined ? folder : null))
+        err.write(`${advice}\n`);
     return exitCodeOf(error);
   } finally {
     await connections.close();
@@ -177,7 +200,7 @@ function formatError(error: unknown): string {
 }
 
 const HELP_FOOTER = [
-  'Connections are read from environment variables (see docs/reference/configuration.md) or from --config.',
+  'Connections are read from environment variables (see docs/reference/configuration.md), --url or --config.',
   exitCodeHelp('Success.', 'The command was rejected, did not finish, or found a problem.'),
 ];
 

@@ -15,8 +15,8 @@ export class Terminal {
     readonly out: OutputStream,
     readonly err: OutputStream,
     readonly isJson = false,
-    /** The flags that chose the servers. Each suggested command gets them too, so that it reaches the same ones. */
-    private readonly flags = '',
+    /** Adds the flags that chose the servers to each suggested command, so that it reaches the same ones. */
+    private readonly withFlags = (text: string): string => text,
   ) {}
 
   /** Prints a line of the result, except with `--json`. */
@@ -46,11 +46,7 @@ export class Terminal {
   }
 
   #shown(text: string): string {
-    const suggested = /npx kinetis-queue (?:(?:failed|job|history|batch|schedules) )?[a-z]+/g;
-    return printable(
-      text.replaceAll(suggested, (command) => command + this.flags),
-      '\n\t',
-    );
+    return printable(this.withFlags(text), '\n\t');
   }
 }
 

@@ -5,6 +5,7 @@ import {
   type ClearScope,
   keepsFailedJobs,
   QueueNotAdministrableException,
+  settingOf,
   type StoredFailedJob,
   type StoredJob,
   wasPushedBefore,
@@ -15,7 +16,7 @@ import { BULLMQ_QUEUES, Monitoring } from '../features/monitoring/index.js';
 import { GROUP as SCHEDULES } from '../features/schedules/index.js';
 import { FINISHED_STATES, isFinished, Tracker } from '../features/tracking/index.js';
 import { createConnection } from '../module/features.js';
-import { jobIn, type QueueConnection, variableOf, type WaitingJobs } from '../queue/index.js';
+import { jobIn, type QueueConnection, type WaitingJobs } from '../queue/index.js';
 
 /** The histories of at most this many queues are searched for records. */
 const MAX_QUEUES = 50;
@@ -26,8 +27,8 @@ export interface Selection {
   readonly queues?: readonly string[] | undefined;
 }
 
-export function storeAdvice({ name }: QueueConnection): string {
-  return `Set ${variableOf(name, 'STATE_STORE')} or \`stateStore\` as the application does, and use its name for the connection.`;
+export function storeAdvice({ backend }: QueueConnection): string {
+  return `Set ${settingOf(backend, 'stateStore')} to the application's state store, and use its name for the connection.`;
 }
 
 /** Whether a connection's server has records under that connection's name. Other records may be another connection's. */

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { BOOLEAN, type EntriesOf, integer, must, type Schema, strictOptions } from '../internal/options.js';
+import type { Capabilities } from './capabilities.js';
 import { byQueue, isName, NAME, POSITIVE_SECONDS } from './checks.js';
 import { LIMITS, type QueueLimits } from './limits.js';
 
@@ -11,7 +12,8 @@ import { LIMITS, type QueueLimits } from './limits.js';
 export interface FeatureOptions {
   /**
    * Where job status, schedules, batches, debounced jobs and a broker's unique keys are kept: `true` for this connection's own server, or the
-   * name of another connection. RabbitMQ and SQS must name one. Defaults to false, which turns those features off.
+   * name of another connection. RabbitMQ and SQS must name one. `false` turns those features off, and is the default
+   * without `monitoring`.
    */
   readonly stateStore?: boolean | string;
   /**
@@ -21,7 +23,10 @@ export interface FeatureOptions {
   readonly outbox?: string | undefined;
   /** Tracks every job of this connection, unless the job or the push sets `track: false`. Defaults to false. */
   readonly track?: boolean;
-  /** Workers record themselves and a week of metrics in the state store. Nothing is written per job. Defaults to false. */
+  /**
+   * Workers record themselves and a week of metrics in the state store. Nothing is written per job. On SQL, Redis and memory,
+   * it makes `stateStore` default to true. Defaults to false.
+   */
   readonly monitoring?: boolean;
   /** The version that the list of workers shows, such as a commit. Defaults to that of package.json in the working directory. */
   readonly appVersion?: string | undefined;
@@ -102,7 +107,13 @@ export type FeatureSettings = v.InferOutput<typeof FEATURE_SETTINGS>;
 export const GIVEN_FEATURES = new WeakMap<object, FeatureOptions>();
 
 /** Passes the feature options of a backend function on to its connection. */
-export function withFeatures<Backend extends object>(backend: Backend, options: FeatureOptions): Backend {
+export function withFeatures<Backend extends { readonly capabilities: Capabilities }>(
+  backend: Backend,
+  options: FeatureOptions,
+): Backend {
   GIVEN_FEATURES.set(backend, options);
-  return Object.assign(backend, { featureOptions: v.parse(FEATURE_SETTINGS, options) });
+  const featureOptions = v.parse(FEATURE_SETTINGS, options);
+  if (featureOptions.monitoring && options.stateStore === undefined && backend.capabilities.stateStore)
+    featureOptions.stateStore = true;
+  return Object.assign(backend, { featureOptions });
 }

@@ -1,3 +1,4 @@
+export * from './advice.js';
 export * from './body-limits.js';
 export * from './capabilities.js';
 export * from './checks.js';

@@ -199,6 +199,8 @@ export interface MigratingBackend extends QueueBackend {
   schemaState(): Promise<SchemaState>;
   /** Creates or upgrades the tables. It may be called again, and by several processes at once. */
   migrate(): Promise<number>;
+  /** @internal Rejects with `SchemaOutdatedException` as `connect()` does, but leaves no socket open. */
+  checkTables?(): Promise<void>;
 }
 
 export function canMigrate(backend: QueueBackend): backend is MigratingBackend {

@@ -38,7 +38,7 @@ export async function historyCard(
     const histories = await read(seconds);
     return histories.some(({ monitoredSince, total }) => monitoredSince ?? total.runMs)
       ? markup`<div class="charts">${draw(histories)}</div>`
-      : empty('There is no history until a worker with `monitoring: true` has run.');
+      : empty('There is no history until a worker has run with monitoring on.');
   });
   return card(
     'History',

@@ -5,13 +5,14 @@ import { sync } from '../backends/sync/sync.js';
 import {
   type BackendFactory,
   type FeatureOptions,
+  FROM_ENVIRONMENT,
   QueueConfigurationException,
   QueueException,
 } from '../contract/index.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { RABBITMQ_OPTIONS, SQS_LEASE, SQS_OPTIONS } from './configuration/broker-variables.js';
 import { CONNECTION_OPTIONS } from './configuration/connection-options.js';
-import { readDatabase, selectingVariables } from './configuration/database-variables.js';
+import { readAllButServer, readDatabase, selectingVariables } from './configuration/database-variables.js';
 import { nodeEnvFiles, peekAtDotEnv } from './configuration/env-file.js';
 import {
   findMisspelling,
@@ -31,6 +32,12 @@ import {
   variableWord,
 } from './configuration/variables.js';
 import type { ConnectionFactories } from './connections.js';
+
+/** The server that the CLI's `--url` names. */
+export interface GivenServer {
+  readonly backend: 'sql' | 'redis' | 'rabbitmq';
+  readonly url: string;
+}
 
 /** The program that reads the environment: an application or the CLI. */
 export interface EnvironmentReader {
@@ -122,20 +129,33 @@ export function environmentFactories(
   environment: Environment,
   reader: EnvironmentReader,
 ): ConnectionFactories {
-  const factoryOf =
-    (name: string): BackendFactory =>
-    async (context) => {
-      try {
-        const settings = readConnection(new Variables(environment, name), reader, (message) =>
-          context.warn(message),
-        );
-        return (await loadBackend(settings))(context);
-      } catch (error) {
-        const advice = error instanceof QueueConfigurationException ? dotEnvAdvice(environment, reader) : '';
-        throw advice === '' ? error : new QueueConfigurationException(`${(error as Error).message}${advice}`);
-      }
-    };
-  return Object.fromEntries(readConnectionNames(environment).map((name) => [name, factoryOf(name)]));
+  return Object.fromEntries(
+    readConnectionNames(environment).map((name) => [
+      name,
+      environmentFactory(new Variables(environment, name), reader),
+    ]),
+  );
+}
+
+/** `server` replaces the variables that name the backend and its server. The others, such as the prefix, still apply. */
+export function environmentFactory(
+  variables: Variables,
+  reader: EnvironmentReader,
+  server?: GivenServer,
+): BackendFactory {
+  const prefix = variables.name(CONNECTION_OPTIONS.backend).replace(/CONNECTION$/, '');
+  return async (context) => {
+    try {
+      const settings = readConnection(variables, reader, (message) => context.warn(message), server);
+      const backend = await (await loadBackend(settings))(context);
+      FROM_ENVIRONMENT.set(backend, { prefix, isCli: reader.isCli });
+      return backend;
+    } catch (error) {
+      const advice =
+        error instanceof QueueConfigurationException ? dotEnvAdvice(variables.environment, reader) : '';
+      throw advice === '' ? error : new QueueConfigurationException(`${(error as Error).message}${advice}`);
+    }
+  };
 }
 
 /** A server's backend is imported only when it is used, so that the module does not need its client library. */
@@ -156,8 +176,13 @@ async function loadBackend({ backend, options }: ReturnType<typeof readConnectio
   }
 }
 
-export function readConnection(variables: Variables, reader: EnvironmentReader, warn: Warn) {
-  const backend = variables.read(CONNECTION_OPTIONS.backend);
+export function readConnection(
+  variables: Variables,
+  reader: EnvironmentReader,
+  warn: Warn,
+  server?: GivenServer,
+) {
+  const backend = server?.backend ?? variables.read(CONNECTION_OPTIONS.backend);
   if (backend === undefined) throw missingBackend(variables, reader);
   const leaseSeconds = readInherited(
     variables,
@@ -167,13 +192,16 @@ export function readConnection(variables: Variables, reader: EnvironmentReader, 
   const queuePrefix = prefix === undefined ? {} : { queuePrefix: prefix };
   const features = readFeatures(variables);
   const common = { ...features, ...(leaseSeconds !== undefined && { leaseSeconds }) };
-  if (backend !== 'sql') warnOfDefaultServer(variables, reader, warn);
+  const url = server && { url: server.url };
+  if (backend !== 'sql' && !url) warnOfDefaultServer(variables, reader, warn);
   switch (backend) {
     case 'sync':
     case 'memory':
       return { backend, options: common };
     case 'sql': {
-      const database = readDatabase(variables, reader.hasMikroOrm, warn);
+      const database = url
+        ? { ...readAllButServer(variables), ...url }
+        : readDatabase(variables, reader.hasMikroOrm, warn);
       const hasDatabase = 'url' in database || 'connection' in database || reader.hasMikroOrm;
       if (!hasDatabase) reportMissingDatabase(variables, reader, warn);
       return {
@@ -184,12 +212,12 @@ export function readConnection(variables: Variables, reader: EnvironmentReader, 
     case 'redis':
       return {
         backend,
-        options: { ...common, ...readRedis(variables), ...(prefix !== undefined && { prefix }) },
+        options: { ...common, ...(url ?? readRedis(variables)), ...(prefix !== undefined && { prefix }) },
       };
     case 'rabbitmq': {
       const broker = variables.readAll(RABBITMQ_OPTIONS, RABBITMQ_OPTIONS.url);
       // There is no lease, because a delivery lasts as long as its channel.
-      return { backend, options: { ...features, ...queuePrefix, ...broker } };
+      return { backend, options: { ...features, ...queuePrefix, ...broker, ...url } };
     }
     case 'sqs': {
       const broker = variables.readAll(SQS_OPTIONS, SQS_OPTIONS.endpoint);
@@ -241,7 +269,7 @@ function missingBackend(variables: Variables, { isCli }: EnvironmentReader): Err
   const misspelled = findMisspelling(variables, variable);
   return new QueueConfigurationException(
     `The connection "${variables.connection}" has no backend. Set ${variable} to sync, memory, sql, redis, rabbitmq or ` +
-      `sqs, or pass ${isCli ? '--config' : '"connections" to KinetisQueueModule.forRoot()'}.` +
+      `sqs, or pass ${isCli ? '--url or --config' : '"connections" to KinetisQueueModule.forRoot()'}.` +
       (misspelled === undefined ? '' : ` ${misspelled} is set. Did you mean ${variable}?`),
   );
 }
@@ -250,7 +278,7 @@ function missingBackend(variables: Variables, { isCli }: EnvironmentReader): Err
 function reportMissingDatabase(variables: Variables, reader: EnvironmentReader, warn: Warn): void {
   const selecting = selectingVariables(variables);
   const alternative = reader.isCli
-    ? "pass --config. The CLI cannot use the application's MikroORM"
+    ? "pass --url or --config. The CLI cannot use the application's own database connection"
     : 'register MikroORM';
   const message = `The connection "${variables.connection}" has no database. Set one of ${selecting.join(', ')}, or ${alternative}.`;
   if (dotEnvAdvice(variables.environment, reader, selecting) !== '') {

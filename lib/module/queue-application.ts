@@ -2,11 +2,17 @@ import {
   type BeforeApplicationShutdown,
   type InjectionToken,
   Logger,
+  type OnApplicationBootstrap,
   type OnModuleInit,
   type Type,
 } from '@nestjs/common';
 import { type ModuleRef, ModulesContainer } from '@nestjs/core';
-import { DuplicateQueueModuleException, QueueConfigurationException } from '../contract/index.js';
+import {
+  canMigrate,
+  DuplicateQueueModuleException,
+  QueueConfigurationException,
+  SchemaOutdatedException,
+} from '../contract/index.js';
 import { markedListeners } from '../events/index.js';
 import { DeclaredSchedule, Scheduler } from '../features/schedules/index.js';
 import { describe } from '../internal/describe.js';
@@ -31,6 +37,9 @@ import { QueueRuntime, type RuntimeSettings } from './queue-runtime.js';
 import { assertKnownConnections } from './queue-token.js';
 import { NestWorkerLogger } from './worker/default-logger.js';
 
+/** In this time a worker has started, and a test or script that only boots has ended without touching the database. */
+const TABLE_CHECK_DELAY_MS = 200;
+
 export interface QueueApplicationSettings extends RuntimeSettings {
   /** True if environment variables configure the connections. */
   readonly fromEnvironment: boolean;
@@ -48,12 +57,13 @@ export interface ApplicationJobs {
 /** The state that the queues of one application share. It is a provider, so two applications in a process share nothing. */
 export class QueueApplication
   extends QueueRuntime<QueueApplicationSettings>
-  implements OnModuleInit, BeforeApplicationShutdown
+  implements OnModuleInit, OnApplicationBootstrap, BeforeApplicationShutdown
 {
   readonly #moduleRef: ModuleRef;
   readonly #modules: ModulesContainer;
   readonly #schedules: readonly DeclaredSchedule[];
   #jobs: ApplicationJobs | null = null;
+  #tableCheck: NodeJS.Timeout | undefined;
 
   constructor(moduleRef: ModuleRef, settings: QueueApplicationSettings) {
     super(settings, new Logger('KinetisQueue'), new NestWorkerLogger());
@@ -79,8 +89,14 @@ export class QueueApplication
     this.#logEnvironment();
   }
 
+  onApplicationBootstrap(): void {
+    if (this.connections.all().some(({ backend }) => canMigrate(backend)))
+      this.#tableCheck = setTimeout(() => this.#warnOfMissingTables(), TABLE_CHECK_DELAY_MS).unref();
+  }
+
   /** Runs after every `onModuleDestroy`, which may still push, and before the application's databases close. */
   beforeApplicationShutdown(): Promise<void> {
+    clearTimeout(this.#tableCheck);
     return this.closeConnections();
   }
 
@@ -116,6 +132,18 @@ export class QueueApplication
       listeners,
       middleware: findMiddleware(this.#modules, this.settings.middleware),
     };
+  }
+
+  /** A worker checks its own tables. Other errors, such as an outage, are reported by the first call that meets them. */
+  #warnOfMissingTables(): void {
+    const withWorker = this.workers.all().map(({ connection }) => connection);
+    for (const { name, backend } of this.connections.all()) {
+      if (!canMigrate(backend) || withWorker.includes(name)) continue;
+      backend.checkTables?.().catch((error: unknown) => {
+        if (error instanceof SchemaOutdatedException)
+          this.reporter.warn(`The connection "${name}" is not ready.`, error);
+      });
+    }
   }
 
   /** A push can name any queue, and another application can have its jobs, so only a near miss is reported. */

@@ -17,6 +17,7 @@ import {
   type QueueBackend,
   QueueConfigurationException,
   readyAfter,
+  settingOf,
   type StoredArguments,
   type Tracking,
   UnserializableJobException,
@@ -48,7 +49,9 @@ import { carrierOf } from './telemetry.js';
 
 type Metadata = Readonly<Record<string, string>>;
 
-const ADD_OUTBOX = "add `outbox: '<name of a SQL connection>'` to the connection's options.";
+function outboxAdvice(backend: QueueBackend): string {
+  return `set ${settingOf(backend, 'outbox', '<name of a SQL connection>')}.`;
+}
 
 /** The stored form of a chain's step is never shorter than this, without its arguments and metadata. */
 export const STEP_BYTES = 150;
@@ -209,7 +212,7 @@ function assertSupported(push: CheckedPush, backend: QueueBackend): void {
   if (push.options.transaction !== undefined && !capabilities.transactionalPush && !hasOutbox) {
     if (!capabilities.delivers) throw unsupported('transaction');
     throw new InvalidQueueArgumentException(
-      `${push.call}: the backend "${driver}" does not support the transaction option by itself. Remove it, or ${ADD_OUTBOX}`,
+      `${push.call}: the backend "${driver}" does not support the transaction option by itself. Remove it, or ${outboxAdvice(backend)}`,
     );
   }
   // A backend that runs the job inside the push has nothing to delay, to order or to deduplicate.
@@ -218,15 +221,15 @@ function assertSupported(push: CheckedPush, backend: QueueBackend): void {
     const option = push.options.runAt === undefined ? 'delaySeconds' : 'the seconds until runAt';
     throw new InvalidQueueArgumentException(
       `${push.call}: ${option} must be at most ${capabilities.maxPushDelaySeconds} on the backend "${driver}", ` +
-        `but got ${push.delaySeconds}. For a longer delay, ${ADD_OUTBOX}`,
+        `but got ${push.delaySeconds}. For a longer delay, ${outboxAdvice(backend)}`,
     );
   }
   if (push.priority !== 0 && capabilities.priorityLevels === 'none')
     throw unsupported('priority', whyNot?.priority);
   if (push.uniqueKey !== null && !capabilities.unique && !push.isKeyInStateStore) {
     throw new InvalidQueueArgumentException(
-      `${push.call}: the backend "${driver}" does not support the uniqueKey option by itself. Remove it, or add ` +
-        "`stateStore: '<name of a SQL or Redis connection>'` to the connection's options.",
+      `${push.call}: the backend "${driver}" does not support the uniqueKey option by itself. Remove it, or set ` +
+        `${settingOf(backend, 'stateStore', '<name of a SQL or Redis connection>')}.`,
     );
   }
   if (push.group !== undefined && !hasGroups(backend))

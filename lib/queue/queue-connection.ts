@@ -25,6 +25,7 @@ import {
   QueueNotAdministrableException,
   QueueNotConsumableException,
   type QueueTelemetry,
+  settingOf,
   type StoreOutcome,
   TIMEOUT_SECONDS,
   type WaitOptions,
@@ -211,7 +212,7 @@ export class QueueConnection implements ObservedConnection {
     const invalid = (problem: string): Error =>
       new QueueConfigurationException(
         `The state store of ${this.description} cannot be ${description}, because ${problem}. ` +
-          `Set stateStore or ${variableOf(this.name, 'STATE_STORE')} to the name of a SQL or Redis connection.`,
+          `Set ${settingOf(this.backend, 'stateStore')} to the name of a SQL or Redis connection.`,
       );
     if (!hasStateStore(backend)) throw invalid('that backend cannot hold state');
     if (this.backend.capabilities.durable && !backend.capabilities.durable)
@@ -228,12 +229,10 @@ export class QueueConnection implements ObservedConnection {
           'memory({ stateStore: true }) with a worker instead.',
       );
     }
-    const other =
-      this.settings.outbox ?? (hasStateStore(this.backend) ? null : '<name of a SQL or Redis connection>');
-    const value = other === null ? 'true' : `'${other}'`;
+    const value =
+      this.settings.outbox ?? (hasStateStore(this.backend) || '<name of a SQL or Redis connection>');
     throw new QueueConfigurationException(
-      `${feature} needs a state store, but ${this.description} has none. Add \`stateStore: ${value}\` to its options, ` +
-        `or set ${variableOf(this.name, 'STATE_STORE')}=${other ?? true} if the environment configures it.`,
+      `${feature} needs a state store, but ${this.description} has none. Set ${settingOf(this.backend, 'stateStore', value)}.`,
     );
   }
 
@@ -348,12 +347,6 @@ function hasKey({ header }: NewJob): boolean {
   return header.uniqueKey !== null;
 }
 
-/** Returns the environment variable of one of a connection's options. */
-export function variableOf(connection: string, option: string): string {
-  const word = connection === DEFAULT_CONNECTION ? '' : `${connection.toUpperCase().replaceAll('-', '_')}_`;
-  return `QUEUE_${word}${option}`;
-}
-
 /** The connections of one application, by name. */
 export class ConnectionDirectory {
   readonly #connections = new Map<string, QueueConnection>();
@@ -374,16 +367,15 @@ export class ConnectionDirectory {
 
   /** Returns the connection that an option of another one names. `role` is what an error calls it. */
   namedBy(
-    { name, description }: QueueConnection,
+    { backend, description }: QueueConnection,
     role: string,
-    option: string,
+    option: 'stateStore' | 'outbox',
     holder: string,
   ): QueueConnection {
     const found = this.#connections.get(holder);
     if (found !== undefined) return found;
-    const variable = variableOf(name, role.toUpperCase().replace(' ', '_'));
     throw new QueueConfigurationException(
-      `The ${role} of ${description} is "${holder}", but there is no such connection. Add it, or correct ${option} or ${variable}.`,
+      `The ${role} of ${description} is "${holder}", but there is no such connection. Add it, or correct ${settingOf(backend, option)}.`,
     );
   }
 

@@ -294,6 +294,14 @@ test('an outage of the state store is a finding, and hides no backlog', async ()
   expect(await pagesOf(cutOff)()).not.toMatch(/db\.internal|badge good/);
 });
 
+test('a finding about one queue does not hide what was not checked', async () => {
+  const { admin, site, push } = await stage({ monitoring: false });
+  await push('0');
+  await admin.pause(site.name);
+  const causes = (await admin.findings()).map(({ cause }) => cause);
+  expect(causes).toEqual(expect.arrayContaining(['paused', 'partly-checked']));
+});
+
 test('an overview that is opened again does not show its old diagnosis', async () => {
   const staged = await stage();
   const open = pagesOf(staged);

@@ -1,3 +1,5 @@
+import { mkdir } from 'node:fs/promises';
+import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { mentions } from '../support/mentions.js';
 import { isTested } from '../support/servers.js';
@@ -21,6 +23,13 @@ test('the CLI warns about DATABASE_URL in a project that has MikroORM', async ()
   const { code, err } = await commandLine(['migrate'], { env });
   expect(code).toBe(0);
   expect(err).toMatch(mentions('warning', 'DATABASE_URL', 'MikroORM', 'DB_URL'));
+});
+
+test('a MikroORM that the project does not depend on causes no warning', async () => {
+  const folder = await folderWith({ 'package.json': '{ "dependencies": { "pg": "8" } }' });
+  await mkdir(join(folder, 'node_modules/@mikro-orm/core'), { recursive: true });
+  const env = { QUEUE_CONNECTION: 'sql', DATABASE_URL: `file:${await temporaryFile()}` };
+  expect(await commandLine(['migrate'], { env, folder })).toMatchObject({ code: 0, err: '' });
 });
 
 test('an unrelated DATABASE_URL does not affect another connection', async () => {

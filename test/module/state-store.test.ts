@@ -8,6 +8,7 @@ import {
   KinetisQueueModule,
   memory,
   provideJobs,
+  QueueAdmin,
   QueueConfigurationException,
   sync,
 } from '../../lib/index.js';
@@ -103,6 +104,36 @@ describe('the state store in the environment', () => {
     await expect(booting).rejects.toThrow(QueueConfigurationException);
     await expect(booting).rejects.toThrow(mentions(...facts));
     await expect(booting).rejects.not.toThrow('hunter2');
+  });
+});
+
+describe('monitoring', () => {
+  test.each(['memory', 'sql', 'redis'])('turns on the own state store of %s', async (backend) => {
+    const connection = await bootFrom({ QUEUE_CONNECTION: backend, QUEUE_MONITORING: 'true' });
+    expect(connection('default').stateStoreName).toBe('default');
+  });
+
+  test('keeps a state store that is named', async () => {
+    const app = await boot({ default: memory({ monitoring: true, stateStore: 'b' }), b: memory() });
+    onTestFinished(() => app.close());
+    expect(app.get(Queue).connection.stateStoreName).toBe('b');
+  });
+
+  test.each([
+    ['on a broker', rabbitmq({ monitoring: true })],
+    ['if the state store is turned off', redis({ monitoring: true, stateStore: false })],
+  ])('is rejected %s', (_, backend) => expect(boot({ default: backend })).rejects.toThrow('stateStore'));
+
+  test('is advised in the way in which the connection is configured', async () => {
+    vi.stubEnv('QUEUE_CONNECTION', 'memory');
+    const adviceOf = async (connections?: Connections) => {
+      const app = await boot(connections);
+      onTestFinished(() => app.close());
+      const { message } = await (await app.resolve(QueueAdmin)).workers().catch((error) => error);
+      return message.match(/QUEUE_\w+|monitoring: true|stateStore/g);
+    };
+    expect(await adviceOf({ default: memory() })).toEqual(['monitoring: true']);
+    expect(await adviceOf()).toEqual(['QUEUE_MONITORING']);
   });
 });
 

@@ -5,6 +5,7 @@ import {
   parseArgument,
   type QueueCounts,
   QueueNotAdministrableException,
+  settingOf,
 } from '../../contract/index.js';
 import { Monitoring } from '../../features/monitoring/index.js';
 import { errorText, type QueueConnection, safeError } from '../../queue/index.js';
@@ -61,7 +62,7 @@ export async function findingsOf(
   ];
   const findings = (await Promise.all(checks.map(run))).flat();
   const isAnyQueueNamed = findings.some(({ topic }) => topic.startsWith('queue '));
-  return findings.filter(({ topic, level }) => topic !== 'queues' || level !== 'ok' || !isAnyQueueNamed);
+  return findings.filter(({ topic, cause }) => topic !== 'queues' || cause !== 'checked' || !isAnyQueueNamed);
 }
 
 export async function checkWrites({
@@ -89,11 +90,15 @@ function once<Value>(load: () => Promise<Value>): () => Promise<Value> {
   return () => (result ??= load());
 }
 
-function unchecked({ driver }: QueueConnection, thrown: unknown): HealthFinding {
+function unchecked({ driver, backend }: QueueConnection, thrown: unknown): HealthFinding {
   if (thrown instanceof QueueNotAdministrableException) {
     const message = `were not checked, because the ${driver} backend cannot list them`;
     return {
-      ...warning('queues', message, 'turn on `monitoring`, or name them, as in --queue=mail,default'),
+      ...warning(
+        'queues',
+        message,
+        `set ${settingOf(backend, 'monitoring', true)}, or name them, as in --queue=mail,default`,
+      ),
       cause: 'unchecked',
     };
   }

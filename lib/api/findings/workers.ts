@@ -68,16 +68,19 @@ export async function checkBacklogs(scope: Scope): Promise<HealthFinding[]> {
   const gaps = [
     fleet === null && 'Dead workers and hung jobs were not checked, because `monitoring` is off.',
     !connection.hasStateStore &&
-      'Neither were schedules, batches and steps, because no `stateStore` is set here.',
+      'Neither were schedules, batches and steps, because no state store is set here.',
     !scope.named &&
       !connection.backend.capabilities.listQueues &&
       'A queue that no job class or monitored worker names cannot be found on this backend.',
     isSampled && `Only the first ${SAMPLE_SIZE} delayed and parked jobs of a queue were read.`,
   ].filter(Boolean);
+  if (gaps.length > 0 && counts.size > 0)
+    return [
+      ...findings,
+      { ...ok('queues', `were checked in part. ${gaps.join(' ')}`), cause: 'partly-checked' },
+    ];
   const summary = ok('queues', [`are not stuck (${counts.size} checked).`, ...gaps].join(' '));
-  return findings.length > 0
-    ? findings
-    : [{ ...summary, cause: gaps.length > 0 && counts.size > 0 ? 'partly-checked' : 'checked' }];
+  return findings.length > 0 ? findings : [{ ...summary, cause: 'checked' }];
 }
 
 function hung(

@@ -180,7 +180,7 @@ export class Lists {
           : this.summarizer.ofRecord(id, record, view);
       });
     this.notes.add(
-      'No state store was searched. Finished jobs are kept only with `stateStore` on the connection and `track: true` on the job.',
+      'No state store was searched. Finished jobs are kept only with a state store on the connection and `track: true` on the job.',
     );
     return null;
   }

@@ -1,4 +1,9 @@
-import { canListQueues, keepsFailedJobs, QueueNotAdministrableException } from '../../contract/index.js';
+import {
+  canListQueues,
+  keepsFailedJobs,
+  QueueNotAdministrableException,
+  settingOf,
+} from '../../contract/index.js';
 import { BULLMQ_QUEUES, Monitoring } from '../../features/monitoring/index.js';
 import { DEFAULT_CONNECTION, ignoreOutage, type QueueConnection } from '../../queue/index.js';
 
@@ -32,6 +37,6 @@ export async function knownQueues(connection: QueueConnection): Promise<string[]
   const names = [...new Set([...known, ...(await queuesWithFailures(connection, known))])].sort();
   if (names.length > 0 || isListed) return names;
   throw new QueueNotAdministrableException(
-    `The queues of ${connection.description} cannot be listed. Name the queue, or turn on \`monitoring\`, which records them.`,
+    `The queues of ${connection.description} cannot be listed. Name the queue, or set ${settingOf(connection.backend, 'monitoring', true)}, which records them.`,
   );
 }

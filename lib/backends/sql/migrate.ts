@@ -17,7 +17,7 @@ import {
 import { databaseSource, type SourceContext } from './open-database.js';
 import { tryPermission } from './permissions.js';
 import { failedAs, translateError } from './server-errors.js';
-import { SqlClient } from './sql-client.js';
+import { SqlClient, type Work } from './sql-client.js';
 import {
   type SqlConnectionOptions,
   type SqlOptions,
@@ -170,5 +170,18 @@ export async function schemaState(
     if (!(error instanceof SchemaOutdatedException)) throw translateError(error, 'schemaState()');
     // The SQLite file does not exist yet.
     return { present: 0, needed, statements: statementsOf(guardedMigrations('sqlite', settings.tables, 0)) };
+  }
+}
+
+/** Returns the version of the tables, or 0 without them, and leaves no socket open. */
+export async function peekAtVersion(client: SqlClient, { source }: SqlSettings): Promise<number> {
+  // The catalog is not asked, because it hides the tables from a user who may only push.
+  const read: Work<number> = (session, dialect) => dialect.schemaVersion(session);
+  try {
+    // Closing a SQLite file would release the locks that another SQLite library of this process holds on it.
+    return await (source.kind === 'file' ? client.session(read) : client.temporarySession(read));
+  } catch (error) {
+    if (failedAs(error, 'schema')) return 0;
+    throw error;
   }
 }

@@ -27,13 +27,19 @@ const REASONS: Readonly<Record<number, string>> = {
 
 export const SCHEMA_VERSION = Math.max(...MIGRATIONS.sqlite.map(({ version }) => version));
 
+export function neededVersion(limits: object, hasStateStore: boolean): number {
+  if (Object.keys(limits).length > 0) return GROUPS_SCHEMA_VERSION;
+  return hasStateStore ? STATE_SCHEMA_VERSION : JOBS_SCHEMA_VERSION;
+}
+
 /** Throws if the tables are older than needed. Newer ones are fine. */
 export function assertSchema(version: number, needed: number, connection: string): void {
   if (version >= needed) return;
-  const reason = REASONS[needed] ?? '';
-  throw new SchemaOutdatedException(
-    `The queue's tables have version ${version}, but version ${needed} is needed${reason}. ${migrateHintFor(connection)}`,
-  );
+  const problem =
+    version === 0
+      ? 'are missing'
+      : `have version ${version}, but version ${needed} is needed${REASONS[needed] ?? ''}`;
+  throw new SchemaOutdatedException(`The queue's tables ${problem}. ${migrateHintFor(connection)}`);
 }
 
 /**

@@ -34,7 +34,7 @@ const CLOSE_TIMEOUT_MS = 1_000;
 const UNDELIVERABLE =
   'sql(): notifications do not reach this worker, probably because it connects through a pooler in transaction mode. It ' +
   'polls instead. Connect it directly to PostgreSQL for faster pickup, or set `notify: false` ' +
-  '(QUEUE_DB_NOTIFY=false) to turn this warning off.';
+  'in sql() to turn this warning off. If variables configure the connection, set QUEUE_DB_NOTIFY=false instead.';
 
 type Listener = { close(): Promise<void> } | undefined;
 

@@ -33,6 +33,7 @@ export class SqlClient {
   /** The database from the moment when it must be closed, which is before its preparation has ended. */
   #toClose: Promise<SqlDatabase> | undefined;
   #opened: SqlDatabase | null = null;
+  #temporary: SqlClient | undefined;
   #isClosed = false;
 
   constructor(source: DatabaseSource, timeouts: Timeouts) {
@@ -78,6 +79,17 @@ export class SqlClient {
     return result;
   }
 
+  /** Like `session()`, on a connection that is closed afterwards. An idle one would keep the process from exiting. */
+  async temporarySession<T>(work: Work<T>): Promise<T> {
+    if (this.#isClosed || this.#opening !== undefined) return this.session(work);
+    const client = new SqlClient(this.#source, {
+      leaseSeconds: Infinity,
+      acquireTimeoutMs: this.#acquireTimeoutMs,
+    });
+    this.#temporary = client;
+    return client.session(work).finally(() => client.close());
+  }
+
   database(): Promise<SqlDatabase> {
     if (this.#isClosed) return Promise.reject(new AcquireFailed('lost', 'This queue connection was closed.'));
     this.#opening ??= this.#open().then(
@@ -93,7 +105,7 @@ export class SqlClient {
   /** Closes the connections that the queue opened. Work in flight gets a short time to end first. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    await this.#release();
+    await Promise.all([this.#release(), this.#temporary?.close()]);
   }
 
   async #release(): Promise<void> {

@@ -69,13 +69,8 @@ import {
   reservedItemOf,
   storedJobOf,
 } from './job-row.js';
-import { migrateTables, schemaState } from './migrate.js';
-import {
-  assertSchema,
-  GROUPS_SCHEMA_VERSION,
-  JOBS_SCHEMA_VERSION,
-  STATE_SCHEMA_VERSION,
-} from './migrations.js';
+import { migrateTables, peekAtVersion, schemaState } from './migrate.js';
+import { assertSchema, neededVersion } from './migrations.js';
 import { Notifications } from './notifications.js';
 import { rescheduleJob } from './reschedule-job.js';
 import { translated } from './server-errors.js';
@@ -410,6 +405,11 @@ export class SqlBackend
     return this.#commits.state;
   }
 
+  async checkTables(): Promise<void> {
+    const version = await peekAtVersion(this.#client, this.#settings);
+    assertSchema(version, this.#neededVersion, this.#context.connection);
+  }
+
   schemaState(): Promise<SchemaState> {
     return schemaState(this.#client, this.#settings, this.#neededVersion);
   }
@@ -435,8 +435,7 @@ export class SqlBackend
 
   /** The store is requested at boot by each connection that uses it, which need not be this one. */
   get #neededVersion(): number {
-    if (Object.keys(this.#settings.limits).length > 0) return GROUPS_SCHEMA_VERSION;
-    return this.#hasStateStore ? STATE_SCHEMA_VERSION : JOBS_SCHEMA_VERSION;
+    return neededVersion(this.#settings.limits, this.#hasStateStore);
   }
 
   /** A removal can let a job start too, if the removed job held an ordered group. */

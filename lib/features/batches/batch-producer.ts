@@ -8,6 +8,7 @@ import {
   OutcomeUnknown,
   PushManyException,
   QueueServerException,
+  settingOf,
   type StateWrite,
   type StoreOutcome,
   UnknownBatchException,
@@ -76,8 +77,8 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
   if (transaction !== undefined && !connection.stateJoinsTransaction) {
     throw new InvalidQueueArgumentException(
       `${call}: the state store of ${connection.description} is not in the transaction's database. Set ` +
-        '`stateStore` to the SQL connection of that database, or push one job in the transaction and let its handler ' +
-        'create the batch.',
+        `${settingOf(connection.backend, 'stateStore')} to the SQL connection of that database, or push one job in the ` +
+        'transaction and let its handler create the batch.',
     );
   }
   const id = newId();

@@ -4,6 +4,7 @@ import {
   InvalidQueueArgumentException,
   type JobBody,
   type NewJob,
+  settingOf,
   type StateCheck,
   UnserializableJobException,
 } from '../../contract/index.js';
@@ -73,7 +74,8 @@ export function problemOf(
   if (has('replace') && transaction !== undefined && !intents.arePossible) {
     return new InvalidQueueArgumentException(
       `onDuplicate: 'replace' needs the state store in the transaction's database, but that of ${connection.description} ` +
-        'is not. Nothing was stored. Set `stateStore` to the SQL connection of that database, or push after the commit.',
+        `is not. Nothing was stored. Set ${settingOf(connection.backend, 'stateStore')} to the SQL connection of that ` +
+        'database, or push after the commit.',
     );
   }
   if (entries.some(hasSteps)) holders.assertFindable('A uniqueKey on a job with steps');

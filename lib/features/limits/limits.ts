@@ -13,6 +13,7 @@ import {
   POSITIVE_SECONDS,
   QueueConfigurationException,
   QueueNotAdministrableException,
+  settingOf,
 } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import {
@@ -112,7 +113,7 @@ export class Limits implements WorkerFeature {
     if (hasStateStore && backend.capabilities.delivers) return new StoredLimits(this.#connection);
     throw new QueueNotAdministrableException(
       backend.capabilities.delivers
-        ? `${call}: ${description} has no state store for its limits. Set its option \`stateStore\`, and list the queue in \`limits\`.`
+        ? `${call}: ${description} has no state store for its limits. Set ${settingOf(backend, 'stateStore')}, and list the queue in ${settingOf(backend, 'limits')}.`
         : `${call}: ${description} runs each job at its push, so it has no limits. Use a backend with workers.`,
     );
   }
@@ -127,7 +128,7 @@ export class Limits implements WorkerFeature {
     throw new InvalidQueueArgumentException(
       group === null
         ? `${call}: the queue "${queue}" is not in the limits of ${description}, so its workers would not notice the ` +
-            `pause. Add \`limits: { '${queue}': {} }\` to the options of the connection.`
+            `pause. Add the entry "${queue}": {} to ${settingOf(backend, 'limits')}.`
         : `${call}: ${description} does not support groups. Use pauseQueue(), or a SQL or Redis connection.`,
     );
   }

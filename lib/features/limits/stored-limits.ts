@@ -19,6 +19,7 @@ import {
   proposeLimits,
   QueueNotAdministrableException,
   type Rate,
+  settingOf,
   statusOfPermits,
   type VersionedLimits,
   withOverride,
@@ -93,7 +94,7 @@ export class StoredLimits implements Limiter {
     if (override === null || isListed || value !== null) return;
     throw new QueueNotAdministrableException(
       `setLimits(): the queue "${queue}" is not in the limits of ${description}, so its workers would not notice the ` +
-        `override. Add \`limits: { '${queue}': {} }\` to the options of the connection, and deploy the workers.`,
+        `override. Add the entry "${queue}": {} to ${settingOf(this.#connection.backend, 'limits')}, and deploy the workers.`,
     );
   }
 

@@ -1,9 +1,9 @@
 import * as v from 'valibot';
-import { NAME, parseArgument, QueueConfigurationException } from '../../contract/index.js';
+import { NAME, parseArgument, QueueConfigurationException, settingOf } from '../../contract/index.js';
 import { within } from '../../internal/deadline.js';
 import { type EntriesOf, positive, strictOptions } from '../../internal/options.js';
 import { randomText } from '../../internal/random.js';
-import { type Feature, inParts, type QueueConnection, variableOf } from '../../queue/index.js';
+import { type Feature, inParts, type QueueConnection } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import { errorFields, type WorkerContext, type WorkerFeature } from '../../worker/index.js';
 import {
@@ -269,11 +269,14 @@ export class Monitoring implements WorkerFeature {
   /** `subject` begins the error. */
   async assertOn(subject: string): Promise<void> {
     if (await this.isOn()) return;
-    const { name, description, hasStateStore } = this.#connection;
+    const { backend, description, hasStateStore } = this.#connection;
+    const needsOther = !hasStateStore && !backend.capabilities.stateStore;
     throw new QueueConfigurationException(
-      `${subject} needs monitoring, which is off for ${description}. Add \`monitoring: true\` to its options, or set ` +
-        `${variableOf(name, 'MONITORING')}=true, and restart the workers.` +
-        (hasStateStore ? '' : ` It also needs \`stateStore\` or ${variableOf(name, 'STATE_STORE')}.`),
+      `${subject} needs monitoring, which is off for ${description}. Set ${settingOf(backend, 'monitoring', true)}, and ` +
+        'restart the workers.' +
+        (needsOther
+          ? ` Also set ${settingOf(backend, 'stateStore')} to the name of a SQL or Redis connection.`
+          : ''),
     );
   }
 

@@ -7,16 +7,12 @@ import {
   type QueueBackend,
   QueueConfigurationException,
   type QueueCounts,
+  settingOf,
   type StoredJob,
   type StoreOptions,
   type StoreOutcome,
 } from '../../contract/index.js';
-import {
-  type ConnectionDirectory,
-  type QueueConnection,
-  type Staging,
-  variableOf,
-} from '../../queue/index.js';
+import type { ConnectionDirectory, QueueConnection, Staging } from '../../queue/index.js';
 import { entryOf, outboxQueueOf, rowOf, unwrapped } from './outbox-row.js';
 
 export function outboxOf({ staging }: QueueConnection): Outbox | null {
@@ -35,8 +31,8 @@ export function useOutbox(connection: QueueConnection, holder: QueueConnection):
   const { name, backend } = holder;
   if (name === connection.name || !backend.capabilities.transactionalPush || !canBrowse(backend)) {
     throw new QueueConfigurationException(
-      `The outbox of ${connection.description} cannot be ${holder.description}. Set outbox or ` +
-        `${variableOf(connection.name, 'OUTBOX')} to the name of another connection that uses SQL, or remove it.`,
+      `The outbox of ${connection.description} cannot be ${holder.description}. Set ` +
+        `${settingOf(connection.backend, 'outbox')} to the name of another connection that uses SQL, or remove it.`,
     );
   }
   const outbox = new Outbox({ name, backend }, connection);

@@ -1,13 +1,14 @@
-import type {
-  ClearScope,
-  JobBody,
-  NewJob,
-  QueuedJob,
-  SignalOptions,
-  StateOutcome,
-  StateWrite,
-  StepTimeline,
-  StoreOutcome,
+import {
+  type ClearScope,
+  type JobBody,
+  type NewJob,
+  type QueuedJob,
+  settingOf,
+  type SignalOptions,
+  type StateOutcome,
+  type StateWrite,
+  type StepTimeline,
+  type StoreOutcome,
 } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
@@ -126,10 +127,10 @@ export class Tracker implements WorkerFeature, PushTarget {
     const byJob = recordsOfPushes(pushes, jobs);
     // A record on another server would survive a rollback, so the first delivery creates it.
     if (!this.connection.stateJoinsTransaction) {
-      const { settings, name } = this.connection;
+      const { settings, name, backend } = this.connection;
       this.connection.warnOnce(
         'A tracked job was pushed in a transaction that does not include the state store, so status() and result() do not know ' +
-          `it until it starts. To commit its status with it, set \`stateStore: '${settings.outbox ?? name}'\`.`,
+          `it until it starts. To commit its status with it, set ${settingOf(backend, 'stateStore', settings.outbox ?? name)}.`,
       );
       return undefined;
     }

@@ -51,7 +51,7 @@ export const CONNECTION_OPTIONS = {
     variable: 'QUEUE_<NAME>_STATE_STORE',
     summary:
       "Where job status, schedules, batches and debounced jobs are kept: `true` for the connection's own server, or the name of another connection.",
-    defaultText: 'false',
+    defaultText: 'false, or true with monitoring',
   },
   outbox: {
     schema: FEATURE_OPTIONS.outbox.wrapped,
@@ -68,7 +68,7 @@ export const CONNECTION_OPTIONS = {
   monitoring: {
     ...TRUE_OR_FALSE,
     variable: 'QUEUE_<NAME>_MONITORING',
-    summary: 'Record the workers and a week of metrics. It needs a state store.',
+    summary: 'Record the workers and a week of metrics. RabbitMQ and SQS must name a state store.',
     defaultText: 'false',
   },
   appVersion: {

@@ -170,6 +170,17 @@ export function readDatabase(
   return connection === DEFAULT_CONNECTION ? switches : { ...switches, contextName: connection };
 }
 
+/** Returns the options that go with the CLI's `--url`. The `DB_` variables count only if they configure the queue. */
+export function readAllButServer(variables: Variables): SqlOptions {
+  const isConfigured =
+    variables.has(CONNECTION_OPTIONS.backend) &&
+    selectingVariables(variables).some((name) => textOf(variables.environment, name));
+  const { schema, ssl } = isConfigured
+    ? variables.readAll({ schema: DATABASE.schema, ssl: DATABASE.ssl })
+    : {};
+  return { ...variables.readAll(SWITCHES), ...(schema !== undefined && { schema }), ...(ssl && { ssl }) };
+}
+
 function readSelected(
   variables: Variables,
   table: DatabaseTable,
