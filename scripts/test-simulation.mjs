@@ -18,9 +18,10 @@ export async function withSimulation(use) {
   return use(file).finally(() => rm(file));
 }
 
-/** However many seeds it runs, it counts as one test. */
-export async function runSimulation(flags) {
-  const { code } = await withSimulation((file) => runNode([file, ...flags]));
+/** However many seeds it runs, it counts as one test. With `quiet`, it prints only if it fails. */
+export async function runSimulation(flags, { quiet = false } = {}) {
+  const { code, output } = await withSimulation((file) => runNode([file, ...flags], { capture: quiet }));
+  if (code !== 0) process.stdout.write(output);
   return { passed: Number(code === 0), failed: Number(code !== 0), code };
 }
 

@@ -44,13 +44,13 @@ function testFilesIn(folder) {
   });
 }
 
-async function vitest({ backends, vitestArguments }, { files, tags, builds, env = {}, launch }) {
+async function vitest({ backends, vitestArguments }, { files, tags, builds, env = {}, ...options }) {
   await ensureBuilt(...builds);
   const excluded = testFilesIn(join(root, 'test')).filter((file) => !files(file));
   const exclusions = excluded.map((file) => `--exclude=${relative(root, file)}`);
   return runVitest([`--tagsFilter=${tags}`, '--passWithNoTests', ...exclusions, ...vitestArguments], {
     env: { ...process.env, ...env, KINETIS_TEST_BACKENDS: backends.join(',') },
-    launch,
+    ...options,
   });
 }
 
@@ -141,8 +141,9 @@ export const TIERS = {
           files: (file) => !fileIs.releaseOnly(file),
           tags: '!release',
           builds: ['sample', 'fixtures'],
+          reporter: './scripts/quiet-reporter.mjs',
         }),
-      simulation: general(() => runSimulation(['--seed=1', '--runs=250', '--seconds=25'])),
+      simulation: general(() => runSimulation(['--seed=1', '--runs=250', '--seconds=25'], { quiet: true })),
     },
   },
   servers: {
