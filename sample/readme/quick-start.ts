@@ -1,6 +1,9 @@
-import { Injectable, Module } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
-import { Handle, Job, KinetisQueueModule, memory, provideJobs, Queue } from '@kinetis/nestjs-queue';
+// #region imports
+import { Body, Controller, Get, Injectable, Module, Post } from '@nestjs/common';
+import { HealthCheckService, TerminusModule } from '@nestjs/terminus';
+import { Handle, Job, KinetisQueueModule, provideJobs, Queue } from '@kinetis/nestjs-queue';
+import { KinetisQueueHealthModule, QueueHealthIndicator } from '@kinetis/nestjs-queue/health';
+import { sql } from '@kinetis/nestjs-queue/sql';
 
 @Injectable()
 class Mailer {
@@ -8,27 +11,31 @@ class Mailer {
     console.log(`Welcome, ${to}`);
   }
 }
-
-// #region job
-@Job({ maxAttempts: 5 })
-class SendWelcomeEmail {
-  constructor(readonly email: string) {} // stored with the job
-
-  @Handle()
-  handle(mailer: Mailer): void {
-    mailer.send(this.email); // Nest injects the Mailer
-  }
-}
 // #endregion
 
+// #region application
+@Job({ maxAttempts: 5, backoff: [10, 60, 300] })
+class SendWelcomeEmail {
+  constructor(readonly email: string) {} // stored with the job
+  @Handle() handle(mailer: Mailer) { return mailer.send(this.email); } // Nest injects the Mailer
+}
+
+@Controller()
+class AppController {
+  constructor(private queue: Queue, private health: HealthCheckService, private queues: QueueHealthIndicator) {}
+  @Post('users') register(@Body('email') email: string) { return this.queue.push(new SendWelcomeEmail(email)); }
+  @Get('health') check() { return this.health.check([() => this.queues.connectionCheck('queue')]); }
+}
+
+const queueModule = KinetisQueueModule.forRootAsync({
+  connections: ['default'],
+  useFactory: () => ({ default: sql({ url: process.env.DATABASE_URL!, monitoring: true }) }),
+});
+
 @Module({
-  // `worker` runs the jobs in this process.
-  imports: [
-    KinetisQueueModule.forRoot({ connections: { default: memory() }, worker: { concurrencyPerQueue: 1 } }),
-  ],
+  imports: [queueModule, TerminusModule, KinetisQueueHealthModule],
+  controllers: [AppController],
   providers: [Mailer, ...provideJobs(SendWelcomeEmail)],
 })
-class AppModule {}
-
-const app = await NestFactory.createApplicationContext(AppModule, { logger: ['warn', 'error'] });
-await app.get(Queue).push(new SendWelcomeEmail('ada@example.com'));
+export class AppModule {}
+// #endregion

@@ -42,11 +42,12 @@ async function followAll(walk, steps, nest) {
   await withServers(SERVERS, async (servers) => {
     try {
       for (const { name, env } of servers) await walk.follow(onServer, [...holding, name], env);
+      const { DB_URL } = servers.find(({ name }) => name === 'postgres').env;
+      await walk.follow(after, holding, { DATABASE_URL: DB_URL });
     } finally {
       await walk.end();
     }
   });
-  await walk.follow(after, holding);
 }
 
 /** Follows the guide in a new Nest 11 or 12 project in `folder`. Returns the commands and their output. */

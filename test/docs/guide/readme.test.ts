@@ -1,7 +1,10 @@
-import { expect, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { sampleFolder, SampleProcess } from '../../support/processes/sample-process.js';
 import { MailModule, Welcomes } from '../../../sample/readme/mail.module.js';
 import { AppModule } from '../../../sample/readme/app.module.js';
+import { AppModule as QuickStart } from '../../../sample/readme/quick-start.js';
+import { runWorker } from '@kinetis/nestjs-queue';
+import { migrateSqlQueue } from '@kinetis/nestjs-queue/sql';
 import { Test } from '@nestjs/testing';
 
 // A worker process that starts on a machine that is busy with other tests.
@@ -9,7 +12,19 @@ vi.setConfig({ testTimeout: 120_000 });
 
 test('the example in the README runs its job', async () => {
   const { env } = await sampleFolder();
-  await new SampleProcess(env, 'dist/readme/quick-start.js').printed(/Welcome, ada@example\.com/);
+  const url = `sqlite:${env['QUEUE_FILE']}`;
+  vi.stubEnv('DATABASE_URL', url);
+  const log = vi.spyOn(console, 'log');
+  onTestFinished(() => void vi.unstubAllEnvs().restoreAllMocks());
+  await migrateSqlQueue({ url });
+  const app = (await Test.createTestingModule({ imports: [QuickStart] }).compile()).createNestApplication();
+  onTestFinished(() => app.close());
+  await app.listen(0, '127.0.0.1');
+  const address = await app.getUrl();
+  expect((await fetch(`${address}/health`)).status).toBe(200);
+  await fetch(`${address}/users`, { method: 'POST', body: new URLSearchParams({ email: 'ada' }) });
+  expect(await runWorker(QuickStart, { argv: ['--once'], exit() {}, logger: false })).toBe(0);
+  expect(log).toHaveBeenCalledWith('Welcome, ada');
 });
 
 test('a worker process runs a job that another process pushed', async () => {
