@@ -1,7 +1,8 @@
-import { Module } from '@nestjs/common';
+import { type CanActivate, Module } from '@nestjs/common';
 import { KinetisQueueModule } from '@kinetis/nestjs-queue';
 import { QueueDashboardModule } from '@kinetis/nestjs-queue/dashboard';
 import { sql } from '@kinetis/nestjs-queue/sql';
+import { isLocal } from './board/local-only.js';
 import { DatabaseModule } from './database/database.module.js';
 import { DemoModule } from './demo/demo.module.js';
 import { HealthModule } from './health/health.module.js';
@@ -10,8 +11,13 @@ import { ImportsModule } from './imports/imports.module.js';
 import { OrdersModule } from './orders/orders.module.js';
 import { RegistrationsModule } from './registrations/registrations.module.js';
 import { ReportsModule } from './reports/reports.module.js';
-import { GENERATED_PASSWORD, readSettings } from './settings.js';
+import { readSettings } from './settings.js';
 import { StatisticsModule } from './statistics/statistics.module.js';
+
+const localUnlessPassword: CanActivate = {
+  canActivate: (context) =>
+    readSettings().boardPassword !== null || isLocal(context.switchToHttp().getRequest()),
+};
 
 @Module({
   imports: [
@@ -20,7 +26,6 @@ import { StatisticsModule } from './statistics/statistics.module.js';
     KinetisQueueModule.forRoot({
       connections: {
         default: sql({
-          stateStore: true,
           track: true,
           monitoring: true,
           // However many workers run, they send at most 10 emails a second, and build each month's report once at a time.
@@ -34,7 +39,8 @@ import { StatisticsModule } from './statistics/statistics.module.js';
     }),
     QueueDashboardModule.registerAsync({
       path: 'dashboard',
-      useFactory: () => ({ password: readSettings().boardPassword ?? GENERATED_PASSWORD }),
+      guards: [localUnlessPassword],
+      useFactory: () => ({ password: readSettings().boardPassword ?? undefined }),
     }),
     DemoModule,
     RegistrationsModule,

@@ -3,9 +3,8 @@ import { pageHead } from './page-head.js';
 
 const PAGE = `${pageHead('Kinetis Queue sample')}
 <section>
-  <p>Push a few minutes of work: webhooks for five tenants, failures, a batch, two flows and a schedule.</p>
+  <p>Push a few minutes of work: webhooks for five tenants, orders with steps, failures, a batch, two flows and a schedule.</p>
   <form method="post" action="demo"><button>Create some work</button> <a href="dashboard">Open the dashboard</a></form>
-  <p>The password is in the terminal, or in SAMPLE_BOARD_PASSWORD.</p>
 </section>
 <ul>
   <li><a href="reports">Reports</a>: follow the progress of one job, and cancel it.

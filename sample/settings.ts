@@ -1,8 +1,3 @@
-import { randomBytes } from 'node:crypto';
-
-/** A password in the code would open every copy of the sample. */
-export const GENERATED_PASSWORD = randomBytes(12).toString('base64url');
-
 /** What the sample reads from its environment. Paths are relative to the folder it is started in. */
 export interface SampleSettings {
   readonly port: number;
@@ -13,7 +8,7 @@ export interface SampleSettings {
   readonly reportDayMs: number;
   /** Above this many waiting jobs on a queue, /health/backlog answers 503. */
   readonly backlogLimit: number;
-  /** Opens the dashboard and Bull Board. If it is null, `GENERATED_PASSWORD` is used and printed. */
+  /** The password of the dashboard and Bull Board. Without one, the sample serves only this machine. */
   readonly boardPassword: string | null;
 }
 

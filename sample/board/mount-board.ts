@@ -2,12 +2,14 @@ import { createBullBoard } from '@bull-board/api';
 import { ExpressAdapter } from '@bull-board/express';
 import type { INestApplication } from '@nestjs/common';
 import { bullBoardQueues } from '@kinetis/nestjs-queue/bull-board';
+import { localOnly } from './local-only.js';
 import { passwordGuard } from './password-guard.js';
 
 export const BOARD_PATH = '/queues';
 
 /** Serves the dashboard at /queues. The guard and the router share one `use()`, so no route skips the guard. */
-export function mountBoard(app: INestApplication, password: string): void {
+export function mountBoard(app: INestApplication, password: string | null): void {
+  const guard = password === null ? localOnly : passwordGuard(password);
   // #region mount
   const serverAdapter = new ExpressAdapter().setBasePath(BOARD_PATH);
   createBullBoard({
@@ -22,6 +24,6 @@ export function mountBoard(app: INestApplication, password: string): void {
       },
     },
   });
-  app.use(BOARD_PATH, passwordGuard(password), serverAdapter.getRouter());
+  app.use(BOARD_PATH, guard, serverAdapter.getRouter());
   // #endregion
 }

@@ -1,5 +1,6 @@
 import { Controller, Module, Post, Redirect } from '@nestjs/common';
 import { provideJobs, Queue, QueueSchedules } from '@kinetis/nestjs-queue';
+import { ProcessOrder } from '../orders/process-order.job.js';
 import { DeliverWebhook, ProcessVideo } from './demo.jobs.js';
 
 /** One tenant floods the queue, and the others still get their turns. */
@@ -21,6 +22,7 @@ class DemoController {
       job: new ProcessVideo('trailer.avi', 1),
     });
     await this.schedules.runNow('nightly-trailer');
+    await this.placeOrders();
     await this.publish('interview', 'interview.srt');
     await this.publish('keynote', 'keynote.mp4');
     let last = 4_200;
@@ -44,16 +46,25 @@ class DemoController {
     await this.queue.push(new ProcessVideo('old.mp4', 1), { queue: 'archive' });
   }
 
+  /** Two orders are shipped, one is undone, and two wait for a signal from the dashboard. */
+  private async placeOrders(): Promise<void> {
+    const decisions = { book: 'approve', lamp: 'approve', piano: 'reject', desk: null, chair: null };
+    for (const [item, decision] of Object.entries(decisions)) {
+      const id = await this.queue.push(new ProcessOrder(item));
+      if (decision !== null) await this.queue.job(id, ProcessOrder).signal(decision);
+    }
+  }
+
   private async publish(name: string, subtitles: string): Promise<void> {
-    const step = (seconds: number): ProcessVideo => new ProcessVideo(`${name}.mp4`, seconds);
+    const video = (seconds: number): ProcessVideo => new ProcessVideo(`${name}.mp4`, seconds);
     await this.queue.flow(
       {
-        download: step(1),
-        thumbnail: { job: step(2), after: ['download'] },
-        encode: { job: step(12), after: ['download'] },
+        download: video(1),
+        thumbnail: { job: video(2), after: ['download'] },
+        encode: { job: video(12), after: ['download'] },
         subtitles: { job: new ProcessVideo(subtitles, 3), after: ['download'] },
-        bundle: { job: step(5), after: ['encode', 'subtitles'] },
-        publish: { job: step(1), after: ['bundle', 'thumbnail'] },
+        bundle: { job: video(5), after: ['encode', 'subtitles'] },
+        publish: { job: video(1), after: ['bundle', 'thumbnail'] },
       },
       { name: `Publish the ${name}` },
     );

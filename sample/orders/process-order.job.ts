@@ -1,6 +1,9 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { FailJobException, Handle, Job, JobSteps } from '@kinetis/nestjs-queue';
 
-function print(line: string): void {
+/** Pretends to call the warehouse. */
+async function warehouse(line: string): Promise<void> {
+  await sleep(500);
   process.stdout.write(`${line}\n`);
 }
 
@@ -11,15 +14,15 @@ export class ProcessOrder {
 
   @Handle()
   async handle(steps: JobSteps): Promise<string> {
-    await steps.run('reserve', () => print(`Reserved ${this.item}`), {
-      undo: () => print(`Released ${this.item}`),
+    await steps.run('reserve', () => warehouse(`Reserved ${this.item}`), {
+      undo: () => warehouse(`Released ${this.item}`),
     });
     const decision = await steps.waitFor('approval', {
       signals: ['approve', 'reject'],
       timeoutSeconds: 86_400,
     });
     if (decision?.name !== 'approve') throw new FailJobException('The order was not approved.');
-    await steps.run('ship', () => print(`Shipped ${this.item}`));
+    await steps.run('ship', () => warehouse(`Shipped ${this.item}`));
     return 'shipped';
   }
 }

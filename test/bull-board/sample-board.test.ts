@@ -35,19 +35,6 @@ test('the sample guards its board with SAMPLE_BOARD_PASSWORD', async () => {
   expect(await statusOf(address)).toBe(200);
 });
 
-test('without a password of its own the sample makes a new one at each start and prints it', async () => {
-  const start = async (): Promise<string> => {
-    const { env } = await sampleFolder();
-    const { web, address } = await startWeb({ ...env, SAMPLE_BOARD_PASSWORD: '' });
-    const password = await web.printed(/password:? ([\w-]{16})/);
-    expect(await statusOf(`${address}/queues/api/queues`)).toBe(401);
-    expect(await statusOf(`${address}/queues/api/queues`, authorization('board', password))).toBe(200);
-    return password;
-  };
-  const [first, second] = await Promise.all([start(), start()]);
-  expect(first).not.toBe(second);
-});
-
 /** A page that can reach the sample only: the board's style sheet names a server of fonts. */
 async function openPage(address: string): Promise<Page> {
   const executablePath = chromiumPath();

@@ -1,3 +1,5 @@
+import { once } from 'node:events';
+import { request } from 'node:http';
 import { describe, expect, test, vi } from 'vitest';
 import { sampleFolder, SampleProcess } from '../../support/processes/sample-process.js';
 import { waitFor } from '../../support/eventually.js';
@@ -20,6 +22,16 @@ async function statusOf(url: string): Promise<number> {
   const response = await fetch(url);
   await response.text();
   return response.status;
+}
+
+async function expectOpenOnlyLocally(address: string): Promise<void> {
+  for (const path of ['dashboard', 'queues/api/queues', '']) {
+    expect(await statusOf(`${address}/${path}`)).toBe(200);
+    for (const headers of [{ host: 'other.example' }, { origin: 'https://other.example' }]) {
+      const [response] = await once(request(`${address}/${path}`, { headers }).end(), 'response');
+      expect(response.resume().statusCode).toBe(403);
+    }
+  }
 }
 
 const untilOk = (url: string): Promise<boolean> =>
@@ -75,6 +87,8 @@ test('npm start runs a web application and a worker, which sends the mail of a r
   expect(token).toBeDefined();
   expect(start.output).not.toContain(token);
 
+  await expectOpenOnlyLocally(address);
+
   start.signal('SIGTERM');
   expect(await start.exit()).toBe(0);
   await expect(fetch(address)).rejects.toMatchObject({
@@ -84,6 +98,14 @@ test('npm start runs a web application and a worker, which sends the mail of a r
 
 // Release tier: each test starts three processes or more, and two signals count as one only within half a second.
 describe('the sample', { tags: ['release'] }, () => {
+  test('one button leads to the dashboard without a password, and starts jobs with steps', async () => {
+    const start = new SampleProcess((await sampleFolder()).env, START);
+    const address = await start.printed(ADDRESS);
+    expect(await post(`${address}/demo`, {})).toMatchObject({ status: 200, url: `${address}/dashboard` });
+    await start.printed(/Shipped book/);
+    await start.printed(/Released piano/);
+  });
+
   test('one Ctrl-C that arrives twice, from the terminal and from npm, ends both in order', async () => {
     const { env } = await sampleFolder();
     const start = new SampleProcess(env, START);
