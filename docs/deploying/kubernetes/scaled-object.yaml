@@ -12,6 +12,7 @@ spec:
   triggers:
     - type: metrics-api
       metadata:
+        # The Service of web.yaml. Replace "default" with your namespace.
         url: http://shop-web.default.svc:3000/internal/queue-demand
         valueLocation: total
         # The concurrency of one worker.

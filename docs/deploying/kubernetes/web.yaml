@@ -27,3 +27,15 @@ spec:
               path: /health/ready
               port: http
             timeoutSeconds: 5
+---
+# scaled-object.yaml reads the demand for workers through this Service.
+apiVersion: v1
+kind: Service
+metadata:
+  name: shop-web
+spec:
+  selector:
+    app: shop-web
+  ports:
+    - port: 3000
+      targetPort: http

@@ -1,76 +1,79 @@
 import { readFileSync } from 'node:fs';
-import { beforeAll, describe, expect, test } from 'vitest';
+import { assert, describe, expect, test } from 'vitest';
+import { parseAllDocuments } from 'yaml';
 import { findCommand } from '../../../lib/cli/run-command.js';
 import { readFlags } from '../../../lib/module/configuration/flags.js';
 import { WORKER_OPTIONS } from '../../../lib/module/configuration/worker-options.js';
-import { at, parseYaml, type Yaml } from './parse-yaml.js';
+import { filesIn } from '../pages.js';
 
-const folder = 'docs/deploying/kubernetes';
-const readManifest = (name: string): Promise<Yaml> =>
-  parseYaml(readFileSync(`${folder}/${name}.yaml`, 'utf8'));
+const documents = filesIn('docs/deploying/kubernetes', '.yaml').flatMap((path) =>
+  parseAllDocuments(readFileSync(path, 'utf8')),
+);
+const manifests = documents.map((document) => document.toJS());
 
-let worker: Yaml;
-let web: Yaml;
-let migrate: Yaml;
+function specOf(kind: string, name?: string) {
+  const found = manifests.find((each) => each.kind === kind && (!name || each.metadata.name === name));
+  assert(found, `No manifest defines the ${kind} ${name ?? ''}`);
+  return found.spec;
+}
 
-beforeAll(async () => {
-  [worker, web, migrate] = (await Promise.all(['worker', 'web', 'migrate'].map(readManifest))) as [
-    Yaml,
-    Yaml,
-    Yaml,
-  ];
+const worker = specOf('Deployment', 'shop-worker');
+const web = specOf('Deployment', 'shop-web');
+const migrate = specOf('Job');
+
+test('the manifests are valid YAML', () => {
+  expect(documents.flatMap(({ errors }) => errors)).toEqual([]);
 });
 
-const container = 'spec.template.spec.containers.0';
-
 describe('the manifest of the worker', () => {
+  const [container] = worker.template.spec.containers;
+  const { given } = readFlags(WORKER_OPTIONS, container.args);
+
   test('has flags that a worker takes', () => {
-    expect(at(worker, `${container}.command`)).toEqual(['node', 'dist/worker']);
-    const { given } = readFlags(WORKER_OPTIONS, at(worker, `${container}.args`) as readonly string[]);
+    expect(container.command).toEqual(['node', 'dist/worker']);
     expect(given).toMatchObject({ queues: ['mail', 'default'], concurrency: 10, healthPort: 8080 });
   });
 
   test('gives a stop 10 s more than the shutdown timeout', () => {
-    const { given } = readFlags(WORKER_OPTIONS, at(worker, `${container}.args`) as readonly string[]);
     const timeout = given.shutdownTimeoutSeconds ?? WORKER_OPTIONS.shutdownTimeoutSeconds.default;
-    expect(at(worker, 'spec.template.spec.terminationGracePeriodSeconds')).toBe(String(Number(timeout) + 10));
+    expect(worker.template.spec.terminationGracePeriodSeconds).toBe(Number(timeout) + 10);
   });
 
   test('probes the paths of the health server on its port', () => {
-    const { given } = readFlags(WORKER_OPTIONS, at(worker, `${container}.args`) as readonly string[]);
-    const port = at(worker, `${container}.ports.0`);
-    expect(port).toEqual({ name: 'health', containerPort: String(given.healthPort) });
-    const probes = ['startupProbe', 'livenessProbe', 'readinessProbe'].map((probe) =>
-      at(worker, `${container}.${probe}.httpGet`),
-    );
-    expect(probes).toEqual([
-      { path: '/live', port: 'health' },
-      { path: '/live', port: 'health' },
-      { path: '/ready', port: 'health' },
-    ]);
+    expect(container).toMatchObject({
+      ports: [{ name: 'health', containerPort: given.healthPort }],
+      startupProbe: { httpGet: { path: '/live', port: 'health' } },
+      livenessProbe: { httpGet: { path: '/live', port: 'health' } },
+      readinessProbe: { httpGet: { path: '/ready', port: 'health' } },
+    });
+  });
+});
+
+test('KEDA scales the worker, and reaches the web application through a Service', () => {
+  const { scaleTargetRef, triggers } = specOf('ScaledObject');
+  expect(specOf('Deployment', scaleTargetRef.name)).toBe(worker);
+  const { hostname, port } = new URL(triggers[0].metadata.url);
+  expect(specOf('Service', hostname.split('.')[0])).toEqual({
+    selector: web.template.metadata.labels,
+    ports: [{ port: Number(port), targetPort: web.template.spec.containers[0].ports[0].name }],
   });
 });
 
 test('the migration is a command of the package, started once', () => {
-  const [file, name, ...flags] = at(migrate, `${container}.command`) as readonly string[];
+  const [file, ...args] = migrate.template.spec.containers[0].command;
   const { bin } = JSON.parse(readFileSync('package.json', 'utf8')) as { bin: Record<string, string> };
   expect(Object.keys(bin).map((each) => `node_modules/.bin/${each}`)).toContain(file);
-  expect(findCommand([name ?? '', ...flags])).toMatchObject({ name: 'migrate' });
-  expect(at(migrate, 'spec.template.spec.restartPolicy')).toBe('Never');
+  expect(findCommand(args)).toMatchObject({ name: 'migrate' });
+  expect(migrate.template.spec.restartPolicy).toBe('Never');
 });
 
 test('what a Deployment selects is what its template is labelled with', () => {
-  for (const manifest of [worker, web]) {
-    expect(at(manifest, 'kind')).toBe('Deployment');
-    expect(at(manifest, 'spec.template.metadata.labels')).toEqual(at(manifest, 'spec.selector.matchLabels'));
-  }
+  for (const { template, selector } of [worker, web])
+    expect(template.metadata.labels).toEqual(selector.matchLabels);
 });
 
 test('all manifests run one image, and begin a process without a shell', () => {
-  const images = [worker, web, migrate].map((manifest) => at(manifest, `${container}.image`));
-  expect(new Set(images).size).toBe(1);
-  for (const manifest of [worker, web, migrate]) {
-    const [program] = at(manifest, `${container}.command`) as readonly string[];
-    expect(program).not.toMatch(/sh$|npm|npx/);
-  }
+  const containers = [worker, web, migrate].flatMap(({ template }) => template.spec.containers);
+  expect(new Set(containers.map(({ image }) => image)).size).toBe(1);
+  for (const { command } of containers) expect(command[0]).not.toMatch(/sh$|npm|npx/);
 });
