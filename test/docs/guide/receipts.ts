@@ -19,10 +19,8 @@ export class Receipts {
 
   /** Returns false if a receipt for the order is already queued. */
   async send(order: number): Promise<boolean> {
-    // #region unique
     const id = await this.queue.push(new SendReceipt(order), { uniqueKey: `receipt-${order}` });
     const isDuplicate = id === null;
-    // #endregion
     return !isDuplicate;
   }
 

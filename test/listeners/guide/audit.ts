@@ -12,10 +12,8 @@ export class Audit {
   ) {}
 
   /** The event's values are not sent, because no parameter takes them. */
-  // #region wildcard
   @OnQueuedEvent('user.*', { queue: 'audit' })
   async record({ name }: QueuedEvent): Promise<void> {
     await this.mailer.send('audit@example.org', `${name}, attempt ${this.delivery.attempts}`);
   }
-  // #endregion
 }

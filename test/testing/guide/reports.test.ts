@@ -22,12 +22,10 @@ test('runJob() returns the status of a tracked job', async () => {
 
 test('the result of a pushed job is there after drain()', async () => {
   const queue = app.get(Queue);
-  // #region result
   const id = await queue.push(new BuildReport('2026-01-02'));
   await drain(app);
 
   expect(await queue.job(id, BuildReport).result()).toEqual({ url: '/reports/2026-01-02.csv' });
-  // #endregion
 });
 
 test('the nightly report is built once a day', async () => {

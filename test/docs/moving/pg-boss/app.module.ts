@@ -8,7 +8,6 @@ import { type PgPool, Uploads } from './uploads.js';
 // pg comes without types.
 const { Pool } = createRequire(import.meta.url)('pg') as { Pool: new (options: object) => PgPool };
 
-// #region modules
 export const pool = new Pool({ connectionString: process.env['DATABASE_URL'] });
 
 @Module({
@@ -16,4 +15,3 @@ export const pool = new Pool({ connectionString: process.env['DATABASE_URL'] });
   providers: [{ provide: 'POOL', useValue: pool }, Orders, Uploads, ...provideJobs(ImportOrders)],
 })
 export class AppModule {}
-// #endregion
