@@ -9,22 +9,12 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const target = join(root, 'lib', 'backends', 'sql');
 const redisTarget = join(root, 'lib', 'backends', 'redis');
 
-function foldersOf(folder) {
-  const entries = existsSync(folder) ? readdirSync(folder, { withFileTypes: true }) : [];
-  return entries
-    .filter((entry) => entry.isDirectory())
-    .map((entry) => entry.name)
-    .sort();
-}
+const DIALECTS = ['mysql', 'postgresql', 'sqlite'];
 
 function filesOf(folder, ending) {
   return readdirSync(folder)
     .filter((name) => name.endsWith(ending))
     .sort();
-}
-
-function sqlFilesOf(folder) {
-  return filesOf(folder, '.sql');
 }
 
 /** Statements end with a semicolon at the end of a line; no source holds a string with `--` or such a semicolon. */
@@ -76,7 +66,7 @@ function overrideMark(dialect, queue) {
     : `('override/' || ${queue})`;
 }
 
-/** A file also gives a statement for each combination of these that it has conditions for. Its name ends with theirs. */
+/** A statement has a variant for each combination of these that it has conditions for, such as `insertGroupedTimed`. */
 const VARIANTS = [
   'grouped',
   'of queue',
@@ -91,10 +81,38 @@ const VARIANTS = [
   'reversed',
 ];
 
-/** Replaces each line `@include name` with that file of `state/parts`. */
-function withParts(text) {
-  return text.replace(/@include ([\w-]+)/g, (_, name) =>
-    readFileSync(join(target, 'state', 'parts', `${name}.sql`), 'utf8').trimEnd(),
+/** Splits the SQL files of a folder at their `-- name: x` lines, and returns the file and the text of each name. */
+function sectionsOf(folder) {
+  const sections = new Map();
+  for (const file of filesOf(folder, '.sql').map((name) => join(folder, name))) {
+    for (const section of readFileSync(file, 'utf8').split(/^(?=-- name:)/m)) {
+      const [, name, text] = /^-- name: (\w+)\r?\n(.*)/s.exec(section) ?? [];
+      if (name === undefined) {
+        throw new Error(
+          `${file}: expected a line like "-- name: findJob", but got "${section.split('\n')[0]}".`,
+        );
+      }
+      if (sections.has(name))
+        throw new Error(`${file}: the name ${name} is already used in ${sections.get(name).file}.`);
+      sections.set(name, { file, text: text.trimEnd() });
+    }
+  }
+  return sections;
+}
+
+const sqlParts = sectionsOf(join(target, 'state'));
+
+/** Returns the only statement of a section, with each `@include name` replaced by that section of state/parts.sql. */
+function statementOf(name, { file, text }) {
+  const whole = text.replace(/@include (\w+)/g, (_, part) => {
+    if (!sqlParts.has(part))
+      throw new Error(`${file}: ${name} includes ${part}, which is not in state/parts.sql.`);
+    return sqlParts.get(part).text;
+  });
+  const found = statementsOf(whole);
+  if (found.length === 1) return found[0];
+  throw new Error(
+    `${file}: ${name} has ${found.length} statements. Each "-- name:" line must be followed by exactly one.`,
   );
 }
 
@@ -146,9 +164,9 @@ function writeModule(name, source, comment, folder = target) {
 
 function embedMigrations() {
   const byDialect = {};
-  for (const dialect of foldersOf(join(root, 'migrations'))) {
+  for (const dialect of DIALECTS) {
     const folder = join(root, 'migrations', dialect);
-    byDialect[dialect] = sqlFilesOf(folder).map((file) => ({
+    byDialect[dialect] = filesOf(folder, '.sql').map((file) => ({
       version: Number.parseInt(file, 10),
       name: basename(file, '.sql'),
       statements: statementsOf(readFileSync(join(folder, file), 'utf8')),
@@ -160,28 +178,27 @@ function embedMigrations() {
 
 /** Compiles a dialect's own statements, and those in `common` for which it has none. */
 function compileStatements(parent, dialect) {
-  const files = ['common', dialect].flatMap((folder) =>
-    sqlFilesOf(join(target, parent, folder)).map((file) => [file, join(target, parent, folder, file)]),
+  const sections = new Map(
+    ['common', dialect].flatMap((folder) => [...sectionsOf(join(target, parent, folder))]),
   );
   const statements = {};
-  for (const [file, path] of files.toSorted(([one], [other]) => (one < other ? -1 : 1))) {
-    const found = statementsOf(withParts(readFileSync(path, 'utf8')));
-    if (found.length !== 1) {
-      throw new Error(`${dialect}/${file} must contain one statement, but has ${found.length}.`);
-    }
+  for (const [name, section] of sections) {
+    const statement = statementOf(name, section);
     const combinations = [[]];
-    for (const variant of VARIANTS.filter((each) => found[0].includes(` ${each}:`)))
+    for (const variant of VARIANTS.filter((each) => statement.includes(` ${each}:`)))
       combinations.push(...combinations.map((others) => [...others, variant]));
     for (const variants of combinations) {
-      const name = camelCase([basename(file, '.sql'), ...variants].join(' '));
-      statements[name] = compile(dialect, found[0], variants);
+      const fullName = camelCase([name, ...variants].join(' '));
+      if (fullName in statements)
+        throw new Error(`${section.file}: ${fullName} names both a statement and a variant.`);
+      statements[fullName] = compile(dialect, statement, variants);
     }
   }
   return statements;
 }
 
 function embedFeatureStatements(folder, name) {
-  const entries = Object.keys(clocks).map((dialect) => [dialect, compileStatements(folder, dialect)]);
+  const entries = DIALECTS.map((dialect) => [dialect, compileStatements(folder, dialect)]);
   const source = `export const ${name} = ${JSON.stringify(Object.fromEntries(entries), null, 2)} as const;\n`;
   writeModule('statements.generated.ts', source, `lib/backends/sql/${folder}/`, join(target, folder));
 }
@@ -293,4 +310,4 @@ embedMigrations();
 embedFeatureStatements('state', 'STATE_STATEMENTS');
 embedFeatureStatements('groups', 'GROUP_STATEMENTS');
 embedLua();
-for (const dialect of Object.keys(clocks)) embedStatements(dialect);
+for (const dialect of DIALECTS) embedStatements(dialect);

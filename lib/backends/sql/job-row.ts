@@ -88,7 +88,7 @@ export function hasGroup({ group }: NewJob): boolean {
   return group !== undefined;
 }
 
-/** Names the variant of insert.sql that has the columns of these jobs. */
+/** Names the variant of `insert` that has the columns of these jobs. */
 export function insertOf(jobs: readonly NewJob[]) {
   const name = jobs.some(hasGroup) ? 'insertGrouped' : 'insert';
   return jobs.some(({ runAt }) => runAt !== undefined) ? (`${name}Timed` as const) : name;
@@ -176,7 +176,7 @@ export function standingOf(row: SqlRow) {
   return { state, dueAt, isGrouped, isWaiting };
 }
 
-/** For the rows of find-job.sql and find-by-key.sql. */
+/** For the rows of `findJob` and `findByKey`. */
 export function foundJobOf(row: SqlRow): StoredJob {
   const { state, dueAt } = standingOf(row);
   return storedJobOf({ ...row, state: JOB_STATES.indexOf(state), due_at: dueAt });

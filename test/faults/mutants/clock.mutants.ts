@@ -1,4 +1,4 @@
-import type { CaughtBy, SourceMutants } from './mutant.js';
+import { type CaughtBy, type SourceMutants, statementsIn } from './mutant.js';
 
 function caughtBy(backend: string): CaughtBy {
   return {
@@ -27,11 +27,7 @@ export const clockMutants: SourceMutants = {
   },
   'postgresql promotes by the clock of the process': {
     patches: [
-      {
-        file: 'lib/backends/sql/dialects/postgresql/promote.sql',
-        find: '(select kinetis_now())',
-        replace: '(select :now::bigint)',
-      },
+      statementsIn('postgresql/jobs')('promote', '(select kinetis_now())', '(select :now::bigint)'),
       {
         file: 'lib/backends/sql/dialects/postgresql.dialect.ts',
         find: '{ queues: probe.due, limit: PROMOTION_BATCH_SIZE }',
@@ -42,11 +38,7 @@ export const clockMutants: SourceMutants = {
   },
   'mariadb lets leases end by the clock of the process': {
     patches: [
-      {
-        file: 'lib/backends/sql/dialects/mysql/reserve.sql',
-        find: 'due_at = kinetis_now() + round(',
-        replace: 'due_at = :now + round(',
-      },
+      statementsIn('mysql/jobs')('reserve', 'due_at = kinetis_now() + round(', 'due_at = :now + round('),
       {
         file: 'lib/backends/sql/dialects/mysql.dialect.ts',
         find: 'seqsOf(rows), token, leaseSeconds }',

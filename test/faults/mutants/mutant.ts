@@ -18,7 +18,9 @@ export type StoreName = keyof typeof stores;
 export interface SourcePatch {
   /** A TypeScript, Lua or SQL file in lib/, relative to the project. */
   readonly file: string;
-  /** Occurs in the file exactly once. */
+  /** Limits the patch to the statement with this name in an SQL file. */
+  readonly statement?: string;
+  /** Occurs in the file, or in the statement, exactly once. */
   readonly find: string;
   readonly replace: string;
 }
@@ -66,8 +68,25 @@ export interface SourceMutant {
 /** Mutants by a description of their bug. */
 export type SourceMutants = { readonly [what: string]: SourceMutant };
 
+/** Returns a function that makes patches for the statements of an SQL file, such as `mysql/jobs`. */
+export function statementsIn(
+  file: string,
+): (statement: string, find: string, replace: string) => SourcePatch {
+  return (statement, find, replace) => ({
+    file: `lib/backends/sql/dialects/${file}.sql`,
+    statement,
+    find,
+    replace,
+  });
+}
+
 /** Applies a patch. Throws unless the text occurs exactly once, which means that the mutant needs updating. */
-export function patched(source: string, { file, find, replace }: SourcePatch): string {
+export function patched(source: string, { file, statement, find, replace }: SourcePatch): string {
+  if (statement !== undefined) {
+    const section = source.split(/^(?=-- name:)/m).find((text) => text.startsWith(`-- name: ${statement}\n`));
+    if (section === undefined) throw new Error(`${file} has no statement named ${statement}.`);
+    return source.replace(section, () => patched(section, { file, find, replace }));
+  }
   const pieces = source.split(find);
   if (pieces.length !== 2) {
     throw new Error(

@@ -1,8 +1,7 @@
-import type { SourceMutants, SourcePatch } from './mutant.js';
+import { type SourceMutants, type SourcePatch, statementsIn } from './mutant.js';
 
-function statement(name: string, find: string, replace: string): SourcePatch {
-  return { file: `lib/backends/sql/dialects/mysql/${name}.sql`, find, replace };
-}
+const inJobs = statementsIn('mysql/jobs');
+const inFailedJobs = statementsIn('mysql/failed-jobs');
 
 function code(name: string, find: string, replace: string): SourcePatch {
   return { file: `lib/backends/sql/dialects/${name}.ts`, find, replace };
@@ -19,11 +18,11 @@ function caughtWhileHeld(...tests: [string, ...string[]]): SourceMutants[string]
 
 export const mysqlMutants: SourceMutants = {
   'mariadb ignores the token of an ack': {
-    patches: [statement('remove', ' and token = :token', '')],
+    patches: [inJobs('remove', ' and token = :token', '')],
     caughtBy: caughtBy('stale: ack after a reclaim is stale and changes nothing'),
   },
   'mariadb ignores the token of acks that go with a reserve': {
-    patches: [statement('remove-held', '\nwhere token = :token', '')],
+    patches: [inJobs('removeHeld', '\nwhere token = :token', '')],
     caughtBy: {
       file: 'test/backends/sql/ack-with-reserve.test.ts',
       backend: 'mariadb',
@@ -65,7 +64,7 @@ export const mysqlMutants: SourceMutants = {
   },
   'mariadb reclaims without counting the attempt': {
     patches: [
-      statement(
+      inJobs(
         'promote',
         'case when state = 2 and attempts between 0 and 9007199254740990 then attempts + 1 else attempts end',
         'attempts',
@@ -74,18 +73,18 @@ export const mysqlMutants: SourceMutants = {
     caughtBy: caughtBy('attempts: a reclaimed lease adds 1 to attempts and 0 to deferrals'),
   },
   'mariadb reserves without locking what it picks': {
-    patches: [statement('pick-ready', 'limit :limit\nfor update skip locked;', 'limit :limit;')],
+    patches: [inJobs('pickReady', 'limit :limit\nfor update skip locked;', 'limit :limit;')],
     caughtBy: caughtWhileHeld('is passed over by a reserve'),
   },
   'mariadb promotes without locks': {
-    patches: [statement('pick-due', '\nfor update skip locked;', ';')],
+    patches: [inJobs('pickDue', '\nfor update skip locked;', ';')],
     caughtBy: caughtWhileHeld(
       'is left to it where a delay ended: the promoter does not bring it back again',
       'is left to it where a lease ended: the promoter does not bring it back again',
     ),
   },
   'mariadb settles what it read without a lock': {
-    patches: [statement('pick-held', ' for update /*!80001 of jobs */ nowait', '')],
+    patches: [inJobs('pickHeld', ' for update /*!80001 of jobs */ nowait', '')],
     caughtBy: caughtWhileHeld(
       'is no longer settled by ack',
       'is no longer settled by release',
@@ -95,11 +94,11 @@ export const mysqlMutants: SourceMutants = {
     ),
   },
   'mariadb retries a failed job that another retries': {
-    patches: [statement('lock-failed', '\nfor update /*!80001 of failed */', '')],
+    patches: [inFailedJobs('lockFailed', '\nfor update /*!80001 of failed */', '')],
     caughtBy: caughtWhileHeld('is not retried a second time'),
   },
   'mariadb counts the transitions of a retried job from the start': {
-    patches: [statement('retry-failed', 'kinetis_next_serial(), 0, 0, 0', '0, 0, 0, 0')],
+    patches: [inFailedJobs('retryFailed', 'kinetis_next_serial(), 0, 0, 0', '0, 0, 0, 0')],
     caughtBy: caughtBy('failed: a retry starts over with the same job'),
   },
 };

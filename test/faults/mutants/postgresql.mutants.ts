@@ -1,11 +1,11 @@
-import type { SourceMutants, SourcePatch } from './mutant.js';
+import { type SourceMutants, type SourcePatch, statementsIn } from './mutant.js';
 
-function statement(name: string, find: string, replace: string): SourcePatch {
-  return { file: `lib/backends/sql/dialects/postgresql/${name}.sql`, find, replace };
-}
+const inJobs = statementsIn('postgresql/jobs');
+const inNext = statementsIn('postgresql/jobs-next');
+const inFailedJobs = statementsIn('postgresql/failed-jobs');
 
 /** Matches the row without its token, whichever worker holds it now. */
-const withoutToken = (name: string): SourcePatch => statement(name, ' and jobs.token = given.token', '');
+const withoutToken = (name: string): SourcePatch => inJobs(name, ' and jobs.token = given.token', '');
 
 function caughtBy(title: string): SourceMutants[string]['caughtBy'] {
   return { suite: 'postgresql', cases: [title] };
@@ -26,16 +26,16 @@ function committed(test: string): SourceMutants[string]['caughtBy'] {
 
 export const postgresqlMutants: SourceMutants = {
   'postgresql commits the records of a stale ack': {
-    patches: [statement('next', 'where owner = any (array(select seq from gone))', 'where matches')],
+    patches: [inNext('next', 'where owner = any (array(select seq from gone))', 'where matches')],
     caughtBy: committed('writes nothing with the ack of a delivery that has ended'),
   },
   'postgresql commits an ack whose records conflict': {
-    patches: [statement('next', 'from found where not matches', 'from found where false')],
+    patches: [inNext('next', 'from found where not matches', 'from found where false')],
     caughtBy: committed('applies only one of the acks of a tick that write one record'),
   },
   'postgresql ignores the token of an ack': {
     patches: [
-      statement(
+      inJobs(
         'remove',
         '  and ((seq, token) in (select * from unnest(:seq::bigint[], :token::text[]))) is true\n',
         '  and :token::text[] is not null\n',
@@ -44,26 +44,24 @@ export const postgresqlMutants: SourceMutants = {
     caughtBy: caughtBy('stale: ack after a reclaim is stale and changes nothing'),
   },
   'postgresql ignores the token of an ack that goes with a reserve': {
-    patches: [
-      statement('next', 'token = (select :onlyToken::text)', '(select :onlyToken::text) is not null'),
-    ],
+    patches: [inNext('next', 'token = (select :onlyToken::text)', '(select :onlyToken::text) is not null')],
     caughtBy: ackedWithReserve('leave the one job of a batch that another worker holds now'),
   },
   'postgresql ignores the token of a single ack that goes with a reserve': {
     patches: [
-      statement('next-one', '(token = :onlyToken) is true', ':onlyToken::text is not null'),
-      statement('next', 'token = (select :onlyToken::text)', '(select :onlyToken::text) is not null'),
+      inNext('nextOne', '(token = :onlyToken) is true', ':onlyToken::text is not null'),
+      inNext('next', 'token = (select :onlyToken::text)', '(select :onlyToken::text) is not null'),
     ],
     caughtBy: ackedWithReserve('each get their own outcome'),
   },
   'postgresql ignores the tokens of acks that come from several reserves': {
-    patches: [statement('next', 'or (seq, token) in', 'or :onlyToken::text is null or (seq, token) in')],
+    patches: [inNext('next', 'or (seq, token) in', 'or :onlyToken::text is null or (seq, token) in')],
     caughtBy: ackedWithReserve('match each job with its own token if they come from several reserves'),
   },
   'postgresql waits for what another reserve has in hand': {
     patches: [
-      statement('next', '      for update of waiting skip locked\n', ''),
-      statement('next-one', '      for update of waiting skip locked\n', ''),
+      inNext('next', '      for update of waiting skip locked\n', ''),
+      inNext('nextOne', '      for update of waiting skip locked\n', ''),
     ],
     caughtBy: caughtWhileHeld('is passed over by a reserve that is asked for together with an ack'),
   },
@@ -106,16 +104,16 @@ export const postgresqlMutants: SourceMutants = {
     caughtBy: caughtBy('stale: extend after a reclaim is stale and changes nothing'),
   },
   'postgresql keeps the token of a job that it releases': {
-    patches: [statement('return', ',\n  token = null\nfrom unnest', '\nfrom unnest')],
+    patches: [inJobs('return', ',\n  token = null\nfrom unnest', '\nfrom unnest')],
     caughtBy: caughtBy('stale: ack does not reach a job that waits again'),
   },
   'postgresql forgets delayed jobs when it promotes': {
-    patches: [statement('promote', 'state > 0 and due_at', 'state = 2 and due_at')],
+    patches: [inJobs('promote', 'state > 0 and due_at', 'state = 2 and due_at')],
     caughtBy: caughtBy('delays: a delayed job comes when its delay is over, and not before'),
   },
   'postgresql reclaims without counting the attempt': {
     patches: [
-      statement(
+      inJobs(
         'promote',
         'case when state = 2 and attempts between 0 and 9007199254740990 then attempts + 1 else attempts end',
         'attempts',
@@ -124,33 +122,29 @@ export const postgresqlMutants: SourceMutants = {
     caughtBy: caughtBy('attempts: a reclaimed lease adds 1 to attempts and 0 to deferrals'),
   },
   'postgresql reserves without locking what it picks': {
-    patches: [statement('reserve', '    for update of waiting skip locked\n', '')],
+    patches: [inJobs('reserve', '    for update of waiting skip locked\n', '')],
     caughtBy: caughtWhileHeld('is passed over by a reserve'),
   },
   'postgresql promotes without locks': {
-    patches: [statement('promote', '    for update skip locked\n', '')],
+    patches: [inJobs('promote', '    for update skip locked\n', '')],
     caughtBy: caughtWhileHeld(
       'is left to it where a delay ended: the promoter does not bring it back again',
       'is left to it where a lease ended: the promoter does not bring it back again',
     ),
   },
   'postgresql retries a failed job that another retries': {
-    patches: [statement('lock-failed', ' for update', '')],
+    patches: [inFailedJobs('lockFailed', ' for update', '')],
     caughtBy: caughtWhileHeld('is not retried a second time'),
   },
   'postgresql counts the transitions of a retried job from the start': {
     patches: [
-      {
-        file: 'lib/backends/sql/dialects/common/retry-failed.sql',
-        find: 'kinetis_next_serial(), 0, 0, 0',
-        replace: '0, 0, 0, 0',
-      },
+      statementsIn('common/failed-jobs')('retryFailed', 'kinetis_next_serial(), 0, 0, 0', '0, 0, 0, 0'),
     ],
     caughtBy: caughtBy('failed: a retry starts over with the same job'),
   },
   'postgresql keeps the row of a job that it gives up on': {
     patches: [
-      statement(
+      inJobs(
         'fail',
         'delete from kinetis_queue_jobs as jobs\n    using given',
         'update kinetis_queue_jobs as jobs\n    set state = 0, token = null\n    from given',
@@ -160,7 +154,7 @@ export const postgresqlMutants: SourceMutants = {
   },
   'postgresql stores a job whose unique key is held': {
     patches: [
-      statement('insert', 'priority, unique_key, kinetis_now(), body', 'priority, null, kinetis_now(), body'),
+      inJobs('insert', 'priority, unique_key, kinetis_now(), body', 'priority, null, kinetis_now(), body'),
     ],
     caughtBy: caughtBy('unique: a duplicate of a waiting job is refused with null'),
   },

@@ -1,10 +1,8 @@
-import type { SourceMutants, SourcePatch } from './mutant.js';
+import { type SourceMutants, type SourcePatch, statementsIn } from './mutant.js';
 
-function statement(name: string, find: string, replace: string): SourcePatch {
-  return { file: `lib/backends/sql/dialects/sqlite/${name}.sql`, find, replace };
-}
+const inJobs = statementsIn('sqlite/jobs');
 
-const withoutToken = (name: string): SourcePatch => statement(name, ' and token = :token', '');
+const withoutToken = (name: string): SourcePatch => inJobs(name, ' and token = :token', '');
 
 function caughtBy(title: string): SourceMutants[string]['caughtBy'] {
   return { suite: 'sqlite', cases: [title] };
@@ -28,12 +26,12 @@ export const sqliteMutants: SourceMutants = {
     caughtBy: caughtBy('stale: extend after a reclaim is stale and changes nothing'),
   },
   'sqlite forgets delayed jobs when it promotes': {
-    patches: [statement('promote', 'state > 0 and due_at', 'state = 2 and due_at')],
+    patches: [inJobs('promote', 'state > 0 and due_at', 'state = 2 and due_at')],
     caughtBy: caughtBy('delays: a delayed job comes when its delay is over, and not before'),
   },
   'sqlite reclaims without counting the attempt': {
     patches: [
-      statement(
+      inJobs(
         'promote',
         "iif(state = 2 and typeof(attempts) = 'integer' and attempts >= 0, attempts + 1, attempts)",
         'attempts',
@@ -42,7 +40,7 @@ export const sqliteMutants: SourceMutants = {
     caughtBy: caughtBy('attempts: a reclaimed lease adds 1 to attempts and 0 to deferrals'),
   },
   'sqlite hands out what is reserved': {
-    patches: [statement('reserve', '  state = 2,\n', '  state = 0,\n')],
+    patches: [inJobs('reserve', '  state = 2,\n', '  state = 0,\n')],
     caughtBy: {
       suite: 'sqlite',
       cases: ['leases: a reserved job is nobody else’s until its lease ends'],
@@ -51,7 +49,7 @@ export const sqliteMutants: SourceMutants = {
   },
   'sqlite promotes what it saw due before it had the lock': {
     patches: [
-      statement('promote', ' and due_at <= kinetis_now()', ''),
+      inJobs('promote', ' and due_at <= kinetis_now()', ''),
       {
         file: 'lib/backends/sql/dialects/sqlite.dialect.ts',
         find: 'if (probe.due.includes(queue)) await this.promote(session, queue);',

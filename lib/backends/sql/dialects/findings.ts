@@ -61,7 +61,7 @@ function sqliteDurability(row: SqlRow): readonly Finding[] {
   }
 }
 
-/** Interprets the row of each dialect's durability.sql. */
+/** Interprets the row of each dialect's `durability`. */
 export const DURABILITY = {
   postgresql: postgresqlDurability,
   mysql: mysqlDurability,
@@ -70,7 +70,7 @@ export const DURABILITY = {
 
 const literal = (name: string): string => `'${name.replaceAll("'", "''")}'`;
 
-/** The kinds of rows that old-snapshots.sql returns. */
+/** The kinds of rows that `oldSnapshots` returns. */
 const SNAPSHOT_HOLDERS: Readonly<Record<string, (name: string) => [what: string, fix: string]>> = {
   session: (pid) => [
     `the open transaction of the session with pid ${pid}`,

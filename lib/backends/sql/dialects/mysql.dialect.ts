@@ -231,7 +231,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   }
 }
 
-/** Does what reserve.sql does. An invalid counter stays as it is, so that the decoder rejects it. */
+/** Does what `reserve` does. An invalid counter stays as it is, so that the decoder rejects it. */
 function incremented(serial: unknown): unknown {
   const count = Number(serial);
   return count >= 0 && count < Number.MAX_SAFE_INTEGER ? count + 1 : serial;

@@ -232,12 +232,12 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   }
 }
 
-/** Returns the time and the claimed jobs, if next.sql has committed records. */
+/** Returns the time and the claimed jobs, if `next` has committed records. */
 function claimsOf([row]: readonly SqlRow[]): readonly number[] {
   return row?.['numbers'] === null ? (JSON.parse(`[${String(row['unique_key'] ?? '')}]`) as number[]) : [];
 }
 
-/** Unpacks and sorts the jobs that reserve.sql or next.sql has returned. */
+/** Unpacks and sorts the jobs that `reserve` or `next` has returned. */
 function leasedRows(found: readonly SqlRow[], queues: readonly string[]): readonly SqlRow[] {
   const rows: SqlRow[] = [];
   const [now, ...claimed] = claimsOf(found);

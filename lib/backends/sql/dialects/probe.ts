@@ -7,7 +7,7 @@ const PROBE_VALID_MS = 50;
 /** This leaves time for the response of a reserve that renews a probe. */
 const RENEW_AFTER_MS = 15;
 
-/** What probe.sql found. Each list keeps the order of the queues, and ends before the first one with a grouped job or an override. */
+/** What `probe` found. Each list keeps the order of the queues, and ends before the first one with a grouped job or an override. */
 export interface Probe {
   readonly queues: readonly string[];
   /** The queues with jobs that must be made ready. */

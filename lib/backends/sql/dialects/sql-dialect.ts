@@ -37,7 +37,7 @@ export interface ReserveRequest {
   readonly leaseSeconds: number;
   /** Called with the first queue in which a grouped job waits. Nothing is reserved from it or from later queues. */
   readonly onGrouped?: (queue: string) => void;
-  /** On PostgreSQL, the values with which next.sql commits and claims records. */
+  /** On PostgreSQL, the values with which `next` commits and claims records. */
   readonly records?: Values;
 }
 

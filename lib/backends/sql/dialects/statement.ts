@@ -1,6 +1,6 @@
 import type { SqlRow, SqlSession, SqlValue } from '../executor/sql-executor.js';
 
-/** A compiled .sql file: the text for the driver, and the name of the value at each placeholder. */
+/** A compiled statement of a .sql file: the text for the driver, and the name of the value at each placeholder. */
 export interface Statement {
   readonly sql: string;
   readonly names: readonly string[];

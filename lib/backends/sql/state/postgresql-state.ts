@@ -20,7 +20,7 @@ const COLUMNS = Object.keys(
   columnsOf({ kind: '', name: '', ifVersion: null }, false),
 ) as (keyof WriteColumns)[];
 
-/** Returns the values of lock-records.sql. */
+/** Returns the values of `lockRecords`. */
 export function recordValues(
   writes: readonly WriteColumns[],
   owners: readonly unknown[],

@@ -46,7 +46,7 @@ export abstract class StateDialect<Name extends string = never> {
     this.sql = queue.onTables(statements);
   }
 
-  /** Returns the rows of read.sql, in any order. */
+  /** Returns the rows of `read`, in any order. */
   async read(session: SqlSession, queries: readonly Query[]): Promise<readonly SqlRow[]> {
     const rows: SqlRow[] = [];
     const named: string[] = [];

@@ -1,0 +1,67 @@
+-- name: failedQueues
+-- Returns the names of the queues that have failed jobs, with one index lookup for each name.
+with recursive found (queue) as (
+  select min(queue) from kinetis_queue_failed_jobs
+  union all
+  select (select min(failed.queue) from kinetis_queue_failed_jobs failed where failed.queue > found.queue)
+  from found where found.queue is not null
+)
+select queue from found where queue is not null;
+
+-- name: nextFailedQueue
+-- Returns the next queue by name that has failed jobs.
+select queue from kinetis_queue_failed_jobs where queue > :queue order by queue limit 1;
+
+-- name: findFailed
+-- Returns one failed job.
+select
+  seq, id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body, cause, error,
+  message, stack, failed_at
+from kinetis_queue_failed_jobs
+where id = :id;
+
+-- name: listFailed
+-- Returns a page of failed jobs, newest first unless it is reversed.
+select
+  seq, id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body, cause, error,
+  message, stack, failed_at
+from kinetis_queue_failed_jobs
+where /*if of queue: queue = :queue and */ seq < :seq
+order by /*if reversed: seq, */ seq desc
+limit kinetis_limit() /*if sliced: offset :offset */;
+
+-- name: lastFailed
+-- Returns the position of the newest failed job, or null.
+select max(seq) as seq from kinetis_queue_failed_jobs;
+
+-- name: oldestFailed
+-- Returns the oldest failed jobs in a range of positions.
+select seq, failed_at, kinetis_now() as now from kinetis_queue_failed_jobs
+where /*if of queue: queue = :queue and */ seq > :after and seq <= :last
+order by seq
+limit kinetis_limit();
+
+-- name: retryFailed
+-- Puts failed jobs back on their queues, oldest first. Their counters start again, and their serials continue.
+-- A job whose unique key is held is left out. Result: queue and unique_key of the jobs that were stored.
+-- PostgreSQL gives up quickly on a key that an open transaction holds, so that the connection is free until the next try.
+insert into kinetis_queue_jobs (
+  id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key,
+  stored_at, body
+)
+select
+  id, queue, 0, kinetis_now(), priority, v, kinetis_next_serial(), 0, 0, 0, lease_seconds, priority, unique_key,
+  kinetis_now(), body
+from kinetis_queue_failed_jobs
+where kinetis_seq_is_given() /*if postgresql: and (select set_config('lock_timeout', '25ms', true)) is not null */
+order by seq
+on conflict (queue, unique_key) where unique_key is not null do nothing
+returning queue, unique_key;
+
+-- name: removeFailed
+-- Deletes failed jobs by position.
+delete from kinetis_queue_failed_jobs where kinetis_seq_is_given();
+
+-- name: forgetFailed
+-- Deletes a failed job by its id.
+delete from kinetis_queue_failed_jobs where id = :id;

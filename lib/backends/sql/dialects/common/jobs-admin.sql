@@ -1,0 +1,206 @@
+-- name: queues
+-- Returns the names of the queues that have jobs, with one index lookup for each name.
+with recursive
+  ready (queue) as (
+    select min(queue) from kinetis_queue_jobs where state = 0
+    union all
+    select (select min(jobs.queue) from kinetis_queue_jobs jobs where jobs.state = 0 and jobs.queue > ready.queue)
+    from ready where ready.queue is not null
+  ),
+  waiting (queue) as (
+    select min(queue) from kinetis_queue_jobs where state > 0
+    union all
+    select (select min(jobs.queue) from kinetis_queue_jobs jobs where jobs.state > 0 and jobs.queue > waiting.queue)
+    from waiting where waiting.queue is not null
+  )
+select queue from ready where queue is not null
+union
+select queue from waiting where queue is not null
+order by 1;
+
+-- name: count
+-- Counts the jobs of a queue at one instant. A job that is due counts as ready, whatever its stored state.
+-- Result: one row. oldest_ms is the age of the job that has been ready longest, or null.
+-- If there are grouped_jobs, the other counts are wrong, and the `count` of groups must be used.
+with
+  clock as (select kinetis_now() as now),
+  ready as (
+    select count(*) as jobs, min(due_at) as since from kinetis_queue_jobs where queue = :queue and state = 0
+  ),
+  waiting as (
+    select
+      count(*) filter (where due_at <= clock.now) as due,
+      min(due_at) filter (where due_at <= clock.now) as since,
+      count(*) filter (where due_at > clock.now and state = 1) as delayed_jobs,
+      count(*) filter (where due_at > clock.now and state <> 1) as reserved_jobs,
+      count(*) filter (where due_at >= kinetis_group_ready() and state <> 1) as grouped_jobs
+    from kinetis_queue_jobs, clock
+    where queue = :queue and state > 0
+  )
+select
+  ready.jobs + waiting.due as ready_jobs,
+  waiting.delayed_jobs as delayed_jobs,
+  waiting.reserved_jobs as reserved_jobs,
+  waiting.grouped_jobs as grouped_jobs,
+  (select count(*) from kinetis_queue_failed_jobs where queue = :queue) as failed_jobs,
+  /*if sqlite: clock.now - min(coalesce(ready.since, waiting.since), coalesce(waiting.since, ready.since)) as oldest_ms, */
+  /*if postgresql: clock.now - least(ready.since, waiting.since) as oldest_ms, */
+  exists (select 1 from kinetis_queue_paused_queues where queue = :queue) as paused
+from clock, ready, waiting;
+
+-- name: countLowPriority
+-- Counts the ready jobs of a queue that have a negative rank.
+select count(*) as jobs from kinetis_queue_jobs ready where ready.queue = :queue and ready.state = 0 and ready.rank < 0;
+
+-- name: findJob
+-- Returns the rows of one job, also of a grouped one. It needs no column of version 3.
+-- SQLite would scan the table if it was nearly empty at the last `analyze`.
+select
+  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, jobs.body,
+  seq, due_at, state, token, kinetis_now() as now
+from kinetis_queue_jobs jobs /*if sqlite: indexed by kinetis_queue_jobs_id */
+where id = :id and queue = :queue;
+
+-- name: findByKey
+-- Like `findJob`, for the job that holds a unique key.
+select
+  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, jobs.body,
+  seq, due_at, state, token, kinetis_now() as now
+from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_unique) */
+where queue = :queue and unique_key = :uniqueKey;
+
+-- name: findByKeys
+-- Like `findByKey`, for a list of keys.
+select
+  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, jobs.body,
+  seq, due_at, state, token, kinetis_now() as now
+from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_unique) */
+where queue = :queue and unique_key
+  /*if postgresql: = any (:keys::text[]) */ /*if mysql: in (:keys) */ /*if sqlite: in (select value from json_each(:given)) */;
+
+-- name: browseReady
+-- Returns a page of a queue's ready jobs, oldest first. A job that is due counts as ready.
+-- The index has the jobs of one rank in order, so only a page of the usual rank is read.
+select
+  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
+  seq, due_at, 0 as state
+from kinetis_queue_jobs
+where seq /*if sqlite: in */ /*if postgresql: = any (array */ (
+  select seq from (
+    select seq from (
+      select seq from kinetis_queue_jobs
+      where queue = :queue and state = 0 and rank between 0 and 0 and seq > :seq
+      order by rank desc, seq
+      limit /*if sqlite: + */ :limit
+    ) as usual
+    union all
+    select seq from kinetis_queue_jobs where queue = :queue and state = 0 and rank > 0 and seq + 0 > :seq
+    union all
+    select seq from kinetis_queue_jobs where queue = :queue and state = 0 and rank < 0 and seq + 0 > :seq
+    union all
+    select seq from kinetis_queue_jobs
+    where queue = :queue and state > 0 and due_at <= kinetis_now() and seq + 0 > :seq
+  ) as by_time
+  order by seq + 0
+  limit /*if sqlite: + */ :limit
+) /*if postgresql: ) */
+order by seq;
+
+-- name: browseWaiting
+-- Returns a page of a queue's delayed or reserved jobs that are not due yet, oldest first.
+-- state: 1 (delayed) or 2 (reserved). `+ 0` keeps the planner from walking the rows of all queues.
+select
+  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
+  seq, due_at, state
+from kinetis_queue_jobs
+where seq in (
+  select seq from kinetis_queue_jobs
+  where
+    queue = :queue and state > 0 and state = :state
+    and due_at > kinetis_now() and seq + 0 > :seq
+  order by seq + 0
+  limit /*if sqlite: + */ :limit
+)
+order by seq;
+
+-- name: slice
+-- Returns a slice of a queue without grouped jobs. reach: the offset plus the limit.
+-- list: 0 (ready), 1 (delayed), 2 (reserved) or -1 (ready with a negative rank).
+select
+  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
+  due_at, state, kinetis_now() as now
+from (
+  select seq, 0 as place from (
+    select seq from kinetis_queue_jobs where :list = 0 and queue = :queue and state = 0 and rank = 0
+    order by seq /*if reversed: desc */ limit :reach
+  ) as usual
+  union all
+  select seq, 0 from kinetis_queue_jobs where :list = 0 and queue = :queue and state = 0 and rank > 0
+  union all
+  select seq, -rank from kinetis_queue_jobs where :list = -1 and queue = :queue and state = 0 and rank < 0
+  union all
+  select seq, 0 from kinetis_queue_jobs where :list = 0 and queue = :queue and state > 0 and due_at <= kinetis_now()
+  union all
+  select seq, case when state = 1 then due_at else 0 end from kinetis_queue_jobs
+  where :list > 0 and queue = :queue and state > 0 and state = :list and due_at > kinetis_now()
+  order by place /*if reversed: desc */, seq /*if reversed: desc */ limit :limit offset :offset
+) as page
+join kinetis_queue_jobs jobs on jobs.seq = page.seq
+order by place /*if reversed: desc */, page.seq /*if reversed: desc */;
+
+-- name: seqRange
+-- Returns the first and the last position of a queue's jobs. Each half has an index.
+select min(seq) as first_seq, max(seq) as last_seq
+from (
+  select seq from kinetis_queue_jobs where queue = :queue and state = 0
+  union all
+  select seq from kinetis_queue_jobs where queue = :queue and state > 0
+) as of_queue;
+
+-- name: scan
+-- Returns the next rows of all queues. A condition on the queue would leave no bound on the rows that it reads.
+select seq, v, queue, state, due_at, token, kinetis_now() as now
+from kinetis_queue_jobs
+where seq > :after
+order by seq
+limit kinetis_limit();
+
+-- name: bodies
+-- Returns the bodies of jobs.
+select seq, id, v, jobs.body from kinetis_queue_jobs jobs /*if mysql: force index (primary) */ where kinetis_seq_is_given();
+
+-- name: promoteJob
+-- Makes a delayed job ready now. With a bare `state`, stale statistics can make the planner read all delayed jobs.
+update kinetis_queue_jobs /*if sqlite: indexed by kinetis_queue_jobs_id */
+set
+  state = 0,
+  due_at = kinetis_now(),
+  serial = kinetis_next_serial()
+where id = :id and queue = :queue and state + 0 = 1 and due_at > kinetis_now();
+
+-- name: rescheduleJob
+-- Gives a waiting job a new delay, unless its row has changed since it was read. body: null means no change.
+-- state: 0 (ready) or 1 (delayed). Without a delay, a job that is due keeps its time.
+update kinetis_queue_jobs /*if mysql: force index (primary) */
+set
+  due_at = case when :state = 0 and due_at < kinetis_now() then due_at else kinetis_now() + :delayMs end,
+  state = :state,
+  body = coalesce(:body, body),
+  serial = kinetis_next_serial()
+where seq = :seq and id = :id and serial = :serial and state <> 2;
+
+-- name: removeJob
+-- Deletes a job that no worker has reserved.
+delete from kinetis_queue_jobs /*if sqlite: indexed by kinetis_queue_jobs_id */
+where id = :id and queue = :queue and state <> 2;
+
+-- name: clearGiven
+-- Deletes those of the jobs that still wait, with or without a group. It needs no column of version 3.
+-- state: 0 (ready), 1 (delayed) or -1 (both). A job that is due counts as ready.
+delete /*if mysql: kinetis_queue_jobs */ from kinetis_queue_jobs /*if mysql: force index (primary) */
+where
+  kinetis_seq_is_given()
+  and (state <> 2 or (due_at >= kinetis_group_ready() and token is null))
+  and :state in (
+    -1, case when state <> 0 and due_at - (state - 1) * kinetis_group_timed() > kinetis_now() then 1 else 0 end
+  );

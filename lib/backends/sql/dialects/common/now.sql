@@ -1,2 +1,0 @@
--- Returns the database's clock, in milliseconds since 1970.
-select kinetis_now() as now;

@@ -1,5 +1,0 @@
--- Pauses a queue for all workers.
-insert into kinetis_queue_paused_queues (queue, paused_at)
-values (:queue, kinetis_now())
-/*if sqlite postgresql: on conflict (queue) do nothing */
-/*if mysql: on duplicate key update paused_at = paused_at */;

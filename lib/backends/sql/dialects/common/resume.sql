@@ -1,2 +1,0 @@
--- Resumes a paused queue.
-delete from kinetis_queue_paused_queues where queue = :queue;

@@ -1,0 +1,55 @@
+-- name: failedQueues
+-- Returns the names of the queues that have failed jobs. The server skips from name to name in an index.
+select distinct queue from kinetis_queue_failed_jobs;
+
+-- name: lockFailed
+-- Locks and returns the failed jobs that still exist. given: a JSON list of seq.
+select seq, id, queue, serial, unique_key
+from json_table(:given, '$[*]' columns (wanted bigint path '$')) as given
+straight_join kinetis_queue_failed_jobs failed force index (primary) on seq = given.wanted
+for update /*!80001 of failed */;
+
+-- name: retryFailed
+-- Puts failed jobs back on their queues, oldest first. Their counters start again, and their serials continue.
+-- Fails with 1062 if a unique key is held. given: a JSON list of seq.
+/*M! set statement innodb_lock_wait_timeout = 0 for */
+insert into kinetis_queue_jobs (
+  id, queue, state, due_at, `rank`, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key,
+  stored_at, body
+)
+select
+  id, queue, 0, kinetis_now(), priority, v, kinetis_next_serial(), 0, 0, 0, lease_seconds, priority, unique_key,
+  kinetis_now(), body
+from json_table(:given, '$[*]' columns (wanted bigint path '$')) as given
+straight_join kinetis_queue_failed_jobs force index (primary) on seq = given.wanted
+order by seq;
+
+-- name: removeFailed
+-- Deletes failed jobs by primary key. given: a JSON list of seq.
+delete kinetis_queue_failed_jobs
+from json_table(:given, '$[*]' columns (wanted bigint path '$')) as given
+straight_join kinetis_queue_failed_jobs force index (primary) on seq = given.wanted;
+
+-- name: flushFailed
+-- Deletes a batch of failed jobs.
+delete from kinetis_queue_failed_jobs /*if of queue: where queue = :queue */ order by seq limit :limit;
+
+-- name: pickOldFailed
+-- Returns a batch of failed jobs that are older than the retention. Rows that another worker has locked are skipped.
+select seq, queue from kinetis_queue_failed_jobs
+where failed_at < kinetis_now() - :maxAgeMs
+order by failed_at
+limit :limit
+for update skip locked;
+
+-- name: lastKept
+-- Returns the newest of a queue's failed jobs that exceed the maximum count.
+select seq from kinetis_queue_failed_jobs where queue = :queue order by seq desc limit 1 offset :offset;
+
+-- name: pickManyFailed
+-- Returns a batch of a queue's failed jobs up to a position. Rows that another worker has locked are skipped.
+select seq, queue from kinetis_queue_failed_jobs
+where queue = :queue and seq <= :seq
+order by seq
+limit :limit
+for update skip locked;

@@ -1,4 +1,0 @@
--- Deletes failed jobs by primary key. given: a JSON list of seq.
-delete kinetis_queue_failed_jobs
-from json_table(:given, '$[*]' columns (wanted bigint path '$')) as given
-straight_join kinetis_queue_failed_jobs force index (primary) on seq = given.wanted;

@@ -1,2 +1,0 @@
--- Releases the migration lock.
-select release_lock(:name) as released;

@@ -1,2 +1,0 @@
--- Returns the database's text encoding.
-select current_setting('server_encoding') as encoding;

@@ -1,0 +1,69 @@
+-- name: serverEncoding
+-- Returns the database's text encoding.
+select current_setting('server_encoding') as encoding;
+
+-- name: notify
+-- Notifies listening workers that a queue has work. Inside a transaction, they are notified at the commit.
+select pg_notify(:channel, :queue);
+
+-- name: findSchema
+-- Returns the quoted name of the schema in which this connection finds the table, or no row.
+select relnamespace::regnamespace::text as name from pg_class
+where oid = to_regclass(concat('"' || :schema::text || '".', :table::text));
+
+-- name: lockMigration
+-- Waits until no other process is migrating. The lock lasts until the transaction ends.
+select pg_advisory_xact_lock(hashtext('kinetis_queue_schema'));
+
+-- name: durability
+-- Returns the settings that decide whether a commit survives a crash.
+select
+  current_setting('fsync') as fsync,
+  current_setting('synchronous_commit') as synchronous_commit,
+  current_setting('full_page_writes') as full_page_writes;
+
+-- name: oldSnapshots
+-- Returns what keeps vacuum from removing the dead rows of this database, oldest first. `transactions` counts those begun
+-- since. `seconds` is null for a slot, and for another user's session unless this user has pg_read_all_stats.
+select * from (
+  select
+    case when datname is null then 'standby' else 'session' end as kind,
+    pid::text as name,
+    greatest(age(backend_xmin), age(backend_xid)) as transactions,
+    extract(epoch from statement_timestamp() - xact_start)::integer as seconds
+  from pg_stat_activity
+  where
+    (datname = current_database() or datname is null) and usename is not null and pid <> pg_backend_pid()
+    and pid not in (select pid from pg_stat_progress_vacuum)
+  union all
+  select 'prepared', gid, age(transaction), extract(epoch from statement_timestamp() - prepared)::integer
+  from pg_prepared_xacts
+  where database = current_database()
+  union all
+  select 'slot', slot_name::text, greatest(age(xmin), case when not active then age(catalog_xmin) end), null
+  from pg_replication_slots
+) as holders
+where transactions >= 10000 or (transactions >= 1000 and seconds >= 10) or (transactions >= 0 and seconds >= 60)
+order by transactions desc
+limit 5;
+
+-- name: publicGrants
+-- Returns the queue's tables that everyone can use, or the roles that Supabase and PostgREST give to web clients. A table with
+-- row-level security and no policy is closed to them. Result: grantee, table_name.
+select case when grantee = 'public' then 'PUBLIC' else grantee end as grantee, relname::text as table_name
+from
+  pg_class as tables,
+  (select 'public' union all select rolname::text from pg_roles where rolname in ('anon', 'authenticated')) as roles (grantee)
+where
+  tables.oid in (
+    'kinetis_queue_jobs'::regclass, 'kinetis_queue_failed_jobs'::regclass, 'kinetis_queue_paused_queues'::regclass,
+    'kinetis_queue_schema'::regclass, to_regclass('kinetis_queue_state_records'),
+    to_regclass('kinetis_queue_groups'), to_regclass('kinetis_queue_group_arrivals')
+  )
+  and has_schema_privilege(grantee, relnamespace, 'usage')
+  and (
+    has_any_column_privilege(grantee, tables.oid, 'select, insert, update')
+    or has_table_privilege(grantee, tables.oid, 'delete, truncate')
+  )
+  and (not relrowsecurity or exists (select from pg_policy where polrelid = tables.oid))
+order by 1, 2;

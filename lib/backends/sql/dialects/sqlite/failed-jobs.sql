@@ -1,0 +1,27 @@
+-- name: lockFailed
+-- Returns the failed jobs that still exist. The transaction already has the only write lock. given: a JSON list of seq.
+select seq, id, queue, serial, unique_key from kinetis_queue_failed_jobs where seq in (select value from json_each(:given));
+
+-- name: flushFailed
+-- Deletes a batch of failed jobs.
+delete from kinetis_queue_failed_jobs
+where seq in (select seq from kinetis_queue_failed_jobs /*if of queue: where queue = :queue */ order by seq limit +:limit);
+
+-- name: pruneOldFailed
+-- Deletes a batch of failed jobs that are older than the retention.
+delete from kinetis_queue_failed_jobs
+where seq in (
+  select seq from kinetis_queue_failed_jobs
+  where failed_at < kinetis_now() - :maxAgeMs
+  order by failed_at
+  limit +:limit
+)
+returning queue;
+
+-- name: pruneManyFailed
+-- Deletes a batch of a queue's oldest failed jobs above the maximum count.
+delete from kinetis_queue_failed_jobs
+where seq in (
+  select seq from kinetis_queue_failed_jobs where queue = :queue order by seq desc limit +:limit offset :maxCount
+)
+returning queue;

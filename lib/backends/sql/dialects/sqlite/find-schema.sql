@@ -1,2 +1,0 @@
--- Returns a row if the table exists.
-select 1 from sqlite_schema where type = 'table' and name = :table;

@@ -1,9 +1,0 @@
--- Deletes a batch of grouped jobs. state: 0 (ready) or 1 (delayed). The order makes the planner use the index.
-delete from kinetis_queue_jobs
-where seq = any (array(
-  select seq from kinetis_queue_jobs
-  where group_state = :state and queue = :queue /*if of group: and group_name = :group */
-  order by group_name, rank desc, seq
-  limit (select :limit::bigint)
-  for update skip locked
-));

@@ -1,0 +1,40 @@
+-- name: announce
+-- Records that groups have new ready jobs. given: a JSON list of [queue, group].
+insert into kinetis_queue_group_arrivals (queue, group_name)
+select value ->> 0, value ->> 1 from json_array_elements(:given::text::json);
+
+-- name: lock
+-- Locks the queue's own row, and creates it if it is missing. Only the holder of this lock changes the queue's groups.
+-- The settings end with the transaction. They bound the wait for the lock, and how long a frozen worker can keep it. They
+-- also keep the later statements on their indexes, whatever the statistics say about tables that change this fast. One
+-- plan therefore fits all values.
+insert into kinetis_queue_groups (group_name, queue, due_at, turn)
+select '', :queue, 0, 0
+where concat(
+  set_config('lock_timeout', '1s', true),
+  set_config('idle_in_transaction_session_timeout', :idleMs, true),
+  set_config('enable_seqscan', 'off', true),
+  set_config('enable_bitmapscan', 'off', true),
+  set_config('enable_sort', 'off', true),
+  set_config('plan_cache_mode', 'force_generic_plan', true),
+  set_config('jit', 'off', true)
+) <> ''
+on conflict (group_name, queue) do update set turn = 0 where false;
+
+-- name: wake
+-- Puts groups at the end of the line, unless they are in it already. given: a JSON list of [group, turn].
+insert into kinetis_queue_groups as existing (group_name, queue, due_at, turn)
+select value ->> 0, :queue, :now, (value ->> 1)::bigint from json_array_elements(:given::json)
+on conflict (group_name, queue) do update set due_at = excluded.due_at, turn = excluded.turn
+where existing.due_at > excluded.due_at;
+
+-- name: save
+-- Writes the rows of groups. given: a JSON list of [group, due_at, turn, full_at, paused_until, held_by, last_turn, limits].
+insert into kinetis_queue_groups (group_name, queue, due_at, turn, full_at, paused_until, held_by, last_turn, limits)
+select
+  value ->> 0, :queue, (value ->> 1)::bigint, (value ->> 2)::bigint, (value ->> 3)::double precision,
+  (value ->> 4)::bigint, value ->> 5, (value ->> 6)::bigint, value ->> 7
+from jsonb_array_elements(:given::jsonb)
+on conflict (group_name, queue) do update set
+  due_at = excluded.due_at, turn = excluded.turn, full_at = excluded.full_at, paused_until = excluded.paused_until,
+  held_by = excluded.held_by, last_turn = excluded.last_turn, limits = excluded.limits;

@@ -1,3 +1,0 @@
--- Deletes a batch of grouped jobs. state: 0 (ready) or 1 (delayed).
-delete from kinetis_queue_jobs
-where seq in (select seq from kinetis_queue_jobs where group_state = :state and queue = :queue /*if of group: and group_name = :group */ limit +:limit);

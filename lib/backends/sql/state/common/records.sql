@@ -1,0 +1,53 @@
+-- name: list
+-- Returns the records of a group that follow a position and a name, in order.
+-- The redundant ranges are explained in `nextDue`.
+select name, version, value, updated_at, kinetis_now() as now, list_position
+from kinetis_queue_state_records
+where
+  kind = :kind and list_group = :group and (list_position, name) > (:position, :name)
+  /*if postgresql: and list_group between :group and :group and kind between :kind and :kind */
+  and (expires_at is null or expires_at > kinetis_now())
+order by list_position /*if reversed: desc */, name /*if reversed: desc */
+limit :limit /*if sliced: offset :offset */;
+
+-- name: count
+-- Counts the records of a group, including expired ones.
+select count(*) as records from kinetis_queue_state_records where kind = :kind and list_group = :group;
+
+-- name: nextDue
+-- Returns the clock and the earliest due time of a kind, without a lock. Result: now, due_at.
+-- PostgreSQL's range excludes nothing. After a vacuum under an old snapshot has recorded the table as empty, it keeps the ordered
+-- index scan cheaper for the planner than reading and sorting the whole kind.
+select kinetis_now() as now, (
+  select due_at from kinetis_queue_state_records
+  where
+    kind = :kind /*if sqlite mysql: and due_at is not null */
+    /*if postgresql: and due_at between (select -9007199254740991) and (select 9007199254740991) */
+    and (expires_at is null or expires_at > kinetis_now())
+  order by due_at
+  limit 1
+) as due_at;
+
+-- name: findDue
+-- Returns the records of a kind that became due first, without a lock. PostgreSQL's `lease` explains the subqueries.
+select name, version, value, updated_at, kinetis_now() as now
+from kinetis_queue_state_records
+where
+  kind = :kind and due_at between (select -9007199254740991) and (select kinetis_now())
+  and (expires_at is null or expires_at > kinetis_now())
+order by due_at
+limit (select cast(:limit as bigint));
+
+-- name: firstExcess
+-- Returns the place of the first record that a group must not keep, or no row. It reads at most `keep` + 1 index entries.
+-- The redundant ranges are explained in `nextDue`.
+select list_position, name from kinetis_queue_state_records
+where
+  kind = :kind and list_group = :group /*if postgresql: and list_group between :group and :group
+  and list_position between (select -9007199254740991) and (select 9007199254740991) */
+order by list_position, name
+limit 1 offset :keep;
+
+-- name: findExpired
+-- Returns the records that expired first, without a lock.
+select kind, name from kinetis_queue_state_records where expires_at <= kinetis_now() order by expires_at limit :limit;

@@ -1,0 +1,52 @@
+-- name: lockRecords
+-- Locks the existing records in the order of the lists, and compares their versions. owner: the change that a write is part of.
+-- Each list is joined by record separators (U+001E), which needs no escaping. A null is empty.
+-- The separator comes from a subquery, which hides the length of the lists.
+-- The server would otherwise plan every small batch again.
+-- lockWaitMs: the longest wait for a row, after which the batch is sent again in parts.
+found as materialized (
+  select
+    owner, is_check, kind, name, given.version, updated_at, coalesce(due_at, due_after) as due_at,
+    coalesce(given.expires_at, expires_after) as expires_at, list_group, list_position, coalesce(value, '') as value,
+    if_version, stored.version is not null as has_row,
+    if_version is not distinct from (case when stored.expires_at <= updated_at then null else stored.version end) as matches
+  from (
+    select
+      kinetis_list(:owner)::bigint as owner, kinetis_list(:isCheck) as is_check, kinetis_list(:kind) as kind,
+      kinetis_list(:name) as name, kinetis_list(:ifVersion) as if_version, kinetis_list(:version) as version,
+      kinetis_list(:dueAt)::bigint as due_at, now + kinetis_list(:dueInMs)::bigint as due_after,
+      kinetis_list(:expiresAt)::bigint as expires_at, now + kinetis_list(:expiresInMs)::bigint as expires_after,
+      kinetis_list(:group) as list_group, kinetis_list(:position)::bigint as list_position, kinetis_list(:value) as value,
+      now as updated_at
+    from (select kinetis_now() as now, e'\x1e' as separator, set_config('lock_timeout', :lockWaitMs::text, true) offset 0) as once
+  ) as given
+  left join lateral (
+    select version, expires_at from kinetis_queue_state_records where kind = given.kind and name = given.name for update
+  ) as stored on true
+)
+
+-- name: createRecords
+-- Inserts the other records of `accepted`, in order. It fails if another connection has just created one of them.
+insert into kinetis_queue_state_records (kind, name, version, updated_at, due_at, expires_at, list_group, list_position, value)
+select kind, name, version, updated_at, due_at, expires_at, list_group, list_position, value
+from accepted where not has_row and version is not null
+
+-- name: replaceRecords
+-- Replaces the records of `accepted` that have a row. An upsert always uses the primary key.
+replaced as (
+  insert into kinetis_queue_state_records (kind, name, version, updated_at, due_at, expires_at, list_group, list_position, value)
+  select kind, name, version, updated_at, due_at, expires_at, list_group, list_position, value
+  from accepted where has_row and version is not null
+  on conflict (kind, name) do update set
+    version = excluded.version, updated_at = excluded.updated_at, due_at = excluded.due_at,
+    expires_at = excluded.expires_at, list_group = excluded.list_group, list_position = excluded.list_position,
+    value = excluded.value
+)
+
+-- name: removeRecords
+-- A write of `accepted` that has no version deletes its record.
+removed as (
+  delete from kinetis_queue_state_records as records
+  using accepted
+  where accepted.version is null and is_check is null and records.kind = accepted.kind and records.name = accepted.name
+)
