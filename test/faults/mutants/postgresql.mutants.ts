@@ -2,7 +2,7 @@ import { type SourceMutants, type SourcePatch, statementsIn } from './mutant.js'
 
 const inJobs = statementsIn('postgresql/jobs');
 const inNext = statementsIn('postgresql/jobs-next');
-const inFailedJobs = statementsIn('postgresql/failed-jobs');
+const inFailedJobs = statementsIn('common/failed-jobs');
 
 /** Matches the row without its token, whichever worker holds it now. */
 const withoutToken = (name: string): SourcePatch => inJobs(name, ' and jobs.token = given.token', '');
@@ -137,9 +137,7 @@ export const postgresqlMutants: SourceMutants = {
     caughtBy: caughtWhileHeld('is not retried a second time'),
   },
   'postgresql counts the transitions of a retried job from the start': {
-    patches: [
-      statementsIn('common/failed-jobs')('retryFailed', 'kinetis_next_serial(), 0, 0, 0', '0, 0, 0, 0'),
-    ],
+    patches: [inFailedJobs('retryFailed', 'kinetis_next_serial(), 0, 0, 0', '0, 0, 0, 0')],
     caughtBy: caughtBy('failed: a retry starts over with the same job'),
   },
   'postgresql keeps the row of a job that it gives up on': {

@@ -292,7 +292,7 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
   }
 }
 
-export function stateDialectOf(dialect: SqlDialect): StateDialect {
+function stateDialectOf(dialect: SqlDialect): StateDialect {
   if (dialect.name === 'mysql') return new MysqlState(STATE_STATEMENTS.mysql, dialect);
   if (dialect.name === 'sqlite') return new SqliteState(STATE_STATEMENTS.sqlite, dialect);
   return new PostgresqlState(STATE_STATEMENTS.postgresql, dialect);

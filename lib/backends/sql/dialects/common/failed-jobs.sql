@@ -41,6 +41,11 @@ where /*if of queue: queue = :queue and */ seq > :after and seq <= :last
 order by seq
 limit kinetis_limit();
 
+-- name: lockFailed
+-- Locks and returns the failed jobs that still exist. On SQLite, the transaction already has the only write lock.
+select seq, id, queue, serial, unique_key from kinetis_queue_failed_jobs
+where kinetis_seq_is_given() /*if postgresql: order by seq for update */;
+
 -- name: retryFailed
 -- Puts failed jobs back on their queues, oldest first. Their counters start again, and their serials continue.
 -- A job whose unique key is held is left out. Result: queue and unique_key of the jobs that were stored.

@@ -1,7 +1,3 @@
--- name: lockFailed
--- Locks and returns the failed jobs that still exist.
-select seq, id, queue, serial, unique_key from kinetis_queue_failed_jobs where seq = any (:seqs::bigint[]) order by seq for update;
-
 -- name: flushFailed
 -- Deletes a batch of failed jobs.
 delete from kinetis_queue_failed_jobs

@@ -1,3 +1,9 @@
+-- name: announce
+-- Records that groups have new ready jobs. given: a JSON list of [queue, group].
+insert into kinetis_queue_group_arrivals (queue, group_name)
+select value ->> 0, value ->> 1
+from /*if sqlite: json_each(:given) */ /*if postgresql: json_array_elements(:given::text::json) */;
+
 -- name: announceAll
 -- Finds the groups with ready jobs again, after a schema diff has dropped their tables.
 insert into kinetis_queue_group_arrivals (queue, group_name)

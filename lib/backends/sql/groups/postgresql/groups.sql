@@ -1,8 +1,3 @@
--- name: announce
--- Records that groups have new ready jobs. given: a JSON list of [queue, group].
-insert into kinetis_queue_group_arrivals (queue, group_name)
-select value ->> 0, value ->> 1 from json_array_elements(:given::text::json);
-
 -- name: lock
 -- Locks the queue's own row, and creates it if it is missing. Only the holder of this lock changes the queue's groups.
 -- The settings end with the transaction. They bound the wait for the lock, and how long a frozen worker can keep it. They

@@ -1,8 +1,3 @@
--- name: announce
--- Records that groups have new ready jobs. given: a JSON list of [queue, group].
-insert into kinetis_queue_group_arrivals (queue, group_name)
-select value ->> 0, value ->> 1 from json_each(:given);
-
 -- name: lock
 -- Creates the queue's own row if it is missing. The transaction already has the only write lock.
 insert into kinetis_queue_groups (group_name, queue, due_at, turn) values ('', :queue, 0, 0)
