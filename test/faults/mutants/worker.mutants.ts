@@ -107,7 +107,7 @@ export const workerMutants: SourceMutants = {
       code(
         'fetch/fetch-loop',
         '    if (signal.aborted) return null;\n',
-        '    if (signal.aborted) await slots.empty();\n',
+        '    if (signal.aborted) await slots.empty(() => false);\n',
       ),
       code('fetch/poller', '    this.#closed.abort();\n', ''),
     ],
