@@ -178,9 +178,8 @@ export async function* pagesOf(
   store: Store,
   state: JobState,
   firstSize = PAGE_SIZE,
-  from?: string,
 ): AsyncGenerator<Entry[]> {
-  let cursor: string | null | undefined = from;
+  let cursor: string | null | undefined;
   for (let limit = Math.min(firstSize, PAGE_SIZE); cursor !== null; limit = PAGE_SIZE) {
     const page = await pageOf(store, state, limit, cursor);
     cursor = page.cursor;

@@ -34,11 +34,6 @@ const OUTCOMES = v.array(
   v.object({ id: v.string(), at: v.number(), state: v.picklist(FINISHED_STATES), finishedAt: v.number() }),
 );
 
-/** Returns the schedule that pushed a job. It takes a `QueuedJob`, which the `job` of a browsed or failed job also is. */
-export function scheduleNameOf(job: object | null): string | null {
-  return job instanceof QueuedJob ? (job.body.schedule?.name ?? null) : null;
-}
-
 /**
  * Keeps the latest outcomes of each schedule for longer than the statuses of its jobs. They have their own record, because a
  * write to the schedule would compete with its firing, and a worker of version 0.2.0 could erase them there.

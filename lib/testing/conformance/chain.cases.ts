@@ -9,8 +9,8 @@ import type { Session } from './session.js';
 const chainCase = topic('chain');
 
 /** Pushes notes that run one after the other on the case's queue. */
-function pushChain(session: Session, texts: readonly string[], options: object = {}): Promise<string[]> {
-  const entries = texts.map((text) => ({ job: new Note(text), queue: session.queue, ...options }));
+function pushChain(session: Session, texts: readonly string[]): Promise<string[]> {
+  const entries = texts.map((text) => ({ job: new Note(text), queue: session.queue }));
   return session.api.chain(entries);
 }
 

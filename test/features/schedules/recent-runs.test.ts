@@ -4,7 +4,6 @@ import {
   type StateWrite,
   UnserializableJobException,
 } from '../../../lib/contract/index.js';
-import { scheduleNameOf } from '../../../lib/features/schedules/index.js';
 import type { Interceptor } from '../../support/feature-fixture.js';
 import { job, type ScheduleFixture, SOURCES, timedSite } from './support.js';
 
@@ -52,7 +51,7 @@ it("follows an operator's retry and cancellation", async () => {
   fixture.handler = fail;
   await fixture.work();
   const [failed] = (await fixture.admin.failed.list()).jobs;
-  expect(scheduleNameOf(failed.job)).toBe(name);
+  expect(failed.job.body.schedule.name).toBe(name);
   await fixture.admin.failed.retry(failed.id);
   expect(await runsIn(fixture)).toMatchObject([{ state: 'waiting' }]);
   fixture.handler = () => undefined;
