@@ -2,7 +2,7 @@
 import { ok, problem, warning } from '../../contract/findings.js';
 import type { Finding } from '../../contract/index.js';
 import { BatchList, type BatchStatus } from '../../features/batches/index.js';
-import { DEBOUNCE } from '../../features/debounce/index.js';
+import { DEBOUNCE, Debouncer } from '../../features/debounce/index.js';
 import { LONGEST_RELAY_PAUSE_MS, type Outbox, outboxOf } from '../../features/outbox/index.js';
 import { timingWarnings } from '../../features/schedules/index.js';
 import { Steps, StepsAdmin } from '../../features/steps/index.js';
@@ -15,7 +15,7 @@ import {
   secondsSince,
 } from '../../internal/format.js';
 import { sleep } from '../../internal/time.js';
-import { debounceRecords, describeOwed, owingJobs } from '../inspect/index.js';
+import { describeOwed, owingJobs } from '../inspect/index.js';
 import type { Queue } from '../queue.js';
 import { QueueSchedules, type Schedule } from '../queue-schedules.js';
 import { aboutJobs, commandFor, type HealthFinding, linkTo, type Scope } from './finding.js';
@@ -224,7 +224,7 @@ export async function checkSteps({ connection, named, waitedSeconds }: Scope): P
 }
 
 export async function checkDebounces({ connection, named, waitedSeconds }: Scope): Promise<HealthFinding[]> {
-  const { views } = await debounceRecords(connection).list(DEBOUNCE, MAX_WAITING);
+  const { views } = await connection.feature(Debouncer).records.list(DEBOUNCE, MAX_WAITING);
   const queues = views.flatMap(({ value, now }) =>
     value?.waiting && now - value.waiting.dueAt > waitedSeconds * 1_000 ? value.waiting.template.queue : [],
   );

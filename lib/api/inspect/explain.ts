@@ -10,6 +10,7 @@ import {
   type WireValue,
 } from '../../contract/index.js';
 import { type BatchNode, findNode } from '../../features/batches/index.js';
+import { Debouncer } from '../../features/debounce/index.js';
 import { Keys } from '../../features/keys/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
 import { Steps } from '../../features/steps/index.js';
@@ -19,7 +20,7 @@ import { BOOLEAN, type EntriesOf, strictOptions } from '../../internal/options.j
 import { displayed, ignoreOutage, jobIn, type QueueConnection } from '../../queue/index.js';
 import { isStalled, monitoredFleet } from './diagnose.js';
 import { fieldsOf, type JobSummary, Summarizer } from './job-summary.js';
-import { debounceRecords, locate, type Located, summaryOfLocated } from './locate.js';
+import { locate, type Located, summaryOfLocated } from './locate.js';
 import { isRetrying, lostErrors, stateNameOf } from './search.js';
 import { type WaitReason, waitReasons } from './wait-reasons.js';
 
@@ -251,7 +252,7 @@ async function bodyOf(
     return job?.body;
   }
   const body = debounceKey
-    ? (await debounceRecords(connection).read(debounceKey)).value?.waiting?.template.body
+    ? (await connection.feature(Debouncer).records.read(debounceKey)).value?.waiting?.template.body
     : undefined;
   return body?.id === id ? body : undefined;
 }

@@ -7,7 +7,7 @@ import {
   type StoredJob,
   UNSTARTED_MARK,
 } from '../../contract/index.js';
-import { DEBOUNCE } from '../../features/debounce/index.js';
+import { DEBOUNCE, Debouncer } from '../../features/debounce/index.js';
 import { outboxOf } from '../../features/outbox/index.js';
 import { runGroupOf, Steps, stepStatusOf } from '../../features/steps/index.js';
 import { type TrackedJobState, Tracker } from '../../features/tracking/index.js';
@@ -15,7 +15,7 @@ import { formatCount } from '../../internal/format.js';
 import { ignoreOutage, jobIn, type QueueConnection } from '../../queue/index.js';
 import type { Awaitable, Records, RecordView } from '../../state/index.js';
 import { type JobSummary, Summarizer } from './job-summary.js';
-import { debounceRecords, stagedJobOf } from './locate.js';
+import { stagedJobOf } from './locate.js';
 import { failedSource, queuedSource, type Scanned, type Source } from './scan.js';
 import { whyWaiting } from './stuck-steps.js';
 
@@ -86,7 +86,7 @@ export class Lists {
       );
     if (state !== 'delayed' || !hasStateStore) return;
     const debounced = recordSource(
-      debounceRecords(this.connection),
+      this.connection.feature(Debouncer).records,
       DEBOUNCE,
       (_, { waiting }) =>
         waiting &&

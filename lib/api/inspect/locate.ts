@@ -6,12 +6,10 @@ import {
   type StoredFailedJob,
   type StoredJob,
 } from '../../contract/index.js';
-import { debounceRecordType, type DebounceState } from '../../features/debounce/index.js';
 import { entryOf, outboxOf, unwrapped } from '../../features/outbox/index.js';
 import { Steps } from '../../features/steps/index.js';
 import { isSameEnd, type StatusView, Tracker } from '../../features/tracking/index.js';
 import { inParts, type QueueConnection } from '../../queue/index.js';
-import { Records } from '../../state/index.js';
 import type { JobSummary, Summarizer } from './job-summary.js';
 import { knownQueues } from './known-queues.js';
 
@@ -36,10 +34,6 @@ interface Wanted {
   readonly scanAll?: boolean | undefined;
   /** A program asks, and not an operator. The search never gives up, but leaves outboxes and dead letters to the status. */
   readonly isRoutine?: boolean;
-}
-
-export function debounceRecords(connection: QueueConnection): Records<DebounceState> {
-  return new Records(() => connection.state('A debounced job'), debounceRecordType(connection.timers.kind));
 }
 
 /**

@@ -9,6 +9,7 @@ import {
   UNSTARTED_MARK,
 } from '../../contract/index.js';
 import type { BatchNode } from '../../features/batches/index.js';
+import { Debouncer } from '../../features/debounce/index.js';
 import { Limits } from '../../features/limits/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
 import { describeWait, Steps } from '../../features/steps/index.js';
@@ -16,7 +17,7 @@ import { formatCount, formatJobs, formatWhen } from '../../internal/format.js';
 import { jobIn, type QueueConnection } from '../../queue/index.js';
 import { LIMIT_NAMES, slotsFor, workersOf } from './diagnose.js';
 import type { JobSummary } from './job-summary.js';
-import { debounceRecords, type Located } from './locate.js';
+import type { Located } from './locate.js';
 import { describeRejection } from './stuck-steps.js';
 import { pagesOf, queuedSource } from './scan.js';
 
@@ -104,7 +105,7 @@ async function ownReasons(connection: QueueConnection, { job, located, node }: F
       `A worker has reserved it, but is not running it. If that worker has crashed, it is redelivered ${formatWhen(stored.dueAt ?? new Date())}.`,
     );
   if (!stored && record?.debounceKey) {
-    const waiting = (await debounceRecords(connection).read(record.debounceKey)).value?.waiting;
+    const waiting = (await connection.feature(Debouncer).records.read(record.debounceKey)).value?.waiting;
     if (waiting?.template.body.id === job.id)
       return reason('debounced', `It is debounced, and is due ${formatWhen(new Date(waiting.dueAt))}.`);
   }
