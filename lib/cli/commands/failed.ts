@@ -3,6 +3,7 @@ import {
   type FailedJobs,
   hasTerms,
   owingJobs,
+  pagesOf,
   type Queue,
   QueueAdmin,
 } from '../../api/index.js';
@@ -30,7 +31,6 @@ import { formatCount, formatErrorLine, formatFields, formatJobs, formatTable, UN
 import { assertQueueNamed, changeMatching, DRY_RUN, ONLY_OLDEST, summaryCommand } from './failed-matching.js';
 
 const MAX_ERROR_WIDTH = 60;
-const PAGE_SIZE = 100;
 
 const OPTIONS = { connection: CONNECTION, queues: queuesOption('all queues') };
 
@@ -316,13 +316,10 @@ async function forEachQueue(
 async function* queuesWithFailures(failed: FailedJobs, first: readonly string[]): AsyncGenerator<string> {
   const seen = new Set(first);
   yield* first;
-  let page = await failed.list({ limit: PAGE_SIZE });
-  for (;;) {
+  for await (const page of pagesOf((query) => failed.list(query))) {
     for (const { queue } of page.jobs) {
       if (!seen.has(queue)) yield queue;
       seen.add(queue);
     }
-    if (page.cursor === null) return;
-    page = await failed.list({ limit: PAGE_SIZE, cursor: page.cursor });
   }
 }

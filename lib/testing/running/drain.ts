@@ -1,5 +1,6 @@
 import { AssertionError } from 'node:assert';
 import * as v from 'valibot';
+import { pagesOf, queuedSource } from '../../api/index.js';
 import { MemoryBackend } from '../../backends/memory/memory-backend.js';
 import {
   canBrowse,
@@ -152,8 +153,6 @@ function endless(outcomes: readonly JobOutcome[], maxJobs: number): AssertionErr
   });
 }
 
-const PAGE = 100;
-
 /** The queues with a ready job, in alphabetical order with `default` last. */
 async function* readyQueues(connection: QueueConnection): AsyncGenerator<string> {
   const queues = await connection.queues();
@@ -225,12 +224,7 @@ async function delayedJobs(connection: QueueConnection): Promise<readonly Stored
   const found: StoredJob[] = [];
   for (const queue of await connection.queues()) {
     if ((await connection.counts(queue)).paused) continue;
-    for (let from = {}; ;) {
-      const { jobs, cursor } = await backend.listJobs({ queue, state: 'delayed', limit: PAGE, ...from });
-      found.push(...jobs);
-      if (cursor === null) break;
-      from = { cursor };
-    }
+    for await (const { jobs } of pagesOf(queuedSource(backend, queue, 'delayed'))) found.push(...jobs);
   }
   return found;
 }
