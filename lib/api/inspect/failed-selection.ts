@@ -83,6 +83,30 @@ export const BULK_OPTIONS = strictOptions({
   signal: v.optional(must('an AbortSignal', v.instance(AbortSignal))),
 } satisfies EntriesOf<BulkOptions>);
 
+export type RetryGroup = Omit<FailureGroup, 'firstFailedAt' | 'lastFailedAt'>;
+
+/** Counts a job in the group of its queue, name and error. A new group also gets `fields`. */
+export function addToGroup<Fields>(
+  groups: Map<string, RetryGroup & NoInfer<Fields>>,
+  job: JobSummary,
+  error: string,
+  fields: Fields,
+): Fields {
+  const { queue, name, id: exampleId } = job;
+  const key = `${queue}\n${name}\n${error}`;
+  const group = groups.get(key) ?? {
+    signature: signatureOf(job),
+    queue,
+    name,
+    error,
+    count: 0,
+    ...fields,
+    exampleId,
+  };
+  groups.set(key, group);
+  return Object.assign(group, { count: group.count + 1 });
+}
+
 /** The failed jobs that match a filter. */
 export class FailedSelection {
   constructor(
@@ -92,26 +116,13 @@ export class FailedSelection {
   ) {}
 
   async summary(): Promise<FailureSummary> {
-    const groups = new Map<string, { -readonly [Key in keyof FailureGroup]: FailureGroup[Key] }>();
+    const groups = new Map<string, FailureGroup>();
     const patterns = new Map<string, string>();
     const add = (job: JobSummary, at: Date): void => {
-      const { queue, name, id: exampleId } = job;
       const text = `${job.error?.name}\n${job.error?.message}`;
       const error = patterns.get(text) ?? errorPatternOf(job);
       if (patterns.size < MAX_CACHED_PATTERNS) patterns.set(text, error);
-      const key = `${queue}\n${name}\n${error}`;
-      const group = groups.get(key) ?? {
-        signature: signatureOf(job),
-        queue,
-        name,
-        error,
-        count: 0,
-        firstFailedAt: at,
-        lastFailedAt: at,
-        exampleId,
-      };
-      groups.set(key, group);
-      group.count += 1;
+      const group = addToGroup(groups, job, error, { firstFailedAt: at, lastFailedAt: at });
       if (at.getTime() < group.firstFailedAt.getTime()) group.firstFailedAt = at;
       if (at.getTime() > group.lastFailedAt.getTime()) group.lastFailedAt = at;
     };

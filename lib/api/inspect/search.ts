@@ -6,7 +6,7 @@ import { formatJobs, formatWhen } from '../../internal/format.js';
 import { BOOLEAN, type EntriesOf, must, oneOf, strictOptions } from '../../internal/options.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { PAGE } from '../../state/index.js';
-import type { FailureGroup } from './failed-selection.js';
+import { addToGroup, type RetryGroup } from './failed-selection.js';
 import { type ListedJob, Lists, SEARCH_STATES, type SearchState } from './job-lists.js';
 import {
   errorPatternOf,
@@ -14,7 +14,6 @@ import {
   type JobFilter,
   type JobSummary,
   matches,
-  signatureOf,
   Summarizer,
 } from './job-summary.js';
 import { knownQueues } from './known-queues.js';
@@ -60,8 +59,6 @@ const OPTIONS = strictOptions({
   retrying: v.optional(BOOLEAN),
   parked: v.optional(BOOLEAN),
 } satisfies EntriesOf<JobSearchOptions>);
-
-export type RetryGroup = Omit<FailureGroup, 'firstFailedAt' | 'lastFailedAt'>;
 
 /** The lists that the dashboard's tabs and `--state` name. */
 export const LIST_NAMES = [
@@ -161,19 +158,7 @@ export async function retrySummary(
 ): Promise<{ readonly groups: readonly RetryGroup[]; readonly notes: readonly string[] }> {
   const page = await search(connection, { ...options, ...listOptions('retrying'), limit: 10_000 });
   const groups = new Map<string, RetryGroup>();
-  for (const job of page.jobs) {
-    const { id: exampleId, queue, name } = job;
-    const signature = signatureOf(job);
-    const count = (groups.get(queue + signature)?.count ?? 0) + 1;
-    groups.set(queue + signature, {
-      signature,
-      queue,
-      name,
-      error: job.error ? errorPatternOf(job) : '(not kept)',
-      count,
-      exampleId,
-    });
-  }
+  for (const job of page.jobs) addToGroup(groups, job, job.error ? errorPatternOf(job) : '(not kept)', {});
   return {
     groups: [...groups.values()].sort((a, b) => b.count - a.count),
     notes: [...page.notes, ...describeStop(page)],
