@@ -176,14 +176,14 @@ export async function lostErrors(
   name?: string | null,
   part = '',
 ): Promise<string[]> {
-  // This fails without monitoring, and in an outage of the state store.
-  const history = await connection
+  // This fails without a state store, and while it is down.
+  const samples = await connection
     .feature(Monitoring)
-    .metrics(queue, { sinceSeconds: 86_400 })
-    .catch(() => null);
+    .errors(queue, 86_400)
+    .catch(() => []);
   return [
     'A job that waits for its retry keeps its error only with `track: true`. With `monitoring`, workers report samples.',
-    ...(history?.errors ?? [])
+    ...samples
       .filter(
         (each) =>
           !each.isTracked &&

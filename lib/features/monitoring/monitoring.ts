@@ -7,6 +7,7 @@ import { type Feature, inParts, type QueueConnection } from '../../queue/index.j
 import { Records } from '../../state/index.js';
 import { errorFields, type WorkerContext, type WorkerFeature } from '../../worker/index.js';
 import {
+  type ErrorSample,
   HOUR_MS,
   hourOf,
   type HourRecord,
@@ -179,6 +180,10 @@ export class Monitoring implements WorkerFeature {
     return this.#shared.fleet;
   }
 
+  #sharedFleet(): Promise<Fleet> {
+    return this.#shared && performance.now() < this.#shared.until ? this.#shared.fleet : this.fleet();
+  }
+
   async #readFleet(): Promise<Fleet> {
     const fleet: Fleet = { workers: [], silent: [], unmerged: [] };
     for (let cursor: string | null | undefined; cursor !== null;) {
@@ -206,6 +211,13 @@ export class Monitoring implements WorkerFeature {
     );
   }
 
+  /** Returns the `errors` of `metrics()` without reading the history. */
+  async errors(queue: string, sinceSeconds: number): Promise<ErrorSample[]> {
+    const unmerged = (await this.#sharedFleet()).unmerged.map((each) => unmergedOf(queue, each));
+    const { errors } = mergedRecent((await this.#recent.read(queue)).value, unmerged, Date.now());
+    return errors.filter(({ at }) => at >= Date.now() - sinceSeconds * 1_000);
+  }
+
   /** The history of several queues in 60 steps. Steps of less than a minute leave out workers of version 0.3.0. */
   async histories(queues: readonly string[], sinceSeconds = 3_600): Promise<QueueMetrics[]> {
     const read = await this.#historyReader(sinceSeconds * 1_000, (sinceSeconds * 1_000) / 60);
@@ -218,10 +230,7 @@ export class Monitoring implements WorkerFeature {
   /** The workers are read first. A count that is merged meanwhile is then seen twice, which its serial shows. */
   async #historyReader(sinceMs: number, stepMs: number): Promise<(queue: string) => Promise<QueueMetrics>> {
     await this.assertOn('The history of a queue');
-    const [fleet, { value: watched }] = await Promise.all([
-      this.#shared && performance.now() < this.#shared.until ? this.#shared.fleet : this.fleet(),
-      this.#queues.read(QUEUES),
-    ]);
+    const [fleet, { value: watched }] = await Promise.all([this.#sharedFleet(), this.#queues.read(QUEUES)]);
     const unitMs = Math.min(stepMs, MINUTE_MS);
     const to = (Math.floor(Date.now() / unitMs) + 1) * unitMs;
     return async (queue) => {
