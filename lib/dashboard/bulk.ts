@@ -1,4 +1,4 @@
-import type { BulkOptions, ExplainedJob } from '../api/index.js';
+import { type BulkOptions, explain, type ExplainedJob } from '../api/index.js';
 import { within } from '../internal/deadline.js';
 import { formatJobs } from '../internal/format.js';
 import { FINAL, nameOf } from './components.js';
@@ -82,7 +82,7 @@ async function run(
   const { site, filter, params } = visit;
   const times = params['until']?.split(',');
   const sum = { done: 0, changed: 0, duplicates: 0, isComplete: true };
-  const explain = (error: unknown): never => {
+  const reject = (error: unknown): never => {
     const { status, message } = visit.rejectionOf(error);
     throw new Rejection(
       status,
@@ -98,7 +98,7 @@ async function run(
       onProgress?.(sum.done, Math.max(before + total, Number(params['asked']) || 0));
     };
     const selection = { ...filter, queue, failedUntil: times && new Date(Number(times[index])) };
-    const result = await site.admin.failed[method](selection, { signal, onProgress: report }).catch(explain);
+    const result = await site.admin.failed[method](selection, { signal, onProgress: report }).catch(reject);
     sum.changed += result.changed;
     sum.duplicates += result.duplicates;
     sum.isComplete &&= result.isComplete;
@@ -122,13 +122,14 @@ export function onSelected(
   isFinal = false,
 ): (visit: Visit) => Promise<Change> {
   return async (visit) => {
+    const { site } = visit;
     const selected = selectedIn(visit);
     if (selected.length === 0 || selected.length > MAX_SELECTED)
       throw new Rejection(400, `Select from 1 to ${MAX_SELECTED} jobs.`);
     const jobs: ExplainedJob[] = [];
     // Two scans of a broker's queue would hide jobs from each other.
     for (const query of selected) {
-      const { job } = await visit.site.admin.explain({ ...query, scanAll: true });
+      const { job } = await explain(site.connection, { ...query, scanAll: true }, () => site.fleet(false));
       if (job !== null) jobs.push(job);
     }
     if (jobs.length === 0) throw new Rejection(404, 'These jobs no longer exist.');

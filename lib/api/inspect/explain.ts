@@ -12,7 +12,7 @@ import {
 import { type BatchNode, findNode } from '../../features/batches/index.js';
 import { Debouncer } from '../../features/debounce/index.js';
 import { Keys } from '../../features/keys/index.js';
-import type { WorkerInfo } from '../../features/monitoring/index.js';
+import type { Fleet, WorkerInfo } from '../../features/monitoring/index.js';
 import { Steps } from '../../features/steps/index.js';
 import { type JobAttempt, type JobLog, readDetails, Tracker } from '../../features/tracking/index.js';
 import { formatWhen } from '../../internal/format.js';
@@ -82,9 +82,11 @@ const QUERY = v.pipe(
   v.check(({ id, key }) => (id === undefined) !== (key === undefined), 'needs either id or key.'),
 );
 
+/** A caller that explains several jobs passes `readFleet`, so that the workers are read once. */
 export async function explain(
   connection: QueueConnection,
   given: string | JobQuery,
+  readFleet = (): Promise<Fleet | null> => monitoredFleet(connection),
 ): Promise<JobExplanation> {
   const query = parseArgument('explain()', QUERY, typeof given === 'object' ? given : { id: given });
   const holder =
@@ -93,7 +95,7 @@ export async function explain(
   if (id === undefined) return { job: null, notes: [] };
   const [located, fleet] = await Promise.all([
     locate(connection, { ...query, id, queue: holder?.queue ?? query.queue }),
-    monitoredFleet(connection),
+    readFleet(),
   ]);
   const workers = fleet?.workers ?? null;
   const summarizer = new Summarizer(connection.registry, query.showArgs);
@@ -150,12 +152,15 @@ export function explainNodes(
   nodes: readonly BatchNode[],
 ): Promise<ExplainedNode[]> {
   const areFew = nodes.filter(({ state }) => state === 'waiting').length <= MAX_EXPLAINED_NODES;
+  let fleet: Promise<Fleet | null> | undefined;
   const explained = nodes.map(async (node) => {
     const { id, queue, state } = node;
     if (node.isSkipped) return { ...node, state: 'skipped' };
     const found =
       areFew && id && queue && state === 'waiting'
-        ? await explain(connection, { id, queue }).catch(ignoreOutage)
+        ? await explain(connection, { id, queue }, () => (fleet ??= monitoredFleet(connection))).catch(
+            ignoreOutage,
+          )
         : null;
     return found?.job
       ? {

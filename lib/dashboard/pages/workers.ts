@@ -35,9 +35,9 @@ async function read(
   site: Site,
 ): Promise<{ readonly workers: WorkerInfo[]; readonly queues: ReadonlySet<string> }> {
   await visit.assertMay('view', site, null);
-  const workers = (await site.cached('workers', () => site.admin.workers())).filter(
-    ({ name }) => name === (visit.params['name'] ?? name),
-  );
+  // Without monitoring, `workers()` throws an error that says how to turn it on.
+  const all = (await site.fleet())?.workers ?? (await site.cached('workers', () => site.admin.workers()));
+  const workers = all.filter(({ name }) => name === (visit.params['name'] ?? name));
   const names = new Set(
     workers.flatMap(({ queues, jobs }) => [
       ...queues.map(({ name }) => name),
