@@ -273,8 +273,9 @@ export async function firstJobs(
 ): Promise<Entry[]> {
   const slice = { offset: 0, limit: Math.trunc(count), isReversed: isAscending === hasEnded(state) };
   const first = (await readSlice(store, state, slice))?.filter((entry) => entry.state === state);
-  if (first && first.length === count && (hasEnded(state) || first.every(matches)))
-    return first.filter(matches);
+  // Only a slice of the history has no gaps. Another short slice may have skipped jobs that cannot be read.
+  const isWhole = state === 'completed' || first?.length === count;
+  if (first && isWhole && (hasEnded(state) || first.every(matches))) return first.filter(matches);
   return scanJobs(store, state, count, isAscending, matches);
 }
 
