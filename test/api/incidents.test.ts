@@ -271,6 +271,7 @@ test.each(INCIDENTS)('when %s, the cause is %s', async (_, causes, happen, optio
     expect(overview.split('</section>')[0]).toContain(link.query);
     const page = await open(link.query);
     expect(ids.some((id) => page.includes(id))).toBe(true);
+    if (cause === 'stalled') expect(page).toContain('stalled');
     if (cause === 'failing') for (const text of [example.error, page]) expect(text).toContain('ETIMEDOUT');
     expect(overview + page).not.toContain('s3cret');
   }

@@ -1,20 +1,12 @@
 // Finds backlogs, hung jobs and dead workers.
 import { ok, problem, warning } from '../../contract/findings.js';
-import {
-  type Fleet,
-  Monitoring,
-  type RunningJobInfo,
-  type WorkerInfo,
-} from '../../features/monitoring/index.js';
+import type { Fleet, RunningJobInfo, WorkerInfo } from '../../features/monitoring/index.js';
 import { formatAge, formatJobs, formatWhen, secondsSince } from '../../internal/format.js';
-import { sleep } from '../../internal/time.js';
-import { diagnose, firstJobs, isStalled, SAMPLE_SIZE, watches, workersOf } from '../inspect/index.js';
+import { diagnose, firstJobs, SAMPLE_SIZE, stalledAmong, watches, workersOf } from '../inspect/index.js';
 import { aboutJobs, type HealthFinding, linkTo, type Scope } from './finding.js';
 
 /** A job that holds up no other may run this many times as long before it counts as hung. */
 const LONE_FACTOR = 5;
-/** A worker reports a long job within this time. */
-const REPORT_MS = 2_000;
 
 const UNHANG =
   'restart their workers, or cancel the jobs if they are tracked. To prevent this, give the job class `timeoutSeconds`';
@@ -136,20 +128,7 @@ export async function checkStalled(scope: Scope): Promise<HealthFinding[]> {
 }
 
 async function stalledIn({ connection }: Scope, queue: string, fleet: Fleet): Promise<HealthFinding[]> {
-  const isIdle = ({ workers }: Fleet): boolean =>
-    workers.every((worker) => worker.state === 'silent' || worker.running === 0 || !watches(worker, queue));
-  const running = await firstJobs(connection, queue, ['running']);
-  let stalled = running.filter((job) => isStalled(job, fleet));
-  // A job that kills its worker at once was never reported. It stays reserved while the live workers are idle.
-  if (stalled.length === 0 && running.length > 0 && isIdle(fleet)) {
-    await sleep(REPORT_MS);
-    const later = isIdle(await connection.feature(Monitoring).fleet())
-      ? await firstJobs(connection, queue, ['running'])
-      : [];
-    stalled = later.filter(({ id, attempts }) =>
-      running.some((job) => job.id === id && job.attempts === attempts),
-    );
-  }
+  const stalled = await stalledAmong(connection, await firstJobs(connection, queue, ['running']), fleet);
   if (stalled.length === 0) return [];
   const message = `has at least ${formatJobs(stalled.length, 'stalled')}, whose worker has stopped reporting`;
   const fix = `${REVIVE}. A stalled job is redelivered when its lease ends`;

@@ -17,7 +17,6 @@ import { type EntriesOf, finite, must, strictOptions } from '../../internal/opti
 import { sleep } from '../../internal/time.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
 import { groupLabels } from './group-names.js';
-import type { JobSummary } from './job-summary.js';
 import { knownQueues } from './known-queues.js';
 
 const CHECKED_GROUPS = 100;
@@ -71,21 +70,6 @@ export function workersOf(queue: string, workers: readonly WorkerInfo[]): Worker
 
 export function watches({ queues }: WorkerInfo, queue: string): boolean {
   return queues.some(({ name }) => name === queue);
-}
-
-/** Whether a job only looks as if it were running, because its worker has stopped reporting and its lease has not ended. */
-export function isStalled(
-  { id, queue, state, attempts }: Pick<JobSummary, 'id' | 'queue' | 'attempts'> & { readonly state: string },
-  fleet: Fleet | null,
-): boolean {
-  if (state !== 'running' || fleet === null) return false;
-  const hasJob = ({ jobs }: WorkerInfo): boolean =>
-    jobs.some((job) => job.id === id && job.attempts >= attempts);
-  const live = fleet.workers.filter((worker) => worker.state !== 'silent' && watches(worker, queue));
-  return (
-    !live.some(hasJob) &&
-    fleet.silent.some((worker) => hasJob(worker) || (live.length === 0 && watches(worker, queue)))
-  );
 }
 
 export function slotsFor(queue: string, workers: readonly WorkerInfo[]): { slots: number; free: number } {

@@ -18,10 +18,11 @@ import { type JobAttempt, type JobLog, readDetails, Tracker } from '../../featur
 import { formatWhen } from '../../internal/format.js';
 import { BOOLEAN, type EntriesOf, strictOptions } from '../../internal/options.js';
 import { displayed, ignoreOutage, jobIn, type QueueConnection } from '../../queue/index.js';
-import { isStalled, monitoredFleet } from './diagnose.js';
+import { monitoredFleet } from './diagnose.js';
 import { fieldsOf, type JobSummary, Summarizer } from './job-summary.js';
 import { locate, type Located, summaryOfLocated } from './locate.js';
 import { isRetrying, lostErrors, stateNameOf } from './search.js';
+import { isStalled } from './stalled.js';
 import { type WaitReason, waitReasons } from './wait-reasons.js';
 
 /** Names a job by its id or by its unique key. */
@@ -131,9 +132,7 @@ export async function explain(
   const isConfirmed = job.worker
     ? live?.some(({ name, startedAt }) => name === job.worker && startedAt <= (job.startedAt ?? startedAt))
     : runOf(id, live ?? null, job.attempts);
-  const hasDeadWorker =
-    job.state === 'running' && !isConfirmed && fleet?.silent.some(({ name }) => name === job.worker);
-  if (hasDeadWorker || isStalled(job, fleet))
+  if (fleet && (await isStalled(connection, job, fleet)))
     reasons.push({ code: 'stalled', message: 'Its worker has stopped reporting.' });
   if (job.state === 'running' && live && !isConfirmed) notes.push(doubtOf(located));
   if (isRetrying(job) && !job.isTracked) notes.push(...(await lostErrors(connection, job.queue, job.name)));

@@ -8,5 +8,6 @@ export * from './known-queues.js';
 export * from './locate.js';
 export * from './scan.js';
 export * from './search.js';
+export * from './stalled.js';
 export * from './stuck-steps.js';
 export * from './wait-reasons.js';

@@ -2,7 +2,6 @@ import * as v from 'valibot';
 import {
   describeStop,
   type ExplainedJob,
-  isStalled,
   type JobQuery,
   LIST_NAMES,
   listOptions,
@@ -10,6 +9,7 @@ import {
   type Queue,
   QueueAdmin,
   SEARCH_STATES,
+  stalledAmong,
   stateNameOf,
 } from '../../api/index.js';
 import { DELAY_SECONDS, NAME, UNIQUE_KEY } from '../../contract/index.js';
@@ -236,12 +236,13 @@ export const jobSearchCommand = command({
       page = { ...next, jobs: [...page.jobs, ...next.jobs], scanned: page.scanned + next.scanned, notes };
     }
     terminal.printJson({ connection: queue.name, ...page });
-    const fleet = await monitoredFleet(queue.connection).catch(() => null);
+    const fleet = terminal.isJson ? null : await monitoredFleet(queue.connection).catch(() => null);
+    const stalled = await stalledAmong(queue.connection, page.jobs, fleet).catch(() => null);
     const rows = page.jobs.map((job) => [
       job.id,
       job.queue,
       job.name ?? UNKNOWN,
-      isStalled(job, fleet) ? 'stalled' : stateNameOf(job),
+      stalled?.includes(job.id) ? 'stalled' : stateNameOf(job),
       job.group ?? '',
       job.pushedAt?.toISOString() ?? UNKNOWN,
       job.error ? formatErrorLine(job.error.name, job.error.message, 60) : '',

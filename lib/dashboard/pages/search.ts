@@ -4,9 +4,9 @@ import {
   hasTerms,
   type JobSearchOptions,
   type JobSummary,
-  isStalled,
   LIST_NAMES,
   listOptions,
+  stalledAmong,
   stateNameOf,
 } from '../../api/index.js';
 import { ID_PATTERN } from '../../contract/index.js';
@@ -163,10 +163,13 @@ export async function jobList(
 /** A job whose error is hidden must not be found by that error. */
 async function shownRows(visit: Visit, site: Site, rows: readonly JobRow[]): Promise<JobRow[]> {
   const { error, text } = visit.params;
-  const fleet = rows.some(({ state }) => state === 'running') ? await site.fleet().catch(() => null) : null;
+  const running = rows.filter(({ state }) => state === 'running');
+  const read = async (): Promise<string[]> => stalledAmong(site.connection, running, await site.fleet());
+  const stalled =
+    running.length > 0 ? await visit.read(site, ['stalled', running], read).catch(() => null) : null;
   const shown = rows.map(async (row) => ({
     ...row,
-    state: isStalled(row, fleet) ? 'stalled' : row.state,
+    state: stalled?.includes(row.id) ? 'stalled' : row.state,
     preview: row.hasError ? await shownError(visit, site, row.id, row.preview) : row.preview,
   }));
   return (await Promise.all(shown)).filter(
