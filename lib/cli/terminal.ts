@@ -24,6 +24,11 @@ export class Terminal {
     if (!this.isJson) this.out.write(`${this.#shown(text)}\n`);
   }
 
+  /** Prints a table with `formatTable()`, or `ifEmpty` if it has only its titles. */
+  printTable(table: readonly (readonly string[])[], ifEmpty: string, numeric?: readonly string[]): void {
+    this.print(table.length > 1 ? formatTable(table, numeric) : ifEmpty);
+  }
+
   /** Prints the result, but only with `--json`. */
   printJson(value: unknown): void {
     if (this.isJson) this.out.write(`${JSON.stringify(value)}\n`);

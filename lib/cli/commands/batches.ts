@@ -37,7 +37,7 @@ const listCommand = command({
     const counts = await batches.counts();
     terminal.printJson({ connection: queue.name, ...page, counts });
     const rows = [['id', 'name', 'kind', 'state', ...COUNTS, 'created at'], ...page.batches.map(rowOf)];
-    terminal.print(page.batches.length === 0 ? `no ${state} batches` : formatTable(rows, COUNTS));
+    terminal.printTable(rows, `no ${state} batches`, COUNTS);
     if (terminal.isJson) return 0;
     const others = BATCH_STATES.filter((other) => other !== state && counts[other] > 0);
     const hints = others.map((other) => `${formatCount(counts[other])} with --state=${other}`);

@@ -65,7 +65,7 @@ export const summaryCommand = command({
       each.error,
     ]);
     const titles = ['jobs', 'signature', 'queue', 'name', 'last failure', 'error'];
-    terminal.print(rows.length === 0 ? 'no failed jobs' : formatTable([titles, ...rows], ['jobs']));
+    terminal.printTable([titles, ...rows], 'no failed jobs', ['jobs']);
     if (rows.length === 0) await warnOfSimilarQueues(queue, queues, terminal);
     if (omitted > 0) terminal.note(`${formatCount(omitted)} more rows are not listed. Raise --limit.`);
     if (!isComplete) terminal.note(`This covers ${formatJobs(scanned, 'failed')}, and there are more.`);

@@ -27,7 +27,7 @@ import {
 } from '../options.js';
 import { Progress } from '../progress.js';
 import { warnOfEmptyQueues, warnOfSimilarQueues } from '../queue-counts.js';
-import { formatCount, formatErrorLine, formatFields, formatJobs, formatTable, UNKNOWN } from '../terminal.js';
+import { formatCount, formatErrorLine, formatFields, formatJobs, UNKNOWN } from '../terminal.js';
 import { assertQueueNamed, changeMatching, DRY_RUN, ONLY_OLDEST, summaryCommand } from './failed-matching.js';
 
 const MAX_ERROR_WIDTH = 60;
@@ -89,9 +89,7 @@ const listCommand = command({
     }
     terminal.printJson({ connection: queue.name, jobs, cursor });
     const titles = ['id', 'queue', 'class', 'attempts', 'failed at', 'cause', 'error'];
-    terminal.print(
-      jobs.length === 0 ? 'no failed jobs' : formatTable([titles, ...jobs.map(rowOf)], ['attempts']),
-    );
+    terminal.printTable([titles, ...jobs.map(rowOf)], 'no failed jobs', ['attempts']);
     if (jobs.length === 0) await warnOfSimilarQueues(queue, queues, terminal);
     terminal.noteNextPage(cursor);
     return 0;

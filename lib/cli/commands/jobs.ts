@@ -248,9 +248,7 @@ export const jobSearchCommand = command({
       job.error ? formatErrorLine(job.error.name, job.error.message, 60) : '',
     ]);
     const titles = ['id', 'queue', 'name', 'state', 'group', 'pushed at', 'error'];
-    terminal.print(
-      rows.length === 0 ? `no match among ${formatJobs(page.scanned)}` : formatTable([titles, ...rows]),
-    );
+    terminal.printTable([titles, ...rows], `no match among ${formatJobs(page.scanned)}`);
     if (rows.length === 0) await warnOfSimilarQueues(queue, queues, terminal);
     if (terminal.isJson) return 0;
     for (const note of [...page.notes, ...describeStop(page)]) terminal.note(note);

@@ -62,11 +62,10 @@ export const workersCommand = command({
         `${age(job.seenAt)} ago`,
       ]);
       const titles = ['id', 'queue', 'name', 'state', 'attempt', 'running for', 'worker', 'reported'];
-      terminal.print(
-        rows.length === 0
-          ? 'no job was running when the workers last reported'
-          : formatTable([titles, ...rows], ['attempt', 'running for']),
-      );
+      terminal.printTable([titles, ...rows], 'no job was running when the workers last reported', [
+        'attempt',
+        'running for',
+      ]);
       const unlisted = workers.reduce((sum, worker) => sum + worker.running - worker.jobs.length, 0);
       if (unlisted > 0)
         terminal.note(`Workers report their 100 oldest jobs, which leaves out ${formatJobs(unlisted)}.`);

@@ -39,7 +39,7 @@ const listCommand = command({
       'recent runs',
     ];
     const rows = page.schedules.map(rowOf);
-    terminal.print(rows.length === 0 ? 'no schedules' : formatTable([titles, ...rows]));
+    terminal.printTable([titles, ...rows], 'no schedules');
     if (terminal.isJson) return 0;
     for (const { name, error } of page.schedules) if (error !== null) terminal.note(`"${name}": ${error}`);
     terminal.noteNextPage(page.cursor);

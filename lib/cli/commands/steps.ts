@@ -27,11 +27,7 @@ const waitingCommand = command({
     ]);
     terminal.printJson({ connection: opened.name, ...page, count });
     const rows = page.jobs.map((job) => [job.id, job.name, job.since.toISOString(), whyWaiting(job)]);
-    terminal.print(
-      rows.length === 0
-        ? `no parked jobs in the queue "${queue}"`
-        : formatTable([['id', 'name', 'since', 'why'], ...rows]),
-    );
+    terminal.printTable([['id', 'name', 'since', 'why'], ...rows], `no parked jobs in the queue "${queue}"`);
     if (!terminal.isJson) terminal.noteNextPage(page.cursor);
     return 0;
   },
@@ -91,11 +87,7 @@ const owingCommand = command({
       keptUntil.toISOString(),
       describeOwed(undos),
     ]);
-    terminal.print(
-      rows.length === 0
-        ? 'no job owes an undo'
-        : formatTable([['id', 'queue', 'name', 'kept until', 'step'], ...rows]),
-    );
+    terminal.printTable([['id', 'queue', 'name', 'kept until', 'step'], ...rows], 'no job owes an undo');
     terminal.noteNextPage(page.cursor);
     return 0;
   },
