@@ -37,7 +37,7 @@ export function mayBeCausedByOneRequest(error: unknown): boolean {
 }
 
 /** The end of every message about missing or outdated tables. */
-export const MIGRATE_HINT =
+const MIGRATE_HINT =
   'Run `npx kinetis-queue migrate`. For a connection in code, that needs --url, or --config if you set `tablePrefix` or ' +
   '`schema`. You can also call migrateSqlQueue(), or use your own migration tool (docs/backends/sql.md).';
 
