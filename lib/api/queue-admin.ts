@@ -73,6 +73,7 @@ import { FailedJobs, JobBrowser } from './stored-jobs.js';
 export class QueueAdmin {
   readonly #connection: QueueConnection;
 
+  /** @internal */
   constructor(queue: Queue) {
     this.#connection = queue.connection;
     const { backend, hasStateStore } = this.#connection;
@@ -315,6 +316,7 @@ export class ClearableQueue {
   readonly #backend: ClearingBackend;
   readonly #connection: QueueConnection;
 
+  /** @internal */
   constructor({ connection }: Queue) {
     const { backend } = connection;
     if (!isClearing(backend)) {

@@ -12,6 +12,7 @@ import type { Queue } from './queue.js';
 export class QueueConsumer {
   readonly #connection: QueueConnection;
 
+  /** @internal */
   constructor(queue: Queue) {
     this.#connection = queue.connection;
     this.#connection.assertDelivers();

@@ -101,6 +101,7 @@ export class QueueSchedules {
   readonly #connection: QueueConnection;
   readonly #scheduler: Scheduler;
 
+  /** @internal */
   constructor({ connection }: Queue) {
     connection.state('QueueSchedules');
     this.#connection = connection;

@@ -85,6 +85,7 @@ export class Queue {
   readonly connection: QueueConnection;
   readonly #directory: ConnectionDirectory;
 
+  /** @internal */
   constructor(connection: QueueConnection, directory: ConnectionDirectory) {
     this.connection = connection;
     this.#directory = directory;

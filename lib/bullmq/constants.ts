@@ -25,22 +25,28 @@ export enum ErrorCode {
   SchedulerJobSlotsBusy = -11,
 }
 
+/** The message of the error that ioredis throws on a closed connection. */
 export const CONNECTION_CLOSED_ERROR_MSG = 'Connection is closed.';
+/** The default message of `DelayedError`. */
 export const DELAYED_ERROR = 'bullmq:movedToDelayed';
+/** The default message of `RateLimitError`. */
 export const RATE_LIMIT_ERROR = 'bullmq:rateLimitExceeded';
+/** The default message of `UnrecoverableError`. */
 export const UNRECOVERABLE_ERROR = 'bullmq:unrecoverable';
+/** The default message of `WaitingChildrenError`. */
 export const WAITING_CHILDREN_ERROR = 'bullmq:movedToWaitingChildren';
+/** The default message of `WaitingError`. */
 export const WAITING_ERROR = 'bullmq:movedToWait';
 
 // The rest have no meaning for our classes. They exist so that a program that imports them from BullMQ still starts.
 
-/** The kinds of Redis connections. */
+/** The kinds of Redis connections. This package does not use them. */
 export enum ClientType {
   blocking = 'blocking',
   normal = 'normal',
 }
 
-/** The kinds of spans. */
+/** The kinds of spans. This package does not use them. */
 export enum SpanKind {
   INTERNAL,
   SERVER,
@@ -49,7 +55,7 @@ export enum SpanKind {
   CONSUMER,
 }
 
-/** The names of BullMQ's OpenTelemetry metrics. */
+/** The names of BullMQ's OpenTelemetry metrics. This package does not use them. */
 export enum MetricNames {
   QueueJobsCount = 'bullmq.queue.jobs',
   JobsCompleted = 'bullmq.jobs.completed',
@@ -62,7 +68,7 @@ export enum MetricNames {
   JobsAdded = 'bullmq.jobs.added',
 }
 
-/** The attributes of BullMQ's spans. */
+/** The attributes of BullMQ's spans. This package does not use them. */
 export enum TelemetryAttributes {
   QueueName = 'bullmq.queue.name',
   QueueOperation = 'bullmq.queue.operation',
@@ -105,7 +111,7 @@ export enum TelemetryAttributes {
   QueueCleanCount = 'bullmq.queue.clean.count',
 }
 
-/** The messages to a sandbox. */
+/** The messages to a sandbox. This package does not use them. */
 export enum ChildCommand {
   Init,
   Start,
@@ -118,7 +124,7 @@ export enum ChildCommand {
   GetDependenciesResponse,
 }
 
-/** The messages from a sandbox. */
+/** The messages from a sandbox. This package does not use them. */
 export enum ParentCommand {
   Completed,
   Error,
@@ -137,7 +143,7 @@ export enum ParentCommand {
   GetDependencies,
 }
 
-/** The `code` of an error of a relay. */
+/** The `code` of an error of a relay. This package does not use them. */
 export enum RelayErrorCode {
   InvalidTopic = -1,
   InvalidPattern = -2,
@@ -147,16 +153,28 @@ export enum RelayErrorCode {
   IncompatibleLayout = -6,
 }
 
+/** BullMQ's guide for an upgrade from version 5 to 6. This package does not use it. */
 export const LEGACY_REPEATABLE_JOBS_MIGRATION_URL =
   'https://docs.bullmq.io/guide/migrations/migrate-from-v5-to-v6';
+/** The oldest Redis that BullMQ's relay supports. This package does not use it. */
 export const RELAY_MINIMUM_REDIS_VERSION = '6.2.0';
+/** The version of the data that BullMQ's relay keeps in Redis. This package does not use it. */
 export const RELAY_LAYOUT_VERSION = '1';
+/** The milliseconds that BullMQ waits after a connection error. This package does not use it. */
 export const DELAY_TIME_5 = 5000;
+/** The milliseconds of a short pause in BullMQ's worker. This package does not use it. */
 export const DELAY_TIME_1 = 100;
+/** Ends the Redis client name of BullMQ's `QueueEvents`. This package does not use it. */
 export const QUEUE_EVENT_SUFFIX = ':qe';
+/** The oldest PostgreSQL that BullMQ supports. This package does not use it. */
 export const MINIMUM_POSTGRES_VERSION = 13;
+/** The oldest PostgreSQL that BullMQ accepts without a warning. This package does not use it. */
 export const RECOMMENDED_POSTGRES_VERSION = 14;
+/** The version that BullMQ checks its PostgreSQL schema against. This package does not use it. */
 export const BULLMQ_MAJOR_VERSION = 6;
+/** The advisory lock of BullMQ's PostgreSQL migrations. This package does not use it. */
 export const MIGRATION_ADVISORY_LOCK_KEY = 1112886348;
+/** The PostgreSQL schema of BullMQ's tables. This package does not use it. */
 export const DEFAULT_SCHEMA = 'bullmq';
+/** The number of BullMQ's last PostgreSQL migration. This package does not use it. */
 export const LATEST_SCHEMA_VERSION = 13;

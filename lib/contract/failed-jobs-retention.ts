@@ -22,7 +22,7 @@ export type FailedJobsOption =
       >;
     };
 
-/** The option with its defaults. `Infinity` becomes a limit that is never reached and that every server can store. */
+/** The option `failedJobs` with its defaults. `Infinity` becomes a limit that is never reached and that every server can store. */
 export interface FailedJobsRetention {
   readonly maxAgeSeconds: number;
   readonly maxCount: number;

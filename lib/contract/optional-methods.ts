@@ -43,7 +43,9 @@ export function canListQueues(backend: QueueBackend): backend is ListingBackend 
  * continue. Declared by `capabilities.pause`. `count()` reports the pause.
  */
 export interface PausingBackend extends QueueBackend {
+  /** Stops the delivery of the jobs of a queue, for all workers. */
   pauseQueue(queue: string): Promise<void>;
+  /** Ends the pause of a queue. */
   resumeQueue(queue: string): Promise<void>;
   /**
    * Returns `paused` of `count()`, for a backend that is slow to count a long queue.
@@ -136,7 +138,9 @@ export interface JobReschedule {
 
 /** A backend whose jobs can be listed and changed one by one. Declared by `capabilities.browse`. */
 export interface BrowsingBackend extends QueueBackend {
+  /** Returns one page of the jobs of a queue, without reserving them. */
   listJobs(query: BrowseQuery): Promise<BrowsePage>;
+  /** Returns a waiting or reserved job, or null if it is not found. */
   findJob(queue: string, id: string, search?: JobSearch): Promise<StoredJob | null>;
   /**
    * Removes a ready or delayed job and frees its unique key. Returns false if there is no such job. Like `clear()`, it
@@ -196,6 +200,7 @@ export interface SchemaState {
 
 /** A backend that can create its tables. This is not a capability, because only tools use it. */
 export interface MigratingBackend extends QueueBackend {
+  /** Reads the version of the tables, and changes nothing. */
   schemaState(): Promise<SchemaState>;
   /** Creates or upgrades the tables. It may be called again, and by several processes at once. */
   migrate(): Promise<number>;
@@ -308,9 +313,11 @@ export const MAX_FAILED_SCAN = 1_000;
  * most `MAX_FAILED_SCAN`, and there are no cursors. Otherwise an id is enough, and `queue` is ignored.
  */
 export interface FailedJobsBackend extends QueueBackend {
+  /** Returns one page of the failed jobs. */
   listFailed(query: FailedJobsQuery): Promise<FailedJobsPage>;
   /** Names each queue that has failed jobs once, and possibly other queues. A summary then reads each queue separately. */
   failedQueues?(): Promise<readonly string[]>;
+  /** Returns a failed job, or null if it is not found. */
   findFailed(id: string, queue?: string): Promise<StoredFailedJob | null>;
   /**
    * Requeues a failed job, and resets its attempts, deferrals and grace rounds. Its serial keeps counting. With `serial`, a job

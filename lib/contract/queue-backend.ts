@@ -113,6 +113,7 @@ export interface QueueBackend {
   /** Settles or extends deliveries and returns one outcome per settlement, in order. */
   settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]>;
 
+  /** Counts the jobs of a queue by state. */
   count(queue: string): Promise<QueueCounts>;
 
   /** Closes the connections that the backend opened. Reservations are left alone. It may be called more than once. */

@@ -44,6 +44,7 @@ export class QueuedJob {
     this.lost = fields.lost ?? null;
   }
 
+  /** The id that the push returned. It is the same in every delivery. */
   get id(): string {
     return this.body.id;
   }
@@ -53,6 +54,7 @@ export class QueuedJob {
     return this.body.class;
   }
 
+  /** The serialized arguments by name. Sensitive ones are not redacted. */
   get args(): { readonly [name: string]: WireValue } {
     return this.body.args;
   }
@@ -62,14 +64,17 @@ export class QueuedJob {
     return this.header.attempts + 1;
   }
 
+  /** The max attempts that the push or the job set, or null if the worker's default applies. */
   get maxAttempts(): number | null {
     return this.body.maxAttempts;
   }
 
+  /** The priority of the push. A higher one is delivered first. */
   get priority(): number {
     return this.header.priority;
   }
 
+  /** How many times the job was deferred. A deferral spends no attempt. */
   get deferrals(): number {
     return this.header.deferrals;
   }
@@ -79,6 +84,7 @@ export class QueuedJob {
     return new Date(this.body.pushedAt);
   }
 
+  /** The strings that were stored with the job at its push, such as a tenant or a trace context. */
   get metadata(): { readonly [key: string]: string } {
     return this.body.metadata;
   }

@@ -1,7 +1,7 @@
 import type { WireValue } from './envelope.js';
 import { QueueException } from './exceptions.js';
 
-/** `signal` is a step of `waitFor()`. An `undo` has the name of the step that it undoes. */
+/** The kind of a step. `signal` is a step of `waitFor()`. An `undo` has the name of the step that it undoes. */
 export type StepType = 'run' | 'sleep' | 'signal' | 'job' | 'undo';
 
 /** One step of a job, for display. Sensitive arguments are redacted. */

@@ -95,9 +95,11 @@ export type StopObserving = () => void;
  * @publicApi
  */
 export interface QueueTelemetry {
+  /** Starts the span of a push, before its job is stored. */
   startPush?(push: PushDescription): PushSpan;
   /** Starts one span for a bulk push. Without this hook, `startPush` is called for each job. */
   startPushMany?(pushes: readonly PushDescription[]): PushSpan;
+  /** Starts the span of a delivery, before its handler runs. */
   startJob?(job: QueuedJob, connection: string): JobSpan;
   /** Called in the context of the job's span. A step that is replayed has no span. */
   startStep?(job: QueuedJob, step: StepDescription): StepSpan;

@@ -75,6 +75,7 @@ function isGuard(guard: unknown): boolean {
  */
 @Module({})
 export class QueueDashboardModule {
+  /** Mounts the dashboard at `path`, which defaults to `queues`. */
   static register<Request = unknown>({
     path,
     guards,

@@ -14,6 +14,7 @@ import type { Backoff, SharedJobSettings } from './job-options.js';
 
 /** An instance of a job class that has its own `handle()`. */
 export interface JobInstance {
+  /** Does the work of the job. Nest injects its parameters. */
   handle(...dependencies: any[]): unknown;
 }
 

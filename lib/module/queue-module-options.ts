@@ -64,6 +64,7 @@ export type ExactConnections<Names extends readonly string[], Given> = Given & {
  * @publicApi
  */
 export interface QueueConnectionsFactory<Name extends string = string> {
+  /** Returns the backends of the connections. It is called while the application starts. */
   createQueueConnections():
     Promise<Readonly<Record<Name, BackendFactory>>> | Readonly<Record<Name, BackendFactory>>;
 }

@@ -23,7 +23,11 @@ import type { Feature } from './feature.js';
 
 /** The result of reserving one item: a job, or the reason why the item could not be decoded. */
 export type ReserveResult = QueuedJob | MalformedJobSettledException | DecodingDefectException;
-/** @deprecated Use `ReserveResult`. */
+/**
+ * The result of reserving one item.
+ *
+ * @deprecated Use `ReserveResult`.
+ */
 export type ReserveAnswer = ReserveResult;
 
 export interface PollOptions extends ReserveOptions {

@@ -80,6 +80,8 @@ export interface WorkerDependencies {
 }
 
 /**
+ * Why a worker ended, as the exit code of its process.
+ *
  * - 0: the worker was stopped, or reached a limit.
  * - 1: the stop was forced, or timed-out handlers hold all slots.
  * - 64: the configuration or the database schema must be fixed.

@@ -55,6 +55,7 @@ export interface FailureSummary {
 export interface BulkOptions {
   /** Only counts the jobs. */
   readonly dryRun?: boolean | undefined;
+  /** Called after every few jobs. `total` is the number of selected jobs. */
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
   /** Stops after the changes in flight. */
   readonly signal?: AbortSignal | undefined;

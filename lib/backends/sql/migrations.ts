@@ -89,7 +89,7 @@ interface MigrationLike {
   addSql(sql: string): void;
 }
 
-/** The class `Migration` of @mikro-orm/migrations 6 or 7. */
+/** The class `Migration` of `@mikro-orm/migrations` 6 or 7. */
 export type MigrationBase = abstract new (...values: never[]) => MigrationLike;
 
 /**
@@ -104,7 +104,7 @@ export interface QueueMigration<Base extends MigrationBase> {
 
 /**
  * Returns the queue's migrations for MikroORM's migrator: `migrationsList: [...own, ...kinetisQueueMigrations('sqlite',
- * Migration)]`, with `Migration` from @mikro-orm/migrations. They change nothing if the tables exist already.
+ * Migration)]`, with `Migration` from `@mikro-orm/migrations`. They change nothing if the tables exist already.
  *
  * MikroORM's schema diff drops tables that have no entity, so list them in `schemaGenerator.skipTables`.
  *

@@ -58,7 +58,7 @@ const ENDPOINT = must(
   { secret: true },
 );
 
-/** The SDK's own type would make the declaration files import @smithy/types, which pnpm hides from this package. */
+/** The SDK's own type would make the declaration files import `@smithy/types`, which pnpm hides from this package. */
 const CREDENTIALS = must(
   'a credentials object or a credential provider of the SDK',
   v.custom<object>((value) => Object(value) === value),

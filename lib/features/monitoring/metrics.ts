@@ -22,7 +22,7 @@ export interface OutcomeCounts {
   cancelled: number;
 }
 
-/** In milliseconds, and accurate to about 12 %. */
+/** Percentiles of a duration, in milliseconds. They are accurate to about 12 %. */
 export interface Percentiles {
   readonly p50: number;
   readonly p95: number;

@@ -13,6 +13,7 @@ import { copyWireValue, InvalidValue, toWireValue } from './wire-value.js';
 export interface ArgCodec<T> {
   /** Must return null, a boolean, a finite number, a string, or arrays and plain objects of those. */
   encode(value: T): WireValue;
+  /** Rebuilds the argument from the value that `encode()` returned. */
   decode(value: WireValue): T;
 }
 

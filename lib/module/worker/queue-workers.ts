@@ -17,6 +17,7 @@ const NOT_INHERITED = ['connection', 'queues', 'concurrency', 'concurrencyPerQue
 export class QueueWorkers {
   readonly #group: WorkerGroup;
 
+  /** @internal */
   constructor(group: WorkerGroup) {
     this.#group = group;
   }

@@ -37,6 +37,7 @@ export interface RunningWorker {
   unwatch(queue: string): Promise<void>;
   /** Stops this worker from starting jobs. It does not wait for the running ones, and other workers continue. */
   pause(): Promise<void>;
+  /** Lets this worker start jobs again after `pause()`. */
   resume(): Promise<void>;
   /** Ends the worker as a graceful shutdown does. It waits for the running jobs, so a handler must not await it. */
   stop(): Promise<void>;

@@ -91,6 +91,7 @@ export interface ConformanceHarness {
    * `keepsOrder` or `exactCounts`. Passing cases spend this time in full, unlike `waitMs`. Defaults to `waitMs`.
    */
   readonly quietMs?: number;
+  /** Opens the backend for one case. */
   open(options: OpenOptions): Promise<OpenedStore>;
 }
 
