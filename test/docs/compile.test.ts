@@ -1,6 +1,7 @@
 import { relative, resolve } from 'node:path';
 import ts from 'typescript';
-import { expect, test } from 'vitest';
+import { beforeAll, expect, test } from 'vitest';
+import manifest from '../../package.json' with { type: 'json' };
 import { codeBlocks, pages } from './pages.js';
 
 const EXTENSIONS: Readonly<Record<string, string>> = {
@@ -13,6 +14,10 @@ const EXTENSIONS: Readonly<Record<string, string>> = {
 
 /** Its settings would apply to every other example. The build of the sample compiles it. */
 const QUEUE_TYPES = 'sample/queue-types.ts';
+
+const ENTRY_POINTS = Object.keys(manifest.exports)
+  .filter((path) => path !== './package.json')
+  .map((path) => resolve('lib', `${path === '.' ? 'index' : path}.ts`));
 
 /** The TypeScript files that pages show, and the unmarked blocks, each as a module named after its page and line. */
 function examples(): { files: string[]; inline: Map<string, string> } {
@@ -48,13 +53,19 @@ function compilerOptions(): ts.CompilerOptions {
   };
 }
 
-test('every example compiles against the library', { timeout: 300_000 }, () => {
+let host: ts.CompilerHost;
+let program: ts.Program;
+
+beforeAll(() => {
   const { files, inline } = examples();
-  expect(files).not.toEqual([]);
   const options = compilerOptions();
-  const host = ts.createCompilerHost(options);
+  host = ts.createCompilerHost(options);
   host.readFile = (path) => inline.get(path) ?? ts.sys.readFile(path);
-  const program = ts.createProgram([...files, ...inline.keys()], options, host);
+  program = ts.createProgram([...files, ...inline.keys(), ...ENTRY_POINTS], options, host);
+}, 300_000);
+
+test('every example compiles against the library', { timeout: 300_000 }, () => {
+  expect(examples().files).not.toEqual([]);
   // The examples and the files they import. The library has its own type check.
   const checked = program
     .getSourceFiles()
@@ -67,4 +78,14 @@ test('every example compiles against the library', { timeout: 300_000 }, () => {
     ]),
   ];
   expect(ts.formatDiagnostics(errors, host)).toBe('');
+});
+
+test('every export has a doc comment that is more than a tag', { timeout: 300_000 }, () => {
+  const checker = program.getTypeChecker();
+  const undocumented = ENTRY_POINTS.flatMap((file) =>
+    checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(file)!)!),
+  )
+    .map((symbol) => (symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol))
+    .filter((symbol) => symbol.getDocumentationComment(checker).length === 0);
+  expect(undocumented.map(({ name }) => name)).toEqual([]);
 });
