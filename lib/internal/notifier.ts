@@ -86,10 +86,10 @@ export class NotificationThrottle {
   }
 
   /** Returns the topics that may be notified now. The caller must then send those notifications itself. */
-  claim(topics: Iterable<string>): ReadonlySet<string> {
-    const claimed = new Set([...topics].filter((topic) => !this.#intervals.has(topic)));
-    for (const topic of claimed) this.#begin(topic, this.#shortestMs);
-    return claimed;
+  admit(topics: Iterable<string>): ReadonlySet<string> {
+    const admitted = new Set([...topics].filter((topic) => !this.#intervals.has(topic)));
+    for (const topic of admitted) this.#begin(topic, this.#shortestMs);
+    return admitted;
   }
 
   /** Sends the notifications that were held back, and waits for all that are in flight. */

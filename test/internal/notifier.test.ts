@@ -64,10 +64,10 @@ describe('hints of new work', () => {
   });
 
   it('are left to a caller who sends his own, but not within the interval of the last', async () => {
-    expect(pace.claim(['mail', 'news'])).toEqual(new Set(['mail', 'news']));
-    expect(pace.claim(['mail', 'other'])).toEqual(new Set(['other']));
+    expect(pace.admit(['mail', 'news'])).toEqual(new Set(['mail', 'news']));
+    expect(pace.admit(['mail', 'other'])).toEqual(new Set(['other']));
     await vi.advanceTimersByTimeAsync(2);
-    expect(pace.claim(['mail'])).toEqual(new Set(['mail']));
+    expect(pace.admit(['mail'])).toEqual(new Set(['mail']));
     expect(sent).toEqual([]);
   });
 

@@ -91,7 +91,7 @@ export class Commits {
       send: async (changes, batch) => {
         const { local, remote, channel } = this.#notifications;
         const isSoon = changes.some(({ store }) => store?.some((job) => this.#notifications.isDueSoon(job)));
-        const notification = isSoon && remote.claim([queue]).has(queue) ? `${channel} ${queue}` : '';
+        const notification = isSoon && remote.admit([queue]).has(queue) ? `${channel} ${queue}` : '';
         const keys = queue === '' ? [] : [queueKey(this.#keyspace.prefix, queue, 'pending')];
         await this.#run(STATE_SCRIPTS.commit, keys, batch, notification);
         if (isSoon) local.notify(queue);

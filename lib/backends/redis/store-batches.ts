@@ -91,7 +91,7 @@ export class StoreBatches {
   async #send(queue: string, jobs: Jobs, whenFull: boolean): Promise<Outcomes> {
     const { local, remote, channel } = this.#notifications;
     const isSoon = jobs.some((job) => this.#notifications.isDueSoon(job));
-    const scriptNotifies = isSoon && remote.claim([queue]).has(queue);
+    const scriptNotifies = isSoon && remote.admit([queue]).has(queue);
     const head: Argument[] = [scriptNotifies ? channel : '', queue];
     try {
       const plain = whenFull ? null : plainArgumentsOf(jobs);

@@ -132,8 +132,8 @@ export class Notifications {
   }
 
   /** Returns the queues that the caller must notify itself, in the transaction that stores their jobs. */
-  claim(queues: Iterable<string>): ReadonlySet<string> {
-    return this.#throttle.claim(this.#isEnabled ? queues : []);
+  admit(queues: Iterable<string>): ReadonlySet<string> {
+    return this.#throttle.admit(this.#isEnabled ? queues : []);
   }
 
   /** Sends the notifications that were held back, and stops listening. */

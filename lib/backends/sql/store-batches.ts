@@ -33,14 +33,14 @@ export class StoreBatches {
         // flat() is many times slower.
         const jobs = ([] as NewJob[]).concat(...pushes);
         const queues = readyQueuesOf(jobs);
-        const claimed = notifications.claim(queues);
+        const admitted = notifications.admit(queues);
         // Many pushes may be blocked, and each wait would delay the search for those that are not.
-        const options = wasBlocked ? { notify: claimed, lockWaitMs: 1 } : { notify: claimed };
+        const options = wasBlocked ? { notify: admitted, lockWaitMs: 1 } : { notify: admitted };
         const stored = await client.sessionUnlessBlocked(
           (session, dialect) => dialect.insert(session, jobs, options),
           { acquireTimeoutMs: timeoutMs },
         );
-        for (const queue of queues) if (!claimed.has(queue)) notifications.publish(queue);
+        for (const queue of queues) if (!admitted.has(queue)) notifications.publish(queue);
         let next = 0;
         return pushes.map((push) => stored.slice(next, (next += push.length)));
       },
