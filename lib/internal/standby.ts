@@ -3,33 +3,33 @@ import { randomText } from './random.js';
 /** A worker on standby delays a notification by a random time in this range, so that one of them reacts first. */
 const DELAY = { shortestMs: 5, longestMs: 30 };
 
-/** No topic begins with this, so older versions ignore a claim. */
-const CLAIM = '@';
+/** No topic begins with this, so older versions ignore an announcement. */
+const ANNOUNCEMENT = '@';
 
 /**
- * Keeps a notification from making every idle worker poll (ADR 0050). A worker that empties a notified queue publishes a
- * claim on the same channel. The last worker that claimed a queue reacts to its notifications at once. The others are on
- * standby: they react after a short delay, unless a claim shows by then that the queue is empty.
+ * Keeps a notification from making every idle worker poll (ADR 0050). A worker that empties a notified queue publishes an
+ * announcement on the same channel. The last worker that announced a queue reacts to its notifications at once. The others are on
+ * standby: they react after a short delay, unless an announcement shows by then that the queue is empty.
  */
 export class Standby {
-  readonly #id = `${CLAIM}${randomText(6, 'base64url')}`;
+  readonly #id = `${ANNOUNCEMENT}${randomText(6, 'base64url')}`;
   readonly #notify: (topic: string) => void;
   readonly #delay: typeof DELAY;
-  /** The topics that were notified after their last claim. */
-  readonly #unclaimed = new Set<string>();
-  /** The topics that another worker claimed last, each with the timer of a delayed notification if there is one. */
+  /** The topics that were notified after their last announcement. */
+  readonly #unannounced = new Set<string>();
+  /** The topics that another worker announced last, each with the timer of a delayed notification if there is one. */
   readonly #onStandby = new Map<string, NodeJS.Timeout | undefined>();
 
-  /** The shortest delay must leave time for another worker's poll and claim. */
+  /** The shortest delay must leave time for another worker's poll and announcement. */
   constructor(notify: (topic: string) => void, delay = DELAY) {
     this.#notify = notify;
     this.#delay = delay;
   }
 
-  /** Call with each message of the channel, in order. A message is a topic or a claim. */
+  /** Call with each message of the channel, in order. A message is a topic or an announcement. */
   receive(message: string): void {
-    if (message.startsWith(CLAIM)) return this.#receiveClaim(message);
-    this.#unclaimed.add(message);
+    if (message.startsWith(ANNOUNCEMENT)) return this.#receiveAnnouncement(message);
+    this.#unannounced.add(message);
     if (!this.#onStandby.has(message)) return this.#notify(message);
     if (this.#onStandby.get(message) !== undefined) return;
     const { shortestMs, longestMs } = this.#delay;
@@ -42,8 +42,8 @@ export class Standby {
   }
 
   /** Returns the message to publish atomically with a poll that leaves the topics empty, or null if none is needed. */
-  claimOf(topics: readonly string[]): string | null {
-    const notified = topics.filter((topic) => this.#unclaimed.has(topic));
+  announcementOf(topics: readonly string[]): string | null {
+    const notified = topics.filter((topic) => this.#unannounced.has(topic));
     return notified.length === 0 ? null : `${this.#id} ${notified.join(' ')}`;
   }
 
@@ -51,10 +51,10 @@ export class Standby {
     for (const timer of this.#onStandby.values()) clearTimeout(timer);
   }
 
-  #receiveClaim(message: string): void {
+  #receiveAnnouncement(message: string): void {
     const [id, ...topics] = message.split(' ');
     for (const topic of topics) {
-      this.#unclaimed.delete(topic);
+      this.#unannounced.delete(topic);
       clearTimeout(this.#onStandby.get(topic));
       if (id === this.#id) this.#onStandby.delete(topic);
       else this.#onStandby.set(topic, undefined);

@@ -6,11 +6,11 @@ function channelOfWorkers() {
   const woken: number[] = [];
   const workers = Array.from({ length: 20 }, (_, index) => new Standby(() => woken.push(index)));
   const publish = (message: string): void => workers.forEach((worker) => worker.receive(message));
-  const claim = (index: number): void => publish(String(workers[index]?.claimOf(['mail'])));
+  const announce = (index: number): void => publish(String(workers[index]?.announcementOf(['mail'])));
   publish('mail');
   expect(woken.splice(0)).toHaveLength(20);
-  claim(7);
-  return { woken, workers, publish, claim };
+  announce(7);
+  return { woken, workers, publish, announce };
 }
 
 describe('workers on standby', () => {
@@ -19,18 +19,18 @@ describe('workers on standby', () => {
     onTestFinished(() => void vi.useRealTimers());
   });
 
-  it('leave each job to the last claimant, which is woken at once', () => {
-    const { woken, publish, claim } = channelOfWorkers();
+  it('leave each job to the last announcer, which is woken at once', () => {
+    const { woken, publish, announce } = channelOfWorkers();
     for (let job = 0; job < 3; job += 1) {
       publish('mail');
       expect(woken.splice(0)).toEqual([7]);
-      claim(7);
+      announce(7);
       vi.runAllTimers();
     }
     expect(woken).toEqual([]);
   });
 
-  it('are all woken within 30 ms if no claim follows, however many notifications do', () => {
+  it('are all woken within 30 ms if no announcement follows, however many notifications do', () => {
     const { woken, publish } = channelOfWorkers();
     for (let ms = 0; ms < 30; ms += 1) {
       publish('mail');
@@ -40,17 +40,17 @@ describe('workers on standby', () => {
   });
 
   it('follow the worker that takes over', () => {
-    const { woken, publish, claim } = channelOfWorkers();
+    const { woken, publish, announce } = channelOfWorkers();
     publish('mail');
-    claim(3);
+    announce(3);
     vi.runAllTimers();
     publish('mail');
     expect(woken).toEqual([7, 3]);
   });
 
-  it('react at once to another queue, and claim only queues that were notified', () => {
+  it('react at once to another queue, and announce only queues that were notified', () => {
     const { woken, workers, publish } = channelOfWorkers();
-    expect(workers[7]?.claimOf(['mail'])).toBeNull();
+    expect(workers[7]?.announcementOf(['mail'])).toBeNull();
     publish('other');
     expect(woken).toHaveLength(20);
   });

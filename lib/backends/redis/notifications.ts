@@ -37,10 +37,10 @@ export class Notifications {
     return delaySeconds * 1_000 < this.pollMs;
   }
 
-  /** Returns the argument that scripts/parts/claim.lua reads, which is empty unless one of the queues was notified. */
-  claimOf(queues: readonly string[]): string {
-    const claim = this.#standby.claimOf(queues);
-    return claim === null ? '' : `${this.pollMs} ${this.channel} ${claim}`;
+  /** Returns the argument that scripts/parts/announcement.lua reads, which is empty unless one of the queues was notified. */
+  announcementOf(queues: readonly string[]): string {
+    const announcement = this.#standby.announcementOf(queues);
+    return announcement === null ? '' : `${this.pollMs} ${this.channel} ${announcement}`;
   }
 
   /** Ends every wait, stops listening, and sends the notifications that were held back. */

@@ -181,7 +181,10 @@ export class Reserves {
     const limits = this.#limitsAsJson(queue);
     const isLimited = limits !== '' || this.#limited.has(queue) || requestsOf(acks).some(isGrouped);
     const hint = this.#lastFull === queue ? 'backlog' : '';
-    const args = this.#argumentsOf(limit, isLimited ? limits : this.#notifications.claimOf([queue]) || hint);
+    const args = this.#argumentsOf(
+      limit,
+      isLimited ? limits : this.#notifications.announcementOf([queue]) || hint,
+    );
     if (isLimited) {
       const refunds = Object.fromEntries(this.#refunds.get(queue) ?? []);
       args.push(
@@ -230,7 +233,7 @@ export class Reserves {
     items: ClaimedItem[],
     claim?: ReserveClaim,
   ): Promise<number> {
-    const args = this.#argumentsOf(limit, this.#notifications.claimOf(queues));
+    const args = this.#argumentsOf(limit, this.#notifications.announcementOf(queues));
     args.push(this.#limitsByIndex(queues));
     const carried: { readonly queue: string; readonly acks: Acks }[] = [];
     queues.forEach((queue, index) => {

@@ -20,13 +20,13 @@ const POLLS_AFTER_WORK = {
   postgresql: null,
 };
 
-/** A claim follows a probe and a reserve, whose commit waits for the disk. */
+/** An announcement follows a probe and a reserve, whose commit waits for the disk. */
 const STANDBY_DELAY = { shortestMs: 25, longestMs: 100 };
 
 const STREAM = { gapMs: 0.5, afterMs: 20 };
 
 /** So many queue names fit into the 8,000 bytes of a notification. */
-const MAX_CLAIMED_QUEUES = 90;
+const MAX_ANNOUNCED_QUEUES = 90;
 
 /** How long `close()` waits for the last notifications to be sent. */
 const CLOSE_TIMEOUT_MS = 1_000;
@@ -51,11 +51,11 @@ export class Notifications {
   readonly #warn: (message: string) => void;
   readonly #idlePollSeconds: number | undefined;
   readonly #standby = new Standby((queue) => this.local.notify(queue), STANDBY_DELAY);
-  /** The number of messages received so far, and what it was after the last notification of each unclaimed queue. */
+  /** The number of messages received so far, and what it was after the last notification of each unannounced queue. */
   #received = 0;
   readonly #notifiedAt = new Map<string, number>();
-  /** The last claim of this worker until it comes back, and the value of `#received` before its poll. */
-  #claim: { readonly text: string; readonly since: number } | undefined;
+  /** The last announcement of this worker until it comes back, and the value of `#received` before its poll. */
+  #announcement: { readonly text: string; readonly since: number } | undefined;
   /** When a poll last found a job in each queue. */
   readonly #foundAt = new Map<string, number>();
   #pushedAt = -Infinity;
@@ -97,14 +97,14 @@ export class Notifications {
     this.local.beforePoll(queues);
     const since = this.#received;
     return () => {
-      if (this.#claim !== undefined) return;
+      if (this.#announcement !== undefined) return;
       const covered = queues
         .filter((queue) => (this.#notifiedAt.get(queue) ?? Infinity) <= since)
-        .slice(0, MAX_CLAIMED_QUEUES);
-      const text = this.#standby.claimOf(covered);
+        .slice(0, MAX_ANNOUNCED_QUEUES);
+      const text = this.#standby.announcementOf(covered);
       if (text === null) return;
-      this.#claim = { text, since };
-      this.#send(text).catch(() => (this.#claim = undefined));
+      this.#announcement = { text, since };
+      this.#send(text).catch(() => (this.#announcement = undefined));
     };
   }
 
@@ -143,19 +143,20 @@ export class Notifications {
     this.#standby.close();
   }
 
-  /** A message is a queue's name or a claim. Null means that messages may have been missed. */
+  /** A message is a queue's name or an announcement. Null means that messages may have been missed. */
   #receive(message: string | null): void {
-    const claim = this.#claim;
-    if (message === null || message === claim?.text) this.#claim = undefined;
+    const announcement = this.#announcement;
+    if (message === null || message === announcement?.text) this.#announcement = undefined;
     if (message === null) return this.local.notifyAll();
     this.#received += 1;
-    const claimed = message.split(' ').slice(1);
-    if (claimed.length === 0) this.#notifiedAt.set(message, this.#received);
+    const announced = message.split(' ').slice(1);
+    if (announced.length === 0) this.#notifiedAt.set(message, this.#received);
     this.#standby.receive(message);
-    for (const queue of claimed) {
-      // This worker's claim has made the others drop a notification that came after its poll, so that is sent again.
-      if (message === claim?.text && (this.#notifiedAt.get(queue) ?? 0) > claim.since) this.notify(queue);
-      if (this.#claim === undefined) this.#notifiedAt.delete(queue);
+    for (const queue of announced) {
+      // This worker's announcement has made the others drop a notification that came after its poll, so that is sent again.
+      if (message === announcement?.text && (this.#notifiedAt.get(queue) ?? 0) > announcement.since)
+        this.notify(queue);
+      if (this.#announcement === undefined) this.#notifiedAt.delete(queue);
     }
   }
 

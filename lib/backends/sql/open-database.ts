@@ -24,7 +24,7 @@ import type { SqlExecutor } from './executor/sql-executor.js';
 import { openSqliteFile, watchSqlite } from './executor/sqlite.executor.js';
 import type { SqlSettings } from './sql.options.js';
 
-/** Called with the queue that has new jobs, with a worker's claim, or with null when any queue may have jobs. */
+/** Called with the queue that has new jobs, with a worker's announcement, or with null when any queue may have jobs. */
 type OnWork = (message: string | null) => void;
 
 export interface SqlDatabase {

@@ -192,13 +192,13 @@ export class SqlBackend
     options?: ClaimingOptions,
   ): Promise<ReservedItem[]> {
     if (queues.length === 0 || limit < 1) return [];
-    const claimEmpty = this.#notifications.beforePoll(queues);
+    const announceEmpty = this.#notifications.beforePoll(queues);
     const request = { queues, limit, token: randomText(16, 'hex'), leaseSeconds: this.leaseSeconds };
     const plain = (part: ReserveRequest) => this.#commits.reserve(part, options?.claim);
     const settled = (): Promise<void> => this.#settlements.applied();
     const rows = await this.#groups.reserve({ ...options, ...request }, plain, settled);
     // With limits or groups, each worker must poll to learn when to wake.
-    if (rows.length < limit && !this.#groups.isInUse) claimEmpty();
+    if (rows.length < limit && !this.#groups.isInUse) announceEmpty();
     const items = rows.map((row) => reservedItemOf(row, request.token, this.leaseSeconds));
     for (const item of items) this.#client.noteLease(item.leaseSeconds);
     if (items[0] !== undefined) this.#notifications.foundWork(items[0].queue);

@@ -147,18 +147,18 @@ describe.runIf(isTested('redis')).each([[['mail']], [['other', 'mail']]])('idle 
     return { pusher, workers, wait, messages };
   }
 
-  it('pick up the next job although the worker that claimed the queue has died', async () => {
+  it('pick up the next job although the worker that announced the queue has died', async () => {
     const { pusher, workers, wait, messages } = await idleWorkers();
-    const [claimant, other] = workers;
-    expect(await claimant.reserve(queues, 5)).toHaveLength(1);
-    await waitFor('the claim', () => messages.length === 2);
-    await claimant.close();
+    const [announcer, other] = workers;
+    expect(await announcer.reserve(queues, 5)).toHaveLength(1);
+    await waitFor('the announcement', () => messages.length === 2);
+    await announcer.close();
     await other.reserve(queues, 5);
     await Promise.all([wait(other), pusher.store([newJob()])]);
     expect(await other.reserve(queues, 5)).toHaveLength(1);
   });
 
-  it('get no claim from a worker that may have left a job behind, or knows of one that is due soon', async () => {
+  it('get no announcement from a worker that may have left a job behind, or knows of one that is due soon', async () => {
     const { pusher, workers, messages } = await idleWorkers();
     expect(await workers[0].reserve(queues, 1)).toHaveLength(1);
     await pusher.store([newJob({ delaySeconds: 60 })]);

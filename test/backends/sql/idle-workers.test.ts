@@ -61,9 +61,9 @@ describe('idle workers on PostgreSQL', () => {
   it.each(['before', 'after'])('do not miss a job that is pushed just %s its poll ends', async (when) => {
     const { active, send, standbyWoke } = await twoWorkers();
     send('mail');
-    const claimEmpty = active.beforePoll(QUEUES);
+    const announceEmpty = active.beforePoll(QUEUES);
     if (when === 'before') send('mail');
-    claimEmpty();
+    announceEmpty();
     if (when === 'after') send('mail');
     await vi.advanceTimersByTimeAsync(TAKEOVER_MS);
     expect(standbyWoke).toHaveBeenCalled();

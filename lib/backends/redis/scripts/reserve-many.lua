@@ -1,12 +1,12 @@
 -- Acknowledges deliveries of several queues, and then leases jobs from the queues in order. It cannot run on a cluster.
 -- KEYS: pending
 -- There is one such key for each queue. A queue is named by the index of its key.
--- ARGV: limit, default lease in ms, token of this reserve, a claim (or empty), a JSON object that has the limits of queues
+-- ARGV: limit, default lease in ms, token of this reserve, an announcement (or empty), a JSON object that has the limits of queues
 -- as JSON strings by index (or empty). Then for each queue with acknowledgements: its index, their number, and the tokens.
 -- Result: ms to wait as in reserve.lua. The index of the queue at which an error stopped the reserve (or 0). A list for each
 -- queue with acknowledgements, which has 1 or 0 for each, and is empty after an error. A list for each queue with jobs,
 -- which has its index and three values for each job. The indexes of the served queues that have an override.
--- @include packed, queue-keys, now, member, locate, ready, delivery, lease, claim, when-full
+-- @include packed, queue-keys, now, member, locate, ready, delivery, lease, announcement, when-full
 select_queue(1)
 run_when_full()
 local left = tonumber(ARGV[1])
@@ -87,5 +87,5 @@ for index = 1, #KEYS do
   if not pcall(serve, index, leased) then return { '-1', index, acknowledged, leased, overridden } end
   if left < 1 then break end
 end
-if ARGV[4] ~= '' and left > 0 then publish_claim(due_at) end
+if ARGV[4] ~= '' and left > 0 then publish_announcement(due_at) end
 return { wait_until(wakes_at), 0, acknowledged, leased, overridden }
