@@ -27,7 +27,7 @@ const REMEMBERED_MESSAGES = 10_000;
 
 /** One delivery: a message and the channel that received it. */
 export class RabbitMqReceipt {
-  #isClaimed = false;
+  #isLocked = false;
   #cancelRequeue: (() => void) | undefined;
 
   constructor(
@@ -40,19 +40,19 @@ export class RabbitMqReceipt {
    * Call before sending anything for the delivery. Returns false if it has ended or is being settled. A tag that is settled
    * twice makes the broker close the channel, with all its deliveries.
    */
-  claim(): boolean {
-    if (this.#isClaimed || this.channel.closed) return false;
-    this.#isClaimed = true;
+  lock(): boolean {
+    if (this.#isLocked || this.channel.closed) return false;
+    this.#isLocked = true;
     this.#cancelRequeue?.();
     return true;
   }
 
   /** Allows another settlement after one that changed nothing. */
-  unclaim(): void {
-    this.#isClaimed = false;
+  unlock(): void {
+    this.#isLocked = false;
   }
 
-  /** Requeues the delivery later, unless it is claimed again or lost before then. */
+  /** Requeues the delivery later, unless it is locked again or lost before then. */
   requeueAfter(delayMs: number): void {
     const { lost } = this.channel;
     if (lost.aborted) return;
@@ -62,7 +62,7 @@ export class RabbitMqReceipt {
     };
     const timer = setTimeout(() => {
       cancel();
-      this.#isClaimed = true;
+      this.#isLocked = true;
       this.channel.requeue(this.message);
     }, delayMs);
     lost.addEventListener('abort', cancel);
@@ -92,7 +92,7 @@ export class Settler {
 
   async settle(settlement: Settlement): Promise<SettleOutcome> {
     const receipt = asRabbitMqReceipt(settlement.receipt);
-    if (!receipt.claim()) return STALE;
+    if (!receipt.lock()) return STALE;
     const replacements = replacementsOf(this.#publishing.settings, receipt, settlement);
     if (replacements.length > 0) return this.#replace(settlement, receipt, replacements);
     return (await receipt.channel.ack(receipt.message)) ? APPLIED : STALE;
@@ -136,7 +136,7 @@ export class Settler {
     if (isUnchanged && isPlainRequeue(settlement))
       return receipt.channel.requeue(receipt.message) ? APPLIED : STALE;
     if (isUnchanged && !(cause instanceof UnserializableJobException)) {
-      receipt.unclaim();
+      receipt.unlock();
       receipt.requeueAfter(ABANDONED_AFTER_MS);
       return { status: 'refused', error: new ServerRefused(cause.message, { cause }) };
     }

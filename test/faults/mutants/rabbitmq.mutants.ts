@@ -88,8 +88,8 @@ export const rabbitMqMutants: SourceMutants = {
       code('delivery-channel', 'if (this.closed || !this.#unsettled.delete(', 'if (!this.#unsettled.delete('),
       code(
         'settle',
-        'if (this.#isClaimed || this.channel.closed) return false;',
-        'if (this.#isClaimed) return false;',
+        'if (this.#isLocked || this.channel.closed) return false;',
+        'if (this.#isLocked) return false;',
       ),
     ],
     caughtBy: caughtBy('lost: ack after its channel was closed is stale and reaches nobody'),
