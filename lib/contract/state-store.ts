@@ -140,7 +140,7 @@ export interface StateStore {
   claimDue(kind: string, options: { readonly limit: number; readonly leaseMs: number }): Promise<DueRecords>;
   /**
    * Returns up to `limit` of the records that `claimDue()` would lease, and changes nothing. Without this method, they are
-   * claimed with a lease of no length.
+   * read with a lease of no length.
    */
   readDue?(kind: string, limit: number): Promise<StateSnapshot<StateRecord>>;
   /**

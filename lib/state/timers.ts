@@ -15,10 +15,10 @@ export const CLOCK_TOLERANCE_MS = 60_000;
 
 /** The wait before the poll that follows a change in this process, so that many changes share one. */
 const CHANGE_MS = 50;
-const CLAIM_LIMIT = 100;
+const LEASE_LIMIT = 100;
 /** The most due timers that one process handles at a time. */
 const MAX_RUNNING = 500;
-/** The wait after a poll that could not claim a due timer, such as a locked row. */
+/** The wait after a poll that could not lease a due timer, such as a locked row. */
 const BUSY_MS = 100;
 
 /** Returns the start of the names of a feature's timers. */
@@ -102,7 +102,7 @@ export class Timers {
     const client = this.#client();
     const watched = [...this.watched].filter(([name]) => !this.#runningWatched.has(name));
     const [{ now, records, nextDueAt }, ...views] = await Promise.all([
-      this.#claim(client),
+      this.#lease(client),
       ...watched.map(([name]) => client.read(this.kind, name)),
     ]);
     if (signal?.aborted) return { now, nextDueAt: Infinity, started: [] };
@@ -135,8 +135,8 @@ export class Timers {
     return reported(name, this.#handlers.get(prefix)?.(name.slice(prefix.length), view, named), report);
   }
 
-  async #claim({ store }: StateClient): Promise<DueRecords> {
-    const limit = Math.min(CLAIM_LIMIT, MAX_RUNNING - this.#running);
+  async #lease({ store }: StateClient): Promise<DueRecords> {
+    const limit = Math.min(LEASE_LIMIT, MAX_RUNNING - this.#running);
     if (limit > 0) return store.claimDue(this.kind, { limit, leaseMs: TIMER_LEASE_MS });
     return { now: (await store.read(this.kind, [])).now, records: [], nextDueAt: 0 };
   }

@@ -309,16 +309,16 @@ export class Batches implements Feature {
     }
   }
 
-  async #handleDue(id: string, claimed: StateView, report: Report): Promise<void> {
+  async #handleDue(id: string, leased: StateView, report: Report): Promise<void> {
     const [batchId = '', journal] = id.split(':');
-    if (journal === undefined) return this.progress.handleDue(id, claimed, report);
+    if (journal === undefined) return this.progress.handleDue(id, leased, report);
     // The new version keeps a holder that is only slow from deleting the journal before this repair has pushed its jobs.
     let isTaken = false;
     const takeOver = (reports: readonly MemberReport[] | null, { record }: StateView) => {
-      isTaken = record?.version === claimed.record?.version;
+      isTaken = record?.version === leased.record?.version;
       return isTaken ? reports : undefined;
     };
-    const { value: reports, record } = await this.records.journals.update(id, takeOver, claimed);
+    const { value: reports, record } = await this.records.journals.update(id, takeOver, leased);
     if (!isTaken || reports === null || record === null) return;
     await this.#enqueue(batchId, {
       reports,

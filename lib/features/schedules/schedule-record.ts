@@ -240,7 +240,7 @@ export function shortError({ name, message }: ErrorSummary): ErrorSummary {
 }
 
 /**
- * Any worker claims a run-time schedule that is due. A schedule from code is due in the store only while it has pending
+ * Any worker leases a run-time schedule that is due. A schedule from code is due in the store only while it has pending
  * jobs, because only the workers that declare it can fire it.
  */
 async function storageOf(state: ScheduleState, name: string): Promise<Storage> {

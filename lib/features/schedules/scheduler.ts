@@ -45,7 +45,7 @@ const PENDING_POLL_MS = 20;
  * Fires the schedules of one connection. Every worker takes part, and conditional writes decide which of them fires.
  *
  * One commit moves a schedule past a due time and stores that time's job. Where that takes several requests, the job is
- * pending in between. After a crash, another worker claims the schedule and pushes the same job.
+ * pending in between. After a crash, another worker leases the schedule and pushes the same job.
  */
 export class Scheduler implements WorkerFeature {
   readonly records: Records<ScheduleState>;

@@ -47,7 +47,7 @@ class Records {
     return (await this.store.read(this.kind, names)).records.map((record) => record?.value ?? null);
   }
 
-  async claim(limit: number, leaseMs = HOUR_MS): Promise<string[]> {
+  async lease(limit: number, leaseMs = HOUR_MS): Promise<string[]> {
     return namesOf((await this.store.claimDue(this.kind, { limit, leaseMs })).records).toSorted();
   }
 
@@ -180,10 +180,10 @@ export const stateCases = [
     await records.create(['c'], () => ({ expires: { inMs: HOUR_MS }, due: PAST, listed }));
     expectSame(await records.values('a', 'c'), [null, 'c'], 'read()');
     expectSame(await records.listed('g'), ['c'], 'list()');
-    expectSame(await records.claim(5), ['c'], 'claimDue()');
+    expectSame(await records.lease(5), ['c'], 'claimDue()');
     await records.expectWrites([records.write('a', 'v1'), records.write('b', null)], ['conflict', 'applied']);
     expectSame(
-      [await records.listed('g'), await records.claim(5)],
+      [await records.listed('g'), await records.lease(5)],
       [['c'], []],
       'a record that was created again',
     );
@@ -205,30 +205,30 @@ export const stateCases = [
     await other.create(['other'], () => ({ due: PAST }));
     await records.create(numbered(5), () => ({ due: { inMs: 0 } }));
     await records.create(['later', 'never'], (index) => (index === 0 ? { due: { inMs: HOUR_MS } } : {}));
-    const first = await records.claim(3);
+    const first = await records.lease(3);
     expectSame(
-      [first.length, [...first, ...(await records.claim(9))].toSorted()],
+      [first.length, [...first, ...(await records.lease(9))].toSorted()],
       [3, numbered(5)],
       'claimDue()',
     );
-    expectSame(await records.claim(9), [], 'leased records');
+    expectSame(await records.lease(9), [], 'leased records');
   }),
   stateCase('readDue(), if the store has it, returns due records and leaves them due', async (records) => {
     const { store, kind } = records;
     if (store.readDue === undefined) return;
     await records.create(['leased'], () => ({ due: PAST }));
-    await records.claim(1);
+    await records.lease(1);
     await records.create(['expired', 'expired too'], () => ({ due: PAST, expires: PAST }));
     await records.create(numbered(5), () => ({ due: { inMs: 0 } }));
     await records.create(['later', 'never'], (index) => (index === 0 ? { due: { inMs: HOUR_MS } } : {}));
     expectSame((await store.readDue(kind, 2)).records.length, 2, 'readDue() with a limit');
     expectSame(namesOf((await store.readDue(kind, 9)).records).toSorted(), numbered(5), 'readDue()');
-    expectSame(await records.claim(9), numbered(5), 'claimDue() afterwards');
+    expectSame(await records.lease(9), numbered(5), 'claimDue() afterwards');
   }),
   stateCase('a lease ends, and changes neither version nor time', async (records) => {
     await records.create(['a'], () => ({ due: PAST }));
     const before = (await records.store.read(records.kind, ['a'])).records;
-    expectSame(await records.claim(1, 0), ['a'], 'the first lease');
+    expectSame(await records.lease(1, 0), ['a'], 'the first lease');
     expectSame(
       (await records.store.claimDue(records.kind, { limit: 1, leaseMs: HOUR_MS })).records,
       before,
@@ -238,13 +238,13 @@ export const stateCases = [
   }),
   stateCase('a write replaces the due time, and a delete removes it', async (records) => {
     await records.create(['cleared', 'deleted', 'again'], () => ({ due: PAST }));
-    await records.claim(3, 0);
+    await records.lease(3, 0);
     await records.expectWrites([
       records.write('cleared', 'v1', { version: 'v2' }),
       records.write('deleted', 'v1', null),
       records.write('again', 'v1', { version: 'v2', due: PAST }),
     ]);
-    expectSame(await records.claim(9), ['again'], 'claimDue()');
+    expectSame(await records.lease(9), ['again'], 'claimDue()');
   }),
   stateCase('claimDue() reports the next due time', async ({ store, kind }, session) => {
     const options = { limit: 1, leaseMs: HOUR_MS };
@@ -260,9 +260,9 @@ export const stateCases = [
     async (records, session) => {
       const other = new Records((await session.second()).backend, records.kind);
       await records.create(numbered(60), () => ({ due: PAST }));
-      const claimed = await Promise.all([records, other, records, other].map((each) => each.claim(10)));
+      const leased = await Promise.all([records, other, records, other].map((each) => each.lease(10)));
       expectSame(
-        [...claimed.flat(), ...(await records.claim(60))].toSorted(),
+        [...leased.flat(), ...(await records.lease(60))].toSorted(),
         numbered(60),
         'the leased records',
       );
@@ -306,6 +306,6 @@ export const stateCases = [
     expectSame(await store.trim(kind, 'g', { keep: 5, limit: 20 }), 5, 'a second trim');
     expectSame(await store.trim(kind, 'g', { keep: 5, limit: 20 }), 0, 'a third trim');
     expectSame(await records.values('0004', '0005', 'other'), ['0004', null, 'other'], 'read()');
-    expectSame(await records.claim(99), numbered(5), 'claimDue()');
+    expectSame(await records.lease(99), numbered(5), 'claimDue()');
   }),
 ];

@@ -156,13 +156,13 @@ export class RedisStateStore implements QueryingStateStore {
       byShard(earliest, ({ shard }) => shard),
       ({ length }) => [kind, length, leaseMs],
     );
-    const claimed = await this.#shards.on<DueReply>('claimDue', shares);
-    const records = claimed.flatMap(({ now, reply: [, ...pairs] }) =>
+    const leased = await this.#shards.on<DueReply>('claimDue', shares);
+    const records = leased.flatMap(({ now, reply: [, ...pairs] }) =>
       pairs.flatMap(
         (field, at) => (at % 2 === 0 && recordOf(nameIn(String(field)), pairs[at + 1], now)) || [],
       ),
     );
-    const latest = [...found.filter(({ shard }) => !shares.has(shard)), ...claimed];
+    const latest = [...found.filter(({ shard }) => !shares.has(shard)), ...leased];
     const times = latest.flatMap(({ reply: [next] }) => (next === null ? [] : Number(next)));
     return { now: timeOf(latest), records, nextDueAt: times.length === 0 ? null : Math.min(...times) };
   }
