@@ -11,7 +11,7 @@ export type Counts = Readonly<Record<'waiting' | 'active' | 'failed' | 'flow' | 
 
 /** Imports or exports one queue. `bull` is BullMQ's side, and `store` is ours. */
 export abstract class QueueTransfer {
-  /** Until the jobs have been counted, the tally would claim that there are none. */
+  /** Until the jobs have been counted, the tally would say that there are none. */
   hasStarted = false;
 
   constructor(

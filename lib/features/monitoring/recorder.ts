@@ -145,12 +145,14 @@ export class Recorder {
     }
   }
 
-  /** Counting a long queue is slow on SQL, so its turn is claimed first. Otherwise a whole fleet would count it at once. */
-  async #takesTurn(queue: string, minute: number, claims: boolean): Promise<boolean> {
+  /** Counting a long queue is slow on SQL, so its turn is taken first. Otherwise a whole fleet would count it at once. */
+  async #takesTurn(queue: string, minute: number, marksTurn: boolean): Promise<boolean> {
     let isFree = false;
     await this.hours.update(hourIdOf(queue, Math.floor(minute / 60)), (stored) => {
       isFree = stored?.sampled !== minute && stored?.minutes[minute % 60]?.depth === undefined;
-      return isFree && claims ? { minutes: {}, jobs: [], merged: [], ...stored, sampled: minute } : undefined;
+      return isFree && marksTurn
+        ? { minutes: {}, jobs: [], merged: [], ...stored, sampled: minute }
+        : undefined;
     });
     return isFree;
   }

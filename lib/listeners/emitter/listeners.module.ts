@@ -16,7 +16,7 @@ import { hasObservable, type JobDefinition, notSubscribed } from '../../jobs/ind
 import { isStatic, moduleRefOf } from '../../jobs/scope/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { getQueueToken } from '../../module/queue-token.js';
-import { claimDistance, FARTHEST, isWorkerProcess } from '../../module/worker/shutdown-order.js';
+import { setDistance, FARTHEST, isWorkerProcess } from '../../module/worker/shutdown-order.js';
 import { errorText } from '../../queue/index.js';
 import {
   discoverQueuedListeners,
@@ -48,7 +48,7 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef, @Inject(ModulesContainer) modules: ModulesContainer) {
     checkPeer(EVENT_EMITTER);
     // Nest 10 does not initialize global modules first.
-    claimDistance(moduleRef, KinetisQueueListenersModule, FARTHEST);
+    setDistance(moduleRef, KinetisQueueListenersModule, FARTHEST);
     this.#moduleRef = moduleRef;
     this.#modules = modules;
   }

@@ -20,7 +20,7 @@ import {
   ADD_PROCESS_WORKERS,
   type AddWorkers,
   BEFORE_ALL_OTHERS,
-  claimDistance,
+  setDistance,
   FARTHEST,
   HookOrderProbeModule,
   isWorkerProcess,
@@ -35,7 +35,7 @@ class InAppWorkerFarthestModule implements OnModuleInit, OnModuleDestroy {
 
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef) {
     this.#moduleRef = moduleRef;
-    claimDistance(moduleRef, InAppWorkerFarthestModule, FARTHEST);
+    setDistance(moduleRef, InAppWorkerFarthestModule, FARTHEST);
   }
 
   onModuleInit(): void {
@@ -65,7 +65,7 @@ class InAppWorkerFarthestModule implements OnModuleInit, OnModuleDestroy {
 
 /**
  * Runs the in-app workers. Nest calls `onApplicationBootstrap` from the farthest module to the root, and `onModuleDestroy`
- * in reverse. This module claims to be closer than the root, so the workers start when every provider is ready and drain
+ * in reverse. This module pretends to be closer than the root, so the workers start when every provider is ready and drain
  * before any is destroyed.
  */
 @Module({ imports: [HookOrderProbeModule, InAppWorkerFarthestModule] })
@@ -74,7 +74,7 @@ export class InAppWorkerModule implements OnModuleInit, OnApplicationBootstrap, 
 
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef) {
     this.#moduleRef = moduleRef;
-    claimDistance(moduleRef, InAppWorkerModule, BEFORE_ALL_OTHERS);
+    setDistance(moduleRef, InAppWorkerModule, BEFORE_ALL_OTHERS);
   }
 
   onModuleInit(): void {

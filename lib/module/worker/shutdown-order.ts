@@ -23,7 +23,7 @@ export const FARTHEST = Infinity;
 const ORDER_HOOKS = 'stop its worker before the providers that jobs use';
 
 /** Nest has no public way to order the hooks of modules, so this sets the distance that it sorts them by. */
-export function claimDistance(moduleRef: ModuleRef, module: object, distance: number): void {
+export function setDistance(moduleRef: ModuleRef, module: object, distance: number): void {
   for (const each of moduleRef.get(ModulesContainer, { strict: false }).values()) {
     if (each.metatype !== module) continue;
     if (typeof each.distance !== 'number') throw unsupportedNest(ORDER_HOOKS);
@@ -37,7 +37,7 @@ export class HookOrderProbeModule implements OnModuleInit {
   #isInitialized = false;
 
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef) {
-    claimDistance(moduleRef, HookOrderProbeModule, BEFORE_ALL_OTHERS - 1);
+    setDistance(moduleRef, HookOrderProbeModule, BEFORE_ALL_OTHERS - 1);
   }
 
   onModuleInit(): void {
@@ -102,7 +102,7 @@ class EndModule implements OnModuleDestroy, OnApplicationShutdown {
 class WorkerFarthestModule extends EndModule {
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef, @Inject(WorkerDrain) drain: WorkerDrain) {
     super(drain);
-    claimDistance(moduleRef, WorkerFarthestModule, FARTHEST);
+    setDistance(moduleRef, WorkerFarthestModule, FARTHEST);
   }
 }
 

@@ -9,7 +9,7 @@ import type { Sources } from './sources.js';
 /** Sources that share a request. A limited source is always alone. */
 type Group = readonly Source[];
 
-/** A request that claims slots. */
+/** A request that holds slots. */
 interface Poll {
   readonly group: Group;
   /** How many jobs it may return. */
@@ -37,7 +37,7 @@ const REJECTED_REST_MS = 5_000;
  *
  * Usually one request covers all queues, and also waits for their jobs. If a queue is limited (ADR 0044), or the backend waits
  * on one queue at a time (ADR 0052), empty queues get waits of their own, and polls skip them. Such a wait is for one job and
- * claims no slot, because no other queue could use that slot meanwhile. Its job may therefore have to wait for one.
+ * holds no slot, because no other queue could use that slot meanwhile. Its job may therefore have to wait for one.
  */
 export class Poller {
   waitsForSlot = false;
@@ -127,7 +127,7 @@ export class Poller {
   }
 
   /** How many more jobs the run may take, if every request in flight returns all that it may. */
-  get #unclaimed(): number {
+  get #allowance(): number {
     const { limits, waiting } = this.#context;
     return limits.remaining - waiting.size - this.#expected - this.#waits;
   }
@@ -159,7 +159,7 @@ export class Poller {
     // A poll for the rest of the window would split it into ever smaller parts.
     if (expected > 0 && room < window / 2) return;
     const most = slots.fetchesAhead ? Math.max(half, connection.backend.deliveriesPerRequest ?? 1) : room;
-    const limit = Math.min(room, most, this.#unclaimed - starting);
+    const limit = Math.min(room, most, this.#allowance - starting);
     if (limit <= 0) return;
     const pollsAll = !this.#longPolls || (this.#isNearLimit && this.#waits === 0);
     const { all } = this.#sources;
@@ -189,15 +189,15 @@ export class Poller {
     // A job whose own queue is full cannot use a free slot.
     const promised = waiting.next === undefined ? 0 : waiting.size;
     for (const group of groups) {
-      const claimed = this.#polls.reduce((sum, poll) => sum + slotsOf(poll), promised);
-      const free = Math.min(slots.free - claimed, this.#unclaimed);
+      const occupied = this.#polls.reduce((sum, poll) => sum + slotsOf(poll), promised);
+      const free = Math.min(slots.free - occupied, this.#allowance);
       if (free <= 0) return;
       const first = group[0] as Source;
       const { room } = first;
       let poll = this.#polls.find((each) => each.group.includes(first));
       if (poll === undefined && room > 0 && first.needsPoll(now)) {
         const wanted = Math.min(free, room);
-        const limit = Math.min(first.jobsFor(wanted), this.#unclaimed);
+        const limit = Math.min(first.jobsFor(wanted), this.#allowance);
         this.#send((poll = { group, limit, slots: wanted, timeoutMs: 0, prefetches: false }));
         this.#sources.endTurn((source) => group.includes(source));
       }
@@ -249,7 +249,7 @@ export class Poller {
         name,
         limit,
         slotsOf(poll),
-        needsPermits ? 0 : Math.max(this.#unclaimed, 0),
+        needsPermits ? 0 : Math.max(this.#allowance, 0),
       );
     if (chunks !== undefined) poll.limit = chunks.maxItems;
     const onWait = (isWaiting: boolean): boolean => (poll.isWaiting = isWaiting);
@@ -293,7 +293,7 @@ export class Poller {
   }
 
   #rest(group: Group): void {
-    const mayWait = this.#mayWait && this.#unclaimed > 0;
+    const mayWait = this.#mayWait && this.#allowance > 0;
     const restMs = Math.min((group[0] as Source).idlePollMs, mayWait ? Infinity : REST_MS);
     if (restMs === Infinity) (group[0] as Source).lastWait = this.#waitsInFlight.track(this.#wait(group));
     else for (const source of group) source.rest(Math.min(restMs, this.#context.limits.pollMs));
