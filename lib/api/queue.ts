@@ -134,10 +134,10 @@ export class Queue {
   }
 
   /**
-   * Stores jobs that run one after another, and returns all their ids. `options` are defaults for every step.
+   * Stores jobs that run one after another, and returns all their ids. `options` are defaults for every job.
    *
    * Each job is stored when the previous one has succeeded, and its `delaySeconds` counts from then. A permanent failure
-   * stops the chain until that job is retried. Steps cannot have a unique key.
+   * stops the chain until that job is retried. The jobs cannot have a unique key.
    */
   async chain<Use extends Usage = 'call'>(
     entries: readonly InCall<Use, PushEntry<PushableJob>>[],
@@ -265,7 +265,7 @@ export class Queue {
     idsOf: (ids: (string | null)[], request: BatchRequest) => Ids,
   ) {
     const request = parse();
-    const requests = [...request.members, ...request.callbacks.map(([, steps]) => steps)].flat();
+    const requests = [...request.members, ...request.callbacks.map(([, links]) => links)].flat();
     const connection = this.#routeAll(request.call, requests);
     const { id, ids } = await connection.feature(Batches).calls.track(createBatch(connection, request));
     return Object.assign(new Batch(connection, id), { ids: idsOf(ids, request) });

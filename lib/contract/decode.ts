@@ -102,8 +102,8 @@ function decodeBody(body: Fields, version: number): JobBody {
     args: record(body['args'], 'body.args') as WireObject,
     maxAttempts: nullableCount(body, 'maxAttempts', 'body'),
     metadata: strings(body['metadata'], 'body.metadata'),
-    chain: list(body['chain'], 'body.chain').map((step, index) =>
-      decodeStep(step, `body.chain[${index}]`, version),
+    chain: list(body['chain'], 'body.chain').map((link, index) =>
+      decodeLink(link, `body.chain[${index}]`, version),
     ),
   };
   if (Number.isSafeInteger(body['readyAt'])) Object.assign(plain, { readyAt: body['readyAt'] });
@@ -138,7 +138,7 @@ function decodePushedAt(body: Fields): string {
   return (lastPushedAt = pushedAt);
 }
 
-/** Adds the `FEATURE_FIELDS` that a body or a step has. */
+/** Adds the `FEATURE_FIELDS` that a body or a link has. */
 function withFeatures<Job extends StoredArguments>(job: Job, { undefinedArgs }: Fields, at: string): Job {
   return undefinedArgs === undefined
     ? job
@@ -232,24 +232,24 @@ function decodeCompletion({ completed }: Fields): Pick<JobBody, 'completed'> | u
   return { completed: { attempts, result, ...(exactResult !== undefined && { exactResult }) } };
 }
 
-function decodeStep(value: unknown, at: string, version: number): ChainStep {
-  const step = record(value, at);
-  if (!isName(step['queue'])) throw malformed(`${at}.queue`, 'a queue name');
-  const delaySeconds = step['delaySeconds'];
+function decodeLink(value: unknown, at: string, version: number): ChainStep {
+  const link = record(value, at);
+  if (!isName(link['queue'])) throw malformed(`${at}.queue`, 'a queue name');
+  const delaySeconds = link['delaySeconds'];
   if (typeof delaySeconds !== 'number' || !(delaySeconds >= 0)) {
     throw malformed(`${at}.delaySeconds`, 'a number of 0 or more');
   }
-  const features: Fields = version < FEATURES_VERSION ? {} : step;
+  const features: Fields = version < FEATURES_VERSION ? {} : link;
   const decoded = {
-    id: matching(step, 'id', ID_PATTERN, at),
-    queue: step['queue'],
-    class: nonEmpty(step, 'class', at),
-    args: record(step['args'], `${at}.args`) as WireObject,
-    maxAttempts: nullableCount(step, 'maxAttempts', at),
-    priority: integer(step, 'priority', MIN_PRIORITY, MAX_PRIORITY, at),
-    leaseSeconds: step['leaseSeconds'] === null ? null : positive(step, 'leaseSeconds', at),
+    id: matching(link, 'id', ID_PATTERN, at),
+    queue: link['queue'],
+    class: nonEmpty(link, 'class', at),
+    args: record(link['args'], `${at}.args`) as WireObject,
+    maxAttempts: nullableCount(link, 'maxAttempts', at),
+    priority: integer(link, 'priority', MIN_PRIORITY, MAX_PRIORITY, at),
+    leaseSeconds: link['leaseSeconds'] === null ? null : positive(link, 'leaseSeconds', at),
     delaySeconds,
-    metadata: strings(step['metadata'], `${at}.metadata`),
+    metadata: strings(link['metadata'], `${at}.metadata`),
     ...(features['longDelay'] === true && { longDelay: true as const }),
     ...decodeTracking(features, at),
     ...decodeGroup(features, at),
@@ -258,7 +258,7 @@ function decodeStep(value: unknown, at: string, version: number): ChainStep {
     ...decodeExpiry(features, at),
     ...decodeDurableSteps(features, at),
   };
-  return withFeatures(decoded, step, at);
+  return withFeatures(decoded, link, at);
 }
 
 /** Size and depth are checked before parsing, because anything with access to the server may have written the body. */

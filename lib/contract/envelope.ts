@@ -128,7 +128,7 @@ export interface Tracking {
 export interface Membership {
   /** The batch's id. */
   readonly id: string;
-  /** The member's number, which all steps of a chain share. A callback has none. */
+  /** The member's number, which all jobs of a chain share. A callback has none. */
   readonly index?: number | undefined;
   /** The member's name in a flow. */
   readonly name?: string | undefined;
@@ -151,7 +151,7 @@ export type StoredBackoff = number | readonly number[] | ExponentialBackoff;
 
 /** The optional fields that a job and a later job of its chain can both have. */
 interface SharedFeatures {
-  /** The delay of this chain step needs the outbox. It is absent on other jobs. */
+  /** The delay of this job of a chain needs the outbox. It is absent on other jobs. */
   readonly longDelay?: true | undefined;
   /** It is absent unless the job is tracked. */
   readonly track?: Tracking | undefined;
@@ -243,6 +243,6 @@ export function encodeEnvelope(
   };
 }
 
-function isSetOnAny(steps: readonly Partial<JobBody>[], field: keyof JobBody): boolean {
-  return steps.some((step) => step[field] !== undefined);
+function isSetOnAny(links: readonly Partial<JobBody>[], field: keyof JobBody): boolean {
+  return links.some((link) => link[field] !== undefined);
 }

@@ -5,7 +5,7 @@ import {
   type NewJob,
   UnserializableJobException,
 } from '../contract/index.js';
-import { type CheckedPush, mayFit, STEP_BYTES } from './prepare-push.js';
+import { type CheckedPush, mayFit, LINK_BYTES } from './prepare-push.js';
 
 /**
  * A call holds all its serialized jobs in memory, where a character can take two bytes. The limit follows the heap, so
@@ -16,7 +16,7 @@ const MAX_CALL_BYTES = Math.floor(getHeapStatistics().heap_size_limit / 4);
 const JOB_BYTES = 512;
 const MAX_CALL_JOBS = Math.floor(MAX_CALL_BYTES / JOB_BYTES);
 
-/** `count` includes the steps of chains. Call it before anything is created for each job. */
+/** `count` includes the links of chains. Call it before anything is created for each job. */
 export function assertJobCount(call: string, count: number): void {
   if (count <= MAX_CALL_JOBS) return;
   throw new InvalidQueueArgumentException(
@@ -26,7 +26,7 @@ export function assertJobCount(call: string, count: number): void {
 
 /** Rejects a chain that could not be stored even if its jobs had no arguments. */
 export function assertChainLength(call: string, length: number, maxBytes = MAX_BODY_BYTES): void {
-  if (length * STEP_BYTES <= maxBytes) return;
+  if (length * LINK_BYTES <= maxBytes) return;
   throw new UnserializableJobException(
     `${call}: a chain is stored as one job of at most ${maxBytes} bytes, which is not enough for ${length} steps. ` +
       'Let each job push the next one, or use a batch.',

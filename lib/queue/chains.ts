@@ -11,7 +11,7 @@ import { assertSameTransaction } from './push-options.js';
 import type { Pusher } from './pusher.js';
 import { carrierOf, type TelemetryGuard } from './telemetry.js';
 
-/** Stores the first job of a chain, with the later steps in its body. Returns the ids of all steps. */
+/** Stores the first job of a chain, with the later links in its body. Returns the ids of all links. */
 export async function pushChain(pusher: Pusher, requests: readonly PushRequest[]): Promise<string[]> {
   const pushes = pusher.check(requests);
   const [first, ...later] = pushes;
@@ -35,7 +35,7 @@ export function assertChain(pushes: readonly [CheckedPush, ...CheckedPush[]]): v
         `${call}: only the first job of a chain can have runAt. Use delaySeconds, which counts from the previous job's success.`,
       );
     }
-    // The later steps are stored inside the first job, so they need not repeat its transaction.
+    // The later links are stored inside the first job, so they need not repeat its transaction.
     if (options.transaction !== undefined) assertSameTransaction(call, options, first.options.transaction);
   }
 }
@@ -52,20 +52,20 @@ export class Chains implements Feature {
 
   afterRun(delivery: HeldDelivery, verdict: Verdict): Verdict | undefined {
     if (verdict.action !== 'succeed' || delivery.job.body.chain.length === 0) return undefined;
-    const followUps = delivery.withinSpan(() => this.nextStep(delivery.job));
+    const followUps = delivery.withinSpan(() => this.nextLink(delivery.job));
     return followUps && { action: 'succeed', followUps };
   }
 
   /** Returns the next job, with the rest of the chain in its body. This starts a span, which the caller must end. */
-  nextStep(job: QueuedJob): FollowUps | undefined {
-    const [step, ...chain] = job.body.chain;
-    if (step === undefined) return undefined;
-    // Every other field of the step is a field of the body.
-    const { id, queue, priority, leaseSeconds, delaySeconds, metadata: own, ...fields } = step;
-    const spans = this.#telemetry.startPush(id, step.class, queue);
+  nextLink(job: QueuedJob): FollowUps | undefined {
+    const [link, ...chain] = job.body.chain;
+    if (link === undefined) return undefined;
+    // Every other field of the link is a field of the body.
+    const { id, queue, priority, leaseSeconds, delaySeconds, metadata: own, ...fields } = link;
+    const spans = this.#telemetry.startPush(id, link.class, queue);
     // The inherited metadata has the carrier of the previous push, which the new carrier replaces.
     const metadata = { ...job.metadata, ...carrierOf(spans.shared), ...own };
-    const dueAt = step.expiresInSeconds && Math.ceil(this.#now() + delaySeconds * 1_000);
+    const dueAt = link.expiresInSeconds && Math.ceil(this.#now() + delaySeconds * 1_000);
     const envelope = encodeEnvelope(
       {
         id,
@@ -80,7 +80,7 @@ export class Chains implements Feature {
     );
     let hasEnded = false;
     return {
-      jobs: [{ id, queue, ...envelope, delaySeconds, group: step.group }],
+      jobs: [{ id, queue, ...envelope, delaySeconds, group: link.group }],
       end(error, status = 'unknown') {
         if (hasEnded) return;
         hasEnded = true;

@@ -53,8 +53,8 @@ function outboxAdvice(backend: QueueBackend): string {
   return `set ${settingOf(backend, 'outbox', '<name of a SQL connection>')}.`;
 }
 
-/** The stored form of a chain's step is never shorter than this, without its arguments and metadata. */
-export const STEP_BYTES = 150;
+/** The stored form of a chain's link is never shorter than this, without its arguments and metadata. */
+export const LINK_BYTES = 150;
 
 /** The `NewJob.runAt` of delayed jobs without a group. No public option sets it. */
 export const RUN_AT = new WeakMap<PushableJob, number>();
@@ -114,15 +114,15 @@ export function requestOf(call: string, entry: PushEntry<PushableJob>, defaults:
   return { job, definition, options, call };
 }
 
-/** The `runAt` of a chain is its start, so the later steps do not inherit it. */
+/** The `runAt` of a chain is its start, so the later links do not inherit it. */
 export function requestsOfChain(
   call: string,
-  steps: readonly PushEntry<PushableJob>[],
+  links: readonly PushEntry<PushableJob>[],
   defaults: PushOptions,
 ) {
   const { runAt: _, ...later } = defaults;
-  return Array.from(steps, (step, index) =>
-    requestOf(`${call}[${index}]`, step, index > 0 ? later : defaults),
+  return Array.from(links, (link, index) =>
+    requestOf(`${call}[${index}]`, link, index > 0 ? later : defaults),
   );
 }
 
@@ -250,7 +250,7 @@ function assertStepsWork({ call, definition, queue, group }: CheckedPush, backen
   }
 }
 
-/** Serializes a push, with the later steps of its chain. Throws `UnserializableJobException`. */
+/** Serializes a push, with the later links of its chain. Throws `UnserializableJobException`. */
 export function encodePush(
   push: CheckedPush,
   span: PushSpan | null,
@@ -260,7 +260,7 @@ export function encodePush(
   const { definition, id, queue, delaySeconds, group } = push;
   const budget = new SizeBudget(MAX_BODY_BYTES);
   const { args, undefinedArgs } = argumentsOf(push, budget);
-  const chain = later.length === 0 ? [] : encodeSteps(push, later, budget, batch);
+  const chain = later.length === 0 ? [] : encodeLinks(push, later, budget, batch);
   const { header, body } = envelopeOf(
     {
       id: push.id,
@@ -346,7 +346,7 @@ function hasSteps({ steps }: ChainStep): boolean {
   return steps !== undefined;
 }
 
-function encodeSteps(
+function encodeLinks(
   first: CheckedPush,
   later: readonly CheckedPush[],
   budget: SizeBudget,
@@ -357,7 +357,7 @@ function encodeSteps(
     const { definition, options } = push;
     const before = budget.left;
     const args = argumentsOf(push, budget);
-    const bytes = STEP_BYTES + metadataLength(options.metadata);
+    const bytes = LINK_BYTES + metadataLength(options.metadata);
     if (bytes > budget.left) throw jobTooLarge(first.definition);
     budget.spend(bytes);
     if (!isMeasured && (before - budget.left) * (later.length - index - 1) > budget.left) {
@@ -373,7 +373,7 @@ function encodeSteps(
       priority: push.priority,
       leaseSeconds: definition.leaseSeconds,
       delaySeconds: push.delaySeconds,
-      // A step inherits the captured metadata from the job before it.
+      // A link inherits the captured metadata from the job before it.
       metadata: { ...options.metadata },
       longDelay: push.hasLongDelay || undefined,
       track: push.track,
@@ -395,7 +395,7 @@ export function mayFit(pushes: readonly CheckedPush[], maxBytes: number): boolea
   try {
     for (const { definition, job, options } of pushes) {
       encodeInstance(definition, job, budget, []);
-      budget.spend(STEP_BYTES + metadataLength(options.metadata));
+      budget.spend(LINK_BYTES + metadataLength(options.metadata));
     }
     return true;
   } catch (error) {

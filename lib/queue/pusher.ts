@@ -122,7 +122,7 @@ export class Pusher {
     return this.#store(pushes, spans, encode, (outcomes) => idsOf(pushes, outcomes), store);
   }
 
-  /** Stores jobs that the caller has encoded, in a span that the caller ends. `pushes` has every step of each chain. */
+  /** Stores jobs that the caller has encoded, in a span that the caller ends. `pushes` has every link of each chain. */
   storeEncoded(
     pushes: readonly CheckedPush[],
     jobs: readonly NewJob[],

@@ -91,7 +91,7 @@ export class Settler {
 
   /** `followUps` defaults to the next job of the chain. */
   async ack(job: QueuedJob, followUps?: readonly NewJob[]): Promise<void> {
-    const next = followUps === undefined ? this.#chains.nextStep(job) : undefined;
+    const next = followUps === undefined ? this.#chains.nextLink(job) : undefined;
     const jobs = followUps ?? next?.jobs ?? [];
     try {
       await this.#settle(job, { operation: 'ack', receipt: job.handle, followUps: jobs }, next?.end);

@@ -43,7 +43,7 @@ export class InlineRunner {
   async run(pushed: NewJob): Promise<void> {
     const job = decode(pushed);
     const span = await (this.#dependencies.inContext?.(() => this.#run(job)) ?? this.#run(job));
-    const followUps = this.#telemetry.within(span, job, () => this.#chains.nextStep(job));
+    const followUps = this.#telemetry.within(span, job, () => this.#chains.nextLink(job));
     try {
       for (const next of followUps?.jobs ?? []) await this.run(next);
       followUps?.end();

@@ -239,7 +239,7 @@ async function recorded(
     },
     batchId: (body ?? record)?.batch?.id ?? null,
     schedule: (body ?? record)?.schedule?.name ?? null,
-    chain: body?.chain.map((step) => ({ id: step.id, name: step.class, queue: step.queue })) ?? [],
+    chain: body?.chain.map((link) => ({ id: link.id, name: link.class, queue: link.queue })) ?? [],
   };
 }
 

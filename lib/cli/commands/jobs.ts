@@ -173,7 +173,7 @@ function describeJob(job: ExplainedJob, notes: readonly string[]): string {
     ...rest,
     metadata: Object.keys(metadata).length > 0 ? metadata : null,
     ...failure,
-    chain: chain.map((step) => `${step.name} (${step.id})`).join('\n'),
+    chain: chain.map((link) => `${link.name} (${link.id})`).join('\n'),
     ...(timeline && timelineFields(timeline)),
     history: isTracked
       ? formatTable(attempts ?? [])

@@ -37,7 +37,7 @@ export class Destination {
     if (delaySeconds > maxPushDelaySeconds) return 'delay';
     const { group, chain, steps, parent } = decoded.job.body;
     if (steps ?? parent) return 'steps';
-    if (!hasGroups(this.#backend) && [{ group }, ...chain].some((step) => step.group !== undefined))
+    if (!hasGroups(this.#backend) && [{ group }, ...chain].some((link) => link.group !== undefined))
       return 'group';
     return {
       id: decoded.job.id,

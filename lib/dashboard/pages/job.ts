@@ -167,7 +167,7 @@ function valuesOf({ name, args, metadata, result, finishedAt, progress: reported
 }
 
 function chainCard(site: Site, chain: ExplainedJob['chain']): Content {
-  const items = chain.map((step) => markup`<li>${jobLink(site, step)}</li>`);
+  const items = chain.map((later) => markup`<li>${jobLink(site, later)}</li>`);
   return chain.length > 0 && card('Next in its chain', markup`<ol class="list">${items}</ol>`);
 }
 

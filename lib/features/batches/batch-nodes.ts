@@ -21,7 +21,7 @@ export type BatchNodeState =
   'blocked' | 'queued' | 'waiting' | 'running' | 'succeeded' | 'failed' | 'cancelled';
 
 /**
- * One member of a batch or flow, without its arguments. A chain shows its first step, or the one that failed. `id`, `job` and
+ * One member of a batch or flow, without its arguments. A chain shows its first job, or the one that failed. `id`, `job` and
  * `queue` are null if they were not stored, as by a producer of version 0.2.0.
  *
  * @publicApi
@@ -134,7 +134,7 @@ export class NodeReader {
     if (label === undefined) return only('queued');
     const status = await this.#connection.feature(Tracker).status(label.id);
     if (status?.state === 'waiting' || status?.state === 'running') return status;
-    // The end of a chain's first step says nothing about the later ones, and a retry is about to replace a failure.
+    // The end of a chain's first link says nothing about the later ones, and a retry is about to replace a failure.
     if (status !== null) return label.isChain || member === MEMBER.retried ? only('queued') : status;
     const { queue } = label;
     if (!this.#reserved.has(queue)) this.#reserved.set(queue, this.#listReserved(queue).catch(ignoreOutage));

@@ -87,7 +87,7 @@ export interface BatchOptions<J extends PushableJob = JobInstance> extends FlowO
 }
 
 /** The validated jobs of one member or callback. A chain has several. */
-export type Steps = readonly [PushRequest, ...PushRequest[]];
+export type Links = readonly [PushRequest, ...PushRequest[]];
 
 /** A validated call of `batch()` or `flow()`. */
 export interface BatchRequest {
@@ -97,8 +97,8 @@ export interface BatchRequest {
   readonly deadlineSeconds: number;
   readonly retentionSeconds: number | undefined;
   readonly transaction: unknown;
-  readonly members: readonly Steps[];
-  readonly callbacks: readonly (readonly [Callback, Steps])[];
+  readonly members: readonly Links[];
+  readonly callbacks: readonly (readonly [Callback, Links])[];
   /** The names are in the order of `members`. It is null for a batch. */
   readonly flow: { readonly names: readonly string[]; readonly dependents: readonly Dependent[] } | null;
 }
@@ -134,7 +134,7 @@ export function parseMembers(
   call: string,
   entries: readonly BatchEntry<PushableJob>[],
   defaults: PushOptions,
-): Steps[] {
+): Links[] {
   if (!Array.isArray(entries))
     throw invalid(`${call}: the first argument must be an array of jobs, but got ${describeType(entries)}.`);
   if (entries.length > MAX_MEMBERS_OF_CALL) {
@@ -145,7 +145,7 @@ export function parseMembers(
   }
   assertJobCount(call, countJobs(entries));
   return Array.from(entries, (entry: BatchEntry<PushableJob>, index) =>
-    parseSteps(`${call}[${index}]`, entry, defaults),
+    parseLinks(`${call}[${index}]`, entry, defaults),
   );
 }
 
@@ -169,7 +169,7 @@ export function parseFlow(
   const dependents = sorted.flatMap(({ after, runAnyway }, index) =>
     after.length === 0 ? [] : { index, after: after.map((name) => indexes.get(name) as number), runAnyway },
   );
-  const members = sorted.map(({ name, entry }) => parseSteps(`${call}.${name}`, entry, defaults));
+  const members = sorted.map(({ name, entry }) => parseLinks(`${call}.${name}`, entry, defaults));
   return { ...request, members, flow: { names: [...indexes.keys()], dependents } };
 }
 
@@ -191,7 +191,7 @@ function parseBatchOptions(call: string, options: BatchOptions<PushableJob>) {
   );
   const callbacks = CALLBACKS.flatMap((key) => {
     const entry = options[key];
-    return entry === undefined ? [] : [[key, parseSteps(`${call}: ${key}`, entry, {})] as const];
+    return entry === undefined ? [] : [[key, parseLinks(`${call}: ${key}`, entry, {})] as const];
   });
   return {
     call,
@@ -205,25 +205,25 @@ function parseBatchOptions(call: string, options: BatchOptions<PushableJob>) {
   };
 }
 
-function parseSteps(call: string, entry: BatchEntry<PushableJob>, defaults: PushOptions): Steps {
+function parseLinks(call: string, entry: BatchEntry<PushableJob>, defaults: PushOptions): Links {
   if (!isChain(entry)) return [requestOf(call, entry, defaults)];
-  const steps = stepsOf(entry);
-  assertChainLength(call, steps.length, MAX_TEMPLATE_BYTES);
-  if (steps.length === 0) throw invalid(`${call}: chain must be an array of at least one job.`);
+  const links = linksOf(entry);
+  assertChainLength(call, links.length, MAX_TEMPLATE_BYTES);
+  if (links.length === 0) throw invalid(`${call}: chain must be an array of at least one job.`);
   const other = Object.keys(entry).find((key) => key !== 'chain');
   if (other !== undefined)
     throw invalid(
       `${call}: a chain cannot have the option "${other}". Set it on a step, as in { job, ${other} }.`,
     );
-  return requestsOfChain(`${call}.chain`, steps, defaults) as [PushRequest, ...PushRequest[]];
+  return requestsOfChain(`${call}.chain`, links, defaults) as [PushRequest, ...PushRequest[]];
 }
 
-function stepsOf({ chain }: ChainEntry<PushableJob>): readonly PushEntry<PushableJob>[] {
+function linksOf({ chain }: ChainEntry<PushableJob>): readonly PushEntry<PushableJob>[] {
   return Array.isArray(chain) ? chain : [];
 }
 
 function countJobs(entries: readonly unknown[]): number {
-  return entries.reduce((sum: number, entry) => sum + (isChain(entry) ? stepsOf(entry).length : 1), 0);
+  return entries.reduce((sum: number, entry) => sum + (isChain(entry) ? linksOf(entry).length : 1), 0);
 }
 
 /** A job may have a property named `chain` too. */

@@ -27,7 +27,7 @@ import {
   templateOf,
 } from '../../queue/index.js';
 import { assertWritten, dueAtTime } from '../../state/index.js';
-import { type BatchRequest, MAX_MEMBERS, parseFlow, type Steps } from './batch-options.js';
+import { type BatchRequest, MAX_MEMBERS, parseFlow, type Links } from './batch-options.js';
 import { type BatchRecord, type Callback, TREE_SECONDS } from './batch-record.js';
 import type { BatchRecords, MemberReport } from './batch-records.js';
 import { Batches } from './batches.js';
@@ -60,7 +60,7 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
   connection.state(call);
   const { records } = connection.feature(Batches);
   const heldIndexes = new Set(flow?.dependents.map(({ index }) => index));
-  const all = check(connection, [...request.members, ...request.callbacks.map(([, steps]) => steps)]);
+  const all = check(connection, [...request.members, ...request.callbacks.map(([, links]) => links)]);
   const members = all.slice(0, request.members.length);
   const isHeld = (index: number): boolean => index >= members.length || heldIndexes.has(index);
   for (const [index, pushes] of all.entries()) {
@@ -104,7 +104,7 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
 export type TreeMember = Pick<Dependent, 'after' | 'onFailure'> & {
   id: string;
   name: string;
-  request: Steps[0];
+  request: Links[0];
 };
 
 /** Checks and encodes a tree of tracked jobs. Returns the call that stores it without starting it, and is safe to repeat. */
@@ -137,7 +137,7 @@ export function prepareTree(connection: QueueConnection, id: string, tree: reado
 export async function addMembers(
   connection: QueueConnection,
   id: string,
-  entries: readonly Steps[],
+  entries: readonly Links[],
   isOwnJob: boolean,
 ): Promise<MemberIds> {
   const members = check(connection, entries);
@@ -306,7 +306,7 @@ function firstRecords(creation: Omit<Creation, 'queued' | 'spans'>, stored: read
   return { batch, parts };
 }
 
-function check(connection: QueueConnection, entries: readonly Steps[]): Pushes[] {
+function check(connection: QueueConnection, entries: readonly Links[]): Pushes[] {
   const checked = connection.pusher.check(entries.flat());
   let start = 0;
   return entries.map(({ length }) => {

@@ -96,7 +96,7 @@ class Admission implements Feature {
   }
 
   /**
-   * A member of a cancelled batch is not retried. If it has succeeded, the next step of its chain is dropped instead. If it
+   * A member of a cancelled batch is not retried. If it has succeeded, the next link of its chain is dropped instead. If it
    * has failed permanently with an error of its own, that failure is kept.
    */
   afterRun(delivery: HeldDelivery, verdict: Verdict): Promise<Verdict> | undefined {

@@ -28,7 +28,7 @@ const MAX_SEARCHED = 200_000;
 
 /** A member that failed permanently. It has none of the job's arguments. */
 export interface FailedMember {
-  /** The job's id. In a chain, it is that of the step that failed. */
+  /** The job's id. In a chain, it is the id of the job that failed. */
   readonly id: string;
   /** The job's name. */
   readonly name: string;

@@ -22,7 +22,7 @@ function isSameStage(one: JobBody, other: JobBody): boolean {
   return one.id === other.id && one.steps?.wake === other.steps?.wake;
 }
 
-/** Whether the member has moved on from this job: a copy has replaced the job, or a later step of its chain has failed. */
+/** Whether the member has moved on from this job: a copy has replaced the job, or a later link of its chain has failed. */
 export function isReplaced(job: JobBody, { body, replacedUntil = -Infinity }: MemberFailure): boolean {
   const { pushedAt, chain } = job;
   return isSameStage(job, body)

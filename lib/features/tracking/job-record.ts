@@ -12,10 +12,10 @@ import type { FailedDelivery } from './recorded-failure.js';
 /** The states in which a tracked job has ended. A `failed` job runs again if an operator retries it. */
 export type FinishedJobState = 'succeeded' | 'failed' | 'cancelled';
 
-/** The state of a tracked job. `waiting` includes a delay, the backoff before a retry, and a later step of a chain. */
+/** The state of a tracked job. `waiting` includes a delay, the backoff before a retry, and a later job of a chain. */
 export type TrackedJobState = 'waiting' | 'running' | FinishedJobState;
 
-/** How long `forget()` may take, after it has marked the later steps of a chain. */
+/** How long `forget()` may take, after it has marked the later links of a chain. */
 const FORGET_MS = 60_000;
 
 /** Every poll of a running job reads its record, so larger metadata is left out. */
@@ -74,7 +74,7 @@ export interface JobRecord
   readonly isQueued?: true | undefined;
   /** Set if a worker failed the job permanently, until the job is retried. */
   readonly failedDelivery?: FailedDelivery | undefined;
-  /** An earlier step of the job's chain is being forgotten. If that call crashes, the job counts as cancelled. */
+  /** An earlier link of the job's chain is being forgotten. If that call crashes, the job counts as cancelled. */
   readonly isForgetting?: true | undefined;
   /** A later job has replaced this one while it ran. It is cancelled instead of running again. */
   readonly isReplaced?: true | undefined;
@@ -236,19 +236,19 @@ function keptMetadata(metadata: JobBody['metadata']): JobRecord['metadata'] {
 }
 
 /** Returns the tracked ones of jobs that run one after another. Each waits for the delays of those before it too. */
-export function recordsOfSteps(
-  steps: readonly (Pick<ChainStep, 'id' | 'class' | 'queue' | 'delaySeconds' | 'track'> &
+export function recordsOfLinks(
+  links: readonly (Pick<ChainStep, 'id' | 'class' | 'queue' | 'delaySeconds' | 'track'> &
     Pick<JobBody, 'key' | 'group' | 'steps'> &
     Pick<JobRecord, 'metadata'>)[],
   pushedAt: string,
 ): NewRecord[] {
   let delaySeconds = 0;
-  return steps.flatMap((step) => {
-    delaySeconds += step.delaySeconds;
-    if (step.track === undefined) return [];
-    const record = waitingRecord({ ...step, pushedAt }, step.queue, delaySeconds);
-    delaySeconds += step.steps?.deadlineSeconds ?? 0;
-    return { id: step.id, record };
+  return links.flatMap((link) => {
+    delaySeconds += link.delaySeconds;
+    if (link.track === undefined) return [];
+    const record = waitingRecord({ ...link, pushedAt }, link.queue, delaySeconds);
+    delaySeconds += link.steps?.deadlineSeconds ?? 0;
+    return { id: link.id, record };
   });
 }
 

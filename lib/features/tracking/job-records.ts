@@ -5,7 +5,7 @@ import { type RecordChange, Records, type Storage } from '../../state/index.js';
 import {
   isFinished,
   type JobRecord,
-  recordsOfSteps,
+  recordsOfLinks,
   stateIn,
   type StatusView,
   type TrackedJobState,
@@ -80,15 +80,15 @@ export class JobRecords extends Records<JobRecord> {
 
   /** Cancels the tracked jobs that follow a job in its chain, because they will never be stored. */
   cancelLaterSteps(body: JobBody): Promise<void> {
-    return this.updateLaterSteps(body, neverStored);
+    return this.updateLaterLinks(body, neverStored);
   }
 
-  async updateLaterSteps(
+  async updateLaterLinks(
     { chain, pushedAt }: JobBody,
     change: (record: JobRecord) => ReturnType<RecordChange<JobRecord>>,
   ): Promise<void> {
     await Promise.all(
-      recordsOfSteps(chain, pushedAt).map(({ id, record }) =>
+      recordsOfLinks(chain, pushedAt).map(({ id, record }) =>
         this.update(id, (stored) => change(stored ?? record)),
       ),
     );

@@ -53,7 +53,7 @@ export async function removeUntracked(
   job: QueuedJob,
 ): Promise<boolean> {
   const [removals, id] = [repairTimers<JobTemplate>(tracker, REMOVAL), uniqueText()];
-  const chain = job.body.chain.map((step) => ({ ...step, args: {} }));
+  const chain = job.body.chain.map((link) => ({ ...link, args: {} }));
   const { header, body } = encodeEnvelope({ ...job.body, args: {}, chain }, job.header);
   const creation = removals.creationOf(id, {
     queue: job.queue,
@@ -75,8 +75,8 @@ export function repairRemovals(tracker: Tracker): void {
     // One search can miss a job that is being retried.
     if (job && !(await hasTrace(tracker, job)) && !(await hasTrace(tracker, job))) {
       // A later job without a status may have succeeded and left the history.
-      for (const step of job.body.chain)
-        await tracker.records.update(step.id, (status) => (status ? neverStored(status) : undefined));
+      for (const link of job.body.chain)
+        await tracker.records.update(link.id, (status) => (status ? neverStored(status) : undefined));
       await tracker.connection.recordEnd(job, { state: 'cancelled' });
     } else if (now - (record?.updatedAt ?? 0) < LATE_MS) return;
     await removals.deleteIf(id, NEW_VERSION);

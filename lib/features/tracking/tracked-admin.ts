@@ -187,7 +187,7 @@ async function retryAllTracked(backend: FailedJobsBackend, tracker: Tracker, que
   return result;
 }
 
-/** A retry may win until the job is deleted, so the later steps are only marked until then. */
+/** A retry may win until the job is deleted, so the later links are only marked until then. */
 async function forgetWithChain(
   backend: FailedJobsBackend,
   tracker: Tracker,
@@ -195,7 +195,7 @@ async function forgetWithChain(
 ): Promise<boolean> {
   const records = tracker.records;
   const mark = (isForgetting: true | undefined) =>
-    records.updateLaterSteps(body, (record) =>
+    records.updateLaterLinks(body, (record) =>
       record.state === 'waiting' && record.isForgetting !== isForgetting
         ? { ...record, isForgetting }
         : undefined,
@@ -215,7 +215,7 @@ export async function prepareRetry(
   { body, queue }: { readonly body: JobBody; readonly queue: string },
   serial = Infinity,
 ): Promise<(() => Promise<unknown>) | null> {
-  await records.updateLaterSteps(
+  await records.updateLaterLinks(
     body,
     (record) => record.isForgetting && { ...record, isForgetting: undefined },
   );

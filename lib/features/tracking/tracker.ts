@@ -221,9 +221,9 @@ export class Tracker implements WorkerFeature, PushTarget {
   }
 }
 
-function argsOfStep(job: NewJob, id: string): JobBody['args'] {
+function argsOfLink(job: NewJob, id: string): JobBody['args'] {
   const body = JSON.parse(job.body) as JobBody;
-  return (body.chain?.find((step) => step.id === id) ?? body).args;
+  return (body.chain?.find((link) => link.id === id) ?? body).args;
 }
 
 function isTracked({ track }: CheckedPush): boolean {
@@ -240,12 +240,12 @@ function recordsOfPushes(pushes: readonly CheckedPush[], jobs: readonly NewJob[]
       byJob.push([]);
       [delaySeconds, pushedAt] = [0, push.pushedAt];
     }
-    // A step waits for the delays and deadlines of those before it too.
+    // A link waits for the delays and deadlines of those before it too.
     delaySeconds += push.delaySeconds;
     if (track === undefined) continue;
     const { name, steps } = definition;
     const body = { class: name, pushedAt, track, group, metadata, key: push.uniqueKey ?? undefined, steps };
-    const args = (): JobBody['args'] => argsOfStep(jobs[byJob.length - 1] as NewJob, id);
+    const args = (): JobBody['args'] => argsOfLink(jobs[byJob.length - 1] as NewJob, id);
     byJob
       .at(-1)
       ?.push({ id, record: withoutSecrets(waitingRecord(body, queue, delaySeconds), definition, args) });

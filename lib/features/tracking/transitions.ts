@@ -164,7 +164,7 @@ export function undone(
   return record && isUndoing(record) ? { ...withClaimLeft(record, view), timeline } : undefined;
 }
 
-/** An earlier step of the job's chain has ended, and will never store it. */
+/** An earlier link of the job's chain has ended, and will never store it. */
 export function neverStored(record: JobRecord): JobRecord | undefined {
   if (record.isQueued) return { ...record, isQueued: undefined };
   return record.state === 'waiting' ? finished(record, 'cancelled') : undefined;

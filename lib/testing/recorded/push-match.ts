@@ -163,7 +163,7 @@ function described(push: RecordedPush, record: PushRecord): string {
   if (push.group !== undefined) parts.push(`group "${push.group}"`);
   if (uniqueKeyHash !== null) parts.push('with a unique key');
   if (Object.keys(metadata).length > 0) parts.push(`metadata ${shown(metadata)}`);
-  if (chain.length > 0) parts.push(`then ${chain.map((step) => step.class).join(', then ')}`);
+  if (chain.length > 0) parts.push(`then ${chain.map((link) => link.class).join(', then ')}`);
   return parts.join(', ');
 }
 

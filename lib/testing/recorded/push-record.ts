@@ -31,9 +31,9 @@ export interface RecordedPush {
   readonly uniqueKeyHash: string | null;
   /** Absent if the job has no group. */
   readonly group?: string;
-  /** The later steps of its chain. */
+  /** The later jobs of its chain. */
   readonly chain: readonly ChainStep[];
-  /** True for a chain step, which was stored when the step before it succeeded. */
+  /** True for a later job of a chain, which was stored when the job before it succeeded. */
   readonly followUp: boolean;
   /** The name of the schedule that pushed the job. Absent on other jobs. */
   readonly schedule?: string;

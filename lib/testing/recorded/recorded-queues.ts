@@ -113,13 +113,13 @@ function nameOf(job: ChainedJob<PushableJob>): string {
 }
 
 function isChainOf(push: RecordedPush, jobs: readonly ChainedJob<PushableJob>[]): boolean {
-  const steps = [{ class: push.job, args: push.args }, ...push.chain];
-  if (steps.length !== jobs.length) return false;
+  const links = [{ class: push.job, args: push.args }, ...push.chain];
+  if (links.length !== jobs.length) return false;
   return jobs.every((job, index) => {
-    const step = steps[index];
-    if (step?.class !== nameOf(job)) return false;
+    const link = links[index];
+    if (link?.class !== nameOf(job)) return false;
     return (
-      !isJob(job) || isDeepStrictEqual(encodeArguments(jobDefinitionOf(job), job as object).args, step.args)
+      !isJob(job) || isDeepStrictEqual(encodeArguments(jobDefinitionOf(job), job as object).args, link.args)
     );
   });
 }

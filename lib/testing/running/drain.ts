@@ -49,7 +49,7 @@ const OPTIONS = v.object({
 } satisfies EntriesOf<DrainOptions>);
 
 /**
- * Runs every pushed job, one at a time, including the jobs, chain steps and callbacks that follow. When no job is ready, it returns
+ * Runs every pushed job, one at a time, including the jobs, chains and callbacks that follow. When no job is ready, it returns
  * the outcome of each delivery, in order. A job that throws does not end it, so check the outcomes. It works with recorded
  * queues, and with backends that can list their queues, such as `memory()`.
  *

@@ -101,7 +101,7 @@ export class SqlGroups {
 
   /** A grouped job late in a chain would otherwise meet the old tables only when the job before it is acked. */
   mustCheckTables(jobs: readonly NewJob[]): boolean {
-    return !this.#hasTables && jobs.some(hasGroupedStep);
+    return !this.#hasTables && jobs.some(hasGroupedLink);
   }
 
   /**
@@ -316,7 +316,7 @@ function until(queues: readonly string[], matches: (queue: string) => boolean): 
 }
 
 /** Whether a later job of the chain has a group. Only a body that may have one is parsed. */
-function hasGroupedStep({ header, body }: NewJob): boolean {
+function hasGroupedLink({ header, body }: NewJob): boolean {
   if (header.v === 1 || !body.includes('"chain":[{') || !body.includes('"group":')) return false;
   try {
     return (JSON.parse(body) as JobBody).chain.some(({ group }) => group !== undefined);
