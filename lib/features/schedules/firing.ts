@@ -49,7 +49,7 @@ const LEFT_BEHIND_MS = 5 * 60_000;
 const MAX_SEARCHED = 1_000;
 
 /** The next state of a schedule, and what to report once that state is stored. */
-export interface Step {
+export interface Transition {
   readonly state: ScheduleState;
   readonly reports: readonly TimerReport[];
 }
@@ -82,7 +82,7 @@ export async function decideDue(
   state: ScheduleState,
   { first, next }: Upcoming,
   now: number,
-): Promise<Step> {
+): Promise<Transition> {
   const { missed, overlap, endAt = now } = schedule.rules;
   const times = lastDueTimes(
     next,
@@ -92,7 +92,7 @@ export async function decideDue(
   );
   const [oldest = first] = times;
   const reports = oldest > first ? [skipped(first, `the due times before ${isoOf(oldest)} were missed`)] : [];
-  const drop = (reason: string, noted = state): Step => ({
+  const drop = (reason: string, noted = state): Transition => ({
     state: { ...noted, cursor: oldest },
     reports: [...reports, skipped(oldest, reason)],
   });
@@ -103,24 +103,29 @@ export async function decideDue(
     return drop(`the previous job ${unfinished} has not finished`, noted);
   }
 
-  let step: Step = { state, reports };
+  let transition: Transition = { state, reports };
   let bytes = 0;
   for (const at of times.slice(0, Math.min(MAX_PENDING, runsLeft(state, schedule.rules)))) {
     const id = firingId(connection.name, schedule.name, at);
-    step = withJob({ ...step, state: { ...step.state, cursor: at, jobIds: [] } }, schedule, { id, at }, now);
-    bytes += Buffer.byteLength(JSON.stringify(step.state.pending.at(-1) ?? null));
+    transition = withJob(
+      { ...transition, state: { ...transition.state, cursor: at, jobIds: [] } },
+      schedule,
+      { id, at },
+      now,
+    );
+    bytes += Buffer.byteLength(JSON.stringify(transition.state.pending.at(-1) ?? null));
     if (bytes >= MAX_TEMPLATE_BYTES) break;
   }
-  return step;
+  return transition;
 }
 
 /** Adds a pending job. If the application cannot create the job, that firing fails and the schedule goes on. */
 export function withJob(
-  { state, reports }: Step,
+  { state, reports }: Transition,
   schedule: Fireable,
   { id, at }: { readonly id: string; readonly at: number },
   now: number,
-): Step {
+): Transition {
   try {
     const pending = [...state.pending, jobOf(schedule, id, at, now)];
     return { state: { ...withExtraJob(state, id, at), pending }, reports };
@@ -202,8 +207,8 @@ export async function pushJobs(
   return outcomes;
 }
 
-/** The step after a push that has stored every pending job. */
-export function allPushed(state: ScheduleState, now: number): Step {
+/** The transition after a push that has stored every pending job. */
+export function allPushed(state: ScheduleState, now: number): Transition {
   return afterPush(state, new Map(state.pending.map(({ body }) => [body.id, { status: 'applied' }])), now);
 }
 
@@ -216,8 +221,8 @@ export function afterPush(
   state: ScheduleState,
   outcomes: ReadonlyMap<string, StoreOutcome>,
   now: number,
-): Step {
-  const reports: Step['reports'][number][] = [];
+): Transition {
+  const reports: Transition['reports'][number][] = [];
   let error: string | null = null;
   const unpushed: Firing[] = [];
   const dropped: Dropped[] = [];
@@ -251,7 +256,7 @@ function failedFiring(id: string, at: number, error: unknown, now: number): Firi
   return { id, at, failure: { error: shortError(summaryOf(error)), finishedAt: now } };
 }
 
-function skipped(at: number, reason: string): Step['reports'][number] {
+function skipped(at: number, reason: string): Transition['reports'][number] {
   return { event: 'schedule.skipped', scheduledAt: isoOf(at), reason };
 }
 

@@ -20,7 +20,15 @@ import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import { cancelUnlessRunning, hasBegunSteps, isActive, isIdleSince, Tracker } from '../tracking/index.js';
 import { checkAhead } from './ahead.js';
 import type { DeclaredSchedule } from './declared-schedule.js';
-import { afterPush, allPushed, decideDue, type Fireable, pushJobs, type Step, withJob } from './firing.js';
+import {
+  afterPush,
+  allPushed,
+  decideDue,
+  type Fireable,
+  pushJobs,
+  type Transition,
+  withJob,
+} from './firing.js';
 import { retireSchedules } from './retirement.js';
 import {
   GROUP,
@@ -275,31 +283,34 @@ export class Scheduler implements WorkerFeature {
     );
   }
 
-  /** Stores a step, and reports it only then, so that workers that lose the race report nothing. */
+  /** Stores a transition, and reports it only then, so that workers that lose the race report nothing. */
   async #commit(
     name: string,
     known: StateView,
     report: Report,
-    decide: (state: ScheduleState, now: number) => Promise<Step | undefined> | Step | undefined,
+    decide: (state: ScheduleState, now: number) => Promise<Transition | undefined> | Transition | undefined,
   ): Promise<ScheduleView & { readonly isApplied: boolean }> {
-    let step: Step | undefined;
+    let transition: Transition | undefined;
     const change: RecordChange<ScheduleState> = async (_, current) => {
       const state = stateIn(current);
-      step = state === null ? undefined : await decide(state, current.now);
-      if (!step?.state.pending.length || state?.pending.length) return step?.state;
-      const { state: next } = step;
+      transition = state === null ? undefined : await decide(state, current.now);
+      if (!transition?.state.pending.length || state?.pending.length) return transition?.state;
+      const { state: next } = transition;
       const completion = () =>
         this.#connection.feature(Tracker).storing(next.pending, allPushed(next, current.now).state);
       return new WithEffects(next, { completion });
     };
     const view = await this.update(name, change, known);
-    const stored = view.value?.pending.length === 0 ? step?.state : undefined;
+    const stored = view.value?.pending.length === 0 ? transition?.state : undefined;
     for (const { queue, body } of stored?.pending ?? [])
       this.#connection.telemetry
         .startPush(body.id, body.class, queue)
         .end(undefined, [{ status: 'applied' }]);
-    for (const each of [...(step?.reports ?? []), ...(stored ? allPushed(stored, view.now).reports : [])])
+    for (const each of [
+      ...(transition?.reports ?? []),
+      ...(stored ? allPushed(stored, view.now).reports : []),
+    ])
       report({ ...each, schedule: name });
-    return { ...view, isApplied: step !== undefined };
+    return { ...view, isApplied: transition !== undefined };
   }
 }
