@@ -119,7 +119,7 @@ export class Declarations {
     const key = `declare ${classic.map(({ name }) => name).join(' ')}`;
     const [declaredAt] = await Promise.all([
       this.unlessUnavailable(key, () => this.#classicChannel.declare(classic)),
-      this.channel.declare(topology.filter((step) => !isClassicQueue(step))),
+      this.channel.declare(topology.filter((entity) => !isClassicQueue(entity))),
     ]);
     return declaredAt;
   }
@@ -161,8 +161,8 @@ export class Declarations {
   }
 }
 
-function isClassicQueue(step: Declaration): step is QueueDeclaration {
-  return step.kind === 'queue' && step.arguments['x-queue-type'] === 'classic';
+function isClassicQueue(entity: Declaration): entity is QueueDeclaration {
+  return entity.kind === 'queue' && entity.arguments['x-queue-type'] === 'classic';
 }
 
 /** A rejected declaration closes its channel. This channel therefore does nothing else, and one topology at a time. */
@@ -192,16 +192,16 @@ class DeclaringChannel {
     const forget = (): void => (this.#channel = undefined);
     this.#channel ??= (await this.#client.createChannel()).on('error', forget).on('close', forget);
     const channel = this.#channel;
-    for (const step of topology) {
+    for (const entity of topology) {
       sentAt = performance.now();
       try {
-        await sendDeclaration(channel, step);
+        await sendDeclaration(channel, entity);
       } catch (error) {
-        if (step.kind === 'binding' || replyCodeOf(error) !== PRECONDITION_FAILED) throw error;
-        const wanted = step.kind === 'queue' ? JSON.stringify(step.arguments) : step.type;
+        if (entity.kind === 'binding' || replyCodeOf(error) !== PRECONDITION_FAILED) throw error;
+        const wanted = entity.kind === 'queue' ? JSON.stringify(entity.arguments) : entity.type;
         throw new QueueConfigurationException(
-          `rabbitmq(): cannot declare the ${step.kind} "${step.name}" with ${wanted} (${brokerText(error)}). Give ` +
-            `all processes the same options, or drain and delete the existing ${step.kind} first.`,
+          `rabbitmq(): cannot declare the ${entity.kind} "${entity.name}" with ${wanted} (${brokerText(error)}). Give ` +
+            `all processes the same options, or drain and delete the existing ${entity.kind} first.`,
           { cause: error },
         );
       }
@@ -210,14 +210,14 @@ class DeclaringChannel {
   }
 }
 
-function sendDeclaration(channel: Channel, step: Declaration): Promise<unknown> {
-  if (step.kind === 'queue')
-    return channel.assertQueue(step.name, { durable: step.durable, arguments: step.arguments });
-  if (step.kind === 'exchange')
-    return channel.assertExchange(step.name, step.type, { durable: step.durable });
-  return step.to.kind === 'queue'
-    ? channel.bindQueue(step.to.name, step.exchange, step.pattern)
-    : channel.bindExchange(step.to.name, step.exchange, step.pattern);
+function sendDeclaration(channel: Channel, entity: Declaration): Promise<unknown> {
+  if (entity.kind === 'queue')
+    return channel.assertQueue(entity.name, { durable: entity.durable, arguments: entity.arguments });
+  if (entity.kind === 'exchange')
+    return channel.assertExchange(entity.name, entity.type, { durable: entity.durable });
+  return entity.to.kind === 'queue'
+    ? channel.bindQueue(entity.to.name, entity.exchange, entity.pattern)
+    : channel.bindExchange(entity.to.name, entity.exchange, entity.pattern);
 }
 
 /** How long to wait for something that an operation can do without. One second by default. */

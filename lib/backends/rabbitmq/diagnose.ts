@@ -77,14 +77,18 @@ async function existingTopology(
   const topology = [
     dead,
     ...(settings.queueType === 'quorum' ? [quorumDeadQueue(settings, queue)] : []),
-    ...workTopology(settings, queue).filter((step) => step.kind === 'binding' || step.name !== dead.name),
+    ...workTopology(settings, queue).filter(
+      (entity) => entity.kind === 'binding' || entity.name !== dead.name,
+    ),
   ];
   const names = new Set<string>();
-  for (const step of topology) {
-    if (step.kind === 'queue' && (await channel.checkQueue(step.name)) !== null) names.add(step.name);
-    if (step.kind === 'exchange' && (await channel.hasExchange(step.name))) names.add(step.name);
+  for (const entity of topology) {
+    if (entity.kind === 'queue' && (await channel.checkQueue(entity.name)) !== null) names.add(entity.name);
+    if (entity.kind === 'exchange' && (await channel.hasExchange(entity.name))) names.add(entity.name);
   }
-  return topology.filter((step) =>
-    step.kind === 'binding' ? names.has(step.exchange) && names.has(step.to.name) : names.has(step.name),
+  return topology.filter((entity) =>
+    entity.kind === 'binding'
+      ? names.has(entity.exchange) && names.has(entity.to.name)
+      : names.has(entity.name),
   );
 }
