@@ -54,13 +54,13 @@ export async function historyCard(
 
 /** Each value takes one unit of the width, and the height is 100. Values that are further apart than `reach` are not joined. */
 function pathOf(values: readonly (number | null)[], max: number, reach = 1): string {
-  const steps = values.map((value, x) => {
+  const segments = values.map((value, x) => {
     const isJoined = values.slice(Math.max(0, x - reach), x).some((each) => each !== null);
     return value === null
       ? ''
       : `${isJoined ? 'L' : 'M'}${x + 0.5} ${Math.round(100 - (100 * value) / max)}${isJoined ? '' : 'h.2'}`;
   });
-  return steps.join('');
+  return segments.join('');
 }
 
 /** Leaves out most of the time before monitoring began. */
@@ -107,8 +107,8 @@ export function outcomeChart(histories: readonly QueueMetrics[]): Html {
 /** Returns a round number of at least `highest`, whose half is round too. A time is round in the unit in which it is shown. */
 function topOfAxis(highest: number, isTime: boolean): number {
   const unit = (isTime && [86_400_000, 3_600_000, 60_000].find((each) => highest > 2 * each)) || 1;
-  const step = unit * Math.max(2, 10 ** Math.floor(Math.log10(highest / unit)));
-  return Math.ceil(highest / step) * step;
+  const increment = unit * Math.max(2, 10 ** Math.floor(Math.log10(highest / unit)));
+  return Math.ceil(highest / increment) * increment;
 }
 
 export function chart(
@@ -151,7 +151,7 @@ export function chart(
   </figure>`;
 }
 
-const NODE = { width: 168, height: 52, stepX: 224, stepY: 68, characters: 18 };
+const NODE = { width: 168, height: 52, pitchX: 224, pitchY: 68, characters: 18 };
 
 /** Draws each node to the right of its dependencies, which come before it in the list. */
 export function flowGraph(site: Site, nodes: readonly ExplainedNode[]): Html {
@@ -165,14 +165,14 @@ export function flowGraph(site: Site, nodes: readonly ExplainedNode[]): Html {
   const rows = Math.max(...sizes);
   const placeOf = (name: string) => {
     const { column = 0, row = 0 } = cells.get(name) ?? {};
-    return { x: 2 + column * NODE.stepX, y: 8 + (row + (rows - (sizes[column] ?? 0)) / 2) * NODE.stepY };
+    return { x: 2 + column * NODE.pitchX, y: 8 + (row + (rows - (sizes[column] ?? 0)) / 2) * NODE.pitchY };
   };
   const edges = nodes.flatMap(({ name, after, waitsFor }) =>
     after.map((each) => {
       const [from, to] = [placeOf(each), placeOf(name)];
       const [x, y, endY] = [from.x + NODE.width, from.y + NODE.height / 2, to.y + NODE.height / 2];
       // A long edge bends only in its last gap.
-      const bend = to.x - NODE.stepX + NODE.width;
+      const bend = to.x - NODE.pitchX + NODE.width;
       return markup`<path class="edge ${waitsFor.includes(each) && 'open'}" d="M${x} ${y}H${bend}C${bend + 32} ${y} ${to.x - 32} ${endY} ${to.x} ${endY}"/>`;
     }),
   );
@@ -187,5 +187,5 @@ export function flowGraph(site: Site, nodes: readonly ExplainedNode[]): Html {
       : markup`<a href="${href(jobParams(site, { id, queue }))}" aria-label="${name} ${state}">${box}</a>`;
   });
   return markup`<div class="graph" tabindex="0" role="group" aria-label="The graph of the flow">
-    <svg width="${(sizes.length - 1) * NODE.stepX + NODE.width + 4}" height="${rows * NODE.stepY}">${edges}${boxes}</svg></div>`;
+    <svg width="${(sizes.length - 1) * NODE.pitchX + NODE.width + 4}" height="${rows * NODE.pitchY}">${edges}${boxes}</svg></div>`;
 }

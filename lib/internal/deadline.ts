@@ -1,8 +1,8 @@
 /** The longest delay that a timer accepts. A longer one would fire at once. */
 export const LONGEST_TIMER_MS = 2_147_483_647;
 
-const STEPS = 10;
-/** The share of a step that counts when the event loop was blocked. It is not zero, so that every deadline expires. */
+const TICKS = 10;
+/** The share of a tick that counts when the event loop was blocked. It is not zero, so that every deadline expires. */
 const BLOCKED_SHARE = 0.1;
 const SMALLEST_JUMP_MS = 50;
 
@@ -14,28 +14,28 @@ const SMALLEST_JUMP_MS = 50;
  * read once more before the deadline expires. With `ignoresJumps`, the time that a test skips with fake timers does not count.
  */
 export function setDeadline(timeoutMs: number, expired: () => void, ignoresJumps = false): () => void {
-  const stepMs = Math.min(Math.ceil(timeoutMs / STEPS), LONGEST_TIMER_MS);
+  const tickMs = Math.min(Math.ceil(timeoutMs / TICKS), LONGEST_TIMER_MS);
   let leftMs = timeoutMs;
   let timer: NodeJS.Timeout | undefined;
   let isCancelled = false;
   const expire = (): void => {
     if (!isCancelled) expired();
   };
-  const step = (): void => {
-    const waitMs = Math.min(stepMs, leftMs);
+  const tick = (): void => {
+    const waitMs = Math.min(tickMs, leftMs);
     const dueAt = performance.now() + waitMs;
     const offsetMs = ignoresJumps ? Date.now() - (dueAt - waitMs) : Infinity;
     timer = setTimeout(() => {
       // Only Date has jumped. A timer that is set now would fire within the same jump.
       if (Date.now() - performance.now() - offsetMs > Math.max(waitMs / 2, SMALLEST_JUMP_MS))
-        return void setImmediate(() => isCancelled || step());
-      const wasBlocked = performance.now() - dueAt > stepMs;
-      leftMs -= wasBlocked ? stepMs * BLOCKED_SHARE : waitMs;
-      if (leftMs > 0) step();
+        return void setImmediate(() => isCancelled || tick());
+      const wasBlocked = performance.now() - dueAt > tickMs;
+      leftMs -= wasBlocked ? tickMs * BLOCKED_SHARE : waitMs;
+      if (leftMs > 0) tick();
       else setImmediate(expire);
     }, waitMs);
   };
-  step();
+  tick();
   return () => {
     isCancelled = true;
     // Node discards its list for a duration with the last referenced timer, and the next deadline would have to rebuild it.

@@ -88,7 +88,7 @@ const UNCONFIRMED = { status: 'unknown' } as const;
 /** Every broker is assumed to accept a message of this size. */
 const SAFE_BYTES = 1_024;
 /** After this many new largest messages, sizes are taken to be ascending, and they may grow by a quarter without a wait. */
-const EXACT_STEPS = 32;
+const EXACT_INCREASES = 32;
 
 interface Write {
   readonly message: Outgoing;
@@ -114,7 +114,7 @@ class Writer {
   #lastError: unknown;
   #unconfirmed = 0;
   #largestBytes = SAFE_BYTES;
-  #steps = 0;
+  #increases = 0;
   /** Whether the message that closed the channel has had its result. Results arrive in the order of the writes. */
   #isPastOversized = false;
 
@@ -192,8 +192,8 @@ class Writer {
   #admits(bytes: number): boolean {
     if (bytes <= this.#largestBytes || this.#limit.bytes !== Infinity) return true;
     if (this.#unconfirmed > 0) return false;
-    this.#steps += 1;
-    this.#largestBytes = this.#steps > EXACT_STEPS ? bytes * 1.25 : bytes;
+    this.#increases += 1;
+    this.#largestBytes = this.#increases > EXACT_INCREASES ? bytes * 1.25 : bytes;
     return true;
   }
 

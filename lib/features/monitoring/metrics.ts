@@ -212,11 +212,11 @@ export function metricsOf(
   queue: string,
   hours: ReadonlyMap<number, HourRecord>,
   recent: RecentRecord,
-  { from, to, stepMs }: Record<'from' | 'to' | 'stepMs', number>,
+  { from, to, periodMs }: Record<'from' | 'to' | 'periodMs', number>,
 ): Omit<QueueMetrics, 'monitoredSince'> {
-  const buckets = Array.from({ length: Math.ceil((to - from) / stepMs) }, emptyBucket);
+  const buckets = Array.from({ length: Math.ceil((to - from) / periodMs) }, emptyBucket);
   const add = (at: number, more: Bucket): void => {
-    const bucket = buckets[Math.floor((at - from) / stepMs)];
+    const bucket = buckets[Math.floor((at - from) / periodMs)];
     if (bucket !== undefined) addBucket(bucket, more);
   };
   const jobs: JobTotals = new Map();
@@ -225,14 +225,14 @@ export function metricsOf(
     for (const [minute, more] of Object.entries(record.minutes))
       add(hour * HOUR_MS + Number(minute) * MINUTE_MS, more);
   }
-  if (stepMs === SLICE_MS) for (const [at, more] of Object.entries(recent.slices)) add(Number(at), more);
+  if (periodMs === SLICE_MS) for (const [at, more] of Object.entries(recent.slices)) add(Number(at), more);
   const total = emptyBucket();
   for (const bucket of buckets) addBucket(total, bucket);
   return {
     queue,
-    stepSeconds: stepMs / 1_000,
+    stepSeconds: periodMs / 1_000,
     total: pointOf(from, total),
-    points: buckets.map((bucket, index) => pointOf(from + index * stepMs, bucket)),
+    points: buckets.map((bucket, index) => pointOf(from + index * periodMs, bucket)),
     jobs: [...jobs].map(([name, counts]) => ({ name, ...counts })),
     errors: recent.errors.filter(({ at }) => at >= from),
   };

@@ -218,7 +218,7 @@ export class Monitoring implements WorkerFeature {
     return errors.filter(({ at }) => at >= Date.now() - sinceSeconds * 1_000);
   }
 
-  /** The history of several queues in 60 steps. Steps of less than a minute leave out workers of version 0.3.0. */
+  /** The history of several queues in 60 periods. Periods of less than a minute leave out workers of version 0.3.0. */
   async histories(queues: readonly string[], sinceSeconds = 3_600): Promise<QueueMetrics[]> {
     const read = await this.#historyReader(sinceSeconds * 1_000, (sinceSeconds * 1_000) / 60);
     const all: QueueMetrics[] = [];
@@ -228,10 +228,10 @@ export class Monitoring implements WorkerFeature {
   }
 
   /** The workers are read first. A count that is merged meanwhile is then seen twice, which its serial shows. */
-  async #historyReader(sinceMs: number, stepMs: number): Promise<(queue: string) => Promise<QueueMetrics>> {
+  async #historyReader(sinceMs: number, periodMs: number): Promise<(queue: string) => Promise<QueueMetrics>> {
     await this.assertOn('The history of a queue');
     const [fleet, { value: watched }] = await Promise.all([this.#sharedFleet(), this.#queues.read(QUEUES)]);
-    const unitMs = Math.min(stepMs, MINUTE_MS);
+    const unitMs = Math.min(periodMs, MINUTE_MS);
     const to = (Math.floor(Date.now() / unitMs) + 1) * unitMs;
     return async (queue) => {
       const unmerged = fleet.unmerged.map((each) => unmergedOf(queue, each));
@@ -240,14 +240,14 @@ export class Monitoring implements WorkerFeature {
         hours.set(hour, mergedHour((await this.#hours.read(hourIdOf(queue, hour))).value, hour, unmerged));
       const [{ value }] = await Promise.all([
         this.#recent.read(queue),
-        stepMs > SLICE_MS && forEachHour(to - sinceMs, readHour),
+        periodMs > SLICE_MS && forEachHour(to - sinceMs, readHour),
       ]);
       const since = watched?.find(([name]) => name === queue)?.[2];
       return {
         ...metricsOf(queue, hours, mergedRecent(value, unmerged, Date.now()), {
           from: to - sinceMs,
           to,
-          stepMs,
+          periodMs,
         }),
         monitoredSince: since === undefined ? null : new Date(since),
       };

@@ -3,7 +3,7 @@ import { offsetsOf, type TimingRule } from './timing.js';
 
 interface Field {
   readonly unit: string;
-  /** The period at whose start a step begins again. */
+  /** The period at whose start an increment begins again. */
   readonly period: string;
   readonly min: number;
   readonly max: number;
@@ -66,37 +66,38 @@ function rangeOf(item: string, { unit, min, max, names = [] }: Field) {
     const index = names.findIndex((name) => name.slice(0, 3) === word.toLowerCase());
     return index === -1 ? Number.parseInt(word, 10) : min + index;
   };
-  const [, first, last = first, step = 1] =
+  const [, first, last = first, increment = 1] =
     /^(\d+|[a-z]{3})(?:-(\d+|[a-z]{3})(?:\/([1-9]\d*))?)?$/i.exec(item) ?? [];
   const [from, to, size] = [numberOf(first), numberOf(last), max - min + 1];
   // Sunday is both 0 and 7.
   if (![from, to].every((value) => value >= min && value <= (unit === 'weekday' ? 7 : max))) return null;
   const values = new Set<number>();
-  for (let value = from; value <= (from > to ? to + size : to); value += Number(step))
+  for (let value = from; value <= (from > to ? to + size : to); value += Number(increment))
     values.add(min + ((value - min) % size));
   return { values: [...values], wraps: from > to };
 }
 
 /** Explains the parts of a valid timing that probably do not mean what their author thought. */
 export function timingWarnings({ cron, timeZone }: Pick<TimingRule, 'cron' | 'timeZone'>): string[] {
-  const steps = fieldsOf(cron ?? '').flatMap(({ field, items }) =>
-    items.flatMap((item) => stepWarning(item, field) ?? []),
+  const increments = fieldsOf(cron ?? '').flatMap(({ field, items }) =>
+    items.flatMap((item) => incrementWarning(item, field) ?? []),
   );
   const zone = timeZone === null ? null : zoneWarning(timeZone);
-  return [...steps, yearWarning(cron ?? ''), zone].filter((warning) => warning !== null);
+  return [...increments, yearWarning(cron ?? ''), zone].filter((warning) => warning !== null);
 }
 
-/** A step is an interval only if it divides its field. With a range, the author has seen where the values end. */
-function stepWarning(item: string, { unit, period, min, max }: Field): string | null {
+/** An increment is an interval only if it divides its field. With a range, the author has seen where the values end. */
+function incrementWarning(item: string, { unit, period, min, max }: Field): string | null {
   const [, start, end, digits] = /^([*?H]|\d+)(-\d+)?\/(\d+)$/.exec(item) ?? [];
-  const [step, size] = [Number(digits), max - min + 1];
-  if (digits === undefined || (step <= size && (size % step === 0 || end !== undefined))) return null;
+  const [increment, size] = [Number(digits), max - min + 1];
+  if (digits === undefined || (increment <= size && (size % increment === 0 || end !== undefined)))
+    return null;
   const values: number[] = [];
-  for (let value = Number(start) || min; value <= max; value += step) values.push(value);
+  for (let value = Number(start) || min; value <= max; value += increment) values.push(value);
   const listed = values.length > 4 ? [values[0], values[1], '…', values.at(-1)] : values;
   const matches = start === 'H' ? 'starts again in' : `matches ${unit} ${listed.join(', ')} of`;
   return (
-    `"${item}" in cron does not mean every ${step} ${unit}s. It ${matches} every ${period}. Use everySeconds for an ` +
+    `"${item}" in cron does not mean every ${increment} ${unit}s. It ${matches} every ${period}. Use everySeconds for an ` +
     'even interval, or list the values if you want them.'
   );
 }

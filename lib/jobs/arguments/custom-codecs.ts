@@ -125,8 +125,8 @@ function validate(schema: StandardSchema, value: unknown, namesFields: boolean):
 function pathOf(issue: SchemaIssue | undefined, value: unknown, schema: unknown): string {
   let path = '';
   let current = value;
-  for (const step of issue?.path ?? []) {
-    const key = typeof step === 'object' ? step.key : step;
+  for (const segment of issue?.path ?? []) {
+    const key = typeof segment === 'object' ? segment.key : segment;
     const { shape, entries = shape } = Object(schema) as { shape?: unknown; entries?: unknown };
     schema = Object.hasOwn(Object(entries), key) ? Reflect.get(Object(entries), key) : undefined;
     if (schema !== undefined) path += `.${String(key)}`;

@@ -6,11 +6,11 @@ import type { SizeBudget } from './size-budget.js';
 const MAX_LEVELS = 32;
 
 /** A longer path is shown without its middle. */
-const MAX_PATH_STEPS = 8;
+const MAX_PATH_SEGMENTS = 8;
 
 /** Thrown by a codec. `planArgument()` turns it into a public exception. It never contains a payload key or value. */
 export class InvalidValue extends Error {
-  readonly #steps: string[] = [];
+  readonly #segments: string[] = [];
 
   constructor(
     /** Completes the sentence "The value is …". */
@@ -23,14 +23,14 @@ export class InvalidValue extends Error {
 
   /** For example `[3].{0}`. An object's entry is identified by its position, because its key is application data. */
   get path(): string {
-    const steps = this.#steps;
-    return (steps.length <= MAX_PATH_STEPS ? steps : [...steps.slice(0, 3), '…', ...steps.slice(-2)]).join(
-      '',
-    );
+    const segments = this.#segments;
+    return (
+      segments.length <= MAX_PATH_SEGMENTS ? segments : [...segments.slice(0, 3), '…', ...segments.slice(-2)]
+    ).join('');
   }
 
-  within(step: string): this {
-    this.#steps.unshift(step);
+  within(segment: string): this {
+    this.#segments.unshift(segment);
     return this;
   }
 }

@@ -26,7 +26,7 @@ const TIME = must(
 );
 
 /** A schedule from code expires if no worker sees it, so time never jumps further than this. */
-const LONGEST_STEP_MS = 24 * 3_600_000;
+const LONGEST_JUMP_MS = 24 * 3_600_000;
 
 /**
  * Moves the clock of recorded queues forward, by a number of seconds or to a date. Schedules fire at each due time on the
@@ -65,7 +65,7 @@ export async function advanceTime(
   let fired = await fireDue(connections);
   const { ids } = fired;
   while (now() < until) {
-    const next = Math.min(until, now() + LONGEST_STEP_MS, fired.nextDueAt);
+    const next = Math.min(until, now() + LONGEST_JUMP_MS, fired.nextDueAt);
     record.advanceTo(Math.max(next, now() + 1));
     fired = await fireDue(connections);
     ids.push(...fired.ids);

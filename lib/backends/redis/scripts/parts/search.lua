@@ -1,8 +1,8 @@
--- Finds a job by its locator, or else by one step of a scan. ARGV[1] is the id, ARGV[2] is how many values of each key to
+-- Finds a job by its locator, or else by one page of a scan. ARGV[1] is the id, ARGV[2] is how many values of each key to
 -- scan (or empty for all), and ARGV[3] is the cursor (or empty).
-local STEP = 1000
+local PAGE_SIZE = 1000
 
--- In the order in which a job moves, so that a job that becomes ready or reserved between two steps is not missed.
+-- In the order in which a job moves, so that a job that becomes ready or reserved between two pages is not missed.
 local SCANNED = { 'delayed', 'prioritized', 'pending', 'leased', 'group-delayed', 'group-ready', 'group-leased' }
 
 local place, offset, began = string.match(ARGV[3], '^(%d+) (%d+) (%S+)$')
@@ -16,7 +16,7 @@ end
 
 -- The offset counts from the end at which jobs join, so it stays valid while workers take jobs from the other end.
 local function scan(id)
-  local left, depth = STEP, tonumber(ARGV[2]) or math.huge
+  local left, depth = PAGE_SIZE, tonumber(ARGV[2]) or math.huge
   while SCANNED[place] do
     if left == 0 then return nil, string.format('%d %d %s', place, offset, ms(began)) end
     local name, count = SCANNED[place], math.min(left, depth - offset)
