@@ -82,7 +82,7 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
   async addBulk(flows: FlowJob[], opts?: FlowOpts): Promise<JobNode[]> {
     if (this.closing) throw new Error('Connection is closed.');
     const trees = flows.map((flow) => this.#treeOf(flow, opts));
-    let steps: (() => Promise<void>)[] | undefined;
+    let operations: (() => Promise<void>)[] | undefined;
     const all = trees.flatMap(({ members }) => members);
     // The earlier calls for these jobs come first.
     const opening = Promise.all(
@@ -95,11 +95,11 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
       const stores = new Map((await opening).map((each) => [each.queue, each]));
       if (store.browser === null)
         throw unsupported('FlowProducer on a broker', 'Use the native queue.flow().');
-      steps ??= (
-        await Promise.all(trees.map(({ id, members }) => stepsOf(store, stores, id, members)))
+      operations ??= (
+        await Promise.all(trees.map(({ id, members }) => operationsOf(store, stores, id, members)))
       ).flat();
-      // A repeated call goes on with the step that failed. Storing a tree again after it has finished would run it twice.
-      for (; steps[0] !== undefined; steps.shift()) await steps[0]();
+      // A repeated call goes on with the operation that failed. Storing a tree again after it has finished would run it twice.
+      for (; operations[0] !== undefined; operations.shift()) await operations[0]();
     });
     return trees.map(({ root }) => root);
   }
@@ -192,8 +192,8 @@ function sizeOf({ children }: FlowJob): number {
   return (children ?? []).reduce((sum, child) => sum + sizeOf(child), 1);
 }
 
-/** Checks a tree, and returns the steps that add it. Each is safe to repeat. */
-async function stepsOf(
+/** Checks a tree, and returns the operations that add it. Each is safe to repeat. */
+async function operationsOf(
   { connection, client }: Store,
   stores: Map<string, Store>,
   treeId: string,

@@ -169,7 +169,7 @@ export async function drain(store: Store, includesDelayed: boolean): Promise<Ent
     await inParts(tracked, (entry) => removeJob(store, entry));
     return [];
   }
-  // A second list would miss the jobs that are gone, so only these steps are repeated after an outage.
+  // A second list would miss the jobs that are gone, so only these operations are repeated after an outage.
   await store.calls.outlast(() =>
     store.client.clearable.clear(store.queue, includesDelayed ? {} : { state: 'ready' }),
   );
@@ -217,18 +217,19 @@ export class Retention {
   /** Returns no promise if there is nothing to do. */
   after(entry: Entry, state: FinishedStatus, keep: Keep, hasNotes: boolean): Promise<unknown> | undefined {
     const store = this.#store;
-    const steps: Promise<unknown>[] = [];
-    if (entry.label.opts.deduplication) steps.push(releaseOriginal(store, entry, true));
+    const operations: Promise<unknown>[] = [];
+    if (entry.label.opts.deduplication) operations.push(releaseOriginal(store, entry, true));
     if (keep.count === 0) {
       if (entry.isTracked || hasNotes || state === 'failed')
-        steps.push(deleteJob(store, { ...entry, state }, hasNotes));
+        operations.push(deleteJob(store, { ...entry, state }, hasNotes));
     } else {
-      if (entry.label.flow) steps.push(afterMember(store, entry, state === 'completed' ? keep : undefined));
+      if (entry.label.flow)
+        operations.push(afterMember(store, entry, state === 'completed' ? keep : undefined));
       if (hasNotes && state === 'completed')
-        steps.push(store.annotate(entry.nativeId, () => ({ end: { state, at: Date.now() } })));
-      if ((keep.count ?? keep.age ?? null) !== null) steps.push(this.#trims.of(state).add(keep));
+        operations.push(store.annotate(entry.nativeId, () => ({ end: { state, at: Date.now() } })));
+      if ((keep.count ?? keep.age ?? null) !== null) operations.push(this.#trims.of(state).add(keep));
     }
-    return steps.length === 0 ? undefined : Promise.all(steps);
+    return operations.length === 0 ? undefined : Promise.all(operations);
   }
 
   async #trim(state: FinishedStatus, { count, age, limit }: Keep): Promise<void> {

@@ -60,7 +60,7 @@ export function followUpsOf(settlement: Settlement): readonly NewJob[] {
  *   when it is certain.
  * - `refused`: it was certainly not applied, for a temporary reason such as a deadlock. It may be tried again.
  * - `unknown`: it may or may not have been applied. The server did not respond, the request could not be sent, or only one
- *   of two steps succeeded. The backend makes sure that the job is not lost.
+ *   of two operations succeeded. The backend makes sure that the job is not lost.
  *
  * A worker repeats a `refused` settlement while the lease lasts. It repeats an `unknown` one when `safeToRepeat` is true.
  * That defaults to true if the backend has `fencedSettlement`, or if the error is `ConnectionFailed` or `ServerRefused`.

@@ -166,7 +166,7 @@ export interface StateStore {
   /** Deletes up to `limit` expired records of any kind, and returns how many. */
   removeExpired(limit: number): Promise<number>;
   /**
-   * Applies a request to a record in one atomic step on the server, by the rules of lib/contract/permits.ts. Without this
+   * Applies a request to a record in one atomic operation on the server, by the rules of lib/contract/permits.ts. Without this
    * method, those rules are applied with `read()` and `write()`, which takes more requests.
    */
   acquire?(kind: string, name: string, request: AcquireRequest): Promise<Acquired>;

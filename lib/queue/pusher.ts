@@ -137,7 +137,7 @@ export class Pusher {
     );
   }
 
-  /** Every push goes through here. Its spans end with the error that the caller gets, whichever step threw it. */
+  /** Every push goes through here. Its spans end with the error that the caller gets, whichever phase threw it. */
   async #store<Result>(
     pushes: readonly CheckedPush[],
     spans: PushSpans,

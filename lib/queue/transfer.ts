@@ -1,4 +1,4 @@
-// The steps that move jobs from one backend to another, for the outbox relay and `kinetis-queue move`. A job is stored at
+// The operations that move jobs from one backend to another, for the outbox relay and `kinetis-queue move`. A job is stored at
 // its destination before it is acked at its source, so a crash in between repeats it and never loses it.
 import {
   canBrowse,

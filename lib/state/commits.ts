@@ -114,10 +114,10 @@ export class Commits {
     const outcome = await this.atOnce({ writes, checks, store: jobs });
     if (outcome.status === 'applied') return jobs.map(() => APPLIED);
     if ('error' in outcome) return jobs.map(() => outcome as StoreOutcome);
-    if (outcome.status === 'unsupported') return this.pushInSteps(jobs, recordsOf, store);
+    if (outcome.status === 'unsupported') return this.pushSeparately(jobs, recordsOf, store);
     const duplicates = new Set(outcome.duplicates);
     if (duplicates.size === 0)
-      return isConditional ? jobs.map(() => CONFLICT) : this.pushInSteps(jobs, recordsOf, store);
+      return isConditional ? jobs.map(() => CONFLICT) : this.pushSeparately(jobs, recordsOf, store);
     const others = jobs.filter(({ id }) => !duplicates.has(id));
     const outcomes = (others.length === 0 ? [] : await this.push(others, recordsOf, store)).values();
     return jobs.map(({ id }) =>
@@ -126,7 +126,7 @@ export class Commits {
   }
 
   /** It throws if the state store fails, and has then stored no job. A crash leaves only records that expire. */
-  async pushInSteps(
+  async pushSeparately(
     jobs: readonly NewJob[],
     recordsOf: (job: NewJob) => NewRecords,
     store: QueueBackend['store'],

@@ -131,7 +131,7 @@ function consumerCancelled(queue: string): Error {
   );
 }
 
-/** Declares the queue and calls `use`. If the queue was deleted meanwhile, both steps are repeated once. */
+/** Declares the queue and calls `use`. If the queue was deleted meanwhile, both operations are repeated once. */
 export function withWorkQueue<T>(
   connection: Connection,
   queue: string,

@@ -79,7 +79,7 @@ export function asRabbitMqReceipt(receipt: Receipt): RabbitMqReceipt {
 
 /**
  * Settles deliveries. A retry, a failure or a chain first publishes the messages that replace the delivery, and acks it
- * once they are confirmed. A crash between the steps duplicates the job, but never loses it.
+ * once they are confirmed. A crash between the operations duplicates the job, but never loses it.
  */
 export class Settler {
   readonly #publishing: Connection;

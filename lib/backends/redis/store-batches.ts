@@ -45,7 +45,7 @@ export class StoreBatches {
 
   store(jobs: Jobs, areFollowUps: boolean): Promise<Outcomes> {
     const [job] = jobs;
-    // The usual push needs none of the steps before the batch.
+    // The usual push needs none of the work before the batch.
     if (job !== undefined && jobs.length === 1 && !areFollowUps) {
       if (this.#keyspace.isRegistered(job.queue) && !this.#sizeLimit.needsCheck(job))
         return this.batchers.of(job.queue).add(jobs);

@@ -34,7 +34,7 @@ interface Due {
 }
 
 /**
- * Moves batches forward. Each step is stored before the next one begins and is safe to repeat. A job is pushed by the
+ * Moves batches forward. Each change is stored before the next one begins and is safe to repeat. A job is pushed by the
  * process whose write made it due. After a crash, a repair pushes every job that is still due.
  */
 export class BatchProgress {

@@ -269,7 +269,7 @@ export class KeyedPush {
     const { kind, client } = this.#parts.nextJobs.records;
     const firsts = new Map(entries.toReversed().map((entry) => [entry.key, entry]));
     const firstOf = (job: NewJob) => firsts.get(keyOf(job));
-    await client.commits.pushInSteps(
+    await client.commits.pushSeparately(
       [...firsts.values()].map(jobOf),
       (job) => ({ holds: firstOf(job)?.conditions?.holds.filter((hold) => hold.kind !== kind) ?? [] }),
       async (jobs) => {

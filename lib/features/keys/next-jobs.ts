@@ -195,14 +195,14 @@ export class NextJobs {
     };
     this.blocked.delete(key);
     await Promise.all(state.replaced.map((each) => this.cancel(each)));
-    const step = state.next && (await this.#prepare(key, state, state.next));
-    if (step === 'free') {
+    const readiness = state.next && (await this.#prepare(key, state, state.next));
+    if (readiness === 'free') {
       const outcome = await this.#send(change, report);
       return outcome?.status === 'duplicate' && tries > 1
         ? this.advance(key, view, report, tries - 1)
         : outcome;
     }
-    if (step === 'cancelled') {
+    if (readiness === 'cancelled') {
       // The job leaves the record before its status may expire.
       await change((next, _, current) => {
         const end = {
@@ -213,12 +213,12 @@ export class NextJobs {
       });
       return this.advance(key, view, report);
     }
-    if (step === 'blocked') {
+    if (readiness === 'blocked') {
       if (this.blocked.size >= MAX_BLOCKED_KEYS) this.blocked.clear();
       this.blocked.add(key);
     }
     await change((next, now) => {
-      if (step !== 'blocked') return { next: null };
+      if (readiness !== 'blocked') return { next: null };
       // Another job has the key in the backend, so an earlier push of this one has failed.
       const isUnsent = !this.#holders.areInStateStore && (next.sendingUntil ?? 0) <= now;
       return {

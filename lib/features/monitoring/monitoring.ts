@@ -147,11 +147,11 @@ export class Monitoring implements WorkerFeature {
         return TICK_MS;
       },
       async beforeStop() {
-        const steps = [
+        const operations = [
           recorder.merge().catch(() => recorder.merge()),
           ...(worker.stopping.aborted ? [heartbeat.end()] : []),
         ];
-        await Promise.all(steps.map((step) => within(STOP_WAIT_MS, step).catch(warn)));
+        await Promise.all(operations.map((operation) => within(STOP_WAIT_MS, operation).catch(warn)));
       },
     };
   }

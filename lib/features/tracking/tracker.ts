@@ -98,9 +98,9 @@ export class Tracker implements WorkerFeature, PushTarget {
     return statusOf(id, await this.records.find(id));
   }
 
-  /** Runs the last step of a call, which no worker would repeat, through a short outage. */
-  finish<T>(step: () => Promise<T>): Promise<T> {
-    return retrying(LONG_RETRY_MS, step, this.records.client.closed);
+  /** Runs the last operation of a call, which no worker would repeat, through a short outage. */
+  finish<T>(operation: () => Promise<T>): Promise<T> {
+    return retrying(LONG_RETRY_MS, operation, this.records.client.closed);
   }
 
   recordsOfPush(

@@ -221,7 +221,7 @@ export class Completion {
   }
 }
 
-/** Skips the handler of a job whose worker committed `complete()` and then failed to ack it. Every later step still runs. */
+/** Skips the handler of a job whose worker committed `complete()` and then failed to ack it. Every later phase still runs. */
 export function skipCompleted(log: WorkerLog): Feature {
   return {
     beforeRun(delivery) {

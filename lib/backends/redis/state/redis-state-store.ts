@@ -41,7 +41,7 @@ type AcquireReply = readonly [starts: number, permits: number, heldBy: Buffer, w
 
 /**
  * Keeps records in a few shards, each with a hash and three indexes. An operation with a limit first asks all shards what
- * they have, and then divides the limit among them. While there is nothing to do, the first step is the only one.
+ * they have, and then divides the limit among them. While there is nothing to do, the first phase is the only one.
  */
 export class RedisStateStore implements QueryingStateStore {
   readonly appliesPace = true;

@@ -164,7 +164,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
       message: text(failure.message),
       stack: text(failure.stack),
     }));
-    const steps = (
+    const operations = (
       [
         [this.sql.remove, removals, {}],
         [this.sql.fail, failures, listsOf(failureRows)],
@@ -173,14 +173,14 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
       ] as const
     ).filter(([, group]) => group.length > 0);
     const applied = new Set<string>();
-    const runSteps = async (): Promise<void> => {
-      for (const [statement, group, values] of steps) {
+    const runOperations = async (): Promise<void> => {
+      for (const [statement, group, values] of operations) {
         const rows = await all(session, statement, { ...receiptsOf(group), ...values });
         for (const row of rows) applied.add(`${String(row['seq'])}:${String(row['token'])}`);
       }
     };
     // A single statement needs no transaction.
-    await (steps.length <= 1 ? runSteps() : session.atomically(runSteps));
+    await (operations.length <= 1 ? runOperations() : session.atomically(runOperations));
     return entries.map(({ receipt }) => applied.has(receipt.key));
   }
 

@@ -117,7 +117,7 @@ local function discard_entry(entry)
   leave_group(group)
 end
 
--- The first step of ending a delivery. With `leaves`, its job leaves the group. Returns 1, or 0 if the token is stale.
+-- The first phase of ending a delivery. With `leaves`, its job leaves the group. Returns 1, or 0 if the token is stale.
 local function stop_running(token, leaves)
   local was_running = redis.call('HDEL', GROUP_RUNNING, token)
   if leaves and was_running == 1 then leave_group(group_of(token)) else offer_turn(group_of(token)) end
