@@ -1,6 +1,6 @@
 import { AsyncResource, createHook } from 'node:async_hooks';
 
-/** The async context in which the package was loaded, before any request or job could set a store. */
+/** The async context in which the package was loaded, before any request or job could set a value. */
 const loaded = new AsyncResource('KinetisQueue');
 
 let tracksPromises = Number.parseInt(process.versions.node, 10) >= 24;
@@ -16,7 +16,7 @@ function trackPromises(): void {
 }
 
 /**
- * Runs `work` without the caller's `AsyncLocalStorage` stores, and keeps the stores that it sets from the caller.
+ * Runs `work` without the caller's `AsyncLocalStorage` values, and keeps the values that it sets from the caller.
  *
  * Before Node 24, `enterWith()` writes to the current resource. Each call therefore gets its own copy of the clean one.
  */

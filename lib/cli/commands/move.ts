@@ -37,7 +37,7 @@ export const moveCommand = command({
     const source = await connections.openJobs(from);
     const { backend, settings } = source.connection;
     const { backend: destination, stateStoreName } = (await connections.openJobs(to)).connection;
-    if (await isSameStore(backend, destination)) {
+    if (await isSameStorage(backend, destination)) {
       throw new CommandRefusedException(
         `The connections "${from}" and "${to}" store their jobs in the same place. Nothing was changed.`,
       );
@@ -85,10 +85,10 @@ export const moveCommand = command({
 });
 
 /**
- * Connects both backends and checks whether they share a store, where removing a job from the source would lose it. It
+ * Connects both backends and checks whether they share their storage, where removing a job from the source would lose it. It
  * pauses a made-up queue through one backend and reads its state through the other.
  */
-async function isSameStore(source: QueueBackend, destination: QueueBackend): Promise<boolean> {
+async function isSameStorage(source: QueueBackend, destination: QueueBackend): Promise<boolean> {
   await source.connect();
   await destination.connect();
   if (source.driver !== destination.driver || !canPause(source)) return false;

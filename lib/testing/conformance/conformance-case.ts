@@ -10,7 +10,7 @@ export type Needs = {
   readonly [Name in keyof Capabilities]?: Capabilities[Name] | readonly Capabilities[Name][];
 } & {
   readonly facilities?: readonly Facility[];
-  /** A kind of malformed item that the store must be able to hold. */
+  /** A kind of malformed item that the backend must be able to hold. */
   readonly holds?: string;
   /** The backend must follow the option `chunks` of `reserve()`. */
   readonly chunkTurns?: boolean;
@@ -66,7 +66,7 @@ export interface ConformanceCase {
 
 type Body = (session: Session) => Promise<void>;
 
-/** Returns a function that declares the cases of one topic. Each case opens its own store, and always closes it. */
+/** Returns a function that declares the cases of one topic. Each case opens its own backend, and always closes it. */
 export function topic(
   name: string,
   shared: Needs = {},

@@ -2,9 +2,9 @@ import type { BackendContext, Capabilities, QueueBackend, QueueLimits } from '..
 
 /**
  * Optional abilities of a harness. A case that needs one that is not listed does not apply.
- * - `clock`: `advance()` moves the store's time. Without it, the suite waits in real time with short leases.
+ * - `clock`: `advance()` moves the backend's time. Without it, the suite waits in real time with short leases.
  * - `storeRaw`: stores any item, as another program might.
- * - `second`: opens the store again, as another process would. For an in-process store, it returns another consumer.
+ * - `second`: opens the backend again, as another process would. For an in-process backend, it returns another consumer.
  * - `disconnect`: closes the backend's connection or channels, from the server's side or in between.
  * - `silence`: drops the backend's next request or its response.
  * - `silenceAck`: does so for an ack too. Leave it out if the server never responds to acks.
@@ -20,14 +20,14 @@ export interface RawItem {
   readonly body: string | Uint8Array;
 }
 
-/** A store that was opened for one case, with a method for each facility. */
+/** A backend that was opened for one case, with a method for each facility. */
 export interface OpenedStore {
   readonly backend: QueueBackend;
-  /** Moves the store's time forward. Facility `clock`. */
+  /** Moves the backend's time forward. Facility `clock`. */
   advance?(seconds: number): void | Promise<void>;
   /** Stores an item as ready. Facility `storeRaw`. */
   storeRaw?(item: RawItem): Promise<void>;
-  /** Returns another backend on the same store. Facility `second`. */
+  /** Returns another backend on the same storage. Facility `second`. */
   second?(): Promise<QueueBackend>;
   /** Disconnects the backend, which may reconnect. Resolves when the server has noticed. Facility `disconnect`. */
   disconnect?(): Promise<void>;
@@ -53,9 +53,9 @@ export interface OpenOptions {
 /**
  * What the author of a backend implements to run the conformance suite.
  *
- * `open()` may return the same shared store every time. It may be slow, so give each test a generous timeout. Cases use
+ * `open()` may return the same shared backend every time. It may be slow, so give each test a generous timeout. Cases use
  * unique queue names, except one that needs names such as "select" and acks what an earlier run left there. Give
- * simultaneous runs on one server their own prefixes. Do not run cases at the same time on a shared store whose clock they
+ * simultaneous runs on one server their own prefixes. Do not run cases at the same time on a shared backend whose clock they
  * advance.
  *
  * @publicApi
@@ -73,13 +73,13 @@ export interface ConformanceHarness {
   /** With `testsGroups`, runs the cases for the option `chunks` of `reserve()`. Defaults to false. */
   readonly testsChunkTurns?: boolean;
   /**
-   * Kinds of malformed items that the store cannot hold, such as text in an integer column. Their cases do not apply. See
+   * Kinds of malformed items that the backend cannot hold, such as text in an integer column. Their cases do not apply. See
    * `malformedKinds`.
    */
   readonly cannotHold?: readonly string[];
   /**
    * The lease that cases wait for without the facility `clock`. Defaults to 3 seconds. Raise it if requests are slow or the
-   * store counts whole seconds, because a case may have only a sixth of the lease for its requests.
+   * backend counts whole seconds, because a case may have only a sixth of the lease for its requests.
    */
   readonly realLeaseSeconds?: number;
   /** How long a case waits for a job that must be ready. Defaults to 3,000 milliseconds. */

@@ -39,7 +39,7 @@ function freshName(): string {
   return `t${randomBytes(4).toString('hex')}-${names}`;
 }
 
-/** One case's view of a store: a connection, a dedicated queue, and a way to let time pass. */
+/** One case's view of a backend: a connection, a dedicated queue, and a way to let time pass. */
 export class Session {
   readonly harness: ConformanceHarness;
   readonly backend: QueueBackend;
@@ -53,19 +53,19 @@ export class Session {
   /** The options for that delay. */
   readonly delayed: { readonly delaySeconds: number };
   readonly warnings: string[] = [];
-  readonly #store: OpenedStore;
-  /** How far the store's clock was advanced. */
+  readonly #opened: OpenedStore;
+  /** How far the backend's clock was advanced. */
   #passedSeconds = 0;
 
-  private constructor(harness: ConformanceHarness, store: OpenedStore, leaseSeconds: number, queue: string) {
+  private constructor(harness: ConformanceHarness, opened: OpenedStore, leaseSeconds: number, queue: string) {
     this.queue = queue;
     this.harness = harness;
-    this.#store = store;
-    this.backend = store.backend;
+    this.#opened = opened;
+    this.backend = opened.backend;
     this.leaseSeconds = leaseSeconds;
     this.delaySeconds = Math.max(leaseSeconds / 2, harness.capabilities.delayGranularitySeconds);
     this.delayed = { delaySeconds: this.delaySeconds };
-    this.connection = this.#connect(store.backend);
+    this.connection = this.#connect(opened.backend);
     const directory = new ConnectionDirectory();
     directory.add(this.connection);
     this.api = new Queue(this.connection, directory);
@@ -76,8 +76,8 @@ export class Session {
     const { realLeaseSeconds = 3 } = harness;
     const leaseSeconds = harness.facilities.includes('clock') ? 600 : realLeaseSeconds;
     const queue = freshName();
-    const store = await harness.open({ leaseSeconds, ...(limits && { limits: { [queue]: limits } }) });
-    return new Session(harness, store, leaseSeconds, queue);
+    const opened = await harness.open({ leaseSeconds, ...(limits && { limits: { [queue]: limits } }) });
+    return new Session(harness, opened, leaseSeconds, queue);
   }
 
   get settler(): QueueConnection['settler'] {
@@ -85,7 +85,7 @@ export class Session {
   }
 
   close(): Promise<void> {
-    return this.#store.close();
+    return this.#opened.close();
   }
 
   anotherQueue(): string {
@@ -281,7 +281,7 @@ export class Session {
     expectSame(named, Object.fromEntries(certain), `the counts of ${what}`);
   }
 
-  /** The store's time in seconds. Only differences are meaningful. */
+  /** The backend's time in seconds. Only differences are meaningful. */
   get now(): number {
     return performance.now() / 1_000 + this.#passedSeconds;
   }
@@ -307,11 +307,11 @@ export class Session {
     return this.pass(this.delaySeconds + this.slackSeconds);
   }
 
-  /** Advances the store's clock, or really waits. */
+  /** Advances the backend's clock, or really waits. */
   async pass(seconds: number): Promise<void> {
-    if (this.#store.advance === undefined) await sleep(seconds * 1_000 + 20);
+    if (this.#opened.advance === undefined) await sleep(seconds * 1_000 + 20);
     else {
-      await this.#store.advance(seconds);
+      await this.#opened.advance(seconds);
       this.#passedSeconds += seconds;
     }
   }
@@ -325,21 +325,21 @@ export class Session {
   /** A margin that covers the granularity of the backend's clock. */
   get slackSeconds(): number {
     const { delayGranularitySeconds } = this.harness.capabilities;
-    return delayGranularitySeconds + (this.#store.advance === undefined ? 0.1 : 1);
+    return delayGranularitySeconds + (this.#opened.advance === undefined ? 0.1 : 1);
   }
 
   /** The harness's method for a facility that the case needs. */
   facility<Name extends Facility & keyof OpenedStore>(name: Name): NonNullable<OpenedStore[Name]> {
-    const method = this.#store[name];
+    const method = this.#opened[name];
     assert.ok(method, `The facility ${name} needs the method ${name}().`);
-    return method.bind(this.#store) as typeof method;
+    return method.bind(this.#opened) as typeof method;
   }
 
   async storeRaw(item: Omit<RawItem, 'queue'>): Promise<void> {
     await this.facility('storeRaw')({ queue: this.queue, ...item });
   }
 
-  /** A separate connection to the same store. */
+  /** A separate connection to the same storage. */
   async second(): Promise<QueueConnection> {
     return this.#connect(await this.facility('second')());
   }

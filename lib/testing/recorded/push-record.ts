@@ -68,7 +68,7 @@ function recordedPushOf(connection: string, job: NewJob, followUp: boolean): Rec
 export class PushRecord {
   readonly pushes: RecordedPush[] = [];
   readonly #definitions = new Map<string, JobDefinition>();
-  readonly #stores: MemoryBackend[] = [];
+  readonly #backends: MemoryBackend[] = [];
   #nowMs = Date.now();
 
   /** Time stands still for recorded queues, so that no delay ends unexpectedly. */
@@ -90,8 +90,8 @@ export class PushRecord {
     return push;
   }
 
-  keep(store: MemoryBackend): void {
-    this.#stores.push(store);
+  keep(backend: MemoryBackend): void {
+    this.#backends.push(backend);
   }
 
   /** Time never moves back, so a job that was due stays due. */
@@ -102,10 +102,10 @@ export class PushRecord {
   /** Forgets the pushes, and deletes all waiting and failed jobs, statuses and stored schedules. */
   async clear(): Promise<void> {
     this.pushes.length = 0;
-    for (const store of this.#stores) {
-      for (const queue of await store.queues()) await store.clear(queue);
-      await store.flushFailed();
-      (store.stateStore() as MemoryStateStore).clear();
+    for (const backend of this.#backends) {
+      for (const queue of await backend.queues()) await backend.clear(queue);
+      await backend.flushFailed();
+      (backend.stateStore() as MemoryStateStore).clear();
     }
   }
 }

@@ -94,8 +94,8 @@ async function openRecorded(
   application.workers.runsJobs = false;
   const factory = memory({ clock: record.clock, stateStore: true, track, limits: withoutMargins(limits) });
   for (const name of application.settings.connections) {
-    const store = (await factory(application.backendContext(name))) as MemoryBackend;
-    const backend = recording(store, name, record, application);
+    const inMemory = (await factory(application.backendContext(name))) as MemoryBackend;
+    const backend = recording(inMemory, name, record, application);
     application.addConnection(new RecordedConnection(application.connectionOptions(name, backend), record));
   }
   linkConnections(application.connections);
@@ -161,14 +161,14 @@ function withoutTransaction(request: PushRequest): PushRequest {
 
 /** Records what the backend stores. A transaction is accepted and ignored. */
 function recording(
-  store: MemoryBackend,
+  inMemory: MemoryBackend,
   connection: string,
   record: PushRecord,
   application: QueueApplication,
 ): QueueBackend {
-  const storing = store.store.bind(store);
-  const settling = store.settle.bind(store);
-  record.keep(store);
+  const storing = inMemory.store.bind(inMemory);
+  const settling = inMemory.settle.bind(inMemory);
+  record.keep(inMemory);
   const add = (job: NewJob): void => {
     // A job that continues after a wait was not pushed again by the application.
     if (jobIn(job)?.body.steps?.wake !== undefined) return;
@@ -177,8 +177,8 @@ function recording(
     const definition = record.definitionOf(name) ?? application.jobs.registry.find(name);
     if (definition !== null) record.know(definition);
   };
-  return Object.assign(store, {
-    capabilities: { ...store.capabilities, transactionalPush: true },
+  return Object.assign(inMemory, {
+    capabilities: { ...inMemory.capabilities, transactionalPush: true },
     markCompleted: async () => true,
     async store(jobs: readonly NewJob[]) {
       const outcomes = await storing(jobs);
