@@ -6,8 +6,8 @@ interface FailedOutcome {
   readonly error: QueueServerException;
 }
 
-/** Returns the outcome of a store that met a server error. Any other error is internal, and is thrown. */
-export function failedStore(error: unknown): FailedOutcome {
+/** Returns the outcome of a write that met a server error. Any other error is internal, and is thrown. */
+export function failedWrite(error: unknown): FailedOutcome {
   if (!(error instanceof QueueServerException)) throw error;
   return { status: error.code === 'QUEUE_OUTCOME_UNKNOWN' ? 'unknown' : 'refused', error };
 }

@@ -45,11 +45,11 @@ export interface CommitOptions extends StoreOptions {
   readonly recordsOf?: ((job: NewJob) => NewRecords) | undefined;
 }
 
-type Store = (jobs: readonly NewJob[], options?: CommitOptions) => Promise<readonly PushOutcome[]>;
+type StoreJobs = (jobs: readonly NewJob[], options?: CommitOptions) => Promise<readonly PushOutcome[]>;
 
 /** Stores the jobs of every call that has a unique key. */
-export interface KeyStore extends Pick<QueueBackend, 'store'> {
-  /** Call before a failed job is stored again past this store. Returns false if its key is known to be in use. */
+export interface KeyedWriter extends Pick<QueueBackend, 'store'> {
+  /** Call before a failed job is stored again past this writer. Returns false if its key is known to be in use. */
   retake(job: NewJob | StoredFailedJob): Promise<boolean>;
   /** Gives a status and its key to a job that is about to lose the key in its backend. */
   keepFor(job: JobTemplate): Promise<void>;
@@ -58,20 +58,20 @@ export interface KeyStore extends Pick<QueueBackend, 'store'> {
 }
 
 /** What is needed of a `QueueConnection` to store jobs. */
-export interface JobStore extends PushTarget {
+export interface JobWriter extends PushTarget {
   readonly staging: Staging | null;
   store(jobs: readonly NewJob[], options?: CommitOptions): Promise<readonly StoreOutcome[]>;
 }
 
 /** Checks, serializes and stores jobs on one connection. */
 export class Pusher {
-  readonly #connection: JobStore;
+  readonly #connection: JobWriter;
   readonly #backend: QueueBackend;
   readonly #telemetry: TelemetryGuard;
   readonly #hooks: readonly Feature[];
   readonly #captureMetadata: CaptureMetadata | undefined;
 
-  constructor(connection: JobStore, telemetry: TelemetryGuard, hooks: Feature[], capture?: CaptureMetadata) {
+  constructor(connection: JobWriter, telemetry: TelemetryGuard, hooks: Feature[], capture?: CaptureMetadata) {
     this.#connection = connection;
     this.#backend = connection.backend;
     this.#telemetry = telemetry;
@@ -86,7 +86,7 @@ export class Pusher {
   }
 
   /** `store` replaces that of the connection. */
-  push(request: PushRequest, store?: Store): Promise<string | null> {
+  push(request: PushRequest, store?: StoreJobs): Promise<string | null> {
     return this.storeOne(
       [checkPush(request, this.#connection, this.#captureMetadata?.())],
       encodePush,
@@ -98,7 +98,7 @@ export class Pusher {
   storeOne(
     pushes: [CheckedPush, ...CheckedPush[]],
     encode: typeof encodePush,
-    store?: Store,
+    store?: StoreJobs,
   ): Promise<string | null> {
     const [push] = pushes;
     const spans = this.#telemetry.startPush(push.id, push.definition.name, push.queue);
@@ -106,7 +106,7 @@ export class Pusher {
     return this.#store(pushes, spans, jobs, (outcomes) => idOf(push, outcomes[0]), store);
   }
 
-  async pushMany(requests: readonly PushRequest[], store?: Store): Promise<(string | null)[]> {
+  async pushMany(requests: readonly PushRequest[], store?: StoreJobs): Promise<(string | null)[]> {
     const isAlwaysAtomic = this.#backend.capabilities.atomicPushMany !== false;
     if (isAlwaysAtomic) assertFewEntries(requests.length);
     const pushes = this.check(requests);
@@ -143,7 +143,7 @@ export class Pusher {
     spans: PushSpans,
     encode: () => readonly NewJob[],
     resultOf: (outcomes: readonly StoreOutcome[]) => Result,
-    store?: Store,
+    store?: StoreJobs,
   ): Promise<Result> {
     const transaction = pushes[0]?.options.transaction;
     let options: CommitOptions | undefined = transaction === undefined ? undefined : { transaction };

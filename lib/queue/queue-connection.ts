@@ -41,7 +41,7 @@ import type { Feature, JobEnd } from './feature.js';
 import {
   type CaptureMetadata,
   type CommitOptions,
-  type KeyStore,
+  type KeyedWriter,
   Pusher,
   type Staging,
   type WaitingJobs,
@@ -101,7 +101,7 @@ export class QueueConnection implements ObservedConnection {
   /** Set before anything is pushed. */
   staging: Staging | null = null;
   /** Set while the features are created. */
-  keys: KeyStore | null = null;
+  keys: KeyedWriter | null = null;
   /** Set while the features are created. */
   parking: ParkedJobs | null = null;
   /** The queues of this connection that hold the staged jobs of others. No worker can run them. */

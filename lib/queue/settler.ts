@@ -3,7 +3,7 @@ import {
   DEFERRED_RANK,
   DELAY_SECONDS,
   failedSettlement,
-  failedStore,
+  failedWrite,
   type FailureCause,
   type HeaderChanges,
   InvalidQueueArgumentException,
@@ -20,7 +20,7 @@ import {
 import type { Chains } from './chains.js';
 import { failureOf } from './failure-of.js';
 import type { Verdict } from './feature.js';
-import type { JobStore } from './pusher.js';
+import type { JobWriter } from './pusher.js';
 
 /** The delay before a released or deferred job is delivered again. */
 export interface DelayOption {
@@ -34,13 +34,13 @@ export interface DelayOption {
  * repeated, and another `QueueServerException` if the outcome is unknown.
  */
 export class Settler {
-  readonly #connection: JobStore;
+  readonly #connection: JobWriter;
   readonly #backend: QueueBackend;
   readonly #chains: Chains;
   /** Deliveries whose follow-ups were sent ahead of the ack. A repeated ack must not store them again. */
   readonly #followUps = new WeakMap<QueuedJob, 'stored' | 'unknown'>();
 
-  constructor(connection: JobStore, chains: Chains) {
+  constructor(connection: JobWriter, chains: Chains) {
     this.#connection = connection;
     this.#backend = connection.backend;
     this.#chains = chains;
@@ -144,7 +144,7 @@ export class Settler {
     if (before !== 'stored') {
       const outcomes = await this.#connection
         .store(ack.followUps, { followUps: true })
-        .catch((error: unknown) => [failedStore(error)]);
+        .catch((error: unknown) => [failedWrite(error)]);
       const [failed] = outcomes.flatMap((outcome) => ('error' in outcome ? [outcome] : []));
       if (failed?.status === 'unknown') {
         // One repeat may store the next job twice. Giving up would do that too, and run this job again as well.

@@ -7,7 +7,7 @@ import {
   ServerRefused,
   UnserializableJobException,
 } from '../../lib/index.js';
-import { failedSettlement, failedStore } from '../../lib/contract/index.js';
+import { failedSettlement, failedWrite } from '../../lib/contract/index.js';
 import { Random } from '../support/random.js';
 import { clock, HOST, moveTo, type Process, runIn } from './clock.js';
 import type { Job, Ledger } from './ledger.js';
@@ -24,7 +24,7 @@ const BROKER = {
 };
 const NOT_ON_BROKER = /^(findByKey|listJobs|(find|remove|promote|reschedule)Job|limitControls)$/;
 /** These report an error once for each entry. Other methods throw it. */
-const OUTCOMES = { store: failedStore, write: failedStore, settle: failedSettlement };
+const OUTCOMES = { store: failedWrite, write: failedWrite, settle: failedSettlement };
 const POLLS = /^(reserve|waitForWork|claimDue|connect)$/;
 const READS = /^(read|lookUp|list|find|count|queues)/;
 const ENVELOPE = /"id":"(\w{32})"[^{}]*"args":\{"data":(\{[^}]*\})/g;
@@ -162,7 +162,7 @@ export class Servers {
     const reply = !error || type === 'lose-reply' ? await apply() : undefined;
     await moveTo(process, this.#lag(process) + (type === 'slow' && !isEarly ? ms : 0));
     if (!error) return reply;
-    if (method === 'commit') return type === 'reject' ? { status: 'refused', error } : failedStore(error);
+    if (method === 'commit') return type === 'reject' ? { status: 'refused', error } : failedWrite(error);
     if (!(method in OUTCOMES)) throw error;
     return args[0].map(() => (type === 'reject' ? { status: 'refused', error } : OUTCOMES[method](error)));
   }

@@ -4,7 +4,7 @@ import {
   type Commit,
   type CommitOutcome,
   failedSettlement,
-  failedStore,
+  failedWrite,
   MAX_STORE_WEIGHT,
   type ReserveClaim,
   storeWeightOf,
@@ -185,5 +185,5 @@ function outcomeOf(change: Commit, reply: unknown, now: number): CommitOutcome {
 
 function failed({ settle, store }: Commit, error: unknown): CommitOutcome {
   if (settle !== undefined) return failedSettlement(translateError(error, 'ack()'));
-  return failedStore(translateError(error, store?.length ? 'push()' : ACTION));
+  return failedWrite(translateError(error, store?.length ? 'push()' : ACTION));
 }

@@ -123,7 +123,7 @@ export class RedisBackend
   readonly #keyspace: Keyspace;
   readonly #notifications: Notifications;
   readonly #retention: RetentionWarnings;
-  readonly #stores: StoreBatches;
+  readonly #storeBatches: StoreBatches;
   readonly #settlements: SettleBatches;
   readonly #commits: Commits;
   readonly #reserves: Reserves;
@@ -155,7 +155,7 @@ export class RedisBackend
       settings.idlePollSeconds * 1_000,
     );
     this.#retention = new RetentionWarnings(warn);
-    this.#stores = new StoreBatches(this.#keyspace, this.#notifications, sizeLimit);
+    this.#storeBatches = new StoreBatches(this.#keyspace, this.#notifications, sizeLimit);
     this.#settlements = new SettleBatches(this.#keyspace, settings, sizeLimit, this.#retention);
     this.#commits = new Commits(this.#keyspace, this.#notifications, sizeLimit, settings.isCluster);
     this.#reserves = new Reserves(
@@ -185,8 +185,8 @@ export class RedisBackend
   }
 
   store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {
-    this.#pushWith(this.#stores.batchers);
-    return this.#stores.store(jobs, options?.followUps === true);
+    this.#pushWith(this.#storeBatches.batchers);
+    return this.#storeBatches.store(jobs, options?.followUps === true);
   }
 
   reserve(

@@ -1,6 +1,6 @@
 import {
   ConnectionFailed,
-  failedStore,
+  failedWrite,
   MAX_STORE_WEIGHT,
   type NewJob,
   OutcomeUnknown,
@@ -101,7 +101,7 @@ export class StoreBatches {
       if (isSoon && !scriptNotifies) remote.notify(queue);
       return jobs.map((_, index) => (Array.isArray(stored) && stored[index] !== 1 ? DUPLICATE : APPLIED));
     } catch (error) {
-      const outcome = failedStore(translateError(error, 'push()'));
+      const outcome = failedWrite(translateError(error, 'push()'));
       return jobs.map(() => outcome);
     } finally {
       if (isSoon) local.notify(queue);
@@ -115,7 +115,7 @@ function isOutOfMemory(outcome: StoreOutcome): boolean {
 
 /** A command that must precede the jobs failed, so no job was sent. */
 export function notSent(cause: unknown): { status: 'refused'; error: Error } {
-  const { error } = failedStore(translateError(cause, 'push()'));
+  const { error } = failedWrite(translateError(cause, 'push()'));
   if (!(error instanceof OutcomeUnknown)) return { status: 'refused', error };
   const message =
     'push(): Redis did not respond to a command that precedes the job. The job was not sent, so try again.';

@@ -113,7 +113,7 @@ export class SqlBackend
   readonly #client: SqlClient;
   readonly #context: BackendContext;
   readonly #notifications: Notifications;
-  readonly #stores: StoreBatches;
+  readonly #storeBatches: StoreBatches;
   readonly #settlements: SettleBatches;
   readonly #groups: SqlGroups;
   readonly #failed: SqlFailedJobs;
@@ -138,7 +138,7 @@ export class SqlBackend
     this.#client = client;
     this.#context = context;
     this.#notifications = new Notifications(client, settings, warn);
-    this.#stores = new StoreBatches(client, this.#notifications, settings);
+    this.#storeBatches = new StoreBatches(client, this.#notifications, settings);
     this.#groups = new SqlGroups(client, settings, context.connection);
     this.#settlements = new SettleBatches(client, settings.acquireTimeoutMs, this.#groups.limitsConcurrency);
     const state = markBuiltIn(new SqlStateStore(client, settings, context.connection));
@@ -181,7 +181,7 @@ export class SqlBackend
         this.#wake(jobs),
       );
     }
-    const outcomes = await this.#stores.store(jobs);
+    const outcomes = await this.#storeBatches.store(jobs);
     this.#wake(jobs);
     return outcomes;
   }
@@ -425,7 +425,7 @@ export class SqlBackend
 
   async close(): Promise<void> {
     this.#notifications.local.close();
-    this.#stores.close();
+    this.#storeBatches.close();
     this.#settlements.close();
     const closingState = this.#commits.close();
     await this.#pruner?.close();

@@ -1,5 +1,5 @@
 import {
-  failedStore,
+  failedWrite,
   MAX_STORE_WEIGHT,
   type NewJob,
   type StoreOutcome,
@@ -62,10 +62,10 @@ export class StoreBatches {
   }
 }
 
-export function notStored(cause: unknown, acquireTimeoutMs: number): ReturnType<typeof failedStore> {
+export function notStored(cause: unknown, acquireTimeoutMs: number): ReturnType<typeof failedWrite> {
   if (cause instanceof UnserializableJobException) return { status: 'refused', error: cause };
   if (!(cause instanceof AcquireFailed && cause.reason === 'held')) {
-    return failedStore(translateError(cause, 'push()'));
+    return failedWrite(translateError(cause, 'push()'));
   }
   const error = new TransactionRequiredException(
     `push(): a transaction of this application held the database connection for ${Math.ceil(acquireTimeoutMs)} ms, ` +

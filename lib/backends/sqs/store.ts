@@ -1,5 +1,5 @@
 import {
-  failedStore,
+  failedWrite,
   InvalidQueueArgumentException,
   type NewJob,
   type StoreOutcome,
@@ -124,7 +124,7 @@ export class Sender {
 
   #outcomeOf({ queue, message }: Push, failure: RequestFailed | null): StoreOutcome {
     if (failure === null) return { status: 'applied' };
-    if (!failure.isTooLarge) return failedStore(this.#queues.translate(failure, 'push()', queue));
+    if (!failure.isTooLarge) return failedWrite(this.#queues.translate(failure, 'push()', queue));
     const error = tooLarge(failure, 'push()', this.#queues.nameOf(queue), message.bytes);
     return { status: 'refused', error };
   }

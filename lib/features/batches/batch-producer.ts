@@ -1,6 +1,6 @@
 import {
   BatchClosedException,
-  failedStore,
+  failedWrite,
   InvalidQueueArgumentException,
   type JobBody,
   type Membership,
@@ -358,7 +358,7 @@ async function push({ pusher }: QueueConnection, members: readonly Encoded[], sp
             part.map(({ job }) => job),
             spans.shared,
           )
-          .catch((thrown: unknown) => part.map(() => failedStore(thrown)));
+          .catch((thrown: unknown) => part.map(() => failedWrite(thrown)));
     outcomes.push(...stored);
     failure = stored.find((outcome) => 'error' in outcome)?.error;
   }

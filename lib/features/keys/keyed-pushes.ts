@@ -1,5 +1,5 @@
 import {
-  failedStore,
+  failedWrite,
   isNotSetUp,
   type JobBody,
   type NewJob,
@@ -62,7 +62,7 @@ export class KeyedPush {
         if (this.#tries > 1) await this.#pause(until);
         await this.#try(open);
       } catch (cause) {
-        for (const entry of open) entry.outcome ??= failedStore(cause);
+        for (const entry of open) entry.outcome ??= failedWrite(cause);
       }
       open = open.filter(({ outcome }) => outcome === undefined);
     }
@@ -238,7 +238,7 @@ export class KeyedPush {
     if (transaction !== undefined) {
       const outcome = await intents
         .create(entries.map(offerOf), transaction)
-        .then(() => APPLIED, failedStore);
+        .then(() => APPLIED, failedWrite);
       for (const entry of entries) entry.outcome = outcome;
       return;
     }
@@ -258,7 +258,7 @@ export class KeyedPush {
         recordsOf?.(entry.job).creates ?? [];
       entry.outcome = await nextJobs
         .push(offer, { read, isKept: this.#rule?.isKept, creates: [status] })
-        .catch(failedStore);
+        .catch(failedWrite);
     };
     await this.#holding(entries, (ready) => Promise.all(ready.map(offerOne)));
   }

@@ -13,7 +13,7 @@ import {
   hashUniqueKey,
   ignoreOutage,
   type JobEnd,
-  type KeyStore,
+  type KeyedWriter,
   type OnDuplicate,
   type PushRequest,
   type QueueConnection,
@@ -55,7 +55,7 @@ import { type Holder, ownerOf, type KeyRule } from './ownership.js';
 import { rescheduleInRecord } from './reschedule.js';
 
 /** The unique keys of one connection (ADR 0061). */
-export class Keys implements WorkerFeature, KeyStore {
+export class Keys implements WorkerFeature, KeyedWriter {
   readonly #parts: KeyParts;
   /** The options of this process's workers. */
   readonly #workers = new Set<WorkerContext['options']>();

@@ -255,7 +255,7 @@ export const redisMutants: SourceMutants = {
     patches: [
       {
         file: 'lib/backends/redis/store-batches.ts',
-        find: "const outcome = failedStore(translateError(error, 'push()'));",
+        find: "const outcome = failedWrite(translateError(error, 'push()'));",
         replace: 'return this.#send(queue, jobs, whenFull);',
       },
     ],

@@ -2,7 +2,7 @@ import {
   type Acquired,
   type AcquireRequest,
   type DueRecords,
-  failedStore,
+  failedWrite,
   PERMITS_UNUSED_MS,
   PERMITS_WAITING_MS,
   placeOfStateCursor,
@@ -279,7 +279,7 @@ function setOutcomes(
 ): void {
   const shared: StateOutcome =
     'error' in result
-      ? failedStore(translateError(result.error, ACTION))
+      ? failedWrite(translateError(result.error, ACTION))
       : { status: 'applied', now: result.now };
   for (const index of indexes) outcomes[index] = shared;
   if ('error' in result) return;
@@ -287,7 +287,7 @@ function setOutcomes(
   for (let at = 0; at < reply.length; at += 2) {
     const [index, found] = [indexes[Number(reply[at])] as number, reply[at + 1]];
     outcomes[index] = isReply(found)
-      ? failedStore(translateError(found, ACTION))
+      ? failedWrite(translateError(found, ACTION))
       : { status: 'conflict', now, current: recordOf((writes[index] as StateWrite).name, found, now) };
   }
 }

@@ -1,6 +1,6 @@
 import {
   type DueRecords,
-  failedStore,
+  failedWrite,
   type JoiningStateStore,
   placeOfStateCursor,
   type QueryingStateStore,
@@ -241,7 +241,7 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
       const { now, records } = await this.read(kind, names);
       return records.map((current) => ({ status: 'conflict', now, current }));
     } catch (error) {
-      return writes.map(() => ({ ...failedStore(error), status: 'refused' }));
+      return writes.map(() => ({ ...failedWrite(error), status: 'refused' }));
     }
   }
 
@@ -329,6 +329,6 @@ async function snapshotOf(
   return { now: Number(rows.at(-1)?.['now'] ?? (await dialect.now(session))), records: rows.map(recordOf) };
 }
 
-export function notWritten(error: unknown): ReturnType<typeof failedStore> {
-  return error instanceof UnserializableJobException ? { status: 'refused', error } : failedStore(error);
+export function notWritten(error: unknown): ReturnType<typeof failedWrite> {
+  return error instanceof UnserializableJobException ? { status: 'refused', error } : failedWrite(error);
 }
