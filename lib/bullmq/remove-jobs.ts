@@ -76,8 +76,8 @@ export async function deleteJob(store: Store, entry: Entry, hasNotes = true): Pr
     const isForgotten = await client.admin.failed.forget(nativeId, { queue });
     if (!isForgotten && (store.failedJobs !== null || !(await cancelFailed(store, nativeId)))) return false;
   } else if (!hasEnded(state) && state !== 'waiting-children') {
-    const isQueued = browser !== null && entry.status === undefined;
-    const isRemoved = isQueued
+    const isOnlyInBackend = browser !== null && entry.status === undefined;
+    const isRemoved = isOnlyInBackend
       ? await client.admin.browse.remove(queue, nativeId)
       : await cancelTracked(connection.feature(Tracker), nativeId, UNLESS_ACTIVE);
     if (!isRemoved) return false;

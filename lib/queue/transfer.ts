@@ -64,7 +64,7 @@ export function jobIn({ queue, header, body }: Pick<ReservedItem, 'queue' | 'hea
 }
 
 /** Whether the job is known to be in its queue. After `duplicate`, that means that it holds its unique key itself. */
-export async function isQueued(backend: QueueBackend, { queue, id, header }: NewJob): Promise<boolean> {
+export async function isInBackend(backend: QueueBackend, { queue, id, header }: NewJob): Promise<boolean> {
   if (!canBrowse(backend)) return false;
   if (header.uniqueKey !== null && backend.uniqueKeyHolder !== undefined)
     return (await backend.uniqueKeyHolder(queue, header.uniqueKey)) === id;

@@ -11,7 +11,7 @@ import {
   type StoredJob,
   type StoreOutcome,
 } from '../../contract/index.js';
-import { isQueued, storeEach } from '../../queue/index.js';
+import { isInBackend, storeEach } from '../../queue/index.js';
 import { BATCH_SIZE } from '../transfer.js';
 import type { MoveTally, SkipReason } from './move-tally.js';
 
@@ -57,7 +57,7 @@ export class Destination {
   /** Checks whether an interrupted move has already stored a job. Returns false if that cannot be checked. */
   async has(job: NewJob): Promise<boolean> {
     this.#lookupsLeft -= 1;
-    return this.#lookupsLeft >= 0 && isQueued(this.#backend, job);
+    return this.#lookupsLeft >= 0 && isInBackend(this.#backend, job);
   }
 
   /** Removes a stored job again. Returns false if that is not possible, for example because it is running. */
@@ -84,6 +84,6 @@ export class Destination {
     if (outcome?.status === 'applied') return 'stored';
     if (outcome?.status !== 'duplicate') return 'refused';
     // The unique key may be held by this very job, if an interrupted move stored it.
-    return (await isQueued(this.#backend, job)) ? 'already-there' : 'unique-key';
+    return (await isInBackend(this.#backend, job)) ? 'already-there' : 'unique-key';
   }
 }

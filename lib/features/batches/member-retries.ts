@@ -6,7 +6,7 @@ import {
   type StoreOutcome,
 } from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
-import { isQueued, jobIn, storeEach } from '../../queue/index.js';
+import { isInBackend, jobIn, storeEach } from '../../queue/index.js';
 import { newJobOf, type Records, WithEffects } from '../../state/index.js';
 import { prepareRetry, stateIn, type Tracker } from '../tracking/index.js';
 import type { BatchRecords } from './batch-records.js';
@@ -50,7 +50,7 @@ export class MemberRetries {
   async #wasRetried(failure: MemberFailure): Promise<boolean> {
     if (failure.isResumed) return true;
     const view = await this.#tracker.records.read(failure.body.id);
-    if (stateIn(view) === 'waiting') return isQueued(this.#tracker.connection.backend, newJobOf(failure));
+    if (stateIn(view) === 'waiting') return isInBackend(this.#tracker.connection.backend, newJobOf(failure));
     return stateIn(view) === 'running' || view.value?.failedDelivery !== undefined;
   }
 

@@ -17,7 +17,7 @@ import { backoffMs, sleep } from '../../internal/time.js';
 import {
   asError,
   failureOf,
-  isQueued,
+  isInBackend,
   jobIn,
   MAX_REQUEST_LENGTH,
   type QueueConnection,
@@ -190,7 +190,7 @@ export class Relay {
       // The key may belong to a copy that an earlier relay stored. That cannot always be ruled out, so the status
       // becomes `failed`, which a delivery overrides. `cancelled` would drop the job.
       const hasStatus = this.#target.hasStateStore && job.header.v >= FEATURES_VERSION;
-      if (hasStatus && !(await isQueued(this.#target.backend, job)))
+      if (hasStatus && !(await isInBackend(this.#target.backend, job)))
         await this.#recordFailure(job, duplicateError());
       return ackOf(job);
     }

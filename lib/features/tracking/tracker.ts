@@ -14,7 +14,7 @@ import { secretsOf } from '../../jobs/index.js';
 import {
   type CheckedPush,
   type Feature,
-  isQueued,
+  isInBackend,
   type JobEnd,
   type QueueConnection,
   storeEach,
@@ -210,7 +210,7 @@ export class Tracker implements WorkerFeature, PushTarget {
 
   /** A job that has left its queue has changed its record before, so the record is read second. */
   async #wasStored(job: NewJob): Promise<boolean> {
-    if (await isQueued(this.connection.backend, job)) return true;
+    if (await isInBackend(this.connection.backend, job)) return true;
     const { record } = await this.records.read(job.id);
     return record !== null && record.version !== NEW_VERSION;
   }

@@ -3,7 +3,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { findJob, locateJob, runOnJob } from '../../../lib/backends/redis/job-browser.js';
 import { Keyspace, queueKey } from '../../../lib/backends/redis/keyspace.js';
 import { Tracker } from '../../../lib/features/tracking/index.js';
-import { isQueued } from '../../../lib/queue/index.js';
+import { isInBackend } from '../../../lib/queue/index.js';
 import { FeatureFixture, wrap } from '../../support/feature-fixture.js';
 import { newJob, newPrefix, openRedis } from '../../support/redis/queue.js';
 import { isTested } from '../../support/servers.js';
@@ -88,7 +88,7 @@ describe.runIf(isTested('redis'))('the search for a job', () => {
     const backend = wrap(await openRedis({ prefix: newPrefix().prefix }), { findJob: async () => null });
     const [holder, other] = [newJob({ uniqueKey }), newJob({ uniqueKey })];
     await backend.store([holder]);
-    expect([await isQueued(backend, holder), await isQueued(backend, other)]).toEqual([true, false]);
+    expect([await isInBackend(backend, holder), await isInBackend(backend, other)]).toEqual([true, false]);
   });
 
   it('does not make a repeated push a duplicate of a job that has just finished', async () => {
