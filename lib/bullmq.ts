@@ -23,7 +23,7 @@ export { Queue, type QueueListener, type QueueOptions } from './bullmq/queue.js'
 export { QueueEvents, type QueueEventsListener, type QueueEventsOptions } from './bullmq/queue-events.js';
 export type { RepeatableJob } from './bullmq/queue-schedulers.js';
 export type { JobSchedulerJson } from './bullmq/schedulers.js';
-export type { FinishedStatus, JobProgress, JobState, JobType } from './bullmq/store.js';
+export type { FinishedStatus, JobProgress, JobState, JobType } from './bullmq/queue-binding.js';
 export { FlowProducer } from './bullmq/flow-producer.js';
 export type {
   FlowJob,

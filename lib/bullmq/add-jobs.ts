@@ -26,7 +26,7 @@ import {
 } from './deduplication.js';
 import { findJob, findNative } from './find-jobs.js';
 import { type JobsOptions, keepOf, unsupported } from './job-options.js';
-import type { Store } from './store.js';
+import type { QueueBinding } from './queue-binding.js';
 import { digestOf, type StoredForm, storedJobOf } from './stored-job.js';
 import { reportsOf } from './worker-report.js';
 
@@ -60,29 +60,29 @@ interface Call {
   readonly leave: () => void;
 }
 
-const adders = new WeakMap<Store, Adder>();
+const adders = new WeakMap<QueueBinding, Adder>();
 
 /** Returns the id of each job, or of the job that it duplicates. */
 export function addJobs(
-  store: Store,
+  binding: QueueBinding,
   forms: readonly StoredForm[],
   transaction?: unknown,
 ): Promise<string[]> {
   // A transaction may wait for another one, so it has no place in the order.
-  if (transaction !== undefined) return addAll(store, forms.map(addingOf), { transaction }).then(idsOf);
-  if (!adders.has(store)) adders.set(store, new Adder(store));
-  return (adders.get(store) as Adder).add(forms);
+  if (transaction !== undefined) return addAll(binding, forms.map(addingOf), { transaction }).then(idsOf);
+  if (!adders.has(binding)) adders.set(binding, new Adder(binding));
+  return (adders.get(binding) as Adder).add(forms);
 }
 
 /** Adds the job that `keepLastIfActive` has kept for a deduplication id, unless that id is still taken. */
-export async function addSuccessor(store: Store, key: string): Promise<void> {
-  const { value } = await store.successors.read(key);
-  if (value === null || (await holderOf(store, await store.originals.read(key))) !== null) return;
-  const form = storedJobOf(store.queue, { ...value, timestamp: Date.now() });
+export async function addSuccessor(binding: QueueBinding, key: string): Promise<void> {
+  const { value } = await binding.successors.read(key);
+  if (value === null || (await holderOf(binding, await binding.originals.read(key))) !== null) return;
+  const form = storedJobOf(binding.queue, { ...value, timestamp: Date.now() });
   // Like any job, it is dropped if its `jobId` is taken.
-  if (await findJob(store, form.label.id))
-    await store.successors.update(key, (stored) => (stored?.token === value.token ? null : undefined));
-  else idsOf(await addAll(store, [{ form, successorToken: value.token }]));
+  if (await findJob(binding, form.label.id))
+    await binding.successors.update(key, (stored) => (stored?.token === value.token ? null : undefined));
+  else idsOf(await addAll(binding, [{ form, successorToken: value.token }]));
 }
 
 /** Adds the jobs of one queue in the order of the calls. The calls that are made during a request share the next one. */
@@ -96,11 +96,11 @@ class Adder {
   /** The turn of the latest call that is not in the batcher yet. */
   #waiting: Promise<unknown> | undefined;
 
-  constructor(private readonly store: Store) {}
+  constructor(private readonly binding: QueueBinding) {}
 
   async add(forms: readonly StoredForm[]): Promise<string[]> {
     const bytes = forms.reduce((sum, form) => sum + CALL_BYTES + sizeOf(form), 0);
-    const { serial, turn, leave } = this.store.calls.enter(scopeOf(forms), bytes);
+    const { serial, turn, leave } = this.binding.calls.enter(scopeOf(forms), bytes);
     try {
       if (turn !== undefined || this.#waiting !== undefined) {
         const waiting = (this.#waiting = Promise.resolve(this.#waiting).then(() => turn));
@@ -114,22 +114,26 @@ class Adder {
   }
 
   async #send(batch: Batch<Call, string[]>): Promise<void> {
-    const { store } = this;
+    const { binding } = this;
     const all: Adding[] = [];
     for (const { request } of batch) for (const form of request.forms) all.push(addingOf(form));
-    if (!store.calls.timeoutOf(batch[0]?.request.serial ?? 0)) await addAll(store, all, IN_ORDER);
+    if (!binding.calls.timeoutOf(batch[0]?.request.serial ?? 0)) await addAll(binding, all, IN_ORDER);
     let next = 0;
     for (const { request, resolve, reject } of batch) {
       const own = all.slice(next, (next += request.forms.length));
-      const timeout = store.calls.timeoutOf(request.serial);
+      const timeout = binding.calls.timeoutOf(request.serial);
       try {
         // One invalid or blocked job stops its whole batch, so each call is then tried by itself.
         if (timeout) for (const each of own) each.outcome ??= { status: 'refused', error: timeout };
         else if (batch.length > 1 && own.some(isUnstored))
-          await addAll(store, own.filter(isUnstored), own.some(isBlocked) ? { maxLockWaitMs: 1 } : IN_ORDER);
+          await addAll(
+            binding,
+            own.filter(isUnstored),
+            own.some(isBlocked) ? { maxLockWaitMs: 1 } : IN_ORDER,
+          );
         if (own.some(isBlocked)) {
           request.leave();
-          addAll(store, own.filter(isUnstored))
+          addAll(binding, own.filter(isUnstored))
             .then(() => idsOf(own))
             .then(resolve, reject);
         } else resolve(idsOf(own));
@@ -178,25 +182,25 @@ function idsOf(all: readonly Adding[]): string[] {
 }
 
 /** Gives the jobs their outcomes, and stops after a part that has an error. */
-async function addAll(store: Store, all: Adding[], options: AddOptions = {}): Promise<Adding[]> {
+async function addAll(binding: QueueBinding, all: Adding[], options: AddOptions = {}): Promise<Adding[]> {
   const deduplicates = all.some(({ form }) => form.label.opts.deduplication);
   for (const part of all.length === 1
     ? [all]
     : inParts(all, deduplicates ? { ...PART, newFilter: canShareCommit } : PART)) {
-    const order = store.events.nextOrder();
+    const order = binding.events.nextOrder();
     for (const each of part) each.outcome = each.job = undefined;
-    await push(store, deduplicates ? withoutTwins(part) : part, options);
-    const again = deduplicates ? await afterAdding(store, part, (key) => addSuccessor(store, key)) : [];
+    await push(binding, deduplicates ? withoutTwins(part) : part, options);
+    const again = deduplicates ? await afterAdding(binding, part, (key) => addSuccessor(binding, key)) : [];
     // A transaction may still be rolled back.
     if (options.transaction === undefined)
-      for (const each of part) if (!again.includes(each)) announce(store, each, order);
-    if (again.length > 0) await addAll(store, again, options);
+      for (const each of part) if (!again.includes(each)) announce(binding, each, order);
+    if (again.length > 0) await addAll(binding, again, options);
     if (part.some(errorOf)) break;
   }
   return all;
 }
 
-function announce({ events }: Store, adding: Adding, order: number): void {
+function announce({ events }: QueueBinding, adding: Adding, order: number): void {
   const { form, nativeId, outcome, holder, delayed, replaced } = adding;
   const { id: jobId = nativeId as string, opts, timestamp } = form.label;
   const dueAt = (opts.timestamp || timestamp || 0) + (opts.delay ?? 0);
@@ -219,11 +223,11 @@ function announce({ events }: Store, adding: Adding, order: number): void {
 }
 
 async function push(
-  store: Store,
+  binding: QueueBinding,
   part: readonly Adding[],
   { transaction, maxLockWaitMs }: AddOptions,
 ): Promise<void> {
-  const { connection, browser, failedJobs } = store;
+  const { connection, browser, failedJobs } = binding;
   const extra =
     browser && failedJobs
       ? transaction === undefined
@@ -234,8 +238,8 @@ async function push(
     part.forEach((each, index) => (each.nativeId = (each.job = jobs[index])?.id));
     if (maxLockWaitMs && connection.backend.capabilities.transactionalPush && !part.every(isUnconditional))
       for (const job of jobs) Object.assign(job, { maxLockWaitMs });
-    const attempt = () => storeOpen(store, part, options);
-    await (transaction === undefined ? store.calls.outlast(attempt) : attempt());
+    const attempt = () => storeOpen(binding, part, options);
+    await (transaction === undefined ? binding.calls.outlast(attempt) : attempt());
     return part.map(({ outcome }) => outcome as StoreOutcome);
   };
   try {
@@ -259,11 +263,15 @@ function pushRequestOf({ job, options }: StoredForm, extra: PushOptions | null):
 }
 
 /** Stores the jobs that are not known to be stored, and throws in an outage. A job keeps its id in each try. */
-async function storeOpen(store: Store, part: readonly Adding[], options?: CommitOptions): Promise<void> {
-  const { connection } = store;
+async function storeOpen(
+  binding: QueueBinding,
+  part: readonly Adding[],
+  options?: CommitOptions,
+): Promise<void> {
+  const { connection } = binding;
   const unknown = part.filter(({ outcome }) => outcome?.status === 'unknown');
-  if (unknown.length > 0) await confirm(store, unknown);
-  const late = unknown.length > 0 ? await mayHaveRun(store, unknown) : undefined;
+  if (unknown.length > 0) await confirm(binding, unknown);
+  const late = unknown.length > 0 ? await mayHaveRun(binding, unknown) : undefined;
   const open = part.filter(
     (each) => each.outcome === undefined || (isOutage(errorOf(each)) && !late?.has(each)),
   );
@@ -271,7 +279,7 @@ async function storeOpen(store: Store, part: readonly Adding[], options?: Commit
   const jobs = open.map(({ job }) => job as NewJob);
   const outcomes = await (open.every(isUnconditional)
     ? connection.store(jobs, options)
-    : connection.feature(Keys).store(jobs, options, ruleOf(store, open)));
+    : connection.feature(Keys).store(jobs, options, ruleOf(binding, open)));
   for (const [index, each] of open.entries()) {
     const [before, outcome] = [each.outcome?.status, outcomes[index]];
     // A rejected request says nothing about an earlier one.
@@ -283,10 +291,10 @@ async function storeOpen(store: Store, part: readonly Adding[], options?: Commit
 }
 
 /** Returns the jobs that timed out and may leave no trace. A slow server usually still applies their request. */
-async function mayHaveRun(store: Store, unknown: readonly Adding[]): Promise<Set<Adding>> {
+async function mayHaveRun(binding: QueueBinding, unknown: readonly Adding[]): Promise<Set<Adding>> {
   let workersRemove = false;
-  await reportsOf(store).workers.forEach(
-    store.queue,
+  await reportsOf(binding).workers.forEach(
+    binding.queue,
     (_, { value }) => (workersRemove ||= Boolean(value?.removes)),
   );
   const isRemoved = ({ form }: Adding) => (form.label.opts.removeOnComplete ?? workersRemove) !== false;
@@ -294,27 +302,27 @@ async function mayHaveRun(store: Store, unknown: readonly Adding[]): Promise<Set
 }
 
 /** Looks for the jobs of a request that got no reply. A broker gets them again, and a job's status stops its copy. */
-async function confirm(store: Store, unknown: readonly Adding[]): Promise<void> {
-  const { staging, backend } = store.connection;
-  if (store.browser === null || staging !== null) return;
+async function confirm(binding: QueueBinding, unknown: readonly Adding[]): Promise<void> {
+  const { staging, backend } = binding.connection;
+  if (binding.browser === null || staging !== null) return;
   // Finding a plain job can take a scan, but the jobs without conditions are stored together or not at all.
   const together = backend.capabilities.atomicPushMany === false ? [] : unknown.filter(isUnconditional);
   const skipped = new Set(together.slice(1, -1).filter(({ form }) => !form.options.track));
   const found = await Promise.all(
-    unknown.map(async (each) => !skipped.has(each) && findNative(store, each.nativeId as string)),
+    unknown.map(async (each) => !skipped.has(each) && findNative(binding, each.nativeId as string)),
   );
   const stored = unknown.filter((_, index) => found[index]);
   for (const each of stored.concat(stored.some(isUnconditional) ? together : []))
     Object.assign(each, { outcome: { status: 'applied' }, isConfirmed: true });
 }
 
-function ruleOf(store: Store, part: readonly Adding[]): KeyRule {
+function ruleOf(binding: QueueBinding, part: readonly Adding[]): KeyRule {
   return {
-    isKept: async (id) => (await findNative(store, id)) !== null,
-    holds: part.map(({ form }) => holdsOf(store, form)),
+    isKept: async (id) => (await findNative(binding, id)) !== null,
+    holds: part.map(({ form }) => holdsOf(binding, form)),
     take: part.map(
       (each) =>
-        each.form.label.opts.deduplication && ((mayGuess) => takeDeduplicationId(store, each, mayGuess)),
+        each.form.label.opts.deduplication && ((mayGuess) => takeDeduplicationId(binding, each, mayGuess)),
     ),
   };
 }
@@ -323,7 +331,7 @@ function ruleOf(store: Store, part: readonly Adding[]): KeyRule {
  * A producer of version 0.3.0 relies on this lock from its lookup of a `jobId` to its push. A commit takes it for no time,
  * because in SQL only a write makes that producer wait for the commit.
  */
-function holdsOf({ idLocks }: Store, { label }: StoredForm): Hold[] {
+function holdsOf({ idLocks }: QueueBinding, { label }: StoredForm): Hold[] {
   if (label.id === undefined || keepOf(label.opts.removeOnComplete).count === 0) return [];
   return [idLocks.holdOf(digestOf(label.id), ABSENT, { lastsMs: 0 }, { lastsMs: RESERVED_MS })];
 }

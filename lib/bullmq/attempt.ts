@@ -10,7 +10,7 @@ import { type Keep, keepOf, lastFitting, processors } from './job-options.js';
 import { type Activity, type Job, jobOf } from './job.js';
 import type { QueueBase } from './queue-base.js';
 import { advanceScheduler } from './schedulers.js';
-import type { FinishedStatus, Notes, Store } from './store.js';
+import type { FinishedStatus, Notes, QueueBinding } from './queue-binding.js';
 import type { Processor, WorkerOptions } from './worker-options.js';
 
 /** What an attempt needs of its `Worker`. */
@@ -49,7 +49,7 @@ export class Attempt implements Activity {
 
   constructor(
     private readonly owner: Owner,
-    private readonly store: Store,
+    private readonly binding: QueueBinding,
     private readonly delivered: QueuedJob,
   ) {
     this.entry = entryOfBody(delivered.body, 'active');
@@ -69,22 +69,22 @@ export class Attempt implements Activity {
 
   /** Applies the changes of the job's methods in order. Those that are made during a write share the next one. */
   async annotate(...[change, bytes, after]: Parameters<Activity['annotate']>): Promise<void> {
-    const { store, entry } = this;
+    const { binding, entry } = this;
     if (this.isAbandoned) throw new Error('Connection is closed.');
-    const { leave } = store.calls.enter(UNORDERED, CALL_BYTES + bytes);
+    const { leave } = binding.calls.enter(UNORDERED, CALL_BYTES + bytes);
     this.hasNotes = true;
     this.#changes ??= new Batcher({
       overlap: 'never',
       // Each line measures the whole log, so a larger batch would block the event loop.
       maxCount: 100,
       send: async (all) => {
-        await store.annotate(entry.nativeId, (first) =>
+        await binding.annotate(entry.nativeId, (first) =>
           all.reduce((notes, each) => ({ ...notes, ...each(notes), end: undefined }), first),
         );
         return all.map(() => undefined);
       },
     });
-    const writing = this.#changes.add(change).then(() => after?.(store, entry));
+    const writing = this.#changes.add(change).then(() => after?.(binding, entry));
     this.#written = writing.then(leave, leave);
     await writing;
   }
@@ -101,7 +101,8 @@ export class Attempt implements Activity {
     if (stalls > 0) await this.#recordStalls(stalls);
     const job = (this.job = jobOf(owner, entry, this.notes, entry.label.isText ? undefined : data));
     this.#announceStart(job, stalls);
-    if (entry.label.scheduler) await advanceScheduler(owner, this.store, entry, job).catch(owner.emitAsError);
+    if (entry.label.scheduler)
+      await advanceScheduler(owner, this.binding, entry, job).catch(owner.emitAsError);
     if (this.isAbandoned) return undefined;
     job.processedOn = Date.now();
     job.processedBy = owner.opts.name;
@@ -112,7 +113,7 @@ export class Attempt implements Activity {
     processors.running += 1;
     try {
       this.#assertMayStart(job, stalls);
-      if (entry.label.flow?.failsWithChild) await assertChildrenDone(this.store, entry);
+      if (entry.label.flow?.failsWithChild) await assertChildrenDone(this.binding, entry);
       const returned: unknown = await processor(job, job.token, signal);
       if (hasObservable(returned)) warnOnce(notSubscribed(`The processor of the queue "${owner.name}"`));
       if (this.dueAt === undefined) {
@@ -126,7 +127,7 @@ export class Attempt implements Activity {
       if (isNamed(error, 'RateLimitError')) {
         this.dueAt ??= 0;
         // This worker may not have seen a new global rate yet.
-        await this.store.rate.readGlobal().catch(owner.emitAsError);
+        await this.binding.rate.readGlobal().catch(owner.emitAsError);
       } else if (error instanceof DeferJobException) this.dueAt = Date.now() + error.seconds * 1_000;
       else if (this.dueAt === undefined) throw await this.#fail(job, error);
       else if (!isNamed(error, 'DelayedError') && !isNamed(error, 'WaitingError')) owner.emitAsError(error);
@@ -141,7 +142,7 @@ export class Attempt implements Activity {
   }
 
   #announceStart({ timestamp, opts }: Job, stalls: number): void {
-    const { events } = this.store;
+    const { events } = this.binding;
     const { id, pushedAt, label } = this.entry;
     const { delay = opts.delay, processedOn = timestamp } = this.notes;
     // The producer's clock may be ahead.
@@ -171,8 +172,8 @@ export class Attempt implements Activity {
     const counters = { attemptsStarted: attemptsStarted + stalls, stalledCounter: stalledCounter + stalls };
     this.notes = { ...this.notes, ...counters, spent: this.delivered.attempts - 1 };
     await this.#write(this.notes);
-    this.store.events.publish('waiting', this.entry.id, { prev: 'active' });
-    this.store.events.publish('stalled', this.entry.id);
+    this.binding.events.publish('waiting', this.entry.id, { prev: 'active' });
+    this.binding.events.publish('stalled', this.entry.id);
     this.owner.emit('stalled', this.entry.id, 'active');
   }
 
@@ -234,7 +235,7 @@ export class Attempt implements Activity {
   }
 
   get #spentByDeferral(): number {
-    return this.delivered.attempts - Number(this.store.connection.backend.capabilities.freeDeferral);
+    return this.delivered.attempts - Number(this.binding.connection.backend.capabilities.freeDeferral);
   }
 
   #note({ attemptsMade, attemptsStarted, processedOn }: Job, notes: Notes): Promise<unknown> {
@@ -245,6 +246,6 @@ export class Attempt implements Activity {
   async #write(notes: Notes): Promise<void> {
     if (this.isAbandoned) return;
     this.hasNotes = true;
-    await this.store.annotate(this.entry.nativeId, () => notes).catch(this.owner.emitAsError);
+    await this.binding.annotate(this.entry.nativeId, () => notes).catch(this.owner.emitAsError);
   }
 }

@@ -26,7 +26,7 @@ import { addSuccessor } from './add-jobs.js';
 import { Attempt, type Owner } from './attempt.js';
 import { jobOf } from './job.js';
 import { deleteRecords, Retention } from './remove-jobs.js';
-import type { FinishedStatus, Store } from './store.js';
+import type { FinishedStatus, QueueBinding } from './queue-binding.js';
 import { classOf, digestOf } from './stored-job.js';
 import type { Processor } from './worker-options.js';
 
@@ -82,11 +82,11 @@ export class Attempts implements Feature, DeliveryScopes {
 
   constructor(
     private readonly owner: Owner,
-    private readonly store: Store,
+    private readonly binding: QueueBinding,
     private readonly options: AttemptsOptions,
   ) {
-    this.registry = new AnyName(store.queue, options.native?.registry);
-    this.#retention = new Retention(store);
+    this.registry = new AnyName(binding.queue, options.native?.registry);
+    this.#retention = new Retention(binding);
   }
 
   get isBusy(): boolean {
@@ -94,16 +94,16 @@ export class Attempts implements Feature, DeliveryScopes {
   }
 
   async beforeStart(): Promise<void> {
-    await this.store.rate.readGlobal().catch(ignoreOutage);
+    await this.binding.rate.readGlobal().catch(ignoreOutage);
   }
 
   /** Notices a new global rate, and adds the successors that a crashed worker has left. */
   async periodicTask(): Promise<number> {
-    const { rate, successors, queue } = this.store;
+    const { rate, successors, queue } = this.binding;
     await rate.readGlobal().catch(ignoreOutage);
     if (performance.now() >= this.#successorsAt) {
       this.#successorsAt = performance.now() + SUCCESSORS_MS;
-      await successors.forEach(queue, (key) => addSuccessor(this.store, key)).catch(ignoreOutage);
+      await successors.forEach(queue, (key) => addSuccessor(this.binding, key)).catch(ignoreOutage);
     }
     return GLOBAL_RATE_MS;
   }
@@ -112,7 +112,7 @@ export class Attempts implements Feature, DeliveryScopes {
     // A job may have been on its way when the worker was paused.
     if (this.owner.isPaused()) return requeue(new Error('The worker is paused.'));
     const { job } = delivery;
-    const attempt = new Attempt(this.owner, this.store, job);
+    const attempt = new Attempt(this.owner, this.binding, job);
     ATTEMPT.set(delivery, attempt);
     if (!this.#opening.get(job.id)?.push(attempt)) this.#opening.set(job.id, [attempt]);
     const isFull = this.running.size >= this.owner.concurrency;
@@ -123,9 +123,9 @@ export class Attempts implements Feature, DeliveryScopes {
     const { opts, hasNotes, flow } = attempt.entry.label;
     const isNew =
       job.header.serial <= 1 &&
-      this.store.browser?.rescheduleJob !== undefined &&
+      this.binding.browser?.rescheduleJob !== undefined &&
       !(opts.delay || hasNotes || flow?.isParent);
-    return isNew && !this.owner.opts.limiter && !this.store.rate.global
+    return isNew && !this.owner.opts.limiter && !this.binding.rate.global
       ? room
       : this.#prepare(attempt, isNew, room);
   }
@@ -138,8 +138,8 @@ export class Attempts implements Feature, DeliveryScopes {
     await room;
     try {
       const [notes, waitMs] = await Promise.all([
-        isNew ? null : this.store.notes.read(attempt.entry.nativeId),
-        this.store.rate.takeStart(this.owner.opts.limiter),
+        isNew ? null : this.binding.notes.read(attempt.entry.nativeId),
+        this.binding.rate.takeStart(this.owner.opts.limiter),
       ]);
       attempt.notes = notes?.value ?? {};
       attempt.hasNotes = Boolean(notes?.record);
@@ -217,12 +217,12 @@ export class Attempts implements Feature, DeliveryScopes {
     if (attempt.isAbandoned && !failure && dueAt === undefined) return { ...verdict, action: 'retry' };
     const delayMs = failure?.retryMs ?? (dueAt ?? 0) - Date.now();
     if (delayMs > 0 || dueAt)
-      this.store.events.publish('delayed', attempt.entry.id, { delay: Date.now() + delayMs });
-    else this.store.events.publish('waiting', attempt.entry.id, { prev: 'active' });
+      this.binding.events.publish('delayed', attempt.entry.id, { delay: Date.now() + delayMs });
+    else this.binding.events.publish('waiting', attempt.entry.id, { prev: 'active' });
     // BullMQ puts a retried or delayed job behind the others, and a native deferral would go ahead of every priority.
     if (verdict.action === 'defer')
       return { ...verdict, action: 'requeue', ...(dueAt !== 0 && { losesPlace: true }) };
-    const longest = this.store.connection.backend.capabilities.maxReleaseDelaySeconds;
+    const longest = this.binding.connection.backend.capabilities.maxReleaseDelaySeconds;
     return {
       ...verdict,
       ...checkedDelay((failure?.retryMs ?? 0) / 1_000, longest, 'The backoff'),
@@ -232,9 +232,9 @@ export class Attempts implements Feature, DeliveryScopes {
 
   afterSettle(delivery: HeldDelivery, verdict: Verdict): Promise<void> | undefined {
     // Tracking skips a job that has its outcome already, or that was removed.
-    const attempt = ATTEMPT.get(delivery) ?? new Attempt(this.owner, this.store, delivery.job);
+    const attempt = ATTEMPT.get(delivery) ?? new Attempt(this.owner, this.binding, delivery.job);
     if (verdict.action === 'discard')
-      return deleteRecords(this.store, attempt.entry, 'cancelled').then(
+      return deleteRecords(this.binding, attempt.entry, 'cancelled').then(
         () => undefined,
         this.owner.emitAsError,
       );
@@ -273,7 +273,7 @@ export class Attempts implements Feature, DeliveryScopes {
     return removing.catch(this.owner.emitAsError).then(async () => {
       const { id, keepLastIfActive } = attempt.entry.label.opts.deduplication ?? {};
       if (keepLastIfActive)
-        await addSuccessor(this.store, digestOf(String(id))).catch(this.owner.emitAsError);
+        await addSuccessor(this.binding, digestOf(String(id))).catch(this.owner.emitAsError);
       announce();
       // The history orders jobs by milliseconds, so a tie could make it drop the newer one.
       if (keep.count && this.owner.concurrency === 1 && Date.now() === this.#finishedAt) await sleep(1);
@@ -282,7 +282,7 @@ export class Attempts implements Feature, DeliveryScopes {
 
   #announce({ job, entry, result, failure }: Attempt, state: FinishedStatus): void {
     const text = state === 'completed' ? result : (job?.failedReason ?? errorText(failure?.error).message);
-    const { events } = this.store;
+    const { events } = this.binding;
     events.publish('outcome', null, [
       state,
       entry.id,

@@ -3,46 +3,49 @@ import { jobIn } from '../queue/index.js';
 import { ownedByScheduler } from './errors.js';
 import { type Entry, findJob } from './find-jobs.js';
 import { removeTree } from './flow-children.js';
-import type { Store } from './store.js';
+import type { QueueBinding } from './queue-binding.js';
 import { isNextJob } from './stored-scheduler.js';
 
 /** Returns false if the job is active. */
 export async function removeById(
-  store: Store,
+  binding: QueueBinding,
   id: string | undefined,
   withChildren = true,
 ): Promise<boolean> {
   // The job may move between the lookup and the removal.
   for (let tries = 0; tries < 2; tries += 1) {
-    const entry = await findJob(store, id);
+    const entry = await findJob(binding, id);
     if (entry === null) return true;
-    if (await isNextJob(store, entry)) throw ownedByScheduler(id);
-    if (await removeTree(store, entry, withChildren)) return true;
+    if (await isNextJob(binding, entry)) throw ownedByScheduler(id);
+    if (await removeTree(binding, entry, withChildren)) return true;
   }
   return false;
 }
 
 export async function delayJob(
-  store: Store,
+  binding: QueueBinding,
   { id, nativeId, isTracked }: Entry,
   delay: number,
 ): Promise<boolean> {
   const change = {
     delaySeconds: parseArgument('changeDelay(): delay', DELAY_SECONDS, Math.max(delay, 0) / 1_000),
   };
-  const order = store.events.nextOrder();
+  const order = binding.events.nextOrder();
   const isMoved = await (isTracked
-    ? store.client.queue.job(nativeId).reschedule(change)
-    : store.browser?.rescheduleJob?.(store.queue, nativeId, change));
+    ? binding.client.queue.job(nativeId).reschedule(change)
+    : binding.browser?.rescheduleJob?.(binding.queue, nativeId, change));
   if (!isMoved) return false;
-  if (delay > 0) store.events.publish('delayed', id, { delay: Date.now() + delay }, order);
-  else store.events.publish('waiting', id, { prev: 'delayed' }, order);
-  if (delay > 0) await store.annotate(nativeId, () => ({ delay }));
+  if (delay > 0) binding.events.publish('delayed', id, { delay: Date.now() + delay }, order);
+  else binding.events.publish('waiting', id, { prev: 'delayed' }, order);
+  if (delay > 0) await binding.annotate(nativeId, () => ({ delay }));
   return true;
 }
 
 /** A worker reads no notes for the first delivery of a job without a delay, unless its label asks for that. */
-export async function markNotes({ browser, queue }: Store, { nativeId, state, label }: Entry): Promise<void> {
+export async function markNotes(
+  { browser, queue }: QueueBinding,
+  { nativeId, state, label }: Entry,
+): Promise<void> {
   if ((state !== 'waiting' && state !== 'prioritized') || label.hasNotes || label.opts.delay) return;
   const stored = await browser?.findJob(queue, nativeId);
   if (stored?.state !== 'ready' || jobIn(stored)?.header.serial !== 0) return;

@@ -12,7 +12,7 @@ import { connectQueue, type QueueClient } from '../module/connect-queue.js';
 import type { QueueConnections } from '../module/queue-module-options.js';
 import { warnOnce } from './errors.js';
 import { unsupported } from './job-options.js';
-import { Store } from './store.js';
+import { QueueBinding } from './queue-binding.js';
 
 /** The default type of data and results. Programs that are written for BullMQ rely on it being `any`. */
 // oxlint-disable-next-line typescript/no-explicit-any
@@ -41,7 +41,7 @@ export interface QueueBaseOptions {
 
 export interface SharedClient {
   readonly opening: Promise<QueueClient>;
-  readonly stores: Map<string, { readonly opening: Promise<Store>; users: number }>;
+  readonly bindings: Map<string, { readonly opening: Promise<QueueBinding>; users: number }>;
   users: number;
   release(): Promise<void>;
 }
@@ -65,7 +65,7 @@ export function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK
   const key = isBackend(connection) ? 0 : lockMs;
   const shared: SharedClient = byLock.get(key) ?? {
     opening: open(isBackend(connection) ? connection : redisOf(connection, lockMs)),
-    stores: new Map(),
+    bindings: new Map(),
     users: 0,
     async release() {
       const client = await shared.opening.catch(() => null);
@@ -81,21 +81,21 @@ export function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK
   return shared;
 }
 
-/** The objects of one queue on one client share a store, and so the order of their calls. */
-export function shareStore(connection: ConnectionOptions, queue: string, lockMs?: number) {
+/** The objects of one queue on one client share a binding, and so the order of their calls. */
+export function shareBinding(connection: ConnectionOptions, queue: string, lockMs?: number) {
   const shared = shareClient(connection, lockMs);
-  const store = shared.stores.get(queue) ?? {
+  const binding = shared.bindings.get(queue) ?? {
     opening: shared.opening.then(
-      (client) => new Store(client, queue, (error) => reconnects(connection, error)),
+      (client) => new QueueBinding(client, queue, (error) => reconnects(connection, error)),
     ),
     users: 0,
   };
-  store.users += 1;
-  shared.stores.set(queue, store);
+  binding.users += 1;
+  shared.bindings.set(queue, binding);
   return {
-    opening: store.opening,
+    opening: binding.opening,
     release(): Promise<void> {
-      if ((store.users -= 1) === 0) shared.stores.delete(queue);
+      if ((binding.users -= 1) === 0) shared.bindings.delete(queue);
       return shared.release();
     },
   };

@@ -5,13 +5,13 @@ import { ABSENT, type Hold, type RecordView } from '../state/index.js';
 import { type Entry, findJob, hasEnded } from './find-jobs.js';
 import type { DeduplicationOptions } from './job-options.js';
 import { deleteJob } from './remove-jobs.js';
-import type { Original, Store } from './store.js';
+import type { Original, QueueBinding } from './queue-binding.js';
 import { digestOf, type StoredForm } from './stored-job.js';
 
 /** A job on its way into the queue. */
 export interface Adding {
   readonly form: StoredForm;
-  /** The job comes from the record in `Store.successors` that has this token. */
+  /** The job comes from the record in `QueueBinding.successors` that has this token. */
   readonly successorToken?: string | undefined;
   job?: NewJob | undefined;
   nativeId?: string | undefined;
@@ -36,12 +36,12 @@ const ruleOf = ({ form }: Adding) => form.label.opts.deduplication as Deduplicat
 
 /** Returns the id of the job that still has a deduplication id. A worker may have crashed before it freed that. */
 export async function holderOf(
-  store: Store,
+  binding: QueueBinding,
   { value: original, now }: RecordView<Original>,
 ): Promise<string | null> {
   if (original?.id === undefined) return null;
   if (original.until !== undefined) return original.until > now ? original.id : null;
-  return hasEnded((await findJob(store, original.id))?.state ?? 'completed') ? null : original.id;
+  return hasEnded((await findJob(binding, original.id))?.state ?? 'completed') ? null : original.id;
 }
 
 /** Returns a test for the jobs of one part. A job needs the next part if it depends on the deduplication of an earlier one. */
@@ -82,7 +82,7 @@ export function withoutTwins(part: readonly Adding[]): Adding[] {
  * stored, so a crash can cause a duplicate but never a loss.
  */
 export async function takeDeduplicationId(
-  store: Store,
+  binding: QueueBinding,
   adding: Adding,
   mayGuess: boolean,
 ): Promise<Hold[] | 'busy' | null> {
@@ -92,19 +92,19 @@ export async function takeDeduplicationId(
   const ttl = keepLastIfActive ? 0 : Math.max(Math.ceil(givenTtl ?? 0), 0);
   // The end of a `ttl` needs the store's time.
   const [view, successor] = await Promise.all([
-    mayGuess && !ttl ? { ...ABSENT, now: Date.now() } : store.originals.read(key),
-    keepLastIfActive ? store.successors.read(key) : ABSENT,
+    mayGuess && !ttl ? { ...ABSENT, now: Date.now() } : binding.originals.read(key),
+    keepLastIfActive ? binding.successors.read(key) : ABSENT,
   ]);
   const { value: original, now } = view;
   if ((original?.lockedUntil ?? 0) > now) return 'busy';
-  const holder = (await holderOf(store, view)) ?? undefined;
+  const holder = (await holderOf(binding, view)) ?? undefined;
   // A request that got no reply has arrived after all.
   if (view.record?.version === nativeId) adding.outcome = { status: 'applied' };
   if (adding.outcome?.status === 'applied') return null;
   // A `jobId` that is taken comes before the deduplication, and only the next try reads that.
   if (holder && mayGuess && form.label.id !== undefined) return 'busy';
   if (successorToken && (holder || successorToken !== successor.value?.token)) return null;
-  const found = replace || reschedule || keepLastIfActive ? await findJob(store, holder) : null;
+  const found = replace || reschedule || keepLastIfActive ? await findJob(binding, holder) : null;
   const delayed = found?.state === 'delayed' && (replace || reschedule) ? found : undefined;
   // A holder that has just ended has not seen this job's data either.
   const isHolderActive = found === null || found.state === 'active' || hasEnded(found.state);
@@ -117,7 +117,7 @@ export async function takeDeduplicationId(
     delay: form.label.opts.delay,
   };
   adding.original = { before: original?.id, value: next };
-  const hold = store.originals.holdOf(
+  const hold = binding.originals.holdOf(
     key,
     view,
     next,
@@ -126,18 +126,21 @@ export async function takeDeduplicationId(
   );
   if (successor.value === null) return [hold];
   // This job is the successor, or is newer than it.
-  return [hold, { ...store.successors.holdOf(key, successor, successor.value, successor.value), put: null }];
+  return [
+    hold,
+    { ...binding.successors.holdOf(key, successor, successor.value, successor.value), put: null },
+  ];
 }
 
 /** Applies the rest of each job's rule. Returns the jobs whose `jobId` an earlier job of the part has only now freed. */
 export async function afterAdding(
-  store: Store,
+  binding: QueueBinding,
   part: readonly Adding[],
   addSuccessor: AddSuccessor,
 ): Promise<Adding[]> {
   const finish = async (sent: Adding): Promise<void> => {
-    await store.calls
-      .outlast(() => applyRule(store, sent, addSuccessor))
+    await binding.calls
+      .outlast(() => applyRule(binding, sent, addSuccessor))
       .catch((error: Error) => (sent.outcome = { status: 'unknown', error }));
     const { outcome, holder = sent.nativeId, twins = [] } = sent;
     let [isStored, replaced] = [outcome?.status === 'applied', sent.delayed?.id];
@@ -160,28 +163,28 @@ export async function afterAdding(
   });
 }
 
-async function applyRule(store: Store, adding: Adding, addSuccessor: AddSuccessor): Promise<void> {
+async function applyRule(binding: QueueBinding, adding: Adding, addSuccessor: AddSuccessor): Promise<void> {
   const { form, outcome, holder, delayed, twins, original } = adding;
   const { id, ttl = 0, extend, replace, keepLastIfActive } = ruleOf(adding);
   const key = digestOf(String(id));
-  if (adding.isConfirmed && store.originals.client.commits.backend === null)
-    await store.originals.update(key, (stored) =>
+  if (adding.isConfirmed && binding.originals.client.commits.backend === null)
+    await binding.originals.update(key, (stored) =>
       stored?.id === original?.before ? original?.value : undefined,
     );
-  if (outcome?.status === 'applied' && delayed) await deleteJob(store, delayed);
+  if (outcome?.status === 'applied' && delayed) await deleteJob(binding, delayed);
   if (outcome?.status !== 'duplicate' || holder === undefined) return;
   if (delayed)
-    await store.client.queue
+    await binding.client.queue
       .job(delayed.nativeId)
       .reschedule({ delaySeconds: form.options.delaySeconds ?? 0 });
   if (keepLastIfActive && adding.isHolderActive) {
     const { name, job, label } = twins?.at(-1)?.form ?? form;
     const data: unknown = label.isText ? JSON.parse(job.data as string) : job.data;
-    await store.successors.update(key, () => ({ name, data, opts: label.opts, token: uniqueText() }));
+    await binding.successors.update(key, () => ({ name, data, opts: label.opts, token: uniqueText() }));
     // The holder's worker may have looked for a successor already.
     await addSuccessor(key);
   } else if (extend && ttl > 0 && !replace && !keepLastIfActive)
-    await store.originals.update(key, (stored, { now }) =>
+    await binding.originals.update(key, (stored, { now }) =>
       stored?.id === holder ? { ...stored, until: now + Math.ceil(ttl) } : undefined,
     );
 }

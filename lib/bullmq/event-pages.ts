@@ -55,7 +55,7 @@ export function eventsIn({ at, outcomes, events, time = 0 }: Page, since: number
 export class EventPages {
   /** The last look has found a listener. */
   isHeard = true;
-  /** The listeners that share this store. They poll as soon as it has written a page. */
+  /** The listeners that share this binding. They poll as soon as it has written a page. */
   readonly nearby = new Set<Wakeup>();
   readonly #wakeup = new Wakeup();
   #waiting: QueueEvent[] = [];

@@ -16,7 +16,7 @@ import { jobIn } from '../queue/index.js';
 import { KEEP_ALL } from './connection.js';
 import { findHeld } from './flow-members.js';
 import { keepOf } from './job-options.js';
-import type { JobState, Store } from './store.js';
+import type { JobState, QueueBinding } from './queue-binding.js';
 import { keyOf, type Label, labelOf } from './stored-job.js';
 
 /** A stored job, from its queue, the failed jobs or its status. */
@@ -109,39 +109,40 @@ export function entryOfStatus(nativeId: string, status: StatusView): Entry | nul
   };
 }
 
-export async function findJob(store: Store, id: string | undefined): Promise<Entry | null> {
+export async function findJob(binding: QueueBinding, id: string | undefined): Promise<Entry | null> {
   if (!id) return null;
-  const native = ID_PATTERN.test(id) ? await findNative(store, id) : null;
-  return native ?? (await findByOwnId(store, String(id))) ?? findBeyondHistory(store, String(id));
+  const native = ID_PATTERN.test(id) ? await findNative(binding, id) : null;
+  return native ?? (await findByOwnId(binding, String(id))) ?? findBeyondHistory(binding, String(id));
 }
 
-function hasLimitedHistory({ statuses, queue }: Store): boolean {
+function hasLimitedHistory({ statuses, queue }: QueueBinding): boolean {
   const { maxCount, maxAgeSeconds } = statuses.historyOf(queue);
   return maxCount < KEEP_ALL.maxCount || maxAgeSeconds < KEEP_ALL.maxAgeSeconds;
 }
 
 /** A failed job can outlive the record of its id in a limited history. */
-async function findBeyondHistory(store: Store, id: string): Promise<Entry | null> {
+async function findBeyondHistory(binding: QueueBinding, id: string): Promise<Entry | null> {
   const matches = (entry: Entry): boolean => entry.id === id;
-  if (store.failedJobs === null) return (await deadLetters(store)).find(matches) ?? null;
-  if (!hasLimitedHistory(store)) return null;
-  return (await scanJobs(store, 'failed', 1, false, matches))[0] ?? null;
+  if (binding.failedJobs === null) return (await deadLetters(binding)).find(matches) ?? null;
+  if (!hasLimitedHistory(binding)) return null;
+  return (await scanJobs(binding, 'failed', 1, false, matches))[0] ?? null;
 }
 
-async function findByOwnId(store: Store, id: string): Promise<Entry | null> {
+async function findByOwnId(binding: QueueBinding, id: string): Promise<Entry | null> {
   // The retry of a completed job passes its id to a new job, which may happen between the two lookups.
   for (let missed: string | undefined; ;) {
-    const holder = await store.client.queue.find(keyOf(id), { queue: store.queue });
-    const nativeId = holder?.id ?? (await store.connection.feature(Keys).lastIdOf(store.queue, keyOf(id)));
+    const holder = await binding.client.queue.find(keyOf(id), { queue: binding.queue });
+    const nativeId =
+      holder?.id ?? (await binding.connection.feature(Keys).lastIdOf(binding.queue, keyOf(id)));
     if (nativeId === undefined || nativeId === missed) return null;
-    const entry = await findNative(store, (missed = nativeId));
+    const entry = await findNative(binding, (missed = nativeId));
     if (entry !== null) return entry;
   }
 }
 
-export async function findNative(store: Store, id: string): Promise<Entry | null> {
-  const { queue, browser, failedJobs, connection } = store;
-  const held = await findHeld(store, id);
+export async function findNative(binding: QueueBinding, id: string): Promise<Entry | null> {
+  const { queue, browser, failedJobs, connection } = binding;
+  const held = await findHeld(binding, id);
   if (held !== null) return entryOfBody(held, 'waiting-children');
   const { status, stored } = await locate(connection, { id, queue, isRoutine: true });
   if ((stored ?? status?.value)?.queue !== queue) return null;
@@ -155,18 +156,21 @@ export async function findNative(store: Store, id: string): Promise<Entry | null
 }
 
 /** Whether a finished job is still kept, and has not run again. */
-export async function hasSameEnd(store: Store, { nativeId, status, serial }: Entry): Promise<boolean> {
-  const { backend } = store.connection;
+export async function hasSameEnd(
+  binding: QueueBinding,
+  { nativeId, status, serial }: Entry,
+): Promise<boolean> {
+  const { backend } = binding.connection;
   if (status === undefined && keepsFailedJobs(backend))
-    return (await backend.findFailed(nativeId, store.queue))?.header?.serial === serial;
-  return isSameEnd((await store.statuses.read(nativeId)).value, status?.value ?? null);
+    return (await backend.findFailed(nativeId, binding.queue))?.header?.serial === serial;
+  return isSameEnd((await binding.statuses.read(nativeId)).value, status?.value ?? null);
 }
 
 /** Returns a broker's failed jobs, newest first, if they can outlive their statuses in a limited history. */
-export async function deadLetters(store: Store): Promise<Entry[]> {
-  const { connection, failedJobs, statuses, queue } = store;
+export async function deadLetters(binding: QueueBinding): Promise<Entry[]> {
+  const { connection, failedJobs, statuses, queue } = binding;
   const { backend } = connection;
-  if (!hasLimitedHistory(store) || failedJobs !== null || !keepsFailedJobs(backend)) return [];
+  if (!hasLimitedHistory(binding) || failedJobs !== null || !keepsFailedJobs(backend)) return [];
   const { jobs } = await backend.listFailed({ queue, limit: MAX_FAILED_SCAN });
   const entries = jobs.flatMap((job) => entryOfStored(job) ?? []);
   const views = await Promise.all(entries.map(({ nativeId }) => statuses.read(nativeId)));
@@ -175,23 +179,23 @@ export async function deadLetters(store: Store): Promise<Entry[]> {
 
 /** Yields the jobs of a state in the order of their storage. Finished ones begin with the newest. */
 export async function* pagesOf(
-  store: Store,
+  binding: QueueBinding,
   state: JobState,
   firstSize = PAGE_SIZE,
 ): AsyncGenerator<Entry[]> {
   let cursor: string | null | undefined;
   for (let limit = Math.min(firstSize, PAGE_SIZE); cursor !== null; limit = PAGE_SIZE) {
-    const page = await pageOf(store, state, limit, cursor);
+    const page = await pageOf(binding, state, limit, cursor);
     cursor = page.cursor;
     yield page.entries.filter((entry): entry is Entry => entry?.state === state);
   }
 }
 
-async function pageOf(store: Store, state: JobState, limit: number, cursor: string | undefined) {
-  const { queue, browser, failedJobs, statuses } = store;
+async function pageOf(binding: QueueBinding, state: JobState, limit: number, cursor: string | undefined) {
+  const { queue, browser, failedJobs, statuses } = binding;
   if (state === 'waiting-children') {
-    const page = await store.parents.list(queue, limit, cursor);
-    const held = await Promise.all(page.views.map(({ id }) => findHeld(store, id, true)));
+    const page = await binding.parents.list(queue, limit, cursor);
+    const held = await Promise.all(page.views.map(({ id }) => findHeld(binding, id, true)));
     return { entries: held.map((body) => body && entryOfBody(body, state)), cursor: page.cursor };
   }
   const query = { queue, limit, ...(cursor !== undefined && { cursor }) };
@@ -200,11 +204,11 @@ async function pageOf(store: Store, state: JobState, limit: number, cursor: stri
     ? failedJobs?.listFailed(query)
     : browsed && browser?.listJobs({ ...query, state: browsed }));
   if (stored) return { entries: stored.jobs.map(entryOfStored), cursor: stored.cursor };
-  const page = await statuses.list(groupOf(store, state), limit, cursor);
+  const page = await statuses.list(groupOf(binding, state), limit, cursor);
   return { entries: page.views.map((view) => entryOfStatus(view.id, view)), cursor: page.cursor };
 }
 
-export function groupOf({ statuses, queue }: Store, state: JobState): string {
+export function groupOf({ statuses, queue }: QueueBinding, state: JobState): string {
   if (hasEnded(state)) return statuses.groupOf(queue, NATIVE_STATES[state]);
   return statuses.groupOf(queue, state === 'active' ? 'running' : 'waiting');
 }
@@ -224,24 +228,33 @@ function compare(a: Entry, b: Entry): number {
 }
 
 /** Reads only the jobs of a slice, or returns null if the server cannot skip the others. */
-async function readSlice(store: Store, state: JobState, slice: Slice): Promise<Entry[] | null> {
+async function readSlice(binding: QueueBinding, state: JobState, slice: Slice): Promise<Entry[] | null> {
   if (slice.limit > MAX_SLICE || state === 'waiting-children') return null;
-  const backend = state === 'failed' ? store.failedJobs : store.browser;
+  const backend = state === 'failed' ? binding.failedJobs : binding.browser;
   if (state === 'completed' || (state === 'failed' && backend === null))
-    return readEnded(store, state, slice);
+    return readEnded(binding, state, slice);
   if (backend === null || !isBuiltIn(backend)) return null;
   const list = state === 'prioritized' ? 'low' : (BROWSED[state] ?? 'failed');
-  const jobs = await backend.listSlice(store.queue, list, slice);
+  const jobs = await backend.listSlice(binding.queue, list, slice);
   return jobs && jobs.flatMap((job) => entryOfStored(job) ?? []);
 }
 
 /** The history does not order the jobs of one millisecond, so the slice is widened until it splits none of those. */
-async function readEnded(store: Store, state: JobState, slice: Slice, margin = 2): Promise<Entry[] | null> {
-  const { statuses } = store;
+async function readEnded(
+  binding: QueueBinding,
+  state: JobState,
+  slice: Slice,
+  margin = 2,
+): Promise<Entry[] | null> {
+  const { statuses } = binding;
   if (!isBuiltIn(statuses.client.store)) return null;
   const before = Math.min(margin, slice.offset);
   const wider = { ...slice, offset: slice.offset - before, limit: before + slice.limit + margin };
-  const { now, records } = await statuses.client.store.listSlice(statuses.kind, groupOf(store, state), wider);
+  const { now, records } = await statuses.client.store.listSlice(
+    statuses.kind,
+    groupOf(binding, state),
+    wider,
+  );
   const entries = records
     .flatMap((record) => (record && entryOfStatus(record.name, statuses.viewOf({ now, record }))) ?? [])
     .sort(slice.isReversed ? compare : (a, b) => compare(b, a));
@@ -249,44 +262,58 @@ async function readEnded(store: Store, state: JobState, slice: Slice, margin = 2
   const page = entries.slice(before, before + slice.limit);
   const splitsFirst = wider.offset > 0 && page.length > 0 && entries[0]?.at === page[0]?.at;
   const splitsLast = entries.length === wider.limit && entries.at(-1)?.at === page.at(-1)?.at;
-  return splitsFirst || splitsLast ? readEnded(store, state, slice, margin * 4) : page;
+  return splitsFirst || splitsLast ? readEnded(binding, state, slice, margin * 4) : page;
 }
 
 /** Returns the jobs from `start` to `end` in BullMQ's order, with the indexes of `rangeOf()`. */
-export async function jobsInRange(store: Store, state: JobState, start: number, end: number, asc: boolean) {
-  if (start === 0 && end === -1) return scanJobs(store, state, Infinity, asc);
-  const [total = Infinity] = start < 0 || end < 0 || end > MAX_SLICE ? await countJobs(store, [state]) : [];
+export async function jobsInRange(
+  binding: QueueBinding,
+  state: JobState,
+  start: number,
+  end: number,
+  asc: boolean,
+) {
+  if (start === 0 && end === -1) return scanJobs(binding, state, Infinity, asc);
+  const [total = Infinity] = start < 0 || end < 0 || end > MAX_SLICE ? await countJobs(binding, [state]) : [];
   const offset = Math.trunc(start < 0 ? Math.max(total + start, 0) : start || 0);
   const reach = Math.trunc(Math.min((end < 0 ? total + end : end) + 1, total));
   if (!(reach > offset)) return [];
   const slice = { offset, limit: reach - offset, isReversed: asc === hasEnded(state) };
-  return (await readSlice(store, state, slice)) ?? (await scanJobs(store, state, reach, asc)).slice(offset);
+  return (
+    (await readSlice(binding, state, slice)) ?? (await scanJobs(binding, state, reach, asc)).slice(offset)
+  );
 }
 
 /** Returns the first `count` matching jobs in BullMQ's order. Among finished jobs, those that match must come first. */
 export async function firstJobs(
-  store: Store,
+  binding: QueueBinding,
   state: JobState,
   count: number,
   isAscending: boolean,
   matches = ANY,
 ): Promise<Entry[]> {
   const slice = { offset: 0, limit: Math.trunc(count), isReversed: isAscending === hasEnded(state) };
-  const first = (await readSlice(store, state, slice))?.filter((entry) => entry.state === state);
+  const first = (await readSlice(binding, state, slice))?.filter((entry) => entry.state === state);
   // Only a slice of the history has no gaps. Another short slice may have skipped jobs that cannot be read.
   const isWhole = state === 'completed' || first?.length === count;
   if (first && isWhole && (hasEnded(state) || first.every(matches))) return first.filter(matches);
-  return scanJobs(store, state, count, isAscending, matches);
+  return scanJobs(binding, state, count, isAscending, matches);
 }
 
 /** Unless the jobs are stored in the order that is asked for, all are read. */
-async function scanJobs(store: Store, state: JobState, count: number, isAscending: boolean, matches = ANY) {
+async function scanJobs(
+  binding: QueueBinding,
+  state: JobState,
+  count: number,
+  isAscending: boolean,
+  matches = ANY,
+) {
   const isForward = isAscending !== hasEnded(state);
-  const isSorted = (state !== 'delayed' && state !== 'prioritized') || store.connection.driver === 'redis';
+  const isSorted = (state !== 'delayed' && state !== 'prioritized') || binding.connection.driver === 'redis';
   const sorted = (entries: Entry[]): Entry[] =>
     entries.sort(hasEnded(state) ? (a, b) => compare(b, a) : compare);
   let kept: Entry[] = [];
-  for await (const page of pagesOf(store, state, count + 20)) {
+  for await (const page of pagesOf(binding, state, count + 20)) {
     kept.push(...page.filter(matches));
     if (kept.length < count) continue;
     kept = isForward ? sorted(kept).slice(0, count) : sorted(kept).slice(-count);
@@ -300,12 +327,15 @@ export function rangeOf<Item>(items: readonly Item[], start: number, end: number
   return items.slice(start, end === -1 ? undefined : end + 1);
 }
 
-export async function countJobs(store: Store, states: readonly (JobState | null)[]): Promise<number[]> {
-  const { queue, browser, statuses } = store;
-  const listed = (state: JobState) => statuses.client.store.count(statuses.kind, groupOf(store, state));
+export async function countJobs(
+  binding: QueueBinding,
+  states: readonly (JobState | null)[],
+): Promise<number[]> {
+  const { queue, browser, statuses } = binding;
+  const listed = (state: JobState) => statuses.client.store.count(statuses.kind, groupOf(binding, state));
   const scanned = async (state: JobState): Promise<number> => {
     let count = 0;
-    for await (const page of pagesOf(store, state)) count += page.length;
+    for await (const page of pagesOf(binding, state)) count += page.length;
     return count;
   };
   const [counts, low] = await Promise.all([
@@ -319,7 +349,7 @@ export async function countJobs(store: Store, states: readonly (JobState | null)
     prioritized: low,
     delayed: counts.delayed,
     active: counts.reserved,
-    failed: store.failedJobs && counts.failed,
+    failed: binding.failedJobs && counts.failed,
   };
   return Promise.all(
     states.map(async (state) =>

@@ -6,7 +6,7 @@ import { UnrecoverableError } from './errors.js';
 import { type Entry, findNative } from './find-jobs.js';
 import { FAILURE_OPTIONS, failureOptionOf, type JobsOptions } from './job-options.js';
 import { inParts, removeJob } from './remove-jobs.js';
-import { Store } from './store.js';
+import { QueueBinding } from './queue-binding.js';
 
 /** The children of a job by their keys, with their results or the reasons of their failures. */
 export interface Dependencies {
@@ -61,7 +61,10 @@ function ofKinds(all: Dependencies, kinds: Kinds<unknown>): [string, Untyped][] 
   return selected.length > 0 ? selected : Object.entries(all);
 }
 
-export async function dependenciesOf({ connection }: Store, entry: Entry | null): Promise<Dependencies> {
+export async function dependenciesOf(
+  { connection }: QueueBinding,
+  entry: Entry | null,
+): Promise<Dependencies> {
   const found: Dependencies = { processed: {}, unprocessed: [], ignored: {}, failed: [] };
   if (!entry?.label.flow?.isParent) return found;
   const children = await readChildren(connection, entry.nativeId);
@@ -81,8 +84,8 @@ export async function dependenciesOf({ connection }: Store, entry: Entry | null)
 }
 
 /** A child with `failParentOnFailure` releases its parent, which then fails in place of running. */
-export async function assertChildrenDone(store: Store, entry: Entry): Promise<void> {
-  const found = await dependenciesOf(store, entry).catch(ignoreOutage);
+export async function assertChildrenDone(binding: QueueBinding, entry: Entry): Promise<void> {
+  const found = await dependenciesOf(binding, entry).catch(ignoreOutage);
   if (!found) throw new DeferJobException(1);
   const { failed, unprocessed } = found;
   if (failed.length > 0) throw new UnrecoverableError(`child ${failed[0]} failed`);
@@ -90,20 +93,26 @@ export async function assertChildrenDone(store: Store, entry: Entry): Promise<vo
 }
 
 /** Returns false if one of the jobs is active. Each parent goes before its children, whose removal would release it. */
-export async function removeTree(store: Store, root: Entry, withChildren: boolean): Promise<boolean> {
-  const jobs = [{ store, entry: root }];
+export async function removeTree(
+  binding: QueueBinding,
+  root: Entry,
+  withChildren: boolean,
+): Promise<boolean> {
+  const jobs = [{ binding, entry: root }];
   // The list grows while it is read.
   for (const { entry: parent } of withChildren ? jobs : []) {
-    const children = parent.label.flow?.isParent && (await readChildren(store.connection, parent.nativeId));
+    const children = parent.label.flow?.isParent && (await readChildren(binding.connection, parent.nativeId));
     await inParts(children || [], async ({ id, queue }) => {
       const own =
-        queue === store.queue ? store : new Store(store.client, queue as string, store.calls.patience);
+        queue === binding.queue
+          ? binding
+          : new QueueBinding(binding.client, queue as string, binding.calls.patience);
       const entry = await findNative(own, id as string);
-      if (entry !== null) jobs.push({ store: own, entry });
+      if (entry !== null) jobs.push({ binding: own, entry });
     });
   }
   if (jobs.some(({ entry }) => entry.state === 'active')) return false;
-  for (const { store: own, entry } of jobs) {
+  for (const { binding: own, entry } of jobs) {
     const prev = entry.state === 'waiting' ? 'wait' : entry.state;
     if (await removeJob(own, entry)) own.events.publish('removed', entry.id, { prev });
     else if (entry === root) return false;

@@ -19,7 +19,7 @@ import { Job } from './public-job.js';
 import { QueueBase } from './queue-base.js';
 import { Queue, type QueueOptions } from './queue.js';
 import { inParts } from './remove-jobs.js';
-import { Store } from './store.js';
+import { QueueBinding } from './queue-binding.js';
 import { keyOf, type Label, storedJobOf } from './stored-job.js';
 
 /** A job that runs after its children. */
@@ -87,16 +87,16 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
     // The earlier calls for these jobs come first.
     const opening = Promise.all(
       all.map(({ owner, label }) =>
-        owner.withStore((store) => store, label.id === undefined ? SOME_JOBS : oneJob(label.id)),
+        owner.withStore((binding) => binding, label.id === undefined ? SOME_JOBS : oneJob(label.id)),
       ),
     );
     opening.catch(() => undefined);
-    await this.withStore(async (store) => {
-      const stores = new Map((await opening).map((each) => [each.queue, each]));
-      if (store.browser === null)
+    await this.withStore(async (binding) => {
+      const bindings = new Map((await opening).map((each) => [each.queue, each]));
+      if (binding.browser === null)
         throw unsupported('FlowProducer on a broker', 'Use the native queue.flow().');
       operations ??= (
-        await Promise.all(trees.map(({ id, members }) => operationsOf(store, stores, id, members)))
+        await Promise.all(trees.map(({ id, members }) => operationsOf(binding, bindings, id, members)))
       ).flat();
       // A repeated call goes on with the operation that failed. Storing a tree again after it has finished would run it twice.
       for (; operations[0] !== undefined; operations.shift()) await operations[0]();
@@ -106,12 +106,12 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
 
   /** As in BullMQ, it returns undefined for an unknown job. */
   getFlow({ id: rootId, depth = 10, maxChildren = 20, ...root }: NodeOpts): Promise<JobNode> {
-    return this.readStore(async ({ client, connection }) => {
+    return this.readBinding(async ({ client, connection }) => {
       const read = async (nativeName: string, id: string, level: number): Promise<JobNode[]> => {
-        const store = new Store(client, nativeName);
-        const entry = await findJob(store, id);
+        const binding = new QueueBinding(client, nativeName);
+        const entry = await findJob(binding, id);
         if (entry === null) return [];
-        const job = await loadJob(this.#queueOf(entry.label.flow ?? root), store, entry);
+        const job = await loadJob(this.#queueOf(entry.label.flow ?? root), binding, entry);
         const all =
           level < depth && entry.label.flow?.isParent && (await readChildren(connection, entry.nativeId));
         if (!all || all.length === 0) return [{ job }];
@@ -181,7 +181,7 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
   }
 }
 
-function announce({ events }: Store, { id, label, request, after }: Member): void {
+function announce({ events }: QueueBinding, { id, label, request, after }: Member): void {
   const { id: jobId = id, name = request.definition.name, opts } = label;
   if (after.length === 0) return events.added(jobId, name, opts.delay && Date.now() + opts.delay);
   events.publish('added', jobId, { name });
@@ -194,18 +194,18 @@ function sizeOf({ children }: FlowJob): number {
 
 /** Checks a tree, and returns the operations that add it. Each is safe to repeat. */
 async function operationsOf(
-  { connection, client }: Store,
-  stores: Map<string, Store>,
+  { connection, client }: QueueBinding,
+  bindings: Map<string, QueueBinding>,
   treeId: string,
   members: readonly Member[],
 ) {
-  const storeOf = (queue: string) => stores.get(queue) as Store;
+  const bindingOf = (queue: string) => bindings.get(queue) as QueueBinding;
   const storeTree = prepareTree(connection, treeId, members);
   const [batches, keys] = [connection.feature(Batches), connection.feature(Keys)];
   const root = members.at(-1) as Member;
-  const isTaken = async ({ queue, label }: Member) => (await findJob(storeOf(queue), label.id)) !== null;
+  const isTaken = async ({ queue, label }: Member) => (await findJob(bindingOf(queue), label.id)) !== null;
   const isLost = async ({ queue, label, id }: Member): Promise<boolean> => {
-    const isKept = async (other: string) => (await findNative(storeOf(queue), other)) !== null;
+    const isKept = async (other: string) => (await findNative(bindingOf(queue), other)) !== null;
     const key = keyOf(label.id as string);
     if (!(await keys.takeLast(queue, key, id, isKept))) return true;
     // A job that is not tracked has its key only in the backend.
@@ -217,14 +217,14 @@ async function operationsOf(
       'Use another id, or remove the job that has it.',
     );
   const dropAsDuplicate = async (): Promise<void> => {
-    const holder = await findJob(storeOf(root.queue), root.label.id);
+    const holder = await findJob(bindingOf(root.queue), root.label.id);
     // The other tree may not have taken the ids of its children yet.
     const added = await inParts([...members.slice(0, -1).entries()], async ([index, child]) => {
-      const twin = holder && (await findNative(storeOf(child.queue), memberIdOf(holder.nativeId, index)));
+      const twin = holder && (await findNative(bindingOf(child.queue), memberIdOf(holder.nativeId, index)));
       return !(twin && twin.id === child.label.id) && !(await isTaken(child));
     });
     if (added.length > 0) throw conflict();
-    storeOf(root.queue).events.publish('duplicated', root.label.id as string);
+    bindingOf(root.queue).events.publish('duplicated', root.label.id as string);
   };
   // A root takes its id first, so it is looked up last.
   const named = members.filter(({ label }) => label.id !== undefined).toReversed();
@@ -237,13 +237,13 @@ async function operationsOf(
     await storeTree();
     await inParts(
       members.filter(({ after }) => after.length > 0),
-      ({ queue, id }) => storeOf(queue).parents.update(id, () => ({})),
+      ({ queue, id }) => bindingOf(queue).parents.update(id, () => ({})),
     );
   };
   const takeIds = async (): Promise<void> => {
     // The first id alone decides between two calls with the same tree.
     lost ??= (await inParts(named.slice(0, 1), isLost))[0] ?? (await inParts(named.slice(1), isLost))[0];
-    if (lost === undefined) return members.forEach((member) => announce(storeOf(member.queue), member));
+    if (lost === undefined) return members.forEach((member) => announce(bindingOf(member.queue), member));
     const dropped = { state: 'cancelled', reason: 'not-stored', retentionMs: 1 } as const;
     await batches.progress.update(treeId, (batch) => ({ ...batch, ...dropped }));
     if (lost !== root) throw conflict();

@@ -20,7 +20,7 @@ import type { QueueBase } from './queue-base.js';
 import type { QueueEvents } from './queue-events.js';
 import { releaseOriginal } from './remove-jobs.js';
 import { resetsOf, retryJob, type RetryOptions } from './retry-jobs.js';
-import type { FinishedStatus, JobProgress, JobState, Notes, Store } from './store.js';
+import type { FinishedStatus, JobProgress, JobState, Notes, QueueBinding } from './queue-binding.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
 import { waitForJob } from './wait-for-job.js';
 
@@ -32,7 +32,7 @@ export interface Activity {
   annotate(
     change: (notes: Notes) => Notes,
     bytes: number,
-    after?: (store: Store, entry: Entry) => unknown,
+    after?: (binding: QueueBinding, entry: Entry) => unknown,
   ): Promise<void>;
   /** The job is requeued for this time when its processor has ended. */
   dueAt: number | undefined;
@@ -109,9 +109,11 @@ export class Job<
     id: string,
   ): Promise<Job<Data, Result, Name> | undefined> {
     return queue.withStore(
-      async (store) => {
-        const entry = await findJob(store, id);
-        return entry === null ? undefined : ((await loadJob(queue, store, entry)) as Job<Data, Result, Name>);
+      async (binding) => {
+        const entry = await findJob(binding, id);
+        return entry === null
+          ? undefined
+          : ((await loadJob(queue, binding, entry)) as Job<Data, Result, Name>);
       },
       oneJob(id, 'read'),
     );
@@ -193,7 +195,10 @@ export class Job<
 
   async getState(): Promise<JobState | 'unknown'> {
     if (this.#activity?.dueAt !== undefined) return this.#activity.dueAt > 0 ? 'delayed' : 'waiting';
-    const entry = await this.#queue.withStore((store) => findJob(store, this.id), oneJob(this.id, 'read'));
+    const entry = await this.#queue.withStore(
+      (binding) => findJob(binding, this.id),
+      oneJob(this.id, 'read'),
+    );
     // On a broker, the next job of a scheduler is stored only when it is due, and has no `jobId`.
     const isUpcoming = this.opts.repeat && !this.opts.jobId && this.timestamp + this.delay > Date.now();
     return entry?.state ?? (isUpcoming ? 'delayed' : 'unknown');
@@ -225,7 +230,7 @@ export class Job<
 
   protected readDependencies(): Promise<Dependencies> {
     return this.#queue.withStore(
-      async (store) => dependenciesOf(store, this.#activity?.entry ?? (await findJob(store, this.id))),
+      async (binding) => dependenciesOf(binding, this.#activity?.entry ?? (await findJob(binding, this.id))),
       this.#activity ? UNORDERED : READING,
     );
   }
@@ -288,7 +293,7 @@ export class Job<
   async remove(options?: { removeChildren?: boolean }): Promise<void> {
     if (this.opts.repeat && !this.opts.jobId && this.attemptsStarted === 0 && (await this.isDelayed()))
       throw ownedByScheduler(this.id);
-    const remove = (store: Store) => removeById(store, this.id, options?.removeChildren);
+    const remove = (binding: QueueBinding) => removeById(binding, this.id, options?.removeChildren);
     if (!(await this.#queue.withStore(remove, oneJob(this.id))))
       throw new Error(`Job ${this.id} could not be removed because it is locked by another worker`);
     this.#queue.emit('removed', this);
@@ -296,15 +301,15 @@ export class Job<
 
   removeDeduplicationKey(): Promise<boolean> {
     return this.#queue.withStore(
-      (store) => releaseOriginal(store, { id: this.id ?? '', label: this }),
+      (binding) => releaseOriginal(binding, { id: this.id ?? '', label: this }),
       deduplicationScope(this.deduplicationId),
     );
   }
 
   /** Runs a finished job again. Its attempts keep counting, unless you reset them. */
   async retry(state: FinishedStatus = 'failed', options: RetryOptions = {}): Promise<void> {
-    await this.#change(state, 'reprocessJob', (store, entry) =>
-      retryJob(store, entry, loadJob.bind(null, this.#queue), resetsOf(options)),
+    await this.#change(state, 'reprocessJob', (binding, entry) =>
+      retryJob(binding, entry, loadJob.bind(null, this.#queue), resetsOf(options)),
     );
     Object.assign(
       this,
@@ -314,7 +319,7 @@ export class Job<
   }
 
   async promote(): Promise<void> {
-    await this.#change('delayed', 'promote', (store, entry) => delayJob(store, entry, 0));
+    await this.#change('delayed', 'promote', (binding, entry) => delayJob(binding, entry, 0));
     this.delay = 0;
   }
 
@@ -323,7 +328,7 @@ export class Job<
     await this.#change(
       'delayed',
       'changeDelay',
-      (store, entry) => delayJob(store, entry, delay),
+      (binding, entry) => delayJob(binding, entry, delay),
       oneJob(this.id),
     );
     this.delay = delay;
@@ -359,29 +364,29 @@ export class Job<
     operation: string,
     bytes: number,
     change: (notes: Notes) => Notes,
-    after?: (store: Store, entry: Entry) => unknown,
+    after?: (binding: QueueBinding, entry: Entry) => unknown,
   ): Promise<void> {
     const activity = this.#activity;
     if (activity !== undefined) return activity.annotate(change, bytes, after);
-    return this.#queue.withStore(async (store) => {
-      const entry = await findJob(store, this.id);
+    return this.#queue.withStore(async (binding) => {
+      const entry = await findJob(binding, this.id);
       if (entry === null && operation === 'clearLogs') return;
       if (entry === null) throw missingJob(this.id, operation);
       const end = hasEnded(entry.state) ? { state: entry.state, at: entry.at ?? Date.now() } : undefined;
       const delay = entry.state === 'delayed' && { delay: entry.label.opts.delay ?? 0 };
-      await store.annotate(entry.nativeId, (notes) => ({ ...delay, ...notes, ...change(notes), end }));
-      await after?.(store, entry);
+      await binding.annotate(entry.nativeId, (notes) => ({ ...delay, ...notes, ...change(notes), end }));
+      await after?.(binding, entry);
     }, oneJob(this.id));
   }
 
   #change(
     state: JobState,
     operation: string,
-    apply: (store: Store, entry: Entry) => Promise<boolean>,
+    apply: (binding: QueueBinding, entry: Entry) => Promise<boolean>,
     scope = movingJob(this.id),
   ): Promise<void> {
-    return this.#queue.withStore(async (store) => {
-      const entry = await findJob(store, this.id);
+    return this.#queue.withStore(async (binding) => {
+      const entry = await findJob(binding, this.id);
       if (entry === null && operation !== 'promote') throw missingJob(this.id, operation);
       // BullMQ calls a due job delayed until a worker has seen it.
       const isReady = entry?.state === 'waiting' || entry?.state === 'prioritized';
@@ -393,7 +398,7 @@ export class Job<
         isReplyLost ||= error instanceof OutcomeUnknown;
         throw error;
       };
-      if (await store.calls.outlast(() => apply(store, entry).catch(noteLoss))) return;
+      if (await binding.calls.outlast(() => apply(binding, entry).catch(noteLoss))) return;
       // A job that has left its state after a lost reply was promoted or retried. But it has not been postponed.
       if (!isReplyLost || operation === 'changeDelay') throw wrongState(this.id, state, operation);
     }, scope);
@@ -434,11 +439,11 @@ export function jobOf(queue: QueueBase, entry: Entry, notes: Notes, data = dataO
   return job;
 }
 
-export async function loadJob(queue: QueueBase, store: Store, entry: Entry): Promise<Job> {
+export async function loadJob(queue: QueueBase, binding: QueueBinding, entry: Entry): Promise<Job> {
   const { nativeId, state, failure } = entry;
   const [{ value: notes }, status] = await Promise.all([
-    store.notes.read(nativeId),
-    entry.status ?? (entry.isTracked ? store.statuses.read(nativeId) : null),
+    binding.notes.read(nativeId),
+    entry.status ?? (entry.isTracked ? binding.statuses.read(nativeId) : null),
   ]);
   const record = status?.value;
   const job = jobOf(queue, entry, notes ?? {});

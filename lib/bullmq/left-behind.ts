@@ -1,6 +1,6 @@
 import { RedisBackend } from '../backends/redis/redis.backend.js';
 import { warnOnce } from './errors.js';
-import type { Store } from './store.js';
+import type { QueueBinding } from './queue-binding.js';
 
 /** Redis deletes an empty list or set, so these keys of a BullMQ queue exist only while it has work. */
 const KEYS = ['wait', 'paused', 'prioritized', 'delayed', 'active', 'waiting-children', 'repeat'];
@@ -14,8 +14,12 @@ export async function leftBehindIn(backend: RedisBackend, qualifiedName: string)
 }
 
 /** Checks until it has warned or `closed` aborts. It keeps no process alive, and never rejects. */
-export async function warnOfLeftBehind(store: Store, name: string, closed: AbortSignal): Promise<void> {
-  const { backend } = store.connection;
+export async function warnOfLeftBehind(
+  binding: QueueBinding,
+  name: string,
+  closed: AbortSignal,
+): Promise<void> {
+  const { backend } = binding.connection;
   if (!(backend instanceof RedisBackend) || closed.aborted) return;
   try {
     const found = await leftBehindIn(backend, name);
@@ -25,5 +29,5 @@ export async function warnOfLeftBehind(store: Store, name: string, closed: Abort
     // The user may not read BullMQ's keys, or the name has no hash tag, which BullMQ needs on a cluster.
     if (/NOPERM|CROSSSLOT/.test(String(error))) return;
   }
-  setTimeout(() => void warnOfLeftBehind(store, name, closed), CHECK_MS).unref();
+  setTimeout(() => void warnOfLeftBehind(binding, name, closed), CHECK_MS).unref();
 }

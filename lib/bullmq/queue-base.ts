@@ -5,10 +5,10 @@ import { endsWithin } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
 import { type Place, READING, type Scope, WHOLE_QUEUE } from './calls.js';
-import { type QueueBaseOptions, type RedisOptions, shareStore, type Untyped } from './connection.js';
+import { type QueueBaseOptions, type RedisOptions, shareBinding, type Untyped } from './connection.js';
 import { unsupported } from './job-options.js';
 import { openRedisClient } from './redis-client.js';
-import type { Store } from './store.js';
+import type { QueueBinding } from './queue-binding.js';
 import { queueNameOf } from './stored-job.js';
 import { rejectMembers, USE_MONITORING } from './unsupported.js';
 
@@ -38,7 +38,7 @@ export abstract class QueueBase<
   closing: Promise<void> | undefined;
   /** @internal */
   readonly closeController = new AbortController();
-  readonly #shared: ReturnType<typeof shareStore>;
+  readonly #shared: ReturnType<typeof shareBinding>;
   readonly #connection: RedisOptions;
   readonly #calls = new InFlight();
   readonly #released = new AbortController();
@@ -60,16 +60,16 @@ export abstract class QueueBase<
     this.qualifiedName = `${prefix}:${name}`;
     this.nativeName = queueNameOf(name, prefix);
     this.#connection = opts.connection ?? {};
-    this.#shared = shareStore(this.#connection, this.nativeName, lockMs);
+    this.#shared = shareBinding(this.#connection, this.nativeName, lockMs);
     // Every call rejects with an error of the opening.
-    this.useStore(({ calls }) => calls.errorListeners.add(this.emitAsError)).catch(() => undefined);
+    this.useBinding(({ calls }) => calls.errorListeners.add(this.emitAsError)).catch(() => undefined);
   }
 
   /** On Redis, an ioredis client that is closed with this object. The jobs are not under BullMQ's keys. */
   get client(): Promise<Untyped> {
     const { signal } = this.#released;
-    this.#client ??= this.#shared.opening.then((store) =>
-      openRedisClient(store, `${this.qualifiedName}:`, signal),
+    this.#client ??= this.#shared.opening.then((binding) =>
+      openRedisClient(binding, `${this.qualifiedName}:`, signal),
     );
     this.#client.catch(() => undefined);
     return this.#client;
@@ -102,7 +102,7 @@ export abstract class QueueBase<
 
   /** Waits for the server, and emits `error` for each failed try. */
   waitUntilReady(): Promise<void> {
-    return this.useStore(async ({ connection, statuses }) => {
+    return this.useBinding(async ({ connection, statuses }) => {
       for (let failures = 1; ; failures += 1) {
         try {
           await connection.backend.connect();
@@ -126,21 +126,24 @@ export abstract class QueueBase<
   }
 
   /** @internal Runs a call in its turn, and again after an outage. It must not wait for a job or for another call. */
-  withStore<T>(work: (store: Store, place: Place) => T | Promise<T>, scope: Scope = WHOLE_QUEUE): Promise<T> {
-    return this.useStore((store) => store.calls.run(scope, (place) => work(store, place)));
+  withStore<T>(
+    work: (binding: QueueBinding, place: Place) => T | Promise<T>,
+    scope: Scope = WHOLE_QUEUE,
+  ): Promise<T> {
+    return this.useBinding((binding) => binding.calls.run(scope, (place) => work(binding, place)));
   }
 
   /** @internal Like `withStore()`, for a call that changes nothing. */
-  readStore<T>(work: (store: Store, place: Place) => T | Promise<T>): Promise<T> {
+  readBinding<T>(work: (binding: QueueBinding, place: Place) => T | Promise<T>): Promise<T> {
     return this.withStore(work, READING);
   }
 
   /** @internal Runs `work` once, outside the order of the calls. */
-  useStore<T>(work: (store: Store) => T | Promise<T>): Promise<T> {
+  useBinding<T>(work: (binding: QueueBinding) => T | Promise<T>): Promise<T> {
     if (!this.#isClosed) return this.#calls.track(this.#shared.opening.then(work));
     if (this.#connection['status'] !== 'ready') return Promise.reject(new Error('Connection is closed.'));
     // BullMQ leaves an application's ioredis client open, so a listener can still use the job of a closed worker.
-    const borrowed = shareStore(this.#connection, this.nativeName);
+    const borrowed = shareBinding(this.#connection, this.nativeName);
     const working = borrowed.opening.then(work);
     void releaseAfter(borrowed, working).catch(this.emitAsError);
     return working;
@@ -152,8 +155,10 @@ export abstract class QueueBase<
   protected async releaseStore(): Promise<void> {
     this.#isClosed = true;
     this.closeController.abort();
-    const store = await releaseAfter(this.#shared, this.#calls.ended()).finally(() => this.#released.abort());
-    store?.calls.errorListeners.delete(this.emitAsError);
+    const binding = await releaseAfter(this.#shared, this.#calls.ended()).finally(() =>
+      this.#released.abort(),
+    );
+    binding?.calls.errorListeners.delete(this.emitAsError);
   }
 
   /** Makes it an error to listen for an event that would never come. */
@@ -167,14 +172,14 @@ export abstract class QueueBase<
 
 /** The last release also ends the calls that still wait out an outage. */
 async function releaseAfter(
-  shared: ReturnType<typeof shareStore>,
+  shared: ReturnType<typeof shareBinding>,
   calls: Promise<unknown>,
-): Promise<Store | undefined> {
-  const store = await shared.opening.catch(() => undefined);
-  while (!(await endsWithin(CLOSE_WAIT_MS, calls)) && !store?.calls.isInOutage);
-  await store?.events.flush();
+): Promise<QueueBinding | undefined> {
+  const binding = await shared.opening.catch(() => undefined);
+  while (!(await endsWithin(CLOSE_WAIT_MS, calls)) && !binding?.calls.isInOutage);
+  await binding?.events.flush();
   await shared.release();
-  return store;
+  return binding;
 }
 
 allowProxies(QueueBase);

@@ -7,7 +7,7 @@ import { eventsIn, KEPT_MS, type Outcome, type Page, type QueueEvent } from './e
 import { entryOfStatus, hasEnded } from './find-jobs.js';
 import { unsupported } from './job-options.js';
 import { BASE_OPTIONS, QueueBase } from './queue-base.js';
-import type { JobProgress, Store } from './store.js';
+import type { JobProgress, QueueBinding } from './queue-binding.js';
 import { warnOfUnused } from './unsupported.js';
 
 /** The options of `QueueEvents`. */
@@ -98,31 +98,31 @@ export class QueueEvents<Result = Untyped> extends QueueBase<Required<QueueEvent
     const [since, startedAt] = [new Date(), performance.now()];
     this.#listening = super
       .waitUntilReady()
-      .then(() => (this.closing ? undefined : this.useStore((store) => this.#poll(store, startedAt))));
+      .then(() => (this.closing ? undefined : this.useBinding((binding) => this.#poll(binding, startedAt))));
     try {
       await this.#listening;
-      await this.useStore((store) =>
-        Promise.all([this.#followPages(store, startedAt), this.#followHistory(store, since)]),
+      await this.useBinding((binding) =>
+        Promise.all([this.#followPages(binding, startedAt), this.#followHistory(binding, since)]),
       );
     } catch (error) {
       if (!this.closing) throw error;
     }
   }
 
-  async #followPages(store: Store, startedAt: number): Promise<void> {
+  async #followPages(binding: QueueBinding, startedAt: number): Promise<void> {
     const [{ signal }, wakeup] = [this.closeController, new Wakeup()];
     signal.addEventListener('abort', wakeup.wake);
-    store.events.nearby.add(wakeup);
+    binding.events.nearby.add(wakeup);
     while (!signal.aborted) {
       await (this.#held.length > 0 ? sleep(POLL_MS / 2, signal) : wakeup.wait(POLL_MS));
       // The last poll has the events of the calls before `close()`.
-      if (signal.aborted) await store.events.flush();
-      await this.#poll(store, startedAt);
+      if (signal.aborted) await binding.events.flush();
+      await this.#poll(binding, startedAt);
     }
-    store.events.nearby.delete(wakeup);
+    binding.events.nearby.delete(wakeup);
   }
 
-  async #read({ events, queue }: Store, startedAt: number): Promise<QueueEvent[]> {
+  async #read({ events, queue }: QueueBinding, startedAt: number): Promise<QueueEvent[]> {
     if (performance.now() >= this.#marked.at + OVERLAP_MS) {
       const { now } = await events.listeners.update('', () => ({}));
       this.#marked = { now, at: performance.now() };
@@ -139,16 +139,16 @@ export class QueueEvents<Result = Untyped> extends QueueBase<Required<QueueEvent
     return (await this.#pages.poll(this.#marked.now)).flat();
   }
 
-  async #poll(store: Store, startedAt: number): Promise<void> {
+  async #poll(binding: QueueBinding, startedAt: number): Promise<void> {
     try {
-      const all = this.#held.concat(await this.#read(store, startedAt)).sort((a, b) => a[3] - b[3]);
+      const all = this.#held.concat(await this.#read(binding, startedAt)).sort((a, b) => a[3] - b[3]);
       const needsOrder =
         !this.closing && this.eventNames().some((name) => !OUTCOME_EVENTS.test(String(name)));
       const due = all.splice(0, needsOrder ? all.indexOf(this.#held.at(-1) as QueueEvent) + 1 : all.length);
       this.#held = all;
       for (const event of due) this.#emitStored(event);
       if (this.listenerCount('drained') > 0 && due.some(([name]) => name === 'outcome')) {
-        const { ready, delayed, reserved } = await store.client.queue.counts(store.queue);
+        const { ready, delayed, reserved } = await binding.client.queue.counts(binding.queue);
         if (ready === 0 && !delayed && !reserved && !all.some(([name]) => name === 'outcome'))
           this.emit('drained', this.#nextId());
       }
@@ -163,7 +163,7 @@ export class QueueEvents<Result = Untyped> extends QueueBase<Required<QueueEvent
   }
 
   /** A native worker writes no pages, and a crash can lose one. */
-  async #followHistory({ client, queue, statuses }: Store, since: Date): Promise<void> {
+  async #followHistory({ client, queue, statuses }: QueueBinding, since: Date): Promise<void> {
     const { signal } = this.closeController;
     for await (const event of client.admin.events({ queues: [queue], since, signal })) {
       if (event.type !== 'succeeded' && event.type !== 'failed') continue;

@@ -7,7 +7,7 @@ import { countJobs, type Entry, findJob, firstJobs, jobsInRange, pagesOf, rangeO
 import { Job, loadJob } from './job.js';
 import { QueueBase } from './queue-base.js';
 import { listSchedulers } from './schedulers.js';
-import type { JobState, JobType, Store } from './store.js';
+import type { JobState, JobType, QueueBinding } from './queue-binding.js';
 import { digestOf } from './stored-job.js';
 
 const STATES = [
@@ -29,7 +29,7 @@ export function stateOf(type: JobType): JobState | null {
 }
 
 async function entriesOf(
-  store: Store,
+  binding: QueueBinding,
   types: readonly JobType[],
   start: number,
   end: number,
@@ -37,7 +37,7 @@ async function entriesOf(
 ): Promise<Entry[]> {
   const states = new Set(types.length === 0 ? STATES : types.flatMap((type) => stateOf(type) ?? []));
   const lists = await Promise.all(
-    [...states].map((state) => jobsInRange(store, state, Number(start), Number(end), Boolean(asc))),
+    [...states].map((state) => jobsInRange(binding, state, Number(start), Number(end), Boolean(asc))),
   );
   return [...new Map(lists.flat().map((entry) => [entry.id, entry])).values()];
 }
@@ -53,32 +53,32 @@ export abstract class QueueGetters<
 
   getJobState(jobId: string): Promise<JobState | 'unknown'> {
     return this.withStore(
-      async (store) => (await findJob(store, jobId))?.state ?? 'unknown',
+      async (binding) => (await findJob(binding, jobId))?.state ?? 'unknown',
       oneJob(jobId, 'read'),
     );
   }
 
   /** The range includes `end`, and applies to each type. */
   getJobs(types?: JobType[] | JobType, start = 0, end = -1, asc = false): Promise<JobOfQueue[]> {
-    return this.readStore(async (store, place) => {
+    return this.readBinding(async (binding, place) => {
       place.yieldToAdds();
-      const entries = await entriesOf(store, [types ?? []].flat(), start, end, asc);
-      return Promise.all(entries.map((entry) => loadJob(this, store, entry))) as Promise<JobOfQueue[]>;
+      const entries = await entriesOf(binding, [types ?? []].flat(), start, end, asc);
+      return Promise.all(entries.map((entry) => loadJob(this, binding, entry))) as Promise<JobOfQueue[]>;
     });
   }
 
   getRanges(types: JobType[], start = 0, end = 1, asc = false): Promise<string[]> {
-    return this.readStore(async (store) =>
-      (await entriesOf(store, types, start, end, asc)).map(({ id }) => id),
+    return this.readBinding(async (binding) =>
+      (await entriesOf(binding, types, start, end, asc)).map(({ id }) => id),
     );
   }
 
   getJobCounts(...given: JobType[]): Promise<Record<string, number>> {
-    return this.readStore(async (store) => {
+    return this.readBinding(async (binding) => {
       const types: readonly JobType[] = given.length === 0 ? STATES : given.flat();
-      const counts = await countJobs(store, types.map(stateOf));
+      const counts = await countJobs(binding, types.map(stateOf));
       if (types.includes('repeat'))
-        counts[types.indexOf('repeat')] = (await listSchedulers(this, store)).length;
+        counts[types.indexOf('repeat')] = (await listSchedulers(this, binding)).length;
       return Object.fromEntries(types.map((type, index) => [type, counts[index] ?? 0]));
     });
   }
@@ -94,9 +94,9 @@ export abstract class QueueGetters<
 
   /** It reads all waiting jobs. */
   getCountsPerPriority(priorities: number[]): Promise<Record<string, number>> {
-    return this.readStore(async (store) => {
-      const counts = new Map([[0, (await countJobs(store, ['waiting']))[0]]]);
-      for await (const page of pagesOf(store, 'prioritized')) {
+    return this.readBinding(async (binding) => {
+      const counts = new Map([[0, (await countJobs(binding, ['waiting']))[0]]]);
+      for await (const page of pagesOf(binding, 'prioritized')) {
         for (const priority of page.map(({ label }) => label.opts.priority ?? 0))
           counts.set(priority, (counts.get(priority) ?? 0) + 1);
       }
@@ -111,9 +111,9 @@ export abstract class QueueGetters<
   /** With a `timestamp`, it counts the jobs that are due before then. */
   getDelayedCount(timestamp?: number): Promise<number> {
     if (timestamp === undefined) return this.getJobCountByTypes('delayed');
-    return this.readStore(
-      async (store) =>
-        (await firstJobs(store, 'delayed', Infinity, true, ({ at = 0 }) => at < timestamp)).length,
+    return this.readBinding(
+      async (binding) =>
+        (await firstJobs(binding, 'delayed', Infinity, true, ({ at = 0 }) => at < timestamp)).length,
     );
   }
 
@@ -167,9 +167,9 @@ export abstract class QueueGetters<
 
   getJobLogs(jobId: string, start = 0, end = -1, asc = true): Promise<{ logs: string[]; count: number }> {
     return this.withStore(
-      async (store) => {
-        const entry = await findJob(store, jobId);
-        const logs = (entry && (await store.notes.read(entry.nativeId)).value?.logs) ?? [];
+      async (binding) => {
+        const entry = await findJob(binding, jobId);
+        const logs = (entry && (await binding.notes.read(entry.nativeId)).value?.logs) ?? [];
         return { logs: rangeOf(asc ? logs : logs.toReversed(), start, end), count: logs.length };
       },
       oneJob(jobId, 'read'),
@@ -178,13 +178,13 @@ export abstract class QueueGetters<
 
   getDeduplicationJobId(id: string): Promise<string | null> {
     return this.withStore(
-      async (store) => holderOf(store, await store.originals.read(digestOf(String(id)))),
+      async (binding) => holderOf(binding, await binding.originals.read(digestOf(String(id)))),
       deduplicationScope(id),
     );
   }
 
   isPaused(): Promise<boolean> {
-    return this.readStore(async ({ client, queue }) => (await client.queue.counts(queue)).paused);
+    return this.readBinding(async ({ client, queue }) => (await client.queue.counts(queue)).paused);
   }
 
   isMaxed(): Promise<boolean> {
@@ -194,18 +194,18 @@ export abstract class QueueGetters<
   }
 
   getGlobalConcurrency(): Promise<number | null> {
-    return this.readStore(
+    return this.readBinding(
       async ({ client, queue }) => (await client.admin.limits(queue)).override?.concurrency ?? null,
     );
   }
 
   getGlobalRateLimit(): Promise<{ max: number; duration: number } | null> {
-    return this.readStore(({ rate }) => rate.readGlobal());
+    return this.readBinding(({ rate }) => rate.readGlobal());
   }
 
   /** Returns the milliseconds that are left of the window of the global rate limit or the workers' `limiter`. */
   getRateLimitTtl(maxJobs?: number): Promise<number> {
-    return this.readStore(async ({ rate }) => {
+    return this.readBinding(async ({ rate }) => {
       await rate.counting;
       return rate.leftMs(maxJobs || (await rate.readGlobal())?.max);
     });

@@ -1,7 +1,7 @@
 import type { QueueBaseOptions, Untyped } from './connection.js';
 import { rangeOf } from './find-jobs.js';
 import { QueueGetters } from './queue-getters.js';
-import type { FinishedStatus } from './store.js';
+import type { FinishedStatus } from './queue-binding.js';
 import { counting, type Metrics, reportsOf } from './worker-report.js';
 
 /** The result of `getMeta()`. `max` and `duration` are the global rate limit. */
@@ -20,7 +20,7 @@ export abstract class QueueMonitoring<
 
   constructor(name: string, opts: QueueBaseOptions) {
     super(name, opts);
-    this.useStore(({ connection }) => {
+    this.useBinding(({ connection }) => {
       if (connection.driver !== 'redis') this.getBackend = () => undefined;
     }).catch(() => undefined);
   }
@@ -57,9 +57,9 @@ export abstract class QueueMonitoring<
 
   /** `addr` is a host name and a process id. A worker that has crashed stays listed for up to 30 seconds. */
   getWorkers(): Promise<Record<string, string>[]> {
-    return this.readStore(async (store) => {
+    return this.readBinding(async (binding) => {
       const workers: Record<string, string>[] = [];
-      await reportsOf(store).workers.forEach(store.queue, (id, { value }) => {
+      await reportsOf(binding).workers.forEach(binding.queue, (id, { value }) => {
         if (value === null) return;
         const age = String(Math.max(Math.floor((Date.now() - value.since) / 1_000), 0));
         workers.push({ id, name: this.name, rawname: value.rawname, addr: value.addr, age });
@@ -74,9 +74,9 @@ export abstract class QueueMonitoring<
 
   /** Only workers with the option `metrics` count their jobs. Those of other processes do so once a second. */
   getMetrics(type: FinishedStatus, start = 0, end = -1): Promise<Metrics> {
-    return this.readStore(async (store) => {
-      for (const report of counting) if (report.store.queue === store.queue) await report.flush();
-      const { totals, minutes } = reportsOf(store);
+    return this.readBinding(async (binding) => {
+      for (const report of counting) if (report.binding.queue === binding.queue) await report.flush();
+      const { totals, minutes } = reportsOf(binding);
       const meta = (await totals.read(type)).value ?? { count: 0, prevTS: 0, prevCount: 0 };
       const data = (await minutes.read(type)).value?.data ?? [];
       return { meta, data: rangeOf(data, start, end), count: data.length };

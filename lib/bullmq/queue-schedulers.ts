@@ -63,11 +63,11 @@ export abstract class QueueSchedulers<
   }
 
   getJobScheduler(id: string): Promise<JobSchedulerJson<Data> | undefined> {
-    return this.readStore((store) => findScheduler(this, store, id));
+    return this.readBinding((binding) => findScheduler(this, binding, id));
   }
 
   async getJobSchedulers(start = 0, end = -1, asc = false): Promise<JobSchedulerJson<Data>[]> {
-    const all = await this.readStore((store) => listSchedulers(this, store));
+    const all = await this.readBinding((binding) => listSchedulers(this, binding));
     return rangeOf(asc ? all : all.toReversed(), start, end);
   }
 
@@ -76,7 +76,7 @@ export abstract class QueueSchedulers<
   }
 
   removeJobScheduler(id: string): Promise<boolean> {
-    return this.withStore((store) => removeScheduler(store, id), scopeOf(id));
+    return this.withStore((binding) => removeScheduler(binding, id), scopeOf(id));
   }
 
   async getRepeatableJobs(start?: number, end?: number, asc?: boolean): Promise<RepeatableJob[]> {
@@ -113,7 +113,7 @@ export abstract class QueueSchedulers<
     if (problem) throw new InvalidQueueArgumentException(problem);
     const source = { id, repeat, template: { ...template, opts }, isRepeatable, calledAt: Date.now() };
     return this.withStore(
-      (store) => upsertScheduler(this, store, source),
+      (binding) => upsertScheduler(this, binding, source),
       scopeOf(id),
     ) as Promise<JobOfQueue>;
   }

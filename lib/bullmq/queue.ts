@@ -16,7 +16,7 @@ import { QueueSchedulers } from './queue-schedulers.js';
 import { deleteRest, drain, inParts, removeJob, removeParentsOf } from './remove-jobs.js';
 import { retryingJobs } from './retry-jobs.js';
 import { listSchedulers, removeScheduler, restoreNextJob } from './schedulers.js';
-import type { FinishedStatus, JobProgress, JobType } from './store.js';
+import type { FinishedStatus, JobProgress, JobType } from './queue-binding.js';
 import { digestOf, type SourceJob, storedJobOf } from './stored-job.js';
 import { rejectMembers, USE_MONITORING, warnOfUnused } from './unsupported.js';
 
@@ -103,7 +103,7 @@ export class Queue<
       assertAddable(opts);
       return form;
     });
-    const ids = await this.useStore((store) => addJobs(store, forms, transaction));
+    const ids = await this.useBinding((binding) => addJobs(binding, forms, transaction));
     return forms.map(({ label }, index) => {
       const { name, data } = jobs[index] as SourceJob;
       const job = new Job<Data, Result, Name>(this, name as Name, data as Data, label.opts, ids[index]);
@@ -115,7 +115,7 @@ export class Queue<
   /** Returns 0 if the job is active, and otherwise 1. */
   async remove(jobId: string, options?: { removeChildren?: boolean }): Promise<number> {
     const isGone = await this.withStore(
-      (store) => removeById(store, jobId, options?.removeChildren),
+      (binding) => removeById(binding, jobId, options?.removeChildren),
       oneJob(jobId),
     );
     if (isGone) this.emit('removed', jobId);
@@ -150,8 +150,8 @@ export class Queue<
 
   /** Removes the waiting and prioritized jobs, and optionally the delayed ones. */
   drain(delayed = false): Promise<void> {
-    return this.withStore(async (store) => {
-      await inParts(await drain(store, delayed), (entry) => restoreNextJob(this, store, entry));
+    return this.withStore(async (binding) => {
+      await inParts(await drain(binding, delayed), (entry) => restoreNextJob(this, binding, entry));
     });
   }
 
@@ -166,17 +166,17 @@ export class Queue<
       (hasEnded(state) ? at : label.opts.timestamp || pushedAt) <= before;
     let old: Entry[] | undefined;
     const ids: string[] = [];
-    await this.withStore(async (store, place) => {
+    await this.withStore(async (binding, place) => {
       const state = stateOf(type);
-      old ??= state ? await firstJobs(store, state, limit > 0 ? limit : Infinity, true, isOld) : [];
-      await removeParentsOf(store, old);
+      old ??= state ? await firstJobs(binding, state, limit > 0 ? limit : Infinity, true, isOld) : [];
+      await removeParentsOf(binding, old);
       while (old.length > 0) {
-        const removed = await inParts(old.slice(0, JOBS_IN_TURN), (entry) => removeJob(store, entry));
+        const removed = await inParts(old.slice(0, JOBS_IN_TURN), (entry) => removeJob(binding, entry));
         ids.push(...removed.map(({ id }) => id));
         old.splice(0, JOBS_IN_TURN);
         if (ids.length >= 10 * JOBS_IN_TURN) place.leave();
       }
-      store.events.publish('cleaned', null, { count: String(ids.length) });
+      binding.events.publish('cleaned', null, { count: String(ids.length) });
     });
     this.emit('cleaned', ids, type === 'waiting' ? 'wait' : type);
     return ids;
@@ -184,20 +184,20 @@ export class Queue<
 
   /** Deletes the queue's jobs, schedulers and limits. Without `force`, an active job leaves the queue paused instead. */
   obliterate({ force = false }: { force?: boolean; count?: number } = {}): Promise<void> {
-    return this.withStore(async (store) => {
-      const { client, queue, connection } = store;
+    return this.withStore(async (binding) => {
+      const { client, queue, connection } = binding;
       const pauses = canPause(connection.backend);
       if (pauses) await client.admin.pause(queue).then(() => this.emit('paused'));
-      const active = await firstJobs(store, 'active', Infinity, true);
+      const active = await firstJobs(binding, 'active', Infinity, true);
       if (active.length > 0 && !force) throw new Error('Cannot obliterate queue with active jobs');
-      await inParts(await listSchedulers(this, store), ({ key }) => removeScheduler(store, key));
+      await inParts(await listSchedulers(this, binding), ({ key }) => removeScheduler(binding, key));
       // A parent in another queue must not wait for a failed child that is gone.
-      const failed = await firstJobs(store, 'failed', Infinity, false, ({ label }) => Boolean(label.flow));
-      await removeParentsOf(store, [...active, ...failed]);
-      await inParts(failed, (entry) => removeJob(store, entry));
+      const failed = await firstJobs(binding, 'failed', Infinity, false, ({ label }) => Boolean(label.flow));
+      await removeParentsOf(binding, [...active, ...failed]);
+      await inParts(failed, (entry) => removeJob(binding, entry));
       await inParts(active, ({ nativeId }) => client.queue.job(nativeId).cancel());
-      await drain(store, true);
-      await deleteRest(store);
+      await drain(binding, true);
+      await deleteRest(binding);
       if ((await client.admin.limits(queue)).override) await client.admin.resetLimits(queue);
       if (pauses) await client.admin.resume(queue);
     });
@@ -212,12 +212,12 @@ export class Queue<
   }
 
   promoteJobs(_options?: { count?: number }): Promise<void> {
-    return this.withStore(async (store, place) => {
-      const delayed = await firstJobs(store, 'delayed', Infinity, true);
+    return this.withStore(async (binding, place) => {
+      const delayed = await firstJobs(binding, 'delayed', Infinity, true);
       place.yieldToAdds();
       for (const [index, entry] of delayed.entries()) {
         if (index === JOBS_IN_TURN) place.leave();
-        await store.calls.outlast(() => delayJob(store, entry, 0));
+        await binding.calls.outlast(() => delayJob(binding, entry, 0));
       }
     });
   }
@@ -251,16 +251,16 @@ export class Queue<
 
   /** Starts no job for this long. It needs a global rate limit, or a worker's `limiter`. */
   rateLimit(expireTimeMs: number): Promise<void> {
-    return this.withStore((store) => store.rate.block(expireTimeMs));
+    return this.withStore((binding) => binding.rate.block(expireTimeMs));
   }
 
   removeRateLimitKey(): Promise<number> {
-    return this.withStore((store) => deleteRecord(store.rate.records, ''));
+    return this.withStore((binding) => deleteRecord(binding.rate.records, ''));
   }
 
   removeDeduplicationKey(id: string): Promise<number> {
     return this.withStore(
-      (store) => deleteRecord(store.originals, digestOf(String(id))),
+      (binding) => deleteRecord(binding.originals, digestOf(String(id))),
       deduplicationScope(id),
     );
   }

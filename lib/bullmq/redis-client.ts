@@ -3,11 +3,11 @@ import type { RedisBackend } from '../backends/redis/redis.backend.js';
 import { warnOnce } from './errors.js';
 import { ConnectionClosedError } from './helpers.js';
 import { unsupported } from './job-options.js';
-import type { Store } from './store.js';
+import type { QueueBinding } from './queue-binding.js';
 
 /** Opens a separate connection, so that a program's commands cannot block those of its jobs. It resolves when that is ready. */
 export async function openRedisClient(
-  { connection }: Store,
+  { connection }: QueueBinding,
   keyPrefix: string,
   closed: AbortSignal,
 ): Promise<RedisClient> {

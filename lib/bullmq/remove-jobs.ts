@@ -24,7 +24,7 @@ import {
 } from './find-jobs.js';
 import { afterMember, parentsOf, removeHeld } from './flow-members.js';
 import type { Keep } from './job-options.js';
-import type { FinishedStatus, JobState, Store } from './store.js';
+import type { FinishedStatus, JobState, QueueBinding } from './queue-binding.js';
 import { digestOf, keyOf } from './stored-job.js';
 import { isNextJob } from './stored-scheduler.js';
 import { reportsOf } from './worker-report.js';
@@ -49,17 +49,17 @@ export async function inParts<Item>(
 }
 
 /** Returns false if the job is active, is the next one of a scheduler, or has left the state in which it was found. */
-export function removeJob(store: Store, entry: Entry): Promise<boolean> {
+export function removeJob(binding: QueueBinding, entry: Entry): Promise<boolean> {
   let tries = 0;
-  return store.calls.outlast(async () => {
+  return binding.calls.outlast(async () => {
     tries += 1;
-    if (await isNextJob(store, entry)) return false;
-    if (!(await deleteJob(store, entry))) {
+    if (await isNextJob(binding, entry)) return false;
+    if (!(await deleteJob(binding, entry))) {
       // After a lost reply the job may be gone, but not its records.
-      if (tries === 1 || (await findNative(store, entry.nativeId)) !== null) return false;
-      await deleteRecords(store, entry, endOf(entry));
+      if (tries === 1 || (await findNative(binding, entry.nativeId)) !== null) return false;
+      await deleteRecords(binding, entry, endOf(entry));
     }
-    await releaseOriginal(store, entry);
+    await releaseOriginal(binding, entry);
     return true;
   });
 }
@@ -67,14 +67,15 @@ export function removeJob(store: Store, entry: Entry): Promise<boolean> {
 const endOf = ({ state }: Entry) => (hasEnded(state) ? NATIVE_STATES[state] : 'cancelled');
 
 /** Like `removeJob()`, but the job's deduplication id stays taken. */
-export async function deleteJob(store: Store, entry: Entry, hasNotes = true): Promise<boolean> {
-  const { client, queue, browser, connection } = store;
+export async function deleteJob(binding: QueueBinding, entry: Entry, hasNotes = true): Promise<boolean> {
+  const { client, queue, browser, connection } = binding;
   const { nativeId, state } = entry;
-  if (state === 'active' || (state === 'waiting-children' && !(await removeHeld(store, nativeId))))
+  if (state === 'active' || (state === 'waiting-children' && !(await removeHeld(binding, nativeId))))
     return false;
   if (state === 'failed' && keepsFailedJobs(connection.backend)) {
     const isForgotten = await client.admin.failed.forget(nativeId, { queue });
-    if (!isForgotten && (store.failedJobs !== null || !(await cancelFailed(store, nativeId)))) return false;
+    if (!isForgotten && (binding.failedJobs !== null || !(await cancelFailed(binding, nativeId))))
+      return false;
   } else if (!hasEnded(state) && state !== 'waiting-children') {
     const isOnlyInBackend = browser !== null && entry.status === undefined;
     const isRemoved = isOnlyInBackend
@@ -82,13 +83,13 @@ export async function deleteJob(store: Store, entry: Entry, hasNotes = true): Pr
       : await cancelTracked(connection.feature(Tracker), nativeId, UNLESS_ACTIVE);
     if (!isRemoved) return false;
   }
-  const isDeleted = await deleteRecords(store, entry, endOf(entry), hasNotes);
+  const isDeleted = await deleteRecords(binding, entry, endOf(entry), hasNotes);
   // A retry may have replaced a completed job.
   return isDeleted || state !== 'completed';
 }
 
 /** A job that a broker does not show as failed may be on its way back to its queue. Only its status can stop it there. */
-async function cancelFailed({ statuses }: Store, nativeId: string): Promise<boolean> {
+async function cancelFailed({ statuses }: QueueBinding, nativeId: string): Promise<boolean> {
   const { value } = await statuses.update(nativeId, (record, view) =>
     record?.state === 'failed' ? cancelled(record, view) : undefined,
   );
@@ -97,7 +98,7 @@ async function cancelFailed({ statuses }: Store, nativeId: string): Promise<bool
 
 /** Returns whether it has deleted the status. Does nothing if that shows that the job has moved on from `state`. */
 export async function deleteRecords(
-  store: Store,
+  binding: QueueBinding,
   entry: Pick<Entry, 'nativeId' | 'isTracked' | 'label'>,
   state: string,
   hasNotes = true,
@@ -105,27 +106,28 @@ export async function deleteRecords(
   const { nativeId, isTracked, label } = entry;
   let isDeleted = false;
   // Only this status shows a scheduler that its next job has not run.
-  if (state === 'cancelled' && (await isNextJob(store, { nativeId, label, state: 'waiting' }))) return false;
+  if (state === 'cancelled' && (await isNextJob(binding, { nativeId, label, state: 'waiting' })))
+    return false;
   // Until its flow knows of its end, only its status keeps a member from being pushed again.
-  if (label.flow) await afterMember(store, entry);
+  if (label.flow) await afterMember(binding, entry);
   if (isTracked) {
     // Only its status keeps a cancelled job that is still queued from running.
-    const { value } = await store.statuses.update(nativeId, (record, view) => {
+    const { value } = await binding.statuses.update(nativeId, (record, view) => {
       isDeleted = record?.state === state && !record.isQueued && claimLeftMs(view) === 0;
       return isDeleted ? null : undefined;
     });
     if (value !== null && value.state !== 'cancelled') return false;
     if (label.id !== undefined)
-      await store.connection.feature(Keys).forgetLast(store.queue, keyOf(label.id), nativeId);
+      await binding.connection.feature(Keys).forgetLast(binding.queue, keyOf(label.id), nativeId);
   }
-  if (label.flow) await afterMember(store, entry, { count: 0 });
-  if (hasNotes) await store.notes.update(nativeId, () => null);
+  if (label.flow) await afterMember(binding, entry, { count: 0 });
+  if (hasNotes) await binding.notes.update(nativeId, () => null);
   return isDeleted;
 }
 
 /** Frees the deduplication id of a job, and returns whether the job had it. */
 export async function releaseOriginal(
-  store: Store,
+  binding: QueueBinding,
   { id, label, nativeId, state = 'completed' }: Pick<Entry, 'id' | 'label'> & Partial<Entry>,
   hasFinished = false,
 ): Promise<boolean> {
@@ -135,7 +137,7 @@ export async function releaseOriginal(
   const guess = nativeId && !deduplication.ttl ? { ...newView('', nativeId), value: { id } } : undefined;
   const key = digestOf(String(deduplication.id));
   let isOwn = false;
-  await store.originals.update(
+  await binding.originals.update(
     key,
     (original) => {
       isOwn = original?.id === id && !original.lockedUntil && !(hasFinished && original.until);
@@ -144,62 +146,62 @@ export async function releaseOriginal(
     guess,
   );
   if (isOwn && !hasFinished && !hasEnded(state) && deduplication.keepLastIfActive)
-    await store.successors.update(key, () => null);
+    await binding.successors.update(key, () => null);
   return isOwn;
 }
 
 /** As in BullMQ, draining or cleaning the last pending child removes a parent in the same queue. */
-export async function removeParentsOf(store: Store, entries: readonly Entry[]): Promise<void> {
-  for (const body of await parentsOf(store, entries))
-    await removeJob(store, entryOfBody(body, 'waiting-children'));
+export async function removeParentsOf(binding: QueueBinding, entries: readonly Entry[]): Promise<void> {
+  for (const body of await parentsOf(binding, entries))
+    await removeJob(binding, entryOfBody(body, 'waiting-children'));
 }
 
 /** Returns the jobs of schedulers that it could not spare. */
-export async function drain(store: Store, includesDelayed: boolean): Promise<Entry[]> {
+export async function drain(binding: QueueBinding, includesDelayed: boolean): Promise<Entry[]> {
   const states: JobState[] = ['waiting', 'prioritized', ...(includesDelayed ? ['delayed' as const] : [])];
   const tracked: Entry[] = [];
   for (const state of states) {
-    for await (const page of pagesOf(store, state))
+    for await (const page of pagesOf(binding, state))
       tracked.push(
         ...page.filter(({ isTracked }) => isTracked).map((entry) => ({ ...entry, args: undefined })),
       );
   }
-  await removeParentsOf(store, tracked);
-  if (store.browser === null || !isClearing(store.browser)) {
-    await inParts(tracked, (entry) => removeJob(store, entry));
+  await removeParentsOf(binding, tracked);
+  if (binding.browser === null || !isClearing(binding.browser)) {
+    await inParts(tracked, (entry) => removeJob(binding, entry));
     return [];
   }
   // A second list would miss the jobs that are gone, so only these operations are repeated after an outage.
-  await store.calls.outlast(() =>
-    store.client.clearable.clear(store.queue, includesDelayed ? {} : { state: 'ready' }),
+  await binding.calls.outlast(() =>
+    binding.client.clearable.clear(binding.queue, includesDelayed ? {} : { state: 'ready' }),
   );
   const forget = async (entry: Entry): Promise<void> => {
     // A worker may have taken the job since it was listed.
-    if (((await store.statuses.read(entry.nativeId)).value?.state ?? 'cancelled') !== 'cancelled') return;
-    await Promise.all([deleteRecords(store, entry, 'cancelled'), releaseOriginal(store, entry)]);
+    if (((await binding.statuses.read(entry.nativeId)).value?.state ?? 'cancelled') !== 'cancelled') return;
+    await Promise.all([deleteRecords(binding, entry, 'cancelled'), releaseOriginal(binding, entry)]);
   };
-  await store.calls.outlast(() => inParts(tracked, forget));
+  await binding.calls.outlast(() => inParts(tracked, forget));
   return tracked.filter(({ label }) => label.scheduler);
 }
 
 /** Deletes the finished jobs and every record of the queue. */
-export async function deleteRest(store: Store): Promise<void> {
-  const { client, queue, connection } = store;
+export async function deleteRest(binding: QueueBinding): Promise<void> {
+  const { client, queue, connection } = binding;
   if (keepsFailedJobs(connection.backend)) await client.admin.failed.flush({ queue });
   await client.admin.history.clear({ queue });
   for (const state of ['succeeded', 'failed', 'cancelled'] as const)
     await connection.feature(Keys).trim(queue, state, 0);
-  for (const group of ['open', 'completed', 'failed']) await store.notes.trim(`${queue}:${group}`, 0);
-  await store.successors.trim(queue, 0);
-  for (const records of [reportsOf(store).totals, reportsOf(store).minutes])
+  for (const group of ['open', 'completed', 'failed']) await binding.notes.trim(`${queue}:${group}`, 0);
+  await binding.successors.trim(queue, 0);
+  for (const records of [reportsOf(binding).totals, reportsOf(binding).minutes])
     for (const state of ['completed', 'failed']) await records.update(state, () => null);
-  await store.originals.trim(queue, 0);
-  await store.rate.records.update('', () => null);
+  await binding.originals.trim(queue, 0);
+  await binding.rate.records.update('', () => null);
 }
 
 /** Applies `removeOnComplete` and `removeOnFail` when a job has finished. Jobs that finish together share the requests. */
 export class Retention {
-  readonly #store: Store;
+  readonly #binding: QueueBinding;
   #leftoversAt = 0;
   readonly #trims = new Batchers<Keep, undefined>((state) => ({
     overlap: 'never',
@@ -210,61 +212,63 @@ export class Retention {
     },
   }));
 
-  constructor(store: Store) {
-    this.#store = store;
+  constructor(binding: QueueBinding) {
+    this.#binding = binding;
   }
 
   /** Returns no promise if there is nothing to do. */
   after(entry: Entry, state: FinishedStatus, keep: Keep, hasNotes: boolean): Promise<unknown> | undefined {
-    const store = this.#store;
+    const binding = this.#binding;
     const operations: Promise<unknown>[] = [];
-    if (entry.label.opts.deduplication) operations.push(releaseOriginal(store, entry, true));
+    if (entry.label.opts.deduplication) operations.push(releaseOriginal(binding, entry, true));
     if (keep.count === 0) {
       if (entry.isTracked || hasNotes || state === 'failed')
-        operations.push(deleteJob(store, { ...entry, state }, hasNotes));
+        operations.push(deleteJob(binding, { ...entry, state }, hasNotes));
     } else {
       if (entry.label.flow)
-        operations.push(afterMember(store, entry, state === 'completed' ? keep : undefined));
+        operations.push(afterMember(binding, entry, state === 'completed' ? keep : undefined));
       if (hasNotes && state === 'completed')
-        operations.push(store.annotate(entry.nativeId, () => ({ end: { state, at: Date.now() } })));
+        operations.push(binding.annotate(entry.nativeId, () => ({ end: { state, at: Date.now() } })));
       if ((keep.count ?? keep.age ?? null) !== null) operations.push(this.#trims.of(state).add(keep));
     }
     return operations.length === 0 ? undefined : Promise.all(operations);
   }
 
   async #trim(state: FinishedStatus, { count, age, limit }: Keep): Promise<void> {
-    const store = this.#store;
+    const binding = this.#binding;
     if (typeof age === 'number') await this.#removeOlder(state, age, limit || 1_000);
     if (typeof count !== 'number' || count < 0) return;
     if (state === 'failed') return this.#trimFailed(count);
-    await store.statuses.trim(groupOf(store, state), Math.ceil(count));
+    await binding.statuses.trim(groupOf(binding, state), Math.ceil(count));
     if (performance.now() < this.#leftoversAt) return;
     this.#leftoversAt = performance.now() + LEFTOVERS_MS;
     // These lists are not in exactly the same order.
     const keep = 2 * Math.ceil(count) + AT_ONCE;
-    await store.connection.feature(Keys).trim(store.queue, 'succeeded', keep);
-    await store.notes.trim(`${store.queue}:${state}`, keep);
+    await binding.connection.feature(Keys).trim(binding.queue, 'succeeded', keep);
+    await binding.notes.trim(`${binding.queue}:${state}`, keep);
   }
 
   async #removeOlder(state: FinishedStatus, age: number, limit: number): Promise<void> {
-    const store = this.#store;
-    const isIndexed = state === 'failed' && store.failedJobs !== null;
+    const binding = this.#binding;
+    const isIndexed = state === 'failed' && binding.failedJobs !== null;
     if (isIndexed)
-      await store.failedJobs?.flushFailedBefore?.(new Date(Date.now() - age * 1_000), store.queue);
+      await binding.failedJobs?.flushFailedBefore?.(new Date(Date.now() - age * 1_000), binding.queue);
     const cursor = stateCursorOf([-Math.max(Math.floor(Date.now() - age * 1_000), 1), ' ']);
-    const { views } = await store.statuses.list(groupOf(store, state), limit, cursor);
+    const { views } = await binding.statuses.list(groupOf(binding, state), limit, cursor);
     const old = views
       .flatMap((view) => entryOfStatus(view.id, view) ?? [])
       .filter((entry) => entry.state === state);
     if (isIndexed)
-      await inParts(old, ({ nativeId }) => store.connection.feature(Batches).dropFailed(nativeId));
-    await inParts(old, (entry) => (isIndexed ? deleteRecords(store, entry, state) : deleteJob(store, entry)));
+      await inParts(old, ({ nativeId }) => binding.connection.feature(Batches).dropFailed(nativeId));
+    await inParts(old, (entry) =>
+      isIndexed ? deleteRecords(binding, entry, state) : deleteJob(binding, entry),
+    );
   }
 
   async #trimFailed(count: number): Promise<void> {
-    const [stored = 0] = await countJobs(this.#store, ['failed']);
+    const [stored = 0] = await countJobs(this.#binding, ['failed']);
     if (stored <= count * (1 + FAILED_SLACK)) return;
-    const excess = await jobsInRange(this.#store, 'failed', count, count + MAX_TRIMMED - 1, false);
-    await inParts(excess, (entry) => deleteJob(this.#store, entry));
+    const excess = await jobsInRange(this.#binding, 'failed', count, count + MAX_TRIMMED - 1, false);
+    await inParts(excess, (entry) => deleteJob(this.#binding, entry));
   }
 }

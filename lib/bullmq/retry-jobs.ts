@@ -8,7 +8,7 @@ import { JOBS_IN_TURN, type Place } from './calls.js';
 import { deadLetters, type Entry, findNative, firstJobs, hasEnded, hasSameEnd } from './find-jobs.js';
 import { unsupported, USE_FLOWS } from './job-options.js';
 import { deleteJob } from './remove-jobs.js';
-import type { FinishedStatus, Notes, Store } from './store.js';
+import type { FinishedStatus, Notes, QueueBinding } from './queue-binding.js';
 import { type SourceJob, storedJobOf } from './stored-job.js';
 
 /** The options of `job.retry()`. */
@@ -18,7 +18,7 @@ export interface RetryOptions {
 }
 
 /** Reads a job as the program sees it. */
-type Load = (store: Store, entry: Entry) => Promise<SourceJob>;
+type Load = (binding: QueueBinding, entry: Entry) => Promise<SourceJob>;
 
 const MAX_SCANS = 6;
 const CLEARED: Notes = { failedReason: undefined, processedOn: undefined, end: undefined, spent: 0 };
@@ -27,64 +27,69 @@ const CLEARED: Notes = { failedReason: undefined, processedOn: undefined, end: u
 export function retryingJobs(load: Load, state: FinishedStatus, timestamp: number | undefined) {
   const calledAt = Date.now();
   let left: Entry[] | undefined;
-  const isInTime = async (store: Store, { at = 0, nativeId, status }: Entry): Promise<boolean> => {
+  const isInTime = async (binding: QueueBinding, { at = 0, nativeId, status }: Entry): Promise<boolean> => {
     if (at <= (timestamp ?? calledAt)) return true;
     if (timestamp !== undefined || status !== undefined) return false;
     // The server's clock may be ahead. The notes have the worker's time, which BullMQ compares.
-    return ((await store.notes.read(nativeId)).value?.end?.at ?? 0) <= calledAt;
+    return ((await binding.notes.read(nativeId)).value?.end?.at ?? 0) <= calledAt;
   };
-  return async (store: Store, place: Place): Promise<void> => {
+  return async (binding: QueueBinding, place: Place): Promise<void> => {
     if (!hasEnded(state))
       throw unsupported('Retrying jobs that have not finished', "Pass the state 'failed' or 'completed'.");
     place.yieldToAdds();
     left ??= [
-      ...(await firstJobs(store, state, Infinity, false)),
-      ...(state === 'failed' ? await deadLetters(store) : []),
+      ...(await firstJobs(binding, state, Infinity, false)),
+      ...(state === 'failed' ? await deadLetters(binding) : []),
     ];
     for (const total = left.length; left.length > 0; left.pop()) {
       if (total - left.length === JOBS_IN_TURN) place.leave();
       const oldest = left.at(-1) as Entry;
-      if (await isInTime(store, oldest)) await retryJob(store, oldest, load);
+      if (await isInTime(binding, oldest)) await retryJob(binding, oldest, load);
     }
   };
 }
 
 /** Returns false if the job has been retried or removed since `entry` was read. */
-export async function retryJob(store: Store, entry: Entry, load: Load, resets: Notes = {}): Promise<boolean> {
+export async function retryJob(
+  binding: QueueBinding,
+  entry: Entry,
+  load: Load,
+  resets: Notes = {},
+): Promise<boolean> {
   const { id, label, state } = entry;
   if (label.flow && state === 'completed') throw unsupported('Retrying a completed job of a flow', USE_FLOWS);
-  const order = store.events.nextOrder();
-  const isRetried = await runAgain(store, entry, load, resets);
-  if (isRetried) store.events.publish('waiting', id, { prev: state }, order);
+  const order = binding.events.nextOrder();
+  const isRetried = await runAgain(binding, entry, load, resets);
+  if (isRetried) binding.events.publish('waiting', id, { prev: state }, order);
   return isRetried;
 }
 
-async function runAgain(store: Store, entry: Entry, load: Load, resets: Notes): Promise<boolean> {
-  const { backend } = store.connection;
+async function runAgain(binding: QueueBinding, entry: Entry, load: Load, resets: Notes): Promise<boolean> {
+  const { backend } = binding.connection;
   if (entry.state !== 'failed' || !keepsFailedJobs(backend)) {
-    const { id, name, data, opts, timestamp, attemptsMade } = await load(store, entry);
-    return replace(store, entry, { id, name, data, opts, timestamp, attemptsMade, ...resets });
+    const { id, name, data, opts, timestamp, attemptsMade } = await load(binding, entry);
+    return replace(binding, entry, { id, name, data, opts, timestamp, attemptsMade, ...resets });
   }
-  if (entry.status === undefined) return requeue(store, backend, entry, resets);
+  if (entry.status === undefined) return requeue(binding, backend, entry, resets);
   // A broker hides its failed jobs while another caller reads them.
-  for (let tries = 1; tries <= MAX_SCANS && (await hasSameEnd(store, entry)); tries += 1) {
-    if (await requeue(store, backend, entry, resets)) return true;
+  for (let tries = 1; tries <= MAX_SCANS && (await hasSameEnd(binding, entry)); tries += 1) {
+    if (await requeue(binding, backend, entry, resets)) return true;
     await sleep(backoffMs(tries, { firstMs: 10, longestMs: 200, jitter: true }));
   }
   return false;
 }
 
-async function requeue(store: Store, backend: FailedJobsBackend, entry: Entry, resets: Notes) {
-  const { queue, connection } = store;
+async function requeue(binding: QueueBinding, backend: FailedJobsBackend, entry: Entry, resets: Notes) {
+  const { queue, connection } = binding;
   const tracker = connection.feature(Tracker);
   if (entry.serial === undefined) await untilSettled(tracker, entry.nativeId);
   // A status has no serial. The check below shows that this one is not of a later failure.
   const serial = entry.serial ?? Number((await backend.findFailed(entry.nativeId, queue))?.header?.serial);
   if (Number.isNaN(serial)) return false;
   // If a later run writes the notes after the check, this write conflicts, and the check is repeated.
-  const { facts: isSame } = await store.notes.decide(
+  const { facts: isSame } = await binding.notes.decide(
     entry.nativeId,
-    () => hasSameEnd(store, entry),
+    () => hasSameEnd(binding, entry),
     (mayClear, { value }) => (mayClear ? { ...value, ...CLEARED, ...resets } : undefined),
   );
   const withKeys = connection.feature(Keys).withKeys(backend, trackingFailedJobs(backend, tracker));
@@ -92,11 +97,11 @@ async function requeue(store: Store, backend: FailedJobsBackend, entry: Entry, r
 }
 
 /** Only its status is left of the job, so a new job takes over its id. The commit of that job deletes the status. */
-async function replace(store: Store, entry: Entry, source: SourceJob): Promise<boolean> {
-  const { statuses, connection } = store;
+async function replace(binding: QueueBinding, entry: Entry, source: SourceJob): Promise<boolean> {
+  const { statuses, connection } = binding;
   const { nativeId } = entry;
   const rule: KeyRule = {
-    isKept: async (id) => id !== nativeId && (await findNative(store, id)) !== null,
+    isKept: async (id) => id !== nativeId && (await findNative(binding, id)) !== null,
     holds: [],
     take: [
       async () => {
@@ -106,13 +111,13 @@ async function replace(store: Store, entry: Entry, source: SourceJob): Promise<b
       },
     ],
   };
-  const { job, options } = storedJobOf(store.queue, source);
+  const { job, options } = storedJobOf(binding.queue, source);
   const request = requestOf('retry()', { job, ...options, delaySeconds: 0 }, {});
   const pushed = await connection.pusher.push(request, (jobs, given) =>
     connection.feature(Keys).store(jobs, given, rule),
   );
   // A caller that has lost also cleans up, because the winner may have crashed.
-  await deleteJob(store, entry);
+  await deleteJob(binding, entry);
   return pushed !== null;
 }
 

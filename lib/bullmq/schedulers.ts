@@ -11,7 +11,7 @@ import type { JobSchedulerTemplateOptions, RepeatOptions } from './job-options.j
 import { type Job, jobOf } from './job.js';
 import type { QueueBase } from './queue-base.js';
 import { deleteRecords } from './remove-jobs.js';
-import type { Notes, Store } from './store.js';
+import type { Notes, QueueBinding } from './queue-binding.js';
 import { labelOf, scheduleNameOf, storedJobOf } from './stored-job.js';
 import { recordsOf, type SourceScheduler, storedSchedulerOf } from './stored-scheduler.js';
 import * as schedules from '../features/schedules/index.js';
@@ -40,26 +40,30 @@ type Run = Readonly<{ id: string; at: number; dueAt?: number; repeat: RepeatOpti
 
 const CALL = 'upsertJobScheduler()';
 
-const changeScheduler = (store: Store, id: string, change: Parameters<Scheduler['updateAndPush']>[1]) =>
-  store.connection.feature(Scheduler).updateAndPush(scheduleNameOf(store.queue, id), change);
+const changeScheduler = (
+  binding: QueueBinding,
+  id: string,
+  change: Parameters<Scheduler['updateAndPush']>[1],
+) => binding.connection.feature(Scheduler).updateAndPush(scheduleNameOf(binding.queue, id), change);
 const repeatIn = (template?: JobTemplate | null) => labelOf(template?.body.metadata)?.scheduler?.repeat ?? {};
 /** Otherwise the timer pushes each job when it is due. A broker limits delays, and cannot replace a job. */
-const pushesAhead = (store: Store, state: ScheduleState) => store.browser !== null && !state.paused;
+const pushesAhead = (binding: QueueBinding, state: ScheduleState) =>
+  binding.browser !== null && !state.paused;
 
 /** Replaces the scheduler's next job and returns the new one, or undefined if the scheduler has ended. */
-export async function upsertScheduler(queue: QueueBase, store: Store, source: Upsert) {
-  const { connection } = store;
+export async function upsertScheduler(queue: QueueBase, binding: QueueBinding, source: Upsert) {
+  const { connection } = binding;
   const { id, calledAt } = source;
   const { immediately, ...given } = source.repeat;
-  const { name, options } = storedSchedulerOf(store.queue, source);
+  const { name, options } = storedSchedulerOf(binding.queue, source);
   const { plan, template } = await schedules.planOf(connection, CALL, name, options);
   const repeat = repeatIn(template);
   let job: Job | undefined;
   let replaced: schedules.Firing | undefined;
-  const order = store.events.nextOrder();
-  await changeScheduler(store, id, async (stored, now) => {
+  const order = binding.events.nextOrder();
+  await changeScheduler(binding, id, async (stored, now) => {
     const old = repeatIn(stored?.template);
-    const mayReplace = stored !== null && pushesAhead(store, stored);
+    const mayReplace = stored !== null && pushesAhead(binding, stored);
     const before = mayReplace ? await schedules.withdrawLatest(connection.feature(Tracker), stored) : stored;
     replaced = stored && before !== stored ? latestOf(stored) : undefined;
 
@@ -82,13 +86,18 @@ export async function upsertScheduler(queue: QueueBase, store: Store, source: Up
     while (state.firings?.some((firing) => firing.at === at)) at = next(at);
 
     const count = repeat.limit ? repeat.limit - schedules.runsLeft(state, newestPlan(state)) + 1 : 1;
-    const added = await withRun(queue, store, state, { id, at, now, repeat: { ...given, ...repeat, count } });
+    const added = await withRun(queue, binding, state, {
+      id,
+      at,
+      now,
+      repeat: { ...given, ...repeat, count },
+    });
     job = added?.job;
     return added?.state ?? (stored ? state : undefined);
   });
   connection.timers.expect();
-  announce(store, job, order);
-  await forgetCancelled(store, id, replaced);
+  announce(binding, job, order);
+  await forgetCancelled(binding, id, replaced);
   return job as Job | undefined;
 }
 
@@ -106,24 +115,30 @@ function startOf({ repeat: { every, offset, startDate }, calledAt, isRepeatable 
 }
 
 /** Returns the job of a due time and the state that pushes it, or undefined if the scheduler ends before that. */
-async function withRun(queue: QueueBase, store: Store, state: ScheduleState, run: Run, notes?: Notes) {
+async function withRun(
+  queue: QueueBase,
+  binding: QueueBinding,
+  state: ScheduleState,
+  run: Run,
+  notes?: Notes,
+) {
   const { id, at, repeat, now, dueAt } = run;
-  const { connection } = store;
+  const { connection } = binding;
   const plan = newestPlan(state);
   if (!state.template || at > (plan.endAt ?? Number.MAX_VALUE) || schedules.runsLeft(state, plan) <= 0)
     return undefined;
-  const name = scheduleNameOf(store.queue, id);
+  const name = scheduleNameOf(binding.queue, id);
   const entry = entryOfBody(state.template.body, 'delayed');
   const [jobId, timestamp] = [`repeat:${id}:${at}`, Date.now()];
   const delay = Math.max(dueAt === undefined ? at - timestamp : dueAt - now, 0);
-  const isPushed = pushesAhead(store, state) || (delay === 0 && !state.paused);
+  const isPushed = pushesAhead(binding, state) || (delay === 0 && !state.paused);
   const own = { delay, timestamp, repeat, ...(repeat.pattern && { prevMillis: at }) };
   const opts = { ...entry.label.opts, ...own, ...(isPushed && { jobId }) };
   const shownId = isPushed ? jobId : schedules.firingId(connection.name, name, at);
   const job = jobOf(queue, { ...entry, id: shownId, label: { ...entry.label, opts } }, notes ?? {});
   if (!isPushed) return { job, state };
 
-  const form = storedJobOf(store.queue, {
+  const form = storedJobOf(binding.queue, {
     name: job.name,
     data: job.data,
     opts,
@@ -132,7 +147,7 @@ async function withRun(queue: QueueBase, store: Store, state: ScheduleState, run
   const push = checkPush(requestOf(CALL, form.job, form.options), connection);
   const template = dueAtTime(templateOf(push, connection.backend), now + delay);
   const body = { ...template.body, pushedAt: new Date(now).toISOString(), schedule: { name, at } };
-  if (notes) await store.annotate(body.id, () => notes);
+  if (notes) await binding.annotate(body.id, () => notes);
   const { next } = await schedules.upcomingOf(name, state);
   const pushing: ScheduleState = {
     ...schedules.withPlan(state, { ...plan, startAt: next(at) }, state.template, now),
@@ -147,19 +162,24 @@ async function withRun(queue: QueueBase, store: Store, state: ScheduleState, run
 
 /** Makes a job due by the clock of this process, which an application's test may have faked. A moved job is left alone. */
 function promoteAt(queue: QueueBase, id: string, at: number): void {
-  const promote = async ({ notes, browser, queue: name }: Store) =>
+  const promote = async ({ notes, browser, queue: name }: QueueBinding) =>
     (await notes.read(id)).value ?? browser?.promoteJob(name, id);
   const onTime = () =>
-    Date.now() < at ? promoteAt(queue, id, at) : void queue.useStore(promote).catch(() => null);
+    Date.now() < at ? promoteAt(queue, id, at) : void queue.useBinding(promote).catch(() => null);
   setTimeout(onTime, Math.min(at - Date.now(), LONGEST_TIMER_MS)).unref();
 }
 
 /** Adds the job that follows one that is starting. If this fails, the timer pushes that job when it is due. */
-export async function advanceScheduler(queue: QueueBase, store: Store, { nativeId }: Entry, job: Job) {
+export async function advanceScheduler(
+  queue: QueueBase,
+  binding: QueueBinding,
+  { nativeId }: Entry,
+  job: Job,
+) {
   const id = job.repeatJobKey as string;
-  const name = scheduleNameOf(store.queue, id);
+  const name = scheduleNameOf(binding.queue, id);
   let added: Awaited<ReturnType<typeof withRun>>;
-  await changeScheduler(store, id, async (stored, now) => {
+  await changeScheduler(binding, id, async (stored, now) => {
     added = undefined;
     const latest = stored && latestOf(stored);
     if (stored === null || latest?.id !== nativeId) return undefined;
@@ -173,70 +193,74 @@ export async function advanceScheduler(queue: QueueBase, store: Store, { nativeI
       Math.max(latest.at, Date.now() - (own.every ? 1 : 0), (newestPlan(state).startAt ?? 0) - 1),
     );
     const repeat = { ...own, count: (own.count ?? 0) + 1 };
-    added = await withRun(queue, store, state, { id, at, repeat, now });
+    added = await withRun(queue, binding, state, { id, at, repeat, now });
     return added?.state ?? state;
   });
-  announce(store, added?.job);
+  announce(binding, added?.job);
 }
 
-function announce({ events }: Store, job: Job | undefined, order?: number): void {
+function announce({ events }: QueueBinding, job: Job | undefined, order?: number): void {
   if (job?.opts.jobId) events.added(job.opts.jobId, job.name, job.delay && job.timestamp + job.delay, order);
 }
 
 /** Pushes a job again that `drain()` has cleared, if it was the next one of its scheduler. */
-export async function restoreNextJob(queue: QueueBase, store: Store, { label, nativeId, at = 0 }: Entry) {
+export async function restoreNextJob(
+  queue: QueueBase,
+  binding: QueueBinding,
+  { label, nativeId, at = 0 }: Entry,
+) {
   const id = label.scheduler?.id as string;
-  const { value: notes } = await store.notes.read(nativeId);
+  const { value: notes } = await binding.notes.read(nativeId);
   let cleared: schedules.Firing | undefined;
-  await changeScheduler(store, id, async (stored, now) => {
+  await changeScheduler(binding, id, async (stored, now) => {
     if (stored === null || latestOf(stored)?.id !== nativeId) return undefined;
-    const state = await schedules.withdrawLatest(store.connection.feature(Tracker), stored);
+    const state = await schedules.withdrawLatest(binding.connection.feature(Tracker), stored);
     cleared = state === stored ? undefined : latestOf(stored);
     const repeat = label.opts.repeat ?? repeatIn(state.template);
     const run = cleared && { id, at: cleared.at, dueAt: at, repeat, now };
-    return run && (await withRun(queue, store, state, run, notes ?? undefined))?.state;
+    return run && (await withRun(queue, binding, state, run, notes ?? undefined))?.state;
   });
-  await forgetCancelled(store, id, cleared);
+  await forgetCancelled(binding, id, cleared);
 }
 
 /** Its next job is removed too, unless that is due already. Returns false if there is no such scheduler. */
-export async function removeScheduler(store: Store, id: string): Promise<boolean> {
-  const name = scheduleNameOf(store.queue, id);
-  const { value } = await recordsOf(store).read(name);
-  const existed = await store.client.schedules.remove(name);
+export async function removeScheduler(binding: QueueBinding, id: string): Promise<boolean> {
+  const name = scheduleNameOf(binding.queue, id);
+  const { value } = await recordsOf(binding).read(name);
+  const existed = await binding.client.schedules.remove(name);
   const latest = value ? latestOf(value) : undefined;
-  if (await forgetCancelled(store, id, latest))
-    store.events.publish('removed', `repeat:${id}:${latest?.at}`, { prev: 'delayed' });
+  if (await forgetCancelled(binding, id, latest))
+    binding.events.publish('removed', `repeat:${id}:${latest?.at}`, { prev: 'delayed' });
   return existed;
 }
 
 async function forgetCancelled(
-  store: Store,
+  binding: QueueBinding,
   id: string,
   job: schedules.Firing | undefined,
 ): Promise<boolean> {
   if (job === undefined) return false;
   const label = { opts: {}, id: `repeat:${id}:${job.at}` };
-  return deleteRecords(store, { nativeId: job.id, isTracked: true, label }, 'cancelled');
+  return deleteRecords(binding, { nativeId: job.id, isTracked: true, label }, 'cancelled');
 }
 
 export async function findScheduler(
   queue: QueueBase,
-  store: Store,
+  binding: QueueBinding,
   id: string,
 ): Promise<JobSchedulerJson | undefined> {
-  const name = scheduleNameOf(store.queue, id);
-  return jsonOf(queue, store, name, (await recordsOf(store).read(name)).value);
+  const name = scheduleNameOf(binding.queue, id);
+  return jsonOf(queue, binding, name, (await recordsOf(binding).read(name)).value);
 }
 
 /** Returns the schedulers of a queue, with the one that is due next first. */
-export async function listSchedulers(queue: QueueBase, store: Store): Promise<JobSchedulerJson[]> {
-  const prefix = scheduleNameOf(store.queue, '');
+export async function listSchedulers(queue: QueueBase, binding: QueueBinding): Promise<JobSchedulerJson[]> {
+  const prefix = scheduleNameOf(binding.queue, '');
   const found: (JobSchedulerJson | undefined)[] = [];
   for (let cursor: string | null = stateCursorOf([0, prefix]); cursor !== null;) {
-    const page = await recordsOf(store).list(schedules.GROUP, 200, cursor);
+    const page = await recordsOf(binding).list(schedules.GROUP, 200, cursor);
     const own = page.views.filter(({ id }) => id.startsWith(prefix));
-    found.push(...(await Promise.all(own.map(({ id, value }) => jsonOf(queue, store, id, value)))));
+    found.push(...(await Promise.all(own.map(({ id, value }) => jsonOf(queue, binding, id, value)))));
     cursor = own.length < page.views.length ? null : page.cursor;
   }
   return found.filter((each) => each !== undefined).sort((a, b) => (a.next ?? 0) - (b.next ?? 0));
@@ -244,7 +268,7 @@ export async function listSchedulers(queue: QueueBase, store: Store): Promise<Jo
 
 async function jsonOf(
   queue: QueueBase,
-  store: Store,
+  binding: QueueBinding,
   name: string,
   state: ScheduleState | null,
 ): Promise<JobSchedulerJson | undefined> {
@@ -255,7 +279,7 @@ async function jsonOf(
   const { startAt, since } = newestPlan(state);
   // Only a Worker of this version records that a job has started.
   const latest = latestOf(state);
-  const status = latest && (await store.statuses.read(latest.id)).value;
+  const status = latest && (await binding.statuses.read(latest.id)).value;
   const waiting = status && status.startedAt === undefined ? latest : undefined;
   const next = waiting?.at ?? first;
   const { name: jobName, data, opts } = jobOf(queue, entry, {});

@@ -8,7 +8,7 @@ import { unsupported } from './job-options.js';
 import type { Outcome } from './event-pages.js';
 import type { QueueBase } from './queue-base.js';
 import { QueueEvents, tooLarge } from './queue-events.js';
-import type { Store } from './store.js';
+import type { QueueBinding } from './queue-binding.js';
 
 /** How long the outcome of a job that is gone may take to arrive. */
 const ARRIVAL_MS = 2_000;
@@ -34,7 +34,7 @@ export async function waitForJob(
     await events.waitUntilReady();
     const ending = AbortSignal.any([signal, events.closeController.signal]);
     do {
-      const outcome = await events.useStore((store) => storedOutcome(store, id)).catch(ignoreOutage);
+      const outcome = await events.useBinding((binding) => storedOutcome(binding, id)).catch(ignoreOutage);
       const known = outcome === 'gone' ? events.recent.findLast((each) => each[1] === id) : outcome;
       // A jobId may be in use again, and the later outcome may be on its way.
       if (outcome === 'gone') await sleep(known ? ARRIVAL_MS / 4 : ARRIVAL_MS, ending);
@@ -75,14 +75,14 @@ async function confirmed(
   outcome: Outcome,
   signal: AbortSignal,
 ): Promise<Outcome | undefined> {
-  const stored = await events.useStore((store) => storedOutcome(store, outcome[1]));
+  const stored = await events.useBinding((binding) => storedOutcome(binding, outcome[1]));
   if (stored !== 'gone') return stored;
   await sleep(ARRIVAL_MS / 4, signal);
   return outcome;
 }
 
-async function storedOutcome(store: Store, id: string): Promise<Outcome | 'gone' | undefined> {
-  const entry = await findJob(store, id);
+async function storedOutcome(binding: QueueBinding, id: string): Promise<Outcome | 'gone' | undefined> {
+  const entry = await findJob(binding, id);
   if (entry === null) return 'gone';
   const record = entry.status?.value;
   if (entry.state === 'failed') return ['failed', id, (entry.failure ?? record?.error)?.message ?? '', null];

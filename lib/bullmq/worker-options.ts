@@ -6,7 +6,7 @@ import type { KeepJobs } from './job-options.js';
 import type { Job } from './public-job.js';
 import { BASE_OPTIONS } from './queue-base.js';
 import type { RateLimiterOptions } from './rate-window.js';
-import type { JobProgress } from './store.js';
+import type { JobProgress } from './queue-binding.js';
 import { warnOfUnused } from './unsupported.js';
 
 /** Runs a job. It gets a `signal` only if it declares that parameter. */

@@ -5,7 +5,7 @@ import { endsWithin } from '../internal/deadline.js';
 import { type Feature, type HeldDelivery, ignoreOutage, type Verdict } from '../queue/index.js';
 import { MetricsTime } from './constants.js';
 import type { QueueBase } from './queue-base.js';
-import type { FinishedStatus, Store } from './store.js';
+import type { FinishedStatus, QueueBinding } from './queue-binding.js';
 
 /** `data` has the finished jobs of each minute, newest first. A minute is added when a job of a later one finishes. */
 export interface Metrics {
@@ -26,19 +26,19 @@ const HEARTBEAT_MS = 10_000;
 /** The reports of this process that count jobs. A reader flushes them first. */
 export const counting = new Set<WorkerReport>();
 
-export function reportsOf(store: Store) {
+export function reportsOf(binding: QueueBinding) {
   const lifetime = () => ({ expires: { inMs: MetricsTime.ONE_MONTH * MINUTE_MS } });
   return {
-    workers: store.records<{ addr: string; rawname: string; since: number; removes: boolean }>(
+    workers: binding.records<{ addr: string; rawname: string; since: number; removes: boolean }>(
       'worker',
       ({ since }) => ({
         expires: { inMs: 3 * HEARTBEAT_MS },
-        listed: { group: store.queue, position: since },
+        listed: { group: binding.queue, position: since },
       }),
     ),
-    totals: store.records<Metrics['meta']>('totals', lifetime),
+    totals: binding.records<Metrics['meta']>('totals', lifetime),
     // The minutes can be many, so they are not rewritten with each count.
-    minutes: store.records<Pick<Metrics, 'data'>>('minutes', lifetime),
+    minutes: binding.records<Pick<Metrics, 'data'>>('minutes', lifetime),
   };
 }
 
@@ -51,9 +51,9 @@ export class WorkerReport implements Feature {
 
   constructor(
     private readonly owner: QueueBase & { readonly id: string; readonly opts: Options },
-    readonly store: Store,
+    readonly binding: QueueBinding,
   ) {
-    this.#records = reportsOf(store);
+    this.#records = reportsOf(binding);
   }
 
   async start(): Promise<void> {
@@ -69,7 +69,7 @@ export class WorkerReport implements Feature {
     const beat = () =>
       this.#attempt([
         this.#records.workers.update(id, () => record),
-        this.store.connection.feature(Monitoring).noteQueues([this.store.queue], BULLMQ_QUEUES),
+        this.binding.connection.feature(Monitoring).noteQueues([this.binding.queue], BULLMQ_QUEUES),
       ]);
     this.#timers.push(setInterval(() => void beat(), HEARTBEAT_MS).unref());
     if (opts.metrics?.maxDataPoints) {

@@ -15,7 +15,7 @@ import { warnOfLeftBehind } from './left-behind.js';
 import { NativeHandlers, unlinked } from './native-handlers.js';
 import type { Job } from './public-job.js';
 import { QueueBase } from './queue-base.js';
-import type { JobProgress, Store } from './store.js';
+import type { JobProgress, QueueBinding } from './queue-binding.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
 import {
   checkConcurrency,
@@ -100,8 +100,8 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     this.#processor = processor as Processor<Untyped, Untyped, Untyped>;
     this.#concurrency = opts.concurrency ?? 1;
     this.rejectEvents(['locksRenewed'], 'Listen for lockRenewalFailed.');
-    this.#ready = Promise.all([this.useStore((store) => store), super.waitUntilReady()])
-      .then(([store]) => (this.#report = new WorkerReport(this, store)).start())
+    this.#ready = Promise.all([this.useBinding((binding) => binding), super.waitUntilReady()])
+      .then(([binding]) => (this.#report = new WorkerReport(this, binding)).start())
       .then(() => void this.emit('ready'));
     this.#ready.catch(() => undefined);
     if (opts.autorun !== false) this.run().catch(this.emitAsError);
@@ -175,7 +175,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   }
 
   rateLimit(expireTimeMs: number): Promise<void> {
-    return this.withStore((store) => store.rate.block(expireTimeMs), UNORDERED);
+    return this.withStore((binding) => binding.rate.block(expireTimeMs), UNORDERED);
   }
 
   /** Aborts the signal of a job of this worker. Returns false if there is none. */
@@ -203,22 +203,22 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   async #run(): Promise<void> {
     const linking = NativeHandlers.current?.takeOver(this.nativeName);
     if (linking === undefined) unlinked.add(this);
-    const prepared = Promise.all([this.useStore((store) => store), linking, this.#ready]);
-    const [store, handlers] =
+    const prepared = Promise.all([this.useBinding((binding) => binding), linking, this.#ready]);
+    const [binding, handlers] =
       (await unlessAborted(
         prepared.catch((error: unknown) => (this.closing ? null : Promise.reject(error))),
         this.closeController.signal,
       )) ?? [];
-    if (store === undefined || this.closing) return;
-    void warnOfLeftBehind(store, this.qualifiedName, this.closeController.signal);
+    if (binding === undefined || this.closing) return;
+    void warnOfLeftBehind(binding, this.qualifiedName, this.closeController.signal);
     this.#idleTimer = setTimeout(() => void this.#checkDrained().catch(this.emitAsError), IDLE_MS);
-    this.#native = this.#build(store, handlers);
+    this.#native = this.#build(binding, handlers);
     const { exitCode, reason, error } = await this.#native.run();
     if (exitCode !== 0 && !this.closing) throw error ?? new Error(`The worker stopped, because ${reason}.`);
   }
 
-  #build(store: Store, native: HostDependencies | undefined): QueueWorker {
-    const attempts: Attempts = (this.#attempts = new Attempts(this, store, {
+  #build(binding: QueueBinding, native: HostDependencies | undefined): QueueWorker {
+    const attempts: Attempts = (this.#attempts = new Attempts(this, binding, {
       processor: this.#processor,
       native,
       hold: (ms) => this.#hold(ms),
@@ -234,7 +234,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
       logger: this.#logger(attempts),
     };
     return new QueueWorker(
-      { listeners: [], telemetry: null, ...native, ...own, connection: store.connection },
+      { listeners: [], telemetry: null, ...native, ...own, connection: binding.connection },
       {
         ...withDefaults(WORKER_OPTIONS, {}),
         ...this.#liveOptions(),
@@ -284,7 +284,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     const hasRoom = (): boolean =>
       !this.closing && !this.#isPaused && (this.#native?.status.running ?? 0) < this.#concurrency;
     if (this.listenerCount('drained') === 0 || !hasRoom()) return;
-    const { ready } = await this.useStore(({ client, queue }) => client.queue.counts(queue));
+    const { ready } = await this.useBinding(({ client, queue }) => client.queue.counts(queue));
     if (ready > 0 || !hasRoom()) return;
     if (this.#native?.expectsJobs) this.#idleTimer?.refresh();
     else this.emit('drained');

@@ -1,4 +1,4 @@
-import type { Store } from '../bullmq/store.js';
+import type { QueueBinding } from '../bullmq/queue-binding.js';
 import { type CommandContext, CommandRefusedException } from './command.js';
 import type { Source } from './import/source.js';
 import { Progress } from './progress.js';
@@ -17,7 +17,7 @@ export abstract class QueueTransfer {
   constructor(
     readonly tally: TransferTally,
     protected readonly bull: Source,
-    protected readonly store: Store,
+    protected readonly binding: QueueBinding,
     protected readonly isDryRun: boolean,
     protected readonly context: CommandContext,
   ) {}
@@ -47,7 +47,7 @@ export abstract class QueueTransfer {
 
   /** Copies settings, unless an earlier run in this direction has: someone may have changed them since. */
   protected async once(copy: (() => Promise<unknown>) | null): Promise<boolean> {
-    const marks = this.store.records<object>('imported', () => ({ expires: { inMs: MARK_MS } }));
+    const marks = this.binding.records<object>('imported', () => ({ expires: { inMs: MARK_MS } }));
     const [own, opposite] = this.tally.direction === 'import' ? ['pause', 'export'] : ['export', 'pause'];
     if (!this.isDryRun) await marks.update(opposite, () => null);
     if (copy === null || (await marks.read(own)).value !== null) return false;

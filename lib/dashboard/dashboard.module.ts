@@ -137,7 +137,9 @@ async function addBullMq(dashboard: Dashboard, discovery: DiscoveryService): Pro
   const added = new Set<Queue>();
   for (const { token, instance } of discovery.getProviders()) {
     if (typeof token !== 'string' || !token.startsWith('BullQueue_') || !instance?.nativeName) continue;
-    const queue: Queue = await instance.useStore((store: { client: { queue: Queue } }) => store.client.queue);
+    const queue: Queue = await instance.useBinding(
+      (binding: { client: { queue: Queue } }) => binding.client.queue,
+    );
     if (!added.has(queue)) dashboard.add(queue, added.size === 0 ? queue.name : instance.qualifiedName);
     added.add(queue);
   }

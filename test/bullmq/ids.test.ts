@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { addJobs } from '../../lib/bullmq/add-jobs.js';
 import { findNative } from '../../lib/bullmq/find-jobs.js';
-import { Store } from '../../lib/bullmq/store.js';
+import { QueueBinding } from '../../lib/bullmq/queue-binding.js';
 import { digestOf, storedJobOf } from '../../lib/bullmq/stored-job.js';
 import { sleep } from '../../lib/internal/time.js';
 import { job, openSite } from '../support/site.js';
@@ -24,10 +24,10 @@ describe.for([
   async function open() {
     const site = await openSite(capabilities);
     const { queue } = site.process((_, call) => sleep(1).then(call));
-    const store = new Store({ queue }, 'default');
+    const binding = new QueueBinding({ queue }, 'default');
     return {
-      store,
-      add: (...forms) => addJobs(store, forms),
+      binding,
+      add: (...forms) => addJobs(binding, forms),
       names: async () =>
         (await site.servers.jobs.reserve(['default'], 100)).map(({ body }) => JSON.parse(body).class),
     };
@@ -41,8 +41,8 @@ describe.for([
   });
 
   it('among calls that wait for a producer that has crashed', async () => {
-    const { add, names, store } = await open();
-    await store.idLocks.update(digestOf('a'), () => ({ lastsMs: 5_000 }));
+    const { add, names, binding } = await open();
+    await binding.idLocks.update(digestOf('a'), () => ({ lastsMs: 5_000 }));
     await Promise.all(Array.from({ length: 50 }, (_, index) => add(form(`a${index}`))));
     expect(await names()).toEqual(['a0']);
   });
@@ -55,5 +55,5 @@ it('a failed job is found, and so keeps its id, if its worker has died before th
   await site.dieBeforeSettlement();
   await site.skip(8);
   expect(await site.stateOf(id)).toBe('failed');
-  expect(await findNative(new Store(site, 'default'), id)).toMatchObject({ id });
+  expect(await findNative(new QueueBinding(site, 'default'), id)).toMatchObject({ id });
 });

@@ -1,6 +1,6 @@
 import { QueueAdmin, QueueSchedules } from '../../api/index.js';
 import type { RedisBackend } from '../../backends/redis/redis.backend.js';
-import { Store } from '../../bullmq/store.js';
+import { QueueBinding } from '../../bullmq/queue-binding.js';
 import { queueNameOf } from '../../bullmq/stored-job.js';
 import { hasStateStore, isName } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
@@ -50,9 +50,9 @@ export const BULLMQ_COMMANDS = DIRECTIONS.map(({ direction, Transfer, flag, thei
       const { name: connection, backend } = client.queue.connection;
       const redis = await openRedis(flag, server ?? connection, context);
       const transfers = names.map((name) => {
-        const store = new Store(client, queueNameOf(name, prefix));
-        const tally = new TransferTally(direction, name, store.queue);
-        return new Transfer(tally, new Source(redis, prefix, name), store, dryRun, context);
+        const binding = new QueueBinding(client, queueNameOf(name, prefix));
+        const tally = new TransferTally(direction, name, binding.queue);
+        return new Transfer(tally, new Source(redis, prefix, name), binding, dryRun, context);
       });
       try {
         for (const each of transfers) await each.check();

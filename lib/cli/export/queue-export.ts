@@ -20,37 +20,37 @@ import { type Copy, Destination, hashCommand, importBullmq } from './destination
 
 export class QueueExport extends QueueTransfer {
   readonly #to = new Destination(this.bull, this.isDryRun);
-  readonly #browser = this.store.browser as BrowsingBackend;
+  readonly #browser = this.binding.browser as BrowsingBackend;
   /** The fields of a job need no other part of its queue. */
   readonly #owner = { qualifiedName: `${this.bull.prefix}:${this.bull.name}` } as QueueBase;
   /** The native ids of the jobs that go or stay with their schedulers. */
   readonly #nextJobs = new Set<string>();
 
   async check(): Promise<void> {
-    if (this.store.browser === null)
+    if (this.binding.browser === null)
       throw new CommandRefusedException('This backend cannot list its jobs. Let its workers finish them.');
     await importBullmq();
     await this.#assertNoWorker();
   }
 
   protected async counts(): Promise<Counts> {
-    const { ready, delayed, reserved, failed } = await this.#browser.count(this.store.queue);
-    const [flow = 0] = await countJobs(this.store, ['waiting-children']);
-    const { length: repeat } = await listSchedulers(this.#owner, this.store);
+    const { ready, delayed, reserved, failed } = await this.#browser.count(this.binding.queue);
+    const [flow = 0] = await countJobs(this.binding, ['waiting-children']);
+    const { length: repeat } = await listSchedulers(this.#owner, this.binding);
     return { waiting: ready + (delayed ?? 0), active: reserved ?? 0, failed: failed ?? 0, flow, repeat };
   }
 
   protected async moveAll(before: Counts, progress: Progress): Promise<void> {
-    const { store, tally, context } = this;
+    const { binding, tally, context } = this;
     if (!Object.values(before).some(Boolean))
-      context.terminal.note(`warning: The queue "${store.queue}" is empty. Check --queue and --prefix.`);
+      context.terminal.note(`warning: The queue "${binding.queue}" is empty. Check --queue and --prefix.`);
     await this.#copySettings();
-    if (!this.isDryRun) await store.successors.forEach(store.queue, (key) => addSuccessor(store, key));
-    for (const scheduler of await listSchedulers(this.#owner, store))
+    if (!this.isDryRun) await binding.successors.forEach(binding.queue, (key) => addSuccessor(binding, key));
+    for (const scheduler of await listSchedulers(this.#owner, binding))
       if (!context.stop.aborted) await this.#exportScheduler(scheduler);
     // Delayed jobs go first, so that a job that becomes due in the meantime goes with the ready ones.
     for (const state of ['delayed', 'ready'] as const) {
-      for await (const page of listedPages(this.#browser, store.queue, state)) {
+      for await (const page of listedPages(this.#browser, binding.queue, state)) {
         if (context.stop.aborted || tally.total >= before.waiting) return;
         if (!this.isDryRun) await this.#assertNoWorker();
         const read = await Promise.all(page.map((job) => this.#copyOf(job)));
@@ -64,14 +64,14 @@ export class QueueExport extends QueueTransfer {
 
   /** A native worker or one of version 0.3.0 is not listed, and shows only by the jobs that it takes. */
   async #assertNoWorker(): Promise<void> {
-    const { views } = await reportsOf(this.store).workers.list(this.store.queue, 1);
+    const { views } = await reportsOf(this.binding).workers.list(this.binding.queue, 1);
     if (views.length > 0 || this.tally.mayRunTwice > 0)
       this.refuseWorker('A worker of this package', ' wait 30 seconds if one has crashed,');
   }
 
   /** The limits replace those that BullMQ still has from before the import. */
   async #copySettings(): Promise<void> {
-    const { client, queue } = this.store;
+    const { client, queue } = this.binding;
     const { paused } = await this.#browser.count(queue);
     const { concurrency, rate } = (await client.admin.limits(queue)).override ?? {};
     const copy = () =>
@@ -89,7 +89,7 @@ export class QueueExport extends QueueTransfer {
 
   /** Counts a job that cannot go, and then returns nothing. */
   async #copyOf(stored: StoredJob): Promise<(Copy & { readonly entry: Entry }) | void> {
-    const { store, tally } = this;
+    const { binding, tally } = this;
     const body = jobIn(stored)?.body;
     if (this.#nextJobs.has(stored.id)) return;
     if (body === undefined) return tally.count(stored.id, new Error('This version cannot decode it.'));
@@ -98,34 +98,34 @@ export class QueueExport extends QueueTransfer {
     if (label === null || body.steps || body.completed || body.chain[0]) return tally.leave('native');
     const entry = { ...entryOfBody(body, stored.state === 'delayed' ? 'delayed' : 'waiting') };
     if (label.scheduler && body.schedule) entry.id = `repeat:${label.scheduler.id}:${body.schedule.at}`;
-    const status = entry.isTracked ? await store.statuses.read(stored.id) : undefined;
+    const status = entry.isTracked ? await binding.statuses.read(stored.id) : undefined;
     // A crash can leave such a job in its queue. Only its status keeps it from running.
     if (status?.value?.state === 'cancelled' || status?.value?.state === 'succeeded') {
-      const isRemoved = this.isDryRun || (await this.#browser.removeJob(store.queue, stored.id));
+      const isRemoved = this.isDryRun || (await this.#browser.removeJob(binding.queue, stored.id));
       return tally.count(entry.id, isRemoved ? 'alreadyThere' : 'empty');
     }
     const { deduplication } = label.opts;
-    if (deduplication && (await store.successors.read(digestOf(String(deduplication.id)))).value)
+    if (deduplication && (await binding.successors.read(digestOf(String(deduplication.id)))).value)
       return tally.count(
         entry.id,
         new Error('A job of keepLastIfActive waits for it. Let a worker finish it.'),
       );
-    const job = await loadJob(this.#owner, store, { ...entry, status });
+    const job = await loadJob(this.#owner, binding, { ...entry, status });
     return { entry, job, dueAt: stored.dueAt?.getTime(), commands: await this.#deduplicationOf(job) };
   }
 
   async #deduplicationOf({ id, deduplicationId }: Job): Promise<Copy['commands']> {
     if (deduplicationId === undefined) return [];
-    const { value, now } = await this.store.originals.read(digestOf(String(deduplicationId)));
+    const { value, now } = await this.binding.originals.read(digestOf(String(deduplicationId)));
     if (!value || value.id !== id || (value.until ?? Infinity) <= now) return [];
     return [['SET', `de:${deduplicationId}`, id, 'NX', ...(value.until ? ['PX', value.until - now] : [])]];
   }
 
   async #finish(entry: Entry, result: CopyResult): Promise<void> {
-    const { store, tally } = this;
-    if (this.isDryRun || !isStored(result) || (await removeJob(store, entry)))
+    const { binding, tally } = this;
+    if (this.isDryRun || !isStored(result) || (await removeJob(binding, entry)))
       return tally.count(entry.id, result);
-    const found = await findNative(store, entry.nativeId);
+    const found = await findNative(binding, entry.nativeId);
     await tally.count(entry.id, result, found ? 'changed' : 'gone', () => this.#to.withdraw(entry.id));
     // A job whose lease has expired is listed as ready, but only a worker can take it.
     if (found?.state === 'waiting' || found?.state === 'prioritized') tally.leave('active');
@@ -133,16 +133,16 @@ export class QueueExport extends QueueTransfer {
 
   /** It does not overwrite a scheduler that the application or an earlier run has stored. */
   async #exportScheduler(scheduler: JobSchedulerJson): Promise<void> {
-    const { store, tally } = this;
+    const { binding, tally } = this;
     const { key, next } = scheduler;
-    const name = scheduleNameOf(store.queue, key);
-    const { value: state } = await store.connection.feature(Scheduler).records.read(name);
+    const name = scheduleNameOf(binding.queue, key);
+    const { value: state } = await binding.connection.feature(Scheduler).records.read(name);
     if (state?.paused !== false) return tally.explain(key, 'The schedule is paused. Resume or remove it.');
     if (!isInRange(installedVersion('bullmq') ?? '6', '>=5.12'))
       return tally.explain(key, 'It needs bullmq 5.12 or later. Add it there, and remove it here.');
     // A job that the timer has pushed shows its native id.
     const firedId = (state.lastRunAt ?? 0) === next ? state.jobIds.at(-1) : undefined;
-    const entry = await findJob(store, firedId ?? `repeat:${key}:${next}`);
+    const entry = await findJob(binding, firedId ?? `repeat:${key}:${next}`);
     const isNew = !(await this.bull.hasLiveScheduler(key));
     const replacesJob = entry !== null && (isNew || entry.state === 'delayed');
     if (replacesJob) this.#nextJobs.add(entry.nativeId);
@@ -156,9 +156,9 @@ export class QueueExport extends QueueTransfer {
           `Another job has the id of its next run. Remove repeat:${key}:${next} from BullMQ.`,
         );
     }
-    if (!this.isDryRun) await removeScheduler(store, key);
-    if (!this.isDryRun && replacesJob && !(await removeJob(store, entry)))
-      tally.mayRunTwice += Number((await findNative(store, entry.nativeId)) !== null);
+    if (!this.isDryRun) await removeScheduler(binding, key);
+    if (!this.isDryRun && replacesJob && !(await removeJob(binding, entry)))
+      tally.mayRunTwice += Number((await findNative(binding, entry.nativeId)) !== null);
     tally.schedulers[isNew ? 'moved' : 'alreadyThere'] += 1;
     if (replacesJob) tally.scheduled += 1;
   }
@@ -168,7 +168,7 @@ export class QueueExport extends QueueTransfer {
     const { key, name, next, iterationCount = 1, template, ...timing } = scheduler;
     const { data = {}, opts = {} } = template ?? {};
     const job =
-      (entry && (await loadJob(this.#owner, this.store, entry))) ?? new Job(this.#owner, name, data, opts);
+      (entry && (await loadJob(this.#owner, this.binding, entry))) ?? new Job(this.#owner, name, data, opts);
     const count = iterationCount + (timing.limit && maxRuns ? timing.limit - maxRuns : 0);
     const [id, repeat] = [`repeat:${key}:${next}`, { ...timing, offset: undefined, count }];
     Object.assign(job, { id, repeatJobKey: key, opts: { repeat, ...job.opts, jobId: id, prevMillis: next } });

@@ -1,5 +1,5 @@
 import { type Queue, QueueAdmin, QueueSchedules } from '../../api/index.js';
-import { Store } from '../../bullmq/store.js';
+import { QueueBinding } from '../../bullmq/queue-binding.js';
 import { digestOf, keyOf, storedJobOf } from '../../bullmq/stored-job.js';
 import { storedSchedulerOf } from '../../bullmq/stored-scheduler.js';
 import {
@@ -41,18 +41,18 @@ export function rejectionOf(error: unknown): Error {
 export class Destination {
   readonly #queue: Queue;
   readonly #tracker: Tracker;
-  readonly #store: Store;
+  readonly #binding: QueueBinding;
   /** No delayed job that was stored so far is due later than this. */
   #latestDueAt = 0;
 
   constructor(
-    store: Store,
+    binding: QueueBinding,
     readonly name: string,
     readonly isDryRun: boolean,
   ) {
-    this.#queue = store.client.queue;
-    this.#tracker = store.connection.feature(Tracker);
-    this.#store = store;
+    this.#queue = binding.client.queue;
+    this.#tracker = binding.connection.feature(Tracker);
+    this.#binding = binding;
   }
 
   /** The native id comes from the source job, which tells the copy of an earlier run from another job with that `jobId`. */
@@ -144,7 +144,7 @@ export class Destination {
 
   async #holdDeduplicationId({ source: { id, deid, deduplicationMs }, delaySeconds }: Copy): Promise<void> {
     if (deduplicationMs === 0) return;
-    await this.#store.originals.update(digestOf(deid), (original, { now }) => {
+    await this.#binding.originals.update(digestOf(deid), (original, { now }) => {
       const until = deduplicationMs > 0 ? now + deduplicationMs : undefined;
       return original === null ? { id, until, delay: delaySeconds * 1_000 } : undefined;
     });

@@ -8,14 +8,14 @@ import { type Copy, Destination, rejectionOf } from './destination.js';
 import { type BullJob, WAITING_STATES, type WaitingState } from './source.js';
 
 export class QueueImport extends QueueTransfer {
-  readonly #to = new Destination(this.store, this.store.queue, this.isDryRun);
+  readonly #to = new Destination(this.binding, this.binding.queue, this.isDryRun);
   readonly #leftSchedulers = new Set<string>();
   /** The jobs that a dry run would have removed with their schedulers. */
   readonly #replacedJobs = new Set<string>();
 
   async check(): Promise<void> {
     const { name, prefix } = this.bull;
-    const { backend } = this.store.connection;
+    const { backend } = this.binding.connection;
     const meta = await this.bull.hash('meta');
     if (Object.keys(meta).length === 0) {
       throw new CommandRefusedException(
@@ -38,7 +38,7 @@ export class QueueImport extends QueueTransfer {
   }
 
   protected async moveAll(before: Counts & Record<WaitingState, number>, progress: Progress): Promise<void> {
-    const { client, queue } = this.store;
+    const { client, queue } = this.binding;
     const meta = await this.bull.hash('meta');
     this.tally.limits = await this.#to.storeLimits(meta);
     const pause = meta['paused'] === undefined ? null : () => client.admin.pause(queue);

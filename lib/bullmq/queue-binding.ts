@@ -64,7 +64,7 @@ export interface Original {
 const UPDATED_DATA_MS = 365 * 24 * 3_600_000;
 
 /** One queue of a client, with the records that only BullMQ's behaviour needs. */
-export class Store {
+export class QueueBinding {
   readonly connection: QueueConnection;
   /** These two are null on a broker, where the statuses take their place. */
   readonly browser: BrowsingBackend | null;
