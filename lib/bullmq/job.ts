@@ -111,9 +111,8 @@ export class Job<
     return queue.withStore(
       async (binding) => {
         const entry = await findJob(binding, id);
-        return entry === null
-          ? undefined
-          : ((await loadJob(queue, binding, entry)) as Job<Data, Result, Name>);
+        if (entry === null) return undefined;
+        return (await loadJob(queue, binding, entry)) as Job<Data, Result, Name>;
       },
       oneJob(id, 'read'),
     );
@@ -195,10 +194,8 @@ export class Job<
 
   async getState(): Promise<JobState | 'unknown'> {
     if (this.#activity?.dueAt !== undefined) return this.#activity.dueAt > 0 ? 'delayed' : 'waiting';
-    const entry = await this.#queue.withStore(
-      (binding) => findJob(binding, this.id),
-      oneJob(this.id, 'read'),
-    );
+    const scope = oneJob(this.id, 'read');
+    const entry = await this.#queue.withStore((binding) => findJob(binding, this.id), scope);
     // On a broker, the next job of a scheduler is stored only when it is due, and has no `jobId`.
     const isUpcoming = this.opts.repeat && !this.opts.jobId && this.timestamp + this.delay > Date.now();
     return entry?.state ?? (isUpcoming ? 'delayed' : 'unknown');
@@ -325,12 +322,8 @@ export class Job<
 
   /** The delay counts from now. */
   async changeDelay(delay: number): Promise<void> {
-    await this.#change(
-      'delayed',
-      'changeDelay',
-      (binding, entry) => delayJob(binding, entry, delay),
-      oneJob(this.id),
-    );
+    const scope = oneJob(this.id);
+    await this.#change('delayed', 'changeDelay', (binding, entry) => delayJob(binding, entry, delay), scope);
     this.delay = delay;
   }
 
