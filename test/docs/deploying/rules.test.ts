@@ -7,6 +7,7 @@ import {
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics';
 import { beforeAll, expect, test } from 'vitest';
+import { parse } from 'yaml';
 import {
   FailJobException,
   OutcomeUnknown,
@@ -17,7 +18,6 @@ import { openTelemetry } from '../../../lib/opentelemetry.js';
 import { queuesOver, StoringBackend } from '../../support/backends/fake-backend.js';
 import { ScriptedBackend } from '../../support/backends/scripted-backend.js';
 import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
-import { at, parseYaml } from './parse-yaml.js';
 import { type Series, seriesOf } from './prometheus-series.js';
 import { groupedBy, selectorsIn } from './prom-ql.js';
 
@@ -79,7 +79,7 @@ async function deliver(fixture: WorkerFixture): Promise<void> {
 }
 
 beforeAll(async () => {
-  rules = at(await parseYaml(readFileSync(file, 'utf8')), 'groups.0.rules') as unknown as readonly Rule[];
+  rules = parse(readFileSync(file, 'utf8')).groups[0].rules;
   series = await measure();
 });
 
