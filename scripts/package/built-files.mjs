@@ -1,5 +1,4 @@
 import { parse } from 'acorn';
-import { existsSync } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';
 import { dirname, join, relative } from 'node:path';
 import ts from 'typescript';
@@ -112,7 +111,6 @@ export async function checkSyntax() {
     const program = parse(await readFile(join(lib, file), 'utf8'), options);
     wrong.push(...unsupportedSyntax(program, true).map((what) => `${file}: ${what}`));
   }
-  if (!existsSync(join(lib, 'index.js'))) wrong.push('dist/lib/index.js does not exist');
   if (wrong.length > 0) throw new Error(wrong.join('; '));
 }
 

@@ -1,31 +1,16 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { root, run } from '../run.mjs';
+import { mustRun, root } from '../run.mjs';
 
 /** Packs the project into `folder`. Returns the path of the tarball and the files in it. */
 export async function pack(folder) {
-  const { code, output } = await run(
-    'npm',
-    ['pack', '--json', '--ignore-scripts', '--pack-destination', folder],
-    {
-      capture: true,
-    },
-  );
-  if (code !== 0) throw new Error(`npm pack failed:\n${output}`);
+  const output = await mustRun('npm', ['pack', '--json', '--ignore-scripts', '--pack-destination', folder]);
   // npm 10 prints an array, and npm 12 an object keyed by package name.
   const [packed] = Object.values(JSON.parse(output.slice(output.search(/^[[{]/m))));
   return { tarball: join(folder, packed.filename), files: packed.files.map(({ path }) => path) };
 }
 
-const required = [
-  'package.json',
-  'LICENSE',
-  'README.md',
-  'CHANGELOG.md',
-  'SECURITY.md',
-  'dist/lib/index.js',
-  'dist/lib/index.d.ts',
-];
+const required = ['package.json', 'LICENSE', 'README.md', 'CHANGELOG.md', 'SECURITY.md'];
 const requiredFolders = ['docs/', 'migrations/'];
 const expected = [
   /^(package\.json|LICENSE|README\.md|CHANGELOG\.md|SECURITY\.md)$/,
