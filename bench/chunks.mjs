@@ -3,17 +3,13 @@ import { figureOf, numberText, ratioOf, spreadText } from './compare/figures.mjs
 import { comparisons, node24 } from './compare/libraries.mjs';
 import { LibraryProcess } from './compare/process.mjs';
 import { openTestbed } from './compare/testbeds/postgres.mjs';
+import { readCommandLine } from './support/command-line.mjs';
 
 const CHUNK = { size: 100, callMs: 2 };
 const BACKLOG = 50_000;
 const ROUNDS = 3;
 
-const flags = process.argv.slice(2);
-if (flags.some((flag) => flag !== '--json')) {
-  console.log(`Usage: npm run bench -- chunks [--json]
-Peers are installed by: npm ci --prefix bench/peers && npm ci --prefix bench/runtime`);
-  process.exit(flags.includes('--help') ? 0 : 64);
-}
+readCommandLine();
 
 const libraryOf = (name, options) => ({
   ...comparisons.postgres.libraries.find((library) => library.name === name),
@@ -30,12 +26,11 @@ async function jobsPerSecond(library, concurrency) {
   const where = await testbed.fresh(library);
   const child = await LibraryProcess.start(library, where);
   try {
-    const count = await child.ask('fill', { least: BACKLOG, count: BACKLOG, bytes: 200, ms: 0 });
-    await testbed.filled?.(where);
-    return (await child.ask('drain', { name: 'chunks', concurrency, count, warmMs: 1_000, ms: 2_000 }))
-      .perSecond;
+    const count = await child.ask('fill', { least: BACKLOG, count: BACKLOG, ms: 0 });
+    await testbed.filled();
+    return (await child.ask('drain', { concurrency, count, warmMs: 1_000, ms: 2_000 })).perSecond;
   } finally {
-    await child.end({ kill: true });
+    await child.kill();
   }
 }
 
@@ -45,23 +40,17 @@ async function measure(concurrency) {
     for (const [name, library] of index % 2 === 0 ? contenders : contenders.toReversed())
       rates[name] = await jobsPerSecond(library, concurrency);
   }
-  return contenders.map(([name]) => ({
-    name,
-    concurrency,
-    perSecond: figureOf(rounds.map((rates) => rates[name])),
-    overPeer: ratioOf(rounds, (rates) => [rates[name], rates['pg-boss']]),
-  }));
+  for (const [name] of contenders) {
+    const rate = numberText(figureOf(rounds.map((rates) => rates[name])));
+    const ratio = spreadText(ratioOf(rounds, (rates) => [rates[name], rates['pg-boss']]));
+    console.log(`${name} at concurrency ${concurrency}: ${rate} jobs/s, ${ratio} of pg-boss`);
+  }
 }
 
-const lineOf = ({ name, concurrency, perSecond, overPeer }) =>
-  `${name} at concurrency ${concurrency}: ${numberText(perSecond)} jobs/s, ${spreadText(overPeer)} of pg-boss${name === 'pg-boss' ? '' : ' (goal: at least 1.5)'}`;
-
+LibraryProcess.stopAllOnSignal();
 const testbed = await openTestbed();
-// Ending the processes fails the measurement, which closes the server.
-for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => void LibraryProcess.stopAll());
 try {
-  const results = [...(await measure(1)), ...(await measure(4))];
-  console.log(flags.includes('--json') ? JSON.stringify(results) : results.map(lineOf).join('\n'));
+  for (const concurrency of [1, 4]) await measure(concurrency);
 } finally {
   await testbed.close();
 }

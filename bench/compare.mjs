@@ -9,15 +9,13 @@ const flags = readFlags();
 const startedAt = new Date().toISOString();
 const results = [];
 
-// Stopping the processes aborts the current measurement, and the testbed is then closed.
-for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => void LibraryProcess.stopAll());
-
+LibraryProcess.stopAllOnSignal();
 for (const backend of flags.backends) {
   try {
     const result = { startedAt, ...(await runBackend(backend, flags)) };
     results.push(result);
     if (result.failures.length > 0) process.exitCode = 1;
-    console.log(flags.json ? JSON.stringify(result) : reportOf(result));
+    console.log(reportOf(result));
     if (flags.writeDocs) await (flags.kept ? saveKept : saveResult)(result);
   } catch (error) {
     if (LibraryProcess.isStopped) process.exit(130);
@@ -25,5 +23,5 @@ for (const backend of flags.backends) {
     process.exitCode = 1;
   }
 }
-if (!flags.json && results.length > 0) console.log(targetsReportOf(results));
+if (results.length > 0) console.log(targetsReportOf(results));
 if (flags.writeDocs) await writeDocs();

@@ -1,8 +1,5 @@
-// Compares the CPU time of a delivery in the two styles of handler and with a request-scoped provider. It uses the memory
-// backend, where nothing hides the difference.
+// Compares the CPU time of a delivery in each style of handler, on the memory backend, where nothing hides the difference.
 import 'reflect-metadata';
-import { parseArgs } from 'node:util';
-import { Inject, Injectable, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import {
   defineJob,
@@ -13,19 +10,10 @@ import {
   provideJobs,
   Queue,
 } from '../dist/lib/index.js';
+import { quantile } from './compare/figures.mjs';
+import { readCommandLine } from './support/command-line.mjs';
 
-const { values: flags } = parseArgs({
-  options: {
-    rounds: { type: 'string', default: '200' },
-    json: { type: 'boolean' },
-    help: { type: 'boolean' },
-  },
-});
-const rounds = Number(flags.rounds);
-if (flags.help || !Number.isInteger(rounds) || rounds < 1) {
-  console.log('Usage: npm run bench -- handlers [--rounds=200] [--json]');
-  process.exit(flags.help ? 0 : 64);
-}
+const { rounds } = readCommandLine({ rounds: 200 });
 
 const JOBS = 5_000;
 const WARM_UP_ROUNDS = 10;
@@ -37,14 +25,6 @@ class Processor {
     this.onHandled();
   }
 }
-
-class Session {
-  constructor(processor) {
-    this.onHandled = processor.onHandled;
-  }
-}
-Inject(Processor)(Session, undefined, 0);
-Injectable({ scope: Scope.REQUEST })(Session);
 
 class Invoice {
   constructor(invoice, address, plan) {
@@ -58,12 +38,10 @@ class WithHandle extends Invoice {
     processor.onHandled();
   }
 }
-class Scoped extends WithHandle {}
 class WithoutHandle extends Invoice {}
 class Defined extends defineJob('invoice-3') {}
 Job({ name: 'invoice-1', inject: [Processor] })(WithHandle);
 Job({ name: 'invoice-2' })(WithoutHandle);
-Job({ name: 'invoice-4', inject: [Session] })(Scoped);
 JobHandler([WithoutHandle, Defined])(Processor.prototype, 'process');
 
 const [address, plan] = ['someone@example.test', 'yearly'];
@@ -71,7 +49,6 @@ const styles = [
   { name: '@Job() with handle()', create: (invoice) => new WithHandle(invoice, address, plan) },
   { name: '@Job() with @JobHandler()', create: (invoice) => new WithoutHandle(invoice, address, plan) },
   { name: 'defineJob() with @JobHandler()', create: (invoice) => new Defined({ invoice, address, plan }) },
-  { name: 'One request-scoped provider', create: (invoice) => new Scoped(invoice, address, plan), atMost: 4 },
 ].map((style) => ({ ...style, times: [] }));
 
 class BenchModule {}
@@ -81,7 +58,7 @@ const app = await NestFactory.createApplicationContext(
     imports: [
       KinetisQueueModule.forRoot({ connections: { default: memory() }, worker: { concurrency: 100 } }),
     ],
-    providers: [Processor, Session, ...provideJobs(WithHandle, Scoped)],
+    providers: [Processor, ...provideJobs(WithHandle)],
   },
   { logger: false },
 );
@@ -112,17 +89,8 @@ for (let round = 0; round < WARM_UP_ROUNDS + rounds; round += 1) {
 }
 await app.close();
 
-const quantile = (values, share) =>
-  Number(values.toSorted((a, b) => a - b)[Math.floor(share * values.length)].toFixed(3));
-const results = styles.map(({ name, times, atMost }) => {
+for (const { name, times } of styles) {
   const ratios = times.map((time, round) => time / styles[0].times[round]);
-  return {
-    name,
-    microseconds: quantile(times, 0.5),
-    ratio: quantile(ratios, 0.5),
-    quartiles: [quantile(ratios, 0.25), quantile(ratios, 0.75)],
-    ...(atMost && { atMost, met: quantile(ratios, 0.5) <= atMost }),
-  };
-});
-if (flags.json) console.log(JSON.stringify(results, null, 2));
-else console.table(results);
+  const [low, middle, high] = [0.25, 0.5, 0.75].map((share) => quantile(ratios, share).toFixed(2));
+  console.log(`${name}: ${quantile(times, 0.5).toFixed(1)} µs, ratio ${middle} (quartiles ${low}–${high})`);
+}

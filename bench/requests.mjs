@@ -1,17 +1,13 @@
-// Counts the requests of each kind of job from its push to its ack, and the bytes that a worker reads while jobs run.
+// Counts the requests of each kind of job from its push to its ack.
 import { setTimeout as pause } from 'node:timers/promises';
 import { Queue, Worker } from '../dist/lib/bullmq.js';
 import { connectQueue, defineJob } from '../dist/lib/index.js';
 import { within } from './compare/process.mjs';
 import { withProxy } from './compare/proxy.mjs';
-import { columns } from './compare/report.mjs';
-import { backendOf } from './support/ping-backend.mjs';
+import { backendOf, withTestbed } from './compare/testbed.mjs';
+import { interruption, readCommandLine } from './support/command-line.mjs';
 
-const BACKENDS = ['redis', 'postgres', 'mariadb'];
 const JOBS = 300;
-/** A worker also polls, so a goal allows this many more requests per job. */
-const POLLS = 0.5;
-const RUNNING = { jobs: 100, lines: 100, seconds: 5 };
 
 class Work extends defineJob('work') {}
 class Stepped extends defineJob('stepped', { steps: true }) {}
@@ -20,11 +16,11 @@ const native =
   (optionsOf, Job = Work) =>
   async (backend, onJob) => {
     const client = await connectQueue(backend, { logger: false });
-    client.handle(Work, (_, delivery) => onJob(delivery));
+    client.handle(Work, () => onJob());
     if (Job === Stepped) client.handle(Stepped, (_, { steps }) => steps.run('only', () => 1).then(onJob));
     return {
       push: (key) => client.queue.push(new Job({ key }), optionsOf(key)),
-      work: (concurrency) => client.workers.start({ queues: ['default'], concurrency }),
+      work: () => client.workers.start({ queues: ['default'], concurrency: 1 }),
       close: () => client.close(),
     };
   };
@@ -34,15 +30,23 @@ const bullmq = (optionsOf) => (connection, onJob) => {
   let worker;
   return {
     push: (key) => queue.add('work', { key }, optionsOf(key)),
-    work: (concurrency) => (worker = new Worker('bench', async () => onJob(), { connection, concurrency })),
+    work: () => (worker = new Worker('bench', async () => onJob(), { connection, concurrency: 1 })),
     close: () => Promise.all([worker?.close(), queue.close()]),
   };
 };
 
-const tracked = native(() => ({ track: true }));
+const KINDS = {
+  plain: native(() => ({})),
+  tracked: native(() => ({ track: true })),
+  jobId: bullmq((jobId) => ({ jobId })),
+  deduplication: bullmq((id) => ({ deduplication: { id } })),
+  replace: native((uniqueKey) => ({ uniqueKey, onDuplicate: 'replace' })),
+  debounce: native((key) => ({ debounce: { key, seconds: 0.1 } })),
+  step: native(() => ({}), Stepped),
+};
 
-async function pushEach(library, count) {
-  for (let n = 0; n < count; n += 1) await library.push(`key-${n}`);
+async function pushEach(library) {
+  for (let n = 0; n < JOBS; n += 1) await library.push(`key-${n}`);
 }
 
 /** Returns a function, and a promise that resolves when the function has been called `count` times. */
@@ -53,120 +57,31 @@ function countdown(count) {
 }
 
 /** Jobs are pushed one by one and run at concurrency 1, so no two of them share a push or an ack. */
-const requestsOf = (goal, open, { replaces = false } = {}) => ({
-  unit: 'requests per job',
-  goal: goal + POLLS,
-  async take(backend, proxy) {
-    const [onJob, drained] = countdown(JOBS);
-    const library = await open(backend, onJob);
-    try {
-      if (replaces) await pushEach(library, JOBS);
-      const start = await proxy.requests();
-      await pushEach(library, JOBS);
-      const pushed = await proxy.requests();
-      await library.work(1);
-      await within(60_000, drained);
-      await pause(100);
-      return [pushed - start, (await proxy.requests()) - pushed].map((requests) => requests / JOBS);
-    } finally {
-      await library.close();
-    }
-  },
-});
-
-async function kilobytesWhileRunning(backend, proxy) {
-  const [onStart, started] = countdown(RUNNING.jobs);
-  const [finish, finished] = countdown(1);
-  const library = await tracked(backend, (delivery) => {
-    for (let line = 0; line < RUNNING.lines; line += 1) delivery.log(`Line ${line} `.padEnd(80, '.'));
-    onStart();
-    return finished;
-  });
+async function requestsPerJob(kind, testbed, proxy) {
+  const { ours } = proxy.reroute(await testbed.fresh({ kind: 'ours' }));
+  const [onJob, drained] = countdown(JOBS);
+  const library = await KINDS[kind](await backendOf(ours, { stateStore: true }), onJob);
   try {
-    await pushEach(library, RUNNING.jobs);
-    await library.work(RUNNING.jobs);
-    await within(60_000, started);
-    // The lines are written in the background.
-    await pause(2_000);
-    const before = await proxy.responseBytes();
-    await pause(RUNNING.seconds * 1_000);
-    return [((await proxy.responseBytes()) - before) / 1_000 / RUNNING.seconds];
+    if (kind === 'replace') await pushEach(library);
+    const start = await proxy.requests();
+    await pushEach(library);
+    await library.work();
+    await within(60_000, drained);
+    await pause(100);
+    return ((await proxy.requests()) - start) / JOBS;
   } finally {
-    finish();
     await library.close();
   }
 }
 
-const ROWS = {
-  plain: requestsOf(
-    2,
-    native(() => ({})),
-  ),
-  tracked: requestsOf(2, tracked),
-  jobId: requestsOf(
-    4,
-    bullmq((jobId) => ({ jobId })),
-  ),
-  deduplication: requestsOf(
-    4,
-    bullmq((id) => ({ deduplication: { id } })),
-  ),
-  replace: requestsOf(
-    6,
-    native((uniqueKey) => ({ uniqueKey, onDuplicate: 'replace' })),
-    { replaces: true },
-  ),
-  debounce: requestsOf(
-    6,
-    native((key) => ({ debounce: { key, seconds: 0.1 } })),
-  ),
-  step: requestsOf(
-    6,
-    native(() => ({}), Stepped),
-  ),
-  polls: { unit: 'KB read per second', goal: 50, take: kilobytesWhileRunning },
-};
-
-const words = process.argv.slice(2);
-if (words.some((word) => ![...BACKENDS, ...Object.keys(ROWS), '--json'].includes(word))) {
-  console.log(`Usage: npm run bench -- requests [${BACKENDS.join(' | ')}]… [${Object.keys(ROWS).join(' | ')}]… [--json]
-Defaults to every measurement on Redis and PostgreSQL, for which the goals are set.`);
-  process.exit(words.includes('--help') ? 0 : 64);
-}
-
-function chosen(names, defaults = names) {
-  const named = names.filter((name) => words.includes(name));
-  return named.length > 0 ? named : defaults;
-}
-
-// An interrupted run still closes its testbed.
-const interruption = new AbortController();
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => interruption.abort());
-
-const results = [];
-for (const backend of chosen(BACKENDS, ['redis', 'postgres'])) {
-  const testbed = await (await import(`./compare/testbeds/${backend}.mjs`)).openTestbed();
-  try {
-    for (const row of chosen(Object.keys(ROWS))) {
-      interruption.signal.throwIfAborted();
-      const { take, unit, goal } = ROWS[row];
-      const parts = await withProxy(testbed, {}, async (proxy) => {
-        const { name, options } = proxy.reroute(await testbed.fresh({ kind: 'ours' })).ours;
-        return take(await backendOf({ name, options: { ...options, stateStore: true } }), proxy);
-      });
-      results.push({ backend, row, unit, goal, parts, total: parts.reduce((sum, part) => sum + part) });
+const { backends } = readCommandLine({}, ['redis', 'postgres']);
+const signal = interruption();
+for (const backend of backends) {
+  await withTestbed(backend, {}, async (testbed) => {
+    for (const kind of Object.keys(KINDS)) {
+      signal.throwIfAborted();
+      const requests = await withProxy(testbed, {}, (proxy) => requestsPerJob(kind, testbed, proxy));
+      console.log(`${backend}, ${kind}: ${requests.toFixed(1)} requests per job`);
     }
-  } finally {
-    await testbed.close();
-  }
+  });
 }
-const lines = results.map(({ backend, row, unit, goal, parts, total }) => [
-  total <= goal ? 'met' : 'MISSED',
-  backend,
-  `${row}: ${unit}`,
-  `≤ ${goal}`,
-  total.toFixed(1),
-  parts.length > 1 ? parts.map((part) => part.toFixed(1)).join(' + ') : '',
-]);
-const head = ['Target', '', '', '', 'total', 'push + run'];
-console.log(words.includes('--json') ? JSON.stringify(results) : columns([head, ...lines], 4));

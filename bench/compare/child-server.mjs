@@ -24,9 +24,10 @@ async function answers(port, withinMs) {
 }
 
 /** Starts a server on a free port. Returns the port and a function that stops the server with `signal`. */
-export async function startServer(command, argsOf, signal = 'SIGKILL') {
+export async function startServer(command, argsOf, { signal = 'SIGKILL', detached }) {
   const port = await freePort();
-  const child = spawn(command, argsOf(port), { stdio: 'ignore' });
+  const child = spawn(command, argsOf(port), { stdio: 'ignore', detached });
+  if (detached) process.once('exit', () => child.kill(signal));
   const failed = once(child, 'error').then(([error]) => {
     throw error;
   });

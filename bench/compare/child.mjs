@@ -6,7 +6,6 @@ let library;
 
 async function run(command, args) {
   if (command !== 'open') return measurements[command](library, args);
-  process.env.KINETIS_BENCH_LIBRARY = args.name;
   library = await open(args.where, args.options);
   return null;
 }

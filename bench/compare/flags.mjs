@@ -2,34 +2,27 @@
 import { existsSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { comparisons, KEPT_COLUMNS, node24 } from './libraries.mjs';
+import { PAYLOAD_BYTES } from './payload.mjs';
 import { scenarios } from './scenarios.mjs';
 
+const WARM_UP_MS = 250;
 const names = Object.keys(comparisons);
 const USAGE = `Usage: npm run bench -- <all | ${names.join(' | ')}>… [options]
   --only=<a,b>    Takes only these measurements. The part before a dot selects a group, such as drain.
                   ${Object.keys(scenarios).join(', ')}
-  --peers=<a,b>   Compares only with these libraries, or with none. "bare" is a minimal queue on the client library.
   --libraries=<a,b>  Measures only these setups and peers, such as tracked,pg-boss.
   --kept          Measures only the table "Jobs kept", and for longer: it defaults to --rounds=5 --seconds=1.
   --rounds=3      How often each measurement is taken.
-  --warm=0.25     The seconds before a measurement starts to count.
-  --seconds=0.5   The seconds for which it counts. A drain that prefetches or keeps its jobs counts twice as long.
-  --bytes=200     The size of a payload.
-  --json          Prints one line of JSON for each backend.
+  --seconds=0.5   The seconds that count, after a warm-up. A drain that prefetches or keeps its jobs counts twice as long.
   --write-docs    Saves the results in docs/performance/, and updates the performance page and the README.
   --remake-docs   Updates the same pages from the saved results, without measuring.`;
 
-const text = (value) => ({ type: 'string', default: value });
 const options = {
   only: { type: 'string' },
-  peers: { type: 'string' },
   libraries: { type: 'string' },
   kept: { type: 'boolean' },
   rounds: { type: 'string' },
-  warm: text('0.25'),
   seconds: { type: 'string' },
-  bytes: text('200'),
-  json: { type: 'boolean' },
   'write-docs': { type: 'boolean' },
   'remake-docs': { type: 'boolean' },
   help: { type: 'boolean' },
@@ -53,12 +46,12 @@ function scenariosOf(part) {
   return found.length > 0 ? found : refuse(`Expected --only to name measurements, but got "${part}".`);
 }
 
-function peersOf(list, backends) {
-  const peers = list?.split(',').filter((name) => name !== 'none');
+function librariesOf(list, backends) {
+  const named = list?.split(',');
   const known = backends.flatMap((backend) => comparisons[backend].libraries.map(({ name }) => name));
-  const unknown = peers?.find((name) => !known.includes(name));
+  const unknown = named?.find((name) => !known.includes(name));
   if (unknown !== undefined) refuse(`Expected libraries among ${known.join(', ')}, but got "${unknown}".`);
-  return peers;
+  return named;
 }
 
 const keepersOn = (backend) =>
@@ -77,13 +70,11 @@ export function readFlags() {
   const backends = positionals.includes('all') ? offered : positionals;
   if (backends.length === 0 || backends.some((name) => !offered.includes(name)))
     refuse(`Expected backends among ${offered.join(', ')}, but got "${backends.join(' ')}".`);
-  for (const name of ['rounds', 'warm', 'seconds', 'bytes']) {
+  for (const name of ['rounds', 'seconds']) {
     if (!(Number(flags[name]) > 0)) refuse(`Expected --${name} to be above 0, but got "${flags[name]}".`);
   }
-  if (flags['write-docs'] && (flags.only ?? flags.peers ?? flags.libraries) !== undefined)
-    refuse(
-      'The page shows whole comparisons, so --write-docs cannot be used with --only, --peers or --libraries.',
-    );
+  if (flags['write-docs'] && (flags.only ?? flags.libraries) !== undefined)
+    refuse('The page shows whole comparisons, so --write-docs cannot be used with --only or --libraries.');
   const needsNode24 = backends.some((backend) => comparisons[backend].needsNode24);
   if (!existsSync(new URL('../peers/node_modules', import.meta.url)) || (needsNode24 && !existsSync(node24)))
     refuse(
@@ -91,13 +82,11 @@ export function readFlags() {
     );
   return {
     backends,
-    peers: peersOf(flags.peers, backends),
-    named: peersOf(flags.libraries, backends) ?? (flags.kept ? backends.flatMap(keepersOn) : undefined),
+    named: librariesOf(flags.libraries, backends) ?? (flags.kept ? backends.flatMap(keepersOn) : undefined),
     kept: flags.kept,
     only: flags.only?.split(',').flatMap(scenariosOf) ?? (flags.kept ? KEPT_COLUMNS : Object.keys(scenarios)),
     rounds: Number(flags.rounds),
-    effort: { warmMs: flags.warm * 1_000, ms: flags.seconds * 1_000, bytes: Number(flags.bytes) },
-    json: flags.json,
+    effort: { warmMs: WARM_UP_MS, ms: flags.seconds * 1_000, bytes: PAYLOAD_BYTES },
     writeDocs: flags['write-docs'],
   };
 }

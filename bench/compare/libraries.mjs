@@ -5,12 +5,7 @@
 // - A library without a `title` has no row in the main table of the performance page.
 // - Libraries with the same `process` are setups of one library, and they share a warmed-up process.
 // - A library with `keepsJobs` keeps the status of each finished job.
-// - An `optional` library runs only if --peers or --libraries names it.
 import { fileURLToPath } from 'node:url';
-import { RELEASED_COMMITS } from '../../test/compat/releases.mjs';
-
-/** What the setup `released` runs. Its targets and saved results refer to this version. */
-export const BASELINE_COMMIT = RELEASED_COMMITS['0.2.0'];
 
 const DRAINS = ['drain.c1', 'drain.c10', 'drain.c100'];
 const PUSHES = ['enqueue.one', 'enqueue.inFlight100', 'enqueue.bulk'];
@@ -42,23 +37,16 @@ const peer = (backend, name, title, more) => ({
   only: PEER,
   ...more,
 });
-const bare = (backend, more) =>
-  peer(backend, 'bare', 'Bare client', {
-    kind: 'bare',
-    package: undefined,
-    only: [...DRAINS, ...PUSHES],
-    optional: true,
-    ...more,
-  });
+const bare = peer('mariadb', 'bare', 'Bare client', {
+  kind: 'bare',
+  package: undefined,
+  only: [...DRAINS, ...PUSHES],
+});
 
 const ours = [
   setup('ours', {}, PEER, { title: 'Kinetis Queue' }),
   setup('three-queues', { queues: 3 }, ['turns.c10', 'turns.c100', 'latency']),
   setup('ten-queues', { queues: 10 }, ['idle'], { process: 'ten-queues' }),
-  setup('released', {}, [...DRAINS, ...PUSHES, 'latency', 'idle'], {
-    process: 'released',
-    driver: `${driverAt('ours')}?released`,
-  }),
 ];
 const prefetch = setup('prefetch', { prefetch: PREFETCH }, ALL_DRAINS, {
   title: 'with prefetch',
@@ -107,7 +95,6 @@ export const comparisons = {
       }),
       peer('redis', 'nestjs-bullmq', undefined, { package: undefined, only: ['drain.c100'] }),
       hundredQueues,
-      bare('redis'),
     ],
   },
   postgres: {
@@ -128,16 +115,15 @@ export const comparisons = {
       peer('postgres', 'bullmq-postgres', 'BullMQ', { package: 'bullmq' }),
       peer('postgres', 'pg-boss', 'pg-boss', { keepsJobs: true, against: 'tracked' }),
       hundredQueues,
-      bare('postgres'),
     ],
   },
   mariadb: {
     title: 'MariaDB',
-    libraries: [...ours, prefetch, hundredQueues, bare('mariadb', { optional: false })],
+    libraries: [...ours, prefetch, hundredQueues, bare],
   },
   sqlite: {
     title: 'SQLite',
-    libraries: [...ours, prefetch, peer('sqlite', 'plainjob', 'plainjob'), bare('sqlite')],
+    libraries: [...ours, prefetch, peer('sqlite', 'plainjob', 'plainjob')],
   },
   rabbitmq: {
     title: 'RabbitMQ',
@@ -145,13 +131,12 @@ export const comparisons = {
       ...ours,
       prefetch,
       peer('rabbitmq', 'golevelup', 'golevelup', { package: '@golevelup/nestjs-rabbitmq' }),
-      bare('rabbitmq'),
     ],
   },
   sqs: {
     title: 'Emulated SQS',
     needsNode24: true,
-    libraries: [...ours, peer('sqs', 'sqs-consumer', 'sqs-consumer'), bare('sqs')],
+    libraries: [...ours, peer('sqs', 'sqs-consumer', 'sqs-consumer')],
   },
   memory: { title: 'Memory', libraries: [...ours, scoped] },
 };

@@ -3,16 +3,13 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { monotonicMs } from './monotonic-ms.mjs';
 import { payloadOf } from './payload.mjs';
-import { startProfile } from './profile.mjs';
 
 const BULK = 1_000;
-const BULK_BYTES = 4_000_000;
 const PART = 5_000;
 const PARENT = -1;
 const TURN_MS = 150;
 const now = () => performance.now();
-const payloads = (from, count, bytes) =>
-  Array.from({ length: count }, (_, index) => payloadOf(from + index, bytes));
+const payloads = (from, count) => Array.from({ length: count }, (_, index) => payloadOf(from + index));
 
 const closings = new WeakMap();
 
@@ -23,7 +20,6 @@ function close(library) {
 
 /** Pushes for `ms`, after a warm-up of `warmMs`. */
 async function pushFor({ push, loops, step, warmMs, ms }) {
-  const stopProfile = await startProfile(`push-${loops}-by-${step}`);
   const start = now();
   let [counted, from, until] = [0, 0, 0];
   let n = 0;
@@ -37,27 +33,24 @@ async function pushFor({ push, loops, step, warmMs, ms }) {
     }
   };
   await Promise.all(Array.from({ length: loops }, loop));
-  const perSecond = (counted / (now() - from)) * 1_000;
-  await stopProfile();
-  return perSecond;
+  return (counted / (now() - from)) * 1_000;
 }
 
 export const measurements = {
-  async enqueue(library, { mode, bytes, warmMs, ms }) {
-    const one = (n) => library.push(payloadOf(n, bytes));
+  async enqueue(library, { mode, warmMs, ms }) {
+    const one = (n) => library.push(payloadOf(n));
     if (mode === 'one') return pushFor({ push: one, loops: 1, step: 1, warmMs, ms });
     if (mode === 'inFlight100') return pushFor({ push: one, loops: 100, step: 1, warmMs, ms });
-    const many = (n, step) => library.pushMany(payloads(n, step, bytes));
+    const many = (n, step) => library.pushMany(payloads(n, step));
     return pushFor({ push: many, loops: 1, step: BULK, warmMs, ms });
   },
 
   /** Pushes `count` jobs, or as many as it can in `ms`, but at least `least`. Returns their number. */
-  async fill(library, { least, count, bytes, ms }) {
-    const step = Math.max(1, Math.min(BULK, Math.floor(BULK_BYTES / bytes)));
+  async fill(library, { least, count, ms }) {
     const until = now() + ms;
     let pushed = 0;
-    for (; pushed < least || (pushed < count && now() < until); pushed += step)
-      await library.pushMany(payloads(pushed, step, bytes));
+    for (; pushed < least || (pushed < count && now() < until); pushed += BULK)
+      await library.pushMany(payloads(pushed, BULK));
     return pushed;
   },
 
@@ -65,7 +58,7 @@ export const measurements = {
    * Measures the rate at which handlers start. It counts from `warmMs` after the first job, or from half of the
    * backlog if that is sooner, until `ms` have passed or the backlog is empty.
    */
-  async drain(library, { name, concurrency, handlerMs, count, warmMs, ms }) {
+  async drain(library, { concurrency, handlerMs, count, warmMs, ms }) {
     let [jobs, firstAt] = [0, 0];
     let from = null;
     let finish;
@@ -83,11 +76,9 @@ export const measurements = {
       }
       return handlerMs === undefined ? undefined : pause(handlerMs);
     };
-    const stopProfile = await startProfile(name);
     await library.work(concurrency, onJob);
     const to = await finished;
     const rssMb = process.memoryUsage().rss / 2 ** 20;
-    await stopProfile();
     // A synchronous library would not see the parent's command before its backlog is empty. That command reports any error.
     close(library).catch(() => {});
     const counted = to.jobs - from.jobs;
@@ -153,13 +144,12 @@ export const measurements = {
   },
 
   /** Creates one parent with `count` children, which the driver's `fanOut` gets in parts. Returns the time of the start. */
-  async fanOut(library, { count, bytes }) {
+  async fanOut(library, { count }) {
     function* parts() {
-      for (let from = 0; from < count; from += PART)
-        yield payloads(from, Math.min(PART, count - from), bytes);
+      for (let from = 0; from < count; from += PART) yield payloads(from, Math.min(PART, count - from));
     }
     const at = monotonicMs();
-    await library.fanOut(parts(), payloadOf(PARENT, bytes));
+    await library.fanOut(parts(), payloadOf(PARENT));
     return at;
   },
 
@@ -167,27 +157,22 @@ export const measurements = {
   async awaitParents(library, { concurrency, handlerMs }) {
     await library.work(concurrency, ({ invoice }) => {
       if (invoice === PARENT) process.send({ started: invoice, at: monotonicMs() });
-      return handlerMs === undefined ? undefined : pause(handlerMs);
+      return pause(handlerMs);
     });
     return null;
   },
 
-  usage() {
-    const { userCPUTime, systemCPUTime, maxRSS } = process.resourceUsage();
-    return { cpuMicros: userCPUTime + systemCPUTime, peakRssMb: maxRSS / 1_024 };
-  },
-
   /** Pushes one job, and returns the time just before. */
-  async ping(library, { bytes }) {
+  async ping(library) {
     const at = monotonicMs();
-    await library.push(payloadOf(0, bytes));
+    await library.push(payloadOf(0));
     return at;
   },
 
   /** Returns the milliseconds from a push until its result arrives. */
-  async result(library, { bytes }) {
+  async result(library) {
     const from = now();
-    await library.result(payloadOf(0, bytes));
+    await library.result(payloadOf(0));
     return now() - from;
   },
 

@@ -1,11 +1,14 @@
-// The payload that every library gets. `bytes` is its approximate length as JSON.
+// The payload that every library gets.
+
+/** The approximate length of a payload as JSON. */
+export const PAYLOAD_BYTES = 200;
 const FRAME = 120;
 
-export function payloadOf(n, bytes = 200) {
+export function payloadOf(n) {
   return {
     invoice: n,
     address: 'someone@example.test',
     at: '2026-01-01T00:00:00.000000Z',
-    note: 'x'.repeat(Math.max(0, bytes - FRAME)),
+    note: 'x'.repeat(PAYLOAD_BYTES - FRAME),
   };
 }

@@ -2,9 +2,9 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
+import { interruption } from '../support/command-line.mjs';
 
 const script = fileURLToPath(new URL('child.mjs', import.meta.url));
-const CLOSE_MS = 10_000;
 
 /** Rejects if the promise has not settled in time. */
 export function within(ms, promise) {
@@ -50,14 +50,16 @@ export class LibraryProcess {
     return started;
   }
 
-  /** Ends all processes, and starts no more. */
-  static async stopAll() {
-    LibraryProcess.isStopped = true;
-    await Promise.all([...LibraryProcess.#running].map((running) => running.end({ kill: true })));
+  /** On SIGINT or SIGTERM, ends all processes and starts no more. That fails the measurement, which closes its testbed. */
+  static stopAllOnSignal() {
+    interruption().addEventListener('abort', () => {
+      LibraryProcess.isStopped = true;
+      for (const running of LibraryProcess.#running) void running.kill();
+    });
   }
 
-  open({ name, options = {} }, where) {
-    return this.ask('open', { name, options, where });
+  open({ options = {} }, where) {
+    return this.ask('open', { options, where });
   }
 
   ask(command, args = {}) {
@@ -68,9 +70,7 @@ export class LibraryProcess {
     return answer;
   }
 
-  /** Ends the process. `kill` skips the rest of a backlog. */
-  async end({ kill = false } = {}) {
-    if (!kill) await within(CLOSE_MS, this.ask('close')).catch(() => {});
+  async kill() {
     const { pid, exitCode, signalCode } = this.#child;
     if (pid === undefined || exitCode !== null || signalCode !== null) return;
     const exit = once(this.#child, 'exit');

@@ -44,7 +44,7 @@ const FIRST_MESSAGE = {
   },
 };
 
-const counts = { requests: 0, responseBytes: 0 };
+let requests = 0;
 
 function counting(server) {
   let unread = Buffer.alloc(0);
@@ -54,7 +54,7 @@ function counting(server) {
     for (;;) {
       const [length, isRequest] = FIRST_MESSAGE[protocol](unread);
       if (!(length <= unread.length)) return;
-      if (isRequest) counts.requests += 1;
+      if (isRequest) requests += 1;
       unread = unread.subarray(length);
     }
   };
@@ -75,13 +75,13 @@ function delaying(server) {
 const proxy = createServer({ noDelay: true }, (client) => {
   const server = connect({ host, port, noDelay: true });
   client.on('data', delayMs > 0 ? delaying(server) : counting(server));
-  server.on('data', (chunk) => (counts.responseBytes += chunk.length)).pipe(client);
+  server.pipe(client);
   // The last requests of a client may still be held.
   client.on('error', () => {}).on('close', () => setTimeout(() => server.destroy(), delayMs + 5));
   server.on('error', () => client.destroy());
 });
 proxy.listen(0, '127.0.0.1', () => process.send(proxy.address().port));
 process.on('message', (message) =>
-  message === 'end' ? proxy.close(() => process.exit()) : process.send(counts[message]),
+  message === 'end' ? proxy.close(() => process.exit()) : process.send(requests),
 );
 process.on('disconnect', () => process.exit());

@@ -10,10 +10,6 @@ const HOST = '127.0.0.1';
 export async function withProxy({ address }, { delayMs = 0 }, use) {
   const child = fork(script, [JSON.stringify({ ...address, delayMs })]);
   const answer = async () => (await once(child, 'message'))[0];
-  const count = (name) => {
-    child.send(name);
-    return answer();
-  };
   try {
     const port = await answer();
     const rerouted = (key, value) => {
@@ -24,8 +20,10 @@ export async function withProxy({ address }, { delayMs = 0 }, use) {
     };
     return await use({
       reroute: (where) => JSON.parse(JSON.stringify(where), rerouted),
-      requests: () => count('requests'),
-      responseBytes: () => count('responseBytes'),
+      requests() {
+        child.send('count');
+        return answer();
+      },
     });
   } finally {
     // The proxy exits when its last connection has closed, or with this process.

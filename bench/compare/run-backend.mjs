@@ -3,11 +3,10 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { cpus } from 'node:os';
-import { fileURLToPath } from 'node:url';
-import { buildRelease } from '../../test/compat/install.mjs';
-import { BASELINE_COMMIT, comparisons, node24 } from './libraries.mjs';
+import { comparisons, node24 } from './libraries.mjs';
 import { LibraryProcess, within } from './process.mjs';
 import { scenarios, warmUp } from './scenarios.mjs';
+import { openTestbed } from './testbed.mjs';
 
 const MEASUREMENT_MS = 30_000;
 const CLOSE_MS = 5_000;
@@ -88,7 +87,7 @@ class Run {
       if (library !== undefined && !key.startsWith(`${library.process} `)) continue;
       this.#processes.delete(key);
       this.#open.delete(child);
-      await child.end({ kill: true });
+      await child.kill();
     }
   }
 
@@ -130,21 +129,14 @@ function versionsOf(libraries) {
   return versions;
 }
 
-export async function runBackend(backend, { peers, named, only, rounds, effort }) {
+export async function runBackend(backend, { named, only, rounds, effort }) {
   const began = performance.now();
   const seconds = () => Math.round((performance.now() - began) / 1_000);
   const node = comparisons[backend].needsNode24 ? node24 : process.execPath;
   const libraries = comparisons[backend].libraries
-    .filter(
-      ({ kind, name, optional }) =>
-        named?.includes(name) ?? ((kind === 'ours' && !optional) || (peers?.includes(name) ?? !optional)),
-    )
+    .filter(({ name }) => named?.includes(name) ?? true)
     .map((library) => ({ ...library, node }));
-  if (libraries.some(({ name }) => name === 'released')) {
-    const folder = fileURLToPath(new URL(`../../build/compat/${BASELINE_COMMIT}`, import.meta.url));
-    await buildRelease(BASELINE_COMMIT, folder);
-  }
-  const testbed = await (await import(`./testbeds/${backend}.mjs`)).openTestbed();
+  const testbed = await openTestbed(backend);
   const run = new Run(backend, testbed, effort);
   const extra = EXTRA[backend];
   try {

@@ -6,12 +6,6 @@ import { withProxy } from './proxy.mjs';
 /** Query planners treat a smaller table differently. */
 const SMALLEST_BACKLOG = 2_000;
 const FEWEST_SAMPLES = 10;
-/** The worker's CPU time per job in each drain. */
-const CPU_FIGURES = {
-  'drain.c1': 'cpuMicros.c1',
-  'drain.c10': 'cpuMicros.c10',
-  'drain.c100': 'cpuMicrosPerJob',
-};
 
 const longer = (effort, warm, counted) => ({
   ...effort,
@@ -23,12 +17,12 @@ const longer = (effort, warm, counted) => ({
  * Fills a new queue. The backlog lasts a little longer than the measurement at the library's rate in the previous round.
  * The time for filling is limited too, and a backlog that runs out only shortens the measurement.
  */
-async function fill(run, library, where, { expectedRate, warmMs, ms, bytes }) {
+async function fill(run, library, where, { expectedRate, warmMs, ms }) {
   const count = Math.max(SMALLEST_BACKLOG, Math.ceil((expectedRate * (warmMs + ms) * 1.2) / 1_000));
   const pusher = await run.open('pusher', library, where);
-  const pushed = await pusher.ask('fill', { least: SMALLEST_BACKLOG, count, bytes, ms: 1.5 * (warmMs + ms) });
+  const pushed = await pusher.ask('fill', { least: SMALLEST_BACKLOG, count, ms: 1.5 * (warmMs + ms) });
   if (!run.testbed.inProcess) await run.close(pusher);
-  await run.testbed.filled?.(where);
+  await run.testbed.filled?.();
   return pushed;
 }
 
@@ -58,9 +52,9 @@ const drainScenario = (name, [share, prefetchShare], settings) => ({
     // The CPU limits a library that prefetches or keeps its jobs, and Node needs longer than a warm-up to optimize it.
     const effort =
       (prefetches || library.keepsJobs) && name.startsWith('drain') ? longer(run.effort, 3, 2) : {};
-    const given = { name, expectedRate, ...effort, ...settings };
+    const given = { expectedRate, ...effort, ...settings };
     const { perSecond, cpuMicrosPerJob } = await drain(run, library, given);
-    return { [name]: perSecond, ...(name in CPU_FIGURES && { [CPU_FIGURES[name]]: cpuMicrosPerJob }) };
+    return { [name]: perSecond, ...(name === 'drain.c100' && { cpuMicrosPerJob }) };
   },
 });
 
@@ -87,18 +81,18 @@ const pushScenario = (mode) => ({
 });
 
 /** The milliseconds from a push to the start of the handler. */
-async function pickupMs(worker, pusher, bytes) {
+async function pickupMs(worker, pusher) {
   const started = new Promise((resolve, reject) => {
     Object.assign(worker, { onStarted: resolve, onFailed: reject });
   });
-  const [{ at }, pushedAt] = await Promise.all([started, pusher.ask('ping', { bytes })]);
+  const [{ at }, pushedAt] = await Promise.all([started, pusher.ask('ping')]);
   return at - pushedAt;
 }
 
 /** Sends single jobs to an idle worker, 5 to 15 ms apart. */
 const latencyScenario = (name, sample) => ({
   async take(run, library) {
-    const { warmMs, ms, bytes } = run.effort;
+    const { warmMs, ms } = run.effort;
     const where = await run.testbed.fresh(library);
     const worker = await run.open('worker', library, where);
     const pusher = await run.open('pusher', library, where);
@@ -109,13 +103,13 @@ const latencyScenario = (name, sample) => ({
       const until = performance.now() + duration;
       while (samples.length < fewest || performance.now() < until) {
         await pause(5 + Math.random() * 10);
-        samples.push(await sample(worker, pusher, bytes));
+        samples.push(await sample(worker, pusher));
       }
       return samples;
     }
     await sampleFor(warmMs, 2);
     const samples = await sampleFor(1.5 * ms, FEWEST_SAMPLES);
-    return { [name]: quantile(samples, 0.5), [`${name}P95`]: quantile(samples, 0.95) };
+    return { [name]: quantile(samples, 0.5) };
   },
 });
 
@@ -148,7 +142,7 @@ async function requestsPerJob(run, library) {
   const count = await fill(run, library, where, { ...run.effort, expectedRate: 5_000 });
   return withProxy(run.testbed, {}, async (proxy) => {
     const worker = await run.open('worker', library, proxy.reroute(where));
-    const settings = { name: 'requestsPerJob', concurrency: 10, count, warmMs: 0, ms: 4 * run.effort.ms };
+    const settings = { concurrency: 10, count, warmMs: 0, ms: 4 * run.effort.ms };
     const { jobs } = await worker.ask('drain', settings);
     await run.close(worker);
     return { requestsPerJob: (await proxy.requests()) / jobs };
@@ -158,7 +152,7 @@ async function requestsPerJob(run, library) {
 /** Lets Node compile the code of a new process. The memory is read here, before other measurements have added to it. */
 export async function warmUp(run, library) {
   const { warmMs, ms } = run.effort;
-  const settings = { name: 'warm-up', concurrency: 100, expectedRate: 100_000, warmMs: 2 * warmMs, ms };
+  const settings = { concurrency: 100, expectedRate: 100_000, warmMs: 2 * warmMs, ms };
   const { perSecond, rssMb } = await drain(run, library, settings);
   run.warmUpRates.set(library.process, perSecond);
   await run.closeAll();
@@ -181,7 +175,7 @@ export const scenarios = {
   'enqueue.inFlight100': pushScenario('inFlight100'),
   'enqueue.bulk': pushScenario('bulk'),
   latency: latencyScenario('latency', pickupMs),
-  result: latencyScenario('result', (_, pusher, bytes) => pusher.ask('result', { bytes })),
+  result: latencyScenario('result', (_, pusher) => pusher.ask('result')),
   // Counts do not depend on the load, so one round is enough.
   requestsPerJob: { take: requestsPerJob, needsNetwork: true, once: true },
   idle: { takeAll: idle, needsNetwork: true, once: true },

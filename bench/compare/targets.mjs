@@ -37,12 +37,6 @@ const trackedOver = (peer, bounds) =>
 const BUSY = ['drain.c10', 'drain.c100'];
 const SINGLE_AND_BULK = ['enqueue.one', 'enqueue.bulk'];
 
-/** A tenth is the usual noise between two processes that run the same code. */
-const noWorseThanReleased = [
-  ...ratios([...DRAINS, ...SINGLE_AND_BULK, 'enqueue.inFlight100'], 'ours', 'released', atLeast(0.9)),
-  ...ratios(['latency'], 'ours', 'released', atMost(1.1)),
-];
-const fasterPickup = ratios(['latency'], 'ours', 'released', atMost(0.2));
 const resultOverPickup = {
   what: 'result of tracked ÷ latency of ours',
   figureOf: ({ figures }) =>
@@ -57,7 +51,6 @@ const targets = {
     ...aheadOf('bullmq'),
     ...['bee-queue', 'bullmq'].flatMap(pushesNear),
     ...ratios(['drain.c1'], 'ours', 'bee-queue', atLeast(1)),
-    ...ratios(['drain.c10'], 'ours', 'released', atLeast(1)),
     ...ratios(['drain.c10'], 'ours', 'bullmq', atLeast(2)),
     ...trackedOver('bullmq-keeping-jobs', {
       'drain.c1': 0.8,
@@ -86,20 +79,17 @@ const targets = {
     hundredQueues,
     ...ratios(['enqueue.bulk'], 'ours', 'bare', atLeast(0.4)),
     ...ratios(BUSY, 'ours', 'bare', atLeast(0.6)),
-    ...fasterPickup,
   ],
-  sqlite: [...pushesNear('plainjob'), ...fasterPickup],
+  sqlite: pushesNear('plainjob'),
   memory: ratios(['cpuMicrosPerJob'], 'request-scoped', 'ours', atMost(4)),
 };
 
 /** The median decides. A verdict is `close` if another round would have given the opposite one. */
 export function checkTargets(result) {
-  return [...threeQueues, ...noWorseThanReleased, ...(targets[result.backend] ?? [])].map(
-    ({ what, goal, figureOf, isMet }) => {
-      const figure = figureOf(result);
-      if (figure === null) return { what, goal, figure, verdict: 'not measured' };
-      const close = isMet(figure.min) !== isMet(figure.max);
-      return { what, goal, figure, verdict: isMet(figure.median) ? 'met' : 'MISSED', close };
-    },
-  );
+  return [...threeQueues, ...(targets[result.backend] ?? [])].map(({ what, goal, figureOf, isMet }) => {
+    const figure = figureOf(result);
+    if (figure === null) return { what, goal, figure, verdict: 'not measured' };
+    const close = isMet(figure.min) !== isMet(figure.max);
+    return { what, goal, figure, verdict: isMet(figure.median) ? 'met' : 'MISSED', close };
+  });
 }

@@ -59,8 +59,8 @@ export async function startSchedule(schedules) {
 }
 
 /** Waits until the worker has emptied the state store, or should have. */
-export async function stateRemoved(testbed, signal) {
+export async function stateRemoved(storage, signal) {
   const until = performance.now() + (REMOVAL_SECONDS + 10) * 1_000;
-  while ((await testbed.stored()).records > 0 && performance.now() < until && !signal.aborted)
+  while ((await storage.stored()).records > 0 && performance.now() < until && !signal.aborted)
     await pause(1_000);
 }

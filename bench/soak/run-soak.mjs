@@ -2,11 +2,11 @@ import 'reflect-metadata';
 import { setTimeout as pause } from 'node:timers/promises';
 import { NestFactory } from '@nestjs/core';
 import { Queue, QueueAdmin, QueueSchedules } from '../../dist/lib/index.js';
-import { backendOf } from '../support/ping-backend.mjs';
+import { backendOf, withTestbed } from '../compare/testbed.mjs';
 import { checkSoak } from './checker.mjs';
 import { startSchedule, stateRemoved } from './features.mjs';
 import { Tally } from './tally.mjs';
-import { testbeds } from './testbeds.mjs';
+import { storageOn } from './storage.mjs';
 import { processSampler } from './process-sample.mjs';
 import { pushJobs } from './push-jobs.mjs';
 import { figuresOf, verdictOf } from './report.mjs';
@@ -22,21 +22,18 @@ const MAX_WAIT_MS = 60_000;
 const say = (line) => process.stderr.write(`${line}\n`);
 
 /** Runs one soak on one backend and returns its results. */
-export async function soak({ backend: name, minutes, rate, concurrency, signal }) {
-  const testbed = await testbeds[name]();
-  try {
-    return await soakOn(testbed, { name, minutes, rate, concurrency, signal });
-  } finally {
-    await testbed.close();
-  }
+export function soak({ backend: name, ...settings }) {
+  return withTestbed(name, { detached: true }, async (testbed) =>
+    soakOn(await storageOn(testbed, name), { name, ...settings }),
+  );
 }
 
-async function soakOn(testbed, { name, minutes, rate, concurrency, signal }) {
-  say(`${testbed.version}: ${minutes} minutes at ${rate} jobs a second`);
+async function soakOn(storage, { name, minutes, rate, concurrency, signal }) {
+  say(`${storage.version}: ${minutes} minutes at ${rate} jobs a second`);
   const tally = new Tally();
-  const worker = await startWorker({ backend: testbed.backend, concurrency, tally });
+  const worker = await startWorker({ backend: storage.backend, concurrency, tally });
   const app = await NestFactory.createApplicationContext(
-    moduleOver(await backendOf(testbed.backend), { done: new DoneJobs(), events: new EventCounts() }),
+    moduleOver(await backendOf(storage.backend), { done: new DoneJobs(), events: new EventCounts() }),
     { logger: false },
   );
   const retrying = retryFailedJobs(await app.resolve(QueueAdmin));
@@ -44,7 +41,7 @@ async function soakOn(testbed, { name, minutes, rate, concurrency, signal }) {
   const over = endAfter(minutes, signal);
   const startedAt = performance.now();
   const sampleSelf = processSampler();
-  const sampling = startSampling({ tally, worker, testbed, minutes, sampleSelf, say, signal: over });
+  const sampling = startSampling({ tally, worker, storage, minutes, sampleSelf, say, signal: over });
   const pushErrors = [];
   await pushJobs({
     queue: app.get(Queue),
@@ -59,20 +56,20 @@ async function soakOn(testbed, { name, minutes, rate, concurrency, signal }) {
   say('pushed; waiting for the jobs that are left');
   await drained(tally);
   say('waiting for the end of the retention');
-  await stateRemoved(testbed, signal);
+  await stateRemoved(storage, signal);
   await worker.sample();
   const retried = await retrying.stop();
   const exitCode = await worker.stop();
-  const left = await testbed.stored();
+  const left = await storage.stored();
   await app.close();
   for (const error of [...pushErrors, ...worker.errors].slice(0, 5))
     say(JSON.stringify(error?.message ?? error));
   const { pushed, handled, duplicates, refused, unknown } = tally;
   const run = {
     backend: name,
-    version: testbed.version,
-    unit: testbed.unit,
-    atRest: testbed.atRest,
+    version: storage.version,
+    unit: storage.unit,
+    atRest: storage.atRest,
     rate,
     concurrency,
     minutes: pushedMinutes,

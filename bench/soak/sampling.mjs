@@ -8,7 +8,7 @@ const WARM_UP_SHARE = 0.25;
 const LONGEST_WARM_UP_MINUTES = 5;
 
 /** Samples both processes and the server until the signal aborts. Returns the samples after the warm-up. */
-export async function startSampling({ tally, worker, testbed, minutes, sampleSelf, say, signal }) {
+export async function startSampling({ tally, worker, storage, minutes, sampleSelf, say, signal }) {
   const every = Math.min(MOST_SECONDS, Math.max(LEAST_SECONDS, (minutes * 60) / SAMPLES)) * 1_000;
   const warmUp = Math.min(LONGEST_WARM_UP_MINUTES, minutes * WARM_UP_SHARE);
   const startedAt = performance.now();
@@ -17,12 +17,12 @@ export async function startSampling({ tally, worker, testbed, minutes, sampleSel
     await pause(every, undefined, { signal }).catch(() => undefined);
     if (signal.aborted) break;
     const { handled } = tally;
-    const [workers, stored] = [await worker.sample(), await testbed.stored()];
+    const [workers, stored] = [await worker.sample(), await storage.stored()];
     const { pending } = tally;
     const minute = (performance.now() - startedAt) / 60_000;
     const sample = { minute, handled, pending, pusher: sampleSelf(), worker: workers, stored };
     if (minute > warmUp) samples.push(sample);
-    say(lineOf(sample, tally, testbed));
+    say(lineOf(sample, tally, storage));
   }
   return samples;
 }

@@ -18,10 +18,7 @@ Markdown.
   --concurrency=N   jobs that the worker runs at a time (20)
   --json            the result as JSON
 
-Exit codes: 0 everything holds, 1 something does not, 2 the run was too short to tell, 64 usage.
-
-The database or prefix is the program's own, on the server of KINETIS_TEST_REDIS_URL, KINETIS_TEST_POSTGRES_URL or
-KINETIS_TEST_MARIADB_URL, or of this machine; it is removed at the end.`;
+Exit codes: 0 everything holds, 1 something does not, 2 the run was too short to tell, 64 usage.`;
 
 /** Parses the command line. Returns null for --help, and throws on invalid input. */
 export function settingsOf(argv) {

@@ -1,6 +1,6 @@
 // The worker process. It reports completed jobs to its parent, and samples itself on request.
 import { runWorker } from '../../dist/lib/index.js';
-import { backendOf } from '../support/ping-backend.mjs';
+import { backendOf } from '../compare/testbed.mjs';
 import { FEATURE_QUEUE } from './features.mjs';
 import { processSampler } from './process-sample.mjs';
 import { DoneJobs } from './soak-job.mjs';

@@ -15,14 +15,12 @@ export const LIBRARIES = {
       body(data, {
         run: (name, work) => steps.run(name, work),
         wait: () => steps.waitFor('go'),
-        sleep: () => steps.sleep('nap', { seconds: 86_400 }),
       }),
     );
     return {
       push: (input) => client.queue.push(new Work(input)),
       start: () => client.workers.start({ queues: ['default'], concurrency: CONCURRENCY }),
       signal: (id) => client.queue.job(id).signal('go'),
-      parked: () => client.admin.steps.count('default'),
     };
   },
 
@@ -47,13 +45,11 @@ export const LIBRARIES = {
     const workflow = client.defineWorkflow({ name: 'work' }, ({ input, step }) =>
       body(input, {
         run: (name, work) => step.run({ name }, work),
-        wait: () => step.waitForSignal({ signal: `go:${input}` }),
       }),
     );
     return {
-      push: (input) => workflow.run(input).then(() => input),
+      push: (input) => workflow.run(input),
       start: () => client.newWorker({ concurrency: CONCURRENCY }).start(),
-      signal: (input) => client.sendSignal({ signal: `go:${input}` }),
     };
   },
 };

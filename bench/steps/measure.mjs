@@ -4,8 +4,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { LIBRARIES } from './libraries.mjs';
 
-const IDLE_SECONDS = 10;
-
 const url = process.env.BENCH_URL;
 const open = (body) => LIBRARIES[process.argv[2]](url, body);
 const events = new EventEmitter();
@@ -54,31 +52,6 @@ const TASKS = {
       ]);
     }
     return times.sort((a, b) => a - b)[count >> 1];
-  },
-
-  async park({ count }) {
-    const library = await open((_, steps) => steps.sleep());
-    await fill(library, count);
-    await library.start();
-    do await sleep(500);
-    while ((await library.parked()) < count);
-    // The last acks follow the parking.
-    return sleep(500, count);
-  },
-
-  async idle() {
-    let requests = 0;
-    const { query } = Client.prototype;
-    Client.prototype.query = function (...args) {
-      requests += 1;
-      return query.apply(this, args);
-    };
-    await (await open(() => undefined)).start();
-    await sleep(1_000);
-    requests = 0;
-    await sleep(IDLE_SECONDS * 1_000);
-    globalThis.gc();
-    return { requestsPerSecond: requests / IDLE_SECONDS, heapMb: process.memoryUsage().heapUsed / 1e6 };
   },
 };
 

@@ -1,67 +1,22 @@
 // A system on a bad day: a large backlog, many queues, many failed jobs and a fleet of busy workers.
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { Redis } from 'ioredis';
 import { Heartbeat, SLICE_MS, workerRecordType } from '../../dist/lib/features/monitoring/index.js';
 import { connectQueue, defineJob } from '../../dist/lib/index.js';
-import { migrateSqlQueue } from '../../dist/lib/sql.js';
 import { Records } from '../../dist/lib/state/index.js';
-import { openTestbed } from '../compare/testbeds/redis.mjs';
-import { KEY_STORES } from './key-stores.mjs';
-import { backendOf } from './ping-backend.mjs';
+import { backendOf } from '../compare/testbed.mjs';
 
 const PUSHES_AT_ONCE = 5_000;
 const SLOTS = 20;
 const REPORT_MS = 10_000;
 const QUIET = { log() {}, warn() {}, error() {} };
 
-export const Order = defineJob('bench.order', { sensitive: ['token'] });
+const Order = defineJob('bench.order', { sensitive: ['token'] });
 
 const range = (length, from = 0) => Array.from({ length }, (_, index) => from + index);
-const newName = () => `kinetis_test_${randomBytes(6).toString('hex')}`;
 
-/** Each opens an empty store, which `close()` deletes. Redis is a private server, so that its SLOWLOG can be read. */
-export const STORES = {
-  async redis() {
-    const testbed = await openTestbed();
-    const { redis, ours } = await testbed.fresh();
-    const admin = new Redis(redis);
-    await admin.config('SET', 'slowlog-log-slower-than', 100);
-    await admin.config('SET', 'slowlog-max-len', 100_000);
-    return {
-      backend: ours,
-      analyze() {},
-      /** The milliseconds of the slowest request since the previous call. */
-      async slowestMs() {
-        const entries = await admin.slowlog('GET', 100_000);
-        await admin.slowlog('RESET');
-        return entries.reduce((most, entry) => Math.max(most, entry[2]), 100) / 1_000;
-      },
-      close() {
-        admin.disconnect();
-        return testbed.close();
-      },
-    };
-  },
-  postgres: () => KEY_STORES.postgres(newName()),
-  mariadb: () => KEY_STORES.mariadb(newName()),
-  async sqlite() {
-    const folder = await mkdtemp(join(tmpdir(), 'kinetis-queue-test-'));
-    const connection = { driver: 'sqlite', file: join(folder, 'queue.db') };
-    await migrateSqlQueue(connection);
-    return {
-      backend: { name: 'sql', options: { connection } },
-      analyze() {},
-      close: () => rm(folder, { recursive: true, force: true }),
-    };
-  },
-};
-
-/** Connects to the `backend` of a store. `handler` runs the jobs, if the caller starts a worker. */
-export async function clientOf({ name, options }, { monitoring = true, handler = () => undefined } = {}) {
-  const backend = await backendOf({ name, options: { ...options, stateStore: true, monitoring } });
+/** Connects to the backend of a testbed. `handler` runs the jobs, if the caller starts a worker. */
+export async function clientOf(ours, { monitoring = true, handler = () => undefined } = {}) {
+  const backend = await backendOf(ours, { stateStore: true, monitoring });
   const client = await connectQueue({ default: backend }, { logger: QUIET });
   client.handle(Order, handler);
   return client;

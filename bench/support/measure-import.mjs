@@ -1,4 +1,4 @@
-// Imports some modules, and prints their `cost` or the number of `modules`. Counting needs the debugger, which is slow.
+// Imports some modules, and prints the `milliseconds` or the number of `modules`. Counting needs the debugger, which is slow.
 import 'reflect-metadata';
 import { Session } from 'node:inspector';
 
@@ -6,11 +6,6 @@ const [what, ...specifiers] = process.argv.slice(2);
 
 async function load(names) {
   for (const name of names) await import(name);
-}
-
-function memory() {
-  globalThis.gc();
-  return process.memoryUsage();
 }
 
 await load(['@nestjs/common', '@nestjs/core', 'ioredis']);
@@ -22,11 +17,8 @@ if (what === 'modules') {
   await load(specifiers);
   console.log(JSON.stringify(files.size));
 } else {
-  const before = memory();
+  globalThis.gc();
   const start = performance.now();
   await load(specifiers);
-  const milliseconds = performance.now() - start;
-  const after = memory();
-  const [residentMb, heapMb] = ['rss', 'heapUsed'].map((key) => (after[key] - before[key]) / 2 ** 20);
-  console.log(JSON.stringify({ milliseconds, residentMb, heapMb }));
+  console.log(JSON.stringify(performance.now() - start));
 }

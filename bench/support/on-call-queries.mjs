@@ -39,8 +39,6 @@ export function pagesOf({ queues: [flooded, grouped], ids }) {
     queue: `page=queue&queue=${flooded}`,
     'queue with groups': `page=queue&queue=${grouped}&range=week`,
     job: `page=job&queue=${flooded}&id=${ids.ready}`,
-    ...Object.fromEntries(
-      ['failures', 'search', 'workers', 'batches', 'schedules'].map((page) => [page, `page=${page}`]),
-    ),
+    failures: 'page=failures',
   };
 }

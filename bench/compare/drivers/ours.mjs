@@ -5,11 +5,10 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Inject, Injectable, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { BASELINE_COMMIT, queueNames } from '../libraries.mjs';
+import * as lib from '../../../dist/lib/index.js';
+import { queueNames } from '../libraries.mjs';
+import { backendOf } from '../testbed.mjs';
 
-const release = import.meta.url.endsWith('?released') ? `build/compat/${BASELINE_COMMIT}/` : '';
-const load = (entry) => import(`../../../${release}dist/lib/${entry}.js`);
-const lib = await load('index');
 const { Job, Handle, JobSucceeded, KinetisQueueModule, OnJobEvent, provideJobs, Queue } = lib;
 /** The Redis server of the comparison has no persistence on purpose. */
 const warn = (message) => String(message).includes('appendonly') || console.warn(message);
@@ -61,7 +60,7 @@ const JOBS = {
   kept: jobOver(Static, { track: { args: true } }),
 };
 
-const ChunkedInvoice = lib.defineJob?.('bench.chunked-invoice');
+const ChunkedInvoice = lib.defineJob('bench.chunked-invoice');
 
 function chunkProcessor({ size, callMs }) {
   class Processor extends Static {
@@ -81,10 +80,7 @@ function chunkProcessor({ size, callMs }) {
 
 /** A memory backend lives in one process, so the pushing application stays open and shares it with the worker. */
 async function connectionOf({ name, options }, features) {
-  if (name !== 'memory') {
-    const { [name]: backend } = await load(name);
-    return { backend: backend({ ...options, ...features }), isShared: false };
-  }
+  if (name !== 'memory') return { backend: await backendOf({ name, options }, features), isShared: false };
   const store = lib.memory(options)();
   return { backend: () => store, isShared: true };
 }
@@ -128,11 +124,6 @@ export async function open(
       queue.pushMany(payloads.map(keyed ? (each) => ({ job: job(each), ...key() }) : job)),
     result: async (payload) => queue.job(await queue.push(job(payload))).result(),
     async fanOut(parts, parent) {
-      if (fanOut === 'flow') {
-        const children = Object.fromEntries([...parts].flat().map((each) => [each.invoice, job(each)]));
-        await queue.flow({ ...children, parent: { job: job(parent), after: Object.keys(children) } });
-        return;
-      }
       const batch = await queue.batch([], { open: true, onSuccess: job(parent) });
       for (const part of parts) await batch.add(part.map(job));
       await batch.seal();

@@ -3,6 +3,8 @@ import { createConnection } from 'mariadb';
 
 const url = process.env.KINETIS_TEST_MARIADB_URL ?? 'mariadb://root@127.0.0.1:3306';
 
+let measurements = 0;
+
 export async function openTestbed() {
   const { migrateSqlQueue } = await import('../../../dist/lib/sql.js');
   const { hostname: host, port, username: user, password } = new URL(url);
@@ -12,7 +14,6 @@ export async function openTestbed() {
     'select version() version, @@innodb_flush_log_at_trx_commit flush',
   );
   let database = null;
-  let measurements = 0;
   const drop = async () => {
     if (database !== null) await admin.query(`drop database ${database}`);
   };
@@ -24,10 +25,14 @@ export async function openTestbed() {
       measurements += 1;
       database = `kinetis_test_bench_${process.pid}_${measurements}`;
       await admin.query(`create database ${database}`);
+      await admin.query(`use ${database}`);
       const connection = { driver: 'mariadb', url, database };
       if (kind === 'ours' || kind === 'all') await migrateSqlQueue(connection);
       return { server: { ...server, database }, ours: { name: 'sql', options: { connection } } };
     },
+    // The server would do this by itself, some time after the table was filled.
+    maintain: () => admin.query('analyze table kinetis_queue_jobs'),
+    query: (text) => admin.query(text),
     async close() {
       await drop();
       await admin.end();

@@ -6,11 +6,13 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
+import { Client } from 'pg';
 import { startServer } from '../child-server.mjs';
-import { peer } from '../peers.mjs';
 
-const { Client } = peer('pg');
 const INSTALLED = '/usr/lib/postgresql';
+const TEST_SERVER = process.env.KINETIS_TEST_POSTGRES_URL ?? 'postgresql://postgres@127.0.0.1:5432/postgres';
+
+let measurements = 0;
 
 /** PostgreSQL refuses to run as root. */
 const asPostgres = (command) =>
@@ -18,7 +20,7 @@ const asPostgres = (command) =>
     ? ['setpriv', '--reuid=postgres', '--regid=postgres', '--init-groups', ...command]
     : command;
 
-async function ownServer() {
+async function ownServer(detached) {
   const [version] = readdirSync(INSTALLED)
     .map(Number)
     .toSorted((a, b) => b - a);
@@ -39,7 +41,10 @@ async function ownServer() {
   ]);
   execFileSync(file, args, { stdio: 'ignore', cwd: folder });
   const [command, ...given] = asPostgres([program('postgres'), '-D', data, '-k', folder, '-h', '127.0.0.1']);
-  const { port, end } = await startServer(command, (own) => [...given, '-p', String(own)], 'SIGINT');
+  const { port, end } = await startServer(command, (own) => [...given, '-p', String(own)], {
+    signal: 'SIGINT',
+    detached,
+  });
   return {
     url: `postgresql://postgres@127.0.0.1:${port}/postgres`,
     async end() {
@@ -66,10 +71,10 @@ async function connected(connectionString) {
 const SETTINGS = `select current_setting('server_version') as version, current_setting('fsync') as fsync`;
 const SESSIONS = `select from pg_stat_activity where datname = $1 and backend_type = 'client backend'`;
 
-export async function openTestbed() {
+export async function openTestbed({ usesTestServer, detached } = {}) {
   const { migrateSqlQueue } = await import('../../../dist/lib/sql.js');
-  const given = process.env.KINETIS_BENCH_POSTGRES_URL;
-  const { url, end } = given === undefined ? await ownServer() : { url: given, end: async () => {} };
+  const given = usesTestServer ? TEST_SERVER : process.env.KINETIS_BENCH_POSTGRES_URL;
+  const { url, end } = given === undefined ? await ownServer(detached) : { url: given, end: async () => {} };
   const admin = await connected(url).catch(async (error) => {
     await end();
     throw error;
@@ -86,7 +91,11 @@ export async function openTestbed() {
       await pause(10);
     await admin.query(`drop database ${database} with (force)`);
   };
-  let measurements = 0;
+  const databaseUrl = () => Object.assign(new URL(url), { pathname: `/${database}` }).href;
+  const query = async (text) => {
+    const client = await connected(databaseUrl());
+    return (await client.query(text).finally(() => client.end())).rows;
+  };
   return {
     settings: `PostgreSQL ${version.split(' ')[0]} (fsync ${fsync})`,
     address: { protocol: 'postgres', host: hostname, port: Number(port || 5432) },
@@ -96,16 +105,15 @@ export async function openTestbed() {
       measurements += 1;
       database = `kinetis_test_bench_${process.pid}_${measurements}`;
       await admin.query(`create database ${database}`);
-      const address = Object.assign(new URL(url), { pathname: `/${database}` }).href;
-      const connection = { driver: 'postgresql', url: address, database };
+      const connection = { driver: 'postgresql', url: databaseUrl(), database };
       if (kind === 'ours' || kind === 'all') await migrateSqlQueue(connection);
-      return { url: address, ours: { name: 'sql', options: { connection } } };
+      return { url: databaseUrl(), ours: { name: 'sql', options: { connection } } };
     },
     // Otherwise the query plan of a library's reserve would depend on whether autovacuum has run yet.
-    async filled(where) {
-      const client = await connected(where.url);
-      await client.query('analyze').finally(() => client.end());
-    },
+    filled: () => query('analyze'),
+    // The server would do this by itself, some time after a table was filled.
+    maintain: () => query('vacuum analyze'),
+    query,
     async close() {
       await drop();
       await admin.end();

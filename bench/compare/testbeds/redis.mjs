@@ -2,22 +2,15 @@
 import { Redis } from 'ioredis';
 import { startServer } from '../child-server.mjs';
 
-export async function openTestbed() {
-  const { port, end } = await startServer('redis-server', (own) => [
-    '--port',
-    String(own),
-    '--bind',
-    '127.0.0.1',
-    '--save',
-    '',
-    '--appendonly',
-    'no',
-  ]);
+export async function openTestbed({ detached } = {}) {
+  const argsOf = (own) => ['--port', String(own), '--bind', '127.0.0.1', '--save', '', '--appendonly', 'no'];
+  const { port, end } = await startServer('redis-server', argsOf, { detached });
   const admin = new Redis({ port, host: '127.0.0.1' });
   const [, version] = /redis_version:(\S+)/.exec(await admin.info('server')) ?? [];
   return {
     settings: `Redis ${version} (no persistence)`,
     address: { protocol: 'redis', host: '127.0.0.1', port },
+    admin,
     async fresh() {
       await admin.flushall();
       const redis = { host: '127.0.0.1', port };

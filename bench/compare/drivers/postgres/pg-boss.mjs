@@ -4,7 +4,7 @@ import { esmPeer } from '../../peers.mjs';
 
 const { PgBoss } = await esmPeer('pg-boss');
 
-export async function open({ url }, { fanOut, groupOf, chunk }) {
+export async function open({ url }, { chunk }) {
   const boss = new PgBoss({ connectionString: url, max: 20, useListenNotify: true });
   boss.on('error', console.error);
   await boss.start();
@@ -14,23 +14,14 @@ export async function open({ url }, { fanOut, groupOf, chunk }) {
     pushMany: (payloads) =>
       boss.insert(
         'bench',
-        payloads.map((data) => ({ data, ...(groupOf && { group: { id: groupOf(data) } }) })),
+        payloads.map((data) => ({ data })),
       ),
-    fanOut(parts, parent) {
-      const children = [...parts].flat().map((data) => ({ ref: String(data.invoice), name: 'bench', data }));
-      return boss.flow([
-        ...children,
-        { ref: 'parent', name: 'bench', data: parent, dependsOn: children.map(({ ref }) => ref) },
-      ]);
-    },
     async work(concurrency, onJob) {
       const options = {
         batchSize: concurrency,
         burstWhenBatchFull: true,
         pollingIntervalSeconds: 0.5,
-        ...(groupOf && { groupConcurrency: 1, notifyPollingIntervalSeconds: 0.5 }),
         ...(chunk && { batchSize: chunk.size, localConcurrency: concurrency }),
-        ...(fanOut && { notifyPollingIntervalSeconds: 0.5 }),
       };
       const worker = await boss.work('bench', options, async (jobs) => {
         await Promise.all(jobs.map(({ data }) => onJob(data)));
@@ -38,14 +29,7 @@ export async function open({ url }, { fanOut, groupOf, chunk }) {
         // A batch of one never counts as full, so the worker would pause after each job.
         if (options.batchSize === 1) boss.notifyWorker(worker);
       });
-      if (fanOut) void resolveFlows(boss, worker);
     },
     close: () => boss.stop({ graceful: false }),
   };
-}
-
-/** pg-boss resolves dependencies once a second at most, and wakes no worker. Its public methods do both sooner. */
-async function resolveFlows(boss, worker) {
-  boss.on('flow', () => boss.notifyWorker(worker));
-  for (;;) await boss.resolveFlow().then(() => pause(50));
 }

@@ -1,7 +1,7 @@
 // BullMQ removes finished jobs, as its documentation advises, unless it is compared with tracked jobs.
 import { peer } from '../../peers.mjs';
 
-const { FlowProducer, Queue, QueueEvents, Worker } = peer('bullmq');
+const { Queue, QueueEvents, Worker } = peer('bullmq');
 
 export async function open({ redis: { host, port } }, { keepsJobs = false }) {
   const connection = { host, port };
@@ -9,7 +9,6 @@ export async function open({ redis: { host, port } }, { keepsJobs = false }) {
   const queue = new Queue('bench', { connection, defaultJobOptions });
   await queue.waitUntilReady();
   let worker = null;
-  let flows = null;
   let events = null;
   return {
     push: (payload) => queue.add('invoice', payload),
@@ -18,11 +17,6 @@ export async function open({ redis: { host, port } }, { keepsJobs = false }) {
       if (events === null) await (events = new QueueEvents('bench', { connection })).waitUntilReady();
       return (await queue.add('invoice', payload)).waitUntilFinished(events);
     },
-    fanOut(parts, parent) {
-      const node = (data) => ({ name: 'invoice', queueName: 'bench', data, opts: defaultJobOptions });
-      flows ??= new FlowProducer({ connection });
-      return flows.add({ ...node(parent), children: [...parts].flat().map(node) });
-    },
     async work(concurrency, onJob) {
       const connected = { ...connection, maxRetriesPerRequest: null };
       worker = new Worker('bench', async (job) => onJob(job.data), { connection: connected, concurrency });
@@ -30,7 +24,6 @@ export async function open({ redis: { host, port } }, { keepsJobs = false }) {
     },
     async close() {
       await worker?.close();
-      await flows?.close();
       await events?.close();
       await queue.close();
     },

@@ -1,0 +1,65 @@
+// The storage of a soak, and how its size is measured.
+import { FEATURE_OPTIONS } from './features.mjs';
+
+const PREFIX = 'soak';
+
+const TABLE_BYTES = {
+  postgres: `select pg_total_relation_size('kinetis_queue_jobs') + pg_total_relation_size('kinetis_queue_failed_jobs') as bytes`,
+  mariadb: `select coalesce(sum(data_length + index_length), 0) as bytes from information_schema.tables where table_schema = database()`,
+};
+
+const ROWS = `select (select count(*) from kinetis_queue_jobs) as jobs, (select count(*) from kinetis_queue_failed_jobs) as failed,
+  (select count(*) from kinetis_queue_state_records) as records`;
+
+function sqlStorage({ query }, backend) {
+  return {
+    unit: 'rows',
+    async stored() {
+      const [{ jobs, failed, records }] = await query(ROWS);
+      const [{ bytes }] = await query(TABLE_BYTES[backend]);
+      return { items: Number(jobs) + Number(failed), records: Number(records), bytes: Number(bytes) };
+    },
+    /** What is left when every job is done. */
+    atRest: 0,
+  };
+}
+
+/** Members of a queue's keys beside its bodies and its registry, each by the command that counts it. */
+const COUNT_MEMBERS = `
+local sum = 0
+for _, key in ipairs(KEYS) do
+  local kind = redis.call('TYPE', key).ok
+  local command = ({ list = 'LLEN', zset = 'ZCARD', hash = 'HLEN', set = 'SCARD' })[kind]
+  if command then sum = sum + redis.call(command, key) end
+end
+return sum`;
+
+function redisStorage({ admin: client }) {
+  return {
+    options: { prefix: PREFIX },
+    unit: 'members of keys',
+    async stored() {
+      const own = await client.keys('*');
+      const members = (some) => client.eval(COUNT_MEMBERS, some.length, ...some);
+      const isState = (key) => key.startsWith(`${PREFIX}:state:`);
+      // The limits of a queue are a few fields that belong to no job.
+      const items = await members(own.filter((key) => !isState(key) && !key.endsWith(':limits')));
+      // This includes the entries of their indexes.
+      const records = await members(own.filter(isState));
+      const sizes = await Promise.all(own.map((key) => client.memory('USAGE', key)));
+      return { items, records, bytes: sizes.reduce((sum, size) => sum + (size ?? 0), 0) };
+    },
+    // The names of the two queues in the registry of queues.
+    atRest: 2,
+  };
+}
+
+export async function storageOn(testbed, backend) {
+  const { ours } = await testbed.fresh({ kind: 'ours' });
+  const { options, ...storage } = backend === 'redis' ? redisStorage(testbed) : sqlStorage(testbed, backend);
+  return {
+    ...storage,
+    backend: { name: ours.name, options: { ...ours.options, ...options, ...FEATURE_OPTIONS } },
+    version: testbed.settings,
+  };
+}
