@@ -66,7 +66,7 @@ function fasterPeers(results) {
     const leads = leadsOf(result, peer);
     return leads.length === 0
       ? []
-      : `- On ${titleOf(result)}, **${peer.title}**${peer.keepsJobs ? ' with jobs kept' : ''} is faster in ${list(leads)}.`;
+      : `- **${peer.title}** on ${titleOf(result)}${peer.keepsJobs ? ' with jobs kept' : ''}: ${leads.join(', ')}`;
   });
   const lower = (column, claim) => {
     const compared = pairs.filter(({ result, peer }) => figureIn(result, column, peer.name) !== null);
@@ -110,8 +110,8 @@ function features(results) {
         (name) => (library) => text(result, name, library),
       );
       const lines = {
-        memory: `- At concurrency 100, a job on the memory backend takes ${cpu('ours')} µs of CPU time, or ${cpu('request-scoped')} µs with a request-scoped provider.`,
-        redis: `- At concurrency 100, a Nest application that drains tracked jobs from Redis uses ${memory('tracked')} MB, and one with \`@nestjs/bullmq\` ${memory('nestjs-bullmq')} MB.`,
+        memory: `- A job on the memory backend takes ${cpu('ours')} µs of CPU time, or ${cpu('request-scoped')} µs with a request-scoped provider.`,
+        redis: `- A Nest application that drains tracked jobs from Redis uses ${memory('tracked')} MB, or ${memory('nestjs-bullmq')} MB with \`@nestjs/bullmq\`.`,
       };
       return lines[result.backend] ?? [];
     })
@@ -142,8 +142,8 @@ function setup(results) {
     result.failures.map(({ library, measurement }) => `${library} on ${titleOf(result)} (${measurement})`),
   );
   return [
-    `The figures come from ${runs === 1 ? 'one run' : `${runs} runs`} on ${all(({ startedAt }) => startedAt.slice(0, 10))}, on ${all(({ machine }) => machine)} that the workers shared with the servers.`,
-    `Each is the median of ${all(({ rounds }) => String(rounds))} rounds, which count for ${all(({ effort }) => String(effort.ms))} ms after a warm-up, with payloads of ${all(({ effort }) => String(effort.bytes))} bytes.`,
+    `The figures come from ${runs === 1 ? 'one run' : `${runs} runs`} on ${all(({ startedAt }) => startedAt.slice(0, 10))}, on ${all(({ machine }) => machine)} shared by workers and servers.`,
+    `Each is the median of ${all(({ rounds }) => String(rounds))} rounds of ${all(({ effort }) => String(effort.ms))} ms after a warm-up, with ${all(({ effort }) => String(effort.bytes))}-byte payloads.`,
     ...unique(results.flatMap(({ kept }) => (kept ? keptRun(kept) : []))),
     spreadOf(results),
     ...(failures.length === 0 ? [] : [`These measurements failed: ${list(failures)}.`]),
