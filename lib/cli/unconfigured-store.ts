@@ -3,6 +3,7 @@ import { failedSource, knownQueues, locate, pagesOf, queuedSource } from '../api
 import {
   canBrowse,
   type ClearScope,
+  FROM_ENVIRONMENT,
   keepsFailedJobs,
   QueueNotAdministrableException,
   settingOf,
@@ -112,6 +113,7 @@ export function protectingRecords(original: QueueConnection): QueueConnection {
     flushFailedBefore: (time: Date, queue?: string) => allFailed(queue, time),
   };
   const connection = createConnection({ name, backend: withChecks(backend, checks), reporter });
+  FROM_ENVIRONMENT.set(connection.backend, FROM_ENVIRONMENT.get(backend));
   return Object.assign(connection, { stagingQueues, staging: staging && withChecks(staging, checks) });
 }
 

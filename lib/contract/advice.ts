@@ -3,7 +3,10 @@
 const VARIABLES = { stateStore: 'STATE_STORE', outbox: 'OUTBOX', monitoring: 'MONITORING', limits: 'LIMITS' };
 
 /** The backends that environment variables configure. `prefix` begins their names, as in QUEUE_LEDGER_. */
-export const FROM_ENVIRONMENT = new WeakMap<object, { readonly prefix: string; readonly isCli: boolean }>();
+export const FROM_ENVIRONMENT = new WeakMap<
+  object,
+  { readonly prefix: string; readonly isCli: boolean } | undefined
+>();
 
 /** Returns the words that follow "Set" in a message, such as QUEUE_MONITORING=true. Without a value, it returns only the name. */
 export function settingOf(backend: object, option: keyof typeof VARIABLES, value?: string | true): string {
