@@ -78,7 +78,8 @@ export function* jobsEnd(ledger: Ledger) {
         .actionsOn(job, /^retry/)
         .some(({ process, at, endedAt }) => ledger.wasHeldUp(process, at, endedAt));
     const isForgotten =
-      (ledger.mayBeUnrecognized(job) || isRetriedLate) && job.statuses.some((each) => !isOpen(each.state));
+      (ledger.mayBeUnrecognized(job) || isRetriedLate || mayBeAddedLate(ledger, job)) &&
+      job.statuses.some((each) => !isOpen(each.state));
     const isOver = hasStatus ? isPurged || isForgotten : mayBeRemoved(ledger, job);
     if (isOpen(state) && !isOver && !dependenciesOf(ledger, job).some(blocks))
       yield broken`${hasStatus ? 'stranded' : 'lost'}: ${job} was accepted, but never ends.`;
@@ -104,9 +105,11 @@ export function* jobsEnd(ledger: Ledger) {
   }
 }
 
-/** The first request of a push can be that of its status, which does not name the job yet. */
-function hasLateRequest({ faults }: Ledger, { push }: Job) {
-  return faults.some(
+/** Whether a request of `add()` may arrive after the job's removal. That of its status does not name the job, so it leaves no tag. */
+function mayBeAddedLate(ledger: Ledger, job: Job) {
+  const { isBullMq, tags, push } = job;
+  if (!isBullMq || !(tags.has('auto-remove') || ledger.had(job, /^remove/))) return false;
+  return ledger.faults.some(
     ({ type, process, at }) =>
       type === 'late-request' && process === push.process && at >= push.at && at <= push.endedAt,
   );
@@ -128,12 +131,7 @@ function* statusesAgree(ledger: Ledger, job: Job) {
       !isOpen(before) &&
       !isResumed &&
       // Exception: a delayed request is recognized only while the job's status is kept.
-      !(
-        job.isBullMq &&
-        state === 'waiting' &&
-        hasLateRequest(ledger, job) &&
-        (job.tags.has('auto-remove') || ledger.had(job, /^remove/))
-      ) &&
+      !(state === 'waiting' && mayBeAddedLate(ledger, job)) &&
       !(before === 'failed' && (isRetried || state === 'cancelled' || job.tags.has('reject')))
     )
       yield broken`outcome-changed: ${job} was ${before}, and then ${state}.`;
