@@ -67,6 +67,8 @@ export interface Effects<Value> {
    */
   readonly completion?:
     (() => Completion<Value> | undefined | Promise<Completion<Value> | undefined>) | undefined;
+  /** The value was decided on because the key of the completion's job was free. If it no longer is, that is a conflict. */
+  readonly needsFreeKey?: boolean;
 }
 
 export interface Completion<Value> extends Omit<Partial<Commit>, 'settle'> {
@@ -175,7 +177,7 @@ export class Commits {
   /** Writes a record with its effects, and returns what the record got. `created` collects what is created ahead of it. */
   async write(
     write: StateWrite,
-    { creates: all = [], completion }: Effects<StatePut>,
+    { creates: all = [], completion, needsFreeKey }: Effects<StatePut>,
     created: Map<string, StateWrite>,
   ): Promise<{ outcome: StateOutcome; put: StatePut | null }> {
     const creates = all.filter(({ name }) => !created.has(name));
@@ -185,7 +187,8 @@ export class Commits {
       const outcome = await this.atOnce({ ...work, writes: [{ ...write, put }, ...creates, ...writes] });
       if (outcome.status === 'applied') return { outcome, put };
       const seen = outcome.status === 'conflict' && (await this.#state.read(write.kind, write.name));
-      if (seen && (seen.record?.version ?? null) !== write.ifVersion)
+      const hasLostKey = needsFreeKey && outcome.status === 'conflict' && outcome.duplicates?.length;
+      if (seen && (hasLostKey || (seen.record?.version ?? null) !== write.ifVersion))
         return { outcome: { status: 'conflict', now: seen.now, current: seen.record }, put };
       // A server that rejects the job may still take the record.
       if ('error' in outcome && !isRejection({ ...outcome }) && !(outcome.error instanceof ServerRefused))

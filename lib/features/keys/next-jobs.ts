@@ -39,6 +39,8 @@ import { type Holder, ownerOf, standingOf, type KeyRule, type Contenders, replac
 /** How often a job that waits for a running holder checks on it. The holder's worker usually pushes it sooner. */
 const BLOCKED_CHECK_MS = 1_000;
 const MAX_BLOCKED_KEYS = 1_000;
+/** After this many tries to take a key that looks free, a job waits for the holder that it cannot see. */
+const FREE_KEY_TRIES = 3;
 
 /** What a push adds to its offer. `creates` has the job's status. */
 interface OfferOptions extends Pick<NewRecords, 'creates'> {
@@ -122,6 +124,7 @@ export class NextJobs {
         found.sent?.some((each) => each.id === job.id && (onDuplicate === 'replace' || !each.hasExpired));
       this.#unwritten.add(id);
       return {
+        isFree: found.queued === null,
         state: {
           ...state,
           next: this.#unwritten.delete(idOf(next) ?? '') ? null : next,
@@ -129,12 +132,15 @@ export class NextJobs {
         },
       };
     };
+    let tries = 0;
     const decide = (facts: Awaited<ReturnType<typeof gather>>, { now }: KeyView) => {
       if (typeof facts === 'string' || facts.state === undefined) return undefined;
       const state = withNext(facts.state, offer, offer.order ?? [now, pushedMs], now);
       return new WithEffects(state, {
         creates,
         completion: creates && (() => this.#completionOf(key, state)),
+        // A job without steps takes its key in the backend alone, so the record's version does not show that.
+        needsFreeKey: facts.isFree && (tries += 1) <= FREE_KEY_TRIES,
       });
     };
     let isWritten = false;

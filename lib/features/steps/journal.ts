@@ -32,9 +32,13 @@ type ChildStep = StoredStep & { readonly child: string };
 export interface Page {
   /** Shows a writer whether a write without a response was its own. */
   readonly writer: string;
+  /** The writer of the journal's first page. That page has none, and neither have those of version 0.3.0. */
+  readonly origin?: string | undefined;
   readonly deadlineAt: number;
   readonly entries: readonly Entry[];
 }
+
+const BLANK: Page = { writer: '', deadlineAt: 0, entries: [] };
 
 /** The pages that a journal had at some time. */
 export interface Extent {
@@ -75,7 +79,9 @@ export class Journal {
   readonly #starts = new Map<string, number>();
   readonly #places = new Map<string, number>();
   readonly #pages: Page[] = [];
-  /** The version of all pages. */
+  /** The version of each page that a frozen worker has added to an earlier, forgotten journal of the job, by number. */
+  readonly #strays = new Map<number, string>();
+  /** The version of all other pages. */
   #version = NEW_VERSION;
   readonly #writer = randomText(9, 'base64url');
   readonly #records: Records<Page>;
@@ -94,9 +100,11 @@ export class Journal {
       );
       for (const { value, record } of await Promise.all(reads)) {
         if (record === null) return journal;
-        journal.#version = record.version;
-        // A corrupt page keeps its number, or else no page could follow it.
-        journal.#add(value ?? { writer: '', deadlineAt: 0, entries: [] });
+        const isStray = value?.origin && journal.#origin && value.origin !== journal.#origin;
+        if (isStray) journal.#strays.set(journal.#pages.length, record.version);
+        else journal.#version = record.version;
+        // A corrupt or stray page keeps its number, or else no page could follow it.
+        journal.#add(value === null || isStray ? BLANK : value);
       }
     }
   }
@@ -197,7 +205,11 @@ export class Journal {
 
   /** Creates the next page. Returns the store's time, or null if another worker has created it. It is safe to repeat. */
   async append(entries: readonly Entry[], deadlineAt: number): Promise<number | null> {
-    const page = { writer: this.#writer, deadlineAt, entries };
+    // A stray page would expire before the others, and leave a gap.
+    for (const [index, version] of this.#strays)
+      await this.#writeAll([this.#writeOf(index, { ...BLANK, deadlineAt }, version)]);
+    this.#strays.clear();
+    const page = { writer: this.#writer, origin: this.#origin, deadlineAt, entries };
     const write = this.#writeOf(this.#pages.length, page, null);
     const text = write.put?.value ?? '';
     const outcome = await this.#records.client.write(write);
@@ -233,6 +245,10 @@ export class Journal {
   /** Call on an empty journal. A slow deletion of its predecessor then misses its pages. */
   takeNewVersion(): void {
     this.#version = this.#writer;
+  }
+
+  get #origin(): string | undefined {
+    return this.#pages[0]?.writer;
   }
 
   #writeOf(index: number, page: Page | null, ifVersion: string | null): StateWrite {

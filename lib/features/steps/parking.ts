@@ -26,6 +26,7 @@ import {
 import { Batches } from '../batches/index.js';
 import {
   cancelTracked,
+  type Claim,
   claimLeftMs,
   isActive,
   isFinished,
@@ -201,7 +202,7 @@ export class Parking {
     job: StoredJob,
     deadlineAt: number,
     fields: (run: Run) => Partial<Run>,
-    known?: RunView,
+    session?: { readonly latestRun: RunView; readonly claim: Claim },
   ): Promise<void> {
     const { id, steps, batch } = job.body;
     await this.#listQueue(job.queue, deadlineAt);
@@ -209,7 +210,10 @@ export class Parking {
       const storage = { expires: expiryAfter(deadlineAt), listed: { group: batch.id, position: 0 } };
       assertWritten([await this.#members.client.write(this.#members.creationOf(id, batch.id, storage))]);
     }
-    const park: Change = (stored, now) => {
+    const park: Change = async (stored, now) => {
+      // While this worker was frozen, another one may have ended the job, and an operator may have forgotten it.
+      const isDeleted = stored === null && session?.latestRun.value;
+      if (isDeleted && !session.claim.owns((await this.#tracker.records.read(id)).value)) return undefined;
       const run = stored ?? newRun(deadlineAt, steps?.wake);
       // Another delivery has parked the job, and only a replay can tell which of the two knew more.
       if (run.state === 'parked') return woken(run, now);
@@ -225,7 +229,7 @@ export class Parking {
       } as const;
       return wokenIfDue({ ...run, ...fields(run), ...parked }, now);
     };
-    const view = await this.change(id, park, known);
+    const view = await this.change(id, park, session?.latestRun);
     if (view.value?.state !== 'parked') return;
     this.#connection.timers.expect(view.value.checkAt - view.now);
     // Whoever ended a child or cancelled the job before this write has found nothing to wake.

@@ -72,9 +72,9 @@ function admitSteps(steps: Steps): WorkerFeature {
         if (parent !== undefined) STATE.set(delivery, {});
         const isPlain =
           stored === undefined && (delivery.definition?.steps === undefined || delivery.isCompleted);
-        if (isPlain && (parent === undefined || delivery.job.attempts === 1)) return undefined;
+        if (isPlain && !mayBeLateChild(delivery) && !mayHaveGainedSteps(steps, delivery)) return undefined;
         return outages
-          .retry(delivery, SHORT_RETRY_MS, () => (isPlain ? admitLateChild : admit)(parts, delivery))
+          .retry(delivery, SHORT_RETRY_MS, () => (isPlain ? admitPlain : admit)(parts, delivery))
           .catch((error: unknown) => outages.requeue(error));
       },
       afterRun(delivery, verdict) {
@@ -126,6 +126,27 @@ function runSteps(steps: Steps): WorkerFeature {
   return { inWorker };
 }
 
+function mayBeLateChild({ job }: HeldDelivery): boolean {
+  return job.body.parent !== undefined && job.attempts !== 1;
+}
+
+/** The first delivery of a message saves the read. If its job has gained steps, it gets no claim and is requeued. */
+function mayHaveGainedSteps({ tracker }: Steps, { job, isCompleted }: HeldDelivery): boolean {
+  const isUnclaimed = job.body.track !== undefined && job.claim === undefined;
+  return isUnclaimed && job.header.serial > 1 && !isCompleted && tracker.connection.hasStateStore;
+}
+
+/** Neither the message nor this worker's class has steps, but a worker of another version may have converted the job. */
+async function admitPlain(parts: SessionParts, delivery: HeldDelivery): Promise<Verdict | undefined> {
+  if (mayHaveGainedSteps(parts.steps, delivery)) {
+    const status = await parts.steps.tracker.records.read(delivery.job.id);
+    const deadlineSeconds = status.value?.stepsSeconds;
+    if (deadlineSeconds !== undefined) return admit(parts, delivery, { deadlineSeconds });
+    if (status.value?.state === 'waiting') KNOWN_STATUS.set(delivery, status);
+  }
+  return mayBeLateChild(delivery) ? admitLateChild(parts, delivery) : undefined;
+}
+
 /** A claim would give a new status to a child that has ended for good and left the history. */
 async function admitLateChild({ steps }: SessionParts, { job }: HeldDelivery): Promise<Verdict | undefined> {
   const { value: outcome } = await steps.children.outcomes.read(job.id);
@@ -133,10 +154,14 @@ async function admitLateChild({ steps }: SessionParts, { job }: HeldDelivery): P
   return (await steps.tracker.records.readKept(job.id)).value === null ? park(OUTDATED) : undefined;
 }
 
-async function admit(parts: SessionParts, delivery: HeldDelivery): Promise<Verdict | undefined> {
+async function admit(
+  parts: SessionParts,
+  delivery: HeldDelivery,
+  steps = delivery.definition?.steps,
+): Promise<Verdict | undefined> {
   const { steps: feature } = parts;
   const { parking, tracker } = feature;
-  const { job, definition } = delivery;
+  const { job } = delivery;
   const [view, status] = await Promise.all([
     parking.admit(job),
     job.body.steps?.wake ? tracker.records.read(job.id) : undefined,
@@ -149,7 +174,6 @@ async function admit(parts: SessionParts, delivery: HeldDelivery): Promise<Verdi
   // On SQS, only the lease tells the delivery of a frozen worker from a redrive.
   if (view.value?.state === 'failed' && (delivery.lease?.endsAt ?? Infinity) <= performance.now())
     return { action: 'requeue', error: new Error('Its lease has ended.'), delaySeconds: 0 };
-  const steps = definition?.steps;
   if (job.body.steps !== undefined || steps === undefined) return void STATE.set(delivery, { view });
   // The job was pushed before its class had steps, so it is replaced by a copy that has them.
   const { header, body } = job;
@@ -295,8 +319,9 @@ async function conclude(
     });
     const round = journal.round + Number(mustUndo && journal.isUndoable) || undefined;
     const next = { queue, header, body: { ...body, steps: body.steps && { ...body.steps, round } } };
-    await steps.parking.park(next, session.deadlineAt, fields, session.latestRun);
-  } else if (owned !== undefined && !state.isConverted) await steps.parking.keepCopy(job, owned.deadlineAt);
+    await steps.parking.park(next, session.deadlineAt, fields, session);
+  } else if (owned !== undefined && !state.isConverted && !owned.latestRun.value?.job)
+    await steps.parking.keepCopy(job, owned.deadlineAt);
   return verdict;
 }
 

@@ -178,6 +178,11 @@ export function isOutdated({ parent, pushedAt, completed }: JobBody, record: Job
   return parent !== undefined && completed === undefined && timeOf(pushedAt) < (record?.resumedAt ?? 0);
 }
 
+/** Whether a deploy has given a job steps since this message. Its handler would repeat those that have finished. */
+export function lacksSteps({ steps, completed }: JobBody, record: JobRecord | null): boolean {
+  return record?.stepsSeconds !== undefined && steps === undefined && completed === undefined;
+}
+
 /** It has every field, because a spread that adds a field is many times slower than one that replaces it. */
 export function waitingRecord(
   job: Pick<

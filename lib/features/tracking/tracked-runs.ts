@@ -29,7 +29,7 @@ import type { WorkerContext } from '../../worker/index.js';
 import { Claim, type ClaimOptions, SHORTEST_CLAIM_MS } from './claim.js';
 import { keptArgs } from './job-details.js';
 import { HistorySweeper } from './job-history.js';
-import { claimLeftMs, isFinished, isOutdated, type JobRecord } from './job-record.js';
+import { claimLeftMs, isFinished, isOutdated, type JobRecord, lacksSteps } from './job-record.js';
 import type { JobRecords } from './job-records.js';
 import { Outages, SHORT_RETRY_MS } from './outages.js';
 import { failAgain, failedDeliveryOf, repeatedFailure } from './recorded-failure.js';
@@ -319,6 +319,8 @@ export class TrackedRuns implements Feature {
     const { job } = delivery;
     if (isOutdated(job.body, record))
       return { action: 'park', error: new Error('Its parent has pushed the job again.'), delaySeconds: 0 };
+    // Its redelivery finds out whether a message with the steps has replaced it.
+    if (lacksSteps(job.body, record)) return this.#outages.requeue(new Error('The job has gained steps.'), 1);
     // The earlier delivery may have ended before it stored the next job of the chain.
     if (record?.state === 'succeeded') return { action: 'succeed' };
     // The ack of this delivery would free the job's key, or skip its undos, while the handler of an earlier one is still running.

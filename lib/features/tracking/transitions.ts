@@ -10,6 +10,7 @@ import {
   isSameEnd,
   isUndoing,
   type JobRecord,
+  lacksSteps,
   stateIn,
   type StatusView,
 } from './job-record.js';
@@ -51,6 +52,7 @@ function claimed(found: JobRecord | null, view: StatusView, claimant: Claimant):
   const { job, fresh, run, claimMs, capabilities } = claimant;
   const { completed, steps } = job.body;
   if (claimLeftMs(view) > 0 || isOutdated(job.body, found)) return undefined;
+  if (lacksSteps(job.body, found)) return undefined;
   if (found && isUndoing(found)) return { ...found, run, claimMs };
   const isCancelled = found?.state === 'cancelled' && completed === undefined;
   if (found?.state === 'succeeded' || isCancelled || found?.run === run) return undefined;

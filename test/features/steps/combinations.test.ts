@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { ServerRefused } from '../../../lib/contract/index.js';
 import { ClearableQueue, FailJobException, Job, QueueSchedules } from '../../../lib/index.js';
 import { jobDefinition } from '../../../lib/jobs/index.js';
@@ -238,6 +238,38 @@ it.for([true, false])('keeps the key of a job whose class gains steps (tracked: 
   expect([await job.result(), site.ran]).toEqual([7, ['new']]);
 });
 
+describe('after a rollback, the message from before a tracked job gained steps', () => {
+  async function converted(lastRequest: RegExp) {
+    const { site, go } = await open();
+    const old = site.process({ jobs: [Before] });
+    old.handler = site.note('old handler');
+    const job = await site.push({ track: true }, new Before('order'));
+    const message = await site.servers.jobs.findJob(site.name, job.id);
+    await site.dieAfter(lastRequest, (process) => site.drain(process));
+    return { site, go, old, job, message };
+  }
+
+  it.for(['redelivered', 'duplicated'])('repeats no step if it is %s', async (fate) => {
+    const { site, go, old, job, message } = await converted(/readyAt/);
+    await site.drain();
+    if (fate === 'duplicated') await site.servers.jobs.store([{ ...message, delaySeconds: 0 }]);
+    await site.drain(old);
+    site.clock.ms += 100_000;
+    await site.drain(old);
+    expect(site.ran).toEqual(['order']);
+    expect(await site.servers.jobs.count(site.name)).toMatchObject({ ready: 0, delayed: 0, reserved: 0 });
+    await go(job.id);
+    expect(await job.result()).toBe(7);
+  });
+
+  it('still runs if no other message has replaced it', async () => {
+    const { site, old, job } = await converted(/stepsSeconds/);
+    site.clock.ms += 100_000;
+    await site.drain(old);
+    expect([site.ran, await site.stateOf(job)]).toEqual([['old handler'], 'succeeded']);
+  });
+});
+
 it('keeps its key from a job without steps while it waits', async () => {
   const { site, queue, here } = await open();
   const keyed = { ...here, uniqueKey: 'k' };
@@ -254,6 +286,21 @@ it('keeps its key from a job without steps while it waits', async () => {
   await site.pass(2);
   expect(site.ran).toEqual(['order', 'undo order', 'replacement']);
 });
+
+it.for(['drop', 'join'])(
+  'is a duplicate of a job that takes the key during its push (%s)',
+  async (onDuplicate) => {
+    const { site, queue, here } = await open();
+    const keyed = { ...here, uniqueKey: 'k' };
+    let rival;
+    vi.spyOn(site.servers.jobs, 'findByKey').mockImplementationOnce(async () => {
+      rival = await site.process().queue.push(new LabelledJob('rival'), keyed);
+      return null;
+    });
+    const id = await queue.push(new Order('order'), { ...keyed, onDuplicate });
+    expect([id, (await queue.find('k', here)).id]).toEqual([onDuplicate === 'join' ? rival : null, rival]);
+  },
+);
 
 it('is not joined while it undoes its steps after a failure', async () => {
   const { site } = await open();

@@ -1,5 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
 import { Steps } from '../../../lib/features/steps/index.js';
+import { deferred } from '../../support/eventually.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { BROKER, Order, shop } from './support.js';
 
@@ -134,4 +135,49 @@ it('ends a cancelled job although an outdated message claims it at the last mome
   };
   await site.drain(site.process({ intercept })).then(() => site.pass(10));
   expect([site.ran, (await job.steps()).isUndoing]).toEqual([UNDONE, false]);
+});
+
+describe('a worker that was frozen while its job failed and was forgotten', () => {
+  /** Holds up the first matching write until another worker has failed the job. `thaw()` waits for the rest of its delivery. */
+  async function frozenAt(write: RegExp) {
+    const site = await shop();
+    const [frozen, thawed] = [deferred(), deferred()];
+    const intercept = async (name, send, args) => {
+      if (name !== 'state.write' || !write.test(JSON.stringify(args))) return send();
+      frozen.resolve();
+      return thawed.promise.then(send);
+    };
+    site.code = async (steps) => {
+      await site.charge(steps);
+      await site.step(steps, 'pack');
+      await steps.sleep('nap', { seconds: 1 });
+      await site.step(steps, 'ship');
+    };
+    site.down.add('ship');
+    const job = await site.push();
+    const delivery = site
+      .process({ intercept })
+      .worker({ queues: [site.name] })
+      .processNext(1);
+    await frozen.promise;
+    await site.passEach(100, 2);
+    expect(site.ran.splice(0)).toEqual(['charge', 'pack', 'undo charge']);
+    return { site, job, thaw: () => (thawed.resolve(), delivery) };
+  }
+
+  it('does not bring the job back', async () => {
+    const { site, job, thaw } = await frozenAt(/parkedAt/);
+    await site.admin.failed.forget(job.id, site.here);
+    await thaw();
+    await site.passEach(100, 2);
+    expect(await site.main.queue.counts(site.name)).toMatchObject({ delayed: 0, failed: 0 });
+  });
+
+  it('adds no step to the retry of the job', async () => {
+    const { site, job, thaw } = await frozenAt(/steps-page.*pack/);
+    await site.admin.steps.forget(job.id);
+    await thaw();
+    await site.repair(job).then(() => site.pass(2));
+    expect([site.ran, await site.stateOf(job)]).toEqual([['charge', 'pack', 'ship'], 'succeeded']);
+  });
 });
