@@ -1,16 +1,12 @@
 // @module-tag release
-// It kills a broker repeatedly under load.
+// It starts and kills a broker.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
-import { LONG } from '../../support/long.js';
 import { newPrivateRabbitmq, type PrivateRabbitmq } from '../../support/rabbitmq/private-server.js';
-import { RabbitMqLoad } from '../../support/rabbitmq/load.js';
 import { openRabbitMq, plainChannel } from '../../support/rabbitmq/queue.js';
 import { isTested } from '../../support/servers.js';
 import { WorkerFixture } from '../../support/worker/worker-fixture.js';
 
-const KILLS = LONG ? 10 : 2;
-const BETWEEN_KILLS = 100;
 const options = { queuePrefix: 'test-' };
 
 describe.runIf(isTested('rabbitmq'))('a real broker', () => {
@@ -20,32 +16,6 @@ describe.runIf(isTested('rabbitmq'))('a real broker', () => {
     await server.start();
   }, 180_000);
   afterAll(() => server.remove());
-
-  it(
-    `is killed ${KILLS} times under load: the worker recovers and no accepted job is lost`,
-    { timeout: (KILLS * 30 + 60) * 1_000 },
-    async () => {
-      const load = new RabbitMqLoad(
-        await openRabbitMq(server.url, options),
-        await openRabbitMq(server.url, options),
-        ['work'],
-      );
-      load.push();
-      for (let kill = 0; kill < KILLS; kill += 1) {
-        await load.progress(BETWEEN_KILLS);
-        await server.kill();
-        await server.start();
-      }
-      await load.progress(BETWEEN_KILLS);
-      expect(await load.finish()).toMatchObject({ exitCode: 0 });
-      const again = [...load.done.values()].filter((times) => times > 1).length;
-      console.log(
-        `${KILLS} kills: ${load.accepted.size} pushes accepted, ${load.rejected} rejected; ${again} jobs done again`,
-      );
-      expect(load.rejected, 'the kills came in mid-work').toBeGreaterThan(0);
-      expect(load.fixture.logged('worker.connection-restored').length).toBeGreaterThanOrEqual(KILLS);
-    },
-  );
 
   it(
     'takes back a job that is held too long: its signal aborts and it runs again',

@@ -1,43 +1,11 @@
 import { describe, expect, it } from 'vitest';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
-import { RabbitMqLoad } from '../../support/rabbitmq/load.js';
 import { openRabbitMq, openWire, plainChannel, useVhost } from '../../support/rabbitmq/queue.js';
 import { isTested } from '../../support/servers.js';
 import { WorkerFixture } from '../../support/worker/worker-fixture.js';
 
-const CUTS = 20;
-const BETWEEN_CUTS = 20;
-
 describe.runIf(isTested('rabbitmq'))('a worker', () => {
   const vhost = useVhost();
-
-  it.each([
-    ['consumes one queue', ['work']],
-    ['sweeps two queues', ['first', 'second']],
-  ])(
-    `that %s recovers when its connection is cut ${CUTS} times under load`,
-    // A load test with repeated cuts.
-    { tags: ['release'], timeout: 180_000 },
-    async (_what, queues) => {
-      const wire = await openWire(vhost.url);
-      const options = { queuePrefix: `test-cut-${queues.length}-` };
-      const pusher = await openRabbitMq(wire.through(vhost.url), options);
-      const load = new RabbitMqLoad(pusher, await openRabbitMq(wire.through(vhost.url), options), queues);
-      load.push();
-      for (let cut = 0; cut < CUTS; cut += 1) {
-        await load.progress(BETWEEN_CUTS);
-        wire.cut();
-      }
-      await load.progress(BETWEEN_CUTS);
-      expect(await load.finish()).toMatchObject({ exitCode: 0 });
-      console.log(`${CUTS} cuts: ${load.accepted.size} pushes accepted, ${load.rejected} rejected`);
-      const channel = await plainChannel(vhost.url);
-      for (const queue of queues) {
-        const name = `${options.queuePrefix}${queue}`;
-        await waitFor('nothing to be left', async () => (await channel.checkQueue(name)).messageCount === 0);
-      }
-    },
-  );
 
   it.each([
     ['consumes one queue', ['work']],

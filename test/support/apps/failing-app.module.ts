@@ -7,7 +7,7 @@ import {
   OnJobEvent,
   provideJobs,
 } from '@kinetis/nestjs-queue';
-import { Deaf, Exit, killAfterAck, Step } from './failing.jobs.js';
+import { Deaf, killAfterAck, Step } from './failing.jobs.js';
 import { History } from './history.js';
 import { fixtureConnection, fixtureHistory } from './fixture-environment.js';
 
@@ -18,13 +18,12 @@ class FailingOutcomes {
 
   @OnJobEvent(JobSucceeded, JobReleased, JobFailedPermanently)
   record(event: JobSucceeded | JobReleased | JobFailedPermanently): void {
-    const cause = event instanceof JobFailedPermanently ? event.cause : null;
-    this.history.write(event.constructor.name, { id: event.id, attempt: event.attempts, cause });
+    this.history.write(event.constructor.name, { id: event.id, attempt: event.attempts });
     if (event instanceof JobSucceeded && killAfterAck.has(event.id)) process.kill(process.pid, 'SIGKILL');
   }
 }
 
-@Module({ providers: [fixtureHistory, FailingOutcomes, ...provideJobs(Step, Exit, Deaf)] })
+@Module({ providers: [fixtureHistory, FailingOutcomes, ...provideJobs(Step, Deaf)] })
 class FailingModule {}
 
 @Module({

@@ -4,7 +4,6 @@ import { History } from './history.js';
 
 /** Where in a delivery its worker is killed. */
 export const KILL_POINTS = ['before the work', 'after the work', 'after the ack'] as const;
-export type KillPoint = (typeof KILL_POINTS)[number];
 
 /** A step of a chain; its first delivery ends with its worker's process, killed at the given point. */
 @Job({ queue: 'steps' })
@@ -29,16 +28,6 @@ export class Step {
 
 /** Deliveries after whose ack this process is to be killed, by job. */
 export const killAfterAck = new Set<string>();
-
-/** Ends its worker each time. */
-@Job({ queue: 'exits' })
-export class Exit {
-  @Handle()
-  handle(history: History, delivery: JobDelivery): void {
-    history.write('start', { id: delivery.id, attempt: delivery.attempts });
-    process.exit(1);
-  }
-}
 
 /** Runs forever and ignores its abort signal. */
 @Job({ queue: 'deaf', timeoutSeconds: 0.2 })

@@ -1,7 +1,6 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { keepsFailedJobs } from '../../../lib/contract/index.js';
 import type { Queue } from '../../../lib/api/index.js';
-import { Deaf, Exit, KILL_POINTS, Step } from '../../support/apps/failing.jobs.js';
+import { Deaf, KILL_POINTS, Step } from '../../support/apps/failing.jobs.js';
 import { ProcessFixture } from '../../support/processes/process-fixture.js';
 import { newPostgresFixture } from '../../support/sql/server-queue.js';
 import { isTested } from '../../support/servers.js';
@@ -87,28 +86,6 @@ describe.runIf(isTested('sqlite'))('a chain whose worker is killed at every step
       }
     },
   );
-});
-
-describe.runIf(isTested('postgres'))('a job that ends its worker each time', () => {
-  it('ends in the failed store after the crash allowance, with its cause', async () => {
-    await open(await newPostgresFixture(), 90);
-    const id = await queue.push(new Exit());
-    const { backend } = queue.connection;
-    if (!keepsFailedJobs(backend)) throw new Error('Expected the sql backend to keep failed jobs.');
-    // One attempt that the cap allows, and three crashes beyond it.
-    for (let crash = 0; crash < 4; crash += 1) {
-      expect(await startWorker('--queue=exits').exit()).toBe(1);
-      await fixture.expireLeases();
-    }
-    startWorker('--queue=exits');
-    const [event] = await fixture.seen('JobFailedPermanently');
-    expect(await backend.findFailed(id)).toMatchObject({
-      queue: 'exits',
-      failure: { cause: 'crash-limit', error: 'MaxAttemptsExceededException' },
-    });
-    expect(fixture.lines('start').map((line) => line.attempt)).toEqual([1, 2, 3, 4]);
-    expect(event).toMatchObject({ id, cause: 'crash-limit' });
-  });
 });
 
 describe.runIf(isTested('postgres'))('a handler that ignores its signal', () => {

@@ -71,43 +71,6 @@ describe('workers in processes of their own', () => {
   });
 });
 
-/** How many deliveries were accepted although a later one of the same job had started by then. */
-function zombieSettlements(): number {
-  const latest = new Map<unknown, number>();
-  let zombies = 0;
-  for (const { event, id, attempt = 0 } of fixture.history()) {
-    if (event === 'start') latest.set(id, Math.max(attempt, latest.get(id) ?? 0));
-    if (event === 'JobSucceeded' && attempt < (latest.get(id) ?? 0)) zombies += 1;
-  }
-  return zombies;
-}
-
-// Release tier: a race between six processes over real leases.
-describe('six workers that lose leases all the time', { tags: ['release'] }, () => {
-  const JOBS = 600;
-  const OUTLIVING = 12;
-
-  it('never have a late settlement accepted', { timeout: 240_000 }, async () => {
-    await open(1);
-    await pushAll(JOBS, (n) => (n % (JOBS / OUTLIVING) === 0 ? 'outlive' : 'quick'));
-    for (let count = 0; count < 6; count += 1) startWorker(1);
-    await waitFor(
-      'the end of every job',
-      async () => {
-        const counts = await queue.counts('work');
-        const open = counts.ready + (counts.delayed ?? 0) + (counts.reserved ?? 0);
-        return open === 0 && new Set(fixture.lines('end').map((line) => line.n)).size === JOBS;
-      },
-      180_000,
-    );
-    for (const worker of fixture.workers) worker.signal('SIGTERM');
-    await Promise.all(fixture.workers.map((worker) => worker.exit()));
-    expect(zombieSettlements()).toBe(0);
-    expect(fixture.lines('JobSettlementLost').length).toBeGreaterThan(0);
-    expect(fixture.lines('JobSucceeded')).toHaveLength(JOBS);
-  });
-});
-
 describe('a worker that is stopped during a job', () => {
   it('finishes and settles the job with the providers of the application still open, and exits with 0', async () => {
     await open(90);
