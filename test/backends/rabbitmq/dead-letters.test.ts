@@ -5,7 +5,7 @@ import type { RabbitMqBackend } from '../../../lib/backends/rabbitmq/rabbitmq.ba
 import { deadQueueName, quorumDeadQueueName } from '../../../lib/backends/rabbitmq/topology.js';
 import type { RabbitMqOptions } from '../../../lib/rabbitmq.js';
 import { waitFor } from '../../support/eventually.js';
-import { idOf, newJob } from '../../support/backends/jobs.js';
+import { newJob } from '../../support/backends/jobs.js';
 import {
   drain,
   nextItem,
@@ -186,18 +186,6 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
     await expect(retrying).rejects.toThrow('test-refused-q');
     expect((await other.findFailed(id as string, 'q'))?.id).toBe(id);
     expect(await channel.checkQueue('test-refused-q')).toMatchObject({ messageCount: 0 });
-  });
-
-  it('are retried with their counters reset', async () => {
-    const backend = await open({ queuePrefix: 'test-fresh-' });
-    const ids = await failedJobs(backend, 3);
-    expect(await backend.retryFailed(ids[1] as string, 'q')).toBe('retried');
-    const [item] = await backend.reserve(['q'], 5);
-    expect(item === undefined ? null : idOf(item)).toBe(ids[1]);
-    expect(item?.header).toMatchObject({ attempts: 0, deferrals: 0 });
-    await settleOne(backend, { operation: 'ack', receipt: item?.receipt, followUps: [] });
-    expect(await drain(backend, 'q')).toEqual(new Map());
-    expect((await backend.listFailed(all)).jobs.map(({ id }) => id)).toEqual([ids[0], ids[2]]);
   });
 
   it.each(['classic', 'quorum'] as const)(

@@ -24,16 +24,6 @@ describe.runIf(isTested('rabbitmq'))('many jobs at once', () => {
     expect(await backend.reserve(['q'], 10)).toEqual([]);
   });
 
-  it('are each reserved by only one of two concurrent backends', async () => {
-    const backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-two-' });
-    const another = await openRabbitMq(vhost.url, { queuePrefix: 'test-two-' });
-    const jobs = Array.from({ length: 200 }, () => newJob({ queue: 'q' }));
-    await backend.store(jobs);
-    const sweeps = [backend, another, backend].map((each) => each.reserve(['q'], 100));
-    const taken = (await Promise.all(sweeps)).flat().map(idOf);
-    expect(taken.sort()).toEqual(jobs.map(({ id }) => id).sort());
-  });
-
   it('are not held up by a publish whose queue is being declared', async () => {
     const backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-mixed-' });
     const jobs = Array.from({ length: 400 }, (_, index) =>

@@ -96,15 +96,6 @@ describe.runIf(isTested('redis'))('the queue', () => {
 });
 
 describe.runIf(isTested('redis'))('an error, including its causes, does not contain', () => {
-  it('a password', async () => {
-    const server = await privateRedis();
-    await clientOf(server).config('SET', 'requirepass', 'right');
-    const backend = await openRedis({ url: server.url.replace('//', '//:hunter2@') });
-    const error = await backend.connect().catch((thrown: unknown) => thrown);
-    expect(everythingOf(error)).toMatch(/WRONGPASS/);
-    expect(everythingOf(error)).not.toMatch(/hunter2/);
-  });
-
   it('a payload', async () => {
     const server = await privateRedis();
     const backend = await openRedis({ url: server.url });

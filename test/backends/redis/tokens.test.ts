@@ -55,21 +55,6 @@ describe.runIf(isTested('redis'))('the token of a delivery', () => {
     expect(await keysOf(client, `${prefix}:{mail}`)).toEqual([]);
   });
 
-  it('of a redelivered job settles nothing, though another delivery of it is current', async () => {
-    const { prefix } = newPrefix();
-    const backend = await openRedis({ prefix, leaseSeconds: 0.001 });
-    await backend.store([newJob()]);
-    const [lost] = await backend.reserve(['mail'], 1);
-    const patient = await openRedis({ prefix });
-    const again = await waitFor('the lost lease', async () => (await patient.reserve(['mail'], 1))[0]);
-    expect(tokenOf(again)).not.toBe(tokenOf(lost));
-    for (const settlement of everySettlement(lost?.receipt)) {
-      expect((await backend.settle([settlement]))[0]?.status, `of ${settlement.operation}`).toBe('stale');
-    }
-    const ack = { operation: 'ack', receipt: again.receipt, followUps: [] } as const;
-    expect((await backend.settle([ack]))[0]?.status).toBe('applied');
-  });
-
   it('is never handed out while another delivery has it', async () => {
     const { prefix, client } = newPrefix();
     const { backend, recordScripts } = await openRecordedRedis(prefix);

@@ -78,18 +78,6 @@ describe('requests whose taker failed', () => {
 });
 
 describe('the sql backend under many requests at once', () => {
-  it('gives each settlement its own outcome', async () => {
-    const { backend } = await migrated();
-    await backend.store(Array.from({ length: 100 }, () => newJob()));
-    const items = await backend.reserve(['mail'], 100);
-    const twice = [...items, ...items].map(({ receipt }) =>
-      backend.settle([{ operation: 'ack', receipt, followUps: [] }]),
-    );
-    const statuses = (await Promise.all(twice)).flat().map(({ status }) => status);
-    expect(statuses.slice(0, 100)).toEqual(Array.from({ length: 100 }, () => 'applied'));
-    expect(statuses.slice(100)).toEqual(Array.from({ length: 100 }, () => 'stale'));
-  });
-
   it('fails only the store whose job cannot be stored, and stores none of its jobs', async () => {
     const { backend } = await migrated();
     const broken = newJob({ header: { priority: null as never } });

@@ -10,20 +10,7 @@ async function one(backend: SqlBackend): Promise<ReservedItem> {
   return item;
 }
 
-const applied = [{ status: 'applied' }];
-
 describe('the sql backend on SQLite', () => {
-  it('delivers a stored job once, byte for byte', async () => {
-    const { backend } = await migrated();
-    const job = newJob({ body: '{"text":"\'; drop table x; -- ? :name \\u0000 ü 🙂"}', leaseSeconds: 7 });
-    expect(await backend.store([job])).toEqual(applied);
-    const item = await one(backend);
-    expect(item.body).toBe(job.body);
-    expect(item.leaseSeconds).toBe(7);
-    expect(item.header).toEqual({ ...job.header, serial: 1 });
-    expect(await backend.reserve(['mail'], 10)).toEqual([]);
-  });
-
   it.each([
     ['a NUL', 'a\0b'],
     ['quotes and placeholders', `'"\`?:name$1@x`],

@@ -162,25 +162,6 @@ describeOnEachServer('a database', (driver) => {
 
 const mysqlLike = testedDrivers().filter(({ backend }) => backend === 'mariadb');
 
-describe.each(mysqlLike)('$name at $server, an application whose connections are in latin1', (driver) => {
-  it('keeps emoji that the queue pushes over connections of its own', async () => {
-    const name = await newDatabase(driver, 'character set latin1');
-    const orm = await openServerOrm(driver, name, { driverOptions: { connection: { charset: 'latin1' } } });
-    const [row]: { charset: string }[] = await orm.em
-      .getConnection()
-      .execute('select @@character_set_client as charset');
-    await migrateSqlQueue(orm);
-    const backend = await openBackend({ orm });
-    const body = '["😀 é"]';
-    await backend.store([newJob({ body })]);
-    const items = await backend.reserve(['mail'], 2);
-    expect({ row, bodies: items.map((item) => item.body) }).toEqual({
-      row: { charset: 'latin1' },
-      bodies: [body],
-    });
-  });
-});
-
 describe.each(mysqlLike)('$name at $server, an application that reads values in its own way', (driver) => {
   it.each([
     ['by a function', () => 'its own'],

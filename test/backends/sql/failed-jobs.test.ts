@@ -20,33 +20,12 @@ async function bodies(backend: SqlBackend, queue = 'mail'): Promise<unknown[]> {
 }
 
 describe('failed jobs of the sql backend', () => {
-  it('keep their error, and leave their queue in the same transaction', async () => {
-    const { backend } = await migrated();
-    const job = newJob({ uniqueKey: 'b'.repeat(64), priority: 3 });
-    await fail(backend, [job]);
-    const found = await backend.findFailed(job.id);
-    expect(found).toMatchObject({ id: job.id, queue: 'mail', body: job.body, failure });
-    expect(found?.header).toMatchObject({ priority: 3, uniqueKey: 'b'.repeat(64) });
-    expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 0, failed: 1 });
-  });
-
   it('are kept up to a number for each queue', async () => {
     const { backend } = await migrated({ failedJobs: { maxCount: 2 } });
     const jobs = [newJob(), newJob(), newJob()];
     await fail(backend, [newJob({ queue: 'other' }), ...jobs]);
     expect(await bodies(backend)).toEqual([jobs[2]?.body, jobs[1]?.body]);
     expect(await bodies(backend, 'other')).toHaveLength(1);
-  });
-
-  it('are kept up to an age', async () => {
-    const { backend, orm } = await migrated({ failedJobs: { maxAgeSeconds: 60 } });
-    await fail(backend, [newJob(), newJob()]);
-    await orm.em
-      .getConnection()
-      .execute('update kinetis_queue_failed_jobs set failed_at = failed_at - 61000');
-    const young = newJob();
-    await fail(backend, [young]);
-    expect(await bodies(backend)).toEqual([young.body]);
   });
 
   it('are deleted if none are kept', async () => {

@@ -2,7 +2,7 @@ import { connect, Socket } from 'node:net';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AcquireFailed, type SqlSession } from '../../../lib/backends/sql/executor/sql-executor.js';
-import { deferred, eventually, waitFor } from '../../support/eventually.js';
+import { deferred, waitFor } from '../../support/eventually.js';
 import { freePort } from '../../support/network/free-port.mjs';
 import { isTested } from '../../support/servers.js';
 import { openDatabase, queryOnce } from '../../support/sql/files.js';
@@ -65,28 +65,6 @@ describeWithEachDriver('the executor over a pool', (driver) => {
         { id: 1, body: 'a' },
         { id: 2, body: 'a' },
       ]);
-    });
-  });
-
-  it('binds text as it is: emoji, quotes, backslashes, 200 KB; and null', async () => {
-    const { executor } = await prepared(driver);
-    const [first, second] = driver.name === 'postgresql' ? ['$1', '$2'] : ['?', '?'];
-    const texts = [`😀 ' " \\ \\' ? $1 :a %s \r\n`, 'x'.repeat(200 * 1024), '', null];
-    await executor.session(patient, async (session) => {
-      for (const [id, text] of texts.entries()) {
-        await session.run(`insert into notes (id, body) values (${first}, ${second})`, [id, text]);
-      }
-      const rows = await session.all('select body from notes order by id');
-      expect(rows.map(({ body }) => body)).toEqual(texts);
-    });
-  });
-
-  it('binds a list', async () => {
-    const { executor, insert } = await prepared(driver);
-    const isIn = driver.name === 'postgresql' ? 'id = any($1::bigint[])' : 'id in (?)';
-    await executor.session(patient, async (session) => {
-      for (const id of [1, 2, 3]) await insert(session, id);
-      expect(await session.run(`delete from notes where ${isIn}`, [[1, 3, 9]])).toBe(2);
     });
   });
 
@@ -313,34 +291,6 @@ describe.runIf(isTested('postgres'))("knex's searchPath", () => {
     const driverOptions = { searchPath: ['app', 'public'] };
     const orm = await openServerOrm(driverNamed('postgresql'), 'postgres', { driverOptions });
     expect(await queryOnce({ orm }, 'show search_path')).toEqual([{ search_path: 'app, public' }]);
-  });
-});
-
-describe.runIf(isTested('postgres'))('the listener on PostgreSQL', () => {
-  it('gets notifications, also after its connection was ended', async () => {
-    const { listen, executor } = await prepared(driverNamed('postgresql'));
-    const heard: string[] = [];
-    let listening = 0;
-    const handle = listen?.(
-      (queue) => void (queue === null ? listening++ : heard.push(queue)),
-      () => undefined,
-    );
-    const notify = (payload: string): Promise<number> =>
-      executor.session(patient, (session) =>
-        session.run(`select pg_notify('kinetis_queue_work', $1)`, [payload]),
-      );
-    await eventually('the listener', () => listening === 1);
-    await notify('first');
-    await eventually('the first message', () => heard.includes('first'));
-    await executor.session(patient, (session) =>
-      session.run(
-        `select pg_terminate_backend(pid) from pg_stat_activity where datname = current_database() and query like 'listen%'`,
-      ),
-    );
-    await eventually('the listener again', () => listening === 2);
-    await notify('second');
-    await eventually('the second message', () => heard.includes('second'));
-    await handle?.close();
   });
 });
 

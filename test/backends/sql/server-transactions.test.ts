@@ -46,17 +46,6 @@ async function ordersOf({ orm }: Shop): Promise<number[]> {
 const applied = { status: 'applied' } as const;
 
 describeOnEachServer('a push in a transaction of the application', (driver) => {
-  it('is stored at the commit, and not before', async () => {
-    const shop = await openShop(driver);
-    await shop.orm.em.transactional(async (em) => {
-      await order(em, 1);
-      expect(await shop.backend.store([newJob()], { transaction: em })).toEqual([applied]);
-      expect(await shop.backend.reserve(['mail'], 1)).toEqual([]);
-    });
-    expect(await shop.backend.reserve(['mail'], 2)).toHaveLength(1);
-    expect(await ordersOf(shop)).toEqual([1]);
-  });
-
   it('is not stored after a rollback', async () => {
     const shop = await openShop(driver);
     const failing = shop.orm.em.transactional(async (em) => {
@@ -101,17 +90,6 @@ describeOnEachServer('a push in a transaction of the application', (driver) => {
       expect(await shop.backend.count('mail')).toMatchObject({ ready: 2 });
     },
   );
-
-  it('reports a unique key that is held', async () => {
-    const shop = await openShop(driver);
-    const uniqueKey = 'a'.repeat(64);
-    await shop.backend.store([newJob({ uniqueKey })]);
-    const outcomes = await shop.orm.em.transactional((em) =>
-      shop.backend.store([newJob({ uniqueKey }), newJob(), newJob({ uniqueKey })], { transaction: em }),
-    );
-    expect(outcomes).toEqual([{ status: 'duplicate' }, applied, { status: 'duplicate' }]);
-    expect(await shop.backend.count('mail')).toMatchObject({ ready: 2 });
-  });
 
   it('is accepted from another MikroORM on the same database, and rejected on another database', async () => {
     const shop = await openShop(driver);

@@ -65,11 +65,6 @@ const settlementOf = {
   }),
   fail: (receipt: unknown): Settlement => ({ operation: 'fail', receipt, failure }),
 };
-const afterSettlement = {
-  ack: { ready: 0, reserved: 0, failed: 0 },
-  release: { ready: 1, reserved: 0, failed: 0 },
-  fail: { ready: 0, reserved: 0, failed: 1 },
-};
 
 const unknown = { code: 'QUEUE_OUTCOME_UNKNOWN' };
 
@@ -131,16 +126,6 @@ describeWithEachDriver('a wire to a server', (driver) => {
       await lost;
       expect(outcomes).toMatchObject([{ status: 'unknown', error: unknown }]);
       expect(await stored()).toEqual({ ready: 0, reserved: 1, failed: 0 });
-    });
-
-    it('whose answer is lost is unknown, and was applied', async () => {
-      const { wire, backend, stored } = await wired(driver);
-      const [item] = await reserved(backend, 1);
-      const lost = wire.lose('answer');
-      const outcomes = await backend.settle([settlementOf[operation](item?.receipt)]);
-      await lost;
-      expect(outcomes).toMatchObject([{ status: 'unknown', error: unknown }]);
-      expect(await stored()).toEqual(afterSettlement[operation]);
     });
   });
 

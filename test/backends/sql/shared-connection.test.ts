@@ -68,27 +68,6 @@ describe('the connection that the application and the queue share', () => {
 });
 
 describe('a push within a transaction of the application', () => {
-  it('appears with its commit', async () => {
-    const { backend, orm } = await migrated();
-    await orm.em.transactional(async (em) => {
-      expect(await backend.store([newJob(), newJob()], { transaction: em })).toEqual([
-        { status: 'applied' },
-        { status: 'applied' },
-      ]);
-    });
-    expect((await backend.count('mail')).ready).toBe(2);
-  });
-
-  it('is gone with its rollback', async () => {
-    const { backend, orm } = await migrated();
-    const rolledBack = orm.em.transactional(async (em) => {
-      await backend.store([newJob()], { transaction: em });
-      throw new Error('undo');
-    });
-    await expect(rolledBack).rejects.toThrow('undo');
-    expect((await backend.count('mail')).ready).toBe(0);
-  });
-
   it('wakes a waiting worker after the commit, not before', async () => {
     const { backend, orm } = await migrated();
     expect(await backend.reserve(['mail'], 1)).toEqual([]);

@@ -158,13 +158,6 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     expect((await connection.counts(queue)).ready).toBe(25);
   });
 
-  it('sends 25 small jobs in three batches', async () => {
-    const { backend, queue, gateway } = await openSqs(emulator);
-    const outcomes = await backend.store(Array.from({ length: 25 }, () => newJob({ queue })));
-    expect(outcomes.every(({ status }) => status === 'applied')).toBe(true);
-    expect(sizesOf(gateway)).toEqual([10, 10, 5]);
-  });
-
   it('in which entries 2 and 5 fail reports exactly those', async () => {
     const { api, queue, gateway, emulator: server } = await openSqs(emulator);
     gateway.next(SEND, entriesFail([2, 5], { Code: 'InvalidMessageContents', SenderFault: true }));

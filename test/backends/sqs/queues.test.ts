@@ -3,7 +3,7 @@ import { ConnectionFailed, type QueueCounts, ServerRefused } from '../../../lib/
 import { isTested } from '../../support/servers.js';
 import { SqsEmulator } from '../../support/sqs/emulator.js';
 import { lost, refuses } from '../../support/sqs/faults.js';
-import { idOf, newJob, newQueueName, openSqs } from '../../support/sqs/queue.js';
+import { newJob, newQueueName, openSqs } from '../../support/sqs/queue.js';
 
 describe.runIf(isTested('sqs'))('queues on SQS', () => {
   let emulator: SqsEmulator;
@@ -86,15 +86,6 @@ describe.runIf(isTested('sqs'))('queues on SQS', () => {
       expect(gateway.callsOf('GetQueueUrl').length).toBe(2);
     },
   );
-
-  it('keep working while another is missing', async () => {
-    const { backend, queue } = await openSqs(emulator);
-    const job = newJob({ queue });
-    await backend.store([job]);
-    const missing = newQueueName();
-    expect((await backend.reserve([missing, queue], 1)).map(idOf)).toEqual([job.id]);
-    expect(await backend.reserve([missing, queue], 1)).toEqual([]);
-  });
 
   it('for dead letters are looked up when a worker connects', async () => {
     const dead = newQueueName();

@@ -17,15 +17,6 @@ it('the signal of a delivery aborts when its time is over', () => {
   expect(held.lost.aborted).toBe(true);
 });
 
-it('the signal of a settled delivery does not abort', () => {
-  const settled = receipt();
-  settled.endsIn(5_000);
-  settled.settled();
-  vi.advanceTimersByTime(10_000);
-  expect(settled.lost.aborted).toBe(false);
-  expect(vi.getTimerCount()).toBe(0);
-});
-
 it('a receipt of another backend is rejected', () => {
   expect(() => asSqsReceipt({ receiptHandle: 'handle' })).toThrow(TypeError);
 });

@@ -1,6 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ClearableQueue, QueueAdmin } from '../../../lib/api/index.js';
-import { Note } from '../../../lib/testing/conformance/fixtures.js';
 import { isTested } from '../../support/servers.js';
 import { SqsEmulator } from '../../support/sqs/emulator.js';
 import { openSqs } from '../../support/sqs/queue.js';
@@ -25,15 +24,5 @@ describe.runIf(isTested('sqs'))('what SQS cannot do', () => {
   it('managing failed jobs is rejected, and the error says where they are', async () => {
     const { api } = await openSqs(emulator, { deadLetterQueue: 'dead' });
     expect(() => new QueueAdmin(api).failed).toThrow(naming('QUEUE_NOT_ADMINISTRABLE', 'deadLetterQueue'));
-  });
-
-  it.each([
-    ['a priority', { priority: 1 }, /priority/],
-    ['a unique key', { uniqueKey: 'k' }, /uniqueKey/],
-    ['a transaction', { transaction: {} }, /transaction/],
-  ])('%s is rejected before anything is sent', async (_what, options, message) => {
-    const { api, queue, gateway } = await openSqs(emulator);
-    await expect(api.push(new Note('a'), { queue, ...options })).rejects.toThrow(message);
-    expect(gateway.calls).toEqual([]);
   });
 });

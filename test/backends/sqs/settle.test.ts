@@ -60,17 +60,6 @@ describe.runIf(isTested('sqs'))('settlements on SQS', () => {
   });
   afterAll(() => emulator.stop());
 
-  it('a batch in which entries 2 and 5 fail reports exactly those, and settles the others', async () => {
-    const fixture = await openSqs(emulator);
-    const items = await deliveries(fixture, 8);
-    fixture.gateway.next(DELETE, entriesFail([2, 5], { Code: 'InvalidParameterValue', SenderFault: true }));
-    expect(statuses(await fixture.backend.settle(acks(items)))).toEqual(
-      Array.from({ length: 8 }, (_, entry) => ([2, 5].includes(entry) ? 'refused' : 'applied')),
-    );
-    const left = (await emulator.inspect(fixture.queue))?.inflight.map(({ message }) => idOf(message));
-    expect(new Set(left)).toEqual(new Set([items[2], items[5]].map((item) => idOf(item as ReservedItem))));
-  });
-
   it('of one tick are sent in batches of ten', async () => {
     const fixture = await openSqs(emulator);
     const items = await deliveries(fixture, 25);

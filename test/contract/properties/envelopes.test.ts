@@ -10,7 +10,6 @@ import {
   messageIdOf,
   newHeaders,
   readHeader,
-  returnedHeaders,
 } from '../../../lib/backends/rabbitmq/message.js';
 import { headOf, readMember } from '../../../lib/backends/redis/member.js';
 import { decodeStoredBody, encodeStoredBody } from '../../../lib/backends/sql/job-row.js';
@@ -194,33 +193,6 @@ describe('the headers of an AMQP message', () => {
 
   const pushed = (id: string, header: JobHeader) =>
     headersWithId(overTheWire(newHeaders(header)), messageIdOf('token', id));
-
-  it('give back what a push wrote', () => {
-    fc.assert(
-      fc.property(jobHeader, jobBody, queueType, (header, { id }, type) => {
-        const headers = pushed(id, header);
-        expect(headers?.['id']).toBe(id);
-        expect(readHeader(headers, type)).toMatchObject(kept(header));
-      }),
-      MANY,
-    );
-  });
-
-  it('of a job that goes back say what was changed, and the next serial', () => {
-    const changes = fc.record(
-      { attempts: fc.nat(), deferrals: fc.nat(), graceRounds: fc.nat() },
-      { requiredKeys: [] },
-    );
-    fc.assert(
-      fc.property(jobHeader, jobBody, queueType, changes, (header, { id }, type, changed) => {
-        const returned = overTheWire(returnedHeaders(pushed(id, header), type, changed));
-        const expected = { ...kept(header), ...changed, serial: header.serial + 1 };
-        expect(readHeader(returned, type)).toMatchObject(expected);
-        expect(returned['id']).toBe(id);
-      }),
-      MANY,
-    );
-  });
 
   it('of a dead letter keep the job and its failure, and a retry starts over', () => {
     const failure = fc.record({

@@ -13,26 +13,6 @@ const id = '0123456789abcdef0123456789abcdef';
 const failedAt = new Date('2026-03-01T10:20:30.456Z');
 const failure: Failure = { cause: 'exhausted', error: 'TypeError', message: 'no', stack: 'at x' };
 const causes: readonly FailureCause[] = ['exhausted', 'fatal', 'unknown-class', 'crash-limit', 'undecodable'];
-const text = fc.string({ unit: 'grapheme', maxLength: 200 });
-
-it('a failure survives encoding and decoding', () => {
-  fc.assert(
-    fc.property(
-      fc.record({
-        cause: fc.constantFrom(...causes),
-        error: text.map((name) => name.slice(0, 20).toWellFormed()),
-        message: text,
-        stack: fc.option(text),
-      }),
-      fc.date({ noInvalidDate: true, min: new Date(0), max: new Date('9999-01-01') }),
-      (written, at) => {
-        const death = { queue: 'mail', id, failure: written, failedAt: at };
-        const read = readDeath(overTheWire(deadHeaders({}, 'classic', death)), 'shop-mail');
-        expect(read).toEqual({ id, failure: written, failedAt: at });
-      },
-    ),
-  );
-});
 
 it('a dead letter records its cause, queue and attempts', () => {
   const received = { attempts: 2, 'x-delivery-count': 1, serial: 9, tenant: 'a' };

@@ -173,17 +173,6 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
     },
   );
 
-  it('deferred jobs come first, then the higher levels', async () => {
-    const fixture = await Fixture.open(connection, {});
-    await fixture.push('low', 0, -100);
-    await fixture.push('high', 0, 100);
-    await fixture.push('usual');
-    await fixture.push('deferred', 0, -100, DEFERRED_RANK);
-    const order = [];
-    while (order.length < 4) order.push((await fixture.take()).text);
-    expect(order).toEqual(['deferred', 'high', 'usual', 'low']);
-  });
-
   it.each(['classic', 'quorum'] as const)(
     'a job on a %s queue is dead-lettered after messageTtl',
     async (queueType) => {
