@@ -222,7 +222,7 @@ test('a job that has waited longer than the limit makes its queue down', async (
   });
 });
 
-test('a queue that is down and paused says that it is paused', async () => {
+test('a paused queue says so, and is down only if its backlog is too large', async () => {
   const counts = { ready: 1, delayed: 0, reserved: 0, failed: 0, oldestReadySeconds: 0 };
   answer = () => Promise.resolve({ ...counts, paused: true });
   const { mail } = await health.backlogCheck('mail', { queue: 'mail', maxWaiting: 0 });
@@ -230,6 +230,9 @@ test('a queue that is down and paused says that it is paused', async () => {
     status: 'down',
     paused: true,
     message: expect.stringMatching(/paused/i),
+  });
+  expect(await health.backlogCheck('mail', { queue: 'mail', maxWaiting: 1 })).toMatchObject({
+    mail: { status: 'up', paused: true },
   });
 });
 

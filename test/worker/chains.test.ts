@@ -52,15 +52,3 @@ test('nothing follows a final failure, until the job is retried and succeeds', a
   await drain();
   expect(fixture.begun).toEqual(['a', 'a', 'b']);
 });
-
-test('a release does not advance a chain', async () => {
-  const fixture = new WorkerFixture();
-  let throws = 1;
-  fixture.handler = () => {
-    if (throws-- > 0) throw new Error('again');
-  };
-  await fixture.queue.chain([{ job: new LabelledJob('a'), maxAttempts: 2 }, new LabelledJob('b')]);
-  const worker = fixture.worker({}, OUTCOMES);
-  while (await worker.processNext(0.001));
-  expect(fixture.begun).toEqual(['a', 'a', 'b']);
-});

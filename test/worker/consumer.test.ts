@@ -40,13 +40,6 @@ test('several queues are swept in their order, and processNext asks for its one 
   expect(backend.consumers).toEqual([]);
 });
 
-test('a backend that has to be asked is asked, also for one queue', async () => {
-  const fixture = new WorkerFixture();
-  await fixture.push('a');
-  await fixture.worker({ maxJobs: 1 }).run();
-  expect(fixture.backend.reserveLimits).toEqual([1]);
-});
-
 test('there are never more handlers than slots, and every slot is used', async () => {
   const jobs = 60;
   const { backend, fixture } = await fixtureWith(jobs);

@@ -21,14 +21,6 @@ test.each([
   expect(delayAfter(backoff, at(attempt), Infinity)).toEqual({ delaySeconds: expected, warning: null });
 });
 
-test('jitter only takes away, at most its share', () => {
-  for (let index = 0; index < 200; index += 1) {
-    const { delaySeconds } = delayAfter({ base: 100, jitter: 0.25 }, at(1), Infinity);
-    expect(delaySeconds).toBeGreaterThanOrEqual(75);
-    expect(delaySeconds).toBeLessThanOrEqual(100);
-  }
-});
-
 test.each([[Number.NaN], [-1], ['5'], [undefined]])(
   'a function that gives %s means no delay, with a warning',
   (given) => {

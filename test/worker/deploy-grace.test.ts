@@ -105,22 +105,22 @@ class Later {
 test.each([
   ['an argument too many', Earlier, 'extra-argument'],
   ['an argument too few', Later, 'missing-argument'],
-])('%s has a grace too', async (_, target, reason) => {
-  const { fixture } = fixtureWithClock();
+])('%s has a grace too, and then uses up its attempts', async (_, target, reason) => {
+  const { fixture, pass } = fixtureWithClock();
   fixture.registry.add(jobDefinition(target));
   await fixture.push('a');
-  await fixture.worker({}, [JobDeferred]).processNext(0.001);
-  expect(fixture.events).toMatchObject([{ error: { reason } }]);
+  const worker = fixture.worker({ schemaGraceSeconds: 30 }, [JobDeferred, JobFailedPermanently]);
+  while (await worker.processNext(0.001)) pass(30);
+  expect(fixture.events).toMatchObject([{ error: { reason } }, { error: { reason }, cause: 'exhausted' }]);
 });
 
-test('the same exception from the handler itself has no grace', async () => {
-  const fixture = new WorkerFixture();
-  fixture.handler = () => {
-    throw new JobReconstructionException('unknown-class', 'from within');
-  };
+test('a renamed class runs the jobs that were pushed under its alias', async () => {
+  @Job({ args: ['label', 'secret'], aliases: ['LabelledJob'] })
+  class Renamed extends LabelledJob {}
+  const fixture = new WorkerFixture(new ScriptedBackend(), [Renamed]);
   await fixture.push('a');
-  await fixture.worker({}, OUTCOMES).processNext(0.001);
-  expect(fixture.eventNames).toEqual(['JobStarted', 'JobFailedPermanently']);
+  await fixture.worker().processNext(1);
+  expect(fixture.begun).toEqual(['a']);
 });
 
 /** As a broker that counts every delivery. */

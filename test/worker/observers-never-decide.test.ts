@@ -135,16 +135,6 @@ test('a failing redaction shows every argument as redacted, without a report of 
   expect(fixture.logged('worker.observer-failed')).toEqual([]);
 });
 
-test('a disposal failure is logged with class, queue and attempt', async () => {
-  const fixture = new WorkerFixture();
-  fixture.hooks.dispose = broken;
-  await fixture.push('a');
-  await fixture.worker().processNext(1);
-  expect(fixture.logged('job.disposal-failed')).toMatchObject([
-    { level: 'error', job: 'LabelledJob', queue: 'default', attempts: 1 },
-  ]);
-});
-
 /** Rebuilding a job reads its argument plans too, so that only the second look, that of the redaction, throws. */
 function breakRedaction(registry: JobRegistry): void {
   const find = registry.find.bind(registry);

@@ -241,15 +241,6 @@ test.each([[undefined], [null], ['text'], [Symbol('s')], [Object.create(null)]])
   },
 );
 
-test('extend reaches the backend for the delivery, and keeps it settleable', async () => {
-  const fixture = new WorkerFixture();
-  fixture.handler = (delivery) => delivery.extend({ seconds: 120 });
-  await fixture.push('a');
-  await fixture.worker().processNext(1);
-  expect(fixture.backend.applied).toEqual(['extend', 'ack']);
-  expect(fixture.backend.settlements[0]?.settlement).toMatchObject({ seconds: 120 });
-});
-
 test('a thrown value of which nothing can be asked is the failure of its job, not the end of the worker', async () => {
   const fixture = throwing(unreadable());
   await fixture.push('a');

@@ -17,9 +17,8 @@ import {
   type Interceptor,
   memoryServers,
 } from '../../support/feature-fixture.js';
-import { StateFixture } from '../../support/worker/state-fixture.js';
 import { msUntil, useVirtualTime } from '../../support/time.js';
-import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
+import { LabelledJob, WorkerFixture, EVERY_EVENT } from '../../support/worker/worker-fixture.js';
 
 useVirtualTime();
 
@@ -118,7 +117,7 @@ describe('a tracked delivery', () => {
     let waitedMs = Infinity;
     fixture.handler = async ({ signal }) =>
       (waitedMs = await msUntil(Promise.all([once(signal, 'abort'), job.cancel()])));
-    await fixture.worker({}, StateFixture.eventClasses).processNext(1);
+    await fixture.worker({}, EVERY_EVENT).processNext(1);
     expect(waitedMs).toBeLessThanOrEqual(255);
     expect(fixture.eventNames).toEqual(['JobStarted']);
     expect(outcomes).toMatchObject([

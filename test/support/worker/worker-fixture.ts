@@ -1,6 +1,7 @@
 import { Queue } from '../../../lib/api/index.js';
 import type { QueueBackend, QueueTelemetry } from '../../../lib/contract/index.js';
 import type { AnyJobEvent, JobEventClass } from '../../../lib/events/index.js';
+import * as eventExports from '../../../lib/events/index.js';
 import {
   type DeliveryScope,
   type DeliveryScopes,
@@ -35,6 +36,10 @@ export class LabelledJob {
 }
 Sensitive()(LabelledJob, undefined, 1);
 Job({ args: ['label', 'secret'] })(LabelledJob);
+
+export const EVERY_EVENT = Object.entries(eventExports)
+  .filter(([name]) => name.startsWith('Job') && name !== 'JobEvent')
+  .map(([, value]) => value as JobEventClass);
 
 export interface LogLine {
   readonly level: 'debug' | 'log' | 'warn' | 'error';
