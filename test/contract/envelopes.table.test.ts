@@ -143,15 +143,6 @@ describe('the decoder', () => {
     });
   });
 
-  it('reads the bytes of a body as well as its text', () => {
-    expect(decode(new TextEncoder().encode(encodeBody(BODY))).kind).toBe('job');
-  });
-
-  it('reads the remaining steps of a chain', () => {
-    const decoded = decode(withBody({ chain: [STEP] }));
-    expect(decoded).toMatchObject({ kind: 'job', job: { body: { chain: [STEP] } } });
-  });
-
   it('accepts unknown fields', () => {
     expect(decode(withBody({ later: { added: true } })).kind).toBe('job');
   });

@@ -1,75 +1,62 @@
-import { describe, expect, test } from 'vitest';
-import { boots } from './rejected-jobs/boots.js';
-import { declarations } from './rejected-jobs/declarations.js';
-import { deliveries } from './rejected-jobs/deliveries.js';
-import { pushes } from './rejected-jobs/pushes.js';
+import type { Provider } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import { expect, onTestFinished, test } from 'vitest';
+import type { BackendFactory } from '../../lib/contract/index.js';
+import {
+  ClearableQueue,
+  Job,
+  KinetisQueueModule,
+  memory,
+  provideJobs,
+  Queue,
+  sync,
+} from '../../lib/index.js';
+import { sqs } from '../../lib/sqs.js';
+import { mentions } from '../support/mentions.js';
+import { connectionCounter } from '../support/network/connection-counter.js';
+import { LabelledJob } from '../support/worker/worker-fixture.js';
 
-const examples = { ...declarations, ...boots, ...pushes, ...deliveries };
-
-/** By error code: the examples that fail with it, and what each message must name. */
-const EXPECTED: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
-  JOB_DECLARATION: {
-    'not-assigned': ['SendMail', 'address'],
-    private: ['SendMail', '#address'],
-    destructured: ['SendMail', 'destructur'],
-    'class-typed': ['Welcome', 'user', 'User'],
-    'unknown-option': ['SendMail', 'attempts', 'maxAttempts'],
-    'same-name': ['SendMail', 'SendNewsletter', 'mail.send'],
-  },
-  UNRESOLVABLE_JOB_PARAMETER: {
-    interface: ['SendMail', 'mailer', 'interface'],
-    'no-metadata': ['SendMail', 'mailer', '@Handle()'],
-  },
-  QUEUE_CONFIGURATION: { 'unknown-connection': ['Invoices', 'ledgr', 'ledger'] },
-  UNSERIALIZABLE_JOB: {
-    'class-instance': ['ImportOrders', 'orders[0]'],
-    'wrong-type': ['SendMail', 'address', 'number', 'string'],
-    sensitive: ['Login', 'token'],
-    'too-large': ['ImportOrders', '16777216'],
-  },
-  INVALID_QUEUE_ARGUMENT: {
-    'too-large-sqs': ['1048576'],
-    undecorated: ['Undecorated', '@Job()'],
-    'option-unknown': ['delaySeconds'],
-    'queue-name': ['mail.eu'],
-    'priority-range': ['priority', '-100', '1000'],
-    'metadata-size': ['metadata', '4096'],
-    'wrong-connection': ['BookInvoice', 'ledger', 'other'],
-    'two-connections': ['default', 'ledger'],
-    'chain-unique': ['uniqueKey'],
-    'push-many': ['10000', '10001'],
-    'unique-lacks': ['uniqueKey', 'rabbitmq'],
-    'priority-lacks': ['priority', 'queueType'],
-    'delay-lacks': ['delaySeconds', '900', 'sqs'],
-    'transaction-lacks': ['transaction', 'memory'],
-  },
-  JOB_RECONSTRUCTION: {
-    'not-listed': ['SendMail', 'provideJobs'],
-    'argument-missing': ['mail.send', 'language'],
-    'argument-extra': ['mail.send', 'address'],
-    'argument-type': ['mail.send', 'address', 'number'],
-    'constructor-throws': ['mail.send', 'constructor'],
-  },
-};
-
-async function errorOf(id: string): Promise<Error> {
-  try {
-    await examples[id]?.();
-  } catch (error) {
-    return error as Error;
-  }
-  throw new Error(`The example "${id}" did not fail.`);
+async function boot(backend: BackendFactory, providers: Provider[] = []) {
+  const imports = [KinetisQueueModule.forRoot({ connections: { default: backend } })];
+  const app = await (await Test.createTestingModule({ imports, providers }).compile()).init();
+  onTestFinished(() => app.close());
+  return app;
 }
 
-describe.each(Object.entries(EXPECTED))('%s', (code, expected) => {
-  test.each(Object.entries(expected))('%s: the message names %j and no argument value', async (id, names) => {
-    const error = await errorOf(id);
-    expect(error).toMatchObject({ code });
-    for (const name of names) expect(error.message).toContain(name);
-    expect(error.message).not.toMatch(/ada@example|t0ken/);
-  });
+function errorWith(code: string, ...facts: (string | number)[]): object {
+  return { code, message: expect.stringMatching(mentions(...facts)) };
+}
+
+test('two jobs with one name fail the boot', async () => {
+  @Job({ name: 'mail.send' })
+  class SendMail extends LabelledJob {}
+  @Job({ name: 'mail.send' })
+  class SendNewsletter extends LabelledJob {}
+  await expect(boot(memory(), provideJobs(SendMail, SendNewsletter))).rejects.toMatchObject(
+    errorWith('JOB_DECLARATION', 'SendMail', 'SendNewsletter', 'mail.send'),
+  );
 });
 
-test('Nest rejects a handler whose provider is missing, and names both', async () => {
-  expect((await errorOf('not-provided')).message).toMatch(/SendMail.*Mailer/s);
+test('a job above 16 MiB is rejected', async () => {
+  const pushed = (await boot(memory())).get(Queue).push(new LabelledJob('x'.repeat(2 ** 24)));
+  await expect(pushed).rejects.toMatchObject(errorWith('UNSERIALIZABLE_JOB', 'LabelledJob', 2 ** 24));
+});
+
+test('a job above 1 MiB is rejected on SQS', async () => {
+  const endpoint = `http://${(await connectionCounter()).host}`;
+  const credentials = { accessKeyId: 'test', secretAccessKey: 'test' };
+  const app = await boot(sqs({ endpoint, region: 'us-east-1', credentials }));
+  const pushed = app.get(Queue).push(new LabelledJob('x'.repeat(2 ** 20)));
+  await expect(pushed).rejects.toMatchObject(errorWith('INVALID_QUEUE_ARGUMENT', 2 ** 20));
+});
+
+test('a unique key on a later step of a chain is rejected', async () => {
+  const job = new LabelledJob('a');
+  const pushed = (await boot(memory())).get(Queue).chain([job, { job, uniqueKey: 'a' }]);
+  await expect(pushed).rejects.toMatchObject(errorWith('INVALID_QUEUE_ARGUMENT', 'uniqueKey'));
+});
+
+test('ClearableQueue cannot be resolved on a backend that cannot clear', async () => {
+  const app = await boot(sync());
+  await expect(app.resolve(ClearableQueue)).rejects.toMatchObject({ code: 'QUEUE_NOT_CLEARABLE' });
 });

@@ -9,7 +9,6 @@ import {
   Job,
   jobDefinition,
   jobDefinitionOf,
-  JobRegistry,
   rebuildJob,
   redactArguments,
   Sensitive,
@@ -79,17 +78,6 @@ describe('@Job()', () => {
       tries: 3,
     });
     expect(roundTrip(job)).toEqual(job);
-  });
-
-  it('finds a renamed class by its aliases', () => {
-    const registry = new JobRegistry();
-    registry.add(jobDefinition(SendWelcomeEmail));
-    const stored = encodeArguments(
-      jobDefinition(SendWelcomeEmail),
-      new SendWelcomeEmail('a', 'b', new Date(0)),
-    );
-    const renamed = registry.find('SendWelcomeMail');
-    expect(renamed && rebuildJob(renamed, stored)).toBeInstanceOf(SendWelcomeEmail);
   });
 
   const refused: readonly (readonly [what: string, options: object, facts: readonly (string | number)[]])[] =

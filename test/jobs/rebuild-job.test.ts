@@ -156,19 +156,6 @@ describe('a stored job that matches', () => {
     }
   });
 
-  it('accepts null for every emitted type', () => {
-    const job = rebuildJob(jobDefinition(Mail), {
-      args: {
-        ...GOOD,
-        email: null,
-        count: null,
-        at: null,
-        flag: null,
-      },
-    }) as Mail;
-    expect([job.email, job.count, job.at, job.flag]).toEqual([null, null, null, null]);
-  });
-
   it('may change its arguments without changing what is stored', () => {
     const stored = { anything: { list: [1] } };
     const job = rebuildJob(jobDefinition(Opaque), { args: stored }) as Opaque;

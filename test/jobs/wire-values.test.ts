@@ -2,32 +2,8 @@ import { isDeepStrictEqual } from 'node:util';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { QueueException, UnserializableJobException } from '../../lib/contract/index.js';
-import {
-  Arg,
-  encodeArguments,
-  Handle,
-  Job,
-  jobDefinition,
-  rebuildJob,
-  redactArguments,
-  Sensitive,
-} from '../../lib/jobs/index.js';
-
-@Job()
-class Anything {
-  constructor(readonly value: unknown) {}
-  @Handle() handle(): void {}
-}
-@Job()
-class At {
-  constructor(@Arg(Date) readonly value: Date | null) {}
-  @Handle() handle(): void {}
-}
-@Job()
-class Secret {
-  constructor(@Sensitive() readonly value: unknown) {}
-  @Handle() handle(): void {}
-}
+import { encodeArguments, jobDefinition, rebuildJob, redactArguments } from '../../lib/jobs/index.js';
+import { Anything, MaybeAt, Secret } from './argument-jobs.js';
 
 const definition = jobDefinition(Anything);
 const key = fc.oneof(
@@ -110,9 +86,9 @@ describe('arguments', () => {
     });
     fc.assert(
       fc.property(dates, (value) => {
-        const encoded = encodeArguments(jobDefinition(At), new At(value));
+        const encoded = encodeArguments(jobDefinition(MaybeAt), new MaybeAt(value));
         expect(encoded.args['value']).toMatch(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z$/);
-        expect(rebuildJob(jobDefinition(At), encoded)).toEqual(new At(value));
+        expect(rebuildJob(jobDefinition(MaybeAt), encoded)).toEqual(new MaybeAt(value));
       }),
     );
   });
@@ -123,7 +99,7 @@ describe('arguments', () => {
       wire.map((value) => ({ value })),
     );
     fc.assert(
-      fc.property(stored, fc.constantFrom(Anything, At, Secret), (args, target) => {
+      fc.property(stored, fc.constantFrom(Anything, MaybeAt, Secret), (args, target) => {
         try {
           rebuildJob(jobDefinition(target), { args } as never);
         } catch (error) {

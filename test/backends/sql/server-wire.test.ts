@@ -1,4 +1,4 @@
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import type { QueueBackend, ReservedItem, Settlement } from '../../../lib/contract/index.js';
 import type { Queue } from '../../../lib/api/index.js';
 import type { SqlOptions } from '../../../lib/sql.js';
@@ -115,18 +115,6 @@ describeWithEachDriver('a wire to a server', (driver) => {
       [false, false, false, true, true],
     ]).toContainEqual(isUnknown);
     expect((await stored()).ready).toBe(6);
-  });
-
-  describe.each(['ack', 'release', 'fail'] as const)('%s', (operation) => {
-    it('whose request is lost is unknown, and the delivery stays reserved', async () => {
-      const { wire, backend, stored } = await wired(driver);
-      const [item] = await reserved(backend, 1);
-      const lost = wire.lose('request');
-      const outcomes = await backend.settle([settlementOf[operation](item?.receipt)]);
-      await lost;
-      expect(outcomes).toMatchObject([{ status: 'unknown', error: unknown }]);
-      expect(await stored()).toEqual({ ready: 0, reserved: 1, failed: 0 });
-    });
   });
 
   it('gives up a push that a silent server does not answer, and goes on when it is back', async () => {

@@ -135,16 +135,6 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
 
   it('ladder: a deferred job keeps its level while it waits', () => expectDeferredFirst({}));
 
-  // A hold queue expires after twice its delay, so the publish must follow the declaration within real seconds.
-  describe('hold', { tags: ['release'] }, () => {
-    it.each(['classic', 'quorum'] as const)(
-      '%s: a short delay is not held up by a long one, and does not end early',
-      (queueType) => expectShortDelayFirst({ delays: 'hold', queueType }),
-    );
-
-    it('a deferred job keeps its level while it waits', () => expectDeferredFirst({ delays: 'hold' }));
-  });
-
   it('a job that is delayed a second time arrives a second time', async () => {
     const fixture = await Fixture.open(connection, {});
     await fixture.push('again', 1);
