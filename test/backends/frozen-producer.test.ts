@@ -13,8 +13,7 @@ import { deferred } from '../support/eventually.js';
 import { jumpClock } from '../support/freeze.js';
 import { TcpProxy, type Wire } from '../support/network/tcp-proxy.js';
 import { LONG_TIMEOUTS, useVhost } from '../support/rabbitmq/queue.js';
-import { startRedisCluster } from '../support/redis/private-cluster.js';
-import { LONG_TIMEOUT, newPrefix } from '../support/redis/queue.js';
+import { LONG_TIMEOUT, newPrefix, privateCluster } from '../support/redis/queue.js';
 import { redisTestUrl } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
 import { newQueueDatabase } from '../support/sql/server-queue.js';
@@ -206,8 +205,7 @@ describe.runIf(isTested('redis'))('after a freeze, redis', () => {
 
 describe.runIf(isTested('redis-cluster'))('after a freeze, a Redis Cluster', () => {
   freezeCases(async (gateway) => {
-    const cluster = await startRedisCluster();
-    onTestFinished(() => cluster.remove());
+    const cluster = await privateCluster();
     const ports = await Promise.all(cluster.nodes.map(({ host, port }) => gateway.to(host, port)));
     await cluster.announce(ports);
     const nodes = ports.map((port) => ({ host: '127.0.0.1', port }));

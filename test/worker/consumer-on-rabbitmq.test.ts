@@ -1,9 +1,9 @@
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import { JobDeferred, JobSucceeded } from '../../lib/events/index.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
-import { openRabbitMq } from '../support/rabbitmq/queue.js';
-import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq/servers.js';
+import { openRabbitMq, useVhost } from '../support/rabbitmq/queue.js';
+import { rabbitmqctl } from '../support/rabbitmq/servers.js';
 import { isTested } from '../support/servers.js';
 import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
@@ -11,14 +11,10 @@ const EVENTS = [JobSucceeded, JobDeferred];
 const QUEUE = 'default';
 
 describe.runIf(isTested('rabbitmq'))('a worker of one queue of RabbitMQ', () => {
-  let vhost: TestVhost;
+  const vhost = useVhost();
   let backend: RabbitMqBackend;
   let fixture: WorkerFixture;
 
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
   beforeEach(async () => {
     backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-' });
     await backend.clear(QUEUE);

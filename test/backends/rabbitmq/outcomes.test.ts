@@ -1,9 +1,8 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { beforeAll, describe, expect, it } from 'vitest';
 import { PublishNotConfirmedException, type StoreOutcome } from '../../../lib/contract/index.js';
 import { namesIn } from '../../support/rabbitmq/amqp-frames.js';
 import { newJob } from '../../support/backends/jobs.js';
-import { drain, openRabbitMq, openWire } from '../../support/rabbitmq/queue.js';
-import { newVhost, type TestVhost } from '../../support/rabbitmq/servers.js';
+import { drain, openRabbitMq, openWire, useVhost } from '../../support/rabbitmq/queue.js';
 import { isTested } from '../../support/servers.js';
 
 const PUBLISHES = 2_000;
@@ -12,12 +11,8 @@ const ROOM = 10;
 const queues = ['there', 'astray', 'there', 'full'] as const;
 
 describe.runIf(isTested('rabbitmq'))(`${PUBLISHES} publishes in flight`, () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-    await vhost.setPolicy('^test-full$', { 'max-length': ROOM, overflow: 'reject-publish' });
-  });
-  afterAll(() => vhost.remove());
+  const vhost = useVhost();
+  beforeAll(() => vhost.setPolicy('^test-full$', { 'max-length': ROOM, overflow: 'reject-publish' }));
 
   it('each get their own outcome: stored, unroutable or rejected', async () => {
     const wire = await openWire(vhost.url);

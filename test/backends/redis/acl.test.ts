@@ -1,8 +1,14 @@
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { ConnectionFailed } from '../../../lib/contract/index.js';
-import { startRedisCluster } from '../../support/redis/private-cluster.js';
 import { waitFor } from '../../support/eventually.js';
-import { clientOf, idOf, newJob, openRedis, privateRedis } from '../../support/redis/queue.js';
+import {
+  clientOf,
+  idOf,
+  newJob,
+  openRedis,
+  privateRedis,
+  privateCluster,
+} from '../../support/redis/queue.js';
 import { documentedPermissions } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
 
@@ -57,9 +63,7 @@ describe.runIf(isTested('redis'))('a user with the permissions that docs/backend
 
 describe.runIf(isTested('redis-cluster'))('a user of a cluster', () => {
   it('can work with the permissions that docs/backends/redis.md adds for a cluster', async () => {
-    const cluster = await startRedisCluster();
-    onTestFinished(() => cluster.remove());
-    await cluster.client.ping();
+    const cluster = await privateCluster();
     for (const node of cluster.client.nodes('master')) {
       await node.acl('SETUSER', 'queue', ...documentedPermissions().onCluster);
     }

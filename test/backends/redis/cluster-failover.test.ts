@@ -2,10 +2,10 @@ import type { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { queueKey } from '../../../lib/backends/redis/keyspace.js';
 import { waitFor } from '../../support/eventually.js';
-import { type PrivateRedisCluster, startRedisCluster } from '../../support/redis/private-cluster.js';
+import { type PrivateRedisCluster } from '../../support/redis/private-cluster.js';
 import { freePorts } from '../../support/network/free-port.mjs';
 import { PrivateRedis } from '../../support/redis/private-server.js';
-import { clientOf, idOf, newJob, openRedis } from '../../support/redis/queue.js';
+import { clientOf, idOf, newJob, openRedis, privateCluster } from '../../support/redis/queue.js';
 import { isTested } from '../../support/servers.js';
 
 const PENDING = queueKey('kinetis_queue', 'mail', 'pending');
@@ -47,12 +47,10 @@ async function addReplica(of: Redis): Promise<PrivateRedis> {
 
 describe.runIf(isTested('redis-cluster'))('a queue whose master is killed', () => {
   it('continues on the promoted replica without reopening the backend', async () => {
-    const cluster = await startRedisCluster(NODE_TIMEOUT);
-    onTestFinished(() => cluster.remove());
+    const cluster = await privateCluster(NODE_TIMEOUT);
     const backend = await openRedis({ cluster: { nodes: cluster.nodes }, commandTimeoutMs: 1_000 });
     const before = newJob();
     await backend.store([before]);
-    await cluster.client.ping();
     const { place, node } = await holderOf(cluster);
     await addReplica(node);
     await cluster.kill(place);

@@ -15,8 +15,15 @@ import { testBackendContext } from '../../../lib/testing/conformance/harness.js'
 import { waitFor } from '../../support/eventually.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../../support/manual-timeouts.js';
 import { freePorts } from '../../support/network/free-port.mjs';
-import { startRedisCluster } from '../../support/redis/private-cluster.js';
-import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../../support/redis/queue.js';
+import {
+  clientOf,
+  idOf,
+  newJob,
+  newPrefix,
+  openRedis,
+  privateRedis,
+  privateCluster,
+} from '../../support/redis/queue.js';
 import { keysOf, redisTestUrl } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
 import { TcpProxy } from '../../support/network/tcp-proxy.js';
@@ -98,8 +105,7 @@ describe.runIf(isTested('redis'))('a push', () => {
 
 describe.runIf(isTested('redis-cluster'))('on a cluster', () => {
   it('a push to a node that is gone is refused or unknown, and the other nodes keep working', async () => {
-    const cluster = await startRedisCluster();
-    onTestFinished(() => cluster.remove());
+    const cluster = await privateCluster();
     const backend = await openRedis({
       cluster: { nodes: cluster.nodes },
       prefix: 'kinetis_test',

@@ -2,8 +2,7 @@ import { Cluster, Redis, type RedisOptions as ClientOptions } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { RedisBackend } from '../../../lib/backends/redis/redis.backend.js';
 import { waitFor } from '../../support/eventually.js';
-import { startRedisCluster } from '../../support/redis/private-cluster.js';
-import { idOf, newJob, newPrefix, openRedis } from '../../support/redis/queue.js';
+import { idOf, newJob, newPrefix, openRedis, privateCluster } from '../../support/redis/queue.js';
 import { keysOf, redisTestUrl } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
 
@@ -68,8 +67,7 @@ describe.runIf(isTested('redis'))('a client of the application', () => {
 
 describe.runIf(isTested('redis-cluster'))('the address of a cluster node', () => {
   it('may have its port as a string, and cannot change the replies', async () => {
-    const cluster = await startRedisCluster();
-    onTestFinished(() => cluster.remove());
+    const cluster = await privateCluster();
     const nodes = cluster.nodes.map(({ host, port }) => ({ host, port: `${port}`, stringNumbers: true }));
     await useAll(await openRedis({ cluster: { nodes }, prefix: 'kinetis_test' }));
   });
@@ -77,8 +75,7 @@ describe.runIf(isTested('redis-cluster'))('the address of a cluster node', () =>
 
 describe.runIf(isTested('redis-cluster'))('a cluster client of the application', () => {
   it('supplies the settings, whatever its other options, and is not closed', async () => {
-    const cluster = await startRedisCluster();
-    onTestFinished(() => cluster.remove());
+    const cluster = await privateCluster();
     const theirs = new Cluster([...cluster.nodes], {
       keyPrefix: 'theirs:',
       enableAutoPipelining: true,

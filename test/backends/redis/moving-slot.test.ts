@@ -1,10 +1,9 @@
 import type { Cluster, Redis } from 'ioredis';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { queueKey } from '../../../lib/backends/redis/keyspace.js';
 import type { NewJob } from '../../../lib/contract/index.js';
 import { waitFor } from '../../support/eventually.js';
-import { startRedisCluster } from '../../support/redis/private-cluster.js';
-import { idOf, newJob, openRedis } from '../../support/redis/queue.js';
+import { idOf, newJob, openRedis, privateCluster } from '../../support/redis/queue.js';
 import { documentedPermissions } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
 
@@ -40,9 +39,7 @@ async function endMove({ slot, from, to, toId }: Move): Promise<void> {
 
 describe.runIf(isTested('redis-cluster'))('a queue whose slot moves to another node', () => {
   it('accepts plain pushes from a user with ASKING, rejects others, and continues on the new node', async () => {
-    const cluster = await startRedisCluster();
-    onTestFinished(() => cluster.remove());
-    await cluster.client.ping();
+    const cluster = await privateCluster();
     const rules = documentedPermissions().onCluster;
     for (const node of cluster.client.nodes('master')) {
       await node.acl('SETUSER', 'queue', ...rules);
@@ -87,8 +84,7 @@ describe.runIf(isTested('redis-cluster'))(
   'a shard of the state store whose slot moves to another node',
   () => {
     it('rejects writes during the move, and has its records afterwards', async () => {
-      const cluster = await startRedisCluster();
-      onTestFinished(() => cluster.remove());
+      const cluster = await privateCluster();
       const store = (await openRedis({ cluster: { nodes: cluster.nodes } })).stateStore();
       const write = async (ifVersion: string | null, version: string) =>
         (await store.write([{ kind: 'k', name: 'a', ifVersion, put: { version, value: '' } }]))[0]?.status;

@@ -2,10 +2,16 @@ import { inspect } from 'node:util';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { ConnectionFailed, ServerRefused, type StoreOutcome } from '../../../lib/contract/index.js';
 import { waitFor } from '../../support/eventually.js';
-import { startRedisCluster } from '../../support/redis/private-cluster.js';
 import { freePorts } from '../../support/network/free-port.mjs';
 import type { PrivateRedis } from '../../support/redis/private-server.js';
-import { clientOf, idOf, newJob, openRedis, privateRedis } from '../../support/redis/queue.js';
+import {
+  clientOf,
+  idOf,
+  newJob,
+  openRedis,
+  privateRedis,
+  privateCluster,
+} from '../../support/redis/queue.js';
 import { isTested } from '../../support/servers.js';
 import { TcpProxy } from '../../support/network/tcp-proxy.js';
 
@@ -109,13 +115,11 @@ describe.runIf(isTested('redis'))('an error, including its causes, does not cont
 
 describe.runIf(isTested('redis-cluster'))('the queue on a cluster', () => {
   it('reports a push to a cluster that is down as refused, not as unknown', async () => {
-    const cluster = await startRedisCluster();
-    onTestFinished(() => cluster.remove());
+    const cluster = await privateCluster();
     // The client retries a cluster that is down until the timeout.
     const backend = await openRedis({ cluster: { nodes: cluster.nodes }, commandTimeoutMs: 5_000 });
     const queues = Array.from({ length: 12 }, (_, index) => `q${index}`);
     await backend.store(queues.map((queue) => newJob({ queue })));
-    await cluster.client.ping();
     for (const node of cluster.client.nodes('master')) {
       await node.flushall();
       await node.call('cluster', 'flushslots');
@@ -132,9 +136,7 @@ describe.runIf(isTested('redis-cluster'))(
   'an error of a cluster, including its causes, does not contain',
   () => {
     it('a password', async () => {
-      const cluster = await startRedisCluster();
-      onTestFinished(() => cluster.remove());
-      await cluster.client.ping();
+      const cluster = await privateCluster();
       for (const node of cluster.client.nodes('master')) await node.config('SET', 'requirepass', 'right');
       const redisOptions = { password: 'hunter2' };
       const backend = await openRedis({ cluster: { nodes: cluster.nodes, options: { redisOptions } } });

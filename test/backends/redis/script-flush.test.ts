@@ -4,8 +4,7 @@ import type { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { RedisOptions } from '../../../lib/redis.js';
 import { Work } from '../../support/apps/work.job.js';
-import { startRedisCluster } from '../../support/redis/private-cluster.js';
-import { clientOf, openRedis, privateRedis } from '../../support/redis/queue.js';
+import { clientOf, openRedis, privateRedis, privateCluster } from '../../support/redis/queue.js';
 import { ServerWorkers } from '../../support/processes/server-workers.js';
 import { queueOver } from '../../support/sql/server-queue.js';
 import { isTested } from '../../support/servers.js';
@@ -33,9 +32,7 @@ const stores: readonly [name: string, backend: string, open: () => Promise<Store
     'a cluster',
     'redis-cluster',
     async () => {
-      const cluster = await startRedisCluster(PERSISTENT);
-      onTestFinished(() => cluster.remove());
-      await cluster.client.ping();
+      const cluster = await privateCluster(PERSISTENT);
       return { options: { cluster: { nodes: cluster.nodes } }, masters: cluster.client.nodes('master') };
     },
   ],

@@ -5,8 +5,15 @@ import type { ReservedItem } from '../../../lib/contract/index.js';
 import { SETTLEMENTS } from '../../support/backends/jobs.js';
 import { waitFor } from '../../support/eventually.js';
 import { freePorts } from '../../support/network/free-port.mjs';
-import { startRedisCluster } from '../../support/redis/private-cluster.js';
-import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../../support/redis/queue.js';
+import {
+  clientOf,
+  idOf,
+  newJob,
+  newPrefix,
+  openRedis,
+  privateRedis,
+  privateCluster,
+} from '../../support/redis/queue.js';
 import { openRecordedRedis } from '../../support/redis/recording.js';
 import { documentedPermissions } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
@@ -121,8 +128,7 @@ describe.runIf(isTested('redis'))('a reserve of several queues', () => {
 
 describe.runIf(isTested('redis-cluster'))('a reserve of several queues on a cluster', () => {
   it('keeps their order and applies their acks', async () => {
-    const cluster = await startRedisCluster();
-    onTestFinished(() => cluster.remove());
+    const cluster = await privateCluster();
     await expectDrainedInOrder(await openRedis({ cluster: { nodes: cluster.nodes } }));
   });
 });

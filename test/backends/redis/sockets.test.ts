@@ -6,8 +6,14 @@ import type { RedisOptions } from '../../../lib/redis.js';
 import { blockEventLoop } from '../../support/time.js';
 import { DEADLINE_MS, waitFor } from '../../support/eventually.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../../support/manual-timeouts.js';
-import { startRedisCluster } from '../../support/redis/private-cluster.js';
-import { clientOf, newJob, newPrefix, openRedis, privateRedis } from '../../support/redis/queue.js';
+import {
+  clientOf,
+  newJob,
+  newPrefix,
+  openRedis,
+  privateRedis,
+  privateCluster,
+} from '../../support/redis/queue.js';
 import { isTested } from '../../support/servers.js';
 import { TcpProxy } from '../../support/network/tcp-proxy.js';
 
@@ -72,9 +78,7 @@ describe.runIf(isTested('redis'))('a blocked event loop', () => {
 
 describe.runIf(isTested('redis-cluster'))('on a cluster', () => {
   it('a blocked event loop does not fail the first command', async () => {
-    const cluster = await startRedisCluster();
-    onTestFinished(() => cluster.remove());
-    await cluster.client.ping();
+    const cluster = await privateCluster();
     const backend = await openRedis({ cluster: { nodes: cluster.nodes.slice(0, 1) } });
     const sockets = recordSockets();
     const storing = backend.store([newJob()]);
@@ -85,9 +89,7 @@ describe.runIf(isTested('redis-cluster'))('on a cluster', () => {
   });
 
   it('close() leaves no socket when every node is frozen', async () => {
-    const cluster = await startRedisCluster();
-    onTestFinished(() => cluster.remove());
-    await cluster.client.ping();
+    const cluster = await privateCluster();
     const masters = cluster.client.nodes('master');
     const listeners = async () => (await Promise.all(masters.map((node) => node.pubsub('CHANNELS')))).flat();
     await listeners();

@@ -11,8 +11,7 @@ import { waitFor } from '../../support/eventually.js';
 import { mentions } from '../../support/mentions.js';
 import { freePorts } from '../../support/network/free-port.mjs';
 import { TcpProxy } from '../../support/network/tcp-proxy.js';
-import { startRedisCluster } from '../../support/redis/private-cluster.js';
-import { clientOf, newPrefix, openRedis, privateRedis } from '../../support/redis/queue.js';
+import { clientOf, newPrefix, openRedis, privateRedis, privateCluster } from '../../support/redis/queue.js';
 import { openRecordedRedis } from '../../support/redis/recording.js';
 import { documentedPermissions, keysOf, redisTestUrl } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
@@ -228,9 +227,7 @@ describe.runIf(isTested('redis'))('the Redis state store', () => {
 
 describe.runIf(isTested('redis-cluster'))('the state store on a cluster', () => {
   it('spreads over the nodes, works with the documented permissions, and fails only on a lost node', async () => {
-    const cluster = await startRedisCluster(['--cluster-require-full-coverage', 'no']);
-    onTestFinished(() => cluster.remove());
-    await cluster.client.ping();
+    const cluster = await privateCluster(['--cluster-require-full-coverage', 'no']);
     const nodes = cluster.client.nodes('master');
     const { onCluster, forState } = documentedPermissions();
     for (const node of nodes) await node.acl('SETUSER', 'queue', ...onCluster, ...forState);

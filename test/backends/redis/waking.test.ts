@@ -5,8 +5,14 @@ import type { RedisBackend } from '../../../lib/backends/redis/redis.backend.js'
 import { notificationChannel } from '../../../lib/backends/redis/keyspace.js';
 import type { ReservedItem } from '../../../lib/contract/index.js';
 import type { RedisOptions } from '../../../lib/redis.js';
-import { startRedisCluster } from '../../support/redis/private-cluster.js';
-import { clientOf, idOf, newJob, openRedis, privateRedis } from '../../support/redis/queue.js';
+import {
+  clientOf,
+  idOf,
+  newJob,
+  openRedis,
+  privateRedis,
+  privateCluster,
+} from '../../support/redis/queue.js';
 import { isTested } from '../../support/servers.js';
 import { TcpProxy } from '../../support/network/tcp-proxy.js';
 import { withTimersStopped } from '../../support/time.js';
@@ -141,9 +147,7 @@ describe.runIf(isTested('redis'))('an idle worker', () => {
 
 describe.runIf(isTested('redis-cluster'))('an idle worker of a cluster', () => {
   it('subscribes again when its subscriber is killed', async () => {
-    const cluster = await startRedisCluster();
-    onTestFinished(() => cluster.remove());
-    await cluster.client.ping();
+    const cluster = await privateCluster();
     const masters = cluster.client.nodes('master');
     const worker = await openRedis({ cluster: { nodes: cluster.nodes } });
     await listen(worker);

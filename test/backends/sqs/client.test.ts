@@ -1,7 +1,7 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { inspect } from 'node:util';
 import { SQSClient } from '@aws-sdk/client-sqs';
-import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { ConnectionFailed, QueueConfigurationException } from '../../../lib/contract/index.js';
 import { sqs } from '../../../lib/sqs.js';
 import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
@@ -10,19 +10,14 @@ import { optionsOf } from '../../support/conformance/sqs-harness.js';
 import { deferred, waitFor } from '../../support/eventually.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../../support/manual-timeouts.js';
 import { isTested } from '../../support/servers.js';
-import { SqsEmulator } from '../../support/sqs/emulator.js';
 import { lost, refuses } from '../../support/sqs/faults.js';
 import { SqsGateway } from '../../support/sqs/gateway.js';
-import { newJob, newQueueName, openSqs } from '../../support/sqs/queue.js';
+import { newJob, newQueueName, openSqs, useEmulator } from '../../support/sqs/queue.js';
 
 const SECRET = 'hunter2hunter2';
 
 describe.runIf(isTested('sqs'))('the SQS client', () => {
-  let emulator: SqsEmulator;
-  beforeAll(async () => {
-    emulator = await SqsEmulator.start();
-  });
-  afterAll(() => emulator.stop());
+  const emulator = useEmulator();
   // The SDK must not ask the instance metadata service for what a test leaves out.
   beforeEach(() => {
     vi.stubEnv('AWS_EC2_METADATA_DISABLED', 'true');

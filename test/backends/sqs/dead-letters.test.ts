@@ -1,8 +1,7 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { deadLetterCopy, number, text } from '../../../lib/backends/sqs/message.js';
 import type { Failure, ReservedItem, Settlement } from '../../../lib/contract/index.js';
 import { isTested } from '../../support/servers.js';
-import { SqsEmulator } from '../../support/sqs/emulator.js';
 import { lost, refuses } from '../../support/sqs/faults.js';
 import {
   newJob,
@@ -10,16 +9,13 @@ import {
   openSqs,
   type OpenSqsOptions,
   type SqsFixture,
+  useEmulator,
 } from '../../support/sqs/queue.js';
 
 const FAILURE: Failure = { cause: 'exhausted', error: 'Error', message: 'no \uFFFE', stack: 'at x' };
 
 describe.runIf(isTested('sqs'))('a job on SQS that fails permanently', () => {
-  let emulator: SqsEmulator;
-  beforeAll(async () => {
-    emulator = await SqsEmulator.start();
-  });
-  afterAll(() => emulator.stop());
+  const emulator = useEmulator();
 
   async function openWithDeadLetters(
     options: OpenSqsOptions = {},

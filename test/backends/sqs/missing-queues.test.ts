@@ -1,20 +1,15 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { ServerRefused } from '../../../lib/contract/index.js';
 import { eventually } from '../../support/eventually.js';
 import { isTested } from '../../support/servers.js';
-import { SqsEmulator } from '../../support/sqs/emulator.js';
 import { refuses } from '../../support/sqs/faults.js';
-import { idOf, newJob, newQueueName, openSqs } from '../../support/sqs/queue.js';
+import { idOf, newJob, newQueueName, openSqs, useEmulator } from '../../support/sqs/queue.js';
 import { WorkerFixture } from '../../support/worker/worker-fixture.js';
 
 const wait = { timeoutMs: 1_000, limit: 1, signal: new AbortController().signal };
 
 describe.runIf(isTested('sqs'))('one missing queue among several on SQS', () => {
-  let emulator: SqsEmulator;
-  beforeAll(async () => {
-    emulator = await SqsEmulator.start();
-  });
-  afterAll(() => emulator.stop());
+  const emulator = useEmulator();
 
   it('is reported once, and again if it was created and deleted', async () => {
     const { backend, queue, warnings, advance } = await openSqs(emulator);

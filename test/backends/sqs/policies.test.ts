@@ -1,12 +1,17 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { ServerRefused } from '../../../lib/contract/index.js';
 import type { SqsBackend } from '../../../lib/backends/sqs/sqs.backend.js';
 import { waitFor } from '../../support/eventually.js';
 import { isTested } from '../../support/servers.js';
-import { SqsEmulator } from '../../support/sqs/emulator.js';
 import type { SqsGateway } from '../../support/sqs/gateway.js';
 import { actionOf, documentedPolicies, queueOf, type Statement } from '../../support/sqs/policies.js';
-import { newJob, openSqs, type OpenSqsOptions, type SqsFixture } from '../../support/sqs/queue.js';
+import {
+  newJob,
+  openSqs,
+  type OpenSqsOptions,
+  type SqsFixture,
+  useEmulator,
+} from '../../support/sqs/queue.js';
 import { WorkerFixture } from '../../support/worker/worker-fixture.js';
 
 const { pusher, worker } = documentedPolicies();
@@ -31,11 +36,7 @@ function allowed(statements: readonly Statement[], queue: string): readonly stri
 }
 
 describe.runIf(isTested('sqs'))('the policies of the documentation', () => {
-  let emulator: SqsEmulator;
-  beforeAll(async () => {
-    emulator = await SqsEmulator.start();
-  });
-  afterAll(() => emulator.stop());
+  const emulator = useEmulator();
 
   async function openShop(
     statements: readonly Statement[],

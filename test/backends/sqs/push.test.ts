@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import {
   ConnectionFailed,
   InvalidQueueArgumentException,
@@ -13,10 +13,9 @@ import { Note } from '../../../lib/testing/conformance/fixtures.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../../support/manual-timeouts.js';
 import { freePort } from '../../support/network/free-port.mjs';
 import { isTested } from '../../support/servers.js';
-import { SqsEmulator } from '../../support/sqs/emulator.js';
 import { entriesFail, lost, refuses } from '../../support/sqs/faults.js';
 import type { SqsGateway } from '../../support/sqs/gateway.js';
-import { newJob, openSqs, statuses } from '../../support/sqs/queue.js';
+import { newJob, openSqs, statuses, useEmulator } from '../../support/sqs/queue.js';
 
 const SEND = ['SendMessageBatch'];
 
@@ -37,11 +36,7 @@ function jobOf(bytes: number, queue: string, leaseSeconds: number | null = null)
 }
 
 describe.runIf(isTested('sqs'))('a push to SQS', () => {
-  let emulator: SqsEmulator;
-  beforeAll(async () => {
-    emulator = await SqsEmulator.start();
-  });
-  afterAll(() => emulator.stop());
+  const emulator = useEmulator();
 
   it('accepts a delay of 900 seconds, and rejects 901 before sending', async () => {
     const { api, queue, gateway } = await openSqs(emulator);

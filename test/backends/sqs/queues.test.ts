@@ -1,16 +1,11 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { ConnectionFailed, type QueueCounts, ServerRefused } from '../../../lib/contract/index.js';
 import { isTested } from '../../support/servers.js';
-import { SqsEmulator } from '../../support/sqs/emulator.js';
 import { lost, refuses } from '../../support/sqs/faults.js';
-import { newJob, newQueueName, openSqs } from '../../support/sqs/queue.js';
+import { newJob, newQueueName, openSqs, useEmulator } from '../../support/sqs/queue.js';
 
 describe.runIf(isTested('sqs'))('queues on SQS', () => {
-  let emulator: SqsEmulator;
-  beforeAll(async () => {
-    emulator = await SqsEmulator.start();
-  });
-  afterAll(() => emulator.stop());
+  const emulator = useEmulator();
 
   it('are looked up once, even by concurrent calls', async () => {
     const { backend, gateway, queue } = await openSqs(emulator);

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import {
   MalformedJobSettledException,
   OutcomeUnknown,
@@ -7,10 +7,9 @@ import {
 } from '../../../lib/contract/index.js';
 import { eventually } from '../../support/eventually.js';
 import { isTested } from '../../support/servers.js';
-import { SqsEmulator } from '../../support/sqs/emulator.js';
 import { lost, refuses } from '../../support/sqs/faults.js';
 import type { SqsGateway, SqsRule } from '../../support/sqs/gateway.js';
-import { idOf, newJob, newQueueName, openSqs } from '../../support/sqs/queue.js';
+import { idOf, newJob, newQueueName, openSqs, useEmulator } from '../../support/sqs/queue.js';
 
 const RECEIVE = ['ReceiveMessage'];
 const NEVER = new AbortController().signal;
@@ -37,11 +36,7 @@ function changed(change: (message: Record<string, unknown>) => Record<string, un
 }
 
 describe.runIf(isTested('sqs'))('receiving from SQS', () => {
-  let emulator: SqsEmulator;
-  beforeAll(async () => {
-    emulator = await SqsEmulator.start();
-  });
-  afterAll(() => emulator.stop());
+  const emulator = useEmulator();
 
   it('requests one job per free slot, in several receives if needed', async () => {
     const { backend, gateway, queue } = await openSqs(emulator);

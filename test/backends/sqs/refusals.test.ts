@@ -1,19 +1,14 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { ClearableQueue, QueueAdmin } from '../../../lib/api/index.js';
 import { isTested } from '../../support/servers.js';
-import { SqsEmulator } from '../../support/sqs/emulator.js';
-import { openSqs } from '../../support/sqs/queue.js';
+import { openSqs, useEmulator } from '../../support/sqs/queue.js';
 
 function naming(code: string, fact: string): Error {
   return expect.objectContaining({ code, message: expect.stringContaining(fact) });
 }
 
 describe.runIf(isTested('sqs'))('what SQS cannot do', () => {
-  let emulator: SqsEmulator;
-  beforeAll(async () => {
-    emulator = await SqsEmulator.start();
-  });
-  afterAll(() => emulator.stop());
+  const emulator = useEmulator();
 
   it('clearing is rejected, and the error says why', async () => {
     const { api, gateway } = await openSqs(emulator);

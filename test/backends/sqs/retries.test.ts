@@ -1,11 +1,10 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { OutcomeUnknown, QueueServerException, type Settlement } from '../../../lib/contract/index.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../../support/manual-timeouts.js';
 import { isTested } from '../../support/servers.js';
-import { SqsEmulator } from '../../support/sqs/emulator.js';
 import { entriesFail, lost, refuses } from '../../support/sqs/faults.js';
 import type { SqsRule } from '../../support/sqs/gateway.js';
-import { newJob, openSqs, type OpenSqsOptions } from '../../support/sqs/queue.js';
+import { newJob, openSqs, type OpenSqsOptions, useEmulator } from '../../support/sqs/queue.js';
 
 const SEND = ['SendMessageBatch'];
 const RECEIVE = ['ReceiveMessage'];
@@ -17,11 +16,7 @@ const THROTTLED = refuses(400, 'RequestThrottled');
 const ENTRY_FAILS = entriesFail([0], { Code: 'InternalError', SenderFault: false });
 
 describe.runIf(isTested('sqs'))('retries of requests to SQS', () => {
-  let emulator: SqsEmulator;
-  beforeAll(async () => {
-    emulator = await SqsEmulator.start();
-  });
-  afterAll(() => emulator.stop());
+  const emulator = useEmulator();
 
   /** Opens a backend that holds one job, with a lease of 90 seconds. */
   async function holding(options: OpenSqsOptions = {}) {

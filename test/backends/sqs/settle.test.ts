@@ -1,12 +1,11 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import type { ReservedItem, Settlement } from '../../../lib/contract/index.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import { manualTimeouts } from '../../support/manual-timeouts.js';
 import { isTested } from '../../support/servers.js';
-import { SqsEmulator } from '../../support/sqs/emulator.js';
 import { entriesFail, lost, refuses } from '../../support/sqs/faults.js';
 import type { SqsGateway } from '../../support/sqs/gateway.js';
-import { idOf, newJob, openSqs, type SqsFixture, statuses } from '../../support/sqs/queue.js';
+import { idOf, newJob, openSqs, type SqsFixture, statuses, useEmulator } from '../../support/sqs/queue.js';
 
 const DELETE = ['DeleteMessageBatch'];
 const HIDE = ['ChangeMessageVisibilityBatch'];
@@ -54,11 +53,7 @@ function hiddenFor({ gateway }: SqsFixture): readonly unknown[] {
 }
 
 describe.runIf(isTested('sqs'))('settlements on SQS', () => {
-  let emulator: SqsEmulator;
-  beforeAll(async () => {
-    emulator = await SqsEmulator.start();
-  });
-  afterAll(() => emulator.stop());
+  const emulator = useEmulator();
 
   it('of one tick are sent in batches of ten', async () => {
     const fixture = await openSqs(emulator);

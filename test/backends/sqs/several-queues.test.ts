@@ -1,17 +1,12 @@
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import type { WorkerOptions } from '../../../lib/worker/index.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import { isTested } from '../../support/servers.js';
-import { SqsEmulator } from '../../support/sqs/emulator.js';
-import { newQueueName, openSqs, type OpenSqsOptions } from '../../support/sqs/queue.js';
+import { newQueueName, openSqs, type OpenSqsOptions, useEmulator } from '../../support/sqs/queue.js';
 import { WorkerFixture } from '../../support/worker/worker-fixture.js';
 
 describe.runIf(isTested('sqs'))('a worker of several SQS queues', () => {
-  let emulator: SqsEmulator;
-  beforeAll(async () => {
-    emulator = await SqsEmulator.start();
-  });
-  afterAll(() => emulator.stop());
+  const emulator = useEmulator();
 
   async function open(options: OpenSqsOptions = { waitTimeSeconds: 1 }) {
     const { backend, gateway, connection, queue: high } = await openSqs(emulator, options);

@@ -1,12 +1,17 @@
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { LeaseLostException } from '../../../lib/contract/index.js';
 import type { QueueWorker, WorkerOptions } from '../../../lib/worker/index.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import { isTested } from '../../support/servers.js';
-import { SqsEmulator } from '../../support/sqs/emulator.js';
 import { refuses } from '../../support/sqs/faults.js';
 import type { SqsGateway, SqsRule } from '../../support/sqs/gateway.js';
-import { newQueueName, openSqs, type OpenSqsOptions, type SqsFixture } from '../../support/sqs/queue.js';
+import {
+  newQueueName,
+  openSqs,
+  type OpenSqsOptions,
+  type SqsFixture,
+  useEmulator,
+} from '../../support/sqs/queue.js';
 import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
 
 /** Keeps the first long poll at the gateway until `release()`. It then returns what is in the queue, without waiting. */
@@ -24,11 +29,7 @@ function holdLongPoll(gateway: SqsGateway): { readonly begun: Promise<void>; rel
 }
 
 describe.runIf(isTested('sqs'))('a worker on SQS', () => {
-  let emulator: SqsEmulator;
-  beforeAll(async () => {
-    emulator = await SqsEmulator.start();
-  });
-  afterAll(() => emulator.stop());
+  const emulator = useEmulator();
 
   /** Returns a running worker for the test's queue. */
   async function openWorker(

@@ -4,6 +4,7 @@ import { onTestFinished } from 'vitest';
 import type { RedisBackend } from '../../../lib/backends/redis/redis.backend.js';
 import { redis, type RedisOptions } from '../../../lib/redis.js';
 import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
+import { type PrivateRedisCluster, startRedisCluster } from './private-cluster.js';
 import { PrivateRedis } from './private-server.js';
 import { deleteKeys, plainClient, redisTestUrl } from './servers.js';
 
@@ -39,6 +40,14 @@ export async function privateRedis(options: readonly string[] = []): Promise<Pri
   const server = await PrivateRedis.start(options);
   onTestFinished(() => server.remove());
   return server;
+}
+
+/** Starts a private cluster, which is removed when the test ends. Its client already knows every node. */
+export async function privateCluster(options: readonly string[] = []): Promise<PrivateRedisCluster> {
+  const cluster = await startRedisCluster(options);
+  onTestFinished(() => cluster.remove());
+  await cluster.client.ping();
+  return cluster;
 }
 
 /** A client of the test's own on a server, closed when the test ends. */

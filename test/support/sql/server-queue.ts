@@ -1,10 +1,9 @@
 import { Queue } from '../../../lib/api/index.js';
 import type { QueueBackend } from '../../../lib/contract/index.js';
-import { createConnection } from '../../../lib/module/features.js';
-import { ConnectionDirectory } from '../../../lib/queue/index.js';
 import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../../lib/sql.js';
 import { ProcessFixture } from '../processes/process-fixture.js';
 import { connectionTo, driverNamed, newDatabase, type ServerDriver } from './servers.js';
+import { queuesOver } from '../backends/fake-backend.js';
 
 /** A database of its own with the queue's tables, dropped when the test ends. */
 export async function newQueueDatabase(driver: ServerDriver): Promise<SqlServerConnectionOptions> {
@@ -21,9 +20,5 @@ export async function newPostgresFixture(): Promise<ProcessFixture> {
 
 /** A queue over a backend, as an application would inject it, without the application. */
 export function queueOver(backend: QueueBackend): Queue {
-  const directory = new ConnectionDirectory();
-  const reporter = { warn: () => {}, error: () => {} };
-  const connection = createConnection({ name: 'default', backend, reporter });
-  directory.add(connection);
-  return new Queue(connection, directory);
+  return queuesOver({ default: backend }).default;
 }

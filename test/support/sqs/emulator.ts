@@ -29,21 +29,22 @@ interface Answer {
 export class SqsEmulator {
   readonly #waiting = new Map<number, (answer: Answer) => void>();
   #last = 0;
+  #thread!: Worker;
+  port = 0;
 
-  private constructor(
-    private readonly thread: Worker,
-    readonly port: number,
-  ) {
-    thread.on('message', (answer: Answer) => {
+  static start(): Promise<SqsEmulator> {
+    return new SqsEmulator().listen();
+  }
+
+  async listen(): Promise<this> {
+    this.#thread = new Worker(new URL('./emulator-thread.mjs', import.meta.url));
+    const [first] = (await once(this.#thread, 'message')) as [Answer];
+    this.port = first.answer as number;
+    this.#thread.on('message', (answer: Answer) => {
       this.#waiting.get(answer.id)?.(answer);
       this.#waiting.delete(answer.id);
     });
-  }
-
-  static async start(): Promise<SqsEmulator> {
-    const thread = new Worker(new URL('./emulator-thread.mjs', import.meta.url));
-    const [{ answer }] = (await once(thread, 'message')) as [Answer];
-    return new SqsEmulator(thread, answer as number);
+    return this;
   }
 
   /** Moves the emulator's time forward. */
@@ -66,7 +67,7 @@ export class SqsEmulator {
   }
 
   async stop(): Promise<void> {
-    await this.thread.terminate();
+    await this.#thread.terminate();
   }
 
   #ask(operation: string, ...args: unknown[]): Promise<unknown> {
@@ -76,7 +77,7 @@ export class SqsEmulator {
         if (error === undefined) resolve(answer);
         else reject(error);
       });
-      this.thread.postMessage({ id, operation, args }, []);
+      this.#thread.postMessage({ id, operation, args }, []);
     });
   }
 }

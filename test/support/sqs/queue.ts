@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto';
-import { onTestFinished } from 'vitest';
+import { afterAll, beforeAll, onTestFinished } from 'vitest';
 import { Queue } from '../../../lib/api/index.js';
 import { SqsBackend } from '../../../lib/backends/sqs/sqs.backend.js';
 import { type SqsOptions, sqsSettings } from '../../../lib/backends/sqs/sqs.options.js';
-import { createConnection } from '../../../lib/module/features.js';
-import { ConnectionDirectory, QueueConnection } from '../../../lib/queue/index.js';
+import { QueueConnection } from '../../../lib/queue/index.js';
 import { optionsOf } from '../conformance/sqs-harness.js';
-import type { SqsEmulator } from './emulator.js';
+import { SqsEmulator } from './emulator.js';
 import { SqsGateway } from './gateway.js';
+import { queuesOver } from '../backends/fake-backend.js';
 
 export { idOf, newJob } from '../backends/jobs.js';
 
@@ -39,6 +39,14 @@ export function newQueueName(): string {
   return `test-${randomBytes(6).toString('hex')}`;
 }
 
+/** An emulator that runs during the tests of the current suite. */
+export function useEmulator(): SqsEmulator {
+  const emulator = new SqsEmulator();
+  beforeAll(() => emulator.listen());
+  afterAll(() => emulator.stop());
+  return emulator;
+}
+
 /** Everything is closed when the test ends. */
 export async function openSqs(emulator: SqsEmulator, options: OpenSqsOptions = {}): Promise<SqsFixture> {
   const { attributes = {}, ...own } = options;
@@ -58,18 +66,15 @@ export async function openSqs(emulator: SqsEmulator, options: OpenSqsOptions = {
     await backend.close();
     await gateway.close();
   });
-  const reporter = { warn: () => undefined, error: () => undefined };
-  const connection = createConnection({ name: 'default', backend, reporter });
-  const directory = new ConnectionDirectory();
-  directory.add(connection);
+  const api = queuesOver({ default: backend }).default;
   return {
     emulator,
     gateway,
     backend,
-    connection,
+    connection: api.connection,
     queue,
     warnings,
-    api: new Queue(connection, directory),
+    api,
     async advance(seconds) {
       passedMs += seconds * 1_000;
       await emulator.advance(seconds);
