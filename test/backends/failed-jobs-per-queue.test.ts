@@ -34,7 +34,7 @@ function suite(open: (failedJobs: FailedJobsOption) => Promise<QueueBackend>): v
   });
 }
 
-describe('failed jobs (memory)', () => {
+describe.runIf(isTested('memory'))('failed jobs (memory)', () => {
   suite(async (failedJobs) => {
     const backend = await memory({ failedJobs })(backendContext());
     onTestFinished(() => backend.close());

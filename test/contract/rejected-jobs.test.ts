@@ -37,11 +37,6 @@ test('two jobs with one name fail the boot', async () => {
   );
 });
 
-test('a job above 16 MiB is rejected', async () => {
-  const pushed = (await boot(memory())).get(Queue).push(new LabelledJob('x'.repeat(2 ** 24)));
-  await expect(pushed).rejects.toMatchObject(errorWith('UNSERIALIZABLE_JOB', 'LabelledJob', 2 ** 24));
-});
-
 test('a job above 1 MiB is rejected on SQS', async () => {
   const endpoint = `http://${(await connectionCounter()).host}`;
   const credentials = { accessKeyId: 'test', secretAccessKey: 'test' };

@@ -6,6 +6,7 @@ import { memoryServers, type Servers } from '../support/feature-fixture.js';
 import { describeOnEachSite } from '../support/feature-sites.js';
 import { useVirtualTime } from '../support/time.js';
 import { newJob, openClient, range } from '../support/worker/client.js';
+import { isTested } from '../support/servers.js';
 
 /** Two jobs whose handlers end when the test finishes them, or when the gate opens. */
 async function setUp(servers: Servers, features = {}, [A, B] = [newJob(), newJob()]) {
@@ -106,7 +107,7 @@ describeOnEachSite(
   (backend) => backend === 'rabbitmq',
 );
 
-describe('changes to a worker', () => {
+describe.runIf(isTested('memory'))('changes to a worker', () => {
   useVirtualTime();
 
   it.each(['lowered', 'unwatched'])(
@@ -216,7 +217,7 @@ describe('changes to a worker', () => {
   });
 });
 
-describe('a queue behind a long job of another queue', () => {
+describe.runIf(isTested('memory'))('a queue behind a long job of another queue', () => {
   useVirtualTime();
 
   it('runs at once with a slot per queue', async () => {

@@ -8,6 +8,7 @@ import { describeOnEachSite } from '../support/feature-sites.js';
 import { useVirtualTime } from '../support/time.js';
 import { newJob, openClient, range } from '../support/worker/client.js';
 import { WorkerFixture } from '../support/worker/worker-fixture.js';
+import { isTested } from '../support/servers.js';
 
 const queue = 'tenants';
 const TENANTS = 12;
@@ -48,7 +49,7 @@ describeOnEachSite(
   (backend) => backend !== 'rabbitmq' && backend !== 'sqs',
 );
 
-describe('the chunks of many tenants', () => {
+describe.runIf(isTested('memory'))('the chunks of many tenants', () => {
   useVirtualTime();
 
   it.each([

@@ -6,6 +6,7 @@ import { memoryServers, type Servers } from '../support/feature-fixture.js';
 import { describeOnEachSite } from '../support/feature-sites.js';
 import { msUntil, useVirtualTime } from '../support/time.js';
 import { newJob, openClient, range } from '../support/worker/client.js';
+import { isTested } from '../support/servers.js';
 
 type Handler = (numbers: number[], deliveries: JobDelivery[]) => unknown;
 
@@ -74,7 +75,7 @@ describeOnEachSite('chunks', (servers, backend) => {
   });
 });
 
-describe('a chunk', () => {
+describe.runIf(isTested('memory'))('a chunk', () => {
   useVirtualTime();
 
   it('waits from its first job, without a slot and outside the timeout and the lease', async () => {

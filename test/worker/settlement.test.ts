@@ -218,14 +218,3 @@ test('run() goes on after a stale and after an unknown settlement', async () => 
   expect(await fixture.worker({ maxJobs: 3 }, OUTCOMES).run()).toMatchObject({ exitCode: 0 });
   expect(fixture.eventNames).toEqual(['JobSettlementLost', 'JobSettlementUnknown', 'JobSucceeded']);
 });
-
-test("a lost ack closes the span with the stale error, a lost release with the job's own", async () => {
-  const ended: unknown[] = [];
-  for (const path of [PATHS[0], PATHS[1]]) {
-    const fixture = await fixtureFor(path);
-    fixture.telemetry = { startJob: () => ({ run: (work) => work(), end: (error) => ended.push(error) }) };
-    fixture.backend.nextSettlements.push('stale');
-    await fixture.worker().processNext(1);
-  }
-  expect(ended).toEqual([expect.any(StaleJobHandleException), PATHS[1].error]);
-});

@@ -35,7 +35,7 @@ const INVALID: readonly [why: string, options: { readonly [option: string]: unkn
   ['a retention that keeps nothing', { failedJobs: { maxCount: 0 } }, /failedJobs\.maxCount/],
 ];
 
-describe('redis()', () => {
+describe.runIf(isTested('memory'))('redis()', () => {
   it.each(INVALID)('rejects %s', (_why, options, names) => {
     const call = (): unknown => redis(options as RedisOptions);
     expect(call).toThrow(QueueConfigurationException);
@@ -70,7 +70,7 @@ async function openWith(options: object) {
   return { backend, warnings };
 }
 
-describe('an option of redis() that has no effect', () => {
+describe.runIf(isTested('memory'))('an option of redis() that has no effect', () => {
   it.each([
     [{ keyPrefix: 'app' }, /"keyPrefix".*"prefix"/],
     [{ failedJobs: { maxAge: 1 } }, /"failedJobs.maxAgeSeconds"/],
@@ -114,7 +114,7 @@ describe('an option of redis() that has no effect', () => {
   });
 });
 
-describe('the keyPrefix of ioredis', () => {
+describe.runIf(isTested('memory'))('the keyPrefix of ioredis', () => {
   const url = 'redis://127.0.0.1';
   const node = { host: '127.0.0.1', port: 6379 };
   const lazy = { lazyConnect: true };
@@ -139,7 +139,7 @@ describe('the keyPrefix of ioredis', () => {
   });
 });
 
-describe('an option that should name the server', () => {
+describe.runIf(isTested('memory'))('an option that should name the server', () => {
   it.each([
     [{ url: undefined }, 'url'],
     [{ url: undefined, options: { family: 4 } }, 'url'],

@@ -103,7 +103,7 @@ describe.runIf(isTested('redis-cluster'))('on a cluster', () => {
   });
 });
 
-describe('a server that accepts the connection and stays silent', () => {
+describe.runIf(isTested('memory'))('a server that accepts the connection and stays silent', () => {
   it.each<[string, (port: number) => RedisOptions]>([
     ['the login', (port) => ({ options: { host, port } })],
     ['the question to a sentinel', (port) => ({ options: { sentinels: [{ host, port }], name: 'main' } })],

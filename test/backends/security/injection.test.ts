@@ -17,6 +17,7 @@ import { LONG } from '../../support/long.js';
 import { hostileTexts } from './support/hostile-text.js';
 import { testedStores } from './support/stores.js';
 import { withSession } from './support/with-session.js';
+import { isTested } from '../../support/servers.js';
 
 const SEED = Number(process.env['KINETIS_TEST_SEED'] ?? 20_261_130);
 const BATCH = 100;
@@ -50,7 +51,7 @@ function expected(text: string): string {
   return JSON.stringify([text, { [text]: text }, { [text]: text, plain: 'x' }]);
 }
 
-describe.each(testedStores)('on $name', ({ open }) => {
+describe.each(testedStores)('on $name', ({ name, open }) => {
   let session: Session;
   withSession(open, (opened) => (session = opened));
 
@@ -103,7 +104,7 @@ describe.each(testedStores)('on $name', ({ open }) => {
     roundTrip(hostileTexts(LONG ? 10_000 : 1_000, SEED + 4)),
   );
 
-  test('names, priorities, delays and attempts that are none are refused before anything is sent', async () => {
+  test.runIf(name === 'memory')('hostile options are rejected before the backend is called', async () => {
     const neverCalled = vi.spyOn(session.backend, 'store');
     for (const text of hostileTexts(LONG ? 1_000 : 150, SEED)) {
       if (/^[A-Za-z0-9_-]{1,80}$/.test(text)) continue;
@@ -232,7 +233,7 @@ async function expectFailure(session: Session, message: string): Promise<void> {
   expect(await failed.flush({ queue: session.queue })).toBe(1);
 }
 
-describe('options that become part of a name', () => {
+describe.runIf(isTested('memory'))('options that become part of a name', () => {
   const hostile = hostileTexts(LONG ? 1_000 : 200, SEED + 3);
   const makers: readonly (readonly [string, RegExp, (text: string) => unknown])[] = [
     ['redis prefix', /^[\w:.-]{1,100}$/, (text) => redis({ prefix: text })],

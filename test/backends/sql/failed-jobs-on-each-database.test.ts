@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { expect, it } from 'vitest';
 import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
 import type { FailedJobsOption, NewJob } from '../../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
@@ -6,7 +6,8 @@ import { waitFor } from '../../support/eventually.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { SETTLEMENTS } from '../../support/backends/jobs.js';
 import { backendContext, newJob, openBackend, openOrm, temporaryFile } from '../../support/sql/files.js';
-import { describeOnEachServer, openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
+import { openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
+import { describeOnEachDatabase } from '../../support/sql/state.js';
 
 const FORBID_DELETES = {
   sqlite: `create trigger keep before delete on kinetis_queue_failed_jobs begin select raise(abort, 'kept'); end`,
@@ -33,7 +34,7 @@ async function failAll(backend: SqlBackend, jobs: readonly NewJob[]): Promise<re
 const jobsOf = (length: number, queue = 'mail'): NewJob[] => Array.from({ length }, () => newJob({ queue }));
 const bodiesOf = (jobs: readonly { readonly body: unknown }[]): unknown[] => jobs.map(({ body }) => body);
 
-function suite(driver: ServerDriver | null): void {
+describeOnEachDatabase('failed jobs', (driver) => {
   async function open(failedJobs: FailedJobsOption = {}) {
     const orm = await openDatabase(driver);
     const warnings: string[] = [];
@@ -114,9 +115,4 @@ function suite(driver: ServerDriver | null): void {
     }
     expect(await result).toEqual({ retried: 350, duplicates: 0 });
   });
-}
-
-describe('failed jobs (sqlite)', () => {
-  suite(null);
 });
-describeOnEachServer('failed jobs', suite);

@@ -294,7 +294,7 @@ describe.runIf(isTested('postgres'))("knex's searchPath", () => {
   });
 });
 
-describe('a server that refuses connections', () => {
+describe.runIf(isTested('memory'))('a server that refuses connections', () => {
   it.each(['postgresql', 'mariadb', 'mysql'] as const)('is reported at once, through %s', async (name) => {
     const driver = driverNamed(name);
     const orm = await openServerOrm(driver, 'test', {

@@ -14,6 +14,7 @@ import { useVirtualTime } from '../../support/time.js';
 import { newJob, openClient, range } from '../../support/worker/client.js';
 import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
 import { describeOnEachStore } from './stores.js';
+import { isTested } from '../../support/servers.js';
 
 const TEN = { max: 10, perSeconds: 1 };
 
@@ -33,7 +34,7 @@ async function serversWith(limits: QueueLimits, groups: boolean): Promise<Server
   return servers;
 }
 
-describe('a rate without a burst', () => {
+describe.runIf(isTested('memory'))('a rate without a burst', () => {
   useVirtualTime();
 
   describe.each(['queue', 'group', 'override', 'state store', 'override in the state store'])(

@@ -15,6 +15,7 @@ import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import { useVirtualTime } from '../../support/time.js';
 import { type Handler, LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
 import { describeOnEachStore, LEASE_SECONDS } from './stores.js';
+import { isTested } from '../../support/servers.js';
 
 type Fixture = WorkerFixture<QueueBackend>;
 
@@ -71,7 +72,7 @@ function expectRate(starts: readonly number[], jitterMs: number): void {
   expect((starts.length - RATE.burst) / seconds).toBeGreaterThanOrEqual(0.95 * RATE.max);
 }
 
-describe('in virtual time', () => {
+describe.runIf(isTested('memory'))('in virtual time', () => {
   useVirtualTime();
   test.each(RATE_LIMITS)(
     'four workers use the rate of a %s, and exceed it in no window',
