@@ -12,7 +12,12 @@ import {
 import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { RABBITMQ_OPTIONS, SQS_LEASE, SQS_OPTIONS } from './configuration/broker-variables.js';
 import { CONNECTION_OPTIONS } from './configuration/connection-options.js';
-import { readAllButServer, readDatabase, selectingVariables } from './configuration/database-variables.js';
+import {
+  readDatabase,
+  readWithUrl,
+  selectingVariables,
+  SQL_OPTIONS,
+} from './configuration/database-variables.js';
 import { nodeEnvFiles, peekAtDotEnv } from './configuration/env-file.js';
 import {
   findMisspelling,
@@ -22,7 +27,7 @@ import {
   VARIABLE_OPTIONS,
 } from './configuration/inspect-environment.js';
 import type { Option } from './configuration/option.js';
-import { readRedis } from './configuration/redis-variables.js';
+import { readRedis, REDIS_OPTIONS } from './configuration/redis-variables.js';
 import {
   type Environment,
   isPlatformVariable,
@@ -192,7 +197,9 @@ export function readConnection(
   const queuePrefix = prefix === undefined ? {} : { queuePrefix: prefix };
   const features = readFeatures(variables);
   const common = { ...features, ...(leaseSeconds !== undefined && { leaseSeconds }) };
-  const url = server && { url: server.url };
+  // The connection's own URL keeps the variables that complete it, such as REDIS_DB.
+  const ownUrl = variables.text(backend === 'sql' ? SQL_OPTIONS.url : REDIS_OPTIONS.url);
+  const url = server && server.url !== ownUrl ? { url: server.url } : undefined;
   if (backend !== 'sql' && !url) warnOfDefaultServer(variables, reader, warn);
   switch (backend) {
     case 'sync':
@@ -200,7 +207,7 @@ export function readConnection(
       return { backend, options: common };
     case 'sql': {
       const database = url
-        ? { ...readAllButServer(variables), ...url }
+        ? readWithUrl(variables, url.url)
         : readDatabase(variables, reader.hasMikroOrm, warn);
       const hasDatabase = 'url' in database || 'connection' in database || reader.hasMikroOrm;
       if (!hasDatabase) reportMissingDatabase(variables, reader, warn);

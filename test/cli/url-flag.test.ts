@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
-import { redisTestUrl } from '../support/redis/servers.js';
-import { isTested } from '../support/servers.js';
+import { Variables } from '../../lib/module/configuration/variables.js';
+import { readConnection } from '../../lib/module/environment-connections.js';
+import { readUrlFlag } from '../../lib/cli/url-flag.js';
 import { temporaryFile } from '../support/sql/files.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { folderWith } from './support/config-file.js';
@@ -22,9 +23,20 @@ test('--url applies to the connection that --connection names', async () => {
   expect(result).toMatchObject({ code: 0, json: { connection: 'ledger' } });
 });
 
-test.runIf(isTested('redis'))('--url can name a Redis server', async () => {
-  const env = { QUEUE_PREFIX: 'kinetis_url_flag', REDIS_PORT: 'not used' };
-  expect((await commandLine(['stats', `--url=${redisTestUrl().href}`], { env })).code).toBe(0);
+const REDIS = { REDIS_URL: 'redis://cache', REDIS_DB: '3', REDIS_TLS: 'true' };
+const SQL = { QUEUE_CONNECTION: 'sql', DB_URL: 'postgres://db/shop', DB_SCHEMA: 'a', DB_PASSWORD: 'secret' };
+
+test.each([
+  ['REDIS_URL', REDIS, 'redis', { url: 'rediss://cache/3' }],
+  ['redis://other', REDIS, 'redis', {}],
+  ['amqp://other', { QUEUE_RABBITMQ_URL: 'amqp://broker' }, 'rabbitmq', {}],
+  ['postgres://owner@db/shop', SQL, 'sql', { schema: 'a' }],
+  ['postgres://other/shop?schema=b', SQL, 'sql', {}],
+  ['sqlite:other', SQL, 'sql', {}],
+  ['postgres://other/shop', { DB_SCHEMA: 'a' }, 'sql', {}],
+])('--url=%s takes only the variables that belong to it', (url, env, backend, options) => {
+  const settings = readConnection(new Variables(env), { isCli: true }, () => {}, readUrlFlag(url, env));
+  expect(settings).toEqual({ backend, options: { url, ...options } });
 });
 
 test.each([

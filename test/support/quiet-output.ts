@@ -1,21 +1,21 @@
-import { beforeEach } from 'vitest';
+import type { TestContext } from 'vitest';
+
+const STREAMS = [process.stdout, process.stderr];
+const kept: (string | Uint8Array)[] = [];
+
+function keep(chunk: string | Uint8Array, ...rest: unknown[]): boolean {
+  kept.push(chunk);
+  const done = rest.at(-1);
+  if (typeof done === 'function') process.nextTick(done);
+  return true;
+}
 
 /** Nest's logger writes past `console`, so vitest cannot hide it. This shows such output only if its test fails. */
-export function showOutputOnFailure(): void {
-  let kept: (string | Uint8Array)[] = [];
-  for (const stream of [process.stdout, process.stderr]) {
-    stream.write = (chunk, ...rest) => {
-      kept.push(chunk);
-      const done = rest.at(-1);
-      if (typeof done === 'function') process.nextTick(done);
-      return true;
-    };
-  }
-  beforeEach(({ onTestFailed }) => {
-    kept = [];
-    onTestFailed(() => {
-      for (const chunk of kept.splice(0))
-        Object.getPrototypeOf(process.stderr).write.call(process.stderr, chunk);
-    });
-  });
+export function showOutputOnFailure({ task, onTestFinished, onTestFailed }: TestContext): void {
+  // The output of concurrent tests cannot be told apart.
+  if (task.concurrent) return;
+  kept.length = 0;
+  for (const stream of STREAMS) stream.write = keep;
+  onTestFinished(() => STREAMS.forEach((stream) => Reflect.deleteProperty(stream, 'write')));
+  onTestFailed(() => kept.forEach((chunk) => process.stderr.write(chunk)));
 }

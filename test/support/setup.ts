@@ -1,6 +1,6 @@
 import 'reflect-metadata';
 import { configureGlobal } from 'fast-check';
-import { afterAll } from 'vitest';
+import { afterAll, beforeEach } from 'vitest';
 import { cancelLeftoverTimers } from './leftover-timers.js';
 import { showOutputOnFailure } from './quiet-output.js';
 
@@ -8,7 +8,7 @@ import { showOutputOnFailure } from './quiet-output.js';
 const { KINETIS_TEST_SEED: seed = '1', KINETIS_TEST_PATH: path } = process.env;
 configureGlobal({ seed: Number(seed), ...(path === undefined ? {} : { path }) });
 
-showOutputOnFailure();
+beforeEach(showOutputOnFailure);
 
 // This hook is registered first, so it runs after those of the test file.
 afterAll(() => cancelLeftoverTimers());

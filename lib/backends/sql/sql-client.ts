@@ -1,4 +1,5 @@
 import { QueueException } from '../../contract/index.js';
+import { endsWithin } from '../../internal/deadline.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import {
   AcquireFailed,
@@ -12,6 +13,7 @@ import { longestWaitMs } from './sql.options.js';
 import { eventLoopTurn, retryWhileLocked } from './waits.js';
 
 const LONGEST_LOCK_WAIT_MS = 5_000;
+const TEMPORARY_CLOSE_MS = 200;
 
 export type Work<T> = (session: SqlSession, dialect: SqlDialect) => Promise<T>;
 
@@ -105,7 +107,9 @@ export class SqlClient {
   /** Closes the connections that the queue opened. Work in flight gets a short time to end first. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    await Promise.all([this.#release(), this.#temporary?.close()]);
+    // A URL with a schema is probed while it opens, which cannot be aborted.
+    const temporary = this.#temporary && endsWithin(TEMPORARY_CLOSE_MS, this.#temporary.close());
+    await Promise.all([this.#release(), temporary]);
   }
 
   async #release(): Promise<void> {

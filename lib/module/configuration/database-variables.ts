@@ -170,15 +170,15 @@ export function readDatabase(
   return connection === DEFAULT_CONNECTION ? switches : { ...switches, contextName: connection };
 }
 
-/** Returns the options that go with the CLI's `--url`. The `DB_` variables count only if they configure the queue. */
-export function readAllButServer(variables: Variables): SqlOptions {
-  const isConfigured =
-    variables.has(CONNECTION_OPTIONS.backend) &&
-    selectingVariables(variables).some((name) => textOf(variables.environment, name));
-  const { schema, ssl } = isConfigured
-    ? variables.readAll({ schema: DATABASE.schema, ssl: DATABASE.ssl })
-    : {};
-  return { ...variables.readAll(SWITCHES), ...(schema !== undefined && { schema }), ...(ssl && { ssl }) };
+/** Returns the options for the CLI's `--url`. If the variables configure a database, its schema and TLS are the defaults. */
+export function readWithUrl(variables: Variables, url: string): SqlOptions {
+  const options = { ...variables.readAll(SWITCHES), url };
+  const parsed = readUrl(url, { owner: '--url', ssl: true, warn() {} });
+  const hasDatabase = selectingVariables(variables).some((name) => textOf(variables.environment, name));
+  if (parsed.driver === 'sqlite' || !hasDatabase || !variables.has(CONNECTION_OPTIONS.backend))
+    return options;
+  const schema = parsed.schema === undefined && variables.read(DATABASE.schema);
+  return { ...options, ...(schema && { schema }), ...(variables.read(DATABASE.ssl) && { ssl: true }) };
 }
 
 function readSelected(

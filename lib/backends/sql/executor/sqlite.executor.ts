@@ -85,7 +85,7 @@ export function openSqliteFile(Database: SqliteClass, file: string, mayCreate: b
     if (!mayCreate) {
       throw new SchemaOutdatedException(
         `sql(): the file "${file}" does not exist. If the path is right, create the file and its tables with ` +
-          '`npx kinetis-queue migrate`, or with migrateSqlQueue() from @kinetis/nestjs-queue/sql.',
+          '`npx kinetis-queue migrate`, which needs --url=sqlite:<path> for a connection in code, or with migrateSqlQueue().',
       );
     }
     mkdirSync(dirname(file), { recursive: true });
