@@ -276,7 +276,7 @@ class Admission implements Feature {
     const records = this.#connection.feature(Tracker).records;
     try {
       await this.#outages.retry(delivery, SHORT_RETRY_MS, async () => {
-        await records.cancelLaterSteps(job.body);
+        await records.cancelLaterLinks(job.body);
         if (job.body.track === undefined) return;
         await records.update(job.id, (stored, view) => {
           const record = stored ?? waitingRecord(job.body, job.queue);

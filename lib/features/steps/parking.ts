@@ -260,7 +260,7 @@ export class Parking {
     const isIdle = claimLeftMs(status) === 0;
     const isCancelled = status.value?.state === 'cancelled';
     if (isCancelled && isIdle && seen.state === 'parked' && !seen.hasUndos && children.length === 0) {
-      await this.#tracker.records.cancelLaterSteps(seen.job.body);
+      await this.#tracker.records.cancelLaterLinks(seen.job.body);
       const job = jobIn(newJobOf(this.#messageOf(seen.job, seen.wake)));
       if (job !== null) await this.#connection.recordEnd(job, { state: 'cancelled' });
       return this.#tracker.records.dequeued(id, seen.job.body);

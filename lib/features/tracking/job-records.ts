@@ -79,7 +79,7 @@ export class JobRecords extends Records<JobRecord> {
   }
 
   /** Cancels the tracked jobs that follow a job in its chain, because they will never be stored. */
-  cancelLaterSteps(body: JobBody): Promise<void> {
+  cancelLaterLinks(body: JobBody): Promise<void> {
     return this.updateLaterLinks(body, neverStored);
   }
 

@@ -42,7 +42,7 @@ export function repairTimers<Value>(
 
 export function recordRemoval(tracker: Tracker, job: QueuedJob): Promise<void> {
   return tracker.finish(async () => {
-    await tracker.records.cancelLaterSteps(job.body);
+    await tracker.records.cancelLaterLinks(job.body);
     await tracker.connection.recordEnd(job, { state: 'cancelled' });
   });
 }

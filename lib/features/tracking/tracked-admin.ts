@@ -202,7 +202,7 @@ async function forgetWithChain(
     );
   await mark(true);
   const isDeleted = await backend.forgetFailed(id, queue);
-  await tracker.finish(() => (isDeleted ? records.cancelLaterSteps(body) : mark(undefined)));
+  await tracker.finish(() => (isDeleted ? records.cancelLaterLinks(body) : mark(undefined)));
   return isDeleted;
 }
 

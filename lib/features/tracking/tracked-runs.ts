@@ -329,7 +329,7 @@ export class TrackedRuns implements Feature {
       claimLeftMs(claim.view) > 0;
     if (record?.state === 'cancelled' && !isKeyInUse) {
       const records = this.#records;
-      await this.#outages.retry(delivery, SHORT_RETRY_MS, () => records.cancelLaterSteps(job.body));
+      await this.#outages.retry(delivery, SHORT_RETRY_MS, () => records.cancelLaterLinks(job.body));
       this.#sweeper?.noteFinished(job.queue);
       return {
         action: 'discard',
