@@ -79,7 +79,7 @@ const TRANSITIONS: readonly Transition[] = [
     cause: 'a forced stop',
     prepare(fixture, worker) {
       fixture.handler = async ({ signal }) => {
-        setTimeout(() => worker.forceStop());
+        setTimeout(() => void worker.forceStop());
         await once(signal, 'abort');
         signal.throwIfAborted();
       };
