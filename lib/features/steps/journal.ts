@@ -81,6 +81,8 @@ export class Journal {
   readonly #pages: Page[] = [];
   /** The version of each page that a frozen worker has added to an earlier, forgotten journal of the job, by number. */
   readonly #strays = new Map<number, string>();
+  /** The pages with another version than the first. A worker of version 0.3.0 gives every page `NEW_VERSION`. */
+  readonly #versions = new Map<number, string>();
   /** The version of all other pages. */
   #version = NEW_VERSION;
   readonly #writer = randomText(9, 'base64url');
@@ -102,7 +104,9 @@ export class Journal {
         if (record === null) return journal;
         const isStray = value?.origin && journal.#origin && value.origin !== journal.#origin;
         if (isStray) journal.#strays.set(journal.#pages.length, record.version);
-        else journal.#version = record.version;
+        else if (journal.#pages.length === 0) journal.#version = record.version;
+        else if (record.version !== journal.#version)
+          journal.#versions.set(journal.#pages.length, record.version);
         // A corrupt or stray page keeps its number, or else no page could follow it.
         journal.#add(value === null || isStray ? BLANK : value);
       }
@@ -223,13 +227,15 @@ export class Journal {
   /** Makes all pages outlast a new deadline. */
   async keepThrough(deadlineAt: number): Promise<void> {
     await this.#writeAll(
-      this.#pages.map((page, index) => this.#writeOf(index, { ...page, deadlineAt }, this.#version)),
+      this.#pages.map((page, index) => this.#writeOf(index, { ...page, deadlineAt }, this.#versionOf(index))),
     );
   }
 
   async delete(ack?: AckCommit): Promise<void> {
     await Promise.all(
-      this.#pages.map((_, index) => this.#records.deleteIf(`${this.#id}:${index}`, this.#version, ack)),
+      this.#pages.map((_, index) =>
+        this.#records.deleteIf(`${this.#id}:${index}`, this.#versionOf(index), ack),
+      ),
     );
   }
 
@@ -239,10 +245,11 @@ export class Journal {
 
   /** Deletes the pages of a forgotten job, also those behind a gap. */
   erase({ length, version }: Extent): Promise<void> {
-    return this.#writeAll(Array.from({ length }, (_, index) => this.#writeOf(index, null, version)));
+    const versionOf = (index: number) => (version === this.#version ? this.#versionOf(index) : version);
+    return this.#writeAll(Array.from({ length }, (_, index) => this.#writeOf(index, null, versionOf(index))));
   }
 
-  /** Call on an empty journal. A slow deletion of its predecessor then misses its pages. */
+  /** Call on an empty journal. A slow deletion or rewrite of its predecessor then misses its pages. */
   takeNewVersion(): void {
     this.#version = this.#writer;
   }
@@ -251,8 +258,15 @@ export class Journal {
     return this.#pages[0]?.writer;
   }
 
+  #versionOf(index: number): string {
+    return this.#versions.get(index) ?? this.#version;
+  }
+
   #writeOf(index: number, page: Page | null, ifVersion: string | null): StateWrite {
-    return { ...this.#records.replacementOf(`${this.#id}:${index}`, ABSENT, page, this.#version), ifVersion };
+    return {
+      ...this.#records.replacementOf(`${this.#id}:${index}`, ABSENT, page, this.#versionOf(index)),
+      ifVersion,
+    };
   }
 
   async #writeAll(writes: readonly StateWrite[]): Promise<void> {

@@ -1,13 +1,37 @@
 // What a delivery does before its replay: it takes up an operator's retry, and starts the next round once all is undone.
 import { createHash } from 'node:crypto';
+import type { QueuedJob } from '../../contract/index.js';
 import { newId, type Verdict } from '../../queue/index.js';
-import type { Entry } from './journal.js';
-import { queued, templateFrom } from './run-record.js';
+import type { Entry, Journal } from './journal.js';
+import { queued, type Run, templateFrom } from './run-record.js';
 import { Interruption, type Session } from './session.js';
+import type { Steps } from './steps.js';
 import { failureFrom, type StoredStep } from './stored-step.js';
 import { logOwed, park, UNDO_NEXT } from './verdicts.js';
 
 const UNPAID = 'The job cannot start afresh, because an undo has failed.';
+
+/** Whether the job is new, or its steps were forgotten. A signal may have created a record since. */
+function isUnknown(run: Run | null): boolean {
+  return run === null || (run.state === 'queued' && run.job === undefined);
+}
+
+/** Reads the journal of a delivery, after deleting what is left of a forgotten one. */
+export async function currentJournal(
+  { parking, stopped }: Steps,
+  { id, body }: QueuedJob,
+  run: Run | null,
+): Promise<Journal> {
+  const stored = await parking.readJournal(id);
+  // A frozen worker can create one page before it notices that it has lost the job. Its steps have the keys of an undone round.
+  const isStray = isUnknown(run) && stored.extent.length === 1 && stored.round < (body.steps?.round ?? 0);
+  const forgotten = isStray ? stored.extent : run?.forgotten;
+  if (!forgotten) return stored;
+  // A frozen worker may have read the next journal.
+  if (!isStray && stored.extent.version === forgotten.version) await stopped.retireChildren(stored);
+  await stored.erase(forgotten);
+  return parking.readJournal(id);
+}
 
 /** A job that had ended and has got a claim was retried. It gets a new deadline. Every write is safe to repeat. */
 export async function takeUpRetry(session: Session): Promise<void> {
@@ -19,6 +43,10 @@ export async function takeUpRetry(session: Session): Promise<void> {
   } = session;
   const { wake, round } = job.body.steps ?? {};
   const { value: seen } = session.view;
+  const { failures = [], attempts = 1 } = claim.view.value ?? {};
+  // A retry resets the attempts, but keeps their failures.
+  const hasRunBefore = wake !== undefined || failures.length >= attempts;
+  if (hasRunBefore && isUnknown(seen) && journal.extent.length === 0) journal.takeNewVersion();
   // The journal is gone, but the idempotency keys of its undone steps must not return.
   if ((round ?? seen?.forgotten) && journal.deadlineAt === null) {
     journal.takeNewVersion();

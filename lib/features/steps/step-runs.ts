@@ -22,9 +22,9 @@ import {
   SHORT_RETRY_MS,
 } from '../tracking/index.js';
 import { admitChild, outcomeOfChild } from './child-runs.js';
-import { hasSucceeded } from './children.js';
+import { failedJobsOf, hasSucceeded } from './children.js';
 import { HandlerSteps } from './handler-steps.js';
-import { attemptsBeforeProgress, resumeChildren, startRound, takeUpRetry } from './rounds.js';
+import { attemptsBeforeProgress, currentJournal, resumeChildren, startRound, takeUpRetry } from './rounds.js';
 import type { Run } from './run-record.js';
 import { Interruption, Session, type SessionParts } from './session.js';
 import type { Steps } from './steps.js';
@@ -130,7 +130,10 @@ function mayBeLateChild({ job }: HeldDelivery): boolean {
   return job.body.parent !== undefined && job.attempts !== 1;
 }
 
-/** The first delivery of a message saves the read. If its job has gained steps, it gets no claim and is requeued. */
+/**
+ * A new message saves the read. If its job has gained steps, it gets no claim and is requeued, which raises its serial. That
+ * happens once, or twice on RabbitMQ, where the first delivery has the serial 0.
+ */
 function mayHaveGainedSteps({ tracker }: Steps, { job, isCompleted }: HeldDelivery): boolean {
   const isUnclaimed = job.body.track !== undefined && job.claim === undefined;
   return isUnclaimed && job.header.serial > 1 && !isCompleted && tracker.connection.hasStateStore;
@@ -221,15 +224,9 @@ async function open(parts: SessionParts, delivery: HeldDelivery, state: State): 
   // Another delivery may have come between the check of the message and a slow claim.
   const view = delivery.durationMs < SLOW_MS ? state.view : await parts.steps.parking.admit(delivery.job);
   if (view === null) return park(OUTDATED);
-  const journal = await parts.outages.retry(delivery, SHORT_RETRY_MS, async () => {
-    const stored = await parts.steps.parking.readJournal(delivery.job.id);
-    if (!view.value?.forgotten) return stored;
-    // A frozen worker may have read the next journal.
-    if (stored.extent.version === view.value.forgotten.version)
-      await parts.steps.stopped.retireChildren(stored);
-    await stored.erase(view.value.forgotten);
-    return parts.steps.parking.readJournal(delivery.job.id);
-  });
+  const journal = await parts.outages.retry(delivery, SHORT_RETRY_MS, () =>
+    currentJournal(parts.steps, delivery.job, view.value),
+  );
   const session = new Session(parts, delivery, claim, journal, view);
   await takeUpRetry(session);
   await resumeChildren(session);
@@ -327,13 +324,26 @@ async function conclude(
 
 /** Once the steps of a failed job are deleted, only its status knows which message has ended it. */
 async function isOutdated(
-  { parking }: Steps,
+  steps: Steps,
   job: QueuedJob,
   { view: { value: status } }: Claim,
 ): Promise<boolean> {
-  const run = await parking.admit(job);
-  return (
-    run === null ||
-    (run.value === null && !!status?.failedDelivery && status.failedDelivery.wake !== job.body.steps?.wake)
-  );
+  const run = await steps.parking.admit(job);
+  if (run === null) return true;
+  if (!status?.failedDelivery || status.failedDelivery.wake === job.body.steps?.wake) return false;
+  if (run.value === null) return true;
+  if (run.value.state !== 'queued' || status.failedDelivery.isUnsettled) return false;
+  if (!(await isBeyondRetry(steps, job))) return false;
+  // The write that first parks a job creates its record, so that of a frozen worker succeeds once the job is forgotten.
+  await steps.parking.records.deleteIf(job.id, run.record?.version ?? '');
+  return true;
+}
+
+/** Whether a job has certainly left the failed jobs for good. The status is read last, because a retry changes it first. */
+async function isBeyondRetry({ tracker }: Steps, { id, queue, body }: QueuedJob): Promise<boolean> {
+  if (body.parent ?? body.batch) return false;
+  if ((await failedJobsOf(tracker.connection.backend, undefined)?.findFailed(id, queue)) !== null)
+    return false;
+  const failed = (await tracker.records.read(id)).value?.failedDelivery;
+  return failed !== undefined && !failed.isUnsettled;
 }

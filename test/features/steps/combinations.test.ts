@@ -262,6 +262,23 @@ describe('after a rollback, the message from before a tracked job gained steps',
     expect(await job.result()).toBe(7);
   });
 
+  it.for([0, 1])('is dropped by a broker whose serials count from %i', async (serial) => {
+    const { site, old, message } = await converted(/readyAt/);
+    await site.pass(100);
+    const { jobs } = site.servers;
+    await jobs.store([{ ...message, delaySeconds: 0 }]);
+    const reserve = jobs.reserve.bind(jobs);
+    vi.spyOn(jobs, 'reserve').mockImplementation(async (...args) =>
+      (await reserve(...args)).map((each) => ({ ...each, header: { ...each.header, serial: serial++ } })),
+    );
+    for (let deliveries = 0; deliveries < 3; deliveries += 1) {
+      await site.drain(old);
+      site.clock.ms += 2_000;
+    }
+    expect(site.ran).toEqual(['order']);
+    expect(await jobs.count(site.name)).toMatchObject({ ready: 0, delayed: 0, reserved: 0 });
+  });
+
   it('still runs if no other message has replaced it', async () => {
     const { site, old, job } = await converted(/stepsSeconds/);
     site.clock.ms += 100_000;

@@ -1,8 +1,10 @@
 import { describe, expect, it, vi } from 'vitest';
 import { Steps } from '../../../lib/features/steps/index.js';
+import { PAGES } from '../../../lib/features/steps/journal.js';
+import { Records } from '../../../lib/state/index.js';
 import { deferred } from '../../support/eventually.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
-import { BROKER, Order, shop } from './support.js';
+import { BROKER, Order, shop, type Site } from './support.js';
 
 const UNDONE = ['charge', 'undo charge'];
 
@@ -138,46 +140,84 @@ it('ends a cancelled job although an outdated message claims it at the last mome
 });
 
 describe('a worker that was frozen while its job failed and was forgotten', () => {
-  /** Holds up the first matching write until another worker has failed the job. `thaw()` waits for the rest of its delivery. */
-  async function frozenAt(write: RegExp) {
-    const site = await shop();
+  /** Holds up a new worker at the matching writes. Returns a function that thaws it and waits for the rest of its delivery. */
+  async function freeze(site: Site, write: RegExp) {
     const [frozen, thawed] = [deferred(), deferred()];
     const intercept = async (name, send, args) => {
       if (name !== 'state.write' || !write.test(JSON.stringify(args))) return send();
       frozen.resolve();
       return thawed.promise.then(send);
     };
+    const delivery = site
+      .process({ intercept })
+      .worker({ queues: [site.name] })
+      .processNext(1);
+    await frozen.promise;
+    return () => (thawed.resolve(), delivery);
+  }
+
+  /** Freezes the first delivery of a job, or of its retry, and lets another worker fail the job. */
+  async function frozenAt(write: RegExp, { hasUndo = true, isRetry = false } = {}) {
+    const site = await shop();
     site.code = async (steps) => {
-      await site.charge(steps);
+      if (hasUndo) await site.charge(steps);
       await site.step(steps, 'pack');
       await steps.sleep('nap', { seconds: 1 });
       await site.step(steps, 'ship');
     };
     site.down.add('ship');
     const job = await site.push();
-    const delivery = site
-      .process({ intercept })
-      .worker({ queues: [site.name] })
-      .processNext(1);
-    await frozen.promise;
+    if (isRetry) await site.passEach(100, 2).then(() => site.admin.failed.retry(job.id, site.here));
+    const thaw = await freeze(site, write);
     await site.passEach(100, 2);
-    expect(site.ran.splice(0)).toEqual(['charge', 'pack', 'undo charge']);
-    return { site, job, thaw: () => (thawed.resolve(), delivery) };
+    expect(site.ran.splice(0)).toEqual(hasUndo ? ['charge', 'pack', 'undo charge'] : ['pack']);
+    return { site, job, thaw };
   }
 
-  it('does not bring the job back', async () => {
-    const { site, job, thaw } = await frozenAt(/parkedAt/);
+  it.for([true, false])('does not bring the job back (with an undo: %s)', async (hasUndo) => {
+    const { site, job, thaw } = await frozenAt(/parkedAt/, { hasUndo });
     await site.admin.failed.forget(job.id, site.here);
+    site.down.clear();
     await thaw();
     await site.passEach(100, 2);
+    expect(site.ran).toEqual([]);
     expect(await site.main.queue.counts(site.name)).toMatchObject({ delayed: 0, failed: 0 });
+    expect((await site.main.connection.feature(Steps).parking.records.read(job.id)).value).toBeNull();
   });
 
-  it('adds no step to the retry of the job', async () => {
-    const { site, job, thaw } = await frozenAt(/steps-page.*pack/);
+  it.for(['charge', 'pack'])('does not add its step %s to the retry of the job', async (step) => {
+    const { site, job, thaw } = await frozenAt(new RegExp(`steps-page.*${step}`));
     await site.admin.steps.forget(job.id);
     await thaw();
     await site.repair(job).then(() => site.pass(2));
     expect([site.ran, await site.stateOf(job)]).toEqual([['charge', 'pack', 'ship'], 'succeeded']);
   });
+
+  it('does not overwrite the steps of a later retry', async () => {
+    const { site, job, thaw } = await frozenAt(/steps-page/, { hasUndo: false, isRetry: true });
+    await site.admin.steps.forget(job.id);
+    site.code = async (steps) => {
+      for (const name of ['pack', 'label']) await steps.run(name, site.note(name));
+      await steps.sleep('nap', { seconds: 1 });
+    };
+    await site.repair(job);
+    await thaw();
+    await site.passEach(100, 2);
+    expect([site.ran, await site.stateOf(job)]).toEqual([['pack', 'label'], 'succeeded']);
+  });
+});
+
+it('forgets all steps of a job that started afresh and was continued by version 0.3.0', async () => {
+  const site = await shop();
+  site.down.add('ship');
+  const job = await site.begin((steps) => site.step(steps, 'pack').then(() => site.step(steps, 'ship')));
+  await site.admin.steps.forget(job.id);
+  await site.admin.failed.retry(job.id, site.here).then(() => site.drain());
+  const { parking } = site.main.connection.feature(Steps);
+  const pages = new Records(() => parking.records.client, PAGES);
+  const { extent, deadlineAt } = await parking.readJournal(job.id);
+  const last = `${job.id}:${extent.length}`;
+  await pages.client.write(pages.creationOf(last, { writer: 'released', deadlineAt, entries: [] }));
+  await site.admin.steps.forget(job.id);
+  for (const page of [`${job.id}:0`, last]) expect((await pages.read(page)).value).toBeNull();
 });
