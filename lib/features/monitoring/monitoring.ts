@@ -281,8 +281,8 @@ export class Monitoring implements WorkerFeature {
     const { backend, description, hasStateStore } = this.#connection;
     const needsOther = !hasStateStore && !backend.capabilities.stateStore;
     throw new QueueConfigurationException(
-      `${subject} needs monitoring, which is off for ${description}. Set ${settingOf(backend, 'monitoring', true)}, and ` +
-        'restart the workers.' +
+      `${subject} needs monitoring, but no worker of ${description} has reported yet. Set ` +
+        `${settingOf(backend, 'monitoring', true)}, and start or restart the workers.` +
         (needsOther
           ? ` Also set ${settingOf(backend, 'stateStore')} to the name of a SQL or Redis connection.`
           : ''),
