@@ -177,8 +177,10 @@ export class Parking {
     const mayBeRetry = header.graceRounds < WAKE_MARK;
     const view = await this.change(id, async (run, now) => {
       if (run?.wake === wake) return run?.state === 'waking' ? queued(run, now) : undefined;
-      // A signal has created this record, after the job's steps were forgotten.
-      if (run?.state === 'queued' && run.wake === undefined && !run.job) return { ...run, wake };
+      // After the job's steps were forgotten, a signal or a frozen worker's copy of the first message has created this record.
+      const isLeftOver = !run?.job || (mayBeRetry && run.isRetried === undefined);
+      if (run?.state === 'queued' && run.wake === undefined && isLeftOver)
+        return { ...run, wake, job: undefined };
       if (run?.state !== 'failed' || !mayBeRetry) return undefined;
       // A retry counts, whichever of the job's messages it brings.
       const { value: status } = await this.#tracker.records.read(id);

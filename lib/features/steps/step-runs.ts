@@ -333,8 +333,9 @@ async function isOutdated(
   if (!status?.failedDelivery || status.failedDelivery.wake === job.body.steps?.wake) return false;
   if (run.value === null) return true;
   if (run.value.state !== 'queued' || status.failedDelivery.isUnsettled) return false;
-  if (!(await isBeyondRetry(steps, job))) return false;
-  // The write that first parks a job creates its record, so that of a frozen worker succeeds once the job is forgotten.
+  // The first message has no token, and is certainly older than the one that failed.
+  if (job.body.steps?.wake !== undefined && !(await isBeyondRetry(steps, job))) return false;
+  // The write that first copies or parks a job creates its record, so that of a frozen worker succeeds once the job is forgotten.
   await steps.parking.records.deleteIf(job.id, run.record?.version ?? '');
   return true;
 }

@@ -145,15 +145,15 @@ describe('a worker that was frozen while its job failed and was forgotten', () =
     const [frozen, thawed] = [deferred(), deferred()];
     const intercept = async (name, send, args) => {
       if (name !== 'state.write' || !write.test(JSON.stringify(args))) return send();
-      frozen.resolve();
+      frozen.resolve(send);
       return thawed.promise.then(send);
     };
     const delivery = site
       .process({ intercept })
       .worker({ queues: [site.name] })
       .processNext(1);
-    await frozen.promise;
-    return () => (thawed.resolve(), delivery);
+    const sendFirst = await frozen.promise;
+    return (fate = 'continues') => (fate === 'dies' ? sendFirst() : (thawed.resolve(), delivery));
   }
 
   /** Freezes the first delivery of a job, or of its retry, and lets another worker fail the job. */
@@ -192,6 +192,17 @@ describe('a worker that was frozen while its job failed and was forgotten', () =
     await site.repair(job).then(() => site.pass(2));
     expect([site.ran, await site.stateOf(job)]).toEqual([['charge', 'pack', 'ship'], 'succeeded']);
   });
+
+  it.for(['continues', 'dies'])(
+    'does not affect the retry with its copy of the job, if it then %s',
+    async (fate) => {
+      const { site, job, thaw } = await frozenAt(/checkAt/);
+      await site.admin.steps.forget(job.id);
+      await thaw(fate);
+      await site.repair(job).then(() => site.pass(2));
+      expect([site.ran, await site.stateOf(job)]).toEqual([['charge', 'pack', 'ship'], 'succeeded']);
+    },
+  );
 
   it('does not overwrite the steps of a later retry', async () => {
     const { site, job, thaw } = await frozenAt(/steps-page/, { hasUndo: false, isRetry: true });
