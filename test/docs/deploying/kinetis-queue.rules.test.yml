@@ -1,6 +1,6 @@
 # promtool test rules: each alert with the series that fire it, and with those that do not.
 rule_files:
-  - ../../docs/deploying/kinetis-queue.rules.yml
+  - ../../../docs/deploying/kinetis-queue.rules.yml
 evaluation_interval: 1m
 
 tests:
