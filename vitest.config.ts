@@ -29,7 +29,7 @@ export default defineConfig({
       },
       { name: 'versions', description: 'A release test that also runs on the newer server versions.' },
     ],
-    // One line per file, and the output of failed tests only.
+    // Only failed tests show their output.
     silent: 'passed-only',
     slowTestThreshold: 20_000,
     hideSkippedTests: true,

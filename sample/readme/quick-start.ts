@@ -22,8 +22,12 @@ class SendWelcomeEmail {
 
 @Controller()
 class AppController {
-  constructor(private queue: Queue, private health: HealthCheckService, private queues: QueueHealthIndicator) {}
-  @Post('users') register(@Body('email') email: string) { return this.queue.push(new SendWelcomeEmail(email)); }
+  constructor(
+    private queue: Queue, private health: HealthCheckService, private queues: QueueHealthIndicator,
+  ) {}
+  @Post('users') register(@Body('email') email: string) {
+    return this.queue.push(new SendWelcomeEmail(email));
+  }
   @Get('health') check() { return this.health.check([() => this.queues.connectionCheck('queue')]); }
 }
 
