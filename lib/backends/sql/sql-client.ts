@@ -12,10 +12,15 @@ import { Blocked, StatementFailed, withoutValues } from './server-errors.js';
 import { longestWaitMs } from './sql.options.js';
 import { eventLoopTurn, retryWhileLocked } from './waits.js';
 
-const LONGEST_LOCK_WAIT_MS = 5_000;
+export const LONGEST_LOCK_WAIT_MS = 5_000;
 const TEMPORARY_CLOSE_MS = 200;
 
 export type Work<T> = (session: SqlSession, dialect: SqlDialect) => Promise<T>;
+
+interface WorkOptions extends Partial<SessionOptions> {
+  /** Replaces the limit that fits the shortest lease, for work that no lease depends on. */
+  readonly longestLockWaitMs?: number;
+}
 
 interface Timeouts {
   readonly leaseSeconds: number;
@@ -61,7 +66,7 @@ export class SqlClient {
   }
 
   /** Work that meets a lock was not applied, so it is repeated until `longestLockWaitMs` is over. */
-  async session<T>(work: Work<T>, options?: Partial<SessionOptions>): Promise<T> {
+  async session<T>(work: Work<T>, options?: WorkOptions): Promise<T> {
     await eventLoopTurn();
     return this.#runOn(await this.database(), work, options);
   }
@@ -137,7 +142,7 @@ export class SqlClient {
     }
   }
 
-  #runOn<T>({ executor, dialect }: SqlDatabase, work: Work<T>, given?: Partial<SessionOptions>): Promise<T> {
+  #runOn<T>({ executor, dialect }: SqlDatabase, work: Work<T>, given?: WorkOptions): Promise<T> {
     const options = { acquireTimeoutMs: this.#acquireTimeoutMs, ...given };
     const attempt = async (): Promise<T> => {
       try {
@@ -146,7 +151,7 @@ export class SqlClient {
         throw failureOf(dialect, error);
       }
     };
-    return retryWhileLocked(attempt, this.#longestLockWaitMs);
+    return retryWhileLocked(attempt, given?.longestLockWaitMs ?? this.#longestLockWaitMs);
   }
 }
 

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import { ConnectionFailed } from '../../../lib/contract/index.js';
 import { deferred } from '../../support/eventually.js';
@@ -11,6 +12,7 @@ import {
   pay,
   payments,
   rollBack,
+  ShortLease,
 } from '../../support/sql/payments.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 
@@ -122,4 +124,26 @@ describeWithPayments('complete() of a job that is cancelled', (database) => {
       expect([await payments(), await counts()]).toMatchObject([['tracked'], { ...EMPTY, ready: 1 }]);
     },
   );
+});
+
+// The backend remembers a short lease, so this test has its own.
+describeWithPayments('a transaction that has called complete()', () => {
+  it('lets cancel() wait as long in a process that has pushed a job with a short lease', async () => {
+    let cancelling: Promise<unknown> | undefined;
+    const app = open((delivery) => {
+      const beforeCommit = async () => {
+        cancelling = app.queue
+          .job(delivery.id)
+          .cancel()
+          .catch((error) => error);
+        // The lock must outlast a sixth of that lease.
+        await sleep(500);
+      };
+      return pay(delivery, 'paid', { beforeCommit });
+    });
+    await app.queue.push(new ShortLease('other'), { delaySeconds: 600 });
+    await app.push('a', { track: true });
+    await app.runNext();
+    expect(await cancelling).toBe(false);
+  });
 });

@@ -11,7 +11,7 @@ import { all, first, run, type Statement } from '../dialects/statement.js';
 import { AcquireFailed, type SqlSession } from '../executor/sql-executor.js';
 import { asSqlReceipt, decodeStoredBody, encodeStoredBody } from '../job-row.js';
 import { failedAs, translateError } from '../server-errors.js';
-import type { SqlClient, Work } from '../sql-client.js';
+import { LONGEST_LOCK_WAIT_MS, type SqlClient, type Work } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { joinTransaction } from './join-transaction.js';
 import { adaptTransaction } from './orm-adapters.js';
@@ -101,7 +101,7 @@ export async function preventCompletion(client: SqlClient, id: string): Promise<
       });
     }
   };
-  await client.session(prevent).catch(unlessForbidden);
+  await client.session(prevent, { longestLockWaitMs: LONGEST_LOCK_WAIT_MS }).catch(unlessForbidden);
   return !(await client.session(read).catch(unlessForbidden)).some((row) => hasCompletionMark(row.body));
 }
 
