@@ -15,6 +15,8 @@ import {
 } from './state-client.js';
 
 const PAGE_SIZE = 200;
+/** Version 0.3.0 also reads it as absent, with a warning. */
+const TOMBSTONE = 'null';
 
 /** The options of a public method that returns a page. */
 export const PAGE = {
@@ -45,7 +47,7 @@ export interface RecordType<Value> {
   storage(value: Value, id: string): Awaitable<Storage | null>;
 }
 
-/** A record at the store's time `now`. `value` is null if the record is absent or corrupt. */
+/** A record at the store's time `now`. `value` is null if the record is absent, corrupt or a tombstone. */
 export interface RecordView<Value> extends StateView {
   readonly value: Value | null;
 }
@@ -208,6 +210,13 @@ export class Records<Value> {
     else ack.writes.push(write);
   }
 
+  /** Replaces a matching JSON record with a tombstone. It reads as absent, but a late write that creates the record conflicts with it. */
+  async leaveTombstone(id: string, matches: (value: Value | null) => boolean, inMs: number): Promise<void> {
+    await this.client.update(this.kind, this.nameOf(id), (view) =>
+      matches(this.viewOf(view).value) ? putOf(uniqueText(), TOMBSTONE, { expires: { inMs } }) : undefined,
+    );
+  }
+
   /** Returns a page of a group. */
   async list(group: string, limit: number, cursor?: string) {
     const page = await this.client.store.list(
@@ -256,6 +265,7 @@ export class Records<Value> {
   }
 
   #parse(text: string): Value | null {
+    if (text === TOMBSTONE && !this.#type.isText) return null;
     try {
       const value: unknown = this.#type.isText ? text : JSON.parse(text);
       if (v.is(this.#type.schema, value)) return value as Value;

@@ -24,6 +24,7 @@ const AREAS = [
   'steps child undo parallel bad-step fail clear retry retryAll',
   'steps child undo parallel sleep bad-step bad-handler bad-undo fail cancel retry retryUndos forget few-failed',
   'steps child undo caught bad-step bad-handler fail retry retryAll forget flush',
+  'steps undo sleep bad-step fail retry forget forgetSteps',
   'steps batch undo sleep wait bad-step fail retry cancel-batch retry-batch flush',
   'steps wait sleep signal undo cancel other-connection count',
   'flow chain batch deadline track retry cancel-batch retry-batch bad-handler fail',
@@ -133,7 +134,9 @@ class Generator extends Random {
   #incident(): PlannedEvent[] {
     this.#jobs.length = 0;
     const work = { type: 'push', by: 'web1', jobs: [this.#branch(this.integer(2, 3))] };
-    const types = words('cancel cancel retry retry retryAll retryAll retryUndos forget flush clear');
+    const types = words(
+      'cancel cancel retry retry retryAll retryAll retryUndos forget forgetSteps flush clear',
+    );
     let afterMs = 0;
     const actions = this.#some(2, 8, () => {
       const action = this.#action(this.pick(types), this.pick([this.#jobs[0], this.pick(this.#jobs)]));
@@ -301,6 +304,7 @@ class Generator extends Random {
       retry: mayFail,
       retryUndos: job.steps?.some(({ undo }) => undo),
       forget: mayFail,
+      forgetSteps: mayFail && job.steps,
     };
     const types = [...VOCABULARY.actions, ...(this.#members.has(job) ? ['cancel-batch', 'retry-batch'] : [])];
     const native = this.#oneOf(

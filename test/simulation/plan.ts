@@ -12,7 +12,7 @@ export const VOCABULARY = {
   groups: words('pushMany chain batch chain-member open-batch flow schedule'),
   bullmq: words('add jobId deduplication auto-remove remove retryJobs'),
   actions: words(
-    'cancel signal reschedule retry retryAll retryUndos forget flush clear pause count find deploy',
+    'cancel signal reschedule retry retryAll retryUndos forget forgetSteps flush clear pause count find deploy',
   ),
   variants: words('cancel-batch retry-batch other-connection short-history few-failed timeout deadline'),
   faults: words('kill freeze stop slow refuse lose-reply lose-request late-request reject duplicate'),

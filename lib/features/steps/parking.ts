@@ -41,6 +41,7 @@ import {
   newToken,
   queued,
   type Run,
+  runIn,
   runRecordType,
   type RunView,
   STEPS_PREFIX,
@@ -53,8 +54,14 @@ const RELIST_MS = 3_600_000;
 /** How long a job waits after the backend has rejected its wake-up. */
 const REJECTED_MS = 15_000;
 
-type Change = (run: Run | null, now: number) => Awaitable<Run | undefined>;
+type Change = (run: Run | null, now: number, view: RunView) => Awaitable<Run | undefined>;
 type StoredJob = Pick<QueuedJob, 'queue' | 'header' | 'body'>;
+
+/** A delivery that writes the record of its job. That of an untracked job has no claim. */
+interface Writer {
+  readonly latestRun: RunView;
+  readonly claim?: Claim;
+}
 
 /** The delivery in which a job has ended. */
 export interface LastDelivery {
@@ -131,8 +138,9 @@ export class Parking {
   /** Changes a record, and pushes its job if the change has woken it. If that push fails, the timer repeats it. */
   async change(id: string, change: Change, known?: RunView, report?: Report): Promise<RunView> {
     let wake: string | undefined;
-    const apply = async (run: Run | null, { now }: RunView) => {
-      const changed = await change(run, now);
+    const apply = async (run: Run | null, seen: RunView) => {
+      const { now } = seen;
+      const changed = await change(run, now, seen);
       wake = changed?.state === 'waking' && changed.wake !== run?.wake ? changed.wake : undefined;
       const job = changed?.job;
       if (!changed || !job || wake === undefined) return changed;
@@ -204,7 +212,7 @@ export class Parking {
     job: StoredJob,
     deadlineAt: number,
     fields: (run: Run) => Partial<Run>,
-    session?: { readonly latestRun: RunView; readonly claim: Claim },
+    writer: Writer,
   ): Promise<void> {
     const { id, steps, batch } = job.body;
     await this.#listQueue(job.queue, deadlineAt);
@@ -212,11 +220,9 @@ export class Parking {
       const storage = { expires: expiryAfter(deadlineAt), listed: { group: batch.id, position: 0 } };
       assertWritten([await this.#members.client.write(this.#members.creationOf(id, batch.id, storage))]);
     }
-    const park: Change = async (stored, now) => {
-      // While this worker was frozen, another one may have ended the job, and an operator may have forgotten it.
-      const isDeleted = stored === null && session?.latestRun.value;
-      if (isDeleted && !session.claim.owns((await this.#tracker.records.read(id)).value)) return undefined;
-      const run = stored ?? newRun(deadlineAt, steps?.wake);
+    const park: Change = async (_, now, seen) => {
+      if (await this.#isLate(id, writer, seen)) return undefined;
+      const run = runIn(seen, deadlineAt, steps?.wake);
       // Another delivery has parked the job, and only a replay can tell which of the two knew more.
       if (run.state === 'parked') return woken(run, now);
       if (run.state !== 'queued') return undefined;
@@ -231,7 +237,7 @@ export class Parking {
       } as const;
       return wokenIfDue({ ...run, ...fields(run), ...parked }, now);
     };
-    const view = await this.change(id, park, session?.latestRun);
+    const view = await this.change(id, park, writer.latestRun);
     if (view.value?.state !== 'parked') return;
     this.#connection.timers.expect(view.value.checkAt - view.now);
     // Whoever ended a child or cancelled the job before this write has found nothing to wake.
@@ -239,9 +245,10 @@ export class Parking {
   }
 
   /** Keeps a copy of a job that may return to its queue, so that it can still be undone if the queue is cleared. */
-  keepCopy(job: QueuedJob, deadlineAt: number): Promise<RunView> {
-    return this.change(job.id, (stored, now) => {
-      const run = stored ?? newRun(deadlineAt, job.body.steps?.wake);
+  keepCopy(job: QueuedJob, deadlineAt: number, writer: Writer): Promise<RunView> {
+    return this.change(job.id, async (_, now, seen) => {
+      if (await this.#isLate(job.id, writer, seen)) return undefined;
+      const run = runIn(seen, deadlineAt, job.body.steps?.wake);
       return run.state !== 'queued' || run.job
         ? undefined
         : queued({ ...run, deadlineAt, job: templateFrom(job) }, now);
@@ -328,8 +335,9 @@ export class Parking {
     { wasRedelivered, ack, known }: LastDelivery,
   ): Promise<void> {
     if (batch !== undefined) await this.#members.deleteIf(id, NEW_VERSION);
+    const hadPredecessor = wasRedelivered || (known && runIn(known, 0).replacesTombstone);
     const ended = (run: Run | null): Run | null =>
-      run?.wake === undefined && !wasRedelivered
+      run?.wake === undefined && !hadPredecessor
         ? null
         : { ...newRun(run?.deadlineAt ?? 0, steps?.wake), state: 'ended', isGuarded: true };
     await this.records.end(ack, id, ended, known);
@@ -348,6 +356,14 @@ export class Parking {
       if ((await this.count(queue)) > 0) queues.push(queue);
     });
     return queues.sort();
+  }
+
+  /** Whether another worker has ended the job while this one was frozen, and the job's steps have been forgotten since. */
+  async #isLate(id: string, { latestRun, claim }: Writer, { value: run, record }: RunView): Promise<boolean> {
+    const isUnknown = run === null || (run.replacesTombstone && !run.job);
+    if (!isUnknown || (record ?? latestRun.record) === null) return false;
+    if (claim) return !claim.owns((await this.#tracker.records.read(id)).value);
+    return record !== null && record.version !== latestRun.record?.version;
   }
 
   #messageOf({ queue, header, body }: JobTemplate, wake: string | undefined): JobTemplate {

@@ -14,7 +14,7 @@ import type { ShownStep } from './stored-step.js';
 
 export const STEPS_PREFIX = timerPrefix('steps');
 
-/** The record of a job that has ended only serves to recognize its outdated messages. */
+/** The record of a job that has ended only serves to recognize its outdated messages and late writes. */
 export const ENDED_MS = 24 * 3_600_000;
 
 /** A child or a batch reports its end. If that call crashes, the job notices after this long, or after as long as it has waited. */
@@ -68,6 +68,8 @@ export interface Run {
   readonly isGuarded?: true;
   /** These pages are being deleted. A retry finishes that, and starts afresh. */
   readonly forgotten?: Extent | undefined;
+  /** This record was created over the tombstone of forgotten steps. */
+  readonly replacesTombstone?: true;
   /** A hash of what the job had done, and how many attempts came before the one that did the last of it. */
   readonly progress?: { readonly mark: string; readonly attempts: number };
   /** The job knows of its cancellation, which therefore does not wake it again. */
@@ -80,6 +82,13 @@ export type RunView = RecordView<Run>;
 
 export function newRun(deadlineAt: number, wake?: string): Run {
   return { state: 'queued', wake, deadlineAt, checkAt: deadlineAt, signals: [], keys: [] };
+}
+
+/** The record that a write starts from. `wake` is the token of the writer's message. */
+export function runIn({ value: run, record }: RunView, deadlineAt: number, wake?: string): Run {
+  if (run === null) return { ...newRun(deadlineAt, wake), ...(record && { replacesTombstone: true }) };
+  // A signal that creates the record does not know the token.
+  return run.state === 'queued' && run.wake === undefined && !run.job ? { ...run, wake } : run;
 }
 
 /** Gives a job a new message, which outdates all earlier ones. */

@@ -12,7 +12,7 @@ import type { WorkerContext } from '../../worker/index.js';
 import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
 import type { ChildOutcome } from './children.js';
 import type { Entry, Journal } from './journal.js';
-import { newRun, type Run, type RunView } from './run-record.js';
+import { type Run, runIn, type RunView } from './run-record.js';
 import type { Steps } from './steps.js';
 import { HIDDEN, keyOf, type StoredStep, valueOf } from './stored-step.js';
 
@@ -155,7 +155,7 @@ export class Session {
   async keepCopy(): Promise<void> {
     if (this.view.value?.job !== undefined) return;
     this.#copy = await (this.#copying ??= this.request(() =>
-      this.parts.steps.parking.keepCopy(this.delivery.job, this.deadlineAt),
+      this.parts.steps.parking.keepCopy(this.delivery.job, this.deadlineAt, this),
     ));
   }
 
@@ -246,8 +246,8 @@ export class Session {
     const { id, body } = this.delivery.job;
     const sentAt = performance.now();
     this.view = await this.request(() =>
-      this.parts.steps.parking.records.update(id, (run, { now }) =>
-        change(run ?? newRun(this.deadlineAt, body.steps?.wake), now),
+      this.parts.steps.parking.records.update(id, (_, seen) =>
+        change(runIn(seen, this.deadlineAt, body.steps?.wake), seen.now),
       ),
     );
     this.#clock = { now: this.view.now, sentAt, at: performance.now() };

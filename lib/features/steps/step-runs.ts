@@ -22,7 +22,7 @@ import {
   SHORT_RETRY_MS,
 } from '../tracking/index.js';
 import { admitChild, outcomeOfChild } from './child-runs.js';
-import { failedJobsOf, hasSucceeded } from './children.js';
+import { hasSucceeded } from './children.js';
 import { HandlerSteps } from './handler-steps.js';
 import { attemptsBeforeProgress, currentJournal, resumeChildren, startRound, takeUpRetry } from './rounds.js';
 import type { Run } from './run-record.js';
@@ -196,6 +196,7 @@ async function admit(
       { queue: job.queue, header, body: copy },
       view.now + Math.ceil(steps.deadlineSeconds * 1_000),
       () => ({}),
+      { latestRun: view },
     );
     return passKeyOn(feature, job).then(() => park(CONVERTED));
   }
@@ -318,7 +319,7 @@ async function conclude(
     const next = { queue, header, body: { ...body, steps: body.steps && { ...body.steps, round } } };
     await steps.parking.park(next, session.deadlineAt, fields, session);
   } else if (owned !== undefined && !state.isConverted && !owned.latestRun.value?.job)
-    await steps.parking.keepCopy(job, owned.deadlineAt);
+    await steps.parking.keepCopy(job, owned.deadlineAt, owned);
   return verdict;
 }
 
@@ -330,21 +331,6 @@ async function isOutdated(
 ): Promise<boolean> {
   const run = await steps.parking.admit(job);
   if (run === null) return true;
-  if (!status?.failedDelivery || status.failedDelivery.wake === job.body.steps?.wake) return false;
-  if (run.value === null) return true;
-  if (run.value.state !== 'queued' || status.failedDelivery.isUnsettled) return false;
-  // The first message has no token, and is certainly older than the one that failed.
-  if (job.body.steps?.wake !== undefined && !(await isBeyondRetry(steps, job))) return false;
-  // The write that first copies or parks a job creates its record, so that of a frozen worker succeeds once the job is forgotten.
-  await steps.parking.records.deleteIf(job.id, run.record?.version ?? '');
-  return true;
-}
-
-/** Whether a job has certainly left the failed jobs for good. The status is read last, because a retry changes it first. */
-async function isBeyondRetry({ tracker }: Steps, { id, queue, body }: QueuedJob): Promise<boolean> {
-  if (body.parent ?? body.batch) return false;
-  if ((await failedJobsOf(tracker.connection.backend, undefined)?.findFailed(id, queue)) !== null)
-    return false;
-  const failed = (await tracker.records.read(id)).value?.failedDelivery;
-  return failed !== undefined && !failed.isUnsettled;
+  const failed = status?.failedDelivery;
+  return run.value === null && failed !== undefined && failed.wake !== job.body.steps?.wake;
 }

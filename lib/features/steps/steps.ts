@@ -34,7 +34,7 @@ import {
 import { Children } from './children.js';
 import type { Journal } from './journal.js';
 import { type LastDelivery, Parking } from './parking.js';
-import { groupOf, newRun, type Run, runRecordType, woken, wokenIfDue } from './run-record.js';
+import { groupOf, type Run, runIn, runRecordType, type RunView, woken, wokenIfDue } from './run-record.js';
 import { StoppedJobs } from './stopped-jobs.js';
 import { smallValue, STEP_NAME } from './stored-step.js';
 import { keptTimeline, timelineOf } from './timeline.js';
@@ -124,8 +124,9 @@ export class Steps implements Feature, StepHooks {
     if (isFinished(status.state)) return false;
     const keys = key === undefined ? [] : [hashUniqueKey(key).slice(0, 20)];
     const elsewhere = await this.#elsewhere(id, status);
-    const add = (stored: Run | null, now: number): Run | undefined => {
-      const run = stored ?? newRun(now + Math.ceil((delaySeconds + stepsSeconds) * 1_000));
+    const add = (_: unknown, seen: RunView): Run | undefined => {
+      const { now } = seen;
+      const run = runIn(seen, now + Math.ceil((delaySeconds + stepsSeconds) * 1_000));
       if (run.state === 'ended' || keys.some((each) => run.keys.includes(each))) return undefined;
       if (run.signals.length >= MAX_SIGNALS) {
         throw new InvalidQueueArgumentException(
@@ -139,8 +140,8 @@ export class Steps implements Feature, StepHooks {
       return elsewhere && run.state === 'parked' ? { ...added, checkAt: now } : wokenIfDue(added, now);
     };
     const adding = elsewhere
-      ? this.#runsOf(elsewhere).update(id, (run, { now }) => add(run, now))
-      : this.parking.change(id, add, view);
+      ? this.#runsOf(elsewhere).update(id, add)
+      : this.parking.change(id, (run, _, seen) => add(run, seen), view);
     return (await adding).value?.state !== 'ended';
   }
 

@@ -23,7 +23,7 @@ import {
 import { type Children, failedJobsOf, mayOwe } from './children.js';
 import { expiryAfter, type Journal } from './journal.js';
 import type { Parking } from './parking.js';
-import { newRun, templateFrom, woken } from './run-record.js';
+import { ENDED_MS, newRun, templateFrom, woken } from './run-record.js';
 import type { ShownStep } from './stored-step.js';
 import { keptTimeline, shownOf } from './timeline.js';
 
@@ -229,8 +229,9 @@ export class StoppedJobs {
     await this.records.update(id, async () =>
       (await parking.records.read(id)).value?.forgotten ? null : undefined,
     );
-    const rest = isOver ? ({ ...newRun(0, run.wake), state: 'ended', isGuarded: true } as const) : null;
-    await parking.records.update(id, (stored) => (stored?.forgotten ? rest : undefined));
+    const ended = { ...newRun(0, run.wake), state: 'ended', isGuarded: true } as const;
+    if (isOver) await parking.records.update(id, (stored) => stored?.forgotten && ended);
+    else await parking.records.leaveTombstone(id, (stored) => stored?.forgotten !== undefined, ENDED_MS);
     // Their journals may have stayed only for this job.
     for (const child of journal.children)
       await this.records.update(child, (stored, { now }) => stored && { ...stored, checkAt: now });

@@ -140,13 +140,14 @@ it('ends a cancelled job although an outdated message claims it at the last mome
 });
 
 describe('a worker that was frozen while its job failed and was forgotten', () => {
-  /** Holds up a new worker at the matching writes. Returns a function that thaws it and waits for the rest of its delivery. */
-  async function freeze(site: Site, write: RegExp) {
+  /** Holds up a new worker at the matching writes, or at their replies. Returns a function that thaws it and waits for the rest of its delivery. */
+  async function freeze(site: Site, write: RegExp, { isSent = false } = {}) {
     const [frozen, thawed] = [deferred(), deferred()];
     const intercept = async (name, send, args) => {
       if (name !== 'state.write' || !write.test(JSON.stringify(args))) return send();
+      const reply = isSent ? await send() : undefined;
       frozen.resolve(send);
-      return thawed.promise.then(send);
+      return thawed.promise.then(() => reply ?? send());
     };
     const delivery = site
       .process({ intercept })
@@ -157,8 +158,12 @@ describe('a worker that was frozen while its job failed and was forgotten', () =
   }
 
   /** Freezes the first delivery of a job, or of its retry, and lets another worker fail the job. */
-  async function frozenAt(write: RegExp, { hasUndo = true, isRetry = false } = {}) {
-    const site = await shop();
+  async function frozenAt(
+    write: RegExp,
+    { hasUndo = true, isRetry = false, isSent = false } = {},
+    memory = {},
+  ) {
+    const site = await shop(undefined, memory);
     site.code = async (steps) => {
       if (hasUndo) await site.charge(steps);
       await site.step(steps, 'pack');
@@ -168,7 +173,7 @@ describe('a worker that was frozen while its job failed and was forgotten', () =
     site.down.add('ship');
     const job = await site.push();
     if (isRetry) await site.passEach(100, 2).then(() => site.admin.failed.retry(job.id, site.here));
-    const thaw = await freeze(site, write);
+    const thaw = await freeze(site, write, { isSent });
     await site.passEach(100, 2);
     expect(site.ran.splice(0)).toEqual(hasUndo ? ['charge', 'pack', 'undo charge'] : ['pack']);
     return { site, job, thaw };
@@ -204,6 +209,62 @@ describe('a worker that was frozen while its job failed and was forgotten', () =
     },
   );
 
+  it('keeps no copy of the job if it has only just claimed it', async () => {
+    const { site, job, thaw } = await frozenAt(/running/, { isSent: true }, BROKER);
+    await site.admin.failed.forget(job.id, site.here);
+    const now = performance.now.bind(performance);
+    const later = vi.spyOn(performance, 'now').mockImplementation(() => now() + 1_000);
+    await thaw().finally(() => later.mockRestore());
+    expect((await site.main.connection.feature(Steps).parking.records.read(job.id)).value).toBeNull();
+  });
+
+  describe('as it first parked the job', () => {
+    async function frozenAtFirstParking() {
+      const site = await shop(() => ({ history: { maxAgeSeconds: 600 } }));
+      const keys: string[] = [];
+      site.code = async (steps) => {
+        await steps.sleep('nap', { seconds: 1 });
+        await steps.run('charge', ({ idempotencyKey }) => keys.push(idempotencyKey), { undo: () => {} });
+        await site.step(steps, 'ship');
+      };
+      site.down.add('ship');
+      const job = await site.push();
+      const thaw = await freeze(site, /parkedAt/);
+      await site.passEach(100, 2);
+      site.down.clear();
+      return { site, job, thaw, keys };
+    }
+
+    it.for([0, 1_000])('does not bring the job back if it dies %d s later', async (seconds) => {
+      const { site, job, thaw, keys } = await frozenAtFirstParking();
+      await site.admin.failed.forget(job.id, site.here).then(() => site.pass(seconds));
+      await thaw('dies').then(() => site.passEach(100, 3));
+      expect([keys.length, site.ran]).toEqual([1, []]);
+      expect(await site.main.queue.counts(site.name)).toMatchObject({ delayed: 0, failed: 0 });
+    });
+
+    it.for([
+      ['continues', false],
+      ['dies', false],
+      ['continues', true],
+    ])('gives the retry no undone key if it %s (with a signal: %s)', async ([fate, hasSignal]) => {
+      const { site, job, thaw, keys } = await frozenAtFirstParking();
+      await site.admin.steps.forget(job.id).then(() => site.admin.failed.retry(job.id, site.here));
+      if (hasSignal) await job.signal('go');
+      await thaw(fate).then(() => site.passEach(100, 3));
+      expect([new Set(keys).size, site.ran, await site.stateOf(job)]).toEqual([2, ['ship'], 'succeeded']);
+    });
+
+    it('does not repeat a retry that has succeeded without parking', async () => {
+      const { site, job, thaw } = await frozenAtFirstParking();
+      site.code = (steps) => site.step(steps, 'ship');
+      await site.admin.steps.forget(job.id).then(() => site.repair(job));
+      await site.pass(1_000).then(() => thaw());
+      await site.passEach(100, 3);
+      expect(site.ran).toEqual(['ship']);
+    });
+  });
+
   it('does not overwrite the steps of a later retry', async () => {
     const { site, job, thaw } = await frozenAt(/steps-page/, { hasUndo: false, isRetry: true });
     await site.admin.steps.forget(job.id);
@@ -216,6 +277,19 @@ describe('a worker that was frozen while its job failed and was forgotten', () =
     await site.passEach(100, 2);
     expect([site.ran, await site.stateOf(job)]).toEqual([['pack', 'label'], 'succeeded']);
   });
+});
+
+it('parks the retry of a forgotten job that gets a signal in its first delivery', async () => {
+  const site = await shop();
+  site.down.add('ship');
+  const job = await site.begin(async (steps) => {
+    await steps.run('ask', () => site.down.size === 0 && job.signal('go'));
+    await steps.sleep('nap', { seconds: 1 });
+    await site.step(steps, 'ship');
+  });
+  await site.passEach(100, 2).then(() => site.admin.steps.forget(job.id));
+  await site.repair(job).then(() => site.passEach(100, 2));
+  expect([site.ran, await site.stateOf(job)]).toEqual([['ship'], 'succeeded']);
 });
 
 it('forgets all steps of a job that started afresh and was continued by version 0.3.0', async () => {
