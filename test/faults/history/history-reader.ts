@@ -4,6 +4,9 @@ import { waitFor } from '../../support/eventually.js';
 import { GrowingFile } from '../../support/processes/growing-file.js';
 import type { EntryKind, HistoryEntry } from './entries.js';
 
+/** How long a scenario waits for its jobs. They come after those of the features, which take a minute on a slow machine. */
+export const PROGRESS_MS = 120_000;
+
 const SUFFIX = '.history';
 
 /** An entry of that kind. */
@@ -45,7 +48,7 @@ export class HistoryReader {
     count: number,
     options: { readonly process?: string; readonly deadlineMs?: number } = {},
   ): Promise<void> {
-    const { process, deadlineMs = 60_000 } = options;
+    const { process, deadlineMs = PROGRESS_MS } = options;
     const whose = process === undefined ? '' : ` of ${process}`;
     await waitFor(`${count} × ${kind}${whose}`, () => this.of(kind, process).length >= count, deadlineMs);
   }

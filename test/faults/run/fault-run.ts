@@ -5,7 +5,7 @@ import type { Random } from '../../support/random.js';
 import { PLAN_FILE, pushesAllowed, type PushPlan } from '../app/job-plan.js';
 import { runsOf } from '../checker/feature-runs.js';
 import type { FaultEntry, FaultName, HandleEntry } from '../history/entries.js';
-import { HistoryReader } from '../history/history-reader.js';
+import { HistoryReader, PROGRESS_MS } from '../history/history-reader.js';
 import { HistoryWriter } from '../history/history-writer.js';
 import type { FaultTarget, Role } from '../target.js';
 import type { FeatureServers } from './feature-servers.js';
@@ -184,7 +184,7 @@ export class FaultRun {
         const best = busy.filter(({ worker }) => running.some(({ process }) => process === worker.name));
         return busy.length > 0 && this.random.pick(best.length > 0 ? best : busy);
       },
-      30_000,
+      PROGRESS_MS,
     );
   }
 

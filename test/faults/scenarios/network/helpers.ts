@@ -1,4 +1,5 @@
 import { waitFor } from '../../../support/eventually.js';
+import { PROGRESS_MS } from '../../history/history-reader.js';
 import type { JobPlan } from '../../app/job-plan.js';
 import type { FaultProxy, FaultServer, Role, TargetKind } from '../../target.js';
 import type { Random } from '../../../support/random.js';
@@ -28,7 +29,7 @@ export function wireOf({ target }: FaultRun, role: Role): FaultProxy {
 export async function pushing(run: FaultRun, more: number): Promise<void> {
   const tried = (): number => run.history.of('push-try').length;
   const goal = tried() + more;
-  await waitFor(`${goal} × push-try`, () => tried() >= goal || run.pusherWaits, 60_000);
+  await waitFor(`${goal} × push-try`, () => tried() >= goal || run.pusherWaits, PROGRESS_MS);
 }
 
 /** Whether every job has started. A fault after that hits nothing, and the run is repeated. */
@@ -41,5 +42,5 @@ export async function delivering(run: FaultRun, more: number): Promise<void> {
   const begun = (): number => run.history.of('start').length;
   const goal = begun() + more;
   const isBusy = (): boolean => run.busyNow().some(({ start }) => run.slowJobs.has(start.job));
-  await waitFor(`${goal} × start`, () => (begun() >= goal && isBusy()) || allBegun(run), 60_000);
+  await waitFor(`${goal} × start`, () => (begun() >= goal && isBusy()) || allBegun(run), PROGRESS_MS);
 }

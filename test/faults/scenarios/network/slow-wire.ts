@@ -1,4 +1,5 @@
 import { waitFor } from '../../../support/eventually.js';
+import { PROGRESS_MS } from '../../history/history-reader.js';
 import type { Scenario } from '../../scenario.js';
 import { allBegun, delivering, pushing, steadyLoad, wireOf, withoutWire } from './helpers.js';
 
@@ -24,7 +25,7 @@ export const slowWire: Scenario = {
     // The jobs of features come first, and may get most of the slots.
     const starts = (): number => run.history.of('start').length + run.history.of('run-start').length;
     const goal = starts() + SLOW_STARTS;
-    await waitFor(`${goal} starts`, () => starts() >= goal || allBegun(run), 60_000);
+    await waitFor(`${goal} starts`, () => starts() >= goal || allBegun(run), PROGRESS_MS);
     await delivering(run, 0);
     for (const role of ['pusher', 'workers'] as const) wireOf(run, role).heal();
     run.healed(number);

@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import { waitFor } from '../../../support/eventually.js';
+import { PROGRESS_MS } from '../../history/history-reader.js';
 import { type Scenario, NEEDS_NOTHING } from '../../scenario.js';
 import type { TargetKind } from '../../target.js';
 
@@ -18,7 +19,7 @@ export const clockShifted: Scenario = {
     await waitFor(
       'two workers with other clocks',
       () => run.history.of('fault').filter(({ fault }) => fault === 'clock-shifted').length >= 2,
-      60_000,
+      PROGRESS_MS,
     );
     await run.started(run.random.integer(20, 80));
     const { worker } = await run.busy();

@@ -1,4 +1,5 @@
 import { waitFor } from '../../../support/eventually.js';
+import { PROGRESS_MS } from '../../history/history-reader.js';
 import { everywhere, type Scenario, NEEDS_NOTHING } from '../../scenario.js';
 import type { Busy, FaultRun } from '../../run/fault-run.js';
 
@@ -36,6 +37,6 @@ function longJob(run: FaultRun): Promise<Busy> {
   return waitFor(
     'a long job in flight',
     () => run.busyNow().find(({ start }) => LONG_JOBS.includes(start.job)),
-    30_000,
+    PROGRESS_MS,
   );
 }

@@ -1,5 +1,6 @@
 import { newHeader } from '../../../../lib/contract/index.js';
 import { waitFor } from '../../../support/eventually.js';
+import { PROGRESS_MS } from '../../history/history-reader.js';
 import type { FaultRun } from '../../run/fault-run.js';
 import { everywhere, type Scenario, NEEDS_NOTHING } from '../../scenario.js';
 import { FAULT_QUEUE } from '../../target.js';
@@ -15,7 +16,7 @@ async function waitForPermanentFailure(run: FaultRun, jobs: readonly number[], c
         run.history
           .entries()
           .some((entry) => entry.kind === 'settle-ok' && entry.id === id && entry.cause === cause),
-      60_000,
+      PROGRESS_MS,
     );
   }
 }
@@ -27,7 +28,7 @@ function idOf({ history }: FaultRun, job: number): Promise<string> {
       const found = history.entries().find((entry) => entry.kind === 'push-ok' && entry.job === job);
       return found?.kind === 'push-ok' ? found.id : undefined;
     },
-    60_000,
+    PROGRESS_MS,
   );
 }
 
@@ -60,7 +61,7 @@ export const poisonExits: Scenario = {
   plan: (_random, job) => (job === EXITING_JOB ? { kind: 'exits' } : {}),
   async inject(run) {
     const exits = (): number => run.history.of('fault').filter(({ fault }) => fault === 'exited').length;
-    await waitFor(`${EXITS} workers to end`, () => exits() >= EXITS, 60_000);
+    await waitFor(`${EXITS} workers to end`, () => exits() >= EXITS, PROGRESS_MS);
     if (run.target.rules.countsCrashes) await waitForPermanentFailure(run, [EXITING_JOB], 'crash-limit');
   },
 };
@@ -79,7 +80,7 @@ export const poisonBlocks: Scenario = {
     await waitFor(
       'the blocked event loops to resume',
       () => history.of('healed').length >= BLOCKING_JOBS.length,
-      60_000,
+      PROGRESS_MS,
     );
   },
 };
