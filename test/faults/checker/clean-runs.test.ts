@@ -218,13 +218,20 @@ describe('the checker accepts a run', () => {
     expect(run.end('worker-3', 0).settle('worker-3', 0).verdict()).toMatchObject({ violations: [] });
   });
 
-  it('in which a worker prefetched and requeued the same job twice, which no other worker does', () => {
+  it('in which a worker prefetched and requeued the same job twice', () => {
     const brokenRules = (jobsWait: boolean) => {
       const run = twoDone({ jobsWait }).settle('worker-1', 0, { operation: 'defer' }).pass(0.5);
       return run.settle('worker-1', 0, { operation: 'defer' }).deliver('worker-2', 0).broken();
     };
     expect(brokenRules(true)).toEqual([]);
     expect(brokenRules(false)).toContain('settled-twice');
+  });
+
+  it('in which a busy server gave a worker the same job twice, each time too late to start it', () => {
+    const run = twoDone();
+    const requeue = () => run.settle('worker-1', 0, { operation: 'defer', sentUs: run.nowUs }).pass(2);
+    requeue();
+    expect(requeue().deliver('worker-2', 0).broken()).toEqual([]);
   });
 
   it('in which a worker requeued a prefetched job, got it again and failed it without a start', () => {

@@ -41,14 +41,17 @@ function settledTwice(evidence: Evidence, deliveries: readonly Delivery[]): read
 
 /**
  * A worker may requeue a job that it has received again and not yet started: at a forced stop, if its jobs wait for a slot,
- * or if a slow reserve has outlasted the lease.
+ * or if a slow reserve has outlasted the lease. Only the first settlement of a receipt has `sentUs`.
  */
 function isSettledAgain({ facts, faults }: Evidence, { process, settled, again }: Delivery): boolean {
   if (settled?.kind !== 'settle-ok') return false;
   const isForced = faults.some(({ line }) => line.fault === 'second-sigterm' && line.of === process);
   const isSlow = faults.some(({ line }) => line.fault === 'slow');
   const mayRequeue = isForced || isSlow || facts.jobsWait === true;
-  return again.some(({ kind, operation }) => kind === 'settle-ok' && !(mayRequeue && operation === 'defer'));
+  return again.some(
+    ({ kind, operation, sentUs }) =>
+      kind === 'settle-ok' && !(operation === 'defer' && (mayRequeue || sentUs !== undefined)),
+  );
 }
 
 /** Finds a settlement that was applied although another delivery had started before it was sent. */
