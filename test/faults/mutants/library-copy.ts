@@ -71,7 +71,7 @@ async function manifestOf(project: string): Promise<string> {
   return JSON.stringify({ name, version, type: 'module', exports }).replaceAll('./dist/lib/', './lib/');
 }
 
-/** How vitest runs the compiled tests of a copy. */
+/** How vitest runs the compiled tests of a copy. Node loads its library directly, because transforming it takes longer than the tests. */
 const TEST_CONFIGURATION = `export default {
   test: {
     include: ['test/**/*.test.js'],
@@ -80,6 +80,7 @@ const TEST_CONFIGURATION = `export default {
     testTimeout: 60_000,
     hookTimeout: 60_000,
     maxWorkers: 1,
+    server: { deps: { external: [/\\/mutants\\/\\d+\\/[^/]+\\/lib\\//] } },
   },
 };
 `;
