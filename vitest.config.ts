@@ -27,6 +27,10 @@ export default defineConfig({
         name: 'release',
         description: 'Slow, or dependent on the speed of the machine. Only `npm run test:release` runs it.',
       },
+      {
+        name: 'alone',
+        description: 'A release test that needs a free core, so no other test runs next to it.',
+      },
       { name: 'versions', description: 'A release test that also runs on the newer server versions.' },
     ],
     // Only failed tests show their output.

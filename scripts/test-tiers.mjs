@@ -33,6 +33,7 @@ const fileIs = {
   perBackend: (file) => reaches(file, join(root, 'test/support/servers.ts')),
   releaseOnly: (file) => /@module-tag release\b/.test(sourceOf(file)),
   tagged: (file) => /(@module-tag |tags: .*')release\b/.test(sourceOf(file)),
+  alone: (file) => /tags: .*'alone'/.test(sourceOf(file)),
   seeded: (file) => sourceOf(file).includes("from 'fast-check'"),
 };
 
@@ -114,7 +115,12 @@ const concerns = (run, file) => fileIs.perBackend(file) || run.backends.includes
 
 function taggedTests(run) {
   const files = (file) => fileIs.tagged(file) && concerns(run, file);
-  return vitest(run, { files, tags: 'release', builds: ['sample', 'fixtures', 'faults'] });
+  return vitest(run, { files, tags: 'release && !alone', builds: ['sample', 'fixtures', 'faults'] });
+}
+
+function aloneTests(run) {
+  const vitestArguments = ['--no-file-parallelism', ...run.vitestArguments];
+  return vitest({ ...run, vitestArguments }, { files: fileIs.alone, tags: 'alone', builds: ['lib'] });
 }
 
 function randomSeedTests(run) {
@@ -159,6 +165,7 @@ export const TIERS = {
     backends: [...EMBEDDED, ...SERVERS, ...VARIANTS],
     steps: {
       tagged: taggedTests,
+      alone: aloneTests,
       variants: variantTests,
       orms: (run) => ormTests({ ...run, backends: run.backends.filter((name) => name === 'mysql') }),
       versions: versionTests,

@@ -76,7 +76,7 @@ const TEST_CONFIGURATION = `export default {
   test: {
     include: ['test/**/*.test.js'],
     setupFiles: ['test/support/setup.js'],
-    tags: [{ name: 'release' }],
+    tags: [{ name: 'release' }, { name: 'alone' }],
     testTimeout: 60_000,
     hookTimeout: 60_000,
     maxWorkers: 1,

@@ -195,7 +195,7 @@ describeOnEachStore('a rate without a burst', (open, name) => {
 
   // The clock of the memory store stands still.
   for (const limits of name === 'memory' ? [] : [{ rate: TEN }, { perGroup: { rate: TEN } }]) {
-    test(`makes up for late reserves (${Object.keys(limits)})`, { tags: ['release'] }, async () => {
+    test(`makes up for late reserves (${Object.keys(limits)})`, { tags: ['release', 'alone'] }, async () => {
       const { backend } = await open({ default: limits });
       await new WorkerFixture(backend).queue.pushMany(jobsOf(61, 'a'));
       const starts: number[] = [];

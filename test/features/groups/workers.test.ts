@@ -88,7 +88,7 @@ describeOnEachStore('workers with groups', (open, name) => {
   for (const [scope, limits] of name === 'memory' ? [] : RATE_LIMITS) {
     test(
       `four workers use the rate of a ${scope}, and exceed it in no window`,
-      { tags: ['release'] },
+      { tags: ['release', 'alone'] },
       async () => {
         const { second } = await open({ default: limits });
         expectRate(
@@ -266,7 +266,7 @@ describeOnEachStore('workers with groups', (open, name) => {
 
 test(
   'a job behind a million jobs of a blocked group comes in the next reserve',
-  { tags: ['release'] },
+  { tags: ['release', 'alone'] },
   async () => {
     const backend = await memory({ limits: ONE_PER_GROUP })(testBackendContext());
     const job = { ...newJob(), queue: 'default', group: 'a' };

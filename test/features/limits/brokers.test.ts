@@ -111,13 +111,17 @@ describeOnEachSite(
       expect([...first.begun, ...second.begun]).toEqual(['a']);
     });
 
-    it('give a backlog 95 percent of 100 per second on four workers', { tags: ['release'] }, async () => {
-      const starts: number[] = [];
-      await drain(1_100, { rate: { max: 100, perSeconds: 1, burst: 11 } }, () =>
-        starts.push(performance.now()),
-      );
-      expect(1_000_000 / ((starts.at(-1) as number) - (starts[99] as number))).toBeGreaterThan(95);
-    });
+    it(
+      'give a backlog 95 percent of 100 per second on four workers',
+      { tags: ['release', 'alone'] },
+      async () => {
+        const starts: number[] = [];
+        await drain(1_100, { rate: { max: 100, perSeconds: 1, burst: 11 } }, () =>
+          starts.push(performance.now()),
+        );
+        expect(1_000_000 / ((starts.at(-1) as number) - (starts[99] as number))).toBeGreaterThan(95);
+      },
+    );
   },
   (backend) => backend === 'rabbitmq' || backend === 'sqs',
 );
