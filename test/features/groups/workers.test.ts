@@ -266,7 +266,7 @@ describeOnEachStore('workers with groups', (open, name) => {
 
 test(
   'a job behind a million jobs of a blocked group comes in the next reserve',
-  { tags: ['release', 'alone'] },
+  { tags: ['release'] },
   async () => {
     const backend = await memory({ limits: ONE_PER_GROUP })(testBackendContext());
     const job = { ...newJob(), queue: 'default', group: 'a' };
