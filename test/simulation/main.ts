@@ -15,12 +15,12 @@ import { simulate } from './simulate.js';
 /** Fewer runs can miss a rare feature by chance. */
 const RUNS_FOR_COVERAGE = 500;
 const MAX_STORIES = 3;
-const CLASSES = [...VOCABULARY.jobs, 'bullmq'];
+const SUBJECTS = [...VOCABULARY.jobs, 'bullmq', ...VOCABULARY.actions];
 const USAGE = `Usage: npm run test:simulation -- [options]
   --seed=N      The first seed. Each further run has the next one. Defaults to a random seed.
   --runs=M      Defaults to 1,000.
   --seconds=S   Starts no run after this time.
-  --only=NAME   Skips the seeds without such a job, as in --only=steps.
+  --only=NAME   Skips the seeds without such a job or action, as in --only=steps.
   --strict      Also fails for the known faults of test/simulation/known-faults.ts.
   --rule=NAME   Fails only for this rule, and stops at the first run that breaks it.
   --story       Prints the whole story of every run, and does not shrink.
@@ -42,8 +42,8 @@ function readOptions() {
     }
     if ('rule' in values && !guaranteeOf(values.rule))
       throw new Error(`--rule must be one of: ${Object.values(GUARANTEES).join(' ')}`);
-    if ('only' in values && !CLASSES.includes(values.only))
-      throw new Error(`--only must be one of: ${CLASSES.join(' ')}`);
+    if ('only' in values && !SUBJECTS.includes(values.only))
+      throw new Error(`--only must be one of: ${SUBJECTS.join(' ')}`);
     if (!values.help)
       return {
         seed: randomInt(2 ** 31),
@@ -97,7 +97,7 @@ let seed = options.seed;
 const isDone = () => process.uptime() >= options.seconds || (options.rule && total.failed > 0);
 for (; seed < options.seed + options.runs && !isDone(); seed += 1) {
   const plan = planOf(seed);
-  if (options.only && !JSON.stringify(plan).includes(`"class":"${options.only}"`)) continue;
+  if (options.only && !new RegExp(`"(class|type)":"${options.only}"`).test(JSON.stringify(plan))) continue;
   const ledger = await simulate(plan, options.story && options.calls);
   const violation = violationIn(ledger);
   for (const name of new Set([...ledger.occurred, ...ledger.violations.map(({ knownFault }) => knownFault)]))

@@ -49,6 +49,8 @@ function* stepIsDue(ledger: Ledger, { job, step, calledAt: at, idempotencyKey }:
     } else if (!mayStartRound(ledger, first.job, first.at, at))
       yield broken`charged-twice: ${step.name} of ${job} runs again under a new key.`;
     else if (step.undo && refundedAt > at && !isForgotten(ledger, first.job)) {
+      // Exception: a parent whose steps were forgotten no longer waits for the debts below it.
+      if (first.job.ancestry.some((each) => ledger.had(each, /^forgetSteps/, first.at, at))) continue;
       // Exception: a child that has succeeded is not undone with its parent.
       if (first.job === job || first.job.state !== 'succeeded')
         yield broken`round-before-undo: ${step.name} of ${job} runs in a new round, but was not undone.`;
