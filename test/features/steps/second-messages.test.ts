@@ -4,7 +4,7 @@ import { PAGES } from '../../../lib/features/steps/journal.js';
 import { Records } from '../../../lib/state/index.js';
 import { deferred } from '../../support/eventually.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
-import { BROKER, Order, shop, type Site } from './support.js';
+import { BROKER, jobWithSteps, Order, shop, type Site } from './support.js';
 
 const UNDONE = ['charge', 'undo charge'];
 
@@ -140,11 +140,11 @@ it('ends a cancelled job although an outdated message claims it at the last mome
 });
 
 describe('a worker that was frozen while its job failed and was forgotten', () => {
-  /** Holds up a new worker at the matching writes, or at their replies. Returns a function that thaws it and waits for the rest of its delivery. */
-  async function freeze(site: Site, write: RegExp, { isSent = false } = {}) {
+  /** Holds up a new worker at the matching requests, or at their replies. Returns a function that thaws it and waits for the rest of its delivery. */
+  async function freeze(site: Site, write: RegExp, { isSent = false, call = /^state.write/ } = {}) {
     const [frozen, thawed] = [deferred(), deferred()];
     const intercept = async (name, send, args) => {
-      if (name !== 'state.write' || !write.test(JSON.stringify(args))) return send();
+      if (!call.test(name) || !write.test(JSON.stringify(args))) return send();
       const reply = isSent ? await send() : undefined;
       frozen.resolve(send);
       return thawed.promise.then(() => reply ?? send());
@@ -155,6 +155,13 @@ describe('a worker that was frozen while its job failed and was forgotten', () =
       .processNext(1);
     const sendFirst = await frozen.promise;
     return (fate = 'continues') => (fate === 'dies' ? sendFirst() : (thawed.resolve(), delivery));
+  }
+
+  /** Moves the clock by which a worker measures its delivery. */
+  function later(ms: number, action: () => Promise<unknown>) {
+    const now = performance.now.bind(performance);
+    const spy = vi.spyOn(performance, 'now').mockImplementation(() => now() + ms);
+    return action().finally(() => spy.mockRestore());
   }
 
   /** Freezes the first delivery of a job, or of its retry, and lets another worker fail the job. */
@@ -212,10 +219,21 @@ describe('a worker that was frozen while its job failed and was forgotten', () =
   it('keeps no copy of the job if it has only just claimed it', async () => {
     const { site, job, thaw } = await frozenAt(/running/, { isSent: true }, BROKER);
     await site.admin.failed.forget(job.id, site.here);
-    const now = performance.now.bind(performance);
-    const later = vi.spyOn(performance, 'now').mockImplementation(() => now() + 1_000);
-    await thaw().finally(() => later.mockRestore());
+    await later(1_000, thaw);
     expect((await site.main.connection.feature(Steps).parking.records.read(job.id)).value).toBeNull();
+  });
+
+  it('does not bring back a job that was pushed before its class had steps', async () => {
+    const site = await shop();
+    const Plain = jobWithSteps('Order', { steps: undefined });
+    const id = await site.process({ jobs: [Plain] }).queue.push(new Plain('order'), site.here);
+    site.code = (steps) => site.step(steps, 'ship');
+    site.down.add('ship');
+    const thaw = await freeze(site, new RegExp(id), { call: /^state/ });
+    await site.passEach(100, 2);
+    expect(await site.admin.failed.forget(id, site.here)).toBe(true);
+    await later(200_000, thaw).then(() => site.passEach(100, 2));
+    expect(await site.main.queue.counts(site.name)).toMatchObject({ ready: 0, delayed: 0, failed: 0 });
   });
 
   describe('as it first parked the job', () => {

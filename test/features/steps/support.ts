@@ -15,7 +15,7 @@ import { LabelledJob } from '../../support/worker/worker-fixture.js';
 
 export const DAY = 86_400;
 
-function jobWithSteps(name: string, options = {}) {
+export function jobWithSteps(name: string, options = {}) {
   class WithSteps extends LabelledJob {}
   Sensitive()(WithSteps, undefined, 1);
   Job({ name, args: ['label', 'secret'], steps: true, ...options })(WithSteps);
