@@ -1,12 +1,12 @@
 // npm run test:compat: checks that the programs and the stored data of every release work with the current package.
 //   --older-deploys       runs only the rolling deploys and the samples of the releases before the latest one.
 //   --self-test [word]    breaks copies of the current package, and passes only if the checks notice each break.
-//                         A word selects the breaks that have it in their name.
+//                         A word or a regular expression selects breaks by name.
 // Other arguments go to vitest: npm run test:compat -- -t redis
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { applyBreak, BREAKS } from '../test/compat/breaks.mjs';
+import { applyBreak, assertBreaksMatch, BREAKS } from '../test/compat/breaks.mjs';
 import { buildRelease, installApplication } from '../test/compat/install.mjs';
 import { RELEASED_COMMITS } from '../test/compat/releases.mjs';
 import { ensureBuilt } from './build.mjs';
@@ -44,7 +44,7 @@ async function runChecks(args, broken) {
 /** A break counts as caught only if a test fails and names the evidence. A timeout does not count. */
 async function selfTest(word = '') {
   const count = { passed: 0, failed: 0 };
-  for (const broken of BREAKS.filter(({ name }) => name.includes(word))) {
+  for (const broken of BREAKS.filter(({ name }) => new RegExp(word).test(name))) {
     const { tests } = await runChecks(broken.check, broken);
     const failed = tests.find((test) => test.failureMessages.some((text) => text.includes(broken.evidence)));
     console.log(failed ? `caught: ${broken.name} (${failed.fullName})` : `NOT CAUGHT: ${broken.name}`);
@@ -61,6 +61,7 @@ export async function checkCompatibility(args) {
   mkdirSync(WORK, { recursive: true });
   const releases = Object.values(RELEASED_COMMITS).map((commit) => buildRelease(commit, join(WORK, commit)));
   await Promise.all([...releases, ensureBuilt('lib')]);
+  assertBreaksMatch(join(root, 'dist/lib'));
   if (args[0] === '--self-test') return selfTest(args[1]);
   const tags = args.includes('--older-deploys') ? 'older-deploys' : '!older-deploys';
   return runChecks([`--tagsFilter=${tags}`, ...args.filter((arg) => arg !== '--older-deploys')]);

@@ -274,7 +274,7 @@ export const BREAKS = [
   },
   inStory('lost journals', relabelled('steps-page'), 'signals', VIEWS),
   inStory('lost parked jobs', [/(?<=timerPrefix\(")steps/g, 'runs'], 'children', VIEWS),
-  inStory('other idempotency keys', [/(?<=\.round\}):/g, '/'], 'interruptedSteps', 'the idempotency keys'),
+  inStory('other idempotency keys', [/(?<=\{round\}):/g, '/'], 'interruptedSteps', 'the idempotency keys'),
   inStory('lost cursors', renamed('cursors'), 'interruptedSteps', 'the cursor'),
   inStory('lost undos', renamed('hasUndo'), 'keysOfParkedJobs', 'the order of runs'),
   inStory(
@@ -325,16 +325,26 @@ export const BREAKS = [
   inStory('lost BullMQ rates', relabelled('window'), 'bullLimits', 'the number of runs'),
 ];
 
-/** Applies a break to the code and the declarations in `folder`. */
-export function applyBreak(folder, { name, replace }) {
-  let isApplied = false;
-  for (const file of readdirSync(folder, { recursive: true }).filter((path) => /\.(js|d\.ts)$/.test(path))) {
-    const text = readFileSync(join(folder, file), 'utf8');
+/** The paths and texts of the code and the declarations in `folder`. */
+function sourcesIn(folder) {
+  return readdirSync(folder, { recursive: true })
+    .filter((file) => /\.(js|d\.ts)$/.test(file))
+    .map((file) => [join(folder, file), readFileSync(join(folder, file), 'utf8')]);
+}
+
+/** Throws if the code has changed so that a break would leave it intact. */
+export function assertBreaksMatch(folder) {
+  const sources = sourcesIn(folder);
+  const outdated = BREAKS.filter(({ replace }) =>
+    sources.every(([, text]) => text.replace(...replace) === text),
+  );
+  const names = outdated.map(({ name }) => `"${name}"`).join(', ');
+  if (names) throw new Error(`These breaks match nothing: ${names}. Update them in test/compat/breaks.mjs.`);
+}
+
+export function applyBreak(folder, { replace }) {
+  for (const [path, text] of sourcesIn(folder)) {
     const broken = text.replace(...replace);
-    if (broken === text) continue;
-    writeFileSync(join(folder, file), broken);
-    isApplied = true;
+    if (broken !== text) writeFileSync(path, broken);
   }
-  if (!isApplied)
-    throw new Error(`The break "${name}" matches nothing. Update it in test/compat/breaks.mjs.`);
 }
