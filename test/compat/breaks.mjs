@@ -322,7 +322,7 @@ export const BREAKS = [
   inStory('misread BullMQ data', renamed('isText'), 'bullWaitingJobs', VIEWS),
   inStory('lost BullMQ deduplications', relabelled('original'), 'bullDeduplications', VIEWS),
   inStory('lost BullMQ schedulers', [/`bullmq\//g, '`schedulers/'], 'bullSchedulers', VIEWS),
-  inStory('lost BullMQ rates', relabelled('window'), 'bullLimits', 'the number of runs'),
+  inStory('lost BullMQ rates', relabelled('window'), 'bullLimits', 'the rest of the window'),
 ];
 
 /** The paths and texts of the code and the declarations in `folder`. */

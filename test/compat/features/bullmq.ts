@@ -214,7 +214,12 @@ export async function bullLimits(deploy: Deploy): Promise<void> {
       Promise.all(getters.map((getter) => client.call('bullQueue', 'idle', getter))),
     );
     expect(view).toEqual([3, { max: 10, duration: 2_000 }, true]);
-  }
+  } else await deploy.reach('opened');
+  // The deploy can end before a worker has even looked at the job.
+  expect(
+    await deploy.reader.call('bullQueue', 'limited', 'getRateLimitTtl', 1),
+    'the rest of the window',
+  ).toBeGreaterThan(0);
   await deploy.expectRuns({ 'bull above the rate': 0 });
 }
 
