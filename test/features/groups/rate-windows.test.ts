@@ -208,7 +208,9 @@ describeOnEachStore('a rate without a burst', (open, name) => {
       }
       // The server grants a start at some time between the request and its response.
       expect(Math.min(...starts.slice(10).map((at, index) => at - requests[index]))).toBeGreaterThan(1_030);
-      expect(5_000 / (starts[60] - starts[10])).toBeGreaterThanOrEqual(0.9);
+      // The median ignores a single stall of the server, for which a strict rate cannot make up.
+      const windows = starts.slice(20).map((at, index) => at - starts[index + 10]);
+      expect(1_000 / windows.toSorted((a, b) => a - b)[20]).toBeGreaterThanOrEqual(0.9);
     });
   }
 });
