@@ -16,6 +16,7 @@ import {
   EMPTY,
   EVENTS,
   execute,
+  expireClaims,
   expireLeases,
   open,
   orm,
@@ -108,7 +109,7 @@ function interruptionCases(): void {
       await transaction?.catch(() => undefined);
       const hadCommitted = (await payments()).length > 0;
       await expireLeases();
-      await execute('update kinetis_queue_state_records set updated_at = 0');
+      await expireClaims();
       while ((await counts()).ready > 0) await next.runNext({ crashAllowance: hadCommitted ? 0 : 1 });
       expect(await payments()).toEqual(['first', 'second']);
       expect(await counts()).toMatchObject(EMPTY);

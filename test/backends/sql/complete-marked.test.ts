@@ -4,7 +4,6 @@ import { moveAllReady } from '../../../lib/cli/move/move-jobs.js';
 import { MoveTally } from '../../../lib/cli/move/move-tally.js';
 import type { CompletingBackend, QueuedJob } from '../../../lib/contract/index.js';
 import { QueueConsumer } from '../../../lib/api/index.js';
-import { deferred } from '../../support/eventually.js';
 import { FeatureFixture, memoryServers } from '../../support/feature-fixture.js';
 import {
   backend,
@@ -12,35 +11,23 @@ import {
   DECLINED,
   describeWithPayments,
   EMPTY,
-  execute,
+  expireClaims,
   expireLeases,
   open,
   orm,
   pay,
   payments,
   rollBack,
+  runUntilFrozen,
   ShortLease,
 } from '../../support/sql/payments.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 
 /** Lets a worker commit the next job and die before the ack. Returns the job, which is reserved again. */
 async function crashAfterCommit(): Promise<QueuedJob> {
-  const paid = deferred();
-  let isDead = false;
-  const crashed = open(
-    async (delivery, { label }) => {
-      await pay(delivery, label, { result: 7 });
-      isDead = true;
-      await new Promise(() => paid.resolve());
-    },
-    // Otherwise it would renew its claim.
-    (name, call) => (isDead && name.startsWith('state.') ? new Promise(() => undefined) : call()),
-  );
-  void crashed.runNext({ renewLeases: false });
-  await paid.promise;
-  await crashed.stop();
+  await runUntilFrozen((delivery, { label }, freeze) => pay(delivery, label, { result: 7 }).then(freeze));
   await expireLeases();
-  await execute('update kinetis_queue_state_records set updated_at = 0');
+  await expireClaims();
   return (await open().connection.reserve(['default'], 1))[0] as QueuedJob;
 }
 

@@ -1,5 +1,5 @@
 import { IsolationLevel } from '@mikro-orm/core';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import type { NewJob } from '../../../lib/contract/index.js';
 import { deferred, waitFor } from '../../support/eventually.js';
 import { isLockAwaited } from '../../support/sql/lock-waits.js';
@@ -9,16 +9,16 @@ import {
   describeWithPayments,
   EMPTY,
   execute,
+  expireClaims,
   expireLeases,
   open,
   orm,
   pay,
   payments,
   rollBack,
+  runUntilFrozen,
 } from '../../support/sql/payments.js';
 import type { ServerDriver } from '../../support/sql/servers.js';
-
-const expireClaims = () => execute('update kinetis_queue_state_records set updated_at = 0');
 
 /** Pushes a job, and returns a function that stores it again, as a repair does after a crash. */
 async function pushForCopying(track = false) {
@@ -49,14 +49,7 @@ describeWithPayments('complete() of a job that is stored twice', (database, driv
     async (when) => {
       const { app, id, storeCopy } = await pushForCopying(true);
       if (when === 'before') await storeCopy();
-      const paid = deferred();
-      const crashed = open(async (delivery) => {
-        await pay(delivery, 'first', { result: 7 });
-        await new Promise(() => paid.resolve());
-      });
-      void crashed.runNext({ renewLeases: false });
-      await paid.promise;
-      await crashed.stop();
+      await runUntilFrozen((delivery, _, freeze) => pay(delivery, 'first', { result: 7 }).then(freeze));
       await expireClaims();
       if (when === 'after') await storeCopy();
       while ((await counts()).ready > 0) await app.runNext();
@@ -95,17 +88,16 @@ describeWithPayments('complete() of a job that is stored twice', (database, driv
     ['rolls back', rollBack, 'a'],
   ] as const)('waits for the open transaction of the other copy, which %s', async ([, end, payment]) => {
     const { app, storeCopy } = await pushForCopying(true);
-    const [marked, thaw] = [deferred(), deferred()];
-    const beforeCommit = () => (marked.resolve(), thaw.promise.then(end));
-    const frozen = open((delivery) => pay(delivery, 'frozen', { beforeCommit }));
-    const first = frozen.runNext({ renewLeases: false });
-    await marked.promise;
+    const frozen = await runUntilFrozen((delivery, _, freeze) =>
+      pay(delivery, 'frozen', { beforeCommit: () => freeze().then(end) }),
+    );
+    // After a failure, the open transaction would block the later tests.
+    onTestFinished(() => void frozen.thaw());
     await expireClaims();
     await storeCopy();
     const second = app.runNext();
     await waitFor('the wait for the lock', () => isLockAwaited(orm, driver as ServerDriver));
-    thaw.resolve();
-    await Promise.all([first, second]);
+    await Promise.all([frozen.thaw(), second]);
     await expireLeases();
     await drain(app);
     expect(await payments()).toEqual([payment]);

@@ -1,4 +1,5 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it } from 'vitest';
+import { waitFor } from '../../support/eventually.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
 import { job, ScheduleFixture, timedSite } from './support.js';
 
@@ -31,15 +32,12 @@ describeOnEachSite('a blocked schedule', (servers) => {
     const fixture = new ScheduleFixture(servers);
     const jobId = await fixture.queue.push(job, { uniqueKey: 'one' });
     await fixture.schedules.upsert(name, { job, everySeconds: 0.05, uniqueKey: 'one' });
-    await vi.waitUntil(
-      () =>
-        fixture
-          .fire()
-          .then(() => fixture.schedules.get(name))
-          .then(({ blocked }) => blocked),
-      10_000,
-    );
-    expect((await fixture.schedules.get(name)).blocked).toMatchObject({ jobId });
+    // fire() goes on until nothing is due, which never happens if a commit takes longer than the interval.
+    const blocked = await waitFor('the blocked schedule', async () => {
+      await Promise.all((await fixture.connection.timers.poll(() => undefined)).started);
+      return (await fixture.schedules.get(name)).blocked;
+    });
+    expect(blocked).toMatchObject({ jobId });
     await fixture.stop();
   });
 });

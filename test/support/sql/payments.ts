@@ -14,6 +14,7 @@ import { Job, type JobDelivery } from '../../../lib/index.js';
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
 import type { WorkerOptions } from '../../../lib/worker/index.js';
 import { advanceStatements, RESET_STATEMENTS } from '../conformance/sql-clock.js';
+import { deferred } from '../eventually.js';
 import { FeatureFixture, type Interceptor } from '../feature-fixture.js';
 import { isTested } from '../servers.js';
 import { backendContext } from './files.js';
@@ -78,6 +79,7 @@ export function execute(statement: string, em = orm.em): Promise<{ label: string
 export const payments = async () =>
   (await execute('select label from payments order by 1')).map(({ label }) => label);
 export const expireLeases = () => Promise.all(advanceStatements(3_600).map((each) => execute(each)));
+export const expireClaims = () => execute('update kinetis_queue_state_records set updated_at = 0');
 export const rollBack = (): Promise<never> => Promise.reject(DECLINED);
 
 interface Payment {
@@ -111,6 +113,25 @@ export function open(
   onTestFinished(() => fixture.stop());
   const runNext = (options: Partial<WorkerOptions> = {}) => fixture.worker(options, EVENTS).processNext(30);
   return Object.assign(fixture, { runNext });
+}
+
+/**
+ * Runs the next job in a process that stops at `freeze()` until `thaw()`. Its calls to the state store stop too, or it
+ * would renew its claim.
+ */
+export async function runUntilFrozen(
+  handler: (delivery: JobDelivery, job: LabelledJob, freeze: () => Promise<void>) => Promise<unknown>,
+) {
+  const [frozen, thawed] = [deferred(), deferred()];
+  let pause: Promise<void> | undefined;
+  const freeze = () => (frozen.resolve(), (pause = thawed.promise));
+  const app = open(
+    (delivery, job) => handler(delivery, job, freeze),
+    (name, call) => (pause && name.startsWith('state.') ? pause.then(call) : call()),
+  );
+  const run = app.runNext({ renewLeases: false });
+  await frozen.promise;
+  return { thaw: () => (thawed.resolve(), run) };
 }
 
 export const counts = () => backend.count('default');
