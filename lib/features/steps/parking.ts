@@ -46,6 +46,7 @@ import {
   type RunView,
   STEPS_PREFIX,
   templateFrom,
+  wasForgotten,
   woken,
   wokenIfDue,
 } from './run-record.js';
@@ -335,7 +336,7 @@ export class Parking {
     { wasRedelivered, ack, known }: LastDelivery,
   ): Promise<void> {
     if (batch !== undefined) await this.#members.deleteIf(id, NEW_VERSION);
-    const hadPredecessor = wasRedelivered || (known && runIn(known, 0).replacesTombstone);
+    const hadPredecessor = wasRedelivered || (known && wasForgotten(known));
     const ended = (run: Run | null): Run | null =>
       run?.wake === undefined && !hadPredecessor
         ? null

@@ -84,6 +84,11 @@ export function newRun(deadlineAt: number, wake?: string): Run {
   return { state: 'queued', wake, deadlineAt, checkAt: deadlineAt, signals: [], keys: [] };
 }
 
+/** Whether the record is a tombstone, or has replaced one. */
+export function wasForgotten({ value: run, record }: RunView): boolean {
+  return run === null ? record !== null : run.replacesTombstone === true;
+}
+
 /** The record that a write starts from. `wake` is the token of the writer's message. */
 export function runIn({ value: run, record }: RunView, deadlineAt: number, wake?: string): Run {
   if (run === null) return { ...newRun(deadlineAt, wake), ...(record && { replacesTombstone: true }) };

@@ -25,7 +25,7 @@ import { admitChild, outcomeOfChild } from './child-runs.js';
 import { hasSucceeded } from './children.js';
 import { HandlerSteps } from './handler-steps.js';
 import { attemptsBeforeProgress, currentJournal, resumeChildren, startRound, takeUpRetry } from './rounds.js';
-import { type Run, runIn } from './run-record.js';
+import { type Run, wasForgotten } from './run-record.js';
 import { Interruption, Session, type SessionParts } from './session.js';
 import type { Steps } from './steps.js';
 import {
@@ -175,7 +175,7 @@ async function admit(
   const late = mayBeLate && (await admitLateChild(parts, delivery));
   if (late) return late;
   // On SQS, or if the job is not tracked yet, only the lease tells the delivery of a frozen worker from a retry.
-  const hasEnded = view.value?.state === 'failed' || runIn(view, 0).replacesTombstone;
+  const hasEnded = view.value?.state === 'failed' || wasForgotten(view);
   if (hasEnded && (delivery.lease?.endsAt ?? Infinity) <= performance.now())
     return { action: 'requeue', error: new Error('Its lease has ended.'), delaySeconds: 0 };
   if (job.body.steps !== undefined || steps === undefined) return void STATE.set(delivery, { view });
