@@ -163,10 +163,15 @@ export class CommitBatches {
       maxLockWaitMsOf: ({ store }) => store[0]?.maxLockWaitMs,
       isOfOneRequest: lacksTable,
       onBlocked: ({ ack }) => ack && this.settlements.stopWaitingFor(ack),
-      run: async (changes, timeoutMs, wasBlocked) => {
+      run: (changes, timeoutMs, wasBlocked) => {
         if (isSettlement) this.#hasBacklog = false;
         const options = { acquireTimeoutMs: timeoutMs, wasBlocked, isSettlement };
-        return (await this.state.change(options, (attempt) => applyChanges(attempt, changes))).outcomes;
+        const polled = wasBlocked && changes.length === 1 ? changes[0] : undefined;
+        return this.state.change(options, async (attempt) => {
+          if (polled?.writes.length && (await attempt.state.hasConflict(attempt.session, polled.writes)))
+            return [CONFLICT];
+          return (await applyChanges(attempt, changes)).outcomes;
+        });
       },
     });
   }

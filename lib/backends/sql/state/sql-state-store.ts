@@ -227,7 +227,11 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
     const { asciiOnly } = (await this.#open()).queue;
     const { writes, owners } = inLockOrder(given.map((write) => [columnsOf(write, asciiOnly)]));
     const options = { acquireTimeoutMs, wasBlocked };
-    const times = await this.change(options, (attempt) => attempt.state.write(attempt, writes));
+    const times = await this.change(options, async (attempt) => {
+      const { session, state } = attempt;
+      const isPolled = wasBlocked && writes.length === 1;
+      return isPolled && (await state.hasConflict(session, writes)) ? [null] : state.write(attempt, writes);
+    });
     const inOrder: (number | null)[] = given.map(() => null);
     for (const [place, index] of owners.entries()) inOrder[index] = times[place] ?? null;
     this.notify(given.filter((_, index) => inOrder[index] !== null));

@@ -1,6 +1,6 @@
 import type { StateCheck, StatePlace, StateRecord, StateTime, StateWrite } from '../../../contract/index.js';
 import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
-import { all, first, type NamedStatements } from '../dialects/statement.js';
+import { all, first, type NamedStatements, type Statement } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { decodeStoredBody, encodeStoredBody } from '../job-row.js';
 import type { STATE_STATEMENTS } from './statements.generated.js';
@@ -47,7 +47,11 @@ export abstract class StateDialect<Name extends string = never> {
   }
 
   /** Returns the rows of `read`, in any order. */
-  async read(session: SqlSession, queries: readonly Query[]): Promise<readonly SqlRow[]> {
+  async read(
+    session: SqlSession,
+    queries: readonly Query[],
+    read = this.sql.read,
+  ): Promise<readonly SqlRow[]> {
     const rows: SqlRow[] = [];
     const named: string[] = [];
     for (const [place, { kind, name, group, known }] of queries.entries()) {
@@ -58,9 +62,22 @@ export abstract class StateDialect<Name extends string = never> {
           ...(await first(session, this.sql.list, { kind, group, position: START[0], name: '', limit: 1 })),
         });
     }
-    return rows.concat(
-      ...(await this.withList(session, named, (given) => all(session, this.sql.read, { given }))),
-    );
+    return rows.concat(...(await this.withList(session, named, (given) => all(session, read, { given }))));
+  }
+
+  /** Whether a record has another version than its write expects. It takes no lock (ADR 0029). */
+  async hasConflict(
+    session: SqlSession,
+    writes: readonly WriteColumns[],
+    read?: Statement,
+  ): Promise<boolean> {
+    const queries = writes.map(({ kind, name, ifVersion }) => ({
+      kind,
+      name,
+      group: null,
+      known: ifVersion,
+    }));
+    return (await this.read(session, queries, read)).length > 0;
   }
 
   /** Calls `send` with JSON lists of the items, each of which fits into a statement. */

@@ -86,6 +86,22 @@ describeOnEachDatabase('a commit', (driver) => {
     expect(await blocked).toMatchObject(APPLIED);
   });
 
+  // The row of a busy record passes from one waiting connection to the next, so a poll never finds it free.
+  it('ends as a conflict, as a write does, if its record has changed and is locked again', async () => {
+    const { backend, one, during } = await open();
+    await backend.commit({ writes: [write('a', null, { version: 'v2' })] });
+    const outcomes = await during('select 1 from kinetis_queue_state_records for update', () =>
+      Promise.all([
+        backend.commit({ writes: [write('a', null), write('b', null)], store: [newJob()] }),
+        backend.commit({ writes: [write('a', 'v1')], settle: one }),
+        backend.stateStore().write([write('a', 'v1')]),
+      ]),
+    );
+    const conflict = { status: 'conflict' };
+    expect(outcomes).toMatchObject([conflict, conflict, [{ ...conflict, current: { version: 'v2' } }]]);
+    expect(await backend.count('mail')).toMatchObject({ ready: 1, reserved: 2 });
+  });
+
   it('stops no plain job while the table of records is locked', async () => {
     const { backend, database, one, other, reserve } = await open();
     const [lock, unlock] =
