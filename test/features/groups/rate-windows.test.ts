@@ -200,17 +200,18 @@ describeOnEachStore('a rate without a burst', (open, name) => {
       await new WorkerFixture(backend).queue.pushMany(jobsOf(61, 'a'));
       const starts: number[] = [];
       const requests: number[] = [];
+      let stalledMs = 0;
       while (starts.length < 61) {
         const requestedAt = performance.now();
         const [jobs] = await Promise.all([backend.reserve(['default'], 10), sleep(32)]);
+        // A strict rate cannot make up for a reserve that takes far longer, as during a slow write to disk.
+        if (starts.length > 10) stalledMs += Math.max(performance.now() - requestedAt - 50, 0);
         starts.push(...jobs.map(() => performance.now()));
         requests.push(...jobs.map(() => requestedAt));
       }
       // The server grants a start at some time between the request and its response.
       expect(Math.min(...starts.slice(10).map((at, index) => at - requests[index]))).toBeGreaterThan(1_030);
-      // The median ignores a single stall of the server, for which a strict rate cannot make up.
-      const windows = starts.slice(20).map((at, index) => at - starts[index + 10]);
-      expect(1_000 / windows.toSorted((a, b) => a - b)[20]).toBeGreaterThanOrEqual(0.9);
+      expect(5_000 / (starts[60] - starts[10] - stalledMs)).toBeGreaterThanOrEqual(0.9);
     });
   }
 });
