@@ -22,27 +22,11 @@ import { binOf, mustRun, root } from './run.mjs';
 export function checkPackage() {
   return runChecks(async (check, folder) => {
     const packed = await packBuilt(folder);
-    const lint = (bin, ...args) => mustRun(process.execPath, [bin, packed.tarball, ...args]);
-    await check('dist/lib has no import.meta and no top-level await', checkSyntax);
-    await check('the types of "." name no optional peer', checkDeclarations);
-    await check('optional peers are imported dynamically', checkStaticImports);
-    await check('the tarball has the expected files', () => checkFiles(packed));
-    await check('publint', () => lint(binOf('publint'), '--strict'));
-    // The package is ESM on purpose, because Node 20.19 and later can require() it.
-    await check('arethetypeswrong', () =>
-      lint(binOf('@arethetypeswrong/cli', 'attw'), '--ignore-rules', 'cjs-resolves-to-esm'),
-    );
-    await check('it loads with no optional peer, and names a missing driver', async () => {
-      const bare = await install('bare', packed.tarball, folder);
-      await checkBareImport(bare);
-      await checkMissingDriver(bare);
-    });
-    for (const bundle of BUNDLES) {
-      await check(`an esbuild bundle with only ${bundle.driver} runs a job`, () =>
-        checkBundle(join(folder, 'bare'), bundle),
-      );
-    }
-    await checkApplications(check, packed.tarball, folder);
+    // Each of the two keeps one core busy.
+    await Promise.all([
+      checkContents(check, packed).then(() => checkWithoutPeers(check, packed, folder)),
+      checkApplications(check, packed.tarball, folder),
+    ]);
     await check('an unsupported Bull Board is rejected on first use', () =>
       checkOldBullBoard(join(folder, 'nest10-typeorm')),
     );
@@ -66,6 +50,32 @@ export function checkGettingStarted() {
     // Both run at once, because each mostly waits for the registry.
     await Promise.all([12, 11].map(follow));
   });
+}
+
+async function checkContents(check, packed) {
+  const lint = (bin, ...args) => mustRun(process.execPath, [bin, packed.tarball, ...args]);
+  await check('dist/lib has no import.meta and no top-level await', checkSyntax);
+  await check('the types of "." name no optional peer', checkDeclarations);
+  await check('optional peers are imported dynamically', checkStaticImports);
+  await check('the tarball has the expected files', () => checkFiles(packed));
+  await check('publint', () => lint(binOf('publint'), '--strict'));
+  // The package is ESM on purpose, because Node 20.19 and later can require() it.
+  await check('arethetypeswrong', () =>
+    lint(binOf('@arethetypeswrong/cli', 'attw'), '--ignore-rules', 'cjs-resolves-to-esm'),
+  );
+}
+
+async function checkWithoutPeers(check, packed, folder) {
+  await check('it loads with no optional peer, and names a missing driver', async () => {
+    const bare = await install('bare', packed.tarball, folder);
+    await checkBareImport(bare);
+    await checkMissingDriver(bare);
+  });
+  for (const bundle of BUNDLES) {
+    await check(`an esbuild bundle with only ${bundle.driver} runs a job`, () =>
+      checkBundle(join(folder, 'bare'), bundle),
+    );
+  }
 }
 
 async function checkApplications(check, source, folder) {
