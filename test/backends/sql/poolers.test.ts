@@ -7,7 +7,7 @@ import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { isTested } from '../../support/servers.js';
 import { backendContext, newJob, openBackend } from '../../support/sql/files.js';
 import { driverNamed, newDatabase, openServerOrm, urlOf } from '../../support/sql/servers.js';
-import { CLAIM, trackedJob } from '../../support/sql/state.js';
+import { CLAIM, trackedJob, write } from '../../support/sql/state.js';
 import { TcpProxy } from '../../support/network/tcp-proxy.js';
 
 const driver = driverNamed('postgresql');
@@ -83,6 +83,20 @@ describe.runIf(isTested('postgres'))('a session that a pooler shares between cli
     await em.transactional(async (transaction) => {
       await transaction.execute('lock table kinetis_queue_state_records');
       expect(await claims()).toEqual([false]);
+    });
+  });
+
+  it('refuses an ack with records while their table stays locked', async () => {
+    const direct = await newQueueDatabase(driver);
+    const backend = await openBackend({ connection: await through(direct, withOtherPid), leaseSeconds: 12 });
+    await backend.store([newJob()]);
+    const [{ receipt }] = await backend.reserve(['mail'], 1);
+    const { em } = await openServerOrm(driver, direct.database ?? '');
+    await em.transactional(async (transaction) => {
+      await transaction.execute('lock table kinetis_queue_state_records');
+      expect(await backend.commit({ writes: [write('a', null)], settle: receipt })).toMatchObject({
+        status: 'refused',
+      });
     });
   });
 

@@ -17,10 +17,6 @@ import {
 /** Anything that has the kind and the name of a record, such as a write or a row. */
 type Keyed = { readonly kind?: unknown; readonly name?: unknown };
 
-/** Begins a read that does not wait long for a lock on the table. */
-const BRIEF_SELECT =
-  '/*M! set statement lock_wait_timeout = 0 for */ select /*+ SET_VAR(lock_wait_timeout = 1) */';
-
 const KEYS: Packing<string> = { textOf: (text) => text, fixedBytes: 1 };
 
 const ROWS: Packing<WriteColumns> = {
@@ -50,9 +46,10 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
     return writes.map(() => now);
   }
 
-  override hasConflict(session: SqlSession, writes: readonly WriteColumns[]): Promise<boolean> {
-    const { read } = this.sql;
-    return super.hasConflict(session, writes, { ...read, sql: read.sql.replace('select', BRIEF_SELECT) });
+  protected override briefRead(): Statement {
+    const start =
+      '/*M! set statement lock_wait_timeout = 0 for */ select /*+ SET_VAR(lock_wait_timeout = 1) */';
+    return { ...this.sql.read, sql: this.sql.read.sql.replace('select', start) };
   }
 
   async insert(

@@ -1,5 +1,6 @@
 import type { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
-import { all, first, listsOf, run, type Values } from '../dialects/statement.js';
+import { all, first, listsOf, run, type Statement, type Values } from '../dialects/statement.js';
+import { withoutLongWaits } from '../executor/pg.driver.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import {
   type Attempt,
@@ -38,8 +39,17 @@ export function recordValues(
 export class PostgresqlState extends StateDialect<StateStatements<'postgresql'>> {
   declare readonly queue: PostgresqlDialect;
 
-  override read(session: SqlSession, queries: readonly Query[]): Promise<readonly SqlRow[]> {
-    return all(session, this.sql.read, listsOf(queries));
+  override read(
+    session: SqlSession,
+    queries: readonly Query[],
+    read = this.sql.read,
+  ): Promise<readonly SqlRow[]> {
+    return all(session, read, listsOf(queries));
+  }
+
+  /** The limit belongs to a statement's text, so the comment keeps it from other reads. */
+  protected override briefRead(): Statement {
+    return withoutLongWaits({ ...this.sql.read, sql: `${this.sql.read.sql} /* brief */` });
   }
 
   async write({ session, wasBlocked }: Attempt, writes: readonly WriteColumns[]): Promise<WriteTimes> {

@@ -66,18 +66,19 @@ export abstract class StateDialect<Name extends string = never> {
   }
 
   /** Whether a record has another version than its write expects. It takes no lock (ADR 0029). */
-  async hasConflict(
-    session: SqlSession,
-    writes: readonly WriteColumns[],
-    read?: Statement,
-  ): Promise<boolean> {
+  async hasConflict(session: SqlSession, writes: readonly WriteColumns[]): Promise<boolean> {
     const queries = writes.map(({ kind, name, ifVersion }) => ({
       kind,
       name,
       group: null,
       known: ifVersion,
     }));
-    return (await this.read(session, queries, read)).length > 0;
+    return (await this.read(session, queries, this.briefRead())).length > 0;
+  }
+
+  /** Returns a form of `read` that fails as `locked` instead of waiting long for the table. */
+  protected briefRead(): Statement {
+    return this.sql.read;
   }
 
   /** Calls `send` with JSON lists of the items, each of which fits into a statement. */
