@@ -140,6 +140,7 @@ export class Children {
     const { state, error, isSuspended, hasStarted } = outcome;
     if (hasSucceeded(outcome)) return 'keep';
     const { value: copy } = await this.outcomes.read(id);
+    if (error === UNKNOWN) await this.retire(id);
     if (error === UNKNOWN || copy?.isRetired)
       return (await this.treesOf([id])).some(mayOwe) ? 'keep' : 'replace';
     if (state === 'failed' || error?.name !== CANCELLED.name) return 'resume';
@@ -197,7 +198,13 @@ export class Children {
   /** Keeps a child from running again, and removes it from the failed jobs. A retry of it stands, unless its parent is undone. */
   async retire(id: string, isParentUndone = false): Promise<void> {
     const outcome = await this.outcomeOf(id);
-    if (outcome === null ? !isParentUndone : outcome.error === UNKNOWN) return;
+    if (outcome === null && !isParentUndone) return;
+    if (outcome?.error === UNKNOWN) {
+      // A frozen worker may yet push this child, when nothing is left of its parent.
+      const guard = { ...outcome, state: 'cancelled', isRetired: true, isForgotten: true } as const;
+      await this.outcomes.update(id, (stored) => (stored ? undefined : guard));
+      return;
+    }
     await this.outcomes.update(id, (stored) => {
       const last = stored ?? outcome;
       return last && { ...outcome, ...last, isRetired: true };

@@ -360,3 +360,39 @@ it('keeps the undo of a job that is retried during a slow forget()', async () =>
     expect(site.ran).toEqual(['check', 'charge', 'undo charge']);
   });
 });
+
+it.for([
+  ['cancelled', []],
+  ['retried', ['child']],
+])(
+  'drops the child that a frozen worker pushes after its %s parent has left the history',
+  async ([how, ran]) => {
+    const site = await shop(() => ({ history: { maxAgeSeconds: 5 } }));
+    site.code = (steps) => {
+      if (site.down.has('parent')) throw new FailJobException('Down.');
+      return steps.job('child', new LabelledJob('child'), site.here);
+    };
+    const job = await site.push();
+    const [frozen, thaw] = [deferred(), deferred()];
+    let pause: Promise<void> | undefined;
+    const intercept: Interceptor = async (name, call, args) => {
+      if (name === 'state.write' && JSON.stringify(args).includes('LabelledJob'))
+        frozen.resolve(void (pause = thaw.promise));
+      await pause;
+      return call();
+    };
+    const slow = site.drain(site.process({ intercept }));
+    await frozen.promise;
+    if (how === 'cancelled') await job.cancel();
+    else site.down.add('parent');
+    await site.passEach(100, 2);
+    await site.repair();
+    await site.passEach(100, 3);
+    expect(await job.status()).toBeNull();
+    thaw.resolve();
+    await slow;
+    await site.passEach(100, 2);
+    expect(site.ran).toEqual(ran);
+    expect(await site.main.queue.counts(site.name)).toMatchObject({ ready: 0, delayed: 0, failed: 0 });
+  },
+);
