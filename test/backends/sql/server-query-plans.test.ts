@@ -9,6 +9,9 @@ import {
 } from '../../support/sql/plans/postgresql-plans.js';
 import { isTested } from '../../support/servers.js';
 
+/** Filling the tables takes about a minute on a slow machine. */
+const FILL_TIMEOUT_MS = 240_000;
+
 const namesOf = <Plans extends object>(plans: Plans): (keyof Plans)[] =>
   Object.keys(plans) as (keyof Plans)[];
 
@@ -16,7 +19,7 @@ describe.runIf(isTested('postgres'))('the plans of the statements on PostgreSQL'
   let backlog: Backlog;
   beforeAll(async () => {
     backlog = await openBacklog('postgresql');
-  });
+  }, FILL_TIMEOUT_MS);
   afterAll(() => backlog.close());
 
   const modes = ['force_generic_plan', 'force_custom_plan'];
@@ -89,7 +92,7 @@ describe.each(tested)('the plans of the statements on $server', ({ server, grows
   let backlog: Backlog;
   beforeAll(async () => {
     backlog = await openBacklog(server);
-  });
+  }, FILL_TIMEOUT_MS);
   afterAll(() => backlog.close());
 
   const cases = namesOf(MYSQL_PLANS).map((name) => ({ name }));
