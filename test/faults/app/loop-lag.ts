@@ -5,9 +5,9 @@ const EVERY_MS = 50;
 const MIN_LAG_MS = 200;
 
 /** Records event loop lag by the monotonic clock. It does not keep the process alive. */
-export function watchLoopLag(history: HistoryWriter): void {
+export function watchLoopLag(history: HistoryWriter): NodeJS.Timeout {
   let before = process.hrtime.bigint();
-  setInterval(() => {
+  return setInterval(() => {
     const now = process.hrtime.bigint();
     const ms = Number((now - before) / 1_000_000n) - EVERY_MS;
     if (ms >= MIN_LAG_MS) history.write({ kind: 'lag', ms });

@@ -161,7 +161,7 @@ function endsLease({ line }: FaultSpan, { id }: Delivery): boolean {
   return line.fault === 'injected' && line.detail?.startsWith('extend') === true;
 }
 
-/** Whether a process froze for long enough to lose a lease, through an injected fault or its own event loop lag. */
+/** Whether a process froze for long enough to lose a lease, through an injected fault or event loop lag. */
 export function wasFrozen(evidence: Evidence, process: string, fromUs: number, toUs: number): boolean {
   return longestFreezeUs(evidence, process, fromUs, toUs) >= LOSABLE_PART * leaseUs(evidence) - LATE_US;
 }
@@ -177,7 +177,7 @@ function longestFreezeUs(
   );
   const freezesUs = spans.map((span) => Math.min(span.toUs, toUs) - span.fromUs);
   for (const entry of entries) {
-    if (entry.kind !== 'lag' || entry.process !== process) continue;
+    if (entry.kind !== 'lag' || !holdsUp(entry.process, process)) continue;
     const lag = { fromUs: entry.atUs - entry.ms * 1_000, toUs: entry.atUs };
     if (overlaps(lag, fromUs, toUs)) freezesUs.push(entry.ms * 1_000);
   }
@@ -189,11 +189,16 @@ function lagAround({ entries, facts }: Evidence, { process, fromUs }: Delivery):
   const leaseUs = facts.leaseSeconds * 1_000_000;
   let sum = 0;
   for (const entry of entries) {
-    if (entry.kind !== 'lag' || entry.process !== process) continue;
+    if (entry.kind !== 'lag' || !holdsUp(entry.process, process)) continue;
     if (entry.atUs > fromUs - leaseUs && entry.atUs - entry.ms * 1_000 < fromUs + LATE_US)
       sum += entry.ms * 1_000;
   }
   return sum;
+}
+
+/** The run records its own lag only if the workers' requests pass through it. */
+function holdsUp(lagging: string, process: string): boolean {
+  return lagging === process || lagging === 'run';
 }
 
 function leaseUs({ facts }: Evidence): number {

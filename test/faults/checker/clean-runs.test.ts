@@ -119,6 +119,19 @@ describe('the checker accepts a run', () => {
     expect(verdict).toMatchObject({ violations: [], causes: { 'lease-ended': 1 } });
   });
 
+  it.for([
+    ['run', []],
+    ['pusher', ['unexplained-duplicate']],
+  ])('in which a lease ended during a lag of the %s only if that serves the workers', ([process, broken]) => {
+    const run = twoDone()
+      .start('worker-1', 0)
+      .end('worker-1', 0)
+      .pass(5)
+      .write(process, { kind: 'lag', ms: 5_000 });
+    run.settle('worker-1', 0, { kind: 'settle-stale' }).deliver('worker-2', 0, 2);
+    expect(run.broken()).toEqual(broken);
+  });
+
   it('in which a worker was frozen before its handler started, and started when the job was done', () => {
     const run = twoDone().fault('stopped', 'worker-1').pass(2.1).deliver('worker-2', 0, 2).healed();
     run.start('worker-1', 0).end('worker-1', 0).settle('worker-1', 0, { kind: 'settle-stale' });

@@ -5,6 +5,7 @@ import { waitFor } from '../../support/eventually.js';
 import { Random } from '../../support/random.js';
 import { FEATURE_QUEUE } from '../app/feature-plan.js';
 import type { JobKind, JobPlan, PushPlan } from '../app/job-plan.js';
+import { watchLoopLag } from '../app/loop-lag.js';
 import { checkHistory } from '../checker/checker.js';
 import type { RunFacts } from '../checker/evidence.js';
 import type { Verdict } from '../checker/verdict.js';
@@ -128,6 +129,8 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
     expectedHits: scenario.expectedHits,
     leftovers: null,
   };
+  // The memory backend and the proxies run in this process, which parallel runs can stall.
+  const lagTimer = kind.name === 'memory' || scenario.needs.proxy ? watchLoopLag(run.writer) : undefined;
   try {
     if (scenario.inProcess === true) await recordingErrors(run, () => scenario.inject(run));
     else await withProcesses(run, scenario, variant, facts, drainDeadlineMs);
@@ -146,6 +149,7 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
       folder: verdict.violations.length === 0 ? null : keep(run, last),
     };
   } finally {
+    clearInterval(lagTimer);
     for (const process of run.processes) process.signal('SIGKILL');
     await features?.close();
     await target.close();

@@ -24,8 +24,10 @@ export const slowWire: Scenario = {
     for (const role of ['pusher', 'workers'] as const) wireOf(run, role).slow({ delayMs });
     // The jobs of features come first, and may get most of the slots.
     const starts = (): number => run.history.of('start').length + run.history.of('run-start').length;
-    const goal = starts() + SLOW_STARTS;
-    await waitFor(`${goal} starts`, () => starts() >= goal || allBegun(run), PROGRESS_MS);
+    // Only a standstill is a failure. With features on MariaDB, these starts take minutes.
+    const before = starts();
+    for (let goal = before + 1; goal <= before + SLOW_STARTS; goal += 1)
+      await waitFor(`${goal} starts`, () => starts() >= goal || allBegun(run), PROGRESS_MS);
     await delivering(run, 0);
     for (const role of ['pusher', 'workers'] as const) wireOf(run, role).heal();
     run.healed(number);

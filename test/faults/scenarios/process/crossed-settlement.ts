@@ -6,7 +6,6 @@ import type { SettledOperation } from '../../history/entries.js';
 import type { FaultRun } from '../../run/fault-run.js';
 import { ManualConsumer } from './manual-consumer.js';
 
-/** Small, so that a busy machine finishes a batch before its leases expire. */
 const BATCH = 4;
 const OPERATIONS: readonly SettledOperation[] = ['ack', 'release', 'defer', 'fail'];
 
