@@ -136,11 +136,16 @@ export class Children {
   }
 
   /** What the retry of its parent does with a child that has ended. A new child would repeat the work of one that has started. */
-  async onRetry(id: string, outcome: ChildOutcome): Promise<'keep' | 'resume' | 'replace'> {
+  async onRetry(
+    id: string,
+    outcome: ChildOutcome,
+    wasPushed: boolean,
+  ): Promise<'keep' | 'resume' | 'replace'> {
     const { state, error, isSuspended, hasStarted } = outcome;
     if (hasSucceeded(outcome)) return 'keep';
+    // A frozen worker may yet push it, and only the same id makes one job of both pushes.
+    if (error === UNKNOWN && !wasPushed) return 'keep';
     const { value: copy } = await this.outcomes.read(id);
-    if (error === UNKNOWN) await this.retire(id);
     if (error === UNKNOWN || copy?.isRetired)
       return (await this.treesOf([id])).some(mayOwe) ? 'keep' : 'replace';
     if (state === 'failed' || error?.name !== CANCELLED.name) return 'resume';
@@ -198,18 +203,22 @@ export class Children {
   /** Keeps a child from running again, and removes it from the failed jobs. A retry of it stands, unless its parent is undone. */
   async retire(id: string, isParentUndone = false): Promise<void> {
     const outcome = await this.outcomeOf(id);
-    if (outcome === null && !isParentUndone) return;
-    if (outcome?.error === UNKNOWN) {
-      // A frozen worker may yet push this child, when nothing is left of its parent.
-      const guard = { ...outcome, state: 'cancelled', isRetired: true, isForgotten: true } as const;
-      await this.outcomes.update(id, (stored) => (stored ? undefined : guard));
-      return;
-    }
+    if (outcome === null ? !isParentUndone : outcome.error === UNKNOWN) return;
     await this.outcomes.update(id, (stored) => {
       const last = stored ?? outcome;
       return last && { ...outcome, ...last, isRetired: true };
     });
     await (outcome ? this.#unlist(id) : this.#expectMessage(id));
+  }
+
+  /** Retires the children that a frozen worker may yet push, when nothing is left of their parent. */
+  async retireUnpushed(parent: Journal): Promise<void> {
+    for (const { child } of parent.openChildren.filter(({ isPushed }) => !isPushed)) {
+      const outcome = await this.outcomeOf(child);
+      if (outcome?.error !== UNKNOWN) continue;
+      const retired = { ...outcome, state: 'cancelled', isRetired: true, isForgotten: true } as const;
+      await this.outcomes.update(child, (stored) => (stored ? undefined : retired));
+    }
   }
 
   /** Deletes the outcomes of some children and of the failed jobs that they have left, apart from those in `kept`. */

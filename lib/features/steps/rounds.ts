@@ -106,6 +106,7 @@ function retryChild(
   { name, type, state, startedAt, child = '', isPushed, resumes }: StoredStep,
 ): Promise<StoredStep> {
   const { children } = session.parts.steps;
+  const wasPushed = state !== 'waiting' || isPushed === true || resumes !== undefined;
   return session.request(async () => {
     const outcome = await children.outcomeOf(child);
     const choices = {
@@ -118,7 +119,7 @@ function retryChild(
       type,
       startedAt: state === 'failed' ? session.now : startedAt,
       state: 'waiting',
-      ...choices[outcome ? await children.onRetry(child, outcome) : 'keep'],
+      ...choices[outcome ? await children.onRetry(child, outcome, wasPushed) : 'keep'],
     };
   });
 }

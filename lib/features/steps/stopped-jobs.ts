@@ -170,7 +170,9 @@ export class StoppedJobs {
   /** Ends the round for the descendants. Only their owed undos are left, and it returns whether there may be any. */
   async retireChildren(parent: Journal): Promise<boolean> {
     const descendants = await this.#parts.children.treesOf(parent.dependents);
-    for (const { id } of descendants) {
+    await this.#parts.children.retireUnpushed(parent);
+    for (const { id, journal } of descendants) {
+      if (journal) await this.#parts.children.retireUnpushed(journal);
       await this.#parts.children.retire(id, parent.isUndoable);
       await this.release(id);
     }

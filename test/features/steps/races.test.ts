@@ -361,38 +361,58 @@ it('keeps the undo of a job that is retried during a slow forget()', async () =>
   });
 });
 
-it.for([
-  ['cancelled', []],
-  ['retried', ['child']],
-])(
-  'drops the child that a frozen worker pushes after its %s parent has left the history',
-  async ([how, ran]) => {
-    const site = await shop(() => ({ history: { maxAgeSeconds: 5 } }));
+describe('the child that a frozen worker pushes late', () => {
+  async function frozenAtPush(options = {}) {
+    const site = await shop(() => options);
     site.code = (steps) => {
       if (site.down.has('parent')) throw new FailJobException('Down.');
       return steps.job('child', new LabelledJob('child'), site.here);
     };
     const job = await site.push();
-    const [frozen, thaw] = [deferred(), deferred()];
+    const [frozen, thawed] = [deferred(), deferred()];
     let pause: Promise<void> | undefined;
     const intercept: Interceptor = async (name, call, args) => {
-      if (name === 'state.write' && JSON.stringify(args).includes('LabelledJob'))
-        frozen.resolve(void (pause = thaw.promise));
+      if (name === 'state.write' && JSON.stringify(args).includes('LabelledJob')) {
+        pause = thawed.promise;
+        frozen.resolve();
+      }
       await pause;
       return call();
     };
-    const slow = site.drain(site.process({ intercept }));
+    const slow = site
+      .process({ intercept })
+      .worker({ queues: [site.name] })
+      .processNext(1);
     await frozen.promise;
-    if (how === 'cancelled') await job.cancel();
-    else site.down.add('parent');
-    await site.passEach(100, 2);
-    await site.repair();
-    await site.passEach(100, 3);
+    return { site, job, pushLate: () => (thawed.resolve(), slow) };
+  }
+
+  it('does not run after its cancelled parent has left the history', async () => {
+    const { site, job, pushLate } = await frozenAtPush({ history: { maxAgeSeconds: 5 } });
+    await job.cancel();
+    await site.passEach(100, 5);
     expect(await job.status()).toBeNull();
-    thaw.resolve();
-    await slow;
+    await pushLate();
     await site.passEach(100, 2);
-    expect(site.ran).toEqual(ran);
+    expect(site.ran).toEqual([]);
     expect(await site.main.queue.counts(site.name)).toMatchObject({ ready: 0, delayed: 0, failed: 0 });
-  },
-);
+  });
+
+  it("runs once if it arrives at any point of its parent's retry", async () => {
+    await forEachCrashPoint(async (crash) => {
+      const { site, job, pushLate } = await frozenAtPush();
+      site.down.add('parent');
+      await site.passEach(100, 2);
+      site.down.clear();
+      await site.admin.failed.retry(job.id, site.here);
+      const { intercept, thaw } = freezing(crash);
+      const retry = site.drain(site.process({ intercept }));
+      await crash.run(() => retry);
+      await pushLate();
+      thaw();
+      await retry;
+      await site.passEach(100, 2);
+      expect([await site.stateOf(job), site.ran]).toEqual(['succeeded', ['child']]);
+    });
+  });
+});
