@@ -26,9 +26,19 @@ function mayStartRound(ledger: Ledger, job: Job, from: number, to: number) {
 
 const mayRepeat = (ledger: Ledger, job: Job) => job.ancestry.some((each) => ledger.mayBeUnrecognized(each));
 
+/** Exception: a job whose steps were forgotten starts new children, even while a retry of an earlier one is running. */
+function areOfTwoStarts(ledger: Ledger, one: Job, other: Job) {
+  if (one === other) return false;
+  const [from, to] = [one, other].map(({ storedAt }) => storedAt).sort((a, b) => a - b);
+  const wasForgotten = (each: Job) =>
+    other.ancestry.includes(each) && ledger.had(each, /^forgetSteps/, from, to);
+  return one.ancestry.some(wasForgotten);
+}
+
 export function* stepsStayFinished(ledger: Ledger) {
   for (const child of ledger.jobs.filter(({ parent, state }) => parent && state === 'succeeded')) {
     for (const twin of ledger.jobs.filter((each) => isSameWork(each, child))) {
+      if (areOfTwoStarts(ledger, twin, child)) continue;
       const [from, to] = [twin.firstTime('succeeded'), child.firstTime('succeeded')];
       if (from < to && !mayRepeat(ledger, child) && !mayStartRound(ledger, twin.parent, from, to))
         yield broken`child-repeated: Both ${twin} and ${child} succeed for one step.`;
@@ -46,7 +56,8 @@ function* stepIsDue(ledger: Ledger, { job, step, calledAt: at, idempotencyKey }:
         yield broken`undone-key-reused: ${step.name} of ${job} runs under a key that was undone.`;
       else if (finishedAt < at && !mayStartRound(ledger, job, first.at, at))
         yield broken`step-repeated: ${step.name} of ${job} runs again.`;
-    } else if (!mayStartRound(ledger, first.job, first.at, at))
+    } else if (areOfTwoStarts(ledger, first.job, job)) continue;
+    else if (!mayStartRound(ledger, first.job, first.at, at))
       yield broken`charged-twice: ${step.name} of ${job} runs again under a new key.`;
     else if (step.undo && refundedAt > at && !isForgotten(ledger, first.job)) {
       // Exception: a parent whose steps were forgotten no longer waits for the debts below it.
