@@ -22,17 +22,17 @@ const RULES = [
 
 const runs = [
   // Here leases must end by themselves. One that ends too early only causes a second delivery, which is allowed.
-  { scenario: killedBeforeAck, on: ['postgres', 'redis', 'sqs'] },
-  { scenario: crossedSettlement, on: ['mariadb'] },
-  { scenario: pushReplyLost, on: ['rabbitmq'] },
+  { scenario: killedBeforeAck, leaseSeconds: 2, on: ['postgres', 'redis', 'sqs'] },
+  { scenario: crossedSettlement, leaseSeconds: 600, on: ['mariadb'] },
+  { scenario: pushReplyLost, leaseSeconds: 2, on: ['rabbitmq'] },
 ] as const;
 
-for (const { scenario, on } of runs) {
+for (const { scenario, leaseSeconds, on } of runs) {
   test.each(on.filter(isTested))(
     `${scenario.title} on %s loses, invents and leaves no job`,
     { timeout: 300_000 },
     async (name) => {
-      const options = { scenario, target: TARGETS[name], seed: 1, drainDeadlineMs: 180_000 };
+      const options = { scenario, target: TARGETS[name], seed: 1, leaseSeconds, drainDeadlineMs: 180_000 };
       const { verdict, folder } = await executeRun({ ...options, rules: RULES });
       expect(verdict.violations, `The histories are in ${folder}.`).toEqual([]);
     },
