@@ -16,8 +16,12 @@ const READS = /^(connect|count|waitForWork|find.*|list.*|state\.(connect|read|li
  * Runs `scenario` with a crash before its first call that can change a server, then after that call, then before the
  * second, and so on, until a run ends without a crash. Returns the number of crashes. The scenario creates new servers,
  * runs the doomed process inside `crash.run()`, lets another process recover, and checks the end state.
+ * `atReads` also stops at the other calls, which matters if the process is only frozen.
  */
-export async function forEachCrashPoint(scenario: (crash: CrashPoint) => Promise<void>): Promise<number> {
+export async function forEachCrashPoint(
+  scenario: (crash: CrashPoint) => Promise<void>,
+  { atReads = false } = {},
+): Promise<number> {
   for (let point = 0; ; point += 1) {
     const killed = deferred<undefined>();
     let place: string | null = null;
@@ -31,7 +35,8 @@ export async function forEachCrashPoint(scenario: (crash: CrashPoint) => Promise
       return place === null;
     };
     const intercept: Interceptor = async (name, call) => {
-      const passes = (side: string) => (READS.test(name) ? place === null : survives(`${side} ${name}`));
+      const passes = (side: string) =>
+        !atReads && READS.test(name) ? place === null : survives(`${side} ${name}`);
       const result = passes('before') && (await call());
       return passes('after') ? result : new Promise(() => undefined);
     };
@@ -46,4 +51,15 @@ export async function forEachCrashPoint(scenario: (crash: CrashPoint) => Promise
     }
     if (place === null) return point;
   }
+}
+
+/** Like a crash, but the process goes on when `thaw()` is called. */
+export function freezing(crash: CrashPoint) {
+  const thawed = deferred();
+  const intercept: Interceptor = (name, call, args) => {
+    let sent: Promise<unknown> | undefined;
+    const once = () => (sent ??= call());
+    return Promise.race([crash.intercept(name, once, args), thawed.promise.then(once)]);
+  };
+  return { intercept, thaw: thawed.resolve };
 }

@@ -66,6 +66,14 @@ const CANCELLED = {
   message: 'The child job was cancelled. If it had started, a retry of its parent does not run it again.',
 };
 const UNKNOWN = { name: UnknownJobException.name, message: 'The status of the child job was deleted.' };
+/** The outcome of a child that was retired before it ran. Its message can wait in a backlog for long. */
+const UNWANTED = {
+  state: 'cancelled',
+  error: UNKNOWN,
+  isRetired: true,
+  isForgotten: true,
+  mayReturn: true,
+} as const;
 
 /** The jobs of `steps.job()`. The outcome of each is copied, because the history may drop it before the parent runs again. */
 export class Children {
@@ -211,13 +219,17 @@ export class Children {
     await (outcome ? this.#unlist(id) : this.#expectMessage(id));
   }
 
-  /** Retires the children that a frozen worker may yet push, when nothing is left of their parent. */
-  async retireUnpushed(parent: Journal): Promise<void> {
+  /**
+   * Retires the children that a frozen worker may yet push, when nothing is left of their parent. One that has already
+   * arrived may be an operator's retry, so it stands unless `isUnwanted`.
+   */
+  async retireUnpushed(parent: Journal, isUnwanted: boolean): Promise<void> {
     for (const { child } of parent.openChildren.filter(({ isPushed }) => !isPushed)) {
       const outcome = await this.outcomeOf(child);
-      if (outcome?.error !== UNKNOWN) continue;
-      const retired = { ...outcome, state: 'cancelled', isRetired: true, isForgotten: true } as const;
-      await this.outcomes.update(child, (stored) => (stored ? undefined : retired));
+      if (outcome === null ? !isUnwanted : outcome.error !== UNKNOWN) continue;
+      await this.outcomes.update(child, (stored, { now }) =>
+        stored ? undefined : { ...UNWANTED, finishedAt: now },
+      );
     }
   }
 

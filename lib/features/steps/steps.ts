@@ -166,7 +166,7 @@ export class Steps implements Feature, StepHooks {
 
   async afterPurge(id: string): Promise<void> {
     if ((await this.parking.records.read(id)).value?.state !== 'failed') return;
-    await this.stopped.retireChildren(await this.parking.readJournal(id));
+    await this.stopped.retireChildren(await this.parking.readJournal(id), { isCancelled: true });
     await this.stopped.release(id);
   }
 
@@ -275,7 +275,7 @@ export class Steps implements Feature, StepHooks {
     const isCurrent = async (): Promise<boolean> => isSameEnd((await records.readKept(job.id)).value, status);
     const isSuspended = state === 'failed' || status?.isSuspended;
     if (!last.journal) await this.children.stop(journal, { isSuspended, isCurrent });
-    const hasDebtsBelow = !isSuspended && (await this.stopped.retireChildren(journal));
+    const hasDebtsBelow = !isSuspended && (await this.stopped.retireChildren(journal, { isCancelled: true }));
     const lasting = [...journal.steps.values()].filter(({ leftovers }) => leftovers?.hadUndos);
     if (lasting.length > 0)
       this.tracker.connection.reporter.warn(

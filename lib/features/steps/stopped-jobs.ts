@@ -168,11 +168,12 @@ export class StoppedJobs {
   }
 
   /** Ends the round for the descendants. Only their owed undos are left, and it returns whether there may be any. */
-  async retireChildren(parent: Journal): Promise<boolean> {
+  async retireChildren(parent: Journal, { isCancelled = false } = {}): Promise<boolean> {
+    const isUnwanted = isCancelled || parent.isUndoable;
     const descendants = await this.#parts.children.treesOf(parent.dependents);
-    await this.#parts.children.retireUnpushed(parent);
+    await this.#parts.children.retireUnpushed(parent, isUnwanted);
     for (const { id, journal } of descendants) {
-      if (journal) await this.#parts.children.retireUnpushed(journal);
+      if (journal) await this.#parts.children.retireUnpushed(journal, isUnwanted);
       await this.#parts.children.retire(id, parent.isUndoable);
       await this.release(id);
     }

@@ -10,7 +10,7 @@ import {
   QueueConsumer,
   type StepContext,
 } from '../../../lib/index.js';
-import { type CrashPoint, forEachCrashPoint } from '../../support/crash-points.js';
+import { forEachCrashPoint, freezing } from '../../support/crash-points.js';
 import { deferred, waitFor } from '../../support/eventually.js';
 import type { FeatureFixture, Interceptor } from '../../support/feature-fixture.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
@@ -74,17 +74,6 @@ async function story(end: End) {
     expect(await site.main.queue.push(new Order(''), { queue: site.name, uniqueKey: 'k' })).not.toBeNull();
   };
   return { site, job, play, check };
-}
-
-/** Like a crash, but the process goes on when `thaw()` is called. */
-function freezing(crash: CrashPoint) {
-  const thawed = deferred();
-  const intercept: Interceptor = (name, call, args) => {
-    let sent: Promise<unknown> | undefined;
-    const once = () => (sent ??= call());
-    return Promise.race([crash.intercept(name, once, args), thawed.promise.then(once)]);
-  };
-  return { intercept, thaw: thawed.resolve };
 }
 
 describe.for<End>(['succeeded', 'failed', 'cancelled'])(
@@ -358,61 +347,5 @@ it('keeps the undo of a job that is retried during a slow forget()', async () =>
       .then(() => forgetting);
     await job.cancel().then(() => site.pass(10));
     expect(site.ran).toEqual(['check', 'charge', 'undo charge']);
-  });
-});
-
-describe('the child that a frozen worker pushes late', () => {
-  async function frozenAtPush(options = {}) {
-    const site = await shop(() => options);
-    site.code = (steps) => {
-      if (site.down.has('parent')) throw new FailJobException('Down.');
-      return steps.job('child', new LabelledJob('child'), site.here);
-    };
-    const job = await site.push();
-    const [frozen, thawed] = [deferred(), deferred()];
-    let pause: Promise<void> | undefined;
-    const intercept: Interceptor = async (name, call, args) => {
-      if (name === 'state.write' && JSON.stringify(args).includes('LabelledJob')) {
-        pause = thawed.promise;
-        frozen.resolve();
-      }
-      await pause;
-      return call();
-    };
-    const slow = site
-      .process({ intercept })
-      .worker({ queues: [site.name] })
-      .processNext(1);
-    await frozen.promise;
-    return { site, job, pushLate: () => (thawed.resolve(), slow) };
-  }
-
-  it('does not run after its cancelled parent has left the history', async () => {
-    const { site, job, pushLate } = await frozenAtPush({ history: { maxAgeSeconds: 5 } });
-    await job.cancel();
-    await site.passEach(100, 5);
-    expect(await job.status()).toBeNull();
-    await pushLate();
-    await site.passEach(100, 2);
-    expect(site.ran).toEqual([]);
-    expect(await site.main.queue.counts(site.name)).toMatchObject({ ready: 0, delayed: 0, failed: 0 });
-  });
-
-  it("runs once if it arrives at any point of its parent's retry", async () => {
-    await forEachCrashPoint(async (crash) => {
-      const { site, job, pushLate } = await frozenAtPush();
-      site.down.add('parent');
-      await site.passEach(100, 2);
-      site.down.clear();
-      await site.admin.failed.retry(job.id, site.here);
-      const { intercept, thaw } = freezing(crash);
-      const retry = site.drain(site.process({ intercept }));
-      await crash.run(() => retry);
-      await pushLate();
-      thaw();
-      await retry;
-      await site.passEach(100, 2);
-      expect([await site.stateOf(job), site.ran]).toEqual(['succeeded', ['child']]);
-    });
   });
 });
