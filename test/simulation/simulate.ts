@@ -128,7 +128,9 @@ class Simulation {
     const { ledger } = this;
     const deadline = clock.now + RECOVERY_MS + ledger.leaseMs + OWN_WAITS_MS;
     // A crashed process can leave a timer behind, which shows only when it is due. So can a wake-up that was rejected.
-    const quietSeconds = ledger.occurred.has('reject') ? 18 : ledger.faults.length > 0 ? 8 : 4;
+    // A schedule that has skipped a run goes on for longer, with up to five seconds between its jobs.
+    const mayHaveTimers = ledger.faults.length > 0 || ledger.occurred.has('schedule');
+    const quietSeconds = ledger.occurred.has('reject') ? 18 : mayHaveTimers ? 8 : 4;
     for (
       let quiet = 0;
       quiet < quietSeconds && clock.now < deadline;
