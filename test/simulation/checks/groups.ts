@@ -60,11 +60,13 @@ export function* batchesEnd(ledger: Ledger) {
       (state === 'succeeded') === (succeeded === total);
     if (state === 'cancelled' ? !ledger.occurred.has('cancel-batch') : !isRight)
       yield broken`wrong-batch: The ${push.type} of ${jobs} is ${state}: ${succeeded} succeeded and ${failed} failed of ${total}.`;
+    // A rejected commit may be that of an end which a cancellation has overtaken.
+    const isRejected = (job: Job) =>
+      job.tags.has('reject') && !(state === 'cancelled' && job.name.endsWith('onSuccess') && !job.hasStatus);
     const [onSuccess, onFailure, onFinish] = CALLBACKS.map(
       (name) =>
-        ledger
-          .named(`${push.event.jobs[0].name}.${name}`)
-          .filter((job) => job.isAccepted || job.tags.has('reject')).length,
+        ledger.named(`${push.event.jobs[0].name}.${name}`).filter((job) => job.isAccepted || isRejected(job))
+          .length,
     );
     // A batch can fail and recover between two reads of its status, so only its callback may show that.
     if ((hasFailed || onFailure) && !mayFail)
