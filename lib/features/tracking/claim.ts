@@ -129,7 +129,7 @@ export class Claim implements RecordWatcher<StatusView> {
   }
 
   #isStale(): boolean {
-    return this.job.lost?.aborted ?? (this.#delivery.lease?.endsAt ?? Infinity) <= performance.now();
+    return this.job.lost?.aborted === true || (this.#delivery.lease?.endsAt ?? Infinity) <= performance.now();
   }
 
   #fresh(): JobRecord {

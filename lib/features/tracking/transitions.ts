@@ -44,7 +44,9 @@ export function afterDelivery(
   claimant: Claimant,
 ): JobRecord | undefined {
   if (found === null && isStale) return undefined;
-  const taken = isCopyOfFailed && found?.state === 'failed' ? undefined : claimed(found, view, claimant);
+  // A stale delivery could not put its message back, so the job would seem to wait forever.
+  const staysFailed = found?.state === 'failed' && (isCopyOfFailed || isStale);
+  const taken = staysFailed ? undefined : claimed(found, view, claimant);
   return taken ?? (view.value === null ? (found ?? undefined) : undefined);
 }
 

@@ -1,8 +1,13 @@
 import { describe, expect, it, vi } from 'vitest';
 import { FailJobException } from '../../../lib/contract/index.js';
 import { forEachCrashPoint } from '../../support/crash-points.js';
-import { waitFor } from '../../support/eventually.js';
-import { FeatureFixture, memoryServers, type Servers } from '../../support/feature-fixture.js';
+import { deferred, waitFor } from '../../support/eventually.js';
+import {
+  FeatureFixture,
+  type Interceptor,
+  memoryServers,
+  type Servers,
+} from '../../support/feature-fixture.js';
 import { useVirtualTime } from '../../support/time.js';
 import { type Handler, LabelledJob } from '../../support/worker/worker-fixture.js';
 
@@ -128,3 +133,39 @@ describe('a crash between any two calls', () => {
     });
   });
 });
+
+// On SQS, a delivery has both a lease and a signal, which the end of the lease does not abort.
+it.for([undefined, new AbortController().signal])(
+  'leaves a job failed if a worker freezes while it claims its second message (%s)',
+  async (lost) => {
+    const { servers, fixture, states } = await open(false);
+    Object.assign(servers.jobs.capabilities, { failedJobs: 'scan' });
+    const ids = await fixture.queue.chain([new LabelledJob('only')]);
+    const [{ id, queue, header, body }] = (
+      await servers.jobs.listJobs({ queue: 'default', state: 'ready', limit: 1 })
+    ).jobs;
+    await servers.jobs.store([{ id, queue, header, body, delaySeconds: 0 }]);
+    fixture.handler = async () => {
+      // Another worker gives the second message back, which makes it look like a retry.
+      await new FeatureFixture(servers).worker().processNext(0.001);
+      throw new FailJobException('No.');
+    };
+    await fixture.worker().processNext(0.001);
+    const [frozen, thawed] = [deferred(), deferred()];
+    let pause: Promise<void> | undefined;
+    const intercept: Interceptor = async (name, call) => {
+      if (name === 'state.write') {
+        pause = thawed.promise;
+        frozen.resolve();
+      }
+      await pause;
+      return name === 'reserve' ? (await call()).map((item) => ({ ...item, lost })) : call();
+    };
+    const slow = new FeatureFixture(servers, { intercept }).worker().processNext(10);
+    await frozen.promise;
+    await drain(servers, fixture).then(() => fixture.stop());
+    thawed.resolve();
+    await slow;
+    expect(await states(ids)).toMatchObject([{ state: 'failed' }]);
+  },
+);
