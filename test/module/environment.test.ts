@@ -8,6 +8,7 @@ import { readWorkerEnvironment } from '../../lib/module/configuration/worker-opt
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
 import { connectionOf } from './support/environment.js';
 import { mentions } from '../support/mentions.js';
+import { isAboutSlowBoot } from '../support/log-lines.js';
 
 afterEach(() => vi.unstubAllEnvs());
 
@@ -211,7 +212,7 @@ describe('the report on the environment', () => {
     await app.close();
     // Nest 10 adds a warning of its own when the machine is slow.
     expect(
-      warn.mock.calls.map(([message]) => message).filter((message) => !message.includes('to serialize')),
+      warn.mock.calls.map(([message]) => message).filter((message) => !isAboutSlowBoot(message)),
     ).toEqual([expect.stringContaining('QUEUE_CONCURENCY')]);
   });
 

@@ -1,10 +1,15 @@
 import type { LoggerService } from '@nestjs/common';
 
+/** Nest 10 gives this warning whenever a busy machine delays it by 10 ms. */
+export const isAboutSlowBoot = (message: unknown): boolean =>
+  typeof message === 'string' && message.includes('ms to serialize');
+
 /** Keeps what a worker process logs. */
 export class LogLines implements LoggerService {
   readonly lines: { level: string; message: unknown }[] = [];
   readonly log = (message: unknown): void => this.#keep('log', message);
-  readonly warn = (message: unknown): void => this.#keep('warn', message);
+  readonly warn = (message: unknown): void =>
+    isAboutSlowBoot(message) ? undefined : this.#keep('warn', message);
   readonly error = (message: unknown): void => this.#keep('error', message);
   readonly debug = (message: unknown): void => this.#keep('debug', message);
   readonly verbose = (message: unknown): void => this.#keep('verbose', message);

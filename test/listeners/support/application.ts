@@ -11,6 +11,7 @@ import {
 } from '../../../lib/index.js';
 import { Queue } from '../../../lib/api/index.js';
 import { Journal } from '../../module/support/jobs.js';
+import { isAboutSlowBoot } from '../../support/log-lines.js';
 
 /** Keeps every line, so that a test can check the log. */
 export class KeptLog implements LoggerService {
@@ -22,6 +23,7 @@ export class KeptLog implements LoggerService {
   verbose = (): void => undefined;
 
   #keep(level: string, [message]: unknown[]): void {
+    if (isAboutSlowBoot(message)) return;
     this.lines.push(`${level}: ${typeof message === 'string' ? message : JSON.stringify(message)}`);
   }
 }
