@@ -9,10 +9,13 @@ const VITEST = 'node_modules/vitest/vitest.mjs';
 
 /** A mutant can loop or grow forever, so its process group is killed after this time. */
 const LONGEST_MS = 300_000;
+/** The seeds of the simulation alone keep a slow core busy for five minutes. */
+const LONGEST_SIMULATION_MS = 1_800_000;
 
 /** Waits for a child that leads its own process group, then kills the group. */
 async function endOf(
   child: ChildProcess,
+  longestMs = LONGEST_MS,
 ): Promise<{ readonly code: number | null; readonly output: string }> {
   let output = '';
   for (const stream of [child.stdout, child.stderr]) stream?.on('data', (chunk) => (output += String(chunk)));
@@ -23,7 +26,7 @@ async function endOf(
       // The group has already exited.
     }
   };
-  const timer = setTimeout(endGroup, LONGEST_MS);
+  const timer = setTimeout(endGroup, longestMs);
   process.once('exit', endGroup);
   const [code] = (await once(child, 'close')) as [number | null];
   clearTimeout(timer);
@@ -72,6 +75,7 @@ export async function askSimulation(copy: string, rule?: string): Promise<readon
   const flags = ['--seed=1', '--runs=1000', ...(rule ? [`--rule=${rule}`] : [])];
   const { code, output } = await endOf(
     spawn(process.execPath, [join(copy, 'test/simulation/main.js'), ...flags], { detached: true }),
+    LONGEST_SIMULATION_MS,
   );
   const [violation] = output.match(/^Seed \d+ breaks .*/m) ?? [];
   const verdict = violation ? 'objects' : code === 0 ? 'passes' : 'breaks';
