@@ -4,11 +4,10 @@ import { readFile } from 'node:fs/promises';
 import { register } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { isMainThread } from 'node:worker_threads';
+import { toJavaScript } from './to-javascript.mjs';
 
 // The hooks run in a thread of their own, which loads this module again.
 if (isMainThread) register(import.meta.url);
-
-const compilerOptions = { target: 9, module: 99, experimentalDecorators: true, emitDecoratorMetadata: true };
 
 const ownPackage = /^@kinetis\/nestjs-queue(?:\/(.+))?$/;
 
@@ -25,8 +24,7 @@ export async function resolve(specifier, context, next) {
 
 export async function load(url, context, next) {
   if (!url.startsWith('file:') || !url.endsWith('.ts')) return next(url, context);
-  const { default: typescript } = await import('typescript');
-  const text = await readFile(fileURLToPath(url), 'utf8');
-  const { outputText } = typescript.transpileModule(text, { compilerOptions, fileName: fileURLToPath(url) });
-  return { format: 'module', source: outputText, shortCircuit: true };
+  const file = fileURLToPath(url);
+  const source = await toJavaScript(await readFile(file, 'utf8'), file);
+  return { format: 'module', source, shortCircuit: true };
 }

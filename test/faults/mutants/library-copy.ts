@@ -2,8 +2,7 @@ import { execFile } from 'node:child_process';
 import { copyFile, link, mkdir, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join, relative } from 'node:path';
 import { promisify } from 'node:util';
-import typescript from 'typescript';
-import { transformWithOxc } from 'vite';
+import { toJavaScript } from '../../support/to-javascript.mjs';
 import { patched, type SourcePatch } from './mutant.js';
 
 /** The folders in every copy. The tests of other features use the fixture of the outbox. */
@@ -18,13 +17,6 @@ const FOLDERS = [
 const EMBED = 'scripts/embed-sources.mjs';
 const GENERATED = /\.generated\.ts$/;
 
-const withDecorators = {
-  target: typescript.ScriptTarget.ES2022,
-  module: typescript.ModuleKind.ESNext,
-  experimentalDecorators: true,
-  emitDecoratorMetadata: true,
-};
-
 /** Files that a copy does not need. */
 const LEFT_OUT = /\.d\.ts$|\.generated\.ts\.\d+$/;
 
@@ -34,16 +26,6 @@ async function filesUnder(root: string, folder: string): Promise<string[]> {
     .filter((entry) => entry.isFile())
     .map((entry) => relative(root, join(entry.parentPath, entry.name)))
     .filter((file) => !LEFT_OUT.test(file));
-}
-
-/** Oxc is faster, but its output for decorators needs helpers that only a bundler provides. */
-async function toJavaScript(source: string, file: string): Promise<string> {
-  if (/^\s*@\w+\(/m.test(source)) {
-    return typescript.transpileModule(source, { compilerOptions: withDecorators, fileName: file }).outputText;
-  }
-  return (
-    await transformWithOxc(source, file, { lang: 'ts', target: 'es2022', tsconfig: false, sourcemap: false })
-  ).code;
 }
 
 async function compile(source: string, file: string, target: string): Promise<void> {
