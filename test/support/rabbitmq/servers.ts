@@ -2,6 +2,7 @@ import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { promisify } from 'node:util';
 import { connect } from 'amqplib';
+import { ErlangShell, EVAL_LINES } from './erlang-shell.js';
 
 /** Where the shared server of the tests is. */
 export function rabbitmqTestUrl(): URL {
@@ -17,7 +18,7 @@ export type Control = (...args: readonly string[]) => Promise<string>;
  */
 export const rabbitmqctl: Control = async (...args) => {
   if (!verified.has(target())) await evalOnTestServer('ok');
-  return run(...args);
+  return (await run(...args)).stdout;
 };
 
 /** A virtual host of a test's own. */
@@ -35,7 +36,6 @@ export async function newVhost(): Promise<TestVhost> {
   const name = `kinetis_test_${randomBytes(6).toString('hex')}`;
   const url = Object.assign(rabbitmqTestUrl(), { pathname: `/${name}` });
   const [vhost, user, all] = [name, decodeURIComponent(url.username) || 'guest', '.*'].map(binary);
-  // One call instead of three, because each call starts an Erlang VM.
   await evalOnTestServer(
     `ok = rabbit_vhost:add(${vhost}, ${user}), ` +
       `ok = rabbit_auth_backend_internal:set_permissions(${user}, ${vhost}, ${all}, ${all}, ${all}, ${user})`,
@@ -47,9 +47,7 @@ export async function newVhost(): Promise<TestVhost> {
       const policy = JSON.stringify(definition);
       await rabbitmqctl('set_policy', '-p', name, '--apply-to', 'queues', pattern, pattern, policy);
     },
-    async remove() {
-      await rabbitmqctl('delete_vhost', name);
-    },
+    remove: () => evalOnTestServer(`ok = rabbit_vhost:delete(${vhost}, ${user})`),
   };
 }
 
@@ -74,29 +72,31 @@ async function evalOnTestServer(expression: string): Promise<void> {
   const matches =
     '[found || [{client_properties, P}] <- rabbit_networking:connection_info_all([client_properties]), ' +
     `is_list(P), lists:member(${property}, P)]`;
-  const printed = await run(
-    'eval',
-    `case ${matches} of [] -> other_server; _ -> ${expression}, same_server end.`,
-  ).finally(() => probe.close().catch(() => undefined));
-  if (!printed.includes('same_server')) {
+  const printed = await shell()
+    .eval(`case ${matches} of [] -> other_server; _ -> ${expression}, same_server end`)
+    .finally(() => probe.close().catch(() => undefined));
+  if (printed === 'other_server') {
     throw new Error(
       `rabbitmqctl reaches ${testNode() || 'its default node'}, which is not the RabbitMQ at ${url.host}. Nothing was ` +
         'changed. Set KINETIS_TEST_RABBITMQ_NODE to the node behind KINETIS_TEST_RABBITMQ_URL, such as rabbit@host.',
     );
   }
+  if (printed !== 'same_server') throw new Error(`RabbitMQ has rejected a command: ${printed}`);
   verified.add(target());
 }
 
-async function run(...args: readonly string[]): Promise<string> {
+const shells = new Map<string, ErlangShell>();
+
+function shell(): ErlangShell {
+  if (!shells.has(target())) shells.set(target(), new ErlangShell(run('eval', EVAL_LINES)));
+  return shells.get(target())!;
+}
+
+function run(...args: readonly string[]) {
   const node = testNode() === '' ? [] : ['-n', testNode()];
   // One scheduler that does not spin takes a quarter less CPU time.
   const env = { RABBITMQ_CTL_ERL_ARGS: '+S 1 +sbwt none +sbwtdcpu none +sbwtdio none', ...process.env };
-  try {
-    return (await promisify(execFile)('rabbitmqctl', ['-q', ...node, ...args], { env })).stdout;
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
-    throw new Error('The RabbitMQ tests need rabbitmqctl on the PATH.', { cause: error });
-  }
+  return promisify(execFile)('rabbitmqctl', ['-q', ...node, ...args], { env });
 }
 
 /** An Erlang binary written as bytes, which needs no quoting. */

@@ -6,9 +6,15 @@ let passedMs = 0;
 Date.now = () => now() + passedMs;
 
 const { startFauxqs } = await import('fauxqs');
-const server = await startFauxqs({ port: 0, logger: false });
+let server;
 
 const operations = {
+  start: async () => {
+    passedMs = 0;
+    server = await startFauxqs({ port: 0, logger: false });
+    return server.port;
+  },
+  stop: () => server.stop(),
   advance: (seconds) => void (passedMs += seconds * 1_000),
   createQueue: (name, attributes) => {
     if (server.inspectQueue(name) === undefined) server.createQueue(name, { attributes });
@@ -27,4 +33,3 @@ async function respond({ id, operation, args }) {
 }
 
 parentPort.on('message', (message) => void respond(message));
-parentPort.postMessage({ id: 0, answer: server.port }, []);

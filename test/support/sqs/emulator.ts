@@ -1,4 +1,3 @@
-import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import type { SqsInput } from './gateway.js';
 
@@ -25,11 +24,14 @@ interface Answer {
   readonly error?: unknown;
 }
 
+/** Threads whose emulator has stopped. Loading its code takes far longer than starting another one. */
+const idleThreads: Worker[] = [];
+
 /** An emulator of SQS on a free port, in a thread of its own, with a clock that can be moved. */
 export class SqsEmulator {
   readonly #waiting = new Map<number, (answer: Answer) => void>();
   #last = 0;
-  #thread!: Worker;
+  #thread: Worker | undefined;
   port = 0;
 
   static start(): Promise<SqsEmulator> {
@@ -37,13 +39,13 @@ export class SqsEmulator {
   }
 
   async listen(): Promise<this> {
-    this.#thread = new Worker(new URL('./emulator-thread.mjs', import.meta.url));
-    const [first] = (await once(this.#thread, 'message')) as [Answer];
-    this.port = first.answer as number;
+    this.#thread = idleThreads.pop() ?? new Worker(new URL('./emulator-thread.mjs', import.meta.url));
+    this.#thread.ref();
     this.#thread.on('message', (answer: Answer) => {
       this.#waiting.get(answer.id)?.(answer);
       this.#waiting.delete(answer.id);
     });
+    this.port = (await this.#ask('start')) as number;
     return this;
   }
 
@@ -67,7 +69,12 @@ export class SqsEmulator {
   }
 
   async stop(): Promise<void> {
-    await this.#thread.terminate();
+    const [thread, stopping] = [this.#thread, this.#ask('stop')];
+    if (thread === undefined) return;
+    this.#thread = undefined;
+    await stopping;
+    thread.removeAllListeners('message').unref();
+    idleThreads.push(thread);
   }
 
   #ask(operation: string, ...args: unknown[]): Promise<unknown> {
@@ -77,7 +84,7 @@ export class SqsEmulator {
         if (error === undefined) resolve(answer);
         else reject(error);
       });
-      this.#thread.postMessage({ id, operation, args }, []);
+      this.#thread?.postMessage({ id, operation, args }, []);
     });
   }
 }
