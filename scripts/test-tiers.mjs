@@ -18,21 +18,22 @@ import { runVitest } from './vitest.mjs';
 
 const sourceOf = (file) => readFileSync(file, 'utf8');
 
-/** Whether a file imports `target`, directly or through other files of test/. */
-function reaches(file, target, seen = new Set()) {
-  if (file === target) return true;
+/** Whether a file matches, or imports a file of test/ that does, directly or not. */
+function reaches(file, matches, seen = new Set()) {
   if (seen.has(file) || !file.startsWith(join(root, 'test')) || !existsSync(file)) return false;
+  if (matches(file)) return true;
   seen.add(file);
   return [...sourceOf(file).matchAll(/^(?!import type ).* from '(\.[^']+)\.js';$/gm)].some(([, path]) =>
-    reaches(join(dirname(file), `${path}.ts`), target, seen),
+    reaches(join(dirname(file), `${path}.ts`), matches, seen),
   );
 }
 
 /** How the steps choose their files. */
 const fileIs = {
-  perBackend: (file) => reaches(file, join(root, 'test/support/servers.ts')),
+  perBackend: (file) => reaches(file, (each) => each === join(root, 'test/support/servers.ts')),
   releaseOnly: (file) => /@module-tag release\b/.test(sourceOf(file)),
-  tagged: (file) => /(@module-tag |tags: .*')release\b/.test(sourceOf(file)),
+  // A helper or an expression may set the tag. A file too many only costs time, but one too few would never run.
+  tagged: (file) => reaches(file, (each) => /(@module-tag |\[.*')release\b/.test(sourceOf(each))),
   alone: (file) => /tags: .*'alone'/.test(sourceOf(file)),
   seeded: (file) => sourceOf(file).includes("from 'fast-check'"),
 };
