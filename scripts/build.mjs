@@ -71,20 +71,22 @@ function hashOf({ sources }) {
 }
 
 async function build(names, { force = false, log = console.log } = {}) {
-  for (const name of new Set(['lib', ...names])) {
+  async function buildOne(name) {
     const target = TARGETS[name];
     if (target === undefined) {
       throw new Error(`Unknown build target "${name}". Use one of: ${Object.keys(TARGETS).join(', ')}.`);
     }
     const [stamp, hash] = [join(STAMPS, name), hashOf(target)];
     const isBuilt = existsSync(join(root, target.output)) && existsSync(stamp);
-    if (isBuilt && readFileSync(stamp, 'utf8') === hash && !(force && names.includes(name))) continue;
+    if (isBuilt && readFileSync(stamp, 'utf8') === hash && !(force && names.includes(name))) return;
     log(`Building ${target.title} ...`);
     rmSync(stamp, { force: true });
     await target.build();
     mkdirSync(STAMPS, { recursive: true });
     writeFileSync(stamp, hash);
   }
+  await buildOne('lib');
+  await Promise.all([...new Set(names)].filter((name) => name !== 'lib').map(buildOne));
 }
 
 /** Builds the library alone. It prints nothing to stdout, where `npm pack` prints the name of the tarball. */
