@@ -1,3 +1,4 @@
+// @module-tag release
 import { expect, it } from 'vitest';
 import { runNode } from '../../scripts/run.mjs';
 import { withSimulation } from '../../scripts/test-simulation.mjs';

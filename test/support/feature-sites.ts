@@ -78,15 +78,15 @@ export const BACKENDS = {
 
 type Name = keyof typeof BACKENDS;
 
-/** Where the jobs are, and where their state is. */
-const SITES: readonly (readonly [Name, Name])[] = [
+/** Where the jobs are, and where their state is. CI tests each broker with one store, and the release tier with the other. */
+const SITES: readonly (readonly [jobs: Name, state: Name, tags?: string[]])[] = [
   ...(['memory', 'sqlite', 'postgres', 'mariadb', 'mysql', 'redis', 'redis-cluster'] as const).map(
     (name) => [name, name] as const,
   ),
-  ['rabbitmq', 'postgres'],
+  ['rabbitmq', 'postgres', ['release']],
   ['rabbitmq', 'redis'],
   ['sqs', 'postgres'],
-  ['sqs', 'redis'],
+  ['sqs', 'redis', ['release']],
 ];
 
 /**
@@ -98,9 +98,9 @@ export function describeOnEachSite(
   suite: (servers: Servers, backend: Name) => void,
   includes: (backend: Name) => boolean = () => true,
 ): void {
-  for (const [jobs, state] of SITES.filter(([backend]) => includes(backend))) {
+  for (const [jobs, state, tags = []] of SITES.filter(([backend]) => includes(backend))) {
     const where = jobs === state ? jobs : `${jobs} with ${state}`;
-    describe.runIf(isTested(jobs) && isTested(state))(`${title} (${where})`, () => {
+    describe.runIf(isTested(jobs) && isTested(state))(`${title} (${where})`, { tags }, () => {
       const servers: Partial<Servers> = {};
       const undos: (() => unknown)[] = [];
       const open = async (name: Name): Promise<QueueBackend> => {

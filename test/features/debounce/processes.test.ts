@@ -1,3 +1,4 @@
+// @module-tag release
 import { expect, it, onTestFinished } from 'vitest';
 import { waitFor } from '../../support/eventually.js';
 import { FeatureFixture } from '../../support/feature-fixture.js';

@@ -1,3 +1,4 @@
+// @module-tag release
 import { expect, it, onTestFinished } from 'vitest';
 import { waitFor } from '../../support/eventually.js';
 import { ProcessFixture } from '../../support/processes/process-fixture.js';
