@@ -94,8 +94,13 @@ function shell(): ErlangShell {
 
 function run(...args: readonly string[]) {
   const node = testNode() === '' ? [] : ['-n', testNode()];
-  // One scheduler that does not spin takes a quarter less CPU time.
-  const env = { RABBITMQ_CTL_ERL_ARGS: '+S 1 +sbwt none +sbwtdcpu none +sbwtdio none', ...process.env };
+  const env = {
+    // Each running rabbitmqctl takes a port, and by default there are only eleven.
+    RABBITMQ_CTL_DIST_PORT_MAX: '35771',
+    ...process.env,
+    // RabbitMQ 4 reads no input without -noshell. One scheduler that does not spin takes a quarter less CPU time.
+    RABBITMQ_CTL_ERL_ARGS: `-noshell +S 1 +sbwt none +sbwtdcpu none +sbwtdio none ${process.env['RABBITMQ_CTL_ERL_ARGS'] ?? ''}`,
+  };
   return promisify(execFile)('rabbitmqctl', ['-q', ...node, ...args], { env });
 }
 
