@@ -109,15 +109,14 @@ export async function ensureSqliteDriver() {
 
 /** Builds the SQLite driver, the library and the named targets, unless they are up to date. */
 export async function ensureBuilt(...names) {
-  await ensureSqliteDriver();
-  await build(names);
+  await Promise.all([ensureSqliteDriver(), build(names)]);
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   const names = process.argv.slice(2);
   try {
-    await ensureSqliteDriver();
-    await build(names.length > 0 ? names : ['lib', 'sample'], { force: true });
+    const targets = names.length > 0 ? names : ['lib', 'sample'];
+    await Promise.all([ensureSqliteDriver(), build(targets, { force: true })]);
   } catch (error) {
     console.error(error.message);
     process.exitCode = 1;
