@@ -44,7 +44,8 @@ export interface Label {
   readonly serial?: number | undefined;
   readonly scheduler?: { readonly id: string; readonly repeat: RepeatOptions } | undefined;
   readonly flow?:
-    { queueName: string; prefix: string; isParent: boolean; failsWithChild: boolean } | undefined;
+    | { queueName: string; prefix: string; isParent: boolean; failsWithChild: boolean }
+    | undefined;
 }
 
 export interface StoredForm {

@@ -91,7 +91,12 @@ export function newHeader(fields: Pick<JobHeader, 'leaseSeconds' | 'priority' | 
 
 /** A value that survives a round trip through JSON unchanged. */
 export type WireValue =
-  null | boolean | number | string | readonly WireValue[] | { readonly [key: string]: WireValue };
+  | null
+  | boolean
+  | number
+  | string
+  | readonly WireValue[]
+  | { readonly [key: string]: WireValue };
 
 export type WireObject = { readonly [key: string]: WireValue };
 

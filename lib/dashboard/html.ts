@@ -1,6 +1,13 @@
 /** What a template accepts. Everything but `Html` is escaped, and promises are awaited when the page is rendered. */
 export type Content =
-  Html | string | number | null | undefined | false | readonly Content[] | Promise<Content>;
+  | Html
+  | string
+  | number
+  | null
+  | undefined
+  | false
+  | readonly Content[]
+  | Promise<Content>;
 
 export class Html {
   constructor(

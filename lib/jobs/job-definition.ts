@@ -150,7 +150,8 @@ export function defineSubclasses(base: AnyJobClass, define: DefineSubclass): voi
 
 function definerOf(target: Function): DefineSubclass | undefined {
   return Reflect.getOwnMetadata(SUBCLASSES, Reflect.getPrototypeOf(target) ?? {}) as
-    DefineSubclass | undefined;
+    | DefineSubclass
+    | undefined;
 }
 
 /** A subclass of a job class is not a job, unless it has its own `@Job()` or directly extends `defineJob()`. */

@@ -66,7 +66,8 @@ export type ExactConnections<Names extends readonly string[], Given> = Given & {
 export interface QueueConnectionsFactory<Name extends string = string> {
   /** Returns the backends of the connections. It is called while the application starts. */
   createQueueConnections():
-    Promise<Readonly<Record<Name, BackendFactory>>> | Readonly<Record<Name, BackendFactory>>;
+    | Promise<Readonly<Record<Name, BackendFactory>>>
+    | Readonly<Record<Name, BackendFactory>>;
 }
 
 /** The names of the connections, which must include `default`. */

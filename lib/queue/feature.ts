@@ -128,7 +128,8 @@ export function endsJob(action: Verdict['action']): action is keyof typeof END_S
 
 /** How a job ended outside a worker. */
 export type JobEnd =
-  { readonly state: 'succeeded' | 'cancelled' } | { readonly state: 'failed'; readonly error: unknown };
+  | { readonly state: 'succeeded' | 'cancelled' }
+  | { readonly state: 'failed'; readonly error: unknown };
 
 /** Bounds how many jobs of one queue a worker holds. A job needs a permit before it is reserved. */
 export interface FetchLimit {

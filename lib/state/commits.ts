@@ -66,7 +66,8 @@ export interface Effects<Value> {
    * the value if they can be committed at once. Otherwise the caller finds the work left, and does what its timer would.
    */
   readonly completion?:
-    (() => Completion<Value> | undefined | Promise<Completion<Value> | undefined>) | undefined;
+    | (() => Completion<Value> | undefined | Promise<Completion<Value> | undefined>)
+    | undefined;
   /** The value was decided on because the key of the completion's job was free. If it no longer is, that is a conflict. */
   readonly needsFreeKey?: boolean;
 }

@@ -37,7 +37,9 @@ export function newView(name: string, version = NEW_VERSION): StateView & { read
 /** Returns the new content of a record, null to delete it, or undefined to leave it alone. */
 type Change = (view: StateView) => StateChange | Promise<StateChange>;
 export type StateChange =
-  (Omit<StatePut, 'version'> & { readonly effects?: Effects<StatePut> }) | null | undefined;
+  | (Omit<StatePut, 'version'> & { readonly effects?: Effects<StatePut> })
+  | null
+  | undefined;
 
 type Listener = (names: readonly string[] | null) => void;
 

@@ -1,8 +1,8 @@
 // To update the pages: npx vitest run test/docs/current.test.ts -u
 import { readFileSync } from 'node:fs';
 import { extname, resolve } from 'node:path';
-import { format, resolveConfig } from 'prettier';
 import { expect, test } from 'vitest';
+import { formatted } from '../../scripts/format.mjs';
 import { capabilitiesTable } from './backend-tables.js';
 import { optionTables } from './option-tables.js';
 import { matches, pages, withoutCodeBlocks } from './pages.js';
@@ -48,7 +48,7 @@ test.each(pages.filter(({ text }) => markersIn(text).length > 0))(
   async ({ path, text }) => {
     const understood = [...matches(text, SNIPPET), ...matches(text, GENERATED)];
     expect(understood, 'a marker is malformed').toHaveLength(markersIn(text).length);
-    const current = await format(updated(text), { ...(await resolveConfig(path)), filepath: path });
+    const current = await formatted(path, updated(text));
     await expect(current).toMatchFileSnapshot(resolve(path), 'update with -u');
   },
 );

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
-import { format, resolveConfig } from 'prettier';
+import { formatted } from '../../../scripts/format.mjs';
 import { comparisons, KEPT_COLUMNS } from '../libraries.mjs';
 import { chartOf } from './chart.mjs';
 import { parts } from './page.mjs';
@@ -14,7 +14,7 @@ const pathOf = (file) => fileURLToPath(new URL(`../../../${file}`, import.meta.u
 const resultPath = (backend) => pathOf(`docs/performance/${backend}.json`);
 
 async function writeFormatted(filepath, text) {
-  await writeFile(filepath, await format(text, { ...(await resolveConfig(filepath)), filepath }));
+  await writeFile(filepath, await formatted(filepath, text));
 }
 
 export async function saveResult(result) {

@@ -195,7 +195,8 @@ function assertDatabases(clients: readonly ClientOptions[], url = 'redis://'): v
 /** Returns every object of ioredis options that the application has supplied. */
 function givenClientOptions(source: RedisSource): readonly ClientOptions[] {
   const options = (source.kind === 'client' ? source.client.options : source.options) as
-    ClusterOptions | undefined;
+    | ClusterOptions
+    | undefined;
   const nodes = source.kind === 'cluster' ? source.nodes : [];
   return [options, options?.redisOptions, ...nodes].filter(isObject) as ClientOptions[];
 }

@@ -18,7 +18,13 @@ const MAX_RESERVED = 500;
  * - `queued`: it is waiting or running, and the backend cannot tell which.
  */
 export type BatchNodeState =
-  'blocked' | 'queued' | 'waiting' | 'running' | 'succeeded' | 'failed' | 'cancelled';
+  | 'blocked'
+  | 'queued'
+  | 'waiting'
+  | 'running'
+  | 'succeeded'
+  | 'failed'
+  | 'cancelled';
 
 /**
  * One member of a batch or flow, without its arguments. A chain shows its first job, or the one that failed. `id`, `job` and

@@ -51,7 +51,8 @@ export interface FlowDependencies<Name extends string = string> {
 
 /** One job of a flow. */
 export type FlowEntry<Name extends string = string, J extends PushableJob = JobInstance> =
-  BareJob<J> | ((JobEntry<J> | ChainEntry<J>) & FlowDependencies<Name>);
+  | BareJob<J>
+  | ((JobEntry<J> | ChainEntry<J>) & FlowDependencies<Name>);
 
 /**
  * The options of `queue.flow()`. The push options among them are defaults for the members, but not for the callbacks.

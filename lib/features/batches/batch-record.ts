@@ -15,7 +15,12 @@ export type BatchState = 'running' | 'succeeded' | 'failed' | 'cancelled';
  * - `not-stored`: the call that created the batch could not store every member, and threw.
  */
 export type BatchReason =
-  'members-failed' | 'members-cancelled' | 'deadline' | 'never-sealed' | 'cancelled' | 'not-stored';
+  | 'members-failed'
+  | 'members-cancelled'
+  | 'deadline'
+  | 'never-sealed'
+  | 'cancelled'
+  | 'not-stored';
 
 /**
  * What is known about a batch or flow. `total` is the sum of the five counts, and a chain counts as one member. Times are

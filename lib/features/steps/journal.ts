@@ -25,7 +25,9 @@ const UNCERTAIN = {
 
 /** A later entry of a step replaces the earlier ones. `retry` marks an operator's retry. */
 export type Entry =
-  StoredStep | { readonly failure: Failure } | { readonly retry: true; readonly round?: number };
+  | StoredStep
+  | { readonly failure: Failure }
+  | { readonly retry: true; readonly round?: number };
 
 type ChildStep = StoredStep & { readonly child: string };
 

@@ -64,7 +64,8 @@ export class Claim implements RecordWatcher<StatusView> {
   copy: StatusView | undefined;
   /** What steps add to the record at the end of the run. */
   extra:
-    Pick<JobRecord, 'timeline' | 'leftovers' | 'isFailing' | 'result' | 'exactResult' | 'error'> | undefined;
+    | Pick<JobRecord, 'timeline' | 'leftovers' | 'isFailing' | 'result' | 'exactResult' | 'error'>
+    | undefined;
 
   #steps: Set<object> | undefined;
   readonly #run: string;

@@ -77,7 +77,8 @@ export class Tracker implements WorkerFeature, PushTarget {
   beforeForget: ((id: string) => Promise<void>) | undefined;
   /** Reschedules a job that waits outside its queue, and returns null for any other. */
   onReschedule:
-    ((id: string, record: JobRecord, delaySeconds: number) => Promise<boolean | null>) | undefined;
+    | ((id: string, record: JobRecord, delaySeconds: number) => Promise<boolean | null>)
+    | undefined;
   /** Set while the features are created. */
   steps!: StepHooks;
 

@@ -55,7 +55,9 @@ export interface PushExpectation<J = AnyJob> {
  * @publicApi
  */
 export type PushMatch<J = AnyJob> =
-  (AnyJob extends J ? PushableJob : J) | PushExpectation<J> | ((job: J, push: RecordedPush) => boolean);
+  | (AnyJob extends J ? PushableJob : J)
+  | PushExpectation<J>
+  | ((job: J, push: RecordedPush) => boolean);
 
 const KNOWN: readonly string[] = [
   'args',

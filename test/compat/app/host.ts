@@ -10,7 +10,9 @@ export type HostRequest =
 
 /** Output is sent on the same channel as the exit code, so that it arrives first. */
 export type HostMessage =
-  { readonly output: string } | { readonly exitCode: number } | { readonly message: unknown };
+  | { readonly output: string }
+  | { readonly exitCode: number }
+  | { readonly message: unknown };
 
 const exit = process.exit.bind(process);
 const emitter: NodeJS.EventEmitter = process;

@@ -1,5 +1,5 @@
-import { format, resolveConfig } from 'prettier';
 import { describe, expect, it } from 'vitest';
+import { formatted } from '../../../scripts/format.mjs';
 import type { Violation } from '../checker/verdict.js';
 import { memoryTarget } from '../targets/memory.target.js';
 import type { RunResult } from '../run/execute.js';
@@ -73,8 +73,7 @@ describe('the report of the fault matrix', () => {
 
   it('is formatted as every file of the repository is', async () => {
     const page = reportPage([fieldOf(clean), fieldOf([], 'it keeps nothing')], options);
-    const config = await resolveConfig('docs/reference/fault-testing.md');
-    expect(await format(page, { ...config, parser: 'markdown' })).toBe(page);
+    expect(await formatted('docs/reference/fault-testing.md', page)).toBe(page);
   });
 
   it('shows an empty field with its reason', () => {

@@ -187,42 +187,38 @@ describeOnEachSite('batches and flows', (servers, backend) => {
     if (backend !== 'sqs') expect((await admin.failed.list({ queue: name })).jobs).toEqual([]);
   });
 
-  it.concurrent(
-    'end a flow whose job fails, and continue it when an operator retries the job',
-    async (context) => {
-      const { name, queue, admin, options, worker, members, expectCallbacks, failedJobStored } =
-        open(context);
-      const flow = await queue.flow(
-        {
-          a: job('a'),
-          b: { job: job('b'), after: ['a'] },
-          c: { job: job('c'), after: ['b'] },
-          cleanup: { job: job('cleanup'), after: ['c'], runAnyway: true },
-        },
-        options,
-      );
-      let handler = failing('a');
-      worker((...args) => handler(...args));
-      expect(await flow.wait()).toMatchObject({
-        kind: 'flow',
-        state: 'failed',
-        failed: 1,
-        skipped: 2,
-        succeeded: 1,
-      });
-      await expectCallbacks('onFailure', 'onFinish');
-      expect((await flow.failed()).members).toMatchObject([{ id: flow.ids.a, node: 'a' }]);
+  it.concurrent('end a flow whose job fails, and continue it when an operator retries the job', async (context) => {
+    const { name, queue, admin, options, worker, members, expectCallbacks, failedJobStored } = open(context);
+    const flow = await queue.flow(
+      {
+        a: job('a'),
+        b: { job: job('b'), after: ['a'] },
+        c: { job: job('c'), after: ['b'] },
+        cleanup: { job: job('cleanup'), after: ['c'], runAnyway: true },
+      },
+      options,
+    );
+    let handler = failing('a');
+    worker((...args) => handler(...args));
+    expect(await flow.wait()).toMatchObject({
+      kind: 'flow',
+      state: 'failed',
+      failed: 1,
+      skipped: 2,
+      succeeded: 1,
+    });
+    await expectCallbacks('onFailure', 'onFinish');
+    expect((await flow.failed()).members).toMatchObject([{ id: flow.ids.a, node: 'a' }]);
 
-      await failedJobStored();
-      handler = failing();
-      // SQS keeps no failed jobs.
-      if (backend === 'sqs') await flow.retry();
-      else expect(await admin.failed.retry(flow.ids.a, { queue: name })).toBe('retried');
-      await expectCallbacks('onFailure', 'onFinish', 'onSuccess');
-      expect(members()).toEqual(['a', 'cleanup', 'a', 'b', 'c']);
-      expect(await flow.status()).toMatchObject({ state: 'succeeded', succeeded: 4, skipped: 0 });
-    },
-  );
+    await failedJobStored();
+    handler = failing();
+    // SQS keeps no failed jobs.
+    if (backend === 'sqs') await flow.retry();
+    else expect(await admin.failed.retry(flow.ids.a, { queue: name })).toBe('retried');
+    await expectCallbacks('onFailure', 'onFinish', 'onSuccess');
+    expect(members()).toEqual(['a', 'cleanup', 'a', 'b', 'c']);
+    expect(await flow.status()).toMatchObject({ state: 'succeeded', succeeded: 4, skipped: 0 });
+  });
 
   it.concurrent.for(['cleared', 'undecodable', 'never sealed'])(
     'end at the deadline (%s)',
@@ -295,21 +291,18 @@ describeOnEachSite('batches and flows', (servers, backend) => {
     expect(members().sort()).toEqual(['a', 'b', 'c1', 'c2', 'd']);
   });
 
-  it.concurrent(
-    'wait for the members that members add, and show the final status to a callback',
-    async (context) => {
-      const { name, queue, options, worker, expectCallbacks } = open(context);
-      const seen = deferred<unknown>();
-      await queue.batch(jobs('x'), options);
-      const handler: Handler = async (delivery, { label }) => {
-        const batch = queue.batch(delivery);
-        if (label === 'onSuccess') seen.resolve(await batch.status());
-        else if (label.length < 4) await batch.add(jobs(`${label}0`, `${label}1`), { queue: name });
-      };
-      worker(handler);
-      worker(handler);
-      expect(await seen.promise).toMatchObject({ state: 'succeeded', total: 15, succeeded: 15 });
-      await expectCallbacks('onFinish', 'onSuccess');
-    },
-  );
+  it.concurrent('wait for the members that members add, and show the final status to a callback', async (context) => {
+    const { name, queue, options, worker, expectCallbacks } = open(context);
+    const seen = deferred<unknown>();
+    await queue.batch(jobs('x'), options);
+    const handler: Handler = async (delivery, { label }) => {
+      const batch = queue.batch(delivery);
+      if (label === 'onSuccess') seen.resolve(await batch.status());
+      else if (label.length < 4) await batch.add(jobs(`${label}0`, `${label}1`), { queue: name });
+    };
+    worker(handler);
+    worker(handler);
+    expect(await seen.promise).toMatchObject({ state: 'succeeded', total: 15, succeeded: 15 });
+    await expectCallbacks('onFinish', 'onSuccess');
+  });
 });

@@ -84,18 +84,15 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
     expect(await admin.history.counts(name)).toEqual({ succeeded: 1, failed: 0, cancelled: 0 });
   });
 
-  it.concurrent(
-    'become unknown after their own retention, which leaves other jobs alone',
-    async (context) => {
-      const { push, worker } = open(context);
-      const [kept, brief] = [await push('kept'), await push('brief', { track: { retentionSeconds: 0.05 } })];
-      worker((_, { label }) => label);
-      await kept.result();
-      await waitFor('the end of the retention', async () => (await brief.status()) === null);
-      await expect(brief.result({ timeoutSeconds: 0 })).rejects.toMatchObject({ code: 'UNKNOWN_JOB' });
-      expect(await kept.result()).toBe('kept');
-    },
-  );
+  it.concurrent('become unknown after their own retention, which leaves other jobs alone', async (context) => {
+    const { push, worker } = open(context);
+    const [kept, brief] = [await push('kept'), await push('brief', { track: { retentionSeconds: 0.05 } })];
+    worker((_, { label }) => label);
+    await kept.result();
+    await waitFor('the end of the retention', async () => (await brief.status()) === null);
+    await expect(brief.result({ timeoutSeconds: 0 })).rejects.toMatchObject({ code: 'UNKNOWN_JOB' });
+    expect(await kept.result()).toBe('kept');
+  });
 
   it.concurrent('are removed from the history of an idle queue, by age and by count', async (context) => {
     const { name, push, worker, admin } = open(context);
@@ -242,39 +239,36 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
     },
   );
 
-  it.concurrent(
-    'fail without showing a sensitive value, and run after an operator retries them',
-    async (context) => {
-      const { name, push, worker, admin, duplicate } = open(context);
-      const job = await push('flaky');
-      const fixture = worker(async (delivery) => {
-        await delivery.progress({ s3cret: ['using s3cret'] });
-        if (fixture.begun.length === 1) throw new FailJobException('s3cret is wrong');
-        return { token: 's3cret', at: new Date(0) };
-      });
-      await expect(job.result()).rejects.toMatchObject({ code: 'JOB_FAILED' });
-      const error = { name: 'FailJobException', message: '[redacted] is wrong' };
-      const progress = { '[redacted]': ['using [redacted]'] };
-      expect((await admin.history.list({ queue: name, state: 'failed' })).jobs).toMatchObject([
-        { error, progress },
-      ]);
-      await eventually('the settlement', () => fixture.disposed === 1);
-      if (backend === 'sqs') {
-        // SQS keeps no failed jobs, so an operator sends the message again.
-        await duplicate();
-        await eventually('the second run', () => fixture.disposed === 2);
-      } else {
-        await waitFor(
-          'the retry',
-          async () => (await admin.failed.retry(job.id, { queue: name })) === 'retried',
-        );
-      }
-      expect(await job.result()).toEqual({ token: 's3cret', at: new Date(0) });
-      const result = { token: '[redacted]', at: new Date(0).toISOString() };
-      expect(await job.status()).toMatchObject({ attempts: 1, error: null, result });
-      expect(await admin.history.counts(name)).toEqual({ succeeded: 1, failed: 0, cancelled: 0 });
-    },
-  );
+  it.concurrent('fail without showing a sensitive value, and run after an operator retries them', async (context) => {
+    const { name, push, worker, admin, duplicate } = open(context);
+    const job = await push('flaky');
+    const fixture = worker(async (delivery) => {
+      await delivery.progress({ s3cret: ['using s3cret'] });
+      if (fixture.begun.length === 1) throw new FailJobException('s3cret is wrong');
+      return { token: 's3cret', at: new Date(0) };
+    });
+    await expect(job.result()).rejects.toMatchObject({ code: 'JOB_FAILED' });
+    const error = { name: 'FailJobException', message: '[redacted] is wrong' };
+    const progress = { '[redacted]': ['using [redacted]'] };
+    expect((await admin.history.list({ queue: name, state: 'failed' })).jobs).toMatchObject([
+      { error, progress },
+    ]);
+    await eventually('the settlement', () => fixture.disposed === 1);
+    if (backend === 'sqs') {
+      // SQS keeps no failed jobs, so an operator sends the message again.
+      await duplicate();
+      await eventually('the second run', () => fixture.disposed === 2);
+    } else {
+      await waitFor(
+        'the retry',
+        async () => (await admin.failed.retry(job.id, { queue: name })) === 'retried',
+      );
+    }
+    expect(await job.result()).toEqual({ token: 's3cret', at: new Date(0) });
+    const result = { token: '[redacted]', at: new Date(0).toISOString() };
+    expect(await job.status()).toMatchObject({ attempts: 1, error: null, result });
+    expect(await admin.history.counts(name)).toEqual({ succeeded: 1, failed: 0, cancelled: 0 });
+  });
 
   // SQS keeps no failed jobs.
   it.runIf(backend !== 'sqs').concurrent(

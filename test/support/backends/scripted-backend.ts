@@ -20,7 +20,12 @@ import type { MemoryClock } from '../../../lib/backends/memory/memory-backend.js
  * worker. A promise is waited for, and an error is thrown.
  */
 export type ScriptedAnswer =
-  SettleOutcome['status'] | 'unreachable' | 'request lost' | 'reply lost' | Error | Promise<unknown>;
+  | SettleOutcome['status']
+  | 'unreachable'
+  | 'request lost'
+  | 'reply lost'
+  | Error
+  | Promise<unknown>;
 
 /** A settlement that reached the backend, and its outcome. */
 export interface SeenSettlement {

@@ -106,7 +106,9 @@ async function inCommitStatement(
     const failures = rows.filter(({ owner }) => owner === `${index}`);
     if (failures.length === 0) return { status: 'applied', now: Number(rows.at(-1)?.['now']) };
     const status = failures.find(({ id }) => id === null)?.['status'] as
-      'conflict' | 'unsupported' | undefined;
+      | 'conflict'
+      | 'unsupported'
+      | undefined;
     return status ? { status } : { ...CONFLICT, duplicates: failures.map(({ id }) => String(id)) };
   });
   return { outcomes, rows: [] };
