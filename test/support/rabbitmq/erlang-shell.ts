@@ -33,6 +33,10 @@ export class ErlangShell {
     });
   }
 
+  get isRunning(): boolean {
+    return this.#child.exitCode === null && this.#child.signalCode === null;
+  }
+
   /** Returns the value or the error as Erlang prints it. */
   eval(expression: string): Promise<string> {
     this.#child.ref();

@@ -88,7 +88,7 @@ async function evalOnTestServer(expression: string): Promise<void> {
 const shells = new Map<string, ErlangShell>();
 
 function shell(): ErlangShell {
-  if (!shells.has(target())) shells.set(target(), new ErlangShell(run('eval', EVAL_LINES)));
+  if (!shells.get(target())?.isRunning) shells.set(target(), new ErlangShell(run('eval', EVAL_LINES)));
   return shells.get(target())!;
 }
 
