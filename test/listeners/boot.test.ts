@@ -161,7 +161,7 @@ it('without KinetisQueueListenersModule a warning names the listeners that nothi
   })
   class AppModule {}
   running = await open(AppModule);
-  expect(running.log.lines).toContainEqual(
+  expect(running.log.texts).toContainEqual(
     expect.stringMatching(mentions('warn:', 'one', 'KinetisQueueListenersModule')),
   );
 });

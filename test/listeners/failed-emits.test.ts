@@ -76,7 +76,7 @@ describe('a push that fails', () => {
   it('is logged after emit(), and does not end the process', async () => {
     const { emitter, log } = await open([Users], { connections: broken(new OutcomeUnknown('Lost.')) });
     expect(emitter.emit('user.registered', user())).toBe(true);
-    const line = await waitFor('a line', () => log.lines.find((each) => each.startsWith('error: ')));
+    const line = await waitFor('a line', () => log.texts.find((each) => each.startsWith('error: ')));
     expect(line).toMatch(mentions('Users.registered', 'user.registered', 'Lost.'));
     await turns();
     expect(unhandled).toEqual([]);

@@ -72,14 +72,14 @@ it('inline: what it throws rejects emitAsync(), and is logged', async () => {
   running = await start([Inline], { worker: false });
   const { emitter, log } = running;
   await expect(emitter.emitAsync('fails')).rejects.toThrow(new RangeError('by the listener'));
-  expect(log.lines).toContainEqual(expect.stringMatching(FAILURE_LINE));
+  expect(log.texts).toContainEqual(expect.stringMatching(FAILURE_LINE));
 });
 
 it('inline: what it throws in emit() is logged only', async () => {
   running = await start([Inline], { worker: false });
   const { emitter, log } = running;
   emitter.emit('fails');
-  await waitFor('the line', () => log.lines.some((line) => FAILURE_LINE.test(line)));
+  await waitFor('the line', () => log.texts.some((line) => FAILURE_LINE.test(line)));
 });
 
 it('without a KinetisQueueModule queued listeners run inside emit(), and a line says so', async () => {
@@ -94,7 +94,7 @@ it('without a KinetisQueueModule queued listeners run inside emit(), and a line 
   await emitter.emitAsync('request', 1);
   await emitter.emitAsync('request', 2, 'more');
   expect(journal.lines).toEqual(['any 5', '1: 1', '2: [2,"more"]']);
-  expect(log.lines).toContainEqual(
+  expect(log.texts).toContainEqual(
     expect.stringMatching(mentions('log:', 'KinetisQueueModule', 'Queued.any', 'PerEvent.request_')),
   );
 });
@@ -103,7 +103,7 @@ it('without an EventEmitter2 nothing is subscribed, and a warning says so', asyn
   @Module({ imports: [KinetisQueueListenersModule], providers: [Journal, Queued] })
   class AppModule {}
   running = await open(AppModule);
-  expect(running.log.lines).toContainEqual(expect.stringMatching(mentions('warn:', 'EventEmitterModule')));
+  expect(running.log.texts).toContainEqual(expect.stringMatching(mentions('warn:', 'EventEmitterModule')));
 });
 
 it('warns about job options that an inline listener cannot apply', async () => {
@@ -113,7 +113,7 @@ it('warns about job options that an inline listener cannot apply', async () => {
     late(): void {}
   }
   running = await start([Delayed, Inline], { worker: false });
-  expect(running.log.lines.filter((line) => line.startsWith('warn'))).toEqual([
+  expect(running.log.texts.filter((line) => line.startsWith('warn'))).toEqual([
     expect.stringMatching(mentions('Delayed.late', 'queue', 'delaySeconds')),
   ]);
 });

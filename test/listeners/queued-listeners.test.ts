@@ -300,7 +300,7 @@ describe('sensitive values', () => {
     const { emitter, journal, log } = await open([Failing]);
     emitter.emit('user.registered', new UserRegistered(1, 'a@b.c', AT, Plan.Free, 'a-secret-token'));
     await journal.has(2);
-    const output = [...journal.lines, ...log.lines].join('\n');
+    const output = [...journal.lines, ...log.texts].join('\n');
     expect(output).not.toContain('a-secret-token');
     expect(journal.lines.find((line) => line.includes('"shows"'))).toContain(
       '"payload":{"userId":1,"email":"a@b.c","at":"2026-02-03T04:05:06.789000Z","plan":"free","token":"[redacted]"}',

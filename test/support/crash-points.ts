@@ -63,3 +63,18 @@ export function freezing(crash: CrashPoint) {
   };
   return { intercept, thaw: thawed.resolve };
 }
+
+/** A process that stops before the first call that matches. None of its calls is sent until `thaw()` is called. */
+export function freezingAt(matches: (name: string, args: readonly unknown[]) => boolean) {
+  const [frozen, thawed] = [deferred(), deferred()];
+  let pause: Promise<void> | undefined;
+  const intercept: Interceptor = async (name, call, args) => {
+    if (matches(name, args)) {
+      pause = thawed.promise;
+      frozen.resolve();
+    }
+    await pause;
+    return call();
+  };
+  return { intercept, frozen: frozen.promise, thaw: thawed.resolve };
+}

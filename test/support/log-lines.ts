@@ -15,6 +15,13 @@ export class LogLines implements LoggerService {
   readonly verbose = (message: unknown): void => this.#keep('verbose', message);
   readonly fatal = (message: unknown): void => this.#keep('fatal', message);
 
+  /** Each line as `level: message`. */
+  get texts(): string[] {
+    return this.lines.map(
+      ({ level, message }) => `${level}: ${typeof message === 'string' ? message : JSON.stringify(message)}`,
+    );
+  }
+
   /** The objects that the worker logged for one event. */
   event(name: string): Record<string, unknown>[] {
     return this.lines.flatMap(({ message }) =>

@@ -1,8 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { FailJobException } from '../../../lib/index.js';
-import { forEachCrashPoint, freezing } from '../../support/crash-points.js';
-import { deferred } from '../../support/eventually.js';
-import type { Interceptor } from '../../support/feature-fixture.js';
+import { forEachCrashPoint, freezing, freezingAt } from '../../support/crash-points.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { childOf, DAY, shop, throwing } from './support.js';
 
@@ -14,22 +12,15 @@ describe('the child that a frozen worker pushes late', () => {
       return steps.job('child', new LabelledJob('child'), { queue: queue ?? site.name });
     };
     const job = await site.push();
-    const [frozen, thawed] = [deferred(), deferred()];
-    let pause: Promise<void> | undefined;
-    const intercept: Interceptor = async (name, call, args) => {
-      if (name === 'state.write' && JSON.stringify(args).includes('LabelledJob')) {
-        pause = thawed.promise;
-        frozen.resolve();
-      }
-      await pause;
-      return call();
-    };
+    const { intercept, frozen, thaw } = freezingAt(
+      (name, args) => name === 'state.write' && JSON.stringify(args).includes('LabelledJob'),
+    );
     const slow = site
       .process({ intercept })
       .worker({ queues: [site.name] })
       .processNext(1);
-    await frozen.promise;
-    return { site, job, pushLate: () => (thawed.resolve(), slow) };
+    await frozen;
+    return { site, job, pushLate: () => (thaw(), slow) };
   }
 
   it('does not run after its cancelled parent has left the history', async () => {

@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { FailJobException } from '../../../lib/contract/index.js';
-import { forEachCrashPoint } from '../../support/crash-points.js';
-import { deferred, waitFor } from '../../support/eventually.js';
+import { forEachCrashPoint, freezingAt } from '../../support/crash-points.js';
+import { waitFor } from '../../support/eventually.js';
 import {
   FeatureFixture,
   type Interceptor,
@@ -151,20 +151,15 @@ it.for([undefined, new AbortController().signal])(
       throw new FailJobException('No.');
     };
     await fixture.worker().processNext(0.001);
-    const [frozen, thawed] = [deferred(), deferred()];
-    let pause: Promise<void> | undefined;
-    const intercept: Interceptor = async (name, call) => {
-      if (name === 'state.write') {
-        pause = thawed.promise;
-        frozen.resolve();
-      }
-      await pause;
-      return name === 'reserve' ? (await call()).map((item) => ({ ...item, lost })) : call();
+    const writer = freezingAt((name) => name === 'state.write');
+    const intercept: Interceptor = async (name, call, args) => {
+      const result = await writer.intercept(name, call, args);
+      return name === 'reserve' ? result.map((item) => ({ ...item, lost })) : result;
     };
     const slow = new FeatureFixture(servers, { intercept }).worker().processNext(10);
-    await frozen.promise;
+    await writer.frozen;
     await drain(servers, fixture).then(() => fixture.stop());
-    thawed.resolve();
+    writer.thaw();
     await slow;
     expect(await states(ids)).toMatchObject([{ state: 'failed' }]);
   },

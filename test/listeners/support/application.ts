@@ -1,4 +1,4 @@
-import { type LoggerService, Module, type Provider } from '@nestjs/common';
+import { Module, type Provider } from '@nestjs/common';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { NestFactory } from '@nestjs/core';
 import type { INestApplicationContext } from '@nestjs/common';
@@ -11,29 +11,14 @@ import {
 } from '../../../lib/index.js';
 import { Queue } from '../../../lib/api/index.js';
 import { Journal } from '../../module/support/jobs.js';
-import { isAboutSlowBoot } from '../../support/log-lines.js';
-
-/** Keeps every line, so that a test can check the log. */
-export class KeptLog implements LoggerService {
-  readonly lines: string[] = [];
-  log = (...words: unknown[]): void => this.#keep('log', words);
-  error = (...words: unknown[]): void => this.#keep('error', words);
-  warn = (...words: unknown[]): void => this.#keep('warn', words);
-  debug = (...words: unknown[]): void => this.#keep('debug', words);
-  verbose = (): void => undefined;
-
-  #keep(level: string, [message]: unknown[]): void {
-    if (isAboutSlowBoot(message)) return;
-    this.lines.push(`${level}: ${typeof message === 'string' ? message : JSON.stringify(message)}`);
-  }
-}
+import { LogLines } from '../../support/log-lines.js';
 
 export interface ApplicationUnderTest {
   readonly app: INestApplicationContext;
   readonly emitter: EventEmitter2;
   readonly journal: Journal;
   readonly queue: Queue;
-  readonly log: KeptLog;
+  readonly log: LogLines;
 }
 
 export interface Under {
@@ -66,7 +51,7 @@ export async function start(
 
 /** Starts a custom application. */
 export async function open(module: new () => object): Promise<ApplicationUnderTest> {
-  const log = new KeptLog();
+  const log = new LogLines();
   const app = await NestFactory.createApplicationContext(module, { logger: log, abortOnError: false });
   const found = <T>(token: abstract new (...args: never[]) => T): T =>
     app.get<T>(token as never, { strict: false });
