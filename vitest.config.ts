@@ -1,7 +1,16 @@
 import { fileURLToPath } from 'node:url';
 import { configDefaults, defineConfig } from 'vitest/config';
+import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 const lib = fileURLToPath(new URL('./lib', import.meta.url));
+
+/** A first run starts with the largest files. Those of conformance are small and slow, so they would run alone at the end. */
+class ConformanceFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const rank = ({ moduleId }: TestSpecification): number => (moduleId.includes('/conformance/') ? 0 : 1);
+    return (await super.sort(files)).toSorted((a, b) => rank(a) - rank(b));
+  }
+}
 
 export default defineConfig({
   oxc: { decorator: { legacy: true, emitDecoratorMetadata: true } },
@@ -42,6 +51,7 @@ export default defineConfig({
     // Test files share the modules that their process has loaded: importing Nest and the ORM anew for each of them took
     // as long as the tests. A file that registers something for the process has to take it back.
     isolate: false,
+    sequence: { sequencer: ConformanceFirst },
     // More than cores: many tests wait for servers, processes and leases.
     maxWorkers: 3,
     // The conformance suite where time is real: its cases mostly wait.

@@ -158,6 +158,8 @@ export const TIERS = {
     summary: 'PostgreSQL, MariaDB, Redis, RabbitMQ, SQS and the packed package',
     backends: SERVERS,
     steps: { tests: serverTests, orms: ormTests, package: general(checkPackage) },
+    // Each of them often waits for the registry.
+    sideBySide: ['orms', 'package'],
   },
   release: {
     command: 'npm run test:release',

@@ -1,5 +1,6 @@
 // Runs one test tier. CONTRIBUTING.md describes the tiers.
 import { parseArgs } from 'node:util';
+import { ensureBuilt } from './build.mjs';
 import { report } from './count-results.mjs';
 import { chooseBackends, withBackends } from './test-backends.mjs';
 import { TIERS } from './test-tiers.mjs';
@@ -33,15 +34,22 @@ function readArguments() {
 async function runSteps({ steps, ...run }) {
   const total = { passed: 0, failed: 0 };
   const summary = [];
-  for (const name of steps) {
+  async function runStep(name) {
     const start = performance.now();
     const count = await tier.steps[name](run);
-    if (count === null) continue;
+    if (count === null) return;
     total.passed += count.passed;
     total.failed += count.failed;
     const minutes = ((performance.now() - start) / 60_000).toFixed(1);
     summary.push(`  ${name} (${minutes} min): ${count.passed} passed, ${count.failed} failed`);
   }
+  const last = steps.filter((name) => tier.sideBySide?.includes(name));
+  for (const name of steps) if (!last.includes(name)) await runStep(name);
+  // Two steps must not build the library at once, and one that throws must not cut the other short.
+  if (last.length > 1) await ensureBuilt();
+  const running = last.map(runStep);
+  await Promise.allSettled(running);
+  await Promise.all(running);
   console.log(['', `${tier.command} on ${run.backends.join(', ')}`, ...summary].join('\n'));
   if (total.passed + total.failed === 0) console.error('No test ran. Check the filters and the tier.');
   return total;
