@@ -18,18 +18,30 @@ import { followPage } from './package/getting-started/check.mjs';
 import { checkFiles, pack } from './package/pack.mjs';
 import { binOf, mustRun, root } from './run.mjs';
 
-/** Checks the contents of the tarball, and runs it in small applications. */
+/** The application on the oldest Nest differs the most from this project. */
+const OLDEST = 'nest10-typeorm';
+
+/** Checks the contents of the tarball, and runs it in the oldest application and in one without optional peers. */
 export function checkPackage() {
   return runChecks(async (check, folder) => {
     const packed = await packBuilt(folder);
     // Each of the two keeps one core busy.
     await Promise.all([
       checkContents(check, packed).then(() => checkWithoutPeers(check, packed, folder)),
-      checkApplications(check, packed.tarball, folder),
+      checkApplications(check, packed.tarball, folder, [OLDEST]),
     ]);
     await check('an unsupported Bull Board is rejected on first use', () =>
-      checkOldBullBoard(join(folder, 'nest10-typeorm')),
+      checkOldBullBoard(join(folder, OLDEST)),
     );
+  });
+}
+
+/** Runs the tarball in the applications that `checkPackage()` leaves out. */
+export function checkNewerApplications() {
+  return runChecks(async (check, folder) => {
+    const { tarball } = await packBuilt(folder);
+    const names = Object.keys(APPLICATIONS).filter((name) => name !== OLDEST);
+    await checkApplications(check, tarball, folder, names);
   });
 }
 
@@ -78,8 +90,8 @@ async function checkWithoutPeers(check, packed, folder) {
   }
 }
 
-async function checkApplications(check, source, folder) {
-  for (const name of Object.keys(APPLICATIONS)) {
+async function checkApplications(check, source, folder, names = Object.keys(APPLICATIONS)) {
+  for (const name of names) {
     if (await check(`it installs in ${name}`, () => install(name, source, folder)))
       await check(`${name} runs a job`, () => runApplication(name, join(folder, name)));
   }

@@ -6,7 +6,12 @@ import { ensureBuilt } from './build.mjs';
 import { checkClients } from './check-clients.mjs';
 import { checkDependencies } from './check-dependencies.mjs';
 import { checkNode24 } from './check-node24.mjs';
-import { checkGettingStarted, checkGitInstall, checkPackage } from './check-package.mjs';
+import {
+  checkGettingStarted,
+  checkGitInstall,
+  checkNewerApplications,
+  checkPackage,
+} from './check-package.mjs';
 import { sum } from './count-results.mjs';
 import { mustRun, root, run as runProgram, runNodeContained } from './run.mjs';
 import { EMBEDDED, SERVERS, VARIANTS } from './test-backends.mjs';
@@ -176,6 +181,7 @@ export const TIERS = {
       seeds: randomSeedTests,
       simulation: general(() => runSimulation(['--seconds=600'])),
       dependencies: general(() => checkDependencies()),
+      applications: general(checkNewerApplications),
       'nest-new': general(checkGettingStarted),
       'git-install': general(checkGitInstall),
       'compat-older-deploys': general(() => checkCompatibility(['--older-deploys'])),

@@ -7,6 +7,7 @@ import { sleep } from '../../lib/internal/time.js';
 import { eventually } from '../support/eventually.js';
 import { FeatureFixture, type Interceptor, wrap } from '../support/feature-fixture.js';
 import { describeOnEachSite } from '../support/feature-sites.js';
+import { isTested } from '../support/servers.js';
 import { job, jobs, never, openSite } from '../support/site.js';
 import { useVirtualTime } from '../support/time.js';
 import { manualSite } from './steps/support.js';
@@ -80,7 +81,7 @@ describeOnEachSite(
   (backend) => backend !== 'rabbitmq' && backend !== 'sqs',
 );
 
-describe('clear()', () => {
+describe.runIf(isTested('memory'))('clear()', () => {
   useVirtualTime();
 
   it('does not cancel a job that succeeds and leaves the history during a slow lookup', async () => {
@@ -133,7 +134,7 @@ describe('clear()', () => {
   );
 });
 
-describe('clear() on a broker', () => {
+describe.runIf(isTested('memory'))('clear() on a broker', () => {
   useVirtualTime();
 
   const BROKER = { unique: false, browse: false, exactCounts: false };

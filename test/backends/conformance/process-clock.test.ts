@@ -21,7 +21,9 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-describe.each(servers.filter(({ name }) => isTested(name)))('the time of $name', ({ open }) => {
+const tested = servers.filter(({ name }) => isTested(name));
+
+describe.each(tested)('the time of $name', { tags: ['release', 'versions'] }, ({ open }) => {
   test.each([
     ['an hour ahead', HOUR_MS],
     ['an hour behind', -HOUR_MS],

@@ -3,5 +3,6 @@ import base from '../../../vitest.config.js';
 
 export default defineConfig({
   ...base,
-  test: { ...base.test, include: ['test/backends/orms/*.test.ts'], exclude: [] },
+  // Each process has to load every ORM.
+  test: { ...base.test, include: ['test/backends/orms/*.test.ts'], exclude: [], maxWorkers: 2 },
 });
