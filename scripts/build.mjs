@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { binOf, mustRun, root } from './run.mjs';
+import { binOf, finishAll, mustRun, root } from './run.mjs';
 
 const LIB = ['lib', 'migrations', 'scripts/embed-sources.mjs', 'scripts/bundle-lib.mjs', 'tsconfig.lib.json'];
 const COMMON = ['tsconfig.base.json', 'package-lock.json'];
@@ -86,7 +86,7 @@ async function build(names, { force = false, log = console.log } = {}) {
     writeFileSync(stamp, hash);
   }
   await buildOne('lib');
-  await Promise.all([...new Set(names)].filter((name) => name !== 'lib').map(buildOne));
+  await finishAll([...new Set(names)].filter((name) => name !== 'lib').map(buildOne));
 }
 
 /** Builds the library alone. It prints nothing to stdout, where `npm pack` prints the name of the tarball. */
@@ -109,14 +109,14 @@ export async function ensureSqliteDriver() {
 
 /** Builds the SQLite driver, the library and the named targets, unless they are up to date. */
 export async function ensureBuilt(...names) {
-  await Promise.all([ensureSqliteDriver(), build(names)]);
+  await finishAll([ensureSqliteDriver(), build(names)]);
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   const names = process.argv.slice(2);
   try {
     const targets = names.length > 0 ? names : ['lib', 'sample'];
-    await Promise.all([ensureSqliteDriver(), build(targets, { force: true })]);
+    await finishAll([ensureSqliteDriver(), build(targets, { force: true })]);
   } catch (error) {
     console.error(error.message);
     process.exitCode = 1;

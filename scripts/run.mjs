@@ -38,6 +38,12 @@ export function run(command, args, { cwd = root, env = process.env, capture = fa
   });
 }
 
+/** Waits for every task, even if one fails, and then throws one error with the messages of all that failed. */
+export async function finishAll(tasks) {
+  const failures = (await Promise.allSettled(tasks)).filter(({ status }) => status === 'rejected');
+  if (failures.length > 0) throw new Error(failures.map(({ reason }) => reason.message).join('\n\n'));
+}
+
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'];
 
 /**

@@ -2,6 +2,7 @@
 import { parseArgs } from 'node:util';
 import { ensureBuilt } from './build.mjs';
 import { report } from './count-results.mjs';
+import { finishAll } from './run.mjs';
 import { chooseBackends, withBackends } from './test-backends.mjs';
 import { TIERS } from './test-tiers.mjs';
 
@@ -45,11 +46,9 @@ async function runSteps({ steps, ...run }) {
   }
   const last = steps.filter((name) => tier.sideBySide?.includes(name));
   for (const name of steps) if (!last.includes(name)) await runStep(name);
-  // Two steps must not build the library at once, and one that throws must not cut the other short.
+  // Two steps must not build the library at once.
   if (last.length > 1) await ensureBuilt();
-  const running = last.map(runStep);
-  await Promise.allSettled(running);
-  await Promise.all(running);
+  await finishAll(last.map(runStep));
   console.log(['', `${tier.command} on ${run.backends.join(', ')}`, ...summary].join('\n'));
   if (total.passed + total.failed === 0) console.error('No test ran. Check the filters and the tier.');
   return total;
