@@ -4,7 +4,10 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 const lib = fileURLToPath(new URL('./lib', import.meta.url));
 
-/** A first run starts with the largest files. Those of conformance are small and slow, so they would run alone at the end. */
+/**
+ * In a fresh clone, vitest would start with the largest files. The conformance files are small and slow, so they would
+ * run alone at the end.
+ */
 class ConformanceFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const rank = ({ moduleId }: TestSpecification): number => (moduleId.includes('/conformance/') ? 0 : 1);

@@ -18,30 +18,30 @@ import { followPage } from './package/getting-started/check.mjs';
 import { checkFiles, pack } from './package/pack.mjs';
 import { binOf, mustRun, root } from './run.mjs';
 
-/** The application on the oldest Nest differs the most from this project. */
-const OLDEST = 'nest10-typeorm';
+/** Only this application compiles without `skipLibCheck`, so it also checks the package's declarations. */
+const NEWEST = 'nest12-mikro-orm';
 
-/** Checks the contents of the tarball, and runs it in the oldest application and in one without optional peers. */
+/** Checks the contents of the tarball, and runs it in the newest application and in one without optional peers. */
 export function checkPackage() {
   return runChecks(async (check, folder) => {
     const packed = await packBuilt(folder);
     // Each of the two keeps one core busy.
     await Promise.all([
       checkContents(check, packed).then(() => checkWithoutPeers(check, packed, folder)),
-      checkApplications(check, packed.tarball, folder, [OLDEST]),
+      checkApplications(check, packed.tarball, folder, [NEWEST]),
     ]);
-    await check('an unsupported Bull Board is rejected on first use', () =>
-      checkOldBullBoard(join(folder, OLDEST)),
-    );
   });
 }
 
 /** Runs the tarball in the applications that `checkPackage()` leaves out. */
-export function checkNewerApplications() {
+export function checkOlderApplications() {
   return runChecks(async (check, folder) => {
     const { tarball } = await packBuilt(folder);
-    const names = Object.keys(APPLICATIONS).filter((name) => name !== OLDEST);
+    const names = Object.keys(APPLICATIONS).filter((name) => name !== NEWEST);
     await checkApplications(check, tarball, folder, names);
+    await check('an unsupported Bull Board is rejected on first use', () =>
+      checkOldBullBoard(join(folder, 'nest10-typeorm')),
+    );
   });
 }
 

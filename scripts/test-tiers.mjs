@@ -9,7 +9,7 @@ import { checkNode24 } from './check-node24.mjs';
 import {
   checkGettingStarted,
   checkGitInstall,
-  checkNewerApplications,
+  checkOlderApplications,
   checkPackage,
 } from './check-package.mjs';
 import { sum } from './count-results.mjs';
@@ -181,7 +181,7 @@ export const TIERS = {
       seeds: randomSeedTests,
       simulation: general(() => runSimulation(['--seconds=600'])),
       dependencies: general(() => checkDependencies()),
-      applications: general(checkNewerApplications),
+      applications: general(checkOlderApplications),
       'nest-new': general(checkGettingStarted),
       'git-install': general(checkGitInstall),
       'compat-older-deploys': general(() => checkCompatibility(['--older-deploys'])),

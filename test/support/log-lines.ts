@@ -4,7 +4,7 @@ import type { LoggerService } from '@nestjs/common';
 export const isAboutSlowBoot = (message: unknown): boolean =>
   typeof message === 'string' && message.includes('ms to serialize');
 
-/** Keeps what a worker process logs. */
+/** Keeps what an application or a worker logs. */
 export class LogLines implements LoggerService {
   readonly lines: { level: string; message: unknown }[] = [];
   readonly log = (message: unknown): void => this.#keep('log', message);
