@@ -21,8 +21,11 @@ export interface FeatureOptions {
    * supports, are stored there, and this connection's workers relay them. Defaults to no outbox.
    */
   readonly outbox?: string | undefined;
-  /** Tracks every job of this connection, unless the job or the push sets `track: false`. Defaults to false. */
-  readonly track?: boolean;
+  /**
+   * Tracks every job of this connection, unless the job or the push sets `track: false`. `{ args: true }` also keeps their
+   * arguments, including sensitive ones, for as long as `history` keeps the job. Defaults to false.
+   */
+  readonly track?: TrackOption;
   /**
    * Workers record themselves and a week of metrics in the state store. Nothing is written per job. On SQL, Redis and memory,
    * it makes `stateStore` default to true. Defaults to false.
@@ -57,7 +60,7 @@ export type TrackOption =
   | {
       /** How many seconds the finished job's status is kept. */
       readonly retentionSeconds?: number;
-      /** Keeps the job's arguments with its status, up to 256 KiB. Defaults to false. */
+      /** Keeps the job's arguments with its status, up to 256 KiB. Defaults to the connection's setting, or false. */
       readonly args?: boolean;
     };
 
@@ -78,7 +81,7 @@ export const FEATURE_OPTIONS = {
     false,
   ),
   outbox: v.optional(must('the name of a SQL connection', v.custom<string>(isName))),
-  track: v.optional(BOOLEAN, false),
+  track: v.optional(TRACK, false),
   monitoring: v.optional(BOOLEAN, false),
   appVersion: v.optional(must('a string of at most 100 characters', v.pipe(v.string(), v.maxLength(100)))),
   history: v.optional(

@@ -20,6 +20,7 @@ import {
   settingOf,
   type StoredArguments,
   type Tracking,
+  type TrackOption,
   UnserializableJobException,
 } from '../contract/index.js';
 import { randomIdDigits } from '../internal/random.js';
@@ -192,9 +193,16 @@ export function keepsKeysInStateStore({ capabilities, featureOptions }: QueueBac
 
 /** A backend that runs the job inside the push has no status to keep. */
 function trackingOf(options: PushOptions, job: JobDefinition, backend: QueueBackend): Tracking | undefined {
-  const track = (options.track ?? job.track ?? backend.featureOptions?.track) || job.steps !== undefined;
-  if (track === false || !backend.capabilities.delivers) return undefined;
-  return { ...(typeof job.track === 'object' ? job.track : {}), ...(track === true ? {} : track) };
+  // A debounce or a schedule tracks even a class that has opted out. The connection must not keep its arguments then.
+  const inherited = job.track === false ? undefined : backend.featureOptions?.track;
+  const isTracked = Boolean(options.track ?? job.track ?? inherited) || job.steps !== undefined;
+  if (!isTracked || !backend.capabilities.delivers) return undefined;
+  return { ...settingsIn(inherited), ...settingsIn(job.track), ...settingsIn(options.track) };
+}
+
+function settingsIn(track: TrackOption | undefined): Tracking | undefined {
+  if (typeof track !== 'object') return undefined;
+  return Object.fromEntries(Object.entries(track).filter(([, value]) => value !== undefined));
 }
 
 export function secondsUntil(time: Date): number {

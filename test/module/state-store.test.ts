@@ -79,6 +79,15 @@ describe('the state store in the environment', () => {
     expect(connection('default').hasStateStore).toBe(false);
   });
 
+  test('can keep the arguments of every job', async () => {
+    const connection = await bootFrom({
+      QUEUE_CONNECTION: 'memory',
+      QUEUE_STATE_STORE: 'true',
+      QUEUE_TRACK: 'args',
+    });
+    expect(connection('default').settings.track).toEqual({ args: true });
+  });
+
   test('has no effect on the sync backend', async () => {
     const connection = await bootFrom({
       QUEUE_CONNECTION: 'sync',

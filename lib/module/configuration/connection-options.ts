@@ -1,4 +1,6 @@
+import * as v from 'valibot';
 import { FEATURE_OPTIONS, LIMITS, NAME_PATTERN } from '../../contract/index.js';
+import { must } from '../../internal/options.js';
 import { choiceOf, COUNT, listOf, matching, type OptionTable, SECONDS, TRUE_OR_FALSE } from './option.js';
 
 /** The SQL databases, each with its other usual names. */
@@ -60,9 +62,11 @@ export const CONNECTION_OPTIONS = {
     defaultText: 'none',
   },
   track: {
-    ...TRUE_OR_FALSE,
+    parse: (text: string) => (text.toLowerCase() === 'args' ? { args: true } : TRUE_OR_FALSE.parse(text)),
+    schema: must('true, false or args', v.union([v.boolean(), v.object({ args: v.boolean() })])),
     variable: 'QUEUE_<NAME>_TRACK',
-    summary: 'Track every job of the connection. It needs a state store.',
+    summary:
+      '`true` tracks every job of the connection, and `args` also keeps its arguments. It needs a state store.',
     defaultText: 'false',
   },
   monitoring: {
