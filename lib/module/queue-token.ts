@@ -54,6 +54,11 @@ export function InjectQueue(
   return Inject(getQueueToken(connection, facade));
 }
 
+/** The names that `@InjectQueue()` and `getQueueToken()` have got in this process. */
+export function injectedConnections(): string[] {
+  return [...connectionsByToken.values()];
+}
+
 /** Rejects any `@InjectQueue` of a connection that does not exist. */
 export function assertKnownConnections(modules: ModulesContainer, known: readonly string[]): void {
   for (const { providers, controllers, injectables } of modules.values()) {

@@ -1,6 +1,7 @@
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { type GroupName, InvalidQueueArgumentException, type StoredBackoff } from '../../contract/index.js';
 import { describe } from '../../internal/describe.js';
+import { isPlainObject } from '../../jobs/arguments/wire-value.js';
 import {
   encodeArguments,
   isJob,
@@ -24,6 +25,13 @@ export type JobArguments<J> = {
   readonly [Name in keyof J as J[Name] extends (...args: never[]) => unknown ? never : Name]?: J[Name];
 };
 
+/** A value whose objects may leave out fields, at any depth. */
+type PartOf<Value> = Value extends Date | Uint8Array
+  ? Value
+  : Value extends object
+    ? { readonly [Field in keyof Value]?: PartOf<Value[Field]> }
+    : Value;
+
 /**
  * Describes an expected push. A field that is left out matches anything.
  *
@@ -32,6 +40,8 @@ export type JobArguments<J> = {
 export interface PushExpectation<J = AnyJob> {
   /** Properties of the job as a worker rebuilds it, compared deeply. */
   readonly args?: JobArguments<J>;
+  /** A part of the data of a `defineJob()` job. Objects may leave out fields at any depth, but arrays must have every item. */
+  readonly data?: PartOf<J['data' & keyof J]>;
   readonly connection?: string;
   readonly queue?: string;
   readonly delaySeconds?: number;
@@ -61,6 +71,7 @@ export type PushMatch<J = AnyJob> =
 
 const KNOWN: readonly string[] = [
   'args',
+  'data',
   'connection',
   'queue',
   'delaySeconds',
@@ -101,11 +112,16 @@ function checkExpectation(expected: PushExpectation, target: JobDefinition | nul
   for (const key of Object.keys(expected)) {
     if (KNOWN.includes(key)) continue;
     throw new InvalidQueueArgumentException(
-      `${what}: "${key}" is unknown. Use ${known}, and put the arguments of the job in args.`,
+      `${what}: "${key}" is unknown. Use ${known}, and put the arguments of the job in args, or the fields of a defineJob() in data.`,
     );
   }
   if (target === null) return;
   const names = target.args.map(({ property }) => property);
+  if (expected.data !== undefined && !names.includes('data')) {
+    throw new InvalidQueueArgumentException(
+      `${what}: ${target.name} has no data, because it does not come from defineJob(). Use args instead.`,
+    );
+  }
   for (const name of Object.keys(expected.args ?? {})) {
     if (names.includes(name)) continue;
     throw new InvalidQueueArgumentException(
@@ -117,7 +133,7 @@ function checkExpectation(expected: PushExpectation, target: JobDefinition | nul
 function meets(
   push: RecordedPush,
   definition: JobDefinition,
-  { args, metadata, uniqueKey, group, ...plain }: PushExpectation,
+  { args, data, metadata, uniqueKey, group, ...plain }: PushExpectation,
 ): boolean {
   for (const [key, value] of Object.entries(plain)) {
     if (value !== undefined && !isDeepStrictEqual(Reflect.get(push, key) ?? null, asStored(value)))
@@ -127,9 +143,20 @@ function meets(
   if (hash !== undefined && push.uniqueKeyHash !== hash) return false;
   if (group !== undefined && push.group !== group?.toString()) return false;
   for (const [key, value] of Object.entries(metadata ?? {})) if (push.metadata[key] !== value) return false;
-  if (args === undefined) return true;
+  if (args === undefined && data === undefined) return true;
   const job = rebuildJob(definition, push);
-  return Object.entries(args).every(([name, value]) => isDeepStrictEqual(Reflect.get(job, name), value));
+  if (data !== undefined && !hasPart(Reflect.get(job, 'data'), data)) return false;
+  return Object.entries(args ?? {}).every(([name, value]) =>
+    isDeepStrictEqual(Reflect.get(job, name), value),
+  );
+}
+
+function hasPart(whole: unknown, part: unknown): boolean {
+  if (Array.isArray(whole) && Array.isArray(part))
+    return whole.length === part.length && part.every((item, index) => hasPart(whole[index], item));
+  if (typeof whole === 'object' && whole !== null && isPlainObject(part))
+    return Object.entries(part).every(([field, value]) => hasPart(Reflect.get(whole, field), value));
+  return isDeepStrictEqual(whole, part);
 }
 
 /** A stored option has no undefined fields. */
@@ -190,11 +217,12 @@ export function describeMatch<J>(match: PushMatch<J> | undefined, target: JobDef
     return ` with the arguments (${shownArguments(redactArguments(target, encodeArguments(target, match as object).args))})`;
   }
   if (isJob(match)) return ` with the arguments of a ${jobDefinitionOf(match).name}`;
-  const { args, ...options } = match as PushExpectation;
+  const { args, data, ...options } = match as PushExpectation;
   const parts = Object.entries(options).map(
     ([key, value]) => `${key} ${typeof value === 'string' ? `"${value}"` : shown(value)}`,
   );
   if (args !== undefined) parts.push(`args { ${expectedArguments(args, target)} }`);
+  if (data !== undefined) parts.push(expectedArguments({ data }, target));
   return parts.length === 0 ? '' : ` with ${parts.join(', ')}`;
 }
 

@@ -10,6 +10,7 @@ import {
   type QueueLimits,
   type Settlement,
   type SettleOutcome,
+  type TrackOption,
 } from '../../contract/index.js';
 import { Debouncer } from '../../features/debounce/index.js';
 import { Keys } from '../../features/keys/index.js';
@@ -32,6 +33,7 @@ import {
   QueueConnection,
   type QueueConnectionOptions,
 } from '../../queue/index.js';
+import { importQueueModuleIfMissing } from './missing-module.js';
 import { PushRecord } from './push-record.js';
 import { RecordedQueues } from './recorded-queues.js';
 
@@ -47,11 +49,11 @@ export interface TestingBuilder {
 export interface RecordQueuesOptions {
   /**
    * The connections other than `default`, if the application reads them from environment variables that the test does not
-   * set.
+   * set, or if the test does not import the queue module.
    */
   readonly connections?: readonly string[];
   /** Tracks every job, as the option `track` of a real connection does. Defaults to false. */
-  readonly track?: boolean;
+  readonly track?: TrackOption;
   /** The limits by queue name, as in the option `limits` of a real connection. There are none by default. */
   readonly limits?: Readonly<Record<string, QueueLimits>>;
 }
@@ -59,7 +61,8 @@ export interface RecordQueuesOptions {
 /**
  * Replaces every connection of an application under test with an in-memory queue that records pushes. Call it before
  * `compile()`. No environment variable is read, no `useFactory` runs and no server is contacted. No worker starts either,
- * even if the module's options ask for one. Use `drain()` to run the jobs.
+ * even if the module's options ask for one. Use `drain()` to run the jobs. A test that lists only some providers need not
+ * import `KinetisQueueModule`.
  *
  * @throws QueueConfigurationException at `compile()`, if `connections` names one that the application's own list lacks
  * @publicApi
@@ -67,6 +70,7 @@ export interface RecordQueuesOptions {
 export function recordQueues(builder: TestingBuilder, options: RecordQueuesOptions = {}): RecordedQueues {
   const record = new PushRecord();
   const added = options.connections ?? [];
+  importQueueModuleIfMissing(builder, added);
   builder.overrideProvider(QueueApplication).useFactory({
     inject: [ModuleRef, QUEUE_SETTINGS],
     factory: (moduleRef: ModuleRef, settings: QueueApplicationSettings) =>

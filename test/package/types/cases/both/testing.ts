@@ -1,5 +1,6 @@
 import type { INestApplication, INestApplicationContext } from '@nestjs/common';
 import type { TestingModule, TestingModuleBuilder } from '@nestjs/testing';
+import { defineJob } from '@kinetis/nestjs-queue';
 import {
   drain,
   type JobOutcome,
@@ -86,3 +87,13 @@ void runJob(app, mail, { delaySeconds: 5 });
 void drain(builder);
 // @ts-expect-error delayed is yes or no
 void drain(app, { delayed: 30 });
+
+class Ship extends defineJob<{ id: number; at: Date; lines: { sku: string; count: number }[] }>('ship') {}
+queues.pushed(Ship, { data: { lines: [{ sku: 'a' }] } }).with({ data: { at: new Date() }, priority: 1 });
+queues.notPushed('ship', { data: { anything: 1 } });
+// @ts-expect-error a field of another type
+queues.pushed(Ship, { data: { id: '1' } });
+// @ts-expect-error no such field
+queues.pushed(Ship, { data: { di: 1 } });
+// @ts-expect-error the job has no data
+queues.pushed(SendMail, { data: { to: 'a@b.c' } });
