@@ -28,7 +28,7 @@ import {
   NestDeliveryScopes,
 } from '../jobs/scope/index.js';
 import type { QueueConnection } from '../queue/index.js';
-import type { JobEventListener } from '../worker/index.js';
+import { type JobEventListener, WorkerLog } from '../worker/index.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
 import { assertConnectionNames, invalid, unknownConnection } from './connections.js';
 import { applicationReader, environmentNames } from './environment-connections.js';
@@ -39,6 +39,8 @@ import { NestWorkerLogger } from './worker/default-logger.js';
 
 /** In this time a worker has started, and a test or script that only boots has ended without touching the database. */
 const TABLE_CHECK_DELAY_MS = 200;
+/** An application may enable its shutdown hooks just after its boot, which starts the worker. */
+const HOOK_CHECK_DELAY_MS = 500;
 
 export interface QueueApplicationSettings extends RuntimeSettings {
   /** True if environment variables configure the connections. */
@@ -64,6 +66,7 @@ export class QueueApplication
   readonly #schedules: readonly DeclaredSchedule[];
   #jobs: ApplicationJobs | null = null;
   #tableCheck: NodeJS.Timeout | undefined;
+  #hookCheck: NodeJS.Timeout | undefined;
 
   constructor(moduleRef: ModuleRef, settings: QueueApplicationSettings) {
     super(settings, new Logger('KinetisQueue'), new NestWorkerLogger());
@@ -94,9 +97,14 @@ export class QueueApplication
       this.#tableCheck = setTimeout(() => this.#warnOfMissingTables(), TABLE_CHECK_DELAY_MS).unref();
   }
 
+  onWorkerStarted(): void {
+    this.#hookCheck ??= setTimeout(() => this.#warnOfMissingShutdownHooks(), HOOK_CHECK_DELAY_MS).unref();
+  }
+
   /** Runs after every `onModuleDestroy`, which may still push, and before the application's databases close. */
   beforeApplicationShutdown(): Promise<void> {
     clearTimeout(this.#tableCheck);
+    clearTimeout(this.#hookCheck);
     return this.closeConnections();
   }
 
@@ -144,6 +152,18 @@ export class QueueApplication
           this.reporter.warn(`The connection "${name}" is not ready.`, error);
       });
     }
+  }
+
+  /** Any listener counts, because an application may call `app.close()` from its own. */
+  #warnOfMissingShutdownHooks(): void {
+    const running = this.workers.all().find(({ worker }) => !worker.stopping);
+    if (running === undefined || process.listenerCount('SIGTERM') > 0) return;
+    const log = new WorkerLog(new NestWorkerLogger(), running.connection, running.name);
+    log.worker('warn', 'worker.no-shutdown-hooks', {
+      advice:
+        'After each deploy, and each save under start:dev, an interrupted job and its group can wait until its lease ' +
+        'expires. See "Development" in docs/operations/workers.md.',
+    });
   }
 
   /** A push can name any queue, and another application can have its jobs, so only a near miss is reported. */

@@ -87,6 +87,11 @@ export class Timers {
     this.#client = client;
   }
 
+  /** Whether this process is handling a timer. Such a timer is no longer due, but may not have pushed its job yet. */
+  get isFiring(): boolean {
+    return this.#running > 0 || this.#runningWatched.size > 0;
+  }
+
   /** `prefix` is from `timerPrefix()`, or empty for the names without one. */
   on(prefix: string, handler: TimerHandler): void {
     this.#handlers.set(prefix, handler);

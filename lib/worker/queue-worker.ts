@@ -73,6 +73,7 @@ export class QueueWorker {
   readonly #stopped = new AbortController();
   /** The order in which `processNext()` reserves from the worker's queues. */
   #order: readonly string[];
+  #received = 0;
   #waiting: WaitingArea | null = null;
   #fetchLoop: FetchLoop | null = null;
   #result: Promise<WorkerResult> | null = null;
@@ -107,8 +108,7 @@ export class QueueWorker {
       restartFetching: async () => this.#fetchLoop?.restart(() => this.#setPrefetch()),
       inOwnContext: (work) => this.#inOwnContext(work),
     });
-    const unstarted = (): readonly Delivery[] => this.#chunks.all().concat(this.#waiting?.all() ?? []);
-    this.#watchdog = new Watchdog(() => this.#slots.all().concat(unstarted()), log);
+    this.#watchdog = new Watchdog(() => this.#slots.all().concat(this.#unstarted()), log);
     const worker: WorkerContext = {
       options,
       registry,
@@ -128,7 +128,7 @@ export class QueueWorker {
       runTimers(connection, log),
       pausedQueues(backend, options.queues, log),
       starvedQueues(connection, worker, this.#slots, (queue) =>
-        unstarted().some(({ job }) => job.queue === queue),
+        this.#unstarted().some(({ job }) => job.queue === queue),
       ),
     ];
     this.#context = {
@@ -165,6 +165,18 @@ export class QueueWorker {
   /** @internal A job may have left its queue for this worker, and not have started yet. */
   get expectsJobs(): boolean {
     return this.#fetchLoop?.expectsJobs ?? false;
+  }
+
+  /** @internal How many jobs the worker has fetched. */
+  get received(): number {
+    return this.#received;
+  }
+
+  /** @internal The worker reaches its server and has no work. An abandoned handler does not count, as it may never end. */
+  get isIdle(): boolean {
+    const runsJobs = this.#slots.all().some(({ state }) => state !== 'abandoned');
+    const hasWork = runsJobs || this.#unstarted().length > 0 || this.#context.connection.timers.isFiring;
+    return !hasWork && this.status.reached;
   }
 
   /** Whether the worker has stopped fetching jobs. */
@@ -246,6 +258,11 @@ export class QueueWorker {
    */
   forceStop(): Promise<void> {
     return (this.#forcedStop ??= this.#force());
+  }
+
+  /** The jobs that wait for a slot or for their chunk to fill. */
+  #unstarted(): readonly Delivery[] {
+    return this.#chunks.all().concat(this.#waiting?.all() ?? []);
   }
 
   #setPrefetch(): void {
@@ -352,6 +369,7 @@ export class QueueWorker {
   #receive(job: QueuedJob, reservedAt: number, onFree?: () => void): Delivery {
     const delivery = new Delivery(this.#context, job, reservedAt);
     delivery.onFree = onFree;
+    this.#received += 1;
     this.#watchdog.watch(delivery);
     return delivery;
   }

@@ -130,6 +130,11 @@ export const WORKER_OPTIONS = {
     default: Infinity,
   },
   once: { ...SWITCH, flag: 'once', summary: 'Process at most one job, then stop.' },
+  stopWhenEmpty: {
+    ...SWITCH,
+    flag: 'stop-when-empty',
+    summary: 'Stop once the worker runs no job and none could start. Delayed jobs do not count.',
+  },
   renewLeases: {
     ...TRUE_OR_FALSE,
     flag: 'no-renew',

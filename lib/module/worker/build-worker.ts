@@ -24,6 +24,7 @@ export interface WorkerHost {
   readonly settings: { readonly connections: readonly string[] };
   readonly jobs: Pick<WorkerDependencies, 'registry' | 'scopes'>;
   workerDependencies(options: { readonly joinsTransaction: boolean }): HostDependencies;
+  onWorkerStarted?(): void;
 }
 
 /** The queues of a worker in their order, and the concurrencies that the user gave. */

@@ -12,9 +12,9 @@ import {
   SchemaOutdatedException,
   UnresolvableJobParameterException,
 } from '../../contract/index.js';
-import { sleep } from '../../internal/time.js';
+import { sleep, unlessAborted } from '../../internal/time.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
-import { type WorkerExitCode, WorkerHealthServer, WorkerLog } from '../../worker/index.js';
+import { errorFields, type WorkerExitCode, WorkerHealthServer, WorkerLog } from '../../worker/index.js';
 import { readFlags } from '../configuration/flags.js';
 import { inspectEnvironment } from '../configuration/inspect-environment.js';
 import {
@@ -28,6 +28,7 @@ import { QueueApplication } from '../queue-application.js';
 import { connectionOf, planWorkers, workerNameOf } from './build-worker.js';
 import { defaultLogger, NestWorkerLogger } from './default-logger.js';
 import { type ApplicationModule, WorkerDrain, WorkerRootModule } from './shutdown-order.js';
+import { untilEmpty } from './until-empty.js';
 import type { WorkerGroup } from './worker-group.js';
 
 /**
@@ -213,10 +214,27 @@ class WorkerProcess {
       workers.start();
       drain.before = () => workers.stop();
       if (this.#stopped) void workers.stop();
+      const exitCode = this.#given.stopWhenEmpty ? await this.#stopWhenEmpty(workers) : 0;
       await workers.ended();
-      return workers.failure?.exitCode ?? 0;
+      return workers.failure?.exitCode ?? exitCode;
     } finally {
       await health?.close();
+    }
+  }
+
+  /** Resolves when the workers have stopped fetching, for this or any other reason. */
+  async #stopWhenEmpty(workers: WorkerGroup): Promise<WorkerExitCode> {
+    const { signal } = this.#stopping;
+    const { maxConnectionFailures = Infinity } = this.#given;
+    try {
+      await unlessAborted(untilEmpty(workers, { signal, log: this.#log, maxConnectionFailures }), signal);
+      if (!signal.aborted) this.#log.worker('log', 'worker.empty');
+      return 0;
+    } catch (error) {
+      this.#log.worker('error', 'worker.demand-failed', errorFields(error));
+      return exitCodeOf(error);
+    } finally {
+      this.#stopping.abort();
     }
   }
 

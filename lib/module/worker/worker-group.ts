@@ -135,7 +135,9 @@ export class WorkerGroup {
       );
     } else {
       this.isConfigured = true;
-      if (this.runsJobs) void worker.run();
+      if (!this.runsJobs) return;
+      void worker.run();
+      this.host.onWorkerStarted?.();
     }
   }
 

@@ -64,9 +64,13 @@ const WORKER_MESSAGES = {
   'worker.unwatched-queues': 'Registered jobs use queues that this worker does not watch',
   'worker.unserved-connection': 'An in-memory connection has no worker',
   'worker.runs-schedules': 'The worker also runs the schedules of @nestjs/schedule',
+  'worker.no-shutdown-hooks':
+    'SIGTERM would end this process without waiting for its running jobs. Call app.enableShutdownHooks() in main.ts',
   'worker.connection-lost': 'The server is unavailable',
   'worker.connection-restored': 'The server is available again',
   'worker.stopping': 'The worker received a stop signal',
+  'worker.empty': 'No job runs and none could start, so the worker is stopping',
+  'worker.demand-failed': 'The worker cannot tell whether its queues are empty, so it is stopping',
   'worker.draining': 'The worker is waiting for running jobs',
   'worker.forced': 'The worker received a second signal and is stopping now',
   'worker.stopped': 'The worker stopped',
