@@ -22,6 +22,7 @@ void runCommand({
   argv: process.argv.slice(2),
   env: process.env,
   folder: process.cwd(),
+  changeFolder: (folder) => process.chdir(folder),
   out: process.stdout,
   err: process.stderr,
   stop: stop.signal,

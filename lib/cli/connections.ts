@@ -1,10 +1,6 @@
-import { readFileSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { Queue } from '../api/index.js';
 import { type BackendContext, GIVEN_FEATURES, QueueConfigurationException } from '../contract/index.js';
 import { linkOutbox, type Outbox } from '../features/outbox/index.js';
-import { describe } from '../internal/describe.js';
 import { inspectEnvironment } from '../module/configuration/inspect-environment.js';
 import { type Environment, Variables } from '../module/configuration/variables.js';
 import { assertBackend, type ConnectionFactories, quoted } from '../module/connections.js';
@@ -17,7 +13,9 @@ import {
 } from '../module/environment-connections.js';
 import { createConnection } from '../module/features.js';
 import { ConnectionDirectory, DEFAULT_CONNECTION, QueueConnection } from '../queue/index.js';
+import { type NamedFile, readConfigFile } from './config-file.js';
 import { CommandRefusedException } from './exit-codes.js';
+import { describeBackend } from './locations.js';
 import { CONNECTION } from './options.js';
 import { holdsOwnRecords, protectingRecords, type Selection } from './unconfigured-store.js';
 
@@ -25,12 +23,14 @@ type Warn = (message: string) => void;
 
 interface ConnectionsOptions {
   readonly environment: Environment;
-  /** The values of `--url`, `--config`, `--env-file` and `--connection`. */
+  /** The values of `--url`, `--config`, `--env-file` and `--connection`. The two files may come from package.json. */
   readonly server: GivenServer | undefined;
-  readonly config: string | undefined;
+  readonly config: NamedFile | undefined;
   readonly envFile: string | undefined;
   readonly connection: string | undefined;
   readonly folder: string;
+  readonly dependsOnMikroOrm: boolean;
+  readonly note: (line: string) => void;
   readonly warn: Warn;
 }
 
@@ -38,6 +38,7 @@ interface ConnectionsOptions {
 export class Connections {
   readonly #options: ConnectionsOptions;
   readonly #directory = new ConnectionDirectory();
+  readonly #used = new Set<QueueConnection>();
   #factories: ConnectionFactories | undefined;
 
   constructor(options: ConnectionsOptions) {
@@ -85,6 +86,7 @@ export class Connections {
   async openJobs(name = this.#selected(), warn = this.#options.warn): Promise<Queue> {
     const connection = await this.#create(name, warn);
     assertShared(connection);
+    await this.#announce(connection);
     return new Queue(connection, this.#directory);
   }
 
@@ -130,11 +132,24 @@ export class Connections {
   origin(): string {
     const { config, server } = this.#options;
     if (server !== undefined) return '--url';
-    return config === undefined ? `the variables ${this.#inspect().used.join(', ')}` : `the file ${config}`;
+    return config === undefined
+      ? `the variables ${this.#inspect().used.join(', ')}`
+      : `the file ${config.name}`;
   }
 
-  /** Whether the command has looked for a connection, and could not create any. */
+  /** The connections that the command has opened for their jobs, their state store or their outbox. */
+  get used(): readonly QueueConnection[] {
+    return [...this.#used];
+  }
+
+  get hasEnvFile(): boolean {
+    return this.#options.envFile !== undefined;
+  }
+
+  /** Whether the command has looked for a connection in the variables, and could not create any. */
   get foundNone(): boolean {
+    const { config, server } = this.#options;
+    if (config !== undefined || server !== undefined) return false;
     return this.#factories !== undefined && this.#directory.all().length === 0;
   }
 
@@ -143,13 +158,21 @@ export class Connections {
   }
 
   async #readFactories(): Promise<ConnectionFactories> {
-    const { config, folder } = this.#options;
-    this.#factories ??= config === undefined ? this.#fromEnvironment() : await readConfigFile(config, folder);
+    const { config } = this.#options;
+    this.#factories ??= config === undefined ? this.#fromEnvironment() : await readConfigFile(config);
     return this.#factories;
   }
 
   async #createIfConfigured(name: string | null, warn = this.#options.warn): Promise<void> {
-    if (name !== null && Object.hasOwn(await this.#readFactories(), name)) await this.#create(name, warn);
+    if (name !== null && Object.hasOwn(await this.#readFactories(), name))
+      await this.#announce(await this.#create(name, warn));
+  }
+
+  /** Says once where a connection keeps its data, before the command reads or changes any. */
+  async #announce(connection: QueueConnection): Promise<void> {
+    if (this.#used.has(connection)) return;
+    this.#used.add(connection);
+    this.#options.note(`Using "${connection.name}": ${await describeBackend(connection.backend)}`);
   }
 
   async #create(name: string, warn: Warn): Promise<QueueConnection> {
@@ -160,7 +183,9 @@ export class Connections {
     const factory = factories[name];
     if (factory === undefined) {
       const advice =
-        config === undefined ? `QUEUE_CONNECTIONS.${dotEnvAdvice(environment, this.#reader)}` : `${config}.`;
+        config === undefined
+          ? `QUEUE_CONNECTIONS.${dotEnvAdvice(environment, this.#reader)}`
+          : `${config.name}.`;
       throw new QueueConfigurationException(
         `There is no connection "${name}". Use one of ${quoted(Object.keys(factories))}, or add it to ${advice}`,
       );
@@ -203,7 +228,7 @@ export class Connections {
 
   /** The CLI cannot see whether the application registers MikroORM, in which case it ignores `DATABASE_URL`. */
   #warnOfMikroOrm(warn: Warn): void {
-    if (!this.#inspect().used.includes('DATABASE_URL') || !dependsOnMikroOrm(this.#options.folder)) return;
+    if (!this.#inspect().used.includes('DATABASE_URL') || !this.#options.dependsOnMikroOrm) return;
     warn(
       "This command uses DATABASE_URL, but an application that registers MikroORM keeps its jobs in MikroORM's " +
         'database. Pass --url or set DB_URL to confirm the database.',
@@ -214,20 +239,6 @@ export class Connections {
 /** Only an explicit `false` says that the application has no state store. */
 export function mayMissStore({ hasStateStore, backend }: QueueConnection): boolean {
   return !hasStateStore && GIVEN_FEATURES.get(backend)?.stateStore !== false;
-}
-
-/** Reads the nearest package.json. A MikroORM that is merely installed may belong to another package. */
-function dependsOnMikroOrm(folder: string): boolean {
-  try {
-    const { dependencies, devDependencies } = JSON.parse(
-      readFileSync(resolve(folder, 'package.json'), 'utf8').trim(),
-    );
-    return Object.keys({ ...dependencies, ...devDependencies }).some((name) =>
-      name.startsWith('@mikro-orm/'),
-    );
-  } catch {
-    return dirname(folder) !== folder && dependsOnMikroOrm(dirname(folder));
-  }
 }
 
 function backendContext(connection: string, warn: Warn): BackendContext {
@@ -256,29 +267,4 @@ function assertShared({ name, backend }: QueueConnection): void {
       `${delivers ? "keeps its jobs inside the application's process" : 'does not store jobs'}. ` +
       'Select another connection with --connection.',
   );
-}
-
-/** Loads an ES or CommonJS module. Its default export is an object of backends, or a function that returns one. */
-async function readConfigFile(file: string, folder: string): Promise<ConnectionFactories> {
-  let connections: unknown;
-  try {
-    const { default: exported } = await import(pathToFileURL(resolve(folder, file)).href);
-    connections = typeof exported === 'function' ? await exported() : exported;
-  } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : describe(cause);
-    throw new QueueConfigurationException(`--config=${file} could not be loaded: ${reason}`, { cause });
-  }
-  if (typeof connections !== 'object' || connections === null || Object.keys(connections).length === 0) {
-    throw new QueueConfigurationException(
-      `--config=${file} exports no connections. Its default export must be an object such as ` +
-        '{ default: redis({ url }) }, or a function that returns one.',
-    );
-  }
-  for (const [name, factory] of Object.entries(connections)) {
-    if (typeof factory === 'function') continue;
-    throw new QueueConfigurationException(
-      `--config=${file}: the connection "${name}" must be a backend such as redis() or sql(), but got ${describe(factory)}.`,
-    );
-  }
-  return connections as ConnectionFactories;
 }

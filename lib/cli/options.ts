@@ -28,13 +28,14 @@ export const COMMON_OPTIONS = {
     flag: 'config',
     takes: 'file',
     summary: 'Read connections from this JavaScript module.',
-    defaultText: 'environment variables',
+    defaultText: 'the file that package.json names',
   },
   envFile: {
     ...TEXT,
     flag: 'env-file',
     takes: 'file',
     summary: 'Load environment variables from this file. Variables that are already set take precedence.',
+    defaultText: 'the file that package.json names',
   },
   json: { ...SWITCH, flag: 'json', summary: 'Print the result as JSON.' },
 } satisfies OptionTable;

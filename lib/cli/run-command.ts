@@ -1,9 +1,7 @@
-import { resolve } from 'node:path';
-import { QueueConfigurationException, QueueException } from '../contract/index.js';
+import { QueueException, SchemaOutdatedException } from '../contract/index.js';
 import { describe } from '../internal/describe.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { VERSION } from '../internal/version.generated.js';
-import { type EnvFile, readEnvFile } from '../module/configuration/env-file.js';
 import {
   exitCodeHelp,
   HELP_FLAG,
@@ -12,9 +10,7 @@ import {
   readFlags,
   usageError,
 } from '../module/configuration/flags.js';
-import { inspectEnvironment } from '../module/configuration/inspect-environment.js';
 import { type Given, withDefaults } from '../module/configuration/option.js';
-import { environmentNames } from '../module/environment-connections.js';
 import { errorText } from '../queue/index.js';
 import { type Command, type ExitCode, exitCodeOf } from './command.js';
 import { BATCH_COMMANDS } from './commands/batches.js';
@@ -33,10 +29,11 @@ import { clearCommand, pauseCommand, resumeCommand } from './commands/queues.js'
 import { SCHEDULE_COMMANDS } from './commands/schedules.js';
 import { statsCommand } from './commands/stats.js';
 import { STEPS_COMMANDS } from './commands/steps.js';
-import { Connections } from './connections.js';
+import { configureConnections, type Surroundings } from './configure.js';
+import { warnOfOtherTables } from './locations.js';
 import { COMMON_OPTIONS } from './options.js';
 import { type OutputStream, shellWord, Terminal } from './terminal.js';
-import { readUrlFlag, shownUrlFlag, suggestUrlFlags } from './url-flag.js';
+import { shownUrlFlag, suggestUrlFlags } from './url-flag.js';
 
 export const COMMANDS: readonly Command[] = [
   statsCommand,
@@ -69,12 +66,9 @@ const SUGGESTED = new RegExp(
 );
 
 /** The parts of a process that a command uses. */
-interface CommandProcess {
+interface CommandProcess extends Surroundings {
   /** The arguments after the program's name. */
   readonly argv: readonly string[];
-  /** `--env-file` adds to it, so that a `--config` file and the AWS SDK see the variables too. */
-  readonly env: Record<string, string | undefined>;
-  readonly folder: string;
   readonly out: OutputStream;
   readonly err: OutputStream;
   readonly stop: AbortSignal;
@@ -90,7 +84,8 @@ export async function runCommand(process: CommandProcess): Promise<ExitCode> {
   }
 }
 
-async function run({ argv, env, folder, out, err, stop }: CommandProcess): Promise<ExitCode> {
+async function run(process: CommandProcess): Promise<ExitCode> {
+  const { argv, env, folder, out, err, stop } = process;
   if (['help', '--help', '-h'].includes(argv[0] ?? 'help')) {
     out.write(overview());
     return 0;
@@ -106,8 +101,7 @@ async function run({ argv, env, folder, out, err, stop }: CommandProcess): Promi
     out.write(commandHelp(command));
     return 0;
   }
-  const { url, config, envFile, json, connection }: Given<typeof COMMON_OPTIONS> & { connection?: string } =
-    given;
+  const { url, config, envFile, json }: Given<typeof COMMON_OPTIONS> = given;
   if (url !== undefined && config !== undefined)
     throw usageError('--url and --config cannot be used together.');
   const flags = Object.entries({ url: url && shownUrlFlag(url, env), config, 'env-file': envFile }).map(
@@ -116,28 +110,15 @@ async function run({ argv, env, folder, out, err, stop }: CommandProcess): Promi
   const terminal = new Terminal(out, err, json, (text) =>
     text.replaceAll(SUGGESTED, (suggested) => suggested + flags.join('')),
   );
-  const warn = (message: string): void => terminal.note(`warning: ${message}`);
-  if (envFile !== undefined) {
-    const { variables, invalidLines } = loadEnvFile(envFile, folder);
-    addVariables(env, variables, (name, problem) => warn(`${name} in ${envFile} ${problem}`));
-    for (const line of invalidLines) warn(`Line ${line} of ${envFile} is ignored. Write it as NAME=value.`);
-  }
-  const server = url === undefined ? undefined : readUrlFlag(url, env);
-  const connections = new Connections({
-    environment: env,
-    server,
-    config,
-    envFile,
-    connection,
-    folder,
-    warn,
-  });
+  const connections = configureConnections(given, process, terminal);
   try {
     return await command.run(withDefaults(options, given), { terminal, connections, stop });
   } catch (error) {
+    if (error instanceof SchemaOutdatedException)
+      for (const connection of connections.used) await warnOfOtherTables(connection, terminal);
     terminal.note(formatError(error));
-    if (connections.foundNone && (url ?? config) === undefined)
-      for (const advice of suggestUrlFlags(argv, env, envFile === undefined ? folder : null))
+    if (connections.foundNone)
+      for (const advice of suggestUrlFlags(argv, env, connections.hasEnvFile ? null : folder))
         err.write(`${advice}\n`);
     return exitCodeOf(error);
   } finally {
@@ -164,34 +145,6 @@ export function findCommand(argv: readonly string[]): Command {
   );
 }
 
-function loadEnvFile(file: string, folder: string): EnvFile {
-  try {
-    return readEnvFile(resolve(folder, file));
-  } catch (cause) {
-    const { code } = cause as NodeJS.ErrnoException;
-    throw new QueueConfigurationException(`--env-file=${file} could not be read (${code}). Check the path.`, {
-      cause,
-    });
-  }
-}
-
-/** A variable that is already set wins, as in Node. If it is one of the queue's, the command may reach another server. */
-function addVariables(
-  env: CommandProcess['env'],
-  variables: EnvFile['variables'],
-  warn: (name: string, problem: string) => void,
-): void {
-  for (const [name, value] of Object.entries(variables)) env[name] ??= value;
-  for (const name of inspectEnvironment(env, environmentNames(env), false).used) {
-    const value = variables[name];
-    if (value === undefined) continue;
-    if (env[name] !== value)
-      warn(name, 'is ignored, because your environment sets it to something else. Unset it there.');
-    else if (/\$\{\w+\}/.test(value))
-      warn(name, 'refers to another variable, which is not expanded. Write out its value.');
-  }
-}
-
 /** An expected error is shown as its message, and any other error with its stack. */
 function formatError(error: unknown): string {
   if (!(error instanceof Error)) return errorText(error).message;
@@ -200,7 +153,8 @@ function formatError(error: unknown): string {
 }
 
 const HELP_FOOTER = [
-  'Connections are read from environment variables (see docs/reference/configuration.md), --url or --config.',
+  'Connections come from --url or --config, else from the file that "kinetis-queue" in package.json names, else from\n' +
+    'environment variables. See docs/reference/commands.md.',
   exitCodeHelp('Success.', 'The command was rejected, did not finish, or found a problem.'),
 ];
 

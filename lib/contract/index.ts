@@ -15,6 +15,7 @@ export * from './failed-jobs-retention.js';
 export * from './failed-outcomes.js';
 export * from './feature-options.js';
 export * from './limits.js';
+export * from './location.js';
 export * from './pace.js';
 export * from './optional-methods.js';
 export * from './pages.js';

@@ -274,9 +274,12 @@ function readInherited<Value>(variables: Variables, option: Option<Value>): Valu
 function missingBackend(variables: Variables, { isCli }: EnvironmentReader): Error {
   const variable = variables.name(CONNECTION_OPTIONS.backend);
   const misspelled = findMisspelling(variables, variable);
+  const alternative = isCli
+    ? 'pass --url or --config. To need no flag, name your connections file in package.json (see docs/reference/commands.md#connections)'
+    : 'pass "connections" to KinetisQueueModule.forRoot()';
   return new QueueConfigurationException(
     `The connection "${variables.connection}" has no backend. Set ${variable} to sync, memory, sql, redis, rabbitmq or ` +
-      `sqs, or pass ${isCli ? '--url or --config' : '"connections" to KinetisQueueModule.forRoot()'}.` +
+      `sqs, or ${alternative}.` +
       (misspelled === undefined ? '' : ` ${misspelled} is set. Did you mean ${variable}?`),
   );
 }

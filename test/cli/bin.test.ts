@@ -5,6 +5,7 @@ import { waitFor } from '../support/eventually.js';
 import { newJob } from '../support/backends/jobs.js';
 import { freePort } from '../support/network/free-port.mjs';
 import { isTested } from '../support/servers.js';
+import { splitStderr } from './support/command-line.js';
 import { folderWith } from './support/config-file.js';
 import { filled } from './support/filled.js';
 import { BIN, kinetisQueue } from './support/kinetis-queue.js';
@@ -67,6 +68,6 @@ describe.runIf(isTested('sqlite'))('the process', () => {
     child.stderr.setEncoding('utf8').on('data', (text: string) => (err += text));
     child.stdout.destroy();
     expect(await ended).toEqual([0, null]);
-    expect(err).toBe('');
+    expect(splitStderr(err).err).toBe('');
   });
 });

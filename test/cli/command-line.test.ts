@@ -12,7 +12,7 @@ import { sqliteStore } from './support/sqlite-store.js';
 
 test.each(['--version', '-v'])('%s prints the version of the package', async (flag) => {
   const { version } = JSON.parse(readFileSync('package.json', 'utf8'));
-  expect(await commandLine([flag])).toEqual({ code: 0, out: `${version}\n`, err: '' });
+  expect(await commandLine([flag])).toMatchObject({ code: 0, out: `${version}\n`, err: '' });
 });
 
 describe('help', () => {

@@ -4,7 +4,7 @@ import { encodeBody, keepsFailedJobs, type NewJob, type QueueBackend } from '../
 import { waitFor } from '../support/eventually.js';
 import { freePorts } from '../support/network/free-port.mjs';
 import { newJob } from '../support/backends/jobs.js';
-import { commandLine, jsonOf } from './support/command-line.js';
+import { commandLine } from './support/command-line.js';
 import { BROKERS } from './support/brokers.js';
 import { sqliteStore, type Store } from './support/sqlite-store.js';
 import { STORES } from './support/stores.js';
@@ -60,7 +60,12 @@ test.each([...STORES, ...BROKERS])(
     const lines: string[] = [];
     const run = async (line: string, code: number, json?: object): Promise<void> => {
       lines.push(line);
-      expect(await jsonOf(line.split(' '), { env }), line).toMatchObject({ code, json });
+      const { out, locations, ...result } = await commandLine([...line.split(' '), '--json'], { env });
+      expect({ ...result, json: out === '' ? undefined : JSON.parse(out) }, line).toMatchObject({
+        code,
+        json,
+      });
+      if (code === 0) expect(locations[0], line).toMatch(/(:\d+|\.sqlite).* prefix /);
     };
     const runUnless = (isRefused: boolean, line: string, code: number, json?: object): Promise<void> =>
       isRefused ? run(line, 1) : run(line, code, json);

@@ -101,7 +101,7 @@ describe.each(STORES)('on %s', (_, open) => {
     await failJob(backend, mailJob(2, 'mail', key));
     await backend.store([mailJob(3, 'mail', key)]);
     const ok = await commandLine(['failed', 'retry', `--id=${ID}`], { env });
-    expect(ok).toEqual({ code: 0, out: expect.stringContaining(ID), err: '' });
+    expect(ok).toMatchObject({ code: 0, out: expect.stringContaining(ID), err: '' });
     expect(await jsonOf(['failed', 'retry', `--id=${mailJob(2).id},none`], { env })).toEqual({
       code: 1,
       json: {
@@ -170,7 +170,7 @@ test('an error that would steer the terminal is shown without its power', async 
 
 test('an id that is not there is named, and ends failed show with 1', async () => {
   const { env } = await sqliteStore();
-  expect(await commandLine(['failed', 'show', '--id=4711'], { env })).toEqual({
+  expect(await commandLine(['failed', 'show', '--id=4711'], { env })).toMatchObject({
     code: 1,
     out: '',
     err: expect.stringContaining('4711'),

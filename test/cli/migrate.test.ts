@@ -1,6 +1,7 @@
+import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { kinetisQueueSql, sql } from '../../lib/sql.js';
 import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 import { isTested } from '../support/servers.js';
@@ -8,6 +9,7 @@ import { temporaryFile } from '../support/sql/files.js';
 import { administer, driverNamed, newDatabase } from '../support/sql/servers.js';
 import { mentions } from '../support/mentions.js';
 import { commandLine, jsonOf } from './support/command-line.js';
+import { findingsOf } from './support/findings.js';
 
 type Environment = Record<string, string>;
 
@@ -29,6 +31,11 @@ async function serverDatabase(name: 'postgresql' | 'mariadb'): Promise<Environme
   };
 }
 
+/** On MariaDB, a command would report the tables that other tests have with the default prefix. */
+function withOwnPrefix(env: Environment): Environment {
+  return { ...env, QUEUE_PREFIX: `p${randomBytes(6).toString('hex')}_` };
+}
+
 /** Databases without tables, on all that this run tests. */
 const DATABASES: readonly (readonly [
   string,
@@ -41,9 +48,9 @@ const DATABASES: readonly (readonly [
 ];
 
 test.each(DATABASES)('migrate makes the tables, once, on %s', async (_, __, open) => {
-  const env = await open();
+  const env = withOwnPrefix(await open());
   const missing = await commandLine(['migrate', '--check'], { env });
-  expect(missing).toEqual({
+  expect(missing).toMatchObject({
     code: 1,
     out: expect.stringContaining('kinetis-queue migrate'),
     err: '',
@@ -51,13 +58,13 @@ test.each(DATABASES)('migrate makes the tables, once, on %s', async (_, __, open
   const refused = await commandLine(['stats'], { env });
   expect(refused.code).toBe(64);
   expect(refused.err).toContain('kinetis-queue migrate');
-  expect(await commandLine(['migrate'], { env })).toEqual({
+  expect(await commandLine(['migrate'], { env })).toMatchObject({
     code: 0,
     out: expect.stringMatching(mentions('default', 3)),
     err: '',
   });
   expect(await jsonOf(['migrate'], { env })).toMatchObject({ code: 0, json: { before: 3, version: 3 } });
-  expect(await commandLine(['migrate', '--check'], { env })).toEqual({
+  expect(await commandLine(['migrate', '--check'], { env })).toMatchObject({
     code: 0,
     out: expect.stringMatching(mentions('default', 3)),
     err: '',
@@ -149,4 +156,57 @@ test.runIf(isTested('postgres'))('a schema that is not there is asked for', asyn
   expect(err).toMatch(mentions('shop'));
   await administer(driverNamed('postgresql'), 'create schema shop', env['DB_DATABASE']);
   expect((await commandLine(['migrate'], { env })).code).toBe(0);
+});
+
+describe.each(DATABASES)('tables in another place on %s', (_, dialect, newEnvironment) => {
+  async function newSchema(env: Environment): Promise<string> {
+    if (dialect === 'mysql') return newDatabase(driverNamed('mariadb'));
+    await administer(driverNamed('postgresql'), 'create schema "Shop"', env['DB_DATABASE']);
+    return 'Shop';
+  }
+
+  async function expectReported(env: Environment, place: string): Promise<void> {
+    const { code, about } = await findingsOf(env);
+    expect(code).toBe(1);
+    expect(about('other tables')).toMatchObject([
+      { level: 'warning', message: expect.stringContaining(place) },
+    ]);
+    for (const line of ['stats', 'migrate --check', 'migrate --sql', 'migrate'])
+      expect((await commandLine(line.split(' '), { env })).err, line).toContain(place);
+  }
+
+  test('are reported if they have another prefix', async () => {
+    const env = withOwnPrefix(await newEnvironment());
+    await commandLine(['migrate'], { env: { ...env, QUEUE_PREFIX: 'shop_' } });
+    await expectReported(env, 'shop_');
+    expect(await commandLine(['migrate'], { env })).toMatchObject({ code: 0, err: '' });
+  });
+
+  test.runIf(dialect !== 'sqlite')('are reported if they are in another schema', async () => {
+    const env = withOwnPrefix(await newEnvironment());
+    const schema = await newSchema(env);
+    const ofApplication = { ...env, DB_SCHEMA: schema };
+    await commandLine(['migrate'], { env: ofApplication });
+    expect((await findingsOf(ofApplication)).about('other tables')).toEqual([]);
+    await expectReported(env, schema);
+
+    // Both schemas have tables now.
+    expect((await findingsOf(env)).about('other tables')).toMatchObject([
+      { level: dialect === 'mysql' ? 'ok' : 'warning', message: expect.stringContaining(schema) },
+    ]);
+    expect((await findingsOf(ofApplication)).about('other tables')).toMatchObject([{ level: 'ok' }]);
+  });
+
+  test.runIf(dialect === 'postgresql')('are its own if the search path finds them', async () => {
+    const env = withOwnPrefix(await newEnvironment());
+    await commandLine(['migrate'], { env: { ...env, DB_SCHEMA: await newSchema(env) } });
+    await administer(
+      driverNamed('postgresql'),
+      `alter database ${env['DB_DATABASE']} set search_path = public, "Shop"`,
+    );
+    expect(await commandLine(['migrate'], { env })).toMatchObject({
+      err: '',
+      locations: [expect.stringContaining('Shop')],
+    });
+  });
 });

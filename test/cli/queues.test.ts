@@ -39,7 +39,7 @@ test.each(STORES)('a paused queue gives no job to a worker until it is resumed, 
   const { env, backend } = await open();
   await backend.store([newJob(), newJob({ queue: 'imports' })]);
   const paused = await commandLine(['pause', '--queue=mail', '--queue=imports'], { env });
-  expect(paused).toEqual({ code: 0, out: expect.stringMatching(mentions('mail', 'imports')), err: '' });
+  expect(paused).toMatchObject({ code: 0, out: expect.stringMatching(mentions('mail', 'imports')), err: '' });
   expect(await backend.reserve(['mail'], 1)).toEqual([]);
   const resumed = await commandLine(['resume', '--queue=mail,imports', '--json'], { env });
   expect(JSON.parse(resumed.out)).toEqual({ connection: 'default', resumed: ['mail', 'imports'] });

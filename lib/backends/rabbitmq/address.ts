@@ -1,3 +1,5 @@
+import { hostWithPort } from '../../contract/index.js';
+
 /** One RabbitMQ node, with the field names of amqplib. */
 export interface BrokerAddress {
   readonly protocol: 'amqp' | 'amqps';
@@ -59,6 +61,5 @@ function brokerAddress(text: string): BrokerAddress | null {
 
 /** Formats an address for a message, without its credentials. */
 export function hostAndPort({ protocol, hostname, port }: BrokerAddress): string {
-  const host = hostname.includes(':') ? `[${hostname}]` : hostname;
-  return `${host}:${port ?? (protocol === 'amqps' ? 5671 : 5672)}`;
+  return hostWithPort(hostname, port ?? (protocol === 'amqps' ? 5671 : 5672));
 }

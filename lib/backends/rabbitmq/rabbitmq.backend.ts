@@ -10,6 +10,8 @@ import {
   type FailedJobsPage,
   type FailedJobsQuery,
   type Finding,
+  type LocatedBackend,
+  type Location,
   type MultiConsumingBackend,
   type NewJob,
   type QueueBackend,
@@ -25,6 +27,7 @@ import {
 } from '../../contract/index.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { Notifier } from '../../internal/notifier.js';
+import { hostAndPort } from './address.js';
 import { Connection } from './connection.js';
 import { longestHoldMs, MAX_LADDER_SECONDS } from './delays.js';
 import { diagnoseRabbitMq } from './diagnose.js';
@@ -45,7 +48,7 @@ const POLL_INTERVAL_MS = 1_000;
  * reading from a connection that publishes. The other one can still send the acks that free up space.
  */
 export class RabbitMqBackend
-  implements ClearingBackend, FailedJobsBackend, MultiConsumingBackend, DiagnosingBackend
+  implements ClearingBackend, FailedJobsBackend, MultiConsumingBackend, DiagnosingBackend, LocatedBackend
 {
   readonly driver = 'rabbitmq';
   readonly capabilities: Capabilities;
@@ -169,6 +172,12 @@ export class RabbitMqBackend
   async flushFailedBefore(time: Date, queue?: string): Promise<number> {
     return (await this.#failed.trim(queue, { before: time.getTime(), keep: Infinity, limit: Infinity }))
       .deleted;
+  }
+
+  async describeLocation(): Promise<Location> {
+    const { addresses, queuePrefix } = this.#receiving.settings;
+    const server = `RabbitMQ at ${addresses.map(hostAndPort).join(' ')}`;
+    return { server, 'virtual host': addresses[0]?.vhost || '/', prefix: queuePrefix };
   }
 
   diagnose(queues: readonly string[]): Promise<readonly Finding[]> {

@@ -25,6 +25,8 @@ import {
   limitsOf,
   type LimitStatus,
   type ListingBackend,
+  type LocatedBackend,
+  type Location,
   markBuiltIn,
   type NewJob,
   type PausingBackend,
@@ -58,6 +60,7 @@ import { findByKey, findJob, listJobs, locateJob, QUICK, runOnJob, sliceJobs } f
 import { Keyspace, notificationChannel, queueKey } from './keyspace.js';
 import { limitControls } from './limit-controls.js';
 import { readLimitStatus } from './limit-status.js';
+import { redisLocation } from './location.js';
 import { refOf } from './member.js';
 import { Notifications } from './notifications.js';
 import { importIoRedis } from './open-client.js';
@@ -108,6 +111,7 @@ export class RedisBackend
     FailedJobsBackend,
     BrowsingBackend,
     DiagnosingBackend,
+    LocatedBackend,
     GroupingBackend,
     StateStoreBackend
 {
@@ -406,6 +410,10 @@ export class RedisBackend
 
   stateStore(): StateStore {
     return this.#state;
+  }
+
+  async describeLocation(): Promise<Location> {
+    return redisLocation(await this.#connection.client(), this.#settings.prefix);
   }
 
   diagnose(): Promise<readonly Finding[]> {

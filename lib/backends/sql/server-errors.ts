@@ -38,8 +38,8 @@ export function mayBeCausedByOneRequest(error: unknown): boolean {
 
 /** The end of every message about missing or outdated tables. */
 const MIGRATE_HINT =
-  'Run `npx kinetis-queue migrate`. For a connection in code, that needs --url, or --config if you set `tablePrefix` or ' +
-  '`schema`. You can also call migrateSqlQueue(), or use your own migration tool (docs/backends/sql.md).';
+  'Run `npx kinetis-queue migrate`. For a connection in code, package.json or --config must name its file. ' +
+  'You can also call migrateSqlQueue(), or use your own migration tool (docs/backends/sql.md).';
 
 /** The same with the flag that selects a connection. */
 export function migrateHintFor(connection: string): string {

@@ -1,5 +1,6 @@
 import { type BackendFactory, markBuiltIn, withFeatures, withIdentity } from '../../contract/index.js';
 import { bindMembers } from '../../internal/bind-members.js';
+import { locationMethods } from './location.js';
 import { databaseSource } from './open-database.js';
 import { SqlClient } from './sql-client.js';
 import { SqlBackend } from './sql.backend.js';
@@ -22,7 +23,9 @@ export function sql(options: SqlOptions = {}): BackendFactory {
   return withIdentity(async (context) => {
     for (const warning of settings.warnings) context.warn(warning);
     const source = await databaseSource(settings, context);
-    const backend = bindMembers(new SqlBackend(new SqlClient(source, settings), settings, context));
+    const client = new SqlClient(source, settings);
+    const backend = bindMembers(new SqlBackend(client, settings, context));
+    Object.assign(backend, locationMethods(client, settings));
     return withFeatures(markBuiltIn(backend), options);
   });
 }

@@ -4,6 +4,8 @@ import {
   type Capabilities,
   type DiagnosingBackend,
   type Finding,
+  type LocatedBackend,
+  type Location,
   type NewJob,
   type QueueCounts,
   type ReservedItem,
@@ -29,7 +31,7 @@ export const SQS_CAPABILITIES: Capabilities = {
 };
 
 /** Stores jobs as messages in standard queues. The visibility timeout is the lease. */
-export class SqsBackend implements DiagnosingBackend {
+export class SqsBackend implements DiagnosingBackend, LocatedBackend {
   readonly driver = 'sqs';
   readonly capabilities = SQS_CAPABILITIES;
   readonly settlesBeforeReserve = true;
@@ -70,6 +72,11 @@ export class SqsBackend implements DiagnosingBackend {
     await transport.prepare();
     if (settings.deadLetterQueue !== undefined)
       await this.#queues.check(settings.deadLetterQueue, 'connect()');
+  }
+
+  async describeLocation(): Promise<Location> {
+    const { transport, settings } = this.#queues;
+    return { ...(await transport.location()), account: settings.accountId, prefix: settings.queuePrefix };
   }
 
   store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {

@@ -1,6 +1,6 @@
 import { setMaxListeners } from 'node:events';
 import type * as Sdk from '@aws-sdk/client-sqs';
-import { QueueUnavailableException } from '../../contract/index.js';
+import { type Location, QueueUnavailableException } from '../../contract/index.js';
 import { DeadlineExceeded, LONGEST_TIMER_MS, within } from '../../internal/deadline.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { importDriver } from '../import-driver.js';
@@ -72,6 +72,15 @@ export class Transport {
     } catch (error) {
       throw notPrepared(error, 'connect()');
     }
+  }
+
+  /** Returns the region, and the endpoint if the client has its own. */
+  async location(): Promise<Location> {
+    const { config } = (await this.#open()).client;
+    const finding = Promise.all([config.region(), config.endpoint?.()]);
+    const [region, endpoint] = await within(this.#settings.requestTimeoutMs, finding);
+    if (endpoint === undefined) return { server: 'SQS', region };
+    return { server: `SQS at ${endpoint.hostname}${endpoint.port ? `:${endpoint.port}` : ''}`, region };
   }
 
   /** Waits for the requests in flight, which all have a deadline. Then destroys the client, if it was created here. */

@@ -7,12 +7,14 @@ import { usageError } from '../../module/configuration/flags.js';
 import { checkOption, listOf, SECRET, SWITCH, TEXT } from '../../module/configuration/option.js';
 import type { QueueClient } from '../../module/connect-queue.js';
 import { RedisConnection } from '../../backends/redis/connection.js';
+import { redisLocation } from '../../backends/redis/location.js';
 import { REDIS_URL } from '../../backends/redis/redis-url.js';
 import { redisSettings } from '../../backends/redis/redis.options.js';
 import { command, type CommandContext } from '../command.js';
 import { QueueExport } from '../export/queue-export.js';
 import { QueueImport } from '../import/queue-import.js';
 import { Source } from '../import/source.js';
+import { formatLocation } from '../locations.js';
 import { CONNECTION, queuesOption, REQUIRED, required } from '../options.js';
 import { TransferTally } from '../transfer-tally.js';
 import { printTallies } from '../transfer.js';
@@ -49,6 +51,7 @@ export const BULLMQ_COMMANDS = DIRECTIONS.map(({ direction, Transfer, flag, thei
       const client = await openClient(`${direction} bullmq`, context);
       const { name: connection, backend } = client.queue.connection;
       const redis = await openRedis(flag, server ?? connection, context);
+      context.terminal.note(`Using BullMQ: ${formatLocation(redisLocation(await redis.client(), prefix))}`);
       const transfers = names.map((name) => {
         const binding = new QueueBinding(client, queueNameOf(name, prefix));
         const tally = new TransferTally(direction, name, binding.queue);

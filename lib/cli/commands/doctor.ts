@@ -10,10 +10,13 @@ import {
 import { SECONDS } from '../../module/configuration/option.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
+import { checkOtherTables } from '../locations.js';
 import { CONNECTION, queuesOption } from '../options.js';
 import { warnOfSimilarQueues } from '../queue-counts.js';
 import { formatTable } from '../terminal.js';
 import { checkBullmq } from './doctor-bullmq.js';
+
+const MIGRATE = 'npx kinetis-queue migrate';
 
 export const doctorCommand = command({
   name: 'doctor',
@@ -47,12 +50,15 @@ export const doctorCommand = command({
     await connections.linkUsersOf(queue.connection, warn).catch(() => undefined);
     const server = await checkServer(backend, queues ?? []);
     const store = await checkStateStore(queue.connection, connections, warn, server);
+    // An unreachable server would only time out once more.
+    const isReachable = server.exitCode !== 69 && store.exitCode !== 69;
+    const otherTables = isReachable ? await otherTablesOf(connections.used) : [];
     // The diagnosis may repeat a warning, and then it also has a fix.
     const isNew = (text: string): boolean => !server.findings.some(({ message }) => text.includes(message));
     const findings: Shown[] = [
       ok('connection', `"${name}" uses ${backend.driver}, configured by ${connections.origin()}`),
-      ...server.findings,
-      ...store.findings,
+      ...otherTables,
+      ...[...server.findings, ...store.findings].map((finding) => withCaution(finding, otherTables)),
       ...warnings.filter(isNew).map((text) => warning('server', text)),
     ];
     const add = async (topic: string, checking: Promise<Finding[]>) =>
@@ -98,9 +104,21 @@ function rowsOf({ level, topic, message, mend, example, link }: Shown): string[]
 function errorFinding(topic: string, error: unknown): Finding {
   if (!(error instanceof QueueException)) throw error;
   if (error instanceof SchemaOutdatedException) {
-    return problem('schema', error.message.replace(/ Run `?npx [^]*/, ''), 'npx kinetis-queue migrate');
+    return problem('schema', error.message.replace(/ Run `?npx [^]*/, ''), MIGRATE);
   }
   return problem(topic, error.message, `see ${error.code} in docs/reference/errors.md`);
+}
+
+async function otherTablesOf(connections: readonly QueueConnection[]): Promise<Finding[]> {
+  const findings = await Promise.all(connections.map(checkOtherTables));
+  return findings.filter((finding) => finding !== null);
+}
+
+/** A migration in the wrong schema would make the problem look solved. */
+function withCaution(finding: Finding, otherTables: readonly Finding[]): Finding {
+  const mayBeWrongPlace = otherTables.some(({ level }) => level === 'warning');
+  if (!mayBeWrongPlace || !finding.mend?.startsWith(MIGRATE)) return finding;
+  return { ...finding, mend: `only if the other tables are not your application's, run ${finding.mend}` };
 }
 
 async function checkServer(backend: QueueBackend, queues: readonly string[]): Promise<Check> {

@@ -3,6 +3,7 @@ import { usageError } from '../../module/configuration/flags.js';
 import { SWITCH } from '../../module/configuration/option.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
+import { warnOfOtherTables } from '../locations.js';
 import { CONNECTION } from '../options.js';
 
 export const migrateCommand = command({
@@ -33,6 +34,7 @@ export const migrateCommand = command({
     }
     if (check || sql) await connections.linkUsersOf(target);
     const { present, needed, statements } = await backend.schemaState();
+    await warnOfOtherTables(target, terminal);
     if (sql) {
       terminal.printJson({ statements });
       for (const statement of statements) terminal.print(`${statement};\n`);

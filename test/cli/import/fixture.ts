@@ -8,7 +8,7 @@ import type { BrowsingBackend, StoredJob } from '../../../lib/contract/index.js'
 import { jobIn } from '../../../lib/queue/index.js';
 import { newPrefix } from '../../support/redis/queue.js';
 import { keysOf, redisTestUrl } from '../../support/redis/servers.js';
-import { commandLine, type CommandLineOptions } from '../support/command-line.js';
+import { commandLine, type CommandLineOptions, splitStderr } from '../support/command-line.js';
 import { BIN } from '../support/kinetis-queue.js';
 import type { Store } from '../support/sqlite-store.js';
 import { redisStore } from '../support/stores.js';
@@ -44,7 +44,9 @@ export const fieldsOf = ({ id, name, data, opts, attemptsMade, timestamp, priori
 /** Kills the command `afterMs` after its first report of progress. Returns how it ended. */
 export async function killed(argv: string[], env: Record<string, string>, afterMs: number): Promise<unknown> {
   const child = spawn(process.execPath, [BIN, ...argv], { env, stdio: ['ignore', 'ignore', 'pipe'] });
-  child.stderr.once('data', () => setTimeout(() => child.kill('SIGKILL'), afterMs));
+  child.stderr.on('data', (text) => {
+    if (splitStderr(String(text)).err !== '') setTimeout(() => child.kill('SIGKILL'), afterMs);
+  });
   const [code, signal] = await once(child, 'close');
   return signal ?? code;
 }

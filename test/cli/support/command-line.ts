@@ -6,14 +6,23 @@ export interface CommandLineOptions {
   /** Somebody looks at it. */
   readonly isTTY?: boolean;
   readonly stop?: AbortSignal;
-  /** Called with each piece that is written. */
+  /** Called with each piece that is written, except `locations`. */
   readonly onWrite?: (text: string) => void;
 }
 
 export interface CommandLineResult {
   readonly code: number;
   readonly out: string;
+  /** All of stderr except `locations`. */
   readonly err: string;
+  /** The lines of stderr that say which servers the command used. */
+  readonly locations: readonly string[];
+}
+
+const LOCATION = /^Using .*\n/gm;
+
+export function splitStderr(text: string) {
+  return { err: text.replaceAll(LOCATION, ''), locations: text.match(LOCATION) ?? [] };
 }
 
 /** Runs a command line in this process, with an environment of its own. */
@@ -27,7 +36,7 @@ export async function commandLine(
     isTTY,
     write(text: string) {
       keep(text);
-      onWrite?.(text);
+      if (splitStderr(text).err !== '') onWrite?.(text);
     },
   });
   const code = await runCommand({
@@ -38,7 +47,7 @@ export async function commandLine(
     err: stream((text) => (err += text)),
     stop: stop ?? new AbortController().signal,
   });
-  return { code, out, err };
+  return { code, out, ...splitStderr(err) };
 }
 
 /** Runs a command line with --json. `json` is undefined if it printed nothing. */

@@ -1,6 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
+import { splitStderr } from './command-line.js';
 
 export const BIN = join(process.cwd(), 'dist/lib/cli/bin.js');
 
@@ -9,6 +10,7 @@ export interface Ended {
   readonly code: number | string;
   readonly out: string;
   readonly err: string;
+  readonly locations: readonly string[];
 }
 
 /** Runs the built command in a process of its own. */
@@ -26,5 +28,5 @@ export async function kinetisQueue(
   child.stdout.setEncoding('utf8').on('data', (text: string) => (out += text));
   child.stderr.setEncoding('utf8').on('data', (text: string) => (err += text));
   const [code, signal] = (await once(child, 'close')) as [number | null, NodeJS.Signals | null];
-  return { code: code ?? signal ?? '', out, err };
+  return { code: code ?? signal ?? '', out, ...splitStderr(err) };
 }

@@ -98,7 +98,7 @@ export function isPgPool(value: unknown): value is PgPool {
 }
 
 /** The promise API of mysql2 wraps a callback pool. */
-function mysqlPoolOf(value: unknown): MysqlPool | null {
+export function mysqlPoolOf(value: unknown): MysqlPool | null {
   const pool = Object(Object(value).pool ?? value) as Partial<MysqlPool>;
   return pool.config?.connectionConfig === undefined ? null : (pool as MysqlPool);
 }

@@ -85,7 +85,8 @@ export function openSqliteFile(Database: SqliteClass, file: string, mayCreate: b
     if (!mayCreate) {
       throw new SchemaOutdatedException(
         `sql(): the file "${file}" does not exist. If the path is right, create the file and its tables with ` +
-          '`npx kinetis-queue migrate`, which needs --url=sqlite:<path> for a connection in code, or with migrateSqlQueue().',
+          '`npx kinetis-queue migrate`, or with migrateSqlQueue(). For a connection in code, name its file in ' +
+          'package.json, or pass --url=sqlite:<path>.',
       );
     }
     mkdirSync(dirname(file), { recursive: true });

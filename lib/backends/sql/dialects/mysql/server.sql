@@ -6,6 +6,16 @@ select greatest(@@max_allowed_packet, @@net_buffer_length) as packet_bytes, vers
 -- Returns a row if the table exists.
 select 1 as present from information_schema.tables where table_schema = coalesce(:schema, database()) and table_name = :table;
 
+-- name: defaultSchema
+-- Returns the database of this connection.
+select database() as schema_name;
+
+-- name: findTables
+-- Returns the tables whose names end with the suffix, in all databases that this user may see. Result: schema_name, table_name.
+select table_schema as schema_name, table_name as table_name from information_schema.tables
+where right(table_name, char_length(:suffix)) = :suffix
+order by 1, 2;
+
 -- name: lockMigration
 -- Waits until no other process is migrating.
 select get_lock(:name, :seconds) as held;

@@ -11,6 +11,19 @@ select pg_notify(:channel, :queue);
 select relnamespace::regnamespace::text as name from pg_class
 where oid = to_regclass(concat('"' || :schema::text || '".', :table::text));
 
+-- name: defaultSchema
+-- Returns the schema in which this connection finds the table, or else would create it.
+select coalesce(
+  (select nspname from pg_class join pg_namespace on pg_namespace.oid = relnamespace where pg_class.oid = to_regclass(:table::text)),
+  current_schema()
+)::text as schema_name;
+
+-- name: findTables
+-- Returns the tables whose names end with the suffix, also in schemas that this user may not use. Result: schema_name, table_name.
+select schemaname::text as schema_name, tablename::text as table_name from pg_tables
+where right(tablename::text, length(:suffix::text)) = :suffix::text
+order by 1, 2;
+
 -- name: lockMigration
 -- Waits until no other process is migrating. The lock lasts until the transaction ends.
 select pg_advisory_xact_lock(hashtext('kinetis_queue_schema'));

@@ -1,0 +1,102 @@
+import { resolve } from 'node:path';
+import { type FoundTables, hostWithPort, type LocatedBackend, type Location } from '../../contract/index.js';
+import { within } from '../../internal/deadline.js';
+import type { SqlDialect } from './dialects/sql-dialect.js';
+import { all, first } from './dialects/statement.js';
+import { isPgPool, mysqlPoolOf } from './executor/connectors.js';
+import { clientLibraryOf, hasMethod, type MikroOrmLike } from './executor/mikro-orm.js';
+import type { SqlSession } from './executor/sql-executor.js';
+import type { SqlClient } from './sql-client.js';
+import type { SqlSettings } from './sql.options.js';
+
+/** A command that meets a silent server must not wait for its whole timeout twice. */
+const SCHEMA_WAIT_MS = 3_000;
+/** Every version of the tables has this one, and its name is rare in an application. */
+const MARKER_TABLE = 'paused_queues';
+
+/** The settings of a driver, as far as they name a database. */
+interface Address {
+  readonly host?: unknown;
+  readonly port?: unknown;
+  readonly socketPath?: unknown;
+  readonly database?: unknown;
+}
+
+/** The methods with which the CLI finds out where the tables are. */
+export function locationMethods(client: SqlClient, settings: SqlSettings): Partial<LocatedBackend> {
+  return {
+    describeLocation: () => sqlLocation(client, settings),
+    findTables: () => client.session(findQueueTables),
+  };
+}
+
+/** Asks the server for the schema, because a URL parameter or the user's search path may decide it. */
+async function sqlLocation(client: SqlClient, { source, tables }: SqlSettings): Promise<Location> {
+  const { prefix } = tables;
+  if (source.kind === 'file') return { ...sqliteFile(source.file), prefix };
+  const schema =
+    tables.schema ?? (await within(SCHEMA_WAIT_MS, client.session(schemaInUse)).catch(() => undefined));
+  return { ...serverOf(source), schema, prefix };
+}
+
+/** Finds the tables with this prefix in any schema, and those with another prefix in this database. */
+async function findQueueTables(session: SqlSession, dialect: SqlDialect): Promise<FoundTables[]> {
+  const ownSchema = await schemaInUse(session, dialect);
+  // A connection to MySQL always names its database, which is its schema.
+  const isSchemaOpen = dialect.name === 'postgresql' && dialect.tables.schema === null;
+  const rows = await all(session, dialect.sql.findTables, { suffix: MARKER_TABLE });
+  return rows.flatMap((row) => {
+    const schema = row['schema_name']?.toString();
+    const prefix = String(row['table_name']).slice(0, -MARKER_TABLE.length);
+    // Most servers fold the case of a table's name.
+    const hasOwnPrefix = prefix.toLowerCase() === dialect.tables.prefix.toLowerCase();
+    const isOwn = hasOwnPrefix && schema === ownSchema;
+    const isUnrelated = !hasOwnPrefix && schema !== ownSchema && dialect.name === 'mysql';
+    return isUnrelated ? [] : { schema, prefix, isOwn, mayBeMeant: hasOwnPrefix && isSchemaOpen };
+  });
+}
+
+async function schemaInUse(session: SqlSession, { sql, tables }: SqlDialect): Promise<string | undefined> {
+  if (tables.schema !== null) return tables.schema;
+  const row = await first(session, sql.defaultSchema, { table: tables.prefix + MARKER_TABLE });
+  return row?.['schema_name']?.toString();
+}
+
+function serverOf(source: Exclude<SqlSettings['source'], { kind: 'file' }>): Location {
+  switch (source.kind) {
+    case 'server':
+      return source.server.driver === 'postgresql' ? postgresql(source.server) : mysql(source.server);
+    case 'pool':
+      // A client of pg parses the pool's connection string, and does not connect by itself.
+      if (isPgPool(source.pool)) return postgresql(new source.pool.Client(source.pool.options) as Address);
+      return mysql(mysqlPoolOf(source.pool)?.config.connectionConfig ?? {});
+    case 'orm':
+      return serverOfOrm(source.orm);
+    case 'context':
+      return { server: "the application's MikroORM" };
+  }
+}
+
+function serverOfOrm(orm: MikroOrmLike): Location {
+  const connection = orm.em.getConnection();
+  const library = clientLibraryOf(connection);
+  if (library === 'sqlite') return sqliteFile(String(orm.config?.get('dbName')));
+  if (library === null || !hasMethod(connection, 'getConnectionOptions')) return { server: 'MikroORM' };
+  const address = connection.getConnectionOptions() as Address;
+  return library === 'pg' ? postgresql(address) : mysql(address);
+}
+
+function postgresql({ host, port, database }: Address): Location {
+  const { PGHOST, PGPORT } = process.env;
+  const address = hostWithPort(String(host || PGHOST || 'localhost'), String(port || PGPORT || 5432));
+  return { server: `PostgreSQL at ${address}`, database: database?.toString() };
+}
+
+function mysql({ host, port, socketPath, database }: Address): Location {
+  const address = socketPath || hostWithPort(String(host || 'localhost'), String(port || 3306));
+  return { server: `MySQL or MariaDB at ${String(address)}`, database: database?.toString() };
+}
+
+function sqliteFile(file: string): Location {
+  return { server: 'SQLite', file: resolve(file) };
+}

@@ -1,0 +1,59 @@
+import { existsSync } from 'node:fs';
+import { pathToFileURL } from 'node:url';
+import { identityOf, QueueConfigurationException } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
+import type { ConnectionFactories } from '../module/connections.js';
+
+/** A file that a flag or package.json names. */
+export interface NamedFile {
+  /** As the user wrote it. */
+  readonly name: string;
+  readonly path: string;
+  /** Begins an error message, such as "--config=queues.mjs". */
+  readonly label: string;
+}
+
+/** Loads an ES or CommonJS module. Its default export is an object of backends, or a function that returns one. */
+export async function readConfigFile({ path, label }: NamedFile): Promise<ConnectionFactories> {
+  let connections: unknown;
+  try {
+    const exported = defaultExportOf(await import(pathToFileURL(path).href));
+    connections = await (typeof exported === 'function' ? exported() : exported);
+  } catch (cause) {
+    throw new QueueConfigurationException(`${label} could not be loaded: ${whyNotLoaded(path, cause)}`, {
+      cause,
+    });
+  }
+  if (typeof connections !== 'object' || connections === null || Object.keys(connections).length === 0) {
+    throw new QueueConfigurationException(
+      `${label} exports no connections. Its default export must be an object such as ` +
+        '{ default: redis({ url }) }, or a function that returns one.',
+    );
+  }
+  for (const [name, factory] of Object.entries(connections)) {
+    if (typeof factory === 'function') continue;
+    // A string may be a URL with its password.
+    const got = typeof factory === 'string' ? 'a string' : describe(factory);
+    throw new QueueConfigurationException(
+      `${label}: the connection "${name}" must be a backend such as redis() or sql(), but got ${got}.`,
+    );
+  }
+  return connections as ConnectionFactories;
+}
+
+/**
+ * TypeScript compiles `export default` to `exports.default` in CommonJS, and Node makes all of `exports` the default. If
+ * `exports.default` is a single backend, `exports` itself is the object of connections.
+ */
+function defaultExportOf({ default: exported }: { default?: unknown }): unknown {
+  const { __esModule: isCompiled, default: inner } = Object(exported);
+  const isBackend = typeof inner === 'function' && identityOf(inner) !== inner;
+  return isCompiled && inner !== undefined && !isBackend ? inner : exported;
+}
+
+function whyNotLoaded(path: string, error: unknown): string {
+  if (!existsSync(path)) return `${path} does not exist. Build the application first, or correct the path.`;
+  if (Object(error).code === 'ERR_UNKNOWN_FILE_EXTENSION' && /\.[cm]?ts$/.test(path))
+    return 'this version of Node cannot run TypeScript. Name the compiled file, such as dist/queue.config.js.';
+  return error instanceof Error ? error.message : describe(error);
+}
