@@ -10,6 +10,7 @@ import type { Feature, QueueConnection } from '../../queue/index.js';
 import { Limits } from '../limits/index.js';
 import { hasOutboxRows } from '../outbox/index.js';
 import { DueSchedules, Scheduler } from '../schedules/index.js';
+import { readyInBlockedGroups } from './blocked-groups.js';
 import { dueOutboxRows, dueTimers } from './due-work.js';
 import { startable } from './startable.js';
 
@@ -154,7 +155,8 @@ export class DemandMeter implements Feature {
     // A limit that is reached says how many jobs run, even if the backend does not.
     const running =
       reserved ?? (status.heldBy === 'concurrency' ? (status.limits?.concurrency ?? null) : null);
-    const free = startable(counts, due, status);
+    const blocked = await readyInBlockedGroups(this.#connection.backend, queue, counts, status);
+    const free = startable(counts, due, status, blocked);
     return { total: free + (running ?? 0), startable: free, running, held: ready + due - free };
   }
 }

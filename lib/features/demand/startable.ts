@@ -8,6 +8,7 @@ export function startable(
   counts: QueueCounts,
   due: number,
   { limits, heldBy, largestGroups }: LimitStatus,
+  knownToBeHeld: number,
 ): number {
   if (counts.paused) return 0;
   const excess = largestGroups.reduce(
@@ -15,11 +16,12 @@ export function startable(
     0,
   );
   // The waiting jobs of a group include its delayed ones.
-  const heldInGroups = Math.min(Math.max(excess - (counts.delayed ?? 0), 0), counts.ready);
+  const heldInGroups = Math.min(Math.max(excess - (counts.delayed ?? 0), knownToBeHeld, 0), counts.ready);
   return Math.min(counts.ready - heldInGroups + due, room(limits ?? undefined, heldBy, counts.reserved ?? 0));
 }
 
-function room(limits: GroupLimits | undefined, heldBy: LimitReason | null, running: number): number {
+/** How many more jobs a queue or a group could start now. */
+export function room(limits: GroupLimits | undefined, heldBy: LimitReason | null, running: number): number {
   if (heldBy !== null && heldBy !== 'rate') return 0;
   const { concurrency = Infinity, rate } = limits ?? {};
   const free = Math.max(concurrency - running, 0);

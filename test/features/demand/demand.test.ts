@@ -11,6 +11,7 @@ import { KinetisQueueModule, provideJobs } from '../../../lib/index.js';
 import { FeatureFixture, memoryServers, wrap } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
 import { owingJob } from '../../support/stuck-steps.js';
+import { newJob, openClient, range } from '../../support/worker/client.js';
 import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
 import { OutboxFixture } from '../outbox/outbox-fixture.js';
 import { job, ScheduleFixture, SOURCES, timedSite } from '../schedules/support.js';
@@ -136,6 +137,26 @@ it("does not let a paused group's delayed jobs hide a job that can start", async
   await fixture.push('b');
   expect(await totalOf(fixture)).toBe(1);
 });
+
+describeOnEachSite(
+  'the demand of a paused group',
+  (servers) => {
+    it.each([
+      [1, 3],
+      [5, 1],
+    ])('is zero with %i ready jobs, next to %i delayed jobs of others', async (ready, delayed) => {
+      const [Job, { client, push }] = [newJob(), await openClient(servers)];
+      await push(Job, range(ready), { group: 'a' });
+      await push(Job, [0], { group: 'a', delaySeconds: 600 });
+      await push(Job, range(delayed), { delaySeconds: 600 });
+      await client.admin.pauseGroup(Job.queue, 'a');
+      expect(await totalOf(client, [Job.queue])).toBe(0);
+      await push(Job, [0], { group: 'b' });
+      expect(await totalOf(client, [Job.queue])).toBe(1);
+    });
+  },
+  (backend) => backend !== 'rabbitmq' && backend !== 'sqs',
+);
 
 it('counts an outbox row for its queue', async () => {
   const [{ jobs: broker }, { jobs }] = [await memoryServers(), await memoryServers()];
