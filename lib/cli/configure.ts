@@ -38,12 +38,19 @@ export function configureConnections(
   const config = isChosenByFlag
     ? fileOfFlag('config', flags.config, folder)
     : fileOfProject(project, 'config');
+  const server = flags.url === undefined ? undefined : readUrlFlag(flags.url, env);
+  if (server !== undefined && project?.config !== undefined)
+    warn(
+      `--url replaces ${project.config}, so its schema, prefix and other options do not apply. Leave out --url to use them.`,
+    );
+
   // In a subfolder, the relative path of a SQLite file would name a second, empty database.
-  if (!isChosenByFlag && (project?.config || project?.envFile)) changeFolder?.(project.folder);
+  const hasTypedPath = flags.config !== undefined || (server !== undefined && server.url === flags.url);
+  if (!hasTypedPath && (project?.config || project?.envFile)) changeFolder?.(project.folder);
 
   return new Connections({
     environment: env,
-    server: flags.url === undefined ? undefined : readUrlFlag(flags.url, env),
+    server,
     config,
     envFile: envFile?.name,
     connection: flags.connection,

@@ -7,7 +7,7 @@ import type { Terminal } from './terminal.js';
 const MAX_LISTED = 5;
 
 const USE_THEM =
-  "if those are your application's, name its connections file in package.json (see docs/reference/commands.md#connections)";
+  "if those are your application's, use its connections file, which package.json can name (see docs/reference/commands.md#connections)";
 
 interface LocatedConnection {
   readonly name: string;
@@ -21,9 +21,9 @@ export async function describeBackend(backend: LocatedBackend): Promise<string> 
 }
 
 export function formatLocation({ server, ...parts }: Location): string {
-  // After an unencoded "/" in a password, the rest of it is read as the name of the database or virtual host.
-  if ((parts['database'] ?? parts['virtual host'])?.includes('@'))
-    return 'a URL that is not shown, because its path has an "@" and may contain a password';
+  // After an unencoded "/" or a missing "?", a password is read as the name of the database or virtual host.
+  if (/[@=]/.test(parts['database'] ?? parts['virtual host'] ?? ''))
+    return 'a URL that is not shown, because its path has "@" or "=" and may contain a password';
   const named = Object.entries(parts).flatMap(([name, value]) =>
     value === undefined ? [] : `${name} "${value}"`,
   );

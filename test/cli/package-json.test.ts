@@ -34,6 +34,20 @@ test.each([
   expect(existsSync(join(folder, 'shop.sqlite'))).toBe(true);
 });
 
+test('a variable of the env file names the same SQLite file in a subfolder', async () => {
+  const folder = await project({ envFile: '.env' });
+  mkdirSync(join(folder, 'src'));
+  await kinetisQueue(['migrate', '--url=SHOP_URL'], { folder: join(folder, 'src') });
+  expect(existsSync(join(folder, 'shop.sqlite'))).toBe(true);
+});
+
+test('--url warns that the connections file does not apply', async () => {
+  const folder = await project({ config: 'queue.config.js', envFile: '.env' });
+  expect((await commandLine(['migrate', '--sql', '--url=SHOP_URL'], { folder })).err).toContain(
+    'queue.config.js',
+  );
+});
+
 const configOf = (file: string) =>
   `import { sql } from ${JSON.stringify(join(process.cwd(), 'lib/sql.ts'))};
    export default { default: sql({ url: 'sqlite:/nowhere/${file}' }) };`;
