@@ -64,6 +64,11 @@ export type TrackOption =
       readonly args?: boolean;
     };
 
+/** For a feature that needs the job's status. A job that has opted out of tracking still keeps no arguments. */
+export function forcedTracking(given: TrackOption | undefined): TrackOption {
+  return given === false ? { args: false } : (given ?? true);
+}
+
 const TRACK_SETTINGS = strictOptions({
   retentionSeconds: v.optional(POSITIVE_SECONDS),
   args: v.optional(BOOLEAN),

@@ -1,5 +1,6 @@
 import 'reflect-metadata';
 import {
+  forcedTracking,
   GROUP,
   JobDeclarationException,
   parseArgument,
@@ -133,7 +134,7 @@ export function storeDefinition(
     leaseSeconds: settings.leaseSeconds ?? null,
     timeoutSeconds: settings.timeoutSeconds ?? null,
     expiresInSeconds: settings.expiresInSeconds,
-    track: settings.steps === undefined ? settings.track : settings.track || true,
+    track: settings.steps === undefined ? settings.track : forcedTracking(settings.track),
     steps: settings.steps,
     group: settings.group,
   });

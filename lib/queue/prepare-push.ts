@@ -193,8 +193,9 @@ export function keepsKeysInStateStore({ capabilities, featureOptions }: QueueBac
 
 /** A backend that runs the job inside the push has no status to keep. */
 function trackingOf(options: PushOptions, job: JobDefinition, backend: QueueBackend): Tracking | undefined {
-  // A debounce or a schedule tracks even a class that has opted out. The connection must not keep its arguments then.
-  const inherited = job.track === false ? undefined : backend.featureOptions?.track;
+  // Steps and schedules track even a job that has opted out. The connection must not keep its arguments then.
+  const hasOptedOut = job.track === false || options.track === false;
+  const inherited = hasOptedOut ? undefined : backend.featureOptions?.track;
   const isTracked = Boolean(options.track ?? job.track ?? inherited) || job.steps !== undefined;
   if (!isTracked || !backend.capabilities.delivers) return undefined;
   return { ...settingsIn(inherited), ...settingsIn(job.track), ...settingsIn(options.track) };

@@ -1,4 +1,9 @@
-import { InvalidQueueArgumentException, type QueuedJob, type StoreOutcome } from '../../contract/index.js';
+import {
+  forcedTracking,
+  InvalidQueueArgumentException,
+  type QueuedJob,
+  type StoreOutcome,
+} from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
 import { sleep } from '../../internal/time.js';
 import {
@@ -93,9 +98,9 @@ export class Debouncer implements WorkerFeature {
   async push(request: PushRequest, options: DebounceOptions): Promise<string | null> {
     const { backend, pusher, telemetry } = this.#connection;
     const { debounce: _, ...others } = request.options;
-    const [push] = pusher.check([{ ...request, options: { ...others, track: others.track || true } }]) as [
-      CheckedPush,
-    ];
+    const [push] = pusher.check([
+      { ...request, options: { ...others, track: forcedTracking(others.track) } },
+    ]) as [CheckedPush];
     assertDebounceable(push);
     // A backend that runs the job inside the push has nothing to delay.
     if (!backend.capabilities.delivers) return pusher.push({ ...request, options: others });

@@ -1,5 +1,6 @@
 import {
   type FailedJobsBackend,
+  forcedTracking,
   InvalidQueueArgumentException,
   type NewJob,
   type QueuedJob,
@@ -221,7 +222,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
       holders.assertFindable(what);
       if (onDuplicate === 'join') return { ...request, options };
       connection.state(what);
-      return { ...request, options: { ...options, track: options.track || true } };
+      return { ...request, options: { ...options, track: forcedTracking(options.track) } };
     });
     const store = (jobs: readonly NewJob[], options?: StoreOptions) =>
       new KeyedPush(this.#parts, options).store(jobs, policies);

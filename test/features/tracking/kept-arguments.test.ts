@@ -37,6 +37,10 @@ test.each([
   [{ track: { args: false } }, { track: { args: undefined } }],
   [{}, { track: { args: false } }],
   [{ track: false }, { debounce: { key: 'ada', seconds: 0.1 } }],
+  [{ track: false, steps: true }, {}],
+  [{ steps: true }, { track: false }],
+  [{}, { track: false, debounce: { key: 'ada', seconds: 0.1 } }],
+  [{}, { track: false, uniqueKey: 'ada', onDuplicate: 'replace' }],
 ])('a job with %j that is pushed with %j opts out', async (ofJob, ofPush) => {
   const search = await sendMail(ofJob, ofPush);
   expect(await search('mail')).toMatchObject([{ args: null }]);
