@@ -5,6 +5,7 @@ import { unlessAborted } from '../internal/time.js';
 import { withDefaults } from '../module/configuration/option.js';
 import { WORKER_OPTIONS } from '../module/configuration/worker-options.js';
 import { type HostDependencies, workerNameOf } from '../module/worker/build-worker.js';
+import { unmanagedWorkers } from '../module/worker/until-empty.js';
 import { type LiveOptions, QueueWorker, type WorkerLogger } from '../worker/index.js';
 import { Attempts } from './attempts.js';
 import { UNORDERED } from './calls.js';
@@ -132,6 +133,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     if (this.closing) return;
     await (this.#running = this.#run().finally(() => {
       unlinked.delete(this);
+      unmanagedWorkers.delete(this);
       this.#running = this.#native = undefined;
     }));
   }
@@ -201,6 +203,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   }
 
   async #run(): Promise<void> {
+    unmanagedWorkers.set(this, () => null);
     const linking = NativeHandlers.current?.takeOver(this.nativeName);
     if (linking === undefined) unlinked.add(this);
     const prepared = Promise.all([this.useBinding((binding) => binding), linking, this.#ready]);
@@ -212,8 +215,11 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     if (binding === undefined || this.closing) return;
     void warnOfLeftBehind(binding, this.qualifiedName, this.closeController.signal);
     this.#idleTimer = setTimeout(() => void this.#checkDrained().catch(this.emitAsError), IDLE_MS);
-    this.#native = this.#build(binding, handlers);
-    const { exitCode, reason, error } = await this.#native.run();
+    const worker = this.#build(binding, handlers);
+    this.#native = worker;
+    const watched = { worker, connection: binding.connection, queues: [this.nativeName] };
+    unmanagedWorkers.set(this, () => ({ ...watched, isPaused: this.#isPaused }));
+    const { exitCode, reason, error } = await worker.run();
     if (exitCode !== 0 && !this.closing) throw error ?? new Error(`The worker stopped, because ${reason}.`);
   }
 

@@ -167,6 +167,11 @@ export class QueueWorker {
     return this.#fetchLoop?.expectsJobs ?? false;
   }
 
+  /** @internal Why the worker cannot fetch jobs, while it waits for its server. */
+  get outage(): Error | undefined {
+    return this.#fetchLoop?.outage;
+  }
+
   /** @internal How many jobs the worker has fetched. */
   get received(): number {
     return this.#received;

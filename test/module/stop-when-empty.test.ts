@@ -1,5 +1,6 @@
 import { Module } from '@nestjs/common';
 import { describe, expect, test } from 'vitest';
+import { Queue as BullQueue, Worker } from '../../lib/bullmq.js';
 import {
   ConnectionFailed,
   defineJob,
@@ -124,6 +125,19 @@ describe('a worker with --stop-when-empty', () => {
     expect([await run.ended, run.ran.toSorted()]).toEqual([0, [1, 2]]);
   });
 
+  test('waits for the backlog of a Worker of the BullMQ classes', async () => {
+    const { servers, Job } = await setUp();
+    const connection = memory();
+    const queue = new BullQueue('legacy', { connection });
+    await queue.addBulk(range(2).map((n) => ({ name: 'job', data: n })));
+    const limiter = { max: 1, duration: 3_000 };
+    const worker = new Worker('legacy', () => sleep(1_000), { connection, limiter });
+    const code = await startWorker(servers, Job).ended;
+    const completed = await queue.getCompletedCount();
+    await Promise.all([worker.close(), queue.close()]);
+    expect([code, completed]).toEqual([0, 2]);
+  });
+
   test.each([/^connect/, /^reserve/, /^count/, /^state\.(read|claim)Due/])(
     'waits out an outage of %s',
     async (failing) => {
@@ -148,6 +162,23 @@ describe('a worker with --stop-when-empty', () => {
     const intercept = (name, call) => (name === 'count' ? Promise.reject(error) : call());
     const { ended } = startWorker(servers, Job, { intercept, flags: ['--max-connection-failures=3'] });
     expect(await ended).toBe(code);
+  });
+
+  test.each([/^connect/, /^reserve/, /^count/])(
+    'fails if --max-time ends during an outage of %s',
+    async (failing) => {
+      const { servers, Job } = await setUp();
+      const intercept = (name, call) =>
+        failing.test(name) ? Promise.reject(new ConnectionFailed('down')) : call();
+      expect(await startWorker(servers, Job, { intercept, flags: ['--max-time=3'] }).ended).toBe(69);
+    },
+  );
+
+  test('succeeds if --max-time ends while it works', async () => {
+    const { servers, Job, push } = await setUp();
+    await push(Job, range(9));
+    const { ended } = startWorker(servers, Job, { handle: () => sleep(700), flags: ['--max-time=2'] });
+    expect(await ended).toBe(0);
   });
 
   test('does not wait forever for a handler that ignores its timeout', async () => {

@@ -12,7 +12,7 @@ import {
   SchemaOutdatedException,
   UnresolvableJobParameterException,
 } from '../../contract/index.js';
-import { sleep, unlessAborted } from '../../internal/time.js';
+import { sleep } from '../../internal/time.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
 import { errorFields, type WorkerExitCode, WorkerHealthServer, WorkerLog } from '../../worker/index.js';
 import { readFlags } from '../configuration/flags.js';
@@ -211,10 +211,11 @@ class WorkerProcess {
     const health = await this.#listen(workers, Math.max(...leases));
     try {
       this.#worker = workers;
+      const startedAt = performance.now();
       workers.start();
       drain.before = () => workers.stop();
       if (this.#stopped) void workers.stop();
-      const exitCode = this.#given.stopWhenEmpty ? await this.#stopWhenEmpty(workers) : 0;
+      const exitCode = this.#given.stopWhenEmpty ? await this.#stopWhenEmpty(workers, startedAt) : 0;
       await workers.ended();
       return workers.failure?.exitCode ?? exitCode;
     } finally {
@@ -223,11 +224,12 @@ class WorkerProcess {
   }
 
   /** Resolves when the workers have stopped fetching, for this or any other reason. */
-  async #stopWhenEmpty(workers: WorkerGroup): Promise<WorkerExitCode> {
+  async #stopWhenEmpty(workers: WorkerGroup, startedAt: number): Promise<WorkerExitCode> {
     const { signal } = this.#stopping;
-    const { maxConnectionFailures = Infinity } = this.#given;
+    const { maxConnectionFailures = Infinity, maxTimeSeconds = Infinity } = this.#given;
+    const endsAt = startedAt + maxTimeSeconds * 1_000;
     try {
-      await unlessAborted(untilEmpty(workers, { signal, log: this.#log, maxConnectionFailures }), signal);
+      await untilEmpty(workers, { signal, log: this.#log, maxConnectionFailures, endsAt });
       if (!signal.aborted) this.#log.worker('log', 'worker.empty');
       return 0;
     } catch (error) {

@@ -1,37 +1,51 @@
 import { QueueServerException } from '../../contract/index.js';
 import { DemandMeter } from '../../features/demand/index.js';
-import { backoffMs, sleep } from '../../internal/time.js';
-import type { WorkerLog } from '../../worker/index.js';
-import type { ManagedWorker } from './running-worker.js';
+import { backoffMs, sleep, unlessAborted } from '../../internal/time.js';
+import type { QueueConnection } from '../../queue/index.js';
+import type { QueueWorker, WorkerLog } from '../../worker/index.js';
 import type { WorkerGroup } from './worker-group.js';
 
 const CHECK_INTERVAL_MS = 500;
 const OUTAGE_BACKOFF = { firstMs: CHECK_INTERVAL_MS, longestMs: 10_000, jitter: true };
 
+interface WatchedWorker {
+  readonly worker: QueueWorker;
+  readonly connection: QueueConnection;
+  readonly queues: readonly string[];
+  readonly isPaused: boolean;
+}
+
+/** The running workers of the BullMQ classes, which belong to no application. A function returns null while its worker connects. */
+export const unmanagedWorkers = new Map<object, () => WatchedWorker | null>();
+
 interface UntilEmptyOptions {
   readonly signal: AbortSignal;
   readonly log: WorkerLog;
   readonly maxConnectionFailures: number;
+  /** When `--max-time` ends, on the clock of `performance.now()`. */
+  readonly endsAt: number;
 }
 
 /**
  * Resolves when the workers of a process run nothing and nothing could start, or when the signal aborts. It waits out an
- * outage, and rejects after too many failures in a row or with an error that is not transient.
+ * outage, but rejects after too many failures in a row, if the time ends first, or with an error that is not transient.
  */
 export async function untilEmpty(group: WorkerGroup, options: UntilEmptyOptions): Promise<void> {
-  const { signal, log, maxConnectionFailures } = options;
+  const { signal, log, maxConnectionFailures, endsAt } = options;
   let failures = 0;
-  do {
+  while (!signal.aborted) {
     try {
-      if (await staysEmpty(group, signal)) return;
+      if (await unlessAborted(staysEmpty(group, signal), signal)) return;
       failures = 0;
+      await sleep(CHECK_INTERVAL_MS, signal);
     } catch (error) {
-      if (signal.aborted) return;
       failures += 1;
       if (!(error instanceof QueueServerException) || failures >= maxConnectionFailures) throw error;
       if (failures === 1) log.observerFailed('--stop-when-empty', error, null);
+      await sleep(backoffMs(failures, OUTAGE_BACKOFF), signal);
+      if (performance.now() >= endsAt) throw error;
     }
-  } while (await sleep(failures === 0 ? CHECK_INTERVAL_MS : backoffMs(failures, OUTAGE_BACKOFF), signal));
+  }
 }
 
 /**
@@ -39,24 +53,36 @@ export async function untilEmpty(group: WorkerGroup, options: UntilEmptyOptions)
  * the count can push another to a queue that was counted already.
  */
 async function staysEmpty(group: WorkerGroup, signal: AbortSignal): Promise<boolean> {
-  const received = new Map(startedIn(group).map(({ worker }) => [worker, worker.received]));
+  const workers = workersOf(group).filter((each) => each !== null);
+  for (const { worker } of workers) if (worker.outage !== undefined) throw worker.outage;
+  const received = new Map(workers.map(({ worker }) => [worker, worker.received]));
   const isIdle = (): boolean =>
-    startedIn(group).every(({ worker }) => worker.isIdle && worker.received === received.get(worker));
-  const isEmpty = async (): Promise<boolean> => isIdle() && !(await couldStartWork(group)) && isIdle();
+    workersOf(group).every(
+      (each) => each?.worker.isIdle && each.worker.received === received.get(each.worker),
+    );
+  const isEmpty = async (): Promise<boolean> => isIdle() && !(await couldStartWork(workers)) && isIdle();
   return (await isEmpty()) && (await sleep(CHECK_INTERVAL_MS, signal)) && isEmpty();
 }
 
-async function couldStartWork(group: WorkerGroup): Promise<boolean> {
-  for (const { connection, queues, isPaused } of startedIn(group)) {
+async function couldStartWork(workers: readonly WatchedWorker[]): Promise<boolean> {
+  for (const { connection, queues, isPaused } of workers) {
     if (isPaused || queues.length === 0) continue;
-    const meter = group.host.connections.get(connection).feature(DemandMeter);
-    const demand = await meter.read({ queues, maxAgeSeconds: 0 });
+    const demand = await connection.feature(DemandMeter).read({ queues, maxAgeSeconds: 0 });
     if (demand.background > 0 || Object.values(demand.queues).some(({ startable }) => startable > 0))
       return true;
   }
   return false;
 }
 
-function startedIn(group: WorkerGroup): ManagedWorker[] {
-  return group.all().filter(({ isStarted }) => isStarted);
+function workersOf(group: WorkerGroup): (WatchedWorker | null)[] {
+  const managed = group
+    .all()
+    .filter(({ isStarted }) => isStarted)
+    .map(({ worker, connection, queues, isPaused }) => ({
+      worker,
+      connection: group.host.connections.get(connection),
+      queues,
+      isPaused,
+    }));
+  return [...managed, ...[...unmanagedWorkers.values()].map((read) => read())];
 }

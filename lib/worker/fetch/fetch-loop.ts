@@ -34,6 +34,7 @@ export class FetchLoop {
   #isConnected = false;
   #failures = 0;
   #failingSince = 0;
+  #lastFailure: QueueServerException | undefined;
 
   constructor(context: FetchContext, log: WorkerLog) {
     this.#context = context;
@@ -61,6 +62,10 @@ export class FetchLoop {
 
   get isReachable(): boolean {
     return this.#isConnected && (this.#failures === 0 || this.#sources.all.length === 0);
+  }
+
+  get outage(): QueueServerException | undefined {
+    return this.isReachable ? undefined : this.#lastFailure;
   }
 
   /** Returns why the fetching ended. Jobs may still be running. */
@@ -217,6 +222,7 @@ export class FetchLoop {
       this.#log.worker('error', 'worker.connection-lost', { reason, ...errorFields(error) });
     }
     this.#failures += 1;
+    this.#lastFailure = error;
     if (this.#failures >= options.maxConnectionFailures) return false;
     await sleep(backoffMs(this.#failures, RECONNECT_BACKOFF), signal);
     return true;
