@@ -135,6 +135,11 @@ function redisOf(connection: RedisOptions, lockMs: number): BackendFactory {
       'Pass Redis settings, an ioredis client or a backend such as sql({ url }).',
     );
   const { url, skipVersionCheck: _, ...options } = connection;
+  // The copy has only the first value of a getter.
+  for (const key of ['username', 'password']) {
+    if (Object.getOwnPropertyDescriptor(connection, key)?.get)
+      Object.defineProperty(options, key, { get: () => connection[key] });
+  }
   return redis({ ...settings, options, ...(url && { url }) });
 }
 

@@ -2,6 +2,7 @@ import type { Cluster, Command, Redis } from 'ioredis';
 import { DeadlineExceeded, setSocketDeadline } from '../../internal/deadline.js';
 import { FreezeWatch } from '../../internal/freeze.js';
 import { InFlight } from '../../internal/in-flight.js';
+import { NoPassword } from '../../internal/password.js';
 import { databaseWarning } from './misplaced-jobs.js';
 import { importIoRedis, openClient, type RedisClient, unsupportedIoRedis } from './open-client.js';
 import type { RedisSettings } from './redis.options.js';
@@ -225,6 +226,7 @@ export class RedisConnection {
 
   /** ioredis says only that it flushed its queue. The error of the connection says why. */
   #causeOf(error: unknown): unknown {
+    if (error instanceof NoPassword) return error;
     const isSpecific = error instanceof Error && (isReply(error) || 'code' in error);
     return isSpecific ? error : (this.#lastError ?? error);
   }

@@ -3,6 +3,7 @@ import { QueueUnavailableException } from '../../contract/index.js';
 import { importDriver } from '../import-driver.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { backoffMs } from '../../internal/time.js';
+import { connectNow, type Credentials, renewLogins } from './credentials.js';
 import type { RedisSource } from './redis.options.js';
 import { isFromReplica } from './server-errors.js';
 import type { IoRedis, Sockets } from './sockets.js';
@@ -67,6 +68,11 @@ const OVERRIDES = {
 
 /** Returns a client that connects on first use. */
 export function openClient(ioredis: IoRedis, source: RedisSource, sockets: Sockets): RedisClient {
+  const credentials = source.credentials && { ...source.credentials, closed: sockets.closed };
+  return withCredentials(queueClient(ioredis, source, sockets), credentials);
+}
+
+function queueClient(ioredis: IoRedis, source: RedisSource, sockets: Sockets): RedisClient {
   const overrides = (given?: ClientOptions) => ({ ...OVERRIDES, ...sockets.optionsFor(ioredis, given) });
   if (source.kind === 'cluster') {
     const options = clusterOptions(source.options, overrides(source.options.redisOptions));
@@ -79,32 +85,50 @@ export function openClient(ioredis: IoRedis, source: RedisSource, sockets: Socke
   }
   if (source.kind === 'client') {
     const client = source.client as Redis;
-    return sockets.watchLogin(client.duplicate({ ...overrides(client.options), retryStrategy }));
+    // A client's `false` is the default of ioredis, so it does not show that the application chose it.
+    const failoverDetector = client.options.failoverDetector || !client.options.Connector;
+    return sockets.watchLogin(
+      client.duplicate({ ...overrides(client.options), retryStrategy, failoverDetector }),
+    );
   }
-  return sockets.watchLogin(serverClient(ioredis, source, overrides(source.options)));
+  // After a planned failover, the old master accepts pushes for ten more seconds, and then discards them. `Sockets` makes
+  // the detector safe, which it cannot do for a custom connector.
+  const { Connector, failoverDetector = !Connector } = source.options;
+  const client = serverClient(ioredis, source, { ...overrides(source.options), failoverDetector });
+  // A URL parameter is a string.
+  if (String(client.options.failoverDetector) === 'false') client.options.failoverDetector = false;
+  return sockets.watchLogin(client);
 }
 
 /** Returns a client with the application's own settings, which connects at once. */
 export function plainClient(ioredis: IoRedis, source: RedisSource): RedisClient {
-  const eager = { lazyConnect: false };
+  return connectNow(withCredentials(lazyClient(ioredis, source), source.credentials));
+}
+
+function lazyClient(ioredis: IoRedis, source: RedisSource): RedisClient {
+  const lazy = { lazyConnect: true };
   if (source.kind === 'cluster')
-    return new ioredis.Cluster([...source.nodes], { ...source.options, ...eager } as object);
-  if (source.kind !== 'client') return serverClient(ioredis, source, eager);
+    return new ioredis.Cluster([...source.nodes], { ...source.options, ...lazy } as object);
+  if (source.kind !== 'client') return serverClient(ioredis, source, lazy);
   const { client } = source;
-  return client.isCluster ? (client as Cluster).duplicate([], eager) : (client as Redis).duplicate(eager);
+  return client.isCluster ? (client as Cluster).duplicate([], lazy) : (client as Redis).duplicate(lazy);
 }
 
 function serverClient(ioredis: IoRedis, source: RedisSource & { kind: 'server' }, overrides: object): Redis {
-  const { url, options: given } = source;
-  // Behind Sentinel, ioredis ignores `tls` unless this option is set too, and would talk to the master unencrypted.
-  const needsTls = given.sentinels !== undefined && (given.tls !== undefined || url?.startsWith('rediss:'));
-  const options: object = {
-    retryStrategy,
-    ...(needsTls && { enableTLSForSentinelMode: true }),
-    ...given,
-    ...overrides,
-  };
-  return url === undefined ? new ioredis.Redis(options) : new ioredis.Redis(url, options);
+  const options: object = { retryStrategy, ...source.options, ...overrides };
+  return source.url === undefined ? new ioredis.Redis(options) : new ioredis.Redis(source.url, options);
+}
+
+function withCredentials(client: RedisClient, credentials: Credentials | undefined): RedisClient {
+  if (credentials === undefined) return client;
+  if (!client.isCluster) return renewLogins(client as Redis, credentials);
+  const { options } = client as Cluster;
+  // A duplicate of the cluster would send the function's source code as its password.
+  if (credentials.hasFunction) options.redisOptions = { ...options.redisOptions, password: undefined };
+  // This timeout includes a login, and its default of one second is too short for a token provider.
+  if (credentials.hasFunction)
+    options.slotsRefreshTimeout = (options.slotsRefreshTimeout ?? 0) + credentials.timeoutMs;
+  return client.on('+node', (node: Redis) => renewLogins(node, credentials));
 }
 
 function clusterOptions(options: ClusterOptions, overrides: typeof OVERRIDES) {

@@ -65,6 +65,7 @@ import { refOf } from './member.js';
 import { Notifications } from './notifications.js';
 import { importIoRedis } from './open-client.js';
 import { receiptOf, RedisReceipt } from './receipt.js';
+import type { PasswordFunction } from '../../internal/password.js';
 import { type RedisOptions, type RedisSettings, redisSettings } from './redis.options.js';
 import { Reserves } from './reserves.js';
 import { isFromReplica, translated } from './server-errors.js';
@@ -82,7 +83,7 @@ import { StoreBatches } from './store-batches.js';
  *
  * @publicApi
  */
-export function redis(options: RedisOptions = {}): BackendFactory {
+export function redis(options: RedisOptions<PasswordFunction> = {}): BackendFactory {
   const settings = redisSettings(options);
   return withIdentity(async (context) => {
     await importIoRedis();

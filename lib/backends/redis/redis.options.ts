@@ -18,44 +18,58 @@ import {
   positive,
   unknownOptions,
 } from '../../internal/options.js';
+import { PASSWORD_FUNCTION, type PasswordFunction } from '../../internal/password.js';
+import { type Credentials, credentialsFrom, type Login } from './credentials.js';
 import { DEFAULT_PREFIX, keyPrefixWarnings, localhostWarnings } from './misplaced-jobs.js';
 import { REDIS_URL, SENTINEL_PARAMETERS, withAppliedParameters } from './redis-url.js';
+import { asksForTls, clusterWithTls, serverWithTls, tlsWarnings } from './tls.js';
+
+/** Options of ioredis whose passwords may be functions. */
+type WithPassword<Options, Password> = {
+  [Key in keyof Options]: Key extends 'password' | 'sentinelPassword'
+    ? Options[Key] | Password
+    : Key extends 'redisOptions'
+      ? WithPassword<Options[Key], Password>
+      : Options[Key];
+};
 
 /** The nodes and the client options of a Redis Cluster. */
-export interface RedisClusterOptions {
+export interface RedisClusterOptions<Password extends PasswordFunction = never> {
   /**
    * Some of the nodes, as `redis://host:port` or `{ host, port }`. The others are discovered through them. For TLS, use
    * `rediss://` for all of them.
    */
   readonly nodes: readonly ClusterNode[];
   /** Options for the `Cluster` of ioredis. The username, the password and TLS go in `redisOptions`. */
-  readonly options?: ClusterOptions;
+  readonly options?: WithPassword<ClusterOptions, Password>;
 }
 
 /**
- * The options of `redis()`. Set at most one of `url`, `cluster` and `client`.
+ * The options of `redis()`. Set at most one of `url`, `cluster` and `client`. With a password function, their type is
+ * `RedisOptions<PasswordFunction>`.
  *
  * @publicApi
  */
-export interface RedisOptions extends FeatureOptions {
+export interface RedisOptions<Password extends PasswordFunction = never> extends FeatureOptions {
   /** `redis://[user:password@]host:port/database`, or `rediss://` for TLS. `valkey://` and `valkeys://` work too. */
   readonly url?: string;
   /**
-   * The hostname or IP address. Defaults to `localhost`. This option and the next five are ignored, with a warning, if
+   * The hostname or IP address. Defaults to `localhost`. This option and the next four are ignored, with a warning, if
    * `url`, `cluster`, `client` or `options` names the server.
    */
   readonly host?: string | undefined;
   /** Defaults to 6379. */
   readonly port?: number | string | undefined;
   readonly username?: string | undefined;
-  readonly password?: string | undefined;
+  /** A function is called for each new connection. Unlike a string, it also applies alongside `url`, and so does `username` then. */
+  readonly password?: string | Password | undefined;
   /** The database number. Defaults to 0. */
   readonly db?: number | string | undefined;
-  /** `true` or options such as `{ ca }` turn on TLS. */
+  /** `true` or options such as `{ ca }` turn on TLS, also alongside `url`, `options` and `cluster`. */
   readonly tls?: boolean | ConnectionOptions | undefined;
   /** Options for ioredis, such as `tls`, or `sentinels` and `name`. They can be combined with `url`. */
-  readonly options?: ClientOptions;
-  readonly cluster?: RedisClusterOptions;
+  readonly options?: WithPassword<ClientOptions, Password>;
+  readonly cluster?: RedisClusterOptions<Password>;
   /** An existing ioredis client. The queue copies its settings and opens separate connections. It never closes this one. */
   readonly client?: Redis | Cluster;
   /** The start of every key. Use a different one for each application and environment. Defaults to `kinetis_queue`. */
@@ -73,7 +87,12 @@ export interface RedisOptions extends FeatureOptions {
   readonly idlePollSeconds?: number;
 }
 
-export type RedisSource =
+type GivenOptions = RedisOptions<PasswordFunction>;
+
+/** `credentials` is set if they can change. */
+export type RedisSource = Server & { readonly credentials?: Credentials | undefined };
+
+type Server =
   | { readonly kind: 'server'; readonly url: string | undefined; readonly options: ClientOptions }
   | { readonly kind: 'cluster'; readonly nodes: readonly ClusterNode[]; readonly options: ClusterOptions }
   | { readonly kind: 'client'; readonly client: Redis | Cluster };
@@ -120,7 +139,7 @@ const SERVER = {
   host: v.optional(HOST),
   port: v.optional(v.pipe(DIGITS, integer(1, 65_535))),
   username: v.optional(TEXT),
-  password: v.optional(TEXT),
+  password: v.optional(v.lazy((given) => (typeof given === 'function' ? PASSWORD_FUNCTION : TEXT))),
   db: v.optional(v.pipe(DIGITS, integer(0))),
   tls: v.optional(TLS),
 };
@@ -148,23 +167,32 @@ const OPTIONS = v.object({
   ...FEATURE_OPTIONS,
 } satisfies EntriesOf<RedisOptions>);
 
+type Parsed = v.InferOutput<typeof OPTIONS>;
 type ServerKey = keyof typeof SERVER;
 const SERVER_KEYS = Object.keys(SERVER) as ServerKey[];
 const SOURCES = ['url', 'cluster', 'client'] as const;
 
 /** Throws `QueueConfigurationException` for an invalid option. `warnings` name the settings that have no effect. */
-export function redisSettings(given: RedisOptions) {
+export function redisSettings(given: GivenOptions) {
   const warnings = unknownOptions('redis()', OPTIONS, given);
   // Each key is read from the object itself, which may be a configuration class with getters.
   const input = Object.fromEntries(Object.keys(OPTIONS.entries).map((key) => [key, Reflect.get(given, key)]));
   for (const key of SERVER_KEYS) if (!isUsed(given, key, warnings)) input[key] = undefined;
   const parsed = parseOptions('redis()', OPTIONS, input, QueueConfigurationException);
   const { prefix, leaseSeconds, failedJobs, commandTimeoutMs, idlePollSeconds, limits } = parsed;
-  const source = sourceOf(parsed, warnings);
+  const login = changingLogin(given, parsed);
+  const source: RedisSource = {
+    ...sourceOf(parsed, warnings),
+    credentials: login && credentialsFrom(login, commandTimeoutMs),
+  };
   const clients = givenClientOptions(source);
   const urls = [parsed.url, ...(parsed.cluster?.nodes ?? [])].filter((url) => typeof url === 'string');
   assertDatabases(clients, parsed.url);
-  warnings.push(...keyPrefixWarnings(clients, urls, prefix), ...localhostWarnings(given));
+  warnings.push(
+    ...keyPrefixWarnings(clients, urls, prefix),
+    ...localhostWarnings(given),
+    ...tlsWarnings(clients[0], parsed.url),
+  );
   return {
     source,
     isCluster: source.kind === 'cluster' || (source.kind === 'client' && source.client.isCluster),
@@ -202,15 +230,15 @@ function givenClientOptions(source: RedisSource): readonly ClientOptions[] {
 }
 
 function tlsOptionsOf(clients: readonly ClientOptions[], urls: readonly string[]): readonly unknown[] {
-  const isOnByUrl = urls.some((url) => url.startsWith('rediss:') || new URL(url).searchParams.get('tls'));
   const given = clients.flatMap(({ tls, sentinelTLS }) => [tls, sentinelTLS]).filter(Boolean);
-  return given.length === 0 ? [isOnByUrl] : given;
+  return given.length === 0 ? [urls.some(asksForTls)] : given;
 }
 
 /** Every other way to name a server takes precedence, so that a program which uses both keeps its jobs. */
-function isUsed(given: RedisOptions, key: ServerKey, warnings: string[]): boolean {
+function isUsed(given: GivenOptions, key: ServerKey, warnings: string[]): boolean {
   // An environment variable that is not set becomes one of these.
   if ((given[key] ?? '') === '') return false;
+  if (appliesToAnyServer(given, key)) return true;
   const rivals = ([key, 'host', 'path', 'sentinels', 'Connector'] as const)
     .filter((name) => (given.options?.[name] ?? null) !== null)
     .map((name) => `options.${name}`);
@@ -221,8 +249,42 @@ function isUsed(given: RedisOptions, key: ServerKey, warnings: string[]): boolea
   return false;
 }
 
-function sourceOf(parsed: v.InferOutput<typeof OPTIONS>, warnings: string[]): RedisSource {
-  const { url, options, cluster, client } = parsed;
+function appliesToAnyServer(given: GivenOptions, key: ServerKey): boolean {
+  if (key === 'username' || key === 'password') return typeof given.password === 'function';
+  // The application's client or connector decides on TLS itself, as its SQL pool does.
+  if (key !== 'tls' || given.client || given.options?.Connector) return false;
+  return Boolean(given.tls) && (given.tls as unknown) !== 'false';
+}
+
+/** Returns a function that reads the credentials, if they come from a function, a getter or the application's client. */
+function changingLogin(given: GivenOptions, parsed: Parsed): (() => Login) | undefined {
+  const { client, cluster, options } = parsed;
+  const nested = (): Login => {
+    const settings = Object(client?.options ?? cluster?.options ?? options);
+    return settings.redisOptions ?? settings;
+  };
+  if (client === undefined && !canChange(given) && !canChange(nested())) return undefined;
+  return () => {
+    const { username, password, sentinelUsername, sentinelPassword } = nested();
+    return {
+      username: parsed.username === undefined ? username : given.username,
+      password: parsed.password === undefined ? password : given.password,
+      sentinelUsername,
+      sentinelPassword,
+    };
+  };
+}
+
+/** A plain string is read only once, because a program may change its object to configure the next connection. */
+function canChange(login: Login): boolean {
+  return (['password', 'sentinelPassword'] as const).some((key) => {
+    const isGetter = key in login && !('value' in (Object.getOwnPropertyDescriptor(login, key) ?? {}));
+    return isGetter || typeof login[key] === 'function';
+  });
+}
+
+function sourceOf(parsed: Parsed, warnings: string[]): Server {
+  const { url, options, cluster, client, tls } = parsed;
   if (SOURCES.filter((name) => parsed[name] !== undefined).length > 1) {
     throw new QueueConfigurationException('redis(): set only one of url, cluster and client.');
   }
@@ -232,35 +294,17 @@ function sourceOf(parsed: v.InferOutput<typeof OPTIONS>, warnings: string[]): Re
     );
   }
   if (client !== undefined) return { kind: 'client', client };
-  if (cluster !== undefined) return clusterSource(cluster, warnings);
-  const server = SERVER_KEYS.flatMap((key) => (parsed[key] === undefined ? [] : [[key, parsed[key]]]));
-  if (url?.startsWith('rediss:') && options?.tls !== undefined && !options.tls) {
-    warnings.push('redis(): options.tls turns TLS off, although the URL asks for it. Remove options.tls.');
-  }
-  return {
-    kind: 'server',
-    url: url && withAppliedParameters(url, options?.sentinels ? SENTINEL_PARAMETERS : ['db'], warnings),
-    options: { ...options, ...Object.fromEntries(server) },
-  };
-}
-
-function clusterSource(
-  { nodes: given, options }: v.InferOutput<typeof CLUSTER>,
-  warnings: string[],
-): RedisSource {
-  const nodes = given.map((node) =>
-    typeof node === 'string' ? withAppliedParameters(node, [], warnings) : node,
-  );
-  const encrypted = nodes.filter((node) => typeof node === 'string' && node.startsWith('rediss:')).length;
-  if (encrypted === 0) return { kind: 'cluster', nodes, options };
-  if (encrypted < nodes.length) {
-    throw new QueueConfigurationException(
-      `redis(): cluster.nodes must use rediss:// for all nodes or for none, but got ${encrypted} of ${nodes.length}.`,
+  if (cluster !== undefined) {
+    const nodes = cluster.nodes.map((node) =>
+      typeof node === 'string' ? withAppliedParameters(node, [], warnings) : node,
     );
+    return { kind: 'cluster', ...clusterWithTls(nodes, cluster.options, tls) };
   }
-  // ioredis ignores the scheme of a node's URL, and would send the password unencrypted.
-  const redisOptions = { ...options.redisOptions, tls: options.redisOptions?.tls || {} };
-  return { kind: 'cluster', nodes, options: { ...options, redisOptions } };
+  const server = SERVER_KEYS.flatMap((key) => (parsed[key] === undefined ? [] : [[key, parsed[key]]]));
+  const applied =
+    url && withAppliedParameters(url, options?.sentinels ? SENTINEL_PARAMETERS : ['db'], warnings);
+  const merged = { ...options, ...Object.fromEntries(server), tls: options?.tls };
+  return { kind: 'server', ...serverWithTls(applied, merged, tls) };
 }
 
 function isObject(value: unknown): boolean {

@@ -1,5 +1,6 @@
 import { ConnectionFailed, OutcomeUnknown, ServerRefused } from '../../contract/index.js';
 import { DeadlineExceeded } from '../../internal/deadline.js';
+import { NO_PASSWORD_ADVICE, NoPassword } from '../../internal/password.js';
 
 /** A command got no response. If `sent` is true, it was written to a socket and may have been applied. */
 export class NoResponse extends Error {
@@ -91,11 +92,22 @@ function noResponse({ sent, cause }: NoResponse, action: string): Error {
       { cause },
     );
   }
+  const noPassword = noPasswordIn(cause);
+  if (noPassword !== undefined) {
+    const message = `${action}: could not connect to Redis (${noPassword.message}). Nothing was sent. ${NO_PASSWORD_ADVICE}`;
+    return new ConnectionFailed(message, { cause });
+  }
   return new ConnectionFailed(
     `${action}: could not connect to Redis (${codeOf(cause)}). Nothing was sent. If this continues, check that the server ` +
       'is running and that the URL, the password and the TLS settings are correct.',
     { cause },
   );
+}
+
+function noPasswordIn(error: unknown): NoPassword | undefined {
+  if (!(error instanceof Error)) return undefined;
+  const inner: unknown = Reflect.get(error, 'lastNodeError') ?? error.cause;
+  return error instanceof NoPassword ? error : noPasswordIn(inner);
 }
 
 /** Never returns the message of a reply, which may quote arguments. */

@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events';
 import { connect, type NetConnectOpts, type Socket } from 'node:net';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { connect as connectTls, TLSSocket } from 'node:tls';
@@ -19,6 +20,8 @@ declare class Connector extends AbstractConnector {
 }
 
 declare class SentinelConnector extends Connector {
+  readonly options: ClientOptions;
+  readonly failoverDetector: { cleanup(): void } | null;
   connectToSentinel(endpoint: unknown, options?: ClientOptions): Redis;
 }
 
@@ -29,10 +32,12 @@ declare class SentinelConnector extends Connector {
 export class Sockets {
   readonly #open = new Set<Socket>();
   readonly #timeoutMs: number;
-  #closed = false;
+  readonly #closing = new AbortController();
+  readonly closed: AbortSignal = this.#closing.signal;
 
   constructor(timeoutMs: number) {
     this.#timeoutMs = timeoutMs;
+    setMaxListeners(0, this.closed);
   }
 
   /** Returns the options that put a client's sockets under this object's control. */
@@ -73,7 +78,7 @@ export class Sockets {
 
   /** Destroys all sockets, and any that ioredis opens later. */
   async close(): Promise<void> {
-    this.#closed = true;
+    this.#closing.abort();
     await Promise.all(
       [...this.#open].map((socket) => new Promise((end) => socket.once('close', end).destroy())),
     );
@@ -94,7 +99,7 @@ export class Sockets {
 
   /** Destroys the socket if it does not connect in time, or if it receives nothing after a write. */
   #watch(socket: Socket): void {
-    if (this.#closed) socket.destroy();
+    if (this.closed.aborted) socket.destroy();
     if (socket.destroyed) return;
     let cancel: (() => void) | undefined;
     const expectData = (): void => {
@@ -124,11 +129,34 @@ export class Sockets {
     const own = { Connector: this.#watching(directConnector(ioredis)) };
     const watchLogin = (client: Redis): Redis => this.watchLogin(client);
     return class extends Base {
+      override async connect(emit: (type: string, error: Error) => void): Promise<Socket> {
+        // Each connection to the master starts a failover detector. An old one would abort the search for the next master,
+        // or keep its sockets after the client has ended.
+        return (await super.connect(emit)).once('close', () => this.failoverDetector?.cleanup());
+      }
+
       override connectToSentinel(endpoint: unknown, options?: ClientOptions): Redis {
-        return watchLogin(super.connectToSentinel(endpoint, { ...options, ...own }));
+        const sentinel = watchLogin(super.connectToSentinel(endpoint, { ...options, ...own }));
+        // Only the connections of the failover detector have this option.
+        const isDetector = options !== undefined && 'retryStrategy' in options;
+        return isDetector ? listenForFailover(sentinel, this.options.name) : sentinel;
       }
     };
   }
+}
+
+/** Makes a connection of ioredis' failover detector harmless if its sentinel is down, forbids it, or has other masters. */
+function listenForFailover(sentinel: Redis, master: string | undefined): Redis {
+  // ioredis prints an error that has no listener, and leaves a failure to subscribe again unhandled.
+  sentinel.on('error', () => undefined);
+  sentinel.options.autoResubscribe = false;
+  sentinel.on('ready', () => void sentinel.subscribe('+switch-master').catch(() => undefined));
+  const emit = sentinel.emit.bind(sentinel);
+  sentinel.emit = (event, ...args: unknown[]) => {
+    const isOtherMaster = event === 'message' && !String(args[1]).startsWith(`${master} `);
+    return !isOtherMaster && emit(event, ...args);
+  };
+  return sentinel;
 }
 
 /** Connects to one server. ioredis does not export its own class for this. */

@@ -78,6 +78,13 @@ describe.runIf(isTested('memory'))('an option of redis() that has no effect', ()
     [{ cluster: { nodes: [{}] }, password: 'hunter2' }, /"password".*"cluster"/],
     [{ options: { host: '127.0.0.1' }, port: 'anything' }, /"port".*"options.host"/],
     [{ port: Number.NaN }, /"port"/],
+    [{ url: 'rediss://127.0.0.1', tls: false }, /"tls".*"url"/],
+    [
+      {
+        options: { sentinels: [{ host: '127.0.0.1' }], name: 'a', tls: {}, enableTLSForSentinelMode: false },
+      },
+      /"tls"/,
+    ],
   ])('is named in a warning: %j', async (options, names) => {
     const { warnings } = await openWith(options);
     expect(warnings).toEqual([expect.stringMatching(names)]);
@@ -195,7 +202,7 @@ describe.runIf(isTested('redis'))('the keys that BullMQ users write', () => {
 
   it('do not move the jobs of a program that also has a URL', async () => {
     const server = await privateRedis();
-    const { backend } = await openWith({ url: server.url, db: 3, tls: {} });
+    const { backend } = await openWith({ url: server.url, db: 3 });
     await backend.store([newJob()]);
     expect(await clientOf(server).dbsize()).toBeGreaterThan(0);
   });

@@ -1,12 +1,12 @@
-import { execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { waitFor } from '../../support/eventually.js';
 import { freePorts } from '../../support/network/free-port.mjs';
 import { idOf, newJob, openRedis, privateRedis } from '../../support/redis/queue.js';
+import { knowsReplica, startSentinel } from '../../support/redis/sentinel.js';
 import { isTested } from '../../support/servers.js';
 import { temporaryFolder } from '../../support/sql/sqlite-queue.js';
 
@@ -25,28 +25,6 @@ function certificateIn(folder: string): { readonly cert: string; readonly key: s
   return { cert, key };
 }
 
-async function startSentinel(master: number): Promise<number> {
-  const [port = 0] = await freePorts(1);
-  const file = join(testFolder(), 'sentinel.conf');
-  const about = ['down-after-milliseconds main 500', 'failover-timeout main 2000'];
-  writeFileSync(
-    file,
-    [
-      `port ${port}`,
-      'bind 127.0.0.1',
-      `sentinel monitor main 127.0.0.1 ${master} 1`,
-      ...about.map((line) => `sentinel ${line}`),
-    ].join('\n'),
-  );
-  const child = spawn('redis-server', [file, '--sentinel'], { stdio: 'ignore' });
-  onTestFinished(async () => {
-    const ended = once(child, 'exit');
-    child.kill('SIGKILL');
-    await ended;
-  });
-  return port;
-}
-
 describe.runIf(isTested('redis'))('the queue', () => {
   it('connects over TLS', async () => {
     const { cert, key } = certificateIn(testFolder());
@@ -60,6 +38,16 @@ describe.runIf(isTested('redis'))('the queue', () => {
     expect((await backend.reserve(['mail'], 1)).map(idOf)).toEqual([job.id]);
     const byKeys = await openRedis({ options: {}, host: '127.0.0.1', port, tls: { ca: readFileSync(cert) } });
     expect((await byKeys.count('mail')).reserved).toBe(1);
+    const tls = { ca: readFileSync(cert) };
+    const plain = url.replace('rediss:', 'redis:');
+    for (const options of [
+      { url, tls },
+      { url, tls: { rejectUnauthorized: false } },
+      { url, tls, options: { tls: { minVersion: 'TLSv1.2' } } },
+      { url: plain, tls: true, options: { tls } },
+      { url: `${plain}?tls=true`, options: { tls } },
+    ] as const)
+      expect((await (await openRedis(options)).count('mail')).reserved).toBe(1);
     const suspicious = await openRedis({ url });
     expect((await suspicious.store([newJob()]))[0]?.status, 'a stranger’s certificate').toBe('refused');
   });
@@ -71,19 +59,13 @@ describe.runIf(isTested('redis'))('the queue', () => {
     async () => {
       const first = await privateRedis();
       const second = await privateRedis(['--replicaof', '127.0.0.1', String(first.port)]);
-      const sentinel = await startSentinel(first.port);
-      const watch = new Redis(sentinel, { lazyConnect: true });
-      watch.on('error', () => undefined);
-      onTestFinished(() => watch.disconnect());
-      await waitFor('Sentinel to know the replica', async () => {
-        const replicas = await watch.call('sentinel', 'replicas', 'main').catch(() => []);
-        return (
-          Array.isArray(replicas) &&
-          replicas.some((replica) => String(replica).includes('master-link-status,ok'))
-        );
-      });
+      const sentinel = await startSentinel(first.port, [
+        'sentinel down-after-milliseconds main 500',
+        'sentinel failover-timeout main 2000',
+      ]);
+      await knowsReplica(sentinel.admin, 'main');
       const backend = await openRedis({
-        options: { sentinels: [{ host: '127.0.0.1', port: sentinel }], name: 'main' },
+        options: sentinel.options,
         commandTimeoutMs: 1_000,
       });
       const before = newJob();

@@ -1,0 +1,65 @@
+// ioredis ignores a request for TLS in several places. These functions move each request to where ioredis applies it.
+import type { ConnectionOptions } from 'node:tls';
+import type { ClusterNode, ClusterOptions, RedisOptions as ClientOptions } from 'ioredis';
+import { QueueConfigurationException } from '../../contract/index.js';
+
+type Tls = ConnectionOptions | undefined;
+
+export function asksForTls(url: string): boolean {
+  return url.startsWith('rediss:') || Boolean(new URL(url).searchParams.get('tls'));
+}
+
+/** `demanded` is the `tls` option of `redis()`. */
+export function serverWithTls(url: string | undefined, given: ClientOptions, demanded: Tls) {
+  const tls = combine(demanded, given.tls);
+  const options: ClientOptions = { ...given, ...(tls && { tls }) };
+  // Without this option, ioredis talks to the master unencrypted.
+  if (given.sentinels && (tls || (url && asksForTls(url))))
+    options.enableTLSForSentinelMode = demanded !== undefined || given.enableTLSForSentinelMode !== false;
+  return { url: url && tls ? withoutTlsSwitch(url) : url, options };
+}
+
+/** ioredis ignores the scheme of a node's URL, and gives only `redisOptions` to the nodes that it discovers. */
+export function clusterWithTls(nodes: readonly ClusterNode[], options: ClusterOptions, demanded: Tls) {
+  const urls = nodes.filter((node) => typeof node === 'string');
+  const encrypted = urls.filter((url) => url.startsWith('rediss:')).length;
+  if (encrypted > 0 && encrypted < nodes.length) {
+    throw new QueueConfigurationException(
+      `redis(): cluster.nodes must use rediss:// for all nodes or for none, but got ${encrypted} of ${nodes.length}.`,
+    );
+  }
+  const given = [options.redisOptions, options, ...nodes].map((each): Tls => Object(each).tls).find(Boolean);
+  const tls = combine(demanded, given) || (urls.some(asksForTls) && {});
+  if (!tls) return { nodes, options };
+  return {
+    nodes: nodes.map((node) => (typeof node === 'string' ? withoutTlsSwitch(node) : node)),
+    options: { ...options, redisOptions: { ...options.redisOptions, tls } },
+  };
+}
+
+/** Warns about the settings of ioredis that turn off the TLS that another setting asks for. */
+export function tlsWarnings(options: ClientOptions = {}, url = 'redis://'): string[] {
+  const { tls, sentinels, enableTLSForSentinelMode } = options;
+  if (url.startsWith('rediss:') && tls !== undefined && !tls)
+    return ['redis(): options.tls turns TLS off, although the URL asks for it. Remove options.tls.'];
+  if (!sentinels || Boolean(tls || asksForTls(url)) === Boolean(enableTLSForSentinelMode)) return [];
+  return [
+    'redis(): the connection to the master is not encrypted, because only one of the ioredis options "tls" and ' +
+      '"enableTLSForSentinelMode" is on. Set both, or remove both.',
+  ];
+}
+
+/** In ioredis, a string is the name of a TLS profile. */
+function combine(demanded: Tls, given: Tls): Tls {
+  if (demanded === undefined) return given;
+  return { ...demanded, ...(typeof given === 'string' ? { profile: given } : given) };
+}
+
+/** The parameter `tls=true` would replace the TLS options. The name of a profile stays, because it brings a CA. */
+function withoutTlsSwitch(text: string): string {
+  const url = new URL(text);
+  const value = url.searchParams.get('tls');
+  if (value === null || value.startsWith('RedisCloud')) return text;
+  url.searchParams.delete('tls');
+  return url.href;
+}
