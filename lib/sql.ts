@@ -16,3 +16,4 @@ export type {
 } from './backends/sql/migrations.js';
 export { migrateSqlQueue } from './backends/sql/migrate.js';
 export type { MigrateSqlQueueOptions } from './backends/sql/migrate.js';
+export type { PasswordFunction } from './internal/password.js';

@@ -2,6 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { QueueConfigurationException } from '../../contract/index.js';
+import type { PasswordFunction } from '../../internal/password.js';
 
 export type ServerDriver = keyof typeof SCHEMES;
 
@@ -19,7 +20,7 @@ export interface Server {
   readonly host?: string | undefined;
   readonly port?: number | undefined;
   readonly user?: string | undefined;
-  readonly password?: string | undefined;
+  readonly password?: string | PasswordFunction | undefined;
   readonly database?: string | undefined;
   /** The TLS settings to try, in order. */
   readonly tls: readonly Tls[];
@@ -29,6 +30,9 @@ export interface Server {
   readonly options?: string | undefined;
   readonly applicationName?: string | undefined;
   readonly isBehindPgbouncer?: boolean;
+  readonly allowPublicKeyRetrieval?: boolean | undefined;
+  /** MySQL's RSA key in PEM format, for a login without TLS. */
+  readonly serverPublicKey?: string | undefined;
 }
 
 export interface UrlContext {
@@ -127,6 +131,7 @@ export function readServerUrl(text: string, context: UrlContext): Server {
     options: isPostgresql ? take('options') : undefined,
     applicationName: isPostgresql ? take('applicationname') : undefined,
     isBehindPgbouncer: isPostgresql && /^(true|1)$/i.test(take('pgbouncer') ?? ''),
+    ...(!isPostgresql && readMysqlLogin({ owner, take, unread }, tls)),
   };
   for (const { name } of unread.values()) context.warn(ignored(owner, name));
   // In 0.1.0, PGSSLMODE decided whatever `connection.url` said. An upgrade must not weaken such a connection.
@@ -134,6 +139,17 @@ export function readServerUrl(text: string, context: UrlContext): Server {
   if (!isWeakened || !PGSSLMODE_WITH_TLS.test(process.env['PGSSLMODE'] ?? '')) return server;
   context.warn(`${owner}: its TLS mode is ignored, because PGSSLMODE requires TLS. Remove one of them.`);
   return { ...server, tls: [undefined] };
+}
+
+function readMysqlLogin({ take, unread }: UrlParameters, tls: readonly Tls[]) {
+  // The plugin is on wherever TLS is, so any other use of this parameter is reported as ignored.
+  if (tls.every(Boolean) && unread.get('enablecleartextplugin')?.value === 'true')
+    take('enablecleartextplugin');
+  const retrieval = take('allowpublickeyretrieval');
+  return {
+    allowPublicKeyRetrieval: retrieval === undefined ? undefined : /^(true|1|yes)$/i.test(retrieval),
+    serverPublicKey: take('serverpublickey'),
+  };
 }
 
 /** Prisma allows parentheses around the path. */

@@ -3,6 +3,7 @@ import {
   SchemaOutdatedException,
   type SchemaState,
 } from '../../contract/index.js';
+import type { PasswordFunction } from '../../internal/password.js';
 import { run } from './dialects/statement.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
 import {
@@ -56,12 +57,20 @@ const MIGRATION_SETTINGS = {
  * @publicApi
  */
 export async function migrateSqlQueue(
-  database: MikroOrmLike | SqlConnectionOptions | Pick<SqlOptions, 'url' | 'ssl'> | Pick<SqlOptions, 'pool'>,
+  database:
+    | MikroOrmLike
+    | SqlConnectionOptions<PasswordFunction>
+    | Pick<SqlOptions, 'url' | 'ssl' | 'password'>
+    | Pick<SqlOptions, 'pool'>,
   options: MigrateSqlQueueOptions = {},
 ): Promise<number> {
   const owner = 'migrateSqlQueue()';
-  const { tablePrefix, schema } = options;
-  const settings = sqlSettings({ tablePrefix, schema, ...sourceOptions(database) } as SqlOptions, owner);
+  // A program may pass all its options of sql(). Their `ssl` can turn TLS on, but not off.
+  const { tablePrefix, schema, ssl, password } = options as SqlOptions;
+  const settings = sqlSettings(
+    { tablePrefix, schema, password, ...(ssl && { ssl }), ...sourceOptions(database) } as SqlOptions,
+    owner,
+  );
   // No application is running here, so there is no logger and no provider.
   const context = { warn: (message: string) => process.emitWarning(message) } as SourceContext;
   for (const warning of [...settings.warnings, ...unknownSqlOptions(owner, options)]) context.warn(warning);

@@ -18,6 +18,7 @@ import {
   positive,
   unknownOptions,
 } from '../../internal/options.js';
+import { PASSWORD_FUNCTION, type PasswordFunction } from '../../internal/password.js';
 import { readServerUrl, readUrl, type Server, type UrlContext } from './database-url.js';
 import { isPool, type SqlPoolLike } from './executor/connectors.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
@@ -39,7 +40,7 @@ export interface SqliteConnectionOptions {
  *
  * @publicApi
  */
-export interface SqlServerConnectionOptions {
+export interface SqlServerConnectionOptions<Password extends PasswordFunction = never> {
   readonly driver: 'postgresql' | 'mariadb' | 'mysql';
   /** A URL such as `postgresql://user:password@host:5432/database`. The other options override its parts. */
   readonly url?: string;
@@ -48,10 +49,13 @@ export interface SqlServerConnectionOptions {
   /** Defaults to 5432 for PostgreSQL, and to 3306 for MySQL and MariaDB. It may be a string of digits, as variables are. */
   readonly port?: number;
   readonly user?: string;
-  readonly password?: string;
+  /** A function is called for each new connection. */
+  readonly password?: string | Password;
   readonly database?: string;
   /** See `SqlOptions.ssl`. */
   readonly ssl?: boolean | object;
+  /** Lets a login to MySQL without TLS fetch the server's public key, which an impostor could replace. Prefer `ssl`. */
+  readonly allowPublicKeyRetrieval?: boolean;
 }
 
 /**
@@ -59,29 +63,33 @@ export interface SqlServerConnectionOptions {
  *
  * @publicApi
  */
-export type SqlConnectionOptions = SqliteConnectionOptions | SqlServerConnectionOptions;
+export type SqlConnectionOptions<Password extends PasswordFunction = never> =
+  | SqliteConnectionOptions
+  | SqlServerConnectionOptions<Password>;
 
 /**
  * The options of `sql()`. Set at most one of `url`, `pool`, `connection`, `orm` and `contextName`. With none of them, the
- * application's default MikroORM is used.
+ * application's default MikroORM is used. With a function in `connection.password`, their type is `SqlOptions<PasswordFunction>`.
  *
  * @publicApi
  */
-export interface SqlOptions extends FeatureOptions {
+export interface SqlOptions<Password extends PasswordFunction = never> extends FeatureOptions {
   /**
    * A `postgresql:`, `mysql:`, `mariadb:`, `sqlite:` or `file:` URL. Install pg, mysql2 or better-sqlite3 for it. Passing
    * `undefined` throws, so that a missing environment variable is noticed.
    */
   readonly url?: string | undefined;
   /**
-   * Encrypts the connections to `url`, and wins over its `sslmode`. Pass `true` or the options of `tls.connect()`. The
+   * Encrypts the connections to `url` or `connection`, and wins over `sslmode`. Pass `true` or the options of `tls.connect()`. The
    * server's certificate and host name are verified unless those options turn that off.
    */
   readonly ssl?: boolean | object;
+  /** A function that is called for each new connection to `url` or `connection`. A string is ignored with a warning. */
+  readonly password?: PasswordFunction | string | undefined;
   /** A pool of pg or mysql2. The queue copies its settings and opens its own connections. */
   readonly pool?: SqlPoolLike;
   /** The database in parts, instead of a URL. */
-  readonly connection?: SqlConnectionOptions;
+  readonly connection?: SqlConnectionOptions<Password>;
   /** A MikroORM instance. The application stays responsible for closing it. */
   readonly orm?: MikroOrmLike;
   /** The `contextName` of a `MikroOrmModule.forRoot()`. */
@@ -154,14 +162,25 @@ const SERVER = v.object({
   host: v.optional(text('a host name')),
   port: v.optional(v.pipe(DIGITS, integer(1, 65_535))),
   user: v.optional(text('a user name')),
-  password: v.optional(text('a non-empty string', true)),
+  password: v.optional(
+    v.lazy((given) =>
+      typeof given === 'function' ? PASSWORD_FUNCTION : text('a non-empty string or a function', true),
+    ),
+  ),
   database: v.optional(text('a database name')),
   ssl: v.optional(SSL),
+  allowPublicKeyRetrieval: v.optional(
+    v.pipe(
+      v.unknown(),
+      v.transform((on) => String(on) === 'true'),
+    ),
+  ),
 } satisfies EntriesOf<SqlServerConnectionOptions>);
 
 const OPTIONS = v.object({
   url: v.optional(URL_TEXT),
   ssl: v.optional(SSL),
+  password: v.optional(v.unknown()),
   pool: v.optional(must('a pool of pg or mysql2', v.custom<SqlPoolLike>(isPool), { secret: true })),
   connection: v.optional(v.lazy((given) => (Object(given).driver === 'sqlite' ? FILE : SERVER))),
   orm: v.optional(must('a MikroORM instance', v.custom<MikroOrmLike>(isMikroOrm))),
@@ -192,7 +211,7 @@ type SqlSource =
 export type SqlSettings = ReturnType<typeof sqlSettings>;
 
 /** Validates the options and applies their defaults. `owner` begins each message, such as "sql()". */
-export function sqlSettings(options: SqlOptions, owner = 'sql()') {
+export function sqlSettings(options: SqlOptions<PasswordFunction>, owner = 'sql()') {
   const parsed = parseOptions(owner, OPTIONS, options, QueueConfigurationException);
   const { leaseSeconds, failedJobs, poolSize, notify } = parsed;
   const warnings = unknownSqlOptions(owner, options);
@@ -225,7 +244,7 @@ export function longestWaitMs(leaseSeconds: number): number {
 }
 
 function sourceOf(options: Parsed, owner: string, warn: UrlContext['warn']): SqlSource {
-  const { url, ssl, pool, connection, orm, contextName } = options;
+  const { url, pool, connection, orm, contextName } = options;
   const given = Object.entries({ url, pool, connection, orm, contextName })
     .filter(([, value]) => value !== undefined)
     .map(([name]) => name);
@@ -235,23 +254,42 @@ function sourceOf(options: Parsed, owner: string, warn: UrlContext['warn']): Sql
     fail(`${owner}: ${empty} is undefined. If it comes from a variable, set it or load .env first.`);
   }
   const label = `${owner}: ${url === undefined ? 'connection.url' : 'url'}`;
+  const ssl = sslOf(options);
   const context = { owner: label, ssl, hasSchema: options.schema !== undefined, warn };
   const target = url === undefined ? connection && targetOf(connection, context) : readUrl(url, context);
-  if (ssl !== undefined && (url === undefined || target?.driver === 'sqlite')) {
-    warn(`${owner}: the option "ssl" is ignored. It applies only to the "url" of a server.`);
+  const isServer = target !== undefined && target.driver !== 'sqlite';
+  if (options.ssl !== undefined && !(isServer && ssl === options.ssl)) {
+    const advice = isServer
+      ? 'Set only "connection.ssl"'
+      : 'It applies only to the "url" or "connection" of a server';
+    warn(`${owner}: the option "ssl" is ignored. ${advice}.`);
+  }
+  // Earlier versions ignored this option, so a string must not change a login that works.
+  const password = isServer && v.is(PASSWORD_FUNCTION, options.password) ? options.password : undefined;
+  if (options.password !== password) {
+    warn(
+      `${owner}: the option "password" is ignored. It must be a function, alongside the "url" or "connection" of a ` +
+        'server. Put a fixed password in the URL or in "connection.password".',
+    );
   }
   if (pool !== undefined) return { kind: 'pool', pool };
   if (orm !== undefined) return { kind: 'orm', orm };
   if (target === undefined) return { kind: 'context', contextName };
   if (target.driver === 'sqlite') return { kind: 'file', file: target.file };
-  if (target.database) return { kind: 'server', server: target };
+  if (target.database) return { kind: 'server', server: { ...target, ...(password && { password }) } };
   const fix = url === undefined ? 'Set connection.database, or end the URL with it' : 'End the url with it';
   return fail(`${owner}: the database name is missing. ${fix}, as in postgresql://host/shop.`);
 }
 
+/** Alongside `connection`, the option `ssl` can turn TLS on but not off, and the connection's own TLS options win. */
+function sslOf({ ssl, connection }: Parsed): UrlContext['ssl'] {
+  if (connection === undefined || connection.driver === 'sqlite') return ssl;
+  return ssl && typeof connection.ssl !== 'object' ? ssl : connection.ssl;
+}
+
 function targetOf(connection: NonNullable<Parsed['connection']>, context: UrlContext) {
   if (connection.driver === 'sqlite') return connection;
-  const { url, ssl, ...parts } = connection;
+  const { url, ssl: _, ...parts } = connection;
   const { driver } = parts;
   const local = driver === 'postgresql' ? { port: 5432, user: 'postgres' } : { port: 3306, user: 'root' };
   const empty = ['url', 'host'].find((name) => name in connection);
@@ -263,8 +301,8 @@ function targetOf(connection: NonNullable<Parsed['connection']>, context: UrlCon
   }
   const base: Server =
     url === undefined
-      ? { driver, host: '127.0.0.1', ...local, tls: [ssl] }
-      : readServerUrl(url, { ...context, ssl, driver });
+      ? { driver, host: '127.0.0.1', ...local, tls: [context.ssl] }
+      : readServerUrl(url, { ...context, driver });
   return { ...base, ...Object.fromEntries(Object.entries(parts).filter(([, value]) => value !== undefined)) };
 }
 

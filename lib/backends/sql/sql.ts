@@ -1,4 +1,5 @@
 import { type BackendFactory, markBuiltIn, withFeatures, withIdentity } from '../../contract/index.js';
+import type { PasswordFunction } from '../../internal/password.js';
 import { bindMembers } from '../../internal/bind-members.js';
 import { locationMethods } from './location.js';
 import { databaseSource } from './open-database.js';
@@ -18,7 +19,7 @@ import { sqlSettings, type SqlOptions } from './sql.options.js';
  *
  * @publicApi
  */
-export function sql(options: SqlOptions = {}): BackendFactory {
+export function sql(options: SqlOptions<PasswordFunction> = {}): BackendFactory {
   const settings = sqlSettings(options);
   return withIdentity(async (context) => {
     for (const warning of settings.warnings) context.warn(warning);

@@ -2,6 +2,7 @@ import { QueueConfigurationException } from '../../../contract/index.js';
 import { endsWithin, setDeadline, within } from '../../../internal/deadline.js';
 import { FreezeWatch } from '../../../internal/freeze.js';
 import { InFlight } from '../../../internal/in-flight.js';
+import { NoPassword } from '../../../internal/password.js';
 import { type Connect, CONNECT_TIMEOUT_MS, ServerConnection } from './server-connection.js';
 import { AcquireFailed, cannotConnect } from './sql-executor.js';
 
@@ -63,11 +64,7 @@ export class ConnectionPool {
           settle(result);
         };
       const waiter: Waiter = { timeoutMs, resolve: leaveWith(resolve), reject: leaveWith(reject) };
-      const cancel = setDeadline(timeoutMs, () =>
-        waiter.reject(
-          new AcquireFailed('timeout', `No connection of the queue was free within ${timeoutMs} ms.`),
-        ),
-      );
+      const cancel = setDeadline(timeoutMs, () => waiter.reject(this.#timeoutError(timeoutMs)));
       this.#waiters.add(waiter);
       this.#serveWaiters();
     });
@@ -99,6 +96,13 @@ export class ConnectionPool {
       await endsWithin(graceMs, new Promise<void>((resolve) => (this.#onUnused = resolve)));
     for (const { server } of this.#inUse) void this.#closing.track(server.destroy());
     await this.#closing.ended();
+  }
+
+  #timeoutError(timeoutMs: number): AcquireFailed {
+    const lacksPassword =
+      this.#inUse.size === 0 && [...this.#opening].some((server) => server.awaitsPassword);
+    if (lacksPassword) return cannotConnect(new NoPassword());
+    return new AcquireFailed('timeout', `No connection of the queue was free within ${timeoutMs} ms.`);
   }
 
   #afterUse(connection: PooledConnection): void {
@@ -141,7 +145,8 @@ export class ConnectionPool {
     } catch (error) {
       this.#opening.delete(server);
       void this.#closing.track(server.destroy());
-      this.#firstWaiter?.reject(error instanceof QueueConfigurationException ? error : cannotConnect(error));
+      const cause = server.awaitsPassword ? new NoPassword() : error;
+      this.#firstWaiter?.reject(cause instanceof QueueConfigurationException ? cause : cannotConnect(cause));
       this.#serveWaiters();
     }
   }

@@ -1,6 +1,7 @@
 import { connect, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Server, Tls } from '../database-url.js';
+import { type MysqlLibrary, newMysqlConnection } from './mysql-login.js';
 import { newPgClient, type PgClientClass } from './pg-client.js';
 import type { Connect, Options, RawConnection, SocketOwner, Unconnected } from './server-connection.js';
 
@@ -12,10 +13,7 @@ type Callback<T> = (error?: Error | null, value?: T) => void;
 /** The exports of a client library. */
 export type LoadedLibrary =
   | { readonly name: 'pg'; readonly exports: { readonly Client: PgClientClass } }
-  | {
-      readonly name: 'mysql2' | 'mariadb';
-      readonly exports: { createConnection(options: Options): Unconnected };
-    };
+  | MysqlLibrary;
 
 /**
  * A pool of pg or mysql2 (callback or promise API).
@@ -46,13 +44,15 @@ const WRONG_TLS_CHOICE = /^(28000|08P01|ERR_SSL|HANDSHAKE_(NO_)?SSL|ER_SERVER_SS
 
 /** Connects to a server with a plain driver. */
 export function serverConnector(library: LoadedLibrary, server: Server): Connect {
-  const attempt = (ssl: Tls, owner: SocketOwner): Promise<RawConnection> => {
-    const given = driverOptions(library.name, server, ssl);
+  const attempt = async (ssl: Tls, owner: SocketOwner): Promise<RawConnection> => {
+    const password =
+      typeof server.password === 'function' ? await owner.fetchPassword(server.password) : server.password;
+    const given = driverOptions(library.name, { ...server, password }, ssl);
     const options = { ...given, ...overrides(library.name, given, owner) };
     return logIn(
       library.name === 'pg'
         ? newPgClient(library.exports.Client, options, server.channelBinding)
-        : library.exports.createConnection(options),
+        : newMysqlConnection(library, options, server),
     );
   };
   return async (owner) => {

@@ -3,6 +3,7 @@ import type { Duplex } from 'node:stream';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { QueueConfigurationException } from '../../../contract/index.js';
 import { endsWithin } from '../../../internal/deadline.js';
+import { fetchPassword, NoPassword, type PasswordFunction } from '../../../internal/password.js';
 
 /** How long the server gets to respond to a login, in milliseconds. */
 export const CONNECT_TIMEOUT_MS = 10_000;
@@ -28,6 +29,8 @@ export interface SocketOwner {
   readonly keep: (socket: Duplex, abort: (socket: Duplex) => void) => Duplex;
   /** Resolves when the connection has failed or is being closed. */
   readonly lost: Promise<void>;
+  /** Calls a password function. Rejects if the connection was closed meanwhile. */
+  readonly fetchPassword: (password: PasswordFunction) => Promise<string>;
 }
 
 /** Opens one connection, logs in, and hands its socket to the owner. */
@@ -39,6 +42,7 @@ export class ServerConnection {
   readonly ready: Promise<RawConnection>;
   /** Resolves when the connection has failed or is being closed. */
   readonly lost: Promise<void>;
+  awaitsPassword = false;
   #raw: RawConnection | undefined;
   #socket: Duplex | undefined;
   #abort = (): void => undefined;
@@ -79,7 +83,12 @@ export class ServerConnection {
     const closed = this.lost.then(() =>
       Promise.reject(new Error('The connection was closed during the login.')),
     );
-    const raw = await Promise.race([connect({ keep, lost: this.lost }), closed]).catch((error: unknown) => {
+    const owner: SocketOwner = {
+      keep,
+      lost: this.lost,
+      fetchPassword: (given) => this.#fetchPassword(given),
+    };
+    const raw = await Promise.race([connect(owner), closed]).catch((error: unknown) => {
       // knex removes its listeners after a failed login, so a socket error would become an uncaught exception in mysql2.
       this.#abort = () => this.#socket?.destroy();
       throw error;
@@ -92,6 +101,13 @@ export class ServerConnection {
       'sql(): the database driver ignores its `stream` option, which the queue needs. Give sql() the `url` of the ' +
         'database, and install a current version of pg or mysql2.',
     );
+  }
+
+  async #fetchPassword(given: PasswordFunction): Promise<string> {
+    this.awaitsPassword = true;
+    const password = await fetchPassword(given).finally(() => (this.awaitsPassword = false));
+    if (this.#isLost) throw new NoPassword();
+    return password;
   }
 
   #keep(socket: Duplex, abort: (socket: Duplex) => void): Duplex {

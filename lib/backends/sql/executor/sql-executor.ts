@@ -1,3 +1,5 @@
+import { NO_PASSWORD_ADVICE } from '../../../internal/password.js';
+
 /** PostgreSQL binds a list as an array. MySQL expands it to the values of `in (?)`. */
 export type SqlValue = string | number | null | Uint8Array | readonly (string | number | null)[];
 
@@ -60,6 +62,13 @@ export function waitedInVain(error: unknown): error is AcquireFailed {
 
 /** What to do about a failure to connect, by its code and message. The first match applies. */
 const ADVICE: readonly (readonly [RegExp, string])[] = [
+  [/^the password function/, NO_PASSWORD_ADVICE],
+  [
+    /RSA public key/,
+    'Use TLS: add sslmode=verify-full to the URL, or sslmode=require for a self-signed certificate. On a network that you ' +
+      'trust, you can add allowPublicKeyRetrieval=true instead.',
+  ],
+  [/mysql_clear_password|plugin dialog/, 'This login method needs TLS. Add sslmode=verify-full to the URL.'],
   [
     /ALTNAME|TLS_IDENTITY|does not match certificate/i,
     'Connect with a host name that the certificate lists, or use sslmode=verify-ca in the URL to skip the name check.',
