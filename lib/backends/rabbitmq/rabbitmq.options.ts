@@ -205,6 +205,12 @@ export function rabbitMqWarnings(options: RabbitMqOptions, settings: RabbitMqSet
         : 'Only "heartbeat" is read from the URL. Use the options of rabbitmq() for TLS and timeouts.';
     return `rabbitmq(): the URL parameter "${name}" is ignored. ${advice}`;
   });
+  if (options.tls !== undefined && settings.addresses.some(({ protocol }) => protocol === 'amqp')) {
+    warnings.push(
+      'rabbitmq(): the connection is not encrypted, because an empty "tls" option does not turn on TLS. Change the URL ' +
+        'to amqps://, or remove the option.',
+    );
+  }
   if ('url' in options && (options.url ?? null) === null) {
     warnings.push(
       `rabbitmq(): url is ${options.url}, so the queue uses the broker on localhost. If it comes from a variable, set ` +

@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { QueueConfigurationException, type QueueBackend } from '../../../lib/contract/index.js';
 import { rabbitmq } from '../../../lib/rabbitmq.js';
 import { redis } from '../../../lib/redis.js';
-import { sql, type SqlServerConnectionOptions } from '../../../lib/sql.js';
+import { migrateSqlQueue, sql, type SqlServerConnectionOptions } from '../../../lib/sql.js';
 import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
 import { waitFor } from '../../support/eventually.js';
 import { readRedis } from '../../../lib/module/configuration/redis-variables.js';
@@ -64,6 +64,14 @@ const asked: readonly (readonly [how: string, factory: Factory])[] = [
     'redis, tls beside redis://',
     (port) => redis({ url: `redis://:${SECRET}@127.0.0.1:${port}`, options: { tls: {} }, commandTimeoutMs }),
   ],
+  ...Object.entries({
+    'a URL': (port: number) => ({ url: `redis://:${SECRET}@127.0.0.1:${port}` }),
+    'options.host': (port: number) => ({ options: { host: '127.0.0.1', port, password: SECRET } }),
+    'a cluster': (port: number) => ({ cluster: { nodes: [`redis://:${SECRET}@127.0.0.1:${port}`] } }),
+  }).map(([name, server]): [string, Factory] => [
+    `redis, the option tls alongside ${name}`,
+    (port) => redis({ ...server(port), tls: true, commandTimeoutMs }),
+  ]),
   [
     'redis, options without an address',
     (port) => redis({ options: { host: '127.0.0.1', port, password: SECRET, tls: {} }, commandTimeoutMs }),
@@ -127,16 +135,21 @@ describe('where TLS is asked for nothing is sent before it is spoken', () => {
     expect(eavesdropper.heard.includes(SECRET)).toBe(false);
   });
 
-  test('redis, a master that Sentinel names', async () => {
+  test.each([
+    { options: { tls: {} } },
+    { tls: true },
+    { url: 'redis://?tls=true' },
+    { options: { tls: {}, enableTLSForSentinelMode: undefined } },
+  ])('redis, a master that Sentinel names, with %o', async (given) => {
     const master = await listen();
     const sentinel = await listen({ answer: sentinelOf(master.port) });
     const options = {
       sentinels: [{ host: '127.0.0.1', port: sentinel.port }],
       name: 'main',
       password: SECRET,
-      tls: {},
+      ...given.options,
     };
-    const backend = await open(redis({ options, commandTimeoutMs }));
+    const backend = await open(redis({ ...given, options, commandTimeoutMs }));
     void backend.connect().catch(() => undefined);
     await waitFor('the first bytes', () => master.heard.length > 2);
     expect(master.heard.subarray(0, 2)).toEqual(HELLO);
@@ -182,11 +195,14 @@ describe('a database that says it has no TLS, or somebody on the way who says so
       { ssl: { rejectUnauthorized: false } },
       { query: '?sslmode=require' },
       { query: '?ssl=true' },
+      { outer: true },
+      { outer: true, ssl: false },
+      { outer: false, query: '?sslmode=require' },
     ];
-    for (const { ssl, query = '' } of requests) {
+    for (const { ssl, outer, query = '' } of requests) {
       const eavesdropper = await listen(options);
       const url = `${driver}://user:${SECRET}@127.0.0.1:${eavesdropper.port}/shop${query}`;
-      const backend = await open(sql({ connection: { driver, url, ssl } }));
+      const backend = await open(sql({ connection: { driver, url, ssl }, ssl: outer }));
       const failure: unknown = await backend.connect().catch((error: unknown) => error);
       expect(inspect(failure, { depth: 9 })).toMatch(
         /does not support SSL|ER_SERVER_SSL_DISABLED|does not support secure connection/,
@@ -195,6 +211,22 @@ describe('a database that says it has no TLS, or somebody on the way who says so
       expect(eavesdropper.heard).toEqual(driver === 'postgresql' ? SSL_REQUEST : Buffer.alloc(0));
     }
   });
+});
+
+test('a migration that gets all options of sql() applies their ssl', async () => {
+  const eavesdropper = await Eavesdropper.listen({ answer: () => 'N' });
+  onTestFinished(() => eavesdropper.close());
+  const connection = { driver: 'postgresql', port: eavesdropper.port, database: 'shop' } as const;
+  const options = { connection, ssl: true, schema: 'queue' };
+  await expect(migrateSqlQueue(connection, options)).rejects.toThrow(mentions('SSL'));
+  expect(eavesdropper.heard).toEqual(SSL_REQUEST);
+});
+
+test('empty TLS options alongside amqp:// cause a warning', async () => {
+  const warnings: string[] = [];
+  const context = testBackendContext('default', (message) => warnings.push(message));
+  await (await rabbitmq({ url: 'amqp://127.0.0.1', tls: {} })(context)).close();
+  expect(warnings).toEqual([expect.stringContaining('amqps://')]);
 });
 
 describe('options that ask for TLS and would not get it are refused', () => {
