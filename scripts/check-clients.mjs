@@ -1,5 +1,5 @@
 // The release tier's `clients` step: repeats tests on other versions of Nest and of the client libraries.
-import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ensureBuilt } from './build.mjs';
 import { sum } from './count-results.mjs';
@@ -19,6 +19,14 @@ const NEST_TESTS = ['module', 'jobs/scope', 'listeners', 'health', 'testing', 'd
 );
 // Nest 10 itself leaves a rejection unhandled when a constructor in a request-scoped forwardRef() cycle throws.
 const NEST_10_TESTS = [...NEST_TESTS, '--testNamePattern=^(?!.*placeholder in a cycle)'];
+const LOGIN_TESTS = ['redis/credentials', 'redis/sentinel', 'sql/password-function', 'sql/mysql-login'].map(
+  (name) => `test/backends/${name}.test.ts`,
+);
+const LOGINS = {
+  backends: ['redis', 'redis-cluster', 'postgres', 'mariadb', 'mysql'],
+  tests: LOGIN_TESTS,
+  withReleaseTests: true,
+};
 const SQL = ['sqlite', 'postgres', 'mariadb'];
 const THROUGH_ORM = { KINETIS_TEST_THROUGH_ORM: '1' };
 
@@ -39,6 +47,8 @@ const SETS = {
   // Conformance on MariaDB uses mysql2. better-sqlite3 13 needs Node 22, so the `node24` step covers it.
   'lowest-drivers': { packages: ['pg@8.9.0', 'mysql2@3.2.0', 'better-sqlite3@9.0.0'], backends: SQL },
   'newest-drivers': { packages: ['pg@8', 'mysql2@3', 'better-sqlite3@12'], backends: SQL },
+  'lowest-logins': { ...LOGINS, packages: ['ioredis@5.2.5', 'pg@8.9.0', 'mysql2@3.2.0'] },
+  'newest-logins': { ...LOGINS, packages: ['ioredis@6', 'pg@8', 'mysql2@3'] },
   'lowest-mikro-orm': {
     packages: () => inCommonVersion(MIKRO_ORM, 'lowest', '6.6.'),
     backends: SQL,
@@ -118,6 +128,9 @@ async function install(name, packages) {
   const copy = join(folder, 'project');
   const filter = (path) => !path.endsWith('node_modules');
   for (const path of COPIED) cpSync(join(root, path), join(copy, path), { recursive: true, filter });
+  // The copies share the servers that tests install.
+  mkdirSync(join(root, 'build/conda'), { recursive: true });
+  symlinkSync(join(root, 'build/conda'), join(copy, 'build/conda'));
   return copy;
 }
 
@@ -128,7 +141,8 @@ export async function checkClients(chosen) {
     const backends = set.backends.filter((backend) => chosen.includes(backend));
     if (backends.length === 0 || !new RegExp(process.env.KINETIS_TEST_CLIENTS ?? '').test(name)) continue;
     await ensureBuilt('sample', 'fixtures');
-    const count = await runVitest(['--tagsFilter=!release', ...(tests ?? backends.map(conformance))], {
+    const filter = set.withReleaseTests ? [] : ['--tagsFilter=!release'];
+    const count = await runVitest([...filter, ...(tests ?? backends.map(conformance))], {
       cwd: await install(name, Array.isArray(packages) ? packages : await packages()),
       env: { ...process.env, ...env, KINETIS_TEST_BACKENDS: backends.join(',') },
     });
