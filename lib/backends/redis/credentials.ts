@@ -65,10 +65,12 @@ function onceRenewed(read: () => Login): CurrentLogin {
 
 /** Makes a client that has not connected yet, and its duplicates, log in with the current credentials. */
 export function renewLogins(client: Redis, credentials: Credentials): Redis {
+  const { connector } = client as unknown as Partial<Internals>;
+  // A test double of ioredis has no connector, and does not log in.
+  if (connector === undefined) return client;
   // A cluster copies these options to its built-in subscriber, which would send the function's source code.
   if (typeof client.options.password === 'function') client.options.password = undefined;
   renewBeforeConnect(client, credentials);
-  const { connector } = client as unknown as Internals;
   const connectToSentinel = connector.connectToSentinel?.bind(connector);
   if (connectToSentinel !== undefined) {
     const ofSentinel = { ...credentials, server: credentials.sentinel };

@@ -86,7 +86,7 @@ function queueClient(ioredis: IoRedis, source: RedisSource, sockets: Sockets): R
   if (source.kind === 'client') {
     const client = source.client as Redis;
     // A client's `false` is the default of ioredis, so it does not show that the application chose it.
-    const failoverDetector = client.options.failoverDetector || !client.options.Connector;
+    const failoverDetector = client.options?.failoverDetector || !client.options?.Connector;
     return sockets.watchLogin(
       client.duplicate({ ...overrides(client.options), retryStrategy, failoverDetector }),
     );
