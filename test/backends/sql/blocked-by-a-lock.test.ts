@@ -1,5 +1,5 @@
 import { IsolationLevel } from '@mikro-orm/core';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { asSqlReceipt } from '../../../lib/backends/sql/job-row.js';
 import { ServerRefused } from '../../../lib/contract/index.js';
 import type { SqlOptions } from '../../../lib/sql.js';
@@ -7,7 +7,13 @@ import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { SETTLEMENTS } from '../../support/backends/jobs.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
 import { isLockAwaited } from '../../support/sql/lock-waits.js';
-import { describeOnEachServer, openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
+import { isTested } from '../../support/servers.js';
+import {
+  describeOnEachServer,
+  driverNamed,
+  openServerOrm,
+  type ServerDriver,
+} from '../../support/sql/servers.js';
 
 const applied = { status: 'applied' };
 const duplicate = { status: 'duplicate' };
@@ -164,6 +170,60 @@ describeOnEachServer('a push that loses a deadlock', (driver) => {
       { status: 'refused', error: { message: expect.stringMatching(/rolled back/) } },
     ]);
     expect(await winner).toEqual([applied]);
+  });
+});
+
+// With the default innodb_autoinc_lock_mode of MySQL, no statement takes this lock.
+describe.runIf(isTested('mariadb'))("a statement that meets MariaDB's AUTO-INC lock", () => {
+  const driver = driverNamed('mariadb');
+
+  /** An `insert … select` holds the lock while it waits for a key that `holder` has pushed. */
+  async function withLock() {
+    const { backend, begin, orm } = await open(driver);
+    const failed = newJob();
+    await backend.store([failed]);
+    await backend.settle(
+      (await backend.reserve(['mail'], 1)).map(({ receipt }) => SETTLEMENTS.fail(receipt)),
+    );
+    const [holder, other, copying] = [await begin(), await begin(), await begin()];
+    await backend.store([keyed(1)], { transaction: holder.em });
+    await backend.store([newJob()], { transaction: other.em });
+    // Its rows make it win a deadlock.
+    const copied = copying.execute(`
+      insert ignore into kinetis_queue_jobs (id, queue, unique_key, body)
+      select seq, 'mail', lpad(seq, 64, '0'), '' from seq_50_to_1`);
+    await expect.poll(() => isLockAwaited(orm, driver), { timeout: 30_000 }).toBe(true);
+    async function unlock(): Promise<void> {
+      if (holder.em.isInTransaction()) await holder.em.rollback();
+      await copied;
+      if (copying.em.isInTransaction()) await copying.em.rollback();
+    }
+    onTestFinished(unlock);
+    return { backend, failed, holder, other, unlock };
+  }
+
+  it('is repeated, for a retry and for a push', async () => {
+    const { backend, failed, unlock } = await withLock();
+    const many = Array.from({ length: 60 }, () => newJob());
+    const calls = Promise.allSettled([backend.retryFailed(failed.id), backend.store(many)]);
+    // Both calls have had the only connection before the second count gets it.
+    await backend.count('mail');
+    await backend.count('mail');
+    await unlock();
+    expect(await calls).toMatchObject([{ value: 'retried' }, { value: many.map(() => applied) }]);
+  });
+
+  it("says that the application's transaction was rolled back after a deadlock, but not after a timeout", async () => {
+    const { backend, holder, other } = await withLock();
+    const rolledBack = [{ status: 'refused', error: { message: expect.stringMatching(/rolled back/) } }];
+    await other.execute('set innodb_lock_wait_timeout = 0');
+    const timedOut = await backend.store([newJob()], { transaction: other.em });
+    expect(timedOut).toEqual([refused]);
+    expect(timedOut).not.toMatchObject(rolledBack);
+    expect(await other.execute('select id from kinetis_queue_jobs')).toHaveLength(1);
+
+    expect(await backend.store([newJob()], { transaction: holder.em })).toMatchObject(rolledBack);
+    expect(await holder.execute('select id from kinetis_queue_jobs')).toHaveLength(0);
   });
 });
 

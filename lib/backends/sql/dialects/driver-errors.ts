@@ -86,10 +86,13 @@ const NEEDS_ROW_FORMAT = [1663, 1665, 1666];
 /** A column of an index is longer than the table's row format allows. */
 const KEY_TOO_LONG = [1071, 1709];
 
+/** MariaDB reports a timeout or a deadlock under this number if it was waiting for the AUTO-INC lock of a table. */
+export const AUTOINC_READ_FAILED = 1467;
+
 /** By error number (the same in MySQL and MariaDB below 1900), where the class of the SQLSTATE would mislead. */
 const BY_NUMBER: ReadonlyMap<number, SqlFailure> = new Map<number, SqlFailure>([
-  // Changed since it was read (innodb_snapshot_isolation), lock wait timeout, deadlock, nowait
-  ...[1020, 1205, 1213, 3572].map((number) => [number, 'locked'] as const),
+  // Changed since it was read (innodb_snapshot_isolation), lock wait timeout, deadlock, wait aborted, nowait
+  ...[1020, 1205, 1213, 1689, 3572, AUTOINC_READ_FAILED].map((number) => [number, 'locked'] as const),
   // Too many connections, the limits of a user, interrupted, statement timeouts
   ...[1040, 1203, 1226, 1317, 1461, 1969, 3024].map((number) => [number, 'refused'] as const),
   // Values that do not fit their column, collations that do not match, a violated check

@@ -1,4 +1,5 @@
 import { ServerRefused } from '../../../contract/index.js';
+import { AUTOINC_READ_FAILED } from '../dialects/driver-errors.js';
 import type { CallersTransaction } from '../dialects/sql-dialect.js';
 import type { SqlRow, SqlValue, Statements } from '../executor/sql-executor.js';
 import { withoutValues } from '../server-errors.js';
@@ -24,8 +25,8 @@ export const MYSQL_FACTS = factsWith('');
 /** The errors with which MySQL rejects a text that the session's character set lacks. */
 const CANNOT_CONVERT: readonly unknown[] = [1300, 1977, 3854, 3988];
 
-/** The errors after which InnoDB has rolled back the whole transaction: changed since it was read, and deadlock. */
-const ROLLS_BACK_ALL: readonly unknown[] = [1020, 1213];
+/** The errors after which InnoDB has rolled back the whole transaction: changed since it was read, too many locks, and deadlock. */
+const ROLLS_BACK_ALL: readonly unknown[] = [1020, 1206, 1213];
 const LOCK_WAIT_TIMEOUT = 1205;
 
 const SAVEPOINT = 'savepoint kinetis_queue';
@@ -155,10 +156,18 @@ class MysqlSession implements CheckedSession {
     try {
       return (await this.#raw[mode](sql, values)) as Awaited<ReturnType<Statements[Mode]>>;
     } catch (error) {
-      if (!has<{ errno: unknown }>(error, 'errno')) throw error;
-      const isFatalTimeout = error.errno === LOCK_WAIT_TIMEOUT && Number(this.#facts['rollsback']) === 1;
-      if (isFatalTimeout || ROLLS_BACK_ALL.includes(error.errno)) rolledBack.add(error);
+      if (has<{ errno: unknown }>(error, 'errno') && (await this.#isRolledBackBy(error.errno)))
+        rolledBack.add(error);
       throw error;
     }
+  }
+
+  async #isRolledBackBy(errno: unknown): Promise<boolean> {
+    if (errno === LOCK_WAIT_TIMEOUT) return Number(this.#facts['rollsback']) === 1;
+    if (errno !== AUTOINC_READ_FAILED) return ROLLS_BACK_ALL.includes(errno);
+    // Only the session shows whether this was a timeout or a deadlock. If it does not respond, its transaction is lost.
+    const sql = 'select /*M! @@in_transaction and */ 1 as open limit 1';
+    const [row] = await this.#send('all', sql).catch(() => []);
+    return Number(row?.['open']) !== 1;
   }
 }
