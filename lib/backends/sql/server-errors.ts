@@ -7,6 +7,7 @@ import {
 } from '../../contract/index.js';
 import { isReadOnly, type SqlFailure } from './dialects/driver-errors.js';
 import { AcquireFailed } from './executor/sql-executor.js';
+import { missingGrantOf } from './missing-grant.js';
 
 /** A statement was sent and failed. The cause is the driver's error. */
 export class StatementFailed extends Error {
@@ -73,9 +74,7 @@ export function translateError(error: unknown, action: string): unknown {
       `the database did not respond (${code}). The change may have been applied, so repeating a push can ` +
       'create a duplicate.',
     schema: `the queue's tables are missing or outdated. ${MIGRATE_HINT}`,
-    forbidden:
-      `the database user lacks a permission (${code}). Nothing was changed. Grant the permissions that ` +
-      'docs/backends/sql.md lists.',
+    forbidden: `the database user lacks a permission (${code}). Nothing was changed. ${grantHintFor(cause)}`,
   }[kind];
   const message = `${action}: ${problem}`;
   if (kind === 'unreachable') return new ConnectionFailed(message, { cause });
@@ -85,6 +84,12 @@ export function translateError(error: unknown, action: string): unknown {
     isForbidden: kind === 'forbidden',
     isBlocked: error instanceof Blocked,
   });
+}
+
+function grantHintFor(cause: unknown): string {
+  const grant = missingGrantOf(cause);
+  if (grant === null) return 'Grant the permissions that docs/backends/sql.md lists.';
+  return `Grant ${grant} to that user. docs/backends/sql.md lists the permissions of each role.`;
 }
 
 /** Returns the result of a request, or throws its error as `translateError()` does. */

@@ -8,10 +8,12 @@ import {
   ServerRefused,
   type Settlement,
 } from '../../../lib/contract/index.js';
+import { getQueueToken } from '../../../lib/index.js';
 import { SCHEMA_VERSION } from '../../../lib/backends/sql/migrations.js';
 import { waitFor } from '../../support/eventually.js';
 import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../../lib/sql.js';
 import { FeatureFixture } from '../../support/feature-fixture.js';
+import { openProducer, Plain, WithSteps } from '../../support/sql/producer.js';
 import { KIND, statusesOf, write } from '../../support/sql/state.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
 import {
@@ -154,6 +156,92 @@ async function workThrough(backend: SqlBackend): Promise<void> {
   expect(await backend.count('mail')).toMatchObject({ ready: 1, delayed: 0, reserved: 0, failed: 0 });
   expect(await backend.clear('mail')).toBe(1);
 }
+
+/** A producer with the grants for keys, the state store and groups, and with those of the other blocks. */
+async function pusherWith(driver: ServerDriver, ...blocks: string[]) {
+  const { connectionOf, backendOf, grant, family } = await granted(driver);
+  if (family === 'mysql') await grant('mysql unique');
+  for (const block of [`${family} state`, `${family} groups`, ...blocks]) await grant(block);
+  return { ...(await openProducer(connectionOf('pusher'))), worker: await backendOf('worker') };
+}
+
+async function repeated<T>(push: () => Promise<T>): Promise<T[]> {
+  return [await push(), await push()];
+}
+
+describeOnEachServer('a producer with the grants of docs/backends/sql.md', (driver) => {
+  const id = expect.any(String);
+  const lacking = (grant: RegExp) => ({
+    code: 'QUEUE_SERVER_REFUSED',
+    message: expect.stringMatching(grant),
+  });
+
+  it('makes most pushes without reading jobs, and learns the grant that the others need', async () => {
+    const { app, queue, bull, inTransaction } = await pusherWith(driver);
+    async function pushEachKind(target: typeof queue, uniqueKey: string, options = {}): Promise<void> {
+      const keyed = { uniqueKey, track: true, group: 'a', ...options };
+      expect(await repeated(() => target.push(new Plain(), keyed))).toContainEqual(id);
+      await target.push(new WithSteps(), options);
+      await target.chain([new Plain(), new Plain()], options);
+      await target.batch([new Plain(), new WithSteps()], { onFinish: new Plain(), ...options });
+      await target.flow({ a: new Plain(), b: { job: new Plain(), after: ['a'] } }, options);
+    }
+    await pushEachKind(queue, 'outside');
+    await inTransaction((options) => pushEachKind(queue, 'inside', options));
+    await inTransaction((options) => pushEachKind(app.get(getQueueToken('broker')), 'outbox', options));
+    await repeated(() => queue.batch([{ job: new Plain(), uniqueKey: 'member' }]));
+    await repeated(() => queue.push(new Plain(), { debounce: { key: 'a', seconds: 60 } }));
+    await queue.job(await queue.push(new WithSteps())).signal('go', 1);
+    await bull.add('a', {});
+
+    const joining = { uniqueKey: 'outside', onDuplicate: 'join' } as const;
+    for (const push of [
+      () => queue.push(new WithSteps(), { uniqueKey: 'steps' }),
+      () => queue.push(new Plain(), joining),
+      () => inTransaction((options) => queue.push(new Plain(), { ...joining, ...options })),
+      () => queue.push(new Plain(), { uniqueKey: 'outside', onDuplicate: 'replace' }),
+      () => bull.add('a', {}, { jobId: 'a' }),
+      () => bull.add('a', {}, { deduplication: { id: 'a' } }),
+    ])
+      await expect(repeated(push)).rejects.toMatchObject(lacking(/select on kinetis_queue_jobs/));
+  });
+
+  it('joins, and repeats keys and ids, if it may read jobs', async () => {
+    const { queue, bull, worker, inTransaction } = await pusherWith(driver, 'read jobs');
+    async function pushEachKind(uniqueKey: string, options = {}): Promise<void> {
+      const ids = await repeated(() => queue.push(new WithSteps(), { uniqueKey, ...options }));
+      expect(ids).toEqual([id, null]);
+      expect(await queue.push(new WithSteps(), { uniqueKey, onDuplicate: 'join', ...options })).toBe(ids[0]);
+      await repeated(() => bull.add('a', {}, { jobId: uniqueKey, ...options }));
+    }
+    await pushEachKind('outside');
+    await inTransaction((options) => pushEachKind('inside', options));
+    await (await queue.find('outside')).signal('go', 1);
+    await repeated(() => bull.add('a', {}, { deduplication: { id: 'a' } }));
+    const [{ receipt }] = await worker.reserve(['bull'], 1);
+    await worker.settle([{ operation: 'fail', receipt, failure }]);
+    await bull.add('a', {}, { jobId: 'outside' });
+    expect(await worker.count('bull')).toMatchObject({ ready: 2, failed: 1 });
+
+    const replace = () => bull.add('a', {}, { delay: 600_000, deduplication: { id: 'b', replace: true } });
+    await expect(repeated(replace)).rejects.toMatchObject(lacking(/delete on kinetis_queue_jobs/));
+  });
+
+  it('replaces, reschedules and cancels, if it may also change jobs', async () => {
+    const { queue, bull, worker, inTransaction } = await pusherWith(driver, 'read jobs', 'change jobs');
+    const entries = [
+      { job: new Plain(), uniqueKey: 'a', onDuplicate: 'replace', group: 'a' },
+      { job: new WithSteps(), uniqueKey: 'b', onDuplicate: 'replace' },
+    ] as const;
+    await repeated(() => queue.pushMany(entries));
+    await inTransaction((options) => queue.pushMany(entries, options));
+    await (await queue.find('a')).reschedule({ delaySeconds: 600 });
+    await (await queue.find('b')).cancel();
+    await repeated(() => bull.add('a', {}, { delay: 600_000, deduplication: { id: 'a', replace: true } }));
+    for (const name of ['default', 'bull'])
+      expect(await worker.count(name)).toMatchObject({ ready: 0, delayed: 1 });
+  });
+});
 
 describeOnEachServer('the grants of docs/backends/sql.md', (driver) => {
   it('let the migrator make the tables, and look again', async () => {

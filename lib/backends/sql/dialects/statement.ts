@@ -10,8 +10,22 @@ export type NamedStatements<Name extends string> = { readonly [N in Name]: State
 
 export type Values = { readonly [name: string]: SqlValue };
 
+const failedSql = new WeakMap<Error, string>();
+
+/** Returns the text, without values, of the statement that failed with a driver's error. */
+export function sqlOfError(error: Error): string | undefined {
+  return failedSql.get(error);
+}
+
+function rethrowFor({ sql }: Statement): (error: unknown) => never {
+  return (error) => {
+    if (error instanceof Error) failedSql.set(error, sql);
+    throw error;
+  };
+}
+
 export function run(session: SqlSession, statement: Statement, values: Values = {}): Promise<number> {
-  return session.run(statement.sql, positional(statement, values));
+  return session.run(statement.sql, positional(statement, values)).catch(rethrowFor(statement));
 }
 
 export function all(
@@ -19,7 +33,7 @@ export function all(
   statement: Statement,
   values: Values = {},
 ): Promise<readonly SqlRow[]> {
-  return session.all(statement.sql, positional(statement, values));
+  return session.all(statement.sql, positional(statement, values)).catch(rethrowFor(statement));
 }
 
 export async function first(
