@@ -394,7 +394,7 @@ function lookUps(hasGroups: boolean): void {
         write('c', null, '1', { listed }),
       ]);
     const { records } = await backend.stateStore().lookUp([
-      { kind, group: 'empty' },
+      { kind, group: 'FULL' },
       { kind, group: 'full' },
       { kind, name: 'c' },
     ]);

@@ -52,17 +52,10 @@ export abstract class StateDialect<Name extends string = never> {
     queries: readonly Query[],
     read = this.sql.read,
   ): Promise<readonly SqlRow[]> {
-    const rows: SqlRow[] = [];
-    const named: string[] = [];
-    for (const [place, { kind, name, group, known }] of queries.entries()) {
-      if (group === null) named.push(JSON.stringify([kind, name, known, place]));
-      else
-        rows.push({
-          place,
-          ...(await first(session, this.sql.list, { kind, group, position: START[0], name: '', limit: 1 })),
-        });
-    }
-    return rows.concat(...(await this.withList(session, named, (given) => all(session, read, { given }))));
+    const texts = queries.map(({ kind, name, known, group }, place) =>
+      JSON.stringify([kind, name, known, place, group]),
+    );
+    return (await this.withList(session, texts, (given) => all(session, read, { given }))).flat();
   }
 
   /** Whether a record has another version than its write expects. It takes no lock (ADR 0029). */

@@ -1,14 +1,23 @@
 -- name: read
--- Returns a row for each query whose record does not have the known version. given: a JSON list of [kind, name, known, place].
+-- Returns a row for each query whose record does not have the known version. A query without a name finds any record of its group.
+-- given: a JSON list of [kind, name, known, place, group].
+-- MariaDB caches the subquery by kind and group, so those are binary. It would otherwise ignore their case.
 select place, records.name, version, value, updated_at, kinetis_now() as now
 from json_table(:given, '$[*]' columns (
-  kind varchar(100) character set ascii path '$[0]',
+  kind varbinary(100) path '$[0]',
   name varchar(200) character set ascii path '$[1]',
   known varchar(32) character set ascii path '$[2]',
-  place integer path '$[3]'
+  place integer path '$[3]',
+  list_group varbinary(200) path '$[4]'
 )) as given
 left join kinetis_queue_state_records as records force index (primary)
-  on records.kind = cast(given.kind as binary) and records.name = cast(given.name as binary)
+  on records.kind = given.kind and records.name = coalesce(cast(given.name as binary), (
+    select listed.name from kinetis_queue_state_records as listed force index (kinetis_queue_state_records_list)
+    where
+      listed.kind = given.kind and listed.list_group = given.list_group
+      and (listed.expires_at is null or listed.expires_at > kinetis_now())
+    limit 1
+  ))
   and (expires_at is null or expires_at > kinetis_now())
 where not (version <=> cast(known as binary));
 
