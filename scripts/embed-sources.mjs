@@ -43,6 +43,13 @@ const seqConditions = {
   mysql: 'seq in (:seqs)',
 };
 
+/** The SQL for `kinetis_is_given(column)`, which takes the values of `textList()`. */
+const textConditions = {
+  sqlite: 'in (select value from json_each(:given))',
+  postgresql: '= any (:texts::text[])',
+  mysql: 'in (:texts)',
+};
+
 /**
  * The SQL for `kinetis_limit()`, which hides `:limit` from the planner. SQLite would compile the statement again for each
  * value, and PostgreSQL would sort all rows when it estimates that they are few.
@@ -131,6 +138,7 @@ function compile(dialect, statement, variants) {
     .replace(/kinetis_run_at\((.+?)\)/g, `case when abs(kinetis_now() - ${sentAt}) < 2000 then $1 end`)
     .replaceAll('kinetis_now()', () => clocks[dialect])
     .replaceAll('kinetis_seq_is_given()', () => seqConditions[dialect])
+    .replace(/kinetis_is_given\((\w+)\)/g, `$1 ${textConditions[dialect]}`)
     .replaceAll('kinetis_limit()', () => limits[dialect])
     .replaceAll('kinetis_next_serial()', () => nextSerial(dialect))
     .replace(/kinetis_override_mark\((.+?)\)/g, (_, queue) => overrideMark(dialect, queue))

@@ -176,7 +176,7 @@ export function standingOf(row: SqlRow) {
   return { state, dueAt, isGrouped, isWaiting };
 }
 
-/** For the rows of `findJob` and `findByKey`. */
+/** For the rows of `findJobs` and `findByKeys`. */
 export function foundJobOf(row: SqlRow): StoredJob {
   const { state, dueAt } = standingOf(row);
   return storedJobOf({ ...row, state: JOB_STATES.indexOf(state), due_at: dueAt });

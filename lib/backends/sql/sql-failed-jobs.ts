@@ -7,13 +7,14 @@ import {
   type RetryOutcome,
   type StoredFailedJob,
 } from '../../contract/index.js';
-import { deleteInBatches } from '../../internal/batcher.js';
+import { Batcher, deleteInBatches } from '../../internal/batcher.js';
 import type { CommonName } from './dialects/sql-dialect.js';
-import { all, first, run, type Values } from './dialects/statement.js';
+import { all, first, run, textList, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FAILED_BATCH_SIZE, removeOldestFailed } from './failed-jobs-pruner.js';
 import { isStorableId, seqsOf, storedFailedJobOf } from './job-row.js';
 import type { Notifications } from './notifications.js';
+import { lookupsBy } from './row-lookups.js';
 import { translated } from './server-errors.js';
 import type { SqlClient, Work } from './sql-client.js';
 
@@ -21,6 +22,7 @@ import type { SqlClient, Work } from './sql-client.js';
 export class SqlFailedJobs {
   readonly #client: SqlClient;
   readonly #notifications: Notifications;
+  readonly #byId = new Batcher(lookupsBy('id', (ids) => this.#read('findFailed', textList(ids))));
 
   constructor(client: SqlClient, notifications: Notifications) {
     this.#client = client;
@@ -35,14 +37,14 @@ export class SqlFailedJobs {
 
   async find(id: string): Promise<StoredFailedJob | null> {
     if (!isStorableId(id)) return null;
-    const [row] = await this.#read('findFailed', { id });
-    return row === undefined ? null : storedFailedJobOf(row);
+    const row = await this.#byId.add(id);
+    return row && storedFailedJobOf(row);
   }
 
   async retry(id: string, serial?: number): Promise<RetryOutcome> {
     if (!isStorableId(id)) return 'missing';
     const batch = await this.#run(async (session, dialect) => {
-      const row = await first(session, dialect.sql.findFailed, { id });
+      const row = await first(session, dialect.sql.findFailed, textList([id]));
       if (row === null || (serial !== undefined && Number(row['serial']) !== serial)) return null;
       // SQLite may have given the seq to another failure by the time of the lock.
       const isSame = (locked: SqlRow) => locked['id'] === row['id'] && locked['serial'] === row['serial'];

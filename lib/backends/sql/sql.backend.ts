@@ -53,7 +53,7 @@ import { clearMatching } from './clear-matching.js';
 import { CommitBatches } from './commit-batches.js';
 import { diagnoseSql } from './diagnose.js';
 import type { CommonName, ReserveRequest } from './dialects/sql-dialect.js';
-import { all, run, type Values } from './dialects/statement.js';
+import { all, run, textList, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FailedJobsPruner } from './failed-jobs-pruner.js';
 import { changeJob, countJobs, hasGroupedJobs, listJobs, sliceJobs } from './groups/grouped-jobs.js';
@@ -72,7 +72,9 @@ import {
 import { migrateTables, peekAtVersion, schemaState } from './migrate.js';
 import { assertSchema, neededVersion } from './migrations.js';
 import { Notifications } from './notifications.js';
+import { newRemovalBatcher } from './remove-jobs.js';
 import { rescheduleJob } from './reschedule-job.js';
+import { lookupsBy } from './row-lookups.js';
 import { translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
 import type { SqlClient, Work } from './sql-client.js';
@@ -119,13 +121,13 @@ export class SqlBackend
   readonly #failed: SqlFailedJobs;
   readonly #pruner: FailedJobsPruner | null;
   readonly #commits: CommitBatches;
-  readonly #holders = new Batchers<string, SqlRow | null>((queue) => ({
-    maxCount: 100,
-    send: async (keys) => {
-      const rows = await this.#read('find()', 'findByKeys', { queue, keys, given: JSON.stringify(keys) });
-      return keys.map((key) => rows.find((row) => String(row['unique_key']) === key) ?? null);
-    },
-  }));
+  readonly #removals: ReturnType<typeof newRemovalBatcher>;
+  readonly #byId = new Batchers((queue) =>
+    lookupsBy('id', (ids) => this.#read('browse()', 'findJobs', { queue, ...textList(ids) })),
+  );
+  readonly #holders = new Batchers((queue) =>
+    lookupsBy('unique_key', (keys) => this.#read('find()', 'findByKeys', { queue, ...textList(keys) })),
+  );
   #hasStateStore = false;
   #foundPlainJob = false;
 
@@ -143,6 +145,7 @@ export class SqlBackend
     this.#settlements = new SettleBatches(client, settings.acquireTimeoutMs, this.#groups.limitsConcurrency);
     const state = markBuiltIn(new SqlStateStore(client, settings, context.connection));
     this.#commits = new CommitBatches(client, state, this.#settlements, this.#groups, this.#notifications);
+    this.#removals = newRemovalBatcher(client);
     this.#failed = new SqlFailedJobs(client, this.#notifications);
     this.#pruner = failedJobs === null ? null : new FailedJobsPruner(client, failedJobs, warn);
   }
@@ -366,8 +369,8 @@ export class SqlBackend
 
   async findJob(queue: string, id: string): Promise<StoredJob | null> {
     if (!isStorableId(id)) return null;
-    const [row] = await this.#read('browse()', 'findJob', { queue, id });
-    return row === undefined ? null : foundJobOf(row);
+    const row = await this.#byId.of(queue).add(id);
+    return row && foundJobOf(row);
   }
 
   async findByKey(queue: string, uniqueKey: string, options: FindOptions = {}): Promise<StoredJob | null> {
@@ -375,7 +378,7 @@ export class SqlBackend
       options;
     const row = await (transaction === undefined
       ? this.#holders.of(queue).add(uniqueKey)
-      : findInTransaction(this.#client, this.#settings, { queue, uniqueKey }, transaction));
+      : findInTransaction(this.#client, this.#settings, { queue, uniqueKey }, transaction, options));
     return row && foundJobOf(row);
   }
 
@@ -441,9 +444,12 @@ export class SqlBackend
   /** A removal can let a job start too, if the removed job held an ordered group. */
   async #changeJob(change: 'remove' | 'promote', queue: string, id: string): Promise<boolean> {
     if (!isStorableId(id)) return false;
-    const isChanged = await this.#run(`${change}()`, (session, dialect) =>
-      changeJob(session, dialect, change, { queue, id }),
-    );
+    const isRemoved = change === 'remove' && (await this.#removals.add({ queue, id }));
+    const isChanged =
+      isRemoved ||
+      (await this.#run(`${change}()`, (session, dialect) =>
+        changeJob(session, dialect, change, { queue, id }),
+      ));
     if (isChanged && (change === 'promote' || this.#groups.isInUse)) this.#notifications.notify(queue);
     return isChanged;
   }

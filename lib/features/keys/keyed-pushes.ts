@@ -1,5 +1,7 @@
 import {
   failedWrite,
+  type FindOptions,
+  isBuiltIn,
   isNotSetUp,
   type JobBody,
   type NewJob,
@@ -39,6 +41,8 @@ export class KeyedPush {
   readonly #rule: KeyRule | undefined;
   readonly #isInTransaction: boolean;
   readonly #read: Read;
+  /** In a transaction, SQL combines the lookups that pass the same object. */
+  readonly #findOptions: Record<'drop' | 'join', FindOptions>;
   #tries = 0;
 
   constructor(parts: KeyParts, options: CommitOptions = {}, rule?: KeyRule) {
@@ -47,6 +51,7 @@ export class KeyedPush {
     this.#rule = rule;
     this.#isInTransaction = options.transaction !== undefined;
     this.#read = readDuring(options.transaction);
+    this.#findOptions = { drop: { during: options.transaction }, join: { transaction: options.transaction } };
   }
 
   async store(
@@ -196,12 +201,11 @@ export class KeyedPush {
   /** Looks at the job that has the key in the backend. */
   async #askBackend(entry: Entry): Promise<void> {
     const { connection, holders } = this.#parts;
-    const { transaction } = this.#options;
     const isDrop = entry.onDuplicate === 'drop';
     if (isDrop && !connection.hasStateStore) return this.#dropAndWarn(entry);
     // A pusher may lack the permission to read jobs, and that error would end its transaction.
     const queued = await holders
-      .inBackend(entry.key as string, this.#read, isDrop ? { during: transaction } : { transaction })
+      .inBackend(entry.key as string, this.#read, this.#findOptions[isDrop ? 'drop' : 'join'])
       .catch((error: unknown) => (isDrop && isNotSetUp(error) ? null : Promise.reject(error)));
     if (queued !== null && queued.id !== entry.job.id) await this.#contend(entry, { queued });
     // A holder that is missed twice has not just ended. It may belong to this transaction.
@@ -298,12 +302,12 @@ export class KeyedPush {
     );
   }
 
-  /** The statements of a transaction go one at a time. */
+  /** The statements of a transaction must go one at a time, which only a built-in backend ensures by itself. */
   async #inTurns(
     entries: readonly Entry[],
     visit: (entry: Entry, index: number) => Promise<void>,
   ): Promise<void> {
-    const size = this.#isInTransaction ? 1 : LOOKUPS_AT_ONCE;
+    const size = this.#isInTransaction && !isBuiltIn(this.#parts.connection.backend) ? 1 : LOOKUPS_AT_ONCE;
     for (let from = 0; from < entries.length; from += size)
       await allEnded(entries.slice(from, from + size).map((entry, index) => visit(entry, from + index)));
   }

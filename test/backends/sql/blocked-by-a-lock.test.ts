@@ -227,6 +227,32 @@ describe.runIf(isTested('mariadb'))("a statement that meets MariaDB's AUTO-INC l
   });
 });
 
+describeOnEachServer('removals at the same time', (driver) => {
+  it('remove each waiting job of their queue once, and do not wait for a locked neighbour', async () => {
+    const { backend, begin } = await open(driver, { poolSize: 3 });
+    const jobs = [
+      newJob(),
+      newJob(),
+      newJob(),
+      { ...newJob({ delaySeconds: 600 }), group: 'a' },
+      newJob({ queue: 'other' }),
+    ];
+    const [reserved, locked, plain, grouped, foreign] = jobs.map(({ id }) => id);
+    await backend.store(jobs);
+    await backend.reserve(['mail'], 1);
+    const { em, execute } = await begin();
+    await execute(`select body from kinetis_queue_jobs where id = '${locked}' for update`);
+
+    const remove = (id: string) => backend.removeJob('mail', id);
+    const waiting = remove(locked);
+    const [kept, removed] = [[reserved, foreign].map(remove), [grouped, plain, plain].map(remove)];
+    expect((await Promise.all(removed)).toSorted()).toEqual([false, true, true]);
+    await em.rollback();
+    expect(await Promise.all([waiting, ...kept])).toEqual([true, false, false]);
+    expect(await backend.count('mail')).toMatchObject({ ready: 0, delayed: 0, reserved: 1 });
+  });
+});
+
 describeOnEachServer('a settlement whose row is locked by an open transaction', (driver) => {
   async function withLockedJob(options?: SqlOptions) {
     const { backend, begin } = await open(driver, options);

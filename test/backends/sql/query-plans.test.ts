@@ -44,7 +44,9 @@ const constantCost: StatementName[] = [
   'findJob',
   'removeJob',
   'promoteJob',
-  'findByKey',
+  'findJobs',
+  'lockJobs',
+  'findByKeys',
   'rescheduleJob',
   'scan',
   'bodies',
@@ -66,9 +68,16 @@ describe('the plans of the statements on SQLite', () => {
     },
   );
 
-  it.each(['findJob', 'findByKey', 'removeJob', 'promoteJob', 'rescheduleJob'] as const)(
-    '%s walks no backlog with the statistics of a single job',
-    async (name) => expect((await planOf(name, true, 1)).filter((step) => GROWS.test(step))).toEqual([]),
+  it.each([
+    'findJob',
+    'findJobs',
+    'lockJobs',
+    'findByKeys',
+    'removeJob',
+    'promoteJob',
+    'rescheduleJob',
+  ] as const)('%s walks no backlog with the statistics of a single job', async (name) =>
+    expect((await planOf(name, true, 1)).filter((step) => GROWS.test(step))).toEqual([]),
   );
 
   it('reserve reads the ready jobs of one queue in the order of an index', async () => {

@@ -49,6 +49,11 @@ export function seqList(seqs: readonly number[]): Values {
   return { seqs, given: JSON.stringify(seqs) };
 }
 
+/** The same for a list of ids or keys. MySQL takes either form. */
+export function textList(texts: readonly string[]): Values {
+  return { texts, given: JSON.stringify(texts) };
+}
+
 /** Returns one array for each column, as `unnest()` takes them. */
 export function listsOf(rows: readonly { readonly [name: string]: string | number | null }[]): Values {
   const names = Object.keys(rows[0] ?? {});

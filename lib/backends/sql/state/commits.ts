@@ -10,6 +10,7 @@ import { all, listsOf, type Values } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { changeJob } from '../groups/grouped-jobs.js';
 import { columnsOf } from '../job-row.js';
+import { removeTogether } from '../remove-jobs.js';
 import { PostgresqlState, recordValues } from './postgresql-state.js';
 import { type Attempt, inLockOrder, type WriteColumns } from './state-dialect.js';
 
@@ -131,12 +132,12 @@ async function inTransaction(attempt: Attempt, changes: readonly Change[], reser
     const begun = [...left(), ...owners.flatMap((owner, index) => (times[index] ? tried[owner] : []))];
     const acks = left().flatMap(({ ack }) => ack ?? []);
     const acked = acks.length === 0 ? [] : await queue.settle(session, acks);
-    for (const [index, change] of left().entries()) {
-      if (
-        acked[index] === false ||
-        (change.remove && !(await changeJob(session, queue, 'remove', change.remove)))
-      )
-        failed.set(change, CONFLICT);
+    for (const [index, change] of left().entries()) if (acked[index] === false) failed.set(change, CONFLICT);
+    const removals = left().flatMap(({ remove }) => remove ?? []);
+    const removed = await removeTogether(session, queue, removals);
+    for (const change of left()) {
+      if (!change.remove || removed.has(change.remove.id)) continue;
+      if (!(await changeJob(session, queue, 'remove', change.remove))) failed.set(change, CONFLICT);
     }
     const jobs = left().flatMap(({ store }) => store);
     const stored = (jobs.length === 0 ? [] : await queue.insert(session, jobs)).values();

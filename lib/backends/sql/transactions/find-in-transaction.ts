@@ -1,7 +1,10 @@
+import type { FindOptions } from '../../../contract/index.js';
+import { Batchers } from '../../../internal/batcher.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import type { CallersTransaction } from '../dialects/sql-dialect.js';
-import { all, first } from '../dialects/statement.js';
+import { all, textList } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import { lookupsBy } from '../row-lookups.js';
 import { translateError } from '../server-errors.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
@@ -10,20 +13,38 @@ import { adaptTransaction } from './orm-adapters.js';
 
 type Key = { readonly queue: string; readonly uniqueKey: string };
 
+/** The object that an application passes may stand for another transaction in each call, so only one call's lookups are combined. */
+const lookupsOfCall = new WeakMap<FindOptions, Batchers<string, SqlRow | null>>();
+
 /** Returns the row of the job that holds a key, which may be an uncommitted job of this transaction. */
-export async function findInTransaction(
+export function findInTransaction(
   client: SqlClient,
   settings: SqlSettings,
   key: Key,
   given: unknown,
+  call: FindOptions,
 ): Promise<SqlRow | null> {
+  const lookups =
+    lookupsOfCall.get(call) ??
+    new Batchers((queue) => lookupsBy('unique_key', (keys) => findAll(client, settings, queue, keys, given)));
+  lookupsOfCall.set(call, lookups);
+  return lookups.of(key.queue).add(key.uniqueKey);
+}
+
+async function findAll(
+  client: SqlClient,
+  settings: SqlSettings,
+  queue: string,
+  keys: readonly string[],
+  given: unknown,
+): Promise<readonly SqlRow[]> {
   const transaction = await adaptTransaction(given);
   try {
     return await joinTransaction(client, settings, transaction, async (session, dialect, caller) => {
-      if (dialect instanceof MysqlDialect) return findOnMysql(session, dialect, caller, key);
+      if (dialect instanceof MysqlDialect) return findOnMysql(session, dialect, caller, queue, keys);
       // An old snapshot of PostgreSQL shows a finished job next to the one that this transaction has pushed since.
-      const rows = await all(session, dialect.sql.findByKey, key);
-      return rows.toSorted((a, b) => Number(b['seq']) - Number(a['seq']))[0] ?? null;
+      const rows = await all(session, dialect.sql.findByKeys, { queue, ...textList(keys) });
+      return rows.toSorted((a, b) => Number(b['seq']) - Number(a['seq']));
     });
   } catch (cause) {
     throw asConflict(cause) ?? translateError(cause, 'push()');
@@ -38,23 +59,32 @@ async function findOnMysql(
   session: SqlSession,
   { sql }: MysqlDialect,
   caller: CallersTransaction,
-  key: Key,
-): Promise<SqlRow | null> {
-  async function readOutside(own: SqlSession): Promise<{ row: SqlRow | null; isCommitted: boolean }> {
+  queue: string,
+  keys: readonly string[],
+): Promise<readonly SqlRow[]> {
+  async function readOutside(own: SqlSession) {
     // A proxy that splits reads from writes sends a transaction to the primary.
-    const read = (): Promise<SqlRow | null> => own.atomically(() => first(own, sql.findByKey, key));
-    const committed = await read();
-    if (committed !== null) return { row: committed, isCommitted: true };
+    const read = (wanted: readonly string[]) =>
+      own.atomically(() => all(own, sql.findByKeys, { queue, ...textList(wanted) }));
+    const committed = await read(keys);
+    const missing = keys.filter((key) => !committed.some((row) => String(row['unique_key']) === key));
+    if (missing.length === 0) return { committed, uncommitted: [] };
     // This applies only to the next transaction.
     await own.run('set transaction isolation level read uncommitted');
-    return { row: await read(), isCommitted: false };
+    return { committed, uncommitted: await read(missing) };
   }
   const found = await caller.outside(readOutside).catch(() => null);
   if (found === null) {
-    const row = await first(session, sql.lockByKey, key);
-    return row && { ...row, body: Buffer.from(String(row['hex_body']), 'hex').toString() };
+    const rows: SqlRow[] = [];
+    for (const uniqueKey of keys) rows.push(...(await all(session, sql.lockByKey, { queue, uniqueKey })));
+    return rows.map((row) => ({ ...row, body: Buffer.from(String(row['hex_body']), 'hex').toString() }));
   }
-  if (found.row === null || found.isCommitted) return found.row;
-  const isOwn = (await first(session, sql.stored, { ids: [String(found.row['id'])] })) !== null;
-  return isOwn ? found.row : null;
+  const { committed, uncommitted } = found;
+  if (uncommitted.length === 0) return committed;
+  const ownIds = new Set((await all(session, sql.stored, { ids: uncommitted.map(idOf) })).map(idOf));
+  return [...committed, ...uncommitted.filter((row) => ownIds.has(idOf(row)))];
+}
+
+function idOf(row: SqlRow): string {
+  return String(row['id']);
 }

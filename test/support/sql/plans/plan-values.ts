@@ -19,6 +19,7 @@ export const VALUES: PlanValues = {
   queue: 'q1',
   queues: QUEUES,
   id: 'id77777',
+  texts: ['id77777', 'id77778'],
   seq: 77_777,
   serial: 0,
   uniqueKey: 'key77773',

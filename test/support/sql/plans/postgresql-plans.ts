@@ -44,7 +44,7 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   pruneManyFailed: { limit: 500, maxCount: 7_000 },
   listFailed: { seq: 20_000 },
   listFailedOfQueue: { seq: 20_000 },
-  findFailed: { id: 'failed7777' },
+  findFailed: { texts: ['failed7777', 'failed7778'] },
   lastFailed: {},
   failedQueues: {},
   oldestFailed: RANGE,
@@ -59,8 +59,10 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   queues: {},
   removeJob: {},
   promoteJob: {},
-  findByKey: {},
-  findByKeys: { keys: ['key77773', 'key77774'] },
+  findJobs: {},
+  lockJobs: {},
+  removeAll: { seqs: HELD },
+  findByKeys: { texts: ['key77773', 'key77774'] },
   rescheduleJob: {},
   scan: { ...RANGE, limit: 1_000 },
   bodies: { seqs: HELD },
@@ -101,10 +103,9 @@ export async function growsOnPostgresql(
 /** The statements that find or change one job. */
 export const OF_ONE_JOB = {
   ...Object.fromEntries(
-    (['findJob', 'findByKey', 'removeJob', 'promoteJob', 'rescheduleJob'] as const).map((name) => [
-      name,
-      POSTGRESQL_STATEMENTS[name],
-    ]),
+    (
+      ['findJob', 'findJobs', 'lockJobs', 'findByKeys', 'removeJob', 'promoteJob', 'rescheduleJob'] as const
+    ).map((name) => [name, POSTGRESQL_STATEMENTS[name]]),
   ),
   ...Object.fromEntries(
     (['groupOfJob', 'removeJob', 'promoteJob', 'rescheduleJob'] as const).map((name) => [

@@ -13,12 +13,12 @@ select queue from found where queue is not null;
 select queue from kinetis_queue_failed_jobs where queue > :queue order by queue limit 1;
 
 -- name: findFailed
--- Returns one failed job.
+-- Returns the failed jobs that have these ids.
 select
   seq, id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body, cause, error,
   message, stack, failed_at
 from kinetis_queue_failed_jobs
-where id = :id;
+where kinetis_is_given(id);
 
 -- name: listFailed
 -- Returns a page of failed jobs, newest first unless it is reversed.

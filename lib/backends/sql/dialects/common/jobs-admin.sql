@@ -61,22 +61,21 @@ select
 from kinetis_queue_jobs jobs /*if sqlite: indexed by kinetis_queue_jobs_id */
 where id = :id and queue = :queue;
 
--- name: findByKey
--- Like `findJob`, for the job that holds a unique key.
+-- name: findJobs
+-- Like `findJob`, for a list of ids. `is true` keeps the planner from reading the whole queue by another index.
 select
   id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, jobs.body,
   seq, due_at, state, token, kinetis_now() as now
-from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_unique) */
-where queue = :queue and unique_key = :uniqueKey;
+from kinetis_queue_jobs jobs /*if sqlite: indexed by kinetis_queue_jobs_id */ /*if mysql: force index (kinetis_queue_jobs_id) */
+where kinetis_is_given(id) and (queue = :queue) is true;
 
 -- name: findByKeys
--- Like `findByKey`, for a list of keys.
+-- Like `findJob`, for the jobs that hold unique keys.
 select
   id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, jobs.body,
   seq, due_at, state, token, kinetis_now() as now
-from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_unique) */
-where queue = :queue and unique_key
-  /*if postgresql: = any (:keys::text[]) */ /*if mysql: in (:keys) */ /*if sqlite: in (select value from json_each(:given)) */;
+from kinetis_queue_jobs jobs /*if sqlite: indexed by kinetis_queue_jobs_unique */ /*if mysql: force index (kinetis_queue_jobs_unique) */
+where queue = :queue and kinetis_is_given(unique_key);
 
 -- name: browseReady
 -- Returns a page of a queue's ready jobs, oldest first. A job that is due counts as ready.
@@ -193,6 +192,16 @@ where seq = :seq and id = :id and serial = :serial and state <> 2;
 -- Deletes a job that no worker has reserved.
 delete from kinetis_queue_jobs /*if sqlite: indexed by kinetis_queue_jobs_id */
 where id = :id and queue = :queue and state <> 2;
+
+-- name: lockJobs
+-- Locks the rows of these ids, and returns where they stand. Rows that another connection has locked are skipped.
+select seq, id, queue, state, due_at, token
+from kinetis_queue_jobs /*if sqlite: indexed by kinetis_queue_jobs_id */
+where kinetis_is_given(id) /*if postgresql: for update skip locked */;
+
+-- name: removeAll
+-- Deletes rows that this transaction has locked.
+delete from kinetis_queue_jobs where kinetis_seq_is_given();
 
 -- name: clearGiven
 -- Deletes those of the jobs that still wait, with or without a group. It needs no column of version 3.

@@ -68,6 +68,14 @@ from (
 join kinetis_queue_jobs jobs on jobs.seq = page.seq
 order by jobs.seq;
 
+-- name: lockJobs
+-- Locks the rows of these ids, and returns where they stand. Rows that another connection has locked are skipped.
+-- given: a JSON list of ids. It leads the join, as in `pickHeld`.
+select seq, id, queue, state, due_at, token
+from json_table(:given, '$[*]' columns (wanted varchar(64) character set ascii collate ascii_bin path '$')) as given
+straight_join kinetis_queue_jobs jobs force index (kinetis_queue_jobs_id) on id = given.wanted
+for update /*!80001 of jobs */ skip locked;
+
 -- name: clearReady
 -- Deletes a batch of ready jobs.
 delete from kinetis_queue_jobs where queue = :queue and state = 0 limit :limit;

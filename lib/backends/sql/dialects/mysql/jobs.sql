@@ -22,7 +22,7 @@ straight_join kinetis_queue_jobs jobs force index (kinetis_queue_jobs_unique)
 for update /*!80001 of jobs */ nowait;
 
 -- name: lockByKey
--- Like `findByKey`, in the application's transaction. The lock makes it read the latest row instead of the snapshot.
+-- Like `findByKeys`, for one key in the application's transaction. The lock makes it read the latest row instead of the snapshot.
 -- Some clients cannot read a binary collation as text, and the session's character set may lack characters of the body.
 -- The outer select takes the limit that mysql-session.ts appends.
 select * from (
@@ -159,7 +159,7 @@ straight_join kinetis_queue_jobs force index (primary) on seq = given.wanted
 where token = :token;
 
 -- name: removeAll
--- Deletes rows whose leases are known to hold. given: a JSON list of seq.
+-- Deletes rows that this transaction has locked. given: a JSON list of seq.
 delete kinetis_queue_jobs
 from json_table(:given, '$[*]' columns (wanted bigint path '$')) as given
 straight_join kinetis_queue_jobs force index (primary) on seq = given.wanted;

@@ -1,0 +1,71 @@
+import { Batcher } from '../../internal/batcher.js';
+import type { SqlDialect } from './dialects/sql-dialect.js';
+import { all, run, seqList, textList } from './dialects/statement.js';
+import type { SqlSession } from './executor/sql-executor.js';
+import { decodeGroup } from './groups/group-row.js';
+import { seqsOf, standingOf } from './job-row.js';
+import { failedAs, translateError } from './server-errors.js';
+import type { SqlClient } from './sql-client.js';
+
+type JobPlace = { readonly queue: string; readonly id: string };
+
+/** This many ids fit into the smallest packet of MySQL. */
+const MAX_REMOVALS = 200;
+
+/**
+ * Removes waiting jobs with a few statements, and returns their ids. It skips locked rows, and a single job, which is cheaper
+ * to remove alone. The caller must try the rest with `changeJob()`. No id may appear twice.
+ */
+export async function removeTogether(
+  session: SqlSession,
+  dialect: SqlDialect,
+  jobs: readonly JobPlace[],
+): Promise<ReadonlySet<string>> {
+  const removed: string[] = [];
+  for (const left = [...jobs]; left.length > 1;) {
+    const part = left.splice(0, MAX_REMOVALS);
+    removed.push(...(await session.atomically(() => removeUnlocked(session, dialect, part))));
+  }
+  return new Set(removed);
+}
+
+/** Passes the removals of one tick to `removeTogether()`. False means that a job must be tried alone. */
+export function newRemovalBatcher(client: SqlClient): Batcher<JobPlace, boolean> {
+  return new Batcher({
+    maxCount: MAX_REMOVALS,
+    keyOf: ({ id }) => id,
+    async send(jobs) {
+      try {
+        const removed = await client.session((session, dialect) => removeTogether(session, dialect, jobs));
+        return jobs.map(({ id }) => removed.has(id));
+      } catch (error) {
+        // On PostgreSQL, a lock needs the permission to update, but a single removal does not.
+        if (failedAs(error, 'forbidden')) return jobs.map(() => false);
+        throw translateError(error, 'remove()');
+      }
+    },
+  });
+}
+
+async function removeUnlocked(
+  session: SqlSession,
+  dialect: SqlDialect,
+  jobs: readonly JobPlace[],
+): Promise<string[]> {
+  const { sql, groupSql } = dialect;
+  const queues = new Map(jobs.map(({ id, queue }) => [id, queue]));
+  const locked = await all(session, sql.lockJobs, textList([...queues.keys()]));
+  const rows = locked.filter(
+    (row) => standingOf(row).isWaiting && String(row['queue']) === queues.get(String(row['id'])),
+  );
+  if (rows.length === 0) return [];
+  const grouped = seqsOf(rows.filter((row) => standingOf(row).isGrouped));
+  const groups = grouped.length === 0 ? [] : await all(session, groupSql.groupsOfJobs, seqList(grouped));
+  await run(session, sql.removeAll, seqList(seqsOf(rows)));
+  // A removed job may have held its group.
+  await dialect.announce(
+    session,
+    groups.map((row) => ({ queue: String(row['queue']), group: decodeGroup(row['group_name']) })),
+  );
+  return rows.map((row) => String(row['id']));
+}
