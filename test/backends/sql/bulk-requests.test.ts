@@ -5,7 +5,7 @@ import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { describeOnEachServer, type ServerDriver } from '../../support/sql/servers.js';
 import { namesOf } from '../../support/sql/state.js';
 
-const JOBS = 120;
+const JOBS = 200;
 
 async function open(driver: ServerDriver) {
   const connection = await newQueueDatabase(driver);
@@ -55,6 +55,13 @@ describeOnEachServer('a call with many jobs takes fewer requests than it has job
     const { queue, inTransaction, expectBatchedTwice } = await open(driver);
     const dropping = entriesOf('drop', { track: true });
     await expectBatchedTwice('drop', () => inTransaction((options) => queue.pushMany(dropping, options)));
+
+    // No worker has applied these replacements, so the next push must.
+    await inTransaction((options) =>
+      queue.pushMany(entriesOf('replace', { onDuplicate: 'replace' }), options),
+    );
+    const dropped = await expectBatchedTwice('after replace', () => queue.pushMany(entriesOf('replace', {})));
+    expect(new Set(dropped.flat())).toEqual(new Set([null]));
 
     // Half of the holders are committed, and the others belong to the transaction.
     const joining = entriesOf('join', { track: true, onDuplicate: 'join' });

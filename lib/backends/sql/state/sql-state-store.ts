@@ -17,9 +17,10 @@ import {
   type StoreOptions,
   UnserializableJobException,
 } from '../../../contract/index.js';
+import { Batchers } from '../../../internal/batcher.js';
 import { isDuplicateKey } from '../dialects/driver-errors.js';
 import type { SqlDialect } from '../dialects/sql-dialect.js';
-import { all, first } from '../dialects/statement.js';
+import { all, first, textList } from '../dialects/statement.js';
 import type { SessionOptions, SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { assertSchema, STATE_SCHEMA_VERSION } from '../migrations.js';
 import { tryPermission } from '../permissions.js';
@@ -50,6 +51,9 @@ import { WriteNotifications } from './write-notifications.js';
 const MAX_BATCH_COUNT = 1_000;
 const MAX_BATCH_CHARACTERS = 4_000_000;
 
+/** How many groups share a statement. The few lists of a dashboard are long, and stay apart. */
+const LISTED_TOGETHER = { fewest: 8, most: 100 };
+
 /** No record matches it, so it always returns a row, which has the time. */
 const CLOCK_QUERY = { kind: '', name: '', group: null, known: '-' };
 
@@ -57,6 +61,8 @@ const CLOCK_QUERY = { kind: '', name: '', group: null, known: '-' };
 const ACTION = 'state store';
 
 type StateWork<T> = (session: SqlSession, dialect: StateDialect) => Promise<T>;
+
+type GroupRows = { readonly now: number; readonly rows: readonly SqlRow[] };
 
 /** Keeps each record as a row of one table (ADR 0038). */
 export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
@@ -66,6 +72,11 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
   /** One batch runs at a time, so writes use one connection of the pool. A write of a locked row waits alone. */
   readonly #writes: SqlBatcher<StateWrite, number | null>;
   readonly #notifications: WriteNotifications;
+  /** A bulk push lists the intents of each of its keys. */
+  readonly #smallGroups = new Batchers<string, GroupRows | null>((kind) => ({
+    maxCount: LISTED_TOGETHER.most,
+    send: (groups) => this.#listTogether(kind, groups),
+  }));
   #dialect: StateDialect | undefined;
 
   constructor(client: SqlClient, settings: SqlSettings, connection: string) {
@@ -155,11 +166,33 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
     { limit, cursor }: { limit: number; cursor?: string },
   ): Promise<StatePage> {
     const [position, name] = cursor === undefined ? START : placeOfStateCursor(cursor);
+    const whole = cursor === undefined ? await this.#smallGroups.of(kind).add(group) : null;
+    if (whole !== null && whole.rows.length <= limit)
+      return { now: whole.now, records: whole.rows.map(recordOf), cursor: null };
     return this.#run(async (session, dialect) => {
       const rows = await all(session, dialect.sql.list, { kind, group, position, name, limit: limit + 1 });
       const last = rows.length > limit ? rows[limit - 1] : undefined;
       const page = await snapshotOf(session, dialect, rows.slice(0, limit));
       return { ...page, cursor: last === undefined ? null : stateCursorOf(placeOf(last)) };
+    });
+  }
+
+  /** Returns all rows of each group, or nulls if the groups are too few or too large for one statement. */
+  async #listTogether(kind: string, groups: readonly string[]): Promise<(GroupRows | null)[]> {
+    const distinct = [...new Set(groups)];
+    if (distinct.length < LISTED_TOGETHER.fewest) return groups.map(() => null);
+    return this.#run(async (session, dialect) => {
+      const rows = await all(session, dialect.sql.listGroups, {
+        kind,
+        limit: MAX_BATCH_COUNT,
+        ...textList(distinct),
+      });
+      if (rows.length === MAX_BATCH_COUNT) return groups.map(() => null);
+      const now = Number(rows.at(-1)?.['now'] ?? (await dialect.now(session)));
+      return groups.map((group) => ({
+        now,
+        rows: rows.filter((row) => String(row['list_group']) === group),
+      }));
     });
   }
 

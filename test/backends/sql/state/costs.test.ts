@@ -109,6 +109,7 @@ describeOnEachDatabase('the cost of the state store', (driver) => {
           read: (store) => store.read(KIND, middle),
           lookUp: (store) => store.lookUp(['g', 'none'].map((group) => ({ kind: KIND, group }))),
           list: (store) => store.list(KIND, 'g', { limit: 10, cursor: `0:${middle[0]}` }),
+          lists: (store) => Promise.all(fresh.map((group) => store.list(KIND, group, { limit: 10 }))),
           create: (store) => store.write(fresh.map((name) => write(name, null, { due: PAST }))),
           readDue: async (store) => store.readDue?.(KIND, 10),
           claimDue: (store) => store.claimDue(KIND, { limit: 10, leaseMs: 3_600_000 }),
@@ -195,6 +196,27 @@ describeOnEachDatabase('the cost of the state store', (driver) => {
     } else {
       // MySQL reads the clock or locks the rows, and may read its packet limit.
       for (const { statements } of costs) expect(statements).toBeLessThanOrEqual(3);
+    }
+  });
+
+  it('is shared by lists at the same time, which return the same pages as alone', async () => {
+    const store = (await openBackend({ connection: (await databaseAt(2, driver)).connection })).stateStore();
+    const groups = namesOf(10);
+    const fill = (group: string, length: number) =>
+      store.write(
+        namesOf(length, group).map((name, index) =>
+          write(name, null, { listed: { group, position: index % 2 } }),
+        ),
+      );
+    await Promise.all([...groups.map(fill), fill('0', 1_000)]);
+    await store.write([write('expired', null, { expires: PAST, listed: { group: groups[1], position: 0 } })]);
+    const pageOf = async (group: string) => ({ ...(await store.list(KIND, group, { limit: 5 })), now: 0 });
+    for (const wanted of [
+      [...groups, groups[2]],
+      ['0', ...groups],
+    ]) {
+      const together = await Promise.all(wanted.map(pageOf));
+      for (const [index, group] of wanted.entries()) expect(together[index]).toEqual(await pageOf(group));
     }
   });
 

@@ -10,6 +10,15 @@ where
 order by list_position /*if reversed: desc */, name /*if reversed: desc */
 limit :limit /*if sliced: offset :offset */;
 
+-- name: listGroups
+-- Returns the records of several groups, those of each group in order.
+select list_group, name, version, value, updated_at, kinetis_now() as now
+from kinetis_queue_state_records
+  /*if sqlite: indexed by kinetis_queue_state_records_list */ /*if mysql: force index (kinetis_queue_state_records_list) */
+where kind = :kind and kinetis_is_given(list_group) and (expires_at is null or expires_at > kinetis_now())
+order by list_group, list_position, name
+limit :limit;
+
 -- name: count
 -- Counts the records of a group, including expired ones.
 select count(*) as records from kinetis_queue_state_records where kind = :kind and list_group = :group;

@@ -20,6 +20,21 @@ left join lateral (
 ) as records on true
 where version is distinct from known;
 
+-- name: listGroups
+-- Returns the records of several groups, those of each group in order. As in `read`, each group is one index lookup.
+select records.*, kinetis_now() as now
+from unnest((select :texts::text[])) as given (list_group)
+cross join lateral (
+  select list_group, name, version, value, updated_at from kinetis_queue_state_records
+  where
+    kind = :kind and list_group = given.list_group
+    and list_group between given.list_group and given.list_group and kind between :kind and :kind
+    and (expires_at is null or expires_at > kinetis_now())
+  order by list_position, name
+  limit :limit
+) as records
+limit :limit;
+
 -- name: insert
 -- Creates records, and fails if a row exists. It reads nothing and locks only the new rows, so it is safe in the
 -- application's transaction. Result: now.
