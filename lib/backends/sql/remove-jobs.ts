@@ -1,4 +1,4 @@
-import { Batcher } from '../../internal/batcher.js';
+import { Batchers } from '../../internal/batcher.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { all, run, seqList, textList } from './dialects/statement.js';
 import type { SqlSession } from './executor/sql-executor.js';
@@ -29,22 +29,24 @@ export async function removeTogether(
   return new Set(removed);
 }
 
-/** Passes the removals of one tick to `removeTogether()`. False means that a job must be tried alone. */
-export function newRemovalBatcher(client: SqlClient): Batcher<JobPlace, boolean> {
-  return new Batcher({
+/** Passes a queue's removals of one tick to `removeTogether()`. Null means that a job must be tried alone. */
+export function newRemovalBatchers(client: SqlClient): Batchers<string, boolean | null> {
+  return new Batchers((queue) => ({
     maxCount: MAX_REMOVALS,
-    keyOf: ({ id }) => id,
-    async send(jobs) {
+    async send(ids) {
+      const jobs = [...new Set(ids)].map((id) => ({ queue, id }));
+      if (jobs.length === 1) return ids.map(() => null);
       try {
         const removed = await client.session((session, dialect) => removeTogether(session, dialect, jobs));
-        return jobs.map(({ id }) => removed.has(id));
+        // Of two calls for one job, only the first has removed it.
+        return ids.map((id, index) => (removed.has(id) ? ids.indexOf(id) === index : null));
       } catch (error) {
         // On PostgreSQL, a lock needs the permission to update, but a single removal does not.
-        if (failedAs(error, 'forbidden')) return jobs.map(() => false);
+        if (failedAs(error, 'forbidden')) return ids.map(() => null);
         throw translateError(error, 'remove()');
       }
     },
-  });
+  }));
 }
 
 async function removeUnlocked(

@@ -72,7 +72,7 @@ import {
 import { migrateTables, peekAtVersion, schemaState } from './migrate.js';
 import { assertSchema, neededVersion } from './migrations.js';
 import { Notifications } from './notifications.js';
-import { newRemovalBatcher } from './remove-jobs.js';
+import { newRemovalBatchers } from './remove-jobs.js';
 import { rescheduleJob } from './reschedule-job.js';
 import { lookupsBy } from './row-lookups.js';
 import { translated } from './server-errors.js';
@@ -121,7 +121,7 @@ export class SqlBackend
   readonly #failed: SqlFailedJobs;
   readonly #pruner: FailedJobsPruner | null;
   readonly #commits: CommitBatches;
-  readonly #removals: ReturnType<typeof newRemovalBatcher>;
+  readonly #removals: Batchers<string, boolean | null>;
   readonly #byId = new Batchers((queue) =>
     lookupsBy('id', (ids) => this.#read('browse()', 'findJobs', { queue, ...textList(ids) })),
   );
@@ -145,7 +145,7 @@ export class SqlBackend
     this.#settlements = new SettleBatches(client, settings.acquireTimeoutMs, this.#groups.limitsConcurrency);
     const state = markBuiltIn(new SqlStateStore(client, settings, context.connection));
     this.#commits = new CommitBatches(client, state, this.#settlements, this.#groups, this.#notifications);
-    this.#removals = newRemovalBatcher(client);
+    this.#removals = newRemovalBatchers(client);
     this.#failed = new SqlFailedJobs(client, this.#notifications);
     this.#pruner = failedJobs === null ? null : new FailedJobsPruner(client, failedJobs, warn);
   }
@@ -444,9 +444,9 @@ export class SqlBackend
   /** A removal can let a job start too, if the removed job held an ordered group. */
   async #changeJob(change: 'remove' | 'promote', queue: string, id: string): Promise<boolean> {
     if (!isStorableId(id)) return false;
-    const isRemoved = change === 'remove' && (await this.#removals.add({ queue, id }));
+    const isRemoved = change === 'remove' ? await this.#removals.of(queue).add(id) : null;
     const isChanged =
-      isRemoved ||
+      isRemoved ??
       (await this.#run(`${change}()`, (session, dialect) =>
         changeJob(session, dialect, change, { queue, id }),
       ));
