@@ -1,6 +1,4 @@
-import { randomBytes } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it } from 'vitest';
 import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
 import {
   type Failure,
@@ -11,96 +9,19 @@ import {
 import { getQueueToken } from '../../../lib/index.js';
 import { SCHEMA_VERSION } from '../../../lib/backends/sql/migrations.js';
 import { waitFor } from '../../support/eventually.js';
-import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../../lib/sql.js';
+import { migrateSqlQueue } from '../../../lib/sql.js';
 import { FeatureFixture } from '../../support/feature-fixture.js';
+import { granted } from '../../support/sql/grants.js';
 import { openProducer, Plain, WithSteps } from '../../support/sql/producer.js';
 import { KIND, statusesOf, write } from '../../support/sql/state.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
-import {
-  administer,
-  describeOnEachServer,
-  newDatabase,
-  openServerOrm,
-  type ServerDriver,
-  type ServerOrm,
-} from '../../support/sql/servers.js';
+import { describeOnEachServer, type ServerDriver, type ServerOrm } from '../../support/sql/servers.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
-
-const page = readFileSync('docs/backends/sql.md', 'utf8');
-const roles = ['migrator', 'pusher', 'worker', 'operator', 'reader', 'monitor'] as const;
-type Role = (typeof roles)[number];
 
 const failure: Failure = { cause: 'fatal', error: 'TypeError', message: 'gone', stack: null };
 const applied = { status: 'applied' };
 const duplicate = { status: 'duplicate' };
 const key = { uniqueKey: 'a'.repeat(64) };
-
-/** The statements of docs/backends/sql.md, as they stand there. */
-function statementsOf(block: string): string[] {
-  const [, text] = new RegExp(`<!-- grants: ${block} -->\\s+\`\`\`sql\\n([^]*?)\`\`\``).exec(page) ?? [];
-  if (text === undefined) throw new Error(`Expected docs/backends/sql.md to have the grants "${block}".`);
-  return text
-    .split(';')
-    .map((statement) => statement.trim())
-    .filter((statement) => statement !== '');
-}
-
-/** A database whose tables the migrator made, with every role that docs/backends/sql.md grants. Only names differ from the page. */
-async function granted(driver: ServerDriver) {
-  const isPostgresql = driver.name === 'postgresql';
-  const prefix = `kinetis_test_${randomBytes(4).toString('hex')}`;
-  const userOf = (role: Role): string => `${prefix}_${role}`;
-  onTestFinished(async () => {
-    for (const role of roles) {
-      await administer(driver, `drop ${isPostgresql ? 'role' : 'user'} if exists ${userOf(role)}`);
-    }
-  });
-  const database = await newDatabase(driver);
-  const named = (statement: string): string =>
-    statement.replaceAll(/\bqueue_(?=[a-z]+\b)/g, `${prefix}_`).replaceAll(/\bshop\b/g, database);
-  if (isPostgresql) {
-    // What everybody has otherwise: a database of one's own may have taken it away.
-    await administer(driver, `revoke all on database ${database} from public`);
-    await administer(driver, 'revoke all on schema public from public', database);
-  }
-  const family = isPostgresql ? 'postgresql' : 'mysql';
-  for (const statement of statementsOf(`${family} before`)) {
-    await administer(driver, named(statement), database);
-  }
-  const connectionOf = (role: Role): SqlServerConnectionOptions => ({
-    driver: driver.name,
-    ...driver.address,
-    database,
-    user: userOf(role),
-    password: 'choose-one',
-  });
-  const ormOf = (role: Role) =>
-    openServerOrm(driver, database, { user: userOf(role), password: 'choose-one' });
-  const versions = [
-    await migrateSqlQueue(connectionOf('migrator')),
-    await migrateSqlQueue(connectionOf('migrator')),
-  ];
-  const owner = isPostgresql ? await ormOf('migrator') : await openServerOrm(driver, database);
-  /** `to`: another role gets what the page gives `of`. */
-  const grant = async (block: string, { of, to }: { of?: Role; to?: Role } = {}): Promise<void> => {
-    for (const statement of statementsOf(block)) {
-      if (of === undefined) await owner.em.getConnection().execute(named(statement));
-      else if (statement.endsWith(`to queue_${of}`)) {
-        await owner.em.getConnection().execute(named(statement.replace(`queue_${of}`, `queue_${to}`)));
-      }
-    }
-  };
-  await grant(`${family} after`);
-  const backendOf = (role: Role) => openBackend({ connection: connectionOf(role) });
-  /** Leaves the tables as version 0.1.0 created them. */
-  const undoMigration = async (): Promise<void> => {
-    for (const table of ['state_records', 'groups', 'group_arrivals']) {
-      await owner.em.getConnection().execute(`drop table kinetis_queue_${table}`);
-    }
-    await owner.em.getConnection().execute('delete from kinetis_queue_schema where version > 1');
-  };
-  return { ormOf, backendOf, connectionOf, grant, undoMigration, versions, family };
-}
 
 async function expectRefused(what: string, doing: Promise<unknown>): Promise<void> {
   const error: unknown = await doing.then(
