@@ -45,7 +45,7 @@ const seqConditions = {
 
 /** The SQL for `kinetis_is_given(column)`, which takes the values of `textList()`. */
 const textConditions = {
-  sqlite: 'in (select value from json_each(:given))',
+  sqlite: 'in (select value from json_each(:given) as given)',
   postgresql: '= any (:texts::text[])',
   mysql: 'in (:texts)',
 };

@@ -1,16 +1,13 @@
-import { Batchers } from '../../internal/batcher.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { all, run, seqList, textList } from './dialects/statement.js';
 import type { SqlSession } from './executor/sql-executor.js';
 import { decodeGroup } from './groups/group-row.js';
 import { seqsOf, standingOf } from './job-row.js';
-import { failedAs, translateError } from './server-errors.js';
-import type { SqlClient } from './sql-client.js';
 
 type JobPlace = { readonly queue: string; readonly id: string };
 
 /** This many ids fit into the smallest packet of MySQL. */
-const MAX_REMOVALS = 200;
+export const MAX_REMOVALS = 200;
 
 /**
  * Removes waiting jobs with a few statements, and returns their ids. It skips locked rows, and a single job, which is cheaper
@@ -27,26 +24,6 @@ export async function removeTogether(
     removed.push(...(await session.atomically(() => removeUnlocked(session, dialect, part))));
   }
   return new Set(removed);
-}
-
-/** Passes a queue's removals of one tick to `removeTogether()`. Null means that a job must be tried alone. */
-export function newRemovalBatchers(client: SqlClient): Batchers<string, boolean | null> {
-  return new Batchers((queue) => ({
-    maxCount: MAX_REMOVALS,
-    async send(ids) {
-      const jobs = [...new Set(ids)].map((id) => ({ queue, id }));
-      if (jobs.length === 1) return ids.map(() => null);
-      try {
-        const removed = await client.session((session, dialect) => removeTogether(session, dialect, jobs));
-        // Of two calls for one job, only the first has removed it.
-        return ids.map((id, index) => (removed.has(id) ? ids.indexOf(id) === index : null));
-      } catch (error) {
-        // On PostgreSQL, a lock needs the permission to update, but a single removal does not.
-        if (failedAs(error, 'forbidden')) return ids.map(() => null);
-        throw translateError(error, 'remove()');
-      }
-    },
-  }));
 }
 
 async function removeUnlocked(

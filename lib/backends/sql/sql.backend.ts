@@ -47,16 +47,16 @@ import {
   type StoreOutcome,
   type WaitOptions,
 } from '../../contract/index.js';
-import { Batchers, deleteInBatches } from '../../internal/batcher.js';
+import { deleteInBatches } from '../../internal/batcher.js';
 import { randomText } from '../../internal/random.js';
 import { clearMatching } from './clear-matching.js';
 import { CommitBatches } from './commit-batches.js';
 import { diagnoseSql } from './diagnose.js';
 import type { CommonName, ReserveRequest } from './dialects/sql-dialect.js';
-import { all, run, textList, type Values } from './dialects/statement.js';
+import { all, run, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FailedJobsPruner } from './failed-jobs-pruner.js';
-import { changeJob, countJobs, hasGroupedJobs, listJobs, sliceJobs } from './groups/grouped-jobs.js';
+import { countJobs, hasGroupedJobs, listJobs, sliceJobs } from './groups/grouped-jobs.js';
 import { limitControls } from './groups/limit-controls.js';
 import { SqlGroups } from './groups/sql-groups.js';
 import {
@@ -72,11 +72,10 @@ import {
 import { migrateTables, peekAtVersion, schemaState } from './migrate.js';
 import { assertSchema, neededVersion } from './migrations.js';
 import { Notifications } from './notifications.js';
-import { newRemovalBatchers } from './remove-jobs.js';
 import { rescheduleJob } from './reschedule-job.js';
-import { lookupsBy } from './row-lookups.js';
 import { translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
+import { SingleJobs } from './single-jobs.js';
 import type { SqlClient, Work } from './sql-client.js';
 import { SqlFailedJobs } from './sql-failed-jobs.js';
 import type { SqlSettings } from './sql.options.js';
@@ -121,13 +120,7 @@ export class SqlBackend
   readonly #failed: SqlFailedJobs;
   readonly #pruner: FailedJobsPruner | null;
   readonly #commits: CommitBatches;
-  readonly #removals: Batchers<string, boolean | null>;
-  readonly #byId = new Batchers((queue) =>
-    lookupsBy('id', (ids) => this.#read('browse()', 'findJobs', { queue, ...textList(ids) })),
-  );
-  readonly #holders = new Batchers((queue) =>
-    lookupsBy('unique_key', (keys) => this.#read('find()', 'findByKeys', { queue, ...textList(keys) })),
-  );
+  readonly #jobs: SingleJobs;
   #hasStateStore = false;
   #foundPlainJob = false;
 
@@ -145,7 +138,7 @@ export class SqlBackend
     this.#settlements = new SettleBatches(client, settings.acquireTimeoutMs, this.#groups.limitsConcurrency);
     const state = markBuiltIn(new SqlStateStore(client, settings, context.connection));
     this.#commits = new CommitBatches(client, state, this.#settlements, this.#groups, this.#notifications);
-    this.#removals = newRemovalBatchers(client);
+    this.#jobs = new SingleJobs(client);
     this.#failed = new SqlFailedJobs(client, this.#notifications);
     this.#pruner = failedJobs === null ? null : new FailedJobsPruner(client, failedJobs, warn);
   }
@@ -369,7 +362,7 @@ export class SqlBackend
 
   async findJob(queue: string, id: string): Promise<StoredJob | null> {
     if (!isStorableId(id)) return null;
-    const row = await this.#byId.of(queue).add(id);
+    const row = await this.#jobs.byId.of(queue).add(id);
     return row && foundJobOf(row);
   }
 
@@ -377,7 +370,7 @@ export class SqlBackend
     const { transaction = this.#client.opened?.dialect.name === 'sqlite' ? options.during : undefined } =
       options;
     const row = await (transaction === undefined
-      ? this.#holders.of(queue).add(uniqueKey)
+      ? this.#jobs.byKey.of(queue).add(uniqueKey)
       : findInTransaction(this.#client, this.#settings, { queue, uniqueKey }, transaction, options));
     return row && foundJobOf(row);
   }
@@ -444,12 +437,7 @@ export class SqlBackend
   /** A removal can let a job start too, if the removed job held an ordered group. */
   async #changeJob(change: 'remove' | 'promote', queue: string, id: string): Promise<boolean> {
     if (!isStorableId(id)) return false;
-    const isRemoved = change === 'remove' ? await this.#removals.of(queue).add(id) : null;
-    const isChanged =
-      isRemoved ??
-      (await this.#run(`${change}()`, (session, dialect) =>
-        changeJob(session, dialect, change, { queue, id }),
-      ));
+    const isChanged = await translated(`${change}()`, this.#jobs.change(change, queue, id));
     if (isChanged && (change === 'promote' || this.#groups.isInUse)) this.#notifications.notify(queue);
     return isChanged;
   }

@@ -1,0 +1,58 @@
+import { Batchers } from '../../internal/batcher.js';
+import { all, textList } from './dialects/statement.js';
+import type { SqlRow } from './executor/sql-executor.js';
+import { changeJob } from './groups/grouped-jobs.js';
+import { MAX_REMOVALS, removeTogether } from './remove-jobs.js';
+import { lookupsBy } from './row-lookups.js';
+import { failedAs, translated } from './server-errors.js';
+import type { SqlClient } from './sql-client.js';
+
+/** Finds and changes single jobs. A bulk push does that for each of its jobs, so a queue's calls of one tick share statements. */
+export class SingleJobs {
+  readonly byId = new Batchers((queue) =>
+    lookupsBy('id', (ids) => translated('browse()', this.#read('findJobs', queue, ids))),
+  );
+  readonly byKey = new Batchers((queue) =>
+    lookupsBy('unique_key', (keys) => translated('find()', this.#read('findByKeys', queue, keys))),
+  );
+  readonly #removals = new Batchers<string, boolean | null>((queue) => ({
+    maxCount: MAX_REMOVALS,
+    send: (ids) => this.#removeTogether(queue, ids),
+  }));
+  readonly #client: SqlClient;
+
+  constructor(client: SqlClient) {
+    this.#client = client;
+  }
+
+  async change(change: 'remove' | 'promote', queue: string, id: string): Promise<boolean> {
+    const isRemoved = change === 'remove' ? await this.#removals.of(queue).add(id) : null;
+    if (isRemoved !== null) return isRemoved;
+    return this.#client.session((session, dialect) => changeJob(session, dialect, change, { queue, id }));
+  }
+
+  /** Null means that a job must be tried alone. */
+  async #removeTogether(queue: string, ids: readonly string[]): Promise<(boolean | null)[]> {
+    const jobs = [...new Set(ids)].map((id) => ({ queue, id }));
+    if (jobs.length === 1) return ids.map(() => null);
+    try {
+      const removed = await this.#client.session((session, dialect) =>
+        removeTogether(session, dialect, jobs),
+      );
+      // Of two calls for one job, only the first has removed it.
+      return ids.map((id, index) => (removed.has(id) ? ids.indexOf(id) === index : null));
+    } catch (error) {
+      // On PostgreSQL, a lock needs the permission to update, but a single removal does not.
+      if (failedAs(error, 'forbidden')) return ids.map(() => null);
+      throw error;
+    }
+  }
+
+  #read(
+    name: 'findJobs' | 'findByKeys',
+    queue: string,
+    texts: readonly string[],
+  ): Promise<readonly SqlRow[]> {
+    return this.#client.session((session, { sql }) => all(session, sql[name], { queue, ...textList(texts) }));
+  }
+}
