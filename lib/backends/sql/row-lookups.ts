@@ -12,7 +12,7 @@ export function lookupsBy(
   return {
     maxCount: MAX_LOOKUPS,
     async send(values) {
-      const rows = await read(values);
+      const rows = await read([...new Set(values)]);
       return values.map((value) => rows.find((row) => String(row[column]) === value) ?? null);
     },
   };

@@ -27,3 +27,16 @@ where seq = any (array(
   limit (select :limit::bigint)
   for update skip locked
 ));
+
+-- name: findByKeys
+-- Like `findJob`, for the jobs that hold unique keys. The offset forces one index lookup for each key.
+-- With `= any`, stale statistics can make the planner read all keys of the queue.
+select jobs.*, kinetis_now() as now
+from unnest((select :texts::text[])) as given (wanted)
+cross join lateral (
+  select
+    id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
+    seq, due_at, state, token
+  from kinetis_queue_jobs where queue = :queue and unique_key = given.wanted
+  offset 0
+) as jobs;
