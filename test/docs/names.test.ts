@@ -85,7 +85,7 @@ describe('the library has', () => {
     const find = (text: string) =>
       inProse(/(?:`|^#+ )([A-Z]+(?:_[A-Z]+)+)(?=[`=]|$)/gm)(text).filter(
         (name) =>
-          !/^(KINETIS|SAMPLE|NODE|AWS)_/.test(name) && !ofConnection.some((pattern) => pattern.test(name)),
+          !/^(KINETIS|SAMPLE|NODE|AWS|ER)_/.test(name) && !ofConnection.some((pattern) => pattern.test(name)),
       );
     expect(unknown(find, [...errorCodes, ...variables])).toEqual([]);
   });
