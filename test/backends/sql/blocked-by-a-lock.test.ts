@@ -228,6 +228,25 @@ describe.runIf(isTested('mariadb'))("a statement that meets MariaDB's AUTO-INC l
 });
 
 describeOnEachServer('removals at the same time', (driver) => {
+  it('free the ordered groups that their jobs held', async () => {
+    const { backend } = await open(driver, {
+      limits: { mail: { perGroup: { concurrency: 1, ordered: true } } },
+    });
+    const jobs = ['a', 'b', 'a', 'b'].map((group) => ({ ...newJob(), group }));
+    await backend.store(jobs);
+    const heads = await backend.reserve(['mail'], 4);
+    await backend.settle(
+      heads.map(({ receipt }) => ({ ...SETTLEMENTS.release(receipt), delaySeconds: 600 })),
+    );
+    expect(await backend.reserve(['mail'], 4)).toEqual([]);
+
+    expect(await Promise.all(jobs.slice(0, 2).map(({ id }) => backend.removeJob('mail', id)))).toEqual([
+      true,
+      true,
+    ]);
+    expect(await backend.reserve(['mail'], 4)).toHaveLength(2);
+  });
+
   it('remove each waiting job of their queue once, and do not wait for a locked neighbour', async () => {
     const { backend, begin } = await open(driver, { poolSize: 3 });
     const jobs = [

@@ -17,7 +17,7 @@ limit /*if sqlite: + */ :limit;
 
 -- name: pickDue
 -- Locks and returns those of the grouped jobs that are still due. Rows that are locked are skipped.
-select seq, queue, group_name from kinetis_queue_jobs /*if mysql: force index (primary) */
+select seq, group_name from kinetis_queue_jobs /*if mysql: force index (primary) */
 where kinetis_seq_is_given() and due_at between kinetis_group_timed() and kinetis_group_timed() + kinetis_now()
 order by due_at, seq
 /*if postgresql mysql: for update skip locked */;
@@ -105,4 +105,4 @@ select group_name from kinetis_queue_jobs where seq = :seq and id = :id;
 
 -- name: groupsOfJobs
 -- Returns the groups of jobs.
-select seq, group_name from kinetis_queue_jobs /*if mysql: force index (primary) */ where kinetis_seq_is_given();
+select seq, queue, group_name from kinetis_queue_jobs /*if mysql: force index (primary) */ where kinetis_seq_is_given();
