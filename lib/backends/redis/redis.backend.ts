@@ -51,6 +51,7 @@ import {
 } from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
 import { bindMembers } from '../../internal/bind-members.js';
+import type { PasswordFunction } from '../../internal/password.js';
 import { clearMatching } from './clear-matching.js';
 import { Commits } from './commits.js';
 import { RedisConnection } from './connection.js';
@@ -65,7 +66,6 @@ import { refOf } from './member.js';
 import { Notifications } from './notifications.js';
 import { importIoRedis } from './open-client.js';
 import { receiptOf, RedisReceipt } from './receipt.js';
-import type { PasswordFunction } from '../../internal/password.js';
 import { type RedisOptions, type RedisSettings, redisSettings } from './redis.options.js';
 import { Reserves } from './reserves.js';
 import { isFromReplica, translated } from './server-errors.js';

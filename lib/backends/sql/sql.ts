@@ -1,6 +1,6 @@
 import { type BackendFactory, markBuiltIn, withFeatures, withIdentity } from '../../contract/index.js';
-import type { PasswordFunction } from '../../internal/password.js';
 import { bindMembers } from '../../internal/bind-members.js';
+import type { PasswordFunction } from '../../internal/password.js';
 import { locationMethods } from './location.js';
 import { databaseSource } from './open-database.js';
 import { SqlClient } from './sql-client.js';
