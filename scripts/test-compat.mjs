@@ -1,5 +1,5 @@
 // npm run test:compat: checks that the programs and the stored data of every release work with the current package.
-//   --older-deploys       runs only the rolling deploys and the samples of the releases before the latest one.
+//   --release             runs the checks that CI leaves to the release tier, instead of the others.
 //   --self-test [word]    breaks copies of the current package, and passes only if the checks notice each break.
 //                         A word or a regular expression selects breaks by name.
 // Other arguments go to vitest: npm run test:compat -- -t redis
@@ -11,7 +11,7 @@ import { buildRelease, installApplication } from '../test/compat/install.mjs';
 import { RELEASED_COMMITS } from '../test/compat/releases.mjs';
 import { ensureBuilt } from './build.mjs';
 import { report } from './count-results.mjs';
-import { root } from './run.mjs';
+import { finishAll, root } from './run.mjs';
 import { requireBackends } from './test-backends.mjs';
 import { runVitest } from './vitest.mjs';
 
@@ -60,11 +60,11 @@ export async function checkCompatibility(args) {
   await requireBackends(SERVERS);
   mkdirSync(WORK, { recursive: true });
   const releases = Object.values(RELEASED_COMMITS).map((commit) => buildRelease(commit, join(WORK, commit)));
-  await Promise.all([...releases, ensureBuilt('lib')]);
+  await finishAll([...releases, ensureBuilt('lib')]);
   assertBreaksMatch(join(root, 'dist/lib'));
   if (args[0] === '--self-test') return selfTest(args[1]);
-  const tags = args.includes('--older-deploys') ? 'older-deploys' : '!older-deploys';
-  return runChecks([`--tagsFilter=${tags}`, ...args.filter((arg) => arg !== '--older-deploys')]);
+  const tags = args.includes('--release') ? 'release' : '!release';
+  return runChecks([`--tagsFilter=${tags}`, ...args.filter((arg) => arg !== '--release')]);
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url))

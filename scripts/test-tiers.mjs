@@ -184,7 +184,7 @@ export const TIERS = {
       applications: general(checkOlderApplications),
       'nest-new': general(checkGettingStarted),
       'git-install': general(checkGitInstall),
-      'compat-older-deploys': general(() => checkCompatibility(['--older-deploys'])),
+      compat: general(() => checkCompatibility(['--release'])),
       'compat-self-test': general(() => checkCompatibility(['--self-test'])),
       node24: script(checkNode24),
       mutants: script(runMutants),

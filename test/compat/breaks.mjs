@@ -7,12 +7,8 @@ const names = (title) => ['names.test', '-t', title];
 
 /** Renames a word everywhere. The package still agrees with itself, but no longer with the data of a release. */
 const renamed = (word) => [new RegExp(`\\b${word}\\b`, 'g'), `${word}2`];
-const upgrade = (setup, release = '0.2.0') => [
-  'features.test',
-  '-t',
-  `features of ${release}, .* on ${setup}$`,
-];
-const rollback = (setup, release = '0.2.0') => ['features.test', '-t', `${release} finishes .* on ${setup}$`];
+const upgrade = (setup, release = '0.2.0') => ['features.test', '-t', `upgrade from ${release} on ${setup}$`];
+const rollback = (setup) => ['features.test', '-t', `rollback to .* on ${setup}$`];
 
 /** Changes a stored name, which is a whole string in the code. */
 const relabelled = (name) => [new RegExp(`"${name}"`, 'g'), `"${name}2"`];
@@ -130,9 +126,9 @@ export const BREAKS = [
   },
   {
     name: 'jobs in a format that the release cannot read',
-    replace: [/ENVELOPE_VERSION = 1\b/g, 'ENVELOPE_VERSION = 2'],
-    check: ['plain-jobs.test', '-t', '0.1.0.* drain .* postgres'],
-    evidence: 'envelope of version 2',
+    replace: [/ENVELOPE_VERSION = 1\b/g, 'ENVELOPE_VERSION = 3'],
+    check: ['plain-jobs.test', '-t', 'drain .* postgres'],
+    evidence: 'needs a newer version',
   },
   {
     name: 'a renamed export of 0.2.0',

@@ -5,37 +5,43 @@ import * as keys from './features/keys.js';
 import * as limits from './features/limits.js';
 import * as operations from './features/operations.js';
 import * as outbox from './features/outbox.js';
-import { newSetup, SETUPS } from './features/setups.js';
+import { newSetup, type SetupName, SETUPS } from './features/setups.js';
 import * as statuses from './features/statuses.js';
 import * as steps from './features/steps.js';
 import * as timers from './features/timers.js';
 import { scenario } from './scenario.js';
-import { current, deployOf, releasesWithFeatures, releasesWithSteps } from './versions.js';
+import { current, previousRelease, type Release, releases } from './versions.js';
 
-const STORIES = { ...statuses, ...batches, ...timers, ...limits, ...outbox };
-const STORIES_WITH_STEPS = { ...STORIES, ...steps, ...keys, ...operations, ...bullmq };
+/** By the first release that can write them. */
+const STORIES: Record<string, Record<string, Story>> = {
+  '0.2.0': { ...statuses, ...batches, ...timers, ...limits, ...outbox },
+  '0.3.0': { ...steps, ...keys, ...operations, ...bullmq },
+};
 
 /** KINETIS_COMPAT_STORY selects the stories whose names begin with its value. */
-function selected(stories: Record<string, Story>): Record<string, Story> {
+function storiesOf(release: Release): Record<string, Story> {
   const start = process.env['KINETIS_COMPAT_STORY'] ?? '';
-  const found = Object.entries(stories).filter(([name]) => name.startsWith(start));
-  if (found.length === 0) throw new Error(`No story begins with "${start}". Check KINETIS_COMPAT_STORY.`);
+  const found = Object.entries(STORIES)
+    .flatMap(([since, stories]) => (release.isAtLeast(since) ? Object.entries(stories) : []))
+    .filter(([name]) => release === previousRelease || !name.endsWith('AcrossVersions'))
+    .filter(([name]) => name.startsWith(start));
+  if (found.length === 0)
+    throw new Error(`No story of ${release.name} begins with "${start}". Check KINETIS_COMPAT_STORY.`);
   return Object.fromEntries(found);
 }
 
-for (const release of releasesWithFeatures) {
-  const hasSteps = releasesWithSteps.includes(release);
-  const stories = hasSteps ? STORIES_WITH_STEPS : STORIES;
-  for (const versions of [
-    { writer: release, reader: current },
-    { writer: current, reader: release },
-  ]) {
-    const title = `${versions.reader.name} finishes the features of ${versions.writer.name}, and then works with it`;
-    scenario(
-      title,
-      SETUPS,
-      async (name) => new Deploy(await newSetup(name, hasSteps), versions).run(selected(stories)),
-      deployOf(release),
-    );
-  }
+function testDeploy(
+  kind: 'upgrade from' | 'rollback to',
+  release: Release,
+  inCi: readonly SetupName[],
+): void {
+  const [writer, reader] = kind === 'upgrade from' ? [release, current] : [current, release];
+  const run = async (name: SetupName) =>
+    new Deploy(await newSetup(name, release.isAtLeast('0.3.0')), { writer, reader }).run(storiesOf(release));
+  scenario(`stored work finishes after the ${kind} ${release.name}`, SETUPS, run, inCi);
 }
+
+testDeploy('upgrade from', previousRelease, ['postgres', 'mariadb', 'redis', 'rabbitmq with postgres']);
+testDeploy('rollback to', previousRelease, ['sqlite', 'rabbitmq quorum with redis']);
+// Version 0.1.0 has only plain jobs.
+for (const release of releases.slice(1, -1)) testDeploy('upgrade from', release, ['redis']);

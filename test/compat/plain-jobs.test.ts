@@ -1,8 +1,8 @@
 import { expect } from 'vitest';
-import { type Backend, BACKENDS, migrate, newStore } from './backends.js';
-import { type PlainClient, startClient, Worker } from './processes.js';
+import { type Backend, BACKENDS, migrate, newStore, SQL_BACKENDS } from './backends.js';
+import { cli, type PlainClient, startClient, Worker } from './processes.js';
 import { eventually, scenario } from './scenario.js';
-import { current, deployOf, type Environment, type Release, releases } from './versions.js';
+import { current, type Environment, previousRelease, type Release, releases } from './versions.js';
 
 /** The states that every backend has. `hasLeases` is false on RabbitMQ, where a reservation ends with its process. */
 async function writeCommonStates(client: PlainClient, env: Environment, hasLeases: boolean) {
@@ -42,62 +42,83 @@ async function browse(client: PlainClient) {
   return jobs;
 }
 
-for (const released of releases) {
-  scenario(`plain jobs written by ${released.name} open whole and run`, BACKENDS, async (backend) => {
-    const canBrowse = backend !== 'rabbitmq';
-    const env = await newStore(backend);
-    await migrate(released, env);
-    const before = await startClient(released, env);
-    const common = await writeCommonStates(before, env, canBrowse);
-    const browsable = canBrowse ? await writeBrowsableStates(before) : null;
-    const failed = await before.call('failed', 'worked');
-    expect(failed).toMatchObject([{ id: common.failed, failure: { cause: 'fatal' } }]);
-    const jobs = canBrowse ? await browse(before) : [];
-    await before.stop();
+async function openAndRun(released: Release, backend: Backend): Promise<void> {
+  const canBrowse = backend !== 'rabbitmq';
+  const env = await newStore(backend);
+  await migrate(released, env);
+  const before = await startClient(released, env);
+  const common = await writeCommonStates(before, env, canBrowse);
+  const browsable = canBrowse ? await writeBrowsableStates(before) : null;
+  const failed = await before.call('failed', 'worked');
+  expect(failed).toMatchObject([{ id: common.failed, failure: { cause: 'fatal' } }]);
+  const jobs = canBrowse ? await browse(before) : [];
+  await before.stop();
 
-    await migrate(current, env);
-    const now = await startClient(current, env);
-    // RabbitMQ requeues the dead letters of an earlier listing in the background.
-    await eventually(async () =>
-      expect(await now.call('failed', 'worked'), 'failed jobs').toMatchObject(failed),
-    );
-    if (browsable !== null) {
-      expect(await browse(now), 'stored jobs').toMatchObject(jobs);
-      expect(await now.call('counts', 'waiting')).toMatchObject({ ready: 1, delayed: 1, reserved: 1 });
-      expect(await now.call('counts', 'paused'), 'paused queue').toMatchObject({ ready: 1, paused: true });
-      expect(await now.call('push', 'waiting', 'duplicate', { uniqueKey: 'key' }), 'unique key').toBeNull();
-      await now.call('promote', 'waiting', browsable.delayed!);
-      await now.call('resume', 'paused');
-    }
-    await eventually(async () => expect(await now.call('retry', 'worked', common.failed!)).toBe('retried'));
+  await migrate(current, env);
+  const now = await startClient(current, env);
+  // RabbitMQ requeues the dead letters of an earlier listing in the background.
+  await eventually(async () =>
+    expect(await now.call('failed', 'worked'), 'failed jobs').toMatchObject(failed),
+  );
+  if (browsable !== null) {
+    expect(await browse(now), 'stored jobs').toMatchObject(jobs);
+    expect(await now.call('counts', 'waiting')).toMatchObject({ ready: 1, delayed: 1, reserved: 1 });
+    expect(await now.call('counts', 'paused'), 'paused queue').toMatchObject({ ready: 1, paused: true });
+    expect(await now.call('push', 'waiting', 'duplicate', { uniqueKey: 'key' }), 'unique key').toBeNull();
+    await now.call('promote', 'waiting', browsable.delayed!);
+    await now.call('resume', 'paused');
+  }
+  await eventually(async () => expect(await now.call('retry', 'worked', common.failed!)).toBe('retried'));
 
-    const { ordered, ...single } = common;
-    const expected = [...ordered.flat(), ...Object.values({ ...single, ...browsable })];
-    const queues = '--queue=worked,ready,chained,expiring,waiting,paused';
-    const worker = new Worker(
-      current,
-      { ...env, APP_IS_FIXED: 'true' },
-      queues,
-      `--max-jobs=${expected.length}`,
-    );
-    await worker.exit();
-    const ran = worker.ids();
-    expect(new Set(ran)).toEqual(new Set(expected));
-    for (const ids of ordered)
-      expect(
-        ran.filter((id) => ids.includes(id)),
-        'order',
-      ).toEqual(ids);
-    const attemptsOf = (id: string | null) =>
-      worker.messages.find((delivery) => delivery.id === id)?.attempts;
-    expect(attemptsOf(common.retried)).toBe(2);
-    if (browsable !== null) {
-      expect(attemptsOf(common.crashed)).toBe(2);
-      expect(await now.call('counts', 'waiting')).toMatchObject({ ready: 0, delayed: 0, reserved: 1 });
-      expect(await now.call('push', 'waiting', 'again', { uniqueKey: 'key' })).not.toBeNull();
-    }
-  });
+  const { ordered, ...single } = common;
+  const expected = [...ordered.flat(), ...Object.values({ ...single, ...browsable })];
+  const queues = '--queue=worked,ready,chained,expiring,waiting,paused';
+  const worker = new Worker(
+    current,
+    { ...env, APP_IS_FIXED: 'true' },
+    queues,
+    `--max-jobs=${expected.length}`,
+  );
+  await worker.exit();
+  const ran = worker.ids();
+  expect(new Set(ran)).toEqual(new Set(expected));
+  for (const ids of ordered)
+    expect(
+      ran.filter((id) => ids.includes(id)),
+      'order',
+    ).toEqual(ids);
+  const attemptsOf = (id: string | null) => worker.messages.find((delivery) => delivery.id === id)?.attempts;
+  expect(attemptsOf(common.retried)).toBe(2);
+  if (browsable !== null) {
+    expect(attemptsOf(common.crashed)).toBe(2);
+    expect(await now.call('counts', 'waiting')).toMatchObject({ ready: 0, delayed: 0, reserved: 1 });
+    expect(await now.call('push', 'waiting', 'again', { uniqueKey: 'key' })).not.toBeNull();
+  }
 }
+
+for (const released of releases) {
+  const title = `plain jobs written by ${released.name} open whole and run`;
+  const inCi = released === previousRelease ? BACKENDS : (['sqlite', 'redis'] as const);
+  scenario(title, BACKENDS, (backend) => openAndRun(released, backend), inCi);
+}
+
+async function runWithoutMigrating(backend: Backend): Promise<void> {
+  const env = await newStore(backend);
+  await migrate(releases[0]!, env);
+  const id = await (await startClient(current, env)).call('push', 'ready', 'plain');
+  const worker = new Worker(current, env, '--queue=ready', '--max-jobs=1');
+  await worker.exit();
+  expect(worker.ids()).toEqual([id]);
+  await cli(current, ['migrate', '--check'], env);
+  await cli(current, ['doctor'], env);
+
+  const checkWithStore = () => cli(current, ['migrate', '--check'], { ...env, QUEUE_STATE_STORE: 'true' });
+  await expect(checkWithStore()).rejects.toThrow();
+  await migrate(current, env);
+  await checkWithStore();
+}
+
+scenario('plain jobs need only the tables of 0.1.0', SQL_BACKENDS, runWithoutMigrating, []);
 
 /** More jobs than one worker prefetches, so that some are left for the other worker. */
 const BATCH = 30;
@@ -138,7 +159,6 @@ async function drainTogether(released: Release, backend: Backend): Promise<void>
   expect([ready, delayed ?? 0, reserved ?? 0, failed ?? 0]).toEqual([0, 0, 0, 0]);
 }
 
-for (const released of releases) {
-  const title = `${released.name} and current processes drain one queue together`;
-  scenario(title, BACKENDS, (backend) => drainTogether(released, backend), deployOf(released));
-}
+scenario(`${previousRelease.name} and current processes drain one queue together`, BACKENDS, (backend) =>
+  drainTogether(previousRelease, backend),
+);

@@ -10,9 +10,8 @@ import type { Environment, Version } from './versions.js';
 
 afterAll(killHosts);
 
-/** The last two patterns are a warning without an event name, in the wording of 0.1.0 and of later versions. */
-const UNREADABLE_JOB =
-  /"job\.(malformed|not-rebuilt|deferred)"|newer than this code reads|needs a newer version/;
+/** The last pattern is a warning without an event name. */
+const UNREADABLE_JOB = /"job\.(malformed|not-rebuilt|deferred)"|needs a newer version/;
 
 /** A program that has not stopped by then is killed. */
 const STOP_MS = 10_000;
@@ -61,14 +60,6 @@ export class Program<Message> {
   async until(holds: () => boolean): Promise<void> {
     while (!holds()) {
       this.assertHealthy();
-      await sleep(10);
-    }
-  }
-
-  /** Waits until version 0.1.0 has warned `count` times that it requeued a job of a newer format. */
-  async untilRequeued(count: number): Promise<void> {
-    while (this.output.split(/newer than this code reads|needs a newer version/).length <= count) {
-      if (this.#exitCode !== null) throw this.#failure();
       await sleep(10);
     }
   }

@@ -6,20 +6,23 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { codeBlocks } from '../docs/pages.js';
-import {
-  current,
-  deployOf,
-  findAll,
-  PACKAGE,
-  readAll,
-  type Release,
-  releases,
-  releasesWithFeatures,
-  releasesWithSteps,
-} from './versions.js';
+import { current, findAll, PACKAGE, previousRelease, readAll, type Release, releases } from './versions.js';
 
 const nearby = (path: string) => fileURLToPath(new URL(path, import.meta.url));
 const tool = (path: string) => nearby(`../../node_modules/${path}`);
+
+/** These programs set `QueueTypes`, which applies to a whole compilation. */
+const WITH_QUEUE_TYPES = ['*/sample/queue-types.ts', '*/test/package/types/cases/strict-jobs/*.ts'];
+
+function foldersOf(release: Release) {
+  return release.isAtLeast('0.4.0')
+    ? {
+        guide: 'test/docs/guide',
+        types: 'test/package/types/cases',
+        backend: 'test/backends/conformance/own-backend',
+      }
+    : { guide: 'test/guide', types: 'test/types/cases', backend: 'test/conformance/own-backend' };
+}
 
 /** Copies the programs of a release into the current application, and returns what to compile of them. */
 function copyPrograms(release: Release): string[] {
@@ -27,9 +30,10 @@ function copyPrograms(release: Release): string[] {
   for (const path of ['sample', 'test'])
     cpSync(join(release.source, path), join(folder, path), { recursive: true });
   const pages = readAll(join(release.source, 'docs'), '.md').join('\n');
-  const paths = ['sample', 'test/guide', 'test/types/cases', ...findAll(pages, /<!-- file: (\S+\.ts)\b/g)];
-  allowMoreTypes(join(folder, 'test/types/cases'));
-  if (releasesWithFeatures.includes(release)) {
+  const { guide, types } = foldersOf(release);
+  const paths = ['sample', guide, types, ...findAll(pages, /<!-- file: (\S+\.ts)\b/g)];
+  allowMoreTypes(join(folder, types));
+  if (release.isAtLeast('0.2.0')) {
     // Since 0.2.0, every example without a marker is a whole module.
     const examples = codeBlocks(pages).filter(({ language, marker }) => language === 'ts' && marker === '');
     mkdirSync(join(folder, 'extra/node_modules'), { recursive: true });
@@ -38,7 +42,8 @@ function copyPrograms(release: Release): string[] {
     symlinkSync(release.packageFolder, join(folder, 'extra/node_modules/released-package'));
     paths.push('extra');
   }
-  if (releasesWithSteps.includes(release)) switchBullMqProgram(folder);
+  if (release.isAtLeast('0.3.0')) switchBullMqProgram(folder);
+  if (release.isAtLeast('0.4.0')) paths.push('test/bullmq/support/mixed-program.ts');
   return paths.map((path) => `${release.name}/${path}`);
 }
 
@@ -63,15 +68,15 @@ function allowMoreTypes(folder: string): void {
 /** One compilation for all releases, because most of its time goes into the declarations of the dependencies. */
 async function compile(): Promise<void> {
   const tsconfig = {
-    extends: join(releases.at(-1)!.source, 'tsconfig.base.json'),
+    extends: join(previousRelease.source, 'tsconfig.base.json'),
     compilerOptions: { rootDir: '.', outDir: 'out', noUnusedLocals: false, noUnusedParameters: false },
     include: releases.flatMap(copyPrograms),
-    // It starts the sample from the build of the repository.
-    exclude: ['*/test/guide/readme.test.ts', '**/node_modules'],
+    // The first starts the sample from the build of the repository.
+    exclude: ['**/guide/readme.test.ts', '**/node_modules', ...WITH_QUEUE_TYPES],
   };
   writeFileSync(join(current.folder, 'tsconfig.json'), JSON.stringify(tsconfig));
   await current.node([tool('typescript/bin/tsc')]);
-  for (const { name } of releasesWithFeatures) {
+  for (const { name } of releases.filter((release) => release.isAtLeast('0.2.0'))) {
     const modules = join(name, 'extra/node_modules');
     symlinkSync(join(current.folder, modules), join(current.folder, 'out', modules));
   }
@@ -79,11 +84,12 @@ async function compile(): Promise<void> {
 
 /** The conformance suite is slow, so it leaves out a guide's backend that the next release has kept unchanged. */
 function repeatedBackends(): string[] {
-  const folder = 'test/conformance/own-backend';
-  const texts = releases.map(({ source }) => readAll(join(source, folder), '.ts').join());
+  const texts = releases.map((release) =>
+    readAll(join(release.source, foldersOf(release).backend), '.ts').join(),
+  );
   return releases
     .filter((_, at) => texts[at] === texts[at + 1])
-    .map(({ name }) => `out/${name}/${folder}/**`);
+    .map(({ name }) => `out/${name}/**/own-backend/**`);
 }
 
 async function runSample({ name }: Release): Promise<void> {
@@ -119,13 +125,22 @@ describe('released programs compile against the current package', () => {
 
   for (const release of releases) {
     const title = `the sample of ${release.name} takes a request and its worker runs the job`;
-    test(title, deployOf(release), () => runSample(release));
+    test(title, { tags: release === previousRelease ? [] : ['release'] }, () => runSample(release));
   }
 
+  test('the programs that set QueueTypes compile', { tags: ['release'] }, async () => {
+    const samples = releases
+      .filter((release) => release.isAtLeast('0.4.0'))
+      .map(({ name }) => `${name}/sample`);
+    const tsconfig = { extends: './tsconfig.json', include: [...samples, ...WITH_QUEUE_TYPES], exclude: [] };
+    writeFileSync(join(current.folder, 'tsconfig.strict.json'), JSON.stringify(tsconfig));
+    await current.node([tool('typescript/bin/tsc'), '--project', 'tsconfig.strict.json', '--noEmit']);
+  });
+
   test.for([
-    ['the guide examples pass their tests', 'test/guide/*.test.js'],
+    ['the guide examples pass their tests', 'test/{guide,docs/guide}/*.test.js'],
     ['the examples of the testing guide pass', 'test/testing/guide/*.test.js'],
-    ['the custom backend passes the conformance suite', 'test/conformance/own-backend/under-vitest.js'],
+    ['the custom backend passes the conformance suite', 'test/**/own-backend/under-vitest.js'],
     ['a custom state store passes the conformance suite and serves the features', 'extra/custom-backend.js'],
   ])('%s', async ([, files]) => {
     const config = {

@@ -1,7 +1,7 @@
 // Tests that run at the same time, because they mostly wait for leases, delays and polls.
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { test, type TestContext, type TestOptions } from 'vitest';
+import { test, type TestContext } from 'vitest';
 
 /** Only a test that fails waits this long. */
 const MAX_WAIT_MS = 90_000;
@@ -9,14 +9,17 @@ const MAX_WAIT_MS = 90_000;
 /** Vitest's global `onTestFinished()` cannot tell concurrent tests apart. */
 const running = new AsyncLocalStorage<TestContext>();
 
+/** Defines a test for each store. Those that are not `inCi` belong to the release tier. */
 export function scenario<Store extends string>(
   title: string,
   stores: readonly Store[],
   body: (store: Store) => Promise<void>,
-  options: TestOptions = {},
+  inCi: readonly Store[] = stores,
 ): void {
-  for (const store of stores)
-    test.concurrent(`${title} on ${store}`, options, (context) => running.run(context, body, store));
+  for (const store of stores) {
+    const tags = inCi.includes(store) ? [] : ['release'];
+    test.concurrent(`${title} on ${store}`, { tags }, (context) => running.run(context, body, store));
+  }
 }
 
 /** Registers a cleanup. The one that was registered last runs first. */

@@ -51,21 +51,17 @@ export class Release extends Version {
     super(name);
     this.source = join(folderIn('KINETIS_COMPAT_RELEASES'), commit);
   }
+
+  isAtLeast(name: string): boolean {
+    return this.name.localeCompare(name, 'en', { numeric: true }) >= 0;
+  }
 }
 
 export const current = new Version('current');
 export const releases = Object.entries(RELEASED_COMMITS).map(([name, commit]) => new Release(name, commit));
 
-/** Version 0.1.0 has only plain jobs. The later ones have the state store, groups and the outbox. */
-export const [firstRelease, ...releasesWithFeatures] = releases as [Release, ...Release[]];
-
-/** Version 0.3.0 added steps, jobs by key, limit overrides, monitoring and the BullMQ classes. */
-export const releasesWithSteps = releases.slice(2);
-
-/** The options of a test that deploys a release. Only the latest release is deployed in CI. */
-export function deployOf(release: Release): { tags: string[] } {
-  return { tags: release === releases.at(-1) ? [] : ['older-deploys'] };
-}
+/** Only this release must run next to the current version. */
+export const previousRelease = releases.at(-1)!;
 
 /** The first group of every match. Throws if there is none, because a check of an empty list cannot fail. */
 export function findAll(text: string, pattern: RegExp): string[] {

@@ -9,11 +9,6 @@ export default defineConfig({
     hookTimeout: 300_000,
     maxWorkers: 3,
     maxConcurrency: 4,
-    tags: [
-      {
-        name: 'older-deploys',
-        description: 'Deploys a release before the latest one. The release tier runs it.',
-      },
-    ],
+    tags: [{ name: 'release', description: 'CI has no time for it, so the release tier runs it.' }],
   },
 });

@@ -10,10 +10,9 @@ import {
   provideJobs,
 } from '@kinetis/nestjs-queue';
 import { report } from './channel.js';
-import { committed } from './committed.js';
 
 /** With `hold`, the first job of a label in each worker waits for a message from the test. */
-export type Behaviour = 'succeed' | 'throw-once' | 'fail' | 'hold' | 'complete-and-hang';
+export type Behaviour = 'succeed' | 'throw-once' | 'fail' | 'hold';
 
 let heldLabel: string | undefined;
 
@@ -31,10 +30,7 @@ export class Report {
   async handle(delivery: JobDelivery): Promise<void> {
     const { id, attempts, maxAttempts, metadata } = delivery;
     const { label, behaviour, date, data } = this;
-    if (behaviour === 'complete-and-hang')
-      await committed((transaction) => delivery.complete({ transaction }));
     await report({ id, label, date, data, attempts, maxAttempts, metadata });
-    if (behaviour === 'complete-and-hang') await new Promise(() => undefined);
     if (behaviour === 'throw-once' && attempts === 1) throw new Error('The first attempt fails.');
     if (behaviour === 'fail' && process.env['APP_IS_FIXED'] === undefined)
       throw new FailJobException('Not fixed yet.');

@@ -1,18 +1,9 @@
-// A producer and operator for every version. Version 0.1.0 gets no call that needs a later feature.
+// A producer and operator of plain jobs, for every version.
 import 'reflect-metadata';
 import type { INestApplicationContext } from '@nestjs/common';
-import {
-  getQueueToken,
-  Job,
-  type PushOptions,
-  Queue,
-  QueueAdmin,
-  QueueConsumer,
-  type QueuedJob,
-} from '@kinetis/nestjs-queue';
+import { type PushOptions, Queue, QueueAdmin, QueueConsumer, type QueuedJob } from '@kinetis/nestjs-queue';
 import { appModule, type Behaviour, Report } from './app.module.js';
 import { serve } from './channel.js';
-import { committed } from './committed.js';
 import { PAYLOAD } from './payload.js';
 
 function entry(queue: string, label: string, behaviour: Behaviour = 'succeed') {
@@ -36,33 +27,6 @@ async function operationsOf(app: INestApplicationContext) {
       return queues.push(job, { ...common, ...rest });
     },
     chain: (queue: string, labels: string[]) => queues.chain(labels.map((label) => entry(queue, label))),
-    async pushInTransaction(connection: string, queue: string, label: string) {
-      const { job, ...common } = entry(queue, label);
-      return committed((transaction) =>
-        app.get<Queue>(getQueueToken(connection)).push(job, { ...common, transaction }),
-      );
-    },
-    /** Pushes a job with an undefined argument, and a chain in which only the second job has one. */
-    async pushUndefined(queue: string) {
-      const omitting = (label: string) => ({
-        job: new Report(label, 'succeed', PAYLOAD.date, undefined),
-        queue,
-      });
-      const id = await queues.push(omitting('single').job, { queue });
-      const [first] = await queues.chain([entry(queue, 'step 1'), omitting('step 2')]);
-      return [id, first as string];
-    },
-    async pushTracked(queue: string, label: string) {
-      const { job, ...common } = entry(queue, label);
-      return queues.push(job, { ...common, track: true });
-    },
-    /** The workers know a class of this name, so only the envelope keeps the job from them. */
-    async pushWithSteps(queue: string) {
-      class WithSteps extends Report {}
-      Job({ name: 'Report', args: ['label', 'behaviour', 'date', 'data'], steps: true })(WithSteps);
-      return queues.push(new WithSteps('steps', 'succeed', PAYLOAD.date, PAYLOAD.data), { queue });
-    },
-    status: (id: string) => queues.job(id).status(),
     /** Reserves a job and never settles it. */
     async reserve(queue: string, leaseSeconds?: number) {
       const job = await consumer.pop(300, [queue]);
@@ -71,7 +35,6 @@ async function operationsOf(app: INestApplicationContext) {
     pause: (queue: string) => admin.pause(queue),
     resume: (queue: string) => admin.resume(queue),
     promote: (queue: string, id: string) => admin.browse.promote(queue, id),
-    remove: (queue: string, id: string) => admin.browse.remove(queue, id),
     retry: (queue: string, id: string) => admin.failed.retry(id, { queue }),
     counts: (queue: string) => queues.counts(queue),
     failed: async (queue: string) => (await admin.failed.list({ queue })).jobs.map(withEnvelope),

@@ -27,7 +27,7 @@ export async function halfDoneBatches(deploy: Deploy): Promise<void> {
   const view = await deploy.handOver(async (client) => ({
     status: await client.call('batchStatus', id),
     failures: await client.call('batchFailures', id),
-    list: await client.call('listBatches'),
+    list: (await client.call('listBatches')).filter(({ name }) => name !== 'overdue'),
   }));
   expect(view.status).toMatchObject({ name: 'half done', state: 'running', total: 5, pending: 3 });
   expect(view.failures).toMatchObject([{ error: { message: 'Not fixed yet.' } }]);
@@ -60,17 +60,18 @@ export async function openAndCancelledBatches(deploy: Deploy): Promise<void> {
   await writer.call('cancelBatch', cancelled);
   await deploy.untilBatch(writer, open, { succeeded: 1 });
 
-  const view = await deploy.handOver((client) =>
-    Promise.all([open, cancelled].map((id) => client.call('batchStatus', id))),
-  );
-  expect(view).toMatchObject([{ state: 'running', sealed: false }, { state: 'cancelled' }]);
+  await deploy.reach('stopped');
   // Only the timer of its deadline ends this batch.
   const overdue = await writer.call(
     'batch',
     [],
     { onFailure: late('overdue') },
-    { open: true, deadlineSeconds: 1 },
+    { name: 'overdue', open: true, deadlineSeconds: 1 },
   );
+  const view = await deploy.handOver((client) =>
+    Promise.all([open, cancelled].map((id) => client.call('batchStatus', id))),
+  );
+  expect(view).toMatchObject([{ state: 'running', sealed: false }, { state: 'cancelled' }]);
   await deploy.reader.call('addToBatch', open, [late('second part')]);
   await deploy.reader.call('sealBatch', open);
 

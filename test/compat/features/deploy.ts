@@ -5,10 +5,10 @@ import { PAYLOAD } from '../app/payload.js';
 import { migrate } from '../backends.js';
 import { Client, Program } from '../processes.js';
 import { eventually } from '../scenario.js';
-import { current, type Environment, type Version } from '../versions.js';
+import { current, type Environment, previousRelease, type Version } from '../versions.js';
 import type { Setup } from './setups.js';
 
-export type FeatureClient = Client<FeatureOperations>;
+export type FeatureClient = Pick<Client<FeatureOperations>, 'call'>;
 
 /** A check of one feature. It waits for the stages that it needs with `deploy.reach()`. */
 export type Story = (deploy: Deploy) => Promise<void>;
@@ -25,7 +25,7 @@ const COMMON_QUEUES = ['all', 'steps', 'parking', 'retry-all', 'measured'];
  * - `crashing`: only a worker of the writer that cannot push, on `crashing` and `forgotten`. It is killed at the end.
  * - `stopped`, `written`, `migrated` and `opened`: no worker. The two in the middle belong to `handOver()`.
  * - `finishing`: a worker of the reader, on `early`, `crashing` and `late`.
- * - `sharing`: that one, and a worker of the writer on `rejoined`.
+ * - `sharing`: that one, and in a rolling deploy a worker of the writer on `rejoined`.
  * - `ended`: no worker.
  */
 const STAGES = [
@@ -42,13 +42,18 @@ const STAGES = [
 
 type Stage = (typeof STAGES)[number];
 
-/** An upgrade or a rollback. One version writes, the other one reads and finishes, and then both work together. */
+/**
+ * An upgrade or a rollback. One version writes, and the other one reads and finishes. With the previous release, the deploy is
+ * a rolling one, so both then work together. Every process of an older release stops before the migration.
+ */
 export class Deploy {
-  writer!: FeatureClient;
+  /** Once an older release has stopped, the reader takes these calls. */
+  readonly writer: FeatureClient = { call: (name, ...args) => this.#writer.call(name, ...args) };
   /** It exists from the stage `migrated` on. */
-  reader!: FeatureClient;
+  reader!: Client<FeatureOperations>;
+  #writer!: Client<FeatureOperations>;
   readonly #workers: Program<Observed>[] = [];
-  readonly #committers = new Map<FeatureClient, Promise<FeatureClient>>();
+  readonly #committers = new Map<Version, Promise<Client<FeatureOperations>>>();
   #running: Program<Observed>[] = [];
   #waiting: { readonly stage: Stage; readonly resume: () => void }[] = [];
   #onWaiting = (): void => undefined;
@@ -113,9 +118,10 @@ export class Deploy {
   async committer(client: FeatureClient): Promise<FeatureClient> {
     const { env } = this.setup;
     if (env['DB_DRIVER'] !== undefined) return client;
-    if (!this.#committers.has(client))
-      this.#committers.set(client, Client.start(client.version, 'features-client.js', env));
-    return this.#committers.get(client)!;
+    const { version } = client === this.reader ? this.reader : this.#writer;
+    if (!this.#committers.has(version))
+      this.#committers.set(version, Client.start(version, 'features-client.js', env));
+    return this.#committers.get(version)!;
   }
 
   /** The runs of the jobs with this label, in one version or in both. */
@@ -206,11 +212,12 @@ export class Deploy {
   async #begin(stage: Stage): Promise<void> {
     const { writer, reader } = this.versions;
     const { env, stateEnv } = this.setup;
+    const isRolling = [writer, reader].includes(previousRelease);
     const fixed = { APP_IS_FIXED: 'true' };
     if (stage === 'writing') {
       await migrate(writer, stateEnv);
       this.#startHealthy(writer, ['early']);
-      this.writer = await Client.start(writer, 'features-client.js', env);
+      this.#writer = await Client.start(writer, 'features-client.js', env);
     } else if (stage === 'crashing') {
       await this.#stopWorkers();
       const bullmq: Environment = this.setup.isBroker ? {} : { APP_BULLMQ_QUEUES: 'crashing' };
@@ -218,11 +225,13 @@ export class Deploy {
     } else if (stage === 'stopped') {
       await this.#running.pop()?.kill();
     } else if (stage === 'migrated') {
+      if (!isRolling) await Promise.all([this.#writer.stop(), (await this.#committers.get(writer))?.stop()]);
       await migrate(reader, stateEnv);
       this.reader = await Client.start(reader, 'features-client.js', env);
+      if (!isRolling) this.#writer = this.reader;
     } else if (stage === 'finishing') {
       this.#startHealthy(reader, ['early', 'crashing', 'late'], fixed);
-    } else if (stage === 'sharing') {
+    } else if (stage === 'sharing' && isRolling) {
       this.#startHealthy(writer, ['rejoined'], fixed);
       await this.reader.call('push', { label: 'rejoined', queue: 'rejoined' });
       await this.ran('rejoined');

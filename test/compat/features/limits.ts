@@ -1,6 +1,5 @@
 import { expect } from 'vitest';
 import type { Spec } from '../app/features-client.js';
-import { current } from '../versions.js';
 import type { Deploy } from './deploy.js';
 
 /** Pushes a job, and waits until its handler has ended. */
@@ -28,25 +27,6 @@ export async function ratesAndTimedPauses(deploy: Deploy): Promise<void> {
   await deploy.reach('finishing');
   await deploy.ran('after the pause');
   await deploy.expectRuns({ 'above the rate': 0, 'during the pause': 0, 'after the pause': 1 });
-}
-
-export async function overridesAndPausedGroups(deploy: Deploy): Promise<void> {
-  const queue = 'overridden';
-  const pausedGroups = deploy.setup.isBroker ? [] : ['acme'];
-  await deploy.reach('opened');
-  const client = deploy.versions.writer === current ? deploy.writer : deploy.reader;
-  await client.call('admin', 'setLimits', queue, { concurrency: 3 });
-  for (const group of pausedGroups) {
-    await client.call('admin', 'pauseGroup', queue, group);
-    await client.call('push', { label: 'paused by an operator', queue, group });
-  }
-  await client.call('push', { label: 'under an override', queue });
-
-  await deploy.reach('finishing');
-  await deploy.ran('under an override');
-  await deploy.reach('sharing');
-  expect(await client.call('limits', queue)).toMatchObject({ override: { concurrency: 3 }, pausedGroups });
-  await deploy.expectRuns({ 'paused by an operator': 0 });
 }
 
 export async function pausedQueues(deploy: Deploy): Promise<void> {

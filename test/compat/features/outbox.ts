@@ -28,8 +28,8 @@ export async function outboxRows(deploy: Deploy): Promise<void> {
   await deploy.ran('relayed batch');
 
   await deploy.reach('sharing');
-  for (const client of [writer, await deploy.committer(deploy.reader)])
-    await client.call('pushToOutbox', relayed('shared row'));
+  for (const client of [deploy.writer, deploy.reader])
+    await (await deploy.committer(client)).call('pushToOutbox', relayed('shared row'));
   await deploy.until(() => expect(deploy.runs('shared row')).toHaveLength(2));
   await deploy.expectRuns({
     'plain row': 1,

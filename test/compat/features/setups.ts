@@ -12,12 +12,13 @@ export const SETUPS = [
   'rabbitmq quorum with redis',
 ] as const;
 
+export type SetupName = (typeof SETUPS)[number];
+
 const LIMITS = {
   single: { concurrency: 1 },
   rated: { rate: { max: 1, perSeconds: 3_600 } },
   paused: {},
   resting: {},
-  overridden: {},
   throttled: { concurrency: 2 },
 };
 const GROUP_LIMITS = {
@@ -70,7 +71,7 @@ function connectionOf(env: Environment, options: object): Connections[string] {
   return ['sql', { connection, acquireTimeoutMs: TIMEOUT_MS, ...common }];
 }
 
-export async function newSetup(name: (typeof SETUPS)[number], hasSteps: boolean): Promise<Setup> {
+export async function newSetup(name: SetupName, hasSteps: boolean): Promise<Setup> {
   const stateEnv = await newStore(name.split(' ').at(-1) as Backend);
   const isBroker = name.startsWith('rabbitmq');
   const isSql = !isBroker && name !== 'redis';

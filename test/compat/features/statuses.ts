@@ -99,17 +99,12 @@ export async function crashedJobs(deploy: Deploy): Promise<void> {
   expect(await deploy.reader.call('result', id)).toEqual({ label: 'crashed' });
 }
 
-/** Version 0.2.0 drops such a result, and later ones store it exactly. Each must still read the status of the other. */
+/** Version 0.2.0 drops such a result, and later ones store it exactly. */
 export async function resultsThatAreNotJson(deploy: Deploy): Promise<void> {
-  const spec = { label: 'not JSON', behaviour: 'return-not-json', track: true } as const;
-  await deploy.reach('sharing');
-  for (const queue of ['late', 'rejoined']) {
-    const id = await deploy.writer.call('push', { ...spec, queue });
-    for (const client of [deploy.writer, deploy.reader]) {
-      await deploy.untilStatus(client, id, { state: 'succeeded', attempts: 1 });
-      expect((await client.call('history', queue, 'succeeded')).map((status) => status.id)).toContain(id);
-    }
-  }
+  const spec = { label: 'not JSON', queue: 'early', behaviour: 'return-not-json', track: true } as const;
+  const id = await deploy.writer.call('push', spec);
+  await deploy.untilStatus(deploy.writer, id, { state: 'succeeded' });
+  await deploy.handOver((client) => Promise.all([client.call('status', id), client.call('result', id)]));
 }
 
 export async function completedJobs(deploy: Deploy): Promise<void> {

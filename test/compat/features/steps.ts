@@ -1,7 +1,6 @@
 import { expect } from 'vitest';
 import { EXACT_VALUE } from '../app/payload.js';
 import type { Planned } from '../app/workflow.js';
-import { current } from '../versions.js';
 import { type Deploy, type FeatureClient, once } from './deploy.js';
 
 const queue = 'steps';
@@ -10,9 +9,6 @@ const FOREVER = { waitFor: 'never' };
 const undoable = (run: string): Planned => ({ run, undo: 'succeed' });
 const keysOf = (deploy: Deploy, label: string) =>
   new Set(deploy.runs(label).map((run) => run.idempotencyKey));
-
-/** Some guarantees are newer than 0.3.0, so they do not hold after a rollback. */
-const isUpgrade = (deploy: Deploy) => deploy.versions.reader === current;
 
 const timelinesOf = (ids: readonly string[]) => (client: FeatureClient) =>
   Promise.all(ids.map((id) => client.call('timeline', id)));
@@ -195,8 +191,7 @@ export async function undos(deploy: Deploy): Promise<void> {
   await deploy.reach('finishing');
   const labels = ['reserve', 'charge', 'pack', 'member'];
   for (const label of labels) expect(await deploy.ran(`undo ${label}`)).toMatchObject({ value: EXACT_VALUE });
-  deploy.expectOrder('undo charge', 'undo reserve');
-  if (isUpgrade(deploy)) deploy.expectOrder('undo pack', 'undo charge');
+  deploy.expectOrder('undo pack', 'undo charge', 'undo reserve');
   await deploy.expectRuns(once(...labels, ...labels.map((label) => `undo ${label}`)));
 }
 
@@ -270,7 +265,6 @@ export async function retriedSteps(deploy: Deploy): Promise<void> {
 
 /** The retry of a parent resumes its failed child. */
 export async function retriedParents(deploy: Deploy): Promise<void> {
-  if (!isUpgrade(deploy)) return;
   const plan = [{ run: 'kept in a child' }, { run: 'resumed in a child', work: 'fail' }] as const;
   const id = await deploy.writer.call('workflow', queue, [{ child: 'resumed', queue, plan }]);
   await untilFailed(deploy, [id, (await deploy.ran('kept in a child')).id]);
@@ -285,7 +279,6 @@ export async function retriedParents(deploy: Deploy): Promise<void> {
 
 /** A retry runs the failed undo before it starts afresh. */
 export async function retriedUndos(deploy: Deploy): Promise<void> {
-  if (!isUpgrade(deploy)) return;
   const plan = [
     { run: 'loan', undo: 'fail' },
     { run: 'payout', work: 'fail' },
@@ -299,14 +292,13 @@ export async function retriedUndos(deploy: Deploy): Promise<void> {
   await resultOf(deploy, id);
   await deploy.expectRuns({ loan: 2, 'undo loan': 2, payout: 2 });
   deploy.expectOrder('undo loan', 'loan', 'payout');
-  expect(deploy.runs('undo loan', current)).toMatchObject([{ value: EXACT_VALUE }]);
+  expect(deploy.runs('undo loan', deploy.versions.reader)).toMatchObject([{ value: EXACT_VALUE }]);
   expect(keysOf(deploy, 'undo loan').size, 'the idempotency keys of a retried undo').toBe(1);
   expect(keysOf(deploy, 'loan').size, 'the idempotency keys of an undone step').toBe(2);
 }
 
 /** The parent starts afresh while its old child is retried too. Only one child may do the work. */
 export async function retriedTogether(deploy: Deploy): Promise<void> {
-  if (!isUpgrade(deploy)) return;
   const child = { plainChild: 'print ticket', queue: 'retry-all', behaviour: 'fail' } as const;
   const id = await deploy.writer.call('workflow', child.queue, [undoable('seat'), child]);
   await untilFailed(deploy, [id, (await deploy.ran('print ticket')).id], child.queue);
