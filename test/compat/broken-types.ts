@@ -101,9 +101,10 @@ class Comparison {
       return closest ?? [`${path} no longer allows ${this.checker.typeToString(member)}`];
     });
     // Programs switch over a union of strings that they receive.
-    const isSwitched = !isInput && members.filter((member) => member.isStringLiteral()).length > 1;
+    const strings = members.flatMap((member) => (member.isStringLiteral() ? member.value : []));
+    const isSwitched = !isInput && strings.length > 1;
     const added = isSwitched
-      ? candidates.filter((each) => each.isStringLiteral() && !members.includes(each))
+      ? candidates.filter((each) => each.isStringLiteral() && !strings.includes(each.value))
       : [];
     return [...lost, ...added.map((each) => `${path} has the new member ${this.checker.typeToString(each)}`)];
   }

@@ -1,14 +1,20 @@
 import * as batches from './features/batches.js';
+import * as bullmqFlows from './features/bullmq-flows.js';
 import * as bullmq from './features/bullmq.js';
 import { Deploy, type Story } from './features/deploy.js';
+import * as diagnostics from './features/diagnostics.js';
+import * as keyOwners from './features/key-owners.js';
 import * as keys from './features/keys.js';
 import * as limits from './features/limits.js';
 import * as operations from './features/operations.js';
 import * as outbox from './features/outbox.js';
+import * as owedUndos from './features/owed-undos.js';
+import * as repairs from './features/repairs.js';
 import { newSetup, type SetupName, SETUPS } from './features/setups.js';
 import * as statuses from './features/statuses.js';
 import * as steps from './features/steps.js';
 import * as timers from './features/timers.js';
+import * as trees from './features/trees.js';
 import { scenario } from './scenario.js';
 import { current, previousRelease, type Release, releases } from './versions.js';
 
@@ -16,6 +22,7 @@ import { current, previousRelease, type Release, releases } from './versions.js'
 const STORIES: Record<string, Record<string, Story>> = {
   '0.2.0': { ...statuses, ...batches, ...timers, ...limits, ...outbox },
   '0.3.0': { ...steps, ...keys, ...operations, ...bullmq },
+  '0.4.0': { ...owedUndos, ...trees, ...keyOwners, ...repairs, ...diagnostics, ...bullmqFlows },
 };
 
 /** KINETIS_COMPAT_STORY selects the stories whose names begin with its value. */
@@ -41,7 +48,7 @@ function testDeploy(
   scenario(`stored work finishes after the ${kind} ${release.name}`, SETUPS, run, inCi);
 }
 
-testDeploy('upgrade from', previousRelease, ['postgres', 'mariadb', 'redis', 'rabbitmq with postgres']);
-testDeploy('rollback to', previousRelease, ['sqlite', 'rabbitmq quorum with redis']);
+testDeploy('upgrade from', previousRelease, ['postgres', 'redis', 'rabbitmq with postgres']);
+testDeploy('rollback to', previousRelease, ['mariadb']);
 // Version 0.1.0 has only plain jobs.
-for (const release of releases.slice(1, -1)) testDeploy('upgrade from', release, ['redis']);
+for (const release of releases.slice(1, -1)) testDeploy('upgrade from', release, ['sqlite']);

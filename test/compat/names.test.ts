@@ -49,7 +49,12 @@ const VALUES: Record<string, string> = {
   '<states>': 'failed',
   '--metadata': 'tenant=acme',
 };
-const STATES: Record<string, string> = { 'batch list': 'running', clear: 'ready', 'history clear': 'failed' };
+const STATES: Record<string, string> = {
+  'batch list': 'running',
+  'batch show': 'failed',
+  clear: 'ready',
+  'history clear': 'failed',
+};
 
 function withValue(usage: string, command: string): string {
   const [, flag, placeholder] = /^([^=]+)=(.*)$/.exec(usage) ?? [];

@@ -24,6 +24,9 @@ function foldersOf(release: Release) {
     : { guide: 'test/guide', types: 'test/types/cases', backend: 'test/conformance/own-backend' };
 }
 
+/** Most examples are the same in several releases, and are compiled once. */
+const copiedExamples = new Set<string>();
+
 /** Copies the programs of a release into the current application, and returns what to compile of them. */
 function copyPrograms(release: Release): string[] {
   const folder = join(current.folder, release.name);
@@ -37,7 +40,10 @@ function copyPrograms(release: Release): string[] {
     // Since 0.2.0, every example without a marker is a whole module.
     const examples = codeBlocks(pages).filter(({ language, marker }) => language === 'ts' && marker === '');
     mkdirSync(join(folder, 'extra/node_modules'), { recursive: true });
-    for (const { line, code } of examples) writeFileSync(join(folder, `extra/example-${line}.mts`), code);
+    for (const { line, code } of examples) {
+      if (!copiedExamples.has(code)) writeFileSync(join(folder, `extra/example-${line}.mts`), code);
+      copiedExamples.add(code);
+    }
     cpSync(nearby('programs'), join(folder, 'extra'), { recursive: true });
     symlinkSync(release.packageFolder, join(folder, 'extra/node_modules/released-package'));
     paths.push('extra');
@@ -52,6 +58,7 @@ function switchBullMqProgram(folder: string): void {
   const program = readFileSync(join(folder, 'test/bullmq/support/typed-program.ts'), 'utf8')
     .replace("from 'bullmq'", `from '${PACKAGE}/bullmq'`)
     .replace(').failed,', ').failed!,')
+    .replace('=> rawname)', '=> rawname!)')
     .replaceAll('-expect-error', '-ignore');
   writeFileSync(join(folder, 'extra/bullmq.ts'), program);
 }

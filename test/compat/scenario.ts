@@ -30,7 +30,7 @@ export function onScenarioEnd(cleanUp: () => Promise<void>): void {
 /** Repeats a check while its assertions fail. Any other error ends the wait. */
 export async function eventually<T>(check: () => T | Promise<T>): Promise<T> {
   const deadline = Date.now() + MAX_WAIT_MS;
-  for (let waitMs = 100; ; waitMs = Math.min(waitMs * 2, 500)) {
+  for (let waitMs = 100; ; waitMs = Math.min(waitMs * 2, 1_000)) {
     try {
       return await check();
     } catch (error) {

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import type { BackendFactory } from '@kinetis/nestjs-queue';
 import {
+  type FlowJob,
   type Job,
   type JobsOptions,
   Queue,
@@ -27,7 +28,8 @@ async function processJob(job: Job): Promise<unknown> {
     await job.log(`after ${attemptsMade} attempts`);
     await job.updateProgress({ attemptsMade });
   }
-  const facts = { id, label, attemptsMade, stalledCounter, repeatJobKey };
+  const children = label.startsWith('bull flow') ? await job.getChildrenValues() : null;
+  const facts = { id, label, attemptsMade, stalledCounter, repeatJobKey, children };
   await report({ event: 'run', ...payload, date: new Date(date), ...facts });
   if (behaviour === undefined || process.env['APP_IS_FIXED'] !== undefined) return { label };
   if (behaviour === 'throw') throw new Error('Not fixed yet.');
@@ -50,7 +52,8 @@ export class BullMq implements OnApplicationBootstrap, OnModuleDestroy {
   async onApplicationBootstrap(): Promise<void> {
     for (const name of this.#watched) {
       const limiter = name === 'limited' ? { limiter: { max: 1, duration: 3_600_000 } } : {};
-      const options = { ...this.#options, ...limiter, concurrency: 5, maxStalledCount: 100 };
+      const metrics = name === 'early' ? { metrics: { maxDataPoints: 60 } } : {};
+      const options = { ...this.#options, ...limiter, ...metrics, concurrency: 5, maxStalledCount: 100 };
       this.#workers.push(new Worker(name, processJob, options).on('error', console.error));
     }
     await Promise.all(this.#workers.map((worker) => worker.waitUntilReady()));
@@ -63,6 +66,13 @@ export class BullMq implements OnApplicationBootstrap, OnModuleDestroy {
   queue(name: string): Queue {
     if (!this.#queues.has(name)) this.#queues.set(name, new Queue(name, this.#options));
     return this.#queues.get(name)!;
+  }
+
+  /** Calls a method of `FlowProducer`, which exists since version 0.4.0. */
+  async flows(method: 'add' | 'getFlow', argument: object): Promise<unknown> {
+    const { FlowProducer } = await import('@kinetis/nestjs-queue/bullmq');
+    const producer = new FlowProducer(this.#options);
+    return invoke(producer, method, [argument]).finally(() => producer.close());
   }
 
   /** Resolves when the job's id was found to be free. The job is stored a second later, and then `slowAdd` resolves. */
@@ -112,6 +122,8 @@ export function bullOperations(bull: BullMq) {
     async bullSchedule(queue: string, label: string, repeat: RepeatOptions) {
       await bull.queue(queue).upsertJobScheduler(label, repeat, { data: PAYLOAD, opts: { attempts: 2 } });
     },
+    bullAddFlow: (flow: FlowJob) => bull.flows('add', flow),
+    bullGetFlow: (queueName: string, id: string) => bull.flows('getFlow', { queueName, id, prefix: 'shop' }),
     bullNativeName: async (queue: string) => bull.queue(queue).nativeName,
     bullQueue: (queue: string, method: keyof Queue & string, ...args: unknown[]) =>
       invoke(bull.queue(queue), method, args),

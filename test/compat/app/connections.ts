@@ -1,4 +1,9 @@
-import { type BackendFactory, OutcomeUnknown } from '@kinetis/nestjs-queue';
+import {
+  type BackendFactory,
+  OutcomeUnknown,
+  type Settlement,
+  type SettleOutcome,
+} from '@kinetis/nestjs-queue';
 import { rabbitmq } from '@kinetis/nestjs-queue/rabbitmq';
 import { redis } from '@kinetis/nestjs-queue/redis';
 import { sql } from '@kinetis/nestjs-queue/sql';
@@ -14,7 +19,7 @@ export const isCrashing = (): boolean => process.env['APP_LOSES_PUSHES'] !== und
 
 /**
  * No push reaches the queue, so features stay between recording a push and confirming it. Replacing `store()` turns commits
- * off, which would leave no such state. All other processes use them.
+ * off, which would leave no such state. All other processes use them. An ack is lost if its chain goes on in `handed-on`.
  */
 function losingPushes(factory: BackendFactory): BackendFactory {
   return async (context) => {
@@ -23,6 +28,14 @@ function losingPushes(factory: BackendFactory): BackendFactory {
       for (const { id, body } of jobs) void report({ event: 'lost', id, label: body });
       return jobs.map(() => ({ status: 'unknown', error: new OutcomeUnknown('The test lost this push.') }));
     };
+    const settle = backend.settle.bind(backend);
+    const settleOrLose = async (settlement: Settlement): Promise<SettleOutcome> => {
+      const [next] = settlement.operation === 'ack' ? settlement.followUps : [];
+      if (next?.queue !== 'handed-on') return (await settle([settlement]))[0]!;
+      void report({ event: 'lost', id: next.id, label: next.body });
+      return { status: 'unknown', error: new OutcomeUnknown('The test lost this ack.') };
+    };
+    backend.settle = (settlements) => Promise.all(settlements.map(settleOrLose));
     return backend;
   };
 }

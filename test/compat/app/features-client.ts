@@ -15,7 +15,14 @@ import {
 } from '@kinetis/nestjs-queue';
 import { serve } from './channel.js';
 import { committed } from './committed.js';
-import { type Behaviour, featuresModule, hasSteps, ShortLease, Step } from './features.module.js';
+import {
+  type Behaviour,
+  featuresModule,
+  hasShortLease,
+  hasSteps,
+  ShortLease,
+  Step,
+} from './features.module.js';
 import { PAYLOAD } from './payload.js';
 import type { Planned } from './workflow.js';
 
@@ -34,7 +41,7 @@ type Callbacks = Partial<Record<'onSuccess' | 'onFailure' | 'onFinish', Spec>>;
 type Options = Pick<BatchOptions, 'name' | 'open' | 'deadlineSeconds'>;
 
 function entry({ label, behaviour = 'succeed', ...options }: Spec) {
-  const job = new (options.queue === 'crashing' ? ShortLease : Step)(
+  const job = new (hasShortLease(options.queue) ? ShortLease : Step)(
     label,
     behaviour,
     PAYLOAD.date,
@@ -136,10 +143,11 @@ function outboxOperations(app: INestApplicationContext) {
   };
 }
 
-/** The operations that need version 0.3.0. */
+/** The operations that need version 0.3.0 or a later one. */
 async function laterOperations(app: INestApplicationContext, queue: Queue, admin: QueueAdmin) {
   const { workflowOf } = await import('./workflow.js');
   const { BullMq, bullOperations } = await import('./bullmq.js');
+  const { interruptAfter } = await import('./interrupted.js');
   const { metadata } = PAYLOAD;
   return {
     ...bullOperations(app.get(BullMq)),
@@ -152,6 +160,12 @@ async function laterOperations(app: INestApplicationContext, queue: Queue, admin
     timeline: (id: string) => queue.job(id).steps(),
     waitingJobs: async (name: string) => (await admin.steps.waiting({ queue: name })).jobs,
     pushInTransaction: (spec: Spec) => committed((transaction) => push(queue, { ...spec, transaction })),
+    cancelFromBroker: (id: string) => app.get<Queue>(getQueueToken('broker')).job(id).cancel(),
+    async interruptRemoval(name: string) {
+      const { jobs } = await admin.browse.list({ queue: name, state: 'ready' });
+      await interruptAfter('removeJob', (own) => own.admin.browse.remove(name, jobs[0]!.id));
+    },
+    interruptClearing: (name: string) => interruptAfter('clear', (own) => own.clearable.clear(name)),
     async find(name: string, key: string) {
       const job = await queue.find(key, { queue: name });
       return job && { id: job.id, name: job.name, isTracked: job.isTracked };

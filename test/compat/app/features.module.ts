@@ -1,4 +1,4 @@
-// An application that uses the features of version 0.2.0, and with APP_HAS_STEPS also those of 0.3.0.
+// An application that uses the features of version 0.2.0, and with APP_HAS_STEPS also those of later versions.
 import 'reflect-metadata';
 import { Module, type Provider, type Type } from '@nestjs/common';
 import {
@@ -77,6 +77,8 @@ export class Step {
   }
 }
 
+export const hasShortLease = (queue: string): boolean => queue === 'crashing' || queue === 'handed-on';
+
 /** A job for the worker that is killed. Its short lease lets the next worker take over. */
 @Job({ maxAttempts: 100, backoff: 0, leaseSeconds: 3 })
 export class ShortLease {
@@ -113,6 +115,19 @@ async function laterProviders(): Promise<Provider[]> {
   return [...provideJobs(Workflow, ShortLeaseWorkflow), BullMq];
 }
 
+/** Only the healthy workers of the writer declare it. */
+function deletedSchedule(): Provider[] {
+  if (process.env['APP_HAS_DELETED_SCHEDULE'] === undefined) return [];
+  const job = () => new ShortLease('deleted schedule', 'succeed', PAYLOAD.date, PAYLOAD.data);
+  return provideSchedules({
+    name: 'deleted',
+    everySeconds: 1,
+    queue: 'crashing',
+    metadata: PAYLOAD.metadata,
+    job,
+  });
+}
+
 export async function featuresModule(): Promise<Type> {
   const connections = connectionsOfEnvironment(hasSteps() ? { monitoring: true, appVersion: 'shop-1' } : {});
   const later = hasSteps() ? await laterProviders() : [];
@@ -126,7 +141,7 @@ export async function featuresModule(): Promise<Type> {
   });
   @Module({
     imports: [KinetisQueueModule.forRoot({ connections })],
-    providers: [...provideJobs(Step, ShortLease), ...declared, ...later],
+    providers: [...provideJobs(Step, ShortLease), ...declared, ...deletedSchedule(), ...later],
   })
   class FeaturesModule {}
   return FeaturesModule;

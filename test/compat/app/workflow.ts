@@ -1,19 +1,22 @@
 // Jobs with durable steps, which exist since version 0.3.0. The test gives each job its list of steps.
 import { FailJobException, Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
 import { report } from './channel.js';
-import { type Behaviour, Step } from './features.module.js';
+import { isCrashing } from './connections.js';
+import { type Behaviour, hasShortLease, Step } from './features.module.js';
 import { EXACT_VALUE, PAYLOAD } from './payload.js';
 
-/** `fail`, `throw` and `hang` succeed in a worker that is fixed. Only `throw` is retried. */
-type Work = 'succeed' | 'fail' | 'throw' | 'hang';
+/** All succeed in a worker that is fixed. Only `throw` is retried. `fail-then-hang` hangs in the worker that is killed. */
+type Work = 'succeed' | 'fail' | 'throw' | 'hang' | 'fail-then-hang';
 
-/** The first field of each is the name of the step. A `run` reports that name as its label, and its undo "undo <name>". */
+/** The first field of a step is its name. A `run` reports that name as its label, and its undo "undo <name>". */
 export type Planned =
   | { readonly run: string; readonly work?: Work; readonly undo?: Work; readonly backoff?: number }
   | { readonly sleep: string; readonly seconds: number }
   | { readonly waitFor: string; readonly timeoutSeconds?: number }
   | { readonly child: string; readonly queue: string; readonly plan: readonly Planned[] }
-  | { readonly plainChild: string; readonly queue: string; readonly behaviour: Behaviour };
+  | { readonly plainChild: string; readonly queue: string; readonly behaviour: Behaviour }
+  | { readonly all: readonly Planned[] }
+  | { readonly caught: Planned };
 
 @Job({ steps: true, maxAttempts: 100, backoff: 0 })
 export class Workflow {
@@ -37,11 +40,14 @@ export class Workflow {
 export class ShortLeaseWorkflow extends Workflow {}
 
 export function workflowOf(queue: string, plan: readonly Planned[]): Workflow {
-  return new (queue === 'crashing' ? ShortLeaseWorkflow : Workflow)(plan, PAYLOAD.date, PAYLOAD.data);
+  return new (hasShortLease(queue) ? ShortLeaseWorkflow : Workflow)(plan, PAYLOAD.date, PAYLOAD.data);
 }
 
-async function take(planned: Planned, { date, data }: Workflow, delivery: JobDelivery): Promise<unknown> {
+async function take(planned: Planned, job: Workflow, delivery: JobDelivery): Promise<unknown> {
+  const { date, data } = job;
   const { id, metadata, steps } = delivery;
+  if ('all' in planned) return Promise.all(planned.all.map((each) => take(each, job, delivery)));
+  if ('caught' in planned) return take(planned.caught, job, delivery).catch(() => 'caught');
   if ('sleep' in planned) return steps.sleep(planned.sleep, { seconds: planned.seconds });
   if ('waitFor' in planned) {
     const { waitFor, ...options } = planned;
@@ -58,7 +64,8 @@ async function take(planned: Planned, { date, data }: Workflow, delivery: JobDel
   async function perform(work: Work, facts: object): Promise<void> {
     await report({ event: 'run', id, date, data, metadata, ...facts });
     if (work === 'succeed' || process.env['APP_IS_FIXED'] !== undefined) return;
-    if (work === 'fail') throw new FailJobException('Not fixed yet.');
+    if (work === 'fail' || (work === 'fail-then-hang' && !isCrashing()))
+      throw new FailJobException('Not fixed yet.');
     if (work === 'throw') throw new Error('Not fixed yet.');
     await new Promise(() => undefined);
   }

@@ -1,21 +1,6 @@
 import { expect } from 'vitest';
+import { HOUR, read, untilState } from './bullmq-jobs.js';
 import { type Deploy, type FeatureClient, once } from './deploy.js';
-
-const HOUR = 3_600_000;
-
-async function untilState(deploy: Deploy, queue: string, id: string, state: string): Promise<void> {
-  await deploy.until(async () =>
-    expect(await deploy.writer.call('bullQueue', queue, 'getJobState', id), `the state of ${id}`).toBe(state),
-  );
-}
-
-async function read(client: FeatureClient, queue: string, id: string) {
-  return {
-    job: await client.call('bullQueue', queue, 'getJob', id),
-    state: await client.call('bullQueue', queue, 'getJobState', id),
-    log: await client.call('bullQueue', queue, 'getJobLogs', id),
-  };
-}
 
 export async function bullQueueNames(deploy: Deploy): Promise<void> {
   const names = ['mail', '{mail}', 'Zoë / mail', 'long'.repeat(30)];

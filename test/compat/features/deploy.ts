@@ -16,13 +16,23 @@ export type Story = (deploy: Deploy) => Promise<void>;
 /** For `expectRuns()`. */
 export const once = (...labels: string[]) => Object.fromEntries(labels.map((label) => [label, 1]));
 
-const COMMON_QUEUES = ['all', 'steps', 'parking', 'retry-all', 'measured'];
+const COMMON_QUEUES = [
+  'all',
+  'steps',
+  'parking',
+  'retry-all',
+  'measured',
+  'parents',
+  'trimmed',
+  'flushed',
+  'handed-on',
+];
 
 /**
  * What runs in each stage, and which queues it watches. Every healthy worker also watches the common and the limited queues.
  * Its process has BullMQ workers for the queues of its stage, `all` and `limited`.
  * - `writing`: a worker of the writer, on `early`.
- * - `crashing`: only a worker of the writer that cannot push, on `crashing` and `forgotten`. It is killed at the end.
+ * - `crashing`: only a worker of the writer that cannot push, on `crashing`, `forgotten` and `handed-on`. It is then killed.
  * - `stopped`, `written`, `migrated` and `opened`: no worker. The two in the middle belong to `handOver()`.
  * - `finishing`: a worker of the reader, on `early`, `crashing` and `late`.
  * - `sharing`: that one, and in a rolling deploy a worker of the writer on `rejoined`.
@@ -214,14 +224,15 @@ export class Deploy {
     const { env, stateEnv } = this.setup;
     const isRolling = [writer, reader].includes(previousRelease);
     const fixed = { APP_IS_FIXED: 'true' };
+    const declaring = { APP_HAS_DELETED_SCHEDULE: 'true' };
     if (stage === 'writing') {
       await migrate(writer, stateEnv);
-      this.#startHealthy(writer, ['early']);
+      this.#startHealthy(writer, ['early'], declaring);
       this.#writer = await Client.start(writer, 'features-client.js', env);
     } else if (stage === 'crashing') {
       await this.#stopWorkers();
       const bullmq: Environment = this.setup.isBroker ? {} : { APP_BULLMQ_QUEUES: 'crashing' };
-      this.#start(writer, { APP_LOSES_PUSHES: 'true', ...bullmq }, '--queue=crashing,forgotten');
+      this.#start(writer, { APP_LOSES_PUSHES: 'true', ...bullmq }, '--queue=crashing,forgotten,handed-on');
     } else if (stage === 'stopped') {
       await this.#running.pop()?.kill();
     } else if (stage === 'migrated') {
@@ -232,7 +243,7 @@ export class Deploy {
     } else if (stage === 'finishing') {
       this.#startHealthy(reader, ['early', 'crashing', 'late'], fixed);
     } else if (stage === 'sharing' && isRolling) {
-      this.#startHealthy(writer, ['rejoined'], fixed);
+      this.#startHealthy(writer, ['rejoined'], { ...fixed, ...declaring });
       await this.reader.call('push', { label: 'rejoined', queue: 'rejoined' });
       await this.ran('rejoined');
     } else if (stage === 'ended') {
@@ -271,7 +282,7 @@ export class Deploy {
     const lines = this.#workers.flatMap(({ version, output }) =>
       output
         .split('\n')
-        .filter((line) => /"level":"(warn|error)"/.test(line))
+        .filter((line) => /"level":"(warn|error)"/.test(line) && !line.includes('"schedule.skipped"'))
         .slice(-10)
         .map((line) => `${version.name}: ${line.slice(0, 400)}`),
     );

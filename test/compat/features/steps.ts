@@ -1,46 +1,17 @@
 import { expect } from 'vitest';
 import { EXACT_VALUE } from '../app/payload.js';
-import type { Planned } from '../app/workflow.js';
-import { type Deploy, type FeatureClient, once } from './deploy.js';
-
-const queue = 'steps';
-const FOREVER = { waitFor: 'never' };
-
-const undoable = (run: string): Planned => ({ run, undo: 'succeed' });
-const keysOf = (deploy: Deploy, label: string) =>
-  new Set(deploy.runs(label).map((run) => run.idempotencyKey));
-
-const timelinesOf = (ids: readonly string[]) => (client: FeatureClient) =>
-  Promise.all(ids.map((id) => client.call('timeline', id)));
-
-/** Waits until the job has left its queue, and waits for the step of this name. */
-async function untilParked(deploy: Deploy, id: string, name: string, where = queue): Promise<void> {
-  await deploy.until(async () => {
-    const job = (await deploy.writer.call('waitingJobs', where)).find((each) => each.id === id);
-    expect(job, 'the parked job').toMatchObject({ waitingFor: [{ name }] });
-  });
-}
-
-async function resultOf(deploy: Deploy, id: string): Promise<unknown> {
-  await deploy.untilStatus(deploy.reader, id, { finishedAt: expect.any(Date) });
-  expect(await deploy.reader.call('status', id), 'the end of the job').toMatchObject({
-    state: 'succeeded',
-    error: null,
-  });
-  return deploy.writer.call('result', id);
-}
-
-/** Waits until the jobs are listed as failed, which is later than their status says so. */
-async function untilFailed(deploy: Deploy, ids: readonly string[], where = queue): Promise<void> {
-  await deploy.until(async () => {
-    const failed = (await deploy.writer.call('failed', where)).map(({ id }) => id);
-    expect(failed, 'the failed jobs').toEqual(expect.arrayContaining([...ids]));
-  });
-}
-
-async function retry(deploy: Deploy, id: string): Promise<void> {
-  await deploy.until(async () => expect(await deploy.reader.call('retry', queue, id)).toBe('retried'));
-}
+import { type Deploy, once } from './deploy.js';
+import {
+  FOREVER,
+  keysOf,
+  queue,
+  resultOf,
+  retry,
+  timelinesOf,
+  undoable,
+  untilFailed,
+  untilParked,
+} from './workflows.js';
 
 export async function signals(deploy: Deploy): Promise<void> {
   const { writer } = deploy;

@@ -34,7 +34,8 @@ export async function schedules(deploy: Deploy): Promise<void> {
   await deploy.reach('stopped');
   await writer.call('upsertSchedule', 'paused', { label: 'paused schedule', queue: 'all' }, everySecond);
   await writer.call('pauseSchedule', 'paused');
-  expect(await deploy.handOver((client) => client.call('listSchedules'))).toMatchObject([
+  const listed = await deploy.handOver((client) => client.call('listSchedules'));
+  expect(listed.filter(({ name }) => name !== 'deleted' && name !== 'blocked')).toMatchObject([
     { name: 'declared', source: 'code', ...everySecond },
     { name: 'paused', paused: true, nextRunAt: null },
     {
