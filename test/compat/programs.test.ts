@@ -135,14 +135,17 @@ describe('released programs compile against the current package', () => {
     test(title, { tags: release === previousRelease ? [] : ['release'] }, () => runSample(release));
   }
 
-  test('the programs that set QueueTypes compile', { tags: ['release'] }, async () => {
-    const samples = releases
-      .filter((release) => release.isAtLeast('0.4.0'))
-      .map(({ name }) => `${name}/sample`);
-    const tsconfig = { extends: './tsconfig.json', include: [...samples, ...WITH_QUEUE_TYPES], exclude: [] };
-    writeFileSync(join(current.folder, 'tsconfig.strict.json'), JSON.stringify(tsconfig));
-    await current.node([tool('typescript/bin/tsc'), '--project', 'tsconfig.strict.json', '--noEmit']);
-  });
+  test.for(releases.filter((release) => release.isAtLeast('0.4.0')))(
+    'the programs of $name that set QueueTypes compile',
+    { tags: ['release'] },
+    async (release) => {
+      for (const program of ['sample', `${foldersOf(release).types}/strict-jobs`]) {
+        const tsconfig = { extends: './tsconfig.json', include: [`${release.name}/${program}`], exclude: [] };
+        writeFileSync(join(current.folder, 'tsconfig.alone.json'), JSON.stringify(tsconfig));
+        await current.node([tool('typescript/bin/tsc'), '--project', 'tsconfig.alone.json', '--noEmit']);
+      }
+    },
+  );
 
   test.for([
     ['the guide examples pass their tests', 'test/{guide,docs/guide}/*.test.js'],
