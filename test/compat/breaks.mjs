@@ -2,34 +2,9 @@
 // match released names and stored formats, not file names, so that they survive a refactoring of lib/.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { relabelled, renamed, rollback, STORY_BREAKS, upgrade } from './story-breaks.mjs';
 
 const names = (title) => ['names.test', '-t', title];
-
-/** Renames a word everywhere. The package still agrees with itself, but no longer with the data of a release. */
-const renamed = (word) => [new RegExp(`\\b${word}\\b`, 'g'), `${word}2`];
-const upgrade = (setup, release = '0.2.0') => ['features.test', '-t', `upgrade from ${release} on ${setup}$`];
-const rollback = (setup) => ['features.test', '-t', `rollback to .* on ${setup}$`];
-
-/** Changes a stored name, which is a whole string in the code. */
-const relabelled = (name) => [new RegExp(`"${name}"`, 'g'), `"${name}2"`];
-
-const VIEWS = 'what the two versions read';
-
-/** Makes breaks of what a release stores. Only one story runs, and it must fail at the check with this message. */
-function storedBy(release) {
-  return (name, replace, story, message, setup = 'redis', direction = upgrade) => ({
-    name: `${name} of ${release}`,
-    replace,
-    check: direction(setup, release),
-    story,
-    evidence: `Story ${story}: ${message}`,
-  });
-}
-
-const [storedBy030, storedBy040] = ['0.3.0', '0.4.0'].map(storedBy);
-
-const renamedTimer = (name) => [new RegExp(`(?<=timerPrefix\\(")${name}"`, 'g'), `${name}2"`];
-const BROKER = 'rabbitmq with postgres';
 
 const HARMFUL_MIGRATION = {
   version: 999,
@@ -279,49 +254,6 @@ export const BREAKS = [
     check: names('log event names of .?0.3.0'),
     evidence: 'job.undo-failed',
   },
-  storedBy030('lost journals', relabelled('steps-page'), 'signals', VIEWS),
-  storedBy030('lost parked jobs', [/(?<=timerPrefix\(")steps/g, 'runs'], 'children', VIEWS),
-  storedBy030(
-    'other idempotency keys',
-    [/(?<=\{round\}):/g, '/'],
-    'interruptedSteps',
-    'the idempotency keys',
-  ),
-  storedBy030('lost cursors', renamed('cursors'), 'interruptedSteps', 'the cursor'),
-  storedBy030('lost undos', renamed('hasUndo'), 'keysOfParkedJobs', 'the order of runs'),
-  storedBy030(
-    'lost outcomes of children',
-    relabelled('steps-child'),
-    'forgottenChildren',
-    'the end of the job',
-  ),
-  storedBy030(
-    'lost queues of parked jobs',
-    relabelled('steps-queue'),
-    'queuesWithOnlyParkedJobs',
-    'the known queues',
-    'sqlite',
-  ),
-  storedBy030('lost replacements', renamedTimer('key'), 'waitingReplacements', 'the replacement'),
-  storedBy030(
-    'lost replacements in transactions',
-    relabelled('key-intent'),
-    'replacementsInTransactions',
-    'a run of "committed"',
-    'postgres',
-  ),
-  storedBy030('lost keyed jobs on Redis', [/"unique"(?=,?\n)/g, '"uniques"'], 'keyedJobs', VIEWS),
-  storedBy030('lost overrides', [/\boverride\//g, 'overrides/'], 'storedOverrides', VIEWS, 'mariadb'),
-  storedBy030('lost attempts', renamed('failures'), 'logsAndAttempts', VIEWS),
-  storedBy030('misread logs', [/\[at, attempt, text\]/g, '[attempt, at, text]'], 'logsAndAttempts', VIEWS),
-  storedBy030('lost metrics', relabelled('hour:'), 'metrics', VIEWS),
-  storedBy030('lost workers', [/`monitoring:/g, '`watching:'], 'workersAcrossVersions', 'the workers'),
-  storedBy030('other BullMQ queue names', [/(?<=\$\{prefix\})--/g, '-'], 'bullQueueNames', VIEWS),
-  storedBy030('lost BullMQ logs', relabelled('notes'), 'bullStartedJobs', VIEWS),
-  storedBy030('misread BullMQ data', renamed('isText'), 'bullWaitingJobs', VIEWS),
-  storedBy030('lost BullMQ deduplications', relabelled('original'), 'bullDeduplications', VIEWS),
-  storedBy030('lost BullMQ schedulers', [/`bullmq\//g, '`schedulers/'], 'bullSchedulers', VIEWS),
-  storedBy030('lost BullMQ rates', relabelled('window'), 'bullLimits', 'the rest of the window'),
   {
     name: 'a renamed method of 0.4.0',
     replace: renamed('retryUndos'),
@@ -334,94 +266,7 @@ export const BREAKS = [
     check: names('commands .* of .?0.4.0'),
     evidence: 'owing',
   },
-  storedBy040(
-    'undos that are hidden from workers',
-    renamed('hasUndo'),
-    'keysOfParkedJobs',
-    'the order of runs',
-    'sqlite',
-    rollback,
-  ),
-  storedBy040('lost owed undos', renamedTimer('steps-stopped'), 'owedUndos', VIEWS),
-  storedBy040('unlisted owed undos', relabelled('steps:owing'), 'owedUndos', VIEWS, 'sqlite'),
-  storedBy040(
-    'lost flushes of debtors',
-    renamed('isUnlisted'),
-    'owedUndos',
-    'the retry of the flushed job',
-    BROKER,
-  ),
-  storedBy040(
-    'lost retries of undos',
-    renamed('isRetried'),
-    'acceptedUndoRetries',
-    'a run of "undo voucher"',
-  ),
-  storedBy040('lost uncertain steps', renamed('isUncertain'), 'uncertainSteps', 'the debt'),
-  storedBy040('lost fresh starts', renamed('startsAfresh'), 'interruptedRounds', 'the end of the job'),
-  storedBy040('lost suspensions of children', renamed('isSuspended'), 'suspendedTrees', 'the parked job'),
-  storedBy040('lost starts of children', renamed('hasStarted'), 'cancelledChildren', 'job status'),
-  storedBy040('lost children of cancelled trees', renamed('child'), 'cancelledTrees', 'the order of runs'),
-  storedBy040(
-    'lost debts of grandchildren',
-    renamed('leftovers'),
-    'debtsOfGrandchildren',
-    'the order of runs',
-  ),
-  storedBy040(
-    'lost retries of children',
-    [/(?<!")\bretried\b/g, 'retried2'],
-    'childrenOfUndoneParents',
-    'job status',
-  ),
-  storedBy040('lost failing owners of keys', renamed('isFailing'), 'keysOfFailingJobs', 'the joined job'),
-  storedBy040('lost jobs that wait for keys', renamedTimer('key'), 'keysOfUndoingJobs', VIEWS),
-  storedBy040('lost owners of keys', renamed('sent'), 'keysOfDebtors', 'a duplicate'),
-  storedBy040('lost expiries of keys', renamed('startsBy'), 'keysOfExpiredJobs', 'the freed key', BROKER),
-  storedBy040(
-    'lost duplicates in transactions',
-    renamed('drops'),
-    'duplicatesInTransactions',
-    'the number of runs',
-    'postgres',
-  ),
-  storedBy040('lost unsettled outcomes', relabelled('job-unsettled'), 'unsettledJobs', 'repeats'),
-  storedBy040(
-    'lost cancellations',
-    renamedTimer('cancel'),
-    'cancellationsFromElsewhere',
-    'a run of',
-    'sqlite',
-  ),
-  storedBy040('lost removals', renamedTimer('removal'), 'interruptedRemovals', 'a run of'),
-  storedBy040('lost purges', renamedTimer('purge'), 'interruptedPurges', 'a run of', BROKER),
-  storedBy040('lost retirements', renamed('retiredAtCursor'), 'retiredSchedules', VIEWS),
-  storedBy040('lost dropped due times', renamed('dropped'), 'blockedSchedules', VIEWS),
-  storedBy040('lost error samples', relabelled('recent:'), 'errorSamples', VIEWS),
-  storedBy040('lost paces', renamed('pacedRate'), 'pacedRates', VIEWS, BROKER),
-  storedBy040('lost BullMQ parents', [/(?<=records\(")parent"/g, 'parent2"'], 'bullFlows', VIEWS),
-  storedBy040(
-    'misread BullMQ failure rules',
-    [/"ignore",(\s+)"drop"/g, '"drop",$1"ignore"'],
-    'bullFlows',
-    VIEWS,
-  ),
-  storedBy040(
-    'lost failures of BullMQ parents',
-    renamed('failsWithChild'),
-    'bullFailedFlows',
-    'the state of doomed',
-  ),
-  storedBy040('other BullMQ repeat keys', [/"md5"/g, '"sha1"'], 'bullRepeatableJobs', 'the repeatable jobs'),
-  storedBy040('lost next runs of BullMQ schedulers', renamed('ahead'), 'bullNextRuns', VIEWS),
-  storedBy040('lost BullMQ data updates', relabelled('notes'), 'bullUpdatedData', VIEWS),
-  storedBy040(
-    'lost BullMQ successors',
-    relabelled('successor'),
-    'bullSuccessors',
-    'a run of "bull successor"',
-  ),
-  storedBy040('lost BullMQ metrics', relabelled('totals'), 'bullMetrics', VIEWS),
+  ...STORY_BREAKS,
 ];
 
 /** The paths and texts of the code and the declarations in `folder`. */
@@ -438,7 +283,10 @@ export function assertBreaksMatch(folder) {
     sources.every(([, text]) => text.replace(...replace) === text),
   );
   const names = outdated.map(({ name }) => `"${name}"`).join(', ');
-  if (names) throw new Error(`These breaks match nothing: ${names}. Update them in test/compat/breaks.mjs.`);
+  if (names)
+    throw new Error(
+      `These breaks match nothing: ${names}. Update them in test/compat/breaks.mjs or story-breaks.mjs.`,
+    );
 }
 
 export function applyBreak(folder, { replace }) {
