@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { ClearableQueue } from '../../../lib/api/index.js';
 import type { PushOptions } from '../../../lib/queue/index.js';
-import { deferred, eventually } from '../../support/eventually.js';
+import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import { FeatureFixture } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
 import { job } from '../../support/site.js';
@@ -43,6 +43,12 @@ describeOnEachSite('unique keys', (servers, backend) => {
     expect(await (await find())?.result()).toBe('a');
     expect(await main.queue.job(await push('c', { track: true })).result()).toBe('c');
     expect(main.begun).toEqual(['a', 'c']);
+  });
+
+  it('gives the key of an expired job to an untracked one', async () => {
+    await push('expired', { expiresInSeconds: 0.01 });
+    const id = await waitFor('the key', async () => (await push('next')) ?? undefined);
+    expect(await find()).toMatchObject({ id });
   });
 
   it('runs only the last of three replacements, and moves it to another time', async () => {

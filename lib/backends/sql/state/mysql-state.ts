@@ -40,7 +40,8 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
   ): Promise<WriteTimes> {
     // An insert has no `nowait`, so this shows at once whether it would wait again.
     if (wasBlocked && writes.some(isCreate)) await this.#lock(session, writes, ' nowait');
-    if (wasDuplicate || !writes.every(isCreate))
+    // A commit may ask that an absent record stays absent. That write has no row to insert.
+    if (wasDuplicate || !writes.every((write) => isCreate(write) && write.version !== null))
       return session.atomically(() => this.#compareAndWrite(session, writes, wasBlocked));
     const now = await this.insert(session, writes);
     return writes.map(() => now);
