@@ -253,7 +253,7 @@ function appliesToAnyServer(given: GivenOptions, key: ServerKey): boolean {
   if (key === 'username' || key === 'password') return typeof given.password === 'function';
   // The application's client or connector decides on TLS itself, as its SQL pool does.
   if (key !== 'tls' || given.client || given.options?.Connector) return false;
-  return Boolean(given.tls) && (given.tls as unknown) !== 'false';
+  return Boolean(given.tls) && !(typeof given.tls === 'string' && /^(false|0|no|off)$/i.test(given.tls));
 }
 
 /** Returns a function that reads the credentials, if they come from a function, a getter or the application's client. */

@@ -16,7 +16,8 @@ export function serverWithTls(url: string | undefined, given: ClientOptions, dem
   // Without this option, ioredis talks to the master unencrypted.
   if (given.sentinels && (tls || (url && asksForTls(url))))
     options.enableTLSForSentinelMode = demanded !== undefined || given.enableTLSForSentinelMode !== false;
-  return { url: url && tls ? withoutTlsSwitch(url) : url, options };
+  const hasTlsAnyway = Boolean(tls ?? url?.startsWith('rediss:'));
+  return { url: url && hasTlsAnyway ? withoutTlsSwitch(url) : url, options };
 }
 
 /** ioredis ignores the scheme of a node's URL, and gives only `redisOptions` to the nodes that it discovers. */
@@ -32,9 +33,16 @@ export function clusterWithTls(nodes: readonly ClusterNode[], options: ClusterOp
   const tls = combine(demanded, given) || (urls.some(asksForTls) && {});
   if (!tls) return { nodes, options };
   return {
-    nodes: nodes.map((node) => (typeof node === 'string' ? withoutTlsSwitch(node) : node)),
+    nodes: nodes.map((node) => nodeWithTls(node, tls)),
     options: { ...options, redisOptions: { ...options.redisOptions, tls } },
   };
+}
+
+/** The settings of a node win over `redisOptions`. */
+function nodeWithTls(node: ClusterNode, tls: ConnectionOptions): ClusterNode {
+  if (typeof node === 'string') return withoutTlsSwitch(node);
+  const turnsTlsOff = typeof node === 'object' && 'tls' in node && !node.tls;
+  return turnsTlsOff ? ({ ...node, tls } as ClusterNode) : node;
 }
 
 /** Warns about the settings of ioredis that turn off the TLS that another setting asks for. */
@@ -55,7 +63,7 @@ function combine(demanded: Tls, given: Tls): Tls {
   return { ...demanded, ...(typeof given === 'string' ? { profile: given } : given) };
 }
 
-/** The parameter `tls=true` would replace the TLS options. The name of a profile stays, because it brings a CA. */
+/** The parameter `tls=true` would replace the TLS options, and an empty one would turn TLS off. The name of a profile stays, because it brings a CA. */
 function withoutTlsSwitch(text: string): string {
   const url = new URL(text);
   const value = url.searchParams.get('tls');

@@ -67,10 +67,9 @@ export async function migrateSqlQueue(
   const owner = 'migrateSqlQueue()';
   // A program may pass all its options of sql(). Their `ssl` can turn TLS on, but not off.
   const { tablePrefix, schema, ssl, password } = options as SqlOptions;
-  const settings = sqlSettings(
-    { tablePrefix, schema, password, ...(ssl && { ssl }), ...sourceOptions(database) } as SqlOptions,
-    owner,
-  );
+  const source = sourceOptions(database);
+  const login = { password: source.password ?? password, ...(ssl && !source.ssl && { ssl }) };
+  const settings = sqlSettings({ tablePrefix, schema, ...source, ...login } as SqlOptions, owner);
   // No application is running here, so there is no logger and no provider.
   const context = { warn: (message: string) => process.emitWarning(message) } as SourceContext;
   for (const warning of [...settings.warnings, ...unknownSqlOptions(owner, options)]) context.warn(warning);

@@ -254,7 +254,7 @@ function sourceOf(options: Parsed, owner: string, warn: UrlContext['warn']): Sql
     fail(`${owner}: ${empty} is undefined. If it comes from a variable, set it or load .env first.`);
   }
   const label = `${owner}: ${url === undefined ? 'connection.url' : 'url'}`;
-  const ssl = sslOf(options);
+  const ssl = sslOf(options, label);
   const context = { owner: label, ssl, hasSchema: options.schema !== undefined, warn };
   const target = url === undefined ? connection && targetOf(connection, context) : readUrl(url, context);
   const isServer = target !== undefined && target.driver !== 'sqlite';
@@ -281,10 +281,18 @@ function sourceOf(options: Parsed, owner: string, warn: UrlContext['warn']): Sql
   return fail(`${owner}: the database name is missing. ${fix}, as in postgresql://host/shop.`);
 }
 
-/** Alongside `connection`, the option `ssl` can turn TLS on but not off, and the connection's own TLS options win. */
-function sslOf({ ssl, connection }: Parsed): UrlContext['ssl'] {
+/**
+ * Alongside `connection`, the option `ssl` can turn TLS on, or add options such as a CA. It cannot turn off TLS or a
+ * certificate check, and the connection's own TLS options win.
+ */
+function sslOf({ ssl, connection }: Parsed, owner: string): UrlContext['ssl'] {
   if (connection === undefined || connection.driver === 'sqlite') return ssl;
-  return ssl && typeof connection.ssl !== 'object' ? ssl : connection.ssl;
+  const { url, driver, ssl: own } = connection;
+  if (!ssl || typeof own === 'object') return own;
+  const addsOptions = typeof ssl === 'object' && Reflect.get(ssl, 'rejectUnauthorized') !== false;
+  if (addsOptions) return ssl;
+  const tls = url === undefined ? [own] : readServerUrl(url, { owner, driver, ssl: own, warn() {} }).tls;
+  return tls.every(Boolean) ? own : ssl;
 }
 
 function targetOf(connection: NonNullable<Parsed['connection']>, context: UrlContext) {

@@ -1,6 +1,8 @@
 import { Redis } from 'ioredis';
 import { inspect } from 'node:util';
 import { describe, expect, onTestFinished, test } from 'vitest';
+import { redisSettings } from '../../../lib/backends/redis/redis.options.js';
+import { sqlSettings } from '../../../lib/backends/sql/sql.options.js';
 import { QueueConfigurationException, type QueueBackend } from '../../../lib/contract/index.js';
 import { rabbitmq } from '../../../lib/rabbitmq.js';
 import { redis } from '../../../lib/redis.js';
@@ -61,6 +63,10 @@ const commandTimeoutMs = 600_000;
 const asked: readonly (readonly [how: string, factory: Factory])[] = [
   ['redis, rediss://', (port) => redis({ url: `rediss://:${SECRET}@127.0.0.1:${port}`, commandTimeoutMs })],
   [
+    'redis, rediss:// with an empty tls parameter',
+    (port) => redis({ url: `rediss://127.0.0.1:${port}?tls=`, commandTimeoutMs }),
+  ],
+  [
     'redis, tls beside redis://',
     (port) => redis({ url: `redis://:${SECRET}@127.0.0.1:${port}`, options: { tls: {} }, commandTimeoutMs }),
   ],
@@ -68,6 +74,9 @@ const asked: readonly (readonly [how: string, factory: Factory])[] = [
     'a URL': (port: number) => ({ url: `redis://:${SECRET}@127.0.0.1:${port}` }),
     'options.host': (port: number) => ({ options: { host: '127.0.0.1', port, password: SECRET } }),
     'a cluster': (port: number) => ({ cluster: { nodes: [`redis://:${SECRET}@127.0.0.1:${port}`] } }),
+    'a node without it': (port: number) => ({
+      cluster: { nodes: [{ host: '127.0.0.1', port, tls: false }] },
+    }),
   }).map(([name, server]): [string, Factory] => [
     `redis, the option tls alongside ${name}`,
     (port) => redis({ ...server(port), tls: true, commandTimeoutMs }),
@@ -219,7 +228,24 @@ test('a migration that gets all options of sql() applies their ssl', async () =>
   const connection = { driver: 'postgresql', port: eavesdropper.port, database: 'shop' } as const;
   const options = { connection, ssl: true, schema: 'queue' };
   await expect(migrateSqlQueue(connection, options)).rejects.toThrow(mentions('SSL'));
-  expect(eavesdropper.heard).toEqual(SSL_REQUEST);
+  const url = `postgres://app@127.0.0.1:${eavesdropper.port}/shop`;
+  await expect(migrateSqlQueue({ url, ssl: undefined }, options)).rejects.toThrow(mentions('SSL'));
+  expect(eavesdropper.heard).toEqual(Buffer.concat([SSL_REQUEST, SSL_REQUEST]));
+});
+
+test.each([
+  [{ url: 'postgres://db/shop?sslmode=require' }, true],
+  [{ url: 'postgres://db/shop?sslmode=verify-full' }, { rejectUnauthorized: false }],
+  [{ database: 'shop', ssl: true }, { rejectUnauthorized: false }],
+])('a connection with %j keeps its certificate check alongside ssl: %j', (parts, ssl) => {
+  const connection = { driver: 'postgresql', ...parts };
+  const { source, warnings } = sqlSettings({ connection, ssl });
+  expect(source).toEqual(sqlSettings({ connection }).source);
+  expect(warnings).toEqual([expect.stringContaining('"ssl"')]);
+});
+
+test.each(['false', '0', 'off', 'No'])('tls: "%s" alongside a Redis URL does not ask for TLS', (tls) => {
+  expect(redisSettings({ url: 'redis://cache', tls }).tls).toEqual([false]);
 });
 
 test('empty TLS options alongside amqp:// cause a warning', async () => {
