@@ -13,7 +13,7 @@ export interface Login {
 }
 
 /** Returns the credentials for the next connection, or nothing if those of the client still apply. */
-type CurrentLogin = () => Login | undefined;
+type CurrentLogin = (ofClient: Login) => Login | undefined;
 
 export interface Credentials {
   readonly server: CurrentLogin;
@@ -52,14 +52,15 @@ export function credentialsFrom(read: () => Login, commandTimeoutMs: number): Cr
   };
 }
 
-/** Until a string changes, ioredis decides: the credentials of a URL or of a cluster node win over the options. */
+/** Until a string changes, ioredis decides: the password of a URL or of a cluster node wins over the options. */
 function onceRenewed(read: () => Login): CurrentLogin {
   const { username, password } = read();
   let isRenewed = typeof password === 'function';
-  return () => {
+  return (ofClient) => {
     const current = read();
     isRenewed ||= current.username !== username || current.password !== password;
-    return isRenewed ? current : undefined;
+    const isOnlyPassword = Boolean(current.password) && !ofClient.password;
+    return isRenewed || isOnlyPassword ? current : undefined;
   };
 }
 
@@ -121,7 +122,7 @@ function renewBeforeConnect(client: Redis, { server, timeoutMs, closed }: Creden
   };
   connector.connect = async (emit) => {
     try {
-      const login = server();
+      const login = server(client.options);
       if (login !== undefined) {
         const { password: given } = login;
         const password = typeof given === 'function' ? await fetchInTime(given) : given;

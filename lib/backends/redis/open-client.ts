@@ -5,7 +5,7 @@ import { importPeer, type Peer } from '../../internal/peer.js';
 import { backoffMs } from '../../internal/time.js';
 import { connectNow, type Credentials, renewLogins } from './credentials.js';
 import type { RedisSource } from './redis.options.js';
-import { isFromReplica } from './server-errors.js';
+import { isFromReplica, replyCodeOf } from './server-errors.js';
 import type { IoRedis, Sockets } from './sockets.js';
 
 export type RedisClient = Redis | Cluster;
@@ -51,8 +51,9 @@ const OVERRIDES = {
   lazyConnect: true,
   maxRetriesPerRequest: 0,
   autoResendUnfulfilledCommands: false,
-  // A master that became a replica keeps its connections, and would reject every write forever.
-  reconnectOnError: isFromReplica,
+  // A master that became a replica keeps its connections, and would reject every write forever. So would a connection
+  // whose password function returned an empty token.
+  reconnectOnError: (error: Error) => isFromReplica(error) || replyCodeOf(error) === 'NOAUTH',
   // `Notifications` subscribes again itself, because ioredis leaves a failure to do so unhandled.
   autoResubscribe: false,
   maxLoadingRetryTime: RECONNECT.longestMs,

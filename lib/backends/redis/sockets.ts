@@ -5,6 +5,7 @@ import { connect as connectTls, TLSSocket } from 'node:tls';
 import type { AbstractConnector, Redis, RedisOptions as ClientOptions } from 'ioredis';
 import { DeadlineExceeded, setSocketDeadline } from '../../internal/deadline.js';
 import { responds } from '../../internal/freeze.js';
+import { backoffMs } from '../../internal/time.js';
 import { isReply } from './server-errors.js';
 
 export type IoRedis = Pick<
@@ -145,11 +146,15 @@ export class Sockets {
   }
 }
 
+const DETECTOR_RECONNECT = { firstMs: 100, longestMs: 2_000 };
+
 /** Makes a connection of ioredis' failover detector harmless if its sentinel is down, forbids it, or has other masters. */
 function listenForFailover(sentinel: Redis, master: string | undefined): Redis {
   // ioredis prints an error that has no listener, and leaves a failure to subscribe again unhandled.
   sentinel.on('error', () => undefined);
   sentinel.options.autoResubscribe = false;
+  // By default, ioredis would miss a failover in the minute after a sentinel has restarted.
+  sentinel.options.retryStrategy = (attempt) => backoffMs(attempt, DETECTOR_RECONNECT);
   sentinel.on('ready', () => void sentinel.subscribe('+switch-master').catch(() => undefined));
   const emit = sentinel.emit.bind(sentinel);
   sentinel.emit = (event, ...args: unknown[]) => {

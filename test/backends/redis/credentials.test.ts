@@ -55,6 +55,8 @@ describe.runIf(isTested('redis'))('renewed Redis credentials', () => {
       { url: server.url, username: 'app', password },
       { options: sentinel.options, username: 'app', password },
       { options: Object.defineProperty({ ...parts }, 'password', getter) },
+      { options: Object.assign(Object.create(Object.defineProperty({}, 'password', getter)), parts) },
+      { url: url.replace(':expired', ''), options: Object.defineProperty({}, 'password', getter) },
     ];
     const backends = await Promise.all(ways.map(openRedis));
     await Promise.all(backends.map(pushes));
@@ -97,6 +99,15 @@ describe.runIf(isTested('redis'))('a password function', () => {
   it.each(BROKEN_PASSWORDS)('that %s causes a transient error', async (_how, broken) => {
     const server = await privateRedis();
     await expectRecovery({ url: server.url }, broken, (await expiringUser(server)).password);
+  });
+
+  it('that returns an empty token once is called again', async () => {
+    const server = await privateRedis();
+    await clientOf(server).config('SET', 'requirepass', 'token');
+    const password = vi.fn<() => string>(() => 'token').mockReturnValueOnce('');
+    await pushes(
+      await openRedis({ url: server.url, password, options: { enableReadyCheck: false, protocol: 2 } }),
+    );
   });
 
   it('that hangs causes a transient error', { tags: ['release'] }, async () => {

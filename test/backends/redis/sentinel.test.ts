@@ -33,6 +33,8 @@ describe.runIf(isTested('redis'))('behind Sentinel, the queue', () => {
     onTestFinished(() => queue.close());
     await Promise.all([queue.getJobCounts(), ...backends.map((backend) => backend.connect())]);
     await hasListeners(admin, 3);
+    await admin.client('KILL', 'TYPE', 'PUBSUB');
+    await hasListeners(admin, 3);
     await Promise.all([queue, ...backends].map((each) => each.close()));
     await hasListeners(admin, 0);
   });
@@ -54,7 +56,7 @@ describe.runIf(isTested('redis'))('behind Sentinel, the queue', () => {
     options.sentinels.push({ host: '127.0.0.1', port: await freePort() });
     const login = { sentinelUsername: 'app', sentinelPassword: async () => 'hunter2' };
     const backend = await openRedis({
-      options: { ...options, ...login, sentinelReconnectStrategy: () => 20 },
+      options: { ...options, ...login },
     });
     await backend.connect();
     await hasListeners(admin, 1);
