@@ -40,6 +40,7 @@ async function boot(providers, backend = sync(), options = {}) {
     abortOnError: false,
   });
   onTestFinished(() => app.close());
+  app.enableShutdownHooks();
   return { app, log, queue: app.get(Queue) };
 }
 
