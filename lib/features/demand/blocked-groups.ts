@@ -1,4 +1,10 @@
-import { canBrowse, type LimitStatus, type QueueBackend, type QueueCounts } from '../../contract/index.js';
+import {
+  canBrowse,
+  isNotSetUp,
+  type LimitStatus,
+  type QueueBackend,
+  type QueueCounts,
+} from '../../contract/index.js';
 import { jobIn } from '../../queue/index.js';
 import { room } from './startable.js';
 
@@ -26,9 +32,12 @@ export async function readyInBlockedGroups(
   if (!mayAllBeBlocked || mustAllBeBlocked || Math.min(ready, delayed) > MAX_READ) return 0;
 
   const state = ready <= delayed ? 'ready' : 'delayed';
-  const { jobs, cursor } = await backend.listJobs({ queue, state, limit: MAX_READ + 1 });
-  if (cursor !== null) return 0;
+  // The database user of a monitor may count jobs, but not read them.
+  const page = await backend
+    .listJobs({ queue, state, limit: MAX_READ + 1 })
+    .catch((error: unknown) => (isNotSetUp(error) ? null : Promise.reject(error)));
+  if (page === null || page.cursor !== null) return 0;
   const names = new Set<string | undefined>(blocked.map(({ group }) => group));
-  const found = jobs.filter((job) => names.has(jobIn(job)?.body.group)).length;
+  const found = page.jobs.filter((job) => names.has(jobIn(job)?.body.group)).length;
   return state === 'ready' ? found : waiting - found;
 }

@@ -6,10 +6,10 @@ import {
   ServerRefused,
   type Settlement,
 } from '../../../lib/contract/index.js';
-import { getQueueToken } from '../../../lib/index.js';
+import { connectQueue, getQueueToken } from '../../../lib/index.js';
 import { SCHEMA_VERSION } from '../../../lib/backends/sql/migrations.js';
 import { waitFor } from '../../support/eventually.js';
-import { migrateSqlQueue } from '../../../lib/sql.js';
+import { migrateSqlQueue, sql } from '../../../lib/sql.js';
 import { FeatureFixture } from '../../support/feature-fixture.js';
 import { granted } from '../../support/sql/grants.js';
 import { openProducer, Plain, WithSteps } from '../../support/sql/producer.js';
@@ -382,5 +382,18 @@ describeOnEachServer('the grants of docs/backends/sql.md', (driver) => {
     await expectRefused('list', monitor.listJobs({ queue: 'mail', state: 'ready', limit: 1 }));
     await expectRefused('failed', monitor.listFailed({ limit: 1 }));
     await expectPushRefused(monitor);
+  });
+});
+
+describeOnEachServer('a monitor that may not read jobs', (driver) => {
+  it('measures the demand of a queue with a paused group and a delayed job', async () => {
+    const { connectionOf, backendOf, grant, family } = await granted(driver);
+    await grant(`${family} groups`);
+    const operator = await backendOf('operator');
+    await operator.store([{ ...newJob(), group: 'a' }, newJob({ delaySeconds: 600 })]);
+    await operator.pauseFor('mail', 'a', 600);
+    const monitor = await connectQueue(sql({ connection: connectionOf('monitor') }));
+    const demand = await monitor.admin.demand({ queues: ['mail'] }).finally(() => monitor.close());
+    expect(demand.total).toBe(1);
   });
 });
