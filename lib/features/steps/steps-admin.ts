@@ -10,7 +10,7 @@ import { formatJobs } from '../../internal/format.js';
 import { type EntriesOf, strictOptions } from '../../internal/options.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { PAGE, type RecordView } from '../../state/index.js';
-import type { FailedJobChanges } from '../tracking/index.js';
+import { type FailedJobChanges, waitForWorker } from '../tracking/index.js';
 import { expiryAfter } from './journal.js';
 import { groupOf } from './run-record.js';
 import { Steps } from './steps.js';
@@ -112,12 +112,18 @@ export class StepsAdmin {
    * unique key, and `missing` if no undo can be run now.
    */
   async retryUndos(id: string): Promise<RetryOutcome> {
-    return this.#steps.stopped.retryUndos(parseArgument('steps.retryUndos(): id', JOB_ID, id));
+    parseArgument('steps.retryUndos(): id', JOB_ID, id);
+    const { stopped } = this.#steps;
+    await waitForWorker(() => stopped.isStopping(id));
+    return stopped.retryUndos(id);
   }
 
   /** Deletes the steps, signals and owed undos of a job that has ended, so that a retry starts afresh. Returns false if it has none. */
   async forget(id: string): Promise<boolean> {
-    return this.#steps.stopped.forget(parseArgument('steps.forget(): id', JOB_ID, id));
+    parseArgument('steps.forget(): id', JOB_ID, id);
+    const { stopped } = this.#steps;
+    await waitForWorker(() => stopped.isStopping(id));
+    return stopped.forget(id);
   }
 }
 
@@ -138,7 +144,9 @@ export function retriesWithUndos({ stopped, tracker }: Steps, changes: FailedJob
     async retryFailed(id, queue) {
       const outcome = await changes.retryFailed(id, queue);
       const view = outcome === 'missing' ? await stopped.records.find(id).catch(warn) : outcome;
-      return typeof view === 'string' ? view : retry(id, view, queue);
+      if (typeof view === 'string') return view;
+      if (view.value?.state === 'cancelled') await waitForWorker(() => stopped.isStopping(id));
+      return retry(id, view, queue);
     },
     async retryAllFailed(queue) {
       const debtors: [string, RecordView<StoppedJob>][] = [];

@@ -13,10 +13,12 @@ import {
 } from '../../state/index.js';
 import { Batches, batchIn } from '../batches/index.js';
 import {
+  claimLeftMs,
   isActive,
   isDeleted,
   isUndoing,
   type JobRecord,
+  type StatusView,
   type Tracker,
   undoingAgain,
 } from '../tracking/index.js';
@@ -142,6 +144,19 @@ export class StoppedJobs {
     return !!record && record.state !== 'cancelled';
   }
 
+  /** Whether a job already shows as failed or as owing, while its worker still writes its other records. */
+  async isStopping(id: string): Promise<boolean> {
+    const { tracker, parking } = this.#parts;
+    const [status, { value: stopped }, { value: run }] = await Promise.all([
+      tracker.records.find(id),
+      this.records.find(id),
+      parking.records.find(id),
+    ]);
+    if (status.value?.failedDelivery?.isUnsettled) return true;
+    if (stopped?.state !== 'cancelled' || claimLeftMs(status) > 0) return false;
+    return run === null || (run.state === 'queued' && !run.isRetried);
+  }
+
   /** Runs the owed undos of a job, and nothing else. A failed job becomes a cancelled one. */
   async retryUndos(id: string): Promise<RetryOutcome> {
     const { tracker, parking } = this.#parts;
@@ -263,27 +278,31 @@ export class StoppedJobs {
     return run?.state === 'failed' && isUndoing((await tracker.records.read(id)).value);
   }
 
+  /** Returns the status with which a job runs its undos again, unless another retry has started or paid them. */
+  async #statusForUndos(id: string, status: StatusView): Promise<JobRecord | undefined> {
+    if (isActive(status)) return undefined;
+    const { value: stopped } = await this.records.read(id);
+    const restored = stopped && this.statusOf(stopped);
+    if (restored === null) return undefined;
+    if (status.value !== null) return undoingAgain(status.value);
+    const outcome = await this.#parts.children.outcomeOf(id);
+    return undoingAgain({ ...restored, isSuspended: outcome?.isSuspended });
+  }
+
   /** It is safe to repeat. */
   async #startUndos(id: string, view: RecordView<StoppedJob>): Promise<void> {
     const { tracker, parking } = this.#parts;
     const { backend } = tracker.connection;
     const { value: stopped } = view;
     if (!stopped?.job) return;
-    const status = await tracker.records.update(id, async (record, seen) =>
-      isActive(seen) ||
-      (await parking.records.read(id)).value?.state !== 'failed' ||
-      // Another retry may have paid the debt by now.
-      !(await this.records.read(id)).value?.job
-        ? undefined
-        : undoingAgain(
-            record ?? {
-              ...(this.statusOf(stopped) as JobRecord),
-              isSuspended: (await this.#parts.children.outcomeOf(id))?.isSuspended,
-            },
-          ),
+    const { facts: seenRun, view: status } = await tracker.records.decide(
+      id,
+      () => parking.records.read(id),
+      (run, seen) => (run.value?.state === 'failed' ? this.#statusForUndos(id, seen) : undefined),
     );
-    // The delivery that has ended the job is still at work.
-    if (!isActive(status) && (await parking.records.read(id)).value?.job) return;
+    // The worker that ended the job had not finished with it, so the timer starts the undos. Do not read the run again here:
+    // if that worker has finished since, the retry would count as done although nothing has started.
+    if (!isActive(status) && seenRun.value?.job) return;
     if (isUndoing(status.value)) {
       if (stopped.state === 'failed' && keepsFailedJobs(backend))
         await backend.forgetFailed(id, stopped.queue);

@@ -112,7 +112,6 @@ async function removeWithChain(tracker: Tracker, place: WaitingJobs, job: Queued
 
 /** A retried job is waiting again. A forgotten job stays failed, and the rest of its chain is cancelled. */
 export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker): FailedJobChanges {
-  const find = async (id: string, queue?: string) => trackedJobOf(await backend.findFailed(id, queue));
   const flush = async (queue: string | undefined, before: Date | null, flushRest: () => Promise<number>) => {
     const chains = await mapFailed(backend, queue, async (job, { failedAt }) => {
       if (before !== null && failedAt >= before) return [];
@@ -128,7 +127,10 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
   const deleteSteps = async (job: QueuedJob, keepsDebts: boolean): Promise<void> =>
     job.body.steps && tracker.finish(() => tracker.steps.afterDelete(job, keepsDebts));
   const forgetOne = async (id: string, queue: string | undefined, keepsDebts: boolean): Promise<boolean> => {
-    const job = await find(id, queue);
+    const stored = await findOnceSettled(backend, tracker, id, queue);
+    // If the job had failed by the next request, it would be deleted without its chain or its steps.
+    if (stored === null) return false;
+    const job = trackedJobOf(stored);
     // A second failed message of a job is listed under another id.
     if (job?.id !== id) return backend.forgetFailed(id, queue);
     await tracker.beforeForget?.(id);
@@ -140,7 +142,7 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
   return {
     async retryFailed(id, queue, serial) {
       await untilSettled(tracker, id);
-      const job = await find(id, queue);
+      const job = trackedJobOf(await backend.findFailed(id, queue));
       const markWaiting = job && (await prepareRetry(tracker, job, serial));
       const outcome = await backend.retryFailed(id, queue, serial);
       if (outcome === 'retried') await markWaiting?.();
@@ -157,9 +159,26 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
 }
 
 /** A status reads `failed` a moment before its job joins the failed jobs. */
-export async function untilSettled({ records }: Tracker, id: string): Promise<void> {
-  const isSettling = async () => (await records.find(id)).value?.failedDelivery?.isUnsettled === true;
-  for (let tries = 0; tries < 20 && (await isSettling().catch(() => false)); tries += 1) await sleep(50);
+export function untilSettled({ records }: Tracker, id: string): Promise<void> {
+  return waitForWorker(async () => (await records.find(id)).value?.failedDelivery?.isUnsettled === true);
+}
+
+/** Lets a worker finish with a job that already shows as ended. It gives up after a second, because that worker may have crashed. */
+export async function waitForWorker(isAtWork: () => Promise<boolean>): Promise<void> {
+  for (let tries = 0; tries < 20 && (await isAtWork().catch(() => false)); tries += 1) await sleep(50);
+}
+
+/** Only a job that is not listed costs a read of its status. */
+async function findOnceSettled(
+  backend: FailedJobsBackend,
+  tracker: Tracker,
+  id: string,
+  queue: string | undefined,
+): Promise<StoredFailedJob | null> {
+  const stored = await backend.findFailed(id, queue);
+  if (stored !== null) return stored;
+  await untilSettled(tracker, id);
+  return backend.findFailed(id, queue);
 }
 
 async function retryAllTracked(backend: FailedJobsBackend, tracker: Tracker, queue: string | undefined) {
