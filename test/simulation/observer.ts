@@ -1,5 +1,6 @@
 // Reads the statuses, the failed jobs and the batches through the public API, right after each write. It sees every state,
 // even one that retention removes a moment later.
+import { OWING } from '../../lib/features/steps/stopped-jobs.js';
 import type { QueueClient } from '../../lib/index.js';
 import { isOpen } from './checks/jobs.js';
 import { clock } from './clock.js';
@@ -35,7 +36,7 @@ export class Observer {
     await Promise.all([
       ...jobs.map((job) => this.#readStatus(job)),
       isToQueue && this.#readFailedJobs(),
-      request === undefined && this.#readDebts(),
+      (request === undefined || request.includes(OWING)) && this.#readDebts(),
       ...batches,
     ]);
   }
@@ -65,6 +66,7 @@ export class Observer {
     const { jobs } = await this.client.admin.steps.owing();
     for (const job of this.ledger.jobs) {
       const undos = jobs.find(({ id }) => id === job.id)?.undos ?? [];
+      if (undos.length > job.owed.length) this.ledger.onMoment(job, 'debt');
       job.owed = undos.map(({ name }) => name);
       job.isUncertain = undos.some(({ error }) => error?.message.includes('by hand'));
     }

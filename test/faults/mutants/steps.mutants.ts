@@ -22,6 +22,18 @@ export const stepMutants: SourceMutants = {
   'steps drop the debt of a cancelled job': mutant('steps', 'journal.owed.length > 0', 'false', {
     simulation: 'undo-lost',
   }),
+  'steps lose a retry of undos while the worker finishes': mutant(
+    'stopped-jobs',
+    'seenRun.value?.job',
+    '(await parking.records.read(id)).value?.job',
+    test('just-ended', 'runs the undos of a cancelled job that it has accepted'),
+  ),
+  'steps do not wait for the worker of a job that has just failed': mutant(
+    'stopped-jobs',
+    'status.value?.failedDelivery?.isUnsettled',
+    'false',
+    { simulation: 'debt-not-found' },
+  ),
   'steps lose a debt in a flush': mutant(
     'steps',
     'owes && keepsDebts',

@@ -15,7 +15,7 @@ export const GUARANTEES = {
     'overlap older-after-newer replaced-job-runs duplicate-accepted key-not-freed joined-dead-job holder-not-found',
   'A finished step stays finished':
     'step-repeated child-repeated round-before-undo charged-twice undone-key-reused signal-repeated wrong-cursor',
-  'An undo is a debt': 'undo-lost effect-unreported wrong-undo undo-order undo-before-child',
+  'An undo is a debt': 'undo-lost debt-not-found effect-unreported wrong-undo undo-order undo-before-child',
   'Outcomes agree':
     'ran-again too-many-attempts outcome-changed wrong-result wrong-event wrong-count wrong-batch batch-failed wrong-callback wrong-order',
   'Storage is bounded': 'kept-too-long kept-forever',

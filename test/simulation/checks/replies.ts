@@ -26,6 +26,17 @@ const isStillFailed: Check = (ledger, job, { at, endedAt, reply }) =>
 const isStillListed: Check = (_, job, { at, endedAt }) =>
   failureAt(job, at)?.endedAt > endedAt && !job.tags.has('copy');
 
+/** Whether a job had failed by a time, and still owes an undo that nobody has retried or given up. */
+const isUntouchedDebtor = (ledger: Ledger, job: Job, time: number) =>
+  job.firstTime('failed') <= time &&
+  job.isListedAsFailed &&
+  job.owed.length > 0 &&
+  !job.isUncertain &&
+  !job.ancestry.some((each) => ledger.had(each, /^(retry|forget|flush)/)) &&
+  // Exception: a call waits only a second for the worker of a job that has just ended.
+  job.failures[0].at < time + 1_000 &&
+  !ledger.isDisturbed(job);
+
 /** For each action, whether a job that it applies to has ignored it. */
 const IS_IGNORED: Record<string, Check> = {
   cancel(ledger, job, { at, endedAt }) {
@@ -53,7 +64,8 @@ const IS_IGNORED: Record<string, Check> = {
     job.deliveries.some((each) => each.at > endedAt && !ledger.had(job, /resume/, at, each.at)),
   retry: (ledger, job, action) => job.id === action.job.id && isStillFailed(ledger, job, action),
   retryUndos: (ledger, job, { at }) =>
-    ![...job.deliveries, ...job.runs, ...job.reports].some((each) => each.at >= at) &&
+    ![...job.deliveries, ...job.runs].some((each) => each.at >= at) &&
+    !job.reports.some((each) => each.event === 'job.undo-failed' && each.at >= at) &&
     !ledger.had(job, /^forget/, at) &&
     job.owed.length > 0,
   retryAll: isStillFailed,
@@ -92,6 +104,9 @@ export function* repliesAreTrue(ledger: Ledger) {
     const isOvertaken = () => job.tags.has('slow') && ledger.had(job, /^retry-batch/, 0, job.failures[0]?.at);
     if (type === 'retry' && reply === 'missing' && isStillListed(ledger, job, action) && !isOvertaken())
       yield broken`not-retryable: retry() does not find the failed ${job}.`;
+    const hasMissed = reply === 'missing' || reply === false;
+    if (/^(retryUndos|forget|forgetSteps)$/.test(type) && hasMissed && isUntouchedDebtor(ledger, job, at))
+      yield broken`debt-not-found: ${type}() does not find ${job}, which has failed and owes an undo.`;
     if (type === 'result' && !action.process.isRetired && !isOutcome(ledger, action))
       yield broken`wrong-result: result() of ${job} gives ${reply}.`;
     // Exception: in an outage of the state store, the counts leave out the parked jobs.
