@@ -1,5 +1,6 @@
 // Turns a seed into a plan.
 import { Random } from '../support/random.js';
+import { hastyRepairs } from './hasty-repairs.js';
 import {
   type Code,
   type Fault,
@@ -121,7 +122,7 @@ class Generator extends Random {
       (job) => job.class === 'gains-steps' || job.steps?.some((step) => step.added),
     );
     if (this.#rates.get('child') >= 1 && this.chance(0.3)) return this.#incident();
-    if (this.#rates.get('bad-undo') >= 1 && this.chance(0.15)) return this.#hastyRepairs();
+    if (this.#rates.get('bad-undo') >= 1 && this.chance(0.15)) return hastyRepairs(this);
     return [
       ...work,
       ...actions,
@@ -149,38 +150,6 @@ class Generator extends Random {
       return { ...action, when: undefined, afterMs: (afterMs += this.pick([5, 100, 2_000, 6_000])), next };
     });
     return [work, ...actions, ...this.#some(0, this.pick([0, 2]), () => this.#faultEvent())];
-  }
-
-  /** Jobs get into debt, and a script repairs each one as soon as that shows, while its worker is still at work. */
-  #hastyRepairs(): PlannedEvent[] {
-    const repairs = this.#some(4, 8, (index): PlannedEvent[] => {
-      const name = `job${index + 1}`;
-      const isCancelled = this.chance(0.5);
-      const steps: StepPlan[] = [
-        { name: 'step1', type: 'run', undo: { does: ['fail'] } },
-        isCancelled ? { name: 'step2', type: 'wait' } : { name: 'step2', type: 'run', does: ['fail'] },
-      ];
-      const type = this.pick(words('retryUndos retryUndos retryUndos retry forget forgetSteps'));
-      const moment = isCancelled ? 'debt' : this.pick(['debt', 'failure']);
-      return [
-        {
-          type: 'push',
-          by: 'web1',
-          afterMs: index * 500,
-          jobs: [{ name, class: 'steps', options: {}, steps }],
-        },
-        isCancelled && { type: 'cancel', by: 'web1', target: name, when: { job: name, moment: 'waiting' } },
-        { type, by: 'ops', target: name, when: { job: name, moment } },
-      ];
-    });
-    const slowCalls = {
-      type: 'slow',
-      calls: 'worker (write|settle)|ops read',
-      ms: this.pick([10, 30, 100, 1_500]),
-      rate: 0.3,
-      forMs: 30_000,
-    };
-    return [...repairs.flat().filter(Boolean), { type: 'fault', faults: [slowCalls] }];
   }
 
   #branch(depth: number): JobPlan {

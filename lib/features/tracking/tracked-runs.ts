@@ -182,16 +182,7 @@ export class TrackedRuns implements Feature {
     void this.#cleanUps.track(
       logged(version ? unsettled.deleteIf(id, version) : unsettled.update(id, () => null)),
     );
-    return action === 'fail' ? logged(this.#afterFailure(delivery)) : undefined;
-  }
-
-  async #afterFailure(delivery: HeldDelivery): Promise<void> {
-    const { id, queue, body } = delivery.job;
-    const { backend } = this.#connection;
-    const { value: status } = await this.#records.update(id, failureSettled);
-    // A retry of the undos cancels a failed job and deletes it. If it has overtaken this settlement, it found nothing to delete.
-    const wasOvertaken = claimOf(delivery)?.view.value?.state === 'failed' && status?.state === 'cancelled';
-    if (body.steps && wasOvertaken && keepsFailedJobs(backend)) await backend.forgetFailed(id, queue);
+    return action === 'fail' ? logged(this.#records.update(id, failureSettled)) : undefined;
   }
 
   async beforeStop(): Promise<void> {
