@@ -121,6 +121,15 @@ function runSteps(steps: Steps): WorkerFeature {
           .retry(delivery, retryMs, () => conclude(parts, delivery, state, claim, verdict))
           .catch((error: unknown) => parts.outages.requeue(error)));
       },
+      afterSettle(delivery, { action }) {
+        const { id, queue, body } = delivery.job;
+        // Only the message of a job that had something to undo has a round.
+        if (action !== 'fail' || !body.steps?.round) return undefined;
+        if (claimOf(delivery)?.view.value?.state !== 'failed') return undefined;
+        return steps.stopped
+          .dropIfCancelled(id, queue)
+          .catch((error: unknown) => parts.outages.log(delivery, error));
+      },
     };
   };
   return { inWorker };

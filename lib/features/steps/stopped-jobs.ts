@@ -182,6 +182,15 @@ export class StoppedJobs {
     return view.value?.job && (isUndoing(status.value) || !isActive(status)) ? 'retried' : 'missing';
   }
 
+  /**
+   * Call it when a job has joined the failed jobs. A retry of its undos cancels the job and deletes it from them. If that retry
+   * has overtaken a slow worker, it has found nothing to delete.
+   */
+  async dropIfCancelled(id: string, queue: string): Promise<void> {
+    const { backend } = this.#parts.tracker.connection;
+    if (keepsFailedJobs(backend) && (await this.#wasCancelled(id))) await backend.forgetFailed(id, queue);
+  }
+
   /** Ends the round for the descendants. Only their owed undos are left, and it returns whether there may be any. */
   async retireChildren(parent: Journal, { isCancelled = false } = {}): Promise<boolean> {
     const isUnwanted = isCancelled || parent.isUndoable;
@@ -254,6 +263,16 @@ export class StoppedJobs {
     for (const child of journal.children)
       await this.records.update(child, (stored, { now }) => stored && { ...stored, checkAt: now });
     return true;
+  }
+
+  async #wasCancelled(id: string): Promise<boolean> {
+    const { tracker, parking } = this.#parts;
+    const { value: status } = await tracker.records.read(id);
+    if (status !== null) return status.state === 'cancelled';
+    // The history has dropped the status. A job that has paid its undos has only its run left.
+    const { value: stopped } = await this.records.read(id);
+    if (stopped !== null) return stopped.state === 'cancelled';
+    return (await parking.records.read(id)).value?.state === 'ended';
   }
 
   async #findReleased(id: string): Promise<StoppedJob | null> {

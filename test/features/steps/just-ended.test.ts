@@ -22,14 +22,14 @@ useVirtualTime();
  * Ends a job whose refund fails. Once the job shows as failed or as owing, its worker makes `requests` more requests, and
  * then stalls until `resume()`. Returns null if the worker has no request left by then.
  */
-async function stalledAtTheEnd(state: string, requests: number) {
+async function stalledAtTheEnd(state: string, requests: number, options = {}) {
   const site = await shop();
   site.down.add('undo charge').add('ship');
   site.code = async (steps) => {
     await site.charge(steps);
     await (state === 'failed' ? site.step(steps, 'ship') : steps.waitFor('go'));
   };
-  const job = await site.push();
+  const job = await site.push(options);
   if (state === 'cancelled') await site.drain().then(() => job.cancel());
   const [stalled, resumed] = [deferred(), deferred()];
   let made = 0;
@@ -62,9 +62,9 @@ async function stalledAtTheEnd(state: string, requests: number) {
 }
 
 /** Yields a new job for each of the last requests at which its worker can stall. */
-async function* eachStall(state: string) {
+async function* eachStall(state: string, options = {}) {
   for (let requests = 0; ; requests += 1) {
-    const stall = await stalledAtTheEnd(state, requests);
+    const stall = await stalledAtTheEnd(state, requests, options);
     if (stall === null) return;
     yield { ...stall, requests };
   }
@@ -106,6 +106,20 @@ describe('a call for a job that has just ended', () => {
           const expected = reply === 'missing' ? { ran: ['charge'], state, owed: ['charge'] } : REFUNDED;
           expect(await outcome(reply), `stalled after ${requests}, until ${turn}`).toMatchObject(expected);
         }
+      }
+    },
+  );
+
+  it.for(['paid', 'still owed'])(
+    'leaves no failed job if the status has expired before a slow worker lists it, and the undo is %s',
+    async (debt) => {
+      expect.hasAssertions();
+      for await (const { site, job, outcome } of eachStall('failed', { track: { retentionSeconds: 1 } })) {
+        if (debt !== 'paid') site.down.add('undo charge');
+        const [reply] = await Promise.all([site.admin.steps.retryUndos(job.id), passInSteps(1, 100)]);
+        if (reply === 'missing') continue;
+        await site.passEach(10, 2);
+        expect(await outcome(reply)).toMatchObject({ failed: 0, owed: debt === 'paid' ? [] : ['charge'] });
       }
     },
   );
