@@ -17,8 +17,7 @@ export interface NamedFile {
 export async function readConfigFile({ path, label }: NamedFile): Promise<ConnectionFactories> {
   let connections: unknown;
   try {
-    const exported = defaultExportOf(await import(pathToFileURL(path).href));
-    connections = await (typeof exported === 'function' ? exported() : exported);
+    connections = await connectionsOf(await import(pathToFileURL(path).href));
   } catch (cause) {
     throw new QueueConfigurationException(`${label} could not be loaded: ${whyNotLoaded(path, cause)}`, {
       cause,
@@ -45,10 +44,22 @@ export async function readConfigFile({ path, label }: NamedFile): Promise<Connec
  * TypeScript compiles `export default` to `exports.default` in CommonJS, and Node makes all of `exports` the default. If
  * `exports.default` is a single backend, `exports` itself is the object of connections.
  */
-function defaultExportOf({ default: exported }: { default?: unknown }): unknown {
+async function connectionsOf({ default: exported }: { default?: unknown }): Promise<unknown> {
+  if (typeof exported === 'function') return exported();
   const { __esModule: isCompiled, default: inner } = Object(exported);
-  const isBackend = typeof inner === 'function' && identityOf(inner) !== inner;
-  return isCompiled && inner !== undefined && !isBackend ? inner : exported;
+  if (!isCompiled || inner === undefined) return exported;
+  if (typeof inner !== 'function') return inner;
+  if (identityOf(inner) !== inner) return exported;
+  // Only a call tells a custom backend from a function that returns the connections.
+  try {
+    const result = await inner();
+    if (typeof result?.driver !== 'string') return result;
+    await result.close();
+  } catch (error) {
+    const needsContext = inner.length > 0 && error instanceof TypeError;
+    if (!needsContext) throw error;
+  }
+  return exported;
 }
 
 function whyNotLoaded(path: string, error: unknown): string {

@@ -22,7 +22,11 @@ function project(settings: unknown, files = {}) {
 // Vitest would load these files in its own way, so the built command runs.
 test.each([
   ['an ES module', 'mjs', `import { sql } from ${SQL}; export default () => ({ default: ${BACKEND} });`],
-  ['a compiled function', 'js', `${COMPILED} exports.default = async () => ({ default: ${BACKEND} });`],
+  [
+    'a compiled function',
+    'js',
+    `${COMPILED} exports.default = async (optional) => ({ default: ${BACKEND} });`,
+  ],
   ['a compiled object', 'js', `${COMPILED} exports.default = { default: ${BACKEND} };`],
   ['a compiled backend', 'js', `${COMPILED} exports.default = ${BACKEND};`],
 ])('a command in a subfolder uses the env file and %s that package.json names', async (_, ending, code) => {
@@ -32,6 +36,18 @@ test.each([
   const result = await kinetisQueue(['migrate'], { folder: join(folder, 'src') });
   expect(result).toMatchObject({ code: 0, locations: [expect.stringContaining('shop_')] });
   expect(existsSync(join(folder, 'shop.sqlite'))).toBe(true);
+});
+
+test.each([
+  ['uses its context', `(context) => ${BACKEND}({ warn: context.warn })`],
+  ['ignores its context', `async () => ${BACKEND}({ warn() {} })`],
+])('a compiled file can export one custom backend that %s', async (_, factory) => {
+  const config = 'queue.config.js';
+  const folder = await project(
+    { config, envFile: '.env' },
+    { [config]: `${COMPILED} exports.default = ${factory};` },
+  );
+  expect(await kinetisQueue(['migrate'], { folder })).toMatchObject({ code: 0 });
 });
 
 test('a variable of the env file names the same SQLite file in a subfolder', async () => {
