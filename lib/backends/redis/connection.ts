@@ -3,6 +3,7 @@ import { DeadlineExceeded, setSocketDeadline } from '../../internal/deadline.js'
 import { FreezeWatch } from '../../internal/freeze.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { NoPassword } from '../../internal/password.js';
+import { NO_SENTINEL_PASSWORD } from './credentials.js';
 import { databaseWarning } from './misplaced-jobs.js';
 import { importIoRedis, openClient, type RedisClient, unsupportedIoRedis } from './open-client.js';
 import type { RedisSettings } from './redis.options.js';
@@ -150,6 +151,11 @@ export class RedisConnection {
         timedOut ||= isTimeout(error);
       });
     }
+    client.on(NO_SENTINEL_PASSWORD, (error: NoPassword) => {
+      if (client.status === 'ready') return;
+      this.#lastError = error;
+      release('fail');
+    });
     client.on('connecting', () => (timedOut = false));
     client.on('ready', () => {
       this.#lastError = undefined;

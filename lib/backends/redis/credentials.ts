@@ -37,6 +37,9 @@ interface Internals {
   flushQueue(error: unknown): void;
 }
 
+/** A client emits this event, with the error, when the password function of its sentinels fails. */
+export const NO_SENTINEL_PASSWORD = Symbol('no sentinel password');
+
 /** A password function times out before the command that waits for it, so that the command's error can name it. */
 const TIMEOUT_SHARE = 0.8;
 
@@ -75,8 +78,14 @@ export function renewLogins(client: Redis, credentials: Credentials): Redis {
   const connectToSentinel = connector.connectToSentinel?.bind(connector);
   if (connectToSentinel !== undefined) {
     const ofSentinel = { ...credentials, server: credentials.sentinel };
-    connector.connectToSentinel = (endpoint, options) =>
-      renewLogins(connectToSentinel(endpoint, { ...options, lazyConnect: true }), ofSentinel);
+    connector.connectToSentinel = (endpoint, options) => {
+      const sentinel = connectToSentinel(endpoint, { ...options, lazyConnect: true });
+      // ioredis keeps trying, and reports only that all sentinels are unreachable.
+      sentinel.on('error', (error) => {
+        if (error instanceof NoPassword) client.emit(NO_SENTINEL_PASSWORD, error);
+      });
+      return renewLogins(sentinel, ofSentinel);
+    };
   }
   // A cluster reads its slot table over a duplicate of a node.
   const duplicate = client.duplicate.bind(client);

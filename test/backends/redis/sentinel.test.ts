@@ -48,6 +48,18 @@ describe.runIf(isTested('redis'))('behind Sentinel, the queue', () => {
     await hasListeners(admin, 0);
   });
 
+  it('names a password function of the sentinels that throws, and connects once it works', async () => {
+    const { admin, options } = await startSentinel((await privateRedis()).port);
+    await admin.acl('SETUSER', 'app', 'on', '>hunter2', '&*', '+@all');
+    const sentinelPassword = vi.fn().mockRejectedValue(new RangeError('secret'));
+    const backend = await openRedis({ options: { ...options, sentinelUsername: 'app', sentinelPassword } });
+    const error = await backend.connect().catch((thrown) => thrown);
+    expect(error.message).toContain('RangeError');
+    expect(error.message).not.toContain('secret');
+    sentinelPassword.mockResolvedValue('hunter2');
+    await waitFor('a push', async () => (await backend.store([newJob()]))[0].status === 'applied');
+  });
+
   it('works quietly if one sentinel is down and another forbids the subscription', async () => {
     const printed = vi.spyOn(console, 'error');
     onTestFinished(() => printed.mockRestore());
