@@ -10,6 +10,7 @@ import * as operations from './features/operations.js';
 import * as outbox from './features/outbox.js';
 import * as owedUndos from './features/owed-undos.js';
 import * as repairs from './features/repairs.js';
+import * as sensitiveSteps from './features/sensitive-steps.js';
 import { newSetup, type SetupName, SETUPS } from './features/setups.js';
 import * as statuses from './features/statuses.js';
 import * as steps from './features/steps.js';
@@ -22,7 +23,15 @@ import { current, previousRelease, type Release, releases } from './versions.js'
 const STORIES: Record<string, Record<string, Story>> = {
   '0.2.0': { ...statuses, ...batches, ...timers, ...limits, ...outbox },
   '0.3.0': { ...steps, ...keys, ...operations, ...bullmq },
-  '0.4.0': { ...owedUndos, ...trees, ...keyOwners, ...repairs, ...diagnostics, ...bullmqFlows },
+  '0.4.0': {
+    ...owedUndos,
+    ...trees,
+    ...keyOwners,
+    ...repairs,
+    ...diagnostics,
+    ...bullmqFlows,
+    ...sensitiveSteps,
+  },
 };
 
 /** KINETIS_COMPAT_STORY selects the stories whose names begin with its value. */

@@ -114,6 +114,18 @@ export const STORY_BREAKS = [
     'childrenOfUndoneParents',
     'job status',
   ),
+  storedBy040(
+    'lost marks of sensitive steps',
+    renamed('isSensitive'),
+    'sensitiveValues',
+    'the error of the step',
+  ),
+  storedBy040(
+    'lost values of sensitive steps',
+    renamed('exactResult'),
+    'sensitiveUndos',
+    'the value of the undo',
+  ),
   storedBy040('lost failing owners of keys', renamed('isFailing'), 'keysOfFailingJobs', 'the joined job'),
   storedBy040('lost jobs that wait for keys', renamedTimer('key'), 'keysOfUndoingJobs', VIEWS),
   storedBy040('lost owners of keys', renamed('sent'), 'keysOfDebtors', 'a duplicate'),

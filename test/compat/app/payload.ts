@@ -12,5 +12,8 @@ export const PAYLOAD = {
 /** JSON cannot hold this value. */
 export const EXACT_VALUE = { date: PAYLOAD.date, count: 2n ** 64n, bytes: Buffer.from([0, 255]) };
 
+/** The value of a sensitive step or signal. */
+export const SECRET_VALUE = { ...EXACT_VALUE, token: 'tok_4f9Qz7LmX2' };
+
 /** A flow stores a result of this size in a record of its own. */
 export const LARGE_RESULT = 'x'.repeat(100_000);

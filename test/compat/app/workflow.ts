@@ -3,16 +3,23 @@ import { FailJobException, Handle, Job, JobDelivery } from '@kinetis/nestjs-queu
 import { report } from './channel.js';
 import { isCrashing } from './connections.js';
 import { type Behaviour, hasShortLease, Step } from './features.module.js';
-import { EXACT_VALUE, PAYLOAD } from './payload.js';
+import { EXACT_VALUE, PAYLOAD, SECRET_VALUE } from './payload.js';
 
 /** All succeed in a worker that is fixed. Only `throw` is retried. `fail-then-hang` hangs in the worker that is killed. */
 type Work = 'succeed' | 'fail' | 'throw' | 'hang' | 'fail-then-hang';
 
 /** The first field of a step is its name. A `run` reports that name as its label, and its undo "undo <name>". */
 export type Planned =
-  | { readonly run: string; readonly work?: Work; readonly undo?: Work; readonly backoff?: number }
+  | {
+      readonly run: string;
+      readonly work?: Work;
+      readonly undo?: Work;
+      readonly backoff?: number;
+      readonly sensitive?: boolean;
+    }
+  | { readonly leak: string }
   | { readonly sleep: string; readonly seconds: number }
-  | { readonly waitFor: string; readonly timeoutSeconds?: number }
+  | { readonly waitFor: string; readonly timeoutSeconds?: number; readonly sensitive?: boolean }
   | { readonly child: string; readonly queue: string; readonly plan: readonly Planned[] }
   | { readonly plainChild: string; readonly queue: string; readonly behaviour: Behaviour }
   | { readonly all: readonly Planned[] }
@@ -43,12 +50,17 @@ export function workflowOf(queue: string, plan: readonly Planned[]): Workflow {
   return new (hasShortLease(queue) ? ShortLeaseWorkflow : Workflow)(plan, PAYLOAD.date, PAYLOAD.data);
 }
 
+function failWithSecret(): never {
+  throw new FailJobException(`Rejected ${SECRET_VALUE.token} today.`);
+}
+
 async function take(planned: Planned, job: Workflow, delivery: JobDelivery): Promise<unknown> {
   const { date, data } = job;
   const { id, metadata, steps } = delivery;
   if ('all' in planned) return Promise.all(planned.all.map((each) => take(each, job, delivery)));
   if ('caught' in planned) return take(planned.caught, job, delivery).catch(() => 'caught');
   if ('sleep' in planned) return steps.sleep(planned.sleep, { seconds: planned.seconds });
+  if ('leak' in planned) return steps.run(planned.leak, failWithSecret);
   if ('waitFor' in planned) {
     const { waitFor, ...options } = planned;
     return (await steps.waitFor(waitFor, options))?.data;
@@ -75,7 +87,7 @@ async function take(planned: Planned, job: Workflow, delivery: JobDelivery): Pro
     async ({ idempotencyKey, cursor, checkpoint }) => {
       if (work === 'hang') await checkpoint(EXACT_VALUE);
       await perform(work, { label, idempotencyKey, cursor });
-      return EXACT_VALUE;
+      return options.sensitive ? SECRET_VALUE : EXACT_VALUE;
     },
     {
       ...options,
