@@ -126,6 +126,12 @@ export const STORY_BREAKS = [
     'sensitiveUndos',
     'the value of the undo',
   ),
+  storedBy040(
+    'lost retirements of children',
+    renamed('isRetired'),
+    'retiredChildren',
+    'the idempotency keys',
+  ),
   storedBy040('lost failing owners of keys', renamed('isFailing'), 'keysOfFailingJobs', 'the joined job'),
   storedBy040('lost jobs that wait for keys', renamedTimer('key'), 'keysOfUndoingJobs', VIEWS),
   storedBy040('lost owners of keys', renamed('sent'), 'keysOfDebtors', 'a duplicate'),

@@ -6,6 +6,7 @@ import { type Deploy, once } from './deploy.js';
 import {
   failing,
   FOREVER,
+  keysOf,
   queue,
   resultOf,
   retry,
@@ -112,4 +113,22 @@ export async function childrenOfUndoneParents(deploy: Deploy): Promise<void> {
   await deploy.reach('finishing');
   await deploy.untilStatus(deploy.reader, id, { state: 'succeeded' });
   await deploy.expectRuns({ table: 2, 'undo table': 1, cook: 2 });
+}
+
+/** An operator has forgotten the steps of an undone child. Resuming that child would reuse its idempotency keys. */
+export async function retiredChildren(deploy: Deploy): Promise<void> {
+  const id = await deploy.writer.call('workflow', queue, [
+    { child: 'retired', queue, plan: [undoable('rent van'), failing('load van')] },
+  ]);
+  const { id: childId } = await deploy.ran('rent van');
+  await untilFailed(deploy, [id, childId]);
+  await deploy.reach('stopped');
+  expect(await deploy.writer.call('admin', 'steps.forget', childId)).toBe(true);
+  await deploy.reach('opened');
+  await retry(deploy, id);
+
+  await deploy.reach('finishing');
+  await resultOf(deploy, id);
+  await deploy.expectRuns({ 'rent van': 2, 'undo rent van': 1 });
+  expect(keysOf(deploy, 'rent van').size, 'the idempotency keys of an undone step').toBe(2);
 }
