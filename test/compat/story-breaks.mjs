@@ -132,6 +132,12 @@ export const STORY_BREAKS = [
     'retiredChildren',
     'the idempotency keys',
   ),
+  storedBy040(
+    'lost resumptions of children',
+    renamed('resumedAt'),
+    'resumedChildren',
+    'a run of "print essay"',
+  ),
   storedBy040('lost failing owners of keys', renamed('isFailing'), 'keysOfFailingJobs', 'the joined job'),
   storedBy040('lost jobs that wait for keys', renamedTimer('key'), 'keysOfUndoingJobs', VIEWS),
   storedBy040('lost owners of keys', renamed('sent'), 'keysOfDebtors', 'a duplicate'),

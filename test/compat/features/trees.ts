@@ -132,3 +132,22 @@ export async function retiredChildren(deploy: Deploy): Promise<void> {
   await deploy.expectRuns({ 'rent van': 2, 'undo rent van': 1 });
   expect(keysOf(deploy, 'rent van').size, 'the idempotency keys of an undone step').toBe(2);
 }
+
+/** The writer has marked a failed child as resumed, and dies before its push arrives. The reader must push the child. */
+export async function resumedChildren(deploy: Deploy): Promise<void> {
+  const { writer } = deploy;
+  const id = await writer.call('workflow', 'handed-on', [
+    { child: 'resumed', queue, plan: [{ run: 'draft essay' }, failing('print essay')] },
+  ]);
+  const { id: childId } = await deploy.ran('draft essay');
+  await untilFailed(deploy, [childId]);
+  await untilFailed(deploy, [id], 'handed-on');
+  await deploy.reach('crashing');
+  await retry(deploy, id, 'handed-on', writer);
+  await deploy.untilStatus(writer, childId, { state: 'waiting' });
+
+  await deploy.reach('finishing');
+  expect(await deploy.ran('print essay', deploy.versions.reader)).toMatchObject({ id: childId });
+  expect(await resultOf(deploy, id)).toEqual([[EXACT_VALUE, EXACT_VALUE]]);
+  await deploy.expectRuns({ 'draft essay': 1, 'print essay': 2 });
+}
