@@ -138,6 +138,7 @@ export const STORY_BREAKS = [
     'resumedChildren',
     'a run of "print essay"',
   ),
+  storedBy040('lost blocked undos', renamed('blockedAt'), 'blockedUndos', VIEWS),
   storedBy040('lost failing owners of keys', renamed('isFailing'), 'keysOfFailingJobs', 'the joined job'),
   storedBy040('lost jobs that wait for keys', renamedTimer('key'), 'keysOfUndoingJobs', VIEWS),
   storedBy040('lost owners of keys', renamed('sent'), 'keysOfDebtors', 'a duplicate'),

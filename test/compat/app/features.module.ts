@@ -26,7 +26,7 @@ export interface Observed {
   readonly idempotencyKey?: string;
 }
 
-const isFixed = () => process.env['APP_IS_FIXED'] !== undefined;
+export const isFixed = (): boolean => process.env['APP_IS_FIXED'] !== undefined;
 const forever = () => new Promise<never>(() => undefined);
 
 /** What a handler does after it has reported its run. A result replaces the default one. */

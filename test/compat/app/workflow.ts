@@ -2,7 +2,7 @@
 import { FailJobException, Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
 import { report } from './channel.js';
 import { isCrashing } from './connections.js';
-import { type Behaviour, hasShortLease, Step } from './features.module.js';
+import { type Behaviour, hasShortLease, isFixed, Step } from './features.module.js';
 import { EXACT_VALUE, PAYLOAD, SECRET_VALUE } from './payload.js';
 
 /** All succeed in a worker that is fixed. Only `throw` is retried. `fail-then-hang` hangs in the worker that is killed. */
@@ -14,6 +14,8 @@ export type Planned =
       readonly run: string;
       readonly work?: Work;
       readonly undo?: Work;
+      /** Once the step has run, only a fixed worker has its undo, as if a deploy had removed it. */
+      readonly losesUndo?: boolean;
       readonly backoff?: number;
       readonly sensitive?: boolean;
     }
@@ -50,6 +52,9 @@ export function workflowOf(queue: string, plan: readonly Planned[]): Workflow {
   return new (hasShortLease(queue) ? ShortLeaseWorkflow : Workflow)(plan, PAYLOAD.date, PAYLOAD.data);
 }
 
+/** The jobs whose step with `losesUndo` has run in this process. */
+const jobsWithoutUndos = new Set<string>();
+
 function failWithSecret(): never {
   throw new FailJobException(`Rejected ${SECRET_VALUE.token} today.`);
 }
@@ -75,23 +80,25 @@ async function take(planned: Planned, job: Workflow, delivery: JobDelivery): Pro
   }
   async function perform(work: Work, facts: object): Promise<void> {
     await report({ event: 'run', id, date, data, metadata, ...facts });
-    if (work === 'succeed' || process.env['APP_IS_FIXED'] !== undefined) return;
+    if (work === 'succeed' || isFixed()) return;
     if (work === 'fail' || (work === 'fail-then-hang' && !isCrashing()))
       throw new FailJobException('Not fixed yet.');
     if (work === 'throw') throw new Error('Not fixed yet.');
     await new Promise(() => undefined);
   }
-  const { run: label, work = 'succeed', undo, ...options } = planned;
+  const { run: label, work = 'succeed', undo, losesUndo, ...options } = planned;
+  const hasUndo = undo !== undefined && (isFixed() || !jobsWithoutUndos.has(id));
   return steps.run(
     label,
     async ({ idempotencyKey, cursor, checkpoint }) => {
+      if (losesUndo) jobsWithoutUndos.add(id);
       if (work === 'hang') await checkpoint(EXACT_VALUE);
       await perform(work, { label, idempotencyKey, cursor });
       return options.sensitive ? SECRET_VALUE : EXACT_VALUE;
     },
     {
       ...options,
-      ...(undo && {
+      ...(hasUndo && {
         undo: (value, { idempotencyKey }) => perform(undo, { label: `undo ${label}`, idempotencyKey, value }),
       }),
     },

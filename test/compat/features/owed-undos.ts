@@ -10,6 +10,7 @@ import {
   queue,
   resultOf,
   retry,
+  timelinesOf,
   trimHistory,
   undoable,
   untilFailed,
@@ -71,6 +72,24 @@ export async function acceptedUndoRetries(deploy: Deploy): Promise<void> {
   await deploy.ran('undo voucher', deploy.versions.reader);
   await deploy.untilStatus(deploy.reader, id, { state: 'cancelled' });
   await deploy.expectRuns({ ...once('voucher', 'redeem'), 'undo voucher': 2 });
+}
+
+/** The writer's code has lost an undo, so the job waits for a deploy that has it. */
+export async function blockedUndos(deploy: Deploy): Promise<void> {
+  const id = await deploy.writer.call('workflow', queue, [
+    { run: 'lend book', undo: 'succeed', losesUndo: true },
+    failing('post book'),
+  ]);
+  await deploy.until(async () => expect(await debtsOf([id])(deploy.writer)).not.toContain(null));
+
+  expect(await deploy.handOver(timelinesOf([id]))).toMatchObject([{ owed: [{ name: 'lend book' }] }]);
+  expect(await deploy.reader.call('admin', 'steps.retryUndos', id), 'the retry of the undo').toBe('retried');
+
+  await deploy.reach('finishing');
+  expect(await deploy.ran('undo lend book')).toMatchObject({ value: EXACT_VALUE });
+  await untilFailed(deploy, [id]);
+  await deploy.expectRuns(once('lend book', 'post book', 'undo lend book'));
+  expect(await debtsOf([id])(deploy.reader), 'the paid debt').toEqual([null]);
 }
 
 /** The writer dies in a step that has an undo. The step may have taken effect, so a cancellation leaves a debt. */
