@@ -139,6 +139,13 @@ export const STORY_BREAKS = [
     'a run of "print essay"',
   ),
   storedBy040('lost blocked undos', renamed('blockedAt'), 'blockedUndos', VIEWS),
+  storedBy040(
+    'lost guards of ended jobs',
+    renamed('isGuarded'),
+    'duplicateWakeUps',
+    'the number of runs',
+    BROKER,
+  ),
   storedBy040('lost failing owners of keys', renamed('isFailing'), 'keysOfFailingJobs', 'the joined job'),
   storedBy040('lost jobs that wait for keys', renamedTimer('key'), 'keysOfUndoingJobs', VIEWS),
   storedBy040('lost owners of keys', renamed('sent'), 'keysOfDebtors', 'a duplicate'),

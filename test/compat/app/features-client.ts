@@ -148,6 +148,7 @@ async function laterOperations(app: INestApplicationContext, queue: Queue, admin
   const { workflowOf } = await import('./workflow.js');
   const { BullMq, bullOperations } = await import('./bullmq.js');
   const { interruptAfter } = await import('./interrupted.js');
+  const { signalAndCopyMessages, storeMessages } = await import('./duplicates.js');
   const { metadata } = PAYLOAD;
   return {
     ...bullOperations(app.get(BullMq)),
@@ -157,6 +158,8 @@ async function laterOperations(app: INestApplicationContext, queue: Queue, admin
       (await queue.batch([{ job: workflowOf(name, plan), queue: name, metadata }])).id,
     signal: (id: string, name: string, data: unknown, options: { key?: string } = {}) =>
       queue.job(id).signal(name, data, options),
+    signalAndCopyMessages,
+    storeMessages,
     timeline: (id: string) => queue.job(id).steps(),
     waitingJobs: async (name: string) => (await admin.steps.waiting({ queue: name })).jobs,
     pushInTransaction: (spec: Spec) => committed((transaction) => push(queue, { ...spec, transaction })),

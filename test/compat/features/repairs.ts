@@ -1,7 +1,7 @@
 // Work that the writer has left half done, with a record from which a worker finishes it.
 import { expect } from 'vitest';
 import { type Deploy, once } from './deploy.js';
-import { FOREVER, queue, undoable, untilParked } from './workflows.js';
+import { FOREVER, queue, trimHistory, undoable, untilParked } from './workflows.js';
 
 /** The job has succeeded, but its ack is lost and its status is deleted. It must not run again. */
 export async function unsettledJobs(deploy: Deploy): Promise<void> {
@@ -19,6 +19,25 @@ export async function unsettledJobs(deploy: Deploy): Promise<void> {
   await deploy.reach('finishing');
   await deploy.ran('after the lost ack');
   expect(deploy.runs('unsettled', deploy.versions.reader), 'repeats').toEqual([]);
+}
+
+/** A broker delivers a wake-up again, after its job has succeeded and left the history. The job must not start again. */
+export async function duplicateWakeUps(deploy: Deploy): Promise<void> {
+  if (!deploy.setup.isBroker) return;
+  const { writer } = deploy;
+  const id = await writer.call('workflow', 'trimmed', [{ run: 'pay once' }, { waitFor: 'go' }]);
+  await untilParked(deploy, id, 'go', 'trimmed');
+  const messages = await writer.call('signalAndCopyMessages', id, 'go');
+  await deploy.untilStatus(writer, id, { state: 'succeeded' });
+  await trimHistory(deploy);
+  expect(await writer.call('storeMessages', messages)).toMatchObject([{ status: 'applied' }]);
+  await deploy.reach('opened');
+  expect(await deploy.reader.call('status', id)).toBeNull();
+
+  await deploy.reach('finishing');
+  // A worker also logs this event when it drops an outdated message.
+  await deploy.logged('job.parked', id);
+  await deploy.expectRuns(once('pay once'));
 }
 
 /** Another connection cannot wake the job, so it leaves that to a worker. */

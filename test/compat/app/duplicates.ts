@@ -1,0 +1,35 @@
+// Makes a second copy of a message, as a broker does when it loses an ack.
+import {
+  type BackendFactory,
+  connectQueue,
+  type NewJob,
+  type QueueBackend,
+  type QueueClient,
+} from '@kinetis/nestjs-queue';
+import { connectionsOfEnvironment } from './connections.js';
+
+async function withBackend<T>(use: (backend: QueueBackend, client: QueueClient) => Promise<T>): Promise<T> {
+  const connections = connectionsOfEnvironment({});
+  let backend!: QueueBackend;
+  const capturing: BackendFactory = async (context) => (backend = await connections.default(context));
+  const client = await connectQueue({ ...connections, default: capturing });
+  return use(backend, client).finally(() => client.close());
+}
+
+/** Sends a signal to a parked job, and returns the messages that wake the job. */
+export function signalAndCopyMessages(id: string, name: string): Promise<NewJob[]> {
+  return withBackend(async (backend, client) => {
+    const stored: NewJob[] = [];
+    const store = backend.store.bind(backend);
+    backend.store = (messages, options) => {
+      stored.push(...messages);
+      return store(messages, options);
+    };
+    await client.queue.job(id).signal(name, null);
+    return stored;
+  });
+}
+
+export function storeMessages(messages: readonly NewJob[]) {
+  return withBackend((backend) => backend.store(messages));
+}
