@@ -87,7 +87,7 @@ export async function blockedUndos(deploy: Deploy): Promise<void> {
 
   await deploy.reach('finishing');
   expect(await deploy.ran('undo lend book')).toMatchObject({ value: EXACT_VALUE });
-  await untilFailed(deploy, [id]);
+  await deploy.untilStatus(deploy.reader, id, { state: 'failed' });
   await deploy.expectRuns(once('lend book', 'post book', 'undo lend book'));
   expect(await debtsOf([id])(deploy.reader), 'the paid debt').toEqual([null]);
 }

@@ -4,7 +4,7 @@ import { expect } from 'vitest';
 import { SECRET_VALUE } from '../app/payload.js';
 import type { Planned } from '../app/workflow.js';
 import { type Deploy, once } from './deploy.js';
-import { queue, resultOf, timelinesOf, untilFailed, untilParked } from './workflows.js';
+import { queue, resultOf, timelinesOf, untilParked } from './workflows.js';
 
 const REDACTED_ERROR = { message: expect.stringContaining('Rejected [redacted] today.') };
 
@@ -13,7 +13,7 @@ async function expectNoSecretShown(deploy: Deploy, id: string): Promise<void> {
   const displays = [
     await reader.call('timeline', id),
     await reader.call('details', id),
-    await reader.call('admin', 'explain', id),
+    await reader.call('status', id),
   ];
   expect(inspect(displays, { depth: null }), 'the displays').not.toContain(SECRET_VALUE.token);
 }
@@ -68,7 +68,7 @@ export async function sensitiveUndos(deploy: Deploy): Promise<void> {
   expect(await deploy.ran('undo grant access'), 'the value of the undo').toMatchObject({
     value: SECRET_VALUE,
   });
-  await untilFailed(deploy, [id]);
+  await deploy.untilStatus(deploy.reader, id, { state: 'failed' });
   expect(await deploy.reader.call('status', id), 'the error of the job').toMatchObject({
     error: REDACTED_ERROR,
   });
