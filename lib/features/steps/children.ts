@@ -209,14 +209,15 @@ export class Children {
   }
 
   /** Keeps a child from running again, and removes it from the failed jobs. A retry of it stands, unless its parent is undone. */
-  async retire(id: string, isParentUndone = false): Promise<void> {
+  async retire(id: string, isParentUndone = false, isCurrent = async () => true): Promise<void> {
     const outcome = await this.outcomeOf(id);
     if (outcome === null ? !isParentUndone : outcome.error === UNKNOWN) return;
-    await this.outcomes.update(id, (stored) => {
+    const { facts: isRetired } = await this.outcomes.decide(id, isCurrent, (applies, { value: stored }) => {
+      if (!applies) return undefined;
       const last = stored ?? outcome;
       return last && { ...outcome, ...last, isRetired: true };
     });
-    await (outcome ? this.#unlist(id) : this.#expectMessage(id));
+    if (isRetired) await (outcome ? this.#unlist(id) : this.#expectMessage(id));
   }
 
   /**

@@ -246,16 +246,16 @@ export class StoppedJobs {
       tracker.connection.reporter.warn(
         `Job ${id} was forgotten, so its step "${name}" will never be undone.`,
       );
+    // If this call is slow, a retry may have started afresh and failed again. That failure must stay.
+    const isStillForgotten = async () => (await parking.records.read(id)).value?.forgotten !== undefined;
     // A resumed child would begin with the idempotency keys of its first round.
     if ((journal.hasUndone || journal.round > 0) && (await children.outcomes.read(id)).value)
-      await children.retire(id);
+      await children.retire(id, false, isStillForgotten);
     await children.forget(journal.relatives);
     await journal.erase(forgotten);
     // Nobody can bring back a cancelled job whose journal has expired, so any message that is left is outdated.
     const isOver = isExpired && (await this.records.read(id)).value?.state === 'cancelled';
-    await this.records.update(id, async () =>
-      (await parking.records.read(id)).value?.forgotten ? null : undefined,
-    );
+    await this.records.update(id, async () => ((await isStillForgotten()) ? null : undefined));
     const ended = { ...newRun(0, run.wake), state: 'ended', isGuarded: true } as const;
     if (isOver) await parking.records.update(id, (stored) => stored?.forgotten && ended);
     else await parking.records.leaveTombstone(id, (stored) => stored?.forgotten !== undefined, ENDED_MS);

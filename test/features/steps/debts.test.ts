@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { Steps } from '../../../lib/features/steps/index.js';
 import { Job, UnserializableJobException } from '../../../lib/index.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
-import { BROKER, DAY, Order, shop, throwing } from './support.js';
+import { BROKER, childOf, DAY, Order, shop, throwing } from './support.js';
 
 /** A job that has failed or was cancelled, and whose refund has failed. */
 async function debtor(state: string, memory = {}, push = {}) {
@@ -108,6 +108,28 @@ describe('a failed undo', () => {
     await overtakenRetry(site, { id: (await job.steps()).steps[0].childId });
     await site.repair(job).then(() => site.passEach(10, 2));
     expect(site.ran).toEqual(['charge', 'undo charge', 'charge', 'ship']);
+  });
+
+  it('of a child is paid by its parent, although a slow forget() of an earlier failure ends after it', async () => {
+    const site = await shop();
+    site.down.add('undo charge').add('ship');
+    const job = await site.begin((steps, label) =>
+      label === 'order'
+        ? steps.job('pay', new Order('pay'), site.here)
+        : site.charge(steps).then(() => site.step(steps, 'ship')),
+    );
+    const child = await childOf(job);
+    let failingAgain;
+    const intercept = async (name, send) => {
+      const reply = await send();
+      if (name === 'state.write')
+        await (failingAgain ??= site.admin.failed.retry(child.id).then(() => site.drain()));
+      return reply;
+    };
+    await site.process({ intercept }).admin.steps.forget(child.id);
+    expect(await site.admin.failed.find(child.id)).not.toBeNull();
+    await site.repair(job);
+    expect(site.ran).toEqual(['charge', 'charge', 'undo charge', 'charge', 'ship']);
   });
 
   it('leaves nothing behind if it is forgotten during a retry', async () => {
