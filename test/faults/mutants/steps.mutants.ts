@@ -26,7 +26,10 @@ export const stepMutants: SourceMutants = {
     'stopped-jobs',
     'seenRun.value?.job',
     '(await parking.records.read(id)).value?.job',
-    test('just-ended', 'runs the undos of a cancelled job that it has accepted'),
+    test(
+      'just-ended',
+      'runs the undos of a cancelled job that it has accepted, whenever a slow worker goes on',
+    ),
   ),
   'steps do not wait for the worker of a job that has just failed': mutant(
     'stopped-jobs',
