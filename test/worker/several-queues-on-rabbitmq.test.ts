@@ -18,6 +18,8 @@ describe.runIf(isTested('rabbitmq')).each(['classic', 'quorum'] as const)(
   'a worker of several %s queues of RabbitMQ',
   (queueType) => {
     const vhost = useVhost();
+    // RabbitMQ reports a quorum queue as empty if that queue takes more than 250 ms to count its messages.
+    const needsPromptCounts = { tags: queueType === 'quorum' ? ['release'] : [] };
 
     /** The producer has its own backend, so only the broker can wake the worker. */
     async function open(features: readonly Feature[] = [], url = vhost.url) {
@@ -65,32 +67,52 @@ describe.runIf(isTested('rabbitmq')).each(['classic', 'quorum'] as const)(
       expect(reserve).not.toHaveBeenCalled();
     });
 
-    it.each([1, 10])('drains backlogs in the order of its list, at concurrency %i', async (concurrency) => {
-      const { fixture, fill, start, begun } = await open();
-      await Promise.all(QUEUES.map((queue) => fill(queue, 50)));
-      start({ concurrency });
-      await begun(150);
-      for (const [rank, queue] of QUEUES.entries()) {
-        expect(fixture.begun.filter((label) => label.startsWith(queue))).toEqual(labels(queue, 50));
-        // Only the jobs that the broker has already sent can be overtaken.
-        expect(fixture.begun.indexOf(`${queue} 0`)).toBeGreaterThanOrEqual(rank * 50 - concurrency);
-      }
-    });
+    it.each([1, 10])(
+      'drains backlogs in the order of its list, at concurrency %i',
+      needsPromptCounts,
+      async (concurrency) => {
+        const { fixture, fill, start, begun } = await open();
+        await Promise.all(QUEUES.map((queue) => fill(queue, 50)));
+        start({ concurrency });
+        await begun(150);
+        for (const [rank, queue] of QUEUES.entries()) {
+          expect(fixture.begun.filter((label) => label.startsWith(queue))).toEqual(labels(queue, 50));
+          // Only the jobs that the broker has already sent can be overtaken.
+          expect(fixture.begun.indexOf(`${queue} 0`)).toBeGreaterThanOrEqual(rank * 50 - concurrency);
+        }
+      },
+    );
 
-    it('starts no job that it holds while an earlier queue has a backlog', async () => {
-      const { fixture, consumers, fill, start, begun } = await open();
-      const gate = deferred();
-      fixture.handler = () => gate.promise;
-      start();
-      await consumers(1, 1, 1);
-      await fill('mid', 1);
-      await begun(1);
-      await Promise.all([fill('low', 3), fill('high', 20)]);
-      gate.resolve();
-      await begun(24);
-      // The backlog ends when the broker sends its last job, which a quorum queue may report before the job arrives.
-      expect(fixture.begun.slice(1, 20).filter((label) => !label.startsWith('high'))).toEqual([]);
-    });
+    it(
+      'starts no job that it holds while an earlier queue has a backlog, even if a delivery is slow',
+      needsPromptCounts,
+      async () => {
+        const { backend, fixture, consumers, fill, start, begun } = await open();
+        const consume = backend.consume.bind(backend);
+        let deliveries = 0;
+        vi.spyOn(backend, 'consume').mockImplementation((queue, options) =>
+          consume(queue, {
+            ...options,
+            onItem(...item) {
+              if (queue === 'high' && (deliveries += 1) === 3) setTimeout(options.onItem, 400, ...item);
+              else options.onItem(...item);
+            },
+          }),
+        );
+        const gate = deferred();
+        fixture.handler = () => gate.promise;
+        start();
+        await consumers(1, 1, 1);
+        // A confirmed job may not have reached the worker yet. This one shows it that the queue is in use.
+        await fill('high', 1);
+        await begun(1);
+        await Promise.all([fill('low', 3), fill('high', 20)]);
+        gate.resolve();
+        await begun(24);
+        // The backlog ends when the broker sends its last job, which a quorum queue may report before the job arrives.
+        expect(fixture.begun.slice(1, 20).filter((label) => !label.startsWith('high'))).toEqual([]);
+      },
+    );
 
     it('lets the queues take turns if it has no list', async () => {
       const { fixture, fill, start, begun } = await open();

@@ -6,8 +6,10 @@ import type { Sources } from './sources.js';
 
 /** The consumers stop when all slots have been busy for this long, because other workers may be idle. */
 const BUSY_MS = 250;
-/** The broker may still be about to deliver for this long after a job of the queue has arrived or ended. */
+/** A queue counts as active for this long after one of its jobs has arrived or ended. */
 const ACTIVE_MS = 250;
+/** How long later queues wait for the next job of a backlog. The broker may never send it, if it prefers another consumer. */
+const SLOWEST_DELIVERY_MS = 5_000;
 /** How often a worker that holds jobs checks whether its consumers must stop. */
 const CHECK_MS = 100;
 /** How soon the broker is asked again about a queue whose backlog holds up the later queues. */
@@ -175,7 +177,7 @@ export class Consumers {
   }
 
   #mayHaveJobs(source: Source, now: number): boolean {
-    const mayHave = hasConsumer(source) ? isActive(source, now) : source.needsPoll(now);
+    const mayHave = hasConsumer(source) ? now - source.activeAt < SLOWEST_DELIVERY_MS : source.needsPoll(now);
     return mayHave && source.room > 0;
   }
 
