@@ -24,18 +24,21 @@ import type { WorkerFeature } from '../worker/index.js';
 
 /** Every feature of a connection, with the phases of its hooks. */
 export function allFeatures(connection: QueueConnection): WorkerFeature[] {
-  const tracker = new Tracker(connection);
-  const batches = new Batches(connection, tracker);
+  const tracker: Tracker = new Tracker(connection, () => ({ steps, batches, keys, debouncer }));
+  const batches: Batches = new Batches(connection, tracker, () => steps);
+  const steps = new Steps(tracker, batches);
+  const debouncer = new Debouncer(connection, tracker);
+  const keys = new Keys(connection, tracker);
   repairRemovals(tracker);
   repairPurges(tracker);
   return inPhases<WorkerFeature>([
     { limit: new Limits(connection) },
     { measure: new Monitoring(connection) },
     { claim: tracker, confirm: confirmClaims(connection, tracker), observe: warnOfBlockedSlots(connection) },
-    phasesOfSteps(new Steps(tracker, batches)),
+    phasesOfSteps(steps),
     { admit: admitMembers(connection), report: [batches, recordMembers(connection)] },
-    { turn: new Debouncer(connection, tracker) },
-    { turn: new Keys(connection, tracker) },
+    { turn: debouncer },
+    { turn: keys },
     { observe: new Scheduler(connection) },
     { observe: new DemandMeter(connection) },
     { observe: relayOutbox(connection) },

@@ -13,7 +13,7 @@ import {
   timerPrefix,
   WithEffects,
 } from '../../state/index.js';
-import type { Tracker } from '../tracking/index.js';
+import { noteCancellation, type Tracker } from '../tracking/index.js';
 import {
   batchIn,
   type BatchRecord,
@@ -120,22 +120,25 @@ export function lifetimeMs({ deadlineSeconds }: Pick<BatchRecord, 'deadlineSecon
   return Math.ceil(deadlineSeconds * 1_000) + KEPT_MS;
 }
 
+/** What batches need from durable steps, whose parked members no worker would see. */
+export interface BatchCancelListener {
+  /** Called when this process has cancelled a batch. After an error or a crash, the cancellation's timer makes up for it. */
+  onBatchCancelled(id: string): Promise<void>;
+}
+
 /** The records of one connection's batches: their names, their content and how long each is kept. A batch is a timer. */
 export class BatchRecords extends Records<BatchRecord> {
-  /** Called when this process has cancelled a batch. It must not reject. */
-  onCancel: ((id: string) => Promise<void>) | undefined;
-  /** Makes a worker call `onCancel`, in case this process crashes. */
-  beforeCancel: ((id: string) => Promise<void>) | undefined;
   readonly journals = new Records<readonly MemberReport[]>(() => this.client, {
     kind: this.kind,
     ...JOURNAL,
   });
   readonly #tracker: Tracker;
+  readonly #steps: () => BatchCancelListener;
   readonly #retentionMs: number;
   /** By flow. The one that was used last comes last. */
   readonly #graphs = new Map<string, Promise<readonly Dependent[]>>();
 
-  constructor(connection: QueueConnection, tracker: Tracker) {
+  constructor(connection: QueueConnection, tracker: Tracker, steps: () => BatchCancelListener) {
     super(() => connection.state('A batch'), {
       kind: connection.timers.kind,
       prefix: BATCH_PREFIX,
@@ -147,6 +150,7 @@ export class BatchRecords extends Records<BatchRecord> {
       storage: (batch, id) => this.#storageOf(batch, id),
     });
     this.#tracker = tracker;
+    this.#steps = steps;
     this.#retentionMs = Math.min(Math.ceil(connection.settings.history.maxAgeSeconds * 1_000), KEPT_MS);
   }
 
@@ -189,13 +193,16 @@ export class BatchRecords extends Records<BatchRecord> {
         const batch = concluded(change(before, current.now), current.now);
         if (JSON.stringify(batch) === current.record?.value) return undefined;
         isCancelled = batch.state === 'cancelled' && stored.state !== 'cancelled';
-        if (isCancelled) await this.beforeCancel?.(id);
+        if (isCancelled) await noteCancellation(this.#tracker, id, { isBatch: true });
         due = dueCallbacks(batch).filter((name) => stored.callbacks[name] !== 'due');
         return new WithEffects(batch, { completion: () => this.#storing(id, due, withPushed(batch, due)) });
       },
       known ?? (await this.find(id)),
     );
-    if (isCancelled && view.value?.state === 'cancelled') await this.onCancel?.(id);
+    if (isCancelled && view.value?.state === 'cancelled')
+      await this.#steps()
+        .onBatchCancelled(id)
+        .catch(() => undefined);
     return { view, due };
   }
 

@@ -24,10 +24,10 @@ import {
   summaryOf,
 } from '../../queue/index.js';
 import { assertWritten, holdLease, NEW_VERSION, type Report, type StateView } from '../../state/index.js';
-import { failedDeliveryOf, type Tracker } from '../tracking/index.js';
+import { type BatchHooks, failedDeliveryOf, type Tracker } from '../tracking/index.js';
 import { BatchProgress } from './batch-progress.js';
 import { type BatchRecord, countsOf, deadlineOf, placeOf } from './batch-record.js';
-import { BATCH_PREFIX, BatchRecords, type MemberReport } from './batch-records.js';
+import { BATCH_PREFIX, type BatchCancelListener, BatchRecords, type MemberReport } from './batch-records.js';
 import { noteRetry } from './member-retries.js';
 import { MEMBER } from './member-states.js';
 
@@ -83,7 +83,7 @@ interface Line {
  * that a member waits for. The process then applies its journals in the background and deletes them. If it dies first, they become
  * due and another worker applies them.
  */
-export class Batches implements Feature {
+export class Batches implements Feature, BatchHooks {
   readonly records: BatchRecords;
   readonly progress: BatchProgress;
   /** The calls that store members in several requests. A close in between would leave some of them to run. */
@@ -102,13 +102,10 @@ export class Batches implements Feature {
   #flushes = 0;
   #nextTurn: Promise<undefined> | undefined;
 
-  constructor(connection: QueueConnection, tracker: Tracker) {
+  constructor(connection: QueueConnection, tracker: Tracker, steps: () => BatchCancelListener) {
     this.#connection = connection;
-    this.records = new BatchRecords(connection, tracker);
+    this.records = new BatchRecords(connection, tracker, steps);
     this.progress = new BatchProgress(this.records, tracker);
-    // An operator can retry such a job while the state store is down.
-    tracker.records.beforeUntrackedRetry = (job) => noteRetry(this.records, job).catch(ignoreOutage);
-    tracker.beforeForget = (id) => this.dropFailed(id);
     connection.timers.on(BATCH_PREFIX, (id, view, report) => this.#handleDue(id, view, report));
   }
 
@@ -176,6 +173,11 @@ export class Batches implements Feature {
     const place = this.#connection.hasStateStore && placeOf(jobId);
     if (place && (await this.records.readGraph(place.id))[place.index]?.onFailure === 'block')
       await this.applyDurably(place.id, [{ index: place.index, state: MEMBER.cancelled }]);
+  }
+
+  /** An operator can retry such a job while the state store is down. */
+  async beforeUntrackedRetry(job: JobBody): Promise<void> {
+    await noteRetry(this.records, job).catch(ignoreOutage);
   }
 
   async #flush(): Promise<void> {

@@ -35,6 +35,7 @@ import {
 } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
+  type CancelListener,
   cancelUnlessRunning,
   claimLeftMs,
   isActive,
@@ -75,7 +76,7 @@ const IS_DONE = new DeliveryData<boolean>();
  * A push writes its job into the record of its key, and a worker moves it to the queue when it is due. The record never
  * says that a key is busy. Only the claim of a running job holds the next one back, and a claim expires.
  */
-export class Debouncer implements WorkerFeature {
+export class Debouncer implements WorkerFeature, CancelListener {
   readonly records: Records<DebounceState>;
   readonly #connection: QueueConnection;
   readonly #tracker: Tracker;
@@ -91,7 +92,6 @@ export class Debouncer implements WorkerFeature {
     );
     connection.timers.on(timerPrefix(DEBOUNCE), (hash, view, report) => this.fire(hash, view, report));
     connection.timers.onClockBack.push(async (isCertain) => void (isCertain && (await this.#repairTimes())));
-    tracker.onCancel.push((id, record) => this.#dropCancelled(id, record).catch(ignore));
   }
 
   /** Returns the id of the job that will run with these arguments, unless a later push replaces them. */
@@ -339,7 +339,7 @@ export class Debouncer implements WorkerFeature {
   }
 
   /** A job that is cancelled before it is due never reaches a queue. */
-  async #dropCancelled(id: string, { debounceKey }: JobRecord): Promise<void> {
+  async onCancelled(id: string, { debounceKey }: JobRecord): Promise<void> {
     if (debounceKey === undefined) return;
     let wasWaiting = false;
     await this.records.update(debounceKey, (state) => {

@@ -67,9 +67,10 @@ export class Keys implements WorkerFeature, KeyedWriter {
     this.#parts = { connection, tracker, holders, nextJobs, intents: new Intents(connection, nextJobs) };
     connection.keys = this;
     connection.timers.onClockBack.push(async (isCertain) => void (isCertain && (await this.#repairTimes())));
-    tracker.onCancel.push((id, record) => this.#dropCancelled(id, record).catch(() => undefined));
-    tracker.onReschedule = (id, record, delaySeconds) =>
-      rescheduleInRecord(this.#parts, id, record, delaySeconds);
+  }
+
+  rescheduleHeld(id: string, record: JobRecord, delaySeconds: number): Promise<boolean | null> {
+    return rescheduleInRecord(this.#parts, id, record, delaySeconds);
   }
 
   /** Pushes a job that joins or replaces. */
@@ -244,7 +245,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
   }
 
   /** A job that is cancelled while it waits for its key never reaches a queue. */
-  async #dropCancelled(id: string, { queue, uniqueKey, startedAt }: JobRecord): Promise<void> {
+  async onCancelled(id: string, { queue, uniqueKey, startedAt }: JobRecord): Promise<void> {
     if (uniqueKey === undefined || startedAt !== undefined) return;
     const { nextJobs, intents } = this.#parts;
     const key = keyIdOf(queue, uniqueKey);

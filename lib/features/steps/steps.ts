@@ -90,11 +90,6 @@ export class Steps implements Feature, StepHooks {
       schema: v.object({}),
       storage: () => ({ expires: { inMs: PURGE_KEPT_MS } }),
     });
-    tracker.steps = this;
-    // If one of these fails, the timer of the cancellation makes up for it.
-    tracker.onCancel.push((id, { parent }) => this.#tellParent(id, parent).catch(() => undefined));
-    batches.records.onCancel = (id) => this.parking.wakeMembers(id).catch(() => undefined);
-    batches.records.beforeCancel = (id) => noteCancellation(tracker, id, { isBatch: true });
     repairCancellations(tracker, (id, noted) => this.#finishCancellation(id, noted));
   }
 
@@ -162,6 +157,14 @@ export class Steps implements Feature, StepHooks {
 
   afterCancel(id: string): Promise<void> {
     return this.parking.check(id).catch(() => undefined);
+  }
+
+  onCancelled(id: string, { parent }: JobRecord): Promise<void> {
+    return this.#tellParent(id, parent);
+  }
+
+  onBatchCancelled(id: string): Promise<void> {
+    return this.parking.wakeMembers(id);
   }
 
   async afterPurge(id: string): Promise<void> {
@@ -318,7 +321,7 @@ export class Steps implements Feature, StepHooks {
     if (value?.state !== 'cancelled') return;
     await this.afterPurge(id);
     await this.#batches.recordPurge(seen.batch);
-    await Promise.all(this.tracker.onCancel.map((listener) => listener(id, value)));
+    await this.tracker.notifyCancelled(id, value);
   }
 
   /** Returns false if the cancellation has not been written. */

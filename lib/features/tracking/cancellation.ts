@@ -43,7 +43,7 @@ export async function cancelTracked(tracker: Tracker, id: string, how?: Cancella
   // A job with a key may still be in the state store, and a search of its whole queue would be in vain.
   const search = (record.uniqueKey ?? record.debounceKey) ? 'newest' : 'all';
   if (claimLeftMs(view) === 0) await removeCancelled(tracker, id, record, search);
-  for (const listener of tracker.onCancel) await listener(id, record);
+  await tracker.notifyCancelled(id, record);
   return true;
 }
 

@@ -8,6 +8,7 @@ export * from './job-events.js';
 export * from './job-history.js';
 export * from './job-record.js';
 export * from './job-records.js';
+export type * from './neighbours.js';
 export * from './outages.js';
 export * from './recorded-failure.js';
 export { isDeleted, repairRemovals } from './removals.js';

@@ -30,9 +30,6 @@ export class JobRecords extends Records<JobRecord> {
     storage: () => ({ expires: keptFor(UNFINISHED_SECONDS) }),
   });
 
-  /** The failure of such a job is recorded in its batch, if anywhere. */
-  beforeUntrackedRetry: ((job: JobBody) => Promise<unknown>) | undefined;
-
   readonly #history: FeatureSettings['history'];
   readonly #connection: string;
   /** A broker cannot list its jobs. Elsewhere a second list would only slow each write down. */

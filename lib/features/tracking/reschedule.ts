@@ -53,7 +53,7 @@ export async function rescheduleTracked(
           'steps.waitFor() with timeoutSeconds, and send a signal.',
       );
     }
-    const inRecord = (await tracker.onReschedule?.(id, record, delaySeconds)) ?? null;
+    const inRecord = await tracker.keys.rescheduleHeld(id, record, delaySeconds);
     if (inRecord !== null) return inRecord;
     const keep = () => records.keepThrough(id, delaySeconds);
     const isMoved = await rescheduleStored(connection, { queue: record.queue, id }, delaySeconds, keep);

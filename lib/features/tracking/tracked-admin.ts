@@ -98,7 +98,7 @@ export function trackingRemovals(backend: BrowsingBackend, tracker: Tracker): Re
         return value?.state === 'succeeded' && isAlone && backend.removeJob(queue, id);
       // If a worker has reserved the job in the meantime, that worker drops it.
       await (isUndoing(value) ? tracker.steps.afterCancel(id) : removeWithChain(tracker, backend, job));
-      await Promise.all(tracker.onCancel.map((listener) => listener(id, value)));
+      await tracker.notifyCancelled(id, value);
       return true;
     },
   };
@@ -115,7 +115,7 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
   const flush = async (queue: string | undefined, before: Date | null, flushRest: () => Promise<number>) => {
     const chains = await mapFailed(backend, queue, async (job, { failedAt }) => {
       if (before !== null && failedAt >= before) return [];
-      await tracker.beforeForget?.(job.id);
+      await tracker.batches.dropFailed(job.id);
       return job.body.steps || job.body.chain.some(({ track }) => track) ? job : [];
     });
     const forget = async (job: QueuedJob) => ((await forgetWithChain(backend, tracker, job)) ? job : []);
@@ -133,7 +133,7 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
     const job = trackedJobOf(stored);
     // A second failed message of a job is listed under another id.
     if (job?.id !== id) return backend.forgetFailed(id, queue);
-    await tracker.beforeForget?.(id);
+    await tracker.batches.dropFailed(id);
     const isDeleted = await forgetWithChain(backend, tracker, job);
     if (isDeleted) await deleteSteps(job, keepsDebts);
     return isDeleted;
@@ -230,7 +230,7 @@ async function forgetWithChain(
  * was faster. If it fails, the job is retried all the same, and its next delivery corrects the record.
  */
 export async function prepareRetry(
-  { records, steps }: Tracker,
+  { records, steps, batches }: Tracker,
   { body, queue }: { readonly body: JobBody; readonly queue: string },
   serial = Infinity,
 ): Promise<(() => Promise<unknown>) | null> {
@@ -239,7 +239,7 @@ export async function prepareRetry(
     (record) => record.isForgetting && { ...record, isForgetting: undefined },
   );
   if (body.track === undefined) {
-    await records.beforeUntrackedRetry?.(body);
+    await batches.beforeUntrackedRetry(body);
     return null;
   }
   if (body.parent) await steps.beforeChildRetry(body.id);

@@ -1,13 +1,10 @@
 import {
-  type ClearScope,
   type JobBody,
   type NewJob,
   type QueuedJob,
   settingOf,
-  type SignalOptions,
   type StateOutcome,
   type StateWrite,
-  type StepTimeline,
   type StoreOutcome,
 } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
@@ -30,38 +27,12 @@ import {
 } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import { withoutSecrets } from './job-details.js';
-import {
-  type JobRecord,
-  type JobStatus,
-  type NewRecord,
-  statusOf,
-  waitingRecord,
-  type StatusView,
-} from './job-record.js';
+import { type JobRecord, type JobStatus, type NewRecord, statusOf, waitingRecord } from './job-record.js';
 import { JobRecords } from './job-records.js';
+import type { BatchHooks, KeyHooks, Neighbours, StepHooks } from './neighbours.js';
 import { LONG_RETRY_MS, retrying } from './outages.js';
 import { TrackedRuns } from './tracked-runs.js';
 import { endedOutside, rejected } from './transitions.js';
-
-/** What tracking asks of durable steps. */
-export interface StepHooks {
-  signal(id: string, name: string, data: unknown, options: SignalOptions): Promise<boolean>;
-  timeline(id: string): Promise<StepTimeline | null>;
-  /** Makes a worker notice the cancellation, even if the caller crashes right after it. */
-  beforeCancel(id: string, record: JobRecord): Promise<void>;
-  /** Starts the undos of a cancelled job that is not running. It never rejects. */
-  afterCancel(id: string): Promise<void>;
-  /** Ends the tree of a retried job that was cancelled before its start, and that no worker may ever see. */
-  afterPurge(id: string): Promise<void>;
-  /** Remembers that a broker has just purged a queue. Call it before the time of that purge is taken. */
-  notePurge(queue: string, scope: ClearScope): Promise<unknown>;
-  /** Cancels a retried job if a purge may have deleted it before its status was written. `since` is on the store's clock. */
-  afterRetry(id: string, status: StatusView, since: number): Promise<void>;
-  /** Records that an operator asks for the retry of a child. */
-  beforeChildRetry(id: string): Promise<unknown>;
-  /** Deletes the steps of a job that an operator has deleted from the failed jobs. */
-  afterDelete(job: QueuedJob, keepsDebts: boolean): Promise<void>;
-}
 
 /**
  * The tracking of one connection. It creates the record of each tracked push.
@@ -71,20 +42,25 @@ export interface StepHooks {
 export class Tracker implements WorkerFeature, PushTarget {
   readonly connection: QueueConnection;
   readonly records: JobRecords;
-  /** Each is called when `cancel()` has cancelled a job. It must not reject. */
-  readonly onCancel: ((id: string, record: JobRecord) => Promise<void>)[] = [];
-  /** Called before a failed job is deleted by hand. */
-  beforeForget: ((id: string) => Promise<void>) | undefined;
-  /** Reschedules a job that waits outside its queue, and returns null for any other. */
-  onReschedule:
-    | ((id: string, record: JobRecord, delaySeconds: number) => Promise<boolean | null>)
-    | undefined;
-  /** Set while the features are created. */
-  steps!: StepHooks;
+  readonly #neighbours: () => Neighbours;
 
-  constructor(connection: QueueConnection) {
+  /** The neighbours need the tracker too, so `neighbours` is not called before all features exist. */
+  constructor(connection: QueueConnection, neighbours: () => Neighbours) {
     this.connection = connection;
     this.records = new JobRecords(connection);
+    this.#neighbours = neighbours;
+  }
+
+  get steps(): StepHooks {
+    return this.#neighbours().steps;
+  }
+
+  get batches(): BatchHooks {
+    return this.#neighbours().batches;
+  }
+
+  get keys(): KeyHooks {
+    return this.#neighbours().keys;
   }
 
   get needsStateStore(): string | undefined {
@@ -97,6 +73,13 @@ export class Tracker implements WorkerFeature, PushTarget {
 
   async status<Result>(id: string): Promise<JobStatus<Result> | null> {
     return statusOf(id, await this.records.find(id));
+  }
+
+  /** Notifies the features that may hold a cancelled job, or wait for it. It never rejects. */
+  async notifyCancelled(id: string, record: JobRecord): Promise<void> {
+    const { steps, debouncer, keys } = this.#neighbours();
+    for (const listener of [steps, debouncer, keys])
+      await listener.onCancelled(id, record).catch(() => undefined);
   }
 
   /** Runs the last operation of a call, which no worker would repeat, through a short outage. */
