@@ -1,4 +1,5 @@
 import { DeferJobException, FailJobException, type QueuedJob } from '../contract/index.js';
+import { hasMovedBefore } from '../features/tracking/index.js';
 import { Batcher } from '../internal/batcher.js';
 import { hasObservable, type JobDelivery, notSubscribed } from '../jobs/index.js';
 import { errorText, failureOf } from '../queue/index.js';
@@ -147,7 +148,7 @@ export class Attempt implements Activity {
     const { delay = opts.delay, processedOn = timestamp } = this.notes;
     // The producer's clock may be ahead.
     const order = events.nextOrder(pushedAt + 1);
-    if (label.flow?.isParent && this.delivered.header.serial <= 1)
+    if (label.flow?.isParent && !hasMovedBefore(this.delivered.header))
       events.publish('waiting', id, { prev: 'waiting-children' }, order);
     // A job that starts early was promoted, which has its own event.
     if (delay && stalls <= 0 && processedOn + delay <= Date.now() + 1)

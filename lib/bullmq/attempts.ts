@@ -1,4 +1,4 @@
-import { claimOf } from '../features/tracking/index.js';
+import { claimOf, hasMovedBefore } from '../features/tracking/index.js';
 import { BusyMap } from '../internal/busy-map.js';
 import { sleep } from '../internal/time.js';
 import {
@@ -122,7 +122,7 @@ export class Attempts implements Feature, DeliveryScopes {
     if (!isFull) this.running.set(attempt, true);
     const { opts, hasNotes, flow } = attempt.entry.label;
     const isNew =
-      job.header.serial <= 1 &&
+      !hasMovedBefore(job.header) &&
       this.binding.browser?.rescheduleJob !== undefined &&
       !(opts.delay || hasNotes || flow?.isParent);
     return isNew && !this.owner.opts.limiter && !this.binding.rate.global
@@ -252,7 +252,7 @@ export class Attempts implements Feature, DeliveryScopes {
     if (
       delivery.isSkipped &&
       state === 'completed' &&
-      delivery.job.header.serial > 1 &&
+      hasMovedBefore(delivery.job.header) &&
       delivery.definition === this.registry.fallback
     ) {
       attempt.job = jobOf(this.owner, attempt.entry, attempt.notes);

@@ -91,7 +91,7 @@ export async function deleteJob(binding: QueueBinding, entry: Entry, hasNotes = 
 /** A job that a broker does not show as failed may be on its way back to its queue. Only its status can stop it there. */
 async function cancelFailed({ statuses }: QueueBinding, nativeId: string): Promise<boolean> {
   const { value } = await statuses.update(nativeId, (record, view) =>
-    record?.state === 'failed' ? cancelled(record, view) : undefined,
+    record?.state === 'failed' ? cancelled(record, view, Date.now()) : undefined,
   );
   return value?.state === 'cancelled';
 }
@@ -112,10 +112,13 @@ export async function deleteRecords(
   if (label.flow) await afterMember(binding, entry);
   if (isTracked) {
     // Only its status keeps a cancelled job that is still queued from running.
-    const { value } = await binding.statuses.update(nativeId, (record, view) => {
-      isDeleted = record?.state === state && !record.isQueued && claimLeftMs(view) === 0;
-      return isDeleted ? null : undefined;
-    });
+    const {
+      written,
+      view: { value },
+    } = await binding.statuses.tryUpdate(nativeId, (record, view) =>
+      record?.state === state && !record.isQueued && claimLeftMs(view) === 0 ? null : undefined,
+    );
+    isDeleted = written === null;
     if (value !== null && value.state !== 'cancelled') return false;
     if (label.id !== undefined)
       await binding.connection.feature(Keys).forgetLast(binding.queue, keyOf(label.id), nativeId);

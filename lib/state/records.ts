@@ -15,7 +15,6 @@ import {
 } from './state-client.js';
 
 const PAGE_SIZE = 200;
-/** Version 0.3.0 also reads it as absent, with a warning. */
 const TOMBSTONE = 'null';
 
 /** The options of a public method that returns a page. */
@@ -156,6 +155,17 @@ export class Records<Value> {
     let facts!: Facts;
     const view = await this.update(id, async (_, seen) => change((facts = await gather(seen)), seen), known);
     return { facts, view };
+  }
+
+  /** Like `update()`, and also returns what `change` returned in the attempt that counted. */
+  async tryUpdate<Next extends Value | null | undefined>(
+    id: string,
+    change: (value: Value | null, view: RecordView<Value>) => Next,
+    known?: StateView,
+  ): Promise<{ written: Next; view: RecordView<Value> }> {
+    const decision = (seen: RecordView<Value>) => change(seen.value, seen);
+    const { facts, view } = await this.decide(id, decision, (next) => next, known);
+    return { written: facts, view };
   }
 
   /** The write that creates a record, unless it exists. Only such writes can be part of a transaction. */

@@ -15,6 +15,7 @@ import { POLL_MS, type RecordWatcher } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   cancelled,
+  cancelledWithBatch,
   claimOf,
   failAgain,
   failedAgain,
@@ -23,8 +24,8 @@ import {
   isFinished,
   isUndoing,
   LONG_RETRY_MS,
+  looksRetried,
   Outages,
-  repeatedFailure,
   SHORT_RETRY_MS,
   Tracker,
   waitingRecord,
@@ -33,7 +34,7 @@ import { type BatchView, placeOf } from './batch-record.js';
 import { BATCH_PREFIX } from './batch-records.js';
 import { Batches, type MemberOutcome } from './batches.js';
 import { readResults } from './flow-results.js';
-import { isDropped, isRival, type MemberFailure, resumed } from './member-failure.js';
+import { isDropped, isRival, isStillFailed, type MemberFailure, resumed } from './member-failure.js';
 import { forgetReplaced } from './member-retries.js';
 import { chunkOf, MEMBER, type MemberStates } from './member-states.js';
 
@@ -84,7 +85,7 @@ class Admission implements Feature {
       if (seen.isCancelled && state !== MEMBER.failed)
         return { action: 'discard', error: cancellationOf(job) };
       // The states may be older than the failure after which an operator has retried this job.
-      const mayBeRetried = job.header.serial > 1 && job.attempts === 1 && !job.body.track;
+      const mayBeRetried = looksRetried(job.header) && !job.body.track;
       if (seen.isRetried || mayBeRetried || state === MEMBER.failed)
         return this.#afterFailure(id, index, seen, delivery);
       if (job.body.steps) IS_ADMITTED.set(delivery, true);
@@ -179,10 +180,8 @@ class Admission implements Feature {
       if (seen.isCancelled) return await this.#keepFailed(job, failure);
       // A low serial also fits the retry of another message, so it counts only for a delivery that has lost its lease.
       const isStale = (delivery.lease?.endsAt ?? Infinity) <= performance.now();
-      const freeDeferral = isStale && this.#connection.backend.capabilities.freeDeferral;
-      // The status of a tracked job makes the same decision.
-      const isOwn = job.body.track === undefined && failure.failedDelivery?.pushedAt === job.body.pushedAt;
-      const repeated = isOwn ? repeatedFailure(job, failure, { freeDeferral }) : undefined;
+      const isSerialOrdered = isStale && this.#connection.backend.capabilities.freeDeferral;
+      const repeated = isStillFailed(job, failure, isSerialOrdered) ? failAgain(failure) : undefined;
       const mayResume = job.body.pushedAt === failure.body.pushedAt || isRival(job.body, failure);
       if (repeated !== undefined || isStale || failure.isResumed || !mayResume) return repeated;
       const { records } = this.#batches;
@@ -200,7 +199,7 @@ class Admission implements Feature {
       await this.#connection
         .feature(Tracker)
         .records.update(id, (record, view) =>
-          failedAgain(record ?? waitingRecord(body, queue), view, failure),
+          failedAgain(record ?? waitingRecord(body, queue), view, failure, Date.now()),
         );
     }
     return failAgain(failure);
@@ -263,7 +262,7 @@ class Admission implements Feature {
     try {
       await this.#connection.feature(Tracker).records.update(id, (stored, view) => {
         const record = stored ?? waitingRecord(body, queue);
-        return isFinished(record.state) ? undefined : cancelled(record, view);
+        return isFinished(record.state) ? undefined : cancelled(record, view, Date.now());
       });
       return undefined;
     } catch (error) {
@@ -278,11 +277,9 @@ class Admission implements Feature {
       await this.#outages.retry(delivery, SHORT_RETRY_MS, async () => {
         await records.cancelLaterLinks(job.body);
         if (job.body.track === undefined) return;
-        await records.update(job.id, (stored, view) => {
-          const record = stored ?? waitingRecord(job.body, job.queue);
-          const isOver = record.state === 'succeeded' || record.state === 'cancelled';
-          return isOver ? undefined : { ...cancelled(record, view), isQueued: job.body.steps && true };
-        });
+        await records.update(job.id, (stored, view) =>
+          cancelledWithBatch(stored ?? waitingRecord(job.body, job.queue), view, job.body, Date.now()),
+        );
       });
       return { action: 'discard', error: cancellationOf(job) };
     } catch (error) {

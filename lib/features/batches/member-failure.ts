@@ -1,6 +1,6 @@
-import type { JobBody } from '../../contract/index.js';
+import type { JobBody, QueuedJob } from '../../contract/index.js';
 import { dueAtTime, type JobTemplate } from '../../state/index.js';
-import type { FailedDelivery } from '../tracking/index.js';
+import { type FailedDelivery, kindOfMessage } from '../tracking/index.js';
 
 /** A member that failed permanently. It has a copy of the job, because not every backend keeps failed jobs. */
 export interface MemberFailure extends JobTemplate {
@@ -74,6 +74,17 @@ export function isDropped(job: JobBody, failure: MemberFailure | null): boolean 
   return (
     failure !== null && (isReplaced(job, failure) || (failure.isResumed === true && isRival(job, failure)))
   );
+}
+
+/** Whether an untracked job is delivered again without a retry. The status of a tracked job makes the same decision. */
+export function isStillFailed(
+  job: QueuedJob,
+  { failedDelivery: delivery }: MemberFailure,
+  isSerialOrdered: boolean,
+): boolean {
+  if (job.body.track !== undefined || delivery?.pushedAt !== job.body.pushedAt) return false;
+  // A batch does not record the settlement, so a message never waits for it.
+  return kindOfMessage(job, { failure: { delivery, ageMs: Infinity, isSerialOrdered } }) === 'stillFailed';
 }
 
 /** Without `failedDelivery`, the job's further attempts do not look like redeliveries. */

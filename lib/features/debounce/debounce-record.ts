@@ -10,6 +10,7 @@ import {
   TIMER_LEASE_MS,
   timerPrefix,
 } from '../../state/index.js';
+import { looksRetried } from '../tracking/index.js';
 
 export const DEBOUNCE = 'debounce';
 
@@ -128,7 +129,7 @@ export function withPending(state: DebounceState, replaces: readonly string[], n
 /** A job that an operator has retried returns as the oldest. Its write defeats any that has seen it as failed. */
 export function arrived(state: DebounceState, { id, header }: QueuedJob): DebounceState | undefined {
   const { jobIds, retried = [] } = state;
-  if (jobIds.includes(id)) return header.serial > 1 && header.attempts === 0 ? state : undefined;
+  if (jobIds.includes(id)) return looksRetried(header) ? state : undefined;
   return {
     ...state,
     jobIds: [id, ...jobIds],

@@ -46,7 +46,7 @@ export async function withdrawLatest(tracker: Tracker, state: ScheduleState): Pr
   const { value } = await tracker.records.update(job.id, (stored, view) => {
     const record = stored ?? (pending && tracker.recordOf(newJobOf(pending)));
     return record?.state === 'waiting' && record.startedAt === undefined
-      ? cancelled(record, view)
+      ? cancelled(record, view, Date.now())
       : undefined;
   });
   if (value?.state !== 'cancelled' || value.startedAt !== undefined) return state;

@@ -151,7 +151,9 @@ async function unfinishedJob(connection: QueueConnection, state: ScheduleState):
       view.now - view.value.pushedAt > LEFT_BEHIND_MS;
     if (claimLeftMs(view) > 0 || !(hasMoved || (await isDeleted(connection, id, view.value)))) return id;
     const after = await tracker.records.update(id, (record, found) =>
-      record && found.record?.version === view.record?.version ? cancelled(record, found) : undefined,
+      record && found.record?.version === view.record?.version
+        ? cancelled(record, found, Date.now())
+        : undefined,
     );
     if (isActive(after)) return id;
     if (!after.value?.isQueued) continue;

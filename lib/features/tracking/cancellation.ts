@@ -5,7 +5,7 @@ import { claimLeftMs, isFinished, type JobRecord, type StatusView } from './job-
 import { LATE_MS, repairTimers } from './removals.js';
 import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
-import { cancelled } from './transitions.js';
+import { cancelledInRun } from './job-status.js';
 
 /** A cancellation with a condition, such as that of a child by its parent. */
 export interface Cancellation extends Pick<JobRecord, 'isSuspended'> {
@@ -28,20 +28,11 @@ export async function cancelTracked(tracker: Tracker, id: string, how?: Cancella
   if (seen === null || isFinished(seen.state) || (await how?.isCurrent(before)) === false) return false;
   if (seen.startedAt !== undefined && !(await preventCompletion(connection.backend, id))) return false;
   await tracker.steps.beforeCancel(id, seen);
-  let record = undefined as JobRecord | undefined;
-  // A run that has started meanwhile could still commit `complete()`.
-  const change = (stored: JobRecord | null, found: StatusView) =>
-    (record =
-      stored === null ||
-      isFinished(stored.state) ||
-      stored.run !== seen.run ||
-      stored.resumedAt !== seen.resumedAt
-        ? undefined
-        : { ...cancelled(stored, found), isSuspended: how?.isSuspended });
-  const view = await records.update(id, change, before);
+  const cancel = (_: unknown, found: StatusView) => cancelledInRun(found, seen, how?.isSuspended, Date.now());
+  const { written: record, view } = await records.tryUpdate(id, cancel, before);
   if (record === undefined) return cancelTracked(tracker, id, how);
   // A job with a key may still be in the state store, and a search of its whole queue would be in vain.
-  const search = (record.uniqueKey ?? record.debounceKey) ? 'newest' : 'all';
+  const search = record.uniqueKey || record.debounceKey ? 'newest' : 'all';
   if (claimLeftMs(view) === 0) await removeCancelled(tracker, id, record, search);
   await tracker.notifyCancelled(id, record);
   return true;

@@ -20,9 +20,20 @@ import {
   type RecordWatcher,
 } from '../../state/index.js';
 import { LogTail, withoutSecrets } from './job-details.js';
-import { claimLeftMs, isUndoing, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
+import { claimLeftMs, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
 import type { JobRecords } from './job-records.js';
-import { afterDelivery, type DeliveryFacts, remembered } from './transitions.js';
+import {
+  afterDelivery,
+  cancellationOverruled,
+  claimedByReserve,
+  claimReleased,
+  type DeliveryFacts,
+  isUndoing,
+  remembered,
+  renewed,
+  type RunExtra,
+} from './job-status.js';
+import { kindOfMessage, knownFromStatus, type MessageKind } from './message-kind.js';
 
 /** The length of a claim if neither the backend nor the job has a lease. */
 const DEFAULT_CLAIM_SECONDS = 30;
@@ -58,15 +69,12 @@ export class Claim implements RecordWatcher<StatusView> {
   isForUndo = false;
   /** Another run has claimed the job before. Its worker may still be writing. */
   hasPredecessor = false;
-  /** This is a second message of a job that is still among the failed jobs. */
-  isCopyOfFailed = false;
   /** What this run has written to `JobRecords.unsettled`. */
   copy: StatusView | undefined;
   /** What steps add to the record at the end of the run. */
-  extra:
-    | Pick<JobRecord, 'timeline' | 'leftovers' | 'isFailing' | 'result' | 'exactResult' | 'error'>
-    | undefined;
+  extra: RunExtra | undefined;
 
+  #isAmongFailedJobs = false;
   #steps: Set<object> | undefined;
   readonly #run: string;
   /** The reserve took the claim a while ago, so it may have expired or been cancelled. */
@@ -109,17 +117,8 @@ export class Claim implements RecordWatcher<StatusView> {
 
   /** Continues the claim that the job's reserve has taken. Returns whether the job may start without `take()`. */
   adopt({ fields, requestedAt, claimedAt: now }: GrantedClaim): boolean {
-    const { run, startedAt, claimMs, worker } = fields;
-    const value: JobRecord = {
-      ...this.#fresh(),
-      state: 'running',
-      attempts: 1,
-      run,
-      startedAt,
-      claimMs,
-      worker,
-    };
-
+    const { run } = fields;
+    const value = claimedByReserve(this.#fresh(), fields);
     this.#view = { now, record: { name: this.job.id, version: run, value: '', updatedAt: now }, value };
     this.#isDoubtful = performance.now() - requestedAt > POLL_MS || this.job.attempts !== 1;
     if (this.#isDoubtful) return false;
@@ -154,12 +153,11 @@ export class Claim implements RecordWatcher<StatusView> {
     const { facts, view } = await this.#records.decide(
       job.id,
       (seen) => this.#factsOf(seen, claimant.fresh),
-      (known, seen) => afterDelivery(known, seen, claimant),
+      (known, seen) => afterDelivery(known, seen, claimant, Date.now()),
       this.#view,
     );
     const { value: record } = (this.#view = view);
     this.hasPredecessor ||= facts.found?.run !== undefined && !this.owns(facts.found);
-    this.isCopyOfFailed = facts.isCopyOfFailed;
     this.isForUndo = this.owns(record) && isUndoing(record);
     if (!this.isForUndo && (!this.owns(record) || record?.state !== 'running')) return record;
     this.#taken = record;
@@ -174,11 +172,15 @@ export class Claim implements RecordWatcher<StatusView> {
       record?.version === NEW_VERSION ? fresh : (value ?? (await this.#records.unsettled.read(job.id)).value);
     // A second message that was requeued has the same header as a job that a tool has retried without the state store.
     const mayBeCopy = found?.failedDelivery !== undefined && job.body.completed === undefined;
-    return {
-      found,
-      isCopyOfFailed: mayBeCopy && (await this.#options.isAmongFailedJobs(job)),
-      isStale: this.#isStale(),
-    };
+    this.#isAmongFailedJobs = mayBeCopy && (await this.#options.isAmongFailedJobs(job));
+    return { found, message: this.messageKind(found), isStale: this.#isStale() };
+  }
+
+  /** What this delivery's message is to a job with that status. */
+  messageKind(status: JobRecord | null): MessageKind {
+    const { freeDeferral } = this.#options.capabilities;
+    const backend = { isAmongFailedJobs: this.#isAmongFailedJobs, freeDeferral };
+    return kindOfMessage(this.job, knownFromStatus(status, backend, Date.now()));
   }
 
   /**
@@ -250,9 +252,9 @@ export class Claim implements RecordWatcher<StatusView> {
   end(outcome: (running: JobRecord) => JobRecord): Awaitable<JobRecord | null> {
     const { job, ack, isCompleted } = this.#delivery;
     const change = (stored: JobRecord | null) => {
-      if (stored?.state === 'cancelled' && isCompleted) return outcome({ ...stored, isQueued: undefined });
+      if (stored?.state === 'cancelled' && isCompleted) return outcome(cancellationOverruled(stored));
       const held = this.#held(stored);
-      return held?.state === 'cancelled' ? { ...held, claimMs: undefined } : held && outcome(held);
+      return held?.state === 'cancelled' ? claimReleased(held) : held && outcome(held);
     };
     return ack
       ? (this.#records.end(ack, job.id, change, this.#view) as StatusView).value
@@ -308,14 +310,14 @@ export class Claim implements RecordWatcher<StatusView> {
 
   /** Returns the record with the latest progress, if this run may write it. A record that the store lost is restored. */
   #held(stored: JobRecord | null): JobRecord | undefined {
-    let record = stored ?? (this.#isStale() ? null : this.#taken);
+    const record = stored ?? (this.#isStale() ? null : this.#taken);
     if (record === null || !this.owns(record)) return undefined;
-    if (this.#steps !== undefined)
-      record = { ...record, runningSteps: [...this.#steps].slice(0, MAX_SHOWN_STEPS) };
-    const log = this.#log?.stored() ?? record.log;
-    const isCurrent = record.progress === this.#progress && record.log === log;
-    if (record.state === 'running') return isCurrent ? record : { ...record, progress: this.#progress, log };
-    return record.state === 'cancelled' ? { ...record, claimMs: this.lengthMs, log } : undefined;
+    return renewed(record, {
+      progress: this.#progress,
+      log: this.#log?.stored(),
+      runningSteps: this.#steps && [...this.#steps].slice(0, MAX_SHOWN_STEPS),
+      claimMs: this.lengthMs,
+    });
   }
 
   #update(change: RecordChange<JobRecord>): Promise<JobRecord | null> {

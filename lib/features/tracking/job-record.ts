@@ -1,13 +1,14 @@
 import type {
   ChainStep,
+  FailureCause,
   JobBody,
+  JobHeader,
   StoredResult,
   Tracking,
   WireObject,
   WireValue,
 } from '../../contract/index.js';
 import { isAhead, type RecordView } from '../../state/index.js';
-import type { FailedDelivery } from './recorded-failure.js';
 
 /** The states in which a tracked job has ended. A `failed` job runs again if an operator retries it. */
 export type FinishedJobState = 'succeeded' | 'failed' | 'cancelled';
@@ -52,7 +53,7 @@ export interface JobStatus<Result = unknown> {
   readonly finishedAt: Date | null;
 }
 
-/** The stored form of a status, as JSON. Times are milliseconds since 1970. */
+/** The stored form of a status, as JSON. Times are milliseconds since 1970. Only `job-status.ts` changes it. */
 export interface JobRecord
   extends Omit<Tracking, 'args'>, StoredResult, Partial<Pick<JobBody, 'group' | 'batch' | 'schedule'>> {
   readonly state: TrackedJobState;
@@ -98,7 +99,7 @@ export interface JobRecord
   readonly resumedAt?: number | undefined;
   /** Only a job with steps or a parent has it, because `move` can take any other to a new connection. */
   readonly connection?: string;
-  // The remaining fields are only for display. A worker of 0.2.0 erases them.
+  // The remaining fields are only for display.
   /** The worker of the latest attempt, unless that attempt is in `failures`. */
   readonly worker?: string | undefined;
   readonly failures?: readonly StoredAttempt[] | undefined;
@@ -106,6 +107,19 @@ export interface JobRecord
   readonly metadata?: JobBody['metadata'] | undefined;
   /** They are exact, and are written when the job ends. */
   readonly args?: WireObject | undefined;
+}
+
+/** Identifies the delivery in which a job failed permanently. */
+export interface FailedDelivery extends Pick<JobHeader, 'serial' | 'attempts'> {
+  readonly cause: FailureCause;
+  /** The copy from a batch's `retry()` has another time. */
+  readonly pushedAt: string;
+  /** Which message of a job with steps it was. */
+  readonly wake?: string | undefined;
+  /** Set until the job is known to be among the failed jobs. It cannot have been retried before that. */
+  readonly isUnsettled?: true | undefined;
+  /** Set before the retry of a job without a status. Once a delivery is lost, its attempts no longer show that retry. */
+  readonly isRetried?: true;
 }
 
 /** What a child that has succeeded leaves to its parent. */
@@ -157,30 +171,9 @@ export function hasBegunSteps(record: JobRecord | null | undefined): boolean {
   return record?.stepsSeconds !== undefined && record.startedAt !== undefined;
 }
 
-/** Whether a cancelled job may have steps to undo. Until then it keeps its message and its key. */
-export function isUndoing(record: JobRecord | null | undefined): boolean {
-  return record?.state === 'cancelled' && hasBegunSteps(record) && record.timeline === undefined;
-}
-
-/** Whether the job may still start, or its handler may still be running. */
-export function isActive(view: StatusView): boolean {
-  if (isUndoing(view.value)) return true;
-  return !isFinished(stateIn(view) ?? 'failed') || claimLeftMs(view) > 0;
-}
-
 /** Whether a job has neither run nor been retried between two reads. */
 export function isSameEnd(one: JobRecord | null, other: JobRecord | null): boolean {
   return one?.state === other?.state && one?.run === other?.run && one?.finishedAt === other?.finishedAt;
-}
-
-/** Whether the parent has pushed a child again since this message. */
-export function isOutdated({ parent, pushedAt, completed }: JobBody, record: JobRecord | null): boolean {
-  return parent !== undefined && completed === undefined && timeOf(pushedAt) < (record?.resumedAt ?? 0);
-}
-
-/** Whether a deploy has given a job steps since this message. Its handler would repeat those that have finished. */
-export function lacksSteps({ steps, completed }: JobBody, record: JobRecord | null): boolean {
-  return record?.stepsSeconds !== undefined && steps === undefined && completed === undefined;
 }
 
 /** It has every field, because a spread that adds a field is many times slower than one that replaces it. */

@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import type { FeatureSettings, JobBody } from '../../contract/index.js';
 import type { QueueConnection } from '../../queue/index.js';
-import { type RecordChange, Records, type Storage } from '../../state/index.js';
+import { Records, type Storage } from '../../state/index.js';
 import {
   isFinished,
   type JobRecord,
@@ -10,7 +10,7 @@ import {
   type StatusView,
   type TrackedJobState,
 } from './job-record.js';
-import { dequeued, neverStored, remembered } from './transitions.js';
+import { dequeued, neverStored, remembered, rescheduled } from './job-status.js';
 
 /** The record of a job that never finishes is kept this long after its last write and its delay. */
 export const UNFINISHED_SECONDS = 30 * 24 * 3_600;
@@ -47,7 +47,7 @@ export class JobRecords extends Records<JobRecord> {
       storage: (record) => this.#storageOf(record),
       // Another connection can only end a job.
       stored: (record) =>
-        (record.stepsSeconds ?? record.parent) === undefined || isFinished(record.state)
+        (record.stepsSeconds === undefined && record.parent === undefined) || isFinished(record.state)
           ? record
           : { connection: connection.name, ...record },
     });
@@ -77,12 +77,12 @@ export class JobRecords extends Records<JobRecord> {
 
   /** Cancels the tracked jobs that follow a job in its chain, because they will never be stored. */
   cancelLaterLinks(body: JobBody): Promise<void> {
-    return this.updateLaterLinks(body, neverStored);
+    return this.updateLaterLinks(body, (record) => neverStored(record, Date.now()));
   }
 
   async updateLaterLinks(
     { chain, pushedAt }: JobBody,
-    change: (record: JobRecord) => ReturnType<RecordChange<JobRecord>>,
+    change: (record: JobRecord) => JobRecord | undefined,
   ): Promise<void> {
     await Promise.all(
       recordsOfLinks(chain, pushedAt).map(({ id, record }) =>
@@ -93,9 +93,7 @@ export class JobRecords extends Records<JobRecord> {
 
   /** Call before a waiting job gets a new delay, so that its record outlives that. */
   async keepThrough(id: string, delaySeconds: number): Promise<void> {
-    await this.update(id, (record) =>
-      record?.state === 'waiting' ? { ...record, delaySeconds } : undefined,
-    );
+    await this.update(id, (record) => rescheduled(record, delaySeconds));
   }
 
   /** How many seconds the status of a job is kept after it has finished. */

@@ -17,7 +17,7 @@ import {
 } from '../../state/index.js';
 import { keptFor, UNFINISHED_SECONDS } from './job-records.js';
 import type { Tracker } from './tracker.js';
-import { neverStored } from './transitions.js';
+import { neverStored } from './job-status.js';
 
 const REMOVAL = { prefix: timerPrefix('removal'), schema: TEMPLATE };
 /** How late the request of a removal may reach its server. */
@@ -76,7 +76,9 @@ export function repairRemovals(tracker: Tracker): void {
     if (job && !(await hasTrace(tracker, job)) && !(await hasTrace(tracker, job))) {
       // A later job without a status may have succeeded and left the history.
       for (const link of job.body.chain)
-        await tracker.records.update(link.id, (status) => (status ? neverStored(status) : undefined));
+        await tracker.records.update(link.id, (status) =>
+          status ? neverStored(status, Date.now()) : undefined,
+        );
       await tracker.connection.recordEnd(job, { state: 'cancelled' });
     } else if (now - (record?.updatedAt ?? 0) < LATE_MS) return;
     await removals.deleteIf(id, NEW_VERSION);

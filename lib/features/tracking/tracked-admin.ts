@@ -11,17 +11,20 @@ import {
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { jobIn, type WaitingJobs } from '../../queue/index.js';
-import {
-  claimLeftMs,
-  isFinished,
-  isUndoing,
-  type JobRecord,
-  type StatusView,
-  waitingRecord,
-} from './job-record.js';
+import type { Awaitable } from '../../state/index.js';
+import { claimLeftMs, isFinished, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
 import { recordRemoval, removeUntracked } from './removals.js';
 import type { Tracker } from './tracker.js';
-import { cancelled, retried } from './transitions.js';
+import {
+  cancelled,
+  forgetting,
+  hasFailedSince,
+  isUndoing,
+  mayHaveUndos,
+  notForgotten,
+  retried,
+  retryAnnounced,
+} from './job-status.js';
 
 export type Removal = Pick<BrowsingBackend, 'removeJob'>;
 export type FailedJobChanges = Pick<
@@ -41,10 +44,8 @@ export async function cancelUnlessRunning(
   id: string,
   search: JobSearch | null = 'newest',
 ): Promise<StatusView> {
-  const view = await tracker.records.update(id, (record, found) =>
-    record === null || isFinished(record.state) || claimLeftMs(found) > 0
-      ? undefined
-      : cancelledSafely(tracker, id, record, found),
+  const view = await cancelUnclaimed(tracker, id, ({ value }) =>
+    value && !isFinished(value.state) ? value : null,
   );
   if (isUndoing(view.value)) await tracker.steps.afterCancel(id);
   else if (search && view.value?.isQueued && claimLeftMs(view) === 0)
@@ -54,10 +55,22 @@ export async function cancelUnlessRunning(
   return view;
 }
 
-/** A job with steps may have parked, and must learn of its cancellation even if the caller crashes. */
-function cancelledSafely(tracker: Tracker, id: string, record: JobRecord, view: StatusView) {
-  const next = cancelled(record, view);
-  return isUndoing(next) ? tracker.steps.beforeCancel(id, record).then(() => next) : next;
+/** Cancels the status that `select` returns, unless a run has claimed the job. */
+async function cancelUnclaimed(
+  { records, steps }: Tracker,
+  id: string,
+  select: (view: StatusView) => Awaitable<JobRecord | null>,
+): Promise<StatusView> {
+  const prepare = async (view: StatusView): Promise<JobRecord | null> => {
+    const record = claimLeftMs(view) > 0 ? null : await select(view);
+    // The job may have parked, and must learn of its cancellation even if the caller crashes.
+    if (record !== null && mayHaveUndos(record)) await steps.beforeCancel(id, record);
+    return record;
+  };
+  const { view } = await records.decide(id, prepare, (record, seen) =>
+    record === null ? undefined : cancelled(record, seen, Date.now()),
+  );
+  return view;
 }
 
 /** Takes a cancelled job out of its queue, which frees its unique key. If that fails, a worker drops the job. */
@@ -82,26 +95,33 @@ export function trackingRemovals(backend: BrowsingBackend, tracker: Tracker): Re
       if (stored === null || (job !== null && stored.state === 'reserved')) return false;
       if (job === null) return backend.removeJob(queue, id);
       // A worker must pass on a success.
-      const { completed, chain, batch, parent, steps } = job.body;
-      if (completed !== undefined) return false;
-      if (job.body.track === undefined) return removeUntracked(tracker, backend, job);
-      const { value } = await tracker.records.update(id, async (current, view) => {
-        const kept = current ?? (await tracker.records.unsettled.read(id)).value;
-        // Since the lookup, the job may have run and left the history.
-        if (kept === null && (await backend.findJob(queue, id)) === null) return undefined;
-        const record = kept ?? waitingRecord(job.body, queue);
-        const isOver = record.state === 'succeeded' || record.state === 'cancelled';
-        return isOver || claimLeftMs(view) > 0 ? undefined : cancelledSafely(tracker, id, record, view);
-      });
-      const isAlone = (chain[0] ?? batch ?? parent ?? steps) === undefined;
-      if (value?.state !== 'cancelled')
-        return value?.state === 'succeeded' && isAlone && backend.removeJob(queue, id);
-      // If a worker has reserved the job in the meantime, that worker drops it.
-      await (isUndoing(value) ? tracker.steps.afterCancel(id) : removeWithChain(tracker, backend, job));
-      await tracker.notifyCancelled(id, value);
-      return true;
+      if (job.body.completed !== undefined) return false;
+      return job.body.track === undefined
+        ? removeUntracked(tracker, backend, job)
+        : removeTracked(tracker, backend, job);
     },
   };
+}
+
+async function removeTracked(tracker: Tracker, backend: BrowsingBackend, job: QueuedJob): Promise<boolean> {
+  const { id, queue, body } = job;
+  const { value } = await cancelUnclaimed(tracker, id, async (view) => {
+    const kept = view.value ?? (await tracker.records.unsettled.read(id)).value;
+    // Since the lookup, the job may have run and left the history.
+    if (kept === null) return (await backend.findJob(queue, id)) && waitingRecord(body, queue);
+    return kept.state === 'succeeded' || kept.state === 'cancelled' ? null : kept;
+  });
+  if (value?.state === 'succeeded') return isAlone(body) && backend.removeJob(queue, id);
+  if (value?.state !== 'cancelled') return false;
+  // If a worker has reserved the job in the meantime, that worker drops it.
+  await (isUndoing(value) ? tracker.steps.afterCancel(id) : removeWithChain(tracker, backend, job));
+  await tracker.notifyCancelled(id, value);
+  return true;
+}
+
+/** Whether no other job and no steps depend on how this job ends. */
+function isAlone({ chain, batch, parent, steps }: JobBody): boolean {
+  return chain.length === 0 && !batch && !parent && !steps;
 }
 
 async function removeWithChain(tracker: Tracker, place: WaitingJobs, job: QueuedJob, search?: JobSearch) {
@@ -213,15 +233,11 @@ async function forgetWithChain(
   { id, queue, body }: QueuedJob,
 ): Promise<boolean> {
   const records = tracker.records;
-  const mark = (isForgetting: true | undefined) =>
-    records.updateLaterLinks(body, (record) =>
-      record.state === 'waiting' && record.isForgetting !== isForgetting
-        ? { ...record, isForgetting }
-        : undefined,
-    );
-  await mark(true);
+  await records.updateLaterLinks(body, forgetting);
   const isDeleted = await backend.forgetFailed(id, queue);
-  await tracker.finish(() => (isDeleted ? records.cancelLaterLinks(body) : mark(undefined)));
+  await tracker.finish(() =>
+    isDeleted ? records.cancelLaterLinks(body) : records.updateLaterLinks(body, notForgotten),
+  );
   return isDeleted;
 }
 
@@ -234,22 +250,15 @@ export async function prepareRetry(
   { body, queue }: { readonly body: JobBody; readonly queue: string },
   serial = Infinity,
 ): Promise<(() => Promise<unknown>) | null> {
-  await records.updateLaterLinks(
-    body,
-    (record) => record.isForgetting && { ...record, isForgetting: undefined },
-  );
+  await records.updateLaterLinks(body, notForgotten);
   if (body.track === undefined) {
     await batches.beforeUntrackedRetry(body);
     return null;
   }
   if (body.parent) await steps.beforeChildRetry(body.id);
-  // The record of a later failure must still keep its redelivery from running.
-  const isLater = (record: JobRecord | null) => (record?.failedDelivery?.serial ?? 0) > serial;
-  await records.unsettled.update(body.id, (record) => (isLater(record) ? undefined : null));
-  const before = await records.update(body.id, (record) =>
-    record?.failedDelivery && !isLater(record) ? { ...record, failedDelivery: undefined } : undefined,
-  );
-  if ((before.value?.state ?? 'failed') !== 'failed') return null;
+  await records.unsettled.update(body.id, (record) => (hasFailedSince(record, serial) ? undefined : null));
+  const before = await records.update(body.id, (record) => retryAnnounced(record, serial));
+  if (before.value !== null && before.value.state !== 'failed') return null;
   const markWaiting = (record: JobRecord | null) => retried(record, before.value, waitingRecord(body, queue));
   return () =>
     records
@@ -280,5 +289,5 @@ async function mapFailed<T>(
 /** Decodes a stored job if it belongs to a batch, or if it or a later job of its chain is tracked. */
 function trackedJobOf(stored: StoredJob | StoredFailedJob | null): QueuedJob | null {
   const job = stored?.header?.v === FEATURES_VERSION ? jobIn(stored) : null;
-  return job && [job.body, ...job.body.chain].some(({ track, batch }) => track ?? batch) ? job : null;
+  return job && [job.body, ...job.body.chain].some(({ track, batch }) => track || batch) ? job : null;
 }

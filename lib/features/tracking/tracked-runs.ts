@@ -3,6 +3,7 @@ import {
   JobCancelledException,
   JobExpiredException,
   keepsFailedJobs,
+  type QueuedJob,
   type ReserveClaim,
   SchemaOutdatedException,
 } from '../../contract/index.js';
@@ -29,11 +30,20 @@ import type { WorkerContext } from '../../worker/index.js';
 import { Claim, type ClaimOptions, SHORTEST_CLAIM_MS } from './claim.js';
 import { keptArgs } from './job-details.js';
 import { HistorySweeper } from './job-history.js';
-import { claimLeftMs, isFinished, isOutdated, type JobRecord, lacksSteps } from './job-record.js';
+import { claimLeftMs, isFinished, type JobRecord } from './job-record.js';
 import type { JobRecords } from './job-records.js';
 import { Outages, SHORT_RETRY_MS } from './outages.js';
-import { failAgain, failedDeliveryOf, repeatedFailure } from './recorded-failure.js';
-import { discarded, failed, failureSettled, succeeded, waitingAgain } from './transitions.js';
+import { failAgain, failedDeliveryOf } from './message-kind.js';
+import {
+  claimReleased,
+  discarded,
+  expired,
+  failed,
+  failureSettled,
+  succeeded,
+  waitingAgain,
+  withExtra,
+} from './job-status.js';
 
 /** A claim, and whether it was taken. That is still open if the worker is forced to stop in the meantime. */
 interface Run {
@@ -205,7 +215,7 @@ export class TrackedRuns implements Feature {
       if (claim.isForUndo) return undefined;
       if (record?.state !== 'running' || !claim.owns(record)) {
         // The job was cancelled in the very write that claimed it.
-        if (claim.owns(record)) await claim.end((held) => ({ ...held, claimMs: undefined }));
+        if (claim.owns(record)) await claim.end(claimReleased);
         if (record?.state === 'succeeded') this.#worker.log.job('log', 'job.skipped', delivery.job, null);
         return await this.#yieldTo(record, delivery, claim);
       }
@@ -240,7 +250,7 @@ export class TrackedRuns implements Feature {
     const { claim } = run;
     const plain = this.#outcomeOf(delivery, claim, verdict, returned);
     const extra = run.isUnstarted ? { startedAt: undefined } : claim.extra;
-    const outcome = extra ? (running: JobRecord) => ({ ...plain(running), ...extra }) : plain;
+    const outcome = (running: JobRecord) => withExtra(plain(running, Date.now()), extra);
     if (verdict.action === 'succeed' && claim.isCertain && endsAlone(delivery)) delivery.endWithAck();
     if (delivery.ack === undefined)
       return this.#recordNow(delivery, claim, verdict, async () => claim.end(outcome));
@@ -273,7 +283,7 @@ export class TrackedRuns implements Feature {
     claim: Claim,
     verdict: Verdict,
     returned: unknown,
-  ): (running: JobRecord) => JobRecord {
+  ): (running: JobRecord, now: number) => JobRecord {
     const { job, definition } = delivery;
     const secrets = () => secretsOf(definition, job.args);
     const errorOf = (thrown: unknown) => summaryOf(thrown, secrets());
@@ -281,28 +291,28 @@ export class TrackedRuns implements Feature {
     if (verdict.action === 'succeed') {
       try {
         const result = storedResult(job.class, returned, secrets);
-        return (running) => succeeded(running, result, args);
+        return (running, now) => succeeded(running, result, args, now);
       } catch (error) {
         this.#worker.log.job('warn', 'job.result-dropped', job, null, { error: errorText(error).message });
-        return (running) => succeeded(running, { error: errorOf(error) }, args);
+        return (running, now) => succeeded(running, { error: errorOf(error) }, args, now);
       }
     }
     if (verdict.action === 'discard') return discarded;
     if (verdict.action === 'fail') {
       const hasExpired = delivery.instance === null && verdict.error instanceof JobExpiredException;
-      const unstarted = hasExpired && { attempts: 0, startedAt: undefined, failures: undefined };
-      const error = errorOf(verdict.error);
-      return (running) => ({
-        ...failed(running, error, failedDeliveryOf(claim.job, verdict.cause), args),
-        ...unstarted,
-      });
+      const failure = {
+        error: errorOf(verdict.error),
+        delivery: failedDeliveryOf(claim.job, verdict.cause),
+        args,
+      };
+      return (running, now) => (hasExpired ? expired(running, failure, now) : failed(running, failure, now));
     }
     const error =
       verdict.action === 'retry' || verdict.action === 'postpone' ? errorOf(verdict.error) : undefined;
-    return (running) =>
+    return (running, now) =>
       running.isReplaced && !delivery.isCompleted
-        ? discarded(running)
-        : waitingAgain(running, verdict, error, this.#claimOptions.capabilities);
+        ? discarded(running, now)
+        : waitingAgain(running, verdict, error, this.#claimOptions.capabilities, now);
   }
 
   #argsOf(body: JobBody): JobRecord['args'] {
@@ -317,16 +327,18 @@ export class TrackedRuns implements Feature {
   /** Returns the verdict for a delivery whose job was decided, or is being run, by someone else. */
   async #yieldTo(record: JobRecord | null, delivery: HeldDelivery, claim: Claim): Promise<Verdict> {
     const { job } = delivery;
-    if (isOutdated(job.body, record))
+    const message = claim.messageKind(record);
+    if (message === 'outdated')
       return { action: 'park', error: new Error('Its parent has pushed the job again.'), delaySeconds: 0 };
     // Its redelivery finds out whether a message with the steps has replaced it.
-    if (lacksSteps(job.body, record)) return this.#outages.requeue(new Error('The job has gained steps.'), 1);
+    if (message === 'lacksSteps') return this.#outages.requeue(new Error('The job has gained steps.'), 1);
+    if (message === 'undecided')
+      return { action: 'requeue', error: new Error('Its failure is still being settled.'), delaySeconds: 5 };
+    if (message === 'stillFailed' && record !== null) return failAgain(record);
     // The earlier delivery may have ended before it stored the next job of the chain.
     if (record?.state === 'succeeded') return { action: 'succeed' };
     // The ack of this delivery would free the job's key, or skip its undos, while the handler of an earlier one is still running.
-    const isKeyInUse =
-      (job.header.uniqueKey ?? job.body.key ?? job.body.debounce ?? job.body.steps) !== undefined &&
-      claimLeftMs(claim.view) > 0;
+    const isKeyInUse = hasKeyOrSteps(job) && claimLeftMs(claim.view) > 0;
     if (record?.state === 'cancelled' && !isKeyInUse) {
       const records = this.#records;
       await this.#outages.retry(delivery, SHORT_RETRY_MS, () => records.cancelLaterLinks(job.body));
@@ -336,19 +348,17 @@ export class TrackedRuns implements Feature {
         error: new JobCancelledException(`Job ${job.class} (${job.id}) was cancelled.`),
       };
     }
-    const failure =
-      record?.state === 'failed' &&
-      (claim.isCopyOfFailed
-        ? failAgain(record)
-        : repeatedFailure(claim.job, record, this.#claimOptions.capabilities));
-    if (failure) return failure;
     // The other worker may have crashed, so this message may be the only copy of the job.
     const reason = new Error('Another delivery of this job has claimed it.');
     return this.#outages.requeue(reason, Math.max(Math.ceil(claimLeftMs(claim.view) / 1_000), 1));
   }
 }
 
+function hasKeyOrSteps({ header, body }: QueuedJob): boolean {
+  return Boolean(header.uniqueKey || body.key || body.debounce || body.steps);
+}
+
 /** A batch, a parent and the rest of a chain act on the outcome, so they must know that it was recorded. */
 function endsAlone({ job: { body }, isCompleted }: HeldDelivery): boolean {
-  return (body.batch ?? body.parent) === undefined && body.chain.length === 0 && !isCompleted;
+  return body.batch === undefined && body.parent === undefined && body.chain.length === 0 && !isCompleted;
 }

@@ -32,7 +32,7 @@ import { JobRecords } from './job-records.js';
 import type { BatchHooks, KeyHooks, Neighbours, StepHooks } from './neighbours.js';
 import { LONG_RETRY_MS, retrying } from './outages.js';
 import { TrackedRuns } from './tracked-runs.js';
-import { endedOutside, rejected } from './transitions.js';
+import { endedOutside, rejected } from './job-status.js';
 
 /**
  * The tracking of one connection. It creates the record of each tracked push.
@@ -180,7 +180,9 @@ export class Tracker implements WorkerFeature, PushTarget {
   }
 
   async reject(job: NewJob, error: Error): Promise<void> {
-    await this.records.update(job.id, (stored) => rejected(stored ?? this.recordOf(job), summaryOf(error)));
+    await this.records.update(job.id, (stored) =>
+      rejected(stored ?? this.recordOf(job), summaryOf(error), Date.now()),
+    );
   }
 
   async recordEnd(job: QueuedJob, end: JobEnd): Promise<void> {
@@ -188,7 +190,13 @@ export class Tracker implements WorkerFeature, PushTarget {
     // The job's class is not known here, so every argument counts as sensitive.
     const error = end.state === 'failed' ? summaryOf(end.error, secretsOf(null, job.args)) : undefined;
     await this.records.update(job.id, (stored, view) =>
-      endedOutside(stored ?? waitingRecord(job.body, job.queue), view, job, end.state, error),
+      endedOutside(
+        stored ?? waitingRecord(job.body, job.queue),
+        view,
+        job,
+        { state: end.state, error },
+        Date.now(),
+      ),
     );
   }
 

@@ -33,7 +33,7 @@ export const featureMutants: SourceMutants = {
     },
   },
   'tracking runs a job again after its success': {
-    patches: [code('features/tracking/transitions', "found?.state === 'succeeded' || ", '')],
+    patches: [code('features/tracking/job-status', "found.state === 'succeeded' || ", '')],
     caughtBy: caughtBy(
       'tracking/crashes',
       'of a worker leaves a chain that succeeds, with its results and progress',
@@ -45,7 +45,7 @@ export const featureMutants: SourceMutants = {
     caughtBy: caughtBy('tracking/worker', 'drops a cancelled job whose delay is longer than the retention'),
   },
   'tracking runs a job again after its recorded failure': {
-    patches: [code('features/tracking/recorded-failure', 'failed === undefined ||', 'true ||')],
+    patches: [code('features/tracking/message-kind', 'if (failure === undefined)', 'if (true)')],
     caughtBy: caughtBy('once', 'fails without running again, until an operator retries it'),
     alsoCaughtBy: { simulation: 'outcome-changed' },
   },

@@ -1,0 +1,466 @@
+// The status of a tracked job: its stages, and every change of it. `job-record.ts` has the stored form, and the first record.
+//
+// | Stage      | Shown as  | Meaning                                                                     |
+// | ---------- | --------- | --------------------------------------------------------------------------- |
+// | waiting    | waiting   | Queued, delayed, parked, or behind another job                              |
+// | forgetting | waiting   | An operator is deleting an earlier link of its chain                        |
+// | running    | running   | A run has claimed it. Once that claim has expired, it is shown as waiting.  |
+// | succeeded  | succeeded | Nothing starts it again                                                     |
+// | settling   | failed    | A worker has recorded the failure, and is moving the job to the failed jobs |
+// | failed     | failed    | Only a message that looks like an operator's retry starts it again          |
+// | retryable  | failed    | Any message starts it again: a retry has begun, or no worker has failed it  |
+// | undoing    | cancelled | A worker must still undo its steps                                          |
+// | dequeuing  | cancelled | Its message may be in the queue, and only this status keeps it from running |
+// | cancelled  | cancelled | It has left its queue                                                       |
+//
+// | From                          | Transition                      | To                                      |
+// | ----------------------------- | ------------------------------- | --------------------------------------- |
+// | waiting, or an expired claim  | afterDelivery, claimedByReserve | running                                 |
+// | settling, failed, retryable   | afterDelivery, for a retry      | running                                 |
+// | undoing                       | afterDelivery                   | undoing, with a claim                   |
+// | running                       | succeeded                       | succeeded                               |
+// | running                       | failed, expired                 | settling                                |
+// | running                       | waitingAgain                    | waiting                                 |
+// | running                       | discarded                       | dequeuing or undoing                    |
+// | settling                      | failureSettled                  | failed                                  |
+// | settling, failed              | retryAnnounced                  | retryable                               |
+// | retryable                     | retried                         | waiting                                 |
+// | waiting                       | rejected, failedAgain           | retryable                               |
+// | waiting, forgetting           | forgetting, notForgotten        | forgetting, waiting                     |
+// | shown as unfinished or failed | cancelled, and its variants     | undoing if steps began, else dequeuing  |
+// | undoing                       | undone, undoneWithoutWorker     | dequeuing                               |
+// | dequeuing                     | dequeued                        | cancelled                               |
+// | waiting, dequeuing            | neverStored, removedFromQueue   | cancelled                               |
+// | shown as failed or cancelled  | undoingAgain                    | undoing                                 |
+// | shown as failed or cancelled  | resumed, by the job's parent    | waiting                                 |
+// | any without a claim           | endedOutside                    | shown as succeeded or failed            |
+//
+// A job that has committed `complete()` succeeds from any stage. Three marks say what follows a stage: `isReplaced`,
+// `isFailing` and `isSuspended`.
+//
+// Nothing here does I/O or reads a clock. `now` is the time of this process, and `view.now` is that of the state store. A
+// transition returns undefined to leave the status as it is.
+import type { Capabilities, JobBody, QueuedJob, ReserveClaim, StoredResult } from '../../contract/index.js';
+import type { JobEnd, Verdict } from '../../queue/index.js';
+import { failuresAfter, keptArgs, STALLED } from './job-details.js';
+import {
+  claimLeftMs,
+  type FailedDelivery,
+  type FinishedJobState,
+  hasBegunSteps,
+  isFinished,
+  isSameEnd,
+  type JobRecord,
+  stateIn,
+  type StatusView,
+  type TrackedJobState,
+} from './job-record.js';
+import { type MessageKind, mayStart } from './message-kind.js';
+
+export type Stage = TrackedJobState | 'forgetting' | 'settling' | 'retryable' | 'undoing' | 'dequeuing';
+
+type Next = JobRecord | undefined;
+type StoredError = NonNullable<JobRecord['error']>;
+type Timeline = JobRecord['timeline'];
+
+export function stageOf(record: JobRecord | null | undefined): Stage | undefined {
+  switch (record?.state) {
+    case 'waiting':
+      return record.isForgetting ? 'forgetting' : 'waiting';
+    case 'failed':
+      if (record.failedDelivery === undefined) return 'retryable';
+      return record.failedDelivery.isUnsettled ? 'settling' : 'failed';
+    case 'cancelled':
+      if (mayHaveUndos(record)) return 'undoing';
+      return record.isQueued ? 'dequeuing' : 'cancelled';
+    default:
+      return record?.state;
+  }
+}
+
+/** The timeline is written when the steps have ended, together with their undos. */
+export function mayHaveUndos(record: JobRecord): boolean {
+  return hasBegunSteps(record) && record.timeline === undefined;
+}
+
+/** Such a job keeps its message and its key. */
+export function isUndoing(record: JobRecord | null | undefined): boolean {
+  return stageOf(record) === 'undoing';
+}
+
+/** Whether the job may still start, or its handler may still be running. */
+export function isActive(view: StatusView): boolean {
+  const state = stateIn(view);
+  return state === 'waiting' || state === 'running' || isUndoing(view.value) || claimLeftMs(view) > 0;
+}
+
+// A delivery
+
+/** A run that asks for a job. `fresh` is the record of that job before its first delivery. */
+export interface Claimant extends Pick<ReserveClaim, 'run' | 'claimMs' | 'worker'> {
+  readonly job: QueuedJob;
+  readonly fresh: JobRecord;
+  readonly capabilities: Pick<Capabilities, 'freeDeferral'>;
+}
+
+export interface DeliveryFacts {
+  /** The status, or else the outcome that the history has dropped. */
+  readonly found: JobRecord | null;
+  readonly message: MessageKind;
+  /** The lease has ended, so another worker may have finished the job, and the history may have dropped it. */
+  readonly isStale: boolean;
+}
+
+/** Gives a job to a run, unless it has ended or another run has it. A dropped outcome is restored. */
+export function afterDelivery(facts: DeliveryFacts, view: StatusView, claimant: Claimant, now: number): Next {
+  const { found } = facts;
+  if (!mayClaim(facts, view, claimant)) return found !== null && view.value === null ? found : undefined;
+  if (found === null) return started(claimant.fresh, true, claimant, now);
+  if (isUndoing(found)) return { ...found, run: claimant.run, claimMs: claimant.claimMs };
+  const isRetry = found.state === 'failed';
+  const isCompleted = claimant.job.body.completed !== undefined;
+  if (found.isReplaced && !isRetry && !isCompleted) return cancelled(found, view, now);
+  return started(found, isRetry, claimant, now);
+}
+
+function mayClaim({ found, message, isStale }: DeliveryFacts, view: StatusView, { job, run }: Claimant) {
+  if (claimLeftMs(view) > 0 || !mayStart(message)) return false;
+  if (found === null) return !isStale;
+  if (isUndoing(found)) return true;
+  if (found.state === 'succeeded' || found.run === run) return false;
+  if (found.state === 'cancelled') return job.body.completed !== undefined;
+  // A stale delivery could not put its message back, so a failed job would seem to wait forever.
+  return found.state !== 'failed' || !isStale;
+}
+
+/** With `isAfresh`, as after an operator's retry, only the message knows the attempts. */
+function started(before: JobRecord, isAfresh: boolean, claimant: Claimant, now: number): JobRecord {
+  const { job, fresh, run, claimMs, worker } = claimant;
+  const running: JobRecord = {
+    ...fresh,
+    state: 'running',
+    // A replay skips the steps that reported the progress.
+    progress: job.body.steps && before.progress,
+    attempts: isAfresh ? job.attempts : attemptAfter(before, claimant),
+    startedAt: now,
+    error: isAfresh ? undefined : before.error,
+    run,
+    claimMs,
+    worker,
+    failures: before.state === 'running' ? failuresAfter(before, STALLED) : before.failures,
+    log: before.log,
+    ...(before.resumedAt && { resumedAt: before.resumedAt }),
+    ...(before.isFailing && !isAfresh && { isFailing: true }),
+  };
+  if (job.body.completed === undefined) return running;
+  // This run only records the end of the attempt that has committed `complete()`.
+  const { progress, failures, startedAt = now } = before;
+  const attempts = job.body.completed.attempts ?? running.attempts;
+  return { ...running, progress, failures, startedAt, attempts, worker: before.worker ?? worker };
+}
+
+/** The record also counts the attempts of a duplicate message, and crashes that the backend does not count. */
+function attemptAfter(record: JobRecord, { job, capabilities }: Claimant): number {
+  // Without `freeDeferral`, the backend counts even a delivery that was requeued without running.
+  return Math.max(record.attempts + 1, capabilities.freeDeferral ? job.attempts : 0);
+}
+
+/** What a backend has written that claims a new job in its reserve. */
+export function claimedByReserve(fresh: JobRecord, claim: ReserveClaim): JobRecord {
+  const { run, startedAt, claimMs, worker } = claim;
+  return { ...fresh, state: 'running', attempts: 1, run, startedAt, claimMs, worker };
+}
+
+/** What a run reports while it has its claim. */
+export type RunReport = Pick<JobRecord, 'progress' | 'log' | 'runningSteps' | 'claimMs'>;
+
+/** Any write renews a claim. A cancelled job keeps its claim until its handler has ended. */
+export function renewed(own: JobRecord, { progress, log = own.log, runningSteps, claimMs }: RunReport): Next {
+  const record = runningSteps === undefined ? own : { ...own, runningSteps };
+  if (record.state === 'cancelled') return { ...record, claimMs, log };
+  if (record.state !== 'running') return undefined;
+  return record.progress === progress && record.log === log ? record : { ...record, progress, log };
+}
+
+// The end of a run
+
+/** The handler of a cancelled job has ended. */
+export function claimReleased(record: JobRecord): JobRecord {
+  return { ...record, claimMs: undefined };
+}
+
+/** A cancellation cannot undo a committed `complete()`, so the outcome of the run follows. */
+export function cancellationOverruled(record: JobRecord): JobRecord {
+  return { ...record, isQueued: undefined };
+}
+
+/** What steps add to the outcome of a run. A run that never reached its job takes back `startedAt`. */
+export type RunExtra = StoredResult &
+  Pick<JobRecord, 'timeline' | 'leftovers' | 'isFailing' | 'error' | 'startedAt'>;
+
+export function withExtra(outcome: JobRecord, extra: RunExtra | undefined): JobRecord {
+  return extra === undefined ? outcome : { ...outcome, ...extra };
+}
+
+export function succeeded(
+  running: JobRecord,
+  { result, exactResult, error }: Pick<JobRecord, 'result' | 'exactResult' | 'error'>,
+  args: JobRecord['args'],
+  finishedAt: number,
+): JobRecord {
+  return { ...running, state: 'succeeded', finishedAt, claimMs: undefined, result, exactResult, error, args };
+}
+
+/** The outcome for the parent of a suspended child whose handler has done its work all the same. */
+export function succeededUnaware(suspended: JobRecord, result: StoredResult): JobRecord {
+  return { ...suspended, ...result, state: 'succeeded', error: undefined, isSuspended: undefined };
+}
+
+export interface RunFailure extends Pick<JobRecord, 'args'> {
+  readonly error: StoredError;
+  readonly delivery: FailedDelivery;
+}
+
+export function failed(running: JobRecord, { error, delivery, args }: RunFailure, now: number): JobRecord {
+  return {
+    ...finished(running, 'failed', now),
+    claimMs: undefined,
+    error,
+    args,
+    worker: undefined,
+    failures: failuresAfter(running, error, now),
+    failedDelivery: { ...delivery, isUnsettled: true },
+  };
+}
+
+/** The job fails without an attempt, because it was delivered too late. */
+export function expired(running: JobRecord, failure: RunFailure, now: number): JobRecord {
+  return { ...failed(running, failure, now), attempts: 0, startedAt: undefined, failures: undefined };
+}
+
+/** The job has joined the failed jobs. */
+export function failureSettled(record: JobRecord | null): Next {
+  if (record?.failedDelivery === undefined) return undefined;
+  return { ...record, failedDelivery: { ...record.failedDelivery, isUnsettled: undefined } };
+}
+
+export function discarded(running: JobRecord, now: number): JobRecord {
+  return { ...finished(running, 'cancelled', now), claimMs: undefined, isQueued: true };
+}
+
+/** The job will be delivered again. `error` is set if that is because of a failure. */
+export function waitingAgain(
+  running: JobRecord,
+  { action, delaySeconds }: Extract<Verdict, { delaySeconds: number }>,
+  error: StoredError | undefined,
+  { freeDeferral }: Claimant['capabilities'],
+  now: number,
+): JobRecord {
+  const isSpent = action === 'retry' || (action !== 'requeue' && !freeDeferral);
+  return {
+    ...running,
+    state: 'waiting',
+    claimMs: undefined,
+    delaySeconds: action === 'park' ? undefined : delaySeconds,
+    worker: undefined,
+    failures: action === 'retry' && error ? failuresAfter(running, error, now) : running.failures,
+    attempts: action === 'park' ? 0 : running.attempts - (isSpent ? 0 : 1),
+    error: error ?? running.error,
+  };
+}
+
+// Cancellation
+
+/** Cancels a job that may still be in its queue. */
+export function cancelled(record: JobRecord, view: StatusView, now: number): JobRecord {
+  return { ...withClaimLeft(finished(record, 'cancelled', now), view), isQueued: true };
+}
+
+/** Only the run that the caller has seen is kept from committing `complete()`, so a later one must not be cancelled. */
+export function cancelledInRun(
+  view: StatusView,
+  { run, resumedAt }: JobRecord,
+  isSuspended: true | undefined,
+  now: number,
+): Next {
+  const { value: record } = view;
+  if (record === null || isFinished(record.state)) return undefined;
+  const isSameRun = record.run === run && record.resumedAt === resumedAt;
+  return isSameRun ? { ...cancelled(record, view, now), isSuspended } : undefined;
+}
+
+/** A worker drops the message of a member. A member with steps may have another. */
+export function cancelledWithBatch(record: JobRecord, view: StatusView, body: JobBody, now: number): Next {
+  if (record.state === 'succeeded' || record.state === 'cancelled') return undefined;
+  return { ...cancelled(record, view, now), isQueued: body.steps && true };
+}
+
+/** A broker has deleted the only copy of the job, so no worker can undo its steps. */
+export function cancelledByPurge(record: JobRecord | null, view: StatusView, now: number): Next {
+  if (record === null || isFinished(record.state)) return undefined;
+  return { ...cancelled(record, view, now), timeline: record.stepsSeconds ? [] : undefined };
+}
+
+/** A later job has replaced one that is running. */
+export function replaced(record: JobRecord | null, view: StatusView): Next {
+  if (record === null || record.isReplaced || isFinished(record.state)) return undefined;
+  return { ...withClaimLeft(record, view), isReplaced: true };
+}
+
+/** A cancelled job has undone its steps. */
+export function undone(record: JobRecord | null, view: StatusView, timeline: Timeline): Next {
+  return record && isUndoing(record) ? { ...withClaimLeft(record, view), timeline } : undefined;
+}
+
+/** Nothing was left to undo. The last run may no longer report on the job. */
+export function undoneWithoutWorker(view: StatusView, timeline: Timeline): Next {
+  return undone(view.value && { ...view.value, run: undefined }, view, timeline);
+}
+
+/** A cancelled job has left its queue, so its retention starts. */
+export function dequeued(record: JobRecord | null, view: StatusView, body?: JobBody): Next {
+  if (record === null || stageOf(record) !== 'dequeuing') return undefined;
+  return { ...withClaimLeft(record, view), isQueued: undefined, args: body && keptArgs(body) };
+}
+
+/** Cancels a job without begun steps, in the commit that removes its message. */
+export function removedFromQueue(waiting: JobRecord, body: JobBody, now: number): JobRecord {
+  return { ...finished(waiting, 'cancelled', now), claimMs: undefined, args: keptArgs(body) };
+}
+
+// The later links of a chain
+
+export function forgetting(record: JobRecord): Next {
+  return stageOf(record) === 'waiting' ? { ...record, isForgetting: true } : undefined;
+}
+
+/** The earlier link is retried instead. */
+export function notForgotten(record: JobRecord): Next {
+  return record.isForgetting && { ...record, isForgetting: undefined };
+}
+
+/** An earlier link has ended, and will never store this one. */
+export function neverStored(record: JobRecord, now: number): Next {
+  if (record.isQueued) return { ...record, isQueued: undefined };
+  return record.state === 'waiting' ? finished(record, 'cancelled', now) : undefined;
+}
+
+// Retries
+
+/** Whether the job has failed again since the failed job with this serial. That failure must still stop a redelivery. */
+export function hasFailedSince(record: JobRecord | null, serial: number): boolean {
+  return (record?.failedDelivery?.serial ?? 0) > serial;
+}
+
+/** An operator is about to put the failed job with this serial back in its queue. */
+export function retryAnnounced(record: JobRecord | null, serial: number): Next {
+  if (record?.failedDelivery === undefined || hasFailedSince(record, serial)) return undefined;
+  return { ...record, failedDelivery: undefined };
+}
+
+/** An operator has retried a job, whose record was `before` then. A worker may have changed it since. */
+export function retried(record: JobRecord | null, before: JobRecord | null, fresh: JobRecord): Next {
+  if (!isSameEnd(record, before)) return undefined;
+  if (record === null) return fresh;
+  const { failures, log, metadata, group } = record;
+  return { ...fresh, failures, log, metadata, group };
+}
+
+/** A retried job may not run. The retry has marked it as waiting, or is about to. The new time of its end prevents that. */
+export function failedAgain(
+  record: JobRecord,
+  view: StatusView,
+  { error, attempts }: Pick<JobRecord, 'error' | 'attempts'>,
+  now: number,
+): Next {
+  const isRetried = view.value === null || stateIn(view) === 'waiting' || stageOf(record) === 'retryable';
+  return isRetried ? { ...finished(record, 'failed', now), error, attempts, run: undefined } : undefined;
+}
+
+/** A retried parent continues with its child. */
+export function resumed(record: JobRecord | null, fresh: JobRecord): JobRecord {
+  const pushedAt = Math.max(fresh.pushedAt, (record?.pushedAt ?? 0) + 1);
+  return { ...fresh, failures: record?.failures, log: record?.log, pushedAt, resumedAt: pushedAt };
+}
+
+/** An operator retries only the undos of a job that has ended. A failed child can still resume with its parent. */
+export function undoingAgain(record: JobRecord, now: number): JobRecord {
+  return {
+    ...finished(record, 'cancelled', now),
+    ...(record.state === 'failed' && record.parent !== undefined && { isSuspended: true }),
+    startedAt: record.startedAt ?? record.pushedAt,
+    isQueued: true,
+    run: undefined,
+    claimMs: undefined,
+    timeline: undefined,
+    failedDelivery: undefined,
+    resumedAt: undefined,
+  };
+}
+
+// Other changes outside a worker
+
+/** A waiting job gets a new delay, which its status must outlive. */
+export function rescheduled(record: JobRecord | null, delaySeconds: number): Next {
+  return record?.state === 'waiting' ? { ...record, delaySeconds } : undefined;
+}
+
+/** The backend has rejected the push. */
+export function rejected(record: JobRecord, error: StoredError, now: number): Next {
+  return record.state === 'waiting' ? { ...finished(record, 'failed', now), error } : undefined;
+}
+
+export function endedOutside(
+  record: JobRecord,
+  view: StatusView,
+  job: QueuedJob,
+  { state, error }: Pick<JobEnd, 'state'> & Pick<JobRecord, 'error'>,
+  now: number,
+): Next {
+  if (record.state === 'succeeded') return undefined;
+  const unclaimed = { ...record, run: undefined, claimMs: undefined, isQueued: undefined };
+  // The commit of `complete()` decides, whatever the record says.
+  const { completed } = job.body;
+  if (completed) return { ...finished(unclaimed, 'succeeded', now), ...completed, error: undefined };
+  // A job that is claimed belongs to a worker, and this delivery is stale or a duplicate.
+  if (record.state === 'cancelled' || claimLeftMs(view) > 0) return undefined;
+  // A job that its backend has rejected is not among the failed jobs, so only the history can show it.
+  const isTemporary = job.handle === null ? undefined : record.isTemporary;
+  return { ...finished(unclaimed, state, now), attempts: job.attempts, error, isTemporary };
+}
+
+/** The journal of a failed job is about to be deleted, because nothing can retry the job. */
+export function stepsExpired(record: JobRecord | null, timeline: Timeline): Next {
+  return record?.state === 'failed' ? { ...record, timeline } : undefined;
+}
+
+/** Stands for a status that the history has dropped. */
+export function restored(
+  fresh: JobRecord,
+  end: Pick<JobRecord, 'state' | 'finishedAt' | 'isSuspended'>,
+): JobRecord {
+  return { ...fresh, ...end };
+}
+
+/** What a redelivery needs of an outcome that has left the history. Only a flow or a parent reads the result. */
+export function remembered(ended: JobRecord): JobRecord {
+  const isResultRead = ended.batch !== undefined || ended.parent !== undefined;
+  return {
+    ...ended,
+    ...(!isResultRead && { result: undefined, exactResult: undefined }),
+    isTemporary: true,
+    args: undefined,
+    log: undefined,
+    progress: undefined,
+    timeline: ended.timeline && [],
+  };
+}
+
+function finished(record: JobRecord, state: FinishedJobState, finishedAt: number): JobRecord {
+  return { ...record, state, finishedAt };
+}
+
+/** Prepares a record for a write that must not prolong its claim. */
+function withClaimLeft(record: JobRecord, view: StatusView): JobRecord {
+  return { ...record, claimMs: claimLeftMs(view) || undefined };
+}
