@@ -18,14 +18,12 @@ import { newView, type Records, type RecordView, type StateView } from '../../st
 import { expiryOf } from '../../worker/index.js';
 import { Batches } from '../batches/index.js';
 import {
-  cancelled,
   cancelUnlessRunning,
   claimLeftMs,
-  dequeued,
   hasBegunSteps,
   isActive,
   isUndoing,
-  type JobRecord,
+  removedFromQueue,
   replaced,
   stateIn,
   type StatusView,
@@ -180,7 +178,7 @@ export class Holders {
     const isGuess = header.serial === 0 && (fresh.metadata ?? fresh.group) === undefined;
     const view = isGuess ? { ...newView(id), value: fresh } : await this.readStatus(id);
     if (view.value?.state !== 'waiting' || hasBegunSteps(view.value)) return undefined;
-    const status = dequeued(cancelled(view.value, view), view, body) as JobRecord;
+    const status = removedFromQueue(view.value, body, Date.now());
     return { writes: [this.#tracker.records.replacementOf(id, view, status)], remove: { id, queue } };
   }
 
