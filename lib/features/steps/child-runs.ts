@@ -3,7 +3,13 @@
 import { FailJobException, type JobBody, keepsFailedJobs } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, storedResult, type Verdict } from '../../queue/index.js';
-import { cancelled, type Claim, type JobRecord, trackingFailedJobs } from '../tracking/index.js';
+import {
+  cancelledInRun,
+  type Claim,
+  type JobRecord,
+  succeededUnaware,
+  trackingFailedJobs,
+} from '../tracking/index.js';
 import { type ChildOutcome, hasSucceeded } from './children.js';
 import type { Steps } from './steps.js';
 
@@ -32,7 +38,7 @@ export async function admitChild(
   await steps.beforeCancel(id, claim.view.value as JobRecord);
   await steps.tracker.records.update(id, (record, view) =>
     record?.state === 'running' && claim.owns(record)
-      ? { ...cancelled(record, view), isSuspended: last?.isRetired ? undefined : true }
+      ? cancelledInRun(view, record, last?.isRetired ? undefined : true, Date.now())
       : undefined,
   );
   return { action: 'requeue', error: new Error('Its parent has stopped.'), delaySeconds: 0 };
@@ -98,13 +104,7 @@ export async function outcomeOfChild(
   return handling
     .then((value) => storedResult(job.class, value, () => secretsOf(definition, job.args)))
     .then(
-      (result): JobRecord => ({
-        ...record,
-        ...result,
-        state: 'succeeded',
-        error: undefined,
-        isSuspended: undefined,
-      }),
+      (result) => succeededUnaware(record, result),
       () => record,
     );
 }

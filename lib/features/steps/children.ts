@@ -27,6 +27,7 @@ import {
   isFinished,
   type JobRecord,
   resumed,
+  type StatusView,
   type Tracker,
 } from '../tracking/index.js';
 import { expiryAfter, type Journal } from './journal.js';
@@ -252,14 +253,18 @@ export class Children {
     const tracker = this.#tracker;
     const { records, connection } = tracker;
     const { id, parent, steps } = template.body;
-    const { value } = await records.update(id, async (record) => {
-      if ((await this.outcomeOf(id))?.finishedAt !== endedAt) return undefined;
+    const prepare = async ({ value: record }: StatusView): Promise<boolean> => {
+      if ((await this.outcomeOf(id))?.finishedAt !== endedAt) return false;
       // The child's worker may have crashed before these writes.
       await this.keepOutcome(id, parent as Parent);
       if (steps) await this.#parking.keepForRetry(template.body, await this.#parking.readJournal(id));
       if (record?.isQueued) await this.#expectMessage(id);
-      return resumed(record, tracker.recordOf(newJobOf(template)));
-    });
+      return true;
+    };
+    const { view } = await records.decide(id, prepare, (isPrepared, seen) =>
+      isPrepared ? resumed(seen.value, tracker.recordOf(newJobOf(template))) : undefined,
+    );
+    const { value } = view;
     if (value?.state !== 'waiting' || !value.resumedAt || value.run !== undefined) return [];
     await this.#unlist(id);
     await records.unsettled.update(id, (copy) => (copy && copy.pushedAt < value.pushedAt ? null : undefined));

@@ -31,7 +31,9 @@ import {
   isActive,
   isFinished,
   isUndoing,
+  isWakeUp,
   type JobRecord,
+  retriesStoppedSteps,
   type Tracker,
 } from '../tracking/index.js';
 import { expiryAfter, Journal, type Page, PAGES } from './journal.js';
@@ -181,9 +183,10 @@ export class Parking {
   }
 
   /** Notes that a message has arrived, so that it is not pushed again. Returns null if the message is outdated. */
-  async admit({ id, body, header }: QueuedJob): Promise<RunView | null> {
+  async admit(job: QueuedJob): Promise<RunView | null> {
+    const { id, body, header } = job;
     const wake = body.steps?.wake;
-    const mayBeRetry = header.graceRounds < WAKE_MARK;
+    const mayBeRetry = !isWakeUp(header);
     const view = await this.change(id, async (run, now) => {
       if (run?.wake === wake) return run?.state === 'waking' ? queued(run, now) : undefined;
       // After the job's steps were forgotten, a signal or a frozen worker's copy of the first message has created this record.
@@ -193,10 +196,7 @@ export class Parking {
       if (run?.state !== 'failed' || !mayBeRetry) return undefined;
       // A retry counts, whichever of the job's messages it brings.
       const { value: status } = await this.#tracker.records.read(id);
-      const isRetried = status
-        ? !status.failedDelivery && !status.timeline
-        : header.serial > 1 && header.attempts === 0;
-      return isRetried ? { ...run, wake } : undefined;
+      return retriesStoppedSteps(job, status) ? { ...run, wake } : undefined;
     });
     const hasEnded =
       (view.value?.state === 'failed' || view.value?.state === 'ended') && view.value.isGuarded;

@@ -1,6 +1,6 @@
 // Steps in a worker. Their hooks surround those of tracking: a message is checked before it takes the claim, and a job parks
 // after it has ended the claim, so that its next delivery never has to wait for that claim.
-import { InvalidStepException, QueuedJob, WAKE_MARK } from '../../contract/index.js';
+import { InvalidStepException, QueuedJob } from '../../contract/index.js';
 import {
   DeliveryData,
   END_STATES,
@@ -15,7 +15,10 @@ import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   type Claim,
   claimOf,
+  hasMovedBefore,
+  isOtherMessage,
   isUndoing,
+  isWakeUp,
   KNOWN_STATUS,
   LONG_RETRY_MS,
   Outages,
@@ -145,7 +148,7 @@ function mayBeLateChild({ job }: HeldDelivery): boolean {
  */
 function mayHaveGainedSteps({ tracker }: Steps, { job, isCompleted }: HeldDelivery): boolean {
   const isUnclaimed = job.body.track !== undefined && job.claim === undefined;
-  return isUnclaimed && job.header.serial > 1 && !isCompleted && tracker.connection.hasStateStore;
+  return isUnclaimed && hasMovedBefore(job.header) && !isCompleted && tracker.connection.hasStateStore;
 }
 
 /** Neither the message nor this worker's class has steps, but a worker of another version may have converted the job. */
@@ -180,7 +183,7 @@ async function admit(
   ]);
   if (status?.value?.state === 'waiting') KNOWN_STATUS.set(delivery, status);
   if (view === null) return passKeyOn(feature, job).then(() => park(OUTDATED));
-  const mayBeLate = job.body.parent && status?.value === null && job.header.graceRounds >= WAKE_MARK;
+  const mayBeLate = job.body.parent && status?.value === null && isWakeUp(job.header);
   const late = mayBeLate && (await admitLateChild(parts, delivery));
   if (late) return late;
   // On SQS, or if the job is not tracked yet, only the lease tells the delivery of a frozen worker from a retry.
@@ -341,6 +344,5 @@ async function isOutdated(
 ): Promise<boolean> {
   const run = await steps.parking.admit(job);
   if (run === null) return true;
-  const failed = status?.failedDelivery;
-  return run.value === null && failed !== undefined && failed.wake !== job.body.steps?.wake;
+  return run.value === null && isOtherMessage(job.body, status?.failedDelivery);
 }

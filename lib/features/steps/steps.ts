@@ -16,6 +16,7 @@ import { Records, timerKind } from '../../state/index.js';
 import type { Batches } from '../batches/index.js';
 import {
   cancelled,
+  cancelledByPurge,
   claimLeftMs,
   hasBegunSteps,
   isFinished,
@@ -30,6 +31,7 @@ import {
   type StepHooks,
   type Tracker,
   undone,
+  undoneWithoutWorker,
 } from '../tracking/index.js';
 import { Children } from './children.js';
 import type { Journal } from './journal.js';
@@ -227,12 +229,10 @@ export class Steps implements Feature, StepHooks {
       const status = await this.tracker.records.read(id);
       if (!status.value || !isCleared(run, status, scope)) return;
       await this.beforeCancel(id, status.value);
-      let matches = false;
-      await this.tracker.records.update(id, (record, view) => {
-        matches = isCleared(run, { ...view, value: record }, scope);
-        return record && matches ? cancelled(record, view) : undefined;
-      });
-      if (matches && run.state === 'parked') count += 1;
+      const { written } = await this.tracker.records.tryUpdate(id, (record, view) =>
+        record && isCleared(run, view, scope) ? cancelled(record, view, Date.now()) : undefined,
+      );
+      if (written && run.state === 'parked') count += 1;
     });
     return count;
   }
@@ -313,9 +313,7 @@ export class Steps implements Feature, StepHooks {
     const { value } = await this.tracker.records.update(
       id,
       (record, view) =>
-        record && !isFinished(record.state) && isIdleSince(view, purgedAt)
-          ? { ...cancelled(record, view), timeline: seen.stepsSeconds ? [] : undefined }
-          : undefined,
+        isIdleSince(view, purgedAt) ? cancelledByPurge(record, view, Date.now()) : undefined,
       status,
     );
     if (value?.state !== 'cancelled') return;
@@ -335,8 +333,8 @@ export class Steps implements Feature, StepHooks {
 
   /** Ends a cancelled job that has no copy and nothing new to undo, because a purge would strand it. It looks again after a claim. */
   async #outlastPurge(id: string, parent: string | undefined): Promise<void> {
-    const view = await this.tracker.records.update(id, async (record, seen) => {
-      if (!isUndoing(record) || claimLeftMs(seen) > 0) return undefined;
+    const finalTimeline = async (seen: StatusView) => {
+      if (!isUndoing(seen.value) || claimLeftMs(seen) > 0) return undefined;
       if ((await this.stopped.records.read(id)).value?.isRetrying) return undefined;
       const { value: run } = await this.parking.records.read(id);
       if (run?.job) return undefined;
@@ -345,8 +343,13 @@ export class Steps implements Feature, StepHooks {
       // The job's delivery would have passed its retry on to the debts below it.
       for (const each of await this.children.treesOf(journal.dependents))
         await this.stopped.retryUndos(each.id);
-      return undone(record && { ...record, run: undefined }, seen, keptTimeline(journal));
-    });
+      return keptTimeline(journal);
+    };
+    const { view } = await this.tracker.records.decide(
+      id,
+      finalTimeline,
+      (timeline, seen) => timeline && undoneWithoutWorker(seen, timeline),
+    );
     const isAwaited = isUndoing(view.value) || (view.value?.state === 'cancelled' && parent !== undefined);
     if (claimLeftMs(view) > 0 && isAwaited) await noteCancellation(this.tracker, id, { parent });
   }

@@ -18,7 +18,9 @@ import {
   isDeleted,
   isUndoing,
   type JobRecord,
+  restored,
   type StatusView,
+  stepsExpired,
   type Tracker,
   undoingAgain,
 } from '../tracking/index.js';
@@ -127,8 +129,10 @@ export class StoppedJobs {
   }
 
   /** Stands for the status of a job that owes undos, which the history may have dropped. */
-  statusOf({ job, state, since }: StoppedJob): JobRecord | null {
-    return job ? { ...this.#parts.tracker.recordOf(newJobOf(job)), state, finishedAt: since } : null;
+  statusOf({ job, state, since }: StoppedJob, isSuspended?: true): JobRecord | null {
+    return job
+      ? restored(this.#parts.tracker.recordOf(newJobOf(job)), { state, finishedAt: since, isSuspended })
+      : null;
   }
 
   /** Whether only this record can still bring the job back. */
@@ -238,10 +242,7 @@ export class StoppedJobs {
     if (!run?.forgotten) return false;
     // The failed child of a job without undos is still worth a retry of its own.
     if (!isExpired || journal.isUndoable) await this.retireChildren(journal);
-    if (isExpired)
-      await tracker.records.update(id, (record) =>
-        record?.state === 'failed' ? { ...record, timeline: keptTimeline(journal) } : undefined,
-      );
+    if (isExpired) await tracker.records.update(id, (record) => stepsExpired(record, keptTimeline(journal)));
     for (const { name } of journal.owed)
       tracker.connection.reporter.warn(
         `Job ${id} was forgotten, so its step "${name}" will never be undone.`,
@@ -297,15 +298,12 @@ export class StoppedJobs {
     return run?.state === 'failed' && isUndoing((await tracker.records.read(id)).value);
   }
 
-  /** Returns the status with which a job runs its undos again, unless another retry has started or paid them. */
-  async #statusForUndos(id: string, status: StatusView): Promise<JobRecord | undefined> {
-    if (isActive(status)) return undefined;
+  /** Returns the status of a job that owes undos, unless another retry has started or paid them. */
+  async #owingStatus(id: string, status: StatusView): Promise<JobRecord | null> {
+    if (isActive(status)) return null;
     const { value: stopped } = await this.records.read(id);
-    const restored = stopped && this.statusOf(stopped);
-    if (restored === null) return undefined;
-    if (status.value !== null) return undoingAgain(status.value);
-    const outcome = await this.#parts.children.outcomeOf(id);
-    return undoingAgain({ ...restored, isSuspended: outcome?.isSuspended });
+    if (!stopped?.job) return null;
+    return status.value ?? this.statusOf(stopped, (await this.#parts.children.outcomeOf(id))?.isSuspended);
   }
 
   /** It is safe to repeat. */
@@ -314,14 +312,16 @@ export class StoppedJobs {
     const { backend } = tracker.connection;
     const { value: stopped } = view;
     if (!stopped?.job) return;
-    const { facts: seenRun, view: status } = await tracker.records.decide(
-      id,
-      () => parking.records.read(id),
-      (run, seen) => (run.value?.state === 'failed' ? this.#statusForUndos(id, seen) : undefined),
+    const gather = async (seen: StatusView) => {
+      const { value: run } = await parking.records.read(id);
+      return { run, owing: run?.state === 'failed' ? await this.#owingStatus(id, seen) : null };
+    };
+    const { facts, view: status } = await tracker.records.decide(id, gather, ({ owing }) =>
+      owing ? undoingAgain(owing, Date.now()) : undefined,
     );
     // The worker that ended the job had not finished with it, so the timer starts the undos. Do not read the run again here:
     // if that worker has finished since, the retry would count as done although nothing has started.
-    if (!isActive(status) && seenRun.value?.job) return;
+    if (!isActive(status) && facts.run?.job) return;
     if (isUndoing(status.value)) {
       if (stopped.state === 'failed' && keepsFailedJobs(backend))
         await backend.forgetFailed(id, stopped.queue);
