@@ -1,6 +1,6 @@
 // Reads the statuses, the failed jobs and the batches through the public API, right after each write. It sees every state,
 // even one that retention removes a moment later.
-import { OWING } from '../../lib/features/steps/stopped-jobs.js';
+import { OWING } from '../../lib/features/steps/stopped-record.js';
 import type { QueueClient } from '../../lib/index.js';
 import { isOpen } from './checks/jobs.js';
 import { clock } from './clock.js';

@@ -6,11 +6,13 @@ import { type HeldDelivery, storedResult, type Verdict } from '../../queue/index
 import {
   cancelledInRun,
   type Claim,
+  isFinished,
   type JobRecord,
   succeededUnaware,
   trackingFailedJobs,
 } from '../tracking/index.js';
-import { type ChildOutcome, hasSucceeded } from './children.js';
+import { type ChildOutcome, hasRetryRequest, hasSucceeded } from './child-outcome.js';
+import type { Journal } from './journal.js';
 import type { Steps } from './steps.js';
 
 /** Returns a verdict if a child has already succeeded, or if its work is no longer wanted. */
@@ -27,7 +29,7 @@ export async function admitChild(
   }
   const retried = claim.view.value?.resumedAt === undefined ? last : null;
   const above = last?.ancestor ?? parent?.id;
-  const choice = last?.isRetired ? 'cancel' : await askAncestors(steps, id, above, retried);
+  const choice = last?.isRetired ? 'cancel' : await askAncestor(steps, above, ascentFrom(id, retried));
   if (choice === 'run') return undefined;
   if (choice === 'refuse') {
     const error = new FailJobException(
@@ -44,36 +46,73 @@ export async function admitChild(
   return { action: 'requeue', error: new Error('Its parent has stopped.'), delaySeconds: 0 };
 }
 
-/** The next round of an undone ancestor repeats the child's work, so an operator's retry of the child goes to that ancestor. */
-async function askAncestors(
-  steps: Steps,
-  id: string,
-  parent: string | undefined,
-  last: ChildOutcome | null,
-): Promise<'run' | 'cancel' | 'refuse'> {
-  const isRetried = last !== null;
+/** What a child has learned on the way from its parent up to an ancestor. */
+interface Ascent {
+  /** The job just below that ancestor. */
+  readonly child: string;
+  /** The child has ended before, and its parent has not resumed it. */
+  readonly isRetried: boolean;
+  /** The work of an ancestor on the way is undone, or is about to be. */
+  readonly isUndone: boolean;
+  /** An operator has retried the child, and no ancestor on the way has handled its failure. */
+  readonly isCause: boolean;
+}
+
+type Choice = 'run' | 'cancel' | 'refuse';
+
+function ascentFrom(child: string, last: ChildOutcome | null): Ascent {
   // A second message looks like a retry too, so only one that was recorded may restart an ancestor.
-  let [isUndone, isCause] = [false, isRetried && last.retried === last.finishedAt];
-  for (let [child, above] = [id, parent]; above !== undefined;) {
-    const { value: status } = await steps.tracker.records.read(above);
-    const isLive = status?.state === 'waiting' || status?.state === 'running';
-    if (status?.state === 'cancelled' && !status.isSuspended) return 'cancel';
-    if (isLive && !status.isFailing && !isRetried) break;
-    const journal = await steps.parking.readJournal(above);
-    const isOwn = (step: { readonly child?: string | undefined }): boolean => step.child === child;
-    if (journal.children.has(child) && ![...journal.steps.values()].some(isOwn)) return 'cancel';
-    isUndone ||=
-      journal.isUndoable &&
-      (!isLive || journal.failure !== null || journal.hasUndone) &&
-      status?.state !== 'succeeded';
-    if (isUndone && isLive && !status.isFailing) return 'cancel';
-    isCause &&= [...journal.openChildren, ...journal.unhandled].some(isOwn);
-    const place = status ?? (await steps.stopped.records.read(above)).value;
-    if (isUndone && isCause && place?.state === 'failed')
-      return (await retry(steps, above, place.queue)) ? 'cancel' : 'refuse';
-    [child, above] = [above, (await steps.children.outcomes.read(above)).value?.ancestor ?? place?.parent];
-  }
-  return !isUndone ? 'run' : isRetried ? 'refuse' : 'cancel';
+  return {
+    child,
+    isRetried: last !== null,
+    isUndone: false,
+    isCause: last !== null && hasRetryRequest(last),
+  };
+}
+
+/** The next round of an undone ancestor repeats the child's work, so an operator's retry of the child goes to that ancestor. */
+async function askAncestor(steps: Steps, id: string | undefined, below: Ascent): Promise<Choice> {
+  if (id === undefined) return choiceAtTop(below);
+  const { value: status } = await steps.tracker.records.read(id);
+  if (isCancelledOnRequest(status)) return 'cancel';
+  if (goesOn(status) && !below.isRetried) return choiceAtTop(below);
+  const ascent = ascended(below, id, status, await steps.parking.readJournal(id));
+  if (ascent === 'cancel') return 'cancel';
+  const place = status ?? (await steps.stopped.records.read(id)).value;
+  if (ascent.isUndone && ascent.isCause && place?.state === 'failed')
+    return (await retry(steps, id, place.queue)) ? 'cancel' : 'refuse';
+  const { value: outcome } = await steps.children.outcomes.read(id);
+  return askAncestor(steps, outcome?.ancestor ?? place?.parent, ascent);
+}
+
+/** Adds what the records of one ancestor show. */
+function ascended(below: Ascent, id: string, status: JobRecord | null, journal: Journal): Ascent | 'cancel' {
+  const isOwn = (step: { readonly child?: string | undefined }): boolean => step.child === below.child;
+  const wasReplaced = journal.children.has(below.child) && ![...journal.steps.values()].some(isOwn);
+  const isUndone = below.isUndone || undoesWork(status, journal);
+  // An undone ancestor that goes on has been retried, and pushes new children.
+  if (wasReplaced || (isUndone && goesOn(status))) return 'cancel';
+  const isCause = below.isCause && [...journal.openChildren, ...journal.unhandled].some(isOwn);
+  return { ...below, child: id, isUndone, isCause };
+}
+
+function choiceAtTop({ isUndone, isRetried }: Ascent): Choice {
+  if (!isUndone) return 'run';
+  return isRetried ? 'refuse' : 'cancel';
+}
+
+function isCancelledOnRequest(status: JobRecord | null): boolean {
+  return status?.state === 'cancelled' && !status.isSuspended;
+}
+
+/** Whether a job has neither ended nor begun to fail. */
+function goesOn(status: JobRecord | null): boolean {
+  return status !== null && !isFinished(status.state) && !status.isFailing;
+}
+
+function undoesWork(status: JobRecord | null, journal: Journal): boolean {
+  if (!journal.isUndoable || status?.state === 'succeeded') return false;
+  return status === null || isFinished(status.state) || journal.failure !== null || journal.hasUndone;
 }
 
 /** Returns false if the job stays failed. One that is missing may have been retried a moment ago. */

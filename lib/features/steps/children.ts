@@ -1,14 +1,10 @@
-import * as v from 'valibot';
 import {
   encodeEnvelope,
   type FailedJobsBackend,
   InvalidStepException,
   type JobBody,
-  JobCancelledException,
   keepsFailedJobs,
   type QueueBackend,
-  type StoredResult,
-  UnknownJobException,
 } from '../../contract/index.js';
 import { type CheckedPush, encodePush, type PushRequest } from '../../queue/index.js';
 import {
@@ -30,28 +26,24 @@ import {
   type StatusView,
   type Tracker,
 } from '../tracking/index.js';
-import { expiryAfter, type Journal } from './journal.js';
+import {
+  adopted,
+  CHILD_OUTCOMES,
+  type ChildOutcome,
+  type ChildStage,
+  expectingMessage,
+  forgotten,
+  hasSucceeded,
+  isUnknownChild,
+  outcomeIn,
+  recorded,
+  retired,
+  retiredBeforeStart,
+  stageOfChild,
+  unknownChild,
+} from './child-outcome.js';
+import type { Journal } from './journal.js';
 import type { Parking } from './parking.js';
-import { ENDED_MS } from './run-record.js';
-
-/** How a child has last ended. Version 0.3.0 stores only the time, the result and the error. */
-export interface ChildOutcome
-  extends StoredResult, Partial<Pick<JobRecord, 'state' | 'queue' | 'isSuspended' | 'leftovers'>> {
-  readonly finishedAt: number;
-  readonly error: JobRecord['error'];
-  readonly hasStarted?: boolean;
-  readonly deadlineAt?: number;
-  /** A message of the child may be left, so this record outlives the parent. */
-  readonly mayReturn?: true;
-  /** The child must never run again. */
-  readonly isRetired?: true;
-  /** The parent is gone, and the record only serves to stop a late message. */
-  readonly isForgotten?: true;
-  /** The `finishedAt` of the last failure that an operator has retried. */
-  readonly retried?: number;
-  /** The ancestor that takes the place of a parent that has succeeded. */
-  readonly ancestor?: string;
-}
 
 type Parent = NonNullable<JobBody['parent']>;
 
@@ -62,21 +54,19 @@ interface Resumption {
   readonly turn: Promise<void>;
 }
 
-const CANCELLED = {
-  name: JobCancelledException.name,
-  message: 'The child job was cancelled. If it had started, a retry of its parent does not run it again.',
-};
-const UNKNOWN = { name: UnknownJobException.name, message: 'The status of the child job was deleted.' };
-/** The outcome of a child that was retired before it ran. Its message can wait in a backlog for long. */
-const UNWANTED = {
-  state: 'cancelled',
-  error: UNKNOWN,
-  isRetired: true,
-  isForgotten: true,
-  mayReturn: true,
-} as const;
+type RetryChoice = 'keep' | 'resume' | 'replace';
 
-/** The jobs of `steps.job()`. The outcome of each is copied, because the history may drop it before the parent runs again. */
+/** What the retry of a parent does with a child that has ended. A new child would repeat the work of one that has started. */
+const ON_RETRY: Record<ChildStage, RetryChoice> = {
+  succeeded: 'keep',
+  failed: 'resume',
+  suspended: 'resume',
+  cancelled: 'keep',
+  unstarted: 'replace',
+  retired: 'replace',
+};
+
+/** Starts, stops and resumes the jobs of `steps.job()`. */
 export class Children {
   readonly outcomes: Records<ChildOutcome>;
   readonly #parking: Parking;
@@ -85,14 +75,7 @@ export class Children {
   constructor(tracker: Tracker, parking: Parking) {
     this.#parking = parking;
     this.#tracker = tracker;
-    this.outcomes = new Records<ChildOutcome>(() => tracker.records.client, {
-      kind: 'steps-child',
-      schema: v.object({ finishedAt: v.number() }),
-      storage: ({ deadlineAt = 0, isForgotten, mayReturn }) => ({
-        expires:
-          isForgotten && !mayReturn ? { inMs: ENDED_MS } : expiryAfter(Math.max(deadlineAt, Date.now())),
-      }),
-    });
+    this.outcomes = new Records(() => tracker.records.client, CHILD_OUTCOMES);
   }
 
   /** Throws if the job cannot be a child. */
@@ -141,44 +124,34 @@ export class Children {
   async outcomeOf(id: string): Promise<ChildOutcome | null> {
     const view = await this.#tracker.records.readKept(id);
     if (view.value !== null) return isActive(view) ? null : outcomeIn(view.value);
-    return (await this.outcomes.read(id)).value ?? { finishedAt: view.now, error: UNKNOWN };
+    return (await this.outcomes.read(id)).value ?? unknownChild(view.now);
   }
 
-  /** What the retry of its parent does with a child that has ended. A new child would repeat the work of one that has started. */
-  async onRetry(
-    id: string,
-    outcome: ChildOutcome,
-    wasPushed: boolean,
-  ): Promise<'keep' | 'resume' | 'replace'> {
-    const { state, error, isSuspended, hasStarted } = outcome;
-    if (hasSucceeded(outcome)) return 'keep';
+  async onRetry(id: string, outcome: ChildOutcome, wasPushed: boolean): Promise<RetryChoice> {
+    if (hasSucceeded(outcome)) return ON_RETRY.succeeded;
     // A frozen worker may yet push it, and only the same id makes one job of both pushes.
-    if (error === UNKNOWN && !wasPushed) return 'keep';
-    const { value: copy } = await this.outcomes.read(id);
-    if (error === UNKNOWN || copy?.isRetired)
-      return (await this.treesOf([id])).some(mayOwe) ? 'keep' : 'replace';
-    if (state === 'failed' || error?.name !== CANCELLED.name) return 'resume';
-    // Version 0.3.0 does not record who has cancelled a child, and deletes its steps.
-    if (copy !== null && copy.state === undefined) return 'replace';
-    if (isSuspended) return 'resume';
-    return hasStarted || copy?.hasStarted ? 'keep' : 'replace';
+    if (isUnknownChild(outcome) && !wasPushed) return 'keep';
+    const stage = stageOfChild(outcome, (await this.outcomes.read(id)).value);
+    // A new child must not repeat work whose undo is still owed.
+    if (stage === 'retired' && (await this.treesOf([id])).some(mayOwe)) return 'keep';
+    return ON_RETRY[stage];
   }
 
-  /** Returns null if nobody can need the outcome. */
+  /** Copies the outcome from the child's status. Returns null if nobody can need it. */
   async keepOutcome(id: string, parent: Parent, known?: JobRecord | null): Promise<ChildOutcome | null> {
-    const record = known ?? (await this.#tracker.records.read(id)).value;
-    if (record === null || !isFinished(record.state)) return null;
-    const { value } = await this.outcomes.update(id, async (stored) => {
-      if (stored?.state === 'succeeded' || !(stored?.ancestor ?? (await this.#parking.mayRun(parent.id))))
-        return undefined;
-      const deadlineAt = Math.max(parent.deadlineAt, stored?.deadlineAt ?? 0);
-      return { ...stored, ...outcomeIn(record), deadlineAt, ...(stored?.hasStarted && { hasStarted: true }) };
-    });
-    const { ancestor = parent.id, deadlineAt = parent.deadlineAt } = value ?? {};
+    const status = known ?? (await this.#tracker.records.read(id)).value;
+    if (status === null || !isFinished(status.state)) return null;
+    const { view } = await this.outcomes.decide(
+      id,
+      ({ value }) =>
+        value?.state !== 'succeeded' && (value?.ancestor !== undefined || this.#parking.mayRun(parent.id)),
+      (isNeeded, { value }) => (isNeeded ? recorded(value, status, parent.deadlineAt) : undefined),
+    );
+    const { ancestor = parent.id, deadlineAt = parent.deadlineAt, leftovers } = view.value ?? {};
     const adopt = (failed: string) =>
-      this.outcomes.update(failed, (stored) => stored && { ...stored, ancestor, deadlineAt });
-    await Promise.all(value?.leftovers?.failed.map(adopt) ?? []);
-    return value;
+      this.outcomes.update(failed, (stored) => adopted(stored, ancestor, deadlineAt));
+    await Promise.all(leftovers?.failed.map(adopt) ?? []);
+    return view.value;
   }
 
   /** Returns the jobs and their descendants that have not succeeded, youngest first. An active one has no journal here, and answers for its own. */
@@ -212,12 +185,10 @@ export class Children {
   /** Keeps a child from running again, and removes it from the failed jobs. A retry of it stands, unless its parent is undone. */
   async retire(id: string, isParentUndone = false, isCurrent = async () => true): Promise<void> {
     const outcome = await this.outcomeOf(id);
-    if (outcome === null ? !isParentUndone : outcome.error === UNKNOWN) return;
-    const { facts: isRetired } = await this.outcomes.decide(id, isCurrent, (applies, { value: stored }) => {
-      if (!applies) return undefined;
-      const last = stored ?? outcome;
-      return last && { ...outcome, ...last, isRetired: true };
-    });
+    if (outcome === null ? !isParentUndone : isUnknownChild(outcome)) return;
+    const { facts: isRetired } = await this.outcomes.decide(id, isCurrent, (applies, { value }) =>
+      applies ? retired(value, outcome) : undefined,
+    );
     if (isRetired) await (outcome ? this.#unlist(id) : this.#expectMessage(id));
   }
 
@@ -228,24 +199,20 @@ export class Children {
   async retireUnpushed(parent: Journal, isUnwanted: boolean): Promise<void> {
     for (const { child } of parent.openChildren.filter(({ isPushed }) => !isPushed)) {
       const outcome = await this.outcomeOf(child);
-      if (outcome === null ? !isUnwanted : outcome.error !== UNKNOWN) continue;
-      await this.outcomes.update(child, (stored, { now }) =>
-        stored ? undefined : { ...UNWANTED, finishedAt: now },
-      );
+      if (outcome === null ? !isUnwanted : !isUnknownChild(outcome)) continue;
+      await this.outcomes.update(child, (stored, { now }) => retiredBeforeStart(stored, now));
     }
   }
 
   /** Deletes the outcomes of some children and of the failed jobs that they have left, apart from those in `kept`. */
   async forget(ids: Iterable<string>, kept: readonly string[] = []): Promise<void> {
-    const forget = async (stored: ChildOutcome | null): Promise<ChildOutcome | null> => {
-      await this.forget(stored?.leftovers?.failed ?? [], kept);
-      return (stored?.mayReturn ?? stored?.isRetired)
-        ? { ...stored, isForgotten: true, result: undefined, exactResult: undefined }
-        : null;
-    };
-    await Promise.all(
-      [...ids].filter((id) => !kept.includes(id)).map((id) => this.outcomes.update(id, forget)),
-    );
+    const forget = (id: string) =>
+      this.outcomes.decide(
+        id,
+        ({ value }) => this.forget(value?.leftovers?.failed ?? [], kept),
+        (_, { value }) => forgotten(value),
+      );
+    await Promise.all([...ids].filter((id) => !kept.includes(id)).map(forget));
   }
 
   /** The new time of the push outdates the child's earlier messages. */
@@ -283,7 +250,7 @@ export class Children {
   }
 
   async #expectMessage(id: string): Promise<void> {
-    await this.outcomes.update(id, (stored) => stored && { ...stored, mayReturn: true });
+    await this.outcomes.update(id, expectingMessage);
   }
 }
 
@@ -292,30 +259,9 @@ export function mayOwe({ journal }: { readonly journal: Journal | null }): boole
   return journal?.owed.length !== 0;
 }
 
-/** Version 0.3.0 stores no state. */
-export function hasSucceeded({ state, error }: ChildOutcome): boolean {
-  return state === 'succeeded' || !error;
-}
-
 /** Returns the backend if it can look up a failed job. One that scans needs the queue. */
 export function failedJobsOf(backend: QueueBackend, queue: string | undefined): FailedJobsBackend | null {
   return keepsFailedJobs(backend) && (queue !== undefined || backend.capabilities.failedJobs === 'yes')
     ? backend
     : null;
-}
-
-function outcomeIn(record: JobRecord): ChildOutcome {
-  const { state, queue, isSuspended, finishedAt = 0, result, exactResult } = record;
-  const error = state === 'cancelled' ? CANCELLED : record.error;
-  return {
-    state,
-    queue,
-    isSuspended: state === 'cancelled' ? isSuspended : undefined,
-    finishedAt,
-    result,
-    exactResult,
-    error,
-    leftovers: record.leftovers,
-    hasStarted: record.startedAt !== undefined,
-  };
 }

@@ -2,5 +2,5 @@ export { groupOf as runGroupOf, STEPS_PREFIX } from './run-record.js';
 export * from './step-runs.js';
 export * from './steps-admin.js';
 export * from './steps.js';
-export { STOPPED_PREFIX } from './stopped-jobs.js';
+export { STOPPED_PREFIX } from './stopped-record.js';
 export { describeWait, stepStatusOf } from './timeline.js';

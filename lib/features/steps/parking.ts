@@ -20,7 +20,6 @@ import {
   Records,
   type Report,
   staysPending,
-  TIMER_LEASE_MS,
   WithEffects,
 } from '../../state/index.js';
 import { Batches } from '../batches/index.js';
@@ -34,31 +33,42 @@ import {
   isWakeUp,
   type JobRecord,
   retriesStoppedSteps,
+  type StatusView,
   type Tracker,
 } from '../tracking/index.js';
 import { expiryAfter, Journal, type Page, PAGES } from './journal.js';
 import {
+  arrived,
+  canEndInPlace,
+  type CheckFacts,
+  checked,
+  copied,
+  ended,
   groupOf,
-  newRun,
-  newToken,
+  type Handover,
+  hasGuardedOutcome,
+  hasStopped,
+  isAmbiguous,
+  parked,
   queued,
+  rejected,
   type Run,
-  runIn,
   runRecordType,
   type RunView,
+  stageOf,
   STEPS_PREFIX,
-  templateFrom,
+  stillWaking,
+  stopped,
+  type WakeReason,
   wasForgotten,
-  woken,
-  wokenIfDue,
+  wokenByChild,
+  wokenIfParked,
 } from './run-record.js';
 
 const RELIST_MS = 3_600_000;
-/** How long a job waits after the backend has rejected its wake-up. */
-const REJECTED_MS = 15_000;
 
-type Change = (run: Run | null, now: number, view: RunView) => Awaitable<Run | undefined>;
-type StoredJob = Pick<QueuedJob, 'queue' | 'header' | 'body'>;
+/** Applies a transition of `run-record.ts`, after reading the facts that it needs. It is called again after a conflict. */
+type RunChange = (view: RunView) => Awaitable<Run | undefined>;
 
 /** A delivery that writes the record of its job. That of an untracked job has no claim. */
 interface Writer {
@@ -116,7 +126,7 @@ export class Parking {
     });
     this.#target = {
       push: (jobs) => connection.store(jobs, { followUps: true }),
-      // The record is the job's only copy, so `change()` parks it again.
+      // The record is the job's only copy, so `#push()` parks it again.
       reject: async () => undefined,
     };
     connection.parking = this;
@@ -131,7 +141,7 @@ export class Parking {
   async mayRun(id: string): Promise<boolean> {
     if (isActive(await this.#tracker.records.read(id))) return true;
     const { value: run } = await this.records.read(id);
-    return (run?.state === 'failed' && !run.forgotten) || run?.job !== undefined;
+    return stageOf(run) === 'stopped' || run?.job !== undefined;
   }
 
   readJournal(id: string): Promise<Journal> {
@@ -139,105 +149,53 @@ export class Parking {
   }
 
   /** Changes a record, and pushes its job if the change has woken it. If that push fails, the timer repeats it. */
-  async change(id: string, change: Change, known?: RunView, report?: Report): Promise<RunView> {
-    let wake: string | undefined;
-    const apply = async (run: Run | null, seen: RunView) => {
-      const { now } = seen;
-      const changed = await change(run, now, seen);
-      wake = changed?.state === 'waking' && changed.wake !== run?.wake ? changed.wake : undefined;
-      const job = changed?.job;
-      if (!changed || !job || wake === undefined) return changed;
-      const completion = () => ({
-        value: queued(changed, now),
-        store: [newJobOf(this.#messageOf(job, wake))],
-      });
-      return new WithEffects(changed, { completion });
+  async change(id: string, change: RunChange, known?: RunView, report?: Report): Promise<RunView> {
+    const decision = async (seen: RunView) => {
+      const next = await change(seen);
+      const isWoken = next?.state === 'waking' && next.wake !== seen.value?.wake;
+      return { next, wake: isWoken ? next.wake : undefined };
     };
-    const view = await this.records.update(id, apply, known);
-    const job = view.value?.job;
-    if (wake === undefined || job === undefined) return view;
-    if (view.value?.state !== 'waking') {
-      report?.({ event: 'timer.fired', id });
-      return view;
-    }
-    const whileWaking = (next: (run: Run, now: number) => Run) =>
-      this.change(
-        id,
-        (run, now) => (run?.state === 'waking' && run.wake === wake ? next(run, now) : undefined),
-        view,
-      );
-    const renew = () => whileWaking((run, now) => ({ ...run, checkAt: now + TIMER_LEASE_MS }));
-    const [outcome] = (await pushPending(this.#target, [this.#messageOf(job, wake)], renew)) as [
-      StoreOutcome,
-    ];
-    report?.(
-      'error' in outcome ? { event: 'timer.failed', id, error: outcome.error } : { event: 'timer.fired', id },
+    const { facts, view } = await this.records.decide(
+      id,
+      decision,
+      ({ next, wake }, { now }) => (next?.job && wake ? this.#withMessage(next, next.job, now) : next),
+      known,
     );
-    const next = (run: Run, now: number): Run => {
-      if (!('error' in outcome)) return queued(run, now);
-      const rejection = summaryOf(outcome.error, secretsOf(null, job.body.args)).message;
-      const waits = { until: now + REJECTED_MS, signals: [], children: [], steps: [], rejection };
-      return wokenIfDue({ ...run, state: 'parked', waits }, now);
-    };
-    return staysPending(outcome) ? view : whileWaking(next).catch(() => view);
+    const job = view.value?.job;
+    if (facts.wake === undefined || job === undefined) return view;
+    if (stageOf(view.value) === 'waking') return this.#push(job, facts.wake, view, report);
+    report?.({ event: 'timer.fired', id });
+    return view;
   }
 
   /** Notes that a message has arrived, so that it is not pushed again. Returns null if the message is outdated. */
   async admit(job: QueuedJob): Promise<RunView | null> {
     const { id, body, header } = job;
-    const wake = body.steps?.wake;
-    const mayBeRetry = !isWakeUp(header);
-    const view = await this.change(id, async (run, now) => {
-      if (run?.wake === wake) return run?.state === 'waking' ? queued(run, now) : undefined;
-      // After the job's steps were forgotten, a signal or a frozen worker's copy of the first message has created this record.
-      const isLeftOver = !run?.job || (mayBeRetry && run.isRetried === undefined);
-      if (run?.state === 'queued' && run.wake === undefined && isLeftOver)
-        return { ...run, wake, job: undefined };
-      if (run?.state !== 'failed' || !mayBeRetry) return undefined;
-      // A retry counts, whichever of the job's messages it brings.
-      const { value: status } = await this.#tracker.records.read(id);
-      return retriesStoppedSteps(job, status) ? { ...run, wake } : undefined;
+    const { records: statuses } = this.#tracker;
+    const message = { wake: body.steps?.wake, mayBeRetry: !isWakeUp(header) };
+    const view = await this.change(id, async ({ value: run, now }) => {
+      const isRetry = isAmbiguous(run, message) && retriesStoppedSteps(job, (await statuses.read(id)).value);
+      return arrived(run, message, isRetry, now);
     });
-    const hasEnded =
-      (view.value?.state === 'failed' || view.value?.state === 'ended') && view.value.isGuarded;
-    // The outcome is settled and has left the history, so a claim would start the job again.
-    if (hasEnded && !mayBeRetry && (await this.#tracker.records.readKept(id)).value === null) return null;
-    if (view.value === null || view.value.wake === wake) return view;
+    // If the outcome has left the history, a claim would start the job again.
+    const isAfterEnd = hasGuardedOutcome(view.value) && !message.mayBeRetry;
+    if (isAfterEnd && (await statuses.readKept(id)).value === null) return null;
+    if (view.value === null || view.value.wake === message.wake) return view;
     // The worker that parked the job may have crashed before its own check.
     await this.check(id, view);
     return null;
   }
 
-  /** Takes over a job whose message is about to be acked. Without `waits`, it gets a new message at once. */
-  async park(
-    job: StoredJob,
-    deadlineAt: number,
-    fields: (run: Run) => Partial<Run>,
-    writer: Writer,
-  ): Promise<void> {
-    const { id, steps, batch } = job.body;
+  /** Takes over a job whose message is about to be acked. */
+  async park(job: JobTemplate, deadlineAt: number, writer: Writer, handover?: Handover): Promise<void> {
+    const { id, batch } = job.body;
     await this.#listQueue(job.queue, deadlineAt);
     if (batch?.index !== undefined) {
       const storage = { expires: expiryAfter(deadlineAt), listed: { group: batch.id, position: 0 } };
       assertWritten([await this.#members.client.write(this.#members.creationOf(id, batch.id, storage))]);
     }
-    const park: Change = async (_, now, seen) => {
-      if (await this.#isLate(id, writer, seen)) return undefined;
-      const run = runIn(seen, deadlineAt, steps?.wake);
-      // Another delivery has parked the job, and only a replay can tell which of the two knew more.
-      if (run.state === 'parked') return woken(run, now);
-      if (run.state !== 'queued') return undefined;
-      // A purge may have deleted the later message, and taken this delivery's claim for a sign of it.
-      if (run.wake !== steps?.wake) return run.job && { ...run, checkAt: now };
-      const parked = {
-        state: 'parked',
-        wake: newToken(),
-        job: templateFrom(job),
-        deadlineAt,
-        parkedAt: now,
-      } as const;
-      return wokenIfDue({ ...run, ...fields(run), ...parked }, now);
-    };
+    const park: RunChange = async (seen) =>
+      (await this.#isLate(id, writer, seen)) ? undefined : parked(seen, job, deadlineAt, handover);
     const view = await this.change(id, park, writer.latestRun);
     if (view.value?.state !== 'parked') return;
     this.#connection.timers.expect(view.value.checkAt - view.now);
@@ -247,62 +205,34 @@ export class Parking {
 
   /** Keeps a copy of a job that may return to its queue, so that it can still be undone if the queue is cleared. */
   keepCopy(job: QueuedJob, deadlineAt: number, writer: Writer): Promise<RunView> {
-    return this.change(job.id, async (_, now, seen) => {
-      if (await this.#isLate(job.id, writer, seen)) return undefined;
-      const run = runIn(seen, deadlineAt, job.body.steps?.wake);
-      return run.state !== 'queued' || run.job
-        ? undefined
-        : queued({ ...run, deadlineAt, job: templateFrom(job) }, now);
-    });
+    const copy: RunChange = async (seen) =>
+      (await this.#isLate(job.id, writer, seen)) ? undefined : copied(seen, job, deadlineAt);
+    return this.change(job.id, copy);
   }
 
-  /** Wakes or ends a job if anything calls for that. */
+  /**
+   * Wakes or ends a job if anything calls for that. A cancelled job ends here if it has nothing to undo. Otherwise it is woken
+   * for its undos, and the children that it waits for are cancelled.
+   */
   async check(id: string, known?: RunView, report?: Report): Promise<void> {
     const view = known ?? (await this.records.read(id));
-    const { value: seen } = view;
-    if (seen?.job === undefined) return;
-    const children = seen.waits?.children ?? [];
-    const [status, isBatchCancelled, ...outcomes] = await Promise.all([
-      this.#tracker.records.read(id),
-      this.#isBatchCancelled(seen.job.body),
-      ...children.map(this.#outcomeOf),
-    ]);
-    const isIdle = claimLeftMs(status) === 0;
-    const isCancelled = status.value?.state === 'cancelled';
-    if (isCancelled && isIdle && seen.state === 'parked' && !seen.hasUndos && children.length === 0) {
-      await this.#tracker.records.cancelLaterLinks(seen.job.body);
-      const job = jobIn(newJobOf(this.#messageOf(seen.job, seen.wake)));
-      if (job !== null) await this.#connection.recordEnd(job, { state: 'cancelled' });
-      return this.#tracker.records.dequeued(id, seen.job.body);
-    }
-    const hasEnded = isBatchCancelled || isFinished(status.value?.state ?? 'waiting');
-    const decide: Change = (run, now) => {
-      if (run?.job === undefined || run.wake !== seen.wake) return undefined;
-      const mustEnd = run.state === 'parked' ? hasEnded : run.state === 'queued' && isCancelled && isIdle;
-      if (mustEnd && !run.isUndoing) return woken({ ...run, isUndoing: true }, now);
-      if (run.state === 'parked' && outcomes.some(Boolean)) return woken(run, now);
-      if (run.checkAt > now) return undefined;
-      if (run.state === 'parked') return wokenIfDue(run, now);
-      return run.state === 'waking' || isIdle ? woken(run, now) : queued(run, now);
-    };
-    await this.change(id, decide, view, report);
-    if (!isCancelled || seen.isUndoing) return;
+    const { value: run } = view;
+    if (run?.job === undefined) return;
+    const { status, facts } = await this.#factsOf(run, run.job);
+    if (facts.isCancelled && facts.isIdle && canEndInPlace(run)) return this.#endCancelled(run.job, run.wake);
+    await this.change(id, ({ value, now }) => checked(value, facts, now), view, report);
     // The job's own delivery may be behind a backlog.
-    const isCurrent = async () => isUndoing((await this.#tracker.records.read(id)).value);
-    const how = { isSuspended: status.value?.isSuspended, isCurrent };
-    await Promise.all(children.map((child) => cancelTracked(this.#tracker, child, how)));
+    if (facts.isCancelled && !run.isUndoing) await this.#cancelChildren(id, run, status);
   }
 
   /** Wakes a job if it is parked. */
-  async wake(id: string, fields?: Partial<Run>): Promise<void> {
-    await this.change(id, (run, now) =>
-      run?.state === 'parked' ? woken({ ...run, ...fields }, now) : undefined,
-    );
+  async wake(id: string, reason: WakeReason = {}): Promise<void> {
+    await this.change(id, ({ value, now }) => wokenIfParked(value, reason, now));
   }
 
   /** Wakes a job if it is parked and waits for this child. */
   async childEnded(id: string, child: string): Promise<void> {
-    await this.change(id, (run, now) => (run?.waits?.children.includes(child) ? woken(run, now) : undefined));
+    await this.change(id, ({ value, now }) => wokenByChild(value, child, now));
   }
 
   /** A worker cancels each of them. Ending one here would wait for the batch's update, which may be the caller. */
@@ -312,36 +242,27 @@ export class Parking {
 
   /** Keeps what a retry needs of a job that has ended: its signals and its cursors. */
   async keepForRetry({ id, steps, batch }: JobBody, journal: Journal): Promise<void> {
-    await this.records.update(id, async (run, { now }): Promise<Run | undefined> => {
-      if (run?.state === 'failed') return undefined;
+    const prepare = async ({ value: run }: RunView): Promise<boolean> => {
+      if (hasStopped(run)) return false;
       // A slow call may come after the retry.
       const { value: status } = await this.#tracker.records.readKept(id);
-      if (status?.state !== 'failed' && (status?.state !== 'cancelled' || isUndoing(status)))
-        return undefined;
-      if (batch !== undefined) await this.#members.deleteIf(id, NEW_VERSION);
-      return {
-        ...newRun(Math.max(journal.deadlineAt ?? 0, now), steps?.wake),
-        ...(run && !journal.isUndoable && { keys: run.keys }),
-        cursors: run?.cursors ?? {},
-        signals: run?.signals.filter((signal) => !journal.takenSignals.has(signal.id)) ?? [],
-        state: 'failed',
-        isGuarded: true,
-      };
-    });
+      const hasEnded = status?.state === 'failed' || (status?.state === 'cancelled' && !isUndoing(status));
+      if (hasEnded && batch !== undefined) await this.#members.deleteIf(id, NEW_VERSION);
+      return hasEnded;
+    };
+    await this.records.decide(id, prepare, (hasEnded, { value, now }) =>
+      hasEnded ? stopped(value, steps?.wake, journal, now) : undefined,
+    );
   }
 
-  /** Deletes all but the token of the message with which the job has ended. That keeps a slow worker from parking it again. */
+  /** Ends the run of a job that cannot be retried. */
   async end(
     { id, steps, batch }: Pick<JobBody, 'id' | 'steps' | 'batch'>,
-    { wasRedelivered, ack, known }: LastDelivery,
+    { wasRedelivered = false, ack, known }: LastDelivery,
   ): Promise<void> {
     if (batch !== undefined) await this.#members.deleteIf(id, NEW_VERSION);
-    const hadPredecessor = wasRedelivered || (known && wasForgotten(known));
-    const ended = (run: Run | null): Run | null =>
-      run?.wake === undefined && !hadPredecessor
-        ? null
-        : { ...newRun(run?.deadlineAt ?? 0, steps?.wake), state: 'ended', isGuarded: true };
-    await this.records.end(ack, id, ended, known);
+    const hadPredecessor = wasRedelivered || (known !== undefined && wasForgotten(known));
+    await this.records.end(ack, id, (run) => ended(run, steps?.wake, hadPredecessor), known);
   }
 
   /** Returns the number of jobs that are parked or being woken. */
@@ -357,6 +278,72 @@ export class Parking {
       if ((await this.count(queue)) > 0) queues.push(queue);
     });
     return queues.sort();
+  }
+
+  /** Where one commit can store the message with the record, the job skips the stage `waking`. */
+  #withMessage(waking: Run, job: JobTemplate, now: number): WithEffects<Run> {
+    const completion = () => ({
+      value: queued(waking, now),
+      store: [newJobOf(this.#messageOf(job, waking.wake))],
+    });
+    return new WithEffects(waking, { completion });
+  }
+
+  /** Pushes the message of a waking job, and returns the record after that. */
+  async #push(job: JobTemplate, wake: string, view: RunView, report?: Report): Promise<RunView> {
+    const { id, args } = job.body;
+    const whileWaking = (next: (run: Run, now: number) => Run) =>
+      this.change(
+        id,
+        ({ value: run, now }) => (run?.state === 'waking' && run.wake === wake ? next(run, now) : undefined),
+        view,
+      );
+    const outcomes = await pushPending(this.#target, [this.#messageOf(job, wake)], () =>
+      whileWaking(stillWaking),
+    );
+    const outcome = outcomes[0] as StoreOutcome;
+    if (!('error' in outcome)) {
+      report?.({ event: 'timer.fired', id });
+      return whileWaking(queued).catch(() => view);
+    }
+    report?.({ event: 'timer.failed', id, error: outcome.error });
+    if (staysPending(outcome)) return view;
+    const { message } = summaryOf(outcome.error, secretsOf(null, args));
+    return whileWaking((run, now) => rejected(run, message, now)).catch(() => view);
+  }
+
+  async #factsOf(
+    { wake, waits }: Run,
+    { body }: JobTemplate,
+  ): Promise<{ status: StatusView; facts: CheckFacts }> {
+    const [status, isBatchCancelled, ...outcomes] = await Promise.all([
+      this.#tracker.records.read(body.id),
+      this.#isBatchCancelled(body),
+      ...(waits?.children ?? []).map(this.#outcomeOf),
+    ]);
+    const facts = {
+      wake,
+      isIdle: claimLeftMs(status) === 0,
+      isCancelled: status.value?.state === 'cancelled',
+      isOver: isBatchCancelled || (status.value !== null && isFinished(status.value.state)),
+      hasChildEnded: outcomes.some(Boolean),
+    };
+    return { status, facts };
+  }
+
+  /** Does what a worker does with the message of a cancelled job. For steps, `recordEnd()` leads to `endJob()`. */
+  async #endCancelled(template: JobTemplate, wake: string | undefined): Promise<void> {
+    const { body } = template;
+    await this.#tracker.records.cancelLaterLinks(body);
+    const job = jobIn(newJobOf(this.#messageOf(template, wake)));
+    if (job !== null) await this.#connection.recordEnd(job, { state: 'cancelled' });
+    await this.#tracker.records.dequeued(body.id, body);
+  }
+
+  async #cancelChildren(id: string, { waits }: Run, status: StatusView): Promise<void> {
+    const isCurrent = async () => isUndoing((await this.#tracker.records.read(id)).value);
+    const how = { isSuspended: status.value?.isSuspended, isCurrent };
+    await Promise.all((waits?.children ?? []).map((child) => cancelTracked(this.#tracker, child, how)));
   }
 
   /** Whether another worker has ended the job while this one was frozen, and the job's steps have been forgotten since. */

@@ -3,18 +3,21 @@ import { createHash } from 'node:crypto';
 import type { QueuedJob } from '../../contract/index.js';
 import { newId, type Verdict } from '../../queue/index.js';
 import type { Entry, Journal } from './journal.js';
-import { queued, type Run, templateFrom } from './run-record.js';
+import {
+  awaitsRetry,
+  retryBegun,
+  retryRecorded,
+  roundStarted,
+  type Run,
+  stageOf,
+  withProgress,
+} from './run-record.js';
 import { Interruption, type Session } from './session.js';
 import type { Steps } from './steps.js';
 import { failureFrom, type StoredStep } from './stored-step.js';
 import { logOwed, park, UNDO_NEXT } from './verdicts.js';
 
 const UNPAID = 'The job cannot start afresh, because an undo has failed.';
-
-/** Whether the job is new, or its steps were forgotten. A signal may have created a record since. */
-function isUnknown(run: Run | null): boolean {
-  return run === null || (run.state === 'queued' && run.job === undefined);
-}
 
 /** Reads the journal of a delivery, after deleting what is left of a forgotten one. */
 export async function currentJournal(
@@ -24,7 +27,8 @@ export async function currentJournal(
 ): Promise<Journal> {
   const stored = await parking.readJournal(id);
   // A frozen worker can create one page before it notices that it has lost the job. Its steps have the keys of an undone round.
-  const isStray = isUnknown(run) && stored.extent.length === 1 && stored.round < (body.steps?.round ?? 0);
+  const isStray =
+    stageOf(run) === 'uncopied' && stored.extent.length === 1 && stored.round < (body.steps?.round ?? 0);
   const forgotten = isStray ? stored.extent : run?.forgotten;
   if (!forgotten) return stored;
   // A frozen worker may have read the next journal.
@@ -33,59 +37,66 @@ export async function currentJournal(
   return parking.readJournal(id);
 }
 
-/** A job that had ended and has got a claim was retried. It gets a new deadline. Every write is safe to repeat. */
-export async function takeUpRetry(session: Session): Promise<void> {
-  const {
-    journal,
-    claim,
-    parts: { steps },
-    delivery: { job },
-  } = session;
-  const { wake, round } = job.body.steps ?? {};
-  const { value: seen } = session.view;
+/** Prepares the empty journal of a job that has run before, and whose steps have been forgotten since. */
+export async function replaceForgottenJournal(session: Session): Promise<void> {
+  const { journal, claim, delivery } = session;
+  const { wake, round } = delivery.job.body.steps ?? {};
+  const { value: run } = session.view;
   const { failures = [], attempts = 1 } = claim.view.value ?? {};
   // A retry resets the attempts, but keeps their failures.
   const hasRunBefore = wake !== undefined || failures.length >= attempts;
-  if (hasRunBefore && isUnknown(seen) && journal.extent.length === 0) journal.takeNewVersion();
+  if (hasRunBefore && stageOf(run) === 'uncopied' && journal.extent.length === 0) journal.takeNewVersion();
   // The journal is gone, but the idempotency keys of its undone steps must not return.
-  if ((round ?? seen?.forgotten) && journal.deadlineAt === null) {
+  if ((round || run?.forgotten) && journal.deadlineAt === null) {
     journal.takeNewVersion();
     await session.append({ retry: true, round: round ?? 0 });
   }
-  if (seen?.state !== 'failed' && !seen?.isRetried) return;
+}
+
+/** A job that had stopped and has got a claim was retried. It gets a new deadline. Every write is safe to repeat. */
+export async function takeUpRetry(session: Session): Promise<void> {
+  const { journal, claim, delivery } = session;
+  const { value: seen } = session.view;
+  if (seen === null || !awaitsRetry(seen)) return;
   const deadlineAt = (session.deadlineAt = session.newDeadline());
   await session.updateRun((run, now) => {
-    if (run.forgotten ? !seen.forgotten : run.state !== 'failed' && !run.isRetried)
-      throw new Interruption('The steps of the job have just been forgotten.');
-    return queued(
-      { ...run, wake, deadlineAt, job: templateFrom(job), isRetried: true, forgotten: undefined },
-      now,
-    );
+    const next = retryBegun(run, seen, delivery.job, deadlineAt, now);
+    if (next === undefined) throw new Interruption('The steps of the job have just been forgotten.');
+    return next;
   });
   await session.request(() => journal.keepThrough(deadlineAt));
-  if (journal.isUndoable || claim.isForUndo) {
-    await session.stopChildren();
-    await session.request(async () => {
-      for (const { id } of await steps.children.treesOf(journal.dependents))
-        await steps.stopped.retryUndos(id);
-    });
-    const entries: Entry[] = journal.debts.map(({ name }) => ({
-      name,
-      type: 'undo',
-      state: 'waiting',
-      startedAt: session.now,
-    }));
-    const failure = journal.failure ?? failureFrom(new Error(UNPAID), 'fatal');
-    if (!claim.isForUndo) entries.push({ failure: { ...failure, startsAfresh: true } });
-    await session.appendAll(entries);
-  } else {
-    const unfinished = [...journal.openChildren, ...journal.unhandled].filter(({ child }) => child);
-    const children = await Promise.all(unfinished.map((step) => retryChild(session, step)));
-    // The retry forgets the steps of failed children, so they must return in the same page.
-    await session.appendAll([{ retry: true }, ...children]);
-  }
+  if (journal.isUndoable || claim.isForUndo) await reopenUndos(session);
+  else await reopenFailedSteps(session);
   await session.noteStuckUndos();
-  await session.updateRun((run) => ({ ...run, isRetried: false }));
+  await session.updateRun(retryRecorded);
+}
+
+/** A job with undos first pays those that it and its descendants still owe. `startRound()` then starts it afresh. */
+async function reopenUndos(session: Session): Promise<void> {
+  const { journal, claim } = session;
+  const { children, stopped } = session.parts.steps;
+  await session.stopChildren();
+  await session.request(async () => {
+    for (const { id } of await children.treesOf(journal.dependents)) await stopped.retryUndos(id);
+  });
+  const entries: Entry[] = journal.debts.map(({ name }) => ({
+    name,
+    type: 'undo',
+    state: 'waiting',
+    startedAt: session.now,
+  }));
+  const failure = journal.failure ?? failureFrom(new Error(UNPAID), 'fatal');
+  if (!claim.isForUndo) entries.push({ failure: { ...failure, startsAfresh: true } });
+  await session.appendAll(entries);
+}
+
+/** A job without undos keeps its finished steps. It repeats the steps that failed, and resumes or replaces their children. */
+async function reopenFailedSteps(session: Session): Promise<void> {
+  const { journal } = session;
+  const unfinished = [...journal.openChildren, ...journal.unhandled].filter(({ child }) => child);
+  const children = await Promise.all(unfinished.map((step) => retryChild(session, step)));
+  // The retry forgets the steps of failed children, so they must return in the same page.
+  await session.appendAll([{ retry: true }, ...children]);
 }
 
 /** Reads the outcomes of the children. One that was still undoing its steps when the job was retried resumes now. Any other that has stopped fails its step. */
@@ -147,7 +158,7 @@ export async function startRound(session: Session): Promise<Verdict | undefined>
   }
   await session.request(() => steps.stopped.retireChildren(journal));
   await session.noteStuckUndos();
-  await session.updateRun((run) => ({ ...run, isUndoing: false, cursors: {} }));
+  await session.updateRun(roundStarted);
   await session.append({ retry: true });
   return undefined;
 }
@@ -162,6 +173,6 @@ export async function attemptsBeforeProgress(session: Session): Promise<number> 
     .update(JSON.stringify([body.steps?.wake, finished, cursors]))
     .digest('base64url');
   if (progress?.mark === mark) return progress.attempts;
-  await session.updateRun((run) => ({ ...run, progress: { mark, attempts: attempts - 2 } }));
+  await session.updateRun((run) => withProgress(run, mark, attempts - 2));
   return attempts - 2;
 }

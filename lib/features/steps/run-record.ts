@@ -1,3 +1,17 @@
+// The run of a job with steps: where that job is between its deliveries. Nothing here does I/O. A transition returns undefined
+// to leave the record as it is.
+//
+// | Stage      | The job                                        | Transitions, and the stage that each leads to              |
+// | ---------- | ---------------------------------------------- | ---------------------------------------------------------- |
+// | uncopied   | exists only as its message, which may run      | copied: queued. parked: parked                             |
+// | queued     | has a message, and a copy here                 | parked: parked. checked, resent: waking                    |
+// | parked     | exists only here, and waits                    | signalled, checked, wokenIfParked, wokenByChild: waking    |
+// | waking     | is being pushed                                | queued, arrived: queued. rejected: parked. checked: waking |
+// | stopped    | has failed or was cancelled, and has a journal | retryBegun: queued. wokenForUndos: waking. forgetting      |
+// | forgetting | has stopped, and its journal is being deleted  | as from stopped. expired: ended. A tombstone: uncopied     |
+// | ended      | is over, and its other messages are outdated   | none: the record expires                                   |
+//
+// When the job's status has an outcome, `stopped()` or `ended()` applies in any stage.
 import * as v from 'valibot';
 import { encodeEnvelope, type JobBody, type QueuedJob, type StoredResult } from '../../contract/index.js';
 import { randomText } from '../../internal/random.js';
@@ -9,7 +23,7 @@ import {
   TIMER_LEASE_MS,
   timerPrefix,
 } from '../../state/index.js';
-import { expiryAfter, type Extent } from './journal.js';
+import { expiryAfter, type Extent, type Journal } from './journal.js';
 import type { ShownStep } from './stored-step.js';
 
 export const STEPS_PREFIX = timerPrefix('steps');
@@ -21,6 +35,10 @@ export const ENDED_MS = 24 * 3_600_000;
 const CHECK_MS = 60_000;
 /** A job that is still queued after its deadline may have been purged, so it is pushed again this often. */
 const RESEND_MS = 24 * 3_600_000;
+/** How long a job waits after the backend has rejected its wake-up. */
+const REJECTED_MS = 15_000;
+/** More than the steps of one job can take. */
+const MAX_SIGNAL_KEYS = 2_000;
 
 export interface StoredSignal {
   readonly id: string;
@@ -45,7 +63,7 @@ export interface Waits {
  * that runs through in one delivery has none. Times are milliseconds since 1970 on the store's clock.
  */
 export interface Run {
-  /** `queued` includes running. A `waking` job is being pushed. A cancelled job that keeps its journal counts as `failed`. */
+  /** Read it with `stageOf()`. */
   readonly state: 'queued' | 'parked' | 'waking' | 'failed' | 'ended';
   /** Only the message with this token may run. The first message has none. */
   readonly wake?: string | undefined;
@@ -64,7 +82,7 @@ export interface Run {
   readonly hasUndos?: boolean;
   /** The journal has yet to learn of an operator's retry. */
   readonly isRetried?: boolean;
-  /** The job's outcome was kept until its message was settled. Version 0.3.0 does not do that. */
+  /** The job's outcome was kept until its message was settled. A record of version 0.3.0 lacks it. */
   readonly isGuarded?: true;
   /** These pages are being deleted. A retry finishes that, and starts afresh. */
   readonly forgotten?: Extent | undefined;
@@ -80,8 +98,29 @@ export interface Run {
 
 export type RunView = RecordView<Run>;
 
-export function newRun(deadlineAt: number, wake?: string): Run {
-  return { state: 'queued', wake, deadlineAt, checkAt: deadlineAt, signals: [], keys: [] };
+export type RunStage = 'uncopied' | 'queued' | 'parked' | 'waking' | 'stopped' | 'forgetting' | 'ended';
+
+/** A job without a record is new, or its steps were forgotten. A signal or a cursor creates a record without a copy. */
+export function stageOf(run: Run | null): RunStage {
+  if (run === null) return 'uncopied';
+  if (run.state === 'queued') return run.job === undefined ? 'uncopied' : 'queued';
+  if (run.state === 'failed') return run.forgotten === undefined ? 'stopped' : 'forgetting';
+  return run.state;
+}
+
+/** Whether the stage is `stopped` or `forgetting`. */
+export function hasStopped(run: Run | null): boolean {
+  return run?.state === 'failed';
+}
+
+/** Whether the next delivery is an operator's retry that the journal does not know of. */
+export function awaitsRetry(run: Run | null): boolean {
+  return hasStopped(run) || run?.isRetried === true;
+}
+
+/** Whether the job has an outcome whose status could leave the history only after its message was settled. */
+export function hasGuardedOutcome(run: Run | null): boolean {
+  return (hasStopped(run) || stageOf(run) === 'ended') && run?.isGuarded === true;
 }
 
 /** Whether the record is a tombstone, or has replaced one. */
@@ -89,20 +128,273 @@ export function wasForgotten({ value: run, record }: RunView): boolean {
   return run === null ? record !== null : run.replacesTombstone === true;
 }
 
+/** Whether a cancellation can end the job without a delivery, because it has nothing to undo and no child to wait for. */
+export function canEndInPlace(run: Run): boolean {
+  return stageOf(run) === 'parked' && !run.hasUndos && !run.waits?.children.length;
+}
+
 /** The record that a write starts from. `wake` is the token of the writer's message. */
 export function runIn({ value: run, record }: RunView, deadlineAt: number, wake?: string): Run {
   if (run === null) return { ...newRun(deadlineAt, wake), ...(record && { replacesTombstone: true }) };
   // A signal that creates the record does not know the token.
-  return run.state === 'queued' && run.wake === undefined && !run.job ? { ...run, wake } : run;
+  return stageOf(run) === 'uncopied' && run.wake === undefined ? { ...run, wake } : run;
+}
+
+/** A message that a worker has received. */
+export interface Message {
+  readonly wake: string | undefined;
+  /** It lacks the mark of a wake-up. */
+  readonly mayBeRetry: boolean;
+}
+
+/** Whether only the job's status can tell an operator's retry from an outdated message. */
+export function isAmbiguous(run: Run | null, { wake, mayBeRetry }: Message): boolean {
+  return hasStopped(run) && run?.wake !== wake && mayBeRetry;
+}
+
+/** A message has reached a worker. It may run if the record has its token afterwards. */
+export function arrived(run: Run | null, message: Message, isRetry: boolean, now: number): Run | undefined {
+  const { wake, mayBeRetry } = message;
+  if (run === null) return undefined;
+  if (run.wake === wake) return run.state === 'waking' ? queued(run, now) : undefined;
+  // After the job's steps were forgotten, a signal or a frozen worker's copy of the first message has created this record.
+  const isLeftOver = !run.job || (mayBeRetry && run.isRetried === undefined);
+  if (run.state === 'queued' && run.wake === undefined && isLeftOver) return { ...run, wake, job: undefined };
+  // A retry counts, whichever of the job's messages it brings.
+  return isRetry ? { ...run, wake } : undefined;
+}
+
+/** Keeps a copy of a job that is still in its queue. */
+export function copied(view: RunView, job: JobTemplate, deadlineAt: number): Run | undefined {
+  const run = runIn(view, deadlineAt, job.body.steps?.wake);
+  if (stageOf(run) !== 'uncopied') return undefined;
+  return queued({ ...run, deadlineAt, job: templateFrom(job) }, view.now);
+}
+
+/** What a delivery leaves to the next one. Without `waits`, the job gets a new message at once. */
+export interface Handover extends Pick<Run, 'waits' | 'hasUndos' | 'isUndoing'> {
+  readonly lingerMs: number | undefined;
+  readonly takenSignals: ReadonlySet<string>;
+}
+
+/** Takes over a job whose message is about to be acked. */
+export function parked(
+  view: RunView,
+  job: JobTemplate,
+  deadlineAt: number,
+  handover?: Handover,
+): Run | undefined {
+  const { now } = view;
+  const wake = job.body.steps?.wake;
+  const run = runIn(view, deadlineAt, wake);
+  // Another delivery has parked the job, and only a replay can tell which of the two knew more.
+  if (run.state === 'parked') return woken(run, now);
+  if (run.state !== 'queued') return undefined;
+  // A purge may have deleted the later message, and taken this delivery's claim for a sign of it.
+  if (run.wake !== wake) return run.job && { ...run, checkAt: now };
+  const next: Run = {
+    ...(handover ? handedOver(run, handover) : run),
+    state: 'parked',
+    wake: newToken(),
+    job: templateFrom(job),
+    deadlineAt,
+    parkedAt: now,
+  };
+  return wokenIfDue(next, now);
+}
+
+function handedOver(run: Run, { waits, lingerMs, takenSignals, ...undos }: Handover): Run {
+  return {
+    ...run,
+    waits,
+    lingerMs: lingerMs ?? run.lingerMs ?? 0,
+    signals: openSignals(run, takenSignals),
+    ...undos,
+  };
+}
+
+/** Whether the job can still use a signal, and has not had one with this key. */
+export function acceptsSignal(run: Run, key: string | undefined): boolean {
+  return stageOf(run) !== 'ended' && (key === undefined || !run.keys.includes(key));
+}
+
+/** A caller that cannot push the job makes the record due, so that a worker does. */
+export function signalled(run: Run, signal: StoredSignal, key: string | undefined, canPush: boolean): Run {
+  const keys = key === undefined ? run.keys : [...run.keys, key].slice(-MAX_SIGNAL_KEYS);
+  const added = { ...run, signals: [...run.signals, signal], keys };
+  return !canPush && run.state === 'parked' ? { ...added, checkAt: signal.at } : wokenIfDue(added, signal.at);
+}
+
+/** The signals that no wait has taken. */
+export function openSignals(run: Run | null, taken: ReadonlySet<string>): Run['signals'] {
+  return run?.signals.filter(({ id }) => !taken.has(id)) ?? [];
+}
+
+export function withoutTakenSignals(run: Run, taken: ReadonlySet<string>): Run | undefined {
+  const signals = openSignals(run, taken);
+  return signals.length < run.signals.length ? { ...run, signals } : undefined;
+}
+
+export function withCursors(run: Run, cursors: NonNullable<Run['cursors']>): Run {
+  return { ...run, cursors };
+}
+
+export function withProgress(run: Run, mark: string, attempts: number): Run {
+  return { ...run, progress: { mark, attempts } };
+}
+
+/** What a check has found outside the record, while that had the token `wake`. */
+export interface CheckFacts {
+  readonly wake: string | undefined;
+  /** No worker has a claim on the job. */
+  readonly isIdle: boolean;
+  readonly isCancelled: boolean;
+  /** The job's status has an outcome, or its batch is cancelled. */
+  readonly isOver: boolean;
+  readonly hasChildEnded: boolean;
+}
+
+/** Wakes the job if anything calls for that. Otherwise a record that is due gets the time of its next check. */
+export function checked(run: Run | null, facts: CheckFacts, now: number): Run | undefined {
+  if (run?.job === undefined || run.wake !== facts.wake) return undefined;
+  if (run.state === 'parked') return checkedWhileParked(run, facts, now);
+  if (run.state === 'queued') return checkedWhileQueued(run, facts, now);
+  // The process that woke the job has not finished its push.
+  return run.checkAt <= now ? woken(run, now) : undefined;
+}
+
+function checkedWhileParked(run: Run, { isOver, hasChildEnded }: CheckFacts, now: number): Run | undefined {
+  if (isOver && !run.isUndoing) return woken({ ...run, isUndoing: true }, now);
+  if (hasChildEnded) return woken(run, now);
+  return run.checkAt <= now ? wokenIfDue(run, now) : undefined;
+}
+
+function checkedWhileQueued(run: Run, { isIdle, isCancelled }: CheckFacts, now: number): Run | undefined {
+  // The present message may be waiting for a long backoff.
+  if (isCancelled && isIdle && !run.isUndoing) return woken({ ...run, isUndoing: true }, now);
+  if (run.checkAt > now) return undefined;
+  return isIdle ? woken(run, now) : queued(run, now);
+}
+
+/** Why a job is woken before its wait has ended. */
+export type WakeReason = Pick<Run, 'isUndoing' | 'lingerMs'>;
+
+export function wokenIfParked(run: Run | null, reason: WakeReason, now: number): Run | undefined {
+  return run?.state === 'parked' ? woken({ ...run, ...reason }, now) : undefined;
+}
+
+export function wokenByChild(run: Run | null, child: string, now: number): Run | undefined {
+  return run?.waits?.children.includes(child) ? woken(run, now) : undefined;
+}
+
+/** A purge may have deleted the message with this token. */
+export function resent(
+  run: Run | null,
+  wake: string | undefined,
+  reason: WakeReason,
+  now: number,
+): Run | undefined {
+  return run?.job && run.wake === wake ? woken({ ...run, ...reason }, now) : undefined;
+}
+
+/** The push of a waking job is still in flight, so no timer should repeat it yet. */
+export function stillWaking(run: Run, now: number): Run {
+  return { ...run, checkAt: now + TIMER_LEASE_MS };
+}
+
+/** The job's message is in its queue. */
+export function queued(run: Run, now: number): Run {
+  return { ...run, state: 'queued', checkAt: Math.max(run.deadlineAt, now + RESEND_MS) };
+}
+
+/** The backend has rejected the wake-up. The record is the job's only copy, so the job parks again. */
+export function rejected(run: Run, rejection: string, now: number): Run {
+  const waits = { until: now + REJECTED_MS, signals: [], children: [], steps: [], rejection };
+  return wokenIfDue({ ...run, state: 'parked', waits }, now);
+}
+
+/** Keeps what a retry needs: the signals and the cursors. After undos, the keys of signals can be used again. */
+export function stopped(
+  run: Run | null,
+  wake: string | undefined,
+  journal: Pick<Journal, 'deadlineAt' | 'isUndoable' | 'takenSignals'>,
+  now: number,
+): Run {
+  return {
+    ...newRun(Math.max(journal.deadlineAt ?? 0, now), wake),
+    ...(run && !journal.isUndoable && { keys: run.keys }),
+    cursors: run?.cursors ?? {},
+    signals: openSignals(run, journal.takenSignals),
+    state: 'failed',
+    isGuarded: true,
+  };
+}
+
+/** A stopped job can be retried for longer than its deadline had foreseen. */
+export function keptThrough(run: Run | null, deadlineAt: number): Run | undefined {
+  return run && hasStopped(run) ? { ...run, deadlineAt } : undefined;
+}
+
+/** Keeps only the token, so that a slow worker cannot park the job again. A job with only one delivery needs no record. */
+export function ended(run: Run | null, wake: string | undefined, hadPredecessor: boolean): Run | null {
+  if (run?.wake === undefined && !hadPredecessor) return null;
+  return { ...newRun(run?.deadlineAt ?? 0, wake), state: 'ended', isGuarded: true };
+}
+
+/** This write decides a race with a retry, so it applies only to the version that the caller has `seen`. */
+export function forgetting({ value: run, record }: RunView, seen: RunView, pages: Extent): Run | undefined {
+  return run && record?.version === seen.record?.version
+    ? { ...run, forgotten: pages, cursors: {} }
+    : undefined;
+}
+
+/** Nobody can bring back a cancelled job whose journal has expired, so any message that is left is outdated. */
+export function expired(run: Run | null, wake: string | undefined): Run | undefined {
+  return run?.forgotten && { ...newRun(0, wake), state: 'ended', isGuarded: true };
+}
+
+/** A worker has the message of an operator's retry. Returns undefined if the steps were forgotten since it has `seen` the record. */
+export function retryBegun(
+  run: Run,
+  seen: Run,
+  job: JobTemplate,
+  deadlineAt: number,
+  now: number,
+): Run | undefined {
+  const isAsSeen = run.forgotten ? seen.forgotten !== undefined : awaitsRetry(run);
+  if (!isAsSeen) return undefined;
+  const wake = job.body.steps?.wake;
+  return queued(
+    { ...run, wake, deadlineAt, job: templateFrom(job), isRetried: true, forgotten: undefined },
+    now,
+  );
+}
+
+/** The journal knows of the retry. */
+export function retryRecorded(run: Run): Run {
+  return { ...run, isRetried: false };
+}
+
+/** A retried job has paid its undos, and starts afresh. */
+export function roundStarted(run: Run): Run {
+  return { ...run, isUndoing: false, cursors: {} };
+}
+
+/** An operator retries only the undos. If the steps were forgotten meanwhile, the job still needs a delivery to end. */
+export function wokenForUndos(run: Run | null, job: JobTemplate, deadlineAt: number, now: number): Run {
+  return woken(
+    { ...(run ?? newRun(deadlineAt)), job, isRetried: true, isUndoing: true, hasUndos: true },
+    now,
+  );
 }
 
 /** Gives a job a new message, which outdates all earlier ones. */
-export function woken(run: Run, now: number): Run {
+function woken(run: Run, now: number): Run {
   return { ...run, state: 'waking', wake: newToken(), waits: undefined, checkAt: now + TIMER_LEASE_MS };
 }
 
 /** Wakes a parked job if its time or one of its signals has come. Otherwise it sets the time of the next check. */
-export function wokenIfDue(run: Run, now: number): Run {
+function wokenIfDue(run: Run, now: number): Run {
   const { state, waits, signals, job, parkedAt = now } = run;
   if (state !== 'parked') return run;
   if (!waits || waits.until <= now || signals.some(({ name }) => waits.signals.includes(name)))
@@ -114,11 +406,11 @@ export function wokenIfDue(run: Run, now: number): Run {
   return { ...run, checkAt: Math.min(waits.until, dependsOnOthers ? now + checkMs : Infinity) };
 }
 
-export function queued(run: Run, now: number): Run {
-  return { ...run, state: 'queued', checkAt: Math.max(run.deadlineAt, now + RESEND_MS) };
+function newRun(deadlineAt: number, wake?: string): Run {
+  return { state: 'queued', wake, deadlineAt, checkAt: deadlineAt, signals: [], keys: [] };
 }
 
-export function newToken(): string {
+function newToken(): string {
   return randomText(9, 'base64url');
 }
 

@@ -10,9 +10,16 @@ import { addSecrets, type ReceivedSignal, secretsOf } from '../../jobs/index.js'
 import { displayed, type HeldDelivery, redactor } from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
-import type { ChildOutcome } from './children.js';
+import type { ChildOutcome } from './child-outcome.js';
 import type { Entry, Journal } from './journal.js';
-import { type Run, runIn, type RunView } from './run-record.js';
+import {
+  openSignals,
+  type Run,
+  runIn,
+  type RunView,
+  withCursors,
+  withoutTakenSignals,
+} from './run-record.js';
 import type { Steps } from './steps.js';
 import { HIDDEN, keyOf, type StoredStep, valueOf } from './stored-step.js';
 
@@ -172,31 +179,28 @@ export class Session {
 
   /** Reads the signals and the children again, and returns the store's time. */
   refresh(): Promise<number> {
-    const prune = (run: Run): Run | undefined => {
-      const signals = this.signalsIn(run);
-      return signals.length < run.signals.length ? { ...run, signals } : undefined;
-    };
+    const prune = (run: Run) => withoutTakenSignals(run, this.journal.takenSignals);
     return (this.#refreshing ??= Promise.all([this.#update(prune), this.readChildren()])
       .then(() => this.view.now)
       .finally(() => (this.#refreshing = undefined)));
   }
 
   signalsIn(run: Run | null): Run['signals'] {
-    return run?.signals.filter(({ id }) => !this.journal.takenSignals.has(id)) ?? [];
+    return openSignals(run, this.journal.takenSignals);
   }
 
   /** A cursor is not in the journal, which would grow with each one. */
   async storeCursor(key: string, cursor: StoredResult): Promise<void> {
     await this.updateRun((run) => {
       const cursors = { ...run.cursors, [key]: cursor };
-      if (run.cursors?.[key] !== undefined) return { ...run, cursors };
+      if (run.cursors?.[key] !== undefined) return withCursors(run, cursors);
       for (const step of this.journal.steps.values())
         if (step.state === 'succeeded') delete cursors[this.idempotencyKeyOf(step)];
       // The cursor of a failed step only saves work in a retry.
       for (const step of this.journal.steps.values())
         if (step.state === 'failed' && Object.keys(cursors).length > MAX_CURSORS)
           delete cursors[this.idempotencyKeyOf(step)];
-      if (Object.keys(cursors).length <= MAX_CURSORS) return { ...run, cursors };
+      if (Object.keys(cursors).length <= MAX_CURSORS) return withCursors(run, cursors);
       throw new InvalidStepException(
         `checkpoint(): at most ${MAX_CURSORS} unfinished steps can have a cursor. Run fewer at a time.`,
       );

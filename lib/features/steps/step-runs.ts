@@ -1,8 +1,11 @@
-// Steps in a worker. Their hooks surround those of tracking: a message is checked before it takes the claim, and a job parks
-// after it has ended the claim, so that its next delivery never has to wait for that claim.
-import { InvalidStepException, QueuedJob } from '../../contract/index.js';
+// One delivery of a job with steps, or of a child. Its stages surround those of tracking:
+//
+// 1. `admit()` drops an outdated message. Tracking then claims the job.
+// 2. `open()` reads the journal, takes up an operator's retry, and gives the handler its steps.
+// 3. `judge()` turns the end of the handler into a verdict. Tracking then records that verdict, and ends the claim.
+// 4. `conclude()` parks or ends the job. The claim has ended by then, so the next delivery never has to wait for it.
+import type { QueuedJob } from '../../contract/index.js';
 import {
-  DeliveryData,
   END_STATES,
   endsJob,
   type Feature,
@@ -10,25 +13,29 @@ import {
   type Phases,
   type Verdict,
 } from '../../queue/index.js';
-import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   type Claim,
   claimOf,
-  hasMovedBefore,
   isOtherMessage,
   isUndoing,
-  isWakeUp,
-  KNOWN_STATUS,
   LONG_RETRY_MS,
   Outages,
   SHORT_RETRY_MS,
 } from '../tracking/index.js';
+import { admit, CONVERTED } from './admission.js';
 import { admitChild, outcomeOfChild } from './child-runs.js';
-import { hasSucceeded } from './children.js';
 import { HandlerSteps } from './handler-steps.js';
-import { attemptsBeforeProgress, currentJournal, resumeChildren, startRound, takeUpRetry } from './rounds.js';
-import { type Run, wasForgotten } from './run-record.js';
+import { endJob } from './job-end.js';
+import {
+  attemptsBeforeProgress,
+  currentJournal,
+  replaceForgottenJournal,
+  resumeChildren,
+  startRound,
+  takeUpRetry,
+} from './rounds.js';
+import type { RunView } from './run-record.js';
 import { Interruption, Session, type SessionParts } from './session.js';
 import type { Steps } from './steps.js';
 import {
@@ -36,27 +43,29 @@ import {
   decide,
   finalVerdict,
   logOwed,
+  OUTDATED,
   park,
   requeueAfter,
+  STATE,
   type State,
   UNDO_NEXT,
   waitForChildren,
   withoutSteps,
 } from './verdicts.js';
 
+/** If a claim takes longer, another delivery may have run since the message was admitted. */
 const SLOW_MS = 500;
 
-const STATE = new DeliveryData<State>();
-
-const OUTDATED = 'This message is outdated, and a later one continues the job.';
-const CONVERTED = 'The job was pushed without steps, and continues with them.';
-
-function partsOf(steps: Steps, worker: WorkerContext): SessionParts {
-  return { steps, worker, outages: new Outages(steps.tracker.connection, worker) };
-}
-
 export function phasesOfSteps(steps: Steps): Phases<WorkerFeature> {
-  return { message: admitSteps(steps), resume: runSteps(steps), confirm: [PARK_CONVERTED, steps] };
+  const withParts = (hooksOf: (parts: SessionParts) => Feature): WorkerFeature => ({
+    inWorker: (worker: WorkerContext) =>
+      hooksOf({ steps, worker, outages: new Outages(steps.tracker.connection, worker) }),
+  });
+  return {
+    message: withParts(hooksBeforeTracking),
+    resume: withParts(hooksAfterTracking),
+    confirm: [PARK_CONVERTED, steps],
+  };
 }
 
 /** A tracked job that has gained steps has its claim and its key by now. Only a new message has them in its body. */
@@ -64,205 +73,129 @@ const PARK_CONVERTED: Feature = {
   beforeRun: (delivery) => STATE.get(delivery)?.isConverted && park(CONVERTED),
 };
 
-/** Drops outdated messages, and turns the end of a handler into a verdict. */
-function admitSteps(steps: Steps): WorkerFeature {
-  const inWorker = (worker: WorkerContext): Feature => {
-    const parts = partsOf(steps, worker);
-    const { outages } = parts;
-    return {
-      beforeRun(delivery) {
-        const { steps: stored, parent } = delivery.job.body;
-        if (parent !== undefined) STATE.set(delivery, {});
-        const isPlain =
-          stored === undefined && (delivery.definition?.steps === undefined || delivery.isCompleted);
-        if (isPlain && !mayBeLateChild(delivery) && !mayHaveGainedSteps(steps, delivery)) return undefined;
-        return outages
-          .retry(delivery, SHORT_RETRY_MS, () => (isPlain ? admitPlain : admit)(parts, delivery))
-          .catch((error: unknown) => outages.requeue(error));
-      },
-      afterRun(delivery, verdict) {
-        const state = STATE.get(delivery);
-        if (state === undefined || state.verdict !== undefined) return undefined;
-        const { session } = state;
-        state.claim = claimOf(delivery);
-        if (session === undefined) return void (state.verdict = verdict);
-        return decide(session, state, verdict)
-          .then(async (decided) => {
-            const { failure, hasUndone } = session.journal;
-            if (failure && !failure.startsAfresh) session.claim.extra = { isFailing: true };
-            if (decided.action === 'park' && hasUndone) await session.noteStuckUndos();
-            return decided;
-          })
-          .catch((error: unknown) => requeueAfter(parts, error))
-          .then((decided) => {
-            session.isClosed = true;
-            session.hasFailed = decided.action === 'fail';
-            return (state.verdict = decided);
-          });
-      },
-    };
+function hooksBeforeTracking(parts: SessionParts): Feature {
+  return {
+    beforeRun: (delivery) => admit(parts, delivery),
+    afterRun(delivery, verdict) {
+      const state = STATE.get(delivery);
+      if (state === undefined || state.verdict !== undefined) return undefined;
+      state.claim = claimOf(delivery);
+      if (state.session !== undefined) return judge(state.session, state, verdict);
+      state.verdict = verdict;
+      return undefined;
+    },
   };
-  return { inWorker };
 }
 
-/** Replays the journal, and parks or ends the job. */
-function runSteps(steps: Steps): WorkerFeature {
-  const inWorker = (worker: WorkerContext): Feature => {
-    const parts = partsOf(steps, worker);
-    return {
-      beforeRun(delivery) {
-        const state = STATE.get(delivery);
-        return state && open(parts, delivery, state).catch((error: unknown) => requeueAfter(parts, error));
-      },
-      afterRun(delivery, verdict) {
-        const state = STATE.get(delivery);
-        if (state?.claim === undefined || state.isConcluded) return undefined;
-        const { claim } = state;
-        state.isConcluded = delivery.ack === undefined;
-        const retryMs = endsJob(verdict.action) || verdict.action === 'park' ? LONG_RETRY_MS : SHORT_RETRY_MS;
-        return (state.parking = parts.outages
-          .retry(delivery, retryMs, () => conclude(parts, delivery, state, claim, verdict))
-          .catch((error: unknown) => parts.outages.requeue(error)));
-      },
-      afterSettle(delivery, { action }) {
-        const { id, queue, body } = delivery.job;
-        // Only the message of a job that had something to undo has a round.
-        if (action !== 'fail' || !body.steps?.round) return undefined;
-        if (claimOf(delivery)?.view.value?.state !== 'failed') return undefined;
-        return steps.stopped
-          .dropIfCancelled(id, queue)
-          .catch((error: unknown) => parts.outages.log(delivery, error));
-      },
-    };
+function hooksAfterTracking(parts: SessionParts): Feature {
+  const { steps, outages } = parts;
+  return {
+    beforeRun(delivery) {
+      const state = STATE.get(delivery);
+      return state && open(parts, delivery, state).catch((error: unknown) => requeueAfter(parts, error));
+    },
+    afterRun(delivery, verdict) {
+      const state = STATE.get(delivery);
+      if (state?.claim === undefined || state.isConcluded) return undefined;
+      const { claim } = state;
+      // If the commit with the ack is not applied, the worker calls this hook again.
+      state.isConcluded = delivery.ack === undefined;
+      const retryMs = endsJob(verdict.action) || verdict.action === 'park' ? LONG_RETRY_MS : SHORT_RETRY_MS;
+      return (state.parking = outages
+        .retry(delivery, retryMs, () => conclude(steps, delivery, state, claim, verdict))
+        .catch((error: unknown) => outages.requeue(error)));
+    },
+    afterSettle(delivery, { action }) {
+      const { id, queue, body } = delivery.job;
+      // Only the message of a job that had something to undo has a round.
+      if (action !== 'fail' || !body.steps?.round) return undefined;
+      if (claimOf(delivery)?.view.value?.state !== 'failed') return undefined;
+      return steps.stopped.dropIfCancelled(id, queue).catch((error: unknown) => outages.log(delivery, error));
+    },
   };
-  return { inWorker };
 }
 
-function mayBeLateChild({ job }: HeldDelivery): boolean {
-  return job.body.parent !== undefined && job.attempts !== 1;
-}
-
-/**
- * A new message saves the read. If its job has gained steps, it gets no claim and is requeued, which raises its serial. That
- * happens once, or twice on RabbitMQ, where the first delivery has the serial 0.
- */
-function mayHaveGainedSteps({ tracker }: Steps, { job, isCompleted }: HeldDelivery): boolean {
-  const isUnclaimed = job.body.track !== undefined && job.claim === undefined;
-  return isUnclaimed && hasMovedBefore(job.header) && !isCompleted && tracker.connection.hasStateStore;
-}
-
-/** Neither the message nor this worker's class has steps, but a worker of another version may have converted the job. */
-async function admitPlain(parts: SessionParts, delivery: HeldDelivery): Promise<Verdict | undefined> {
-  if (mayHaveGainedSteps(parts.steps, delivery)) {
-    const status = await parts.steps.tracker.records.read(delivery.job.id);
-    const deadlineSeconds = status.value?.stepsSeconds;
-    if (deadlineSeconds !== undefined) return admit(parts, delivery, { deadlineSeconds });
-    if (status.value?.state === 'waiting') KNOWN_STATUS.set(delivery, status);
-  }
-  return mayBeLateChild(delivery) ? admitLateChild(parts, delivery) : undefined;
-}
-
-/** A claim would give a new status to a child that has ended for good and left the history. */
-async function admitLateChild({ steps }: SessionParts, { job }: HeldDelivery): Promise<Verdict | undefined> {
-  const { value: outcome } = await steps.children.outcomes.read(job.id);
-  if (!outcome || !(outcome.isRetired ?? hasSucceeded(outcome))) return undefined;
-  return (await steps.tracker.records.readKept(job.id)).value === null ? park(OUTDATED) : undefined;
-}
-
-async function admit(
-  parts: SessionParts,
-  delivery: HeldDelivery,
-  steps = delivery.definition?.steps,
-): Promise<Verdict | undefined> {
-  const { steps: feature } = parts;
-  const { parking, tracker } = feature;
-  const { job } = delivery;
-  const [view, status] = await Promise.all([
-    parking.admit(job),
-    job.body.steps?.wake ? tracker.records.read(job.id) : undefined,
-  ]);
-  if (status?.value?.state === 'waiting') KNOWN_STATUS.set(delivery, status);
-  if (view === null) return passKeyOn(feature, job).then(() => park(OUTDATED));
-  const mayBeLate = job.body.parent && status?.value === null && isWakeUp(job.header);
-  const late = mayBeLate && (await admitLateChild(parts, delivery));
-  if (late) return late;
-  // On SQS, or if the job is not tracked yet, only the lease tells the delivery of a frozen worker from a retry.
-  const hasEnded = view.value?.state === 'failed' || wasForgotten(view);
-  if (hasEnded && (delivery.lease?.endsAt ?? Infinity) <= performance.now())
-    return { action: 'requeue', error: new Error('Its lease has ended.'), delaySeconds: 0 };
-  if (job.body.steps !== undefined || steps === undefined) return void STATE.set(delivery, { view });
-  // The job was pushed before its class had steps, so it is replaced by a copy that has them.
-  const { header, body } = job;
-  if (Buffer.byteLength(JSON.stringify(body)) > MAX_TEMPLATE_BYTES) {
-    const advice = `but has more than ${MAX_TEMPLATE_BYTES} bytes. Push it again with a reference to its data.`;
-    return {
-      action: 'fail',
-      cause: 'fatal',
-      error: new InvalidStepException(`Job ${job.class} has steps, ${advice}`),
-    };
-  }
-  const track = { ...body.track, isTemporary: undefined };
-  const copy = { ...body, steps, track, key: header.uniqueKey ?? body.key };
-  if (body.track === undefined) {
-    // Whoever removes this message would not look for a status, so the copy takes over first.
-    await parking.park(
-      { queue: job.queue, header, body: copy },
-      view.now + Math.ceil(steps.deadlineSeconds * 1_000),
-      () => ({}),
-      { latestRun: view },
-    );
-    return passKeyOn(feature, job).then(() => park(CONVERTED));
-  }
-  delivery.job = Object.assign(new QueuedJob({ ...job, body: copy, lost: job.lost ?? undefined }), {
-    claim: job.claim,
-  });
-  return void STATE.set(delivery, { view, isConverted: true });
-}
-
-/** The ack of an untracked message frees its key, so the copy with steps must have it by then. */
-async function passKeyOn({ parking, tracker }: Steps, { id, header, body }: QueuedJob): Promise<void> {
-  if (header.uniqueKey === null || body.track !== undefined) return;
-  const copy = (await parking.records.read(id)).value?.job;
-  if (copy !== undefined) await tracker.connection.keys?.keepFor(copy);
-}
-
+/** Returns a verdict if the handler must not run. */
 async function open(parts: SessionParts, delivery: HeldDelivery, state: State): Promise<Verdict | undefined> {
   const claim = claimOf(delivery) as Claim;
-  const refusal =
-    delivery.job.body.parent && !claim.isForUndo && !delivery.isCompleted
-      ? await parts.outages.retry(delivery, SHORT_RETRY_MS, () =>
-          admitChild(parts.steps, delivery.job.body, claim),
-        )
-      : undefined;
-  if (refusal || !state.view) return refusal;
-  // Another delivery may have come between the check of the message and a slow claim.
-  const view = delivery.durationMs < SLOW_MS ? state.view : await parts.steps.parking.admit(delivery.job);
-  if (view === null) return park(OUTDATED);
-  const journal = await parts.outages.retry(delivery, SHORT_RETRY_MS, () =>
-    currentJournal(parts.steps, delivery.job, view.value),
-  );
-  const session = new Session(parts, delivery, claim, journal, view);
+  const { body } = delivery.job;
+  if (body.parent !== undefined && !claim.isForUndo && !delivery.isCompleted) {
+    const refusal = await parts.outages.retry(delivery, SHORT_RETRY_MS, () =>
+      admitChild(parts.steps, body, claim),
+    );
+    if (refusal) return refusal;
+  }
+  if (state.view === undefined) return undefined;
+
+  const session = await startSession(parts, delivery, claim, state.view);
+  if (session === null) return park(OUTDATED);
+  await replaceForgottenJournal(session);
   await takeUpRetry(session);
   await resumeChildren(session);
-  // If the job were purged without a copy, it would keep waiting, and block its key or its schedule.
-  const { key, schedule } = delivery.job.body;
-  const { clear, browse } = parts.steps.tracker.connection.backend.capabilities;
-  if (!state.isConverted && (key ?? schedule ?? (clear && !browse))) await session.keepCopy();
+  if (!state.isConverted && needsCopy(session)) await session.keepCopy();
   const waiting = session.isUndoing ? await waitForChildren(session, state) : undefined;
   const unpaid = waiting ? undefined : await startRound(session);
   delivery.excusedAttempts = await attemptsBeforeProgress(session);
+
+  // An error before this line requeues the message, and the later stages then leave the job's records alone.
   state.session = session;
   if (waiting) return waiting;
+  const verdict = session.isUndoing
+    ? verdictBeforeUndos(session, state, unpaid)
+    : verdictBeforeReplay(session);
+  if (verdict === undefined) attachSteps(session, state);
+  return verdict;
+}
+
+/** Returns null if the message has become outdated since it was admitted. */
+async function startSession(
+  parts: SessionParts,
+  delivery: HeldDelivery,
+  claim: Claim,
+  admitted: RunView,
+): Promise<Session | null> {
+  const { steps, outages } = parts;
+  const view = delivery.durationMs < SLOW_MS ? admitted : await steps.parking.admit(delivery.job);
+  if (view === null) return null;
+  const journal = await outages.retry(delivery, SHORT_RETRY_MS, () =>
+    currentJournal(steps, delivery.job, view.value),
+  );
+  return new Session(parts, delivery, claim, journal, view);
+}
+
+/** If the job were purged without a copy, it would keep waiting, and block its key or its schedule. */
+function needsCopy({ parts, delivery }: Session): boolean {
+  const { key, schedule } = delivery.job.body;
+  const { clear, browse } = parts.steps.tracker.connection.backend.capabilities;
+  return key !== undefined || schedule !== undefined || (clear && !browse);
+}
+
+/** For a job that has failed or was cancelled. `unpaid` is set if its descendants keep it from starting afresh. */
+function verdictBeforeUndos(
+  session: Session,
+  state: State,
+  unpaid: Verdict | undefined,
+): Verdict | undefined {
+  const { journal, claim, delivery } = session;
   // The message that joins the failed jobs must know its next round, because it can outlast the journal.
   const isBehind = journal.isUndoable && (delivery.job.body.steps?.round ?? 0) <= journal.round;
-  if (isBehind && session.isUndoing && !claim.isForUndo) return park(UNDO_NEXT);
-  if (session.isUndoing && journal.undos.length === 0) {
-    state.isFinal = true;
-    return unpaid ?? finalVerdict(session);
-  }
+  if (isBehind && !claim.isForUndo) return park(UNDO_NEXT);
+  if (journal.undos.length > 0) return verdictBeforeReplay(session);
+  state.isFinal = true;
+  return unpaid ?? finalVerdict(session);
+}
+
+function verdictBeforeReplay(session: Session): Verdict | undefined {
+  const { journal, delivery } = session;
   const missed = session.missedDeadline();
   if (missed !== null) return { action: 'fail', error: missed, cause: 'fatal' };
-  if (delivery.definition && !delivery.definition.steps && journal.hasWork) return withoutSteps(session);
+  const hasLostSteps = delivery.definition && !delivery.definition.steps;
+  return hasLostSteps && journal.hasWork ? withoutSteps(session) : undefined;
+}
+
+/** Makes the worker run the handler with its steps. If the job is undoing, that only collects the undos, and then runs them. */
+function attachSteps(session: Session, state: State): void {
+  const { delivery } = session;
   const steps = new HandlerSteps(session);
   if (!session.isUndoing) steps.runner.onLate = (gapMs) => void lingerLonger(session, state, gapMs);
   delivery.steps = steps;
@@ -271,7 +204,6 @@ async function open(parts: SessionParts, delivery: HeldDelivery, state: State): 
     if ('error' in ending && !(ending.error instanceof Interruption)) throw ending.error;
     return ending.how === 'returned' ? ending.value : undefined;
   };
-  return undefined;
 }
 
 /** The handler was busy outside its steps when the job parked. The job runs again, and then gives it more time. */
@@ -284,56 +216,97 @@ async function lingerLonger({ parts, delivery }: Session, state: State, gapMs: n
     .catch((error: unknown) => parts.outages.log(delivery, error));
 }
 
-/** It is safe to repeat, and a redelivery repeats it after a crash. */
+/** Closes the session with its verdict. It never rejects. */
+async function judge(session: Session, state: State, given: Verdict): Promise<Verdict> {
+  let verdict: Verdict;
+  try {
+    verdict = await decide(session, state, given);
+    const { failure, hasUndone } = session.journal;
+    if (failure && !failure.startsAfresh) session.claim.extra = { isFailing: true };
+    if (verdict.action === 'park' && hasUndone) await session.noteStuckUndos();
+  } catch (error) {
+    verdict = await requeueAfter(session.parts, error);
+  }
+  session.isClosed = true;
+  session.hasFailed = verdict.action === 'fail';
+  state.verdict = verdict;
+  return verdict;
+}
+
+/** `given` is the verdict of tracking, which discards a cancelled job. It is safe to repeat, and a redelivery does that after a crash. */
 async function conclude(
-  { steps }: SessionParts,
+  steps: Steps,
   delivery: HeldDelivery,
   state: State,
   claim: Claim,
   given: Verdict,
 ): Promise<Verdict> {
-  const { job, ack } = delivery;
-  const { queue, header, body } = job;
-  const { session, lingerMs } = state;
-  const verdict = given.action === 'discard' && body.steps ? afterCancellation(state, claim, given) : given;
-  const owned = claim.owns(claim.view.value) ? session : undefined;
-  if (!('delaySeconds' in verdict)) {
-    // A worker that was frozen has only learned of the outcome. The message that reached it must record it.
-    if (body.steps && !claim.owns(claim.view.value) && (await isOutdated(steps, job, claim)))
-      return park(OUTDATED);
-    // A handler that has caught the failure of such a step does not know of its effect either.
-    if (owned?.journal.uncertain.size)
-      for (const undo of owned.journal.owed) if (owned.journal.uncertain.has(undo.name)) logOwed(owned, undo);
-    await steps.end(job, END_STATES[verdict.action], {
-      wasRedelivered: claim.hasPredecessor,
-      ack,
-      known: owned?.latestRun,
-      status: await outcomeOfChild(delivery, claim, state.verdict),
-      journal: owned?.journal,
-    });
-    // The delivery that has claimed the job meanwhile may have an outdated message, so this one must stay.
-    if (
-      verdict.action === 'discard' &&
-      body.steps &&
-      isUndoing((await steps.tracker.records.read(job.id)).value)
-    )
-      return { action: 'requeue', error: new Error(UNDO_NEXT), delaySeconds: 1 };
-  } else if (verdict.action === 'park' && session !== undefined) {
-    const { journal } = session;
-    const mustUndo = session.isUndoing || given.action === 'discard';
-    const fields = (run: Run): Partial<Run> => ({
-      waits: verdict === state.verdict && lingerMs === undefined ? state.waits : undefined,
-      lingerMs: lingerMs ?? run.lingerMs ?? 0,
-      signals: session.signalsIn(run),
-      hasUndos: journal.owed.length + journal.dependents.length > 0,
-      isUndoing: mustUndo,
-    });
-    const round = journal.round + Number(mustUndo && journal.isUndoable) || undefined;
-    const next = { queue, header, body: { ...body, steps: body.steps && { ...body.steps, round } } };
-    await steps.parking.park(next, session.deadlineAt, fields, session);
-  } else if (owned !== undefined && !state.isConverted && !owned.latestRun.value?.job)
-    await steps.parking.keepCopy(job, owned.deadlineAt, owned);
+  const { job } = delivery;
+  const isCancelled = given.action === 'discard';
+  const verdict = isCancelled && job.body.steps ? afterCancellation(state, claim, given) : given;
+  if (!('delaySeconds' in verdict)) return endDelivery(steps, delivery, state, claim, verdict);
+  const { session } = state;
+  if (session === undefined) return verdict;
+  if (verdict.action === 'park') {
+    await parkJob(session, state, verdict, session.isUndoing || isCancelled);
+    return verdict;
+  }
+  // The message returns to its queue, where a purge could delete it.
+  const lacksCopy = !state.isConverted && !session.latestRun.value?.job;
+  if (lacksCopy && claim.owns(claim.view.value))
+    await steps.parking.keepCopy(job, session.deadlineAt, session);
   return verdict;
+}
+
+async function parkJob(session: Session, state: State, verdict: Verdict, mustUndo: boolean): Promise<void> {
+  const { journal, parts } = session;
+  const { queue, header, body } = session.delivery.job;
+  const { lingerMs } = state;
+  const round = mustUndo && journal.isUndoable ? journal.round + 1 : journal.round;
+  const steps = body.steps && { ...body.steps, round: round || undefined };
+  // A job that was cancelled meanwhile, or whose handler has reached another step, must run again at once.
+  const keepsWaiting = verdict === state.verdict && lingerMs === undefined;
+  await parts.steps.parking.park({ queue, header, body: { ...body, steps } }, session.deadlineAt, session, {
+    waits: keepsWaiting ? state.waits : undefined,
+    lingerMs,
+    takenSignals: journal.takenSignals,
+    hasUndos: journal.owed.length + journal.dependents.length > 0,
+    isUndoing: mustUndo,
+  });
+}
+
+/** The job's status has an outcome, which this delivery has either reached or found. */
+async function endDelivery(
+  steps: Steps,
+  delivery: HeldDelivery,
+  state: State,
+  claim: Claim,
+  verdict: Exclude<Verdict, { delaySeconds: number }>,
+): Promise<Verdict> {
+  const { job, ack } = delivery;
+  const isOwner = claim.owns(claim.view.value);
+  // A worker that was frozen has only learned of the outcome. The message that reached it must record it.
+  if (job.body.steps && !isOwner && (await isOutdated(steps, job, claim))) return park(OUTDATED);
+  const session = isOwner ? state.session : undefined;
+  if (session) logUncertainSteps(session);
+  await endJob(steps, job, END_STATES[verdict.action], {
+    wasRedelivered: claim.hasPredecessor,
+    ack,
+    known: session?.latestRun,
+    status: await outcomeOfChild(delivery, claim, state.verdict),
+    journal: session?.journal,
+  });
+  if (verdict.action !== 'discard' || job.body.steps === undefined) return verdict;
+  // The delivery that has claimed the job meanwhile may have an outdated message, so this one must stay.
+  const { value: status } = await steps.tracker.records.read(job.id);
+  return isUndoing(status) ? { action: 'requeue', error: new Error(UNDO_NEXT), delaySeconds: 1 } : verdict;
+}
+
+/** This also applies to a success: a handler that has caught the failure of such a step does not know of its effect either. */
+function logUncertainSteps(session: Session): void {
+  const { journal } = session;
+  if (journal.uncertain.size === 0) return;
+  for (const undo of journal.owed) if (journal.uncertain.has(undo.name)) logOwed(session, undo);
 }
 
 /** Once the steps of a failed job are deleted, only its status knows which message has ended it. */

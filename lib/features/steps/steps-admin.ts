@@ -10,11 +10,11 @@ import { formatJobs } from '../../internal/format.js';
 import { type EntriesOf, strictOptions } from '../../internal/options.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { PAGE, type RecordView } from '../../state/index.js';
-import { type FailedJobChanges, waitForWorker } from '../tracking/index.js';
+import type { FailedJobChanges } from '../tracking/index.js';
 import { expiryAfter } from './journal.js';
 import { groupOf } from './run-record.js';
 import { Steps } from './steps.js';
-import { OWING, type StoppedJob } from './stopped-jobs.js';
+import { OWING, type StoppedJob } from './stopped-record.js';
 import { stepStatusOf } from './timeline.js';
 
 /** A job that waits between its steps, outside its queue. */
@@ -114,7 +114,7 @@ export class StepsAdmin {
   async retryUndos(id: string): Promise<RetryOutcome> {
     parseArgument('steps.retryUndos(): id', JOB_ID, id);
     const { stopped } = this.#steps;
-    await waitForWorker(() => stopped.isStopping(id));
+    await stopped.waitForRecords(id);
     return stopped.retryUndos(id);
   }
 
@@ -122,7 +122,7 @@ export class StepsAdmin {
   async forget(id: string): Promise<boolean> {
     parseArgument('steps.forget(): id', JOB_ID, id);
     const { stopped } = this.#steps;
-    await waitForWorker(() => stopped.isStopping(id));
+    await stopped.waitForRecords(id);
     return stopped.forget(id);
   }
 }
@@ -145,7 +145,7 @@ export function retriesWithUndos({ stopped, tracker }: Steps, changes: FailedJob
       const outcome = await changes.retryFailed(id, queue);
       const view = outcome === 'missing' ? await stopped.records.find(id).catch(warn) : outcome;
       if (typeof view === 'string') return view;
-      if (view.value?.state === 'cancelled') await waitForWorker(() => stopped.isStopping(id));
+      if (view.value?.state === 'cancelled') await stopped.waitForRecords(id);
       return retry(id, view, queue);
     },
     async retryAllFailed(queue) {

@@ -1,16 +1,6 @@
-import * as v from 'valibot';
 import { type JobBody, keepsFailedJobs, type RetryOutcome } from '../../contract/index.js';
 import { jobIn } from '../../queue/index.js';
-import {
-  type JobTemplate,
-  newJobOf,
-  Records,
-  type RecordView,
-  type Report,
-  TEMPLATE,
-  TIMER_LEASE_MS,
-  timerPrefix,
-} from '../../state/index.js';
+import { type JobTemplate, newJobOf, Records, type RecordView, type Report } from '../../state/index.js';
 import { Batches, batchIn } from '../batches/index.js';
 import {
   claimLeftMs,
@@ -23,39 +13,37 @@ import {
   stepsExpired,
   type Tracker,
   undoingAgain,
+  waitForWorker,
 } from '../tracking/index.js';
+import { withDeadline } from './child-outcome.js';
 import { type Children, failedJobsOf, mayOwe } from './children.js';
-import { expiryAfter, type Journal } from './journal.js';
+import { expiryAfter, type Extent, type Journal } from './journal.js';
 import type { Parking } from './parking.js';
-import { ENDED_MS, newRun, templateFrom, woken } from './run-record.js';
-import type { ShownStep } from './stored-step.js';
-import { keptTimeline, shownOf } from './timeline.js';
-
-export const STOPPED_PREFIX = timerPrefix('steps-stopped');
-/** The group of the jobs that owe undos. */
-export const OWING = 'steps:owing';
-
-const DAY_MS = 86_400_000;
-const MAX_LISTED_UNDOS = 10;
-
-/** A job whose journal is kept although it does not go on. Times are on the store's clock. */
-export interface StoppedJob {
-  /** A `waiting` job is still undoing its steps, but one of its undos is stuck. */
-  readonly state: 'waiting' | 'failed' | 'cancelled';
-  readonly queue: string;
-  readonly parent: string | undefined;
-  readonly batch: string | undefined;
-  readonly since: number;
-  readonly deadlineAt: number;
-  readonly checkAt: number;
-  /** The first of the owed undos. Only with them is the job stored too. */
-  readonly undos: readonly ShownStep[];
-  readonly job: JobTemplate | undefined;
-  /** It has been deleted from the failed jobs. */
-  readonly isUnlisted?: boolean;
-  /** A retry of its undos was accepted. If the caller crashes, the timer starts it. */
-  readonly isRetrying?: boolean | undefined;
-}
+import {
+  ENDED_MS,
+  expired,
+  forgetting,
+  hasStopped,
+  keptThrough,
+  type Run,
+  stageOf,
+  wokenForUndos,
+} from './run-record.js';
+import {
+  checkedAgainLater,
+  dueNow,
+  expiresSoon,
+  mayBeListed,
+  noted,
+  retryAccepted,
+  retryStarted,
+  stageOfStopped,
+  STOPPED_PREFIX,
+  type StoppedJob,
+  stoppedRecordType,
+  unlisted,
+} from './stopped-record.js';
+import { keptTimeline } from './timeline.js';
 
 interface Parts {
   readonly tracker: Tracker;
@@ -71,16 +59,7 @@ export class StoppedJobs {
   constructor(parts: Parts) {
     const { connection, records } = parts.tracker;
     this.#parts = parts;
-    this.records = new Records<StoppedJob>(() => records.client, {
-      kind: connection.timers.kind,
-      prefix: STOPPED_PREFIX,
-      schema: v.object({ queue: v.string(), undos: v.array(v.object({})), job: v.optional(TEMPLATE) }),
-      // A debt does not expire by itself, because a worker must log its end.
-      storage: ({ job, since, checkAt, deadlineAt }) => ({
-        due: { at: checkAt },
-        ...(job ? { listed: { group: OWING, position: since } } : { expires: expiryAfter(deadlineAt) }),
-      }),
-    });
+    this.records = new Records(() => records.client, stoppedRecordType(connection.timers.kind));
     const { onPruned } = connection.backend;
     // After an error, the records expire.
     if (onPruned instanceof Set) onPruned.add((body) => void this.#notePruned(body).catch(() => undefined));
@@ -95,35 +74,23 @@ export class StoppedJobs {
     journal: Journal,
     state: StoppedJob['state'],
     isCurrent: () => Promise<boolean>,
-  ) {
-    const { id, parent, batch } = job.body;
-    const undos = (state === 'waiting' ? journal.stuck : journal.owed)
-      .slice(0, MAX_LISTED_UNDOS)
-      .map(shownOf);
-    await this.records.update(id, async (stored, { now }) => {
-      if (!(await isCurrent())) return undefined;
-      if (state === 'waiting' && undos.length === 0) return null;
+  ): Promise<void> {
+    const prepare = async ({ now }: RecordView<StoppedJob>): Promise<boolean> => {
+      if (!(await isCurrent())) return false;
+      // The journal must last as long as this record.
       if (state !== 'waiting' && now > (journal.deadlineAt ?? now)) await journal.keepThrough(now);
-      return {
-        state,
-        queue: job.queue,
-        parent: parent?.id,
-        batch: batch?.index === undefined ? undefined : batch.id,
-        since: stored?.since ?? now,
-        deadlineAt: Math.max(journal.deadlineAt ?? 0, now),
-        checkAt: now + TIMER_LEASE_MS,
-        undos,
-        job: undos.length > 0 ? templateFrom(job) : undefined,
-        isRetrying: stored?.isRetrying,
-      };
-    });
+      return true;
+    };
+    await this.records.decide(job.body.id, prepare, (applies, { value, now }) =>
+      applies ? noted(value, job, journal, state, now) : undefined,
+    );
   }
 
   /** Notes a failed job that version 0.3.0 has left. */
   async adopt(job: JobTemplate): Promise<void> {
     const { parking } = this.#parts;
     const { id } = job.body;
-    const isCurrent = async () => (await parking.records.read(id)).value?.state === 'failed';
+    const isCurrent = async () => hasStopped((await parking.records.read(id)).value);
     if ((await this.records.read(id)).value === null)
       await this.note(job, await parking.readJournal(id), 'failed', isCurrent);
   }
@@ -136,8 +103,8 @@ export class StoppedJobs {
   }
 
   /** Whether only this record can still bring the job back. */
-  async isUnlisted(id: string, { state, queue, isUnlisted }: StoppedJob): Promise<boolean> {
-    return state !== 'failed' || isUnlisted === true || isDeleted(this.#parts.tracker, id, queue);
+  async isUnlisted(id: string, stopped: StoppedJob): Promise<boolean> {
+    return !mayBeListed(stopped) || isDeleted(this.#parts.tracker, id, stopped.queue);
   }
 
   /** Whether the parent or the batch of a job can still retry it. */
@@ -148,42 +115,25 @@ export class StoppedJobs {
     return !!record && record.state !== 'cancelled';
   }
 
-  /** Whether a job already shows as failed or as owing, while its worker still writes its other records. */
-  async isStopping(id: string): Promise<boolean> {
-    const { tracker, parking } = this.#parts;
-    const [status, { value: stopped }, { value: run }] = await Promise.all([
-      tracker.records.find(id),
-      this.records.find(id),
-      parking.records.find(id),
-    ]);
-    if (status.value?.failedDelivery?.isUnsettled) return true;
-    if (stopped?.state !== 'cancelled' || claimLeftMs(status) > 0) return false;
-    return run === null || (run.state === 'queued' && !run.isRetried);
+  /** Waits for a moment if a job has just ended, so that an operator's call finds its records. */
+  async waitForRecords(id: string): Promise<void> {
+    await waitForWorker(() => this.#isStopping(id));
   }
 
   /** Runs the owed undos of a job, and nothing else. A failed job becomes a cancelled one. */
   async retryUndos(id: string): Promise<RetryOutcome> {
-    const { tracker, parking } = this.#parts;
+    const { parking } = this.#parts;
     const { value: run } = await parking.records.find(id);
-    const journal = run && !run.forgotten ? await parking.readJournal(id) : null;
-    if (!journal?.debts.length) return 'missing';
-    const { job, state } = (await this.records.read(id)).value ?? (await this.#findReleased(id)) ?? {};
-    if (!job) return 'missing';
-    if (state === 'waiting') {
-      if (!journal.undos.some((step) => journal.undoOf(step)?.blockedAt)) return 'missing';
-      await parking.wake(id);
-      return 'retried';
-    }
-    if (isActive(await tracker.records.read(id)) && !(await this.#isHalfStarted(id))) return 'missing';
-    if ((await tracker.connection.keys?.retake(newJobOf(job))) === false) return 'duplicate';
-    const view = await this.records.update(
-      id,
-      (stored, { now }) => stored?.job && { ...stored, isRetrying: true, checkAt: now + TIMER_LEASE_MS },
-    );
-    await this.#startUndos(id, view);
-    // A retry of the whole job may have come first.
-    const status = await tracker.records.read(id);
-    return view.value?.job && (isUndoing(status.value) || !isActive(status)) ? 'retried' : 'missing';
+    if (run === null || run.forgotten) return 'missing';
+    const journal = await parking.readJournal(id);
+    if (journal.debts.length === 0) return 'missing';
+    const stopped = (await this.records.read(id)).value ?? (await this.#findReleased(id));
+    if (!stopped?.job) return 'missing';
+    if (stopped.state !== 'waiting') return this.#acceptRetry(id, stopped.job);
+    // The job has not ended, and only an undo that waits for a deploy can be tried sooner.
+    if (!journal.undos.some((step) => journal.undoOf(step)?.blockedAt)) return 'missing';
+    await parking.wake(id);
+    return 'retried';
   }
 
   /**
@@ -217,53 +167,70 @@ export class StoppedJobs {
   }
 
   unlist(id: string): Promise<RecordView<StoppedJob>> {
-    return this.records.update(
-      id,
-      (stored, { now }) => stored && { ...stored, isUnlisted: true, checkAt: now + TIMER_LEASE_MS },
-    );
+    return this.records.update(id, (stored, { now }) => unlisted(stored, now));
   }
 
   /** Deletes the journal of a job that has ended, and with it any debt. Returns false if it has none, or was retried. */
   async forget(id: string, isExpired = false): Promise<boolean> {
-    const { tracker, parking, children } = this.#parts;
-    const view = await parking.records.find(id);
-    if (view.value?.state !== 'failed' || isActive(await tracker.records.read(id))) return false;
+    const { tracker, parking } = this.#parts;
+    const seen = await parking.records.find(id);
+    if (!hasStopped(seen.value) || isActive(await tracker.records.read(id))) return false;
     const journal = await parking.readJournal(id);
-    // This write decides a race with a retry.
-    const forgotten = view.value.forgotten ?? journal.extent;
-    const { value: run } = await parking.records.update(
-      id,
-      (stored, { record }) =>
-        stored && record?.version === view.record?.version
-          ? { ...stored, forgotten, cursors: {} }
-          : undefined,
-      view,
-    );
+    const pages = seen.value?.forgotten ?? journal.extent;
+    const { value: run } = await parking.records.update(id, (_, view) => forgetting(view, seen, pages), seen);
     if (!run?.forgotten) return false;
     // The failed child of a job without undos is still worth a retry of its own.
     if (!isExpired || journal.isUndoable) await this.retireChildren(journal);
     if (isExpired) await tracker.records.update(id, (record) => stepsExpired(record, keptTimeline(journal)));
+    await this.#deleteJournal(id, journal, pages);
+    await this.#deleteRecords(id, run, isExpired);
+    // Their journals may have stayed only for this job.
+    for (const child of journal.children)
+      await this.records.update(child, (stored, { now }) => dueNow(stored, now));
+    return true;
+  }
+
+  async #deleteJournal(id: string, journal: Journal, pages: Extent): Promise<void> {
+    const { tracker, children } = this.#parts;
     for (const { name } of journal.owed)
       tracker.connection.reporter.warn(
         `Job ${id} was forgotten, so its step "${name}" will never be undone.`,
       );
-    // If this call is slow, a retry may have started afresh and failed again. That failure must stay.
-    const isStillForgotten = async () => (await parking.records.read(id)).value?.forgotten !== undefined;
     // A resumed child would begin with the idempotency keys of its first round.
     if ((journal.hasUndone || journal.round > 0) && (await children.outcomes.read(id)).value)
-      await children.retire(id, false, isStillForgotten);
+      await children.retire(id, false, () => this.#isBeingForgotten(id));
     await children.forget(journal.relatives);
-    await journal.erase(forgotten);
-    // Nobody can bring back a cancelled job whose journal has expired, so any message that is left is outdated.
+    await journal.erase(pages);
+  }
+
+  async #deleteRecords(id: string, { wake }: Run, isExpired: boolean): Promise<void> {
+    const { records: runs } = this.#parts.parking;
     const isOver = isExpired && (await this.records.read(id)).value?.state === 'cancelled';
-    await this.records.update(id, async () => ((await isStillForgotten()) ? null : undefined));
-    const ended = { ...newRun(0, run.wake), state: 'ended', isGuarded: true } as const;
-    if (isOver) await parking.records.update(id, (stored) => stored?.forgotten && ended);
-    else await parking.records.leaveTombstone(id, (stored) => stored?.forgotten !== undefined, ENDED_MS);
-    // Their journals may have stayed only for this job.
-    for (const child of journal.children)
-      await this.records.update(child, (stored, { now }) => stored && { ...stored, checkAt: now });
-    return true;
+    await this.records.decide(
+      id,
+      () => this.#isBeingForgotten(id),
+      (applies) => (applies ? null : undefined),
+    );
+    if (isOver) await runs.update(id, (run) => expired(run, wake));
+    else await runs.leaveTombstone(id, (run) => run?.forgotten !== undefined, ENDED_MS);
+  }
+
+  /** While a slow `forget()` is in flight, a retry may start afresh and fail again. That failure must stay. */
+  async #isBeingForgotten(id: string): Promise<boolean> {
+    return (await this.#parts.parking.records.read(id)).value?.forgotten !== undefined;
+  }
+
+  /** Whether a job already shows as failed or as owing, while its worker still writes its other records. */
+  async #isStopping(id: string): Promise<boolean> {
+    const { tracker, parking } = this.#parts;
+    const [status, { value: stopped }, { value: run }] = await Promise.all([
+      tracker.records.find(id),
+      this.records.find(id),
+      parking.records.find(id),
+    ]);
+    if (status.value?.failedDelivery?.isUnsettled) return true;
+    if (stopped?.state !== 'cancelled' || claimLeftMs(status) > 0) return false;
+    return run === null || (run.state === 'queued' && !run.isRetried);
   }
 
   async #wasCancelled(id: string): Promise<boolean> {
@@ -273,7 +240,7 @@ export class StoppedJobs {
     // The history has dropped the status. A job that has paid its undos has only its run left.
     const { value: stopped } = await this.records.read(id);
     if (stopped !== null) return stopped.state === 'cancelled';
-    return (await parking.records.read(id)).value?.state === 'ended';
+    return stageOf((await parking.records.read(id)).value) === 'ended';
   }
 
   async #findReleased(id: string): Promise<StoppedJob | null> {
@@ -295,7 +262,7 @@ export class StoppedJobs {
   async #isHalfStarted(id: string): Promise<boolean> {
     const { tracker, parking } = this.#parts;
     const { value: run } = await parking.records.read(id);
-    return run?.state === 'failed' && isUndoing((await tracker.records.read(id)).value);
+    return hasStopped(run) && isUndoing((await tracker.records.read(id)).value);
   }
 
   /** Returns the status of a job that owes undos, unless another retry has started or paid them. */
@@ -306,6 +273,17 @@ export class StoppedJobs {
     return status.value ?? this.statusOf(stopped, (await this.#parts.children.outcomeOf(id))?.isSuspended);
   }
 
+  async #acceptRetry(id: string, job: JobTemplate): Promise<RetryOutcome> {
+    const { records: statuses, connection } = this.#parts.tracker;
+    if (isActive(await statuses.read(id)) && !(await this.#isHalfStarted(id))) return 'missing';
+    if ((await connection.keys?.retake(newJobOf(job))) === false) return 'duplicate';
+    const view = await this.records.update(id, (stored, { now }) => retryAccepted(stored, now));
+    await this.#startUndos(id, view);
+    // A retry of the whole job may have come first.
+    const status = await statuses.read(id);
+    return view.value?.job && (isUndoing(status.value) || !isActive(status)) ? 'retried' : 'missing';
+  }
+
   /** It is safe to repeat. */
   async #startUndos(id: string, view: RecordView<StoppedJob>): Promise<void> {
     const { tracker, parking } = this.#parts;
@@ -314,7 +292,7 @@ export class StoppedJobs {
     if (!stopped?.job) return;
     const gather = async (seen: StatusView) => {
       const { value: run } = await parking.records.read(id);
-      return { run, owing: run?.state === 'failed' ? await this.#owingStatus(id, seen) : null };
+      return { run, owing: hasStopped(run) ? await this.#owingStatus(id, seen) : null };
     };
     const { facts, view: status } = await tracker.records.decide(id, gather, ({ owing }) =>
       owing ? undoingAgain(owing, Date.now()) : undefined,
@@ -330,53 +308,61 @@ export class StoppedJobs {
       const { resumedAt } = status.value ?? {};
       const pushedAt = resumedAt ? new Date(resumedAt).toISOString() : stopped.job.body.pushedAt;
       const job = { ...stopped.job, body: { ...stopped.job.body, pushedAt } };
-      // If the steps were forgotten meanwhile, the job still needs a delivery to end.
-      const undoing = { job, isRetried: true, isUndoing: true, hasUndos: true };
-      await parking.change(id, async (run, now) =>
-        (run?.state ?? 'failed') === 'failed' && isUndoing((await tracker.records.read(id)).value)
-          ? woken({ ...(run ?? newRun(stopped.deadlineAt)), ...undoing }, now)
-          : undefined,
-      );
+      await parking.change(id, async ({ value: run, now }) => {
+        const mustWake =
+          (run === null || hasStopped(run)) && isUndoing((await tracker.records.read(id)).value);
+        return mustWake ? wokenForUndos(run, job, stopped.deadlineAt, now) : undefined;
+      });
     }
-    await this.records.update(id, (stored) => stored && { ...stored, isRetrying: false }, view);
+    await this.records.update(id, retryStarted, view);
   }
 
   /** Most backends do not say which failed jobs their retention deletes, so each job is looked up at doubling intervals. */
   async #check(id: string, view: RecordView<StoppedJob>, report: Report): Promise<void> {
-    const { value: stopped, record, now } = view;
-    if (stopped === null || now >= expiryAfter(stopped.deadlineAt).at) {
-      const error = new Error('The undo is no longer kept. Undo the step by hand.');
-      for (const { name } of stopped?.undos ?? [])
-        report({ event: 'job.undo-failed', id, step: name, error });
-      return this.records.deleteIf(id, record?.version ?? '');
-    }
-    const { tracker, parking } = this.#parts;
-    const { backend } = tracker.connection;
-    const { job, parent, batch, queue, since } = stopped;
-    const isNeeded = await this.isNeeded(parent, batch);
-    // The caller of `forget()` may have crashed.
-    if ((await parking.records.read(id)).value?.forgotten && (await this.forget(id, !job && !isNeeded)))
-      return;
-    if (job && (stopped.isRetrying || (await this.#isHalfStarted(id)))) return this.#startUndos(id, view);
-    if (!job && !isNeeded && (await this.isUnlisted(id, stopped)) && (await this.forget(id, true))) return;
-    const isKeptLonger =
-      now > stopped.deadlineAt + 15 * DAY_MS &&
-      (isNeeded || (keepsFailedJobs(backend) && (await backend.findFailed(id, queue)) !== null));
-    if (isKeptLonger) await this.#keepThrough(id, now);
-    const checkAt = now + Math.min(Math.max(now - since, TIMER_LEASE_MS), DAY_MS);
-    const next = { ...stopped, checkAt, ...(isKeptLonger && { deadlineAt: now }) };
-    await this.records.client.write(this.records.replacementOf(id, view, next));
+    const { value: stopped, now } = view;
+    if (stopped === null || now >= expiryAfter(stopped.deadlineAt).at) return this.#expire(id, view, report);
+    const stage = stageOfStopped(stopped);
+    const isNeeded = await this.isNeeded(stopped.parent, stopped.batch);
+    const isUnused = stage === 'kept' && !isNeeded;
+    // The caller of `forget()` or of `retryUndos()` may have crashed.
+    if ((await this.#isBeingForgotten(id)) && (await this.forget(id, isUnused))) return;
+    if (stage === 'retrying' || (stage !== 'kept' && (await this.#isHalfStarted(id))))
+      return this.#startUndos(id, view);
+    if (isUnused && (await this.isUnlisted(id, stopped)) && (await this.forget(id, true))) return;
+    const deadlineAt = await this.#renewedDeadline(id, stopped, isNeeded, now);
+    await this.records.client.write(
+      this.records.replacementOf(id, view, checkedAgainLater(stopped, deadlineAt, now)),
+    );
+  }
+
+  async #expire(
+    id: string,
+    { value: stopped, record }: RecordView<StoppedJob>,
+    report: Report,
+  ): Promise<void> {
+    const error = new Error('The undo is no longer kept. Undo the step by hand.');
+    for (const { name } of stopped?.undos ?? []) report({ event: 'job.undo-failed', id, step: name, error });
+    await this.records.deleteIf(id, record?.version ?? '');
+  }
+
+  /** Keeps the records of a job from expiring while it can be retried. Returns the deadline from which their expiry counts. */
+  async #renewedDeadline(id: string, stopped: StoppedJob, isNeeded: boolean, now: number): Promise<number> {
+    const { backend } = this.#parts.tracker.connection;
+    if (!expiresSoon(stopped, now)) return stopped.deadlineAt;
+    const canBeRetried =
+      isNeeded || (keepsFailedJobs(backend) && (await backend.findFailed(id, stopped.queue)) !== null);
+    if (!canBeRetried) return stopped.deadlineAt;
+    await this.#keepThrough(id, now);
+    return now;
   }
 
   async #keepThrough(id: string, deadlineAt: number): Promise<void> {
     const { parking, children } = this.#parts;
     const journal = await parking.readJournal(id);
-    const { value } = await parking.records.update(id, (run) =>
-      run?.state === 'failed' ? { ...run, deadlineAt } : undefined,
-    );
-    if (value?.state !== 'failed') return;
+    const { value } = await parking.records.update(id, (run) => keptThrough(run, deadlineAt));
+    if (!hasStopped(value)) return;
     await journal.keepThrough(deadlineAt);
     for (const child of journal.relatives)
-      await children.outcomes.update(child, (stored) => stored && { ...stored, deadlineAt });
+      await children.outcomes.update(child, (stored) => withDeadline(stored, deadlineAt));
   }
 }

@@ -6,7 +6,7 @@ import {
   LeaseLostException,
   StepFailedException,
 } from '../../contract/index.js';
-import type { Verdict } from '../../queue/index.js';
+import { DeliveryData, type Verdict } from '../../queue/index.js';
 import { postponement } from '../../worker/delivery/verdict.js';
 import { type Claim, isUndoing } from '../tracking/index.js';
 import type { RunView, Waits } from './run-record.js';
@@ -20,11 +20,13 @@ const MAX_LISTED_WAITS = 10;
 const BLOCKED_MS = { first: 1_000, longest: 30_000 };
 
 export const UNDO_NEXT = 'The job undoes its steps next.';
+export const OUTDATED = 'This message is outdated, and a later one continues the job.';
 const NOT_FOUND =
   'The replay did not find this undo. Deploy code that has it, and give any new step before it `added: true`.';
 
 /** What the hooks of one delivery share. */
 export interface State {
+  /** The run when the message was admitted. A child without steps has none. */
   view?: RunView;
   claim?: Claim | undefined;
   session?: Session;
@@ -36,42 +38,60 @@ export interface State {
   /** It is set once the job is being parked, and never rejects. */
   parking?: Promise<unknown>;
   isConcluded?: boolean;
+  /** The message has no steps, but the job's class has gained them. */
   isConverted?: true;
   /** Nothing was left to undo when the delivery began. */
   isFinal?: true;
 }
 
+export const STATE = new DeliveryData<State>();
+
 export function park(reason: string, delaySeconds = 0): Verdict {
   return { action: 'park', error: new Error(reason), delaySeconds };
 }
 
+/** `given` is the worker's verdict, which knows nothing of steps. */
 export async function decide(session: Session, state: State, given: Verdict): Promise<Verdict> {
-  const { journal, claim } = session;
   const { ending } = state;
   await session.storeRedactions();
-  let verdict = given;
-  if (ending?.how === 'halted' && !(ending.error instanceof Interruption)) {
-    verdict = { action: 'fail', error: ending.error, cause: 'fatal' };
-  } else if (given.action === 'retry' && given.error instanceof StepFailedException) {
-    verdict = { action: 'fail', error: given.error, cause: 'exhausted' };
-  } else if (given.action === 'succeed') {
-    // To the worker, a suspended handler looks like one that has returned.
-    if (ending?.how === 'halted') return afterInterruption(session, ending.error as Interruption);
-    if (ending?.how === 'waits') return waitFor(session, state, ending.steps);
-    if (session.isUndoing) return afterUndos(session, state, new Error(NOT_FOUND));
-    claim.extra = { timeline: keptTimeline(journal), leftovers: claim.job.body.parent && journal.leftovers };
-  }
-  if (verdict.action !== 'fail') return verdict;
+  if (ending?.how === 'halted' && !(ending.error instanceof Interruption))
+    return afterFailure(session, state, { action: 'fail', error: ending.error, cause: 'fatal' });
+  // The step has used its attempts, and a replay would only throw its error again.
+  if (given.action === 'retry' && given.error instanceof StepFailedException)
+    return afterFailure(session, state, { action: 'fail', error: given.error, cause: 'exhausted' });
+  if (given.action === 'fail') return afterFailure(session, state, given);
+  return given.action === 'succeed' ? afterReturn(session, state, given) : given;
+}
+
+/** To the worker, a suspended handler looks like one that has returned. */
+function afterReturn(session: Session, state: State, success: Verdict): Verdict | Promise<Verdict> {
+  const { journal, claim } = session;
+  const { ending } = state;
+  if (ending?.how === 'halted') return afterInterruption(session, ending.error as Interruption);
+  if (ending?.how === 'waits') return waitFor(session, state, ending.steps);
+  if (session.isUndoing) return afterUndos(session, state, new Error(NOT_FOUND));
+  claim.extra = { timeline: keptTimeline(journal), leftovers: claim.job.body.parent && journal.leftovers };
+  return success;
+}
+
+/** A job fails only after its children have stopped and its undos have run. The undos get a delivery of their own. */
+async function afterFailure(
+  session: Session,
+  state: State,
+  failure: Extract<Verdict, { action: 'fail' }>,
+): Promise<Verdict> {
+  const { error, cause } = failure;
   if (session.isUndoing) {
-    if (state.isFinal) return verdict;
-    const isTimeout = verdict.error instanceof JobTimeoutException;
+    if (state.isFinal) return failure;
+    const isTimeout = error instanceof JobTimeoutException;
     // An undo times out only if it had the whole delivery for itself.
     if (isTimeout && session.hasWritten) return park(UNDO_NEXT);
-
-    return afterUndos(session, state, verdict.error, isTimeout || verdict.cause === 'crash-limit');
+    return afterUndos(session, state, error, isTimeout || cause === 'crash-limit');
   }
-  await session.append({ failure: failureFrom(verdict.error, verdict.cause) });
-  return (await waitForChildren(session, state)) ?? (journal.undos.length > 0 ? park(UNDO_NEXT) : verdict);
+  await session.append({ failure: failureFrom(error, cause) });
+  const waiting = await waitForChildren(session, state);
+  if (waiting) return waiting;
+  return session.journal.undos.length > 0 ? park(UNDO_NEXT) : failure;
 }
 
 /** Cancels the children of a job that has stopped, and parks it until they have ended and are undone. */

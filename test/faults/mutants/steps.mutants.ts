@@ -19,7 +19,7 @@ export const stepMutants: SourceMutants = {
   'steps keep the idempotency keys of an undone round': mutant('session', ':${round}:', ':0:', {
     simulation: 'undone-key-reused',
   }),
-  'steps drop the debt of a cancelled job': mutant('steps', 'journal.owed.length > 0', 'false', {
+  'steps drop the debt of a cancelled job': mutant('job-end', 'journal.owed.length > 0', 'false', {
     simulation: 'undo-lost',
   }),
   'steps lose a retry of undos while the worker finishes': mutant(
@@ -87,8 +87,8 @@ export const stepMutants: SourceMutants = {
   ),
   'steps replace a child that its parent has cancelled': mutant(
     'children',
-    "if (isSuspended) return 'resume'",
-    "if (isSuspended) return 'replace'",
+    "suspended: 'resume'",
+    "suspended: 'replace'",
     test('tree', 'resumes a listed child and its cancelled sibling'),
   ),
   'steps run the retried child of a parent that was undone and forgotten': mutant(
