@@ -107,12 +107,27 @@ export class FailedJobsPruner {
     const queues = [...this.#due];
     this.#due.clear();
     const maxAgeMs = Math.ceil(this.#longestAgeSeconds * 1_000);
+    const atOnce = this.#inOneStatement(queues, maxAgeMs);
+    if (atOnce !== undefined) {
+      if (await this.#delete(atOnce)) for (const queue of queues) this.#due.add(queue);
+      return;
+    }
     const hasMoreOld = await this.#delete((session, dialect) =>
       dialect.pruneOlder(session, maxAgeMs, FAILED_BATCH_SIZE),
     );
     for (const queue of queues) {
       if ((await this.#pruneQueue(queue)) || hasMoreOld) this.#due.add(queue);
     }
+  }
+
+  /** Usually one queue is due, and it has no age of its own. */
+  #inOneStatement([queue, ...others]: readonly string[], maxAgeMs: number): Work<string[]> | undefined {
+    const dialect = this.#client.opened?.dialect;
+    const prune = dialect?.pruneOlderAndExcess?.bind(dialect);
+    if (prune === undefined || queue === undefined || others.length > 0) return undefined;
+    const { maxAgeSeconds, maxCount } = retentionOf(this.#retention, queue) ?? NONE;
+    if (maxAgeSeconds < this.#longestAgeSeconds || maxCount >= Number.MAX_SAFE_INTEGER) return undefined;
+    return (session) => prune(session, { maxAgeMs, queue, maxCount, limit: FAILED_BATCH_SIZE });
   }
 
   /** Returns whether a batch was full. */
@@ -139,7 +154,7 @@ export class FailedJobsPruner {
     for (const queue of new Set(deleted)) {
       this.#warnings.deleted(queue, deleted.filter((name) => name === queue).length);
     }
-    return deleted.length === FAILED_BATCH_SIZE;
+    return deleted.length >= FAILED_BATCH_SIZE;
   }
 
   #warnOnce(error: unknown): void {

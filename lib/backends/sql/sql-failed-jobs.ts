@@ -9,7 +9,7 @@ import {
 } from '../../contract/index.js';
 import { Batcher, deleteInBatches } from '../../internal/batcher.js';
 import type { CommonName } from './dialects/sql-dialect.js';
-import { all, first, run, textList, type Values } from './dialects/statement.js';
+import { all, run, textList, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FAILED_BATCH_SIZE, removeOldestFailed } from './failed-jobs-pruner.js';
 import { isStorableId, seqsOf, storedFailedJobOf } from './job-row.js';
@@ -43,15 +43,9 @@ export class SqlFailedJobs {
 
   async retry(id: string, serial?: number): Promise<RetryOutcome> {
     if (!isStorableId(id)) return 'missing';
-    const batch = await this.#run(async (session, dialect) => {
-      const row = await first(session, dialect.sql.findFailed, textList([id]));
-      if (row === null || (serial !== undefined && Number(row['serial']) !== serial)) return null;
-      // SQLite may have given the seq to another failure by the time of the lock.
-      const isSame = (locked: SqlRow) => locked['id'] === row['id'] && locked['serial'] === row['serial'];
-      return dialect.retryFailed(session, [Number(row['seq'])], isSame);
-    });
-    const [queue] = batch?.queues ?? [];
-    if (queue === undefined) return batch?.duplicates === 1 ? 'duplicate' : 'missing';
+    const batch = await this.#run((session, dialect) => dialect.retryOneFailed(session, id, serial));
+    const [queue] = batch.queues;
+    if (queue === undefined) return batch.duplicates === 1 ? 'duplicate' : 'missing';
     this.#notifications.notify(queue);
     return 'retried';
   }

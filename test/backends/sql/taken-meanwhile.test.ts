@@ -25,8 +25,8 @@ const TAKES = `update kinetis_queue_jobs set state = 2, token = 'another', due_a
  */
 const WAITS_AFTER_COPYING = `
   create function wait_for_locks() returns trigger language plpgsql as
-    $$ begin perform set_config('lock_timeout', '0', true); return null; end $$;
-  create trigger wait_for_locks after insert on kinetis_queue_jobs execute function wait_for_locks()`;
+    $$ begin perform set_config('lock_timeout', '0', true); return new; end $$;
+  create trigger wait_for_locks before insert on kinetis_queue_jobs for each row execute function wait_for_locks()`;
 
 /** A queue's database, its backend, and another session, which says how far it goes. */
 class Fixture {
@@ -138,17 +138,20 @@ describeOnEachServer('what another session has in hand', (driver) => {
     expect(failed).toHaveLength(operation === 'fail' ? 1 : 0);
   });
 
-  it('is not retried a second time', async () => {
+  it.for([
+    ['is not retried a second time', 'one', 'missing'],
+    ['is left out by a retry of all failed jobs', 'all', { retried: 0, duplicates: 0 }],
+  ] as const)('%s', async ([, which, outcome]) => {
     const fixture = await Fixture.open(driver);
     const job = newJob();
     await fixture.backend.store([job]);
     const [item] = await fixture.backend.reserve(['mail'], 1);
     await fixture.backend.settle([SETTLEMENTS.fail(item?.receipt)]);
     if (driver.backend === 'postgres') await fixture.rows(WAITS_AFTER_COPYING);
-    const { came } = await fixture.besides(['delete from kinetis_queue_failed_jobs'], () =>
-      fixture.backend.retryFailed(job.id),
+    const { came } = await fixture.besides(['delete from kinetis_queue_failed_jobs'], async () =>
+      which === 'one' ? fixture.backend.retryFailed(job.id) : fixture.backend.retryAllFailed(),
     );
-    expect(came).toBe('missing');
+    expect(came).toEqual(outcome);
     expect(await fixture.rows('select seq from kinetis_queue_jobs')).toEqual([]);
   });
 });

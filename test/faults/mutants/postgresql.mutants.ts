@@ -3,6 +3,7 @@ import { type SourceMutants, type SourcePatch, statementsIn } from './mutant.js'
 const inJobs = statementsIn('postgresql/jobs');
 const inNext = statementsIn('postgresql/jobs-next');
 const inFailedJobs = statementsIn('common/failed-jobs');
+const inOwnFailedJobs = statementsIn('postgresql/failed-jobs');
 
 /** Matches the row without its token, whichever worker holds it now. */
 const withoutToken = (name: string): SourcePatch => inJobs(name, ' and jobs.token = given.token', '');
@@ -132,12 +133,16 @@ export const postgresqlMutants: SourceMutants = {
       'is left to it where a lease ended: the promoter does not bring it back again',
     ),
   },
-  'postgresql retries a failed job that another retries': {
+  'postgresql retries all failed jobs, also one that another retries': {
     patches: [inFailedJobs('lockFailed', ' for update', '')],
+    caughtBy: caughtWhileHeld('is left out by a retry of all failed jobs'),
+  },
+  'postgresql retries a failed job that another retries': {
+    patches: [inOwnFailedJobs('retryOneFailed', ' for update', '')],
     caughtBy: caughtWhileHeld('is not retried a second time'),
   },
   'postgresql counts the transitions of a retried job from the start': {
-    patches: [inFailedJobs('retryFailed', 'kinetis_next_serial(), 0, 0, 0', '0, 0, 0, 0')],
+    patches: [inOwnFailedJobs('retryOneFailed', 'kinetis_next_serial(), 0, 0, 0', '0, 0, 0, 0')],
     caughtBy: caughtBy('failed: a retry starts over with the same job'),
   },
   'postgresql keeps the row of a job that it gives up on': {

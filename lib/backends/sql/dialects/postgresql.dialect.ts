@@ -22,10 +22,11 @@ import {
   groupsOf,
   inOrder,
   type InsertOptions,
+  type PruningBatch,
   type ReserveRequest,
   SqlDialect,
 } from './sql-dialect.js';
-import { all, first, listsOf, run } from './statement.js';
+import { all, first, isTrue, listsOf, run } from './statement.js';
 
 /** The most due jobs of a queue that one reserve makes ready. */
 const PROMOTION_BATCH_SIZE = 500;
@@ -190,6 +191,16 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
 
   async pruneExcess(session: SqlSession, queue: string, maxCount: number, limit: number): Promise<string[]> {
     return queuesOf(await all(session, this.sql.pruneManyFailed, { queue, maxCount, limit }));
+  }
+
+  override async pruneOlderAndExcess(session: SqlSession, batch: PruningBatch): Promise<string[]> {
+    return queuesOf(await all(session, this.sql.pruneOldAndManyFailed, batch));
+  }
+
+  override async retryOneFailed(session: SqlSession, id: string, serial?: number) {
+    const found = await all(session, this.sql.retryOneFailed, { id, serial: serial ?? null });
+    const queues = queuesOf(found.filter((row) => isTrue(row['is_retried'])));
+    return { queues, duplicates: found.length - queues.length };
   }
 
   exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T> {

@@ -15,7 +15,16 @@ import { hasGroup, queuesOf, seqsOf, type SqlReceipt } from '../job-row.js';
 import type { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import { quotedSchema, type TableNames, withTableNames } from '../tables.js';
 import type { SqlFailure } from './driver-errors.js';
-import { all, first, type NamedStatements, run, seqList, type Statement, type Values } from './statement.js';
+import {
+  all,
+  first,
+  type NamedStatements,
+  run,
+  seqList,
+  type Statement,
+  textList,
+  type Values,
+} from './statement.js';
 
 /** The statements that every dialect has. */
 export type CommonName = Exclude<
@@ -240,6 +249,23 @@ export abstract class SqlDialect<Name extends string = never> {
     });
   }
 
+  /** Like `retryFailed()`, for the job with this id, unless it has another serial. */
+  async retryOneFailed(
+    session: SqlSession,
+    id: string,
+    serial?: number,
+  ): Promise<{ queues: string[]; duplicates: number }> {
+    const row = await first(session, this.sql.findFailed, textList([id]));
+    if (row === null || (serial !== undefined && Number(row['serial']) !== serial))
+      return { queues: [], duplicates: 0 };
+    // SQLite may have given the seq to another failure by the time of the lock.
+    const isSame = (locked: SqlRow) => locked['id'] === row['id'] && locked['serial'] === row['serial'];
+    return this.retryFailed(session, [Number(row['seq'])], isSame);
+  }
+
+  /** Does the work of `pruneOlder()` and `pruneExcess()` in one statement. */
+  pruneOlderAndExcess?(session: SqlSession, batch: PruningBatch): Promise<string[]>;
+
   /** Copies failed jobs to their queues unless their unique key is held, and returns those that it copied. */
   protected async requeue(session: SqlSession, failed: readonly SqlRow[]): Promise<readonly SqlRow[]> {
     const stored = await all(session, this.sql.retryFailed, seqList(seqsOf(failed)));
@@ -247,6 +273,8 @@ export abstract class SqlDialect<Name extends string = never> {
     return failed.filter((row) => keys.has(uniqueKeyOf(row)));
   }
 }
+
+export type PruningBatch = Readonly<{ maxAgeMs: number; queue: string; maxCount: number; limit: number }>;
 
 /** Identifies a row's unique key across queues, as JSON. Returns null if the row has none. */
 export function uniqueKeyOf(row: SqlRow): string | null {

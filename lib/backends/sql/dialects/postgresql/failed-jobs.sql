@@ -33,3 +33,47 @@ where seq = any (array(
   for update skip locked
 ))
 returning queue;
+
+-- name: pruneOldAndManyFailed
+-- Deletes the batches of pruneOldFailed and pruneManyFailed.
+delete from kinetis_queue_failed_jobs
+where seq = any (array(
+  select seq from kinetis_queue_failed_jobs
+  where failed_at < kinetis_now() - :maxAgeMs::bigint
+  order by failed_at
+  limit :limit::bigint
+  for update skip locked
+) || array(
+  select seq from kinetis_queue_failed_jobs
+  where queue >= :queue and queue <= :queue
+  order by queue desc, seq desc
+  limit (select :limit::bigint) offset (select :maxCount::bigint)
+  for update skip locked
+))
+returning queue;
+
+-- name: retryOneFailed
+-- Does the work of lockFailed, retryFailed and removeFailed for one job. A null serial matches any.
+-- Result: queue and is_retried, which is false if the job's unique key is held. There is no row if the job is missing.
+with
+  failed as materialized (
+    select seq, id, queue, v, serial, lease_seconds, priority, unique_key, body from kinetis_queue_failed_jobs
+    where id = :id and (:serial::bigint is null or serial = :serial::bigint) for update
+  ),
+  stored as (
+    insert into kinetis_queue_jobs (
+      id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key,
+      stored_at, body
+    )
+    select
+      id, queue, 0, kinetis_now(), priority, v, kinetis_next_serial(), 0, 0, 0, lease_seconds, priority, unique_key,
+      kinetis_now(), body
+    from failed
+    where (select set_config('lock_timeout', '25ms', true)) is not null
+    on conflict (queue, unique_key) where unique_key is not null do nothing
+    returning queue
+  ),
+  gone as (
+    delete from kinetis_queue_failed_jobs where seq = (select seq from failed) and exists (select 1 from stored)
+  )
+select queue, exists (select 1 from stored) as is_retried from failed;
