@@ -1,11 +1,12 @@
 import * as v from 'valibot';
-import { preventCompletion } from '../../contract/index.js';
-import { ABSENT, timerPrefix } from '../../state/index.js';
-import { claimLeftMs, isFinished, type JobRecord, type StatusView } from './job-record.js';
+import { canBrowse, preventCompletion, type QueuedJob } from '../../contract/index.js';
+import { jobIn } from '../../queue/index.js';
+import { ABSENT, type Completion, timerPrefix, WithEffects } from '../../state/index.js';
+import { claimLeftMs, isFinished, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
 import { LATE_MS, repairTimers } from './removals.js';
 import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
-import { cancelledInRun } from './job-status.js';
+import { cancelledInRun, dequeued, stageOf } from './job-status.js';
 
 /** A cancellation with a condition, such as that of a child by its parent. */
 export interface Cancellation extends Pick<JobRecord, 'isSuspended'> {
@@ -28,14 +29,55 @@ export async function cancelTracked(tracker: Tracker, id: string, how?: Cancella
   if (seen === null || isFinished(seen.state) || (await how?.isCurrent(before)) === false) return false;
   if (seen.startedAt !== undefined && !(await preventCompletion(connection.backend, id))) return false;
   await tracker.steps.beforeCancel(id, seen);
-  const cancel = (_: unknown, found: StatusView) => cancelledInRun(found, seen, how?.isSuspended, Date.now());
-  const { written: record, view } = await records.tryUpdate(id, cancel, before);
+  const { facts: record, view } = await records.decide(
+    id,
+    (found) => cancelledInRun(found, seen, how?.isSuspended, Date.now()),
+    (next, found) => next && new WithEffects(next, { completion: () => removalOf(tracker, id, next, found) }),
+    before,
+  );
   if (record === undefined) return cancelTracked(tracker, id, how);
   // A job with a key may still be in the state store, and a search of its whole queue would be in vain.
   const search = record.uniqueKey || record.debounceKey ? 'newest' : 'all';
-  if (claimLeftMs(view) === 0) await removeCancelled(tracker, id, record, search);
+  const hasLeftQueue = stageOf(view.value) === 'cancelled';
+  if (!hasLeftQueue && claimLeftMs(view) === 0) await removeCancelled(tracker, id, record, search);
   await tracker.notifyCancelled(id, record);
   return true;
+}
+
+/** Returns what removes a waiting job in the commit that cancels it, unless another record must learn of its end first. */
+async function removalOf(
+  { connection: { backend, staging } }: Tracker,
+  id: string,
+  cancelled: JobRecord,
+  view: StatusView,
+): Promise<Completion<JobRecord> | undefined> {
+  // An outbox may hold a second copy of the job.
+  if (staging !== null || !canBrowse(backend)) return undefined;
+  if (stageOf(view.value) !== 'waiting' || hasOtherRecords(cancelled)) return undefined;
+  const { queue } = cancelled;
+  // The cancellation must neither wait for a long search nor fail with it.
+  const stored = await backend.findJob(queue, id, 'newest').catch(() => null);
+  const job = stored && stored.state !== 'reserved' ? jobIn(stored) : null;
+  if (job === null || !needsOnlyStatus(job)) return undefined;
+  const value = dequeued(cancelled, view, job.body);
+  return value && { value, remove: { queue, id } };
+}
+
+/** The first status of a job may lack what its message has, such as its batch. */
+function needsOnlyStatus({ header, body, queue }: QueuedJob): boolean {
+  if (header.uniqueKey !== null || body.completed !== undefined || body.chain.length > 0) return false;
+  return !hasOtherRecords(waitingRecord(body, queue));
+}
+
+function hasOtherRecords({
+  uniqueKey,
+  debounceKey,
+  batch,
+  schedule,
+  parent,
+  stepsSeconds,
+}: JobRecord): boolean {
+  return [uniqueKey, debounceKey, batch, schedule, parent, stepsSeconds].some((each) => each !== undefined);
 }
 
 /** Leaves a timer to the workers of a connection, in case the caller crashes or belongs to another. */

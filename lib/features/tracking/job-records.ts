@@ -10,7 +10,7 @@ import {
   type StatusView,
   type TrackedJobState,
 } from './job-record.js';
-import { dequeued, neverStored, remembered, rescheduled } from './job-status.js';
+import { dequeued, neverStored, remembered, rescheduled, stageOf } from './job-status.js';
 
 /** The record of a job that never finishes is kept this long after its last write and its delay. */
 export const UNFINISHED_SECONDS = 30 * 24 * 3_600;
@@ -113,17 +113,9 @@ export class JobRecords extends Records<JobRecord> {
     return `${this.#connection}:${queue}:${state}`;
   }
 
-  #storageOf({
-    state,
-    queue,
-    pushedAt,
-    finishedAt = 0,
-    delaySeconds = 0,
-    stepsSeconds = 0,
-    retentionSeconds,
-    isQueued,
-    isTemporary,
-  }: JobRecord): Storage {
+  #storageOf(record: JobRecord): Storage {
+    const { state, queue, pushedAt, finishedAt = 0, delaySeconds = 0, stepsSeconds = 0 } = record;
+    const { retentionSeconds, isQueued, isTemporary } = record;
     if (!isFinished(state) || isQueued) {
       const expires = keptFor(UNFINISHED_SECONDS + delaySeconds + stepsSeconds);
       if (isQueued) return { expires, notifies: true };
@@ -133,7 +125,8 @@ export class JobRecords extends Records<JobRecord> {
     if (isTemporary) return { expires: keptFor(TEMPORARY_SECONDS) };
     return {
       expires: keptFor(retentionSeconds ?? this.historyOf(queue).maxAgeSeconds),
-      notifies: true,
+      // Those who wait for the job were notified while its failure was settling.
+      notifies: stageOf(record) !== 'failed',
       // A cancelled job joins the history when it leaves its queue, and `events()` reads only the newest entries.
       listed: {
         group: this.groupOf(queue, state),

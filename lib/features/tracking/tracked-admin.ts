@@ -6,6 +6,7 @@ import {
   type JobSearch,
   MAX_FAILED_SCAN,
   type QueuedJob,
+  type RetryOutcome,
   type StoredFailedJob,
   type StoredJob,
 } from '../../contract/index.js';
@@ -24,13 +25,21 @@ import {
   notForgotten,
   retried,
   retryAnnounced,
+  stageOf,
 } from './job-status.js';
 
 export type Removal = Pick<BrowsingBackend, 'removeJob'>;
 export type FailedJobChanges = Pick<
   FailedJobsBackend,
-  'retryFailed' | 'retryAllFailed' | 'forgetFailed' | 'flushFailed' | 'flushFailedBefore'
+  'retryAllFailed' | 'forgetFailed' | 'flushFailed' | 'flushFailedBefore'
 > & {
+  /** `found` saves a request, if the caller has just looked the job up. */
+  retryFailed(
+    id: string,
+    queue?: string,
+    serial?: number,
+    found?: StoredFailedJob | null,
+  ): Promise<RetryOutcome>;
   /** Deletes one of many jobs, which keeps its owed undos. */
   flushOne?: FailedJobsBackend['forgetFailed'];
 };
@@ -160,10 +169,9 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
   };
   const flushBefore = backend.flushFailedBefore?.bind(backend);
   return {
-    async retryFailed(id, queue, serial) {
-      await untilSettled(tracker, id);
-      const job = trackedJobOf(await backend.findFailed(id, queue));
-      const markWaiting = job && (await prepareRetry(tracker, job, serial));
+    async retryFailed(id, queue, serial, found = null) {
+      const { job, settled } = await findForRetry(backend, tracker, { id, queue, found });
+      const markWaiting = job && (await prepareRetry(tracker, job, serial, settled));
       const outcome = await backend.retryFailed(id, queue, serial);
       if (outcome === 'retried') await markWaiting?.();
       return outcome;
@@ -186,6 +194,22 @@ export function untilSettled({ records }: Tracker, id: string): Promise<void> {
 /** Lets a worker finish with a job that already shows as ended. It gives up after a second, because that worker may have crashed. */
 export async function waitForWorker(isAtWork: () => Promise<boolean>): Promise<void> {
   for (let tries = 0; tries < 20 && (await isAtWork().catch(() => false)); tries += 1) await sleep(50);
+}
+
+/** Returns the failed job, once its worker has finished with it. `settled` is its status, if that worker has left no copy. */
+async function findForRetry(
+  backend: FailedJobsBackend,
+  tracker: Tracker,
+  { id, queue, found }: { id: string; queue: string | undefined; found: StoredFailedJob | null },
+): Promise<{ job: QueuedJob | null; settled?: StatusView }> {
+  const { records } = tracker;
+  const job = trackedJobOf(found);
+  if (job?.body.track !== undefined) {
+    const [status, copy] = await Promise.all([records.read(job.id), records.unsettled.read(job.id)]);
+    if (stageOf(status.value) === 'failed' && copy.record === null) return { job, settled: status };
+  }
+  await untilSettled(tracker, id);
+  return { job: trackedJobOf(await backend.findFailed(id, queue)) };
 }
 
 /** Only a job that is not listed costs a read of its status. */
@@ -249,6 +273,7 @@ export async function prepareRetry(
   { records, steps, batches }: Tracker,
   { body, queue }: { readonly body: JobBody; readonly queue: string },
   serial = Infinity,
+  settled?: StatusView,
 ): Promise<(() => Promise<unknown>) | null> {
   await records.updateLaterLinks(body, notForgotten);
   if (body.track === undefined) {
@@ -256,8 +281,9 @@ export async function prepareRetry(
     return null;
   }
   if (body.parent) await steps.beforeChildRetry(body.id);
-  await records.unsettled.update(body.id, (record) => (hasFailedSince(record, serial) ? undefined : null));
-  const before = await records.update(body.id, (record) => retryAnnounced(record, serial));
+  if (settled === undefined)
+    await records.unsettled.update(body.id, (record) => (hasFailedSince(record, serial) ? undefined : null));
+  const before = await records.update(body.id, (record) => retryAnnounced(record, serial), settled);
   if (before.value !== null && before.value.state !== 'failed') return null;
   const markWaiting = (record: JobRecord | null) => retried(record, before.value, waitingRecord(body, queue));
   return () =>

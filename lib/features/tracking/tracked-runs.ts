@@ -40,6 +40,7 @@ import {
   expired,
   failed,
   failureSettled,
+  stageOf,
   succeeded,
   waitingAgain,
   withExtra,
@@ -174,10 +175,12 @@ export class TrackedRuns implements Feature {
         (error: unknown) => this.#outages.log(delivery, error),
       );
     const { unsettled } = this.#records;
+    const claim = claimOf(delivery);
+    const status = claim?.view.value;
     if (action === 'discard') {
       // A discarded message may be the second one of a job whose outcome is not settled yet. But if the job is cancelled,
       // another outcome is that of a worker which has lost the race and crashed.
-      const isCancelled = claimOf(delivery)?.view.value?.state === 'cancelled';
+      const isCancelled = status?.state === 'cancelled';
       void this.#cleanUps.track(
         logged(
           unsettled.update(id, (copy) =>
@@ -188,11 +191,14 @@ export class TrackedRuns implements Feature {
       return logged(this.#records.dequeued(id, body));
     }
     if (action !== 'succeed' && action !== 'fail') return undefined;
-    const version = claimOf(delivery)?.copy?.record?.version;
+    const version = claim?.copy?.record?.version;
     void this.#cleanUps.track(
       logged(version ? unsettled.deleteIf(id, version) : unsettled.update(id, () => null)),
     );
-    return action === 'fail' ? logged(this.#records.update(id, failureSettled)) : undefined;
+    if (action === 'succeed') return undefined;
+    // Without a read, this write shares the request that deletes the copy.
+    const known = stageOf(status) === 'settling' ? claim?.view : undefined;
+    return logged(this.#records.update(id, failureSettled, known));
   }
 
   async beforeStop(): Promise<void> {
