@@ -46,7 +46,7 @@ export function retriesWithKeys(
     async retryFailed(id, queue, serial) {
       const stored = await backend.findFailed(id, queue);
       if (serial !== undefined && stored?.header?.serial !== serial) return 'missing';
-      return (await takeKey(parts, stored)) ? changes.retryFailed(id, queue, serial) : 'duplicate';
+      return (await takeKey(parts, stored)) ? changes.retryFailed(id, queue, serial, stored) : 'duplicate';
     },
     async retryAllFailed(queue) {
       const query = { limit: MAX_FAILED_SCAN, ...(queue !== undefined && { queue }) };
