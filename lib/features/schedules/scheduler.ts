@@ -17,7 +17,7 @@ import {
   WithEffects,
 } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
-import { cancelUnlessRunning, hasBegunSteps, isActive, isIdleSince, Tracker } from '../tracking/index.js';
+import { cancelUnlessRunning, looksPurged, Tracker } from '../tracking/index.js';
 import { checkAhead } from './ahead.js';
 import type { DeclaredSchedule } from './declared-schedule.js';
 import {
@@ -118,19 +118,9 @@ export class Scheduler implements WorkerFeature {
     await this.records.forEach(GROUP, async (_, { value: state }) => {
       if (!state?.plans.some(({ overlap }) => overlap === 'skip')) return;
       for (const id of state.jobIds)
-        if (await this.#isCleared(id, queue, filter, purgedAt)) await cancelUnlessRunning(tracker, id, null);
+        if (looksPurged(await tracker.records.find(id), { queue, scope: filter, at: purgedAt }))
+          await cancelUnlessRunning(tracker, id, null);
     });
-  }
-
-  async #isCleared(id: string, queue: string, { state }: ClearScope, purgedAt: number): Promise<boolean> {
-    const view = await this.#connection.feature(Tracker).records.find(id);
-    const { value: job, record, now } = view;
-    if (job?.queue !== queue || record === null || !isActive(view) || !isIdleSince(view, purgedAt))
-      return false;
-    // Only its steps know whether such a job is in its queue.
-    if (hasBegunSteps(job)) return false;
-    const isDelayed = record.updatedAt + (job.delaySeconds ?? 0) * 1_000 > Math.min(now, purgedAt);
-    return state !== (isDelayed ? 'ready' : 'delayed');
   }
 
   declare(schedule: DeclaredSchedule): void {

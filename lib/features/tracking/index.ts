@@ -12,6 +12,7 @@ export * from './job-status.js';
 export * from './message-kind.js';
 export type * from './neighbours.js';
 export * from './outages.js';
+export { isIdleSince, looksPurged, repairPurges } from './purges.js';
 export { isDeleted, repairRemovals } from './removals.js';
 export * from './reschedule.js';
 export * from './tracked-admin.js';
