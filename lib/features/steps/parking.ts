@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import {
+  canBrowse,
   type JobBody,
   keepsFailedJobs,
   type QueuedJob,
@@ -49,6 +50,7 @@ import {
   hasGuardedOutcome,
   hasStopped,
   isAmbiguous,
+  isLookupDue,
   parked,
   queued,
   rejected,
@@ -109,7 +111,7 @@ export class Parking {
     this.#tracker = tracker;
     this.#outcomeOf = outcomeOf;
     this.#pages = new Records(client, PAGES);
-    this.records = new Records(client, runRecordType(connection.timers.kind));
+    this.records = new Records(client, runRecordType(connection.timers.kind, canBrowse(connection.backend)));
     this.#members = new Records<string>(client, {
       kind: 'steps-member',
       schema: v.string(),
@@ -218,7 +220,7 @@ export class Parking {
     const view = known ?? (await this.records.read(id));
     const { value: run } = view;
     if (run?.job === undefined) return;
-    const { status, facts } = await this.#factsOf(run, run.job);
+    const { status, facts } = await this.#factsOf(run, run.job, view.now);
     if (facts.isCancelled && facts.isIdle && canEndInPlace(run)) return this.#endCancelled(run.job, run.wake);
     await this.change(id, ({ value, now }) => checked(value, facts, now), view, report);
     // The job's own delivery may be behind a backlog.
@@ -313,9 +315,11 @@ export class Parking {
   }
 
   async #factsOf(
-    { wake, waits }: Run,
-    { body }: JobTemplate,
+    run: Run,
+    { queue, body }: JobTemplate,
+    now: number,
   ): Promise<{ status: StatusView; facts: CheckFacts }> {
+    const { wake, waits } = run;
     const [status, isBatchCancelled, ...outcomes] = await Promise.all([
       this.#tracker.records.read(body.id),
       this.#isBatchCancelled(body),
@@ -327,8 +331,15 @@ export class Parking {
       isCancelled: status.value?.state === 'cancelled',
       isOver: isBatchCancelled || (status.value !== null && isFinished(status.value.state)),
       hasChildEnded: outcomes.some(Boolean),
+      isMissing: isLookupDue(run, now) && (await this.#isMissing(queue, body.id, status)),
     };
     return { status, facts };
+  }
+
+  async #isMissing(queue: string, id: string, status: StatusView): Promise<boolean> {
+    const { backend } = this.#connection;
+    if (!canBrowse(backend) || !isActive(status) || claimLeftMs(status) > 0) return false;
+    return (await backend.findJob(queue, id)) === null;
   }
 
   /** Does what a worker does with the message of a cancelled job. For steps, `recordEnd()` leads to `endJob()`. */

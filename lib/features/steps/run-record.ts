@@ -35,6 +35,8 @@ export const ENDED_MS = 24 * 3_600_000;
 const CHECK_MS = 60_000;
 /** A job that is still queued after its deadline may have been purged, so it is pushed again this often. */
 const RESEND_MS = 24 * 3_600_000;
+/** A failover can lose a message and keep the run. So a queued job is looked up after this long, and then at doubling intervals. */
+const FIRST_LOOKUP_MS = 15_000;
 /** How long a job waits after the backend has rejected its wake-up. */
 const REJECTED_MS = 15_000;
 /** More than the steps of one job can take. */
@@ -71,6 +73,8 @@ export interface Run {
   readonly deadlineAt: number;
   /** When a worker looks at the record again, if it has a job. */
   readonly checkAt: number;
+  /** The next search for the message of a queued job. It is not `checkAt`, at which version 0.4.0 sends the job again unseen. */
+  readonly lookup?: { readonly at: number; readonly waitMs: number };
   readonly parkedAt?: number;
   readonly waits?: Waits | undefined;
   readonly signals: readonly StoredSignal[];
@@ -252,6 +256,12 @@ export interface CheckFacts {
   /** The job's status has an outcome, or its batch is cancelled. */
   readonly isOver: boolean;
   readonly hasChildEnded: boolean;
+  /** The job should be in its queue, but the backend has not found it. */
+  readonly isMissing: boolean;
+}
+
+export function isLookupDue(run: Run, now: number): run is Run & Required<Pick<Run, 'lookup'>> {
+  return run.state === 'queued' && run.lookup !== undefined && run.lookup.at <= now;
 }
 
 /** Wakes the job if anything calls for that. Otherwise a record that is due gets the time of its next check. */
@@ -269,11 +279,20 @@ function checkedWhileParked(run: Run, { isOver, hasChildEnded }: CheckFacts, now
   return run.checkAt <= now ? wokenIfDue(run, now) : undefined;
 }
 
-function checkedWhileQueued(run: Run, { isIdle, isCancelled }: CheckFacts, now: number): Run | undefined {
+function checkedWhileQueued(
+  run: Run,
+  { isIdle, isCancelled, isMissing }: CheckFacts,
+  now: number,
+): Run | undefined {
   // The present message may be waiting for a long backoff.
   if (isCancelled && isIdle && !run.isUndoing) return woken({ ...run, isUndoing: true }, now);
-  if (run.checkAt > now) return undefined;
-  return isIdle ? woken(run, now) : queued(run, now);
+  if (isMissing) return woken(run, now);
+  if (run.checkAt <= now) return isIdle ? woken(run, now) : queued(run, now);
+  return isLookupDue(run, now) ? withLookup(run, 2 * run.lookup.waitMs, now) : undefined;
+}
+
+function withLookup(run: Run, waitMs: number, now: number): Run {
+  return { ...run, lookup: { at: now + waitMs, waitMs } };
 }
 
 /** Why a job is woken before its wait has ended. */
@@ -304,7 +323,8 @@ export function stillWaking(run: Run, now: number): Run {
 
 /** The job's message is in its queue. */
 export function queued(run: Run, now: number): Run {
-  return { ...run, state: 'queued', checkAt: Math.max(run.deadlineAt, now + RESEND_MS) };
+  const checkAt = Math.max(run.deadlineAt, now + RESEND_MS);
+  return withLookup({ ...run, state: 'queued', checkAt }, FIRST_LOOKUP_MS, now);
 }
 
 /** The backend has rejected the wake-up. The record is the job's only copy, so the job parks again. */
@@ -418,7 +438,8 @@ export function groupOf(queue: string, state: 'parked' | 'queued'): string {
   return `steps:${state}:${queue}`;
 }
 
-export function runRecordType(kind: string): RecordType<Run> {
+/** Without `looksUp`, a record is not due for lookups, because its backend could not answer them. */
+export function runRecordType(kind: string, looksUp = true): RecordType<Run> {
   return {
     kind,
     prefix: STEPS_PREFIX,
@@ -430,12 +451,14 @@ export function runRecordType(kind: string): RecordType<Run> {
       signals: v.array(v.object({ id: v.string(), name: v.string() })),
       keys: v.array(v.string()),
     }),
-    storage({ state, job, deadlineAt, checkAt, parkedAt = 0 }) {
+    storage({ state, job, deadlineAt, checkAt, lookup, parkedAt = 0 }) {
       if (job === undefined)
         return { expires: state === 'ended' ? { inMs: ENDED_MS } : expiryAfter(deadlineAt) };
       const listed = { group: groupOf(job.queue, state === 'queued' ? state : 'parked'), position: parkedAt };
       // The only copy of a job never expires, however long the workers are down.
-      return { due: { at: checkAt }, listed, ...(state === 'queued' && { expires: expiryAfter(checkAt) }) };
+      if (state !== 'queued') return { due: { at: checkAt }, listed };
+      const at = looksUp && lookup ? Math.min(lookup.at, checkAt) : checkAt;
+      return { due: { at }, listed, expires: expiryAfter(checkAt) };
     },
   };
 }
