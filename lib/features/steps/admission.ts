@@ -65,7 +65,11 @@ async function admitWithSteps(
   options: JobBody['steps'],
 ): Promise<Verdict | undefined> {
   const { job } = delivery;
-  const view = await runOfMessage(steps, delivery);
+  const seemsFirst = job.attempts === 1 && job.body.steps?.wake === undefined;
+  const [view, earlyJournal] = await Promise.all([
+    runOfMessage(steps, delivery),
+    seemsFirst ? steps.parking.readJournal(job.id) : undefined,
+  ]);
   if (view === null) {
     await passKeyOn(steps, job);
     return park(OUTDATED);
@@ -75,7 +79,7 @@ async function admitWithSteps(
   if (hasEnded && (delivery.lease?.endsAt ?? Infinity) <= performance.now())
     return { action: 'requeue', error: new Error('Its lease has ended.'), delaySeconds: 0 };
   if (job.body.steps === undefined && options !== undefined) return convert(steps, delivery, options, view);
-  STATE.set(delivery, { view });
+  STATE.set(delivery, { view, earlyJournal });
   return undefined;
 }
 

@@ -8,6 +8,7 @@ import {
   type Claim,
   isFinished,
   type JobRecord,
+  type StatusView,
   succeededUnaware,
   trackingFailedJobs,
 } from '../tracking/index.js';
@@ -21,7 +22,10 @@ export async function admitChild(
   { id, parent }: JobBody,
   claim: Claim,
 ): Promise<Verdict | undefined> {
-  const { value: last } = await steps.children.outcomes.read(id);
+  const [{ value: last }, parentStatus] = await Promise.all([
+    steps.children.outcomes.read(id),
+    parent && steps.tracker.records.read(parent.id),
+  ]);
   if (last && hasSucceeded(last)) {
     const { result, exactResult, error, leftovers } = last;
     claim.extra = { result, exactResult, error, leftovers };
@@ -29,7 +33,8 @@ export async function admitChild(
   }
   const retried = claim.view.value?.resumedAt === undefined ? last : null;
   const above = last?.ancestor ?? parent?.id;
-  const choice = last?.isRetired ? 'cancel' : await askAncestor(steps, above, ascentFrom(id, retried));
+  const known = above === parent?.id ? parentStatus : undefined;
+  const choice = last?.isRetired ? 'cancel' : await askAncestor(steps, above, ascentFrom(id, retried), known);
   if (choice === 'run') return undefined;
   if (choice === 'refuse') {
     const error = new FailJobException(
@@ -71,9 +76,14 @@ function ascentFrom(child: string, last: ChildOutcome | null): Ascent {
 }
 
 /** The next round of an undone ancestor repeats the child's work, so an operator's retry of the child goes to that ancestor. */
-async function askAncestor(steps: Steps, id: string | undefined, below: Ascent): Promise<Choice> {
+async function askAncestor(
+  steps: Steps,
+  id: string | undefined,
+  below: Ascent,
+  known?: StatusView,
+): Promise<Choice> {
   if (id === undefined) return choiceAtTop(below);
-  const { value: status } = await steps.tracker.records.read(id);
+  const { value: status } = known ?? (await steps.tracker.records.read(id));
   if (isCancelledOnRequest(status)) return 'cancel';
   if (goesOn(status) && !below.isRetried) return choiceAtTop(below);
   const ascent = ascended(below, id, status, await steps.parking.readJournal(id));

@@ -5,6 +5,7 @@ import {
   type JobBody,
   keepsFailedJobs,
   type QueueBackend,
+  type StoreOutcome,
 } from '../../contract/index.js';
 import { type CheckedPush, encodePush, type PushRequest } from '../../queue/index.js';
 import {
@@ -43,7 +44,7 @@ import {
   unknownChild,
 } from './child-outcome.js';
 import type { Journal } from './journal.js';
-import type { Parking } from './parking.js';
+import type { LastDelivery, Parking } from './parking.js';
 
 type Parent = NonNullable<JobBody['parent']>;
 
@@ -98,9 +99,6 @@ export class Children {
    */
   async push(push: CheckedPush, parent: Parent, resumption?: Resumption): Promise<void> {
     const tracker = this.#tracker;
-    // The history may have dropped a child that an earlier call has pushed.
-    const copies = await Promise.all([tracker.records.unsettled.read(push.id), this.outcomes.read(push.id)]);
-    if (!resumption && copies.some(({ value }) => value !== null)) return;
     const spans = tracker.connection.telemetry.startPush(push.id, push.definition.name, push.queue);
     try {
       const plain = encodePush(push, spans.shared);
@@ -109,9 +107,7 @@ export class Children {
         plain.header,
       );
       const template = { queue: push.queue, header, body: JSON.parse(body) as JobBody };
-      const outcomes = await (resumption
-        ? this.#resume(template, resumption)
-        : pushPending(tracker, [template]));
+      const outcomes = await (resumption ? this.#resume(template, resumption) : this.#start(template));
       assertWritten(outcomes.filter(staysPending));
       spans.end(undefined, outcomes);
     } catch (error) {
@@ -141,11 +137,14 @@ export class Children {
   async keepOutcome(id: string, parent: Parent, known?: JobRecord | null): Promise<ChildOutcome | null> {
     const status = known ?? (await this.#tracker.records.read(id)).value;
     if (status === null || !isFinished(status.state)) return null;
+    const mayParentRun = () => this.#parking.mayRun(parent.id);
+    const [first, firstAnswer] = await Promise.all([this.outcomes.read(id), mayParentRun()]);
     const { view } = await this.outcomes.decide(
       id,
-      ({ value }) =>
-        value?.state !== 'succeeded' && (value?.ancestor !== undefined || this.#parking.mayRun(parent.id)),
-      (isNeeded, { value }) => (isNeeded ? recorded(value, status, parent.deadlineAt) : undefined),
+      (seen) => (seen === first ? firstAnswer : mayParentRun()),
+      (mayRun, { value }) =>
+        mayRun || value?.ancestor !== undefined ? recorded(value, status, parent.deadlineAt) : undefined,
+      first,
     );
     const { ancestor = parent.id, deadlineAt = parent.deadlineAt, leftovers } = view.value ?? {};
     const adopt = (failed: string) =>
@@ -205,14 +204,38 @@ export class Children {
   }
 
   /** Deletes the outcomes of some children and of the failed jobs that they have left, apart from those in `kept`. */
-  async forget(ids: Iterable<string>, kept: readonly string[] = []): Promise<void> {
-    const forget = (id: string) =>
-      this.outcomes.decide(
+  async forget(
+    ids: Iterable<string>,
+    kept: readonly string[] = [],
+    { ack, outcomes }: LastDelivery = {},
+  ): Promise<void> {
+    const forget = async (id: string): Promise<unknown> => {
+      const known = outcomes?.get(id);
+      if (known?.value?.state === 'succeeded' && !known.value.leftovers)
+        return this.outcomes.end(ack, id, forgotten, known);
+      return this.outcomes.decide(
         id,
         ({ value }) => this.forget(value?.leftovers?.failed ?? [], kept),
         (_, { value }) => forgotten(value),
       );
+    };
     await Promise.all([...ids].filter((id) => !kept.includes(id)).map(forget));
+  }
+
+  /** The history may have dropped a child that an earlier call has pushed, but a copy of its outcome is then left. */
+  async #start(template: JobTemplate): Promise<readonly StoreOutcome[]> {
+    const tracker = this.#tracker;
+    const { records } = tracker;
+    const job = newJobOf(template);
+    const copies = [records.unsettled, this.outcomes];
+    const { status } = await records.client.commits.atOnce({
+      store: [job],
+      writes: [records.creationOf(job.id, tracker.recordOf(job))],
+      checks: copies.map((each) => ({ kind: each.kind, name: each.nameOf(job.id), ifVersion: null })),
+    });
+    if (status === 'applied') return [{ status }];
+    const views = await Promise.all(copies.map((each) => each.read(job.id)));
+    return views.some(({ value }) => value !== null) ? [] : pushPending(tracker, [template]);
   }
 
   /** The new time of the push outdates the child's earlier messages. */

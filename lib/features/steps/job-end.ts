@@ -23,18 +23,22 @@ export async function endJob(
 ): Promise<void> {
   const { children, parking } = steps;
   const { id, parent } = job.body;
-  const outcome = parent && (await children.keepOutcome(id, parent, last.status));
+  const [outcome, parentRun] = await Promise.all([
+    parent && children.keepOutcome(id, parent, last.status),
+    // A parent that parks after this read sees the success itself. Any other end may show only after the writes below.
+    parent && state === 'succeeded' ? parking.records.read(parent.id) : undefined,
+  ]);
   if (job.body.steps !== undefined) {
     const journal = last.journal ?? (await parking.readJournal(id));
     const isKept = state !== 'succeeded' && (await stop(steps, { job, state, journal }, last));
     if (!isKept)
       await Promise.all([
-        children.forget(journal.relatives, outcome?.leftovers?.failed),
+        children.forget(journal.relatives, outcome?.leftovers?.failed, last),
         journal.delete(last.ack),
         parking.end(job.body, last),
       ]);
   }
-  if (parent) await parking.childEnded(parent.id, id);
+  if (parent) await parking.childEnded(parent.id, id, parentRun);
 }
 
 /** Returns whether the journal stays: for a retry of the job or of its parent, or for an owed undo. */

@@ -19,6 +19,7 @@ import {
   pushPending,
   type PushTarget,
   Records,
+  type RecordView,
   type Report,
   staysPending,
   WithEffects,
@@ -37,6 +38,7 @@ import {
   type StatusView,
   type Tracker,
 } from '../tracking/index.js';
+import type { ChildOutcome } from './child-outcome.js';
 import { expiryAfter, Journal, type Page, PAGES } from './journal.js';
 import {
   arrived,
@@ -86,6 +88,8 @@ export interface LastDelivery {
   readonly status?: JobRecord | null;
   /** It is set if this delivery has reached the outcome itself. */
   readonly journal?: Journal | undefined;
+  /** The records of the children whose ends this delivery has seen. */
+  readonly outcomes?: ReadonlyMap<string, RecordView<ChildOutcome>> | undefined;
 }
 
 /** Moves jobs between their queue and their run record. Any number of processes may call any method at once. */
@@ -209,7 +213,7 @@ export class Parking {
   keepCopy(job: QueuedJob, deadlineAt: number, writer: Writer): Promise<RunView> {
     const copy: RunChange = async (seen) =>
       (await this.#isLate(job.id, writer, seen)) ? undefined : copied(seen, job, deadlineAt);
-    return this.change(job.id, copy);
+    return this.change(job.id, copy, writer.latestRun);
   }
 
   /**
@@ -232,9 +236,9 @@ export class Parking {
     await this.change(id, ({ value, now }) => wokenIfParked(value, reason, now));
   }
 
-  /** Wakes a job if it is parked and waits for this child. */
-  async childEnded(id: string, child: string): Promise<void> {
-    await this.change(id, ({ value, now }) => wokenByChild(value, child, now));
+  /** Wakes a job if it is parked and waits for this child. `known` must have been read after the child's end. */
+  async childEnded(id: string, child: string, known?: RunView): Promise<void> {
+    await this.change(id, ({ value, now }) => wokenByChild(value, child, now), known);
   }
 
   /** A worker cancels each of them. Ending one here would wait for the batch's update, which may be the caller. */

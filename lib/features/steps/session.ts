@@ -8,6 +8,7 @@ import {
 import { Batcher } from '../../internal/batcher.js';
 import { addSecrets, type ReceivedSignal, secretsOf } from '../../jobs/index.js';
 import { displayed, type HeldDelivery, redactor } from '../../queue/index.js';
+import type { RecordView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
 import type { ChildOutcome } from './child-outcome.js';
@@ -39,6 +40,8 @@ export interface SessionParts {
 /** What one delivery knows of its job's records, and its writes to them. Each fails with an `Interruption`. */
 export class Session {
   readonly outcomes = new Map<string, ChildOutcome>();
+  /** The records of those outcomes, which the job deletes with its ack if it ends in this delivery. */
+  readonly outcomeRecords = new Map<string, RecordView<ChildOutcome>>();
   deadlineAt: number;
   /** The delivery has its verdict. A step that ends later is not stored. */
   isClosed = false;
@@ -239,7 +242,11 @@ export class Session {
   async appendAll(entries: readonly Entry[]): Promise<void> {
     await this.assertClaim();
     const sentAt = performance.now();
-    const now = await this.request(() => this.journal.append(entries, this.deadlineAt));
+    const [now] = await Promise.all([
+      this.request(() => this.journal.append(entries, this.deadlineAt)),
+      // A job needs a copy before it pushes a child, and the two writes can share a request.
+      entries.some((entry) => 'child' in entry) ? this.keepCopy() : undefined,
+    ]);
     if (now === null) throw this.#lose();
     this.hasWritten = true;
     this.#clock = { now, sentAt, at: performance.now() };
@@ -258,10 +265,15 @@ export class Session {
   }
 
   async readChildren(): Promise<void> {
+    const { children } = this.parts.steps;
     const open = this.journal.openChildren.filter(({ isPushed }) => isPushed);
     const reads = open.map(async ({ child }) => {
-      const outcome = await this.request(() => this.parts.steps.children.outcomeOf(child));
-      if (outcome !== null) this.outcomes.set(child, outcome);
+      const [outcome, record] = await this.request(() =>
+        Promise.all([children.outcomeOf(child), children.outcomes.read(child)]),
+      );
+      if (outcome === null) return;
+      this.outcomes.set(child, outcome);
+      this.outcomeRecords.set(child, record);
     });
     await Promise.all(reads);
   }

@@ -27,6 +27,7 @@ import { admit, CONVERTED } from './admission.js';
 import { admitChild, outcomeOfChild } from './child-runs.js';
 import { HandlerSteps } from './handler-steps.js';
 import { endJob } from './job-end.js';
+import type { Journal } from './journal.js';
 import {
   attemptsBeforeProgress,
   currentJournal,
@@ -127,7 +128,7 @@ async function open(parts: SessionParts, delivery: HeldDelivery, state: State): 
   }
   if (state.view === undefined) return undefined;
 
-  const session = await startSession(parts, delivery, claim, state.view);
+  const session = await startSession(parts, delivery, claim, state.view, state.earlyJournal);
   if (session === null) return park(OUTDATED);
   await replaceForgottenJournal(session);
   await takeUpRetry(session);
@@ -153,9 +154,15 @@ async function startSession(
   delivery: HeldDelivery,
   claim: Claim,
   admitted: RunView,
+  earlyJournal: Journal | undefined,
 ): Promise<Session | null> {
   const { steps, outages } = parts;
-  const view = delivery.durationMs < SLOW_MS ? admitted : await steps.parking.admit(delivery.job);
+  const isPrompt = delivery.durationMs < SLOW_MS;
+  // Only a delivery with a claim writes to the journal, so an empty one is still empty at the job's first claim.
+  const isFirstClaim = admitted.record === null && !claim.hasPredecessor && !claim.view.value?.failures;
+  if (isPrompt && isFirstClaim && earlyJournal?.extent.length === 0)
+    return new Session(parts, delivery, claim, earlyJournal, admitted);
+  const view = isPrompt ? admitted : await steps.parking.admit(delivery.job);
   if (view === null) return null;
   const journal = await outages.retry(delivery, SHORT_RETRY_MS, () =>
     currentJournal(steps, delivery.job, view.value),
@@ -295,6 +302,7 @@ async function endDelivery(
     known: session?.latestRun,
     status: await outcomeOfChild(delivery, claim, state.verdict),
     journal: session?.journal,
+    outcomes: session?.outcomeRecords,
   });
   if (verdict.action !== 'discard' || job.body.steps === undefined) return verdict;
   // The delivery that has claimed the job meanwhile may have an outdated message, so this one must stay.

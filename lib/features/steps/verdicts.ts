@@ -9,6 +9,7 @@ import {
 import { DeliveryData, type Verdict } from '../../queue/index.js';
 import { postponement } from '../../worker/delivery/verdict.js';
 import { type Claim, isUndoing } from '../tracking/index.js';
+import type { Journal } from './journal.js';
 import type { RunView, Waits } from './run-record.js';
 import type { Ending } from './runner.js';
 import { Interruption, type Session, type SessionParts } from './session.js';
@@ -28,6 +29,8 @@ const NOT_FOUND =
 export interface State {
   /** The run when the message was admitted. A child without steps has none. */
   view?: RunView;
+  /** It was read with `view`, before the claim, if the message seemed to be the job's first. */
+  earlyJournal?: Journal | undefined;
   claim?: Claim | undefined;
   session?: Session;
   ending?: Ending;
