@@ -100,9 +100,7 @@ export class NodeReader {
       const { after = [], runAnyway = false } = dependents.get(index) ?? {};
       return {
         name: nameOf(index),
-        job: label?.job ?? null,
-        id: label?.id ?? null,
-        queue: label?.queue ?? null,
+        ...identityOf(label),
         state,
         ...(state === 'blocked' && stateOf(index) === MEMBER.skipped && { isSkipped: true }),
         after: after.map(nameOf),
@@ -142,11 +140,15 @@ export class NodeReader {
     if (status?.state === 'waiting' || status?.state === 'running') return status;
     // The end of a chain's first link says nothing about the later ones, and a retry is about to replace a failure.
     if (status !== null) return label.isChain || member === MEMBER.retried ? only('queued') : status;
-    const { queue } = label;
+    return only(await this.#stateInQueue(label));
+  }
+
+  /** Only its queue shows whether a member without a status is running. */
+  async #stateInQueue({ id, queue, isChain }: MemberLabel): Promise<BatchNodeState> {
     if (!this.#reserved.has(queue)) this.#reserved.set(queue, this.#listReserved(queue).catch(ignoreOutage));
     const reserved = await this.#reserved.get(queue);
-    if (reserved?.ids.has(label.id)) return only('running');
-    return only(reserved?.isComplete && !label.isChain ? 'waiting' : 'queued');
+    if (reserved?.ids.has(id)) return 'running';
+    return reserved?.isComplete && !isChain ? 'waiting' : 'queued';
   }
 
   async #listReserved(queue: string): Promise<Reserved> {
@@ -156,6 +158,10 @@ export class NodeReader {
       : null;
     return { ids: new Set(page?.jobs.map(({ id }) => id)), isComplete: page?.cursor === null };
   }
+}
+
+function identityOf(label: MemberLabel | undefined): Pick<BatchNode, 'job' | 'id' | 'queue'> {
+  return { job: label?.job ?? null, id: label?.id ?? null, queue: label?.queue ?? null };
 }
 
 function blocks(dependency: MemberState, runAnyway: boolean): boolean {

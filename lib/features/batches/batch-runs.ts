@@ -23,6 +23,7 @@ import {
   isActive,
   isFinished,
   isUndoing,
+  type JobRecord,
   LONG_RETRY_MS,
   looksRetried,
   Outages,
@@ -101,13 +102,8 @@ class Admission implements Feature {
    * has failed permanently with an error of its own, that failure is kept.
    */
   afterRun(delivery: HeldDelivery, verdict: Verdict): Promise<Verdict> | undefined {
-    const id = delivery.job.body.batch?.id;
-    const seen = id === undefined ? undefined : this.#seen.get(id);
-    const place = seen?.running.indexOf(delivery) ?? -1;
-    if (id === undefined || seen === undefined || place < 0) return undefined;
-    seen.running.splice(place, 1);
-    if (seen.running.length === 0 && this.#connection.hasStateStore)
-      this.#batches.records.poll.remove(id, seen);
+    const seen = this.#leave(delivery);
+    if (seen === undefined) return undefined;
     // Only a delivery with a claim can undo steps, so the job must come back.
     if (delivery.job.body.steps && 'delaySeconds' in verdict && !claimOf(delivery)) return undefined;
     const isKept = verdict.action === 'succeed' || (verdict.action === 'fail' && !isAbort(verdict.error));
@@ -170,28 +166,51 @@ class Admission implements Feature {
         );
         return { action: 'discard', error };
       }
-      // A retry that has begun must be undone like any other member.
-      if (seen.isCancelled && status && hasBegunSteps(status) && status.state !== 'failed')
-        return await this.#cancelSteps(job);
-      if (job.body.steps && !seen.isCancelled) IS_ADMITTED.set(delivery, true);
-      if (failure?.body.id !== job.id)
-        return seen.isCancelled ? { action: 'discard', error: cancellationOf(job) } : undefined;
-      // Nothing of a cancelled batch runs again, and dropping the job would lose its error.
-      if (seen.isCancelled) return await this.#keepFailed(job, failure);
-      // A low serial also fits the retry of another message, so it counts only for a delivery that has lost its lease.
-      const isStale = (delivery.lease?.endsAt ?? Infinity) <= performance.now();
-      const isSerialOrdered = isStale && this.#connection.backend.capabilities.freeDeferral;
-      const repeated = isStillFailed(job, failure, isSerialOrdered) ? failAgain(failure) : undefined;
-      const mayResume = job.body.pushedAt === failure.body.pushedAt || isRival(job.body, failure);
-      if (repeated !== undefined || isStale || failure.isResumed || !mayResume) return repeated;
-      const { records } = this.#batches;
-      const { value } = await records
-        .parts(id, 'failure', (await records.read(id)).value ?? undefined)
-        .update(String(index), (stored) => resumed(job.body, failure, stored));
-      return isDropped(job.body, value) ? await this.#afterFailure(id, index, seen, delivery) : undefined;
+      const own = failure?.body.id === job.id ? failure : null;
+      if (seen.isCancelled) return await this.#stopRetry(job, status, own);
+      if (job.body.steps) IS_ADMITTED.set(delivery, true);
+      if (own === null) return undefined;
+      const answer = await this.#resume(id, index, delivery, own);
+      if (answer === 'overtaken') return await this.#afterFailure(id, index, seen, delivery);
+      return answer === 'stillFailed' ? failAgain(own) : undefined;
     } catch (error) {
       return this.#outages.requeue(error);
     }
+  }
+
+  /** Records that a failed member runs again. It is `overtaken` if another of its messages has done that meanwhile. */
+  async #resume(
+    id: string,
+    index: number,
+    delivery: HeldDelivery,
+    failure: MemberFailure,
+  ): Promise<'run' | 'stillFailed' | 'overtaken'> {
+    const { job } = delivery;
+    // A low serial also fits the retry of another message, so it counts only for a stale delivery.
+    const isStale = (delivery.lease?.endsAt ?? Infinity) <= performance.now();
+    const isSerialOrdered = isStale && this.#connection.backend.capabilities.freeDeferral;
+    if (isStillFailed(job, failure, isSerialOrdered)) return 'stillFailed';
+    const mayResume = job.body.pushedAt === failure.body.pushedAt || isRival(job.body, failure);
+    if (isStale || failure.isResumed || !mayResume) return 'run';
+    const { records } = this.#batches;
+    const { value } = await records
+      .parts(id, 'failure', (await records.read(id)).value ?? undefined)
+      .update(String(index), (stored) => resumed(job.body, failure, stored));
+    return isDropped(job.body, value) ? 'overtaken' : 'run';
+  }
+
+  /** Nothing of a cancelled batch runs again. */
+  async #stopRetry(
+    job: QueuedJob,
+    status: JobRecord | null | undefined,
+    failure: MemberFailure | null,
+  ): Promise<Verdict | undefined> {
+    // A retry that has begun must be undone like any other member.
+    if (hasBegunSteps(status) && status?.state !== 'failed') return this.#cancelSteps(job);
+    // Dropping a job that has failed would lose its error.
+    return failure === null
+      ? { action: 'discard', error: cancellationOf(job) }
+      : this.#keepFailed(job, failure);
   }
 
   async #keepFailed({ id, body, queue }: QueuedJob, failure: MemberFailure): Promise<Verdict> {
@@ -215,6 +234,18 @@ class Admission implements Feature {
     }
     if (seen.running.push(delivery) === 1 && this.#connection.hasStateStore)
       this.#batches.records.poll.add(id, seen);
+    return seen;
+  }
+
+  /** Returns undefined if the delivery is not among the running members. */
+  #leave(delivery: HeldDelivery): Seen | undefined {
+    const id = delivery.job.body.batch?.id;
+    const seen = id === undefined ? undefined : this.#seen.get(id);
+    const place = seen?.running.indexOf(delivery) ?? -1;
+    if (id === undefined || seen === undefined || place < 0) return undefined;
+    seen.running.splice(place, 1);
+    if (seen.running.length === 0 && this.#connection.hasStateStore)
+      this.#batches.records.poll.remove(id, seen);
     return seen;
   }
 

@@ -127,23 +127,23 @@ export class MemberStates {
 
   /** Releases or skips the jobs of a flow that have not been pushed. A skipped job is held again after a retry. */
   advanceFlow(dependents: readonly Dependent[], isCancelled = false): void {
-    for (const { index, after, runAnyway, onFailure } of dependents) {
-      if (this.get(index) !== held && this.get(index) !== skipped) continue;
-      if (onFailure !== undefined) {
-        const releases = (each: number) =>
-          dependents[each]?.onFailure === 'release' && this.get(each) === failed;
-        const isDue = after.some(releases) || !after.some((each) => this.isAwaited(each, dependents));
-        this.set(index, isDue && !isCancelled ? released : held);
-        continue;
-      }
-      let isWaiting = isCancelled;
-      let isBlocked = false;
-      for (const state of after.map((each) => this.get(each))) {
-        if (state === failed || state === cancelled || state === skipped) isBlocked = true;
-        else if (state !== succeeded) isWaiting = true;
-      }
-      this.set(index, isBlocked && !runAnyway ? skipped : isWaiting ? held : released);
+    for (const job of dependents) {
+      if (this.get(job.index) !== held && this.get(job.index) !== skipped) continue;
+      const next = job.onFailure === undefined ? this.#nextInFlow(job) : this.#nextInTree(job, dependents);
+      this.set(job.index, next === released && isCancelled ? held : next);
     }
+  }
+
+  #nextInFlow({ after, runAnyway }: Dependent): MemberState {
+    const states = after.map((each) => this.get(each));
+    const blocks = (state: MemberState) => state === failed || state === cancelled || state === skipped;
+    if (!runAnyway && states.some(blocks)) return skipped;
+    return states.every((state) => state === succeeded || blocks(state)) ? released : held;
+  }
+
+  #nextInTree({ after }: Dependent, tree: readonly Dependent[]): MemberState {
+    const releases = (child: number) => tree[child]?.onFailure === 'release' && this.get(child) === failed;
+    return after.some(releases) || !after.some((child) => this.isAwaited(child, tree)) ? released : held;
   }
 
   /** Returns the stored form and the counts. */

@@ -2,6 +2,7 @@ import {
   forcedTracking,
   InvalidQueueArgumentException,
   type QueuedJob,
+  type StateCheck,
   type StoreOutcome,
 } from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
@@ -138,41 +139,12 @@ export class Debouncer implements WorkerFeature, CancelListener {
    * when the key is due again.
    */
   async fire(hash: string, known: StateView, report: Report, time = known.now): Promise<number | void> {
-    const statuses = this.#tracker.records;
-    const gather = async ({ value: state, now, record }: KeyView) => {
-      const isOwn =
-        !state?.pending || state.pending.retryAt <= now || record?.version === known.record?.version;
-      if (state?.pending || !state?.waiting || state.waiting.dueAt > time) return { isOwn };
-      const { id } = state.waiting.template.body;
-      const [own, ...views] = await Promise.all([id, ...state.jobIds].map((each) => statuses.read(each)));
-      if (own?.value?.state === 'cancelled') return { isOwn, cancelled: id };
-      if (views.some((view) => claimLeftMs(view) > 0)) return { isOwn };
-      const due = withPending(
-        state,
-        state.jobIds.filter((_, index) => views[index] && isActive(views[index])),
-        now,
-      );
-      return {
-        isOwn,
-        due,
-        checks: [statuses.replacementOf(id, own as StateView, null)],
-        hasStatus: own?.value !== null,
-      };
-    };
-    const { facts, view } = await this.records.decide(
-      hash,
-      gather,
-      ({ due, cancelled, checks, hasStatus }, { value: state }) => {
-        if (due === undefined)
-          return state?.pending || (state?.waiting && !cancelled)
-            ? undefined
-            : state && { ...state, waiting: null };
-        const done = { value: { ...due, pending: null }, store: [newJobOf(due.pending.template)], checks };
-        return new WithEffects<DebounceState>(due, { completion: () => (hasStatus ? done : undefined) });
-      },
-      known,
-    );
-    if (facts.cancelled) await statuses.dequeued(facts.cancelled);
+    const gather = async (seen: KeyView) => ({
+      isOwn: mayPushPending(seen, known),
+      ...(await this.#findDue(seen, time)),
+    });
+    const { facts, view } = await this.records.decide(hash, gather, afterFiring, known);
+    if (facts.cancelled) await this.#tracker.records.dequeued(facts.cancelled);
     const job = facts.due?.pending.template.body;
     let after: KeyView | undefined = view;
     if (view.value?.pending)
@@ -184,6 +156,21 @@ export class Debouncer implements WorkerFeature, CancelListener {
     if (after && job && facts.due)
       await Promise.all(outdatedJobs(facts.due).map((each) => this.#cancelEarlier(each, job.class)));
     return after?.value?.waiting?.dueAt;
+  }
+
+  async #findDue({ value: state, now }: KeyView, time: number): Promise<DueJob> {
+    if (state === null || state.pending || !state.waiting || state.waiting.dueAt > time) return {};
+    const statuses = this.#tracker.records;
+    const { id } = state.waiting.template.body;
+    const [own, ...earlier] = await Promise.all([
+      statuses.read(id),
+      ...state.jobIds.map((each) => statuses.read(each)),
+    ]);
+    if (own.value?.state === 'cancelled') return { cancelled: id };
+    if (earlier.some((view) => claimLeftMs(view) > 0)) return {};
+    const active = state.jobIds.filter((_, index) => earlier[index] && isActive(earlier[index]));
+    const due = withPending(state, active, now);
+    return own.value === null ? { due } : { due, check: statuses.replacementOf(id, own, null) };
   }
 
   /** Returns the record afterwards, unless the job stays pending. */
@@ -261,7 +248,7 @@ export class Debouncer implements WorkerFeature, CancelListener {
         const state = withPush(value ?? NO_JOBS, { hash, template, options }, joins, now);
         if (joins) return state;
         const status = this.#tracker.redacted(
-          { ...waitingRecord(body, queue, options.seconds), debounceKey: hash },
+          waitingRecord({ ...body, debounce: { key: hash, replaces: [] } }, queue, options.seconds),
           body,
         );
         return new WithEffects(state, { creates: [statuses.creationOf(body.id, status)] });
@@ -341,12 +328,10 @@ export class Debouncer implements WorkerFeature, CancelListener {
   /** A job that is cancelled before it is due never reaches a queue. */
   async onCancelled(id: string, { debounceKey }: JobRecord): Promise<void> {
     if (debounceKey === undefined) return;
-    let wasWaiting = false;
-    await this.records.update(debounceKey, (state) => {
-      wasWaiting = state?.waiting?.template.body.id === id;
-      return state && wasWaiting ? { ...state, waiting: null } : undefined;
-    });
-    await (wasWaiting ? this.#tracker.records.dequeued(id) : this.#drop(debounceKey, null));
+    const { written } = await this.records.tryUpdate(debounceKey, (state) =>
+      state?.waiting?.template.body.id === id ? { ...state, waiting: null } : undefined,
+    );
+    await (written ? this.#tracker.records.dequeued(id) : this.#drop(debounceKey, null));
   }
 
   /** Drops the jobs that have ended from a record. `ended` is known to have reached its queue. */
@@ -403,4 +388,29 @@ function assertDebounceable({ call, options, uniqueKey, definition }: CheckedPus
   const [, option, advice] = conflicts.find(([applies]) => applies) ?? [];
   if (option !== undefined)
     throw new InvalidQueueArgumentException(`${call}: a debounced job cannot have ${option}. ${advice}`);
+}
+
+/** What a firing has found. It is empty if no job may be pushed yet. */
+interface DueJob {
+  /** The id of the waiting job, if that was cancelled. */
+  readonly cancelled?: string;
+  /** The record with the waiting job as its pending one. */
+  readonly due?: ReturnType<typeof withPending>;
+  /** Keeps a commit from storing the job after a cancellation. A job without a status is pushed separately. */
+  readonly check?: StateCheck;
+}
+
+function afterFiring({ due, cancelled, check }: DueJob, { value: state }: KeyView) {
+  if (due !== undefined) {
+    const store = [newJobOf(due.pending.template)];
+    const completion = () => check && { value: { ...due, pending: null }, store, checks: [check] };
+    return new WithEffects<DebounceState>(due, { completion });
+  }
+  const hasJobToPush = state?.pending || (state?.waiting && !cancelled);
+  return hasJobToPush ? undefined : state && { ...state, waiting: null };
+}
+
+/** A job that another process has made pending since `known` is left to that process for a while. */
+function mayPushPending({ value: state, now, record }: KeyView, known: StateView): boolean {
+  return !state?.pending || state.pending.retryAt <= now || record?.version === known.record?.version;
 }

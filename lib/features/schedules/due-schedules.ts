@@ -3,6 +3,8 @@ import {
   GROUP,
   isRetired,
   newestPlan,
+  type Plan,
+  type ScheduleState,
   type ScheduleView,
   UNUSED_MS,
   upcomingOf,
@@ -47,11 +49,7 @@ export class DueSchedules {
     if (own === undefined && isRetired(state)) return undefined;
     const plan = own === undefined ? newestPlan(state) : this.#scheduler.fireable(name, state)?.plan;
     if (plan === undefined) return own?.queue;
-    const isDue =
-      state.requested !== null ||
-      now - plan.seenAt > UNUSED_MS - 24 * 3_600_000 ||
-      (!state.paused && (await upcomingOf(name, state, plan)).first <= now);
-    return isDue ? (own ?? plan).queue : undefined;
+    return (await needsWorker(name, state, plan, now)) ? (own ?? plan).queue : undefined;
   }
 
   async #namesFromCode(): Promise<readonly string[]> {
@@ -66,4 +64,11 @@ export class DueSchedules {
     this.#fromCode = { names, until: performance.now() + keptMs };
     return names;
   }
+}
+
+/** Whether a schedule must fire, or its declaration must be renewed. */
+async function needsWorker(name: string, state: ScheduleState, plan: Plan, now: number): Promise<boolean> {
+  const expiresSoon = now - plan.seenAt > UNUSED_MS - 24 * 3_600_000;
+  if (state.requested !== null || expiresSoon) return true;
+  return !state.paused && (await upcomingOf(name, state, plan)).first <= now;
 }

@@ -145,10 +145,7 @@ async function unfinishedJob(connection: QueueConnection, state: ScheduleState):
     if (state.ahead !== undefined && view.value.error) continue;
     if (hasBegunSteps(view.value)) return id;
     // If the search missed the job, the cancellation keeps it from overlapping the next one.
-    // The queue that a schedule has left may have no worker any more.
-    const hasMoved =
-      (state.template?.queue ?? view.value.queue) !== view.value.queue &&
-      view.now - view.value.pushedAt > LEFT_BEHIND_MS;
+    const hasMoved = isLeftBehind(state, view.value, view.now);
     if (claimLeftMs(view) > 0 || !(hasMoved || (await isDeleted(connection, id, view.value)))) return id;
     const after = await tracker.records.update(id, (record, found) =>
       record && found.record?.version === view.record?.version
@@ -163,6 +160,11 @@ async function unfinishedJob(connection: QueueConnection, state: ScheduleState):
     );
   }
   return undefined;
+}
+
+/** The queue that a schedule has left may have no worker any more. */
+function isLeftBehind({ template }: ScheduleState, { queue, pushedAt }: JobRecord, now: number): boolean {
+  return template !== null && template.queue !== queue && now - pushedAt > LEFT_BEHIND_MS;
 }
 
 /** A job that was deleted with the server's own tools still has its status. This looks where a job waits, in order. */
