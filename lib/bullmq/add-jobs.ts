@@ -328,8 +328,9 @@ function ruleOf(binding: QueueBinding, part: readonly Adding[]): KeyRule {
 }
 
 /**
- * A producer of version 0.3.0 relies on this lock from its lookup of a `jobId` to its push. A commit takes it for no time,
- * because in SQL only a write makes that producer wait for the commit.
+ * This lock lasts from the lookup of a `jobId` to its push. Without it, a push that waits in the key's record would not see
+ * one that is on its way to the backend, and both would be stored. A commit takes the lock for no time, because in SQL only a
+ * write makes the other producer wait for the commit.
  */
 function holdsOf({ idLocks }: QueueBinding, { label }: StoredForm): Hold[] {
   if (label.id === undefined || keepOf(label.opts.removeOnComplete).count === 0) return [];

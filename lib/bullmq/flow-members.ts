@@ -29,7 +29,7 @@ export async function findHeld(
     return null;
   }
   if (states.get(0) === MEMBER.held && isListing) return null;
-  // A worker of version 0.3.0 skips a parent after any failure. A start decides about it again.
+  // In data of version 0.3.0, a parent is skipped after any failure. A start decides about it again.
   if (states.get(0) === MEMBER.held || state === MEMBER.skipped)
     return batches.startTree(id).then(() => findHeld(binding, nativeId, true));
   if (state === MEMBER.released && (await binding.statuses.read(nativeId)).value?.startedAt) return null;

@@ -218,7 +218,7 @@ export class Monitoring implements WorkerFeature {
     return errors.filter(({ at }) => at >= Date.now() - sinceSeconds * 1_000);
   }
 
-  /** The history of several queues in 60 periods. Periods of less than a minute leave out workers of version 0.3.0. */
+  /** The history of several queues in 60 periods. */
   async histories(queues: readonly string[], sinceSeconds = 3_600): Promise<QueueMetrics[]> {
     const read = await this.#historyReader(sinceSeconds * 1_000, (sinceSeconds * 1_000) / 60);
     const all: QueueMetrics[] = [];

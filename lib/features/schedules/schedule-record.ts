@@ -79,7 +79,7 @@ export interface ScheduleState {
   /** The latest jobs, which `overlap` checks. The last one is the newest. */
   readonly jobIds: readonly string[];
   readonly lastRunAt: number | null;
-  /** The latest firings, oldest first. They are only displayed, because version 0.2.0 does not keep them up. */
+  /** The latest firings, oldest first. They are only displayed, and a record of version 0.2.0 has none. */
   readonly firings?: readonly Firing[];
   /** Read it with `droppedIn()`. */
   readonly dropped?: Dropped | undefined;
@@ -163,7 +163,7 @@ export function withRetired(state: ScheduleState, retired: boolean): ScheduleSta
   return { ...state, plans: state.plans.map((plan) => ({ ...plan, retiredAtCursor })) };
 }
 
-/** Version 0.3.0 moves the cursor past such a job without clearing the field. */
+/** A record that version 0.3.0 wrote last may have the field although its cursor has passed the job. */
 export function aheadOf({ ahead, cursor }: ScheduleState): Firing | undefined {
   return ahead && ahead.at >= cursor ? ahead : undefined;
 }

@@ -36,7 +36,7 @@ const OUTCOMES = v.array(
 
 /**
  * Keeps the latest outcomes of each schedule for longer than the statuses of its jobs. They have their own record, because a
- * write to the schedule would compete with its firing, and a worker of version 0.2.0 could erase them there.
+ * write to the schedule would compete with its firing.
  */
 export class ScheduleRuns {
   readonly #connection: QueueConnection;
@@ -68,7 +68,7 @@ export class ScheduleRuns {
     const { firings = [], jobIds, lastRunAt, pending } = schedule;
     if (lastRunAt === null && firings.length === 0) return [];
     const outcomes = (await this.#outcomes.read(name)).value ?? [];
-    // A worker of version 0.2.0 notes only its latest firing.
+    // A record of version 0.2.0 has only its latest firing.
     const last = jobIds.slice(-1).map((id) => ({ id, at: lastRunAt ?? 0 }));
     const all = new Map<string, Firing>([...outcomes, ...last, ...firings].map((each) => [each.id, each]));
     const runOf = async ({ id, at, failure }: Firing): Promise<ScheduleRun> => {

@@ -9,7 +9,6 @@ import {
   SchemaOutdatedException,
 } from '../../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
-import { advanceStatements } from '../../support/conformance/sql-clock.js';
 import { waitFor } from '../../support/eventually.js';
 import { newJob, type NewJobFields, openBackend, queryOnce } from '../../support/sql/files.js';
 import { openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
@@ -231,32 +230,6 @@ describeOnEachDatabase('groups on SQL', (driver) => {
       expect(wakeAll).not.toHaveBeenCalled();
       await backend.store([jobOf('new')]);
       expect(await groupsOf(backend)).toEqual(['new']);
-    });
-
-    it('leave the limits of version 0.2.0 alone, which would otherwise wake them all', async () => {
-      const { open, rowsWhere } = await withWaitingGroups();
-      const newer = await open({ limits: { mail: { concurrency: 6_000, perGroup: { rate: HOURLY } } } });
-      await groupsOf(newer);
-      expect(await rowsWhere("limits like '%5000%'")).toHaveLength(1);
-      expect(await newer.limitStatus('mail', 0)).toMatchObject({ limits: { concurrency: 6_000 } });
-    });
-
-    it('start again after version 0.2.0 has set them aside by a slower rate', async () => {
-      const { backend, execute } = await setUp(driver, { perGroup: { rate: { max: 1, perSeconds: 100 } } });
-      const advance = async (seconds: number) => {
-        for (const statement of advanceStatements(seconds)) await execute(statement);
-      };
-      await backend.store([jobOf('a'), jobOf('a')]);
-      expect(await groupsOf(backend)).toEqual(['a']);
-      const slower = JSON.stringify({ perGroup: { rate: { ...HOURLY, burst: 1 }, ordered: false } });
-      await execute(`update kinetis_queue_groups set limits = '${slower}' where group_name = ''`);
-      await execute(
-        "update kinetis_queue_groups set due_at = due_at + 3500000, full_at = full_at + 3500000 where group_name = 'a'",
-      );
-      await advance(10);
-      expect(await groupsOf(backend)).toEqual([]);
-      await advance(101);
-      expect(await groupsOf(backend)).toEqual(['a']);
     });
   });
 

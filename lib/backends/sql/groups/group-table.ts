@@ -22,7 +22,7 @@ import { bounded, type GroupRow, groupRowOf, textOrNull, WHOLE_QUEUE } from './g
 export interface QueueRow extends GroupRow {
   /** The highest turn that a group has been given. */
   lastTurn: number;
-  /** The limits that version 0.2.0 applied last, as JSON. It wakes every group when they are not its own. */
+  /** A copy of the stored limits, as JSON. Data of version 0.2.0 has only this copy. */
   limits: string | null;
 }
 
@@ -197,7 +197,7 @@ export class GroupTable {
     });
   }
 
-  /** The limits are a row that is named after the queue and belongs to no queue, so version 0.2.0 never touches it. */
+  /** The limits are a row that is named after the queue and belongs to no queue. */
   saveLimits({ version, limits, changedAt, expiresAt }: VersionedLimits): Promise<void> {
     const table = new GroupTable(this.#session, this.#dialect, '');
     if (limits === null) return table.drop([this.#queue]);

@@ -3,8 +3,6 @@ import {
   afterStarts,
   type ChunkRequest,
   ChunkTurns,
-  intervalMs,
-  LIMITS_LEASE_MS,
   type LimitSettings,
   NO_LIMITS,
   parseLimits,
@@ -85,12 +83,9 @@ export class Round {
     this.#table = table;
     this.#snapshot = snapshot;
     this.#proposal = proposal;
-    // The limits of version 0.2.0 are not removed at once either.
+    // Version 0.2.0 stored its limits only in the queue's own row. They are not removed at once either.
     this.#stored = limits === null && stored.limits === null ? { ...NO_LIMITS, limits: own.limits } : stored;
     this.#proposed = proposeLimits(this.#stored, limits, isFirst, now);
-    // Version 0.2.0 sets groups aside by its own rate. If that is slower, the stored one is applied again now and then.
-    if (limits !== null && now > this.#proposed.changedAt + LIMITS_LEASE_MS && this.#hasSlowerWorker)
-      this.#proposed = { ...this.#proposed, changedAt: now };
     this.#limits = limits === null && override === null ? undefined : this.#applied(this.#proposed.limits);
     this.#isRefitted = fitToRate(own, this.#limits?.rate, now);
     // A job that is still due is locked by another transaction. Waking for it at once would spin.
@@ -143,10 +138,6 @@ export class Round {
     return withOverride(parseLimits(configured), this.#snapshot.override);
   }
 
-  get #hasSlowerWorker(): boolean {
-    return groupIntervalMs(this.#snapshot.own.limits) > groupIntervalMs(this.#proposed.limits);
-  }
-
   get #mustCatchUp(): boolean {
     const { now, hasArrivals, hasPlainDue, nextJobAt } = this.#snapshot;
     const isChanged = this.#proposed !== this.#stored || this.#isRefitted || this.#proposal.refunds.size > 0;
@@ -183,16 +174,16 @@ export class Round {
   }
 
   async #storeLimits(): Promise<void> {
-    const { now, own, nextGroupAt } = this.#snapshot;
+    const { now, own } = this.#snapshot;
     const [before, after] = [this.#stored, this.#proposed];
     await this.#table.saveLimits(after);
     if (after.version === before.version && after.changedAt === before.changedAt) return;
     const [previous, perGroup] = [before.limits ?? own.limits, after.limits].map(
       (json) => this.#applied(json)?.perGroup,
     );
-    if (this.#hasSlowerWorker || JSON.stringify(previous) !== JSON.stringify(perGroup))
+    if (JSON.stringify(previous) !== JSON.stringify(perGroup))
       await this.#table.applyRate(perGroup?.rate, now);
-    if (this.#hasSlowerWorker || nextGroupAt === Infinity || after.limits === null) own.limits = after.limits;
+    own.limits = after.limits;
   }
 
   /** A start that was granted under other limits had another price, and is not refunded. */
@@ -351,9 +342,4 @@ export class Round {
       isOverridden: this.#snapshot.override !== null,
     };
   }
-}
-
-function groupIntervalMs(limits: string | null): number {
-  const rate = parseLimits(limits)?.perGroup?.rate;
-  return rate === undefined ? 0 : intervalMs(rate);
 }
