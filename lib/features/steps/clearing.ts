@@ -149,8 +149,7 @@ export class StepsClearing {
       const journal = await this.#steps.parking.readJournal(id);
       if (!hasStopped(run) && journal.undos.length + journal.dependents.length > 0) return undefined;
       // The job's delivery would have passed its retry on to the debts below it.
-      for (const each of await this.#steps.children.treesOf(journal.dependents))
-        await this.#steps.stopped.retryUndos(each.id);
+      await this.#steps.stopped.retryUndosBelow(journal);
       return keptTimeline(journal);
     };
     const { view } = await this.#tracker.records.decide(

@@ -74,11 +74,8 @@ export async function takeUpRetry(session: Session): Promise<void> {
 /** A job with undos first pays those that it and its descendants still owe. `startRound()` then starts it afresh. */
 async function reopenUndos(session: Session): Promise<void> {
   const { journal, claim } = session;
-  const { children, stopped } = session.parts.steps;
   await session.stopChildren();
-  await session.request(async () => {
-    for (const { id } of await children.treesOf(journal.dependents)) await stopped.retryUndos(id);
-  });
+  await session.request(() => session.parts.steps.stopped.retryUndosBelow(journal));
   const entries: Entry[] = journal.debts.map(({ name }) => ({
     name,
     type: 'undo',

@@ -136,6 +136,11 @@ export class StoppedJobs {
     return 'retried';
   }
 
+  /** Runs the owed undos of a job's descendants, the youngest first. */
+  async retryUndosBelow(parent: Journal): Promise<void> {
+    for (const { id } of await this.#parts.children.treesOf(parent.dependents)) await this.retryUndos(id);
+  }
+
   /**
    * Call it when a job has joined the failed jobs. A retry of its undos cancels the job and deletes it from them. If that retry
    * has overtaken a slow worker, it has found nothing to delete.
