@@ -147,8 +147,7 @@ function outboxOperations(app: INestApplicationContext) {
 async function laterOperations(app: INestApplicationContext, queue: Queue, admin: QueueAdmin) {
   const { workflowOf } = await import('./workflow.js');
   const { BullMq, bullOperations } = await import('./bullmq.js');
-  const { interruptAfter } = await import('./interrupted.js');
-  const { signalAndCopyMessages, storeMessages } = await import('./duplicates.js');
+  const { interruptAfter, signalAndCopyMessages, storeMessages } = await import('./faults.js');
   const { metadata } = PAYLOAD;
   return {
     ...bullOperations(app.get(BullMq)),

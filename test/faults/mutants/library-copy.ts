@@ -58,7 +58,7 @@ const TEST_CONFIGURATION = `export default {
   test: {
     include: ['test/**/*.test.js'],
     setupFiles: ['test/support/setup.js'],
-    tags: [{ name: 'release' }, { name: 'alone' }, { name: 'versions' }],
+    strictTags: false,
     testTimeout: 60_000,
     hookTimeout: 60_000,
     maxWorkers: 1,

@@ -1,4 +1,4 @@
-// Makes a second copy of a message, as a broker does when it loses an ack.
+// Causes faults in a client: a second copy of a message, as a broker makes when it loses an ack, and a crash during a call.
 import {
   type BackendFactory,
   connectQueue,
@@ -32,4 +32,19 @@ export function signalAndCopyMessages(id: string, name: string): Promise<NewJob[
 
 export function storeMessages(messages: readonly NewJob[]) {
   return withBackend((backend) => backend.store(messages));
+}
+
+/** Makes a call that stops for good once a method of the backend has done its work, as it would in a crash. */
+export function interruptAfter(method: string, call: (client: QueueClient) => Promise<unknown>) {
+  return withBackend((backend, client) => {
+    const work = Reflect.get(backend, method).bind(backend);
+    return new Promise<void>((resolve, reject) => {
+      Reflect.set(backend, method, async (...args: unknown[]) => {
+        await work(...args);
+        resolve();
+        return new Promise(() => undefined);
+      });
+      call(client).then(() => reject(new Error(`${method}() was not called.`)), reject);
+    });
+  });
 }
