@@ -184,8 +184,7 @@ export class Commits {
     const creates = all.filter(({ name }) => !created.has(name));
     const { value: put = write.put, ...work } = (this.backend && (await completion?.())) ?? {};
     if (put !== write.put || creates.length > 0) {
-      const { writes = [] }: Partial<Commit> = work;
-      const outcome = await this.atOnce({ ...work, writes: [{ ...write, put }, ...creates, ...writes] });
+      const outcome = await this.atOnce(commitOf({ ...write, put }, creates, work));
       if (outcome.status === 'applied') return { outcome, put };
       const seen = outcome.status === 'conflict' && (await this.#state.read(write.kind, write.name));
       const hasLostKey = needsFreeKey && outcome.status === 'conflict' && outcome.duplicates?.length;
@@ -212,6 +211,15 @@ export class Commits {
       writes.map(({ kind, name, ifVersion, put }) => this.#state.write({ kind, name, ifVersion, put })),
     );
   }
+}
+
+/** A record that is absent and stays absent is only checked, because a deletion needs a version. */
+function commitOf(write: StateWrite, creates: readonly StateWrite[], work: Partial<Commit>): Commit {
+  const { writes = [], checks = [] } = work;
+  const { put, ...check } = write;
+  return put === null && check.ifVersion === null
+    ? { ...work, writes: [...creates, ...writes], checks: [check, ...checks] }
+    : { ...work, writes: [write, ...creates, ...writes] };
 }
 
 function applied<Write>(writes: readonly Write[], outcomes: readonly StateOutcome[]): Write[] {

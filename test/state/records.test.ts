@@ -1,8 +1,8 @@
 import * as v from 'valibot';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { memory } from '../../lib/backends/memory/memory.js';
-import type { StateStoreBackend } from '../../lib/contract/index.js';
-import { Records, StateClient } from '../../lib/state/index.js';
+import type { CommittingBackend, StateStoreBackend } from '../../lib/contract/index.js';
+import { Records, StateClient, WithEffects } from '../../lib/state/index.js';
 import { testBackendContext } from '../../lib/testing.js';
 import { wrap } from '../support/feature-fixture.js';
 
@@ -59,4 +59,26 @@ it('keeps the fields that it does not know', async () => {
   const records = (await open()).counters();
   await records.client.update('counter', 'a', () => ({ value: '{"count":1,"later":true}' }));
   expect((await records.update('a', increment)).record?.value).toBe('{"count":2,"later":true}');
+});
+
+it('only checks an absent record that its completion leaves absent', async () => {
+  const backend = (await memory()(testBackendContext())) as StateStoreBackend & CommittingBackend;
+  const commit = vi.spyOn(backend, 'commit');
+  const client = new StateClient(backend.stateStore(), () => undefined, {
+    backend,
+    isOwnStateStore: true,
+    staging: null,
+  });
+  const records = new Records<object>(() => client, {
+    kind: 'work',
+    schema: v.object({}),
+    storage: () => ({}),
+  });
+  const writes = [records.creationOf('result', {})];
+  const view = await records.update(
+    'a',
+    () => new WithEffects({}, { completion: () => ({ value: null, writes }) }),
+  );
+  expect(commit.mock.calls).toEqual([[{ writes, checks: [{ kind: 'work', name: 'a', ifVersion: null }] }]]);
+  expect([view.value, (await records.read('result')).value]).toEqual([null, {}]);
 });
