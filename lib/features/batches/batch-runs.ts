@@ -22,6 +22,7 @@ import {
   hasBegunSteps,
   isActive,
   isFinished,
+  isStaleDelivery,
   isUndoing,
   type JobRecord,
   LONG_RETRY_MS,
@@ -187,7 +188,7 @@ class Admission implements Feature {
   ): Promise<'run' | 'stillFailed' | 'overtaken'> {
     const { job } = delivery;
     // A low serial also fits the retry of another message, so it counts only for a stale delivery.
-    const isStale = (delivery.lease?.endsAt ?? Infinity) <= performance.now();
+    const isStale = isStaleDelivery(delivery);
     const isSerialOrdered = isStale && this.#connection.backend.capabilities.freeDeferral;
     if (isStillFailed(job, failure, isSerialOrdered)) return 'stillFailed';
     const mayResume = job.body.pushedAt === failure.body.pushedAt || isRival(job.body, failure);

@@ -48,6 +48,11 @@ const MAX_SHOWN_STEPS = 20;
 /** A feature that reads before the claim can bring the status along. */
 export const KNOWN_STATUS = new DeliveryData<StatusView>();
 
+/** Whether the backend may have given the job to another worker, because the lease has ended or the channel has closed. */
+export function isStaleDelivery({ job, lease }: HeldDelivery): boolean {
+  return job.lost?.aborted === true || (lease !== null && lease.endsAt <= performance.now());
+}
+
 export interface ClaimOptions {
   readonly worker: string;
   readonly renews: boolean;
@@ -128,10 +133,6 @@ export class Claim implements RecordWatcher<StatusView> {
     return true;
   }
 
-  #isStale(): boolean {
-    return this.job.lost?.aborted === true || (this.#delivery.lease?.endsAt ?? Infinity) <= performance.now();
-  }
-
   #fresh(): JobRecord {
     const { job, definition } = this.#delivery;
     return withoutSecrets(waitingRecord(job.body, job.queue), definition, () => job.args);
@@ -173,7 +174,7 @@ export class Claim implements RecordWatcher<StatusView> {
     // A second message that was requeued has the same header as a job that a tool has retried without the state store.
     const mayBeCopy = found?.failedDelivery !== undefined && job.body.completed === undefined;
     this.#isAmongFailedJobs = mayBeCopy && (await this.#options.isAmongFailedJobs(job));
-    return { found, message: this.messageKind(found), isStale: this.#isStale() };
+    return { found, message: this.messageKind(found), isStale: isStaleDelivery(this.#delivery) };
   }
 
   /** What this delivery's message is to a job with that status. */
@@ -310,7 +311,7 @@ export class Claim implements RecordWatcher<StatusView> {
 
   /** Returns the record with the latest progress, if this run may write it. A record that the store lost is restored. */
   #held(stored: JobRecord | null): JobRecord | undefined {
-    const record = stored ?? (this.#isStale() ? null : this.#taken);
+    const record = stored ?? (isStaleDelivery(this.#delivery) ? null : this.#taken);
     if (record === null || !this.owns(record)) return undefined;
     return renewed(record, {
       progress: this.#progress,

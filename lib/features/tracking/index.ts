@@ -1,7 +1,7 @@
 export * from './blocked-slots.js';
 export * from './cancellation.js';
 export * from './clearing.js';
-export { type Claim, KNOWN_STATUS } from './claim.js';
+export { type Claim, isStaleDelivery, KNOWN_STATUS } from './claim.js';
 export * from './confirm-claims.js';
 export * from './job-details.js';
 export * from './job-events.js';

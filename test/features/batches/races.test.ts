@@ -4,6 +4,7 @@ import { OutcomeUnknown, ServerRefused, UnserializableJobException } from '../..
 import { Batches } from '../../../lib/features/batches/index.js';
 import { MEMBER } from '../../../lib/features/batches/member-states.js';
 import { sleep } from '../../../lib/internal/time.js';
+import { deferred } from '../../support/eventually.js';
 import type { Interceptor } from '../../support/feature-fixture.js';
 import { job, never, openSite, slow } from '../../support/site.js';
 import { useVirtualTime } from '../../support/time.js';
@@ -321,3 +322,30 @@ it.for(['its batch', 'an operator'])(
     expect([await site.runAll(), await batch.status()]).toMatchObject([['a', 'a'], { state: 'succeeded' }]);
   },
 );
+
+it('does not mistake a delivery whose channel has closed for the retry of its member', async () => {
+  const site = await openSite();
+  site.handler = () => Promise.reject(new FailJobException('No.'));
+  const batch = await site.queue.batch([job()], { maxAttempts: 3 });
+  const [channel, frozen, thawed] = [new AbortController(), deferred(), deferred()];
+  let hasJob = false;
+  const frozenProcess = site.process(async (name, call) => {
+    if (name === 'reserve') {
+      hasJob = true;
+      return ((await call()) as object[]).map((item) => ({ ...item, lost: channel.signal }));
+    }
+    if (hasJob) await (frozen.resolve(), thawed.promise);
+    return call();
+  });
+  const stale = frozenProcess.worker().processNext(1);
+  await frozen.promise;
+  channel.abort(new Error('The channel has closed.'));
+  await site.skip(11).then(() => site.runAll());
+  thawed.resolve();
+  await stale;
+  // Without its failed job, only a copy from the batch can retry the member.
+  await site.admin.failed.flush();
+  site.handler = succeed;
+  await batch.retry();
+  expect([await site.runAll(), await batch.status()]).toMatchObject([['a', 'a'], { state: 'succeeded' }]);
+});
