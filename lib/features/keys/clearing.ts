@@ -9,7 +9,7 @@ import {
   type Tracker,
 } from '../tracking/index.js';
 import { redeliveryTime } from './holders.js';
-import { groupOf, idOf, type KeyView, type SentJob, withEnd } from './key-record.js';
+import { hasNext, keyGroupOf, type KeyView, postponedUntil, type SentJob, withEnd } from './key-record.js';
 import type { KeyParts } from './key-entries.js';
 import { ownerOf } from './ownership.js';
 
@@ -22,7 +22,7 @@ export async function clearKeys(parts: KeyParts, queue: string, filter: ClearSco
     cancelIf(tracker, id, status, redeliveryTime(status) > status.now, filter),
   );
   let count = 0;
-  await nextJobs.records.forEach(groupOf(queue, 'waiting'), async (key, view) => {
+  await nextJobs.records.forEach(keyGroupOf(queue, 'waiting'), async (key, view) => {
     if (filter.group !== undefined && view.value?.next?.template.body.group !== filter.group) return;
     const job = ownerOf({ next: (await parts.holders.inRecord(view.value)).next }, 'join');
     if (!job?.status || !(await cancelIf(tracker, job.id, job.status, job.runAt !== null, filter))) return;
@@ -41,15 +41,16 @@ export async function freeClearedKeys(
 ): Promise<void> {
   const { connection, tracker, nextJobs } = parts;
   const isWhole = filter.state === undefined && filter.pushedBefore === undefined;
-  await forEachSent(parts, queue, filter, async (key, { id, isPostponed, dueAt, batch }, status, view) => {
-    const isLater = !isPostponed && dueAt > purgedAt;
+  await forEachSent(parts, queue, filter, async (key, job, status, view) => {
+    const { id, dueAt, batch } = job;
+    const isLater = postponedUntil(job) === 0 && dueAt > purgedAt;
     if (isLater || (status.value?.state !== 'cancelled' && !isIdleSince(status, purgedAt))) return;
     const wasDelayed = redeliveryTime(status) > purgedAt;
     if (!(await cancelIf(tracker, id, status, wasDelayed, filter))) return;
     await connection.feature(Batches).recordPurge(batch ?? status.value?.batch);
     if (!isWhole) return;
     // Its push has not ended, so only its status can stop it.
-    if (idOf(view.value?.next) === id) return nextJobs.advance(key, view);
+    if (hasNext(view.value, id)) return nextJobs.advance(key, view);
     await tracker.records.purged(id);
     const keepSeconds = status.value?.retentionSeconds ?? tracker.records.historyOf(queue).maxAgeSeconds;
     await nextJobs.records.update(
@@ -72,7 +73,7 @@ async function forEachSent(
       (view.value?.sent ?? []).map(async (job) => visit(key, job, await holders.readStatus(job.id), view)),
     );
   for (const stage of ['waiting', 'sent'] as const)
-    await nextJobs.records.forEach(groupOf(queue, stage), visitAll);
+    await nextJobs.records.forEach(keyGroupOf(queue, stage), visitAll);
 }
 
 /** Returns whether the job matches the filter, is cancelled now and has no running handler. */

@@ -6,7 +6,7 @@ import {
 } from '../../contract/index.js';
 import { jobIn } from '../../queue/index.js';
 import type { FailedJobChanges } from '../tracking/index.js';
-import { keyOf, type KeyView, retried } from './key-record.js';
+import { keyRecordIdOf, type KeyView, retried } from './key-record.js';
 import type { KeyParts } from './key-entries.js';
 import { ownerOf } from './ownership.js';
 
@@ -20,7 +20,7 @@ export async function takeKey(
   taken = new Set<string>(),
 ): Promise<boolean> {
   const job = stored && jobIn(stored);
-  const key = job && keyOf(job);
+  const key = job && keyRecordIdOf(job);
   if (job === null || key === null) return true;
   if (taken.has(key)) return false;
   taken.add(key);

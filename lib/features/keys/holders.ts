@@ -33,7 +33,14 @@ import {
   trackingRemovals,
   waitingRecord,
 } from '../tracking/index.js';
-import { batchOf, isWanted, type KeyState, type NextJob, partsOf, type SentJob } from './key-record.js';
+import {
+  memberBatchIdOf,
+  isTrackedByUser,
+  type KeyRecord,
+  type NextJob,
+  queueAndHashOf,
+  type SentJob,
+} from './key-record.js';
 import type { Contenders, Holder } from './ownership.js';
 
 /** Reads a record, perhaps during a transaction or from a cache. */
@@ -44,7 +51,7 @@ const READ: Read = (records, id) => records.read(id);
 type KeyedBackend = BrowsingBackend & Required<Pick<BrowsingBackend, 'findByKey'>>;
 
 export function holderOf({ id, class: name, track }: JobBody): Holder {
-  return { id, name, isTracked: isWanted(track), status: null, runAt: null };
+  return { id, name, isTracked: isTrackedByUser(track), status: null, runAt: null };
 }
 
 /** Returns when a job that a worker has returned to its queue with a delay is due, or 0 for any other job. */
@@ -94,18 +101,18 @@ export class Holders {
 
   /** Asks a backend with unique keys. */
   async inBackend(key: string, read = READ, options: FindOptions = {}): Promise<Holder | null> {
-    const stored = await this.backend?.findByKey(...partsOf(key), options);
+    const stored = await this.backend?.findByKey(...queueAndHashOf(key), options);
     if (!stored) return null;
     const job = jobIn(stored);
     const track = this.#connection.hasStateStore ? job?.body.track : undefined;
     return {
       id: stored.id,
       name: job?.class ?? null,
-      isTracked: isWanted(track),
+      isTracked: isTrackedByUser(track),
       status: track
         ? await this.#tracker.records.readKept(stored.id, (records) => read(records, stored.id))
         : null,
-      isBatchCancelled: await this.#isCancelled(batchOf(job?.body), read),
+      isBatchCancelled: await this.#isCancelled(memberBatchIdOf(job?.body), read),
       isTooLate: this.#hasPassed(job && expiryOf(job, this.#connection.backend.capabilities)),
       runAt: stored.state === 'delayed' ? stored.dueAt : null,
       stored,
@@ -121,7 +128,7 @@ export class Holders {
 
   /** `sent` has only the jobs that may still start or may be running. */
   async inRecord(
-    state: Pick<KeyState, 'next' | 'sent'> | null,
+    state: Pick<KeyRecord, 'next' | 'sent'> | null,
     read = READ,
   ): Promise<{ next: Holder | null; sent: Holder[] }> {
     const { records } = this.#tracker;
@@ -132,7 +139,7 @@ export class Holders {
         ...holderOf(body),
         status,
         runAt,
-        isBatchCancelled: await this.#isCancelled(batchOf(body), read),
+        isBatchCancelled: await this.#isCancelled(memberBatchIdOf(body), read),
       };
     };
     const active = async (job: SentJob): Promise<Holder[]> => {
@@ -141,7 +148,10 @@ export class Holders {
       return [
         {
           ...this.#holderOf(job, status),
-          isBatchCancelled: await this.#isCancelled(batchOf(job) ?? batchOf(status.value), read),
+          isBatchCancelled: await this.#isCancelled(
+            memberBatchIdOf(job) ?? memberBatchIdOf(status.value),
+            read,
+          ),
         },
       ];
     };
@@ -152,7 +162,12 @@ export class Holders {
     return { next, sent: sent.flat() };
   }
 
-  async contenders(key: string, state: KeyState | null, read = READ): Promise<Required<Contenders>> {
+  /** Like `inRecord()`, without the next job. */
+  async amongSent(sent: readonly SentJob[], read = READ): Promise<Holder[]> {
+    return (await this.inRecord({ next: null, sent }, read)).sent;
+  }
+
+  async contenders(key: string, state: KeyRecord | null, read = READ): Promise<Required<Contenders>> {
     const [recorded, queued] = await Promise.all([this.inRecord(state, read), this.inBackend(key, read)]);
     return { ...recorded, queued };
   }
@@ -162,59 +177,69 @@ export class Holders {
     return (await read(this.#connection.feature(Batches).records, batch)).value?.state === 'cancelled';
   }
 
-  /**
-   * Returns what takes the holder of a key out of its queue, or undefined if more than its status would have to change. The
-   * status of a job that was never delivered is guessed, unless it may be redacted.
-   */
+  /** Returns what takes the holder of a key out of its queue, or undefined if more than its status would have to change. */
   async removalOf(key: string, laterClass: string): Promise<Pick<Commit, 'writes' | 'remove'> | undefined> {
-    const stored = await this.backend?.findByKey(...partsOf(key));
+    const stored = await this.backend?.findByKey(...queueAndHashOf(key));
     if (!stored) return { writes: [] };
     const { id, queue } = stored;
     const job = stored.state === 'reserved' ? null : jobIn(stored);
     if (job === null) return undefined;
-    const { body, header } = job;
-    if (body.completed ?? body.batch ?? body.steps ?? body.schedule ?? body.class !== laterClass)
-      return undefined;
+    const { body } = job;
+    const hasOtherRecords = [body.completed, body.batch, body.steps, body.schedule].some(Boolean);
+    const needsWarning = body.class !== laterClass;
+    if (hasOtherRecords || needsWarning) return undefined;
     if (body.track === undefined) return { writes: [], remove: { id, queue } };
-    const fresh = waitingRecord(body, queue);
-    const isGuess = header.serial === 0 && (fresh.metadata ?? fresh.group) === undefined;
-    const view = isGuess ? { ...newView(id), value: fresh } : await this.readStatus(id);
+    const view = await this.#guessOrReadStatus(job);
     if (view.value?.state !== 'waiting' || hasBegunSteps(view.value)) return undefined;
     const status = dequeued(cancelled(view.value, view), view, body) as JobRecord;
     return { writes: [this.#tracker.records.replacementOf(id, view, status)], remove: { id, queue } };
   }
 
+  /** A job that was never delivered usually has its first status. A commit checks that guess. */
+  async #guessOrReadStatus({ id, queue, header, body }: QueuedJob): Promise<StatusView> {
+    const first = waitingRecord(body, queue);
+    const mayBeRedacted = first.metadata !== undefined || first.group !== undefined;
+    return header.serial === 0 && !mayBeRedacted ? { ...newView(id), value: first } : this.readStatus(id);
+  }
+
   /**
-   * Returns `changed`, but with the stored last job if the new one had ended before it. A slow call can report a job long
-   * after its successor has run. The time of the push alone cannot tell, because an operator may retry an earlier job.
+   * Whether a job had ended before the record's last job. A slow call can report a job long after its successor has run. The
+   * time of the push alone cannot tell, because an operator may retry an earlier job.
    */
-  async keepLatest(stored: KeyState | null, changed: KeyState): Promise<KeyState> {
-    const [last, other] = [stored?.last, changed.last];
-    if (!last || !other || last.id === other.id || (other.pushedAt ?? 0) > (last.pushedAt ?? 0))
-      return changed;
+  async isSuperseded({ id, pushedAt, track }: JobBody, state: KeyRecord | null): Promise<boolean> {
+    const last = state?.last;
+    if (!last || last.id === id || !isTrackedByUser(track)) return false;
+    if (Date.parse(pushedAt) > (last.pushedAt ?? 0)) return false;
     const [{ value: later }, { value: earlier }] = await Promise.all([
       this.readStatus(last.id),
-      this.readStatus(other.id),
+      this.readStatus(id),
     ]);
-    const isOvertaken = (earlier?.finishedAt ?? Infinity) < (later?.finishedAt ?? later?.startedAt ?? 0);
-    return isOvertaken ? { ...changed, last } : changed;
+    return (earlier?.finishedAt ?? Infinity) < (later?.finishedAt ?? later?.startedAt ?? 0);
   }
 
   /** Cancels and removes a holder unless it is running. Returns whether it has let go of its key. */
-  async evict({ id, status, stored }: Holder): Promise<boolean> {
-    // The next delivery of a job that has committed `complete()` records its success.
-    if (stored !== undefined && hasCompletionMark(stored.body)) return false;
-    const mayCommit = status !== null && stateIn(status) === 'waiting' && status.value?.state === 'running';
-    if (mayCommit && !(await preventCompletion(this.#connection.backend, id))) return false;
+  async evict(holder: Holder): Promise<boolean> {
+    const { id, status, stored } = holder;
+    if (!(await this.#preventCompletion(holder))) return false;
     const view = status && (await cancelUnlessRunning(this.#tracker, id, null));
     if (view !== null && claimLeftMs(view) > 0) {
       await this.#tracker.records.update(id, replaced, view);
       return false;
     }
-    if (isUndoing(view?.value) && isUndoing((await this.readStatus(id)).value)) return false;
+    const record = view && view.value;
+    if (isUndoing(record) && isUndoing((await this.readStatus(id)).value)) return false;
     if (stored === undefined) return true;
     // The next delivery of a job that has an outcome must still settle it.
-    return (view?.value?.state ?? 'cancelled') === 'cancelled' && this.remove(stored);
+    const hasOutcome = record !== null && record.state !== 'cancelled';
+    return !hasOutcome && this.remove(stored);
+  }
+
+  /** Returns false if the holder has committed `complete()`. Its next delivery then records its success. */
+  async #preventCompletion({ id, status, stored }: Holder): Promise<boolean> {
+    if (stored !== undefined && hasCompletionMark(stored.body)) return false;
+    const hasLostClaim =
+      status !== null && stateIn(status) === 'waiting' && status.value?.state === 'running';
+    return !hasLostClaim || preventCompletion(this.#connection.backend, id);
   }
 
   /** Removes a job from a backend with unique keys. Returns false if it is reserved or gone. */
@@ -257,7 +282,7 @@ export class Holders {
     return {
       id,
       name: status.value?.name ?? null,
-      isTracked: isWanted(status.value),
+      isTracked: isTrackedByUser(status.value),
       status,
       runAt: readyAt > status.now && stepsSeconds === 0 ? new Date(readyAt) : null,
       isTooLate: this.#hasPassed(startsBy),

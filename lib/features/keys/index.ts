@@ -1,4 +1,5 @@
 export * from './found-job.js';
-export { KEY_PREFIXES, RESERVED_MS } from './key-record.js';
+export { KEY_PREFIXES } from './intent-record.js';
+export { RESERVED_MS } from './key-record.js';
 export * from './keys.js';
 export type { KeyRule } from './ownership.js';

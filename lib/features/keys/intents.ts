@@ -1,6 +1,7 @@
 import type { QueueConnection } from '../../queue/index.js';
 import { assertWritten, Records, type RecordView, type Report } from '../../state/index.js';
-import { type Intent, INTENT_PREFIX, intentRecordType, type KeyView, type Offer } from './key-record.js';
+import { type Intent, INTENT_PREFIX, intentRecordType } from './intent-record.js';
+import type { KeyView, Offer } from './key-record.js';
 import { type NextJobs, producerMs } from './next-jobs.js';
 
 const PAGE_SIZE = 100;

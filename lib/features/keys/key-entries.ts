@@ -13,7 +13,7 @@ import { type Hold, type JobTemplate, MAX_TEMPLATE_BYTES } from '../../state/ind
 import type { Tracker } from '../tracking/index.js';
 import { holderOf, type Holders } from './holders.js';
 import type { Intents } from './intents.js';
-import { keyOf, type Offer } from './key-record.js';
+import { keyRecordIdOf, type Offer } from './key-record.js';
 import type { KeyOutcome, NextJobs } from './next-jobs.js';
 
 export interface KeyParts {
@@ -24,7 +24,7 @@ export interface KeyParts {
   readonly intents: Intents;
 }
 
-export interface Entry {
+export interface KeyedEntry {
   readonly job: NewJob;
   readonly index: number;
   readonly key: string | null;
@@ -44,11 +44,11 @@ export function entriesOf(
   jobs: readonly NewJob[],
   policies: readonly OnDuplicate[],
   transaction: unknown,
-): Entry[] {
+): KeyedEntry[] {
   // Once a key has a job in its record, the later entries with that key must see that job.
   const inRecord = new Set<string | null>();
-  return jobs.map((job, index): Entry => {
-    const [key, onDuplicate] = [keyOf(job), policies[index] ?? 'drop'];
+  return jobs.map((job, index): KeyedEntry => {
+    const [key, onDuplicate] = [keyRecordIdOf(job), policies[index] ?? 'drop'];
     const needsRecord =
       key !== null && (holders.areInStateStore || inRecord.has(key) || hasSteps({ job, key }));
     const isOffered = onDuplicate === 'replace' || (needsRecord && transaction === undefined);
@@ -60,7 +60,7 @@ export function entriesOf(
 /** Returns the error with which a call is rejected before anything is stored. */
 export function problemOf(
   { connection, holders, intents }: KeyParts,
-  entries: readonly Entry[],
+  entries: readonly KeyedEntry[],
   transaction: unknown,
 ): Error | null {
   const has = (policy: OnDuplicate): boolean => entries.some(({ onDuplicate }) => onDuplicate === policy);
@@ -87,23 +87,57 @@ export function problemOf(
 }
 
 /** The search saves other jobs the parsing. */
-function hasSteps({ job: { body }, key }: Pick<Entry, 'job' | 'key'>): boolean {
+function hasSteps({ job: { body }, key }: Pick<KeyedEntry, 'job' | 'key'>): boolean {
   return key !== null && body.includes('"steps":{') && (JSON.parse(body) as JobBody).steps !== undefined;
 }
 
-/** Returns the outcome of an entry that repeats the key of an earlier one, if that follows from the earlier one's. */
-export function repeatOf({ onDuplicate }: Entry, first: Entry | undefined): KeyOutcome | undefined {
-  const outcome = first?.outcome;
-  if (first && outcome?.status === 'applied')
-    return { status: 'duplicate', holder: holderOf(JSON.parse(first.job.body) as JobBody) };
-  return outcome?.status !== 'duplicate' || onDuplicate === first?.onDuplicate ? outcome : undefined;
+export function isReady({ outcome, conditions }: KeyedEntry): boolean {
+  return outcome === undefined && conditions !== null;
 }
 
-export function jobOf({ job }: Entry): NewJob {
+/** If the backend has refused all that was sent, the rest of the call is not stored either. */
+export function shareRefusal(sent: readonly KeyedEntry[], entries: readonly KeyedEntry[]): void {
+  if (!sent.every(({ outcome }) => outcome?.status === 'refused')) return;
+  for (const entry of entries) entry.outcome ??= sent[0]?.outcome;
+}
+
+/** For each entry that must wait for another with its key, that other entry. */
+type Repeats = ReadonlyMap<KeyedEntry, KeyedEntry>;
+
+/** Of the entries with one key, only the first goes to the backend. */
+export function repeatsAmong(entries: readonly KeyedEntry[]): Repeats {
+  const firsts = new Map<string | null, KeyedEntry>();
+  const repeats = new Map<KeyedEntry, KeyedEntry>();
+  for (const entry of entries) {
+    const first = firsts.get(entry.key);
+    if (first !== undefined) repeats.set(entry, first);
+    else if (entry.key !== null && !entry.isOffered) firsts.set(entry.key, entry);
+  }
+  return repeats;
+}
+
+/** Gives an outcome to each repeat for which that follows from the outcome of the earlier entry. */
+export function decideRepeats(repeats: Repeats): void {
+  for (const [entry, { job, outcome, onDuplicate }] of repeats) {
+    if (entry.isOffered || entry.outcome !== undefined) continue;
+    if (outcome?.status === 'applied')
+      entry.outcome = { status: 'duplicate', holder: holderOf(JSON.parse(job.body) as JobBody) };
+    else if (outcome?.status !== 'duplicate' || onDuplicate === entry.onDuplicate) entry.outcome = outcome;
+  }
+}
+
+/** Returns the entries that can go to their keys' records now. An entry must not overtake an earlier one with its key. */
+export function readyOffersOf(entries: readonly KeyedEntry[], repeats: Repeats): KeyedEntry[] {
+  const undecided = new Set(entries.filter((each) => !each.outcome && !each.isOffered).map(({ key }) => key));
+  const mustWait = (entry: KeyedEntry) => repeats.has(entry) && undecided.has(entry.key);
+  return entries.filter((entry) => entry.isOffered && isReady(entry) && !mustWait(entry));
+}
+
+export function jobOf({ job }: KeyedEntry): NewJob {
   return job;
 }
 
-export function offerOf({ job, key, onDuplicate }: Entry): Offer {
+export function offerOf({ job, key, onDuplicate }: KeyedEntry): Offer {
   return { key: key as string, template: trackedTemplateOf(job), onDuplicate };
 }
 

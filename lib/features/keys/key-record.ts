@@ -1,10 +1,28 @@
+// The record of one unique key. Only this file builds it, and it does no I/O. A job is in these states there:
+//
+// | State       | Stored as                    | Meaning                           | Entered by                      |
+// | ----------- | ---------------------------- | --------------------------------- | ------------------------------- |
+// | waiting     | next                         | It waits for the key or its time. | withNext, blocked, sendRefused  |
+// | sending     | next, until `sendingUntil`   | One process is pushing it.        | sendBegun, sendRenewed          |
+// | unconfirmed | next, after `sendingUntil`   | It may be in its queue.           | Time                            |
+// | replaced    | replaced                     | Its status must be cancelled.     | withNext, nextCancelled         |
+// | holding     | sent                         | It has the key until it ends.     | sendBegun, arrived, retried     |
+// | postponed   | sent, with `isPostponed`     | The same, but it may not start.   | postponed                       |
+// | last        | last                         | `find()` falls back to it.        | withLast, heldForLater          |
+// | ended       | last, with `end`             | The record expires with it.       | withEnd, nextCancelled          |
+//
+// A job leaves `next` by handedOver or arrived, `replaced` by advanced, `sent` by withEnd or keepingSent, and `last` by
+// lastForgotten. A job whose key is in the backend is not in `sent`, unless it has steps.
 import * as v from 'valibot';
 import type { JobBody, NewJob, QueuedJob, Tracking } from '../../contract/index.js';
 import type { OnDuplicate } from '../../queue/index.js';
 import {
+  dueAtTime,
+  isAhead,
   type JobTemplate,
   type RecordType,
   type RecordView,
+  type StateView,
   type Storage,
   TEMPLATE,
   TIMER_LEASE_MS,
@@ -13,11 +31,11 @@ import {
 import { type FinishedJobState, keptFor, UNFINISHED_SECONDS } from '../tracking/index.js';
 
 export const KEY_PREFIX = timerPrefix('key');
-export const INTENT_PREFIX = timerPrefix('key-intent');
-export const KEY_PREFIXES = [KEY_PREFIX, INTENT_PREFIX];
 
 /** How long a producer that crashed between separate requests holds up the other pushes with its rule. */
 export const RESERVED_MS = 10_000;
+/** How often a job that waits for a running holder checks on it. The holder's worker usually pushes it sooner. */
+const BLOCKED_CHECK_MS = 1_000;
 
 /** When a push was made: the store's time, and then the producer's finer clock for pushes in the same millisecond. */
 export type PushOrder = readonly [storeMs: number, producerMs: number];
@@ -32,7 +50,7 @@ export interface NextJob {
   readonly sendingUntil?: number | undefined;
 }
 
-/** A job that was sent to a backend without unique keys. */
+/** A job that has its key in the record, because the backend does not hold the key for it. */
 export interface SentJob {
   readonly id: string;
   /** When it was sent, or the later time to which it was rescheduled. */
@@ -55,14 +73,19 @@ export interface LastJob {
   /** How long the job may wait before it is pushed. */
   readonly heldSeconds?: number;
   /** Set once the job has ended. The record then lasts as long as the job's status. */
-  readonly end?: { readonly state: FinishedJobState; readonly keepSeconds: number };
+  readonly end?: LastEnd;
+}
+
+export interface LastEnd {
+  readonly state: FinishedJobState;
+  readonly keepSeconds: number;
 }
 
 /**
  * The stored form of one unique key of one queue. A backend with unique keys knows their holders itself, so there the record
  * exists only for tracked jobs.
  */
-export interface KeyState {
+export interface KeyRecord {
   /** The latest job with the key that the application tracks. */
   readonly last?: LastJob | undefined;
   readonly next: NextJob | null;
@@ -78,49 +101,96 @@ export interface KeyState {
   readonly replacement?: { readonly id: string; readonly order: PushOrder } | undefined;
 }
 
-export type KeyView = RecordView<KeyState>;
+export type RecordWithNext = KeyRecord & { readonly next: NextJob };
 
-export const UNUSED_KEY: KeyState = { next: null, replaced: [], checkAt: 0, sent: [] };
+export type KeyView = RecordView<KeyRecord>;
 
-/** A push in a transaction, which can only create records. It becomes `next` of its key after the commit. */
-export interface Intent extends Pick<NextJob, 'template' | 'replaces'> {
-  readonly key: string;
-  readonly producerMs: number;
-  /** It is cancelled if another job has taken the key by then. */
-  readonly drops?: boolean;
-}
+export const UNUSED_KEY: KeyRecord = { next: null, replaced: [], checkAt: 0, sent: [] };
 
 /** A key's record is named by its queue and its hash. */
-export function keyIdOf(queue: string, hash: string): string {
+export function keyRecordId(queue: string, hash: string): string {
   return `${queue}:${hash}`;
 }
 
-export function partsOf(key: string): readonly [queue: string, hash: string] {
+export function queueAndHashOf(key: string): readonly [queue: string, hash: string] {
   return key.split(':') as [string, string];
 }
 
 /** Returns the id of the record of a job's key, or null if the job has no key. */
-export function keyOf({ queue, header, body }: NewJob | QueuedJob): string | null {
+export function keyRecordIdOf({ queue, header, body }: NewJob | QueuedJob): string | null {
   const hash = header.uniqueKey ?? (typeof body === 'string' ? null : body.key);
-  return hash == null ? null : keyIdOf(queue, hash);
+  return hash == null ? null : keyRecordId(queue, hash);
 }
 
-export function idOf(next: Pick<NextJob, 'template'> | null | undefined): string | undefined {
+export function jobIdOf(next: Pick<NextJob, 'template'> | null | undefined): string | undefined {
   return next?.template.body.id;
 }
 
 /** Whether the application asked for this tracking. */
-export function isWanted(track: Pick<Tracking, 'isTemporary'> | null | undefined): boolean {
+export function isTrackedByUser(track: Pick<Tracking, 'isTemporary'> | null | undefined): boolean {
   return Boolean(track) && !track?.isTemporary;
 }
 
-export function withLast(state: KeyState, { id, track, pushedAt }: JobBody): KeyState {
-  return isWanted(track)
+export function hasNext(state: KeyRecord | null, id: string | undefined): state is RecordWithNext {
+  return id !== undefined && jobIdOf(state?.next) === id;
+}
+
+export function nextStateOf({ sendingUntil }: NextJob, now: number): 'waiting' | 'sending' | 'unconfirmed' {
+  if (sendingUntil === undefined) return 'waiting';
+  return sendingUntil > now && !isAhead(sendingUntil, now) ? 'sending' : 'unconfirmed';
+}
+
+/** Whether a job has left the state `waiting`. */
+export function mayBeInQueue({ sendingUntil }: Partial<NextJob>): boolean {
+  return sendingUntil !== undefined;
+}
+
+/** Returns the time before which a job must not start, or 0 if it is not postponed. */
+export function postponedUntil(job: SentJob | undefined): number {
+  return job?.isPostponed ? job.dueAt : 0;
+}
+
+export function isReserved({ reservedUntil = 0 }: KeyRecord, now: number): boolean {
+  return reservedUntil > now;
+}
+
+export function reserved(state: KeyRecord, now: number): KeyRecord {
+  return { ...state, reservedUntil: now + RESERVED_MS };
+}
+
+export function withLast(state: KeyRecord, { id, track, pushedAt }: JobBody): KeyRecord {
+  return isTrackedByUser(track)
     ? { ...state, last: { id, pushedAt: Date.parse(pushedAt) }, reservedUntil: undefined }
     : state;
 }
 
-export function withEnd(state: KeyState, id: string, end: NonNullable<LastJob['end']>): KeyState {
+/** A job that is pushed within `heldSeconds` becomes the last one now. */
+export function heldForLater(
+  stored: KeyRecord | null,
+  id: string,
+  heldSeconds: number,
+  now: number,
+): KeyRecord {
+  return { ...(stored ?? UNUSED_KEY), last: { id, pushedAt: now, heldSeconds } };
+}
+
+export function lastForgotten(state: KeyRecord | null, id: string): KeyRecord | undefined {
+  return state?.last?.id === id ? { ...state, last: undefined } : undefined;
+}
+
+/** A job that had its key in the backend has ended without a worker. See `arrived()` for `isSuperseded`. */
+export function holderEnded(
+  stored: KeyRecord | null,
+  body: JobBody,
+  end: LastEnd,
+  isSuperseded: boolean,
+): KeyRecord {
+  const state = stored ?? UNUSED_KEY;
+  const becomesLast = state.next === null && !isSuperseded;
+  return withEnd(becomesLast ? withLast(state, body) : state, body.id, end);
+}
+
+export function withEnd(state: KeyRecord, id: string, end: LastEnd): KeyRecord {
   const sent = state.sent.filter((each) => each.id !== id);
   return { ...state, sent, last: state.last?.id === id ? { ...state.last, end } : state.last };
 }
@@ -134,23 +204,23 @@ export interface Offer {
   readonly order?: PushOrder;
 }
 
-export function knows({ next, replacement, sent }: KeyState, id: string): boolean {
-  return idOf(next) === id || replacement?.id === id || sent.some((each) => each.id === id);
+export function knowsJob({ next, replacement, sent }: KeyRecord, id: string): boolean {
+  return jobIdOf(next) === id || replacement?.id === id || sent.some((each) => each.id === id);
 }
 
 /** Whether a later replacement came first. A time that is ahead of the store's clock was written while that was wrong. */
-export function isOvertaken({ replacement }: KeyState, { order }: Offer, now: number): boolean {
+export function isOvertaken({ replacement }: KeyRecord, { order }: Offer, now: number): boolean {
   if (order === undefined || replacement === undefined || replacement.order[0] > now) return false;
   return (order[0] - replacement.order[0] || order[1] - replacement.order[1]) < 0;
 }
 
 /** Makes a job the next one, in place of any other. */
 export function withNext(
-  state: KeyState,
+  state: KeyRecord,
   { template, onDuplicate }: Offer,
   order: PushOrder,
   now: number,
-): KeyState {
+): KeyRecord {
   const replaces = onDuplicate === 'replace';
   return {
     ...withLast(withoutNext(state), template.body),
@@ -161,7 +231,7 @@ export function withNext(
 }
 
 /** The next job will not run, and stays in `replaced` until its status says so. */
-export function withoutNext(state: KeyState): KeyState {
+function withoutNext(state: KeyRecord): KeyRecord {
   if (state.next === null) return state;
   const { template } = state.next;
   const job = {
@@ -171,42 +241,158 @@ export function withoutNext(state: KeyState): KeyState {
   return { ...state, next: null, replaced: [...state.replaced, job] };
 }
 
+/** Forgets the other jobs of `sent`. */
+export function keepingSent(state: KeyRecord, kept: readonly { readonly id: string }[]): KeyRecord {
+  return { ...state, sent: state.sent.filter((job) => kept.some(({ id }) => id === job.id)) };
+}
+
+export type NextTransition = (state: RecordWithNext, now: number) => KeyRecord;
+
+/**
+ * A process has done what the record `seen` asked for. The replaced jobs of that record are cancelled, and `transition` applies
+ * if the next job is still the same.
+ */
+export function advanced(
+  stored: KeyRecord | null,
+  seen: KeyRecord,
+  transition: NextTransition,
+  now: number,
+): KeyRecord | undefined {
+  if (stored === null) return undefined;
+  const cancelled = new Set(seen.replaced.map(jobIdOf));
+  const state: KeyRecord = {
+    ...stored,
+    replaced: stored.replaced.filter((job) => !cancelled.has(jobIdOf(job))),
+  };
+  if (hasNext(state, jobIdOf(seen.next))) return transition(state, now);
+  return state.replaced.length < stored.replaced.length ? state : undefined;
+}
+
+/** The next job is in its queue, or needs the record no longer for another reason. */
+export function handedOver(state: KeyRecord): KeyRecord {
+  return { ...state, next: null };
+}
+
+/** The job leaves `next` before its status may expire. */
+export function nextCancelled(state: RecordWithNext, keepSeconds: number): KeyRecord {
+  return withoutNext(withEnd(state, state.next.template.body.id, { state: 'cancelled', keepSeconds }));
+}
+
+/** Where a connection keeps the keys of its queued jobs. */
+export type KeyPlace = 'backend' | 'record';
+
+/** Another job has the key. If the backend holds that key, an unconfirmed push of the next job must have failed. */
+export function blocked(state: RecordWithNext, place: KeyPlace, now: number): KeyRecord {
+  if (place === 'backend' && nextStateOf(state.next, now) === 'unconfirmed') return sendRefused(state, now);
+  return { ...state, checkAt: now + BLOCKED_CHECK_MS };
+}
+
+/** Returns when a process may push the next job. A broker could not reschedule it, so it waits out its delay in the record. */
+export function sendableAt(next: NextJob, place: KeyPlace, now: number): number {
+  if (nextStateOf(next, now) === 'sending') return next.sendingUntil as number;
+  return place === 'record' ? Math.max(next.dueAt, now) : now;
+}
+
+/** Lets one process push the next job, or sets the timer if it is too early. The job expires at `startsBy`. */
+export function sendBegun(
+  state: RecordWithNext,
+  place: KeyPlace,
+  startsBy: number | null,
+  now: number,
+): KeyRecord {
+  const checkAt = sendableAt(state.next, place, now);
+  if (checkAt > now) return { ...state, checkAt };
+  const sending = sendRenewed(state, now);
+  return place === 'record' ? withSent(sending, state.next.template.body, startsBy, now) : sending;
+}
+
+export function sendRenewed(state: RecordWithNext, now: number): KeyRecord {
+  const sendingUntil = now + TIMER_LEASE_MS;
+  return { ...state, next: { ...state.next, sendingUntil }, checkAt: sendingUntil };
+}
+
+/** The backend has another job with the key. */
+export function sendRefused(state: RecordWithNext, now: number): KeyRecord {
+  return { ...state, next: { ...state.next, sendingUntil: undefined }, checkAt: now + BLOCKED_CHECK_MS };
+}
+
+function withSent(state: KeyRecord, body: JobBody, startsBy: number | null, now: number): KeyRecord {
+  if (state.sent.some(({ id }) => id === body.id)) return state;
+  const expiry = body.dueAt === undefined ? {} : ({ expires: true, startsBy } as const);
+  return { ...state, sent: [...state.sent, { id: body.id, dueAt: now, batch: body.batch, ...expiry }] };
+}
+
+/** Moves a job that is in the state `waiting`. The time in its body is on the backend's clock. */
+export function nextRescheduled(
+  state: KeyRecord | null,
+  id: string,
+  delaySeconds: number,
+  now: number,
+  backendNow: number,
+): KeyRecord | undefined {
+  if (!hasNext(state, id) || mayBeInQueue(state.next)) return undefined;
+  const delayMs = Math.ceil(delaySeconds * 1_000);
+  const template = { ...dueAtTime(state.next.template, backendNow + delayMs), delaySeconds };
+  const next = { ...state.next, template, dueAt: now + delayMs };
+  return { ...state, next, checkAt: Math.min(state.checkAt, now + TIMER_LEASE_MS) };
+}
+
+/** A job that was pushed while the store's clock was ahead waits from now. */
+export function clockRepaired(state: KeyRecord | null, { record, now }: StateView): KeyRecord | undefined {
+  if (!state?.next || record === null || !isAhead(record.updatedAt, now)) return undefined;
+  const dueAt = state.next.dueAt - (record.updatedAt - now);
+  return { ...state, checkAt: now, next: { ...state.next, dueAt } };
+}
+
+export function postponed(state: KeyRecord, job: SentJob, dueAt: number): KeyRecord {
+  return withSentAs(state, { ...job, dueAt, isPostponed: true });
+}
+
+/** Overwrites the entry of a job, if the record still has one. */
+export function withSentAs(state: KeyRecord, job: SentJob): KeyRecord {
+  return { ...state, sent: state.sent.map((each) => (each.id === job.id ? job : each)) };
+}
+
 /**
  * Notes that a job is in its queue. If the state store holds its key, the record does not list a job that an operator has
- * retried or whose key has expired. That job joins the others, so that they never run at the same time.
+ * retried or whose key has expired. That job joins the others, so that they never run at the same time. `isSuperseded` says
+ * that the job had ended before the record's last job.
  */
 export function arrived(
-  stored: KeyState | null,
+  stored: KeyRecord | null,
   { id, body, header }: Pick<QueuedJob, 'id' | 'body' | 'header'>,
   now: number,
-): KeyState | undefined {
+  isSuperseded = false,
+): KeyRecord | undefined {
   const before = stored ?? UNUSED_KEY;
-  const state = idOf(before.next) === id ? { ...before, next: null } : before;
-  const isLast = state.last?.id === id && state.last.end === undefined;
-  const noted =
-    state.next !== null || (state.sent.length > 0 && body.key !== undefined) || isLast
-      ? state
-      : withLast(state, body);
+  const state = hasNext(before, id) ? handedOver(before) : before;
+  const noted = !isSuperseded && arrivesAsLast(state, body) ? withLast(state, body) : state;
   if (body.key === undefined) return noted === before ? undefined : noted;
   const stepsSeconds = body.steps?.deadlineSeconds;
   const own = state.sent.find((each) => each.id === id);
   if (own === undefined) return { ...noted, sent: [{ id, dueAt: now, stepsSeconds }, ...state.sent] };
   // The write for a retried job defeats that of a push which has seen the job as failed.
   if (state === before && own.stepsSeconds === stepsSeconds && header.serial <= 1) return undefined;
-  return { ...state, sent: state.sent.map((each) => (each === own ? { ...each, stepsSeconds } : each)) };
+  return withSentAs(state, { ...own, stepsSeconds });
 }
 
-export function retried(stored: KeyState | null, body: JobBody, now: number): KeyState {
+function arrivesAsLast({ next, sent, last }: KeyRecord, body: JobBody): boolean {
+  const isLastAlready = last?.id === body.id && last.end === undefined;
+  const mayHaveLaterJob = next !== null || (sent.length > 0 && body.key !== undefined);
+  return !isLastAlready && !mayHaveLaterJob;
+}
+
+export function retried(stored: KeyRecord | null, body: JobBody, now: number): KeyRecord {
   const state = withLast(stored ?? UNUSED_KEY, body);
   return { ...state, sent: [...state.sent.filter(({ id }) => id !== body.id), { id: body.id, dueAt: now }] };
 }
 
-export function batchOf(job: Pick<JobBody, 'batch'> | null | undefined): string | undefined {
+export function memberBatchIdOf(job: Pick<JobBody, 'batch'> | null | undefined): string | undefined {
   return job?.batch?.index === undefined ? undefined : job.batch.id;
 }
 
 /** The groups in which the keys of a queue are listed: with a `next` job, with only `sent` jobs, or by their last job's end. */
-export function groupOf(queue: string, stage: 'waiting' | 'sent' | FinishedJobState): string {
+export function keyGroupOf(queue: string, stage: 'waiting' | 'sent' | FinishedJobState): string {
   return `keys:${stage}:${queue}`;
 }
 
@@ -220,13 +406,13 @@ const SCHEMA = v.object({
 });
 
 /** A job never expires before it is pushed, however long the workers are down. */
-export function keyRecordType(kind: string, keyExpirySeconds: number): RecordType<KeyState> {
+export function keyRecordType(kind: string, keyExpirySeconds: number): RecordType<KeyRecord> {
   const storage = (
-    { next, replaced, checkAt, sent, last, reservedUntil }: KeyState,
+    { next, replaced, checkAt, sent, last, reservedUntil }: KeyRecord,
     key: string,
   ): Storage | null => {
-    const listed = (stage: Parameters<typeof groupOf>[1], position = 0) => ({
-      listed: { group: groupOf(partsOf(key)[0], stage), position },
+    const listed = (stage: Parameters<typeof keyGroupOf>[1], position = 0) => ({
+      listed: { group: keyGroupOf(queueAndHashOf(key)[0], stage), position },
     });
     if (next !== null) return { due: { at: checkAt }, ...listed('waiting') };
     if (replaced.length > 0) return { due: { at: checkAt } };
@@ -243,17 +429,4 @@ export function keyRecordType(kind: string, keyExpirySeconds: number): RecordTyp
     return { expires: keptFor(last.end.keepSeconds), ...listed(last.end.state, -Date.now()) };
   };
   return { kind, prefix: KEY_PREFIX, schema: SCHEMA, storage };
-}
-
-/** An intent is named by its job's id, and listed under its key. */
-export function intentRecordType(kind: string): RecordType<Intent> {
-  return {
-    kind,
-    prefix: INTENT_PREFIX,
-    schema: v.object({ key: v.string(), template: TEMPLATE, producerMs: v.number() }),
-    storage: ({ key, producerMs }) => ({
-      due: { inMs: 0 },
-      listed: { group: key, position: Math.floor(producerMs * 1_000) },
-    }),
-  };
 }

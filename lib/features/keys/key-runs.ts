@@ -9,7 +9,6 @@ import {
 } from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import {
-  claimLeftMs,
   claimOf,
   FINISHED_STATES,
   type FinishedJobState,
@@ -18,8 +17,18 @@ import {
   SHORT_RETRY_MS,
 } from '../tracking/index.js';
 import type { KeyParts } from './key-entries.js';
-import { arrived, groupOf, idOf, keyOf, type KeyState, type KeyView, withEnd } from './key-record.js';
-import { type Holder, ownerOf, replaces } from './ownership.js';
+import {
+  arrived,
+  jobIdOf,
+  keyGroupOf,
+  keyRecordIdOf,
+  type KeyView,
+  nextStateOf,
+  postponedUntil,
+  type SentJob,
+  withEnd,
+} from './key-record.js';
+import { isRunning, ownerOf, replaces } from './ownership.js';
 
 const TRIM_MS = 5_000;
 const TRIM_LIMIT = 1_000;
@@ -41,7 +50,7 @@ export class KeyRuns implements Feature {
   }
 
   beforeRun(delivery: HeldDelivery): Promise<Verdict | undefined> | undefined {
-    const key = this.#keyOf(delivery.job);
+    const key = this.#keyRecordIdOf(delivery.job);
     if (key === null) return undefined;
     const unlessUnused = (error: unknown): undefined => {
       if (!isNotSetUp(error) || delivery.job.body.track) throw error;
@@ -52,7 +61,7 @@ export class KeyRuns implements Feature {
   }
 
   afterRun(delivery: HeldDelivery, { action }: Verdict): Promise<Verdict | undefined> | undefined {
-    const key = this.#keyOf(delivery.job);
+    const key = this.#keyRecordIdOf(delivery.job);
     if (key === null) return undefined;
     const logged = (error: unknown) => void this.#outages.log(delivery, error);
     if (delivery.job.body.track === undefined)
@@ -66,7 +75,7 @@ export class KeyRuns implements Feature {
   afterSettle(delivery: HeldDelivery): Promise<void> | undefined {
     const { job, ack } = delivery;
     const { nextJobs } = this.#parts;
-    const key = this.#keyOf(job);
+    const key = this.#keyRecordIdOf(job);
     if (key === null || (job.body.track === undefined && !nextJobs.blocked.has(key))) return undefined;
     // A push that has seen the outcome can still have to wait for the settlement, if that frees the key.
     const known = (ack || job.header.uniqueKey === null) && ENDED.get(delivery);
@@ -99,7 +108,7 @@ export class KeyRuns implements Feature {
     for (const queue of this.#grown) {
       const options = { keep: tracker.records.historyOf(queue).maxCount, limit: TRIM_LIMIT };
       const deleted = await Promise.all(
-        FINISHED_STATES.map((state) => client.store.trim(kind, groupOf(queue, state), options)),
+        FINISHED_STATES.map((state) => client.store.trim(kind, keyGroupOf(queue, state), options)),
       );
       if (deleted.includes(TRIM_LIMIT)) hasMore = true;
       else this.#grown.delete(queue);
@@ -117,7 +126,8 @@ export class KeyRuns implements Feature {
   /** A job that is already being pushed has seen the key free, so it does not replace this one. */
   async #ifReplaced(job: QueuedJob, key: string, view: KeyView): Promise<Verdict | undefined> {
     const next = view.value?.next;
-    if (!next?.replaces || next.sendingUntil !== undefined || idOf(next) === job.id) return undefined;
+    if (!next?.replaces || nextStateOf(next, view.now) !== 'waiting' || jobIdOf(next) === job.id)
+      return undefined;
     const { value } = await this.#parts.holders.readStatus(next.template.body.id);
     if (!replaces(next, value, Number(job.pushedAt))) return undefined;
     this.#parts.nextJobs.blocked.add(key);
@@ -130,15 +140,18 @@ export class KeyRuns implements Feature {
   async #arrive(job: QueuedJob, key: string): Promise<KeyView> {
     const { nextJobs, holders, intents } = this.#parts;
     const view = await intents.readKey(key);
-    const change = (stored: KeyState | null, { now }: KeyView) => {
-      const changed = arrived(stored, job, now);
-      return changed && holders.keepLatest(stored, changed);
-    };
-    return job.body.track === undefined ? view : nextJobs.records.update(key, change, view);
+    if (job.body.track === undefined) return view;
+    const decided = await nextJobs.records.decide(
+      key,
+      ({ value }) => holders.isSuperseded(job.body, value),
+      (isSuperseded, { value, now }) => arrived(value, job, now, isSuperseded),
+      view,
+    );
+    return decided.view;
   }
 
-  #keyOf(job: QueuedJob): string | null {
-    return this.#parts.connection.hasStateStore ? keyOf(job) : null;
+  #keyRecordIdOf(job: QueuedJob): string | null {
+    return this.#parts.connection.hasStateStore ? keyRecordIdOf(job) : null;
   }
 
   /**
@@ -147,35 +160,47 @@ export class KeyRuns implements Feature {
    */
   async #takeTurn(delivery: HeldDelivery, key: string): Promise<Verdict | undefined> {
     const { job } = delivery;
-    const { holders } = this.#parts;
     const view = await this.#arrive(job, key);
     RECORD.set(delivery, view);
     if (view.value === null || delivery.isCompleted) return undefined;
-    // The undos of a cancelled job wait only while another job of the key runs.
-    const isForUndo = claimOf(delivery)?.isForUndo;
-    const discard = isForUndo ? undefined : await this.#ifReplaced(job, key, view);
-    if (discard !== undefined) return discard;
     const { sent } = view.value;
-    const place = sent.findIndex(({ id }) => id === job.id);
-    const leftMs = sent[place]?.isPostponed ? sent[place].dueAt - view.now : 0;
-    if (leftMs > 0 && !isForUndo)
-      return this.#outages.requeue(new Error('The job was rescheduled.'), leftMs / 1_000);
-    const { sent: others } = await holders.inRecord({
-      next: null,
-      sent: sent.filter(({ id }) => id !== job.id),
-    });
-    // The backend gives out the key of a parked job, and a push of separate requests can miss that job in the record.
-    const isEarlier = ({ id, status }: Holder) =>
-      hasBegunSteps(status?.value) && sent.findIndex((each) => each.id === id) > place;
-    const owner =
-      job.header.uniqueKey === null || isForUndo ? null : ownerOf({ sent: others.filter(isEarlier) }, 'drop');
-    const rival = owner ?? others.find(({ status }) => status && claimLeftMs(status) > 0);
+    // The undos of a cancelled job wait only while another job of the key runs.
+    if (claimOf(delivery)?.isForUndo) return this.#ifHeldInRecord(job, sent, { waitsForParked: false });
+    return (
+      (await this.#ifReplaced(job, key, view)) ??
+      (await this.#ifPostponed(job, sent, view.now)) ??
+      // The backend gives out the key of a parked job, and a push of separate requests can miss that job in the record.
+      (await this.#ifHeldInRecord(job, sent, { waitsForParked: job.header.uniqueKey !== null })) ??
+      this.#ifHeldInBackend(job, key)
+    );
+  }
+
+  #ifPostponed(job: QueuedJob, sent: readonly SentJob[], now: number): Promise<Verdict> | undefined {
+    const leftMs = postponedUntil(sent.find(({ id }) => id === job.id)) - now;
+    return leftMs > 0
+      ? this.#outages.requeue(new Error('The job was rescheduled.'), leftMs / 1_000)
+      : undefined;
+  }
+
+  async #ifHeldInRecord(
+    job: QueuedJob,
+    sent: readonly SentJob[],
+    { waitsForParked }: { waitsForParked: boolean },
+  ): Promise<Verdict | undefined> {
+    const placeOf = (id: string) => sent.findIndex((each) => each.id === id);
+    const place = placeOf(job.id);
+    const others = await this.#parts.holders.amongSent(sent.filter(({ id }) => id !== job.id));
+    const earlier = others.filter(({ id, status }) => hasBegunSteps(status?.value) && placeOf(id) > place);
+    const owner = waitsForParked ? ownerOf({ sent: earlier }, 'drop') : null;
+    const rival = owner ?? others.find(isRunning);
     if (rival?.status) return this.#outages.yieldTo(rival.status, 'unique key', Math.max(place, 0));
-    // A retry of a job with steps does not take the key in the backend, so it can tie with a push.
-    const queued =
-      job.header.uniqueKey === null && job.header.serial > 1 && !isForUndo
-        ? await holders.inBackend(key)
-        : null;
+    return undefined;
+  }
+
+  /** A retry of a job with steps does not take the key in the backend, so it can tie with a push. */
+  async #ifHeldInBackend(job: QueuedJob, key: string): Promise<Verdict | undefined> {
+    if (job.header.uniqueKey !== null || job.header.serial <= 1) return undefined;
+    const queued = await this.#parts.holders.inBackend(key);
     return queued?.stored?.state === 'reserved' && queued.id !== job.id
       ? this.#outages.requeue(new Error('Another job with the same unique key is still running.'))
       : undefined;

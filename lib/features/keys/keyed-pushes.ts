@@ -13,18 +13,32 @@ import { type CommitOptions, ignoreOutage, type OnDuplicate, type PushOutcome } 
 import { ABSENT, type Awaitable, newJobOf } from '../../state/index.js';
 import { type Read, readDuring } from './holders.js';
 import {
+  decideRepeats,
   entriesOf,
-  type Entry,
+  isReady,
   jobOf,
+  type KeyedEntry,
   type KeyParts,
   offerOf,
   problemOf,
-  repeatOf,
+  readyOffersOf,
+  repeatsAmong,
+  shareRefusal,
   sizeProblemOf,
 } from './key-entries.js';
-import { idOf, isWanted, keyOf, type KeyView, RESERVED_MS, UNUSED_KEY, withLast } from './key-record.js';
+import {
+  hasNext,
+  isReserved,
+  isTrackedByUser,
+  keyRecordIdOf,
+  type KeyView,
+  reserved,
+  RESERVED_MS,
+  UNUSED_KEY,
+  withLast,
+} from './key-record.js';
 import type { KeyOutcome } from './next-jobs.js';
-import { type Holder, ownerOf, standingOf, type KeyRule, type Contenders } from './ownership.js';
+import { type Contenders, type Holder, isContested, type KeyRule, ownerOf, standingOf } from './ownership.js';
 
 const LOOKUPS_AT_ONCE = 100;
 /** A push is repeated for this long while its key keeps changing, is reserved, or is about to be freed. */
@@ -85,7 +99,7 @@ export class KeyedPush {
     return this.#tries === 0 && this.#rule !== undefined && !this.#isInTransaction;
   }
 
-  async #try(entries: readonly Entry[]): Promise<void> {
+  async #try(entries: readonly KeyedEntry[]): Promise<void> {
     const { connection, holders } = this.#parts;
     for (const entry of entries)
       entry.conditions = { holds: [...(this.#rule?.holds[entry.index] ?? [])], checks: [] };
@@ -93,10 +107,8 @@ export class KeyedPush {
     // The relay of an outbox decides later, and a backend that cannot find a holder decides alone.
     const isDecidedHere =
       holders.backend !== null && !connection.staging?.takes(direct.map(jobOf), this.#options.transaction);
-    const firstOfKey = new Map(direct.toReversed().map((entry) => [entry.key, entry]));
-    const isRepeat = (entry: Entry) =>
-      isDecidedHere && entry.key !== null && firstOfKey.get(entry.key) !== entry;
-    const firsts = direct.filter((entry) => !isRepeat(entry));
+    const repeats = repeatsAmong(isDecidedHere ? entries : []);
+    const firsts = direct.filter((entry) => !repeats.has(entry));
 
     // Duplicates would otherwise take the holds of their rule one after another.
     const contested = this.#rule && this.#tries > 0 ? entries.filter(({ isOffered }) => isOffered) : [];
@@ -106,25 +118,22 @@ export class KeyedPush {
     const sent = firsts.filter((entry) => isReady(entry) && !entry.isOffered);
     await allEnded(this.#commitsOf(sent).map((each) => this.#send(each, isDecidedHere)));
 
-    if (sent.every(({ outcome }) => outcome?.status === 'refused'))
-      for (const entry of entries) entry.outcome ??= sent[0]?.outcome;
-    for (const entry of direct.filter(isRepeat)) entry.outcome ??= repeatOf(entry, firstOfKey.get(entry.key));
-    // An entry must not overtake an earlier one with its key.
-    const undecided = new Set(
-      direct.filter((each) => !each.outcome && !each.isOffered).map(({ key }) => key),
-    );
-    const mayGo = (entry: Entry) => !undecided.has(entry.key) || !isRepeat(entry);
-    await this.#offer(entries.filter((entry) => entry.isOffered && isReady(entry) && mayGo(entry)));
+    shareRefusal(sent, entries);
+    decideRepeats(repeats);
+    await this.#offer(readyOffersOf(entries, repeats));
   }
 
   /** The backend does not know a job that waits for its key or between its steps, or one that a rule keeps. */
-  async #askRecords(entries: readonly Entry[]): Promise<void> {
+  async #askRecords(entries: readonly KeyedEntry[]): Promise<void> {
     let views: readonly KeyView[];
     try {
       views = await Promise.all(entries.map((entry) => this.#recordOf(entry)));
     } catch (error) {
       // A job without a status is accepted while a separate store is down. Its worker asks again.
-      const needsStore = this.#rule ?? this.#options.recordsOf ?? this.#parts.connection.isOwnStateStore;
+      const needsStore =
+        this.#rule !== undefined ||
+        this.#options.recordsOf !== undefined ||
+        this.#parts.connection.isOwnStateStore;
       if (isNotSetUp(error) || (!needsStore && error instanceof QueueServerException)) return;
       throw error;
     }
@@ -132,33 +141,38 @@ export class KeyedPush {
   }
 
   /** Only a hold would show that a guess was wrong, and only a tracked job takes one. */
-  #recordOf({ job, key }: Entry): Awaitable<KeyView> {
+  #recordOf({ job, key }: KeyedEntry): Awaitable<KeyView> {
     const { intents, nextJobs } = this.#parts;
-    if (this.#mayGuess && isWanted((JSON.parse(job.body) as JobBody).track)) return ABSENT;
+    if (this.#mayGuess && isTrackedByUser((JSON.parse(job.body) as JobBody).track)) return ABSENT;
     return this.#isInTransaction
       ? this.#read(nextJobs.records, key as string)
       : intents.readKey(key as string);
   }
 
-  async #askRecord(entry: Entry, view: KeyView): Promise<void> {
-    const { records } = this.#parts.nextJobs;
-    const [key, state, rule] = [entry.key as string, view.value ?? UNUSED_KEY, this.#rule];
+  async #askRecord(entry: KeyedEntry, view: KeyView): Promise<void> {
+    const state = view.value ?? UNUSED_KEY;
     const found = await this.#parts.holders.inRecord(state, this.#read);
-    // A backend frees the key of a kept job, so only a write of the record can tell which push came first.
-    const taken =
-      rule && !this.#isInTransaction ? withLast(state, JSON.parse(entry.job.body) as JobBody) : state;
-    const reserved = { ...state, reservedUntil: (view.now || Date.now()) + RESERVED_MS };
-    if (idOf(state.next) === entry.job.id) entry.outcome = APPLIED;
-    else if (found.next !== null || found.sent.some(({ hasExpired }) => !hasExpired))
-      await this.#contend(entry, found);
-    else if (state.last && (await rule?.isKept(state.last.id))) entry.outcome = DUPLICATE;
-    else if (taken !== state && (state.reservedUntil ?? 0) > view.now) entry.conditions = null;
-    else if (taken !== state) entry.conditions?.holds.push(records.holdOf(key, view, taken, reserved));
-    // While workers drain the keys of a large call, one of their records has always just changed.
-    else if (this.#tries <= 1) entry.conditions?.checks.push(records.replacementOf(key, view, null));
+    if (hasNext(state, entry.job.id)) entry.outcome = APPLIED;
+    else if (isContested(found)) await this.#contend(entry, found);
+    else if (state.last && (await this.#rule?.isKept(state.last.id))) entry.outcome = DUPLICATE;
+    else if (!this.#isInTransaction) this.#dependOnRecord(entry, view);
   }
 
-  async #askRule({ take }: KeyRule, entries: readonly Entry[]): Promise<void> {
+  /** Makes the commit of an entry fail if the record, in which its key was free, has changed. */
+  #dependOnRecord(entry: KeyedEntry, view: KeyView): void {
+    const { records } = this.#parts.nextJobs;
+    const [key, state] = [entry.key as string, view.value ?? UNUSED_KEY];
+    // A backend frees the key of a kept job, so only a write of the record can tell which push came first.
+    const taken = this.#rule ? withLast(state, JSON.parse(entry.job.body) as JobBody) : state;
+    if (taken === state) {
+      // While workers drain the keys of a large call, one of their records has always just changed.
+      if (this.#tries <= 1) entry.conditions?.checks.push(records.replacementOf(key, view, null));
+    } else if (isReserved(state, view.now)) entry.conditions = null;
+    else
+      entry.conditions?.holds.push(records.holdOf(key, view, taken, reserved(state, view.now || Date.now())));
+  }
+
+  async #askRule({ take }: KeyRule, entries: readonly KeyedEntry[]): Promise<void> {
     await this.#inTurns(
       entries.filter(({ index }) => take[index]),
       async (entry) => {
@@ -171,15 +185,15 @@ export class KeyedPush {
   }
 
   /** One conflict fails a whole commit. After several, each job with a hold gets its own, so that the call cannot starve. */
-  #commitsOf(entries: readonly Entry[]): (readonly Entry[])[] {
-    const isAlone = ({ conditions }: Entry) =>
+  #commitsOf(entries: readonly KeyedEntry[]): (readonly KeyedEntry[])[] {
+    const isAlone = ({ conditions }: KeyedEntry) =>
       this.#tries > 2 && conditions?.holds.length && !this.#isInTransaction;
     const others = entries.filter((entry) => !isAlone(entry));
     return [...entries.filter(isAlone).map((entry) => [entry]), ...(others.length > 0 ? [others] : [])];
   }
 
   /** Stores the entries in one request, as a call without keys would. */
-  async #send(entries: readonly Entry[], isDecidedHere: boolean): Promise<void> {
+  async #send(entries: readonly KeyedEntry[], isDecidedHere: boolean): Promise<void> {
     const byJob = new Map(
       entries.map(({ job, conditions }) => [job, { ...this.#options.recordsOf?.(job), ...conditions }]),
     );
@@ -189,7 +203,7 @@ export class KeyedPush {
     const outcomes = await this.#parts.connection.send([...byJob.keys()], { ...this.#options, recordsOf });
     if (outcomes.length < entries.length)
       throw new TypeError("The backend's store() returned too few outcomes.");
-    const duplicates: Entry[] = [];
+    const duplicates: KeyedEntry[] = [];
     for (const [index, entry] of entries.entries()) {
       if (outcomes[index]?.isConflict) continue;
       if (outcomes[index]?.status === 'duplicate' && isDecidedHere) duplicates.push(entry);
@@ -199,7 +213,7 @@ export class KeyedPush {
   }
 
   /** Looks at the job that has the key in the backend. */
-  async #askBackend(entry: Entry): Promise<void> {
+  async #askBackend(entry: KeyedEntry): Promise<void> {
     const { connection, holders } = this.#parts;
     const isDrop = entry.onDuplicate === 'drop';
     if (isDrop && !connection.hasStateStore) return this.#dropAndWarn(entry);
@@ -214,7 +228,7 @@ export class KeyedPush {
   }
 
   /** Decides about a push whose key is not free. If none of the others can still run, it waits for them to go. */
-  async #contend(entry: Entry, found: Contenders): Promise<void> {
+  async #contend(entry: KeyedEntry, found: Contenders): Promise<void> {
     const { connection, holders, intents } = this.#parts;
     const holder = ownerOf(found, entry.onDuplicate) ?? (connection.hasStateStore ? null : found.queued);
     const canWait = sizeProblemOf([entry.job]) === null && (!this.#isInTransaction || intents.arePossible);
@@ -227,7 +241,7 @@ export class KeyedPush {
     }
   }
 
-  async #dropAndWarn(entry: Entry): Promise<void> {
+  async #dropAndWarn(entry: KeyedEntry): Promise<void> {
     entry.outcome = DUPLICATE;
     const warning = this.#parts.holders
       .sample(entry.key as string)
@@ -236,7 +250,7 @@ export class KeyedPush {
     if (!this.#isInTransaction) await warning;
   }
 
-  async #offer(entries: readonly Entry[]): Promise<void> {
+  async #offer(entries: readonly KeyedEntry[]): Promise<void> {
     const { transaction, recordsOf } = this.#options;
     const { tracker, nextJobs, intents } = this.#parts;
     if (transaction !== undefined) {
@@ -256,7 +270,7 @@ export class KeyedPush {
     const read = ((records, id) =>
       views.get(records.kind + id) ??
       views.set(records.kind + id, records.read(id)).get(records.kind + id)) as Read;
-    const offerOne = async (entry: Entry): Promise<void> => {
+    const offerOne = async (entry: KeyedEntry): Promise<void> => {
       const offer = offerOf(entry);
       const [status = tracker.records.creationOf(entry.job.id, tracker.recordOf(newJobOf(offer.template)))] =
         recordsOf?.(entry.job).creates ?? [];
@@ -268,34 +282,37 @@ export class KeyedPush {
   }
 
   /** Calls `store` with the entries whose holds were taken. Those of one key share their holds, and so keep their order. */
-  async #holding(entries: readonly Entry[], store: (ready: Entry[]) => Promise<unknown>): Promise<void> {
+  async #holding(
+    entries: readonly KeyedEntry[],
+    store: (ready: KeyedEntry[]) => Promise<unknown>,
+  ): Promise<void> {
     if (entries.length === 0) return;
     const { kind, client } = this.#parts.nextJobs.records;
     const firsts = new Map(entries.toReversed().map((entry) => [entry.key, entry]));
-    const firstOf = (job: NewJob) => firsts.get(keyOf(job));
+    const firstOf = (job: NewJob) => firsts.get(keyRecordIdOf(job));
     await client.commits.pushSeparately(
       [...firsts.values()].map(jobOf),
       (job) => ({ holds: firstOf(job)?.conditions?.holds.filter((hold) => hold.kind !== kind) ?? [] }),
       async (jobs) => {
-        const keys = new Set(jobs.map(keyOf));
+        const keys = new Set(jobs.map(keyRecordIdOf));
         await store(entries.filter(({ key }) => keys.has(key)));
         return jobs.map((job) => firstOf(job)?.outcome as KeyOutcome);
       },
     );
   }
 
-  #outcomeOf(entry: Entry): PushOutcome {
+  #outcomeOf(entry: KeyedEntry): PushOutcome {
     const { outcome = DUPLICATE } = entry;
     if (outcome.holder === undefined) return outcome;
     this.#warn(entry, outcome.holder);
     return entry.onDuplicate === 'join' ? { status: 'duplicate', joinedId: outcome.holder.id } : DUPLICATE;
   }
 
-  #warn({ job, onDuplicate }: Entry, holder: Holder): void {
+  #warn({ job, onDuplicate }: KeyedEntry, holder: Holder): void {
     const { connection, holders } = this.#parts;
     const { class: name, track } = JSON.parse(job.body) as JobBody;
     holders.warnOfOtherClass(job.queue, name, holder, onDuplicate === 'join' ? 'joined' : 'dropped');
-    if (onDuplicate !== 'join' || !isWanted(track) || holder.isTracked) return;
+    if (onDuplicate !== 'join' || !isTrackedByUser(track) || holder.isTracked) return;
     connection.warnOnce(
       `A tracked push of ${name} joined a job that is not tracked, so its id has no status and no result. Track every ` +
         'job that has this key.',
@@ -304,17 +321,13 @@ export class KeyedPush {
 
   /** The statements of a transaction must go one at a time, which only a built-in backend ensures by itself. */
   async #inTurns(
-    entries: readonly Entry[],
-    visit: (entry: Entry, index: number) => Promise<void>,
+    entries: readonly KeyedEntry[],
+    visit: (entry: KeyedEntry, index: number) => Promise<void>,
   ): Promise<void> {
     const size = this.#isInTransaction && !isBuiltIn(this.#parts.connection.backend) ? 1 : LOOKUPS_AT_ONCE;
     for (let from = 0; from < entries.length; from += size)
       await allEnded(entries.slice(from, from + size).map((entry, index) => visit(entry, from + index)));
   }
-}
-
-function isReady({ outcome, conditions }: Entry): boolean {
-  return outcome === undefined && conditions !== null;
 }
 
 /** A call that is still in flight after the error of another could change an outcome that was already returned. */

@@ -19,7 +19,7 @@ import {
   type PushRequest,
   type QueueConnection,
 } from '../../queue/index.js';
-import { isAhead, type JobTemplate } from '../../state/index.js';
+import type { JobTemplate } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import { TREE_SECONDS } from '../batches/index.js';
 import {
@@ -38,15 +38,17 @@ import { Holders } from './holders.js';
 import { Intents } from './intents.js';
 import {
   arrived,
-  groupOf,
-  idOf,
-  keyIdOf,
-  keyOf,
-  type KeyState,
+  clockRepaired,
+  hasNext,
+  heldForLater,
+  holderEnded,
+  keyGroupOf,
+  type KeyRecord,
+  keyRecordId,
+  keyRecordIdOf,
   type KeyView,
-  UNUSED_KEY,
+  lastForgotten,
   withEnd,
-  withLast,
 } from './key-record.js';
 import { KeyRuns } from './key-runs.js';
 import type { KeyParts } from './key-entries.js';
@@ -92,7 +94,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
   countDelayed(queue: string): Promise<number> | undefined {
     if (!this.#parts.holders.areInStateStore) return undefined;
     const { client, kind } = this.#parts.nextJobs.records;
-    return client.store.count(kind, groupOf(queue, 'waiting')).catch(() => 0);
+    return client.store.count(kind, keyGroupOf(queue, 'waiting')).catch(() => 0);
   }
 
   /** Returns the job that has a key or waits for it, or else the last tracked job that had it. */
@@ -101,7 +103,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
     // A backend that runs the job inside the push has no job to find.
     if (!connection.backend.capabilities.delivers) return null;
     holders.assertFindable('find()');
-    const key = keyIdOf(queue, hashUniqueKey(uniqueKey));
+    const key = keyRecordId(queue, hashUniqueKey(uniqueKey));
     await intents.applyAll(key);
     // A job that moves between the record and the queue is missed by one look, and then the record has changed.
     for (let view = await this.#read(key); ;) {
@@ -122,34 +124,34 @@ export class Keys implements WorkerFeature, KeyedWriter {
 
   /** Gives a key to a job that is pushed later, unless its last job is kept. Only pushes with a rule respect that. */
   async takeLast(queue: string, uniqueKey: string, id: string, isKept: KeyRule['isKept']): Promise<boolean> {
-    const key = keyIdOf(queue, hashUniqueKey(uniqueKey));
-    const { value } = await this.#parts.nextJobs.records.update(key, async (state) => {
-      if (state?.last && (state.last.id === id || (await isKept(state.last.id)))) return undefined;
-      return { ...(state ?? UNUSED_KEY), last: { id, pushedAt: Date.now(), heldSeconds: TREE_SECONDS } };
-    });
-    return value?.last?.id === id;
+    const key = keyRecordId(queue, hashUniqueKey(uniqueKey));
+    const isTaken = ({ value }: KeyView) => value?.last && (value.last.id === id || isKept(value.last.id));
+    const { view } = await this.#parts.nextJobs.records.decide(key, isTaken, (taken, { value }) =>
+      taken ? undefined : heldForLater(value, id, TREE_SECONDS, Date.now()),
+    );
+    return view.value?.last?.id === id;
   }
 
   /** Returns the last tracked job that had a key. `find()` misses it if it is retried meanwhile. */
   async lastIdOf(queue: string, uniqueKey: string): Promise<string | undefined> {
-    return (await this.#read(keyIdOf(queue, hashUniqueKey(uniqueKey)))).value?.last?.id;
+    return (await this.#read(keyRecordId(queue, hashUniqueKey(uniqueKey)))).value?.last?.id;
   }
 
   /** Call when the status of a key's last job was deleted. The key's record would stay for the whole retention. */
   async forgetLast(queue: string, uniqueKey: string, id: string): Promise<void> {
-    await this.#parts.nextJobs.records.update(keyIdOf(queue, hashUniqueKey(uniqueKey)), (state) =>
-      state?.last?.id === id ? { ...state, last: undefined } : undefined,
+    await this.#parts.nextJobs.records.update(keyRecordId(queue, hashUniqueKey(uniqueKey)), (state) =>
+      lastForgotten(state, id),
     );
   }
 
   /** Call when the history of a queue was trimmed to `keep` jobs. */
   trim(queue: string, state: FinishedJobState, keep: number): Promise<void> {
-    return this.#parts.nextJobs.records.trim(groupOf(queue, state), keep);
+    return this.#parts.nextJobs.records.trim(keyGroupOf(queue, state), keep);
   }
 
   /** Whether a job waits in the record of its key. */
   async isNext(queue: string, hash: string, id: string): Promise<boolean> {
-    return (await this.#read(keyIdOf(queue, hash))).value?.next?.template.body.id === id;
+    return hasNext((await this.#read(keyRecordId(queue, hash))).value, id);
   }
 
   retake(job: NewJob | StoredFailedJob): Promise<boolean> {
@@ -159,7 +161,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
   async keepFor({ queue, header, body }: JobTemplate): Promise<void> {
     const { tracker, nextJobs } = this.#parts;
     await tracker.create([{ id: body.id, record: tracker.redacted(waitingRecord(body, queue), body) }]);
-    await nextJobs.records.update(keyIdOf(queue, body.key ?? ''), (state, { now }) =>
+    await nextJobs.records.update(keyRecordId(queue, body.key ?? ''), (state, { now }) =>
       arrived(state, { id: body.id, header, body }, now),
     );
   }
@@ -176,19 +178,17 @@ export class Keys implements WorkerFeature, KeyedWriter {
 
   recordEnd(job: QueuedJob, end: JobEnd): Promise<unknown> | undefined {
     const { connection, tracker, holders, nextJobs } = this.#parts;
-    const key = keyOf(job);
+    const key = keyRecordIdOf(job);
     if (key === null || job.body.track === undefined || !connection.hasStateStore) return undefined;
     // A job that fails without a delivery was rejected, so it never had its key.
     const isHolder = job.body.key === undefined && (end.state !== 'failed' || job.handle !== null);
-    return nextJobs.records.update(key, async (stored) => {
-      const state =
-        isHolder && !stored?.next
-          ? await holders.keepLatest(stored, withLast(stored ?? UNUSED_KEY, job.body))
-          : stored;
-      return (
-        state && withEnd(state, job.id, { state: end.state, keepSeconds: tracker.records.retentionOf(job) })
-      );
-    });
+    const lastEnd = { state: end.state, keepSeconds: tracker.records.retentionOf(job) };
+    if (!isHolder) return nextJobs.records.update(key, (state) => state && withEnd(state, job.id, lastEnd));
+    return nextJobs.records.decide(
+      key,
+      ({ value }) => !value?.next && holders.isSuperseded(job.body, value),
+      (isSuperseded, { value }) => holderEnded(value, job.body, lastEnd, isSuperseded),
+    );
   }
 
   beforeClear(queue: string, filter: ClearScope): Promise<number> {
@@ -235,7 +235,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
   }
 
   /** A job that has not finished and has lost its key was cleared or purged. */
-  async #lastOf(state: KeyState | null): Promise<Holder | null> {
+  async #lastOf(state: KeyRecord | null): Promise<Holder | null> {
     if (!state?.last) return null;
     const status = await this.#parts.holders.readStatus(state.last.id);
     const { value } = status;
@@ -247,24 +247,17 @@ export class Keys implements WorkerFeature, KeyedWriter {
   async #dropCancelled(id: string, { queue, uniqueKey, startedAt }: JobRecord): Promise<void> {
     if (uniqueKey === undefined || startedAt !== undefined) return;
     const { nextJobs, intents } = this.#parts;
-    const key = keyIdOf(queue, uniqueKey);
+    const key = keyRecordId(queue, uniqueKey);
     await intents.applyAll(key).catch(ignoreOutage);
     const view = await nextJobs.records.read(key);
-    if (idOf(view.value?.next) === id) await nextJobs.advance(key, view);
+    if (hasNext(view.value, id)) await nextJobs.advance(key, view);
   }
 
-  /** A job that was pushed while the store's clock was ahead waits from now. */
   async #repairTimes(): Promise<void> {
     const { records } = this.#parts.nextJobs;
-    const repair = (state: KeyState | null, { record, now }: KeyView) => {
-      if (!state?.next || record === null || !isAhead(record.updatedAt, now)) return undefined;
-      return {
-        ...state,
-        checkAt: now,
-        next: { ...state.next, dueAt: state.next.dueAt - (record.updatedAt - now) },
-      };
-    };
     for (const queue of new Set([...this.#workers].flatMap(({ queues }) => queues)))
-      await records.forEach(groupOf(queue, 'waiting'), (key, view) => records.update(key, repair, view));
+      await records.forEach(keyGroupOf(queue, 'waiting'), (key, view) =>
+        records.update(key, clockRepaired, view),
+      );
   }
 }

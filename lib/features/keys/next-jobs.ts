@@ -2,8 +2,6 @@ import { isRejection, type NewJob, QueueServerException, type StoreOutcome } fro
 import { ignoreOutage, type JobEnd, jobIn, type QueueConnection } from '../../queue/index.js';
 import {
   type Completion,
-  isAhead,
-  type JobTemplate,
   newJobOf,
   type NewRecords,
   pushPending,
@@ -12,32 +10,45 @@ import {
   type Report,
   type StateView,
   staysPending,
-  TIMER_LEASE_MS,
   WithEffects,
 } from '../../state/index.js';
 import { expiryOf } from '../../worker/index.js';
-import { cancelUnlessRunning, isFinished, removeCancelled, type Tracker } from '../tracking/index.js';
+import {
+  cancelUnlessRunning,
+  isFinished,
+  type JobRecord,
+  removeCancelled,
+  type Tracker,
+} from '../tracking/index.js';
 import { holderOf, type Holders, type Read } from './holders.js';
 import {
-  idOf,
+  advanced,
+  blocked,
+  handedOver,
+  hasNext,
   isOvertaken,
+  jobIdOf,
+  keepingSent,
   KEY_PREFIX,
+  type KeyPlace,
+  type KeyRecord,
   keyRecordType,
-  type KeyState,
   type KeyView,
-  knows,
+  knowsJob,
+  mayBeInQueue,
+  nextCancelled,
   type NextJob,
+  type NextTransition,
   type Offer,
-  type SentJob,
+  sendableAt,
+  sendBegun,
+  sendRefused,
+  sendRenewed,
   UNUSED_KEY,
-  withEnd,
   withNext,
-  withoutNext,
 } from './key-record.js';
 import { type Holder, ownerOf, standingOf, type KeyRule, type Contenders, replaces } from './ownership.js';
 
-/** How often a job that waits for a running holder checks on it. The holder's worker usually pushes it sooner. */
-const BLOCKED_CHECK_MS = 1_000;
 const MAX_BLOCKED_KEYS = 1_000;
 /** After this many tries to take a key that looks free, a job waits for the holder that it cannot see. */
 const FREE_KEY_TRIES = 3;
@@ -51,8 +62,11 @@ interface OfferOptions extends Pick<NewRecords, 'creates'> {
 /** `duplicate` names the job that has the key, or will have it. */
 export type KeyOutcome = StoreOutcome & { readonly holder?: Holder };
 
-/** Returns the fields of a record that change. */
-type Change = (next: NextJob, now: number, current: KeyState) => Partial<KeyState>;
+/** Applies a transition if the record still has the same next job. Returns that job as it was before, or else null. */
+type UpdateNext = (transition: NextTransition) => Promise<{ next: NextJob; now: number } | null>;
+
+/** What keeps the next job from being pushed. */
+type Readiness = 'free' | 'blocked' | 'cancelled' | 'pushed';
 
 /** The time of a push in this process. No two are the same. */
 export function producerMs(): number {
@@ -67,7 +81,7 @@ let lastProducerMs = 0;
  * out its delay here.
  */
 export class NextJobs {
-  readonly records: Records<KeyState>;
+  readonly records: Records<KeyRecord>;
   /** The keys whose next job this process saw waiting for a holder. An untracked holder has no other way to learn that. */
   readonly blocked = new Set<string>();
   /** The ids that this process is writing into a record. If one is replaced in the same write, its own push cancels it. */
@@ -76,12 +90,14 @@ export class NextJobs {
   readonly #tracker: Tracker;
   readonly #holders: Holders;
   readonly #target: PushTarget;
+  readonly #place: KeyPlace;
 
   constructor(connection: QueueConnection, tracker: Tracker, holders: Holders) {
     const { timers, settings, backend } = connection;
     this.#connection = connection;
     this.#tracker = tracker;
     this.#holders = holders;
+    this.#place = holders.areInStateStore ? 'record' : 'backend';
     this.records = new Records(
       () => connection.state('A job with a unique key'),
       keyRecordType(timers.kind, settings.uniqueKeyExpirySeconds),
@@ -108,28 +124,25 @@ export class NextJobs {
     const gather = async ({ value, now }: KeyView) => {
       this.#unwritten.delete(id);
       const state = value ?? UNUSED_KEY;
-      if (knows(state, id)) return 'known';
+      if (knowsJob(state, id)) return 'known';
       if (isOvertaken(state, offer, now)) return 'overtaken';
       // A replacement is accepted whoever has the key.
-      const found: Contenders = await (onDuplicate === 'replace'
-        ? this.#holders.inRecord({ ...state, next: null }, read)
-        : this.#holders.contenders(key, state, read));
+      const found: Contenders =
+        onDuplicate === 'replace'
+          ? { sent: await this.#holders.amongSent(state.sent, read) }
+          : await this.#holders.contenders(key, state, read);
       if (found.queued?.id === id) return 'known';
       const { last, next } = state;
       const holder =
         ownerOf(found, onDuplicate) ??
         (last && (await isKept?.(last.id)) && { ...holderOf(template.body), id: last.id });
       if (holder) return { holder };
-      const isNeeded = (job: SentJob) =>
-        found.sent?.some((each) => each.id === job.id && (onDuplicate === 'replace' || !each.hasExpired));
+      const needed = (found.sent ?? []).filter(({ hasExpired }) => onDuplicate === 'replace' || !hasExpired);
       this.#unwritten.add(id);
+      const isNextUnwritten = next !== null && this.#unwritten.delete(next.template.body.id);
       return {
         isFree: found.queued === null,
-        state: {
-          ...state,
-          next: this.#unwritten.delete(idOf(next) ?? '') ? null : next,
-          sent: state.sent.filter(isNeeded),
-        },
+        state: keepingSent(isNextUnwritten ? handedOver(state) : state, needed),
       };
     };
     let tries = 0;
@@ -148,18 +161,18 @@ export class NextJobs {
       .decide(key, gather, decide)
       .finally(() => (isWritten = this.#unwritten.delete(id)));
     if (typeof facts !== 'string' && facts.holder) return { holder: facts.holder };
-    if (idOf(view.value?.next) === id) return { view };
+    if (hasNext(view.value, id)) return { view };
     // A later push replaced this job in the same write, or before its transaction committed.
     if (facts !== 'known' && !isWritten) await this.cancel({ template });
     return { view: null };
   }
 
   /** Stores a job that has just become the next one, if at most a job that it replaces is in its way. */
-  async #completionOf(key: string, state: KeyState): Promise<Completion<KeyState> | undefined> {
+  async #completionOf(key: string, state: KeyRecord): Promise<Completion<KeyRecord> | undefined> {
     const { next, replaced, sent } = state;
     if (next === null || replaced.length + sent.length > 0 || this.#holders.areInStateStore) return undefined;
     const removal = next.replaces ? await this.#holders.removalOf(key, next.template.body.class) : {};
-    return removal && { ...removal, store: [newJobOf(next.template)], value: { ...state, next: null } };
+    return removal && { ...removal, store: [newJobOf(next.template)], value: handedOver(state) };
   }
 
   /** Writes a job into its key's record, and pushes it if it can. Once it is written, a worker completes what fails here. */
@@ -183,152 +196,120 @@ export class NextJobs {
     let view = this.records.viewOf(known);
     const { value: state } = view;
     if (state === null || (state.next === null && state.replaced.length === 0)) return;
-    const id = idOf(state.next);
-    const done = new Set(state.replaced.map(idOf));
-    /** Changes the record if it still has the same next job, and returns whether it had. */
-    const change = async (of: Change): Promise<boolean> => {
-      let changes = null as Partial<KeyState> | null;
-      const apply = (current: KeyState | null, { now }: KeyView) => {
-        const replaced = current?.replaced.filter((each) => !done.has(idOf(each))) ?? [];
-        changes =
-          current?.next && idOf(current.next) === id ? of(current.next, now, { ...current, replaced }) : null;
-        if (current === null || (changes === null && replaced.length === current.replaced.length))
-          return undefined;
-        return { ...current, replaced, ...changes };
-      };
-      view = await this.records.update(key, apply, view);
-      return changes !== null;
+    const update: UpdateNext = async (transition) => {
+      const decided = await this.records.decide(
+        key,
+        ({ value, now }) => (hasNext(value, jobIdOf(state.next)) ? { next: value.next, now } : null),
+        (_, { value, now }) => advanced(value, state, transition, now),
+        view,
+      );
+      view = decided.view;
+      return decided.facts;
     };
     this.blocked.delete(key);
     await Promise.all(state.replaced.map((each) => this.cancel(each)));
     const readiness = state.next && (await this.#prepare(key, state, state.next));
     if (readiness === 'free') {
-      const outcome = await this.#send(change, report);
+      const outcome = await this.#send(update, report);
       return outcome?.status === 'duplicate' && tries > 1
         ? this.advance(key, view, report, tries - 1)
         : outcome;
     }
     if (readiness === 'cancelled') {
-      // The job leaves the record before its status may expire.
-      await change((next, _, current) => {
-        const end = {
-          state: 'cancelled',
-          keepSeconds: this.#tracker.records.retentionOf(next.template),
-        } as const;
-        return withoutNext(withEnd(current, next.template.body.id, end));
-      });
+      await update((current) =>
+        nextCancelled(current, this.#tracker.records.retentionOf(current.next.template)),
+      );
       return this.advance(key, view, report);
     }
     if (readiness === 'blocked') {
       if (this.blocked.size >= MAX_BLOCKED_KEYS) this.blocked.clear();
       this.blocked.add(key);
-    }
-    await change((next, now) => {
-      if (readiness !== 'blocked') return { next: null };
-      // Another job has the key in the backend, so an earlier push of this one has failed.
-      const isUnsent = !this.#holders.areInStateStore && (next.sendingUntil ?? 0) <= now;
-      return {
-        next: isUnsent ? { ...next, sendingUntil: undefined } : next,
-        checkAt: now + BLOCKED_CHECK_MS,
-      };
-    });
+      await update((current, now) => blocked(current, this.#place, now));
+    } else await update(handedOver);
   }
 
-  /** Evicts the holders that the next job replaces, and returns what keeps that job from being pushed. */
-  async #prepare(
-    key: string,
-    state: KeyState,
-    next: NextJob,
-  ): Promise<'free' | 'blocked' | 'cancelled' | 'pushed'> {
-    const { queue, body } = next.template;
-    const holders = this.#holders;
-    const isStillNext = async () => idOf((await this.records.read(key)).value?.next) === body.id;
+  /** Evicts the holders that are in the way of the next job. */
+  async #prepare(key: string, state: KeyRecord, next: NextJob): Promise<Readiness> {
+    const { id } = next.template.body;
     const [{ value: own }, found] = await Promise.all([
-      holders.readStatus(body.id),
+      this.#holders.readStatus(id),
       this.#holdersOf(key, state),
     ]);
     // A slow caller may come after the job has run and left the history.
-    if (own === null && !(await isStillNext())) return 'pushed';
-    if (own === null)
-      await this.#tracker.create([{ id: body.id, record: this.#tracker.recordOf(newJobOf(next.template)) }]);
-    // The process that saw its rejection may have written only the status.
-    if (own?.state === 'failed' && own.startedAt === undefined) {
-      const error = Object.assign(new Error(), own.error);
-      await this.#recordEnd(newJobOf(next.template), { state: 'failed', error });
+    if (own === null && !(await this.#isStillNext(key, id))) return 'pushed';
+    await this.#repairRecordsOf(next, own);
+    if (own?.state === 'cancelled') {
+      if (!mayBeInQueue(next)) await this.#evictFor(key, next, own, found);
+      return 'cancelled';
     }
-    const isCancelled = own?.state === 'cancelled';
-    if (isCancelled && next.sendingUntil !== undefined) return 'cancelled';
-    if (!isCancelled && own !== null && (own.startedAt !== undefined || isFinished(own.state)))
-      return 'pushed';
-    if (!isCancelled && found.some(({ id, stored }) => stored !== undefined && id === body.id))
-      return 'pushed';
+    const wasDelivered = own !== null && (own.startedAt !== undefined || isFinished(own.state));
+    const isInBackend = found.some((holder) => holder.stored !== undefined && holder.id === id);
+    if (wasDelivered || isInBackend) return 'pushed';
+    return (await this.#evictFor(key, next, own, found)) ? 'free' : 'blocked';
+  }
+
+  async #isStillNext(key: string, id: string): Promise<boolean> {
+    return hasNext((await this.records.read(key)).value, id);
+  }
+
+  /** The next job may lack a status, and the process that saw its rejection may have written only that status. */
+  async #repairRecordsOf({ template }: NextJob, own: JobRecord | null): Promise<void> {
+    if (own === null) {
+      await this.#tracker.create([
+        { id: template.body.id, record: this.#tracker.recordOf(newJobOf(template)) },
+      ]);
+    } else if (own.state === 'failed' && own.startedAt === undefined) {
+      const error = Object.assign(new Error(), own.error);
+      await this.#recordEnd(newJobOf(template), { state: 'failed', error });
+    }
+  }
+
+  /** Evicts the holders that the next job replaces, and the cancelled ones. Returns whether none is left. */
+  async #evictFor(
+    key: string,
+    next: NextJob,
+    own: JobRecord | null,
+    found: readonly Holder[],
+  ): Promise<boolean> {
+    const { queue, body } = next.template;
+    const holders = this.#holders;
     const others = found.filter(({ id, hasExpired }) => id !== body.id && (next.replaces || !hasExpired));
     const isReplaced = ({ status, stored }: Holder): boolean =>
       replaces(next, own, status?.value?.pushedAt ?? Number(stored && jobIn(stored)?.pushedAt));
     // A holder may be a later replacement, unless this job is still the next one after that holder was seen.
-    const mayReplace = others.some(isReplaced) && (await isStillNext());
+    const mayReplace = others.some(isReplaced) && (await this.#isStillNext(key, body.id));
     const evictions = others.map(async (holder) => {
       if (!mayReplace || !isReplaced(holder))
         return standingOf(holder) === 'removable' && holders.evict(holder);
       holders.warnOfOtherClass(queue, body.class, holder, 'replaced');
       return holders.evict(holder);
     });
-    const isFree = (await Promise.all(evictions)).every(Boolean);
-    if (isCancelled) return 'cancelled';
-    return isFree ? 'free' : 'blocked';
+    return (await Promise.all(evictions)).every(Boolean);
   }
 
   /** A job with steps joins the record before it leaves the backend, so the backend is asked first. */
-  async #holdersOf(key: string, known: KeyState): Promise<Holder[]> {
+  async #holdersOf(key: string, known: KeyRecord): Promise<Holder[]> {
     const queued = await this.#holders.inBackend(key);
     const state = this.#holders.areInStateStore ? known : (await this.records.read(key)).value;
-    const { sent: parked } = await this.#holders.inRecord(state && { ...state, next: null });
+    const parked = await this.#holders.amongSent(state?.sent ?? []);
     return queued === null ? parked : [...parked.filter(({ id }) => id !== queued.id), queued];
   }
 
   /** Pushes the next job, unless another process does or it is not due on a backend that could not reschedule it. */
-  async #send(change: (of: Change) => Promise<boolean>, report?: Report): Promise<StoreOutcome | void> {
-    const { areInStateStore } = this.#holders;
-    const leased = (next: NextJob, now: number) => ({
-      next: { ...next, sendingUntil: now + TIMER_LEASE_MS },
-      checkAt: now + TIMER_LEASE_MS,
-    });
-    let job = null as JobTemplate | null;
-    const isOwn = await change((next, now, { sent }) => {
-      const { template, dueAt, sendingUntil = 0 } = next;
-      job = null;
-      if (sendingUntil > now && !isAhead(sendingUntil, now)) return { checkAt: sendingUntil };
-      if (areInStateStore && dueAt > now) return { checkAt: dueAt };
-      job = { ...template, delaySeconds: Math.max(dueAt - now, 0) / 1_000 };
-      const { id, dueAt: expiry } = template.body;
-      if (!areInStateStore || sent.some((each) => each.id === id)) return leased(next, now);
-      return {
-        ...leased(next, now),
-        sent: [
-          ...sent,
-          {
-            id,
-            dueAt: now,
-            batch: template.body.batch,
-            ...(expiry !== undefined && {
-              expires: true,
-              startsBy: expiryOf(template, this.#connection.backend.capabilities),
-            }),
-          },
-        ],
-      };
-    });
-    if (!isOwn || job === null) return;
+  async #send(update: UpdateNext, report?: Report): Promise<StoreOutcome | void> {
+    const before = await update((state, now) =>
+      sendBegun(state, this.#place, this.#expiryOf(state.next), now),
+    );
+    if (before === null) return;
+    const { next, now } = before;
+    if (sendableAt(next, this.#place, now) > now) return;
+    const job = { ...next.template, delaySeconds: Math.max(next.dueAt - now, 0) / 1_000 };
     const { id } = job.body;
-    const [outcome] = (await pushPending(this.#target, [job], () => change(leased))) as [StoreOutcome];
+    const [outcome] = (await pushPending(this.#target, [job], () => update(sendRenewed))) as [StoreOutcome];
     if ('error' in outcome) report?.({ event: 'timer.failed', id, error: outcome.error });
     if (outcome.status === 'applied') report?.({ event: 'timer.fired', id });
     if (staysPending(outcome)) return outcome;
-    const isStillNext = await change((next, now) =>
-      outcome.status === 'duplicate'
-        ? { next: { ...next, sendingUntil: undefined }, checkAt: now + BLOCKED_CHECK_MS }
-        : { next: null },
-    );
+    const isStillNext = (await update(outcome.status === 'duplicate' ? sendRefused : handedOver)) !== null;
     if (isStillNext) return outcome;
     // A job that was cancelled on its way would hold the key until it is due.
     const { value } = await this.#holders.readStatus(id);
@@ -338,10 +319,15 @@ export class NextJobs {
     return outcome;
   }
 
+  #expiryOf({ template }: Pick<NextJob, 'template'>): number | null {
+    return expiryOf(template, this.#connection.backend.capabilities);
+  }
+
   /** A job that may be in its queue keeps its status until it has left it. Its end is recorded now, in case it never arrived. */
-  async cancel({ template, sendingUntil }: Pick<NextJob, 'template' | 'sendingUntil'>): Promise<void> {
+  async cancel(job: Pick<NextJob, 'template' | 'sendingUntil'>): Promise<void> {
+    const { template } = job;
     const { id } = template.body;
-    const wasSent = sendingUntil !== undefined;
+    const wasSent = mayBeInQueue(job);
     const { value } = await cancelUnlessRunning(this.#tracker, id, wasSent ? 'newest' : null);
     if (!value?.isQueued || value.startedAt !== undefined) return;
     // It also stays in the record of its key, where `clear()` finds it.

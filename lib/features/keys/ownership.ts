@@ -48,21 +48,34 @@ export interface Contenders {
  * - `removable`: it is cancelled, and may only be left in its queue.
  * - `finished`: it has succeeded, failed or expired, and may only wait for its settlement.
  */
-export function standingOf({
-  status,
-  stored,
-  isBatchCancelled,
-  isTooLate,
-}: Holder): 'live' | 'stopping' | 'removable' | 'finished' {
+export function standingOf(holder: Holder): 'live' | 'stopping' | 'removable' | 'finished' {
+  const { status, isBatchCancelled } = holder;
   const state = status && stateIn(status);
+  const record = status && status.value;
   if (state === 'succeeded' || state === 'failed') return 'finished';
-  const isRunning = status ? claimLeftMs(status) > 0 : stored?.state === 'reserved';
-  if (state !== 'cancelled' && !isBatchCancelled && (isRunning || !status?.value?.isReplaced)) {
-    if (status?.value?.isFailing) return 'stopping';
-    return isTooLate && !isRunning && status?.value?.startedAt === undefined ? 'finished' : 'live';
-  }
-  const mustUndo = (state === 'cancelled' ? isUndoing : hasBegunSteps)(status?.value);
-  return isRunning || mustUndo ? 'stopping' : 'removable';
+  if (state === 'cancelled') return standingOfCancelled(holder, isUndoing(record));
+  // A replaced job may finish the attempt that it is in.
+  const isReplaced = record?.isReplaced && !isRunning(holder);
+  if (isBatchCancelled || isReplaced) return standingOfCancelled(holder, hasBegunSteps(record));
+  if (record?.isFailing) return 'stopping';
+  return hasMissedStart(holder) ? 'finished' : 'live';
+}
+
+function standingOfCancelled(holder: Holder, mustUndo: boolean): 'stopping' | 'removable' {
+  return isRunning(holder) || mustUndo ? 'stopping' : 'removable';
+}
+
+export function isRunning({ status, stored }: Holder): boolean {
+  return status ? claimLeftMs(status) > 0 : stored?.state === 'reserved';
+}
+
+function hasMissedStart(holder: Holder): boolean {
+  return holder.isTooLate === true && !isRunning(holder) && holder.status?.value?.startedAt === undefined;
+}
+
+/** Whether any job is in the way of a push, even one that can no longer run. */
+export function isContested({ next, queued, sent = [] }: Contenders): boolean {
+  return [next, queued, ...sent].some((each) => each && !each.hasExpired);
 }
 
 /** Returns the job of which a push is a duplicate. Without one, the push is accepted, and runs when all contenders are gone. */

@@ -1,9 +1,9 @@
 import { nowOn, QueueNotAdministrableException } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
-import { dueAtTime, staysPending, TIMER_LEASE_MS } from '../../state/index.js';
+import { staysPending, TIMER_LEASE_MS } from '../../state/index.js';
 import { type JobRecord, stateIn } from '../tracking/index.js';
 import { redeliveryTime } from './holders.js';
-import { idOf, keyIdOf, type KeyState, type SentJob } from './key-record.js';
+import { hasNext, keyRecordId, nextRescheduled, postponed, type SentJob, withSentAs } from './key-record.js';
 import type { KeyParts } from './key-entries.js';
 
 const SENDING_POLL_MS = 50;
@@ -17,28 +17,22 @@ export async function rescheduleInRecord(
 ): Promise<boolean | null> {
   if (record.uniqueKey === undefined) return null;
   const { nextJobs, intents, tracker } = parts;
-  const key = keyIdOf(record.queue, record.uniqueKey);
+  const key = keyRecordId(record.queue, record.uniqueKey);
   await intents.applyAll(key);
   for (;;) {
-    let isMoved = false;
-    const view = await nextJobs.records.update(key, (state, { now }) => {
-      const next = state?.next;
-      isMoved = idOf(next) === id && next?.sendingUntil === undefined;
-      if (!state || !next || !isMoved) return undefined;
-      const { template } = next;
-      const delayMs = Math.ceil(delaySeconds * 1_000);
-      const { body } = dueAtTime(template, nowOn(parts.connection.backend) + delayMs);
-      const moved = { ...next, template: { ...template, body, delaySeconds }, dueAt: now + delayMs };
-      return { ...state, next: moved, checkAt: Math.min(state.checkAt, now + TIMER_LEASE_MS) };
-    });
-    if (isMoved) {
+    const { facts: moved, view } = await nextJobs.records.decide(
+      key,
+      ({ value, now }) => nextRescheduled(value, id, delaySeconds, now, nowOn(parts.connection.backend)),
+      (changed) => changed,
+    );
+    if (moved !== undefined) {
       await tracker.records.keepThrough(id, delaySeconds);
       await nextJobs.advance(key, view);
       return true;
     }
     const sent = view.value?.sent.find((each) => each.id === id);
     if (sent !== undefined) return postpone(parts, key, sent, delaySeconds);
-    if (idOf(view.value?.next) !== id) return null;
+    if (!hasNext(view.value, id)) return null;
     // The job is on its way to the queue, where it can be rescheduled.
     const outcome = await nextJobs.advance(key, view);
     if (outcome && 'error' in outcome && staysPending(outcome)) throw outcome.error;
@@ -65,9 +59,7 @@ async function postpone(parts: KeyParts, key: string, sent: SentJob, delaySecond
         "onDuplicate: 'replace'.",
     );
   }
-  const write = (job: SentJob) => (state: KeyState | null) =>
-    state && { ...state, sent: state.sent.map((each) => (each.id === job.id ? job : each)) };
-  await nextJobs.records.update(key, write({ ...sent, dueAt, isPostponed: true }));
+  await nextJobs.records.update(key, (state) => state && postponed(state, sent, dueAt));
   const after = await holders.readStatus(sent.id);
   const { value } = after;
   // A worker has put the job off to its old time in the meantime.
@@ -75,6 +67,6 @@ async function postpone(parts: KeyParts, key: string, sent: SentJob, delaySecond
   // A delivery that began in the meantime may have read the record before this write.
   if (value?.state === 'waiting' || (value?.state === 'running' && value.run === status.value?.run))
     return true;
-  await nextJobs.records.update(key, write(sent));
+  await nextJobs.records.update(key, (state) => state && withSentAs(state, sent));
   return false;
 }

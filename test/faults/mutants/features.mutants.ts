@@ -140,7 +140,7 @@ export const featureMutants: SourceMutants = {
     ),
   },
   'a member of a cancelled batch keeps its key': {
-    patches: [code('features/keys/ownership', ' && !isBatchCancelled', '')],
+    patches: [code('features/keys/ownership', 'isBatchCancelled || ', '')],
     caughtBy: caughtBy('keys/ownership', 'frees the keys of a cancelled batch for a join (tracked: true)'),
   },
   'a job is retried after it was replaced': {
