@@ -1,7 +1,7 @@
 import type { QueueConnection } from '../../queue/index.js';
 import { type StateView, TIMER_PREFIX, timerPrefix } from '../../state/index.js';
 import { DEBOUNCE, Debouncer } from '../debounce/index.js';
-import { KEY_PREFIX, partsOf } from '../keys/key-record.js';
+import { KEY_PREFIX, queueAndHashOf } from '../keys/key-record.js';
 import { entryOf, outboxOf } from '../outbox/index.js';
 import type { DueSchedules } from '../schedules/index.js';
 import { Steps, STOPPED_PREFIX } from '../steps/index.js';
@@ -43,7 +43,7 @@ function isHousekeeping(connection: QueueConnection, timer: string, view: StateV
 }
 
 function queueOf(connection: QueueConnection, timer: string, view: StateView): string | null {
-  if (timer.startsWith(KEY_PREFIX)) return partsOf(timer.slice(KEY_PREFIX.length))[0];
+  if (timer.startsWith(KEY_PREFIX)) return queueAndHashOf(timer.slice(KEY_PREFIX.length))[0];
   if (!timer.startsWith(timerPrefix(DEBOUNCE))) return null;
   const { value } = connection.feature(Debouncer).records.viewOf(view);
   return (value?.pending ?? value?.waiting)?.template.queue ?? null;

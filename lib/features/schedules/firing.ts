@@ -11,7 +11,7 @@ import {
   type TimerReport,
 } from '../../state/index.js';
 import { Keys } from '../keys/index.js';
-import { keyOf } from '../keys/key-record.js';
+import { keyRecordIdOf } from '../keys/key-record.js';
 import { Steps } from '../steps/index.js';
 import {
   cancelled,
@@ -235,7 +235,7 @@ export function afterPush(
     const at = schedule?.at ?? now;
     if (outcome.status === 'duplicate') {
       unpushed.push({ id, at, isDuplicate: true });
-      dropped.push({ since: at, count: 1, key: keyOf(newJobOf(template)) });
+      dropped.push({ since: at, count: 1, key: keyRecordIdOf(newJobOf(template)) });
       reports.push({ event: 'schedule.skipped', ...firing, reason: 'another job has the same unique key' });
     }
     if (!('error' in outcome)) return false;
