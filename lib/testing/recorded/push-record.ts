@@ -43,6 +43,8 @@ export interface RecordedPush {
 
 function recordedPushOf(connection: string, job: NewJob, followUp: boolean): RecordedPush {
   const body = JSON.parse(job.body) as JobBody;
+  // A replacement in an ordered group has its key only in its body.
+  const placedKey = body.steps === undefined ? body.key : undefined;
   return {
     id: job.id,
     job: body.class,
@@ -56,7 +58,7 @@ function recordedPushOf(connection: string, job: NewJob, followUp: boolean): Rec
     ...(body.backoff !== undefined && { backoff: body.backoff }),
     ...(body.expiresInSeconds !== undefined && { expiresInSeconds: body.expiresInSeconds }),
     metadata: body.metadata,
-    uniqueKeyHash: job.header.uniqueKey,
+    uniqueKeyHash: job.header.uniqueKey ?? placedKey ?? null,
     ...(body.group !== undefined && { group: body.group }),
     chain: body.chain,
     followUp,
