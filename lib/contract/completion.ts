@@ -2,7 +2,8 @@ import { QueueException } from './exceptions.js';
 import { canBrowse } from './optional-methods.js';
 import type { QueueBackend } from './queue-backend.js';
 import type { QueuedJob } from './queued-job.js';
-import type { StateStore } from './state-store.js';
+import type { StateRecord, StateStore } from './state-store.js';
+import type { NewJob } from './store.js';
 
 /**
  * What became of a call of `complete()`.
@@ -34,6 +35,20 @@ export interface CompletingBackend extends QueueBackend {
 export interface JoiningStateStore extends StateStore {
   /** Like `read()`, while the caller waits in a transaction that has written something. */
   readDuring?(transaction: unknown, kind: string, names: readonly string[]): ReturnType<StateStore['read']>;
+  /** The same for all records of some groups. Each comes with the store's time. */
+  listDuring?(
+    transaction: unknown,
+    kind: string,
+    groups: readonly string[],
+  ): Promise<{ now: number; record: StateRecord }[]>;
+  /** Returns those of the names whose records this transaction has created, unless the two methods above see them. */
+  findUncommitted?(transaction: unknown, kind: string, names: readonly string[]): Promise<string[]>;
+}
+
+/** A backend that stores jobs in a transaction of the application. It is not a public API. */
+export interface JoiningBackend extends QueueBackend {
+  /** Deletes a job with a unique key that this transaction has stored. */
+  removeUncommitted?(transaction: unknown, job: NewJob): Promise<void>;
 }
 
 /** With `during`, `findByKey()` stays outside that transaction, unless it holds the only connection. */

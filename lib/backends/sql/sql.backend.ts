@@ -83,7 +83,7 @@ import { SqlStateStore } from './state/sql-state-store.js';
 import { StoreBatches } from './store-batches.js';
 import { completeInTransaction, completionState, preventCompletion } from './transactions/complete-job.js';
 import { findInTransaction } from './transactions/find-in-transaction.js';
-import { storeInTransaction } from './transactions/join-transaction.js';
+import { inTransactionOfPush, storeInTransaction } from './transactions/join-transaction.js';
 
 export const SQL_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, transactionalPush: true };
 
@@ -373,6 +373,12 @@ export class SqlBackend
       ? this.#jobs.byKey.of(queue).add(uniqueKey)
       : findInTransaction(this.#client, this.#settings, { queue, uniqueKey }, transaction, options));
     return row && foundJobOf(row);
+  }
+
+  async removeUncommitted(transaction: unknown, { id, queue, header }: NewJob): Promise<void> {
+    await inTransactionOfPush(this.#client, this.#settings, transaction, (session, { sql }) =>
+      run(session, sql.removeUncommitted, { id, queue, uniqueKey: header.uniqueKey }),
+    );
   }
 
   async countLowPriority(queue: string): Promise<number> {

@@ -15,7 +15,7 @@ import { ownerOf } from './ownership.js';
  * jobs that are retried with this one.
  */
 export async function takeKey(
-  { nextJobs, holders }: KeyParts,
+  { nextJobs, holders, intents }: KeyParts,
   stored: NewJob | StoredFailedJob | null,
   taken = new Set<string>(),
 ): Promise<boolean> {
@@ -29,7 +29,8 @@ export async function takeKey(
   const take = (mayTake: boolean, { value, now }: KeyView) =>
     mayTake && job.body.key !== undefined ? retried(value, job.body, now) : undefined;
   // If the store cannot tell, the backend decides about its own keys, and a worker asks again.
-  return nextJobs.records.decide(key, isFree, take).then(
+  const deciding = intents.readKey(key).then((view) => nextJobs.records.decide(key, isFree, take, view));
+  return deciding.then(
     ({ facts }) => facts,
     (error: unknown) => job.body.key === undefined || Promise.reject(error),
   );

@@ -6,15 +6,14 @@ import {
   hasCompletionMark,
   isCompleted,
   type JobBody,
-  type JoiningStateStore,
+  type JobSearch,
   nowOn,
   preventCompletion,
   type QueuedJob,
   QueueNotAdministrableException,
 } from '../../contract/index.js';
-import { Batchers } from '../../internal/batcher.js';
 import { jobIn, keepsKeysInStateStore, type QueueConnection } from '../../queue/index.js';
-import { newView, type Records, type RecordView, type StateView } from '../../state/index.js';
+import { newView, type Records, type RecordView } from '../../state/index.js';
 import { expiryOf } from '../../worker/index.js';
 import { Batches } from '../batches/index.js';
 import {
@@ -132,16 +131,6 @@ export class Holders {
     read = READ,
   ): Promise<{ next: Holder | null; sent: Holder[] }> {
     const { records } = this.#tracker;
-    const waiting = async ({ template: { body }, dueAt }: NextJob): Promise<Holder> => {
-      const status = await read(records, body.id);
-      const runAt = dueAt > status.now ? new Date(dueAt) : null;
-      return {
-        ...holderOf(body),
-        status,
-        runAt,
-        isBatchCancelled: await this.#isCancelled(memberBatchIdOf(body), read),
-      };
-    };
     const active = async (job: SentJob): Promise<Holder[]> => {
       const status = await read(records, job.id);
       if (!isActive(status)) return [];
@@ -156,10 +145,25 @@ export class Holders {
       ];
     };
     const [next = null, ...sent] = await Promise.all([
-      state?.next && waiting(state.next),
+      state?.next && this.waiting(state.next, read),
       ...(state?.sent.map(active) ?? []),
     ]);
     return { next, sent: sent.flat() };
+  }
+
+  /** Describes a job that is not in its queue yet. */
+  async waiting(
+    { template: { body }, dueAt }: Pick<NextJob, 'template' | 'dueAt'>,
+    read = READ,
+  ): Promise<Holder> {
+    const status = await read(this.#tracker.records, body.id);
+    const runAt = dueAt > status.now ? new Date(dueAt) : null;
+    return {
+      ...holderOf(body),
+      status,
+      runAt,
+      isBatchCancelled: await this.#isCancelled(memberBatchIdOf(body), read),
+    };
   }
 
   /** Like `inRecord()`, without the next job. */
@@ -221,7 +225,7 @@ export class Holders {
   async evict(holder: Holder): Promise<boolean> {
     const { id, status, stored } = holder;
     if (!(await this.#preventCompletion(holder))) return false;
-    const view = status && (await cancelUnlessRunning(this.#tracker, id, null));
+    const view = status && (await cancelUnlessRunning(this.#tracker, id, this.#searchFor(holder)));
     if (view !== null && claimLeftMs(view) > 0) {
       await this.#tracker.records.update(id, replaced, view);
       return false;
@@ -232,6 +236,17 @@ export class Holders {
     // The next delivery of a job that has an outcome must still settle it.
     const hasOutcome = record !== null && record.state !== 'cancelled';
     return !hasOutcome && this.remove(stored);
+  }
+
+  /** Whether a job of the list `sent` was placed. Any other one is on a broker, or has steps. */
+  wasPlaced(status: JobRecord | null | undefined): boolean {
+    return !this.areInStateStore && status?.group !== undefined && status.stepsSeconds === undefined;
+  }
+
+  /** The key does not lead to the message of a placed job. One that waits for a retry blocks its group until it is found. */
+  #searchFor({ status, stored }: Holder): JobSearch | null {
+    if (stored !== undefined || !this.wasPlaced(status?.value)) return null;
+    return status?.value?.startedAt === undefined ? 'newest' : 'all';
   }
 
   /** Returns false if the holder has committed `complete()`. Its next delivery then records its success. */
@@ -286,26 +301,7 @@ export class Holders {
       status,
       runAt: readyAt > status.now && stepsSeconds === 0 ? new Date(readyAt) : null,
       isTooLate: this.#hasPassed(startsBy),
-      hasExpired: claimLeftMs(status) === 0 && status.now >= expiresAt,
+      hasExpired: !this.wasPlaced(status.value) && claimLeftMs(status) === 0 && status.now >= expiresAt,
     };
   }
-}
-
-/** Reads while the caller may be waiting in a transaction, whose statements go one at a time. */
-export function readDuring(transaction: unknown): Read {
-  if (transaction === undefined) return READ;
-  let store: JoiningStateStore;
-  const reads = new Batchers<string, StateView>((kind) => ({
-    overlap: 'never',
-    maxCount: 1_000,
-    send: async (names) => {
-      const { now, records } = await (store.readDuring?.(transaction, kind, names) ??
-        store.read(kind, names));
-      return records.map((record) => ({ now, record }));
-    },
-  }));
-  return async (records, id) => {
-    store = records.client.store;
-    return records.viewOf(await reads.of(records.kind).add(records.nameOf(id)));
-  };
 }

@@ -1,74 +1,72 @@
-import type { QueueConnection } from '../../queue/index.js';
-import { assertWritten, Records, type RecordView, type Report } from '../../state/index.js';
-import { type Intent, INTENT_PREFIX, intentRecordType } from './intent-record.js';
+import type { QueuedJob } from '../../contract/index.js';
+import { ABSENT, type Hold, Records, type RecordView, type Report } from '../../state/index.js';
+import { adoptInOrder, type AdoptionParts } from './adoption.js';
+import { type Intent, INTENT_PREFIX, intentRecordType, newIntent, pendingPushesOf } from './intent-record.js';
 import type { KeyView, Offer } from './key-record.js';
-import { type NextJobs, producerMs } from './next-jobs.js';
+import { producerMs } from './next-jobs.js';
+import { isPlacedMessage } from './placing.js';
 
 const PAGE_SIZE = 100;
 
 /**
- * The pushes that join or replace in a transaction. A transaction can only create records, so it leaves an intent, which a
+ * The pushes that could not write their key's record. A transaction can only create records, so it leaves an intent, which a
  * rollback undoes. A worker applies it after the commit, and so does everyone who is about to rely on the key.
  */
 export class Intents {
-  readonly #records: Records<Intent>;
-  readonly #connection: QueueConnection;
-  readonly #nextJobs: NextJobs;
+  readonly records: Records<Intent>;
+  readonly #parts: AdoptionParts;
+  /** For each key that a timer is applying, the ids of the intents that it finds. */
+  readonly #firing = new Map<string, Promise<ReadonlySet<string>>>();
 
-  constructor(connection: QueueConnection, nextJobs: NextJobs) {
-    this.#connection = connection;
-    this.#nextJobs = nextJobs;
-    this.#records = new Records(
+  constructor(parts: Omit<AdoptionParts, 'intentRecords'>) {
+    const { connection } = parts;
+    this.records = new Records(
       () => connection.state('A job with a unique key'),
       intentRecordType(connection.timers.kind),
     );
+    this.#parts = { ...parts, intentRecords: this.records };
     connection.timers.on(INTENT_PREFIX, (id, view, report) =>
-      this.#apply(id, this.#records.viewOf(view), report),
+      this.#fire(id, this.records.viewOf(view), report),
     );
   }
 
   /** Whether a push can leave an intent in its transaction. */
   get arePossible(): boolean {
-    const { stateJoinsTransaction, staging, backend } = this.#connection;
+    const { stateJoinsTransaction, staging, backend } = this.#parts.connection;
     return stateJoinsTransaction && (staging !== null || backend.capabilities.transactionalPush);
   }
 
-  async create(offers: readonly Offer[], transaction: unknown): Promise<void> {
-    const writes = offers.map(({ key, template, onDuplicate }) => {
-      const intent = {
-        key,
-        template,
-        replaces: onDuplicate === 'replace',
-        drops: onDuplicate === 'drop',
-        producerMs: producerMs(),
-      };
-      return this.#records.creationOf(template.body.id, intent);
-    });
-    if (writes.length > 0) assertWritten(await this.#records.client.store.write(writes, { transaction }));
+  /** The intent of a job that is placed outside a transaction, at the store's time `now`. */
+  holdOf(offer: Offer, now: number): Hold {
+    const pushedMs = producerMs();
+    const intentOf = (place: Intent['place']) => newIntent(offer, pushedMs, place, now);
+    return this.records.holdOf(offer.template.body.id, ABSENT, intentOf('placed'), intentOf('placing'));
   }
 
-  /** Returns the record of a key, with its committed intents applied. */
-  async readKey(key: string): Promise<KeyView> {
-    const [view, hadAny] = await Promise.all([this.#nextJobs.records.read(key), this.applyAll(key)]);
-    return hadAny ? this.#nextJobs.records.read(key) : view;
-  }
-
-  /** Applies the committed intents of a key. Returns whether it had any. */
-  async applyAll(key: string): Promise<boolean> {
-    if (!this.arePossible || !(await this.#records.client.mayHaveAny(this.#records.kind, key))) return false;
-    let hadAny = false;
-    for (let cursor: string | null | undefined; cursor !== null;) {
-      const page = await this.#records.list(key, PAGE_SIZE, cursor);
-      await Promise.all(page.views.map((view) => this.#apply(view.id, view)));
-      hadAny ||= page.views.length > 0;
-      cursor = page.cursor;
+  /** Returns the record of a key, with its committed intents applied. A worker passes the job that it is about to run. */
+  async readKey(key: string, delivered?: QueuedJob): Promise<KeyView> {
+    const { records } = this.#parts.nextJobs;
+    if (delivered === undefined || !isPlacedMessage(this.#parts.connection, delivered)) {
+      const [mayHaveAny, view] = await Promise.all([this.#mayHaveAny(key), records.read(key)]);
+      if (!mayHaveAny) return view;
     }
-    return hadAny;
+    await this.#apply(key, delivered);
+    return records.read(key);
+  }
+
+  /** Applies the committed intents of a key. */
+  async applyAll(key: string): Promise<void> {
+    if (await this.#mayHaveAny(key)) await this.#apply(key);
+  }
+
+  /** Call after a job was placed outside a transaction. */
+  async applyPlaced(key: string): Promise<void> {
+    await this.#apply(key);
   }
 
   /** Applies the committed intents of all keys. Without a lease, the other timers stay due. */
   async applyDue(): Promise<void> {
-    const { client, kind } = this.#records;
+    const { client, kind } = this.records;
     const seen = new Set<string>();
     for (let hasNew = this.arePossible; hasNew;) {
       const { now, records } = await client.store.claimDue(kind, { limit: PAGE_SIZE * 10, leaseMs: 0 });
@@ -76,29 +74,40 @@ export class Intents {
       for (const { name } of found) seen.add(name);
       await Promise.all(
         found.map((record) =>
-          this.#apply(record.name.slice(INTENT_PREFIX.length), this.#records.viewOf({ now, record })),
+          this.#fire(record.name.slice(INTENT_PREFIX.length), this.records.viewOf({ now, record })),
         ),
       );
       hasNew = found.length > 0;
     }
   }
 
-  /** It is safe to repeat, and in any order. */
-  async #apply(id: string, { value, record }: RecordView<Intent>, report?: Report): Promise<void> {
+  async list(key: string): Promise<RecordView<Intent>[]> {
+    const views: RecordView<Intent>[] = [];
+    await this.records.forEach(key, (_, view) => views.push(view));
+    return views;
+  }
+
+  /** Without transactions, only a placed job has an intent. Its push, its delivery or its timer applies that. */
+  #mayHaveAny(key: string): Promise<boolean> | false {
+    return this.arePossible && this.records.client.mayHaveAny(this.records.kind, key);
+  }
+
+  /** The intents of a key are due together, and the timer of the first applies them all. */
+  async #fire(id: string, { value, record }: RecordView<Intent>, report?: Report): Promise<void> {
     if (record === null) return;
-    if (value === null) return this.#records.deleteIf(id, record.version);
-    const { key, template, replaces } = value;
-    const order = [record.updatedAt, value.producerMs] as const;
-    const written = await this.#nextJobs.write({
-      key,
-      template,
-      onDuplicate: replaces ? 'replace' : 'join',
-      order,
-    });
-    // The caller has this job's id, so it cannot join a job that came first. It gets its turn later.
-    if ('holder' in written && !value.drops) return;
-    if ('holder' in written) await this.#nextJobs.cancel({ template });
-    await this.#records.deleteIf(id, record.version);
-    if ('view' in written && written.view !== null) await this.#nextJobs.advance(key, written.view, report);
+    if (value === null) return this.records.deleteIf(id, record.version);
+    const { key } = value;
+    while (this.#firing.has(key)) if ((await this.#firing.get(key))?.has(id)) return;
+    const applying = this.#apply(key, undefined, report).finally(() => this.#firing.delete(key));
+    this.#firing.set(key, applying);
+    await applying;
+  }
+
+  async #apply(key: string, delivered?: QueuedJob, report?: Report): Promise<ReadonlySet<string>> {
+    const pushes = pendingPushesOf(await this.list(key), delivered?.id);
+    // The producer of a job that is being placed applies its intent afterwards.
+    const ready = pushes.slice(0, pushes.findLastIndex(({ state }) => state !== 'placing') + 1);
+    await adoptInOrder(this.#parts, ready, { delivered, report });
+    return new Set(pushes.map(({ id }) => id));
   }
 }

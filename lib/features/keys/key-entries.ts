@@ -15,6 +15,7 @@ import { holderOf, type Holders } from './holders.js';
 import type { Intents } from './intents.js';
 import { keyRecordIdOf, type Offer } from './key-record.js';
 import type { KeyOutcome, NextJobs } from './next-jobs.js';
+import { needsPlace } from './placing.js';
 
 export interface KeyParts {
   readonly connection: QueueConnection;
@@ -31,6 +32,10 @@ export interface KeyedEntry {
   readonly onDuplicate: OnDuplicate;
   /** The job gets its key through the key's record, where it can wait. */
   isOffered: boolean;
+  /** See placing.ts. */
+  readonly isPlaced: boolean;
+  /** An earlier entry that replaces the key's job. This entry is its duplicate. */
+  readonly duplicateOf: KeyedEntry | undefined;
   /** What the commit of this try depends on. It is null if the entry must wait for the next try. */
   conditions: { readonly holds: Hold[]; readonly checks: StateCheck[] } | null;
   /** The backend had its key, but no job was found with it. */
@@ -40,20 +45,27 @@ export interface KeyedEntry {
 
 /** `policies` has the `onDuplicate` of each job. It defaults to `drop`. */
 export function entriesOf(
-  { holders }: KeyParts,
+  { connection, holders }: KeyParts,
   jobs: readonly NewJob[],
   policies: readonly OnDuplicate[],
   transaction: unknown,
 ): KeyedEntry[] {
   // Once a key has a job in its record, the later entries with that key must see that job.
   const inRecord = new Set<string | null>();
+  const replacements = new Map<string | null, KeyedEntry>();
+  const isStaged = connection.staging?.takes(jobs, transaction) === true;
   return jobs.map((job, index): KeyedEntry => {
     const [key, onDuplicate] = [keyRecordIdOf(job), policies[index] ?? 'drop'];
     const needsRecord =
       key !== null && (holders.areInStateStore || inRecord.has(key) || hasSteps({ job, key }));
-    const isOffered = onDuplicate === 'replace' || (needsRecord && transaction === undefined);
+    const replaces = onDuplicate === 'replace';
+    const isPlaced = replaces && !needsRecord && !isStaged && needsPlace(connection, job);
+    const isOffered = replaces ? !isPlaced : needsRecord && transaction === undefined;
+    const duplicateOf = replaces ? undefined : replacements.get(key);
+    const entry = { job, index, key, onDuplicate, isOffered, isPlaced, duplicateOf, conditions: null };
     if (isOffered) inRecord.add(key);
-    return { job, index, key, onDuplicate, isOffered, conditions: null };
+    if (replaces) replacements.set(key, entry);
+    return entry;
   });
 }
 
@@ -87,7 +99,7 @@ export function problemOf(
 }
 
 /** The search saves other jobs the parsing. */
-function hasSteps({ job: { body }, key }: Pick<KeyedEntry, 'job' | 'key'>): boolean {
+export function hasSteps({ job: { body }, key }: Pick<KeyedEntry, 'job' | 'key'>): boolean {
   return key !== null && body.includes('"steps":{') && (JSON.parse(body) as JobBody).steps !== undefined;
 }
 
@@ -104,13 +116,13 @@ export function shareRefusal(sent: readonly KeyedEntry[], entries: readonly Keye
 /** For each entry that must wait for another with its key, that other entry. */
 type Repeats = ReadonlyMap<KeyedEntry, KeyedEntry>;
 
-/** Of the entries with one key, only the first goes to the backend. */
+/** Of the entries with one key, only the first and the placed ones go to the backend. */
 export function repeatsAmong(entries: readonly KeyedEntry[]): Repeats {
   const firsts = new Map<string | null, KeyedEntry>();
   const repeats = new Map<KeyedEntry, KeyedEntry>();
   for (const entry of entries) {
     const first = firsts.get(entry.key);
-    if (first !== undefined) repeats.set(entry, first);
+    if (first !== undefined && !entry.isPlaced) repeats.set(entry, first);
     else if (entry.key !== null && !entry.isOffered) firsts.set(entry.key, entry);
   }
   return repeats;
@@ -118,12 +130,15 @@ export function repeatsAmong(entries: readonly KeyedEntry[]): Repeats {
 
 /** Gives an outcome to each repeat for which that follows from the outcome of the earlier entry. */
 export function decideRepeats(repeats: Repeats): void {
-  for (const [entry, { job, outcome, onDuplicate }] of repeats) {
-    if (entry.isOffered || entry.outcome !== undefined) continue;
-    if (outcome?.status === 'applied')
-      entry.outcome = { status: 'duplicate', holder: holderOf(JSON.parse(job.body) as JobBody) };
-    else if (outcome?.status !== 'duplicate' || onDuplicate === entry.onDuplicate) entry.outcome = outcome;
+  for (const [entry, first] of repeats) {
+    const mayDiffer = first.outcome?.status === 'duplicate' && first.onDuplicate !== entry.onDuplicate;
+    if (!entry.isOffered && !mayDiffer) entry.outcome ??= outcomeOfRepeating(first);
   }
+}
+
+export function outcomeOfRepeating({ job, outcome }: KeyedEntry): KeyOutcome | undefined {
+  if (outcome?.status !== 'applied') return outcome;
+  return { status: 'duplicate', holder: holderOf(JSON.parse(job.body) as JobBody) };
 }
 
 /** Returns the entries that can go to their keys' records now. An entry must not overtake an earlier one with its key. */

@@ -5,6 +5,7 @@
 // | waiting     | next                         | It waits for the key or its time. | withNext, blocked, sendRefused  |
 // | sending     | next, until `sendingUntil`   | One process is pushing it.        | sendBegun, sendRenewed          |
 // | unconfirmed | next, after `sendingUntil`   | It may be in its queue.           | Time                            |
+// | placed      | next with `isPlaced`, sent   | It is queued, but may not start.  | adopted                         |
 // | replaced    | replaced                     | Its status must be cancelled.     | withNext, nextCancelled         |
 // | holding     | sent                         | It has the key until it ends.     | sendBegun, arrived, retried     |
 // | postponed   | sent, with `isPostponed`     | The same, but it may not start.   | postponed                       |
@@ -13,6 +14,9 @@
 //
 // A job leaves `next` by handedOver or arrived, `replaced` by advanced, `sent` by withEnd or keepingSent, and `last` by
 // lastForgotten. A job whose key is in the backend is not in `sent`, unless it has steps.
+//
+// A replacement in an ordered group is placed: its push stores it without the backend's key, so that no later job overtakes it.
+// It is holding once the jobs that it replaces are gone.
 import * as v from 'valibot';
 import type { JobBody, NewJob, QueuedJob, Tracking } from '../../contract/index.js';
 import type { OnDuplicate } from '../../queue/index.js';
@@ -48,6 +52,8 @@ export interface NextJob {
   readonly replaces: boolean;
   /** Set from the moment at which the job may be in its queue. Until this time, one process is pushing it. */
   readonly sendingUntil?: number | undefined;
+  /** Version 0.4.0 ignores this, and sends a second message. */
+  readonly isPlaced?: true | undefined;
 }
 
 /** A job that has its key in the record, because the backend does not hold the key for it. */
@@ -97,8 +103,13 @@ export interface KeyRecord {
   readonly sent: readonly SentJob[];
   /** A push with a rule is storing its job. */
   readonly reservedUntil?: number | undefined;
-  /** The latest replacement. A transaction may commit an earlier one after it. */
-  readonly replacement?: { readonly id: string; readonly order: PushOrder } | undefined;
+  /** The latest replacement. `late` is an earlier push that runs after it, because its transaction committed too late. */
+  readonly replacement?: (Replacement & { readonly late?: Replacement }) | undefined;
+}
+
+export interface Replacement {
+  readonly id: string;
+  readonly order: PushOrder;
 }
 
 export type RecordWithNext = KeyRecord & { readonly next: NextJob };
@@ -135,14 +146,23 @@ export function hasNext(state: KeyRecord | null, id: string | undefined): state 
   return id !== undefined && jobIdOf(state?.next) === id;
 }
 
-export function nextStateOf({ sendingUntil }: NextJob, now: number): 'waiting' | 'sending' | 'unconfirmed' {
+export function nextStateOf(
+  { sendingUntil, isPlaced }: NextJob,
+  now: number,
+): 'waiting' | 'sending' | 'unconfirmed' | 'placed' {
+  if (isPlaced) return 'placed';
   if (sendingUntil === undefined) return 'waiting';
   return sendingUntil > now && !isAhead(sendingUntil, now) ? 'sending' : 'unconfirmed';
 }
 
 /** Whether a job has left the state `waiting`. */
-export function mayBeInQueue({ sendingUntil }: Partial<NextJob>): boolean {
-  return sendingUntil !== undefined;
+export function mayBeInQueue({ sendingUntil, isPlaced }: Partial<NextJob>): boolean {
+  return sendingUntil !== undefined || isPlaced === true;
+}
+
+/** Whether a job is in the state `placed`. */
+export function isPlacedNext(state: KeyRecord | null, id: string): boolean {
+  return hasNext(state, id) && state.next.isPlaced === true;
 }
 
 /** Returns the time before which a job must not start, or 0 if it is not postponed. */
@@ -200,18 +220,56 @@ export interface Offer {
   readonly key: string;
   readonly template: JobTemplate;
   readonly onDuplicate: OnDuplicate;
-  /** Set if the job was pushed earlier, in a transaction. */
-  readonly order?: PushOrder;
+}
+
+/** An offer that was committed as an intent. */
+export interface CommittedOffer extends Offer, Pick<NextJob, 'isPlaced'> {
+  readonly order: PushOrder;
 }
 
 export function knowsJob({ next, replacement, sent }: KeyRecord, id: string): boolean {
-  return jobIdOf(next) === id || replacement?.id === id || sent.some((each) => each.id === id);
+  return jobIdOf(next) === id || [replacement, replacement?.late, ...sent].some((job) => job?.id === id);
 }
 
-/** Whether a later replacement came first. A time that is ahead of the store's clock was written while that was wrong. */
-export function isOvertaken({ replacement }: KeyRecord, { order }: Offer, now: number): boolean {
-  if (order === undefined || replacement === undefined || replacement.order[0] > now) return false;
-  return (order[0] - replacement.order[0] || order[1] - replacement.order[1]) < 0;
+export function compareOrders(one: PushOrder, other: PushOrder): number {
+  return one[0] - other[0] || one[1] - other[1];
+}
+
+/**
+ * Returns the replacement that runs last, if a later push than this one has reached the record first. A time that is ahead of
+ * the store's clock was written while that was wrong.
+ */
+export function overtakerOf({ replacement }: KeyRecord, order: PushOrder, now: number): Replacement | null {
+  if (replacement === undefined || replacement.order[0] > now) return null;
+  return compareOrders(order, replacement.order) < 0 ? (replacement.late ?? replacement) : null;
+}
+
+/** Takes the job of an intent. An overtaken replacement replaces nothing, and runs after the others. */
+export function adopted(
+  state: KeyRecord,
+  offer: CommittedOffer,
+  startsBy: number | null,
+  now: number,
+): KeyRecord {
+  const {
+    template: { body },
+    order,
+    isPlaced,
+  } = offer;
+  const listed = isPlaced ? withSent(state, body, startsBy, now) : state;
+  const isLate = offer.onDuplicate === 'replace' && overtakerOf(state, order, now) !== null;
+  if (!isLate) {
+    const changed = withNext(listed, offer, order, now);
+    return { ...changed, next: { ...changed.next, isPlaced } };
+  }
+  // A placed job blocks its group, so it must not wait for a holder that may be behind it there.
+  const changed = isPlaced
+    ? withLast(listed, body)
+    : withNext(listed, { ...offer, onDuplicate: 'join' }, order, now);
+  return {
+    ...changed,
+    replacement: state.replacement && { ...state.replacement, late: { id: body.id, order } },
+  };
 }
 
 /** Makes a job the next one, in place of any other. */
@@ -220,7 +278,7 @@ export function withNext(
   { template, onDuplicate }: Offer,
   order: PushOrder,
   now: number,
-): KeyRecord {
+): RecordWithNext {
   const replaces = onDuplicate === 'replace';
   return {
     ...withLast(withoutNext(state), template.body),
@@ -348,6 +406,11 @@ export function postponed(state: KeyRecord, job: SentJob, dueAt: number): KeyRec
   return withSentAs(state, { ...job, dueAt, isPostponed: true });
 }
 
+/** The backend delays the job itself, so the time only informs `find()`. */
+export function delayedInBackend(state: KeyRecord, job: SentJob, dueAt: number): KeyRecord {
+  return withSentAs(state, { ...job, dueAt });
+}
+
 /** Overwrites the entry of a job, if the record still has one. */
 export function withSentAs(state: KeyRecord, job: SentJob): KeyRecord {
   return { ...state, sent: state.sent.map((each) => (each.id === job.id ? job : each)) };
@@ -365,7 +428,7 @@ export function arrived(
   isSuperseded = false,
 ): KeyRecord | undefined {
   const before = stored ?? UNUSED_KEY;
-  const state = hasNext(before, id) ? handedOver(before) : before;
+  const state = hasNext(before, id) && !isPlacedNext(before, id) ? handedOver(before) : before;
   const noted = !isSuperseded && arrivesAsLast(state, body) ? withLast(state, body) : state;
   if (body.key === undefined) return noted === before ? undefined : noted;
   const stepsSeconds = body.steps?.deadlineSeconds;

@@ -19,6 +19,7 @@ import {
 import type { KeyParts } from './key-entries.js';
 import {
   arrived,
+  hasNext,
   jobIdOf,
   keyGroupOf,
   keyRecordIdOf,
@@ -29,6 +30,7 @@ import {
   withEnd,
 } from './key-record.js';
 import { isRunning, ownerOf, replaces } from './ownership.js';
+import { isPlacedMessage } from './placing.js';
 
 const TRIM_MS = 5_000;
 const TRIM_LIMIT = 1_000;
@@ -87,11 +89,12 @@ export class KeyRuns implements Feature {
   /** It comes before the settlement, because an operator can retry the job after that. */
   async #end(delivery: HeldDelivery, key: string, state: FinishedJobState): Promise<undefined> {
     const { job, ack } = delivery;
-    const { nextJobs, tracker } = this.#parts;
+    const { nextJobs, tracker, intents } = this.#parts;
     this.#grown.add(job.queue);
     // A job that ends without running is its key's last job too.
     const known =
-      RECORD.get(delivery) ?? (job.body.key === undefined ? await this.#arrive(job, key) : undefined);
+      RECORD.get(delivery) ??
+      (job.body.key === undefined ? await this.#arrive(job, key, await intents.readKey(key)) : undefined);
     const end = { state, keepSeconds: tracker.records.retentionOf(job) };
     ENDED.set(
       delivery,
@@ -126,20 +129,20 @@ export class KeyRuns implements Feature {
   /** A job that is already being pushed has seen the key free, so it does not replace this one. */
   async #ifReplaced(job: QueuedJob, key: string, view: KeyView): Promise<Verdict | undefined> {
     const next = view.value?.next;
-    if (!next?.replaces || nextStateOf(next, view.now) !== 'waiting' || jobIdOf(next) === job.id)
+    if (
+      !next?.replaces ||
+      !['waiting', 'placed'].includes(nextStateOf(next, view.now)) ||
+      jobIdOf(next) === job.id
+    )
       return undefined;
     const { value } = await this.#parts.holders.readStatus(next.template.body.id);
     if (!replaces(next, value, Number(job.pushedAt))) return undefined;
     this.#parts.nextJobs.blocked.add(key);
-    const error = new JobCancelledException(
-      `Job ${job.class} (${job.id}) was replaced by a later push of its key.`,
-    );
-    return { action: 'discard', error };
+    return discardAsReplaced(job);
   }
 
-  async #arrive(job: QueuedJob, key: string): Promise<KeyView> {
-    const { nextJobs, holders, intents } = this.#parts;
-    const view = await intents.readKey(key);
+  async #arrive(job: QueuedJob, key: string, view: KeyView): Promise<KeyView> {
+    const { nextJobs, holders } = this.#parts;
     if (job.body.track === undefined) return view;
     const decided = await nextJobs.records.decide(
       key,
@@ -160,7 +163,12 @@ export class KeyRuns implements Feature {
    */
   async #takeTurn(delivery: HeldDelivery, key: string): Promise<Verdict | undefined> {
     const { job } = delivery;
-    const view = await this.#arrive(job, key);
+    const { connection, intents } = this.#parts;
+    const applied = await intents.readKey(key, job);
+    const isPlaced = isPlacedMessage(connection, job) && !delivery.isCompleted;
+    const refusal = isPlaced ? await this.#unlessPlacedHasKey(job, key, applied) : undefined;
+    if (refusal !== undefined) return refusal;
+    const view = await this.#arrive(job, key, applied);
     RECORD.set(delivery, view);
     if (view.value === null || delivery.isCompleted) return undefined;
     const { sent } = view.value;
@@ -173,6 +181,17 @@ export class KeyRuns implements Feature {
       (await this.#ifHeldInRecord(job, sent, { waitsForParked: job.header.uniqueKey !== null })) ??
       this.#ifHeldInBackend(job, key)
     );
+  }
+
+  /** A placed job can be delivered although it has lost to a later push, or before the jobs that it replaces are gone. */
+  async #unlessPlacedHasKey(job: QueuedJob, key: string, view: KeyView): Promise<Verdict | undefined> {
+    const { holders, nextJobs } = this.#parts;
+    if (hasNext(view.value, job.id)) {
+      await nextJobs.advance(key, view);
+      if ((await nextJobs.records.read(key)).value?.next)
+        return this.#outages.requeue(new Error('The job that this one replaces has not ended.'), 1);
+    }
+    return (await holders.readStatus(job.id)).value?.isReplaced ? discardAsReplaced(job) : undefined;
   }
 
   #ifPostponed(job: QueuedJob, sent: readonly SentJob[], now: number): Promise<Verdict> | undefined {
@@ -197,12 +216,20 @@ export class KeyRuns implements Feature {
     return undefined;
   }
 
-  /** A retry of a job with steps does not take the key in the backend, so it can tie with a push. */
+  /** A placed job and a retry of a job with steps do not take the key in the backend, so they can tie with a push. */
   async #ifHeldInBackend(job: QueuedJob, key: string): Promise<Verdict | undefined> {
-    if (job.header.uniqueKey !== null || job.header.serial <= 1) return undefined;
+    const isRetryWithoutKey = job.header.uniqueKey === null && job.header.serial > 1;
+    if (!isRetryWithoutKey && !isPlacedMessage(this.#parts.connection, job)) return undefined;
     const queued = await this.#parts.holders.inBackend(key);
     return queued?.stored?.state === 'reserved' && queued.id !== job.id
       ? this.#outages.requeue(new Error('Another job with the same unique key is still running.'))
       : undefined;
   }
+}
+
+function discardAsReplaced(job: QueuedJob): Verdict {
+  const error = new JobCancelledException(
+    `Job ${job.class} (${job.id}) was replaced by a later push of its key.`,
+  );
+  return { action: 'discard', error };
 }

@@ -11,7 +11,7 @@ import {
 import { backoffMs, sleep } from '../../internal/time.js';
 import { type CommitOptions, ignoreOutage, type OnDuplicate, type PushOutcome } from '../../queue/index.js';
 import { ABSENT, type Awaitable, newJobOf } from '../../state/index.js';
-import { type Read, readDuring } from './holders.js';
+import type { Read } from './holders.js';
 import {
   decideRepeats,
   entriesOf,
@@ -20,6 +20,7 @@ import {
   type KeyedEntry,
   type KeyParts,
   offerOf,
+  outcomeOfRepeating,
   problemOf,
   readyOffersOf,
   repeatsAmong,
@@ -37,8 +38,10 @@ import {
   UNUSED_KEY,
   withLast,
 } from './key-record.js';
+import { KeyTransaction, type KeyWithIntents } from './key-transaction.js';
 import type { KeyOutcome } from './next-jobs.js';
 import { type Contenders, type Holder, isContested, type KeyRule, ownerOf, standingOf } from './ownership.js';
+import { placedMessageOf } from './placing.js';
 
 const LOOKUPS_AT_ONCE = 100;
 /** A push is repeated for this long while its key keeps changing, is reserved, or is about to be freed. */
@@ -53,8 +56,7 @@ export class KeyedPush {
   readonly #parts: KeyParts;
   readonly #options: CommitOptions;
   readonly #rule: KeyRule | undefined;
-  readonly #isInTransaction: boolean;
-  readonly #read: Read;
+  readonly #transaction: KeyTransaction | null;
   /** In a transaction, SQL combines the lookups that pass the same object. */
   readonly #findOptions: Record<'drop' | 'join', FindOptions>;
   #tries = 0;
@@ -63,8 +65,8 @@ export class KeyedPush {
     this.#parts = parts;
     this.#options = options;
     this.#rule = rule;
-    this.#isInTransaction = options.transaction !== undefined;
-    this.#read = readDuring(options.transaction);
+    this.#transaction =
+      options.transaction === undefined ? null : new KeyTransaction(parts, options.transaction);
     this.#findOptions = { drop: { during: options.transaction }, join: { transaction: options.transaction } };
   }
 
@@ -76,7 +78,7 @@ export class KeyedPush {
     const error = problemOf(this.#parts, entries, this.#options.transaction);
     if (error) return jobs.map(() => ({ status: 'refused', error }));
     const until = performance.now() + (this.#isInTransaction ? REPEAT_IN_TRANSACTION_MS : REPEAT_MS);
-    for (let open = entries; open.length > 0; this.#tries += 1) {
+    for (let open = entries.filter(({ duplicateOf }) => !duplicateOf); open.length > 0; this.#tries += 1) {
       try {
         if (this.#tries > 1) await this.#pause(until);
         await this.#try(open);
@@ -93,6 +95,10 @@ export class KeyedPush {
     throw new ServerRefused(
       'The job that has the unique key is ending, or could not be found. Nothing was stored. Push the job again.',
     );
+  }
+
+  get #isInTransaction(): boolean {
+    return this.#transaction !== null;
   }
 
   get #mayGuess(): boolean {
@@ -113,19 +119,40 @@ export class KeyedPush {
     // Duplicates would otherwise take the holds of their rule one after another.
     const contested = this.#rule && this.#tries > 0 ? entries.filter(({ isOffered }) => isOffered) : [];
     if ((isDecidedHere || this.#rule) && connection.hasStateStore)
-      await this.#askRecords([...firsts, ...contested].filter(({ key }) => key !== null));
+      await this.#askRecords([...firsts, ...contested].filter(asksForKey));
     if (this.#rule) await this.#askRule(this.#rule, entries.filter(isReady));
     const sent = firsts.filter((entry) => isReady(entry) && !entry.isOffered);
+    const placed = sent.filter(({ isPlaced }) => isPlaced);
+    await this.#addIntentsTo(placed);
     await allEnded(this.#commitsOf(sent).map((each) => this.#send(each, isDecidedHere)));
 
     shareRefusal(sent, entries);
     decideRepeats(repeats);
-    await this.#offer(readyOffersOf(entries, repeats));
+    await this.#passToRecords(placed.filter(isStored), readyOffersOf(entries, repeats));
+  }
+
+  /** Outside a transaction, a placed job and its intent share a commit. */
+  async #addIntentsTo(placed: readonly KeyedEntry[]): Promise<void> {
+    if (placed[0] === undefined || this.#isInTransaction) return;
+    const { nextJobs, intents } = this.#parts;
+    const { now } = await nextJobs.records.read(placed[0].key as string);
+    for (const entry of placed) entry.conditions?.holds.push(intents.holdOf(offerOf(entry), now));
+  }
+
+  async #passToRecords(placed: readonly KeyedEntry[], offered: readonly KeyedEntry[]): Promise<void> {
+    if (this.#transaction === null) {
+      // If this fails, a worker applies the intents.
+      await Promise.allSettled(keysOf(placed).map((key) => this.#parts.intents.applyPlaced(key)));
+      return this.#offer(offered);
+    }
+    const entries = [...placed, ...offered].toSorted((one, other) => one.index - other.index);
+    const outcome = await this.#transaction.createIntents(entries).then(() => APPLIED, failedWrite);
+    for (const entry of entries) entry.outcome = outcome;
   }
 
   /** The backend does not know a job that waits for its key or between its steps, or one that a rule keeps. */
   async #askRecords(entries: readonly KeyedEntry[]): Promise<void> {
-    let views: readonly KeyView[];
+    let views: readonly KeyWithIntents[];
     try {
       views = await Promise.all(entries.map((entry) => this.#recordOf(entry)));
     } catch (error) {
@@ -137,21 +164,21 @@ export class KeyedPush {
       if (isNotSetUp(error) || (!needsStore && error instanceof QueueServerException)) return;
       throw error;
     }
-    await this.#inTurns(entries, (entry, index) => this.#askRecord(entry, views[index] as KeyView));
+    await this.#inTurns(entries, (entry, index) => this.#askRecord(entry, views[index] as KeyWithIntents));
   }
 
-  /** Only a hold would show that a guess was wrong, and only a tracked job takes one. */
-  #recordOf({ job, key }: KeyedEntry): Awaitable<KeyView> {
-    const { intents, nextJobs } = this.#parts;
+  /**
+   * A push with a rule guesses that its key has no record, which saves a read. If the guess is wrong, the write of that record
+   * conflicts. An untracked job does not write it, and so must read.
+   */
+  #recordOf({ job, key }: KeyedEntry): Awaitable<KeyWithIntents> {
     if (this.#mayGuess && isTrackedByUser((JSON.parse(job.body) as JobBody).track)) return ABSENT;
-    return this.#isInTransaction
-      ? this.#read(nextJobs.records, key as string)
-      : intents.readKey(key as string);
+    return (this.#transaction ?? this.#parts.intents).readKey(key as string);
   }
 
-  async #askRecord(entry: KeyedEntry, view: KeyView): Promise<void> {
+  async #askRecord(entry: KeyedEntry, view: KeyWithIntents): Promise<void> {
     const state = view.value ?? UNUSED_KEY;
-    const found = await this.#parts.holders.inRecord(state, this.#read);
+    const found = await (this.#transaction?.contendersOf(entry, view) ?? this.#parts.holders.inRecord(state));
     if (hasNext(state, entry.job.id)) entry.outcome = APPLIED;
     else if (isContested(found)) await this.#contend(entry, found);
     else if (state.last && (await this.#rule?.isKept(state.last.id))) entry.outcome = DUPLICATE;
@@ -186,8 +213,8 @@ export class KeyedPush {
 
   /** One conflict fails a whole commit. After several, each job with a hold gets its own, so that the call cannot starve. */
   #commitsOf(entries: readonly KeyedEntry[]): (readonly KeyedEntry[])[] {
-    const isAlone = ({ conditions }: KeyedEntry) =>
-      this.#tries > 2 && conditions?.holds.length && !this.#isInTransaction;
+    const isAlone = ({ conditions, isPlaced }: KeyedEntry) =>
+      this.#tries > 2 && !isPlaced && conditions?.holds.length && !this.#isInTransaction;
     const others = entries.filter((entry) => !isAlone(entry));
     return [...entries.filter(isAlone).map((entry) => [entry]), ...(others.length > 0 ? [others] : [])];
   }
@@ -195,7 +222,10 @@ export class KeyedPush {
   /** Stores the entries in one request, as a call without keys would. */
   async #send(entries: readonly KeyedEntry[], isDecidedHere: boolean): Promise<void> {
     const byJob = new Map(
-      entries.map(({ job, conditions }) => [job, { ...this.#options.recordsOf?.(job), ...conditions }]),
+      entries.map(({ job, isPlaced, conditions }) => [
+        isPlaced ? placedMessageOf(job) : job,
+        { ...this.#options.recordsOf?.(job), ...conditions },
+      ]),
     );
     const hasRecords =
       !this.#isInTransaction && [...byJob.values()].some((each) => Object.values(each).flat().length > 0);
@@ -209,7 +239,15 @@ export class KeyedPush {
       if (outcomes[index]?.status === 'duplicate' && isDecidedHere) duplicates.push(entry);
       else entry.outcome = outcomes[index];
     }
+    if (isDecidedHere) await this.#confirm(entries.filter(asksForKey).filter(isStored));
     await this.#inTurns(duplicates, (entry) => this.#askBackend(entry));
+  }
+
+  /** Outside a transaction, the commit has checked the records. */
+  async #confirm(entries: readonly KeyedEntry[]): Promise<void> {
+    const transaction = this.#transaction;
+    if (transaction === null || !this.#parts.connection.hasStateStore) return;
+    await Promise.all(entries.map(async (entry) => (entry.outcome = await transaction.confirm(entry))));
   }
 
   /** Looks at the job that has the key in the backend. */
@@ -219,7 +257,7 @@ export class KeyedPush {
     if (isDrop && !connection.hasStateStore) return this.#dropAndWarn(entry);
     // A pusher may lack the permission to read jobs, and that error would end its transaction.
     const queued = await holders
-      .inBackend(entry.key as string, this.#read, this.#findOptions[isDrop ? 'drop' : 'join'])
+      .inBackend(entry.key as string, this.#transaction?.read, this.#findOptions[isDrop ? 'drop' : 'join'])
       .catch((error: unknown) => (isDrop && isNotSetUp(error) ? null : Promise.reject(error)));
     if (queued !== null && queued.id !== entry.job.id) await this.#contend(entry, { queued });
     // A holder that is missed twice has not just ended. It may belong to this transaction.
@@ -251,20 +289,15 @@ export class KeyedPush {
   }
 
   async #offer(entries: readonly KeyedEntry[]): Promise<void> {
-    const { transaction, recordsOf } = this.#options;
+    const { recordsOf } = this.#options;
     const { tracker, nextJobs, intents } = this.#parts;
-    if (transaction !== undefined) {
-      const outcome = await intents
-        .create(entries.map(offerOf), transaction)
-        .then(() => APPLIED, failedWrite);
-      for (const entry of entries) entry.outcome = outcome;
-      return;
-    }
-    // A committed replacement has the key before any of these entries.
-    const asking = new Set(
-      entries.filter(({ onDuplicate }) => onDuplicate !== 'replace').map(({ key }) => key as string),
+    // A committed intent comes before any of these entries. Applied after a replacement, it would count as late.
+    const keys = intents.arePossible ? keysOf(entries) : [];
+    const keyViews = new Map(
+      await Promise.all(
+        keys.map(async (key) => [key, await intents.readKey(key).catch(ignoreOutage)] as const),
+      ),
     );
-    await Promise.all([...asking].map((key) => intents.applyAll(key).catch(ignoreOutage)));
     // The entries of one key are decided one after another, and all look at the same holder.
     const views = new Map<string, Promise<unknown>>();
     const read = ((records, id) =>
@@ -274,8 +307,10 @@ export class KeyedPush {
       const offer = offerOf(entry);
       const [status = tracker.records.creationOf(entry.job.id, tracker.recordOf(newJobOf(offer.template)))] =
         recordsOf?.(entry.job).creates ?? [];
+      // A replacement always writes, so it notices if the record has changed since that read.
+      const known = (entry.onDuplicate === 'replace' && keyViews.get(offer.key)) || undefined;
       entry.outcome = await nextJobs
-        .push(offer, { read, isKept: this.#rule?.isKept, creates: [status] })
+        .push(offer, { read, known, isKept: this.#rule?.isKept, creates: [status] })
         .catch(failedWrite);
     };
     await this.#holding(entries, (ready) => Promise.all(ready.map(offerOne)));
@@ -302,7 +337,7 @@ export class KeyedPush {
   }
 
   #outcomeOf(entry: KeyedEntry): PushOutcome {
-    const { outcome = DUPLICATE } = entry;
+    const outcome = (entry.duplicateOf ? outcomeOfRepeating(entry.duplicateOf) : entry.outcome) ?? DUPLICATE;
     if (outcome.holder === undefined) return outcome;
     this.#warn(entry, outcome.holder);
     return entry.onDuplicate === 'join' ? { status: 'duplicate', joinedId: outcome.holder.id } : DUPLICATE;
@@ -328,6 +363,18 @@ export class KeyedPush {
     for (let from = 0; from < entries.length; from += size)
       await allEnded(entries.slice(from, from + size).map((entry, index) => visit(entry, from + index)));
   }
+}
+
+function asksForKey({ key, isPlaced }: KeyedEntry): boolean {
+  return key !== null && !isPlaced;
+}
+
+function isStored({ outcome }: KeyedEntry): boolean {
+  return outcome?.status === 'applied';
+}
+
+function keysOf(entries: readonly KeyedEntry[]): string[] {
+  return [...new Set(entries.map(({ key }) => key as string))];
 }
 
 /** A call that is still in flight after the error of another could change an outcome that was already returned. */

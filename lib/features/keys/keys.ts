@@ -66,7 +66,13 @@ export class Keys implements WorkerFeature, KeyedWriter {
   constructor(connection: QueueConnection, tracker: Tracker) {
     const holders = new Holders(connection, tracker);
     const nextJobs = new NextJobs(connection, tracker, holders);
-    this.#parts = { connection, tracker, holders, nextJobs, intents: new Intents(connection, nextJobs) };
+    this.#parts = {
+      connection,
+      tracker,
+      holders,
+      nextJobs,
+      intents: new Intents({ connection, tracker, holders, nextJobs }),
+    };
     connection.keys = this;
     connection.timers.onClockBack.push(async (isCertain) => void (isCertain && (await this.#repairTimes())));
     tracker.onCancel.push((id, record) => this.#dropCancelled(id, record).catch(() => undefined));

@@ -26,7 +26,7 @@ import {
   blocked,
   handedOver,
   hasNext,
-  isOvertaken,
+  isPlacedNext,
   jobIdOf,
   keepingSent,
   KEY_PREFIX,
@@ -56,6 +56,8 @@ const FREE_KEY_TRIES = 3;
 /** What a push adds to its offer. `creates` has the job's status. */
 interface OfferOptions extends Pick<NewRecords, 'creates'> {
   readonly read?: Read;
+  /** The key's record, as the push has just read it. */
+  readonly known?: KeyView | undefined;
   readonly isKept?: KeyRule['isKept'] | undefined;
 }
 
@@ -114,18 +116,17 @@ export class NextJobs {
   }
 
   /** Gives a job its key or makes it the next one, unless it is a duplicate. Returns the record if that job waits there. */
-  async write(
+  async #write(
     offer: Offer,
-    { read, isKept, creates }: OfferOptions = {},
+    { read, isKept, creates, known }: OfferOptions,
   ): Promise<{ holder: Holder } | { view: KeyView | null }> {
     const { key, template, onDuplicate } = offer;
     const { id } = template.body;
     const pushedMs = producerMs();
-    const gather = async ({ value, now }: KeyView) => {
+    const gather = async ({ value }: KeyView) => {
       this.#unwritten.delete(id);
       const state = value ?? UNUSED_KEY;
       if (knowsJob(state, id)) return 'known';
-      if (isOvertaken(state, offer, now)) return 'overtaken';
       // A replacement is accepted whoever has the key.
       const found: Contenders =
         onDuplicate === 'replace'
@@ -148,21 +149,21 @@ export class NextJobs {
     let tries = 0;
     const decide = (facts: Awaited<ReturnType<typeof gather>>, { now }: KeyView) => {
       if (typeof facts === 'string' || facts.state === undefined) return undefined;
-      const state = withNext(facts.state, offer, offer.order ?? [now, pushedMs], now);
+      const state = withNext(facts.state, offer, [now, pushedMs], now);
       return new WithEffects(state, {
         creates,
-        completion: creates && (() => this.#completionOf(key, state)),
+        completion: () => this.#completionOf(key, state),
         // A job without steps takes its key in the backend alone, so the record's version does not show that.
         needsFreeKey: facts.isFree && (tries += 1) <= FREE_KEY_TRIES,
       });
     };
     let isWritten = false;
     const { facts, view } = await this.records
-      .decide(key, gather, decide)
+      .decide(key, gather, decide, known)
       .finally(() => (isWritten = this.#unwritten.delete(id)));
     if (typeof facts !== 'string' && facts.holder) return { holder: facts.holder };
     if (hasNext(view.value, id)) return { view };
-    // A later push replaced this job in the same write, or before its transaction committed.
+    // A later push replaced this job in the same write.
     if (facts !== 'known' && !isWritten) await this.cancel({ template });
     return { view: null };
   }
@@ -177,7 +178,7 @@ export class NextJobs {
 
   /** Writes a job into its key's record, and pushes it if it can. Once it is written, a worker completes what fails here. */
   async push(offer: Offer, options: OfferOptions): Promise<KeyOutcome> {
-    const written = await this.write(offer, options);
+    const written = await this.#write(offer, options);
     if ('holder' in written) return { status: 'duplicate', holder: written.holder };
     const report: Report = ({ error }) => {
       if (error instanceof QueueServerException) this.#warnOfDelay(error);
@@ -238,6 +239,7 @@ export class NextJobs {
     // A slow caller may come after the job has run and left the history.
     if (own === null && !(await this.#isStillNext(key, id))) return 'pushed';
     await this.#repairRecordsOf(next, own);
+    if (isPlacedNext(state, id)) return this.#preparePlaced(key, next, own, found);
     if (own?.state === 'cancelled') {
       if (!mayBeInQueue(next)) await this.#evictFor(key, next, own, found);
       return 'cancelled';
@@ -246,6 +248,19 @@ export class NextJobs {
     const isInBackend = found.some((holder) => holder.stored !== undefined && holder.id === id);
     if (wasDelivered || isInBackend) return 'pushed';
     return (await this.#evictFor(key, next, own, found)) ? 'free' : 'blocked';
+  }
+
+  /** A placed job is delivered before it has the key, so its claim does not show that the holders are gone. */
+  async #preparePlaced(
+    key: string,
+    next: NextJob,
+    own: JobRecord | null,
+    found: readonly Holder[],
+  ): Promise<Readiness> {
+    if (own?.state === 'succeeded' || own?.state === 'failed') return 'pushed';
+    const isFree = await this.#evictFor(key, next, own, found);
+    if (own?.state === 'cancelled') return 'cancelled';
+    return isFree ? 'pushed' : 'blocked';
   }
 
   async #isStillNext(key: string, id: string): Promise<boolean> {
@@ -298,7 +313,7 @@ export class NextJobs {
   /** Pushes the next job, unless another process does or it is not due on a backend that could not reschedule it. */
   async #send(update: UpdateNext, report?: Report): Promise<StoreOutcome | void> {
     const before = await update((state, now) =>
-      sendBegun(state, this.#place, this.#expiryOf(state.next), now),
+      sendBegun(state, this.#place, this.expiryOf(state.next), now),
     );
     if (before === null) return;
     const { next, now } = before;
@@ -319,12 +334,12 @@ export class NextJobs {
     return outcome;
   }
 
-  #expiryOf({ template }: Pick<NextJob, 'template'>): number | null {
+  expiryOf({ template }: Pick<NextJob, 'template'>): number | null {
     return expiryOf(template, this.#connection.backend.capabilities);
   }
 
   /** A job that may be in its queue keeps its status until it has left it. Its end is recorded now, in case it never arrived. */
-  async cancel(job: Pick<NextJob, 'template' | 'sendingUntil'>): Promise<void> {
+  async cancel(job: Pick<NextJob, 'template' | 'sendingUntil' | 'isPlaced'>): Promise<void> {
     const { template } = job;
     const { id } = template.body;
     const wasSent = mayBeInQueue(job);

@@ -3,7 +3,15 @@ import { sleep } from '../../internal/time.js';
 import { staysPending, TIMER_LEASE_MS } from '../../state/index.js';
 import { type JobRecord, stateIn } from '../tracking/index.js';
 import { redeliveryTime } from './holders.js';
-import { hasNext, keyRecordId, nextRescheduled, postponed, type SentJob, withSentAs } from './key-record.js';
+import {
+  delayedInBackend,
+  hasNext,
+  keyRecordId,
+  nextRescheduled,
+  postponed,
+  type SentJob,
+  withSentAs,
+} from './key-record.js';
 import type { KeyParts } from './key-entries.js';
 
 const SENDING_POLL_MS = 50;
@@ -31,6 +39,12 @@ export async function rescheduleInRecord(
       return true;
     }
     const sent = view.value?.sent.find((each) => each.id === id);
+    if (sent !== undefined && parts.holders.wasPlaced(record)) {
+      const dueAt = view.now + Math.ceil(delaySeconds * 1_000);
+      if (record.state === 'waiting')
+        await nextJobs.records.update(key, (state) => state && delayedInBackend(state, sent, dueAt), view);
+      return null;
+    }
     if (sent !== undefined) return postpone(parts, key, sent, delaySeconds);
     if (!hasNext(view.value, id)) return null;
     // The job is on its way to the queue, where it can be rescheduled.

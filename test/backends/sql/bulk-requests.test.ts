@@ -63,6 +63,10 @@ describeOnEachServer('a call with many jobs takes fewer requests than it has job
     const dropped = await expectBatchedTwice('after replace', () => queue.pushMany(entriesOf('replace', {})));
     expect(new Set(dropped.flat())).toEqual(new Set([null]));
 
+    const twice = entriesOf('twice', { onDuplicate: 'replace' });
+    await expectBatchedTwice('replace', () => inTransaction((options) => queue.pushMany(twice, options)));
+    await expectBatchedTwice('after two', () => queue.pushMany(entriesOf('twice', {})));
+
     // Half of the holders are committed, and the others belong to the transaction.
     const joining = entriesOf('join', { track: true, onDuplicate: 'join' });
     const committed = await queue.pushMany(joining.slice(0, JOBS / 2));

@@ -141,5 +141,5 @@ it('runs one of several jobs that transactions push while their key is ending', 
   for (const each of jobs(3)) ids.push(await site.queue.push(each, { ...KEYED, transaction: {} }));
   await site.skip(1);
   await site.runAll();
-  expect(await Promise.all(ids.map(site.stateOf))).toEqual(['succeeded', 'cancelled', 'cancelled']);
+  expect([await site.stateOf(ids[0]), ...ids.slice(1)]).toEqual(['succeeded', null, null]);
 });

@@ -29,7 +29,7 @@ import { SqlBatcher } from '../sql-batcher.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { adaptTransaction } from '../transactions/orm-adapters.js';
-import { asConflict, joinTransaction } from '../transactions/join-transaction.js';
+import { asConflict, inTransactionOfPush, joinTransaction } from '../transactions/join-transaction.js';
 import { eventLoopTurn } from '../waits.js';
 import { MysqlState } from './mysql-state.js';
 import { PostgresqlState } from './postgresql-state.js';
@@ -50,6 +50,7 @@ import { WriteNotifications } from './write-notifications.js';
 
 const MAX_BATCH_COUNT = 1_000;
 const MAX_BATCH_CHARACTERS = 4_000_000;
+const NO_LIMIT = 2 ** 31 - 1;
 
 /** How many groups share a statement. The few lists of a dashboard are long, and stay apart. */
 const LISTED_TOGETHER = { fewest: 8, most: 100 };
@@ -107,15 +108,43 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
     return this.#run((session, dialect) => lookUp(session, dialect, queries));
   }
 
+  readDuring(given: unknown, kind: string, names: readonly string[]): ReturnType<StateStore['read']> {
+    return this.#runDuring(given, (session, dialect) => readRecords(session, dialect, kind, names));
+  }
+
+  async listDuring(given: unknown, kind: string, groups: readonly string[]) {
+    const values = { kind, limit: NO_LIMIT, ...textList(groups) };
+    const rows = await this.#runDuring(given, (session, { sql }) => all(session, sql.listGroups, values));
+    return rows.map((row) => ({ now: Number(row['now']), record: recordOf(row) }));
+  }
+
+  async findUncommitted(given: unknown, kind: string, names: readonly string[]): Promise<string[]> {
+    const { sql, queue } = await this.#open();
+    if (queue.name === 'sqlite') return [];
+    const find = async (session: SqlSession, wanted: readonly string[]) =>
+      (await all(session, sql.findNames, { kind, ...textList(wanted) })).map((row) => String(row['name']));
+    const { records } = await this.read(kind, names);
+    let candidates = names.filter((_, index) => records[index] === null);
+    if (queue.name === 'mysql' && candidates.length > 0) {
+      // The transaction's snapshot may show a record that has been deleted.
+      candidates = await this.#run(async (session) => {
+        await session.run('set transaction isolation level read uncommitted');
+        return session.atomically(() => find(session, candidates));
+      });
+    }
+    if (candidates.length === 0) return [];
+    return inTransactionOfPush(this.#client, this.settings, given, (session) => find(session, candidates));
+  }
+
   /** On SQLite, the transaction may hold the only connection. It has the write lock, so it sees the latest records. */
-  async readDuring(given: unknown, kind: string, names: readonly string[]): ReturnType<StateStore['read']> {
+  async #runDuring<T>(given: unknown, read: StateWork<T>): Promise<T> {
     const dialect = await this.#open();
-    if (dialect.queue.name !== 'sqlite') return this.read(kind, names);
-    const read = (session: SqlSession) => readRecords(session, dialect, kind, names);
+    if (dialect.queue.name !== 'sqlite') return this.#run(read);
+    const transaction = await adaptTransaction(given);
     // The transaction may be on another database.
-    return joinTransaction(this.#client, this.settings, await adaptTransaction(given), read).catch(() =>
-      this.read(kind, names),
-    );
+    return joinTransaction(this.#client, this.settings, transaction, (session) =>
+      read(session, dialect),
+    ).catch(() => this.#run(read));
   }
 
   async write(

@@ -5,11 +5,9 @@ import type { CallersTransaction } from '../dialects/sql-dialect.js';
 import { all, textList } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { lookupsBy } from '../row-lookups.js';
-import { translateError } from '../server-errors.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
-import { asConflict, joinTransaction } from './join-transaction.js';
-import { adaptTransaction } from './orm-adapters.js';
+import { inTransactionOfPush } from './join-transaction.js';
 
 type Key = { readonly queue: string; readonly uniqueKey: string };
 
@@ -31,24 +29,19 @@ export function findInTransaction(
   return lookups.of(key.queue).add(key.uniqueKey);
 }
 
-async function findAll(
+function findAll(
   client: SqlClient,
   settings: SqlSettings,
   queue: string,
   keys: readonly string[],
   given: unknown,
 ): Promise<readonly SqlRow[]> {
-  const transaction = await adaptTransaction(given);
-  try {
-    return await joinTransaction(client, settings, transaction, async (session, dialect, caller) => {
-      if (dialect instanceof MysqlDialect) return findOnMysql(session, dialect, caller, queue, keys);
-      // An old snapshot of PostgreSQL shows a finished job next to the one that this transaction has pushed since.
-      const rows = await all(session, dialect.sql.findByKeys, { queue, ...textList(keys) });
-      return rows.toSorted((a, b) => Number(b['seq']) - Number(a['seq']));
-    });
-  } catch (cause) {
-    throw asConflict(cause) ?? translateError(cause, 'push()');
-  }
+  return inTransactionOfPush(client, settings, given, async (session, dialect, caller) => {
+    if (dialect instanceof MysqlDialect) return findOnMysql(session, dialect, caller, queue, keys);
+    // An old snapshot of PostgreSQL shows a finished job next to the one that this transaction has pushed since.
+    const rows = await all(session, dialect.sql.findByKeys, { queue, ...textList(keys) });
+    return rows.toSorted((a, b) => Number(b['seq']) - Number(a['seq']));
+  });
 }
 
 /**

@@ -77,6 +77,21 @@ export async function storeInTransaction(
   }
 }
 
+/** Runs a further statement of a push in the application's transaction. */
+export async function inTransactionOfPush<T>(
+  client: SqlClient,
+  settings: SqlSettings,
+  given: unknown,
+  work: JoinedWork<T>,
+): Promise<T> {
+  const transaction = await adaptTransaction(given);
+  try {
+    return await joinTransaction(client, settings, transaction, work);
+  } catch (cause) {
+    throw asConflict(cause) ?? translateError(cause, 'push()');
+  }
+}
+
 /** Returns the exception for an error after which a second push in the same transaction cannot help, or else null. */
 export function asConflict(error: unknown): ServerRefused | null {
   const cause = error instanceof StatementFailed ? error.cause : null;

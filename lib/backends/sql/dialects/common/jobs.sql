@@ -30,3 +30,8 @@ select serial, stored_at from kinetis_queue_jobs where seq = :seq and token = :t
 -- name: copies
 -- Returns the rows of one job, except the row `seq`. A push that is repeated after a crash can store a job twice.
 select seq, token, serial, jobs.body from kinetis_queue_jobs jobs where id = :id and seq <> :seq;
+
+-- name: removeUncommitted
+-- Deletes a job that the application's transaction has stored. With the index of ids, InnoDB would lock the gap for new jobs.
+delete /*if mysql: kinetis_queue_jobs */ from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_unique) */
+where queue = :queue and unique_key = :uniqueKey and id = :id;

@@ -19,6 +19,12 @@ where kind = :kind and kinetis_is_given(list_group) and (expires_at is null or e
 order by list_group, list_position, name
 limit :limit;
 
+-- name: findNames
+-- Returns those of the names that have a record. Some clients of MySQL cannot read a binary collation as text.
+-- On PostgreSQL, `xmax` leaves out a row that an old snapshot shows although another transaction has deleted it.
+select /*if mysql: convert(name using utf8mb4) as */ name from kinetis_queue_state_records
+where kind = :kind and kinetis_is_given(name) /*if postgresql: and xmax = 0 */;
+
 -- name: count
 -- Counts the records of a group, including expired ones.
 select count(*) as records from kinetis_queue_state_records where kind = :kind and list_group = :group;

@@ -1,0 +1,157 @@
+// Moves committed intents into the record of their key. Any number of processes may do that at once, and repeat it.
+import type { QueuedJob } from '../../contract/index.js';
+import type { QueueConnection } from '../../queue/index.js';
+import type { Records, Report } from '../../state/index.js';
+import { cancelUnlessRunning, isFinished, type JobRecord, type Tracker } from '../tracking/index.js';
+import type { Holders } from './holders.js';
+import type { Intent, PendingPush } from './intent-record.js';
+import {
+  adopted,
+  compareOrders,
+  hasNext,
+  keepingSent,
+  type KeyRecord,
+  type KeyView,
+  knowsJob,
+  overtakerOf,
+  type Replacement,
+  UNUSED_KEY,
+} from './key-record.js';
+import type { NextJobs } from './next-jobs.js';
+import { type Holder, ownerOf } from './ownership.js';
+
+export interface AdoptionParts {
+  readonly connection: QueueConnection;
+  readonly tracker: Tracker;
+  readonly holders: Holders;
+  readonly nextJobs: NextJobs;
+  readonly intentRecords: Records<Intent>;
+}
+
+interface Occasion {
+  /** The job that this worker has claimed, and has not passed to its handler yet. */
+  readonly delivered: QueuedJob | undefined;
+  readonly report: Report | undefined;
+}
+
+/**
+ * - `adopt`: the job enters the record, which keeps the jobs `sent`.
+ * - `done`: another call has dealt with it.
+ * - `cancel`: another job runs in its place.
+ * - `wait`: its caller has its id, so it cannot join the job that came first. It gets its turn later.
+ * - `displace`: an earlier push, which was late too, must be cancelled first.
+ */
+type Fate =
+  | { readonly action: 'adopt'; readonly sent: readonly Holder[] }
+  | { readonly action: 'done' | 'cancel' | 'wait' }
+  | { readonly action: 'displace'; readonly id: string };
+
+/** Applies the intents of one key. They go oldest first, so only one whose transaction committed late can be overtaken. */
+export async function adoptInOrder(
+  parts: AdoptionParts,
+  pushes: readonly PendingPush[],
+  occasion: Occasion,
+): Promise<void> {
+  const replaced = await replacedAmong(parts, pushes);
+  await Promise.all(replaced.map((push) => cancel(parts, push)));
+  for (const push of pushes.slice(replaced.length)) await adopt(parts, push, occasion);
+}
+
+/** Returns the pushes before the last replacement. If the record knows that job, it may have started before they committed. */
+async function replacedAmong(
+  { nextJobs }: AdoptionParts,
+  pushes: readonly PendingPush[],
+): Promise<PendingPush[]> {
+  const place = pushes.findLastIndex(({ onDuplicate }) => onDuplicate === 'replace');
+  const last = pushes[place];
+  if (last === undefined || place === 0) return [];
+  const { value } = await nextJobs.records.read(last.key);
+  return knowsJob(value ?? UNUSED_KEY, last.id) ? [] : pushes.slice(0, place);
+}
+
+async function adopt(parts: AdoptionParts, push: PendingPush, occasion: Occasion): Promise<void> {
+  const { tracker, nextJobs, intentRecords } = parts;
+  const { facts: fate, view } = await nextJobs.records.decide(
+    push.key,
+    (seen) => fateOf(parts, push, seen, occasion),
+    (found, { value, now }) =>
+      found.action === 'adopt'
+        ? adopted(keepingSent(value ?? UNUSED_KEY, found.sent), push, nextJobs.expiryOf(push), now)
+        : undefined,
+  );
+  if (fate.action === 'wait') return;
+  if (fate.action === 'cancel') return cancel(parts, push);
+  if (fate.action === 'displace') {
+    await cancelUnlessRunning(tracker, fate.id);
+    return adopt(parts, push, occasion);
+  }
+  await intentRecords.deleteIf(push.id, push.version);
+  if (hasNext(view.value, push.id)) await nextJobs.advance(push.key, view, occasion.report);
+}
+
+/** A worker may have claimed a placed job. It waits for the intent to go, and then finds the job marked as replaced. */
+async function cancel({ holders, nextJobs, intentRecords }: AdoptionParts, push: PendingPush): Promise<void> {
+  if (push.isPlaced) await holders.evict(await holders.waiting({ template: push.template, dueAt: 0 }));
+  else await nextJobs.cancel(push);
+  await intentRecords.deleteIf(push.id, push.version);
+}
+
+async function fateOf(
+  parts: AdoptionParts,
+  push: PendingPush,
+  { value, now }: KeyView,
+  occasion: Occasion,
+): Promise<Fate> {
+  const { holders, intentRecords } = parts;
+  const state = value ?? UNUSED_KEY;
+  if (knowsJob(state, push.id)) return { action: 'done' };
+  // Since this call listed the intent, another may have applied it, and the job may have run and left the record.
+  if ((await intentRecords.read(push.id)).value === null) return { action: 'done' };
+  const overtaker = overtakerOf(state, push.order, now);
+  const fate = overtaker && (await fateIfOvertaken(parts, push, overtaker, occasion));
+  if (fate !== null) return fate;
+  if (push.onDuplicate !== 'replace') return fateOfDuplicate(parts, push, state);
+  const { next, sent } = await holders.inRecord(state);
+  const waitsForNext = overtaker !== null && !push.isPlaced && ownerOf({ next }, 'join') !== null;
+  return waitsForNext ? { action: 'wait' } : { action: 'adopt', sent };
+}
+
+/** The latest push wins while its job has not started. Returns null if that job may have missed this push's data. */
+async function fateIfOvertaken(
+  { holders }: AdoptionParts,
+  push: PendingPush,
+  overtaker: Replacement,
+  { delivered }: Occasion,
+): Promise<Fate | null> {
+  const [{ value: own }, { value: other }] = await Promise.all([
+    holders.readStatus(push.id),
+    holders.readStatus(overtaker.id),
+  ]);
+  if (own !== null && (isFinished(own.state) || own.isReplaced)) return { action: 'cancel' };
+  if (compareOrders(push.order, overtaker.order) > 0)
+    return push.onDuplicate === 'replace' && isUnstarted(other)
+      ? { action: 'displace', id: overtaker.id }
+      : null;
+  const startsNow = delivered?.id === overtaker.id && isFirstRun(delivered, other);
+  return startsNow || isUnstarted(other) ? { action: 'cancel' } : null;
+}
+
+async function fateOfDuplicate(
+  { holders }: AdoptionParts,
+  push: PendingPush,
+  state: KeyRecord,
+): Promise<Fate> {
+  const found = await holders.contenders(push.key, state);
+  if (found.queued?.id === push.id) return { action: 'done' };
+  if (ownerOf(found, 'join') !== null) return { action: push.onDuplicate === 'drop' ? 'cancel' : 'wait' };
+  return { action: 'adopt', sent: found.sent.filter(({ hasExpired }) => !hasExpired) };
+}
+
+function isUnstarted(status: JobRecord | null): boolean {
+  return status?.state === 'waiting' && status.startedAt === undefined;
+}
+
+function isFirstRun({ header, body }: QueuedJob, status: JobRecord | null): boolean {
+  const mayBeWakeUp = body.steps !== undefined && header.uniqueKey === null;
+  return status?.state === 'running' && status.attempts <= 1 && header.serial <= 1 && !mayBeWakeUp;
+}
