@@ -98,7 +98,7 @@ export async function keysOfExpiredJobs(deploy: Deploy): Promise<void> {
   await deploy.expectRuns({ 'expired key': 0, 'after the expiry': 1 });
 }
 
-/** Two transactions push while an expired job still has the key, so both are accepted. Only one job may run. */
+/** Two transactions push while an expired job still has the key, and 0.4.0 accepts both. Only one job may run. */
 export async function duplicatesInTransactions(deploy: Deploy): Promise<void> {
   if (!deploy.setup.isSql) return;
   const spec = { label: 'contested', queue: 'late', uniqueKey: 'contested', track: true };
@@ -109,13 +109,14 @@ export async function duplicatesInTransactions(deploy: Deploy): Promise<void> {
     await committer.call('pushInTransaction', spec),
     await committer.call('pushInTransaction', spec),
   ];
-  expect(ids).not.toContain(null);
+  expect(ids[0]).not.toBeNull();
   await deploy.reach('opened');
   expect(await deploy.reader.call('find', spec.queue, spec.uniqueKey)).toMatchObject({
     id: expect.toBeOneOf(ids),
   });
 
   await deploy.reach('finishing');
-  for (const id of ids) await deploy.untilStatus(deploy.reader, id, { finishedAt: expect.any(Date) });
+  for (const id of ids.filter(Boolean))
+    await deploy.untilStatus(deploy.reader, id, { finishedAt: expect.any(Date) });
   await deploy.expectRuns(once('contested'));
 }
