@@ -89,7 +89,7 @@ async function adopt(parts: AdoptionParts, push: PendingPush, occasion: Occasion
   if (hasNext(view.value, push.id)) await nextJobs.advance(push.key, view, occasion.report);
 }
 
-/** A worker may have claimed a placed job. It waits for the intent to go, and then finds the job marked as replaced. */
+/** A worker may have claimed a placed job. That worker reads the status once the intent is gone, so the status goes first. */
 async function cancel({ holders, nextJobs, intentRecords }: AdoptionParts, push: PendingPush): Promise<void> {
   if (push.isPlaced) await holders.evict(await holders.waiting({ template: push.template, dueAt: 0 }));
   else await nextJobs.cancel(push);

@@ -2,7 +2,7 @@
 //
 // | State       | Stored as                    | Meaning                           | Entered by                      |
 // | ----------- | ---------------------------- | --------------------------------- | ------------------------------- |
-// | waiting     | next                         | It waits for the key or its time. | withNext, blocked, sendRefused  |
+// | waiting     | next                         | It waits for the key or its time. | withNext, adopted, sendRefused  |
 // | sending     | next, until `sendingUntil`   | One process is pushing it.        | sendBegun, sendRenewed          |
 // | unconfirmed | next, after `sendingUntil`   | It may be in its queue.           | Time                            |
 // | placed      | next with `isPlaced`, sent   | It is queued, but may not start.  | adopted                         |

@@ -129,12 +129,9 @@ export class KeyRuns implements Feature {
   /** A job that is already being pushed has seen the key free, so it does not replace this one. */
   async #ifReplaced(job: QueuedJob, key: string, view: KeyView): Promise<Verdict | undefined> {
     const next = view.value?.next;
-    if (
-      !next?.replaces ||
-      !['waiting', 'placed'].includes(nextStateOf(next, view.now)) ||
-      jobIdOf(next) === job.id
-    )
-      return undefined;
+    if (!next?.replaces || jobIdOf(next) === job.id) return undefined;
+    const state = nextStateOf(next, view.now);
+    if (state === 'sending' || state === 'unconfirmed') return undefined;
     const { value } = await this.#parts.holders.readStatus(next.template.body.id);
     if (!replaces(next, value, Number(job.pushedAt))) return undefined;
     this.#parts.nextJobs.blocked.add(key);

@@ -54,7 +54,7 @@ import { KeyRuns } from './key-runs.js';
 import type { KeyParts } from './key-entries.js';
 import { KeyedPush } from './keyed-pushes.js';
 import { NextJobs } from './next-jobs.js';
-import { type Holder, ownerOf, type KeyRule } from './ownership.js';
+import { type Holder, jobToFind, type KeyRule } from './ownership.js';
 import { rescheduleInRecord } from './reschedule.js';
 
 /** The unique keys of one connection (ADR 0061). */
@@ -114,11 +114,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
     // A job that moves between the record and the queue is missed by one look, and then the record has changed.
     for (let view = await this.#read(key); ;) {
       const contenders = await holders.contenders(key, view.value);
-      const current =
-        ownerOf(contenders, 'drop') ??
-        contenders.queued ??
-        contenders.sent.findLast(({ hasExpired }) => !hasExpired) ??
-        null;
+      const current = jobToFind(contenders, view.value?.next);
       const last = current === null ? await this.#lastOf(view.value) : null;
       const latest = current === null ? await this.#read(key) : view;
       const found = current ?? last;

@@ -88,6 +88,13 @@ export function ownerOf({ next, queued, sent = [] }: Contenders, policy: OnDupli
   return first('live') ?? (policy === 'drop' ? first('stopping') : null);
 }
 
+/** Returns the job for `find()`. If the next job waits for a live holder, signals must still reach that holder. */
+export function jobToFind(found: Required<Contenders>, next: NextJob | null | undefined): Holder | null {
+  const awaited = next?.replaces === false ? ownerOf({ ...found, next: null }, 'join') : null;
+  const candidates = [awaited, ownerOf(found, 'drop'), found.queued, ...found.sent.toReversed()];
+  return candidates.find((each) => each && !each.hasExpired) ?? null;
+}
+
 /** Whether the next job, which has this status, replaces one that was pushed at a time. A cancelled one spares later jobs. */
 export function replaces(next: NextJob, status: JobRecord | null, pushedAt: number): boolean {
   return next.replaces && (status?.state !== 'cancelled' || pushedAt < (status.finishedAt ?? 0));

@@ -92,6 +92,20 @@ describeOnServers('overlapping transactions', (open) => {
     expect(await runAll()).toEqual(['new']);
   });
 
+  it('let a started workflow finish before an earlier replacement', async () => {
+    const database = await open();
+    const { main, queue, runAll, statesOf } = database;
+    main.handler = (delivery, { label }) => label === 'latest' && delivery.steps.waitFor('go');
+    const late = await pushSlowly(database, 'late');
+    const latest = await queue.push(new Workflow('latest'), REPLACE);
+    await runAll();
+    await late.commit();
+    expect(await runAll()).toEqual([]);
+    await (await queue.find('k')).signal('go');
+    expect(await runAll()).toEqual(['latest', 'late']);
+    expect(await statesOf([latest, late.id])).toEqual(['succeeded', 'succeeded']);
+  });
+
   it('do not store the repeat of a workflow that parks between their lookups', async () => {
     const { main, queue, process, committed, runAll } = await open();
     main.handler = ({ steps }) => steps.waitFor('go');
