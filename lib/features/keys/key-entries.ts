@@ -13,8 +13,9 @@ import { type Hold, type JobTemplate, MAX_TEMPLATE_BYTES } from '../../state/ind
 import type { Tracker } from '../tracking/index.js';
 import { holderOf, type Holders } from './holders.js';
 import type { Intents } from './intents.js';
-import { keyOf, type Offer } from './key-record.js';
+import { keyRecordIdOf, type Offer } from './key-record.js';
 import type { KeyOutcome, NextJobs } from './next-jobs.js';
+import { needsPlace } from './placing.js';
 
 export interface KeyParts {
   readonly connection: QueueConnection;
@@ -24,13 +25,17 @@ export interface KeyParts {
   readonly intents: Intents;
 }
 
-export interface Entry {
+export interface KeyedEntry {
   readonly job: NewJob;
   readonly index: number;
   readonly key: string | null;
   readonly onDuplicate: OnDuplicate;
   /** The job gets its key through the key's record, where it can wait. */
   isOffered: boolean;
+  /** See placing.ts. */
+  readonly isPlaced: boolean;
+  /** An earlier entry that replaces the key's job. This entry is its duplicate. */
+  readonly duplicateOf: KeyedEntry | undefined;
   /** What the commit of this try depends on. It is null if the entry must wait for the next try. */
   conditions: { readonly holds: Hold[]; readonly checks: StateCheck[] } | null;
   /** The backend had its key, but no job was found with it. */
@@ -40,27 +45,34 @@ export interface Entry {
 
 /** `policies` has the `onDuplicate` of each job. It defaults to `drop`. */
 export function entriesOf(
-  { holders }: KeyParts,
+  { connection, holders }: KeyParts,
   jobs: readonly NewJob[],
   policies: readonly OnDuplicate[],
   transaction: unknown,
-): Entry[] {
+): KeyedEntry[] {
   // Once a key has a job in its record, the later entries with that key must see that job.
   const inRecord = new Set<string | null>();
-  return jobs.map((job, index): Entry => {
-    const [key, onDuplicate] = [keyOf(job), policies[index] ?? 'drop'];
+  const replacements = new Map<string | null, KeyedEntry>();
+  const isStaged = connection.staging?.takes(jobs, transaction) === true;
+  return jobs.map((job, index): KeyedEntry => {
+    const [key, onDuplicate] = [keyRecordIdOf(job), policies[index] ?? 'drop'];
     const needsRecord =
       key !== null && (holders.areInStateStore || inRecord.has(key) || hasSteps({ job, key }));
-    const isOffered = onDuplicate === 'replace' || (needsRecord && transaction === undefined);
+    const replaces = onDuplicate === 'replace';
+    const isPlaced = replaces && !needsRecord && !isStaged && needsPlace(connection, job);
+    const isOffered = replaces ? !isPlaced : needsRecord && transaction === undefined;
+    const duplicateOf = replaces ? undefined : replacements.get(key);
+    const entry = { job, index, key, onDuplicate, isOffered, isPlaced, duplicateOf, conditions: null };
     if (isOffered) inRecord.add(key);
-    return { job, index, key, onDuplicate, isOffered, conditions: null };
+    if (replaces) replacements.set(key, entry);
+    return entry;
   });
 }
 
 /** Returns the error with which a call is rejected before anything is stored. */
 export function problemOf(
   { connection, holders, intents }: KeyParts,
-  entries: readonly Entry[],
+  entries: readonly KeyedEntry[],
   transaction: unknown,
 ): Error | null {
   const has = (policy: OnDuplicate): boolean => entries.some(({ onDuplicate }) => onDuplicate === policy);
@@ -87,23 +99,60 @@ export function problemOf(
 }
 
 /** The search saves other jobs the parsing. */
-function hasSteps({ job: { body }, key }: Pick<Entry, 'job' | 'key'>): boolean {
+export function hasSteps({ job: { body }, key }: Pick<KeyedEntry, 'job' | 'key'>): boolean {
   return key !== null && body.includes('"steps":{') && (JSON.parse(body) as JobBody).steps !== undefined;
 }
 
-/** Returns the outcome of an entry that repeats the key of an earlier one, if that follows from the earlier one's. */
-export function repeatOf({ onDuplicate }: Entry, first: Entry | undefined): KeyOutcome | undefined {
-  const outcome = first?.outcome;
-  if (first && outcome?.status === 'applied')
-    return { status: 'duplicate', holder: holderOf(JSON.parse(first.job.body) as JobBody) };
-  return outcome?.status !== 'duplicate' || onDuplicate === first?.onDuplicate ? outcome : undefined;
+export function isReady({ outcome, conditions }: KeyedEntry): boolean {
+  return outcome === undefined && conditions !== null;
 }
 
-export function jobOf({ job }: Entry): NewJob {
+/** If the backend has refused all that was sent, the rest of the call is not stored either. */
+export function shareRefusal(sent: readonly KeyedEntry[], entries: readonly KeyedEntry[]): void {
+  if (!sent.every(({ outcome }) => outcome?.status === 'refused')) return;
+  for (const entry of entries) entry.outcome ??= sent[0]?.outcome;
+}
+
+/** For each entry that must wait for another with its key, that other entry. */
+type Repeats = ReadonlyMap<KeyedEntry, KeyedEntry>;
+
+/** Of the entries with one key, only the first and the placed ones go to the backend. */
+export function repeatsAmong(entries: readonly KeyedEntry[]): Repeats {
+  const firsts = new Map<string | null, KeyedEntry>();
+  const repeats = new Map<KeyedEntry, KeyedEntry>();
+  for (const entry of entries) {
+    const first = firsts.get(entry.key);
+    if (first !== undefined && !entry.isPlaced) repeats.set(entry, first);
+    else if (entry.key !== null && !entry.isOffered) firsts.set(entry.key, entry);
+  }
+  return repeats;
+}
+
+/** Gives an outcome to each repeat for which that follows from the outcome of the earlier entry. */
+export function decideRepeats(repeats: Repeats): void {
+  for (const [entry, first] of repeats) {
+    const mayDiffer = first.outcome?.status === 'duplicate' && first.onDuplicate !== entry.onDuplicate;
+    if (!entry.isOffered && !mayDiffer) entry.outcome ??= outcomeOfRepeating(first);
+  }
+}
+
+export function outcomeOfRepeating({ job, outcome }: KeyedEntry): KeyOutcome | undefined {
+  if (outcome?.status !== 'applied') return outcome;
+  return { status: 'duplicate', holder: holderOf(JSON.parse(job.body) as JobBody) };
+}
+
+/** Returns the entries that can go to their keys' records now. An entry must not overtake an earlier one with its key. */
+export function readyOffersOf(entries: readonly KeyedEntry[], repeats: Repeats): KeyedEntry[] {
+  const undecided = new Set(entries.filter((each) => !each.outcome && !each.isOffered).map(({ key }) => key));
+  const mustWait = (entry: KeyedEntry) => repeats.has(entry) && undecided.has(entry.key);
+  return entries.filter((entry) => entry.isOffered && isReady(entry) && !mustWait(entry));
+}
+
+export function jobOf({ job }: KeyedEntry): NewJob {
   return job;
 }
 
-export function offerOf({ job, key, onDuplicate }: Entry): Offer {
+export function offerOf({ job, key, onDuplicate }: KeyedEntry): Offer {
   return { key: key as string, template: trackedTemplateOf(job), onDuplicate };
 }
 
