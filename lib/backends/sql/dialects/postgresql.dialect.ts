@@ -42,6 +42,8 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   readonly classify = classifyPostgresql;
   override readonly notificationChannel = `${this.tables.prefix}work`;
   readonly #probes = new RecentProbes();
+  /** Whether the last settlements were all failures, and no reserve has followed them. */
+  #hasJustFailed = false;
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
     super('postgresql', POSTGRESQL_STATEMENTS, tables, retention);
@@ -75,7 +77,18 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     return run(session, this.sql.promote, { queues: [queue], limit: PROMOTION_BATCH_SIZE });
   }
 
-  async reserve(
+  /** A failure frees a slot as an ack does, so the claim of the next job may rely on a recent probe too. */
+  async reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
+    const hasBacklog = this.#hasJustFailed && this.#probes.firstWithJobs(request.queues) !== undefined;
+    this.#hasJustFailed = false;
+    if (hasBacklog && request.records !== undefined) {
+      const { rows } = await this.ackAndReserve(session, request, [], () => undefined);
+      if (rows.length > 0) return rows;
+    }
+    return this.#probeAndReserve(session, request);
+  }
+
+  async #probeAndReserve(
     session: SqlSession,
     { onGrouped, records, ...request }: ReserveRequest,
   ): Promise<readonly SqlRow[]> {
@@ -182,6 +195,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     };
     // A single statement needs no transaction.
     await (operations.length <= 1 ? runOperations() : session.atomically(runOperations));
+    this.#hasJustFailed = failures.length > 0 && failures.length === entries.length;
     return entries.map(({ receipt }) => applied.has(receipt.key));
   }
 
