@@ -22,7 +22,11 @@ import { ENDED_MS } from './run-record.js';
 export interface ChildOutcome
   extends StoredResult, Partial<Pick<JobRecord, 'state' | 'queue' | 'isSuspended' | 'leftovers'>> {
   readonly finishedAt: number;
-  readonly error: JobRecord['error'];
+  /** `exact` is nested, so that a worker of 0.4.0 drops it when it records a later error. */
+  readonly error:
+    | (NonNullable<JobRecord['error']> & { readonly exact?: JobRecord['exactError'] })
+    | null
+    | undefined;
   readonly hasStarted?: boolean;
   readonly deadlineAt?: number;
   /** A message of the child may be left, so this record outlives the parent. */
@@ -75,7 +79,8 @@ export function hasRetryRequest({ retried, finishedAt }: ChildOutcome): boolean 
 
 export function outcomeIn(record: JobRecord): ChildOutcome {
   const { state, queue, isSuspended, finishedAt = 0, result, exactResult } = record;
-  const error = state === 'cancelled' ? CANCELLED : record.error;
+  const error =
+    state === 'cancelled' ? CANCELLED : record.error && { ...record.error, exact: record.exactError };
   return {
     state,
     queue,

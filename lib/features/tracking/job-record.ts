@@ -95,6 +95,8 @@ export interface JobRecord
   /** The failure of an ancestor has cancelled the job, so a retry of that ancestor resumes it. */
   readonly isSuspended?: true | undefined;
   readonly leftovers?: Leftovers | undefined;
+  /** What a failed child threw, for its parent's handler, and the secrets in it. It must never be displayed. */
+  readonly exactError?: { readonly thrown: WireObject; readonly secrets: readonly string[] } | undefined;
   /** The time of the push with which the parent has resumed the job. */
   readonly resumedAt?: number | undefined;
   /** Only a job with steps or a parent has it, because `move` can take any other to a new connection. */

@@ -196,7 +196,7 @@ export function cancellationOverruled(record: JobRecord): JobRecord {
 
 /** What steps add to the outcome of a run. A run that never reached its job takes back `startedAt`. */
 export type RunExtra = StoredResult &
-  Pick<JobRecord, 'timeline' | 'leftovers' | 'isFailing' | 'error' | 'startedAt'>;
+  Pick<JobRecord, 'timeline' | 'leftovers' | 'isFailing' | 'error' | 'exactError' | 'startedAt'>;
 
 export function withExtra(outcome: JobRecord, extra: RunExtra | undefined): JobRecord {
   return extra === undefined ? outcome : { ...outcome, ...extra };
