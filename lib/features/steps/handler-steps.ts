@@ -40,6 +40,7 @@ import {
   storedResult,
 } from '../../queue/index.js';
 import { isInStep, makeAttempts, type Work } from './attempts.js';
+import { failedByChild } from './child-errors.js';
 import { type Arrival, type Ending, Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
 import {
@@ -225,7 +226,7 @@ export class HandlerSteps extends JobSteps {
         // The next delivery resumes a suspended child.
         if (outcome === undefined || outcome.isSuspended) return undefined;
         const { error, finishedAt, leftovers, result, exactResult } = outcome;
-        if (error) return { ...failed(error, session.secrets()), finishedAt };
+        if (error) return { ...failedByChild(error, session.secrets()), finishedAt };
         const hasSecrets = exactResult !== undefined && JSON.stringify(result).includes(REDACTED);
         const hidden = hasSecrets && ({ isSensitive: true, value: { result, exactResult } } as const);
         return { ...succeeded(outcome), shown: undefined, ...hidden, finishedAt, leftovers };

@@ -111,7 +111,8 @@ export function valueOf(job: string, stored: StoredResult = {}): unknown {
   return exactResultOf(job, typeof value === 'object' ? structuredClone(stored) : stored);
 }
 
-function storedError(thrown: unknown): StoredError {
+/** The name, the message, the stack and the simple fields of an error. They are not redacted. */
+export function storedError(thrown: unknown): StoredError {
   const { error: name, message, stack } = failureOf(thrown, 'fatal');
   const isSimple = (value: unknown): boolean =>
     typeof value === 'boolean' ||

@@ -1,0 +1,46 @@
+// How the error of a child reaches its parent. The parent's handler gets it exactly, and viewers still see none of its secrets.
+import {
+  JobCancelledException,
+  UnknownJobException,
+  UnserializableResultException,
+} from '../../contract/index.js';
+import { secretsOf } from '../../jobs/index.js';
+import { type HeldDelivery, redactor, type Verdict } from '../../queue/index.js';
+import { claimOf } from '../tracking/index.js';
+import type { ChildOutcome } from './child-outcome.js';
+import { failed, storedError, type StoredStep } from './stored-step.js';
+
+/** A child can end with these without having thrown. */
+const OWN_ERRORS = [JobCancelledException, UnknownJobException, UnserializableResultException];
+
+/** Adds the exact error to the status of a child that fails. Call it before tracking records the verdict. */
+export function keepErrorForParent(delivery: HeldDelivery, verdict: Verdict): void {
+  const { job, definition } = delivery;
+  const claim = claimOf(delivery);
+  if (verdict.action !== 'fail' || job.body.parent === undefined || claim === undefined) return;
+  const thrown = storedError(verdict.error);
+  const secrets = secretsIn(Object.values(thrown).map(String), secretsOf(definition, job.args));
+  claim.extra = { ...claim.extra, exactError: { thrown, secrets } };
+}
+
+/** The fields of the parent's step. The child's secrets become its sensitive value, so that the parent hides them too. */
+export function failedByChild(
+  { name, message, exact }: NonNullable<ChildOutcome['error']>,
+  parentSecrets: readonly string[],
+): Partial<StoredStep> {
+  const step = failed({ name, message }, parentSecrets);
+  if (exact === undefined) {
+    const Own = OWN_ERRORS.find((each) => each.name === name);
+    return Own ? { ...step, thrown: { ...step.thrown, code: new Own('').code } } : step;
+  }
+  const { thrown, secrets } = exact;
+  if (secrets.length === 0) return { ...step, thrown };
+  return { ...step, thrown, isSensitive: true, value: { exactResult: secrets } };
+}
+
+/** A job can have thousands of secrets, so only the texts that have any are searched for each. */
+function secretsIn(texts: readonly string[], secrets: readonly string[]): string[] {
+  const redactAll = redactor(secrets);
+  const revealing = texts.filter((text) => redactAll(text) !== text);
+  return secrets.filter((secret) => revealing.some((text) => redactor([secret])(text) !== text));
+}
