@@ -24,6 +24,7 @@ import {
   SHORT_RETRY_MS,
 } from '../tracking/index.js';
 import { admit, CONVERTED } from './admission.js';
+import { keepErrorForParent } from './child-errors.js';
 import { admitChild, outcomeOfChild } from './child-runs.js';
 import { HandlerSteps } from './handler-steps.js';
 import { endJob } from './job-end.js';
@@ -81,6 +82,7 @@ function hooksBeforeTracking(parts: SessionParts): Feature {
       if (state === undefined || state.verdict !== undefined) return undefined;
       state.claim = claimOf(delivery);
       if (state.session !== undefined) return judge(state.session, state, verdict);
+      keepErrorForParent(delivery, verdict);
       state.verdict = verdict;
       return undefined;
     },
@@ -227,6 +229,7 @@ async function judge(session: Session, state: State, given: Verdict): Promise<Ve
   } catch (error) {
     verdict = await requeueAfter(session.parts, error);
   }
+  keepErrorForParent(session.delivery, verdict);
   session.isClosed = true;
   session.hasFailed = verdict.action === 'fail';
   state.verdict = verdict;
