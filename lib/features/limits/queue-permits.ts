@@ -202,12 +202,9 @@ export class QueuePermits implements FetchLimit {
     }
   }
 
-  #apply(
-    request: AcquireRequest & Pick<Grant, 'limits'>,
-    { starts, permits, heldBy, waitMs, now: at }: Acquired,
-  ): void {
+  #apply(request: AcquireRequest & Pick<Grant, 'limits'>, acquired: Acquired): void {
     const { limits } = request;
-    const { leaseMs, stopping } = this.#options;
+    const { starts, permits, waitMs, now: at } = acquired;
     const now = performance.now();
     if (this.#grantsAt === Infinity)
       this.#grantsAt = limits.concurrency === undefined ? now : now + RECOVERY_MS;
@@ -215,19 +212,27 @@ export class QueuePermits implements FetchLimit {
     this.#fetching += permits;
     this.#isIdle ||= permits > 0;
     for (const end of [...this.#waiting].slice(0, starts)) end(undefined, { at, limits });
+    this.#planStarts(limits, waitMs, starts < request.starts, now);
+    if (this.#held > 0) this.#requestIn(this.#options.leaseMs / 3);
+    this.#planFetch(limits, acquired, now);
+  }
 
+  /** Decides when the waiting jobs ask again, or requeues them. `isShort` means that some were denied their start. */
+  #planStarts({ rate }: LimitSettings, waitMs: number, isShort: boolean, now: number): void {
+    const { stopping } = this.#options;
     // At a high rate, a worker lets a part of the burst build up, so that one request starts several jobs.
-    const spacingMs = limits.rate === undefined ? 0 : intervalMs(limits.rate);
-    const batchMs = Math.min(50, (((limits.rate ? burstOf(limits.rate) : 1) - 1) * spacingMs) / 4);
-    const isShort = starts < request.starts;
+    const batchMs = rate === undefined ? 0 : Math.min(50, ((burstOf(rate) - 1) * intervalMs(rate)) / 4);
     if (waitMs > 0) this.#startsAt = now + Math.max(waitMs, batchMs);
     else this.#startsAt = isShort ? now + BLOCKED_POLL_MS : 0;
     const isLong = waitMs > LONG_WAIT_MS || (stopping.aborted && isShort && waitMs === 0);
     if (isLong) this.#requeueWaiting();
     if (this.#waiting.size > 0)
       this.#requestIn(Math.min(Math.max(this.#startsAt, this.#grantsAt) - now, LONG_WAIT_MS));
-    if (this.#held > 0) this.#requestIn(leaseMs / 3);
+  }
 
+  /** Decides when the worker next asks for a permit. */
+  #planFetch({ rate }: LimitSettings, { heldBy, waitMs }: Acquired, now: number): void {
+    const spacingMs = rate === undefined ? 0 : intervalMs(rate);
     // A permit that this worker releases is free at once, so only a rate or a pause is a reason not to ask.
     const isTimed = heldBy === 'rate' || heldBy === 'paused';
     this.#fetchesAt = isTimed

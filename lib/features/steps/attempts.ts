@@ -179,42 +179,55 @@ async function afterError(
   step: StoredStep,
   error: unknown,
 ): Promise<StoredStep> {
-  const { job, definition, instance, maxAttempts } = session.delivery;
-  const { log } = session.parts.worker;
-  const longest = LONGEST_BACKOFF_SECONDS[work.type];
-  const after = async (seconds: number): Promise<number> =>
-    (await session.refresh()) + Math.ceil(seconds * 1_000);
-  const isOverdue =
-    work.type === 'undo' &&
-    (session.now > session.undoDeadlineAt || session.journal.length >= 2 * MAX_ENTRIES);
-  const noteRetry = (thrown: unknown): void =>
-    RETRIED_STEPS.set(session.delivery, [...(RETRIED_STEPS.get(session.delivery) ?? []), thrown]);
+  const { delivery, parts } = session;
+  const { log } = parts.worker;
+  const isOverdue = work.type === 'undo' && areUndosOverdue(session);
   if (error instanceof DeferJobException && !isOverdue) {
-    noteRetry(error);
-    return { ...step, until: await after(checkedDelay(error.seconds, longest, error.name).delaySeconds) };
+    const { delaySeconds } = checkedDelay(error.seconds, LONGEST_BACKOFF_SECONDS[work.type], error.name);
+    noteRetry(session, error);
+    return { ...step, until: await timeAfter(session, delaySeconds) };
   }
   const attempts = (step.attempts ?? 0) + 1;
   const outcome = failed(error, session.secrets());
   const fields = { step: work.name, stepAttempt: attempts, error: outcome.error.message };
   const isFatal = error instanceof FailJobException || error instanceof UnserializableResultException;
-  if (isFatal || isOverdue || attempts >= (work.maxAttempts ?? maxAttempts)) {
-    if (work.type === 'undo') log.job('error', 'job.undo-failed', job, null, fields);
-    else log.job('warn', 'job.step-threw', job, null, fields);
+  if (isFatal || isOverdue || attempts >= (work.maxAttempts ?? delivery.maxAttempts)) {
+    if (work.type === 'undo') log.job('error', 'job.undo-failed', delivery.job, null, fields);
+    else log.job('warn', 'job.step-threw', delivery.job, null, fields);
     return { ...step, ...outcome, attempts, finishedAt: session.now };
   }
-  const backoff = work.backoff ?? job.body.backoff ?? definition?.backoff ?? 0;
+  const delaySeconds = await backoffSeconds(session, work, attempts, error);
+  log.job('warn', 'job.step-threw', delivery.job, null, { ...fields, delaySeconds });
+  noteRetry(session, outcome.error);
+  const until = delaySeconds > 0 ? await timeAfter(session, delaySeconds) : undefined;
+  return { ...step, attempts, error: outcome.error, until };
+}
+
+/** The undos have run out of time, or of room in the journal. */
+function areUndosOverdue({ now, undoDeadlineAt, journal }: Session): boolean {
+  return now > undoDeadlineAt || journal.length >= 2 * MAX_ENTRIES;
+}
+
+async function backoffSeconds(
+  session: Session,
+  work: Work,
+  attempts: number,
+  error: unknown,
+): Promise<number> {
+  const { job, definition, instance } = session.delivery;
   const { delaySeconds, warning } = await delayAfter(
-    backoff,
+    work.backoff ?? job.body.backoff ?? definition?.backoff ?? 0,
     { attempt: attempts, error, job: instance },
-    longest,
+    LONGEST_BACKOFF_SECONDS[work.type],
   );
-  if (warning !== null) log.job('warn', 'job.backoff-refused', job, null, { warning });
-  log.job('warn', 'job.step-threw', job, null, { ...fields, delaySeconds });
-  noteRetry(outcome.error);
-  return {
-    ...step,
-    attempts,
-    error: outcome.error,
-    until: delaySeconds > 0 ? await after(delaySeconds) : undefined,
-  };
+  if (warning !== null) session.parts.worker.log.job('warn', 'job.backoff-refused', job, null, { warning });
+  return delaySeconds;
+}
+
+function noteRetry({ delivery }: Session, error: unknown): void {
+  RETRIED_STEPS.set(delivery, [...(RETRIED_STEPS.get(delivery) ?? []), error]);
+}
+
+async function timeAfter(session: Session, seconds: number): Promise<number> {
+  return (await session.refresh()) + Math.ceil(seconds * 1_000);
 }

@@ -83,7 +83,7 @@ export class Journal {
   readonly #pages: Page[] = [];
   /** The version of each page that a frozen worker has added to an earlier, forgotten journal of the job, by number. */
   readonly #strays = new Map<number, string>();
-  /** The pages with another version than the first. A worker of version 0.3.0 gives every page `NEW_VERSION`. */
+  /** The pages with another version than the first. Version 0.3.0 gave every page `NEW_VERSION`. */
   readonly #versions = new Map<number, string>();
   /** The version of all other pages. */
   #version = NEW_VERSION;
@@ -282,21 +282,25 @@ export class Journal {
       this.length += 1;
       if ('retry' in entry) this.#retry(entry.round);
       else if ('failure' in entry) this.failure = entry.failure;
-      else {
-        if (!this.steps.has(keyOf(entry))) this.#starts.set(keyOf(entry), entry.after ?? this.lastPlace);
-        const before = this.steps.get(keyOf(entry));
-        if (entry.child && entry.isPushed && before && !before.isPushed)
-          this.retriedChildren.delete(entry.child);
-        this.steps.set(keyOf(entry), entry);
-        this.#places.set(keyOf(entry), (this.lastPlace += 1));
-        if (entry.signal !== undefined) this.takenSignals.add(entry.signal);
-        if (entry.child !== undefined) this.children.add(entry.child);
-        if (!entry.isUncertain || entry.state === 'succeeded') this.uncertain.delete(keyOf(entry));
-        else if (!this.uncertain.has(entry.name)) {
-          this.uncertain.set(entry.name, { round: this.round, startedAt: entry.startedAt });
-          this.length -= 1;
-        }
-      }
+      else this.#addStep(entry);
+    }
+  }
+
+  #addStep(step: StoredStep): void {
+    const key = keyOf(step);
+    const before = this.steps.get(key);
+    if (before === undefined) this.#starts.set(key, step.after ?? this.lastPlace);
+    this.steps.set(key, step);
+    this.#places.set(key, (this.lastPlace += 1));
+    if (step.signal !== undefined) this.takenSignals.add(step.signal);
+    if (step.child !== undefined) {
+      this.children.add(step.child);
+      if (step.isPushed && before && !before.isPushed) this.retriedChildren.delete(step.child);
+    }
+    if (!step.isUncertain || step.state === 'succeeded') this.uncertain.delete(key);
+    else if (!this.uncertain.has(step.name)) {
+      this.uncertain.set(step.name, { round: this.round, startedAt: step.startedAt });
+      this.length -= 1;
     }
   }
 

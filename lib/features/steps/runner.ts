@@ -154,16 +154,28 @@ export class Runner {
 
   #advance(): void {
     if (this.isOpen && (this.#passNext() || this.#resumeWaits())) return this.#noteActivity();
-    const isSuspended = this.#isBlocked || this.#waits.size > 0 || this.#finished.length > 0;
-    const lingerMs = this.isOpen ? this.#activeAt + this.#lingerMs - performance.now() : 0;
-    if (this.#busy > 0 || !(this.#settled ?? (isSuspended && lingerMs <= 0))) {
-      if (this.isOpen && isSuspended) this.#pollLater();
-      return;
-    }
-    clearTimeout(this.#timer);
-    const waits = { how: 'waits', steps: [...this.#waits].map(({ step }) => step) } as const;
-    this.#ending = (this.#isBlocked ? this.#halted : undefined) ?? this.#settled ?? this.#halted ?? waits;
-    this.#end?.(this.#ending);
+    if (this.#busy === 0 && this.#hasStopped()) {
+      clearTimeout(this.#timer);
+      this.#ending = this.#howItEnded();
+      this.#end?.(this.#ending);
+    } else if (this.isOpen && this.#hasPendingSteps()) this.#pollLater();
+  }
+
+  #hasPendingSteps(): boolean {
+    return this.#isBlocked || this.#waits.size > 0 || this.#finished.length > 0;
+  }
+
+  /** Whether the handler has ended, or can only wait. */
+  #hasStopped(): boolean {
+    if (this.#settled !== undefined) return true;
+    if (this.#halted !== undefined) return this.#hasPendingSteps();
+    return this.#hasPendingSteps() && performance.now() >= this.#activeAt + this.#lingerMs;
+  }
+
+  /** The handler's own end wins over a halt, unless that halt has kept a step from it. */
+  #howItEnded(): Ending {
+    if (this.#halted !== undefined && (this.#isBlocked || this.#settled === undefined)) return this.#halted;
+    return this.#settled ?? { how: 'waits', steps: [...this.#waits].map(({ step }) => step) };
   }
 
   #passNext(): boolean {

@@ -42,36 +42,46 @@ export function stepStatusOf(step: ShownStep, isAbandoned = false): StepStatus {
 
 export function timelineOf(status: StatusView, journal: Journal, run: Run | null): StepTimeline {
   const { value: record } = status;
-  const hasEnded = isFinished(record?.state ?? 'failed') && !isUndoing(record);
-  const isEnding = isUndoing(record) || (journal.failure !== null && run?.state !== 'failed');
-  const stored = (record?.timeline as ShownStep[] | undefined) ?? [...journal.steps.values()];
-  const isRunning = (step: ShownStep): boolean =>
-    step.state === 'waiting' &&
-    !step.until &&
-    journal.uncertain.has(keyOf(step)) &&
-    record?.state === 'running' &&
-    !isEnding;
-  const byKey = new Map<string, ShownStep>(
-    stored.map((step) => [keyOf(step), isRunning(step) ? { ...step, state: 'running' } : step]),
-  );
-  for (const step of claimLeftMs(status) > 0 ? ((record?.runningSteps ?? []) as ShownStep[]) : [])
-    if (byKey.get(keyOf(step))?.finishedAt === undefined) byKey.set(keyOf(step), step);
-  const owed = run?.state === 'failed' ? journal.owed : journal.stuck;
-  for (const undo of journal.stuck) byKey.set(keyOf(undo), undo);
-  const steps = [...byKey.values()].map((step) =>
+  const hasStopped = run?.state === 'failed';
+  const hasEnded = record === null || (isFinished(record.state) && !isUndoing(record));
+  const isEnding = isUndoing(record) || (journal.failure !== null && !hasStopped);
+  const steps = latestSteps(status, journal, isEnding).map((step) =>
     stepStatusOf(step, hasEnded || (isEnding && step.type !== 'undo')),
   );
+  const owed = hasStopped ? journal.owed : journal.stuck;
   const mayWait = run?.state === 'parked' || claimLeftMs(status) > 0;
   return {
     steps,
     waitingFor: steps.filter(({ state }) => mayWait && state === 'waiting'),
-    signals: (run?.signals ?? [])
-      .filter(({ id }) => !journal.takenSignals.has(id))
-      .map(({ name, at }) => ({ name, sentAt: new Date(at) })),
+    signals: unreadSignals(run, journal),
     isUndoing: isEnding && !hasEnded,
     ...(owed.length > 0 && { owed: owed.map((undo) => stepStatusOf(undo)) }),
     deadline: hasEnded || journal.deadlineAt === null ? null : new Date(journal.deadlineAt),
   };
+}
+
+/** The stored steps, updated by those that the job's worker reports as running, and by the undos that are stuck. */
+function latestSteps(status: StatusView, journal: Journal, isEnding: boolean): ShownStep[] {
+  const { value: record } = status;
+  const stored = (record?.timeline as ShownStep[] | undefined) ?? [...journal.steps.values()];
+  const isAtWork = record?.state === 'running' && !isEnding;
+  // A step with an undo stores its start.
+  const hasStarted = (step: ShownStep): boolean =>
+    step.state === 'waiting' && !step.until && journal.uncertain.has(keyOf(step));
+  const byKey = new Map<string, ShownStep>(
+    stored.map((step) => [keyOf(step), isAtWork && hasStarted(step) ? { ...step, state: 'running' } : step]),
+  );
+  const reported = claimLeftMs(status) > 0 ? ((record?.runningSteps ?? []) as ShownStep[]) : [];
+  for (const step of reported)
+    if (byKey.get(keyOf(step))?.finishedAt === undefined) byKey.set(keyOf(step), step);
+  for (const undo of journal.stuck) byKey.set(keyOf(undo), undo);
+  return [...byKey.values()];
+}
+
+function unreadSignals(run: Run | null, journal: Journal): StepTimeline['signals'] {
+  return (run?.signals ?? [])
+    .filter(({ id }) => !journal.takenSignals.has(id))
+    .map(({ name, at }) => ({ name, sentAt: new Date(at) }));
 }
 
 /** Says what a step waits for, as a sentence for an operator. */
