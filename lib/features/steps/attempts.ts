@@ -9,6 +9,7 @@ import {
 import { hasObservable, lastValueOf, type StepContext } from '../../jobs/index.js';
 import { PROGRESS_AT, RETRIED_STEPS, storedResult } from '../../queue/index.js';
 import { checkedDelay, delayAfter, readable } from '../../worker/delivery/verdict.js';
+import type { RetryGate } from './retry-gate.js';
 import type { Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
 import { failed, HIDDEN, keyOf, smallValue, type StoredStep, succeeded, valueOf } from './stored-step.js';
@@ -41,6 +42,7 @@ export function isInStep(session: Session): boolean {
 export async function makeAttempts(
   session: Session,
   runner: Runner,
+  gate: RetryGate,
   work: Work,
   stored?: StoredStep,
 ): Promise<StoredStep> {
@@ -52,9 +54,7 @@ export async function makeAttempts(
     after: session.journal.lastPlace,
   };
   while (step.state === 'waiting') {
-    const { until } = step;
-    if (until !== undefined)
-      await runner.wait(step, () => (until <= session.view.now ? { finishedAt: until } : undefined));
+    await gate.pass(runner, step);
     await session.assertClaim();
     assertMayWork(session, runner);
     if (work.type === 'run' && session.journal.length >= MAX_ENTRIES) {
@@ -199,8 +199,7 @@ async function afterError(
   const delaySeconds = await backoffSeconds(session, work, attempts, error);
   log.job('warn', 'job.step-threw', delivery.job, null, { ...fields, delaySeconds });
   noteRetry(session, outcome.error);
-  const until = delaySeconds > 0 ? await timeAfter(session, delaySeconds) : undefined;
-  return { ...step, attempts, error: outcome.error, until };
+  return { ...step, attempts, error: outcome.error, until: await timeAfter(session, delaySeconds) };
 }
 
 /** The undos have run out of time, or of room in the journal. */

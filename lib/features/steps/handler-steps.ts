@@ -41,6 +41,7 @@ import {
 } from '../../queue/index.js';
 import { isInStep, makeAttempts, type Work } from './attempts.js';
 import { failedByChild } from './child-errors.js';
+import { RetryGate } from './retry-gate.js';
 import { type Arrival, type Ending, Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
 import {
@@ -97,6 +98,7 @@ function parse<Output>(call: string, schema: Schema<Output>, input: unknown): Ou
 export class HandlerSteps extends JobSteps {
   readonly runner: Runner;
   readonly #session: Session;
+  readonly #gate: RetryGate;
   readonly #names = new Set<string>();
   readonly #signalNames = new Set<string>();
   /** The journal learns of a taken signal only after a write. */
@@ -111,6 +113,7 @@ export class HandlerSteps extends JobSteps {
     super();
     const { isUndoing, journal, view } = session;
     this.#session = session;
+    this.#gate = new RetryGate(session);
     this.#missing = isUndoing ? new Set(journal.undos.map(({ name }) => name)) : null;
     const timeoutMs = (session.delivery.definition?.timeoutSeconds ?? Infinity) * 1_000;
     const undoMs = isUndoing ? Math.min(UNDO_LINGER_MS, timeoutMs / 4) : 0;
@@ -136,7 +139,7 @@ export class HandlerSteps extends JobSteps {
       for (const { name } of session.journal.undos) {
         const work = this.#undos.get(name);
         if (work === undefined) return;
-        await runner.step(work, (stored) => makeAttempts(session, runner, work, stored));
+        await runner.step(work, (stored) => makeAttempts(session, runner, this.#gate, work, stored));
       }
     });
   }
@@ -156,7 +159,7 @@ export class HandlerSteps extends JobSteps {
         if (this.#missing.size === 0) this.runner.halt(new Interruption('All undos are known.'));
       }
       const work: Work = { name, type: 'run', ...retries, hasUndo: undo && true, sensitive, call };
-      return (stored) => makeAttempts(this.#session, this.runner, work, stored);
+      return (stored) => makeAttempts(this.#session, this.runner, this.#gate, work, stored);
     });
   }
 

@@ -201,8 +201,10 @@ export class Runner {
   /** A wait can also end while another step keeps the job in its worker. */
   #pollLater(): void {
     if (this.#timer !== undefined) return;
-    const { now } = this.#session;
-    const dueInMs = Math.min(POLL_MS, ...[...this.#waits].map(({ step }) => (step.until ?? Infinity) - now));
+    const { now, view } = this.#session;
+    // A step that still waits after its time is a retry that a limit holds back.
+    const times = [...this.#waits].map(({ step }) => step.until ?? Infinity).filter((at) => at > view.now);
+    const dueInMs = Math.min(POLL_MS, Math.min(...times) - now);
     const poll = async (): Promise<void> => {
       await this.#session.refresh().catch((error: unknown) => this.halt(error));
       this.#timer = undefined;

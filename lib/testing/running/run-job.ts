@@ -168,6 +168,7 @@ class OneDelivery implements StateStoreBackend, GroupingBackend {
       pushDelivery: false,
       atomicFollowUps: true,
       durable: false,
+      pause: false,
       stateStore: true,
       groups: hasGroups(model) || !capabilities.delivers,
     };
