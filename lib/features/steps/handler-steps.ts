@@ -53,6 +53,7 @@ import {
   succeeded,
   valueOf,
 } from './stored-step.js';
+import { watchedThen } from './watched-promise.js';
 
 const MAX_STEPS = 1_000;
 /** How long the replay before the undos may be busy outside its steps, while an undo is still missing. */
@@ -246,6 +247,7 @@ export class HandlerSteps extends JobSteps {
     prepare: (subject: string) => Task,
   ): Promise<Value> {
     let step: Promise<StoredStep>;
+    let onAwait: (() => void) | undefined;
     if (isInStep(this.#session) || !this.#hasStarted || this.#session.hasFailed) {
       const advice = 'Call it in the handler, and not in a step, an undo, a middleware or @OnJobFailed().';
       step = Promise.reject(new InvalidStepException(`${call} cannot start a step here. ${advice}`));
@@ -254,6 +256,7 @@ export class HandlerSteps extends JobSteps {
         this.#checkName(call, name, type);
         const task = prepare(`${call} of "${name}"`);
         const id = { name, type };
+        onAwait = this.runner.expectAwait(id);
         const known = this.#session.journal.steps.get(name);
         // A wait that has timed out has nothing to hide.
         const isShown = known?.state === 'succeeded' && !known.isSensitive && known.shown !== null;
@@ -269,10 +272,7 @@ export class HandlerSteps extends JobSteps {
         step = this.runner.block();
       }
     }
-    const result = step.then((finished) => this.#valueOf(finished) as Value);
-    // The handler may await it only after another step.
-    result.catch(() => undefined);
-    return result;
+    return watchedThen(step, (finished) => this.#valueOf(finished) as Value, onAwait);
   }
 
   /** No step with an undo can have depended on such a step, whose outcome may lead the replay away from the undos. */

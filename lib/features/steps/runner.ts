@@ -34,6 +34,8 @@ export class Runner {
   readonly #lingerMs: number;
   readonly #finished: { readonly place: number; pass(): void }[] = [];
   readonly #waits = new Set<Wait>();
+  /** The keys of the steps whose promises the handler has not used yet. */
+  readonly #unawaited = new Set<string>();
   #busy = 0;
   /** The handler has a promise that will never settle. */
   #isBlocked = false;
@@ -129,6 +131,14 @@ export class Runner {
     });
   }
 
+  /** Until the returned function is called, the handler does not await this step, and so is busy with something else. */
+  expectAwait(id: Pick<StoredStep, 'name' | 'type'>): () => void {
+    this.#unawaited.add(keyOf(id));
+    return () => {
+      if (this.#unawaited.delete(keyOf(id))) this.#schedule();
+    };
+  }
+
   #rest(): void {
     this.#busy -= 1;
     this.#noteActivity();
@@ -169,7 +179,8 @@ export class Runner {
   #hasStopped(): boolean {
     if (this.#settled !== undefined) return true;
     if (this.#halted !== undefined) return this.#hasPendingSteps();
-    return this.#hasPendingSteps() && performance.now() >= this.#activeAt + this.#lingerMs;
+    const awaitsWait = [...this.#waits].some(({ step }) => !this.#unawaited.has(keyOf(step)));
+    return (this.#isBlocked || awaitsWait) && performance.now() >= this.#activeAt + this.#lingerMs;
   }
 
   /** The handler's own end wins over a halt, unless that halt has kept a step from it. */
