@@ -283,6 +283,13 @@ export function wokenIfParked(run: Run | null, reason: WakeReason, now: number):
   return run?.state === 'parked' ? woken({ ...run, ...reason }, now) : undefined;
 }
 
+/** A parked job is replayed after this time at the latest. Its steps keep their own times. */
+export function dueWithin(run: Run | null, ms: number, now: number): Run | undefined {
+  const until = now + ms;
+  if (run?.state !== 'parked' || run.waits === undefined || run.waits.until <= until) return undefined;
+  return { ...run, waits: { ...run.waits, until }, checkAt: Math.min(run.checkAt, until) };
+}
+
 export function wokenByChild(run: Run | null, child: string, now: number): Run | undefined {
   return run?.waits?.children.includes(child) ? woken(run, now) : undefined;
 }

@@ -28,6 +28,7 @@ import { keepErrorForParent } from './child-errors.js';
 import { admitChild, outcomeOfChild } from './child-runs.js';
 import { HandlerSteps } from './handler-steps.js';
 import { endJob } from './job-end.js';
+import { replayAfterStop } from './replay-after-stop.js';
 import {
   attemptsBeforeProgress,
   currentJournal,
@@ -66,6 +67,7 @@ export function phasesOfSteps(steps: Steps): Phases<WorkerFeature> {
     message: withParts(hooksBeforeTracking),
     resume: withParts(hooksAfterTracking),
     confirm: [PARK_CONVERTED, steps],
+    observe: withParts(replayAfterStop),
   };
 }
 
