@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { StateWrite } from '../../contract/index.js';
+import type { StateOutcome, StateWrite } from '../../contract/index.js';
 import { randomText } from '../../internal/random.js';
 import {
   ABSENT,
@@ -15,6 +15,8 @@ import { type Failure, keyOf, type StoredStep } from './stored-step.js';
 const FIRST_READ = 4;
 const LONGEST_READ = 64;
 const MAX_LEFTOVERS = 5_000;
+/** No page has this version. */
+const NO_VERSION = 'none';
 
 const NOT_RUN = { name: 'Error', message: 'The job ended before this undo could run.' };
 const UNCERTAIN = {
@@ -87,6 +89,8 @@ export class Journal {
   readonly #versions = new Map<number, string>();
   /** The version of all other pages. */
   #version = NEW_VERSION;
+  /** The last write has found that the store lacks the page before it. */
+  #hasGap = false;
   readonly #writer = randomText(9, 'base64url');
   readonly #records: Records<Page>;
   readonly #id: string;
@@ -218,12 +222,32 @@ export class Journal {
     const page = { writer: this.#writer, origin: this.#origin, deadlineAt, entries };
     const write = this.#writeOf(this.#pages.length, page, null);
     const text = write.put?.value ?? '';
-    const outcome = await this.#records.client.write(write);
+    const outcome = await this.#createPage(write);
     if ('error' in outcome) throw outcome.error;
     if (outcome.status === 'conflict' && outcome.current?.value !== text) return null;
     // The first run must see exactly what a replay will read.
     this.#add(JSON.parse(text) as Page);
     return outcome.now;
+  }
+
+  /** Whether a reader would miss the latest page. A failover can lose the earlier ones, and a reader stops at the first gap. */
+  get hasGap(): boolean {
+    return this.#hasGap;
+  }
+
+  /**
+   * Creates the lost pages again. Returns false if another worker has written one in their place. The caller must still have
+   * its claim, because the pages are also missing once another worker has ended the job. It is safe to repeat.
+   */
+  async restore(deadlineAt: number): Promise<boolean> {
+    const restorations = this.#pages.map(async (page, index) => {
+      const { record, value } = await this.#records.read(`${this.#id}:${index}`);
+      if (record !== null) return page === BLANK || value?.writer === page.writer;
+      const outcome = await this.#records.client.write(this.#writeOf(index, { ...page, deadlineAt }, null));
+      if ('error' in outcome) throw outcome.error;
+      return outcome.status === 'applied';
+    });
+    return (await Promise.all(restorations)).every(Boolean);
   }
 
   /** Makes all pages outlast a new deadline. */
@@ -269,6 +293,23 @@ export class Journal {
       ...this.#records.replacementOf(`${this.#id}:${index}`, ABSENT, page, this.#versionOf(index)),
       ifVersion,
     };
+  }
+
+  /** Writes the next page, and learns from the same request whether the page before it exists. */
+  async #createPage(write: StateWrite): Promise<StateOutcome> {
+    const { client } = this.#records;
+    const last = this.#pages.length - 1;
+    this.#hasGap = false;
+    if (last < 0) return client.write(write);
+    const previous = { kind: write.kind, name: `${this.#id}:${last}`, ifVersion: this.#versionOf(last) };
+    const committed = await client.commits.atOnce({ writes: [write], checks: [previous] });
+    if (committed.status === 'applied' || 'error' in committed) return committed;
+    // Unlike a read, a write shares the request. This one can only conflict, which returns the record.
+    const probe = { ...previous, ifVersion: NO_VERSION, put: null };
+    const [outcome, probed] = await Promise.all([client.write(write), client.write(probe)]);
+    if ('error' in probed) return probed;
+    this.#hasGap = probed.status === 'conflict' && probed.current === null;
+    return outcome;
   }
 
   async #writeAll(writes: readonly StateWrite[]): Promise<void> {
