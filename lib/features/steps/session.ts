@@ -244,6 +244,9 @@ export class Session {
     this.hasWritten = true;
     this.#clock = { now, sentAt, at: performance.now() };
     await this.assertClaim();
+    if (!this.journal.hasGap) return;
+    const restore = () => this.assertClaim().then(() => this.journal.restore(this.deadlineAt));
+    if (!(await this.request(restore))) throw this.#lose();
   }
 
   async #update(change: (run: Run, now: number) => Run | undefined | Promise<Run>): Promise<void> {
