@@ -4,11 +4,13 @@ import {
   FailJobException,
   InvalidStepException,
   type StoredBackoff,
+  type StoredResult,
   UnserializableResultException,
 } from '../../contract/index.js';
 import { hasObservable, lastValueOf, type StepContext } from '../../jobs/index.js';
 import { PROGRESS_AT, RETRIED_STEPS, storedResult } from '../../queue/index.js';
 import { checkedDelay, delayAfter, readable } from '../../worker/delivery/verdict.js';
+import { dataFieldsOf } from './data-fields.js';
 import type { RetryGate } from './retry-gate.js';
 import type { Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
@@ -87,7 +89,7 @@ function assertMayWork(session: Session, runner: Runner): void {
 }
 
 async function attempt(session: Session, runner: Runner, work: Work, step: StoredStep): Promise<StoredStep> {
-  const { delivery, claim, secrets } = session;
+  const { delivery, claim } = session;
   const { job } = delivery;
   const { telemetry } = session.parts.steps.tracker.connection;
   const attempts = (step.attempts ?? 0) + 1;
@@ -102,7 +104,7 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
       telemetry.within(span, job, () => perform(session, work, context)),
     );
     if (stop !== undefined) throw stop;
-    const outcome = succeeded(storedResult(`${job.class} (step "${work.name}")`, value, secrets));
+    const outcome = succeeded(storedValue(session, work, value));
     telemetry.endStep(span, job, undefined);
     const hidden = work.sensitive && HIDDEN;
     return { ...step, ...outcome, ...hidden, attempts, finishedAt: session.now, hasUndo: work.hasUndo };
@@ -136,6 +138,27 @@ async function perform({ delivery, parts }: Session, work: Work, context: StepCo
     });
   }
   return work.type === 'run' ? value : undefined;
+}
+
+/** Throws `UnserializableResultException` if not even the value's data fields can be stored. */
+function storedValue(
+  { delivery: { job }, parts, secrets }: Session,
+  work: Work,
+  value: unknown,
+): StoredResult {
+  const subject = `${job.class} (step "${work.name}")`;
+  try {
+    return storedResult(subject, value, secrets);
+  } catch {
+    const stored = storedResult(subject, dataFieldsOf(value), secrets);
+    // The names of the steps in a loop differ, so the warning counts for the whole class.
+    parts.steps.tracker.connection.warnOnce(
+      `Job ${subject} returned a value that is not plain data, such as a driver's result. The handler gets a copy of its ` +
+        'data fields, without methods. Return only the fields that you need, or nothing.',
+      `data fields of ${job.class}`,
+    );
+    return stored;
+  }
 }
 
 function contextOf(
