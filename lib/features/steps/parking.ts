@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import {
+  canBrowse,
   type JobBody,
   keepsFailedJobs,
   type QueuedJob,
@@ -18,6 +19,7 @@ import {
   pushPending,
   type PushTarget,
   Records,
+  type RecordView,
   type Report,
   staysPending,
   WithEffects,
@@ -36,6 +38,7 @@ import {
   type StatusView,
   type Tracker,
 } from '../tracking/index.js';
+import type { ChildOutcome } from './child-outcome.js';
 import { expiryAfter, Journal, type Page, PAGES } from './journal.js';
 import {
   arrived,
@@ -49,6 +52,7 @@ import {
   hasGuardedOutcome,
   hasStopped,
   isAmbiguous,
+  isLookupDue,
   parked,
   queued,
   rejected,
@@ -84,6 +88,8 @@ export interface LastDelivery {
   readonly status?: JobRecord | null;
   /** It is set if this delivery has reached the outcome itself. */
   readonly journal?: Journal | undefined;
+  /** The records of the children whose ends this delivery has seen. */
+  readonly outcomes?: ReadonlyMap<string, RecordView<ChildOutcome>> | undefined;
 }
 
 /** Moves jobs between their queue and their run record. Any number of processes may call any method at once. */
@@ -109,7 +115,7 @@ export class Parking {
     this.#tracker = tracker;
     this.#outcomeOf = outcomeOf;
     this.#pages = new Records(client, PAGES);
-    this.records = new Records(client, runRecordType(connection.timers.kind));
+    this.records = new Records(client, runRecordType(connection.timers.kind, canBrowse(connection.backend)));
     this.#members = new Records<string>(client, {
       kind: 'steps-member',
       schema: v.string(),
@@ -207,7 +213,7 @@ export class Parking {
   keepCopy(job: QueuedJob, deadlineAt: number, writer: Writer): Promise<RunView> {
     const copy: RunChange = async (seen) =>
       (await this.#isLate(job.id, writer, seen)) ? undefined : copied(seen, job, deadlineAt);
-    return this.change(job.id, copy);
+    return this.change(job.id, copy, writer.latestRun);
   }
 
   /**
@@ -218,7 +224,7 @@ export class Parking {
     const view = known ?? (await this.records.read(id));
     const { value: run } = view;
     if (run?.job === undefined) return;
-    const { status, facts } = await this.#factsOf(run, run.job);
+    const { status, facts } = await this.#factsOf(run, run.job, view.now);
     if (facts.isCancelled && facts.isIdle && canEndInPlace(run)) return this.#endCancelled(run.job, run.wake);
     await this.change(id, ({ value, now }) => checked(value, facts, now), view, report);
     // The job's own delivery may be behind a backlog.
@@ -230,9 +236,9 @@ export class Parking {
     await this.change(id, ({ value, now }) => wokenIfParked(value, reason, now));
   }
 
-  /** Wakes a job if it is parked and waits for this child. */
-  async childEnded(id: string, child: string): Promise<void> {
-    await this.change(id, ({ value, now }) => wokenByChild(value, child, now));
+  /** Wakes a job if it is parked and waits for this child. `known` must have been read after the child's end. */
+  async childEnded(id: string, child: string, known?: RunView): Promise<void> {
+    await this.change(id, ({ value, now }) => wokenByChild(value, child, now), known);
   }
 
   /** A worker cancels each of them. Ending one here would wait for the batch's update, which may be the caller. */
@@ -313,9 +319,11 @@ export class Parking {
   }
 
   async #factsOf(
-    { wake, waits }: Run,
-    { body }: JobTemplate,
+    run: Run,
+    { queue, body }: JobTemplate,
+    now: number,
   ): Promise<{ status: StatusView; facts: CheckFacts }> {
+    const { wake, waits } = run;
     const [status, isBatchCancelled, ...outcomes] = await Promise.all([
       this.#tracker.records.read(body.id),
       this.#isBatchCancelled(body),
@@ -327,8 +335,15 @@ export class Parking {
       isCancelled: status.value?.state === 'cancelled',
       isOver: isBatchCancelled || (status.value !== null && isFinished(status.value.state)),
       hasChildEnded: outcomes.some(Boolean),
+      isMissing: isLookupDue(run, now) && (await this.#isMissing(queue, body.id, status)),
     };
     return { status, facts };
+  }
+
+  async #isMissing(queue: string, id: string, status: StatusView): Promise<boolean> {
+    const { backend } = this.#connection;
+    if (!canBrowse(backend) || !isActive(status) || claimLeftMs(status) > 0) return false;
+    return (await backend.findJob(queue, id)) === null;
   }
 
   /** Does what a worker does with the message of a cancelled job. For steps, `recordEnd()` leads to `endJob()`. */
