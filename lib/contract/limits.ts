@@ -167,7 +167,7 @@ export function controlStatus(
 /** The most groups in `LimitStatus.pausedGroups`. */
 export const MAX_PAUSED_GROUPS = 1_000;
 
-/** A pause until `resumeGroup()` is stored as a timed pause of about 30,000 years, which version 0.2.0 obeys too. */
+/** A pause until `resumeGroup()` is stored as a timed pause of about 30,000 years. */
 export const ENDLESS_PAUSE = 1e15;
 /** Any pause that ends after this time counts as endless. */
 export const ENDLESS_FROM = ENDLESS_PAUSE / 2;
@@ -264,7 +264,7 @@ export function nextStartAt(rate: Rate, fullAt: number): number {
 }
 
 /**
- * Returns the latest `fullAt` that a rate can cause, also in a worker that ignores its pace. A later one is from a slower
+ * Returns the latest `fullAt` that a rate can cause, with or without its pace. A later one is from a slower
  * rate, and is lowered to this.
  */
 export function latestFullAt(rate: Rate, now: number): number {

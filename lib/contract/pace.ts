@@ -3,10 +3,7 @@ const MARGIN = { share: 0.03, longestMs: 1_000 };
 /** The share of a window by which a reserve may be late without slowing a backlog, and its upper bound. */
 const TOLERANCE = { share: 0.05, longestMs: 250 };
 
-/**
- * How a rate without an explicit `burst` is applied, so that no window has more than `max` starts (ADR 0041). Versions
- * up to 0.3.0 ignore it.
- */
+/** How a rate without an explicit `burst` is applied, so that no window has more than `max` starts (ADR 0041). */
 export interface Pace {
   /** The time between two starts. */
   readonly intervalMs: number;
@@ -18,7 +15,7 @@ export interface Pace {
   readonly legacyBurst?: number;
 }
 
-/** Returns the burst that versions up to 0.3.0 apply by default. Their workers need it in each stored rate. */
+/** Returns the `burst` of a rate with a pace. `QueueAdmin.limits()` reports it, and a custom backend may apply it. */
 export function legacyBurst(max: number, perSeconds: number): number {
   return 1 + Math.floor(max / perSeconds / 10);
 }
@@ -34,7 +31,7 @@ export function paceOf(max: number, perSeconds: number): Pace {
   const toleranceMs = max === 1 ? 0 : msOf(TOLERANCE);
   const intervalMs = (windowMs + msOf(MARGIN) + toleranceMs) / max;
   const legacy = legacyBurst(max, perSeconds);
-  // An older worker lowers a state that exceeds its own burst, which would grant extra starts.
+  // `latestFullAt()` lowers a state that exceeds the rate's own burst, which would grant extra starts.
   const legacyMs = ((legacy - 1) * windowMs) / max;
   const ahead = Math.floor(Math.min(toleranceMs, legacyMs) / intervalMs);
   return { intervalMs, burst: 1 + ahead, graceMs: toleranceMs - ahead * intervalMs, legacyBurst: legacy };

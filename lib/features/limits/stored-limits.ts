@@ -36,27 +36,25 @@ const SCHEMA = v.object({
 
 interface LimitsRecord extends VersionedLimits {
   readonly override?: Override | null;
-  /** The rate of the override with its pace. Version 0.3.0 rejects a record with an unknown field in `override`. */
+  /** Version 0.4.0 stores the rate with its pace here, and without it in `override`. It also reads a pace in `override`. */
   readonly pacedRate?: Rate | undefined;
 }
 
 function overrideIn(record: LimitsRecord | null): Override | null {
   const { override = null, pacedRate: rate } = record ?? {};
-  // Version 0.3.0 keeps `pacedRate` when it sets another rate.
+  // `pacedRate` is outdated if version 0.3.0 has set another rate since.
   return rate && isDeepStrictEqual({ ...override?.rate, pace: rate.pace }, rate)
     ? { ...override, rate }
     : override;
 }
 
-function overrideFields(override: Override | null): Pick<LimitsRecord, 'override' | 'pacedRate'> {
-  if (override?.rate?.pace === undefined) return { override, pacedRate: undefined };
-  const { max, perSeconds, burst } = override.rate;
-  return { override: { ...override, rate: { max, perSeconds, burst } }, pacedRate: override.rate };
+function overridden(record: LimitsRecord, override: Override | null): LimitsRecord {
+  return { ...record, override, pacedRate: undefined };
 }
 
 /** The queue-wide limits of a backend that cannot apply them itself. They and their permits are records of the state store (ADR 0045). */
 export class StoredLimits implements Limiter {
-  /** The limits are not in the record of the permits, because version 0.2.0 rewrites that. */
+  /** The limits of each queue. Its permits are another record of the same kind. */
   readonly records: Records<LimitsRecord>;
   readonly #connection: QueueConnection;
 
@@ -86,10 +84,9 @@ export class StoredLimits implements Limiter {
     const { settings, description } = this.#connection;
     const isListed = limitsOf(settings.limits, queue) !== undefined;
     const { value } = await this.records.update(queue, (stored) => {
-      if (override === null)
-        return stored?.limits ? { ...stored, ...overrideFields(null) } : stored ? null : undefined;
+      if (override === null) return stored?.limits ? overridden(stored, null) : stored ? null : undefined;
       if (stored === null && !isListed) return undefined;
-      return { ...(stored ?? NO_LIMITS), ...overrideFields(mergeOverride(overrideIn(stored), override)) };
+      return overridden(stored ?? NO_LIMITS, mergeOverride(overrideIn(stored), override));
     });
     if (override === null || isListed || value !== null) return;
     throw new QueueNotAdministrableException(

@@ -114,15 +114,21 @@ describe.runIf(isTested('memory'))('a rate without a burst', () => {
     expect(parse({ ...reported, max: 10, burst: 2 })).toEqual({ ...TEN, burst: 2 });
   });
 
-  test('is an override that version 0.3.0 can read and replace', async () => {
+  test('is an override that keeps its pace, also in the stored forms of earlier versions', async () => {
     const { admin, connection } = new FeatureFixture(await serversWith({}, false), {
       limits: { default: {} },
     });
     await admin.setLimits('default', { rate: TEN });
     const { records } = new StoredLimits(connection);
-    expect((await records.read('default')).value.override).toEqual({ rate: { ...TEN, burst: 2 } });
+    const { limits } = await admin.limits('default');
+    expect(limits).toEqual({ rate: { ...TEN, burst: 2, pace: expect.any(Object) } });
+    const of040 = { override: { rate: { ...TEN, burst: 2 } }, pacedRate: limits.rate };
+    await records.update('default', (stored) => ({ ...stored, ...of040 }));
+    expect((await admin.limits('default')).limits).toEqual(limits);
+    await admin.setLimits('default', of040.override);
+    expect((await admin.limits('default')).limits).toEqual(of040.override);
     const override = { rate: { max: 3, perSeconds: 1, burst: 1 } };
-    await records.update('default', (stored) => ({ ...stored, override }));
+    await records.update('default', (stored) => ({ ...stored, ...of040, override }));
     expect((await admin.limits('default')).limits).toEqual(override);
   });
 
