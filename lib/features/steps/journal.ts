@@ -91,6 +91,8 @@ export class Journal {
   #version = NEW_VERSION;
   /** The last write has found that the store lacks the page before it. */
   #hasGap = false;
+  /** How many pages this worker has added to others without a commit. */
+  #separateWrites = 0;
   readonly #writer = randomText(9, 'base64url');
   readonly #records: Records<Page>;
   readonly #id: string;
@@ -235,6 +237,11 @@ export class Journal {
     return this.#hasGap;
   }
 
+  /** A store without commits may be sharded, and can then lose one page but keep the next. No later write notices that. */
+  get mayHideGap(): boolean {
+    return this.#separateWrites > 1;
+  }
+
   /**
    * Creates the lost pages again. Returns false if another worker has written one in their place. The caller must still have
    * its claim, because the pages are also missing once another worker has ended the job. It is safe to repeat.
@@ -304,6 +311,7 @@ export class Journal {
     const previous = { kind: write.kind, name: `${this.#id}:${last}`, ifVersion: this.#versionOf(last) };
     const committed = await client.commits.atOnce({ writes: [write], checks: [previous] });
     if (committed.status === 'applied' || 'error' in committed) return committed;
+    this.#separateWrites += 1;
     // Unlike a read, a write shares the request. This one can only conflict, which returns the record.
     const probe = { ...previous, ifVersion: NO_VERSION, put: null };
     const [outcome, probed] = await Promise.all([client.write(write), client.write(probe)]);
