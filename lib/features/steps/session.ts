@@ -251,7 +251,11 @@ export class Session {
     this.hasWritten = true;
     this.#clock = { now, sentAt, at: performance.now() };
     await this.assertClaim();
-    if (!this.journal.hasGap) return;
+    if (this.journal.hasGap) await this.restorePages();
+  }
+
+  /** Writes the pages again that a failover has lost. */
+  async restorePages(): Promise<void> {
     const restore = () => this.assertClaim().then(() => this.journal.restore(this.deadlineAt));
     if (!(await this.request(restore))) throw this.#lose();
   }

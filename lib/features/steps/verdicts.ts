@@ -57,6 +57,7 @@ export function park(reason: string, delaySeconds = 0): Verdict {
 export async function decide(session: Session, state: State, given: Verdict): Promise<Verdict> {
   const { ending } = state;
   await session.storeRedactions();
+  if (ending?.how !== 'returned' && session.journal.mayHideGap) await session.restorePages();
   if (ending?.how === 'halted' && !(ending.error instanceof Interruption))
     return afterFailure(session, state, { action: 'fail', error: ending.error, cause: 'fatal' });
   // The step has used its attempts, and a replay would only throw its error again.

@@ -43,6 +43,13 @@ describe.for([
   });
 });
 
+it('restores a page that one shard has lost while another kept the next', async () => {
+  const site = await shop(() => ({ intercept: (_, send) => send() }));
+  const job = await site.begin(order(site, [0]));
+  await job.cancel().then(() => site.drain());
+  expect(site.ran).toEqual(UNDONE);
+});
+
 it.for([0, 1, 3])('restores the pages although the reply for page %i is lost', async (page) => {
   let isLost = false;
   const site = await shop(() => ({
