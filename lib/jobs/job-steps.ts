@@ -75,6 +75,7 @@ export interface ChildOptions extends AddedOption {
 export abstract class JobSteps {
   /**
    * Runs `work` until it succeeds, and returns a copy of its value: up to 256 KiB of JSON data, dates, bigints and buffers.
+   * An instance of a class becomes a plain object with its data fields, and has no methods.
    * If `work` returns an Observable, the step subscribes to it and takes its last value.
    *
    * @throws StepFailedException after the last attempt, or after a `FailJobException`
