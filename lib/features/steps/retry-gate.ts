@@ -38,7 +38,7 @@ export class RetryGate {
     // Another step may keep the job from parking for hours.
     for (let waitMs = FIRST_CHECK_MS; ; waitMs = 2 * (performance.now() - since)) {
       await waitFor(() => performance.now() - since >= waitMs);
-      this.#isHeld ??= orIfUnknown(this.#readHold()).finally(() => (this.#isHeld = undefined));
+      this.#isHeld ??= trueOnError(this.#readHold()).finally(() => (this.#isHeld = undefined));
       if (!(await this.#isHeld)) return;
     }
   }
@@ -49,7 +49,7 @@ export class RetryGate {
     const isFirst = !this.#isStartUsed;
     this.#isStartUsed = true;
     if (isFirst) return true;
-    this.#hasRate ??= orIfUnknown(this.#readLimits().then((status) => this.#isUnderRate(status)));
+    this.#hasRate ??= trueOnError(this.#readLimits().then((status) => this.#isUnderRate(status)));
     return !(await this.#hasRate);
   }
 
@@ -94,6 +94,6 @@ export class RetryGate {
 }
 
 /** A limit that cannot be read counts as reached. The retry then waits for the next delivery. */
-function orIfUnknown(isLimited: Promise<boolean>): Promise<boolean> {
+function trueOnError(isLimited: Promise<boolean>): Promise<boolean> {
   return isLimited.catch(() => true);
 }

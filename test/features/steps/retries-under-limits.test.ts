@@ -1,7 +1,8 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { DeferJobException, FailJobException } from '../../../lib/index.js';
-import { deferred } from '../../support/eventually.js';
+import { deferred, waitFor } from '../../support/eventually.js';
 import { memoryServers } from '../../support/feature-fixture.js';
+import { describeOnEachSite } from '../../support/feature-sites.js';
 import { manualSite, Site } from './support.js';
 
 const PUSH = { group: 'acme', maxAttempts: 5 };
@@ -130,3 +131,20 @@ it.for(['nothing', ...Object.keys(PAUSES)])(
     await delivery;
   },
 );
+
+describeOnEachSite('the recipe for a 429 response in a step', (servers, backend) => {
+  it('makes one call, and leaves the job in its queue', async () => {
+    const isBroker = backend === 'rabbitmq' || backend === 'sqs';
+    const site = new Site(servers, (queue) => (isBroker ? { limits: { [queue]: {} } } : {}));
+    await site.run(
+      (steps, _, delivery) => {
+        const pause = () => delivery[isBroker ? 'pauseQueue' : 'pauseGroup']({ seconds: 600 });
+        return steps.run('call', failingOnce(site, 'call', pause, new DeferJobException(0)));
+      },
+      isBroker ? {} : PUSH,
+    );
+    await waitFor('the end of the delivery', () => site.main.disposed > 0);
+    expect(site.ran).toEqual(['call']);
+    await waitFor('the next message', async () => (await site.main.queue.size(site.name)) === 1);
+  });
+});
