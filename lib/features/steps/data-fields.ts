@@ -95,5 +95,5 @@ function addsOnlyMethods(prototype: object): boolean {
   const members = parseClass(type)?.body.body ?? [];
   if (members.some((member) => 'key' in member && !member.static && member.key.type === 'PrivateIdentifier'))
     return false;
-  return isDataClass(type) || prototype instanceof Array;
+  return isDataClass(type) || Array.isArray(Reflect.getPrototypeOf(prototype));
 }

@@ -1,6 +1,6 @@
 import Database from 'better-sqlite3';
 import { createConnection } from 'mysql2/promise';
-import pg from 'pg';
+import { Client } from 'pg';
 import { of } from 'rxjs';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { isTested } from '../../support/servers.js';
@@ -112,7 +112,7 @@ it('stores a result of better-sqlite3 without a warning', async () => {
 });
 
 it.runIf(isTested('postgres'))('copies the results of pg', async () => {
-  const db = new pg.Client(driverNamed('postgresql').address);
+  const db = new Client(driverNamed('postgresql').address);
   onTestFinished(() => db.end());
   await db.connect().then(() => db.query(CREATE));
   expect(await copyOf(() => db.query(INSERT))).toMatchObject({ rowCount: 1, rows: [] });
