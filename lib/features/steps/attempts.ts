@@ -4,11 +4,14 @@ import {
   FailJobException,
   InvalidStepException,
   type StoredBackoff,
+  type StoredResult,
   UnserializableResultException,
 } from '../../contract/index.js';
 import { hasObservable, lastValueOf, type StepContext } from '../../jobs/index.js';
 import { PROGRESS_AT, RETRIED_STEPS, storedResult } from '../../queue/index.js';
 import { checkedDelay, delayAfter, readable } from '../../worker/delivery/verdict.js';
+import { dataFieldsOf } from './data-fields.js';
+import type { RetryGate } from './retry-gate.js';
 import type { Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
 import { failed, HIDDEN, keyOf, smallValue, type StoredStep, succeeded, valueOf } from './stored-step.js';
@@ -41,6 +44,7 @@ export function isInStep(session: Session): boolean {
 export async function makeAttempts(
   session: Session,
   runner: Runner,
+  gate: RetryGate,
   work: Work,
   stored?: StoredStep,
 ): Promise<StoredStep> {
@@ -52,9 +56,7 @@ export async function makeAttempts(
     after: session.journal.lastPlace,
   };
   while (step.state === 'waiting') {
-    const { until } = step;
-    if (until !== undefined)
-      await runner.wait(step, () => (until <= session.view.now ? { finishedAt: until } : undefined));
+    await gate.pass(runner, step);
     await session.assertClaim();
     assertMayWork(session, runner);
     if (work.type === 'run' && session.journal.length >= MAX_ENTRIES) {
@@ -87,7 +89,7 @@ function assertMayWork(session: Session, runner: Runner): void {
 }
 
 async function attempt(session: Session, runner: Runner, work: Work, step: StoredStep): Promise<StoredStep> {
-  const { delivery, claim, secrets } = session;
+  const { delivery, claim } = session;
   const { job } = delivery;
   const { telemetry } = session.parts.steps.tracker.connection;
   const attempts = (step.attempts ?? 0) + 1;
@@ -102,7 +104,7 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
       telemetry.within(span, job, () => perform(session, work, context)),
     );
     if (stop !== undefined) throw stop;
-    const outcome = succeeded(storedResult(`${job.class} (step "${work.name}")`, value, secrets));
+    const outcome = succeeded(storedValue(session, work, value));
     telemetry.endStep(span, job, undefined);
     const hidden = work.sensitive && HIDDEN;
     return { ...step, ...outcome, ...hidden, attempts, finishedAt: session.now, hasUndo: work.hasUndo };
@@ -136,6 +138,27 @@ async function perform({ delivery, parts }: Session, work: Work, context: StepCo
     });
   }
   return work.type === 'run' ? value : undefined;
+}
+
+/** Throws `UnserializableResultException` if not even the value's data fields can be stored. */
+function storedValue(
+  { delivery: { job }, parts, secrets }: Session,
+  work: Work,
+  value: unknown,
+): StoredResult {
+  const subject = `${job.class} (step "${work.name}")`;
+  try {
+    return storedResult(subject, value, secrets);
+  } catch {
+    const stored = storedResult(subject, dataFieldsOf(value), secrets);
+    // The names of the steps in a loop differ, so the warning counts for the whole class.
+    parts.steps.tracker.connection.warnOnce(
+      `Job ${subject} returned a value that is not plain data, such as a driver's result. The handler gets a copy of its ` +
+        'data fields, without methods. Return only the fields that you need, or nothing.',
+      `data fields of ${job.class}`,
+    );
+    return stored;
+  }
 }
 
 function contextOf(
@@ -179,42 +202,54 @@ async function afterError(
   step: StoredStep,
   error: unknown,
 ): Promise<StoredStep> {
-  const { job, definition, instance, maxAttempts } = session.delivery;
-  const { log } = session.parts.worker;
-  const longest = LONGEST_BACKOFF_SECONDS[work.type];
-  const after = async (seconds: number): Promise<number> =>
-    (await session.refresh()) + Math.ceil(seconds * 1_000);
-  const isOverdue =
-    work.type === 'undo' &&
-    (session.now > session.undoDeadlineAt || session.journal.length >= 2 * MAX_ENTRIES);
-  const noteRetry = (thrown: unknown): void =>
-    RETRIED_STEPS.set(session.delivery, [...(RETRIED_STEPS.get(session.delivery) ?? []), thrown]);
+  const { delivery, parts } = session;
+  const { log } = parts.worker;
+  const isOverdue = work.type === 'undo' && areUndosOverdue(session);
   if (error instanceof DeferJobException && !isOverdue) {
-    noteRetry(error);
-    return { ...step, until: await after(checkedDelay(error.seconds, longest, error.name).delaySeconds) };
+    const { delaySeconds } = checkedDelay(error.seconds, LONGEST_BACKOFF_SECONDS[work.type], error.name);
+    noteRetry(session, error);
+    return { ...step, until: await timeAfter(session, delaySeconds) };
   }
   const attempts = (step.attempts ?? 0) + 1;
   const outcome = failed(error, session.secrets());
   const fields = { step: work.name, stepAttempt: attempts, error: outcome.error.message };
   const isFatal = error instanceof FailJobException || error instanceof UnserializableResultException;
-  if (isFatal || isOverdue || attempts >= (work.maxAttempts ?? maxAttempts)) {
-    if (work.type === 'undo') log.job('error', 'job.undo-failed', job, null, fields);
-    else log.job('warn', 'job.step-threw', job, null, fields);
+  if (isFatal || isOverdue || attempts >= (work.maxAttempts ?? delivery.maxAttempts)) {
+    if (work.type === 'undo') log.job('error', 'job.undo-failed', delivery.job, null, fields);
+    else log.job('warn', 'job.step-threw', delivery.job, null, fields);
     return { ...step, ...outcome, attempts, finishedAt: session.now };
   }
-  const backoff = work.backoff ?? job.body.backoff ?? definition?.backoff ?? 0;
+  const delaySeconds = await backoffSeconds(session, work, attempts, error);
+  log.job('warn', 'job.step-threw', delivery.job, null, { ...fields, delaySeconds });
+  noteRetry(session, outcome.error);
+  return { ...step, attempts, error: outcome.error, until: await timeAfter(session, delaySeconds) };
+}
+
+/** The undos have run out of time, or of room in the journal. */
+function areUndosOverdue({ now, undoDeadlineAt, journal }: Session): boolean {
+  return now > undoDeadlineAt || journal.length >= 2 * MAX_ENTRIES;
+}
+
+async function backoffSeconds(
+  session: Session,
+  work: Work,
+  attempts: number,
+  error: unknown,
+): Promise<number> {
+  const { job, definition, instance } = session.delivery;
   const { delaySeconds, warning } = await delayAfter(
-    backoff,
+    work.backoff ?? job.body.backoff ?? definition?.backoff ?? 0,
     { attempt: attempts, error, job: instance },
-    longest,
+    LONGEST_BACKOFF_SECONDS[work.type],
   );
-  if (warning !== null) log.job('warn', 'job.backoff-refused', job, null, { warning });
-  log.job('warn', 'job.step-threw', job, null, { ...fields, delaySeconds });
-  noteRetry(outcome.error);
-  return {
-    ...step,
-    attempts,
-    error: outcome.error,
-    until: delaySeconds > 0 ? await after(delaySeconds) : undefined,
-  };
+  if (warning !== null) session.parts.worker.log.job('warn', 'job.backoff-refused', job, null, { warning });
+  return delaySeconds;
+}
+
+function noteRetry({ delivery }: Session, error: unknown): void {
+  RETRIED_STEPS.set(delivery, [...(RETRIED_STEPS.get(delivery) ?? []), error]);
+}
+
+async function timeAfter(session: Session, seconds: number): Promise<number> {
+  return (await session.refresh()) + Math.ceil(seconds * 1_000);
 }

@@ -40,6 +40,8 @@ import {
   storedResult,
 } from '../../queue/index.js';
 import { isInStep, makeAttempts, type Work } from './attempts.js';
+import { failedByChild } from './child-errors.js';
+import { RetryGate } from './retry-gate.js';
 import { type Arrival, type Ending, Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
 import {
@@ -51,6 +53,7 @@ import {
   succeeded,
   valueOf,
 } from './stored-step.js';
+import { watchedThen } from './watched-promise.js';
 
 const MAX_STEPS = 1_000;
 /** How long the replay before the undos may be busy outside its steps, while an undo is still missing. */
@@ -96,6 +99,7 @@ function parse<Output>(call: string, schema: Schema<Output>, input: unknown): Ou
 export class HandlerSteps extends JobSteps {
   readonly runner: Runner;
   readonly #session: Session;
+  readonly #gate: RetryGate;
   readonly #names = new Set<string>();
   readonly #signalNames = new Set<string>();
   /** The journal learns of a taken signal only after a write. */
@@ -110,6 +114,7 @@ export class HandlerSteps extends JobSteps {
     super();
     const { isUndoing, journal, view } = session;
     this.#session = session;
+    this.#gate = new RetryGate(session);
     this.#missing = isUndoing ? new Set(journal.undos.map(({ name }) => name)) : null;
     const timeoutMs = (session.delivery.definition?.timeoutSeconds ?? Infinity) * 1_000;
     const undoMs = isUndoing ? Math.min(UNDO_LINGER_MS, timeoutMs / 4) : 0;
@@ -135,7 +140,7 @@ export class HandlerSteps extends JobSteps {
       for (const { name } of session.journal.undos) {
         const work = this.#undos.get(name);
         if (work === undefined) return;
-        await runner.step(work, (stored) => makeAttempts(session, runner, work, stored));
+        await runner.step(work, (stored) => makeAttempts(session, runner, this.#gate, work, stored));
       }
     });
   }
@@ -155,7 +160,7 @@ export class HandlerSteps extends JobSteps {
         if (this.#missing.size === 0) this.runner.halt(new Interruption('All undos are known.'));
       }
       const work: Work = { name, type: 'run', ...retries, hasUndo: undo && true, sensitive, call };
-      return (stored) => makeAttempts(this.#session, this.runner, work, stored);
+      return (stored) => makeAttempts(this.#session, this.runner, this.#gate, work, stored);
     });
   }
 
@@ -225,7 +230,7 @@ export class HandlerSteps extends JobSteps {
         // The next delivery resumes a suspended child.
         if (outcome === undefined || outcome.isSuspended) return undefined;
         const { error, finishedAt, leftovers, result, exactResult } = outcome;
-        if (error) return { ...failed(error, session.secrets()), finishedAt };
+        if (error) return { ...failedByChild(error, session.secrets()), finishedAt };
         const hasSecrets = exactResult !== undefined && JSON.stringify(result).includes(REDACTED);
         const hidden = hasSecrets && ({ isSensitive: true, value: { result, exactResult } } as const);
         return { ...succeeded(outcome), shown: undefined, ...hidden, finishedAt, leftovers };
@@ -242,6 +247,7 @@ export class HandlerSteps extends JobSteps {
     prepare: (subject: string) => Task,
   ): Promise<Value> {
     let step: Promise<StoredStep>;
+    let onAwait: (() => void) | undefined;
     if (isInStep(this.#session) || !this.#hasStarted || this.#session.hasFailed) {
       const advice = 'Call it in the handler, and not in a step, an undo, a middleware or @OnJobFailed().';
       step = Promise.reject(new InvalidStepException(`${call} cannot start a step here. ${advice}`));
@@ -250,6 +256,7 @@ export class HandlerSteps extends JobSteps {
         this.#checkName(call, name, type);
         const task = prepare(`${call} of "${name}"`);
         const id = { name, type };
+        onAwait = this.runner.expectAwait(id);
         const known = this.#session.journal.steps.get(name);
         // A wait that has timed out has nothing to hide.
         const isShown = known?.state === 'succeeded' && !known.isSensitive && known.shown !== null;
@@ -265,10 +272,7 @@ export class HandlerSteps extends JobSteps {
         step = this.runner.block();
       }
     }
-    const result = step.then((finished) => this.#valueOf(finished) as Value);
-    // The handler may await it only after another step.
-    result.catch(() => undefined);
-    return result;
+    return watchedThen(step, (finished) => this.#valueOf(finished) as Value, onAwait);
   }
 
   /** No step with an undo can have depended on such a step, whose outcome may lead the replay away from the undos. */
