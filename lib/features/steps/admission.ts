@@ -3,7 +3,13 @@
 import { InvalidStepException, type JobBody, QueuedJob } from '../../contract/index.js';
 import type { HeldDelivery, Verdict } from '../../queue/index.js';
 import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
-import { hasMovedBefore, isWakeUp, KNOWN_STATUS, SHORT_RETRY_MS } from '../tracking/index.js';
+import {
+  hasMovedBefore,
+  isStaleDelivery,
+  isWakeUp,
+  KNOWN_STATUS,
+  SHORT_RETRY_MS,
+} from '../tracking/index.js';
 import { stageOfChild } from './child-outcome.js';
 import { hasStopped, type RunView, wasForgotten } from './run-record.js';
 import type { SessionParts } from './session.js';
@@ -74,9 +80,9 @@ async function admitWithSteps(
     await passKeyOn(steps, job);
     return park(OUTDATED);
   }
-  // On SQS, or if the job is not tracked yet, only the lease tells the delivery of a frozen worker from a retry.
+  // On SQS, or if the job is not tracked yet, nothing else tells the delivery of a frozen worker from a retry.
   const hasEnded = hasStopped(view.value) || wasForgotten(view);
-  if (hasEnded && (delivery.lease?.endsAt ?? Infinity) <= performance.now())
+  if (hasEnded && isStaleDelivery(delivery))
     return { action: 'requeue', error: new Error('Its lease has ended.'), delaySeconds: 0 };
   if (job.body.steps === undefined && options !== undefined) return convert(steps, delivery, options, view);
   STATE.set(delivery, { view, earlyJournal });

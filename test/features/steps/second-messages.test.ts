@@ -141,9 +141,14 @@ it('ends a cancelled job although an outdated message claims it at the last mome
 
 describe('a worker that was frozen while its job failed and was forgotten', () => {
   /** Holds up a new worker at the matching requests, or at their replies. Returns a function that thaws it and waits for the rest of its delivery. */
-  async function freeze(site: Site, write: RegExp, { isSent = false, call = /^state.write/ } = {}) {
+  async function freeze(
+    site: Site,
+    write: RegExp,
+    { isSent = false, call = /^state.write/, lost = undefined } = {},
+  ) {
     const [frozen, thawed] = [deferred(), deferred()];
     const intercept = async (name, send, args) => {
+      if (name === 'reserve') return (await send()).map((item) => ({ ...item, lost }));
       if (!call.test(name) || !write.test(JSON.stringify(args))) return send();
       const reply = isSent ? await send() : undefined;
       frozen.resolve(send);
@@ -223,18 +228,23 @@ describe('a worker that was frozen while its job failed and was forgotten', () =
     expect((await site.main.connection.feature(Steps).parking.records.read(job.id)).value).toBeNull();
   });
 
-  it('does not bring back a job that was pushed before its class had steps', async () => {
-    const site = await shop();
-    const Plain = jobWithSteps('Order', { steps: undefined });
-    const id = await site.process({ jobs: [Plain] }).queue.push(new Plain('order'), site.here);
-    site.code = (steps) => site.step(steps, 'ship');
-    site.down.add('ship');
-    const thaw = await freeze(site, new RegExp(id), { call: /^state/ });
-    await site.passEach(100, 2);
-    expect(await site.admin.failed.forget(id, site.here)).toBe(true);
-    await later(200_000, thaw).then(() => site.passEach(100, 2));
-    expect(await site.main.queue.counts(site.name)).toMatchObject({ ready: 0, delayed: 0, failed: 0 });
-  });
+  it.for(['lease', 'channel'])(
+    'does not bring back a job that was pushed before its class had steps, once its %s has ended',
+    async (ended) => {
+      const site = await shop();
+      const Plain = jobWithSteps('Order', { steps: undefined });
+      const id = await site.process({ jobs: [Plain] }).queue.push(new Plain('order'), site.here);
+      site.code = (steps) => site.step(steps, 'ship');
+      site.down.add('ship');
+      const channel = new AbortController();
+      const thaw = await freeze(site, new RegExp(id), { call: /^state/, lost: channel.signal });
+      if (ended === 'channel') channel.abort(new Error('The channel has closed.'));
+      await site.passEach(100, 2);
+      expect(await site.admin.failed.forget(id, site.here)).toBe(true);
+      await later(ended === 'lease' ? 200_000 : 0, thaw).then(() => site.passEach(100, 2));
+      expect(await site.main.queue.counts(site.name)).toMatchObject({ ready: 0, delayed: 0, failed: 0 });
+    },
+  );
 
   describe('as it first parked the job', () => {
     async function frozenAtFirstParking() {
