@@ -89,7 +89,7 @@ async function askAncestor(
   const ascent = ascended(below, id, status, await steps.parking.readJournal(id));
   if (ascent === 'cancel') return 'cancel';
   const place = status ?? (await steps.stopped.records.read(id)).value;
-  if (ascent.isUndone && ascent.isCause && place?.state === 'failed')
+  if (needsRestart(ascent) && place?.state === 'failed')
     return (await retry(steps, id, place.queue)) ? 'cancel' : 'refuse';
   const { value: outcome } = await steps.children.outcomes.read(id);
   return askAncestor(steps, outcome?.ancestor ?? place?.parent, ascent);
@@ -104,6 +104,10 @@ function ascended(below: Ascent, id: string, status: JobRecord | null, journal: 
   if (wasReplaced || (isUndone && goesOn(status))) return 'cancel';
   const isCause = below.isCause && [...journal.openChildren, ...journal.unhandled].some(isOwn);
   return { ...below, child: id, isUndone, isCause };
+}
+
+function needsRestart({ isUndone, isCause }: Ascent): boolean {
+  return isUndone && isCause;
 }
 
 function choiceAtTop({ isUndone, isRetried }: Ascent): Choice {

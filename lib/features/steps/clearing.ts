@@ -19,8 +19,8 @@ import {
   type Tracker,
   undoneWithoutWorker,
 } from '../tracking/index.js';
-import { groupOf, hasStopped, resent, type Run, stageOf } from './run-record.js';
-import type { Steps } from './steps.js';
+import { groupOf, hasStopped, resent, type Run, stageOfRun } from './run-record.js';
+import type { StepsParts } from './stopped-jobs.js';
 import { keptTimeline } from './timeline.js';
 
 /** How long a purge may have gone on after its caller last noted the time. A second message is safer than none. */
@@ -47,7 +47,7 @@ function waitingStateOf(
   { value: status, record }: StatusView,
   at: number,
 ): 'ready' | 'delayed' {
-  if (stageOf(run) === 'parked') return 'delayed';
+  if (stageOfRun(run) === 'parked') return 'delayed';
   // Parking resets the attempts, so only a job that has some waits for a retry.
   if (status === null || record === null || status.attempts === 0) return 'ready';
   return record.updatedAt + (status.delaySeconds ?? 0) * 1_000 > at ? 'delayed' : 'ready';
@@ -58,13 +58,13 @@ function isChildOrHasSteps({ parent, stepsSeconds }: JobRecord): boolean {
 }
 
 export class StepsClearing {
-  readonly #steps: Steps;
+  readonly #steps: StepsParts;
   readonly #tracker: Tracker;
   readonly #batches: Batches;
   /** The last purge of each queue of a broker. */
   readonly #purges: Records<object>;
 
-  constructor(steps: Steps, batches: Batches) {
+  constructor(steps: StepsParts, batches: Batches) {
     const { tracker } = steps;
     this.#steps = steps;
     this.#tracker = tracker;
@@ -83,7 +83,7 @@ export class StepsClearing {
     await this.#forEachRun(queue, async (id, run) => {
       const status = await this.#tracker.records.read(id);
       if (!status.value || !isCleared(run, status, scope)) return;
-      await this.#steps.beforeCancel(id, status.value);
+      await this.#tracker.steps.beforeCancel(id, status.value);
       const { written } = await this.#tracker.records.tryUpdate(id, (record, view) =>
         record && isCleared(run, view, scope) ? cancelled(record, view, Date.now()) : undefined,
       );
@@ -169,7 +169,7 @@ export class StepsClearing {
     // Any other job that has never started may be waiting outside its queue.
     const wasQueued = seen.parent !== undefined || hasBegunSteps(seen) || hasStopped(run);
     if (run?.job || !wasQueued || !isCleared(run, status, scope, purgedAt)) return;
-    await this.#steps.beforeCancel(id, seen);
+    await this.#tracker.steps.beforeCancel(id, seen);
     const { value } = await this.#tracker.records.update(
       id,
       (record, view) =>

@@ -4,7 +4,7 @@ import type { JobEnd } from '../../queue/index.js';
 import { isSameEnd, isUndoing, type JobRecord, undone } from '../tracking/index.js';
 import type { Journal } from './journal.js';
 import type { LastDelivery } from './parking.js';
-import type { Steps } from './steps.js';
+import type { StepsParts } from './stopped-jobs.js';
 import { keptTimeline } from './timeline.js';
 
 /** A job that has ended without success. */
@@ -16,7 +16,7 @@ interface Stop {
 
 /** Deletes the job's steps unless they are still needed, and then wakes its parent. */
 export async function endJob(
-  steps: Steps,
+  steps: StepsParts,
   job: QueuedJob,
   state: JobEnd['state'],
   last: LastDelivery = {},
@@ -42,7 +42,7 @@ export async function endJob(
 }
 
 /** Returns whether the journal stays: for a retry of the job or of its parent, or for an owed undo. */
-async function stop(steps: Steps, stopping: Stop, last: LastDelivery): Promise<boolean> {
+async function stop(steps: StepsParts, stopping: Stop, last: LastDelivery): Promise<boolean> {
   const { tracker, children, stopped, parking } = steps;
   const { job, state, journal } = stopping;
   const { value: status } = await tracker.records.readKept(job.id);
@@ -75,13 +75,13 @@ function wasRetriedSince(status: JobRecord | null, state: Stop['state'], last: L
 }
 
 /** Retires the descendants of a job that was cancelled on request. Returns whether its journal is needed for an owed undo. */
-async function retireTree({ stopped }: Steps, { job, journal }: Stop): Promise<boolean> {
+async function retireTree({ stopped }: StepsParts, { job, journal }: Stop): Promise<boolean> {
   const hasDebtsBelow = await stopped.retireChildren(journal, { isCancelled: true });
   // Only this journal leads the parent to the debts below it, which come before its next round.
   return journal.owed.length > 0 || (hasDebtsBelow && job.body.parent !== undefined);
 }
 
-function warnOfLastingChildren({ tracker }: Steps, { job, journal }: Stop): void {
+function warnOfLastingChildren({ tracker }: StepsParts, { job, journal }: Stop): void {
   const lasting = [...journal.steps.values()].filter(({ leftovers }) => leftovers?.hadUndos);
   if (lasting.length === 0) return;
   tracker.connection.reporter.warn(

@@ -59,7 +59,7 @@ import {
   type Run,
   runRecordType,
   type RunView,
-  stageOf,
+  stageOfRun,
   STEPS_PREFIX,
   stillWaking,
   stopped,
@@ -147,7 +147,7 @@ export class Parking {
   async mayRun(id: string): Promise<boolean> {
     if (isActive(await this.#tracker.records.read(id))) return true;
     const { value: run } = await this.records.read(id);
-    return stageOf(run) === 'stopped' || run?.job !== undefined;
+    return stageOfRun(run) === 'stopped' || run?.job !== undefined;
   }
 
   readJournal(id: string): Promise<Journal> {
@@ -169,7 +169,7 @@ export class Parking {
     );
     const job = view.value?.job;
     if (facts.wake === undefined || job === undefined) return view;
-    if (stageOf(view.value) === 'waking') return this.#push(job, facts.wake, view, report);
+    if (stageOfRun(view.value) === 'waking') return this.#push(job, facts.wake, view, report);
     report?.({ event: 'timer.fired', id });
     return view;
   }

@@ -9,7 +9,7 @@ import {
   retryRecorded,
   roundStarted,
   type Run,
-  stageOf,
+  stageOfRun,
   withProgress,
 } from './run-record.js';
 import { Interruption, type Session } from './session.js';
@@ -28,7 +28,7 @@ export async function currentJournal(
   const stored = await parking.readJournal(id);
   // A frozen worker can create one page before it notices that it has lost the job. Its steps have the keys of an undone round.
   const isStray =
-    stageOf(run) === 'uncopied' && stored.extent.length === 1 && stored.round < (body.steps?.round ?? 0);
+    stageOfRun(run) === 'uncopied' && stored.extent.length === 1 && stored.round < (body.steps?.round ?? 0);
   const forgotten = isStray ? stored.extent : run?.forgotten;
   if (!forgotten) return stored;
   // A frozen worker may have read the next journal.
@@ -45,7 +45,7 @@ export async function replaceForgottenJournal(session: Session): Promise<void> {
   const { failures = [], attempts = 1 } = claim.view.value ?? {};
   // A retry resets the attempts, but keeps their failures.
   const hasRunBefore = wake !== undefined || failures.length >= attempts;
-  if (hasRunBefore && stageOf(run) === 'uncopied' && journal.extent.length === 0) journal.takeNewVersion();
+  if (hasRunBefore && stageOfRun(run) === 'uncopied' && journal.extent.length === 0) journal.takeNewVersion();
   // The journal is gone, but the idempotency keys of its undone steps must not return.
   if ((round || run?.forgotten) && journal.deadlineAt === null) {
     journal.takeNewVersion();

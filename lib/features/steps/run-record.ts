@@ -65,7 +65,7 @@ export interface Waits {
  * that runs through in one delivery has none. Times are milliseconds since 1970 on the store's clock.
  */
 export interface Run {
-  /** Read it with `stageOf()`. */
+  /** Read it with `stageOfRun()`. */
   readonly state: 'queued' | 'parked' | 'waking' | 'failed' | 'ended';
   /** Only the message with this token may run. The first message has none. */
   readonly wake?: string | undefined;
@@ -105,7 +105,7 @@ export type RunView = RecordView<Run>;
 export type RunStage = 'uncopied' | 'queued' | 'parked' | 'waking' | 'stopped' | 'forgetting' | 'ended';
 
 /** A job without a record is new, or its steps were forgotten. A signal or a cursor creates a record without a copy. */
-export function stageOf(run: Run | null): RunStage {
+export function stageOfRun(run: Run | null): RunStage {
   if (run === null) return 'uncopied';
   if (run.state === 'queued') return run.job === undefined ? 'uncopied' : 'queued';
   if (run.state === 'failed') return run.forgotten === undefined ? 'stopped' : 'forgetting';
@@ -124,7 +124,7 @@ export function awaitsRetry(run: Run | null): boolean {
 
 /** Whether the job has an outcome whose status could leave the history only after its message was settled. */
 export function hasGuardedOutcome(run: Run | null): boolean {
-  return (hasStopped(run) || stageOf(run) === 'ended') && run?.isGuarded === true;
+  return (hasStopped(run) || stageOfRun(run) === 'ended') && run?.isGuarded === true;
 }
 
 /** Whether the record is a tombstone, or has replaced one. */
@@ -134,14 +134,14 @@ export function wasForgotten({ value: run, record }: RunView): boolean {
 
 /** Whether a cancellation can end the job without a delivery, because it has nothing to undo and no child to wait for. */
 export function canEndInPlace(run: Run): boolean {
-  return stageOf(run) === 'parked' && !run.hasUndos && !run.waits?.children.length;
+  return stageOfRun(run) === 'parked' && !run.hasUndos && !run.waits?.children.length;
 }
 
 /** The record that a write starts from. `wake` is the token of the writer's message. */
 export function runIn({ value: run, record }: RunView, deadlineAt: number, wake?: string): Run {
   if (run === null) return { ...newRun(deadlineAt, wake), ...(record && { replacesTombstone: true }) };
   // A signal that creates the record does not know the token.
-  return stageOf(run) === 'uncopied' && run.wake === undefined ? { ...run, wake } : run;
+  return stageOfRun(run) === 'uncopied' && run.wake === undefined ? { ...run, wake } : run;
 }
 
 /** A message that a worker has received. */
@@ -171,7 +171,7 @@ export function arrived(run: Run | null, message: Message, isRetry: boolean, now
 /** Keeps a copy of a job that is still in its queue. */
 export function copied(view: RunView, job: JobTemplate, deadlineAt: number): Run | undefined {
   const run = runIn(view, deadlineAt, job.body.steps?.wake);
-  if (stageOf(run) !== 'uncopied') return undefined;
+  if (stageOfRun(run) !== 'uncopied') return undefined;
   return queued({ ...run, deadlineAt, job: templateFrom(job) }, view.now);
 }
 
@@ -219,7 +219,7 @@ function handedOver(run: Run, { waits, lingerMs, takenSignals, ...undos }: Hando
 
 /** Whether the job can still use a signal, and has not had one with this key. */
 export function acceptsSignal(run: Run, key: string | undefined): boolean {
-  return stageOf(run) !== 'ended' && (key === undefined || !run.keys.includes(key));
+  return stageOfRun(run) !== 'ended' && (key === undefined || !run.keys.includes(key));
 }
 
 /** A caller that cannot push the job makes the record due, so that a worker does. */

@@ -38,7 +38,7 @@ import {
   runRecordType,
   type RunView,
   signalled,
-  stageOf,
+  stageOfRun,
 } from './run-record.js';
 import { StoppedJobs } from './stopped-jobs.js';
 import { smallValue, STEP_NAME } from './stored-step.js';
@@ -113,7 +113,7 @@ export class Steps implements Feature, StepHooks {
     const adding = elsewhere
       ? this.#runsOf(elsewhere).update(id, (_, seen) => add(seen))
       : this.parking.change(id, add, view);
-    return stageOf((await adding).value) !== 'ended';
+    return stageOfRun((await adding).value) !== 'ended';
   }
 
   /** The status is read last, because it gets the timeline before the journal is deleted. */

@@ -26,7 +26,7 @@ import {
   hasStopped,
   keptThrough,
   type Run,
-  stageOf,
+  stageOfRun,
   wokenForUndos,
 } from './run-record.js';
 import {
@@ -45,18 +45,20 @@ import {
 } from './stopped-record.js';
 import { keptTimeline } from './timeline.js';
 
-interface Parts {
+/** The classes that read and write the records of jobs with steps. */
+export interface StepsParts {
   readonly tracker: Tracker;
   readonly parking: Parking;
   readonly children: Children;
+  readonly stopped: StoppedJobs;
 }
 
 /** Keeps the journal of a job for as long as the job can be retried or owes an undo, and then deletes it. */
 export class StoppedJobs {
   readonly records: Records<StoppedJob>;
-  readonly #parts: Parts;
+  readonly #parts: StepsParts;
 
-  constructor(parts: Parts) {
+  constructor(parts: StepsParts) {
     const { connection, records } = parts.tracker;
     this.#parts = parts;
     this.records = new Records(() => records.client, stoppedRecordType(connection.timers.kind));
@@ -245,7 +247,7 @@ export class StoppedJobs {
     // The history has dropped the status. A job that has paid its undos has only its run left.
     const { value: stopped } = await this.records.read(id);
     if (stopped !== null) return stopped.state === 'cancelled';
-    return stageOf((await parking.records.read(id)).value) === 'ended';
+    return stageOfRun((await parking.records.read(id)).value) === 'ended';
   }
 
   async #findReleased(id: string): Promise<StoppedJob | null> {

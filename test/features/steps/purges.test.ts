@@ -45,7 +45,8 @@ it('undoes a parent whose child is cancelled at its start, and then purged', asy
   const job = await site.begin((steps) =>
     site.charge(steps).then(() => steps.job('child', new Order('child'), { queue: 'other' })),
   );
-  const worker = interrupted(site, /steps-child/, () => job.cancel()).worker({ queues: ['other'] });
+  const readOfParent = new RegExp(`\\["${job.id}"\\]`);
+  const worker = interrupted(site, readOfParent, () => job.cancel()).worker({ queues: ['other'] });
   await worker.processNext(0.001);
   await clear(site, 'other');
   await site.pass(10).then(() => site.pass(10));

@@ -78,7 +78,10 @@ describe('the run of a job', () => {
     ],
     ['the expiry of its journal', (run) => runs.expired(run, 'token'), { forgetting: 'ended' }],
   ])('changes only the expected stages on %s', (_, transition, expected) => {
-    const moves = Object.entries(STAGES).map(([stage, run]) => [stage, runs.stageOf(transition(run) ?? run)]);
+    const moves = Object.entries(STAGES).map(([stage, run]) => [
+      stage,
+      runs.stageOfRun(transition(run) ?? run),
+    ]);
     expect(Object.fromEntries(moves.filter(([from, to]) => from !== to))).toEqual(expected);
   });
 });
