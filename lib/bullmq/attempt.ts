@@ -5,7 +5,7 @@ import { hasObservable, type JobDelivery, notSubscribed } from '../jobs/index.js
 import { errorText, failureOf } from '../queue/index.js';
 import { CALL_BYTES, UNORDERED } from './calls.js';
 import { isNamed, UnrecoverableError, warnOnce } from './errors.js';
-import { type Entry, entryOfBody } from './find-jobs.js';
+import { type JobEntry, entryOfBody } from './find-jobs.js';
 import { assertChildrenDone } from './flow-children.js';
 import { type Keep, keepOf, lastFitting, processors } from './job-options.js';
 import { type Activity, type Job, jobOf } from './job.js';
@@ -29,7 +29,7 @@ let tokens = 0;
 
 /** One delivery to a processor. It counts attempts as BullMQ does, and throws what makes the native worker agree. */
 export class Attempt implements Activity {
-  readonly entry: Entry;
+  readonly entry: JobEntry;
   view: JobDelivery | undefined;
   /** Undefined until the processor is called, and so for a native handler. */
   job: Job | undefined;

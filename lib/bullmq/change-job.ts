@@ -1,7 +1,7 @@
 import { DELAY_SECONDS, type JobBody, parseArgument } from '../contract/index.js';
 import { jobIn } from '../queue/index.js';
 import { ownedByScheduler } from './errors.js';
-import { type Entry, findJob } from './find-jobs.js';
+import { type JobEntry, findJob } from './find-jobs.js';
 import { removeTree } from './flow-children.js';
 import type { QueueBinding } from './queue-binding.js';
 import { isNextJob } from './stored-scheduler.js';
@@ -24,7 +24,7 @@ export async function removeById(
 
 export async function delayJob(
   binding: QueueBinding,
-  { id, nativeId, isTracked }: Entry,
+  { id, nativeId, isTracked }: JobEntry,
   delay: number,
 ): Promise<boolean> {
   const change = {
@@ -44,7 +44,7 @@ export async function delayJob(
 /** A worker reads no notes for the first delivery of a job without a delay, unless its label asks for that. */
 export async function markNotes(
   { browser, queue }: QueueBinding,
-  { nativeId, state, label }: Entry,
+  { nativeId, state, label }: JobEntry,
 ): Promise<void> {
   if ((state !== 'waiting' && state !== 'prioritized') || label.hasNotes || label.opts.delay) return;
   const stored = await browser?.findJob(queue, nativeId);

@@ -2,7 +2,7 @@ import type { NewJob, StoreOutcome } from '../contract/index.js';
 import { RESERVED_MS } from '../features/keys/index.js';
 import { randomText, uniqueText } from '../internal/random.js';
 import { ABSENT, type Hold, type RecordView } from '../state/index.js';
-import { type Entry, findJob, hasEnded } from './find-jobs.js';
+import { type JobEntry, findJob, hasEnded } from './find-jobs.js';
 import type { DeduplicationOptions } from './job-options.js';
 import { deleteJob } from './remove-jobs.js';
 import type { Original, QueueBinding } from './queue-binding.js';
@@ -23,7 +23,7 @@ export interface Adding {
   isConfirmed?: true;
   original?: { readonly before: string | undefined; readonly value: Original };
   /** The job that it replaces or reschedules. */
-  delayed?: Entry | undefined;
+  delayed?: JobEntry | undefined;
   /** The id of the job that it has replaced, which may be a twin. */
   replaced?: string | undefined;
   /** The jobs of its part with the same deduplication, itself included. It is sent for all of them. */

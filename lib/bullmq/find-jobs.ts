@@ -20,7 +20,7 @@ import type { JobState, QueueBinding } from './queue-binding.js';
 import { keyOf, type Label, labelOf } from './stored-job.js';
 
 /** A stored job, from its queue, the failed jobs or its status. */
-export interface Entry {
+export interface JobEntry {
   /** The id that the program sees. */
   readonly id: string;
   readonly nativeId: string;
@@ -43,7 +43,7 @@ export const NATIVE_STATES = { completed: 'succeeded', failed: 'failed' } as con
 const PAGE_SIZE = 500;
 /** The most jobs that one request reads. */
 const MAX_SLICE = 10_000;
-const ANY = (_entry: Entry) => true;
+const ANY = (_entry: JobEntry) => true;
 const NO_LABEL: Label = { opts: {} };
 const BROWSED: Partial<Record<JobState, NativeState>> = {
   waiting: 'ready',
@@ -52,7 +52,7 @@ const BROWSED: Partial<Record<JobState, NativeState>> = {
   active: 'reserved',
 };
 
-export function entryOfBody(body: JobBody, state: JobState): Entry {
+export function entryOfBody(body: JobBody, state: JobState): JobEntry {
   const label = labelOf(body.metadata) ?? { opts: { attempts: body.maxAttempts ?? 0 } };
   const { id: nativeId, class: name, args } = body;
   const isTracked = body.track !== undefined;
@@ -68,7 +68,7 @@ export function entryOfBody(body: JobBody, state: JobState): Entry {
   };
 }
 
-function entryOfStored(stored: StoredJob | StoredFailedJob): Entry | null {
+function entryOfStored(stored: StoredJob | StoredFailedJob): JobEntry | null {
   const job = jobIn(stored);
   if (job === null) return null;
   if ('failure' in stored) {
@@ -84,7 +84,7 @@ function entryOfStored(stored: StoredJob | StoredFailedJob): Entry | null {
   return { ...entryOfBody(job.body, states[stored.state]), at };
 }
 
-export function entryOfStatus(nativeId: string, status: StatusView): Entry | null {
+export function entryOfStatus(nativeId: string, status: StatusView): JobEntry | null {
   const { value, record, now } = status;
   const native = stateIn(status) ?? 'cancelled';
   if (value === null || record === null || native === 'cancelled') return null;
@@ -109,7 +109,7 @@ export function entryOfStatus(nativeId: string, status: StatusView): Entry | nul
   };
 }
 
-export async function findJob(binding: QueueBinding, id: string | undefined): Promise<Entry | null> {
+export async function findJob(binding: QueueBinding, id: string | undefined): Promise<JobEntry | null> {
   if (!id) return null;
   const native = ID_PATTERN.test(id) ? await findNative(binding, id) : null;
   return native ?? (await findByOwnId(binding, String(id))) ?? findBeyondHistory(binding, String(id));
@@ -121,14 +121,14 @@ function hasLimitedHistory({ statuses, queue }: QueueBinding): boolean {
 }
 
 /** A failed job can outlive the record of its id in a limited history. */
-async function findBeyondHistory(binding: QueueBinding, id: string): Promise<Entry | null> {
-  const matches = (entry: Entry): boolean => entry.id === id;
+async function findBeyondHistory(binding: QueueBinding, id: string): Promise<JobEntry | null> {
+  const matches = (entry: JobEntry): boolean => entry.id === id;
   if (binding.failedJobs === null) return (await deadLetters(binding)).find(matches) ?? null;
   if (!hasLimitedHistory(binding)) return null;
   return (await scanJobs(binding, 'failed', 1, false, matches))[0] ?? null;
 }
 
-async function findByOwnId(binding: QueueBinding, id: string): Promise<Entry | null> {
+async function findByOwnId(binding: QueueBinding, id: string): Promise<JobEntry | null> {
   // The retry of a completed job passes its id to a new job, which may happen between the two lookups.
   for (let missed: string | undefined; ;) {
     const holder = await binding.client.queue.find(keyOf(id), { queue: binding.queue });
@@ -140,7 +140,7 @@ async function findByOwnId(binding: QueueBinding, id: string): Promise<Entry | n
   }
 }
 
-export async function findNative(binding: QueueBinding, id: string): Promise<Entry | null> {
+export async function findNative(binding: QueueBinding, id: string): Promise<JobEntry | null> {
   const { queue, browser, failedJobs, connection } = binding;
   const held = await findHeld(binding, id);
   if (held !== null) return entryOfBody(held, 'waiting-children');
@@ -158,7 +158,7 @@ export async function findNative(binding: QueueBinding, id: string): Promise<Ent
 /** Whether a finished job is still kept, and has not run again. */
 export async function hasSameEnd(
   binding: QueueBinding,
-  { nativeId, status, serial }: Entry,
+  { nativeId, status, serial }: JobEntry,
 ): Promise<boolean> {
   const { backend } = binding.connection;
   if (status === undefined && keepsFailedJobs(backend))
@@ -167,7 +167,7 @@ export async function hasSameEnd(
 }
 
 /** Returns a broker's failed jobs, newest first, if they can outlive their statuses in a limited history. */
-export async function deadLetters(binding: QueueBinding): Promise<Entry[]> {
+export async function deadLetters(binding: QueueBinding): Promise<JobEntry[]> {
   const { connection, failedJobs, statuses, queue } = binding;
   const { backend } = connection;
   if (!hasLimitedHistory(binding) || failedJobs !== null || !keepsFailedJobs(backend)) return [];
@@ -182,12 +182,12 @@ export async function* pagesOf(
   binding: QueueBinding,
   state: JobState,
   firstSize = PAGE_SIZE,
-): AsyncGenerator<Entry[]> {
+): AsyncGenerator<JobEntry[]> {
   let cursor: string | null | undefined;
   for (let limit = Math.min(firstSize, PAGE_SIZE); cursor !== null; limit = PAGE_SIZE) {
     const page = await pageOf(binding, state, limit, cursor);
     cursor = page.cursor;
-    yield page.entries.filter((entry): entry is Entry => entry?.state === state);
+    yield page.entries.filter((entry): entry is JobEntry => entry?.state === state);
   }
 }
 
@@ -218,7 +218,7 @@ export function hasEnded(state: string): state is 'completed' | 'failed' {
 }
 
 /** Jobs that compare as equal keep the order of their storage. */
-function compare(a: Entry, b: Entry): number {
+function compare(a: JobEntry, b: JobEntry): number {
   const priorities =
     a.state === 'prioritized' ? (a.label.opts.priority ?? 0) - (b.label.opts.priority ?? 0) : 0;
   const order = priorities || (a.at ?? 0) - (b.at ?? 0);
@@ -228,7 +228,7 @@ function compare(a: Entry, b: Entry): number {
 }
 
 /** Reads only the jobs of a slice, or returns null if the server cannot skip the others. */
-async function readSlice(binding: QueueBinding, state: JobState, slice: Slice): Promise<Entry[] | null> {
+async function readSlice(binding: QueueBinding, state: JobState, slice: Slice): Promise<JobEntry[] | null> {
   if (slice.limit > MAX_SLICE || state === 'waiting-children') return null;
   const backend = state === 'failed' ? binding.failedJobs : binding.browser;
   if (state === 'completed' || (state === 'failed' && backend === null))
@@ -245,7 +245,7 @@ async function readEnded(
   state: JobState,
   slice: Slice,
   margin = 2,
-): Promise<Entry[] | null> {
+): Promise<JobEntry[] | null> {
   const { statuses } = binding;
   if (!isBuiltIn(statuses.client.store)) return null;
   const before = Math.min(margin, slice.offset);
@@ -291,7 +291,7 @@ export async function firstJobs(
   count: number,
   isAscending: boolean,
   matches = ANY,
-): Promise<Entry[]> {
+): Promise<JobEntry[]> {
   const slice = { offset: 0, limit: Math.trunc(count), isReversed: isAscending === hasEnded(state) };
   const first = (await readSlice(binding, state, slice))?.filter((entry) => entry.state === state);
   // Only a slice of the history has no gaps. Another short slice may have skipped jobs that cannot be read.
@@ -310,9 +310,9 @@ async function scanJobs(
 ) {
   const isForward = isAscending !== hasEnded(state);
   const isSorted = (state !== 'delayed' && state !== 'prioritized') || binding.connection.driver === 'redis';
-  const sorted = (entries: Entry[]): Entry[] =>
+  const sorted = (entries: JobEntry[]): JobEntry[] =>
     entries.sort(hasEnded(state) ? (a, b) => compare(b, a) : compare);
-  let kept: Entry[] = [];
+  let kept: JobEntry[] = [];
   for await (const page of pagesOf(binding, state, count + 20)) {
     kept.push(...page.filter(matches));
     if (kept.length < count) continue;

@@ -3,7 +3,7 @@ import { readChildren } from '../features/batches/index.js';
 import { ignoreOutage } from '../queue/index.js';
 import type { Untyped } from './connection.js';
 import { UnrecoverableError } from './errors.js';
-import { type Entry, findNative } from './find-jobs.js';
+import { type JobEntry, findNative } from './find-jobs.js';
 import { FAILURE_OPTIONS, failureOptionOf, type JobsOptions } from './job-options.js';
 import { inParts, removeJob } from './remove-jobs.js';
 import { QueueBinding } from './queue-binding.js';
@@ -63,7 +63,7 @@ function ofKinds(all: Dependencies, kinds: Kinds<unknown>): [string, Untyped][] 
 
 export async function dependenciesOf(
   { connection }: QueueBinding,
-  entry: Entry | null,
+  entry: JobEntry | null,
 ): Promise<Dependencies> {
   const found: Dependencies = { processed: {}, unprocessed: [], ignored: {}, failed: [] };
   if (!entry?.label.flow?.isParent) return found;
@@ -84,7 +84,7 @@ export async function dependenciesOf(
 }
 
 /** A child with `failParentOnFailure` releases its parent, which then fails in place of running. */
-export async function assertChildrenDone(binding: QueueBinding, entry: Entry): Promise<void> {
+export async function assertChildrenDone(binding: QueueBinding, entry: JobEntry): Promise<void> {
   const found = await dependenciesOf(binding, entry).catch(ignoreOutage);
   if (!found) throw new DeferJobException(1);
   const { failed, unprocessed } = found;
@@ -95,7 +95,7 @@ export async function assertChildrenDone(binding: QueueBinding, entry: Entry): P
 /** Returns false if one of the jobs is active. Each parent goes before its children, whose removal would release it. */
 export async function removeTree(
   binding: QueueBinding,
-  root: Entry,
+  root: JobEntry,
   withChildren: boolean,
 ): Promise<boolean> {
   const jobs = [{ binding, entry: root }];

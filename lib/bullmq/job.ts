@@ -6,7 +6,7 @@ import { deduplicationScope, movingJob, oneJob, READING, UNORDERED } from './cal
 import { delayJob, markNotes, removeById } from './change-job.js';
 import type { Untyped } from './connection.js';
 import { missingJob, ownedByScheduler, wrongState } from './errors.js';
-import { type Entry, findJob, hasEnded } from './find-jobs.js';
+import { type JobEntry, findJob, hasEnded } from './find-jobs.js';
 import { type Dependencies, dependenciesOf, JobWithChildren } from './flow-children.js';
 import {
   assertFits,
@@ -26,13 +26,13 @@ import { waitForJob } from './wait-for-job.js';
 
 /** What a job shares with its worker while the processor runs. */
 export interface Activity {
-  readonly entry: Entry;
+  readonly entry: JobEntry;
   view: JobDelivery | undefined;
   isDiscarded: boolean;
   annotate(
     change: (notes: Notes) => Notes,
     bytes: number,
-    after?: (binding: QueueBinding, entry: Entry) => unknown,
+    after?: (binding: QueueBinding, entry: JobEntry) => unknown,
   ): Promise<void>;
   /** The job is requeued for this time when its processor has ended. */
   dueAt: number | undefined;
@@ -357,7 +357,7 @@ export class Job<
     operation: string,
     bytes: number,
     change: (notes: Notes) => Notes,
-    after?: (binding: QueueBinding, entry: Entry) => unknown,
+    after?: (binding: QueueBinding, entry: JobEntry) => unknown,
   ): Promise<void> {
     const activity = this.#activity;
     if (activity !== undefined) return activity.annotate(change, bytes, after);
@@ -375,7 +375,7 @@ export class Job<
   #change(
     state: JobState,
     operation: string,
-    apply: (binding: QueueBinding, entry: Entry) => Promise<boolean>,
+    apply: (binding: QueueBinding, entry: JobEntry) => Promise<boolean>,
     scope = movingJob(this.id),
   ): Promise<void> {
     return this.#queue.withStore(async (binding) => {
@@ -408,14 +408,14 @@ rejectMembers(Job, {
   'getFailedChildrenValues()': 'Use getIgnoredChildrenFailures().',
 });
 
-function dataOf({ args, label }: Entry): unknown {
+function dataOf({ args, label }: JobEntry): unknown {
   const stored = args?.['data'];
   if (stored === undefined) return args;
   return label.isText ? JSON.parse(stored as string) : DATA.decode(stored, []);
 }
 
 /** `data` saves decoding it again. */
-export function jobOf(queue: QueueBase, entry: Entry, notes: Notes, data = dataOf(entry)): Job {
+export function jobOf(queue: QueueBase, entry: JobEntry, notes: Notes, data = dataOf(entry)): Job {
   const { label, state } = entry;
   const job = new Job<Untyped, Untyped, string>(queue, label.name ?? entry.name, data, label.opts, entry.id);
   if (notes.data !== undefined) job.data = JSON.parse(notes.data);
@@ -432,7 +432,7 @@ export function jobOf(queue: QueueBase, entry: Entry, notes: Notes, data = dataO
   return job;
 }
 
-export async function loadJob(queue: QueueBase, binding: QueueBinding, entry: Entry): Promise<Job> {
+export async function loadJob(queue: QueueBase, binding: QueueBinding, entry: JobEntry): Promise<Job> {
   const { nativeId, state, failure } = entry;
   const [{ value: notes }, status] = await Promise.all([
     binding.notes.read(nativeId),

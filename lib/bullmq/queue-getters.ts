@@ -3,7 +3,7 @@ import { oneOf } from '../internal/options.js';
 import { deduplicationScope, oneJob } from './calls.js';
 import type { Untyped } from './connection.js';
 import { holderOf } from './deduplication.js';
-import { countJobs, type Entry, findJob, firstJobs, jobsInRange, pagesOf, rangeOf } from './find-jobs.js';
+import { countJobs, type JobEntry, findJob, firstJobs, jobsInRange, pagesOf, rangeOf } from './find-jobs.js';
 import { Job, loadJob } from './job.js';
 import { QueueBase } from './queue-base.js';
 import { listSchedulers } from './schedulers.js';
@@ -34,7 +34,7 @@ async function entriesOf(
   start: number,
   end: number,
   asc: boolean,
-): Promise<Entry[]> {
+): Promise<JobEntry[]> {
   const states = new Set(types.length === 0 ? STATES : types.flatMap((type) => stateOf(type) ?? []));
   const lists = await Promise.all(
     [...states].map((state) => jobsInRange(binding, state, Number(start), Number(end), Boolean(asc))),

@@ -6,7 +6,7 @@ import { addJobs, assertAddable } from './add-jobs.js';
 import { deduplicationScope, JOBS_IN_TURN, oneJob } from './calls.js';
 import { delayJob, removeById } from './change-job.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
-import { type Entry, firstJobs, hasEnded } from './find-jobs.js';
+import { type JobEntry, firstJobs, hasEnded } from './find-jobs.js';
 import type { DefaultJobOptions, JobsOptions } from './job-options.js';
 import { loadJob } from './job.js';
 import { Job } from './public-job.js';
@@ -162,9 +162,9 @@ export class Queue<
     type: Exclude<JobType, 'repeat' | 'waiting-children'> = 'completed',
   ): Promise<string[]> {
     const before = grace === 0 ? Infinity : Date.now() - parseArgument('clean(): grace', TIME, grace);
-    const isOld = ({ state, at = 0, label, pushedAt }: Entry): boolean =>
+    const isOld = ({ state, at = 0, label, pushedAt }: JobEntry): boolean =>
       (hasEnded(state) ? at : label.opts.timestamp || pushedAt) <= before;
-    let old: Entry[] | undefined;
+    let old: JobEntry[] | undefined;
     const ids: string[] = [];
     await this.withStore(async (binding, place) => {
       const state = stateOf(type);

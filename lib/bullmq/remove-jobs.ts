@@ -12,7 +12,7 @@ import { Batchers } from '../internal/batcher.js';
 import { newView } from '../state/index.js';
 import {
   countJobs,
-  type Entry,
+  type JobEntry,
   entryOfBody,
   entryOfStatus,
   findNative,
@@ -49,7 +49,7 @@ export async function inParts<Item>(
 }
 
 /** Returns false if the job is active, is the next one of a scheduler, or has left the state in which it was found. */
-export function removeJob(binding: QueueBinding, entry: Entry): Promise<boolean> {
+export function removeJob(binding: QueueBinding, entry: JobEntry): Promise<boolean> {
   let tries = 0;
   return binding.calls.outlast(async () => {
     tries += 1;
@@ -64,10 +64,10 @@ export function removeJob(binding: QueueBinding, entry: Entry): Promise<boolean>
   });
 }
 
-const endOf = ({ state }: Entry) => (hasEnded(state) ? NATIVE_STATES[state] : 'cancelled');
+const endOf = ({ state }: JobEntry) => (hasEnded(state) ? NATIVE_STATES[state] : 'cancelled');
 
 /** Like `removeJob()`, but the job's deduplication id stays taken. */
-export async function deleteJob(binding: QueueBinding, entry: Entry, hasNotes = true): Promise<boolean> {
+export async function deleteJob(binding: QueueBinding, entry: JobEntry, hasNotes = true): Promise<boolean> {
   const { client, queue, browser, connection } = binding;
   const { nativeId, state } = entry;
   if (state === 'active' || (state === 'waiting-children' && !(await removeHeld(binding, nativeId))))
@@ -99,7 +99,7 @@ async function cancelFailed({ statuses }: QueueBinding, nativeId: string): Promi
 /** Returns whether it has deleted the status. Does nothing if that shows that the job has moved on from `state`. */
 export async function deleteRecords(
   binding: QueueBinding,
-  entry: Pick<Entry, 'nativeId' | 'isTracked' | 'label'>,
+  entry: Pick<JobEntry, 'nativeId' | 'isTracked' | 'label'>,
   state: string,
   hasNotes = true,
 ): Promise<boolean> {
@@ -131,7 +131,7 @@ export async function deleteRecords(
 /** Frees the deduplication id of a job, and returns whether the job had it. */
 export async function releaseOriginal(
   binding: QueueBinding,
-  { id, label, nativeId, state = 'completed' }: Pick<Entry, 'id' | 'label'> & Partial<Entry>,
+  { id, label, nativeId, state = 'completed' }: Pick<JobEntry, 'id' | 'label'> & Partial<JobEntry>,
   hasFinished = false,
 ): Promise<boolean> {
   const { deduplication } = label.opts;
@@ -154,15 +154,15 @@ export async function releaseOriginal(
 }
 
 /** As in BullMQ, draining or cleaning the last pending child removes a parent in the same queue. */
-export async function removeParentsOf(binding: QueueBinding, entries: readonly Entry[]): Promise<void> {
+export async function removeParentsOf(binding: QueueBinding, entries: readonly JobEntry[]): Promise<void> {
   for (const body of await parentsOf(binding, entries))
     await removeJob(binding, entryOfBody(body, 'waiting-children'));
 }
 
 /** Returns the jobs of schedulers that it could not spare. */
-export async function drain(binding: QueueBinding, includesDelayed: boolean): Promise<Entry[]> {
+export async function drain(binding: QueueBinding, includesDelayed: boolean): Promise<JobEntry[]> {
   const states: JobState[] = ['waiting', 'prioritized', ...(includesDelayed ? ['delayed' as const] : [])];
-  const tracked: Entry[] = [];
+  const tracked: JobEntry[] = [];
   for (const state of states) {
     for await (const page of pagesOf(binding, state))
       tracked.push(
@@ -178,7 +178,7 @@ export async function drain(binding: QueueBinding, includesDelayed: boolean): Pr
   await binding.calls.outlast(() =>
     binding.client.clearable.clear(binding.queue, includesDelayed ? {} : { state: 'ready' }),
   );
-  const forget = async (entry: Entry): Promise<void> => {
+  const forget = async (entry: JobEntry): Promise<void> => {
     // A worker may have taken the job since it was listed.
     if (((await binding.statuses.read(entry.nativeId)).value?.state ?? 'cancelled') !== 'cancelled') return;
     await Promise.all([deleteRecords(binding, entry, 'cancelled'), releaseOriginal(binding, entry)]);
@@ -220,7 +220,7 @@ export class Retention {
   }
 
   /** Returns no promise if there is nothing to do. */
-  after(entry: Entry, state: FinishedStatus, keep: Keep, hasNotes: boolean): Promise<unknown> | undefined {
+  after(entry: JobEntry, state: FinishedStatus, keep: Keep, hasNotes: boolean): Promise<unknown> | undefined {
     const binding = this.#binding;
     const operations: Promise<unknown>[] = [];
     if (entry.label.opts.deduplication) operations.push(releaseOriginal(binding, entry, true));

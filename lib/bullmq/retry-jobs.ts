@@ -5,7 +5,7 @@ import { Tracker, trackingFailedJobs, untilSettled } from '../features/tracking/
 import { backoffMs, sleep } from '../internal/time.js';
 import { requestOf } from '../queue/index.js';
 import { JOBS_IN_TURN, type Place } from './calls.js';
-import { deadLetters, type Entry, findNative, firstJobs, hasEnded, hasSameEnd } from './find-jobs.js';
+import { deadLetters, type JobEntry, findNative, firstJobs, hasEnded, hasSameEnd } from './find-jobs.js';
 import { unsupported, USE_FLOWS } from './job-options.js';
 import { deleteJob } from './remove-jobs.js';
 import type { FinishedStatus, Notes, QueueBinding } from './queue-binding.js';
@@ -18,7 +18,7 @@ export interface RetryOptions {
 }
 
 /** Reads a job as the program sees it. */
-type Load = (binding: QueueBinding, entry: Entry) => Promise<SourceJob>;
+type Load = (binding: QueueBinding, entry: JobEntry) => Promise<SourceJob>;
 
 const MAX_SCANS = 6;
 const CLEARED: Notes = { failedReason: undefined, processedOn: undefined, end: undefined, spent: 0 };
@@ -26,8 +26,11 @@ const CLEARED: Notes = { failedReason: undefined, processedOn: undefined, end: u
 /** Returns the work of `retryJobs()`. If it is repeated, it continues with the jobs that it has listed. */
 export function retryingJobs(load: Load, state: FinishedStatus, timestamp: number | undefined) {
   const calledAt = Date.now();
-  let left: Entry[] | undefined;
-  const isInTime = async (binding: QueueBinding, { at = 0, nativeId, status }: Entry): Promise<boolean> => {
+  let left: JobEntry[] | undefined;
+  const isInTime = async (
+    binding: QueueBinding,
+    { at = 0, nativeId, status }: JobEntry,
+  ): Promise<boolean> => {
     if (at <= (timestamp ?? calledAt)) return true;
     if (timestamp !== undefined || status !== undefined) return false;
     // The server's clock may be ahead. The notes have the worker's time, which BullMQ compares.
@@ -43,7 +46,7 @@ export function retryingJobs(load: Load, state: FinishedStatus, timestamp: numbe
     ];
     for (const total = left.length; left.length > 0; left.pop()) {
       if (total - left.length === JOBS_IN_TURN) place.leave();
-      const oldest = left.at(-1) as Entry;
+      const oldest = left.at(-1) as JobEntry;
       if (await isInTime(binding, oldest)) await retryJob(binding, oldest, load);
     }
   };
@@ -52,7 +55,7 @@ export function retryingJobs(load: Load, state: FinishedStatus, timestamp: numbe
 /** Returns false if the job has been retried or removed since `entry` was read. */
 export async function retryJob(
   binding: QueueBinding,
-  entry: Entry,
+  entry: JobEntry,
   load: Load,
   resets: Notes = {},
 ): Promise<boolean> {
@@ -64,7 +67,7 @@ export async function retryJob(
   return isRetried;
 }
 
-async function runAgain(binding: QueueBinding, entry: Entry, load: Load, resets: Notes): Promise<boolean> {
+async function runAgain(binding: QueueBinding, entry: JobEntry, load: Load, resets: Notes): Promise<boolean> {
   const { backend } = binding.connection;
   if (entry.state !== 'failed' || !keepsFailedJobs(backend)) {
     const { id, name, data, opts, timestamp, attemptsMade } = await load(binding, entry);
@@ -79,7 +82,7 @@ async function runAgain(binding: QueueBinding, entry: Entry, load: Load, resets:
   return false;
 }
 
-async function requeue(binding: QueueBinding, backend: FailedJobsBackend, entry: Entry, resets: Notes) {
+async function requeue(binding: QueueBinding, backend: FailedJobsBackend, entry: JobEntry, resets: Notes) {
   const { queue, connection } = binding;
   const tracker = connection.feature(Tracker);
   if (entry.serial === undefined) await untilSettled(tracker, entry.nativeId);
@@ -97,7 +100,7 @@ async function requeue(binding: QueueBinding, backend: FailedJobsBackend, entry:
 }
 
 /** Only its status is left of the job, so a new job takes over its id. The commit of that job deletes the status. */
-async function replace(binding: QueueBinding, entry: Entry, source: SourceJob): Promise<boolean> {
+async function replace(binding: QueueBinding, entry: JobEntry, source: SourceJob): Promise<boolean> {
   const { statuses, connection } = binding;
   const { nativeId } = entry;
   const rule: KeyRule = {

@@ -6,7 +6,7 @@ import { LONGEST_TIMER_MS } from '../internal/deadline.js';
 import { checkPush, requestOf, templateOf } from '../queue/index.js';
 import { CLOCK_TOLERANCE_MS, dueAtTime, type JobTemplate } from '../state/index.js';
 import type { Untyped } from './connection.js';
-import { type Entry, entryOfBody } from './find-jobs.js';
+import { type JobEntry, entryOfBody } from './find-jobs.js';
 import type { JobSchedulerTemplateOptions, RepeatOptions } from './job-options.js';
 import { type Job, jobOf } from './job.js';
 import type { QueueBase } from './queue-base.js';
@@ -173,7 +173,7 @@ function promoteAt(queue: QueueBase, id: string, at: number): void {
 export async function advanceScheduler(
   queue: QueueBase,
   binding: QueueBinding,
-  { nativeId }: Entry,
+  { nativeId }: JobEntry,
   job: Job,
 ) {
   const id = job.repeatJobKey as string;
@@ -207,7 +207,7 @@ function announce({ events }: QueueBinding, job: Job | undefined, order?: number
 export async function restoreNextJob(
   queue: QueueBase,
   binding: QueueBinding,
-  { label, nativeId, at = 0 }: Entry,
+  { label, nativeId, at = 0 }: JobEntry,
 ) {
   const id = label.scheduler?.id as string;
   const { value: notes } = await binding.notes.read(nativeId);

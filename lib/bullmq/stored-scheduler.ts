@@ -1,6 +1,6 @@
 import { latestOf, type ScheduleOptions, Scheduler } from '../features/schedules/index.js';
 import type { DefinedJob } from '../jobs/index.js';
-import { type Entry, hasEnded } from './find-jobs.js';
+import { type JobEntry, hasEnded } from './find-jobs.js';
 import type { RepeatOptions } from './job-options.js';
 import type { QueueBinding } from './queue-binding.js';
 import { scheduleNameOf, type SourceJob, storedJobOf } from './stored-job.js';
@@ -50,7 +50,7 @@ export function storedSchedulerOf(
 export const recordsOf = ({ connection }: QueueBinding) => connection.feature(Scheduler).records;
 
 /** Whether this is the next job of a scheduler, which `remove()`, `drain()` and `clean()` leave alone. */
-export async function isNextJob(binding: QueueBinding, job: Pick<Entry, 'label' | 'nativeId' | 'state'>) {
+export async function isNextJob(binding: QueueBinding, job: Pick<JobEntry, 'label' | 'nativeId' | 'state'>) {
   if (job.label.scheduler === undefined || hasEnded(job.state)) return false;
   const { value } = await recordsOf(binding).read(scheduleNameOf(binding.queue, job.label.scheduler.id));
   return value !== null && latestOf(value)?.id === job.nativeId;

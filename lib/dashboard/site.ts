@@ -14,7 +14,7 @@ const MAX_AGE_MS = 60_000;
 const MAX_ENTRIES = 2_000;
 const COUNTS_AT_ONCE = 4;
 
-interface Entry {
+interface CachedRead {
   settled?: { readonly result: Promise<unknown>; readonly at: number; readonly freshUntil: number };
   /** The last read took too long to be worth waiting for. */
   isSlow?: boolean;
@@ -29,7 +29,7 @@ export interface QueueRow extends QueueCounts {
 export class Site {
   readonly connection: QueueConnection;
   readonly admin: QueueAdmin;
-  readonly #entries = new Map<string, Entry>();
+  readonly #entries = new Map<string, CachedRead>();
   /** What the latest diagnosis has found so far. */
   #found: HealthFinding[] = [];
 
@@ -134,7 +134,7 @@ export class Site {
 
 /** A read that is overdue still occupies the server, so its result is awaited instead of adding another read. */
 async function refresh(
-  entry: Entry,
+  entry: CachedRead,
   result: Promise<unknown>,
   freshMs: number,
   timeoutMs: number,

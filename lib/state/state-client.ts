@@ -35,7 +35,7 @@ export function newView(name: string, version = NEW_VERSION): StateView & { read
 }
 
 /** Returns the new content of a record, null to delete it, or undefined to leave it alone. */
-type Change = (view: StateView) => StateChange | Promise<StateChange>;
+type StateTransition = (view: StateView) => StateChange | Promise<StateChange>;
 export type StateChange =
   | (Omit<StatePut, 'version'> & { readonly effects?: Effects<StatePut> })
   | null
@@ -44,7 +44,7 @@ export type StateChange =
 type Listener = (names: readonly string[] | null) => void;
 
 interface Update {
-  readonly change: Change;
+  readonly change: StateTransition;
   readonly known: StateView | undefined;
   readonly resolve: (view: StateView) => void;
   readonly reject: (error: unknown) => void;
@@ -158,7 +158,7 @@ export class StateClient {
    *
    * It throws the error of a write that failed. That write may have been applied, so a change must be safe to repeat.
    */
-  update(kind: string, name: string, change: Change, known?: StateView): Promise<StateView> {
+  update(kind: string, name: string, change: StateTransition, known?: StateView): Promise<StateView> {
     return new Promise((resolve, reject) => {
       const update = { change, known, resolve, reject, thrown: undefined };
       let turns = this.#turns.get(kind);

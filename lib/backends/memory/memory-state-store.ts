@@ -19,7 +19,7 @@ import {
   type StateWrite,
 } from '../../contract/index.js';
 
-interface Entry {
+interface KeptRecord {
   readonly record: StateRecord;
   readonly listed: StatePut['listed'];
   readonly expiresAt: number;
@@ -27,7 +27,7 @@ interface Entry {
 }
 
 class Kind {
-  readonly entries = new Map<string, Entry>();
+  readonly entries = new Map<string, KeptRecord>();
   /** No record is due before this time, so an idle poll need not check them. */
   nextDueAt = Infinity;
 }
@@ -101,7 +101,7 @@ export class MemoryStateStore implements QueryingStateStore {
   async claimDue(name: string, { limit, leaseMs }: { limit: number; leaseMs: number }): Promise<DueRecords> {
     const now = this.#now();
     const kind = this.#kind(name);
-    let due: Entry[] = [];
+    let due: KeptRecord[] = [];
     if (kind.nextDueAt <= now) {
       const live = [...kind.entries.values()].filter(({ expiresAt }) => expiresAt > now);
       due = live
@@ -187,7 +187,7 @@ export class MemoryStateStore implements QueryingStateStore {
     return entry !== undefined && entry.expiresAt > now ? entry.record : null;
   }
 
-  #group(kind: string, group: string): Entry[] {
+  #group(kind: string, group: string): KeptRecord[] {
     const members = [...this.#kind(kind).entries.values()].filter(({ listed }) => listed?.group === group);
     return members.sort((a, b) => compareStatePlaces(placeOf(a), placeOf(b)));
   }
@@ -204,6 +204,6 @@ function timeOf(time: StateTime | undefined, now: number): number {
   return 'at' in time ? time.at : now + time.inMs;
 }
 
-function placeOf({ listed, record }: Entry): StatePlace {
+function placeOf({ listed, record }: KeptRecord): StatePlace {
   return [listed?.position ?? 0, record.name];
 }

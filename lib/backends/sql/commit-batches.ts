@@ -10,7 +10,7 @@ import { Blocked, failedAs, mayBeCausedByOneRequest } from './server-errors.js';
 import { notSettled, type SettleBatches } from './settle-batches.js';
 import { SqlBatcher } from './sql-batcher.js';
 import type { SqlClient } from './sql-client.js';
-import { applyChanges, type Change, CONFLICT } from './state/commits.js';
+import { applyChanges, type SqlCommit, CONFLICT } from './state/commits.js';
 import { notWritten, type SqlStateStore } from './state/sql-state-store.js';
 import { columnsOf, keyOf } from './state/state-dialect.js';
 import { notStored } from './store-batches.js';
@@ -26,8 +26,8 @@ const WITHOUT_RECORDS = { ms: 5_000, lockWaits: 10 };
  * plain jobs never wait for the table of records.
  */
 export class CommitBatches {
-  readonly #acks: SqlBatcher<Change, CommitOutcome>;
-  readonly #others: SqlBatcher<Change, CommitOutcome>;
+  readonly #acks: SqlBatcher<SqlCommit, CommitOutcome>;
+  readonly #others: SqlBatcher<SqlCommit, CommitOutcome>;
   #withoutRecordsUntil = 0;
   /** Whether the last acks went with a reserve that found all the jobs it asked for. */
   #hasBacklog = false;
@@ -111,7 +111,7 @@ export class CommitBatches {
     request: ReserveRequest,
     claim: ReserveClaim | undefined,
     acks: Batch<FencedSettlement, boolean>,
-    changes: Batch<Change, CommitOutcome>,
+    changes: Batch<SqlCommit, CommitOutcome>,
   ): Promise<readonly SqlRow[] | null> {
     const hasRecords = claim !== undefined || changes.length > 0;
     const startedAt = performance.now();
@@ -148,7 +148,7 @@ export class CommitBatches {
     }
   }
 
-  #newBatcher(isSettlement: boolean): SqlBatcher<Change, CommitOutcome> {
+  #newBatcher(isSettlement: boolean): SqlBatcher<SqlCommit, CommitOutcome> {
     const { acquireTimeoutMs, commandTimeoutMs } = this.state.settings;
     return new SqlBatcher({
       maxSize: 2 * MAX_STORE_WEIGHT,
@@ -180,7 +180,7 @@ export class CommitBatches {
 const lacksTable = (error: unknown) => failedAs(error, 'schema', 'forbidden');
 
 /** The changes of a batch share no job, no unique key, and no record that one of them writes. */
-function withoutOverlaps(): (change: Change) => boolean {
+function withoutOverlaps(): (change: SqlCommit) => boolean {
   const onlyChecked = new Map<unknown, boolean>();
   return ({ writes, remove, store, ack }) => {
     let isFree = true;

@@ -1,5 +1,5 @@
 import { addSuccessor } from '../../bullmq/add-jobs.js';
-import { countJobs, type Entry, entryOfBody, findJob, findNative } from '../../bullmq/find-jobs.js';
+import { countJobs, type JobEntry, entryOfBody, findJob, findNative } from '../../bullmq/find-jobs.js';
 import { Job, loadJob } from '../../bullmq/job.js';
 import type { QueueBase } from '../../bullmq/queue-base.js';
 import { removeJob } from '../../bullmq/remove-jobs.js';
@@ -88,7 +88,7 @@ export class QueueExport extends QueueTransfer {
   }
 
   /** Counts a job that cannot go, and then returns nothing. */
-  async #copyOf(stored: StoredJob): Promise<(Copy & { readonly entry: Entry }) | void> {
+  async #copyOf(stored: StoredJob): Promise<(Copy & { readonly entry: JobEntry }) | void> {
     const { binding, tally } = this;
     const body = jobIn(stored)?.body;
     if (this.#nextJobs.has(stored.id)) return;
@@ -121,7 +121,7 @@ export class QueueExport extends QueueTransfer {
     return [['SET', `de:${deduplicationId}`, id, 'NX', ...(value.until ? ['PX', value.until - now] : [])]];
   }
 
-  async #finish(entry: Entry, result: CopyResult): Promise<void> {
+  async #finish(entry: JobEntry, result: CopyResult): Promise<void> {
     const { binding, tally } = this;
     if (this.isDryRun || !isStored(result) || (await removeJob(binding, entry)))
       return tally.count(entry.id, result);
@@ -164,7 +164,7 @@ export class QueueExport extends QueueTransfer {
   }
 
   /** An upsert would skip a run that is due and restart the `limit`, so the scheduler is written with its next job. */
-  async #nextRunOf(scheduler: JobSchedulerJson, entry: Entry | null, maxRuns?: number): Promise<Copy> {
+  async #nextRunOf(scheduler: JobSchedulerJson, entry: JobEntry | null, maxRuns?: number): Promise<Copy> {
     const { key, name, next, iterationCount = 1, template, ...timing } = scheduler;
     const { data = {}, opts = {} } = template ?? {};
     const job =

@@ -52,7 +52,7 @@ export type MemberOutcome = (
   | { readonly state: 'cancelled' }
 ) & { readonly secrets?: () => readonly string[] };
 
-interface Entry {
+interface PendingReport {
   readonly id: string;
   readonly report: MemberReport;
   readonly isAwaited: boolean;
@@ -67,7 +67,7 @@ interface Update {
   readonly isRepair?: boolean;
 }
 
-const hasWaiter = ({ request }: { readonly request: Entry | Update }): boolean => request.isAwaited;
+const hasWaiter = ({ request }: { readonly request: PendingReport | Update }): boolean => request.isAwaited;
 
 /** The updates of one batch that wait to be applied. */
 interface Line {
@@ -90,7 +90,7 @@ export class Batches implements Feature, BatchHooks {
   readonly calls = new InFlight();
   readonly #applying = new InFlight();
   readonly #connection: QueueConnection;
-  readonly #journal = new Batcher<Entry, void>({
+  readonly #journal = new Batcher<PendingReport, void>({
     maxSize: MAX_JOURNAL_BYTES,
     sizeOf: ({ report }) =>
       report.failure || report.result ? Buffer.byteLength(JSON.stringify(report)) + 1 : REPORT_BYTES,
@@ -187,11 +187,11 @@ export class Batches implements Feature, BatchHooks {
     this.#flushes -= 1;
   }
 
-  async #writeJournals(entries: Batch<Entry, void>): Promise<void> {
-    const byBatch = new Map<string, Pending<Entry, void>[]>();
+  async #writeJournals(entries: Batch<PendingReport, void>): Promise<void> {
+    const byBatch = new Map<string, Pending<PendingReport, void>[]>();
     for (const entry of entries)
       if (byBatch.get(entry.request.id)?.push(entry) === undefined) byBatch.set(entry.request.id, [entry]);
-    const write = async ([id, ofBatch]: [string, Batch<Entry, void>]): Promise<void> => {
+    const write = async ([id, ofBatch]: [string, Batch<PendingReport, void>]): Promise<void> => {
       try {
         const update = await this.#writeJournal(
           id,

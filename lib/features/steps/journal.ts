@@ -26,7 +26,7 @@ const UNCERTAIN = {
 };
 
 /** A later entry of a step replaces the earlier ones. `retry` marks an operator's retry. */
-export type Entry =
+export type JournalEntry =
   | StoredStep
   | { readonly failure: Failure }
   | { readonly retry: true; readonly round?: number };
@@ -39,7 +39,7 @@ export interface Page {
   /** The writer of the journal's first page. That page has none, and neither have those of version 0.3.0. */
   readonly origin?: string | undefined;
   readonly deadlineAt: number;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly JournalEntry[];
 }
 
 const BLANK: Page = { writer: '', deadlineAt: 0, entries: [] };
@@ -216,7 +216,7 @@ export class Journal {
   }
 
   /** Creates the next page. Returns the store's time, or null if another worker has created it. It is safe to repeat. */
-  async append(entries: readonly Entry[], deadlineAt: number): Promise<number | null> {
+  async append(entries: readonly JournalEntry[], deadlineAt: number): Promise<number | null> {
     // A stray page would expire before the others, and leave a gap.
     for (const [index, version] of this.#strays)
       await this.#writeAll([this.#writeOf(index, { ...BLANK, deadlineAt }, version)]);

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { QueuedJob } from '../../contract/index.js';
 import { newId, type Verdict } from '../../queue/index.js';
-import type { Entry, Journal } from './journal.js';
+import type { JournalEntry, Journal } from './journal.js';
 import {
   awaitsRetry,
   retryBegun,
@@ -76,7 +76,7 @@ async function reopenUndos(session: Session): Promise<void> {
   const { journal, claim } = session;
   await session.stopChildren();
   await session.request(() => session.parts.steps.stopped.retryUndosBelow(journal));
-  const entries: Entry[] = journal.debts.map(({ name }) => ({
+  const entries: JournalEntry[] = journal.debts.map(({ name }) => ({
     name,
     type: 'undo',
     state: 'waiting',

@@ -12,7 +12,7 @@ import type { RecordView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
 import type { ChildOutcome } from './child-outcome.js';
-import type { Entry, Journal } from './journal.js';
+import type { JournalEntry, Journal } from './journal.js';
 import {
   openSignals,
   type Run,
@@ -56,7 +56,7 @@ export class Session {
   #broken: Interruption | undefined;
   #copying: Promise<RunView> | undefined;
   #refreshing: Promise<number> | undefined;
-  readonly #writes = new Batcher<Entry, void>({
+  readonly #writes = new Batcher<JournalEntry, void>({
     overlap: 'never',
     maxSize: MAX_PAGE_BYTES,
     sizeOf: (entry) => Buffer.byteLength(JSON.stringify(entry)),
@@ -176,7 +176,7 @@ export class Session {
     return this.journal.steps.get(keyOf(step)) as StoredStep;
   }
 
-  append(entry: Entry): Promise<void> {
+  append(entry: JournalEntry): Promise<void> {
     return this.#writes.add(entry);
   }
 
@@ -239,7 +239,7 @@ export class Session {
   }
 
   /** Writes one page. No other write may be under way. */
-  async appendAll(entries: readonly Entry[]): Promise<void> {
+  async appendAll(entries: readonly JournalEntry[]): Promise<void> {
     await this.assertClaim();
     const sentAt = performance.now();
     const [now] = await Promise.all([

@@ -50,7 +50,7 @@ import {
   park,
   requeueAfter,
   STATE,
-  type State,
+  type StepsDelivery,
   UNDO_NEXT,
   waitForChildren,
   withoutSteps,
@@ -121,7 +121,11 @@ function hooksAfterTracking(parts: SessionParts): Feature {
 }
 
 /** Returns a verdict if the handler must not run. */
-async function open(parts: SessionParts, delivery: HeldDelivery, state: State): Promise<Verdict | undefined> {
+async function open(
+  parts: SessionParts,
+  delivery: HeldDelivery,
+  state: StepsDelivery,
+): Promise<Verdict | undefined> {
   const claim = claimOf(delivery) as Claim;
   const { body } = delivery.job;
   if (body.parent !== undefined && !claim.isForUndo && !delivery.isCompleted) {
@@ -184,7 +188,7 @@ function needsCopy({ parts, delivery }: Session): boolean {
 /** For a job that has failed or was cancelled. `unpaid` is set if its descendants keep it from starting afresh. */
 function verdictBeforeUndos(
   session: Session,
-  state: State,
+  state: StepsDelivery,
   unpaid: Verdict | undefined,
 ): Verdict | undefined {
   const { journal, claim, delivery } = session;
@@ -205,7 +209,7 @@ function verdictBeforeReplay(session: Session): Verdict | undefined {
 }
 
 /** Makes the worker run the handler with its steps. If the job is undoing, that only collects the undos, and then runs them. */
-function attachSteps(session: Session, state: State): void {
+function attachSteps(session: Session, state: StepsDelivery): void {
   const { delivery } = session;
   const steps = new HandlerSteps(session);
   if (!session.isUndoing) steps.runner.onLate = (gapMs) => void lingerLonger(session, state, gapMs);
@@ -218,7 +222,11 @@ function attachSteps(session: Session, state: State): void {
 }
 
 /** The handler was busy outside its steps when the job parked. The job runs again, and then gives it more time. */
-async function lingerLonger({ parts, delivery }: Session, state: State, gapMs: number): Promise<void> {
+async function lingerLonger(
+  { parts, delivery }: Session,
+  state: StepsDelivery,
+  gapMs: number,
+): Promise<void> {
   const lingerMs = (state.lingerMs = Math.ceil(2 * gapMs) + 100);
   if (state.parking === undefined) return;
   await state.parking;
@@ -228,7 +236,7 @@ async function lingerLonger({ parts, delivery }: Session, state: State, gapMs: n
 }
 
 /** Closes the session with its verdict. It never rejects. */
-async function judge(session: Session, state: State, given: Verdict): Promise<Verdict> {
+async function judge(session: Session, state: StepsDelivery, given: Verdict): Promise<Verdict> {
   let verdict: Verdict;
   try {
     verdict = await decide(session, state, given);
@@ -249,7 +257,7 @@ async function judge(session: Session, state: State, given: Verdict): Promise<Ve
 async function conclude(
   steps: Steps,
   delivery: HeldDelivery,
-  state: State,
+  state: StepsDelivery,
   claim: Claim,
   given: Verdict,
 ): Promise<Verdict> {
@@ -270,7 +278,12 @@ async function conclude(
   return verdict;
 }
 
-async function parkJob(session: Session, state: State, verdict: Verdict, mustUndo: boolean): Promise<void> {
+async function parkJob(
+  session: Session,
+  state: StepsDelivery,
+  verdict: Verdict,
+  mustUndo: boolean,
+): Promise<void> {
   const { journal, parts } = session;
   const { queue, header, body } = session.delivery.job;
   const { lingerMs } = state;
@@ -291,7 +304,7 @@ async function parkJob(session: Session, state: State, verdict: Verdict, mustUnd
 async function endDelivery(
   steps: Steps,
   delivery: HeldDelivery,
-  state: State,
+  state: StepsDelivery,
   claim: Claim,
   verdict: Exclude<Verdict, { delaySeconds: number }>,
 ): Promise<Verdict> {

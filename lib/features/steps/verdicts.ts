@@ -26,7 +26,7 @@ const NOT_FOUND =
   'The replay did not find this undo. Deploy code that has it, and give any new step before it `added: true`.';
 
 /** What the hooks of one delivery share. */
-export interface State {
+export interface StepsDelivery {
   /** The run when the message was admitted. A child without steps has none. */
   view?: RunView;
   /** It was read with `view`, before the claim, if the message seemed to be the job's first. */
@@ -47,14 +47,14 @@ export interface State {
   isFinal?: true;
 }
 
-export const STATE = new DeliveryData<State>();
+export const STATE = new DeliveryData<StepsDelivery>();
 
 export function park(reason: string, delaySeconds = 0): Verdict {
   return { action: 'park', error: new Error(reason), delaySeconds };
 }
 
 /** `given` is the worker's verdict, which knows nothing of steps. */
-export async function decide(session: Session, state: State, given: Verdict): Promise<Verdict> {
+export async function decide(session: Session, state: StepsDelivery, given: Verdict): Promise<Verdict> {
   const { ending } = state;
   await session.storeRedactions();
   if (ending?.how !== 'returned' && session.journal.mayHideGap) await session.restorePages();
@@ -68,7 +68,7 @@ export async function decide(session: Session, state: State, given: Verdict): Pr
 }
 
 /** To the worker, a suspended handler looks like one that has returned. */
-function afterReturn(session: Session, state: State, success: Verdict): Verdict | Promise<Verdict> {
+function afterReturn(session: Session, state: StepsDelivery, success: Verdict): Verdict | Promise<Verdict> {
   const { journal, claim } = session;
   const { ending } = state;
   if (ending?.how === 'halted') return afterInterruption(session, ending.error as Interruption);
@@ -81,7 +81,7 @@ function afterReturn(session: Session, state: State, success: Verdict): Verdict 
 /** A job fails only after its children have stopped and its undos have run. The undos get a delivery of their own. */
 async function afterFailure(
   session: Session,
-  state: State,
+  state: StepsDelivery,
   failure: Extract<Verdict, { action: 'fail' }>,
 ): Promise<Verdict> {
   const { error, cause } = failure;
@@ -99,7 +99,7 @@ async function afterFailure(
 }
 
 /** Cancels the children of a job that has stopped, and parks it until they have ended and are undone. */
-export async function waitForChildren(session: Session, state: State): Promise<Verdict | undefined> {
+export async function waitForChildren(session: Session, state: StepsDelivery): Promise<Verdict | undefined> {
   const { journal, now, undoDeadlineAt: until } = session;
   const active = await session.stopChildren();
   if (active.length === 0 || now >= until) return undefined;
@@ -116,7 +116,12 @@ export async function waitForChildren(session: Session, state: State): Promise<V
  * If an undo is left, `error` says why. One that could not be started waits for a deploy, like a job of an unknown class. One
  * that fails stays owed, and the others go on.
  */
-async function afterUndos(session: Session, state: State, error: unknown, hasRun = false): Promise<Verdict> {
+async function afterUndos(
+  session: Session,
+  state: StepsDelivery,
+  error: unknown,
+  hasRun = false,
+): Promise<Verdict> {
   const {
     journal,
     parts: { worker },
@@ -188,7 +193,7 @@ export function finalVerdict({ journal: { failure, steps }, delivery: { job } }:
   };
 }
 
-function waitFor(session: Session, state: State, waiting: readonly StoredStep[]): Verdict {
+function waitFor(session: Session, state: StepsDelivery, waiting: readonly StoredStep[]): Verdict {
   const latest = session.isUndoing ? Number.MAX_SAFE_INTEGER : session.deadlineAt;
   const steps = waiting.toSorted((a, b) => (a.until ?? latest) - (b.until ?? latest));
   state.waits = {
@@ -202,7 +207,11 @@ function waitFor(session: Session, state: State, waiting: readonly StoredStep[])
 }
 
 /** A cancelled job keeps its message, or parks, until it has undone its steps. */
-export function afterCancellation({ session, verdict: own }: State, claim: Claim, discard: Verdict): Verdict {
+export function afterCancellation(
+  { session, verdict: own }: StepsDelivery,
+  claim: Claim,
+  discard: Verdict,
+): Verdict {
   const { value: record } = claim.view;
   if (session === undefined || !claim.owns(record)) {
     if (record?.state === 'cancelled' && !isUndoing(record)) return discard;

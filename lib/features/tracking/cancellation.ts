@@ -6,7 +6,7 @@ import { claimLeftMs, isFinished, type JobRecord, type StatusView, waitingRecord
 import { LATE_MS, repairTimers } from './removals.js';
 import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
-import { cancelledInRun, dequeued, stageOf } from './job-status.js';
+import { cancelledInRun, dequeued, stageOfStatus } from './job-status.js';
 
 /** A cancellation with a condition, such as that of a child by its parent. */
 export interface Cancellation extends Pick<JobRecord, 'isSuspended'> {
@@ -38,7 +38,7 @@ export async function cancelTracked(tracker: Tracker, id: string, how?: Cancella
   if (record === undefined) return cancelTracked(tracker, id, how);
   // A job with a key may still be in the state store, and a search of its whole queue would be in vain.
   const search = record.uniqueKey || record.debounceKey ? 'newest' : 'all';
-  const hasLeftQueue = stageOf(view.value) === 'cancelled';
+  const hasLeftQueue = stageOfStatus(view.value) === 'cancelled';
   if (!hasLeftQueue && claimLeftMs(view) === 0) await removeCancelled(tracker, id, record, search);
   await tracker.notifyCancelled(id, record);
   return true;
@@ -53,7 +53,7 @@ async function removalOf(
 ): Promise<Completion<JobRecord> | undefined> {
   // An outbox may hold a second copy of the job.
   if (staging !== null || !canBrowse(backend)) return undefined;
-  if (stageOf(view.value) !== 'waiting' || hasOtherRecords(cancelled)) return undefined;
+  if (stageOfStatus(view.value) !== 'waiting' || hasOtherRecords(cancelled)) return undefined;
   const { queue } = cancelled;
   // The cancellation must neither wait for a long search nor fail with it.
   const stored = await backend.findJob(queue, id, 'newest').catch(() => null);

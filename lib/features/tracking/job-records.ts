@@ -10,7 +10,7 @@ import {
   type StatusView,
   type TrackedJobState,
 } from './job-record.js';
-import { dequeued, neverStored, remembered, rescheduled, stageOf } from './job-status.js';
+import { dequeued, neverStored, remembered, rescheduled, stageOfStatus } from './job-status.js';
 
 /** The record of a job that never finishes is kept this long after its last write and its delay. */
 export const UNFINISHED_SECONDS = 30 * 24 * 3_600;
@@ -126,7 +126,7 @@ export class JobRecords extends Records<JobRecord> {
     return {
       expires: keptFor(retentionSeconds ?? this.historyOf(queue).maxAgeSeconds),
       // Those who wait for the job were notified while its failure was settling.
-      notifies: stageOf(record) !== 'failed',
+      notifies: stageOfStatus(record) !== 'failed',
       // A cancelled job joins the history when it leaves its queue, and `events()` reads only the newest entries.
       listed: {
         group: this.groupOf(queue, state),

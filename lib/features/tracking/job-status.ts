@@ -57,13 +57,13 @@ import {
 } from './job-record.js';
 import { type MessageKind, mayStart } from './message-kind.js';
 
-export type Stage = TrackedJobState | 'forgetting' | 'settling' | 'retryable' | 'undoing' | 'dequeuing';
+export type StatusStage = TrackedJobState | 'forgetting' | 'settling' | 'retryable' | 'undoing' | 'dequeuing';
 
 type Next = JobRecord | undefined;
 type StoredError = NonNullable<JobRecord['error']>;
 type Timeline = JobRecord['timeline'];
 
-export function stageOf(record: JobRecord | null | undefined): Stage | undefined {
+export function stageOfStatus(record: JobRecord | null | undefined): StatusStage | undefined {
   switch (record?.state) {
     case 'waiting':
       return record.isForgetting ? 'forgetting' : 'waiting';
@@ -85,7 +85,7 @@ export function mayHaveUndos(record: JobRecord): boolean {
 
 /** Such a job keeps its message and its key. */
 export function isUndoing(record: JobRecord | null | undefined): boolean {
-  return stageOf(record) === 'undoing';
+  return stageOfStatus(record) === 'undoing';
 }
 
 /** Whether the job may still start, or its handler may still be running. */
@@ -319,7 +319,7 @@ export function undoneWithoutWorker(view: StatusView, timeline: Timeline): Next 
 
 /** A cancelled job has left its queue, so its retention starts. */
 export function dequeued(record: JobRecord | null, view: StatusView, body?: JobBody): Next {
-  if (record === null || stageOf(record) !== 'dequeuing') return undefined;
+  if (record === null || stageOfStatus(record) !== 'dequeuing') return undefined;
   return { ...withClaimLeft(record, view), isQueued: undefined, args: body && keptArgs(body) };
 }
 
@@ -331,7 +331,7 @@ export function removedFromQueue(waiting: JobRecord, body: JobBody, now: number)
 // The later links of a chain
 
 export function forgetting(record: JobRecord): Next {
-  return stageOf(record) === 'waiting' ? { ...record, isForgetting: true } : undefined;
+  return stageOfStatus(record) === 'waiting' ? { ...record, isForgetting: true } : undefined;
 }
 
 /** The earlier link is retried instead. */
@@ -373,7 +373,8 @@ export function failedAgain(
   { error, attempts }: Pick<JobRecord, 'error' | 'attempts'>,
   now: number,
 ): Next {
-  const isRetried = view.value === null || stateIn(view) === 'waiting' || stageOf(record) === 'retryable';
+  const isRetried =
+    view.value === null || stateIn(view) === 'waiting' || stageOfStatus(record) === 'retryable';
   return isRetried ? { ...finished(record, 'failed', now), error, attempts, run: undefined } : undefined;
 }
 

@@ -25,7 +25,7 @@ import {
   notForgotten,
   retried,
   retryAnnounced,
-  stageOf,
+  stageOfStatus,
 } from './job-status.js';
 
 export type Removal = Pick<BrowsingBackend, 'removeJob'>;
@@ -206,7 +206,7 @@ async function findForRetry(
   const job = trackedJobOf(found);
   if (job?.body.track !== undefined) {
     const [status, copy] = await Promise.all([records.read(job.id), records.unsettled.read(job.id)]);
-    if (stageOf(status.value) === 'failed' && copy.record === null) return { job, settled: status };
+    if (stageOfStatus(status.value) === 'failed' && copy.record === null) return { job, settled: status };
   }
   await untilSettled(tracker, id);
   return { job: trackedJobOf(await backend.findFailed(id, queue)) };

@@ -40,7 +40,7 @@ import {
   expired,
   failed,
   failureSettled,
-  stageOf,
+  stageOfStatus,
   succeeded,
   waitingAgain,
   withExtra,
@@ -197,7 +197,7 @@ export class TrackedRuns implements Feature {
     );
     if (action === 'succeed') return undefined;
     // Without a read, this write shares the request that deletes the copy.
-    const known = stageOf(status) === 'settling' ? claim?.view : undefined;
+    const known = stageOfStatus(status) === 'settling' ? claim?.view : undefined;
     return logged(this.#records.update(id, failureSettled, known));
   }
 

@@ -62,12 +62,12 @@ function missingFields(parse: Parse, input: unknown): ReadonlySet<PropertyKey> {
   return missing;
 }
 
-interface Change {
+interface AddedValue {
   readonly path: string;
   readonly added: unknown;
 }
 
-function changesOf(input: unknown, output: unknown, path: string, changes: Change[]): Change[] {
+function changesOf(input: unknown, output: unknown, path: string, changes: AddedValue[]): AddedValue[] {
   if (isContainer(input) && isContainer(output)) {
     for (const key of Object.keys(output)) {
       if (input[key] !== output[key])

@@ -45,18 +45,18 @@ export class NestWorkerLogger extends Logger {
     if (typeof entry === 'string' || !process.stdout.isTTY) return entry;
     const target = this.localInstance as { readonly options?: { readonly json?: boolean } } | undefined;
     const isText = target?.options?.json !== true && target?.constructor === ConsoleLogger;
-    return isText ? lineOf(entry as Entry) : entry;
+    return isText ? lineOf(entry as LogFields) : entry;
   }
 }
 
-type Entry = Readonly<Record<string, unknown>> & { readonly msg: string };
+type LogFields = Readonly<Record<string, unknown>> & { readonly msg: string };
 
 /** The message has the job's name, and the line begins with the worker's process id. */
 const UNLISTED_FIELDS = ['msg', 'job', 'worker', 'stack'];
 const MAX_FIELD_LENGTH = 200;
 
 /** Returns an entry's message with its whole error, then the other fields, and where the error was thrown. */
-function lineOf(entry: Entry): string {
+function lineOf(entry: LogFields): string {
   const { msg, error, reason, warning, stack } = entry;
   const detail = error ?? reason ?? warning;
   const sentence =

@@ -19,7 +19,7 @@ interface Member {
   stop(reason: Error): void;
 }
 
-interface Entry {
+interface ChunkEntry {
   readonly member: Member;
   readonly job: object;
   readonly view: JobDelivery;
@@ -45,7 +45,7 @@ export class Chunk {
   readonly #settings: ChunkSettings;
   readonly #members: readonly Member[];
   readonly #awaited: Set<Member>;
-  readonly #entries = new Map<Member, Entry>();
+  readonly #entries = new Map<Member, ChunkEntry>();
   /** The members of the call in flight. */
   #called: ReadonlySet<Member> | null = null;
   #isCalling = false;
@@ -105,12 +105,12 @@ export class Chunk {
   }
 
   /** Ends the wait of all jobs, and returns those that were not aborted. */
-  #takeEntries(): Entry[] {
+  #takeEntries(): ChunkEntry[] {
     const now = performance.now();
     this.#cancelDeadline?.();
     this.#cancelDeadline = undefined;
     this.#isOverdue = false;
-    const entries: Entry[] = [];
+    const entries: ChunkEntry[] = [];
     // In the order of the queue, whichever job passed its hooks first.
     for (const member of this.#members) {
       const entry = this.#entries.get(member);
@@ -138,7 +138,7 @@ export class Chunk {
     [this.#isCalling, this.#called, this.#isHung] = [false, null, false];
     const isInterrupted = this.#wasInterrupted(outcomes);
     outcomes.forEach((outcome, index) => {
-      const { member, resolve, reject } = entries[index] as Entry;
+      const { member, resolve, reject } = entries[index] as ChunkEntry;
       if (outcome.status === 'fulfilled') return resolve(outcome.value);
       const isBystander = isInterrupted && member.abortReason === null && !interrupts(outcome.reason, member);
       reject(isBystander ? new DeferJobException(0) : outcome.reason);

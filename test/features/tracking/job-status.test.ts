@@ -64,7 +64,7 @@ function deliver(view: StatusView, facts: Partial<status.DeliveryFacts> = {}, jo
 
 describe('the status', () => {
   it('is decoded into its stage', () => {
-    expect(Object.values(STAGES).map(status.stageOf)).toEqual(Object.keys(STAGES));
+    expect(Object.values(STAGES).map(status.stageOfStatus)).toEqual(Object.keys(STAGES));
   });
 
   const { body } = message();
@@ -145,7 +145,7 @@ describe('the status', () => {
   ])('moves from the right stages: %s', ([, transition, expected]) => {
     const moves: Record<string, string> = {};
     for (const [from, record] of Object.entries(STAGES)) {
-      const to = status.stageOf(transition(record, viewOf(record)));
+      const to = status.stageOfStatus(transition(record, viewOf(record)));
       if (to !== undefined) moves[to] = `${moves[to] ?? ''} ${from}`.trim();
     }
     expect(moves).toEqual(expected);
@@ -208,7 +208,7 @@ describe('the status', () => {
     ],
     ["a parent's retry", status.resumed(failed, waiting), 'waiting', { resumedAt: 1_001 }],
   ])('records %s', ([, record, stage, fields]) => {
-    expect([status.stageOf(record), record]).toMatchObject([stage, fields]);
+    expect([status.stageOfStatus(record), record]).toMatchObject([stage, fields]);
   });
 });
 

@@ -15,7 +15,7 @@ import { PostgresqlState, recordValues } from './postgresql-state.js';
 import { type Attempt, inLockOrder, type WriteColumns } from './state-dialect.js';
 
 /** A commit, with its checks among the writes. */
-export interface Change extends Pick<Commit, 'remove'> {
+export interface SqlCommit extends Pick<Commit, 'remove'> {
   readonly writes: readonly WriteColumns[];
   readonly store: readonly NewJob[];
   readonly ack: FencedSettlement | undefined;
@@ -46,7 +46,7 @@ const KEPT_AFTER_CLAIM_MS = 86_400_000;
 const CLAIMABLE = `"requires":\\[(?:"(?:${CLAIMABLE_FEATURES.join('|')})",?)+]}$`;
 
 /** Applies each change wholly or not at all. They must not overlap, and either all or none of them have an ack. */
-export function applyChanges(attempt: Attempt, changes: readonly Change[], reserve?: SharedReserve) {
+export function applyChanges(attempt: Attempt, changes: readonly SqlCommit[], reserve?: SharedReserve) {
   const { session, state } = attempt;
   if (!(state instanceof PostgresqlState) || changes.some(({ isGrouped }) => isGrouped))
     return inTransaction(attempt, changes, reserve);
@@ -60,7 +60,7 @@ export function applyChanges(attempt: Attempt, changes: readonly Change[], reser
 async function inNextStatement(
   session: SqlSession,
   { queue }: PostgresqlState,
-  changes: readonly Change[],
+  changes: readonly SqlCommit[],
   records: Values,
   { request, claim, committing } = NO_RESERVE,
 ): Promise<Applied> {
@@ -89,7 +89,7 @@ async function inNextStatement(
 async function inCommitStatement(
   session: SqlSession,
   { sql, queue }: PostgresqlState,
-  changes: readonly Change[],
+  changes: readonly SqlCommit[],
   records: Values,
 ): Promise<Applied> {
   const jobs = changes.flatMap(({ store }) => store);
@@ -116,11 +116,11 @@ async function inCommitStatement(
 }
 
 /** Runs the statements of the separate calls. If a change fails halfway, the transaction is repeated without it. */
-async function inTransaction(attempt: Attempt, changes: readonly Change[], reserve?: SharedReserve) {
+async function inTransaction(attempt: Attempt, changes: readonly SqlCommit[], reserve?: SharedReserve) {
   const { session, state } = attempt;
   const { queue } = state;
-  const failed = new Map<Change | undefined, CommitOutcome>();
-  const left = (): Change[] => changes.filter((change) => !failed.has(change));
+  const failed = new Map<SqlCommit | undefined, CommitOutcome>();
+  const left = (): SqlCommit[] => changes.filter((change) => !failed.has(change));
   const apply = async (): Promise<Applied> => {
     const tried = left();
     const { writes, owners } = inLockOrder(tried.map((change) => change.writes));
