@@ -49,6 +49,22 @@ async function browse(backend: RedisBackend, limit: number): Promise<string[]> {
 }
 
 describe.runIf(isTested('redis'))('a keyed or tracked job in a long queue', () => {
+  it.each([{}, { group: 'a' }])(
+    'is found after the ack of an earlier message with its id (%o)',
+    async (place) => {
+      const { backend, recordScripts } = await openRecordedRedis(newPrefix().prefix);
+      for (const job of [tracked(), tracked(LARGE)].map((each) => ({ ...each, ...place }))) {
+        await backend.store([job, ...many(1_100, () => newJob({ delaySeconds: 7_200 }))]);
+        const [{ receipt }] = await backend.reserve(['mail'], 1);
+        await backend.store([{ ...job, delaySeconds: 60 }]);
+        await backend.settle([SETTLEMENTS.ack(receipt)]);
+        const ran = recordScripts();
+        expect(await backend.findJob('mail', job.id)).toMatchObject({ state: 'delayed' });
+        expect(ran()).toHaveLength(1);
+      }
+    },
+  );
+
   it.each<[string, () => NewJob]>([
     ['keyed', () => keyed()],
     ['tracked', () => tracked()],

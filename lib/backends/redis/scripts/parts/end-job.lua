@@ -12,7 +12,10 @@ local function ack_job(token, member)
   finish(token)
   local job = read(member)
   note_end(job)
-  if job then free(job) end
+  if not job then return end
+  local locator = has_locator(job) and redis.pcall('HGET', LOCATORS, job[10])
+  free(job)
+  if locates_waiting_job(locator) then redis.pcall('HSET', LOCATORS, job[10], locator) end
 end
 
 -- Removes a waiting job that parts/search.lua has found. Returns 1, or 2 if the job may have held its group.

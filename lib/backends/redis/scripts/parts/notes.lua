@@ -7,3 +7,8 @@ local MOST_DELETED_AT_ONCE = 50000
 local function note_field(id)
   return '|' .. string.sub(id, -3)
 end
+
+-- A job with steps can store its next message before the last one is acknowledged. The locator then leads to that message.
+local function locates_waiting_job(locator)
+  return type(locator) == 'string' and not string.find(locator, '^%S*leased ')
+end

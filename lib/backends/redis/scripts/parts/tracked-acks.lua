@@ -6,6 +6,11 @@ local function end_tracked(first, last, outcomes)
     local id = (not outcomes or outcomes[#outcomes - last + i] == 1) and string.match(ARGV[i], '\f(%x+)\f')
     if id then ids[#ids + 1], notes[#notes + 1], notes[#notes + 2] = id, note_field(id), id .. time end
   end
+  if #ids == 0 then return end
+  local locators = redis.pcall('HMGET', LOCATORS, unpack(ids))
+  for i = #ids, 1, -1 do
+    if locates_waiting_job(locators[i]) then table.remove(ids, i) end
+  end
   if #ids == 0 or type(redis.pcall('HDEL', LOCATORS, unpack(ids))) ~= 'number' then return end
   local waiting = redis.call('ZCARD', PRIORITIZED)
   if waiting < LONG_QUEUE then waiting = waiting + redis.call('LLEN', PENDING) + redis.call('ZCARD', DELAYED) end
