@@ -83,8 +83,8 @@ export class Journal {
   readonly #starts = new Map<string, number>();
   readonly #places = new Map<string, number>();
   readonly #pages: Page[] = [];
-  /** The version of each page that a frozen worker has added to an earlier, forgotten journal of the job, by number. */
-  readonly #strays = new Map<number, string>();
+  /** The version of each page that a frozen worker has added to an earlier, forgotten journal of the job, by number. It is null for a lost page. */
+  readonly #strays = new Map<number, string | null>();
   /** The pages with another version than the first. Version 0.3.0 gave every page `NEW_VERSION`. */
   readonly #versions = new Map<number, string>();
   /** The version of all other pages. */
@@ -102,14 +102,20 @@ export class Journal {
     this.#id = id;
   }
 
-  static async read(records: Records<Page>, id: string): Promise<Journal> {
+  /** It ends at the first missing page, unless the journal is known to have had `knownLength` pages. */
+  static async read(records: Records<Page>, id: string, knownLength = 0): Promise<Journal> {
     const journal = new Journal(records, id);
     for (let length = FIRST_READ; ; length = Math.min(length * 4, LONGEST_READ)) {
       const reads = Array.from({ length }, (_, index) =>
         records.read(`${id}:${journal.#pages.length + index}`),
       );
       for (const { value, record } of await Promise.all(reads)) {
-        if (record === null) return journal;
+        if (record === null && journal.#pages.length >= knownLength) return journal;
+        if (record === null) {
+          journal.#strays.set(journal.#pages.length, null);
+          journal.#add(BLANK);
+          continue;
+        }
         const isStray = value?.origin && journal.#origin && value.origin !== journal.#origin;
         if (isStray) journal.#strays.set(journal.#pages.length, record.version);
         else if (journal.#pages.length === 0) journal.#version = record.version;
@@ -119,6 +125,11 @@ export class Journal {
         journal.#add(value === null || isStray ? BLANK : value);
       }
     }
+  }
+
+  /** Whether `read()` has skipped pages that are missing. The next write fills their places. */
+  get hasLostPages(): boolean {
+    return [...this.#strays.values()].includes(null);
   }
 
   /** Steps that finished earlier have lower places. */

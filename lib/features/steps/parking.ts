@@ -150,8 +150,8 @@ export class Parking {
     return stageOfRun(run) === 'stopped' || run?.job !== undefined;
   }
 
-  readJournal(id: string): Promise<Journal> {
-    return Journal.read(this.#pages, id);
+  readJournal(id: string, knownLength?: number): Promise<Journal> {
+    return Journal.read(this.#pages, id, knownLength);
   }
 
   /** Changes a record, and pushes its job if the change has woken it. If that push fails, the timer repeats it. */

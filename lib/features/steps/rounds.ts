@@ -25,7 +25,7 @@ export async function currentJournal(
   { id, body }: QueuedJob,
   run: Run | null,
 ): Promise<Journal> {
-  const stored = await parking.readJournal(id);
+  const stored = await parking.readJournal(id, run?.pages);
   // A frozen worker can create one page before it notices that it has lost the job. Its steps have the keys of an undone round.
   const isStray =
     stageOfRun(run) === 'uncopied' && stored.extent.length === 1 && stored.round < (body.steps?.round ?? 0);
@@ -35,6 +35,17 @@ export async function currentJournal(
   if (!isStray && stored.extent.version === forgotten.version) await stopped.retireChildren(stored);
   await stored.erase(forgotten);
   return parking.readJournal(id);
+}
+
+/** Fills the places of the pages that a failover has lost while the job was parked, so that every reader sees the later ones. */
+export async function closeGaps(session: Session): Promise<void> {
+  if (!session.journal.hasLostPages) return;
+  const { id, class: name } = session.delivery.job;
+  await session.appendAll([]);
+  session.parts.steps.tracker.connection.reporter.warn(
+    `The state store has lost steps of job ${name} (${id}), as it can in a failover. They may run again, and cannot be undone. ` +
+      'Check their effects.',
+  );
 }
 
 /** Prepares the empty journal of a job that has run before, and whose steps have been forgotten since. */
@@ -170,6 +181,7 @@ export async function attemptsBeforeProgress(session: Session): Promise<number> 
     .update(JSON.stringify([body.steps?.wake, finished, cursors]))
     .digest('base64url');
   if (progress?.mark === mark) return progress.attempts;
+  // The previous attempt has made the progress, so it still counts, and so does this one.
   await session.updateRun((run) => withProgress(run, mark, attempts - 2));
   return attempts - 2;
 }

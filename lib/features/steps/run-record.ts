@@ -82,6 +82,8 @@ export interface Run {
   readonly keys: readonly string[];
   /** By idempotency key. */
   readonly cursors?: Readonly<Record<string, StoredResult>>;
+  /** The length of the journal when the job last parked. A sharded store can lose one of those pages and keep the later ones. */
+  readonly pages?: number;
   /** A cancellation needs a delivery, for undos or for children. */
   readonly hasUndos?: boolean;
   /** The journal has yet to learn of an operator's retry. */
@@ -176,7 +178,7 @@ export function copied(view: RunView, job: JobTemplate, deadlineAt: number): Run
 }
 
 /** What a delivery leaves to the next one. Without `waits`, the job gets a new message at once. */
-export interface Handover extends Pick<Run, 'waits' | 'hasUndos' | 'isUndoing'> {
+export interface Handover extends Pick<Run, 'waits' | 'pages' | 'hasUndos' | 'isUndoing'> {
   readonly lingerMs: number | undefined;
   readonly takenSignals: ReadonlySet<string>;
 }
@@ -207,13 +209,13 @@ export function parked(
   return wokenIfDue(next, now);
 }
 
-function handedOver(run: Run, { waits, lingerMs, takenSignals, ...undos }: Handover): Run {
+function handedOver(run: Run, { waits, lingerMs, takenSignals, ...others }: Handover): Run {
   return {
     ...run,
     waits,
     lingerMs: lingerMs ?? run.lingerMs ?? 0,
     signals: openSignals(run, takenSignals),
-    ...undos,
+    ...others,
   };
 }
 

@@ -32,6 +32,7 @@ import type { Journal } from './journal.js';
 import { replayAfterStop } from './replay-after-stop.js';
 import {
   attemptsBeforeProgress,
+  closeGaps,
   currentJournal,
   replaceForgottenJournal,
   resumeChildren,
@@ -138,6 +139,7 @@ async function open(
 
   const session = await startSession(parts, delivery, claim, state.view, state.earlyJournal);
   if (session === null) return park(OUTDATED);
+  await closeGaps(session);
   await replaceForgottenJournal(session);
   await takeUpRetry(session);
   await resumeChildren(session);
@@ -294,6 +296,7 @@ async function parkJob(
   await parts.steps.parking.park({ queue, header, body: { ...body, steps } }, session.deadlineAt, session, {
     waits: keepsWaiting ? state.waits : undefined,
     lingerMs,
+    pages: journal.extent.length,
     takenSignals: journal.takenSignals,
     hasUndos: journal.owed.length + journal.dependents.length > 0,
     isUndoing: mustUndo,

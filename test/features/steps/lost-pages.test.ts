@@ -50,6 +50,35 @@ it('restores a page that one shard has lost while another kept the next', async 
   expect(site.ran).toEqual(UNDONE);
 });
 
+it.for([0, 1, 3])(
+  'undoes or lists every step if one shard loses page %i after the job has parked',
+  async (page) => {
+    const site = await shop();
+    const job = await site.begin(order(site, []));
+    site.ran.length = 0;
+    await lose(site, job.id, [page]);
+    await job.cancel().then(() => site.drain());
+    await site.passEach(3_600, 30);
+    expect([...site.ran, ...(await site.owed()).map((name) => `undo ${name}`)].toSorted()).toEqual([
+      'undo charge',
+      'undo reserve',
+    ]);
+  },
+);
+
+it.for([
+  [0, ['load']],
+  [1, []],
+  [3, ['invoice']],
+])('repeats only the step of page %i if that is lost after the job has parked', async ([page, repeated]) => {
+  const site = await shop();
+  const job = await site.begin(order(site, []));
+  site.ran.length = 0;
+  await lose(site, job.id, [page]);
+  await job.signal('shipped').then(() => site.drain());
+  expect([site.ran, await site.stateOf(job)]).toEqual([repeated, 'succeeded']);
+});
+
 it.for([0, 1, 3])('restores the pages although the reply for page %i is lost', async (page) => {
   let isLost = false;
   const site = await shop(() => ({
