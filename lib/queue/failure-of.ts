@@ -219,7 +219,8 @@ function messageOfThrown(thrown: unknown, clean: Clean): string {
     const nested = attempt(() => nestedIn(value).filter((each) => each !== undefined && each !== null)) ?? [];
     let text = attempt(() => ownText(value, nested.length > 0, isCause, clean)) ?? '(unreadable)';
     if (isCause && isError(value)) text = `${clean(nameOfThrown(value))}: ${text}`;
-    if (text !== '') parts.push(text);
+    // The message of a stored error already ends with its causes.
+    if (text !== '' && !parts.at(-1)?.endsWith(CAUSE + text)) parts.push(text);
     for (const each of nested) visit(each);
   };
   visit(thrown);

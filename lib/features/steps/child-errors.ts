@@ -1,6 +1,7 @@
 // How the error of a child reaches its parent. The parent's handler gets it exactly, and viewers still see none of its secrets.
 import {
   JobCancelledException,
+  StepFailedException,
   UnknownJobException,
   UnserializableResultException,
 } from '../../contract/index.js';
@@ -18,9 +19,20 @@ export function keepErrorForParent(delivery: HeldDelivery, verdict: Verdict): vo
   const { job, definition } = delivery;
   const claim = claimOf(delivery);
   if (verdict.action !== 'fail' || job.body.parent === undefined || claim === undefined) return;
-  const thrown = storedError(verdict.error);
-  const secrets = secretsIn(Object.values(thrown).map(String), secretsOf(definition, job.args));
+  const known = secretsOf(definition, job.args);
+  const errors = [verdict.error, ...originOf(verdict.error)].map((error) => storedError(error, known));
+  const thrown = errors.reduce((outer, cause) => ({ ...outer, cause }));
+  const secrets = secretsIn(
+    errors.flatMap((error) => Object.values(error).map(String)),
+    known,
+  );
   claim.extra = { ...claim.extra, exactError: { thrown, secrets } };
+}
+
+/** Returns what a step has thrown, if that has failed the child. The step may be one of a descendant. */
+function originOf(error: unknown): Error[] {
+  if (!(error instanceof StepFailedException)) return [];
+  return [error.cause.cause instanceof Error ? error.cause.cause : error.cause];
 }
 
 /** The fields of the parent's step. The child's secrets become its sensitive value, so that the parent hides them too. */

@@ -16,6 +16,8 @@ import type { Leftovers } from '../tracking/index.js';
 
 const MAX_SHOWN_LENGTH = 200;
 const MAX_ERROR_FIELDS = 20;
+/** `failureOf()` cuts no message or stack to less than this. */
+const UNCUT_LENGTH = 8_000;
 
 /** What may be displayed of a step. Times are milliseconds since 1970 on the store's clock. */
 export interface ShownStep {
@@ -89,7 +91,7 @@ export function succeeded({ result, exactResult }: StoredResult) {
 export function failed(thrown: unknown, secrets: readonly string[]) {
   const { name, message } = summaryOf(thrown, secrets);
   const error = { name, message: storable(message, 2 * MAX_SHOWN_LENGTH) };
-  return { state: 'failed', error, thrown: storedError(thrown) } as const;
+  return { state: 'failed', error, thrown: storedError(thrown, secrets) } as const;
 }
 
 /** Copies the data of a signal or a cursor. Returns null if it is not serializable or is too large. */
@@ -111,9 +113,15 @@ export function valueOf(job: string, stored: StoredResult = {}): unknown {
   return exactResultOf(job, typeof value === 'object' ? structuredClone(stored) : stored);
 }
 
-/** The name, the message, the stack and the simple fields of an error. They are not redacted. */
-export function storedError(thrown: unknown): StoredError {
-  const { error: name, message, stack } = failureOf(thrown, 'fatal');
+/** The name, the message, the stack and the simple fields of an error. They are not redacted, unless a text had to be cut. */
+export function storedError(thrown: unknown, secrets: readonly string[]): StoredError {
+  const exact = failureOf(thrown, 'fatal');
+  const { error: name } = exact;
+  // A later redaction would not recognize a secret that was cut in two.
+  const textOf = (field: 'message' | 'stack'): string => {
+    const text = exact[field] ?? '';
+    return text.length < UNCUT_LENGTH ? text : (failureOf(thrown, 'fatal', secrets)[field] ?? '');
+  };
   const isSimple = (value: unknown): boolean =>
     typeof value === 'boolean' ||
     Number.isFinite(value) ||
@@ -124,17 +132,32 @@ export function storedError(thrown: unknown): StoredError {
     .map(([key, { value }]) => [key, value as WireValue] as const);
   // A subclass often leaves its name as "Error".
   const className = name === 'Error' && thrown instanceof Error && thrown.constructor.name;
-  return { ...Object.fromEntries(fields), name: className || name, message, stack: stack ?? '' };
+  return {
+    ...Object.fromEntries(fields),
+    name: className || name,
+    message: textOf('message'),
+    stack: textOf('stack'),
+  };
+}
+
+/** Only the error of a child with steps has a stored cause. */
+function errorFrom({ cause, ...fields }: StoredError = {}): Error {
+  const isNested = typeof cause === 'object' && cause !== null;
+  return Object.assign(
+    new Error(),
+    fields,
+    cause !== undefined && { cause: isNested ? errorFrom(cause as StoredError) : cause },
+  );
 }
 
 export function errorOfStep({ name, thrown }: StoredStep): StepFailedException {
-  const error = new StepFailedException(name, Object.assign(new Error(), thrown));
+  const error = new StepFailedException(name, errorFrom(thrown));
   // Its own frames are those of this package.
   if (error.cause.stack) error.stack += `\nCaused by: ${error.cause.stack}`;
   return error;
 }
 
-export function failureFrom(error: unknown, cause: FailureCause): Failure {
+export function failureFrom(error: unknown, cause: FailureCause, secrets: readonly string[] = []): Failure {
   let origin = error;
   for (
     let depth = 0;
@@ -144,7 +167,7 @@ export function failureFrom(error: unknown, cause: FailureCause): Failure {
     origin = origin.cause;
   return {
     cause,
-    thrown: storedError(error),
+    thrown: storedError(error, secrets),
     step: origin instanceof StepFailedException ? origin.step : undefined,
   };
 }

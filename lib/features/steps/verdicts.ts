@@ -92,7 +92,7 @@ async function afterFailure(
     if (isTimeout && session.hasWritten) return park(UNDO_NEXT);
     return afterUndos(session, state, error, isTimeout || cause === 'crash-limit');
   }
-  await session.append({ failure: failureFrom(error, cause) });
+  await session.append({ failure: failureFrom(error, cause, session.secrets()) });
   const waiting = await waitForChildren(session, state);
   if (waiting) return waiting;
   return session.journal.undos.length > 0 ? park(UNDO_NEXT) : failure;

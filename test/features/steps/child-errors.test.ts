@@ -76,3 +76,30 @@ it("passes a child's secrets to the handlers above it, and to no viewer", async 
   expect(shown).toHaveLength(3);
   expect(JSON.stringify([shown, site.main.logged('job.failed')])).not.toContain('tok-');
 });
+
+it("has the error of the child's failed step as its own cause", async () => {
+  const site = await shop();
+  const job = await site.begin((steps, label) =>
+    label === 'child'
+      ? site.charge(steps).then(() => steps.run('pay', throwing(new CardError('Declined.'))))
+      : steps
+          .job('child', new Order('child'), site.here)
+          .catch(({ cause }) => [cause.code, cause.step, cause.cause instanceof Error, cause.cause?.code]),
+  );
+  expect(await job.result()).toEqual(['STEP_FAILED', 'pay', true, 'card_declined']);
+});
+
+it.for(['in a step', 'outside its steps'])(
+  'shows no part of a secret that is too long for an error thrown %s',
+  async (where) => {
+    const site = await shop();
+    const secret = `tok-${'x'.repeat(16_000)}`;
+    const fail = throwing(new Error(`Rejected ${secret}.`));
+    const job = await site.begin((steps, label) => {
+      if (label === 'order') return steps.job('child', new Order('child', secret), site.here);
+      return where === 'in a step' ? steps.run('pay', fail) : site.charge(steps).then(fail);
+    });
+    expect(await site.stateOf(job)).toBe('failed');
+    expect(JSON.stringify([await job.status(), site.main.logged('job.failed')]).includes('tok-')).toBe(false);
+  },
+);
