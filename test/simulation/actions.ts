@@ -1,7 +1,7 @@
 // What producers and operators do, through the public API.
 import { inspect } from 'node:util';
 import { defineJob, QueueException } from '../../lib/index.js';
-import { clock, HOST, moveTo, runIn } from './clock.js';
+import { clock, HOST, moveTo, runIn, sleep } from './clock.js';
 import type { Cluster } from './cluster.js';
 import { type Action, broken, type Job, type Ledger } from './ledger.js';
 import { isTracked, type JobPlan, type PlannedEvent } from './plan.js';
@@ -30,9 +30,10 @@ const ON_JOB = {
       : job.hasStatus
         ? handle.cancel()
         : admin.cancel(job.id, QUEUE),
-  signal: ({ handle, action, key }) =>
-    handle.signal('go', (action.signal = key ?? `${Math.random()}`), key && { key }),
-  result: ({ handle }) => handle.result({ timeoutSeconds: 0 }).catch((error) => error.name),
+  signal: ({ handle, action, key, name = 'go' }) =>
+    handle.signal(name, (action.signal = key ?? `${Math.random()}`), key && { key }),
+  result: ({ handle, action }) =>
+    handle.result({ timeoutSeconds: 0 }).catch((error) => ((action.message = error.message), error.name)),
   reschedule: ({ admin, job, seconds = 0 }) => admin.reschedule(job.id, { delaySeconds: seconds }, QUEUE),
   retry: ({ admin, job }) => admin.failed.retry(job.id, QUEUE),
   retryUndos: ({ admin, job }) => admin.steps.retryUndos(job.id),
@@ -41,6 +42,8 @@ const ON_JOB = {
   find: async ({ queue, job }) => (await queue.find(job.plan.options.uniqueKey, QUEUE))?.id,
   'cancel-batch': ({ queue, job }) => queue.batch(job.push.batch.id).cancel(),
   'retry-batch': ({ queue, job }) => queue.batch(job.push.batch.id).retry(),
+  suspend: ({ schedules, job }) => schedules.pause(job.plan.name),
+  continue: ({ schedules, job }) => schedules.resume(job.plan.name),
   remove: ({ bull, job }) => bull.remove(job.plan.options.jobId ?? job.id).then(Boolean),
 };
 
@@ -50,10 +53,17 @@ const ON_QUEUE = {
   clear: ({ clearable }) => clearable.clear('default'),
   pause: ({ admin }) => admin.pause('default'),
   resume: ({ admin }) => admin.resume('default'),
+  pauseGroup: ({ admin, group }) => admin.pauseGroup('default', group),
+  resumeGroup: ({ admin, group }) => admin.resumeGroup('default', group),
+  clearGroup: ({ admin, group }) => admin.clearGroup('default', group),
+  setLimits: ({ admin, concurrency }) => admin.setLimits('default', { concurrency }),
   count: ({ queue }) => queue.counts('default'),
   retryJobs: ({ bull }) => bull && bull.retryJobs(),
   deploy: ({ cluster, seconds }) => cluster.deploy(seconds),
 };
+
+/** The action that ends each kind of pause. `suspend` pauses a schedule. */
+const RESUMES = { pause: 'resume', pauseGroup: 'resumeGroup', suspend: 'continue' };
 
 export class Actions {
   constructor(
@@ -69,14 +79,22 @@ export class Actions {
     const job = type in ON_JOB ? target : undefined;
     if (type in ON_JOB && (!job || (type.endsWith('-batch') && !job.push.batch))) return;
     if (jobs?.length === 0 || (/pause|resume/.test(type) && ledger.isBroker)) return;
-    if (type === 'pause')
-      runIn(HOST, (options?.seconds ?? 0) * 1_000 + 100, () => this.start({ type: 'resume', by }));
+    if (type in RESUMES) runIn(HOST, (options?.seconds ?? 0) * 1_000 + 100, () => this.#resume(event, job));
     const earlier =
       options?.removesFirst && ledger.jobs.find(({ key }) => key === `jobId ${jobs[0].options.jobId}`);
     if (earlier) this.start({ type: 'remove', by }, earlier);
     void this.#perform(event, job).then(
       () => event.next && ledger.phase === 'faults' && this.start(event.next),
     );
+  }
+
+  /** A fault may have hit the call that was to end a pause. */
+  resumeAll() {
+    for (const { type, event, job } of this.ledger.actions) if (type in RESUMES) this.#resume(event, job);
+  }
+
+  #resume({ type, by, options }: PlannedEvent, job?: Job) {
+    this.start({ type: RESUMES[type], by, options: { group: options?.group } }, job);
   }
 
   async #perform(event: PlannedEvent, job?: Job) {
@@ -92,9 +110,9 @@ export class Actions {
     ledger.note(`calls ${title}${show(options ?? {}) === '{}' ? '' : ` with ${show(options)}`}`);
     this.servers.arm(process, faults);
     try {
-      const { queue, admin, clearable, bull } = client;
+      const { queue, admin, clearable, schedules, bull } = client;
       const handle = job && queue.job(job.id, options?.isElsewhere && Elsewhere);
-      const given = { ...options, queue, admin, clearable, bull, cluster, action, job, handle };
+      const given = { ...options, queue, admin, clearable, schedules, bull, cluster, action, job, handle };
       action.reply = await (jobs ? this.#push(client, action) : (ON_QUEUE[type] ?? ON_JOB[type])(given));
     } catch (error) {
       const hasCause = error.name === REFUSALS[type] || ledger.wasHeldUp(process, action.at, clock.now, 1);
@@ -106,7 +124,7 @@ export class Actions {
     action.endedAt = clock.now;
     ledger.note(`${title} returns ${show(action.reply)}`);
     for (const each of ledger.jobs)
-      if (jobs ? each.push === action : ledger.actionsOn(each, /./).includes(action))
+      if (jobs ? each.push === action : ledger.concerns(action, each))
         ledger.onMoment(each, type === 'result' ? type : 'reply');
     const pushed = jobs?.[0].awaited && ledger.withId(action.reply[0]).find(({ plan }) => isTracked(plan));
     if (pushed) this.start({ type: 'result', by: event.by }, pushed);
@@ -151,9 +169,15 @@ export class Actions {
     const members = chains.map((chain) => (chain.length > 1 ? { chain } : chain[0]));
     const added = options.open ? members.splice(1) : [];
     const nodes = Object.fromEntries(jobs.map((plan, index) => [plan.name, entries[index]]));
-    const batch = await queue[type](type === 'flow' ? nodes : members, { ...options, ...callbacks });
+    const { openMs, ...own } = options;
+    const batch = await queue[type](type === 'flow' ? nodes : members, { ...own, ...callbacks });
+    if (openMs) await sleep(openMs);
     const ids = [...Object.values(batch.ids), ...(options.open ? await batch.add(added) : [])];
-    if (options.open) await batch.seal();
+    if (openMs) await sleep(openMs);
+    if (options.open) {
+      action.sealedAt = clock.now;
+      await batch.seal();
+    }
     action.batch = { id: batch.id };
     return ids;
   }

@@ -45,7 +45,7 @@ export class Cluster {
     private readonly servers: Servers,
     private readonly usesBullMq: boolean,
   ) {
-    this.handlers = new Handlers(ledger, (process) => this.#hit(process, 'kill'));
+    this.handlers = new Handlers(ledger, (process, type, ms) => this.#hit(process, type, ms));
     servers.onProcessFault = (process, fault) => this.#apply(process, fault);
   }
 
@@ -91,9 +91,9 @@ export class Cluster {
     for (const member of [...this.#workers, ...this.#clients.values()]) member.kill();
   }
 
-  #hit(process: Member, type: string) {
-    this.ledger.faults.push({ type, process, at: clock.now, ms: 0 });
-    this.#apply(process, { type });
+  #hit(process: Member, type: string, ms?: number) {
+    this.ledger.faults.push({ type, process, at: clock.now, ms: ms ?? 0 });
+    this.#apply(process, { type, ms });
   }
 
   #apply(member: Member, { type, ms = 50 }: Fault) {

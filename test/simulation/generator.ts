@@ -1,10 +1,11 @@
-// Turns a seed into a plan.
+// A random mix of all features, actions and faults.
 import { Random } from '../support/random.js';
 import { hastyRepairs } from './hasty-repairs.js';
 import {
   type Code,
   type Fault,
   type JobPlan,
+  type Plan,
   type PlannedEvent,
   type StepPlan,
   VOCABULARY,
@@ -41,9 +42,7 @@ const POLICIES = {
   chain: [],
 };
 
-export type Plan = ReturnType<typeof planOf>;
-
-export function planOf(seed: number) {
+export function randomMix(seed: number): Plan {
   const generator = new Generator(seed);
   const [settings, events] = [generator.settings(), generator.events()];
   return {

@@ -8,16 +8,20 @@ import { type Code, type StepPlan, VOCABULARY } from './plan.js';
 /** Longer than any lease or timeout. */
 export const HANG_MS = 15_000;
 
+/** The pauses after 429 responses, in turn. The short one must not end the long one. */
+const THROTTLE_SECONDS = [3, 1];
+
 class Entity {}
 
 export class Handlers {
   /** The job classes of the old and of the new version. */
   readonly classes;
   readonly #calls = new Map<Code, number>();
+  readonly #stalled = new Set<StepPlan>();
 
   constructor(
     private readonly ledger: Ledger,
-    private readonly crash: (process: Process) => void,
+    private readonly hit: (process: Process, fault: string, ms?: number) => void,
   ) {
     const { timeoutSeconds, deadlineSeconds = 7_200 } = ledger.settings;
     const define = (name: string, hasSteps: boolean) =>
@@ -29,6 +33,16 @@ export class Handlers {
   async handle(version: string, { data }, delivery: JobDelivery) {
     const job = this.ledger.job(delivery.id, data);
     const { plan } = job;
+    const { process, now } = clock;
+    if (process.isAlive)
+      job.entries.push({
+        at: now,
+        deliveredAt: job.deliveries.findLast((each) => each.process === process).at,
+        process,
+      });
+    const { metadata, group = null } = plan.options;
+    if ((metadata && delivery.metadata.owner !== metadata.owner) || delivery.group !== group)
+      this.ledger.report(broken`wrong-options: ${job} runs without the metadata or the group of its push.`);
     if (delivery.scheduledAt) job.scheduledAt = delivery.scheduledAt.getTime() - EPOCH;
     if (plan.class === 'steps') await this.#steps(version, job, delivery);
     else if (plan.class === 'gains-steps' && version === 'new') {
@@ -38,7 +52,9 @@ export class Handlers {
       await delivery.steps.sleep('rest', { seconds: 2 });
     } else {
       const inputs = plan.options.after?.length > 0 && delivery.results().catch(() => undefined);
-      await this.#run({ job, type: 'handler' }, plan, delivery.signal);
+      for (const part of plan.hasProgress ? ['first', 'last'] : [])
+        void delivery.progress(`${part} of run ${job.runs.length + 1}`);
+      await this.#run({ job, type: 'handler', attempt: delivery.attempts, delivery }, plan, delivery.signal);
       if (inputs) job.inputs = await inputs;
     }
     return this.#result(job);
@@ -67,6 +83,8 @@ export class Handlers {
   async #steps(version: string, job: Job, delivery: JobDelivery) {
     const { ledger } = this;
     let started = [];
+    const order = [];
+    job.orders.push(order);
     for (const step of job.plan.steps ?? []) {
       // For the repair, the operator deploys code that fits the steps of each job.
       const isDeployed =
@@ -74,7 +92,8 @@ export class Handlers {
       if (step.added) ledger.tag('added-step', job);
       if (step.added && !isDeployed) continue;
       ledger.tag([step.type, step.parallel && 'parallel', step.undo && 'has-undo'], job);
-      const running = this.#step(version, job, step, delivery);
+      if (step.stallMs) await this.#stall(step);
+      const running = this.#step(version, job, step, delivery).finally(() => order.push(step));
       started.push(step.caught ? running.catch(() => ledger.tag('caught', job)) : running);
       if (step.parallel) continue;
       await Promise.all(started);
@@ -83,32 +102,79 @@ export class Handlers {
     await Promise.all(started);
   }
 
-  async #step(version: string, job: Job, step: StepPlan, { steps }: JobDelivery) {
+  async #stall(step: StepPlan) {
+    if (this.#stalled.has(step) || this.ledger.phase !== 'faults') return;
+    this.#stalled.add(step);
+    this.ledger.note(`FAULT freeze (${step.stallMs} ms) before ${step.name}`);
+    this.hit(clock.process, 'freeze', step.stallMs);
+    await sleep(1);
+  }
+
+  async #record<T>(job: Job, step: StepPlan, result: Promise<T>) {
+    try {
+      const value = await result;
+      job.stepResults.push({ step, at: clock.now, value });
+      return value;
+    } catch (error) {
+      job.stepResults.push({ step, at: clock.now, error });
+      throw error;
+    }
+  }
+
+  /** Follows the guide's recipe for a 429 response. */
+  async #throttle(delivery: JobDelivery) {
+    const seconds = THROTTLE_SECONDS[this.ledger.pauses.length % 2];
+    const pause = {
+      group: delivery.group ?? undefined,
+      calledAt: clock.now,
+      until: clock.now + seconds * 1_000,
+    };
+    await delivery[pause.group ? 'pauseGroup' : 'pauseQueue']({ seconds }).then(
+      () => this.ledger.pauses.push({ ...pause, at: clock.now }),
+      () => undefined,
+    );
+    throw new DeferJobException(0);
+  }
+
+  async #step(version: string, job: Job, step: StepPlan, delivery: JobDelivery) {
+    const { steps } = delivery;
     const { name, type, seconds, child } = step;
     if (type === 'run') {
       const undo = step.undo && ((receipt, context) => this.#refund(job, step, receipt, context));
       const added = step.added === 'declared' || (step.added && this.ledger.phase === 'repair');
-      const receipt = await steps.run(name, (context) => this.#charge(job, step, context), { undo, added });
+      const call = { job, step, delivery, askedAt: clock.now };
+      const options = { undo, added, sensitive: step.sensitive, ...step.retries };
+      const receipt = await this.#record(
+        job,
+        step,
+        steps.run(name, (context) => this.#charge(call, context), options),
+      );
       if (added && receipt === undefined) return;
       const charge = this.ledger.charges.get(receipt.paid);
       if (charge.finishedAt === Infinity) charge.finishedAt = clock.now;
       job.hasFinishedStep = true;
     } else if (type === 'child') {
       const Child = this.classes[version][child.class ?? 'plain'];
-      const result = await steps.job(name, new Child({ name: child.name, parent: job.id }), child.options);
+      const instance = new Child({ name: child.name, parent: job.id });
+      const result = await this.#record(job, step, steps.job(name, instance, child.options));
       if (!this.ledger.named(child.name).some(({ results }) => results.some(({ value }) => value === result)))
         this.ledger.report(broken`wrong-result: ${job} got a result that its child never returned.`);
     } else {
       const wait = { step, at: clock.now, endedAt: Infinity };
       job.waits.push(wait);
+      const length = seconds ?? 0.1;
       const signal = await (type === 'sleep'
-        ? steps.sleep(name, { seconds: seconds ?? 0.1 })
-        : steps.waitFor(name, { signals: ['go'], timeoutSeconds: seconds }));
-      Object.assign(wait, { endedAt: clock.now, signal: signal?.data });
+        ? steps.sleep(
+            name,
+            step.isDate ? { until: new Date(Date.now() + length * 1_000) } : { seconds: length },
+          )
+        : steps.waitFor(name, { signals: step.signals ?? ['go'], timeoutSeconds: seconds }));
+      Object.assign(wait, { endedAt: clock.now, signal: signal?.data, name: signal?.name });
     }
   }
 
-  async #charge(job: Job, step: StepPlan, { idempotencyKey, signal, cursor, checkpoint }) {
+  async #charge(call: Partial<Run>, { idempotencyKey, signal, cursor, checkpoint, attempt }) {
+    const { job, step } = call;
     const { charges } = this.ledger;
     const calledAt = clock.now;
     if (step.checkpoint) {
@@ -127,7 +193,7 @@ export class Handlers {
       this.ledger.tag('checkpoint', job);
     }
     const outcome = await this.#run(
-      { job, type: 'step', step, idempotencyKey, calledAt },
+      { ...call, type: 'step', idempotencyKey, calledAt, attempt },
       step,
       signal,
       (run) => {
@@ -135,21 +201,29 @@ export class Handlers {
           charges.set(idempotencyKey, { run, finishedAt: Infinity, refundedAt: Infinity });
       },
     );
-    return Object.assign(outcome === 'bad-value' ? new Entity() : {}, { paid: idempotencyKey });
+    return Object.assign(outcome === 'bad-value' ? new Entity() : {}, {
+      paid: idempotencyKey,
+      on: new Date(clock.now),
+    });
   }
 
-  async #refund(job: Job, step: StepPlan, receipt, { signal, idempotencyKey }) {
+  async #refund(job: Job, step: StepPlan, receipt, { signal, idempotencyKey, attempt }) {
     const charge = this.ledger.charges.get(receipt?.paid);
-    const isTaken = [...this.ledger.charges.values()].some(
-      (each) => each !== charge && each.undoKey === idempotencyKey,
-    );
+    const isTaken =
+      this.ledger.charges.has(idempotencyKey) ||
+      [...this.ledger.charges.values()].some((each) => each !== charge && each.undoKey === idempotencyKey);
     if (charge?.run.step !== step || isTaken || (charge.undoKey ??= idempotencyKey) !== idempotencyKey)
       return this.ledger.report(
         broken`wrong-undo: The undo of ${step.name} of ${job} gets a wrong value or key.`,
       );
     this.ledger.tag('undo', job);
     const refund = () => (charge.refundedAt = Math.min(charge.refundedAt, clock.now));
-    await this.#run({ job, type: 'undo', step, idempotencyKey: receipt.paid }, step.undo, signal, refund);
+    await this.#run(
+      { job, type: 'undo', step, idempotencyKey: receipt.paid, attempt },
+      step.undo,
+      signal,
+      refund,
+    );
   }
 
   /** Code that hangs ignores its signal. Code that crashes its process does so before its effect. */
@@ -183,11 +257,12 @@ export class Handlers {
       `starts ${title}${{ hang: ', which hangs', crash: ', which crashes the process' }[does] ?? ''}`,
     );
     ledger.onMoment(job, type === 'undo' ? type : 'start');
-    if (does === 'crash') this.crash(process);
+    if (does === 'crash') this.hit(process, 'kill');
     try {
       await (does === 'hang' ? sleep(HANG_MS) : sleep(ms, ms > 1_000 ? signal : undefined));
       run.outcome = does === 'hang' ? 'ok' : does;
-      if (does === 'throw') throw new Error('Planned.');
+      if (does === 'throttle') await this.#throttle(fields.delivery);
+      if (does === 'throw') throw Object.assign(new Error('Planned.'), { code: 'PLANNED' });
       if (does === 'fail') throw new FailJobException('Planned.');
       if (does === 'defer') throw new DeferJobException(1);
       effect?.(run);

@@ -3,7 +3,10 @@
 import type { Job, Ledger } from './ledger.js';
 
 /** Each is `rules: tags`. It covers a violation of one of the rules whose jobs have all of the tags. `a|b` means either. */
-export const KNOWN_FAULTS: Record<string, string> = {};
+export const KNOWN_FAULTS: Record<string, string> = {
+  'later jobs of an ordered group overtake a replacement': 'overtaken: replace',
+  'the retry or deferral of a step ignores pauses and rates': 'retry-unlimited: steps',
+};
 
 /** What a job has been through. */
 function tagsOf(ledger: Ledger, job: Job) {

@@ -1,7 +1,7 @@
 // What happened in one run. The checks read nothing else. Times are milliseconds since the start, and Infinity means never.
+import type { JobDelivery } from '../../lib/index.js';
 import { clock, type Process } from './clock.js';
-import type { Plan } from './generator.js';
-import type { Code, JobPlan, PlannedEvent, StepPlan } from './plan.js';
+import type { Code, JobPlan, Plan, PlannedEvent, StepPlan } from './plan.js';
 
 /** A call of the public API. One that threw, or whose process was killed, never ends, because it can still take effect. */
 export interface Action {
@@ -18,6 +18,12 @@ export interface Action {
   signal?: string;
   /** Only for the creation of a batch or flow: its last known status. */
   batch?: any;
+  /** Each change of that batch's state. */
+  batchStates?: { at: number; state: string; reason: string | null }[];
+  /** When `seal()` was called. */
+  sealedAt?: number;
+  /** The message of the error with which `result()` has rejected. */
+  message?: string;
 }
 
 /** One call of a handler without steps, of a step or of an undo. */
@@ -28,15 +34,36 @@ export interface Run {
   does: string;
   step?: StepPlan;
   idempotencyKey?: string;
+  delivery?: JobDelivery;
   process: Process;
   deliveredAt: number;
   /** A step can store a checkpoint before its work starts. */
   calledAt?: number;
+  /** When the handler called `steps.run()`. */
+  askedAt?: number;
+  /** The number of the attempt, as the library has reported it. */
+  attempt?: number;
   at: number;
   endedAt: number;
   outcome?: string;
   abortedAt: number;
   abortReason?: string;
+}
+
+/** What a call of `steps.run()` or `steps.job()` has given the handler, also in a replay. */
+export interface StepResult {
+  step: StepPlan;
+  at: number;
+  value?: any;
+  error?: any;
+}
+
+/** A pause that a handler or an operator has asked for. It surely holds from `at` to `until`. */
+export interface Pause {
+  calledAt: number;
+  at: number;
+  until: number;
+  group?: string;
 }
 
 /** The effect of a step, as a payment provider keeps it: once for each idempotency key. */
@@ -64,12 +91,19 @@ export class Job {
   readonly runs: Run[] = [];
   readonly results: { at: number; value: string }[] = [];
   /** Each change of its status, without the times at which it had none. */
-  readonly statuses: { at: number; state: string; result: unknown }[] = [];
+  readonly statuses: { at: number; state: string; result: unknown; error: unknown }[] = [];
+  /** The whole status when its state last changed. */
+  lastStatus?: any;
+  /** Each call of its handler, including the replays. */
+  readonly entries: { at: number; deliveredAt: number; process: Process }[] = [];
+  /** For each call of its handler, the order in which its steps have ended. */
+  readonly orders: StepPlan[][] = [];
+  readonly stepResults: StepResult[] = [];
   /** Each stay among the failed jobs. */
   readonly failures: { at: number; endedAt: number; cause: string; error: string }[] = [];
   /** Log entries, events and callbacks. */
   readonly reports: { at: number; event: string; step?: string }[] = [];
-  readonly waits: { step: StepPlan; at: number; endedAt: number; signal?: string }[] = [];
+  readonly waits: { step: StepPlan; at: number; endedAt: number; signal?: string; name?: string }[] = [];
   /** When a message of it was stored or acked. */
   readonly moves: number[] = [];
   storedAt = Infinity;
@@ -116,6 +150,11 @@ export class Job {
 
   get hasStatus() {
     return this.statuses.length > 0;
+  }
+
+  /** A step's own options come before those of its job. */
+  retriesOf(step?: StepPlan) {
+    return { maxAttempts: this.maxAttempts, backoff: this.plan.options.backoff ?? 0, ...step?.retries };
   }
 
   touch(process: Process) {
@@ -166,6 +205,7 @@ export class Ledger {
   readonly runs: Run[] = [];
   readonly charges = new Map<string, Charge>();
   readonly faults: { type: string; process: Process; at: number; ms: number }[] = [];
+  readonly pauses: Pause[] = [];
   readonly violations: Violation[] = [];
   readonly occurred = new Set<string>();
   readonly story: string[] = [];
@@ -174,6 +214,8 @@ export class Ledger {
   readonly settings: Plan['settings'];
   readonly leaseMs: number;
   readonly isBroker: boolean;
+  /** The run has no faults, so none of their exceptions applies. */
+  readonly isCalm: boolean;
   repairedAt = Infinity;
   readonly #plans = new Map<string, [JobPlan, Action]>();
   /** Faults occur only in the first phase. In the last, an operator retries every failed job. */
@@ -183,6 +225,7 @@ export class Ledger {
 
   constructor({ settings }: Plan) {
     this.settings = settings;
+    this.isCalm = settings.isCalm === true;
     this.isBroker = settings.profile === 'broker';
     this.leaseMs = settings.leaseSeconds * 1_000;
   }
@@ -259,25 +302,32 @@ export class Ledger {
 
   /** The actions of some types that may have changed a job between two times. */
   actionsOn(job: Job, types: RegExp, from = job.push.at, to = Infinity) {
-    return this.actions.filter(({ type, job: target, at, endedAt, reply }) => {
-      if (!types.test(type) || at > to || endedAt < from || [false, 'missing', 'duplicate'].includes(reply))
-        return false;
-      if (['remove', 'retryJobs'].includes(type) !== job.isBullMq) return false;
-      const isRetryable =
-        (job.hasEverFailed && job.failedAt <= endedAt) ||
-        (type.startsWith('retry') &&
-          this.jobs.some(
-            (each) =>
-              each.ancestry.includes(job) && (each.failedAt < endedAt || each.tags.has('undo-failed')),
-          ));
-      if (/^(retry\w*|forget|flush)$/.test(type) && !isRetryable) return false;
-      // The retry of a child retries an ancestor that was undone.
-      if (type === 'retry' && target.ancestry.includes(job)) return true;
-      if (type === 'remove' && job.plan.options.jobId) return target.key === job.key;
-      return (
-        target === undefined || (type.endsWith('batch') ? target.push === job.push : target.id === job.id)
-      );
-    });
+    return this.actions.filter(
+      (action) =>
+        action.at <= to && action.endedAt >= from && types.test(action.type) && this.#mayChange(action, job),
+    );
+  }
+
+  /** Whether an action is one of `actionsOn()` a job. */
+  concerns(action: Action, job: Job) {
+    return action.endedAt >= job.push.at && this.#mayChange(action, job);
+  }
+
+  #mayChange({ type, job: target, endedAt, reply, event }: Action, job: Job) {
+    if ([false, 'missing', 'duplicate'].includes(reply)) return false;
+    if (type.endsWith('Group')) return event.options.group === job.plan.options.group;
+    if (['remove', 'retryJobs'].includes(type) !== job.isBullMq) return false;
+    const isRetryable =
+      (job.hasEverFailed && job.failedAt <= endedAt) ||
+      (type.startsWith('retry') &&
+        this.jobs.some(
+          (each) => each.ancestry.includes(job) && (each.failedAt < endedAt || each.tags.has('undo-failed')),
+        ));
+    if (/^(retry\w*|forget|flush)$/.test(type) && !isRetryable) return false;
+    // The retry of a child retries an ancestor that was undone.
+    if (type === 'retry' && target.ancestry.includes(job)) return true;
+    if (type === 'remove' && job.plan.options.jobId) return target.key === job.key;
+    return target === undefined || (type.endsWith('batch') ? target.push === job.push : target.id === job.id);
   }
 
   had(job: Job, types: RegExp, from?: number, to?: number) {
@@ -334,3 +384,5 @@ export class Ledger {
 }
 
 export const SHUTDOWN_MS = 3_000;
+/** In a calm run, this is enough for a few requests and for one of the polls that come every 250 ms. */
+export const MOMENT_MS = 600;

@@ -7,20 +7,21 @@ import { GUARANTEES } from './checks/index.js';
 import { replaceTimeAndRandomness } from './clock.js';
 import { KNOWN_FAULTS } from './known-faults.js';
 import type { Ledger } from './ledger.js';
-import { type Plan, planOf } from './generator.js';
-import { VOCABULARY } from './plan.js';
+import { type Plan, SCENE_VOCABULARY, VOCABULARY } from './plan.js';
+import { planOf } from './seeds.js';
 import { shrink } from './shrink.js';
 import { simulate } from './simulate.js';
 
 /** Fewer runs can miss a rare feature by chance. */
-const RUNS_FOR_COVERAGE = 500;
+const RUNS_FOR_COVERAGE = 1_000;
 const MAX_STORIES = 3;
-const SUBJECTS = [...VOCABULARY.jobs, 'bullmq', ...VOCABULARY.actions];
+const SUBJECTS = [...VOCABULARY.jobs, 'bullmq', ...VOCABULARY.actions, ...SCENE_VOCABULARY.scenes];
+const COUNTED = { ...VOCABULARY, ...SCENE_VOCABULARY };
 const USAGE = `Usage: npm run test:simulation -- [options]
   --seed=N      The first seed. Each further run has the next one. Defaults to a random seed.
   --runs=M      Defaults to 1,000.
   --seconds=S   Starts no run after this time.
-  --only=NAME   Skips the seeds without such a job or action, as in --only=steps.
+  --only=NAME   Skips the seeds without such a job, action or scene, as in --only=steps.
   --strict      Also fails for the known faults of test/simulation/known-faults.ts.
   --rule=NAME   Fails only for this rule, and stops at the first run that breaks it.
   --story       Prints the whole story of every run, and does not shrink.
@@ -97,7 +98,8 @@ let seed = options.seed;
 const isDone = () => process.uptime() >= options.seconds || (options.rule && total.failed > 0);
 for (; seed < options.seed + options.runs && !isDone(); seed += 1) {
   const plan = planOf(seed);
-  if (options.only && !new RegExp(`"(class|type)":"${options.only}"`).test(JSON.stringify(plan))) continue;
+  if (options.only && !new RegExp(`"(class|type|scene)":"${options.only}"`).test(JSON.stringify(plan)))
+    continue;
   const ledger = await simulate(plan, options.story && options.calls);
   const violation = violationIn(ledger);
   for (const name of new Set([...ledger.occurred, ...ledger.violations.map(({ knownFault }) => knownFault)]))
@@ -116,12 +118,12 @@ for (; seed < options.seed + options.runs && !isDone(); seed += 1) {
 }
 
 console.log(`Seeds ${options.seed} to ${seed - 1}, and in how many of their runs each of these occurred:`);
-for (const [group, names] of Object.entries(VOCABULARY))
+for (const [group, names] of Object.entries(COUNTED))
   console.log(`  ${group}: ${names.map((name) => `${name} ${counts.get(name) ?? 0}`).join(', ')}`);
 for (const fault of Object.keys(KNOWN_FAULTS))
   if (counts.has(fault) || seed - options.seed >= RUNS_FOR_COVERAGE)
     console.log(`  known fault: ${fault}: ${counts.get(fault) ?? 0}`);
-const missing = Object.values(VOCABULARY)
+const missing = Object.values(COUNTED)
   .flat()
   .filter((name) => !counts.has(name));
 if (!options.only && missing.length > 0 && seed - options.seed >= RUNS_FOR_COVERAGE) {

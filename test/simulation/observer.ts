@@ -28,8 +28,10 @@ export class Observer {
       .filter(({ batch }) => batch && isDue(batch))
       .map(async (action) => {
         const status = await this.client.queue.batch(action.batch.id).status();
-        if (status && status.state !== action.batch.state)
+        if (status && status.state !== action.batch.state) {
+          (action.batchStates ??= []).push({ at: clock.now, state: status.state, reason: status.reason });
           this.ledger.note(`the ${action.type} of ${action.event.jobs[0].name} is ${status.state}`);
+        }
         if (status)
           action.batch = { ...status, hasFailed: action.batch.hasFailed || status.state === 'failed' };
       });
@@ -54,8 +56,9 @@ export class Observer {
     if (status === null && job.plan.options.uniqueKey && !isTracked(job.plan) && isOpen(job.state))
       job.statuses.length = 0;
     if (status === null || status.state === job.stateAt(Infinity)) return;
-    const { state, result } = status;
-    if (job.statuses.push({ at: clock.now, state, result }) === 1 && state === 'waiting') return;
+    const { state, result, error } = status;
+    job.lastStatus = status;
+    if (job.statuses.push({ at: clock.now, state, result, error }) === 1 && state === 'waiting') return;
     ledger.note(`${job} is ${state}`);
     ledger.tag([state, ledger.settings.history && 'short-history'], job);
     if (state === 'failed') this.#onFailure(job);

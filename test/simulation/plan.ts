@@ -3,7 +3,7 @@
 
 export const words = (text: string) => text.split(' ');
 
-/** All that a run can have. The report counts each when it really occurs. */
+/** All that a random mix can have. The report counts each when it really occurs. */
 export const VOCABULARY = {
   profiles: words('one-server separate-store broker'),
   jobs: words('plain steps chunk gains-steps'),
@@ -20,6 +20,18 @@ export const VOCABULARY = {
   places: words('bad-handler bad-step bad-undo bad-middleware'),
 };
 
+/** What only the scenes have. */
+export const SCENE_VOCABULARY = {
+  scenes: words('signals sagas stalls keys duels bursts batches statuses schedules limits orderedGroups'),
+  controls: words('throttle pauseGroup clearGroup setLimits suspend'),
+};
+
+export interface Plan {
+  seed: number;
+  settings: Record<string, any>;
+  events: PlannedEvent[];
+}
+
 /** What a piece of the application's code does: how long it takes, and how its first calls end. Later calls succeed. */
 export interface Code {
   ms?: number;
@@ -32,10 +44,18 @@ export interface StepPlan extends Code {
   undo?: Code;
   seconds?: number;
   child?: JobPlan;
+  retries?: { maxAttempts?: number; backoff?: unknown };
+  /** The names that end a wait. Defaults to `go`. */
+  signals?: string[];
+  /** A sleep gets its end as a date. */
+  isDate?: true;
+  /** The first handler that reaches it blocks its process for this long before it. */
+  stallMs?: number;
   /** It starts together with the next step. */
   parallel?: true;
   caught?: true;
   checkpoint?: true;
+  sensitive?: true;
   /** Only the new version of the application has it. */
   added?: true | 'declared';
 }
@@ -47,6 +67,7 @@ export interface JobPlan extends Code {
   options: Record<string, any>;
   steps?: StepPlan[];
   middleware?: Code;
+  hasProgress?: true;
   /** Its producer waits for its result. */
   awaited?: true;
   /** In a batch, it forms a chain with the job before it. */

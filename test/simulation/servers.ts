@@ -50,15 +50,20 @@ export class Servers {
     seed: number,
     private readonly showsCalls: boolean,
   ) {
-    const { profile = 'one-server', leaseSeconds, history, failedJobs } = ledger.settings;
+    const { profile = 'one-server', leaseSeconds, history, failedJobs, limits } = ledger.settings;
     const create = (options) => memory(options)({ warn() {} });
     this.#random = new Random(~seed);
-    this.#queue = create({
+    const options = {
       leaseSeconds,
       history,
       failedJobs,
       stateStore: profile === 'one-server' || 'state',
-    });
+    };
+    const limited = create({ ...options, limits: limits && { default: limits } });
+    // A broker leaves its limits to the workers.
+    this.#queue = ledger.isBroker
+      ? Object.assign(create(options), { featureOptions: limited.featureOptions })
+      : limited;
     this.#state = profile === 'one-server' ? undefined : create({});
     if (profile === 'broker') this.#queue.capabilities = { ...this.#queue.capabilities, ...BROKER };
   }
@@ -101,6 +106,14 @@ export class Servers {
       remote[method] = (...args) =>
         isRequest ? this.#call(process, server, target, method, args) : target[method](...args);
     }
+    if (remote.limitControls && process !== HOST) {
+      const controls = target.limitControls();
+      const requests = Object.keys(controls).map((method) => [
+        method,
+        (...args) => this.#call(process, server, controls, method, args),
+      ]);
+      remote.limitControls = () => Object.fromEntries(requests);
+    }
     return remote;
   }
 
@@ -123,7 +136,8 @@ export class Servers {
       0,
       ...jobs.flatMap((job) => moments.map((moment) => moment && ledger.onMoment(job, moment))),
     );
-    const call = describe(method, args, jobs);
+    // Only a fault needs the description.
+    const call = this.#armed.size > 0 || holdMs > 0 ? describe(method, args, jobs) : '';
     const fault =
       this.#faultFor(process, server, isAck ? 'ack' : args[0]?.store ? 'store' : method, isWrite, call) ??
       (holdMs > 0 ? { type: 'slow', ms: holdMs } : undefined);

@@ -1,10 +1,12 @@
-import type { Plan } from './generator.js';
+import type { Plan } from './plan.js';
 
 const REQUIRED = new Set(
-  'seed settings leaseSeconds events type name options jobs child target job moment key id everySeconds calls'.split(
+  'seed settings leaseSeconds events type name options jobs child target job moment key id everySeconds calls isCalm scene concurrency limits group'.split(
     ' ',
   ),
 );
+/** These would be invalid without one of their parts. */
+const WHOLE = new Set(['backoff', 'signals', 'debounce', 'rate']);
 const MAX_TRIES = 600;
 
 /** Removes list entries and optional fields from a plan, the outermost first, for as long as it still fails. */
@@ -23,7 +25,7 @@ export async function shrink(plan: Plan, stillFails: (plan: Plan) => Promise<boo
           }
           restore();
         }
-        if (typeof value === 'object') parents.push(value);
+        if (typeof value === 'object' && !WHOLE.has(key)) parents.push(value);
       }
     }
   }

@@ -1,17 +1,17 @@
 // One run: faults, recovery, the operator's repair, and retention.
 import { connectQueue } from '../../lib/index.js';
 import { Actions } from './actions.js';
+import { audit, auditRetention } from './audit.js';
 import { checkAll, isUnfinished } from './checks/index.js';
 import { isOpen } from './checks/jobs.js';
-import { unreadSignals } from './checks/steps.js';
+import { namesOf, unreadSignals } from './checks/signals.js';
 import { clock, HOST, inVirtualTime, moveTo, runIn, sleep } from './clock.js';
 import { Cluster } from './cluster.js';
 import { HANG_MS } from './handlers.js';
 import { markKnownFaults } from './known-faults.js';
 import { broken, type Job, Ledger, SHUTDOWN_MS } from './ledger.js';
 import { Observer } from './observer.js';
-import type { Plan } from './generator.js';
-import type { PlannedEvent } from './plan.js';
+import type { Plan, PlannedEvent } from './plan.js';
 import { Servers } from './servers.js';
 
 const RECOVERY_MS = 120_000;
@@ -65,14 +65,16 @@ class Simulation {
       await connectQueue(this.#servers.connectionsOf(HOST), { logger: false }),
     );
     this.#servers.onChange = (request, isToQueue) => this.#observer.read(request, isToQueue);
-    ledger.tag(ledger.settings.profile ?? 'one-server');
+    ledger.tag([ledger.settings.profile ?? 'one-server', ledger.settings.scene]);
     runIn(HOST, (this.#lastEventAt = ledger.settings.backlogMs ?? 0), () => this.#cluster.startWorkers());
     await this.#injectFaults();
     ledger.phase = 'recovery';
     ledger.note('--- The faults stop.');
     await sleep(Math.max(...ledger.faults.map(({ at, ms }) => at + ms)) - clock.now + 200);
-    if (ledger.occurred.has('pause')) this.#actions.start({ type: 'resume' });
-    if (await this.#recover()) await this.#repair();
+    if (!ledger.isCalm) this.#actions.resumeAll();
+    if (!(await this.#recover())) return;
+    if (ledger.isCalm) await audit(ledger, this.#observer.client);
+    await this.#repair();
     if (ledger.violations.length === 0) await this.#expire();
   }
 
@@ -89,11 +91,12 @@ class Simulation {
       return Math.max(0, ...due.map(({ type, when }) => (type !== 'fault' && when.holdMs) || 0));
     };
     for (const event of events) if (!event.when) this.#schedule(event);
+    const silenceMs = this.ledger.isCalm ? 5_000 : HANG_MS;
     do await sleep(1_000);
     while (
       clock.now < LONGEST_FAULT_PHASE_MS &&
       (clock.now < this.#lastEventAt + 1_000 ||
-        (clock.now < this.ledger.notedAt + HANG_MS && (await this.#isBusy())))
+        (clock.now < this.ledger.notedAt + silenceMs && (await this.#isBusy())))
     );
   }
 
@@ -138,9 +141,10 @@ class Simulation {
     ) {
       for (const job of ledger.jobs) {
         const latest = new Map(job.waits.map(({ step, endedAt }) => [step, endedAt]));
-        const isWaiting = [...latest].some(([{ type }, endedAt]) => type === 'wait' && endedAt === Infinity);
-        if (isWaiting && job.state === 'waiting' && unreadSignals(ledger, job).length === 0)
-          this.#actions.start({ type: 'signal' }, job);
+        const [step] =
+          [...latest].find(([{ type }, endedAt]) => type === 'wait' && endedAt === Infinity) ?? [];
+        if (step && job.state === 'waiting' && unreadSignals(ledger, job, step).length === 0)
+          this.#actions.start({ type: 'signal', options: { name: namesOf(step)[0] } }, job);
       }
       await sleep(2_000);
     }
@@ -171,12 +175,12 @@ class Simulation {
     }
     for (const job of failed) {
       this.#actions.start(
-        { type: job.isBullMq ? 'retryJobs' : this.plan.seed % 2 ? 'retry' : 'retryAll' },
+        { type: job.isBullMq ? 'retryJobs' : this.plan.seed % 5 < 3 ? 'retry' : 'retryAll' },
         job,
       );
       await sleep(1_500);
     }
-    if (!(await this.#recover())) return;
+    if ((failed.length > 0 || !ledger.isCalm) && !(await this.#recover())) return;
     const debtors = ledger.jobs.filter(({ owed }) => owed.length > 0);
     for (const job of debtors) {
       this.#actions.start({ type: 'retryUndos', options: { isLast: true } }, job);
@@ -202,17 +206,27 @@ class Simulation {
     if (isTidy) await admin.failed.flush({ queue: 'default' });
     for (const { id, owed } of ledger.jobs) if (isTidy && owed.length > 0) await admin.steps.forget(id);
     for (const { batch, type, event } of ledger.actions) {
-      if (isTidy && batch?.state && batch.state !== 'running') await queue.batch(batch.id).remove();
+      // A batch that has not succeeded is kept for longer, and so are the steps of its members.
+      const expiresSoon = ledger.isCalm && batch?.state === 'succeeded';
+      if (isTidy && batch?.state && batch.state !== 'running' && !expiresSoon) {
+        await queue.batch(batch.id).remove();
+        batch.isRemoved = true;
+      }
       if (type === 'schedule') await schedules.remove(event.jobs[0].name);
     }
+    if (ledger.occurred.has('setLimits')) await admin.resetLimits('default');
     for (const days of isTidy ? [2, 70] : [70]) {
       for (const ms of [3 * 3_600_000, days * DAY_MS]) {
         this.#cluster.killAll();
         await moveTo(HOST, ms + 1);
         this.#cluster.startWorkers(1);
         await sleep(4_000 + 200 * (ledger.settings.workerLagMs ?? 0));
+        if (ledger.isCalm && clock.now < DAY_MS) await auditRetention(ledger, this.#observer.client);
       }
-      for (const { kind, name, value } of await this.#servers.storedRecords()) {
+      // The worker that has just started states its limits.
+      const records = (await this.#servers.storedRecords()).filter(({ kind }) => !kind.startsWith('limits:'));
+      if (records.length === 0) return;
+      for (const { kind, name, value } of records) {
         const jobs = ledger.jobs.filter(({ id }) => name.includes(id) || value.includes(id));
         // Exception: as in BullMQ, a job stays unless its options remove it.
         if (jobs.some((job) => job.isBullMq)) continue;

@@ -7,6 +7,7 @@ import { postgresqlMutants } from './postgresql.mutants.js';
 import { queueMutants } from './queue.mutants.js';
 import { rabbitMqMutants } from './rabbitmq.mutants.js';
 import { redisMutants } from './redis.mutants.js';
+import { simulationMutants } from './simulation.mutants.js';
 import { sqlMutants } from './sql.mutants.js';
 import { sqliteMutants } from './sqlite.mutants.js';
 import { sqsMutants } from './sqs.mutants.js';
@@ -28,4 +29,5 @@ export const sourceMutants: SourceMutants = {
   ...workerMutants,
   ...featureMutants,
   ...stepMutants,
+  ...simulationMutants,
 };

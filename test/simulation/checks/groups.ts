@@ -1,9 +1,9 @@
-// Chains, batches, flows and schedules.
-import { CALLBACKS, SCHEDULE_RUNS } from '../actions.js';
+// Chains, batches and flows.
+import { CALLBACKS } from '../actions.js';
 import { type Action, broken, type Job, type Ledger } from '../ledger.js';
 import { dependenciesOf, mayBeRemoved } from './jobs.js';
 
-const jobsOf = (ledger: Ledger, push: Action) =>
+export const jobsOf = (ledger: Ledger, push: Action) =>
   ledger.jobs.filter((job) => job.push === push && job.isMember && job.isAccepted);
 
 const mayHaveFailed = (ledger: Ledger, job: Job): boolean =>
@@ -77,17 +77,5 @@ export function* batchesEnd(ledger: Ledger) {
       ((state === 'failed' || (hasFailed && !push.event.options.deadlineSeconds)) && onFailure !== 1)
     )
       yield broken`wrong-callback: The callbacks of the ${push.type} of ${jobs} do not fit its state, ${state}.`;
-  }
-}
-
-export function* schedulesFire(ledger: Ledger) {
-  for (const { event } of ledger.actions.filter(({ type, reply }) => type === 'schedule' && reply)) {
-    const [{ name, options }] = event.jobs;
-    const jobs = ledger.named(name).filter((job) => job.isAccepted || (job.hasStatus && !job.key));
-    const times = jobs.flatMap(({ scheduledAt }) => scheduledAt ?? []);
-    if (jobs.length < SCHEDULE_RUNS && !options.uniqueKey)
-      yield broken`schedule-stranded: The schedule of ${name} stops after [${jobs}].`;
-    if (jobs.length > SCHEDULE_RUNS || new Set(times).size < times.length)
-      yield broken`ran-again: A schedule fires too often: ${jobs}.`;
   }
 }

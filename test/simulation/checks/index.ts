@@ -1,24 +1,36 @@
 // The guarantees, as rules about the ledger. Each check yields its violations.
 import type { Ledger } from '../ledger.js';
-import { batchesEnd, orderInGroups, schedulesFire } from './groups.js';
+import { attemptsAreExact } from './attempts.js';
+import { batchStatesAreExact, dependentsWait } from './batch-states.js';
+import { backlogsShrink, burstsAreExact, burstsJoinLiveJobs } from './debounce.js';
+import { batchesEnd, orderInGroups } from './groups.js';
 import { jobsEnd, outcomesAgree } from './jobs.js';
-import { duplicatesHaveHolders, keysHaveOneOwner, lastPushesRun } from './keys.js';
+import { duplicatesHaveHolders, keysAreExact, keysHaveOneOwner, lastPushesRun } from './keys.js';
+import { groupsKeepOrder, limitsHold, pausesHold } from './limits.js';
+import { limitsLetJobsStart, progressIsPrompt } from './promptness.js';
 import { callsReturn, repliesAreTrue } from './replies.js';
-import { debtsArePaid, stepsStayFinished, waitsEndRightly } from './steps.js';
+import { dueTimesAreExact, schedulesFire } from './schedules.js';
+import { waitsEndRightly } from './signals.js';
+import { repliesAreExact, statusesAreExact } from './statuses.js';
+import { racesHaveOneWinner, stepResultsAreExact, stepsNeedClaims, stoppedJobsRest } from './step-results.js';
+import { debtsArePaid, stepsStayFinished } from './steps.js';
 
 export const GUARANTEES = {
   'Nothing is lost': 'lost not-retryable cancelled-without-cause failed-without-cause last-push-lost',
-  'Nothing is stranded': 'stranded batch-stranded schedule-stranded call-stranded busy-loop internal-error',
+  'Nothing is stranded':
+    'stranded batch-stranded schedule-stranded call-stranded busy-loop internal-error not-prompt',
   'Replies are true':
-    'cancel-ignored cancel-refused retry-ignored forget-ignored flush-ignored remove-ignored clear-ignored pause-ignored signal-lost too-early too-late',
+    'cancel-ignored cancel-refused retry-ignored forget-ignored flush-ignored remove-ignored clear-ignored pause-ignored signal-lost too-early too-late wrong-reply wrong-signal',
   'One owner of a key':
-    'overlap older-after-newer replaced-job-runs duplicate-accepted key-not-freed joined-dead-job holder-not-found',
+    'overlap older-after-newer replaced-job-runs duplicate-accepted key-not-freed joined-dead-job holder-not-found burst-split',
   'A finished step stays finished':
-    'step-repeated child-repeated round-before-undo charged-twice undone-key-reused signal-repeated wrong-cursor',
-  'An undo is a debt': 'undo-lost debt-not-found effect-unreported wrong-undo undo-order undo-before-child',
+    'step-repeated child-repeated round-before-undo charged-twice undone-key-reused signal-repeated wrong-cursor claim-ignored wrong-key wrong-replay',
+  'An undo is a debt':
+    'undo-lost debt-not-found effect-unreported wrong-undo undo-order undo-before-child ended-too-soon',
   'Outcomes agree':
-    'ran-again too-many-attempts outcome-changed wrong-result wrong-event wrong-count wrong-batch batch-failed wrong-callback wrong-order',
-  'Storage is bounded': 'kept-too-long kept-forever',
+    'ran-again too-many-attempts outcome-changed wrong-result wrong-event wrong-count wrong-batch batch-failed wrong-callback wrong-order wrong-attempt wrong-status wrong-error wrong-due-time wrong-options',
+  'Storage is bounded': 'kept-too-long kept-forever dropped-too-soon',
+  'Limits hold': 'over-concurrency over-rate overtaken retry-unlimited',
 };
 
 /** These find what has yet to happen. */
@@ -31,11 +43,33 @@ const SAFETY = [
   stepsStayFinished,
   waitsEndRightly,
   orderInGroups,
+  stepsNeedClaims,
+  burstsJoinLiveJobs,
+  limitsHold,
+  pausesHold,
+];
+/** These hold only without faults. */
+const STRICT = [
+  attemptsAreExact,
+  statusesAreExact,
+  repliesAreExact,
+  stepResultsAreExact,
+  stoppedJobsRest,
+  burstsAreExact,
+  backlogsShrink,
+  racesHaveOneWinner,
+  keysAreExact,
+  batchStatesAreExact,
+  dependentsWait,
+  dueTimesAreExact,
+  groupsKeepOrder,
+  progressIsPrompt,
+  limitsLetJobsStart,
 ];
 
 export const isUnfinished = (ledger: Ledger) => LIVENESS.some((check) => !check(ledger).next().done);
 
 export function checkAll(ledger: Ledger) {
-  for (const check of [...SAFETY, ...LIVENESS])
+  for (const check of [...SAFETY, ...LIVENESS, ...(ledger.isCalm ? STRICT : [])])
     for (const violation of check(ledger)) ledger.report(violation);
 }

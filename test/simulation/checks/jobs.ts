@@ -1,8 +1,12 @@
 // Each job ends, at the right time and for a reason.
 import { broken, type Job, type Ledger } from '../ledger.js';
 import { isTracked } from '../plan.js';
+import { waitAfter } from './attempts.js';
 
 export const isOpen = (state?: string) => state === 'waiting' || state === 'running';
+
+/** When a job first succeeded, failed or was cancelled, as far as its status shows. */
+export const firstEndOf = ({ statuses }: Job) => statuses.find(({ state }) => !isOpen(state))?.at ?? Infinity;
 
 /** The jobs that must end before this one is pushed. */
 export const dependenciesOf = (ledger: Ledger, { plan, previous }: Job): Job[] =>
@@ -147,15 +151,16 @@ function* statusesAgree(ledger: Ledger, job: Job) {
 
 /** Exception: after a fault, an attempt can be repeated until its outcome is recorded. */
 function* runsHaveCauses(ledger: Ledger, job: Job) {
-  const { runs, plan, maxAttempts } = job;
+  const { runs, plan } = job;
   const isDisturbed = ledger.isDisturbed(job);
   const mayTimeOut = job.tags.has('timeout') || (plan.class === 'chunk' && ledger.settings.timeoutSeconds);
   const succeededAt =
     job.hasStatus || isDisturbed || mayTimeOut ? job.firstTime('succeeded') : job.results[0]?.at;
   const retries = job.ancestry.flatMap((each) => ledger.actionsOn(each, /^retry/)).length;
-  // A chunk that times out has returned no outcome for any of its jobs.
-  const costOfFail = plan.class === 'chunk' && mayTimeOut ? 1 : maxAttempts;
   for (const run of runs) {
+    const { maxAttempts } = job.retriesOf(run.step);
+    // A chunk that times out has returned no outcome for any of its jobs.
+    const costOfFail = plan.class === 'chunk' && mayTimeOut ? 1 : maxAttempts;
     // Exception: a worker without the new class knows nothing of the status that an untracked job got with its steps.
     const isUnaware =
       plan.class === 'gains-steps' && !isTracked(plan) && run.process.version === 'old' && isDisturbed;
@@ -185,7 +190,7 @@ function* runsHaveCauses(ledger: Ledger, job: Job) {
     !job.isBullMq &&
     !job.mayHaveSteps &&
     !job.tags.has('copy') &&
-    crashes > (maxAttempts + ledger.settings.crashAllowance) * (retries + 1)
+    crashes > (job.maxAttempts + ledger.settings.crashAllowance) * (retries + 1)
   )
     yield broken`too-many-attempts: ${job} crashes more workers than it may.`;
   for (const failure of job.failures.filter((each) => !hasCause(ledger, job, each)))
@@ -200,7 +205,8 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
   const since =
     at > ledger.repairedAt && job.root.failedAt < ledger.repairedAt && !isFinal ? ledger.repairedAt : 0;
   const deliveries = job.deliveries.filter((each) => each.at >= since && each.at <= at);
-  const outcomes = job.runs.filter((run) => run.at >= since && run.at <= at).map(({ outcome }) => outcome);
+  const runs = job.runs.filter((run) => run.at >= since && run.at <= at);
+  const outcomes = runs.map(({ outcome }) => outcome);
   if (error === 'UnserializableJobException') return ledger.occurred.has('reject');
   // After a rollback, a job that has begun its steps waits for the class that has them.
   if (error === 'JobReconstructionException')
@@ -241,7 +247,10 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
     child.parent === job &&
     (ledger.had(child, /^(cancel|clear)/) ||
       child.statuses.some((each) => each.at >= since && /failed|cancelled/.test(each.state)));
-  return ledger.jobs.some(isLost) || outcomes.filter((outcome) => outcome === 'throw').length >= maxAttempts;
+  const thrown = runs.filter(({ outcome }) => outcome === 'throw');
+  return (
+    ledger.jobs.some(isLost) || thrown.some(({ step }) => thrown.length >= job.retriesOf(step).maxAttempts)
+  );
 }
 
 /** Exception: events are not stored, so a fault can lose one, and a second message can repeat one. */
@@ -263,7 +272,7 @@ function* eventsAgree(ledger: Ledger, job: Job) {
 
 /** Delays, backoffs, new due times and expiries. */
 function* startsAreDue(ledger: Ledger, job: Job) {
-  const { delaySeconds = 0, delay = 0, expiresInSeconds, debounce, backoff = 0 } = job.plan.options;
+  const { delaySeconds = 0, delay = 0, expiresInSeconds, debounce } = job.plan.options;
   const delayMs =
     delay + 1_000 * (delaySeconds + (debounce && !debounce.maxWaitSeconds ? debounce.seconds : 0));
   const expiresAt =
@@ -277,7 +286,7 @@ function* startsAreDue(ledger: Ledger, job: Job) {
         dueAt = move.at + (move.event.options?.seconds ?? 0) * 1_000;
       const isResumed = job.ancestry.some((each) => ledger.had(each, /^retry/, last?.endedAt, run.at));
       if (!move && !isResumed && last?.outcome === 'throw' && last.code === run.code && !last.abortReason)
-        dueAt = last.endedAt + backoff * 1_000;
+        dueAt = last.endedAt + waitAfter(last);
     }
     if (run.at < dueAt) yield broken`too-early: ${job} starts ${dueAt - run.at} ms before it is due.`;
     if (

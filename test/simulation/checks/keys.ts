@@ -1,5 +1,5 @@
 // One job has a key at a time, and a push is a duplicate exactly while one does.
-import { type Action, broken, type Job, type Ledger } from '../ledger.js';
+import { type Action, broken, type Job, type Ledger, MOMENT_MS } from '../ledger.js';
 import { isTracked } from '../plan.js';
 import { isOpen, mayBeRemoved, mayBeRetried, mayMissOwner } from './jobs.js';
 
@@ -120,6 +120,17 @@ export function* duplicatesHaveHolders(ledger: Ledger) {
   }
 }
 
+/** Without faults, a job has its key for as long as its code runs, even if it is cancelled. */
+export function* keysAreExact(ledger: Ledger) {
+  for (const job of ledger.jobs.filter(({ tags, isAccepted }) => tags.has('drop') && isAccepted)) {
+    const { at, endedAt } = job.push;
+    const run = ledger.runs.find(
+      (each) => each.job.key === job.key && each.at < at && each.endedAt > endedAt,
+    );
+    if (run) yield broken`duplicate-accepted: ${job} is accepted while ${run.job} runs.`;
+  }
+}
+
 function surelyHolds(ledger: Ledger, job: Job, { at, endedAt }: Action) {
   const { jobId, deduplication } = job.plan.options;
   if (!job.isAccepted || job.push.endedAt >= at || mayBeRemoved(ledger, job, endedAt)) return false;
@@ -164,11 +175,17 @@ function mayHold(ledger: Ledger, job: Job, push: Action) {
   )
     return true;
   if (push.event.options?.isLast || isFreed) return false;
+  const hasOutcome = /succeeded|failed/.test(job.stateAt(push.at));
+  const isRetry = ({ type, at }: Action) => type.startsWith('retry') && at <= push.endedAt;
+  if (ledger.isCalm && hasOutcome && push.event.jobs && !(job.hasEverFailed && ledger.actions.some(isRetry)))
+    return false;
   if (!job.isAccepted && job.push.endedAt < push.at && !job.isBullMq) return false;
   if ((jobId && (!removeOnComplete || job.hasEverFailed)) || ledger.isDisturbed(job) || isOpen(job.state))
     return true;
   const times = [...job.statuses, ...job.deliveries, ...job.failures, ...job.results].map(({ at }) => at);
   return (
-    push.at < Math.max(...times, ...job.runs.map(({ endedAt }) => endedAt), job.push.endedAt + ttl) + 2_000
+    push.at <
+    Math.max(...times, ...job.runs.map(({ endedAt }) => endedAt), job.push.endedAt + ttl) +
+      (ledger.isCalm ? MOMENT_MS : 2_000)
   );
 }

@@ -59,6 +59,7 @@ const IS_IGNORED: Record<string, Check> = {
       isIdle && job.stateAt(endedAt) !== 'running' && !ledger.isDisturbed(job) && runsAfter(job, endedAt)
     );
   },
+  clearGroup: (ledger, job, action) => !job.hasEverFailed && IS_IGNORED.clear(ledger, job, action),
   remove: (_, job, { at, endedAt }) => job.storedAt < at && runsAfter(job, endedAt),
   pause: (ledger, job, { at, endedAt }) =>
     job.deliveries.some((each) => each.at > endedAt && !ledger.had(job, /resume/, at, each.at)),
@@ -86,7 +87,7 @@ export function* repliesAreTrue(ledger: Ledger) {
   for (const action of ledger.actions.filter(({ endedAt }) => endedAt < Infinity)) {
     const { type, job, reply, at } = action;
     const affected = ledger.jobs.filter(
-      (each) => (each === job || each.push.endedAt < at) && ledger.actionsOn(each, /./).includes(action),
+      (each) => (each === job || each.push.endedAt < at) && ledger.concerns(action, each),
     );
     for (const each of affected)
       if (!ledger.mayBeUnrecognized(each) && IS_IGNORED[type]?.(ledger, each, action))

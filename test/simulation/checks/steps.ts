@@ -1,6 +1,6 @@
-// Steps, undos, children and signals.
+// Steps, undos and children.
 import { broken, type Job, type Ledger, type Run } from '../ledger.js';
-import { isOpen, mayBeRetried } from './jobs.js';
+import { mayBeRetried } from './jobs.js';
 
 /** A child stands for one step of its parent, so its replacement continues the same work. */
 const isSameWork = (a: Job, b: Job) => a.plan === b.plan && a.root === b.root;
@@ -114,31 +114,5 @@ export function* debtsArePaid(ledger: Ledger) {
       ledger.actions.some((each) => each.job === job && each.event.options?.isLast)
     )
       yield broken`undo-lost: ${step.name} of ${job} is not undone by a retry.`;
-  }
-}
-
-/** The accepted signals of a job's latest round that no wait has returned. A signal's data identifies it. */
-export function unreadSignals(ledger: Ledger, job: Job) {
-  const since = job.statuses.findLast(({ state }) => !isOpen(state))?.at ?? -1;
-  const sent = ledger.actionsOn(job, /^signal/);
-  const old = [...job.waits, ...sent.filter(({ at }) => at <= since)].map(({ signal }) => signal);
-  return sent.filter(({ reply, signal }) => reply && !old.includes(signal));
-}
-
-export function* waitsEndRightly(ledger: Ledger) {
-  for (const job of ledger.jobs) {
-    for (const { step, endedAt, signal } of job.waits.filter((wait) => wait.endedAt < Infinity)) {
-      const dueAt = job.waits.find((wait) => wait.step === step).at + (step.seconds ?? 0) * 1_000;
-      if (signal !== undefined) {
-        if (job.waits.some((wait) => wait.signal === signal && wait.step !== step))
-          yield broken`signal-repeated: Two waits of ${job} get the same signal.`;
-      } else if (endedAt < dueAt) yield broken`too-early: ${step.name} of ${job} ends early.`;
-      else if (
-        step.type === 'wait' &&
-        job.state === 'succeeded' &&
-        unreadSignals(ledger, job).some((sent) => sent.endedAt < dueAt)
-      )
-        yield broken`signal-lost: ${step.name} of ${job} times out, although a signal was accepted in time.`;
-    }
   }
 }

@@ -1,0 +1,22 @@
+import type { SourceMutant, SourceMutants } from './mutant.js';
+
+function patch(name: string, find: string, replace: string): SourceMutant['patches'] {
+  return [{ file: `lib/features/${name}.ts`, find, replace }];
+}
+
+/** Each shows that a scene of the simulation reaches a promise of the guides. */
+export const simulationMutants: SourceMutants = {
+  'a signal ignores its key': {
+    patches: patch('steps/steps', '[hashUniqueKey(key).slice(0, 20)]', '[]'),
+    caughtBy: { simulation: 'signal-repeated' },
+  },
+  'a debounced push joins a cancelled job': {
+    patches: patch('debounce/debouncer', "?.state === 'waiting'", '?.state !== undefined'),
+    caughtBy: { simulation: 'joined-dead-job' },
+  },
+  'a step starts without the claim of its job': {
+    patches: patch('steps/attempts', 'await session.assertClaim();', ''),
+    caughtBy: { file: 'test/features/steps/lost-claim.test.ts', tests: ['does not start its next step'] },
+    alsoCaughtBy: { simulation: 'claim-ignored' },
+  },
+};

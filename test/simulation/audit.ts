@@ -1,0 +1,83 @@
+// When a calm run is at rest, the lists, counts and results of the public API must match the ledger.
+import type { QueueClient } from '../../lib/index.js';
+import { isOpen } from './checks/jobs.js';
+import { clock } from './clock.js';
+import { broken, type Ledger } from './ledger.js';
+import { isTracked } from './plan.js';
+
+export async function audit(ledger: Ledger, client: QueueClient) {
+  for (const check of [auditRetention, auditBatches, auditSteps, auditSchedules]) await check(ledger, client);
+}
+
+export async function auditRetention(ledger: Ledger, { queue, admin }: QueueClient) {
+  const { maxAgeSeconds = 86_400, maxCount } = ledger.settings.history ?? {};
+  const ended = ledger.jobs.filter(
+    (job) => isTracked(job.plan) && job.hasStatus && job.runs.length > 0 && !isOpen(job.state),
+  );
+  for (const { batch, event } of ledger.actions.filter(
+    (each) => each.batch?.finishedAt && !each.batch.isRemoved,
+  )) {
+    const isOver = Date.now() - batch.finishedAt > event.options.retentionSeconds * 1_000;
+    if (isOver !== ((await queue.batch(batch.id).status()) === null))
+      ledger.report(
+        broken`${isOver ? 'kept-too-long' : 'dropped-too-soon'}: The batch of ${event.jobs[0].name} ignores its retention.`,
+      );
+  }
+  if (maxCount) {
+    const { succeeded } = await admin.history.counts('default');
+    if (succeeded > maxCount) ledger.report(broken`kept-too-long: The history has ${succeeded} successes.`);
+    return;
+  }
+  for (const job of ended) {
+    const leftMs =
+      job.statuses.at(-1).at +
+      (job.plan.options.track?.retentionSeconds ?? maxAgeSeconds) * 1_000 -
+      clock.now;
+    const { jobs } = await admin.history.list({ queue: 'default', state: job.state, limit: 100 });
+    const isKnown = (await queue.job(job.id).status()) !== null;
+    if (leftMs > 1_000 && !(isKnown && jobs.some(({ id }) => id === job.id)))
+      ledger.report(broken`dropped-too-soon: ${job} is not in the history.`);
+    // The retention of a cancelled job starts when it leaves its queue.
+    if (leftMs < -10_000 && isKnown)
+      ledger.report(broken`kept-too-long: The status of ${job} outlives its retention.`);
+  }
+}
+
+async function auditBatches(ledger: Ledger, { queue }: QueueClient) {
+  for (const push of ledger.actions.filter(({ batch }) => batch && batch.state !== 'cancelled')) {
+    const batch = queue.batch(push.batch.id);
+    const jobs = ledger.jobs.filter((job) => job.push === push && job.isMember);
+    const { members } = await batch.failed();
+    const results = push.type === 'flow' && (await batch.results());
+    for (const job of jobs.filter((each) => !ledger.had(each, /^cancel/))) {
+      if (members.some(({ id }) => id === job.id) !== (job.state === 'failed'))
+        ledger.report(broken`wrong-batch: failed() of its batch is wrong about ${job}.`);
+      if (results && results[job.name] !== job.results.at(-1)?.value)
+        ledger.report(broken`wrong-result: results() of its flow is wrong about ${job}.`);
+    }
+  }
+}
+
+async function auditSchedules(ledger: Ledger, { schedules }: QueueClient) {
+  for (const job of ledger.jobs.filter(({ scheduledAt }) => scheduledAt !== undefined)) {
+    const { recentRuns } = await schedules.get(job.plan.name);
+    if (recentRuns.find(({ id }) => id === job.id)?.state !== job.state)
+      ledger.report(broken`wrong-status: The recent runs of its schedule are wrong about ${job}.`);
+  }
+}
+
+async function auditSteps(ledger: Ledger, { queue, admin }: QueueClient) {
+  if ((await admin.steps.count('default')) > 0)
+    ledger.report(broken`wrong-count: A job that has ended counts as parked.`);
+  for (const job of ledger.jobs.filter(({ plan, state }) => plan.steps && state === 'succeeded')) {
+    const timeline = await queue.job(job.id).steps();
+    for (const step of job.plan.steps) {
+      const { error } = job.stepResults.findLast((each) => each.step === step) ?? {};
+      const shown = timeline?.steps.findLast(({ name }) => name === step.name);
+      if (step.sensitive && !error && shown?.value !== '[redacted]')
+        ledger.report(broken`wrong-status: steps() shows the sensitive value of ${step.name} of ${job}.`);
+      if (shown?.state !== (error ? 'failed' : 'succeeded'))
+        ledger.report(broken`wrong-status: steps() shows ${step.name} of ${job} as ${shown?.state}.`);
+    }
+  }
+}

@@ -1,0 +1,90 @@
+// Without faults, whatever a job does comes soon after a cause. Otherwise a repair timer could hide a lost wake-up.
+import { broken, type Job, type Ledger, MOMENT_MS } from '../ledger.js';
+import { runBefore, waitAfter } from './attempts.js';
+import { dueTimeOf } from './debounce.js';
+import { firstEndOf, isOpen } from './jobs.js';
+import { pausesOf } from './limits.js';
+
+/** Workers poll for timers every second, and the quickest repair takes five. */
+export const PROMPT_MS = 2_200;
+
+const endsOf = ({ runs, statuses, failures }: Job) => [
+  ...runs.map(({ endedAt }) => endedAt),
+  ...[...statuses.filter(({ state }) => !isOpen(state)), ...failures].map(({ at }) => at),
+];
+
+/** The times at which something happened or became due that may let a job go on. */
+function causesOf(ledger: Ledger, job: Job) {
+  const { plan, push, key } = job;
+  const { backlogMs = 0, deadlineSeconds } = ledger.settings;
+  const relatives = ledger.jobs.filter((each) => each.push === push || (key && each.key === key));
+  const actions = ledger.actions.filter(
+    (action) =>
+      /^(signal|cancel|re(try|sume|schedule)|forget)/.test(action.type) &&
+      relatives.some((each) => ledger.concerns(action, each)),
+  );
+  const replacements = ledger.pushesOf(key).filter(({ options }) => options.onDuplicate === 'replace');
+  const triggers = [push.at, push.endedAt, ...relatives.flatMap(endsOf), ...actions.map(({ at }) => at)];
+  return [
+    backlogMs,
+    ...triggers,
+    ...triggers.map((at) => at + plan.options.delaySeconds * 1_000),
+    ...replacements.map((each) => each.push.at),
+    ...actions.map(({ at, event }) => at + event.options?.seconds * 1_000),
+    ...[push, ...actions].map(({ at }) => at + push.event.options?.deadlineSeconds * 1_000),
+    ...job.entries.map(({ at }) => at + deadlineSeconds * 1_000),
+    ...job.runs.map((run) => run.endedAt + waitAfter(run)),
+    ...job.waits.filter(isFirstCall).map(({ at, step }) => at + step.seconds * 1_000),
+    ...job.waits.map(({ endedAt }) => endedAt + 1),
+    ...(job.parent?.entries ?? []).map(({ at }) => at),
+    job.scheduledAt,
+    plan.options.debounce && dueTimeOf(ledger, job),
+  ];
+
+  /** A replay does not move the end of a wait, but a retry can. */
+  function isFirstCall(wait: Job['waits'][0]) {
+    return wait.at > firstEndOf(job) || wait === job.waits.find(({ step }) => step === wait.step);
+  }
+}
+
+export function* progressIsPrompt(ledger: Ledger) {
+  for (const job of ledger.settings.limits ? [] : ledger.jobs.filter(({ entries }) => entries.length > 0)) {
+    const causes = causesOf(ledger, job);
+    const ends = job.statuses.filter(({ state }) => state === 'succeeded' || state === 'failed');
+    const times = [
+      ...job.runs.map(({ at }) => at),
+      ...job.waits.map(({ endedAt }) => endedAt),
+      ...ends.map(({ at }) => at - 1),
+    ];
+    // A retried parent first deals with its earlier children, which takes many requests.
+    const limitAt = (at: number) => PROMPT_MS * (job.tags.has('child') && job.root.failedAt < at ? 2 : 1);
+    const late = times.find(
+      (at) => at < Infinity && !causes.some((cause) => cause <= at && at <= cause + limitAt(at)),
+    );
+    if (late) yield broken`not-prompt: ${job} goes on at ${late} ms, long after it could have.`;
+  }
+  for (const { type, job, at, endedAt, hasThrown } of ledger.actions) {
+    const dueAt = type === 'result' && !isOpen(job.state) ? Math.max(at, job.statuses.at(-1)?.at) : at;
+    if (!hasThrown && endedAt < Infinity && endedAt > dueAt + PROMPT_MS)
+      yield broken`not-prompt: ${type}(${job ?? ''}) returns late.`;
+  }
+}
+
+/** A limited queue does not stay idle while a job is due, and the first attempt of a step needs no permit. */
+export function* limitsLetJobsStart(ledger: Ledger) {
+  if (!ledger.settings.limits) return;
+  const causes = [
+    ...ledger.actions.map(({ at }) => at),
+    ...pausesOf(ledger).map(({ until }) => until),
+    ...ledger.runs.flatMap((run) => [run.endedAt, run.endedAt + waitAfter(run)]),
+    ...ledger.jobs.flatMap(({ entries }) => entries.map(({ at }) => at + MOMENT_MS)),
+  ];
+  for (const run of ledger.runs) {
+    const { job, at } = run;
+    const last = job.runs[job.runs.indexOf(run) - 1];
+    if (!causes.some((cause) => cause <= at && at <= cause + PROMPT_MS))
+      yield broken`not-prompt: ${job} starts at ${at} ms, long after the limits allowed it.`;
+    if (run.type === 'step' && last?.outcome === 'ok' && !runBefore(run) && at > last.endedAt + MOMENT_MS / 2)
+      yield broken`not-prompt: The first attempt of ${run.step.name} of ${job} waits for a limit.`;
+  }
+}

@@ -1,0 +1,100 @@
+import { type JobPlan, type StepPlan, words } from '../plan.js';
+import type { Scene } from './scene.js';
+
+/** Signals of several names, some of them repeated, arrive before, during and after the waits. */
+export function signals(scene: Scene) {
+  scene.settings.deadlineSeconds = scene.maybe(0.15, 6);
+  const stepAt = (index: number): StepPlan => {
+    const type = scene.pick(['wait', 'wait', 'wait', 'sleep', 'run'] as const);
+    const own = {
+      wait: {
+        signals: scene.pick([['go'], ['stop'], ['go', 'stop']]),
+        seconds: scene.pick([undefined, 1, 3]),
+      },
+      sleep: { seconds: scene.pick([0.3, 1, 2]), isDate: scene.maybe(0.3, true) },
+      run: { ...scene.code(0.2), undo: scene.maybe(0.3, {}) },
+    };
+    return { name: `${type}${index + 1}`, type, parallel: scene.maybe(0.25, true), ...own[type] };
+  };
+  scene.some(2, 3, () => {
+    const job = scene.job(
+      { class: 'steps', steps: scene.some(3, 5, stepAt) },
+      { delaySeconds: scene.maybe(0.2, 1) },
+    );
+    scene.add('push', { jobs: [job] });
+    scene.some(4, 7, () => {
+      const name = scene.pick(['go', 'go', 'stop']);
+      const timing = scene.chance(0.5)
+        ? scene.near(job, 'write write reply waiting delivery outcome')
+        : scene.within(5_000);
+      const key = scene.maybe(0.5, `${name}${scene.integer(1, 2)}`);
+      scene.act('signal', job, timing, { name, key, isElsewhere: scene.maybe(0.1, true) });
+    });
+    if (scene.chance(0.2)) scene.act('cancel', job);
+  });
+  // A paused queue wakes a job long after its timeout, when later signals are there too.
+  if (scene.chance(0.4)) {
+    const job = scene.job({
+      class: 'steps',
+      steps: [{ name: 'wait1', type: 'wait', seconds: 1 }, stepAt(1)],
+    });
+    scene.add('push', { jobs: [job] });
+    scene.add('pause', { afterMs: 500, options: { seconds: 3 } });
+    scene.act('signal', job, { afterMs: scene.pick([700, 2_500, 2_500]) });
+  }
+  if (scene.settings.deadlineSeconds) {
+    const steps = scene.some(4, 4, (index): StepPlan => ({
+      name: `run${index + 1}`,
+      type: 'run',
+      ms: 2_500,
+      undo: scene.maybe(0.5, {}),
+    }));
+    scene.add('push', { jobs: [scene.job({ class: 'steps', steps })] });
+  }
+}
+
+function saga(scene: Scene, isChild: boolean): JobPlan {
+  const steps = scene.some(2, isChild ? 2 : 5, (index): StepPlan => {
+    const type = index === 0 ? 'run' : scene.pick(['run', 'run', isChild ? 'sleep' : 'child'] as const);
+    const step = {
+      name: `${type}${index + 1}`,
+      type,
+      parallel: scene.maybe(0.25, true),
+      caught: scene.maybe(0.25, true),
+    };
+    if (type === 'sleep') return { ...step, seconds: scene.pick([1, 4]) };
+    if (type === 'child')
+      return { ...step, child: scene.chance(0.5) ? saga(scene, true) : scene.job(scene.code(0.5)) };
+    return {
+      ...step,
+      ...scene.code(index === 0 ? 0.15 : 0.5),
+      retries: scene.maybe(0.5, scene.retries()),
+      undo: scene.maybe(0.55, scene.code(0.25, [undefined, 400])),
+      checkpoint: scene.maybe(0.15, true),
+      sensitive: scene.maybe(0.15, true),
+    };
+  });
+  return scene.job({ class: 'steps', steps });
+}
+
+/** Steps, undos and children throw, while their jobs are cancelled and retried. */
+export function sagas(scene: Scene) {
+  scene.some(2, 3, () => {
+    const job = saga(scene, false);
+    scene.add('push', { jobs: [{ ...job, awaited: scene.maybe(0.2, true) }] });
+    if (scene.chance(0.3)) scene.act('cancel', job);
+    if (scene.chance(0.4))
+      scene.act(scene.pick(words('retry retry retryAll')), job, scene.near(job, 'failure'));
+  });
+  if (scene.chance(0.3)) scene.act('cancel', scene.pick(scene.jobs));
+}
+
+/** A handler blocks its process between two steps, until another worker has taken its job. */
+export function stalls(scene: Scene) {
+  scene.settings.leaseSeconds = 4;
+  scene.some(3, 3, (index) => {
+    const job = index === 2 ? saga(scene, false) : scene.job(scene.workflow(0.2));
+    scene.pick(job.steps).stallMs = scene.pick([6_000, 9_000]);
+    scene.add('push', { jobs: [job], afterMs: index * 9_000 });
+  });
+}
