@@ -22,7 +22,9 @@ export const VOCABULARY = {
 
 /** What only the scenes have. */
 export const SCENE_VOCABULARY = {
-  scenes: words('signals sagas stalls keys duels bursts batches statuses schedules limits orderedGroups'),
+  scenes: words(
+    'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups',
+  ),
   controls: words('throttle pauseGroup clearGroup setLimits suspend'),
 };
 

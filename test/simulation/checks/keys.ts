@@ -122,6 +122,16 @@ export function* duplicatesHaveHolders(ledger: Ledger) {
 
 /** Without faults, a job has its key for as long as its code runs, even if it is cancelled. */
 export function* keysAreExact(ledger: Ledger) {
+  for (const retry of ledger.actions.filter(
+    ({ job, reply }) => job?.key?.startsWith('key') && reply === 'retried',
+  )) {
+    const { job } = retry;
+    const holder = ledger.jobs.find(
+      (each) => each !== job && each.key === job.key && surelyHolds(ledger, each, retry),
+    );
+    if (holder && retry.type === 'retry')
+      yield broken`duplicate-accepted: ${job} is retried while ${holder} has its key.`;
+  }
   for (const job of ledger.jobs.filter(({ tags, isAccepted }) => tags.has('drop') && isAccepted)) {
     const { at, endedAt } = job.push;
     const run = ledger.runs.find(
@@ -176,7 +186,8 @@ function mayHold(ledger: Ledger, job: Job, push: Action) {
     return true;
   if (push.event.options?.isLast || isFreed) return false;
   const hasOutcome = /succeeded|failed/.test(job.stateAt(push.at));
-  const isRetry = ({ type, at }: Action) => type.startsWith('retry') && at <= push.endedAt;
+  const isRetry = ({ type, at, job: target = job }: Action) =>
+    type.startsWith('retry') && target.push === job.push && at <= push.endedAt;
   if (ledger.isCalm && hasOutcome && push.event.jobs && !(job.hasEverFailed && ledger.actions.some(isRetry)))
     return false;
   if (!job.isAccepted && job.push.endedAt < push.at && !job.isBullMq) return false;

@@ -37,6 +37,10 @@ function causesOf(ledger: Ledger, job: Job) {
     ...job.waits.filter(isFirstCall).map(({ at, step }) => at + step.seconds * 1_000),
     ...job.waits.map(({ endedAt }) => endedAt + 1),
     ...(job.parent?.entries ?? []).map(({ at }) => at),
+    // A retry that ties with a push of its key yields to that job, and returns after five seconds.
+    ...job.reports
+      .filter(({ event, at }) => key && event === 'job.given-back' && at > job.failedAt)
+      .map(({ at }) => at + 4_500),
     job.scheduledAt,
     plan.options.debounce && dueTimeOf(ledger, job),
   ];
@@ -47,8 +51,22 @@ function causesOf(ledger: Ledger, job: Job) {
   }
 }
 
+/** A cancelled job does not sleep on before it ends and starts its undos. */
+function* cancellationWakes(ledger: Ledger, job: Job) {
+  const [cancel] = ledger.actionsOn(job, job.isMember ? /^cancel/ : /^cancel$/);
+  if (!cancel || job.waits.length === 0 || job.hasEverFailed || ledger.occurred.has('pause')) return;
+  const dueAt =
+    Math.max(
+      cancel.endedAt,
+      ...job.runs.filter(({ type }) => type === 'step').map(({ endedAt }) => endedAt),
+    ) + PROMPT_MS;
+  if (firstEndOf(job) > dueAt || job.runs.find(({ type }) => type === 'undo')?.at > dueAt)
+    yield broken`not-prompt: ${job} sleeps on after its cancellation.`;
+}
+
 export function* progressIsPrompt(ledger: Ledger) {
   for (const job of ledger.settings.limits ? [] : ledger.jobs.filter(({ entries }) => entries.length > 0)) {
+    yield* cancellationWakes(ledger, job);
     const causes = causesOf(ledger, job);
     const ends = job.statuses.filter(({ state }) => state === 'succeeded' || state === 'failed');
     const times = [

@@ -24,9 +24,9 @@ export function* statusesAreExact(ledger: Ledger) {
     if (isOpen(state) && job.hasStatus && previous?.state === 'cancelled')
       yield broken`cancel-ignored: ${job} still waits for the cancelled ${previous}.`;
     if (!job.hasStatus || job.mayHaveSteps || runs.length === 0) continue;
-    for (const [index, { endedAt }] of runs.entries())
+    for (const { endedAt, deliveredAt } of runs)
       if (
-        runs[index + 1]?.deliveredAt > endedAt + MOMENT_MS &&
+        job.deliveries.find(({ at }) => at > deliveredAt)?.at > endedAt + MOMENT_MS &&
         job.stateAt(endedAt + MOMENT_MS) === 'running'
       )
         yield broken`wrong-status: ${job} is running between its attempts.`;
@@ -52,8 +52,22 @@ const IS_WRONG: Record<string, (ledger: Ledger, job: Job, action: Action) => unk
     const wins = ledger
       .actionsOn(job, /^cancel$/)
       .filter(({ reply, event }) => reply && !event.options?.removes);
-    return isTracked(job.plan) && wins.includes(action) && (wins.length > 1 || hasEndedBefore(job, action));
+    // Only a broker keeps the message of a cancelled job.
+    const isLeftInQueue =
+      !ledger.isBroker &&
+      !job.mayHaveSteps &&
+      job.storedAt < action.at &&
+      job.deliveries[0]?.at > action.endedAt;
+    return (
+      isTracked(job.plan) &&
+      wins.includes(action) &&
+      (wins.length > 1 || isLeftInQueue || hasEndedBefore(job, action))
+    );
   },
+  retry: (_, job, action) =>
+    action.reply === 'retried' && isTracked(job.plan) && !job.isMember && hasEndedBefore(job, action),
+  'retry-batch': (_, { push }, { at, reply }) =>
+    reply > 0 && push.batchStates?.some((each) => each.state === 'cancelled' && each.at < at),
   reschedule(ledger, job, action) {
     const { at, endedAt, reply } = action;
     const dueAt =

@@ -3,12 +3,15 @@ import type { Scene } from './scene.js';
 
 /** The members of batches and flows end at the same time, while they or their batches are cancelled and retried. */
 export function batches(scene: Scene) {
-  scene.some(2, 2, () => {
+  scene.some(2, 3, () => {
     const type = scene.pick(['batch', 'flow']);
+    const isCancelled = scene.chance(0.25);
     const errorRate = scene.pick([0, 0.3, 0.5]);
     const jobs = scene.some(3, 5, () =>
       scene.job(
-        scene.chance(0.12) ? scene.workflow(errorRate) : scene.code(errorRate, [30, 30, 400, 2_500]),
+        scene.chance(isCancelled ? 0.35 : 0.1)
+          ? scene.workflow(errorRate)
+          : scene.code(errorRate, [30, 30, 400, 2_500]),
         {
           track: scene.maybe(0.6, true),
           delaySeconds: scene.maybe(0.2, 1),
@@ -34,7 +37,12 @@ export function batches(scene: Scene) {
       jobs,
       options: open ?? { deadlineSeconds: scene.maybe(0.3, 2), retentionSeconds: scene.maybe(0.3, 600) },
     });
-    if (scene.chance(0.25)) scene.act('cancel-batch', scene.pick(jobs));
+    if (!isCancelled) return;
+    const next = { type: 'retry-batch', target: jobs[0].name };
+    scene.act('cancel-batch', jobs[0], {
+      ...(scene.chance(0.5) ? scene.near(scene.pick(jobs)) : scene.within(1_500)),
+      next,
+    });
   });
 }
 

@@ -1,18 +1,19 @@
-import { words } from '../plan.js';
+import { VOCABULARY, words } from '../plan.js';
 import { batches, schedules, statuses } from './groups.js';
 import { bursts, duels, keys } from './keys.js';
 import { limits, orderedGroups } from './limits.js';
 import { Scene } from './scene.js';
-import { sagas, signals, stalls } from './steps.js';
+import { families, sagas, signals, stalls } from './steps.js';
 
 const COMMON = [signals, sagas, duels, bursts, batches, limits];
-const CALM = [...COMMON, statuses, schedules, ...COMMON, statuses, keys, sagas, duels, orderedGroups];
+const CALM = [...COMMON, statuses, schedules, ...COMMON, statuses, keys, families, duels, orderedGroups];
 const FAULTY = [...COMMON, keys, schedules, stalls];
 
-/** The scenes take turns, so that any few dozen seeds have them all. */
+/** The scenes and the profiles take turns, because chance leaves out some pairs for hundreds of seeds. */
 function play(scenes: typeof COMMON, seed: number, turn: number) {
   const scene = new Scene(Math.imul(seed, 0x9e3779b1));
   const write = scenes[turn % scenes.length];
+  scene.settings.profile = VOCABULARY.profiles[Math.floor(turn / scenes.length) % 3];
   write(scene);
   scene.settings.scene = write.name;
   return scene;
@@ -28,12 +29,14 @@ export function faultyScene(seed: number, turn: number) {
   const scene = play(FAULTY, seed, turn);
   const [calls, rate] = scene.pick([
     ['worker (store|commit)', 0.3],
-    ['worker (store|commit)', 0.3],
     ['settle|worker commit', 0.2],
     ['worker write', 0.05],
     ['web|ops', 0.08],
   ]);
-  const type = scene.pick(words('kill kill kill lose-reply refuse slow'));
-  scene.add('fault', { faults: [{ type, ms: 400, calls, rate, forMs: 10_000 }] });
+  const type = scene.pick(words('kill kill lose-reply refuse slow'));
+  // A worker that dies while it pushes a job needs the repair that every feature has.
+  const fault =
+    turn % 2 === 0 ? { type: 'kill', calls: 'worker (store|commit)', rate: 0.5 } : { type, calls, rate };
+  scene.add('fault', { faults: [{ ...fault, ms: 400, forMs: 10_000 }] });
   return { seed, settings: { ...scene.settings, leaseSeconds: 4 }, events: scene.events };
 }

@@ -42,6 +42,29 @@ export function keys(scene: Scene) {
 /** Something happens to the holder of each key, and other pushes want the key at that moment. */
 export function duels(scene: Scene) {
   scene.settings.backlogMs = scene.maybe(0.25, 1_500);
+  // This job is moved while it waits for its retry, when a broker already has its message.
+  const moved = scene.job(
+    { does: ['throw'] },
+    { uniqueKey: 'moved', track: true, maxAttempts: 2, backoff: 2 },
+  );
+  scene.add('push', { jobs: [moved] });
+  scene.act(
+    'reschedule',
+    moved,
+    { when: { job: moved.name, moment: 'end' }, afterMs: 500 },
+    { seconds: scene.pick([0, 4, 4]) },
+  );
+  // This job is retried before, while or after another takes its key.
+  const [failing, taker] = [['fail'], undefined].map((does) =>
+    scene.job({ does, ms: 900 }, { uniqueKey: 'retried', track: scene.maybe(0.6, true) }),
+  );
+  const afterFailure = () => ({
+    when: { job: failing.name, moment: 'failure' },
+    afterMs: scene.pick([200, 600]),
+  });
+  scene.add('push', { jobs: [failing] });
+  scene.add('push', { jobs: [taker], ...afterFailure() });
+  scene.act(scene.pick(['retry', 'retry', 'retryAll']), failing, afterFailure());
   for (const uniqueKey of words('a b c d')) {
     const create = (fields: object, delayRate: number) =>
       scene.job(fields, {
@@ -95,5 +118,7 @@ export function bursts(scene: Scene) {
     scene.act('cancel', job, scene.near(job, 'reply reply reply start'));
     push({ when: { job: job.name, moment: 'outcome' } }, key);
   });
+  // No later push repairs these keys.
+  for (const key of words('c d e')) push(scene.within(5_000), key);
   if (scene.chance(0.4)) scene.add('pause', { options: { seconds: 6 } });
 }

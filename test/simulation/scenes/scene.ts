@@ -9,7 +9,6 @@ export class Scene extends Random {
   readonly events: PlannedEvent[] = [];
   /** There are enough slots for every job, so a job that starts late was not woken. */
   readonly settings: Record<string, any> = {
-    profile: this.pick(words('one-server separate-store broker')),
     leaseSeconds: 10,
     workers: this.pick([2, 2, 3]),
     concurrency: 20,
@@ -51,7 +50,7 @@ export class Scene extends Random {
       class: 'steps',
       steps: [
         { name: 'run1', type: 'run', undo: this.maybe(0.6, this.code(0)) },
-        { name: 'sleep2', type: 'sleep', seconds: this.pick([1, 1, 4]) },
+        { name: 'sleep2', type: 'sleep', seconds: this.pick([1, 4]) },
         { name: 'run3', type: 'run', ...this.code(errorRate) },
       ],
     };

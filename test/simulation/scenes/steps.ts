@@ -33,14 +33,14 @@ export function signals(scene: Scene) {
     if (scene.chance(0.2)) scene.act('cancel', job);
   });
   // A paused queue wakes a job long after its timeout, when later signals are there too.
-  if (scene.chance(0.4)) {
+  if (scene.chance(0.5)) {
     const job = scene.job({
       class: 'steps',
       steps: [{ name: 'wait1', type: 'wait', seconds: 1 }, stepAt(1)],
     });
     scene.add('push', { jobs: [job] });
     scene.add('pause', { afterMs: 500, options: { seconds: 3 } });
-    scene.act('signal', job, { afterMs: scene.pick([700, 2_500, 2_500]) });
+    scene.act('signal', job, { afterMs: scene.pick([700, 2_500, 2_500, 3_000]) });
   }
   if (scene.settings.deadlineSeconds) {
     const steps = scene.some(4, 4, (index): StepPlan => ({
@@ -79,7 +79,7 @@ function saga(scene: Scene, isChild: boolean): JobPlan {
 
 /** Steps, undos and children throw, while their jobs are cancelled and retried. */
 export function sagas(scene: Scene) {
-  scene.some(2, 3, () => {
+  scene.some(3, 4, () => {
     const job = saga(scene, false);
     scene.add('push', { jobs: [{ ...job, awaited: scene.maybe(0.2, true) }] });
     if (scene.chance(0.3)) scene.act('cancel', job);
@@ -87,6 +87,39 @@ export function sagas(scene: Scene) {
       scene.act(scene.pick(words('retry retry retryAll')), job, scene.near(job, 'failure'));
   });
   if (scene.chance(0.3)) scene.act('cancel', scene.pick(scene.jobs));
+}
+
+/** Children end just as their parents park, or are still at work when those fail or are cancelled. */
+export function families(scene: Scene) {
+  const childAt = (index: number, fields: Partial<JobPlan>): StepPlan => ({
+    name: `child${index}`,
+    type: 'child',
+    child: scene.job(fields),
+  });
+  const push = (steps: StepPlan[]) => {
+    const job = scene.job({ class: 'steps', steps });
+    scene.add('push', { jobs: [job], ...scene.within(200) });
+    return job;
+  };
+  const { jitterMs = 0, workerLagMs = 1 } = scene.settings;
+  const requestMs = 2 * workerLagMs + jitterMs;
+  scene.some(3, 3, () =>
+    push([
+      { ...childAt(1, {}), parallel: true },
+      { name: 'run2', type: 'run', ms: scene.integer(10 * requestMs, 30 * requestMs) },
+    ]),
+  );
+  scene.some(3, 3, () => {
+    const child = childAt(2, scene.chance(0.5) ? scene.workflow(0.3) : scene.code(0.3, [2_500]));
+    const steps: StepPlan[] = [{ name: 'run1', type: 'run', undo: scene.maybe(0.4, {}) }, child];
+    if (scene.chance(0.6)) {
+      const parent = push(steps);
+      return scene.act('cancel', scene.chance(0.7) ? parent : child.child, scene.near(child.child, 'start'));
+    }
+    child.parallel = true;
+    const parent = push([...steps, childAt(3, { ms: 400, does: ['fail'] })]);
+    scene.act('retry', parent, scene.near(parent, 'failure'));
+  });
 }
 
 /** A handler blocks its process between two steps, until another worker has taken its job. */
