@@ -3,8 +3,17 @@
 import { FailJobException, type JobBody, keepsFailedJobs } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, storedResult, type Verdict } from '../../queue/index.js';
-import { cancelled, type Claim, type JobRecord, trackingFailedJobs } from '../tracking/index.js';
-import { type ChildOutcome, hasSucceeded } from './children.js';
+import {
+  cancelledInRun,
+  type Claim,
+  isFinished,
+  type JobRecord,
+  type StatusView,
+  succeededUnaware,
+  trackingFailedJobs,
+} from '../tracking/index.js';
+import { type ChildOutcome, hasRetryRequest, hasSucceeded } from './child-outcome.js';
+import type { Journal } from './journal.js';
 import type { Steps } from './steps.js';
 
 /** Returns a verdict if a child has already succeeded, or if its work is no longer wanted. */
@@ -13,7 +22,10 @@ export async function admitChild(
   { id, parent }: JobBody,
   claim: Claim,
 ): Promise<Verdict | undefined> {
-  const { value: last } = await steps.children.outcomes.read(id);
+  const [{ value: last }, parentStatus] = await Promise.all([
+    steps.children.outcomes.read(id),
+    parent && steps.tracker.records.read(parent.id),
+  ]);
   if (last && hasSucceeded(last)) {
     const { result, exactResult, error, leftovers } = last;
     claim.extra = { result, exactResult, error, leftovers };
@@ -21,7 +33,8 @@ export async function admitChild(
   }
   const retried = claim.view.value?.resumedAt === undefined ? last : null;
   const above = last?.ancestor ?? parent?.id;
-  const choice = last?.isRetired ? 'cancel' : await askAncestors(steps, id, above, retried);
+  const known = above === parent?.id ? parentStatus : undefined;
+  const choice = last?.isRetired ? 'cancel' : await askAncestor(steps, above, ascentFrom(id, retried), known);
   if (choice === 'run') return undefined;
   if (choice === 'refuse') {
     const error = new FailJobException(
@@ -32,42 +45,84 @@ export async function admitChild(
   await steps.beforeCancel(id, claim.view.value as JobRecord);
   await steps.tracker.records.update(id, (record, view) =>
     record?.state === 'running' && claim.owns(record)
-      ? { ...cancelled(record, view), isSuspended: last?.isRetired ? undefined : true }
+      ? cancelledInRun(view, record, last?.isRetired ? undefined : true, Date.now())
       : undefined,
   );
   return { action: 'requeue', error: new Error('Its parent has stopped.'), delaySeconds: 0 };
 }
 
-/** The next round of an undone ancestor repeats the child's work, so an operator's retry of the child goes to that ancestor. */
-async function askAncestors(
-  steps: Steps,
-  id: string,
-  parent: string | undefined,
-  last: ChildOutcome | null,
-): Promise<'run' | 'cancel' | 'refuse'> {
-  const isRetried = last !== null;
+/** What a child has learned on the way from its parent up to an ancestor. */
+interface Ascent {
+  /** The job just below that ancestor. */
+  readonly child: string;
+  /** The child has ended before, and its parent has not resumed it. */
+  readonly isRetried: boolean;
+  /** The work of an ancestor on the way is undone, or is about to be. */
+  readonly isUndone: boolean;
+  /** An operator has retried the child, and no ancestor on the way has handled its failure. */
+  readonly isCause: boolean;
+}
+
+type Choice = 'run' | 'cancel' | 'refuse';
+
+function ascentFrom(child: string, last: ChildOutcome | null): Ascent {
   // A second message looks like a retry too, so only one that was recorded may restart an ancestor.
-  let [isUndone, isCause] = [false, isRetried && last.retried === last.finishedAt];
-  for (let [child, above] = [id, parent]; above !== undefined;) {
-    const { value: status } = await steps.tracker.records.read(above);
-    const isLive = status?.state === 'waiting' || status?.state === 'running';
-    if (status?.state === 'cancelled' && !status.isSuspended) return 'cancel';
-    if (isLive && !status.isFailing && !isRetried) break;
-    const journal = await steps.parking.readJournal(above);
-    const isOwn = (step: { readonly child?: string | undefined }): boolean => step.child === child;
-    if (journal.children.has(child) && ![...journal.steps.values()].some(isOwn)) return 'cancel';
-    isUndone ||=
-      journal.isUndoable &&
-      (!isLive || journal.failure !== null || journal.hasUndone) &&
-      status?.state !== 'succeeded';
-    if (isUndone && isLive && !status.isFailing) return 'cancel';
-    isCause &&= [...journal.openChildren, ...journal.unhandled].some(isOwn);
-    const place = status ?? (await steps.stopped.records.read(above)).value;
-    if (isUndone && isCause && place?.state === 'failed')
-      return (await retry(steps, above, place.queue)) ? 'cancel' : 'refuse';
-    [child, above] = [above, (await steps.children.outcomes.read(above)).value?.ancestor ?? place?.parent];
-  }
-  return !isUndone ? 'run' : isRetried ? 'refuse' : 'cancel';
+  return {
+    child,
+    isRetried: last !== null,
+    isUndone: false,
+    isCause: last !== null && hasRetryRequest(last),
+  };
+}
+
+/** The next round of an undone ancestor repeats the child's work, so an operator's retry of the child goes to that ancestor. */
+async function askAncestor(
+  steps: Steps,
+  id: string | undefined,
+  below: Ascent,
+  known?: StatusView,
+): Promise<Choice> {
+  if (id === undefined) return choiceAtTop(below);
+  const { value: status } = known ?? (await steps.tracker.records.read(id));
+  if (isCancelledOnRequest(status)) return 'cancel';
+  if (goesOn(status) && !below.isRetried) return choiceAtTop(below);
+  const ascent = ascended(below, id, status, await steps.parking.readJournal(id));
+  if (ascent === 'cancel') return 'cancel';
+  const place = status ?? (await steps.stopped.records.read(id)).value;
+  if (ascent.isUndone && ascent.isCause && place?.state === 'failed')
+    return (await retry(steps, id, place.queue)) ? 'cancel' : 'refuse';
+  const { value: outcome } = await steps.children.outcomes.read(id);
+  return askAncestor(steps, outcome?.ancestor ?? place?.parent, ascent);
+}
+
+/** Adds what the records of one ancestor show. */
+function ascended(below: Ascent, id: string, status: JobRecord | null, journal: Journal): Ascent | 'cancel' {
+  const isOwn = (step: { readonly child?: string | undefined }): boolean => step.child === below.child;
+  const wasReplaced = journal.children.has(below.child) && ![...journal.steps.values()].some(isOwn);
+  const isUndone = below.isUndone || undoesWork(status, journal);
+  // An undone ancestor that goes on has been retried, and pushes new children.
+  if (wasReplaced || (isUndone && goesOn(status))) return 'cancel';
+  const isCause = below.isCause && [...journal.openChildren, ...journal.unhandled].some(isOwn);
+  return { ...below, child: id, isUndone, isCause };
+}
+
+function choiceAtTop({ isUndone, isRetried }: Ascent): Choice {
+  if (!isUndone) return 'run';
+  return isRetried ? 'refuse' : 'cancel';
+}
+
+function isCancelledOnRequest(status: JobRecord | null): boolean {
+  return status?.state === 'cancelled' && !status.isSuspended;
+}
+
+/** Whether a job has neither ended nor begun to fail. */
+function goesOn(status: JobRecord | null): boolean {
+  return status !== null && !isFinished(status.state) && !status.isFailing;
+}
+
+function undoesWork(status: JobRecord | null, journal: Journal): boolean {
+  if (!journal.isUndoable || status?.state === 'succeeded') return false;
+  return status === null || isFinished(status.state) || journal.failure !== null || journal.hasUndone;
 }
 
 /** Returns false if the job stays failed. One that is missing may have been retried a moment ago. */
@@ -98,13 +153,7 @@ export async function outcomeOfChild(
   return handling
     .then((value) => storedResult(job.class, value, () => secretsOf(definition, job.args)))
     .then(
-      (result): JobRecord => ({
-        ...record,
-        ...result,
-        state: 'succeeded',
-        error: undefined,
-        isSuspended: undefined,
-      }),
+      (result) => succeededUnaware(record, result),
       () => record,
     );
 }

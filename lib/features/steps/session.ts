@@ -8,11 +8,19 @@ import {
 import { Batcher } from '../../internal/batcher.js';
 import { addSecrets, type ReceivedSignal, secretsOf } from '../../jobs/index.js';
 import { displayed, type HeldDelivery, redactor } from '../../queue/index.js';
+import type { RecordView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
-import type { ChildOutcome } from './children.js';
+import type { ChildOutcome } from './child-outcome.js';
 import type { Entry, Journal } from './journal.js';
-import { type Run, runIn, type RunView } from './run-record.js';
+import {
+  openSignals,
+  type Run,
+  runIn,
+  type RunView,
+  withCursors,
+  withoutTakenSignals,
+} from './run-record.js';
 import type { Steps } from './steps.js';
 import { HIDDEN, keyOf, type StoredStep, valueOf } from './stored-step.js';
 
@@ -32,6 +40,8 @@ export interface SessionParts {
 /** What one delivery knows of its job's records, and its writes to them. Each fails with an `Interruption`. */
 export class Session {
   readonly outcomes = new Map<string, ChildOutcome>();
+  /** The records of those outcomes, which the job deletes with its ack if it ends in this delivery. */
+  readonly outcomeRecords = new Map<string, RecordView<ChildOutcome>>();
   deadlineAt: number;
   /** The delivery has its verdict. A step that ends later is not stored. */
   isClosed = false;
@@ -172,31 +182,28 @@ export class Session {
 
   /** Reads the signals and the children again, and returns the store's time. */
   refresh(): Promise<number> {
-    const prune = (run: Run): Run | undefined => {
-      const signals = this.signalsIn(run);
-      return signals.length < run.signals.length ? { ...run, signals } : undefined;
-    };
+    const prune = (run: Run) => withoutTakenSignals(run, this.journal.takenSignals);
     return (this.#refreshing ??= Promise.all([this.#update(prune), this.readChildren()])
       .then(() => this.view.now)
       .finally(() => (this.#refreshing = undefined)));
   }
 
   signalsIn(run: Run | null): Run['signals'] {
-    return run?.signals.filter(({ id }) => !this.journal.takenSignals.has(id)) ?? [];
+    return openSignals(run, this.journal.takenSignals);
   }
 
   /** A cursor is not in the journal, which would grow with each one. */
   async storeCursor(key: string, cursor: StoredResult): Promise<void> {
     await this.updateRun((run) => {
       const cursors = { ...run.cursors, [key]: cursor };
-      if (run.cursors?.[key] !== undefined) return { ...run, cursors };
+      if (run.cursors?.[key] !== undefined) return withCursors(run, cursors);
       for (const step of this.journal.steps.values())
         if (step.state === 'succeeded') delete cursors[this.idempotencyKeyOf(step)];
       // The cursor of a failed step only saves work in a retry.
       for (const step of this.journal.steps.values())
         if (step.state === 'failed' && Object.keys(cursors).length > MAX_CURSORS)
           delete cursors[this.idempotencyKeyOf(step)];
-      if (Object.keys(cursors).length <= MAX_CURSORS) return { ...run, cursors };
+      if (Object.keys(cursors).length <= MAX_CURSORS) return withCursors(run, cursors);
       throw new InvalidStepException(
         `checkpoint(): at most ${MAX_CURSORS} unfinished steps can have a cursor. Run fewer at a time.`,
       );
@@ -235,7 +242,11 @@ export class Session {
   async appendAll(entries: readonly Entry[]): Promise<void> {
     await this.assertClaim();
     const sentAt = performance.now();
-    const now = await this.request(() => this.journal.append(entries, this.deadlineAt));
+    const [now] = await Promise.all([
+      this.request(() => this.journal.append(entries, this.deadlineAt)),
+      // A job needs a copy before it pushes a child, and the two writes can share a request.
+      entries.some((entry) => 'child' in entry) ? this.keepCopy() : undefined,
+    ]);
     if (now === null) throw this.#lose();
     this.hasWritten = true;
     this.#clock = { now, sentAt, at: performance.now() };
@@ -254,10 +265,15 @@ export class Session {
   }
 
   async readChildren(): Promise<void> {
+    const { children } = this.parts.steps;
     const open = this.journal.openChildren.filter(({ isPushed }) => isPushed);
     const reads = open.map(async ({ child }) => {
-      const outcome = await this.request(() => this.parts.steps.children.outcomeOf(child));
-      if (outcome !== null) this.outcomes.set(child, outcome);
+      const [outcome, record] = await this.request(() =>
+        Promise.all([children.outcomeOf(child), children.outcomes.read(child)]),
+      );
+      if (outcome === null) return;
+      this.outcomes.set(child, outcome);
+      this.outcomeRecords.set(child, record);
     });
     await Promise.all(reads);
   }

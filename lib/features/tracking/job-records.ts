@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import type { FeatureSettings, JobBody } from '../../contract/index.js';
 import type { QueueConnection } from '../../queue/index.js';
-import { type RecordChange, Records, type Storage } from '../../state/index.js';
+import { Records, type Storage } from '../../state/index.js';
 import {
   isFinished,
   type JobRecord,
@@ -10,7 +10,7 @@ import {
   type StatusView,
   type TrackedJobState,
 } from './job-record.js';
-import { dequeued, neverStored, remembered } from './transitions.js';
+import { dequeued, neverStored, remembered, rescheduled, stageOf } from './job-status.js';
 
 /** The record of a job that never finishes is kept this long after its last write and its delay. */
 export const UNFINISHED_SECONDS = 30 * 24 * 3_600;
@@ -30,9 +30,6 @@ export class JobRecords extends Records<JobRecord> {
     storage: () => ({ expires: keptFor(UNFINISHED_SECONDS) }),
   });
 
-  /** The failure of such a job is recorded in its batch, if anywhere. */
-  beforeUntrackedRetry: ((job: JobBody) => Promise<unknown>) | undefined;
-
   readonly #history: FeatureSettings['history'];
   readonly #connection: string;
   /** A broker cannot list its jobs. Elsewhere a second list would only slow each write down. */
@@ -50,7 +47,7 @@ export class JobRecords extends Records<JobRecord> {
       storage: (record) => this.#storageOf(record),
       // Another connection can only end a job.
       stored: (record) =>
-        (record.stepsSeconds ?? record.parent) === undefined || isFinished(record.state)
+        (record.stepsSeconds === undefined && record.parent === undefined) || isFinished(record.state)
           ? record
           : { connection: connection.name, ...record },
     });
@@ -80,12 +77,12 @@ export class JobRecords extends Records<JobRecord> {
 
   /** Cancels the tracked jobs that follow a job in its chain, because they will never be stored. */
   cancelLaterLinks(body: JobBody): Promise<void> {
-    return this.updateLaterLinks(body, neverStored);
+    return this.updateLaterLinks(body, (record) => neverStored(record, Date.now()));
   }
 
   async updateLaterLinks(
     { chain, pushedAt }: JobBody,
-    change: (record: JobRecord) => ReturnType<RecordChange<JobRecord>>,
+    change: (record: JobRecord) => JobRecord | undefined,
   ): Promise<void> {
     await Promise.all(
       recordsOfLinks(chain, pushedAt).map(({ id, record }) =>
@@ -96,9 +93,7 @@ export class JobRecords extends Records<JobRecord> {
 
   /** Call before a waiting job gets a new delay, so that its record outlives that. */
   async keepThrough(id: string, delaySeconds: number): Promise<void> {
-    await this.update(id, (record) =>
-      record?.state === 'waiting' ? { ...record, delaySeconds } : undefined,
-    );
+    await this.update(id, (record) => rescheduled(record, delaySeconds));
   }
 
   /** How many seconds the status of a job is kept after it has finished. */
@@ -118,17 +113,9 @@ export class JobRecords extends Records<JobRecord> {
     return `${this.#connection}:${queue}:${state}`;
   }
 
-  #storageOf({
-    state,
-    queue,
-    pushedAt,
-    finishedAt = 0,
-    delaySeconds = 0,
-    stepsSeconds = 0,
-    retentionSeconds,
-    isQueued,
-    isTemporary,
-  }: JobRecord): Storage {
+  #storageOf(record: JobRecord): Storage {
+    const { state, queue, pushedAt, finishedAt = 0, delaySeconds = 0, stepsSeconds = 0 } = record;
+    const { retentionSeconds, isQueued, isTemporary } = record;
     if (!isFinished(state) || isQueued) {
       const expires = keptFor(UNFINISHED_SECONDS + delaySeconds + stepsSeconds);
       if (isQueued) return { expires, notifies: true };
@@ -138,7 +125,8 @@ export class JobRecords extends Records<JobRecord> {
     if (isTemporary) return { expires: keptFor(TEMPORARY_SECONDS) };
     return {
       expires: keptFor(retentionSeconds ?? this.historyOf(queue).maxAgeSeconds),
-      notifies: true,
+      // Those who wait for the job were notified while its failure was settling.
+      notifies: stageOf(record) !== 'failed',
       // A cancelled job joins the history when it leaves its queue, and `events()` reads only the newest entries.
       listed: {
         group: this.groupOf(queue, state),

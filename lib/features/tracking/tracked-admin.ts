@@ -6,28 +6,40 @@ import {
   type JobSearch,
   MAX_FAILED_SCAN,
   type QueuedJob,
+  type RetryOutcome,
   type StoredFailedJob,
   type StoredJob,
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { jobIn, type WaitingJobs } from '../../queue/index.js';
-import {
-  claimLeftMs,
-  isFinished,
-  isUndoing,
-  type JobRecord,
-  type StatusView,
-  waitingRecord,
-} from './job-record.js';
+import type { Awaitable } from '../../state/index.js';
+import { claimLeftMs, isFinished, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
 import { recordRemoval, removeUntracked } from './removals.js';
 import type { Tracker } from './tracker.js';
-import { cancelled, retried } from './transitions.js';
+import {
+  cancelled,
+  forgetting,
+  hasFailedSince,
+  isUndoing,
+  mayHaveUndos,
+  notForgotten,
+  retried,
+  retryAnnounced,
+  stageOf,
+} from './job-status.js';
 
 export type Removal = Pick<BrowsingBackend, 'removeJob'>;
 export type FailedJobChanges = Pick<
   FailedJobsBackend,
-  'retryFailed' | 'retryAllFailed' | 'forgetFailed' | 'flushFailed' | 'flushFailedBefore'
+  'retryAllFailed' | 'forgetFailed' | 'flushFailed' | 'flushFailedBefore'
 > & {
+  /** `found` saves a request, if the caller has just looked the job up. */
+  retryFailed(
+    id: string,
+    queue?: string,
+    serial?: number,
+    found?: StoredFailedJob | null,
+  ): Promise<RetryOutcome>;
   /** Deletes one of many jobs, which keeps its owed undos. */
   flushOne?: FailedJobsBackend['forgetFailed'];
 };
@@ -41,10 +53,8 @@ export async function cancelUnlessRunning(
   id: string,
   search: JobSearch | null = 'newest',
 ): Promise<StatusView> {
-  const view = await tracker.records.update(id, (record, found) =>
-    record === null || isFinished(record.state) || claimLeftMs(found) > 0
-      ? undefined
-      : cancelledSafely(tracker, id, record, found),
+  const view = await cancelUnclaimed(tracker, id, ({ value }) =>
+    value && !isFinished(value.state) ? value : null,
   );
   if (isUndoing(view.value)) await tracker.steps.afterCancel(id);
   else if (search && view.value?.isQueued && claimLeftMs(view) === 0)
@@ -54,10 +64,22 @@ export async function cancelUnlessRunning(
   return view;
 }
 
-/** A job with steps may have parked, and must learn of its cancellation even if the caller crashes. */
-function cancelledSafely(tracker: Tracker, id: string, record: JobRecord, view: StatusView) {
-  const next = cancelled(record, view);
-  return isUndoing(next) ? tracker.steps.beforeCancel(id, record).then(() => next) : next;
+/** Cancels the status that `select` returns, unless a run has claimed the job. */
+async function cancelUnclaimed(
+  { records, steps }: Tracker,
+  id: string,
+  select: (view: StatusView) => Awaitable<JobRecord | null>,
+): Promise<StatusView> {
+  const prepare = async (view: StatusView): Promise<JobRecord | null> => {
+    const record = claimLeftMs(view) > 0 ? null : await select(view);
+    // The job may have parked, and must learn of its cancellation even if the caller crashes.
+    if (record !== null && mayHaveUndos(record)) await steps.beforeCancel(id, record);
+    return record;
+  };
+  const { view } = await records.decide(id, prepare, (record, seen) =>
+    record === null ? undefined : cancelled(record, seen, Date.now()),
+  );
+  return view;
 }
 
 /** Takes a cancelled job out of its queue, which frees its unique key. If that fails, a worker drops the job. */
@@ -82,26 +104,33 @@ export function trackingRemovals(backend: BrowsingBackend, tracker: Tracker): Re
       if (stored === null || (job !== null && stored.state === 'reserved')) return false;
       if (job === null) return backend.removeJob(queue, id);
       // A worker must pass on a success.
-      const { completed, chain, batch, parent, steps } = job.body;
-      if (completed !== undefined) return false;
-      if (job.body.track === undefined) return removeUntracked(tracker, backend, job);
-      const { value } = await tracker.records.update(id, async (current, view) => {
-        const kept = current ?? (await tracker.records.unsettled.read(id)).value;
-        // Since the lookup, the job may have run and left the history.
-        if (kept === null && (await backend.findJob(queue, id)) === null) return undefined;
-        const record = kept ?? waitingRecord(job.body, queue);
-        const isOver = record.state === 'succeeded' || record.state === 'cancelled';
-        return isOver || claimLeftMs(view) > 0 ? undefined : cancelledSafely(tracker, id, record, view);
-      });
-      const isAlone = (chain[0] ?? batch ?? parent ?? steps) === undefined;
-      if (value?.state !== 'cancelled')
-        return value?.state === 'succeeded' && isAlone && backend.removeJob(queue, id);
-      // If a worker has reserved the job in the meantime, that worker drops it.
-      await (isUndoing(value) ? tracker.steps.afterCancel(id) : removeWithChain(tracker, backend, job));
-      await Promise.all(tracker.onCancel.map((listener) => listener(id, value)));
-      return true;
+      if (job.body.completed !== undefined) return false;
+      return job.body.track === undefined
+        ? removeUntracked(tracker, backend, job)
+        : removeTracked(tracker, backend, job);
     },
   };
+}
+
+async function removeTracked(tracker: Tracker, backend: BrowsingBackend, job: QueuedJob): Promise<boolean> {
+  const { id, queue, body } = job;
+  const { value } = await cancelUnclaimed(tracker, id, async (view) => {
+    const kept = view.value ?? (await tracker.records.unsettled.read(id)).value;
+    // Since the lookup, the job may have run and left the history.
+    if (kept === null) return (await backend.findJob(queue, id)) && waitingRecord(body, queue);
+    return kept.state === 'succeeded' || kept.state === 'cancelled' ? null : kept;
+  });
+  if (value?.state === 'succeeded') return isAlone(body) && backend.removeJob(queue, id);
+  if (value?.state !== 'cancelled') return false;
+  // If a worker has reserved the job in the meantime, that worker drops it.
+  await (isUndoing(value) ? tracker.steps.afterCancel(id) : removeWithChain(tracker, backend, job));
+  await tracker.notifyCancelled(id, value);
+  return true;
+}
+
+/** Whether no other job and no steps depend on how this job ends. */
+function isAlone({ chain, batch, parent, steps }: JobBody): boolean {
+  return chain.length === 0 && !batch && !parent && !steps;
 }
 
 async function removeWithChain(tracker: Tracker, place: WaitingJobs, job: QueuedJob, search?: JobSearch) {
@@ -115,7 +144,7 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
   const flush = async (queue: string | undefined, before: Date | null, flushRest: () => Promise<number>) => {
     const chains = await mapFailed(backend, queue, async (job, { failedAt }) => {
       if (before !== null && failedAt >= before) return [];
-      await tracker.beforeForget?.(job.id);
+      await tracker.batches.dropFailed(job.id);
       return job.body.steps || job.body.chain.some(({ track }) => track) ? job : [];
     });
     const forget = async (job: QueuedJob) => ((await forgetWithChain(backend, tracker, job)) ? job : []);
@@ -133,17 +162,16 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
     const job = trackedJobOf(stored);
     // A second failed message of a job is listed under another id.
     if (job?.id !== id) return backend.forgetFailed(id, queue);
-    await tracker.beforeForget?.(id);
+    await tracker.batches.dropFailed(id);
     const isDeleted = await forgetWithChain(backend, tracker, job);
     if (isDeleted) await deleteSteps(job, keepsDebts);
     return isDeleted;
   };
   const flushBefore = backend.flushFailedBefore?.bind(backend);
   return {
-    async retryFailed(id, queue, serial) {
-      await untilSettled(tracker, id);
-      const job = trackedJobOf(await backend.findFailed(id, queue));
-      const markWaiting = job && (await prepareRetry(tracker, job, serial));
+    async retryFailed(id, queue, serial, found = null) {
+      const { job, settled } = await findForRetry(backend, tracker, { id, queue, found });
+      const markWaiting = job && (await prepareRetry(tracker, job, serial, settled));
       const outcome = await backend.retryFailed(id, queue, serial);
       if (outcome === 'retried') await markWaiting?.();
       return outcome;
@@ -166,6 +194,22 @@ export function untilSettled({ records }: Tracker, id: string): Promise<void> {
 /** Lets a worker finish with a job that already shows as ended. It gives up after a second, because that worker may have crashed. */
 export async function waitForWorker(isAtWork: () => Promise<boolean>): Promise<void> {
   for (let tries = 0; tries < 20 && (await isAtWork().catch(() => false)); tries += 1) await sleep(50);
+}
+
+/** Returns the failed job, once its worker has finished with it. `settled` is its status, if that worker has left no copy. */
+async function findForRetry(
+  backend: FailedJobsBackend,
+  tracker: Tracker,
+  { id, queue, found }: { id: string; queue: string | undefined; found: StoredFailedJob | null },
+): Promise<{ job: QueuedJob | null; settled?: StatusView }> {
+  const { records } = tracker;
+  const job = trackedJobOf(found);
+  if (job?.body.track !== undefined) {
+    const [status, copy] = await Promise.all([records.read(job.id), records.unsettled.read(job.id)]);
+    if (stageOf(status.value) === 'failed' && copy.record === null) return { job, settled: status };
+  }
+  await untilSettled(tracker, id);
+  return { job: trackedJobOf(await backend.findFailed(id, queue)) };
 }
 
 /** Only a job that is not listed costs a read of its status. */
@@ -213,15 +257,11 @@ async function forgetWithChain(
   { id, queue, body }: QueuedJob,
 ): Promise<boolean> {
   const records = tracker.records;
-  const mark = (isForgetting: true | undefined) =>
-    records.updateLaterLinks(body, (record) =>
-      record.state === 'waiting' && record.isForgetting !== isForgetting
-        ? { ...record, isForgetting }
-        : undefined,
-    );
-  await mark(true);
+  await records.updateLaterLinks(body, forgetting);
   const isDeleted = await backend.forgetFailed(id, queue);
-  await tracker.finish(() => (isDeleted ? records.cancelLaterLinks(body) : mark(undefined)));
+  await tracker.finish(() =>
+    isDeleted ? records.cancelLaterLinks(body) : records.updateLaterLinks(body, notForgotten),
+  );
   return isDeleted;
 }
 
@@ -230,26 +270,21 @@ async function forgetWithChain(
  * was faster. If it fails, the job is retried all the same, and its next delivery corrects the record.
  */
 export async function prepareRetry(
-  { records, steps }: Tracker,
+  { records, steps, batches }: Tracker,
   { body, queue }: { readonly body: JobBody; readonly queue: string },
   serial = Infinity,
+  settled?: StatusView,
 ): Promise<(() => Promise<unknown>) | null> {
-  await records.updateLaterLinks(
-    body,
-    (record) => record.isForgetting && { ...record, isForgetting: undefined },
-  );
+  await records.updateLaterLinks(body, notForgotten);
   if (body.track === undefined) {
-    await records.beforeUntrackedRetry?.(body);
+    await batches.beforeUntrackedRetry(body);
     return null;
   }
   if (body.parent) await steps.beforeChildRetry(body.id);
-  // The record of a later failure must still keep its redelivery from running.
-  const isLater = (record: JobRecord | null) => (record?.failedDelivery?.serial ?? 0) > serial;
-  await records.unsettled.update(body.id, (record) => (isLater(record) ? undefined : null));
-  const before = await records.update(body.id, (record) =>
-    record?.failedDelivery && !isLater(record) ? { ...record, failedDelivery: undefined } : undefined,
-  );
-  if ((before.value?.state ?? 'failed') !== 'failed') return null;
+  if (settled === undefined)
+    await records.unsettled.update(body.id, (record) => (hasFailedSince(record, serial) ? undefined : null));
+  const before = await records.update(body.id, (record) => retryAnnounced(record, serial), settled);
+  if (before.value !== null && before.value.state !== 'failed') return null;
   const markWaiting = (record: JobRecord | null) => retried(record, before.value, waitingRecord(body, queue));
   return () =>
     records
@@ -280,5 +315,5 @@ async function mapFailed<T>(
 /** Decodes a stored job if it belongs to a batch, or if it or a later job of its chain is tracked. */
 function trackedJobOf(stored: StoredJob | StoredFailedJob | null): QueuedJob | null {
   const job = stored?.header?.v === FEATURES_VERSION ? jobIn(stored) : null;
-  return job && [job.body, ...job.body.chain].some(({ track, batch }) => track ?? batch) ? job : null;
+  return job && [job.body, ...job.body.chain].some(({ track, batch }) => track || batch) ? job : null;
 }
