@@ -11,8 +11,6 @@ export const HANG_MS = 15_000;
 /** The pauses after 429 responses, in turn. The short one must not end the long one. */
 const THROTTLE_SECONDS = [3, 1];
 
-class Entity {}
-
 export class Handlers {
   /** The job classes of the old and of the new version. */
   readonly classes;
@@ -201,7 +199,7 @@ export class Handlers {
           charges.set(idempotencyKey, { run, finishedAt: Infinity, refundedAt: Infinity });
       },
     );
-    return Object.assign(outcome === 'bad-value' ? new Entity() : {}, {
+    return Object.assign(outcome === 'bad-value' ? new Map() : {}, {
       paid: idempotencyKey,
       on: new Date(clock.now),
     });

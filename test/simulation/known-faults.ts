@@ -6,8 +6,9 @@ import type { Job, Ledger } from './ledger.js';
 export const KNOWN_FAULTS: Record<string, string> = {
   'later jobs of an ordered group overtake a replacement': 'overtaken: replace',
   'the retry or deferral of a step ignores pauses and rates': 'retry-unlimited: steps',
+  'the error of a child loses its code': 'error-fields-lost: child',
   'a retry that starts before its job is listed as failed does not take its key':
-    'duplicate-accepted: early-retry',
+    'duplicate-accepted wrong-reply: early-retry',
 };
 
 /** What a job has been through. */
@@ -27,7 +28,8 @@ function tagsOf(ledger: Ledger, job: Job) {
     ...actions.map(({ type }) => type),
     actions.some(isInterrupted) && 'interrupted-action',
     ledger.isDisturbed(job) && 'fault',
-    job.failures.some(({ at }) => ledger.had(job, /^retry/, at, at)) && 'early-retry',
+    rivals.some((each) => each.failures.some(({ at }) => ledger.had(each, /^retry/, at, at))) &&
+      'early-retry',
     rivals.some((each) => ledger.had(each, /^retry/, 0, ledger.repairedAt)) && 'retried-key',
     !job.hasStatus &&
       (job.tags.has('cancel') || pushes.some(({ replaces }) => replaces)) &&

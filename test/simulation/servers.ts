@@ -200,8 +200,8 @@ export class Servers {
   }
 
   #lag({ name }: Process) {
-    const { jitterMs = 0, workerLagMs = 1 } = this.ledger.settings;
-    return (name.startsWith('worker') ? workerLagMs : 1) + (jitterMs && this.#random.integer(0, jitterMs));
+    const { jitterMs = 0, workerLagMs = 1, distant = 'worker' } = this.ledger.settings;
+    return (name.startsWith(distant) ? workerLagMs : 1) + (jitterMs && this.#random.integer(0, jitterMs));
   }
 
   #faultFor(process: Process, server: string, method: string, isWrite: boolean, call: string) {

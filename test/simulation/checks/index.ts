@@ -28,7 +28,7 @@ export const GUARANTEES = {
   'An undo is a debt':
     'undo-lost debt-not-found effect-unreported wrong-undo undo-order undo-before-child ended-too-soon',
   'Outcomes agree':
-    'ran-again too-many-attempts outcome-changed wrong-result wrong-event wrong-count wrong-batch batch-failed wrong-callback wrong-order wrong-attempt wrong-status wrong-error wrong-due-time wrong-options',
+    'ran-again too-many-attempts outcome-changed wrong-result wrong-event wrong-count wrong-batch batch-failed wrong-callback wrong-order wrong-attempt wrong-status wrong-error error-fields-lost wrong-due-time wrong-options',
   'Storage is bounded': 'kept-too-long kept-forever dropped-too-soon',
   'Limits hold': 'over-concurrency over-rate overtaken retry-unlimited',
 };

@@ -51,6 +51,20 @@ function causesOf(ledger: Ledger, job: Job) {
   }
 }
 
+/** A wait does not need a further signal or its timeout to notice a signal. */
+function* signalsWake(ledger: Ledger, job: Job) {
+  if (job.hasEverFailed || ledger.occurred.has('pause')) return;
+  for (const step of new Set(job.waits.map((wait) => wait.step))) {
+    const calls = job.waits.filter((wait) => wait.step === step);
+    const end = calls.find(({ signal }) => signal !== undefined);
+    const sent = ledger.actionsOn(job, /^signal/).find(({ signal }) => signal === end?.signal);
+    // Only a timer brings a signal from another connection to the job.
+    if (!sent || job.tags.has('other-connection') || job.firstTime('cancelled') < end.endedAt) continue;
+    if (end.endedAt > Math.max(sent.endedAt, calls[0].at) + 2 * MOMENT_MS)
+      yield broken`not-prompt: ${step.name} of ${job} notices its signal late.`;
+  }
+}
+
 /** A cancelled job does not sleep on before it ends and starts its undos. */
 function* cancellationWakes(ledger: Ledger, job: Job) {
   const [cancel] = ledger.actionsOn(job, job.isMember ? /^cancel/ : /^cancel$/);
@@ -67,6 +81,7 @@ function* cancellationWakes(ledger: Ledger, job: Job) {
 export function* progressIsPrompt(ledger: Ledger) {
   for (const job of ledger.settings.limits ? [] : ledger.jobs.filter(({ entries }) => entries.length > 0)) {
     yield* cancellationWakes(ledger, job);
+    yield* signalsWake(ledger, job);
     const causes = causesOf(ledger, job);
     const ends = job.statuses.filter(({ state }) => state === 'succeeded' || state === 'failed');
     const times = [

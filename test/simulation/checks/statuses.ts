@@ -21,7 +21,10 @@ export function* statusesAreExact(ledger: Ledger) {
   for (const job of ledger.jobs.filter(({ plan, isAccepted }) => isTracked(plan) && isAccepted)) {
     const { state, runs, previous } = job;
     if (!job.hasStatus && runs.length > 0) yield broken`wrong-status: The tracked ${job} has no status.`;
-    if (isOpen(state) && job.hasStatus && previous?.state === 'cancelled')
+    // Exception: the rest of a chain is cancelled only once the chain has reached the cancelled job.
+    const isCutOff =
+      previous?.state === 'cancelled' && (previous.previous?.state ?? 'succeeded') === 'succeeded';
+    if (isOpen(state) && job.hasStatus && isCutOff)
       yield broken`cancel-ignored: ${job} still waits for the cancelled ${previous}.`;
     if (!job.hasStatus || job.mayHaveSteps || runs.length === 0) continue;
     for (const { endedAt, deliveredAt } of runs)
@@ -85,6 +88,8 @@ const IS_WRONG: Record<string, (ledger: Ledger, job: Job, action: Action) => unk
   find(ledger, { key }, { at, endedAt, reply }) {
     const jobs = ledger.jobs.filter((job) => job.key === key && job.push.at <= endedAt);
     if (reply) return !jobs.some(({ id }) => id === reply);
+    // A job that is being retried is between the history and its queue.
+    if (jobs.some((job) => ledger.had(job, /^retry/, at, endedAt))) return false;
     return jobs.every(({ plan }) => isTracked(plan)) && jobs.some((job) => job.firstTime('succeeded') < at);
   },
 };

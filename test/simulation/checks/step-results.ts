@@ -46,7 +46,7 @@ function* matchesRun(job: Job, { step, at, value, error }: StepResult) {
   } else if (!last || !hasFailedForGood(last))
     yield broken`wrong-attempt: ${step.name} of ${job} fails with attempts left.`;
   else if (error.cause.message !== 'Planned.' || (last.outcome === 'throw' && error.cause.code !== 'PLANNED'))
-    yield broken`wrong-error: ${step.name} of ${job} loses the fields of its error.`;
+    yield broken`error-fields-lost: ${step.name} of ${job} loses the fields of its error.`;
 }
 
 function* matchesChild(ledger: Ledger, job: Job, { step, at, value, error }: StepResult) {
@@ -57,6 +57,11 @@ function* matchesChild(ledger: Ledger, job: Job, { step, at, value, error }: Ste
   const isCancellation = child?.firstTime('cancelled') <= at && error?.cause.name === 'JobCancelledException';
   if (error && !isFailure && !isCancellation && !(child && ledger.had(child, /^retry/, 0, at)))
     yield broken`wrong-error: ${job} gets an error that does not fit ${child}: ${error.cause}`;
+  const last = child?.runs.findLast((run) => run.at < child.failedAt);
+  const hasCode =
+    isFailure && last.type === 'handler' && last.outcome === 'throw' && child.failures.length === 1;
+  if (hasCode && error.cause.code !== 'PLANNED')
+    yield broken`error-fields-lost: ${job} does not get the code of the error of ${child}.`;
   if (!error && (child?.stateAt(at) !== 'succeeded' || child.results.at(-1).value !== value))
     yield broken`wrong-result: ${job} gets a result that does not fit ${child}.`;
 }

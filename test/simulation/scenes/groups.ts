@@ -6,6 +6,7 @@ export function batches(scene: Scene) {
   scene.some(2, 3, () => {
     const type = scene.pick(['batch', 'flow']);
     const isCancelled = scene.chance(0.25);
+    const deadlineSeconds = scene.maybe(0.3, 2);
     const errorRate = scene.pick([0, 0.3, 0.5]);
     const jobs = scene.some(3, 5, () =>
       scene.job(
@@ -14,7 +15,7 @@ export function batches(scene: Scene) {
           : scene.code(errorRate, [30, 30, 400, 2_500]),
         {
           track: scene.maybe(0.6, true),
-          delaySeconds: scene.maybe(0.2, 1),
+          delaySeconds: scene.maybe(deadlineSeconds ? 0 : 0.25, 1),
         },
       ),
     );
@@ -35,7 +36,7 @@ export function batches(scene: Scene) {
       type === 'batch' ? scene.maybe(0.4, { open: true, openMs: scene.maybe(0.7, 700) }) : undefined;
     scene.add(type, {
       jobs,
-      options: open ?? { deadlineSeconds: scene.maybe(0.3, 2), retentionSeconds: scene.maybe(0.3, 600) },
+      options: open ?? { deadlineSeconds, retentionSeconds: scene.maybe(0.3, 600) },
     });
     if (!isCancelled) return;
     const next = { type: 'retry-batch', target: jobs[0].name };

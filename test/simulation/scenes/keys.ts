@@ -119,6 +119,9 @@ export function bursts(scene: Scene) {
     push({ when: { job: job.name, moment: 'outcome' } }, key);
   });
   // No later push repairs these keys.
-  for (const key of words('c d e')) push(scene.within(5_000), key);
+  for (const key of words('c d e')) {
+    const timing = { ...scene.within(5_000), by: 'web1' };
+    scene.some(1, 3, () => push(timing, key));
+  }
   if (scene.chance(0.4)) scene.add('pause', { options: { seconds: 6 } });
 }

@@ -27,6 +27,11 @@ export function limits(scene: Scene) {
       track: scene.maybe(0.5, true),
     });
   scene.some(2, 2, () => scene.add('pushMany', { ...scene.within(1_500), jobs: scene.some(4, 5, create) }));
+  if (settings.limits.concurrency && scene.chance(0.5)) {
+    // This job must keep its place for longer than a lease.
+    settings.leaseSeconds = 4;
+    scene.add('push', { jobs: [scene.job({ ms: 6_000 })] });
+  }
   if (scene.chance(0.3)) {
     const dropped = scene.some(6, 6, () => scene.job({}, { track: true }));
     scene.add('pushMany', { jobs: dropped });

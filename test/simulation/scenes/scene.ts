@@ -13,7 +13,9 @@ export class Scene extends Random {
     workers: this.pick([2, 2, 3]),
     concurrency: 20,
     jitterMs: this.pick([undefined, 3, 12]),
-    workerLagMs: this.pick([undefined, undefined, 8]),
+    workerLagMs: this.pick([undefined, 8, 8]),
+    // If only some processes have that lag, the others overtake them between two requests.
+    distant: this.pick([undefined, 'worker1', 'worker1', 'web']),
   };
 
   maybe<T>(rate: number, value: T) {

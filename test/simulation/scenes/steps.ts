@@ -32,6 +32,23 @@ export function signals(scene: Scene) {
     });
     if (scene.chance(0.2)) scene.act('cancel', job);
   });
+  // Each of these waits gets just one signal, so no other makes up for a lost wake-up.
+  scene.some(2, 2, () => {
+    const job = scene.job({
+      class: 'steps',
+      steps: [{ name: 'wait1', type: 'wait', signals: ['go', 'stop'] }],
+    });
+    const timing = {
+      when: { job: job.name, moment: 'waiting' },
+      ...scene.within(scene.pick([10, 100, 1_000])),
+    };
+    scene.add('push', { jobs: [job] });
+    scene.add('signal', {
+      target: job.name,
+      ...timing,
+      options: { name: scene.pick(['go', 'stop']), isElsewhere: scene.maybe(0.2, true) },
+    });
+  });
   // A paused queue wakes a job long after its timeout, when later signals are there too.
   if (scene.chance(0.5)) {
     const job = scene.job({
@@ -106,7 +123,7 @@ export function families(scene: Scene) {
   scene.some(3, 3, () =>
     push([
       { ...childAt(1, {}), parallel: true },
-      { name: 'run2', type: 'run', ms: scene.integer(10 * requestMs, 30 * requestMs) },
+      { name: 'run2', type: 'run', ms: scene.integer(2 * requestMs, 20 * requestMs) },
     ]),
   );
   scene.some(3, 3, () => {
