@@ -11,20 +11,37 @@ import {
 import { backoffMs, sleep } from '../../internal/time.js';
 import { type CommitOptions, ignoreOutage, type OnDuplicate, type PushOutcome } from '../../queue/index.js';
 import { ABSENT, type Awaitable, newJobOf } from '../../state/index.js';
-import { type Read, readDuring } from './holders.js';
+import type { Read } from './holders.js';
 import {
+  decideRepeats,
   entriesOf,
-  type Entry,
+  isReady,
   jobOf,
+  type KeyedEntry,
   type KeyParts,
   offerOf,
+  outcomeOfRepeating,
   problemOf,
-  repeatOf,
+  readyOffersOf,
+  repeatsAmong,
+  shareRefusal,
   sizeProblemOf,
 } from './key-entries.js';
-import { idOf, isWanted, keyOf, type KeyView, RESERVED_MS, UNUSED_KEY, withLast } from './key-record.js';
+import {
+  hasNext,
+  isReserved,
+  isTrackedByUser,
+  keyRecordIdOf,
+  type KeyView,
+  reserved,
+  RESERVED_MS,
+  UNUSED_KEY,
+  withLast,
+} from './key-record.js';
+import { KeyTransaction, type KeyWithIntents } from './key-transaction.js';
 import type { KeyOutcome } from './next-jobs.js';
-import { type Holder, ownerOf, standingOf, type KeyRule, type Contenders } from './ownership.js';
+import { type Contenders, type Holder, isContested, type KeyRule, ownerOf, standingOf } from './ownership.js';
+import { placedMessageOf } from './placing.js';
 
 const LOOKUPS_AT_ONCE = 100;
 /** A push is repeated for this long while its key keeps changing, is reserved, or is about to be freed. */
@@ -39,8 +56,7 @@ export class KeyedPush {
   readonly #parts: KeyParts;
   readonly #options: CommitOptions;
   readonly #rule: KeyRule | undefined;
-  readonly #isInTransaction: boolean;
-  readonly #read: Read;
+  readonly #transaction: KeyTransaction | null;
   /** In a transaction, SQL combines the lookups that pass the same object. */
   readonly #findOptions: Record<'drop' | 'join', FindOptions>;
   #tries = 0;
@@ -49,8 +65,8 @@ export class KeyedPush {
     this.#parts = parts;
     this.#options = options;
     this.#rule = rule;
-    this.#isInTransaction = options.transaction !== undefined;
-    this.#read = readDuring(options.transaction);
+    this.#transaction =
+      options.transaction === undefined ? null : new KeyTransaction(parts, options.transaction);
     this.#findOptions = { drop: { during: options.transaction }, join: { transaction: options.transaction } };
   }
 
@@ -62,7 +78,7 @@ export class KeyedPush {
     const error = problemOf(this.#parts, entries, this.#options.transaction);
     if (error) return jobs.map(() => ({ status: 'refused', error }));
     const until = performance.now() + (this.#isInTransaction ? REPEAT_IN_TRANSACTION_MS : REPEAT_MS);
-    for (let open = entries; open.length > 0; this.#tries += 1) {
+    for (let open = entries.filter(({ duplicateOf }) => !duplicateOf); open.length > 0; this.#tries += 1) {
       try {
         if (this.#tries > 1) await this.#pause(until);
         await this.#try(open);
@@ -81,11 +97,15 @@ export class KeyedPush {
     );
   }
 
+  get #isInTransaction(): boolean {
+    return this.#transaction !== null;
+  }
+
   get #mayGuess(): boolean {
     return this.#tries === 0 && this.#rule !== undefined && !this.#isInTransaction;
   }
 
-  async #try(entries: readonly Entry[]): Promise<void> {
+  async #try(entries: readonly KeyedEntry[]): Promise<void> {
     const { connection, holders } = this.#parts;
     for (const entry of entries)
       entry.conditions = { holds: [...(this.#rule?.holds[entry.index] ?? [])], checks: [] };
@@ -93,72 +113,93 @@ export class KeyedPush {
     // The relay of an outbox decides later, and a backend that cannot find a holder decides alone.
     const isDecidedHere =
       holders.backend !== null && !connection.staging?.takes(direct.map(jobOf), this.#options.transaction);
-    const firstOfKey = new Map(direct.toReversed().map((entry) => [entry.key, entry]));
-    const isRepeat = (entry: Entry) =>
-      isDecidedHere && entry.key !== null && firstOfKey.get(entry.key) !== entry;
-    const firsts = direct.filter((entry) => !isRepeat(entry));
+    const repeats = repeatsAmong(isDecidedHere ? entries : []);
+    const firsts = direct.filter((entry) => !repeats.has(entry));
 
     // Duplicates would otherwise take the holds of their rule one after another.
     const contested = this.#rule && this.#tries > 0 ? entries.filter(({ isOffered }) => isOffered) : [];
     if ((isDecidedHere || this.#rule) && connection.hasStateStore)
-      await this.#askRecords([...firsts, ...contested].filter(({ key }) => key !== null));
+      await this.#askRecords([...firsts, ...contested].filter(asksForKey));
     if (this.#rule) await this.#askRule(this.#rule, entries.filter(isReady));
     const sent = firsts.filter((entry) => isReady(entry) && !entry.isOffered);
+    const placed = sent.filter(({ isPlaced }) => isPlaced);
+    await this.#addIntentsTo(placed);
     await allEnded(this.#commitsOf(sent).map((each) => this.#send(each, isDecidedHere)));
 
-    if (sent.every(({ outcome }) => outcome?.status === 'refused'))
-      for (const entry of entries) entry.outcome ??= sent[0]?.outcome;
-    for (const entry of direct.filter(isRepeat)) entry.outcome ??= repeatOf(entry, firstOfKey.get(entry.key));
-    // An entry must not overtake an earlier one with its key.
-    const undecided = new Set(
-      direct.filter((each) => !each.outcome && !each.isOffered).map(({ key }) => key),
-    );
-    const mayGo = (entry: Entry) => !undecided.has(entry.key) || !isRepeat(entry);
-    await this.#offer(entries.filter((entry) => entry.isOffered && isReady(entry) && mayGo(entry)));
+    shareRefusal(sent, entries);
+    decideRepeats(repeats);
+    await this.#passToRecords(placed.filter(isStored), readyOffersOf(entries, repeats));
+  }
+
+  /** Outside a transaction, a placed job and its intent share a commit. */
+  async #addIntentsTo(placed: readonly KeyedEntry[]): Promise<void> {
+    if (placed[0] === undefined || this.#isInTransaction) return;
+    const { nextJobs, intents } = this.#parts;
+    const { now } = await nextJobs.records.read(placed[0].key as string);
+    for (const entry of placed) entry.conditions?.holds.push(intents.holdOf(offerOf(entry), now));
+  }
+
+  async #passToRecords(placed: readonly KeyedEntry[], offered: readonly KeyedEntry[]): Promise<void> {
+    if (this.#transaction === null) {
+      // If this fails, a worker applies the intents.
+      await Promise.allSettled(keysOf(placed).map((key) => this.#parts.intents.applyPlaced(key)));
+      return this.#offer(offered);
+    }
+    const entries = [...placed, ...offered].toSorted((one, other) => one.index - other.index);
+    const outcome = await this.#transaction.createIntents(entries).then(() => APPLIED, failedWrite);
+    for (const entry of entries) entry.outcome = outcome;
   }
 
   /** The backend does not know a job that waits for its key or between its steps, or one that a rule keeps. */
-  async #askRecords(entries: readonly Entry[]): Promise<void> {
-    let views: readonly KeyView[];
+  async #askRecords(entries: readonly KeyedEntry[]): Promise<void> {
+    let views: readonly KeyWithIntents[];
     try {
       views = await Promise.all(entries.map((entry) => this.#recordOf(entry)));
     } catch (error) {
       // A job without a status is accepted while a separate store is down. Its worker asks again.
-      const needsStore = this.#rule ?? this.#options.recordsOf ?? this.#parts.connection.isOwnStateStore;
+      const needsStore =
+        this.#rule !== undefined ||
+        this.#options.recordsOf !== undefined ||
+        this.#parts.connection.isOwnStateStore;
       if (isNotSetUp(error) || (!needsStore && error instanceof QueueServerException)) return;
       throw error;
     }
-    await this.#inTurns(entries, (entry, index) => this.#askRecord(entry, views[index] as KeyView));
+    await this.#inTurns(entries, (entry, index) => this.#askRecord(entry, views[index] as KeyWithIntents));
   }
 
-  /** Only a hold would show that a guess was wrong, and only a tracked job takes one. */
-  #recordOf({ job, key }: Entry): Awaitable<KeyView> {
-    const { intents, nextJobs } = this.#parts;
-    if (this.#mayGuess && isWanted((JSON.parse(job.body) as JobBody).track)) return ABSENT;
-    return this.#isInTransaction
-      ? this.#read(nextJobs.records, key as string)
-      : intents.readKey(key as string);
+  /**
+   * A push with a rule guesses that its key has no record, which saves a read. If the guess is wrong, the write of that record
+   * conflicts. An untracked job does not write it, and so must read.
+   */
+  #recordOf({ job, key }: KeyedEntry): Awaitable<KeyWithIntents> {
+    if (this.#mayGuess && isTrackedByUser((JSON.parse(job.body) as JobBody).track)) return ABSENT;
+    return (this.#transaction ?? this.#parts.intents).readKey(key as string);
   }
 
-  async #askRecord(entry: Entry, view: KeyView): Promise<void> {
+  async #askRecord(entry: KeyedEntry, view: KeyWithIntents): Promise<void> {
+    const state = view.value ?? UNUSED_KEY;
+    const found = await (this.#transaction?.contendersOf(entry, view) ?? this.#parts.holders.inRecord(state));
+    if (hasNext(state, entry.job.id)) entry.outcome = APPLIED;
+    else if (isContested(found)) await this.#contend(entry, found);
+    else if (state.last && (await this.#rule?.isKept(state.last.id))) entry.outcome = DUPLICATE;
+    else if (!this.#isInTransaction) this.#dependOnRecord(entry, view);
+  }
+
+  /** Makes the commit of an entry fail if the record, in which its key was free, has changed. */
+  #dependOnRecord(entry: KeyedEntry, view: KeyView): void {
     const { records } = this.#parts.nextJobs;
-    const [key, state, rule] = [entry.key as string, view.value ?? UNUSED_KEY, this.#rule];
-    const found = await this.#parts.holders.inRecord(state, this.#read);
+    const [key, state] = [entry.key as string, view.value ?? UNUSED_KEY];
     // A backend frees the key of a kept job, so only a write of the record can tell which push came first.
-    const taken =
-      rule && !this.#isInTransaction ? withLast(state, JSON.parse(entry.job.body) as JobBody) : state;
-    const reserved = { ...state, reservedUntil: (view.now || Date.now()) + RESERVED_MS };
-    if (idOf(state.next) === entry.job.id) entry.outcome = APPLIED;
-    else if (found.next !== null || found.sent.some(({ hasExpired }) => !hasExpired))
-      await this.#contend(entry, found);
-    else if (state.last && (await rule?.isKept(state.last.id))) entry.outcome = DUPLICATE;
-    else if (taken !== state && (state.reservedUntil ?? 0) > view.now) entry.conditions = null;
-    else if (taken !== state) entry.conditions?.holds.push(records.holdOf(key, view, taken, reserved));
-    // While workers drain the keys of a large call, one of their records has always just changed.
-    else if (this.#tries <= 1) entry.conditions?.checks.push(records.replacementOf(key, view, null));
+    const taken = this.#rule ? withLast(state, JSON.parse(entry.job.body) as JobBody) : state;
+    if (taken === state) {
+      // While workers drain the keys of a large call, one of their records has always just changed.
+      if (this.#tries <= 1) entry.conditions?.checks.push(records.replacementOf(key, view, null));
+    } else if (isReserved(state, view.now)) entry.conditions = null;
+    else
+      entry.conditions?.holds.push(records.holdOf(key, view, taken, reserved(state, view.now || Date.now())));
   }
 
-  async #askRule({ take }: KeyRule, entries: readonly Entry[]): Promise<void> {
+  async #askRule({ take }: KeyRule, entries: readonly KeyedEntry[]): Promise<void> {
     await this.#inTurns(
       entries.filter(({ index }) => take[index]),
       async (entry) => {
@@ -171,17 +212,20 @@ export class KeyedPush {
   }
 
   /** One conflict fails a whole commit. After several, each job with a hold gets its own, so that the call cannot starve. */
-  #commitsOf(entries: readonly Entry[]): (readonly Entry[])[] {
-    const isAlone = ({ conditions }: Entry) =>
-      this.#tries > 2 && conditions?.holds.length && !this.#isInTransaction;
+  #commitsOf(entries: readonly KeyedEntry[]): (readonly KeyedEntry[])[] {
+    const isAlone = ({ conditions, isPlaced }: KeyedEntry) =>
+      this.#tries > 2 && !isPlaced && conditions?.holds.length && !this.#isInTransaction;
     const others = entries.filter((entry) => !isAlone(entry));
     return [...entries.filter(isAlone).map((entry) => [entry]), ...(others.length > 0 ? [others] : [])];
   }
 
   /** Stores the entries in one request, as a call without keys would. */
-  async #send(entries: readonly Entry[], isDecidedHere: boolean): Promise<void> {
+  async #send(entries: readonly KeyedEntry[], isDecidedHere: boolean): Promise<void> {
     const byJob = new Map(
-      entries.map(({ job, conditions }) => [job, { ...this.#options.recordsOf?.(job), ...conditions }]),
+      entries.map(({ job, isPlaced, conditions }) => [
+        isPlaced ? placedMessageOf(job) : job,
+        { ...this.#options.recordsOf?.(job), ...conditions },
+      ]),
     );
     const hasRecords =
       !this.#isInTransaction && [...byJob.values()].some((each) => Object.values(each).flat().length > 0);
@@ -189,23 +233,31 @@ export class KeyedPush {
     const outcomes = await this.#parts.connection.send([...byJob.keys()], { ...this.#options, recordsOf });
     if (outcomes.length < entries.length)
       throw new TypeError("The backend's store() returned too few outcomes.");
-    const duplicates: Entry[] = [];
+    const duplicates: KeyedEntry[] = [];
     for (const [index, entry] of entries.entries()) {
       if (outcomes[index]?.isConflict) continue;
       if (outcomes[index]?.status === 'duplicate' && isDecidedHere) duplicates.push(entry);
       else entry.outcome = outcomes[index];
     }
+    if (isDecidedHere) await this.#confirm(entries.filter(asksForKey).filter(isStored));
     await this.#inTurns(duplicates, (entry) => this.#askBackend(entry));
   }
 
+  /** Outside a transaction, the commit has checked the records. */
+  async #confirm(entries: readonly KeyedEntry[]): Promise<void> {
+    const transaction = this.#transaction;
+    if (transaction === null || !this.#parts.connection.hasStateStore) return;
+    await Promise.all(entries.map(async (entry) => (entry.outcome = await transaction.confirm(entry))));
+  }
+
   /** Looks at the job that has the key in the backend. */
-  async #askBackend(entry: Entry): Promise<void> {
+  async #askBackend(entry: KeyedEntry): Promise<void> {
     const { connection, holders } = this.#parts;
     const isDrop = entry.onDuplicate === 'drop';
     if (isDrop && !connection.hasStateStore) return this.#dropAndWarn(entry);
     // A pusher may lack the permission to read jobs, and that error would end its transaction.
     const queued = await holders
-      .inBackend(entry.key as string, this.#read, this.#findOptions[isDrop ? 'drop' : 'join'])
+      .inBackend(entry.key as string, this.#transaction?.read, this.#findOptions[isDrop ? 'drop' : 'join'])
       .catch((error: unknown) => (isDrop && isNotSetUp(error) ? null : Promise.reject(error)));
     if (queued !== null && queued.id !== entry.job.id) await this.#contend(entry, { queued });
     // A holder that is missed twice has not just ended. It may belong to this transaction.
@@ -214,7 +266,7 @@ export class KeyedPush {
   }
 
   /** Decides about a push whose key is not free. If none of the others can still run, it waits for them to go. */
-  async #contend(entry: Entry, found: Contenders): Promise<void> {
+  async #contend(entry: KeyedEntry, found: Contenders): Promise<void> {
     const { connection, holders, intents } = this.#parts;
     const holder = ownerOf(found, entry.onDuplicate) ?? (connection.hasStateStore ? null : found.queued);
     const canWait = sizeProblemOf([entry.job]) === null && (!this.#isInTransaction || intents.arePossible);
@@ -227,7 +279,7 @@ export class KeyedPush {
     }
   }
 
-  async #dropAndWarn(entry: Entry): Promise<void> {
+  async #dropAndWarn(entry: KeyedEntry): Promise<void> {
     entry.outcome = DUPLICATE;
     const warning = this.#parts.holders
       .sample(entry.key as string)
@@ -236,66 +288,66 @@ export class KeyedPush {
     if (!this.#isInTransaction) await warning;
   }
 
-  async #offer(entries: readonly Entry[]): Promise<void> {
-    const { transaction, recordsOf } = this.#options;
+  async #offer(entries: readonly KeyedEntry[]): Promise<void> {
+    const { recordsOf } = this.#options;
     const { tracker, nextJobs, intents } = this.#parts;
-    if (transaction !== undefined) {
-      const outcome = await intents
-        .create(entries.map(offerOf), transaction)
-        .then(() => APPLIED, failedWrite);
-      for (const entry of entries) entry.outcome = outcome;
-      return;
-    }
-    // A committed replacement has the key before any of these entries.
-    const asking = new Set(
-      entries.filter(({ onDuplicate }) => onDuplicate !== 'replace').map(({ key }) => key as string),
+    // A committed intent comes before any of these entries. Applied after a replacement, it would count as late.
+    const keys = intents.arePossible ? keysOf(entries) : [];
+    const keyViews = new Map(
+      await Promise.all(
+        keys.map(async (key) => [key, await intents.readKey(key).catch(ignoreOutage)] as const),
+      ),
     );
-    await Promise.all([...asking].map((key) => intents.applyAll(key).catch(ignoreOutage)));
     // The entries of one key are decided one after another, and all look at the same holder.
     const views = new Map<string, Promise<unknown>>();
     const read = ((records, id) =>
       views.get(records.kind + id) ??
       views.set(records.kind + id, records.read(id)).get(records.kind + id)) as Read;
-    const offerOne = async (entry: Entry): Promise<void> => {
+    const offerOne = async (entry: KeyedEntry): Promise<void> => {
       const offer = offerOf(entry);
       const [status = tracker.records.creationOf(entry.job.id, tracker.recordOf(newJobOf(offer.template)))] =
         recordsOf?.(entry.job).creates ?? [];
+      // A replacement always writes, so it notices if the record has changed since that read.
+      const known = (entry.onDuplicate === 'replace' && keyViews.get(offer.key)) || undefined;
       entry.outcome = await nextJobs
-        .push(offer, { read, isKept: this.#rule?.isKept, creates: [status] })
+        .push(offer, { read, known, isKept: this.#rule?.isKept, creates: [status] })
         .catch(failedWrite);
     };
     await this.#holding(entries, (ready) => Promise.all(ready.map(offerOne)));
   }
 
   /** Calls `store` with the entries whose holds were taken. Those of one key share their holds, and so keep their order. */
-  async #holding(entries: readonly Entry[], store: (ready: Entry[]) => Promise<unknown>): Promise<void> {
+  async #holding(
+    entries: readonly KeyedEntry[],
+    store: (ready: KeyedEntry[]) => Promise<unknown>,
+  ): Promise<void> {
     if (entries.length === 0) return;
     const { kind, client } = this.#parts.nextJobs.records;
     const firsts = new Map(entries.toReversed().map((entry) => [entry.key, entry]));
-    const firstOf = (job: NewJob) => firsts.get(keyOf(job));
+    const firstOf = (job: NewJob) => firsts.get(keyRecordIdOf(job));
     await client.commits.pushSeparately(
       [...firsts.values()].map(jobOf),
       (job) => ({ holds: firstOf(job)?.conditions?.holds.filter((hold) => hold.kind !== kind) ?? [] }),
       async (jobs) => {
-        const keys = new Set(jobs.map(keyOf));
+        const keys = new Set(jobs.map(keyRecordIdOf));
         await store(entries.filter(({ key }) => keys.has(key)));
         return jobs.map((job) => firstOf(job)?.outcome as KeyOutcome);
       },
     );
   }
 
-  #outcomeOf(entry: Entry): PushOutcome {
-    const { outcome = DUPLICATE } = entry;
+  #outcomeOf(entry: KeyedEntry): PushOutcome {
+    const outcome = (entry.duplicateOf ? outcomeOfRepeating(entry.duplicateOf) : entry.outcome) ?? DUPLICATE;
     if (outcome.holder === undefined) return outcome;
     this.#warn(entry, outcome.holder);
     return entry.onDuplicate === 'join' ? { status: 'duplicate', joinedId: outcome.holder.id } : DUPLICATE;
   }
 
-  #warn({ job, onDuplicate }: Entry, holder: Holder): void {
+  #warn({ job, onDuplicate }: KeyedEntry, holder: Holder): void {
     const { connection, holders } = this.#parts;
     const { class: name, track } = JSON.parse(job.body) as JobBody;
     holders.warnOfOtherClass(job.queue, name, holder, onDuplicate === 'join' ? 'joined' : 'dropped');
-    if (onDuplicate !== 'join' || !isWanted(track) || holder.isTracked) return;
+    if (onDuplicate !== 'join' || !isTrackedByUser(track) || holder.isTracked) return;
     connection.warnOnce(
       `A tracked push of ${name} joined a job that is not tracked, so its id has no status and no result. Track every ` +
         'job that has this key.',
@@ -304,8 +356,8 @@ export class KeyedPush {
 
   /** The statements of a transaction must go one at a time, which only a built-in backend ensures by itself. */
   async #inTurns(
-    entries: readonly Entry[],
-    visit: (entry: Entry, index: number) => Promise<void>,
+    entries: readonly KeyedEntry[],
+    visit: (entry: KeyedEntry, index: number) => Promise<void>,
   ): Promise<void> {
     const size = this.#isInTransaction && !isBuiltIn(this.#parts.connection.backend) ? 1 : LOOKUPS_AT_ONCE;
     for (let from = 0; from < entries.length; from += size)
@@ -313,8 +365,16 @@ export class KeyedPush {
   }
 }
 
-function isReady({ outcome, conditions }: Entry): boolean {
-  return outcome === undefined && conditions !== null;
+function asksForKey({ key, isPlaced }: KeyedEntry): boolean {
+  return key !== null && !isPlaced;
+}
+
+function isStored({ outcome }: KeyedEntry): boolean {
+  return outcome?.status === 'applied';
+}
+
+function keysOf(entries: readonly KeyedEntry[]): string[] {
+  return [...new Set(entries.map(({ key }) => key as string))];
 }
 
 /** A call that is still in flight after the error of another could change an outcome that was already returned. */

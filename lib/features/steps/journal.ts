@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { StateWrite } from '../../contract/index.js';
+import type { StateOutcome, StateWrite } from '../../contract/index.js';
 import { randomText } from '../../internal/random.js';
 import {
   ABSENT,
@@ -15,6 +15,8 @@ import { type Failure, keyOf, type StoredStep } from './stored-step.js';
 const FIRST_READ = 4;
 const LONGEST_READ = 64;
 const MAX_LEFTOVERS = 5_000;
+/** No page has this version. */
+const NO_VERSION = 'none';
 
 const NOT_RUN = { name: 'Error', message: 'The job ended before this undo could run.' };
 const UNCERTAIN = {
@@ -83,10 +85,14 @@ export class Journal {
   readonly #pages: Page[] = [];
   /** The version of each page that a frozen worker has added to an earlier, forgotten journal of the job, by number. */
   readonly #strays = new Map<number, string>();
-  /** The pages with another version than the first. A worker of version 0.3.0 gives every page `NEW_VERSION`. */
+  /** The pages with another version than the first. Version 0.3.0 gave every page `NEW_VERSION`. */
   readonly #versions = new Map<number, string>();
   /** The version of all other pages. */
   #version = NEW_VERSION;
+  /** The last write has found that the store lacks the page before it. */
+  #hasGap = false;
+  /** How many pages this worker has added to others without a commit. */
+  #separateWrites = 0;
   readonly #writer = randomText(9, 'base64url');
   readonly #records: Records<Page>;
   readonly #id: string;
@@ -218,12 +224,37 @@ export class Journal {
     const page = { writer: this.#writer, origin: this.#origin, deadlineAt, entries };
     const write = this.#writeOf(this.#pages.length, page, null);
     const text = write.put?.value ?? '';
-    const outcome = await this.#records.client.write(write);
+    const outcome = await this.#createPage(write);
     if ('error' in outcome) throw outcome.error;
     if (outcome.status === 'conflict' && outcome.current?.value !== text) return null;
     // The first run must see exactly what a replay will read.
     this.#add(JSON.parse(text) as Page);
     return outcome.now;
+  }
+
+  /** Whether a reader would miss the latest page. A failover can lose the earlier ones, and a reader stops at the first gap. */
+  get hasGap(): boolean {
+    return this.#hasGap;
+  }
+
+  /** A store without commits may be sharded, and can then lose one page but keep the next. No later write notices that. */
+  get mayHideGap(): boolean {
+    return this.#separateWrites > 1;
+  }
+
+  /**
+   * Creates the lost pages again. Returns false if another worker has written one in their place. The caller must still have
+   * its claim, because the pages are also missing once another worker has ended the job. It is safe to repeat.
+   */
+  async restore(deadlineAt: number): Promise<boolean> {
+    const restorations = this.#pages.map(async (page, index) => {
+      const { record, value } = await this.#records.read(`${this.#id}:${index}`);
+      if (record !== null) return page === BLANK || value?.writer === page.writer;
+      const outcome = await this.#records.client.write(this.#writeOf(index, { ...page, deadlineAt }, null));
+      if ('error' in outcome) throw outcome.error;
+      return outcome.status === 'applied';
+    });
+    return (await Promise.all(restorations)).every(Boolean);
   }
 
   /** Makes all pages outlast a new deadline. */
@@ -271,6 +302,24 @@ export class Journal {
     };
   }
 
+  /** Writes the next page, and learns from the same request whether the page before it exists. */
+  async #createPage(write: StateWrite): Promise<StateOutcome> {
+    const { client } = this.#records;
+    const last = this.#pages.length - 1;
+    this.#hasGap = false;
+    if (last < 0) return client.write(write);
+    const previous = { kind: write.kind, name: `${this.#id}:${last}`, ifVersion: this.#versionOf(last) };
+    const committed = await client.commits.atOnce({ writes: [write], checks: [previous] });
+    if (committed.status === 'applied' || 'error' in committed) return committed;
+    this.#separateWrites += 1;
+    // Unlike a read, a write shares the request. This one can only conflict, which returns the record.
+    const probe = { ...previous, ifVersion: NO_VERSION, put: null };
+    const [outcome, probed] = await Promise.all([client.write(write), client.write(probe)]);
+    if ('error' in probed) return probed;
+    this.#hasGap = probed.status === 'conflict' && probed.current === null;
+    return outcome;
+  }
+
   async #writeAll(writes: readonly StateWrite[]): Promise<void> {
     assertWritten(await Promise.all(writes.map((write) => this.#records.client.write(write))));
   }
@@ -282,21 +331,25 @@ export class Journal {
       this.length += 1;
       if ('retry' in entry) this.#retry(entry.round);
       else if ('failure' in entry) this.failure = entry.failure;
-      else {
-        if (!this.steps.has(keyOf(entry))) this.#starts.set(keyOf(entry), entry.after ?? this.lastPlace);
-        const before = this.steps.get(keyOf(entry));
-        if (entry.child && entry.isPushed && before && !before.isPushed)
-          this.retriedChildren.delete(entry.child);
-        this.steps.set(keyOf(entry), entry);
-        this.#places.set(keyOf(entry), (this.lastPlace += 1));
-        if (entry.signal !== undefined) this.takenSignals.add(entry.signal);
-        if (entry.child !== undefined) this.children.add(entry.child);
-        if (!entry.isUncertain || entry.state === 'succeeded') this.uncertain.delete(keyOf(entry));
-        else if (!this.uncertain.has(entry.name)) {
-          this.uncertain.set(entry.name, { round: this.round, startedAt: entry.startedAt });
-          this.length -= 1;
-        }
-      }
+      else this.#addStep(entry);
+    }
+  }
+
+  #addStep(step: StoredStep): void {
+    const key = keyOf(step);
+    const before = this.steps.get(key);
+    if (before === undefined) this.#starts.set(key, step.after ?? this.lastPlace);
+    this.steps.set(key, step);
+    this.#places.set(key, (this.lastPlace += 1));
+    if (step.signal !== undefined) this.takenSignals.add(step.signal);
+    if (step.child !== undefined) {
+      this.children.add(step.child);
+      if (step.isPushed && before && !before.isPushed) this.retriedChildren.delete(step.child);
+    }
+    if (!step.isUncertain || step.state === 'succeeded') this.uncertain.delete(key);
+    else if (!this.uncertain.has(step.name)) {
+      this.uncertain.set(step.name, { round: this.round, startedAt: step.startedAt });
+      this.length -= 1;
     }
   }
 

@@ -34,6 +34,8 @@ export class Runner {
   readonly #lingerMs: number;
   readonly #finished: { readonly place: number; pass(): void }[] = [];
   readonly #waits = new Set<Wait>();
+  /** The keys of the steps whose promises the handler has not used yet. */
+  readonly #unawaited = new Set<string>();
   #busy = 0;
   /** The handler has a promise that will never settle. */
   #isBlocked = false;
@@ -129,6 +131,14 @@ export class Runner {
     });
   }
 
+  /** Until the returned function is called, the handler does not await this step, and so is busy with something else. */
+  expectAwait(id: Pick<StoredStep, 'name' | 'type'>): () => void {
+    this.#unawaited.add(keyOf(id));
+    return () => {
+      if (this.#unawaited.delete(keyOf(id))) this.#schedule();
+    };
+  }
+
   #rest(): void {
     this.#busy -= 1;
     this.#noteActivity();
@@ -154,16 +164,29 @@ export class Runner {
 
   #advance(): void {
     if (this.isOpen && (this.#passNext() || this.#resumeWaits())) return this.#noteActivity();
-    const isSuspended = this.#isBlocked || this.#waits.size > 0 || this.#finished.length > 0;
-    const lingerMs = this.isOpen ? this.#activeAt + this.#lingerMs - performance.now() : 0;
-    if (this.#busy > 0 || !(this.#settled ?? (isSuspended && lingerMs <= 0))) {
-      if (this.isOpen && isSuspended) this.#pollLater();
-      return;
-    }
-    clearTimeout(this.#timer);
-    const waits = { how: 'waits', steps: [...this.#waits].map(({ step }) => step) } as const;
-    this.#ending = (this.#isBlocked ? this.#halted : undefined) ?? this.#settled ?? this.#halted ?? waits;
-    this.#end?.(this.#ending);
+    if (this.#busy === 0 && this.#hasStopped()) {
+      clearTimeout(this.#timer);
+      this.#ending = this.#howItEnded();
+      this.#end?.(this.#ending);
+    } else if (this.isOpen && this.#hasPendingSteps()) this.#pollLater();
+  }
+
+  #hasPendingSteps(): boolean {
+    return this.#isBlocked || this.#waits.size > 0 || this.#finished.length > 0;
+  }
+
+  /** Whether the handler has ended, or can only wait. */
+  #hasStopped(): boolean {
+    if (this.#settled !== undefined) return true;
+    if (this.#halted !== undefined) return this.#hasPendingSteps();
+    const awaitsWait = [...this.#waits].some(({ step }) => !this.#unawaited.has(keyOf(step)));
+    return (this.#isBlocked || awaitsWait) && performance.now() >= this.#activeAt + this.#lingerMs;
+  }
+
+  /** The handler's own end wins over a halt, unless that halt has kept a step from it. */
+  #howItEnded(): Ending {
+    if (this.#halted !== undefined && (this.#isBlocked || this.#settled === undefined)) return this.#halted;
+    return this.#settled ?? { how: 'waits', steps: [...this.#waits].map(({ step }) => step) };
   }
 
   #passNext(): boolean {
@@ -189,8 +212,10 @@ export class Runner {
   /** A wait can also end while another step keeps the job in its worker. */
   #pollLater(): void {
     if (this.#timer !== undefined) return;
-    const { now } = this.#session;
-    const dueInMs = Math.min(POLL_MS, ...[...this.#waits].map(({ step }) => (step.until ?? Infinity) - now));
+    const { now, view } = this.#session;
+    // A step that still waits after its time is a retry that a limit holds back.
+    const times = [...this.#waits].map(({ step }) => step.until ?? Infinity).filter((at) => at > view.now);
+    const dueInMs = Math.min(POLL_MS, Math.min(...times) - now);
     const poll = async (): Promise<void> => {
       await this.#session.refresh().catch((error: unknown) => this.halt(error));
       this.#timer = undefined;
