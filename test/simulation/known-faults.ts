@@ -4,9 +4,6 @@ import type { Job, Ledger } from './ledger.js';
 
 /** Each is `rules: tags`. It covers a violation of one of the rules whose jobs have all of the tags. `a|b` means either. */
 export const KNOWN_FAULTS: Record<string, string> = {
-  'later jobs of an ordered group overtake a replacement': 'overtaken: replace',
-  'the retry or deferral of a step ignores pauses and rates': 'retry-unlimited: steps',
-  'the error of a child loses its code': 'error-fields-lost: child',
   'a retry that starts before its job is listed as failed does not take its key':
     'duplicate-accepted wrong-reply: early-retry',
 };
