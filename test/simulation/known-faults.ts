@@ -4,8 +4,8 @@ import type { Job, Ledger } from './ledger.js';
 
 /** Each is `rules: tags`. It covers a violation of one of the rules whose jobs have all of the tags. `a|b` means either. */
 export const KNOWN_FAULTS: Record<string, string> = {
-  'a retry that starts before its job is listed as failed does not take its key':
-    'duplicate-accepted wrong-reply: early-retry',
+  'a replaced job without a status is retried if its replacement is cancelled first':
+    'replaced-job-runs: untracked-removal cancel',
 };
 
 /** What a job has been through. */
@@ -25,8 +25,7 @@ function tagsOf(ledger: Ledger, job: Job) {
     ...actions.map(({ type }) => type),
     actions.some(isInterrupted) && 'interrupted-action',
     ledger.isDisturbed(job) && 'fault',
-    rivals.some((each) => each.failures.some(({ at }) => ledger.had(each, /^retry/, at, at))) &&
-      'early-retry',
+
     rivals.some((each) => ledger.had(each, /^retry/, 0, ledger.repairedAt)) && 'retried-key',
     !job.hasStatus &&
       (job.tags.has('cancel') || pushes.some(({ replaces }) => replaces)) &&

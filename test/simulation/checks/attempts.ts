@@ -27,7 +27,9 @@ export function* attemptsAreExact(ledger: Ledger) {
     const { job, attempt, at } = run;
     const [last, title] = [runBefore(run), titleOf(run)];
     if (last?.abortReason) continue;
-    const isRetried = last && job.ancestry.some((each) => ledger.had(each, /^retry/, last.at, at));
+    // The retry of an ancestor takes effect only when that ancestor runs.
+    const isRetried =
+      last && job.ancestry.some((each) => ledger.had(each, /^retry/, each === job ? last.at : 0, at));
     const isOver = last && (last.outcome === 'ok' || hasFailedForGood(last));
     if (isRetried && !isOver) continue;
     if (isOver && !isRetried) yield broken`ran-again: ${title} of ${job} runs again after its last attempt.`;
@@ -43,7 +45,7 @@ export function* attemptsAreExact(ledger: Ledger) {
   for (const job of ledger.jobs)
     for (const { step, at } of job.reports.filter(({ event }) => event === 'job.undo-failed')) {
       const last = job.runs.findLast((run) => run.step?.name === step && run.at <= at);
-      if (last?.type === 'undo' && !last.abortReason && !hasFailedForGood(last))
+      if (last?.type === 'undo' && last.outcome !== 'ok' && !last.abortReason && !hasFailedForGood(last))
         yield broken`wrong-attempt: The undo ${step} of ${job} fails with attempts left.`;
     }
 }

@@ -49,7 +49,9 @@ export function* burstsAreExact(ledger: Ledger) {
     const burst = ledger.withId(job.id);
     if (job.runs[0]?.at < dueAt) yield broken`too-early: ${job} starts before its burst has ended.`;
     const isLater = ({ push }: Job) =>
-      push.process === job.push.process && ledger.actions.indexOf(push) > ledger.actions.indexOf(job.push);
+      push.reply?.[0] === job.id &&
+      push.process === job.push.process &&
+      ledger.actions.indexOf(push) > ledger.actions.indexOf(job.push);
     if (job.runs.length > 0 && burst.some(isLater))
       yield broken`last-push-lost: ${job} runs in place of a later push of its own process.`;
     if (burst.some(({ key }) => key !== job.key))

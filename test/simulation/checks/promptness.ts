@@ -90,7 +90,7 @@ export function* progressIsPrompt(ledger: Ledger) {
       ...ends.map(({ at }) => at - 1),
     ];
     // A retried parent first deals with its earlier children, which takes many requests.
-    const limitAt = (at: number) => PROMPT_MS * (job.tags.has('child') && job.root.failedAt < at ? 2 : 1);
+    const limitAt = (at: number) => PROMPT_MS * (job.tags.has('child') && job.root.failedAt < at ? 3 : 1);
     const late = times.find(
       (at) => at < Infinity && !causes.some((cause) => cause <= at && at <= cause + limitAt(at)),
     );

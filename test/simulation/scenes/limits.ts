@@ -28,8 +28,9 @@ export function limits(scene: Scene) {
     });
   scene.some(2, 2, () => scene.add('pushMany', { ...scene.within(1_500), jobs: scene.some(4, 5, create) }));
   if (settings.limits.concurrency && scene.chance(0.5)) {
-    // This job must keep its place for longer than a lease.
+    // This job must keep its place for longer than a lease, even if its worker has no slot to poll for.
     settings.leaseSeconds = 4;
+    if (settings.limits.concurrency === 1) settings.concurrency = 1;
     scene.add('push', { jobs: [scene.job({ ms: 6_000 })] });
   }
   if (scene.chance(0.3)) {
