@@ -5,7 +5,7 @@ import {
   type StoredFailedJob,
 } from '../../contract/index.js';
 import { jobIn } from '../../queue/index.js';
-import type { FailedJobChanges } from '../tracking/index.js';
+import { type FailedJobChanges, findOnceSettled } from '../tracking/index.js';
 import { keyRecordIdOf, type KeyView, retried } from './key-record.js';
 import type { KeyParts } from './key-entries.js';
 import { ownerOf } from './ownership.js';
@@ -16,10 +16,10 @@ import { ownerOf } from './ownership.js';
  */
 export async function takeKey(
   { nextJobs, holders, intents }: KeyParts,
-  stored: NewJob | StoredFailedJob | null,
+  stored: NewJob | StoredFailedJob,
   taken = new Set<string>(),
 ): Promise<boolean> {
-  const job = stored && jobIn(stored);
+  const job = jobIn(stored);
   const key = job && keyRecordIdOf(job);
   if (job === null || key === null) return true;
   if (taken.has(key)) return false;
@@ -45,8 +45,10 @@ export function retriesWithKeys(
   return {
     ...changes,
     async retryFailed(id, queue, serial) {
-      const stored = await backend.findFailed(id, queue);
-      if (serial !== undefined && stored?.header?.serial !== serial) return 'missing';
+      const stored = await findOnceSettled(backend, parts.tracker, id, queue);
+      // If the job had failed by the next request, it would be retried without its key.
+      if (stored === null) return 'missing';
+      if (serial !== undefined && stored.header?.serial !== serial) return 'missing';
       return (await takeKey(parts, stored)) ? changes.retryFailed(id, queue, serial, stored) : 'duplicate';
     },
     async retryAllFailed(queue) {

@@ -213,7 +213,7 @@ async function findForRetry(
 }
 
 /** Only a job that is not listed costs a read of its status. */
-async function findOnceSettled(
+export async function findOnceSettled(
   backend: FailedJobsBackend,
   tracker: Tracker,
   id: string,

@@ -7,7 +7,7 @@ import type { PushOptions } from '../../../lib/queue/index.js';
 import { forEachCrashPoint } from '../../support/crash-points.js';
 import { deferred, eventually } from '../../support/eventually.js';
 import { type FeatureFixture, firedBy, type Interceptor } from '../../support/feature-fixture.js';
-import { job, never, openSite } from '../../support/site.js';
+import { job, never, openSite, slow } from '../../support/site.js';
 import { useVirtualTime } from '../../support/time.js';
 import { COMMITTED, memoryOutbox, OutboxFixture } from '../outbox/outbox-fixture.js';
 
@@ -242,6 +242,17 @@ describe.for([
     await site.admin.failed.retry(id);
     expect(await site.runAll()).toEqual(['old', 'new', 'old']);
     expect((await site.queue.find('k'))?.id).toBe(id);
+  });
+
+  it('does not retry a job whose key was taken before its failure was listed', async () => {
+    const site = await open();
+    const old = await startOld(site, { track: true }, site.process(slow(500, (name) => name === 'settle')));
+    const ending = old.end(new Error('No.'));
+    await sleep(100);
+    await push(site, 'new', { ...REPLACE, delaySeconds: 60 });
+    expect(await site.admin.failed.retry(old.id)).toBe('duplicate');
+    await ending;
+    expect(await site.stateOf(old.id)).toBe('failed');
   });
 
   it('finds a failed job for as long as the history keeps it', async () => {
