@@ -42,6 +42,8 @@ export interface RecordType<Value> {
   readonly waitable?: Waitable<RecordView<Value>>;
   /** Adds what the writers of a value do not know. */
   stored?(value: Value): Value;
+  /** Reverses `stored()`, if that moves fields. */
+  loaded?(value: Value): Value;
   /** Returns null for a value that needs no record. */
   storage(value: Value, id: string): Awaitable<Storage | null>;
 }
@@ -278,7 +280,7 @@ export class Records<Value> {
     if (text === TOMBSTONE && !this.#type.isText) return null;
     try {
       const value: unknown = this.#type.isText ? text : JSON.parse(text);
-      if (v.is(this.#type.schema, value)) return value as Value;
+      if (v.is(this.#type.schema, value)) return this.#type.loaded?.(value as Value) ?? (value as Value);
     } catch {
       // The error would show a part of the record, which may hold a job's arguments.
     }
