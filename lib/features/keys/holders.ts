@@ -22,6 +22,7 @@ import {
   hasBegunSteps,
   isActive,
   isUndoing,
+  type JobRecord,
   removedFromQueue,
   replaced,
   stateIn,
