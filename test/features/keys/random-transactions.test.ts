@@ -9,7 +9,7 @@ import { Random } from '../../support/random.js';
 import { job } from '../../support/site.js';
 import { type Database, describeOnServers, Workflow } from './database.js';
 
-const SEEDS = Array.from({ length: LONG ? 40 : 2 }, (_, index) => index + 1);
+const SEEDS = Array.from({ length: LONG ? 40 : 10 }, (_, index) => index + 1);
 const ROUNDS = LONG ? 12 : 6;
 const KINDS = ['plain', 'steps', 'mixed', 'ordered'] as const;
 
@@ -206,7 +206,7 @@ class Scenario {
 }
 
 describeOnServers('random keyed pushes in transactions', (open) => {
-  it.for(SEEDS)('agree with a model (seed %i)', async (seed) => {
+  it.for(SEEDS)('agree with a model (seed %i)', { tags: ['release'] }, async (seed) => {
     const random = new Random(seed);
     const scenario = new Scenario(await open(), random);
     const actions = [
