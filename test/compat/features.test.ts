@@ -7,6 +7,7 @@ import * as keyOwners from './features/key-owners.js';
 import * as keys from './features/keys.js';
 import * as limits from './features/limits.js';
 import * as operations from './features/operations.js';
+import * as orderedKeys from './features/ordered-keys.js';
 import * as outbox from './features/outbox.js';
 import * as owedUndos from './features/owed-undos.js';
 import * as repairs from './features/repairs.js';
@@ -27,6 +28,7 @@ const STORIES: Record<string, Record<string, Story>> = {
     ...owedUndos,
     ...trees,
     ...keyOwners,
+    ...orderedKeys,
     ...repairs,
     ...diagnostics,
     ...bullmqFlows,

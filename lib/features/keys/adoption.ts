@@ -8,17 +8,20 @@ import type { Intent, PendingPush } from './intent-record.js';
 import {
   adopted,
   compareOrders,
+  hasAdopted,
   hasNext,
   keepingSent,
   type KeyRecord,
   type KeyView,
   knowsJob,
+  lastRestored,
   overtakerOf,
   type Replacement,
   UNUSED_KEY,
 } from './key-record.js';
 import type { NextJobs } from './next-jobs.js';
-import { type Holder, ownerOf } from './ownership.js';
+import { type Holder, ownerOf, pushTimeOf } from './ownership.js';
+import { isPlacedMessage, PLACED_SERIAL } from './placing.js';
 
 export interface AdoptionParts {
   readonly connection: QueueConnection;
@@ -36,7 +39,7 @@ interface Occasion {
 
 /**
  * - `adopt`: the job enters the record, which keeps the jobs `sent`.
- * - `done`: another call has dealt with it.
+ * - `done`: another call has dealt with it, or its job has run.
  * - `cancel`: another job runs in its place.
  * - `wait`: its caller has its id, so it cannot join the job that came first. It gets its turn later.
  * - `displace`: an earlier push, which was late too, must be cancelled first.
@@ -85,15 +88,52 @@ async function adopt(parts: AdoptionParts, push: PendingPush, occasion: Occasion
     await cancelUnlessRunning(tracker, fate.id);
     return adopt(parts, push, occasion);
   }
-  await intentRecords.deleteIf(push.id, push.version);
+  if (!push.isPlaced) await intentRecords.deleteIf(push.name, push.version);
   if (hasNext(view.value, push.id)) await nextJobs.advance(push.key, view, occasion.report);
+  if (!push.isPlaced) return;
+  if ((await endOfPlaced(parts, push)) !== null) await evictEarlierJobs(parts, push);
+  await intentRecords.deleteIf(push.name, push.version);
+}
+
+/** A worker of version 0.4.0 runs a placed job without applying its intent. The job may even have left the history since. */
+async function endOfPlaced(
+  { holders }: AdoptionParts,
+  { id, state, template }: PendingPush,
+): Promise<'ran' | 'cancelled' | null> {
+  if (state !== 'placed') return null;
+  const { value } = await holders.readStatus(id);
+  if (value === null) return (await holders.backend?.findJob(template.queue, id)) ? null : 'ran';
+  if (value.state === 'cancelled') return 'cancelled';
+  return isFinished(value.state) ? 'ran' : null;
+}
+
+/** Cancels the jobs that a placed job should have replaced before it ended. */
+async function evictEarlierJobs(
+  { holders, nextJobs, intentRecords }: AdoptionParts,
+  push: PendingPush,
+): Promise<void> {
+  const { key, template, order } = push;
+  const { next, queued, sent } = await holders.contenders(key, (await nextJobs.records.read(key)).value);
+  // If another call has applied the intent, or a later replacement, these jobs may have got the key since.
+  const [intent, { value, now }] = await Promise.all([
+    intentRecords.read(push.name),
+    nextJobs.records.read(key),
+  ]);
+  if (intent.value === null || overtakerOf(value ?? UNUSED_KEY, order, now) !== null) return;
+  const lateId = value?.replacement?.id === push.id ? value.replacement.late?.id : undefined;
+  const earlier = [next, queued, ...sent]
+    .filter((holder) => holder !== null)
+    .filter((holder) => holder.id !== lateId && pushTimeOf(holder) < Date.parse(template.body.pushedAt));
+  await Promise.all(earlier.map((holder) => holders.evict(holder)));
+  if (value?.last?.id === push.id)
+    await nextJobs.records.update(key, (state) => lastRestored(state, value, earlier));
 }
 
 /** A worker may have claimed a placed job. That worker reads the status once the intent is gone, so the status goes first. */
 async function cancel({ holders, nextJobs, intentRecords }: AdoptionParts, push: PendingPush): Promise<void> {
   if (push.isPlaced) await holders.evict(await holders.waiting({ template: push.template, dueAt: 0 }));
   else await nextJobs.cancel(push);
-  await intentRecords.deleteIf(push.id, push.version);
+  await intentRecords.deleteIf(push.name, push.version);
 }
 
 async function fateOf(
@@ -104,9 +144,9 @@ async function fateOf(
 ): Promise<Fate> {
   const { holders, intentRecords } = parts;
   const state = value ?? UNUSED_KEY;
-  if (knowsJob(state, push.id)) return { action: 'done' };
+  if (hasAdopted(state, push) || (await endOfPlaced(parts, push)) === 'ran') return { action: 'done' };
   // Since this call listed the intent, another may have applied it, and the job may have run and left the record.
-  if ((await intentRecords.read(push.id)).value === null) return { action: 'done' };
+  if ((await intentRecords.read(push.name)).value === null) return { action: 'done' };
   const overtaker = overtakerOf(state, push.order, now);
   const fate = overtaker && (await fateIfOvertaken(parts, push, overtaker, occasion));
   if (fate !== null) return fate;
@@ -118,7 +158,7 @@ async function fateOf(
 
 /** The latest push wins while its job has not started. Returns null if that job may have missed this push's data. */
 async function fateIfOvertaken(
-  { holders }: AdoptionParts,
+  { connection, holders }: AdoptionParts,
   push: PendingPush,
   overtaker: Replacement,
   { delivered }: Occasion,
@@ -132,7 +172,7 @@ async function fateIfOvertaken(
     return push.onDuplicate === 'replace' && isUnstarted(other)
       ? { action: 'displace', id: overtaker.id }
       : null;
-  const startsNow = delivered?.id === overtaker.id && isFirstRun(delivered, other);
+  const startsNow = delivered?.id === overtaker.id && isFirstRun(connection, delivered, other);
   return startsNow || isUnstarted(other) ? { action: 'cancel' } : null;
 }
 
@@ -151,7 +191,11 @@ function isUnstarted(status: JobRecord | null): boolean {
   return status?.state === 'waiting' && status.startedAt === undefined;
 }
 
-function isFirstRun({ header, body }: QueuedJob, status: JobRecord | null): boolean {
+function isFirstRun(connection: QueueConnection, job: QueuedJob, status: JobRecord | null): boolean {
+  const { header, body } = job;
+  const storedSerial = isPlacedMessage(connection, job) ? PLACED_SERIAL : 0;
   const mayBeWakeUp = body.steps !== undefined && header.uniqueKey === null;
-  return status?.state === 'running' && status.attempts <= 1 && header.serial <= 1 && !mayBeWakeUp;
+  return (
+    status?.state === 'running' && status.attempts <= 1 && header.serial <= storedSerial + 1 && !mayBeWakeUp
+  );
 }

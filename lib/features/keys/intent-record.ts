@@ -5,8 +5,12 @@
 // | unsent  | No `place`         | The intent has the only copy of the job.                                  |
 // | placing | `place: 'placing'` | Its producer is storing the job. After a lease, this counts as `unsent`.  |
 // | placed  | `place: 'placed'`  | The job is in its queue, without the backend's key.                       |
+//
+// Version 0.4.0 sends the job of every intent that it can read. So one with a `place` has a prefix whose timers that version
+// leaves alone, and stores its template as `placedJob`.
 import * as v from 'valibot';
 import {
+  type JobTemplate,
   type RecordType,
   type RecordView,
   TEMPLATE,
@@ -15,10 +19,15 @@ import {
 } from '../../state/index.js';
 import { type CommittedOffer, compareOrders, KEY_PREFIX, type NextJob, type Offer } from './key-record.js';
 
-export const INTENT_PREFIX = timerPrefix('key-intent');
-export const KEY_PREFIXES = [KEY_PREFIX, INTENT_PREFIX];
+const UNSENT_PREFIX = timerPrefix('key-intent');
+const PLACED_PREFIX = timerPrefix('key-placed');
+export const INTENT_PREFIXES = [UNSENT_PREFIX, PLACED_PREFIX];
+export const KEY_PREFIXES = [KEY_PREFIX, ...INTENT_PREFIXES];
 
-export interface Intent extends Pick<NextJob, 'template' | 'replaces'> {
+export type Intent = IntentFields &
+  ({ readonly template: JobTemplate } | { readonly placedJob: JobTemplate });
+
+interface IntentFields extends Pick<NextJob, 'replaces'> {
   readonly key: string;
   readonly producerMs: number;
   /** It is cancelled if another job has taken the key by then. */
@@ -31,6 +40,8 @@ export interface Intent extends Pick<NextJob, 'template' | 'replaces'> {
 /** An intent as it was read. */
 export interface PendingPush extends CommittedOffer {
   readonly id: string;
+  /** The name and version of its record. */
+  readonly name: string;
   readonly version: string;
   readonly state: 'unsent' | 'placing' | 'placed';
 }
@@ -43,7 +54,7 @@ export function newIntent(
 ): Intent {
   return {
     key,
-    template,
+    ...(place === undefined ? { template } : { placedJob: template }),
     replaces: onDuplicate === 'replace',
     drops: onDuplicate === 'drop',
     producerMs,
@@ -52,18 +63,26 @@ export function newIntent(
   };
 }
 
+export function templateOfIntent(intent: Intent): JobTemplate {
+  return 'template' in intent ? intent.template : intent.placedJob;
+}
+
+export function intentNameOf(intent: Intent): string {
+  return (intent.place === undefined ? UNSENT_PREFIX : PLACED_PREFIX) + templateOfIntent(intent).body.id;
+}
+
 /** Decodes intents, and returns them in the order of their pushes. `deliveredId` is a job that is known to be in its queue. */
 export function pendingPushesOf(views: readonly RecordView<Intent>[], deliveredId?: string): PendingPush[] {
   const pushes = views.flatMap(({ value: intent, record, now }): PendingPush[] => {
     if (intent === null || record === null) return [];
-    const { key, template, producerMs, storeMs = record.updatedAt } = intent;
+    const { key, producerMs, storeMs = record.updatedAt } = intent;
+    const { name, version } = record;
+    const template = templateOfIntent(intent);
     const { id } = template.body;
     const state = stateOf(intent, now - record.updatedAt, id === deliveredId);
     const isPlaced = state === 'unsent' ? undefined : true;
     const order = [storeMs, producerMs] as const;
-    return [
-      { id, key, template, onDuplicate: policyOf(intent), order, state, isPlaced, version: record.version },
-    ];
+    return [{ id, key, template, onDuplicate: policyOf(intent), order, state, isPlaced, name, version }];
   });
   return pushes.toSorted((one, other) => compareOrders(one.order, other.order));
 }
@@ -79,12 +98,15 @@ function policyOf({ replaces, drops }: Intent): Offer['onDuplicate'] {
   return drops ? 'drop' : 'join';
 }
 
-/** An intent is named by its job's id, and listed under its key. */
+/** An intent is read by its whole name, and listed under its key. */
 export function intentRecordType(kind: string): RecordType<Intent> {
+  const fields = { key: v.string(), producerMs: v.number() };
   return {
     kind,
-    prefix: INTENT_PREFIX,
-    schema: v.object({ key: v.string(), template: TEMPLATE, producerMs: v.number() }),
+    schema: v.union([
+      v.object({ ...fields, template: TEMPLATE }),
+      v.object({ ...fields, placedJob: TEMPLATE }),
+    ]),
     storage: ({ key, producerMs, place }) => ({
       due: { inMs: place === 'placing' ? TIMER_LEASE_MS : 0 },
       listed: { group: key, position: Math.floor(producerMs * 1_000) },

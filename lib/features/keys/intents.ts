@@ -1,7 +1,14 @@
 import type { QueuedJob } from '../../contract/index.js';
 import { ABSENT, type Hold, Records, type RecordView, type Report } from '../../state/index.js';
 import { adoptInOrder, type AdoptionParts } from './adoption.js';
-import { type Intent, INTENT_PREFIX, intentRecordType, newIntent, pendingPushesOf } from './intent-record.js';
+import {
+  type Intent,
+  INTENT_PREFIXES,
+  intentNameOf,
+  intentRecordType,
+  newIntent,
+  pendingPushesOf,
+} from './intent-record.js';
 import type { KeyView, Offer } from './key-record.js';
 import { producerMs } from './next-jobs.js';
 import { isPlacedMessage } from './placing.js';
@@ -15,7 +22,7 @@ const PAGE_SIZE = 100;
 export class Intents {
   readonly records: Records<Intent>;
   readonly #parts: AdoptionParts;
-  /** For each key that a timer is applying, the ids of the intents that it finds. */
+  /** For each key that a timer is applying, the names of the intents that it finds. */
   readonly #firing = new Map<string, Promise<ReadonlySet<string>>>();
 
   constructor(parts: Omit<AdoptionParts, 'intentRecords'>) {
@@ -25,9 +32,8 @@ export class Intents {
       intentRecordType(connection.timers.kind),
     );
     this.#parts = { ...parts, intentRecords: this.records };
-    connection.timers.on(INTENT_PREFIX, (id, view, report) =>
-      this.#fire(id, this.records.viewOf(view), report),
-    );
+    for (const prefix of INTENT_PREFIXES)
+      connection.timers.on(prefix, (_, view, report) => this.#fire(this.records.viewOf(view), report));
   }
 
   /** Whether a push can leave an intent in its transaction. */
@@ -40,7 +46,8 @@ export class Intents {
   holdOf(offer: Offer, now: number): Hold {
     const pushedMs = producerMs();
     const intentOf = (place: Intent['place']) => newIntent(offer, pushedMs, place, now);
-    return this.records.holdOf(offer.template.body.id, ABSENT, intentOf('placed'), intentOf('placing'));
+    const placed = intentOf('placed');
+    return this.records.holdOf(intentNameOf(placed), ABSENT, placed, intentOf('placing'));
   }
 
   /** Returns the record of a key, with its committed intents applied. A worker passes the job that it is about to run. */
@@ -70,13 +77,11 @@ export class Intents {
     const seen = new Set<string>();
     for (let hasNew = this.arePossible; hasNew;) {
       const { now, records } = await client.store.claimDue(kind, { limit: PAGE_SIZE * 10, leaseMs: 0 });
-      const found = records.filter(({ name }) => name.startsWith(INTENT_PREFIX) && !seen.has(name));
-      for (const { name } of found) seen.add(name);
-      await Promise.all(
-        found.map((record) =>
-          this.#fire(record.name.slice(INTENT_PREFIX.length), this.records.viewOf({ now, record })),
-        ),
+      const found = records.filter(
+        ({ name }) => INTENT_PREFIXES.some((prefix) => name.startsWith(prefix)) && !seen.has(name),
       );
+      for (const { name } of found) seen.add(name);
+      await Promise.all(found.map((record) => this.#fire(this.records.viewOf({ now, record }))));
       hasNew = found.length > 0;
     }
   }
@@ -93,11 +98,11 @@ export class Intents {
   }
 
   /** The intents of a key are due together, and the timer of the first applies them all. */
-  async #fire(id: string, { value, record }: RecordView<Intent>, report?: Report): Promise<void> {
+  async #fire({ value, record }: RecordView<Intent>, report?: Report): Promise<void> {
     if (record === null) return;
-    if (value === null) return this.records.deleteIf(id, record.version);
+    if (value === null) return this.records.deleteIf(record.name, record.version);
     const { key } = value;
-    while (this.#firing.has(key)) if ((await this.#firing.get(key))?.has(id)) return;
+    while (this.#firing.has(key)) if ((await this.#firing.get(key))?.has(record.name)) return;
     const applying = this.#apply(key, undefined, report).finally(() => this.#firing.delete(key));
     this.#firing.set(key, applying);
     await applying;
@@ -108,6 +113,6 @@ export class Intents {
     // The producer of a job that is being placed applies its intent afterwards.
     const ready = pushes.slice(0, pushes.findLastIndex(({ state }) => state !== 'placing') + 1);
     await adoptInOrder(this.#parts, ready, { delivered, report });
-    return new Set(pushes.map(({ id }) => id));
+    return new Set(pushes.map(({ name }) => name));
   }
 }

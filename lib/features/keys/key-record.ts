@@ -5,7 +5,7 @@
 // | waiting     | next                         | It waits for the key or its time. | withNext, adopted, sendRefused  |
 // | sending     | next, until `sendingUntil`   | One process is pushing it.        | sendBegun, sendRenewed          |
 // | unconfirmed | next, after `sendingUntil`   | It may be in its queue.           | Time                            |
-// | placed      | next with `isPlaced`, sent   | It is queued, but may not start.  | adopted                         |
+// | placed      | sent, with `asNext`          | It is queued, but may not start.  | adopted                         |
 // | replaced    | replaced                     | Its status must be cancelled.     | withNext, nextCancelled         |
 // | holding     | sent                         | It has the key until it ends.     | sendBegun, arrived, retried     |
 // | postponed   | sent, with `isPostponed`     | The same, but it may not start.   | postponed                       |
@@ -16,7 +16,7 @@
 // lastForgotten. A job whose key is in the backend is not in `sent`, unless it has steps.
 //
 // A replacement in an ordered group is placed: its push stores it without the backend's key, so that no later job overtakes it.
-// It is holding once the jobs that it replaces are gone.
+// It is holding once the jobs that it replaces are gone. Until then it is read as `next`: see `storedFormOf()`.
 import * as v from 'valibot';
 import type { JobBody, NewJob, QueuedJob, Tracking } from '../../contract/index.js';
 import type { OnDuplicate } from '../../queue/index.js';
@@ -52,7 +52,7 @@ export interface NextJob {
   readonly replaces: boolean;
   /** Set from the moment at which the job may be in its queue. Until this time, one process is pushing it. */
   readonly sendingUntil?: number | undefined;
-  /** Version 0.4.0 ignores this, and sends a second message. */
+  /** Its push has stored it, so nobody sends it. */
   readonly isPlaced?: true | undefined;
 }
 
@@ -70,6 +70,8 @@ export interface SentJob {
   /** Its message has an expiry, which cannot be moved. */
   readonly expires?: true | undefined;
   readonly startsBy?: number | null;
+  /** Only the stored form has it. */
+  readonly asNext?: NextJob | undefined;
 }
 
 export interface LastJob {
@@ -156,8 +158,8 @@ export function nextStateOf(
 }
 
 /** Whether a job has left the state `waiting`. */
-export function mayBeInQueue({ sendingUntil, isPlaced }: Partial<NextJob>): boolean {
-  return sendingUntil !== undefined || isPlaced === true;
+export function mayBeInQueue({ sendingUntil }: Partial<NextJob>): boolean {
+  return sendingUntil !== undefined;
 }
 
 /** Whether a job is in the state `placed`. */
@@ -198,6 +200,15 @@ export function lastForgotten(state: KeyRecord | null, id: string): KeyRecord | 
   return state?.last?.id === id ? { ...state, last: undefined } : undefined;
 }
 
+/** Jobs were cancelled only after their replacement had ended. `find()` must still return that replacement. */
+export function lastRestored(
+  state: KeyRecord | null,
+  { last }: KeyRecord,
+  cancelled: readonly { readonly id: string }[],
+): KeyRecord | undefined {
+  return state !== null && cancelled.some(({ id }) => id === state.last?.id) ? { ...state, last } : undefined;
+}
+
 /** A job that had its key in the backend has ended without a worker. See `arrived()` for `isSuperseded`. */
 export function holderEnded(
   stored: KeyRecord | null,
@@ -212,7 +223,8 @@ export function holderEnded(
 
 export function withEnd(state: KeyRecord, id: string, end: LastEnd): KeyRecord {
   const sent = state.sent.filter((each) => each.id !== id);
-  return { ...state, sent, last: state.last?.id === id ? { ...state.last, end } : state.last };
+  const next = isPlacedNext(state, id) ? null : state.next;
+  return { ...state, next, sent, last: state.last?.id === id ? { ...state.last, end } : state.last };
 }
 
 /** A job that asks for a key. */
@@ -229,6 +241,11 @@ export interface CommittedOffer extends Offer, Pick<NextJob, 'isPlaced'> {
 
 export function knowsJob({ next, replacement, sent }: KeyRecord, id: string): boolean {
   return jobIdOf(next) === id || [replacement, replacement?.late, ...sent].some((job) => job?.id === id);
+}
+
+/** Whether an intent has been applied. A worker of version 0.4.0 lists a placed job in `sent` without applying its intent. */
+export function hasAdopted(state: KeyRecord, { template, isPlaced }: CommittedOffer): boolean {
+  return knowsJob(isPlaced ? { ...state, sent: [] } : state, template.body.id);
 }
 
 export function compareOrders(one: PushOrder, other: PushOrder): number {
@@ -260,7 +277,7 @@ export function adopted(
   const isLate = offer.onDuplicate === 'replace' && overtakerOf(state, order, now) !== null;
   if (!isLate) {
     const changed = withNext(listed, offer, order, now);
-    return { ...changed, next: { ...changed.next, isPlaced } };
+    return isPlaced ? { ...changed, next: { ...changed.next, isPlaced, sendingUntil: now } } : changed;
   }
   // A placed job blocks its group, so it must not wait for a holder that may be behind it there.
   const changed = isPlaced
@@ -333,7 +350,7 @@ export function handedOver(state: KeyRecord): KeyRecord {
 
 /** The job leaves `next` before its status may expire. */
 export function nextCancelled(state: RecordWithNext, keepSeconds: number): KeyRecord {
-  return withoutNext(withEnd(state, state.next.template.body.id, { state: 'cancelled', keepSeconds }));
+  return withEnd(withoutNext(state), state.next.template.body.id, { state: 'cancelled', keepSeconds });
 }
 
 /** Where a connection keeps the keys of its queued jobs. */
@@ -459,13 +476,32 @@ export function keyGroupOf(queue: string, stage: 'waiting' | 'sent' | FinishedJo
   return `keys:${stage}:${queue}`;
 }
 
+/**
+ * Version 0.4.0 would send a placed job again if it were stored as `next`. That version treats it correctly as a job in `sent`,
+ * and deletes its entry there when it ends.
+ */
+function storedFormOf(state: KeyRecord): KeyRecord {
+  const { next } = state;
+  if (!next?.isPlaced) return state;
+  const sent = state.sent.map((job) => (job.id === jobIdOf(next) ? { ...job, asNext: next } : job));
+  return { ...state, next: null, sent };
+}
+
+/** A later push by version 0.4.0 leaves `asNext` behind, which then no longer counts. */
+function loadedFormOf(stored: KeyRecord): KeyRecord {
+  if (!stored.sent.some(({ asNext }) => asNext)) return stored;
+  const placed = stored.sent.find(({ id }) => id === stored.replacement?.id)?.asNext;
+  const sent = stored.sent.map((job) => ({ ...job, asNext: undefined }));
+  return { ...stored, next: stored.next ?? placed ?? null, sent };
+}
+
 const NEXT = v.object({ template: TEMPLATE, dueAt: v.number() });
 const SCHEMA = v.object({
   last: v.optional(v.object({ id: v.string() })),
   next: v.nullable(NEXT),
   replaced: v.array(NEXT),
   checkAt: v.number(),
-  sent: v.array(v.object({ id: v.string(), dueAt: v.number() })),
+  sent: v.array(v.object({ id: v.string(), dueAt: v.number(), asNext: v.optional(NEXT) })),
 });
 
 /** A job never expires before it is pushed, however long the workers are down. */
@@ -491,5 +527,5 @@ export function keyRecordType(kind: string, keyExpirySeconds: number): RecordTyp
     if (last.end === undefined) return { expires: keptFor(UNFINISHED_SECONDS + (last.heldSeconds ?? 0)) };
     return { expires: keptFor(last.end.keepSeconds), ...listed(last.end.state, -Date.now()) };
   };
-  return { kind, prefix: KEY_PREFIX, schema: SCHEMA, storage };
+  return { kind, prefix: KEY_PREFIX, schema: SCHEMA, stored: storedFormOf, loaded: loadedFormOf, storage };
 }

@@ -47,7 +47,15 @@ import {
   UNUSED_KEY,
   withNext,
 } from './key-record.js';
-import { type Holder, ownerOf, standingOf, type KeyRule, type Contenders, replaces } from './ownership.js';
+import {
+  type Holder,
+  ownerOf,
+  pushTimeOf,
+  standingOf,
+  type KeyRule,
+  type Contenders,
+  replaces,
+} from './ownership.js';
 
 const MAX_BLOCKED_KEYS = 1_000;
 /** After this many tries to take a key that looks free, a job waits for the holder that it cannot see. */
@@ -289,8 +297,7 @@ export class NextJobs {
     const { queue, body } = next.template;
     const holders = this.#holders;
     const others = found.filter(({ id, hasExpired }) => id !== body.id && (next.replaces || !hasExpired));
-    const isReplaced = ({ status, stored }: Holder): boolean =>
-      replaces(next, own, status?.value?.pushedAt ?? Number(stored && jobIn(stored)?.pushedAt));
+    const isReplaced = (holder: Holder): boolean => replaces(next, own, pushTimeOf(holder));
     // A holder may be a later replacement, unless this job is still the next one after that holder was seen.
     const mayReplace = others.some(isReplaced) && (await this.#isStillNext(key, body.id));
     const evictions = others.map(async (holder) => {
@@ -339,7 +346,7 @@ export class NextJobs {
   }
 
   /** A job that may be in its queue keeps its status until it has left it. Its end is recorded now, in case it never arrived. */
-  async cancel(job: Pick<NextJob, 'template' | 'sendingUntil' | 'isPlaced'>): Promise<void> {
+  async cancel(job: Pick<NextJob, 'template' | 'sendingUntil'>): Promise<void> {
     const { template } = job;
     const { id } = template.body;
     const wasSent = mayBeInQueue(job);

@@ -1,5 +1,5 @@
 // Who has a unique key. Pushes, `find()`, retries and workers all decide that here, without I/O.
-import type { OnDuplicate } from '../../queue/index.js';
+import { jobIn, type OnDuplicate } from '../../queue/index.js';
 import type { StoredJob } from '../../contract/index.js';
 import type { Hold } from '../../state/index.js';
 import {
@@ -93,6 +93,11 @@ export function jobToFind(found: Required<Contenders>, next: NextJob | null | un
   const awaited = next?.replaces === false ? ownerOf({ ...found, next: null }, 'join') : null;
   const candidates = [awaited, ownerOf(found, 'drop'), found.queued, ...found.sent.toReversed()];
   return candidates.find((each) => each && !each.hasExpired) ?? null;
+}
+
+/** By the producer's clock. */
+export function pushTimeOf({ status, stored }: Holder): number {
+  return status?.value?.pushedAt ?? Number(stored && jobIn(stored)?.pushedAt);
 }
 
 /** Whether the next job, which has this status, replaces one that was pushed at a time. A cancelled one spares later jobs. */

@@ -9,10 +9,17 @@ export function needsPlace(connection: QueueConnection, { queue, group, delaySec
   return limitsOf(connection.settings.limits, queue)?.perGroup?.ordered === true;
 }
 
+/**
+ * The serial with which a placed job is stored. A worker of version 0.4.0 then takes it for a retry, and so waits for a running
+ * job that has the key in the backend.
+ */
+export const PLACED_SERIAL = 1;
+
 /** Moves the key of a job from its header to its body. */
 export function placedMessageOf(job: NewJob): NewJob {
   const body = { ...(JSON.parse(job.body) as JobBody), key: job.header.uniqueKey ?? undefined };
-  return { ...job, ...encodeEnvelope(body, { ...job.header, uniqueKey: null }) };
+  const encoded = encodeEnvelope(body, { ...job.header, uniqueKey: null });
+  return { ...job, body: encoded.body, header: { ...encoded.header, serial: PLACED_SERIAL } };
 }
 
 /** Whether the message of a keyed job was placed. */

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { Tracker } from '../../../lib/features/tracking/index.js';
 import { firedBy } from '../../support/feature-fixture.js';
 import { job } from '../../support/site.js';
 import { type Database, describeOnDatabases, describeOnServers, Workflow } from './database.js';
@@ -39,6 +40,20 @@ describeOnDatabases('keyed pushes in transactions', (open) => {
       expect(await queue.size(place.queue)).toBe(5 * SEQUENCES.length);
     },
   );
+
+  it('cancel no later job if a placed replacement has left the history before its intent is applied', async () => {
+    const { main, backend, queue, committed, runAll } = await open();
+    const id = await committed((transaction) =>
+      queue.push(job('gone'), { ...PLACES[1], ...REPLACE, transaction }),
+    );
+    // Version 0.4.0 runs the job and accepts the next push, without reading the intent.
+    await backend.removeJob('ordered', id);
+    await main.connection.feature(Tracker).records.update(id, () => null);
+    main.connection.keys = null;
+    await queue.push(job('later'), { ...PLACES[1], uniqueKey: 'k' });
+    expect(await runAll('ordered')).toEqual(['later']);
+    expect(await queue.find('k', { queue: 'ordered' })).toBeNull();
+  });
 
   it('keep the place of a replacement in its ordered group', async () => {
     const { queue, committed, runAll } = await open();

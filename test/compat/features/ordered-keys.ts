@@ -1,0 +1,89 @@
+// Replacements in ordered groups, which the current version stores before they have their keys.
+import { expect } from 'vitest';
+import type { Spec } from '../app/features-client.js';
+import { current } from '../versions.js';
+import type { Deploy, FeatureClient } from './deploy.js';
+
+const specOf = (uniqueKey: string, label: string, options: Partial<Spec> = {}): Spec => ({
+  label: `${label} ${uniqueKey}`,
+  queue: 'ordered',
+  group: uniqueKey,
+  uniqueKey,
+  ...options,
+});
+
+const REPLACE = { onDuplicate: 'replace' } as const;
+
+/** After a rollback, only a worker of the release runs until the stage `sharing`. */
+const isRollback = ({ versions, setup }: Deploy) => versions.writer === current && !setup.isBroker;
+
+async function messagesOf(client: FeatureClient, id: string): Promise<unknown[]> {
+  const page = await client.call('admin', 'browse.list', { queue: 'ordered', state: 'ready', limit: 100 });
+  return (page as { jobs: { id: string }[] }).jobs.filter((job) => job.id === id);
+}
+
+/** The release runs the job once and in its place. It leaves the intent, and so the old job, to the current version. */
+export async function placedInTransactions(deploy: Deploy): Promise<void> {
+  if (!isRollback(deploy) || !deploy.setup.isSql) return;
+  const { writer } = deploy;
+  await deploy.reach('stopped');
+  const old = await writer.call('push', specOf('plan', 'old', { delaySeconds: 3_600, track: true }));
+  const committer = await deploy.committer(writer);
+  const id = await committer.call('pushInTransaction', specOf('plan', 'new', REPLACE));
+  await writer.call('push', { label: 'after the plan', queue: 'ordered', group: 'plan' });
+
+  await deploy.reach('opened');
+  // This applies the intents that the release can read.
+  await deploy.reader.call('find', 'ordered', 'plan');
+  expect(await messagesOf(writer, id), 'the messages of the replacement').toHaveLength(1);
+
+  await deploy.reach('finishing');
+  await deploy.ran('after the plan');
+  deploy.expectOrder('new plan', 'after the plan');
+  expect(await writer.call('find', 'ordered', 'plan')).toMatchObject({ id });
+  await deploy.untilStatus(writer, old, { state: 'cancelled' });
+  await deploy.expectRuns({ 'old plan': 0, 'new plan': 1 });
+}
+
+/** The release ends the old job while the replacement waits behind another job of its group. */
+export async function placedBehindRunningJobs(deploy: Deploy): Promise<void> {
+  if (!isRollback(deploy)) return;
+  const { writer } = deploy;
+  await deploy.reach('finishing');
+  await writer.call('push', specOf('tariff', 'old', { behaviour: 'hold', track: true }));
+  await writer.call('push', {
+    label: 'between the tariffs',
+    queue: 'ordered',
+    group: 'tariff',
+    behaviour: 'hold',
+  });
+  await deploy.ran('old tariff');
+  const id = await writer.call('push', specOf('tariff', 'new', REPLACE));
+  const join = specOf('tariff', 'joined', { onDuplicate: 'join' });
+  expect(await deploy.reader.call('push', join), 'the joined job').toBe(id);
+  deploy.release('old tariff');
+  await deploy.ran('between the tariffs');
+  expect(await messagesOf(writer, id), 'the messages of the replacement').toHaveLength(1);
+  deploy.release('between the tariffs');
+  await deploy.ran('new tariff');
+  await deploy.expectRuns({ 'old tariff': 1, 'new tariff': 1 });
+}
+
+/** The release does not start the replacement while the old job runs in another group. */
+export async function placedInOtherGroups(deploy: Deploy): Promise<void> {
+  if (!isRollback(deploy)) return;
+  const { writer } = deploy;
+  await deploy.reach('finishing');
+  await writer.call('push', specOf('seat', 'old', { group: 'other seat', behaviour: 'hold' }));
+  await deploy.ran('old seat');
+  const id = await writer.call('push', specOf('seat', 'new', REPLACE));
+  await deploy.until(async () =>
+    expect(await writer.call('promote', 'ordered', id), 'the requeued job').toBe(true),
+  );
+  expect(deploy.runs('new seat'), 'runs alongside the old job').toEqual([]);
+  deploy.release('old seat');
+  await deploy.until(async () => {
+    await writer.call('promote', 'ordered', id);
+    expect(deploy.runs('new seat')).toHaveLength(1);
+  });
+}
