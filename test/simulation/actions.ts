@@ -34,7 +34,10 @@ const ON_JOB = {
     handle.signal(name, (action.signal = key ?? `${Math.random()}`), key && { key }),
   result: ({ handle, action }) =>
     handle.result({ timeoutSeconds: 0 }).catch((error) => ((action.message = error.message), error.name)),
-  reschedule: ({ admin, job, seconds = 0 }) => admin.reschedule(job.id, { delaySeconds: seconds }, QUEUE),
+  reschedule: ({ admin, job, handle, usesHandle, seconds = 0 }) =>
+    usesHandle && isTracked(job.plan)
+      ? handle.reschedule({ delaySeconds: seconds })
+      : admin.reschedule(job.id, { delaySeconds: seconds }, QUEUE),
   retry: ({ admin, job }) => admin.failed.retry(job.id, QUEUE),
   retryUndos: ({ admin, job }) => admin.steps.retryUndos(job.id),
   forgetSteps: ({ admin, job }) => admin.steps.forget(job.id),

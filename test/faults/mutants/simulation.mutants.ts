@@ -7,7 +7,7 @@ function patch(name: string, find: string, replace: string): SourceMutant['patch
 /** Each shows that a scene of the simulation reaches a promise of the guides. */
 export const simulationMutants: SourceMutants = {
   'a signal ignores its key': {
-    patches: patch('steps/steps', '[hashUniqueKey(key).slice(0, 20)]', '[]'),
+    patches: patch('steps/steps', 'hashUniqueKey(key).slice(0, 20)', 'undefined'),
     caughtBy: { simulation: 'signal-repeated' },
   },
   'a debounced push joins a cancelled job': {

@@ -64,7 +64,11 @@ export function statuses(scene: Scene) {
   });
   for (const job of scene.jobs) {
     if (scene.chance(0.3)) scene.act('cancel', job, undefined, { removes: scene.maybe(0.2, true) });
-    if (scene.chance(0.2)) scene.act('reschedule', job, undefined, { seconds: scene.pick([0, 3]) });
+    if (scene.chance(job.options.delaySeconds ? 0.5 : 0.15))
+      scene.act('reschedule', job, scene.near(job, 'reply reply start settlement'), {
+        seconds: scene.pick([0, 3]),
+        usesHandle: scene.maybe(0.6, true),
+      });
     if (scene.chance(0.6))
       scene.act(scene.pick(words('retry retry retryAll forget')), job, scene.near(job, 'failure'));
   }
