@@ -83,7 +83,8 @@ import { SqlStateStore } from './state/sql-state-store.js';
 import { StoreBatches } from './store-batches.js';
 import { completeInTransaction, completionState, preventCompletion } from './transactions/complete-job.js';
 import { findInTransaction } from './transactions/find-in-transaction.js';
-import { inTransactionOfPush, storeInTransaction } from './transactions/join-transaction.js';
+import { storeInTransaction } from './transactions/join-transaction.js';
+import { removeInTransaction } from './transactions/remove-in-transaction.js';
 
 export const SQL_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, transactionalPush: true };
 
@@ -375,10 +376,8 @@ export class SqlBackend
     return row && foundJobOf(row);
   }
 
-  async removeUncommitted(transaction: unknown, { id, queue, header }: NewJob): Promise<void> {
-    await inTransactionOfPush(this.#client, this.#settings, transaction, (session, { sql }) =>
-      run(session, sql.removeUncommitted, { id, queue, uniqueKey: header.uniqueKey }),
-    );
+  removeUncommitted(transaction: unknown, job: NewJob): Promise<void> {
+    return removeInTransaction(this.#client, this.#settings, job, transaction);
   }
 
   async countLowPriority(queue: string): Promise<number> {
