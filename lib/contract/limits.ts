@@ -184,6 +184,11 @@ export function limitsOf(
   return Object.hasOwn(limits, queue) ? limits[queue] : undefined;
 }
 
+/** Whether a job's start counts towards a rate. The rate of groups does not apply to a job without one. */
+export function hasRate(limits: QueueLimits | null | undefined, group: string | undefined): boolean {
+  return limits?.rate !== undefined || (group !== undefined && limits?.perGroup?.rate !== undefined);
+}
+
 export const MAX_GROUP_LENGTH = 128;
 
 export function isGroup(value: unknown): value is string {
@@ -389,6 +394,12 @@ export interface Limiter {
   pauseFor(queue: string, group: string | null, seconds: number): Promise<void>;
   /** `largest` is the most groups to list. */
   limitStatus(queue: string, largest: number): Promise<LimitStatus>;
+  /**
+   * Returns whether a rate or any kind of pause applies to a job of this queue and group. Its cost does not grow with the backlog.
+   *
+   * @internal
+   */
+  isThrottled?(queue: string, group: string | undefined): Promise<boolean>;
   /** Does what a reserve does for the limits of a queue, without leasing a job. A worker calls it every second. */
   renewLimits?(queue: string): Promise<void>;
   /**

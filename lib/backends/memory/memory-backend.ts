@@ -213,6 +213,10 @@ export class MemoryBackend
     return this.#queue(queue).limitStatus(largest, this.#clock.now());
   }
 
+  async isThrottled(queue: string, group: string | undefined): Promise<boolean> {
+    return this.#queue(queue).isThrottled(group, this.#clock.now());
+  }
+
   limitControls(): LimitControls {
     return {
       override: async (queue, override) =>

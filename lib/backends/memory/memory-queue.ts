@@ -6,6 +6,7 @@ import {
   type ClearScope,
   controlStatus,
   type GroupStatus,
+  hasRate,
   type HeaderChanges,
   type JobReschedule,
   type JobState,
@@ -184,6 +185,12 @@ export class MemoryQueue {
 
   groupStatus(group: string, now: number): GroupStatus {
     return this.#ready.statusOf(group, now);
+  }
+
+  isThrottled(group: string | undefined, now: number): boolean {
+    if (this.paused || this.#limit.pausedUntil > now) return true;
+    if (hasRate(withOverride(this.#settings, this.#override), group)) return true;
+    return group !== undefined && this.groupStatus(group, now).heldBy === 'paused';
   }
 
   limitStatus(largest: number, now: number): LimitStatus {

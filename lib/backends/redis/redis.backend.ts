@@ -18,6 +18,7 @@ import {
   type FailedJobsQuery,
   type Finding,
   type GroupingBackend,
+  hasRate,
   type JobList,
   type JobReschedule,
   type JobSearch,
@@ -310,6 +311,17 @@ export class RedisBackend
   limitStatus(queue: string, largest: number): Promise<LimitStatus> {
     const limits = limitsOf(this.#settings.limits, queue);
     return translated('limitStatus()', readLimitStatus(this.#keyspace, queue, limits, largest));
+  }
+
+  async isThrottled(queue: string, group: string | undefined): Promise<boolean> {
+    const { limits, prefix } = this.#settings;
+    const reads = Promise.all([
+      readLimitStatus(this.#keyspace, queue, limitsOf(limits, queue), group === undefined ? 0 : 1, group),
+      this.#connection.send('strlen', [queueKey(prefix, queue, 'paused')]),
+    ]);
+    const [status, pauseLength] = await translated('isThrottled()', reads);
+    if (Number(pauseLength) > 0 || hasRate(status.limits, group)) return true;
+    return status.heldBy === 'paused' || status.largestGroups[0]?.heldBy === 'paused';
   }
 
   limitControls(): LimitControls {

@@ -288,6 +288,10 @@ export class SqlBackend
     return translated('limitStatus()', this.#groups.status(queue, largest));
   }
 
+  isThrottled(queue: string, group: string | undefined): Promise<boolean> {
+    return translated('isThrottled()', this.#groups.isThrottled(queue, group));
+  }
+
   limitControls(): LimitControls {
     return limitControls(this.#groups, this.#notifications, CLEAR_BATCH_SIZE);
   }

@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
 import {
   DeferJobException,
   FailJobException,
@@ -19,6 +20,7 @@ import { shownOf } from './timeline.js';
 
 const MAX_CURSOR_BYTES = 1_024;
 const MAX_ENTRIES = 10_000;
+const CALLS_PER_YIELD = 20;
 const LONGEST_BACKOFF_SECONDS = { run: 366 * 86_400, undo: 86_400 };
 
 /** The code of a `run` or an `undo`. */
@@ -55,10 +57,22 @@ export async function makeAttempts(
     startedAt: session.now,
     after: session.journal.lastPlace,
   };
-  while (step.state === 'waiting') {
-    await gate.pass(runner, step);
+  let hasJustFailed = false;
+  for (let call = 1; step.state === 'waiting'; call += 1) {
+    const { until, attempts } = step;
+    // A retry without a backoff stays busy. Of the others, the runner first resumes the one that has been due for longest.
+    if (until !== undefined && (!hasJustFailed || until > session.view.now))
+      await runner.wait(step, () => (until <= session.view.now ? { finishedAt: until } : undefined));
     await session.assertClaim();
-    assertMayWork(session, runner);
+    assertMayWork(session, runner.isOpen);
+    if (until !== undefined) {
+      // A store in memory never waits, so a step that polls would block the timers and the I/O that it waits for.
+      if (call % CALLS_PER_YIELD === 0) await nextEventLoopTurn();
+      await gate.pass(runner, step, until);
+      await session.assertClaim();
+      // The retry was due before the handler's end, so the time that it took to read the limits must not cancel it.
+      assertMayWork(session, !runner.isHalted);
+    }
     if (work.type === 'run' && session.journal.length >= MAX_ENTRIES) {
       throw new InvalidStepException(
         `The steps of a job can make ${MAX_ENTRIES} attempts and waits in total. Lower maxAttempts, or defer less often.`,
@@ -68,6 +82,7 @@ export async function makeAttempts(
     step = { ...step, until: undefined, blockedAt: undefined, isUncertain };
     if (work.hasUndo) await recordStart(session, step);
     step = await session.store(await attempt(session, runner, work, step));
+    hasJustFailed = step.attempts !== attempts;
   }
   return step;
 }
@@ -81,10 +96,10 @@ async function recordStart(session: Session, step: StoredStep): Promise<void> {
   throw new Interruption('The job was asked to stop.');
 }
 
-function assertMayWork(session: Session, runner: Runner): void {
+function assertMayWork(session: Session, isOpen: boolean): void {
   const missed = session.missedDeadline();
   if (missed !== null) throw missed;
-  if (!runner.isOpen || session.parts.worker.isShuttingDown())
+  if (!isOpen || session.parts.worker.isShuttingDown())
     throw new Interruption('The job stops between its steps.');
 }
 
@@ -180,7 +195,7 @@ function contextOf(
     }
     await session.storeCursor(idempotencyKey, cursor);
     PROGRESS_AT.set(session.delivery, Date.now());
-    assertMayWork(session, runner);
+    assertMayWork(session, runner.isOpen);
   };
   return {
     attempt: number,
@@ -222,7 +237,8 @@ async function afterError(
   const delaySeconds = await backoffSeconds(session, work, attempts, error);
   log.job('warn', 'job.step-threw', delivery.job, null, { ...fields, delaySeconds });
   noteRetry(session, outcome.error);
-  return { ...step, attempts, error: outcome.error, until: await timeAfter(session, delaySeconds) };
+  const until = delaySeconds > 0 ? await timeAfter(session, delaySeconds) : session.view.now;
+  return { ...step, attempts, error: outcome.error, until };
 }
 
 /** The undos have run out of time, or of room in the journal. */

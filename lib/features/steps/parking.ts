@@ -53,6 +53,7 @@ import {
   hasStopped,
   isAmbiguous,
   isLookupDue,
+  lingering,
   parked,
   queued,
   rejected,
@@ -234,6 +235,11 @@ export class Parking {
   /** Wakes a job if it is parked. */
   async wake(id: string, reason: WakeReason = {}): Promise<void> {
     await this.change(id, ({ value, now }) => wokenIfParked(value, reason, now));
+  }
+
+  /** Lets the later deliveries of a job wait this long for code outside its steps, and wakes the job if it is parked. */
+  async linger(id: string, ms: number): Promise<void> {
+    await this.change(id, ({ value, now }) => lingering(value, ms, now));
   }
 
   /** Wakes a job if it is parked and waits for this child. `known` must have been read after the child's end. */

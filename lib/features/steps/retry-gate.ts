@@ -1,99 +1,67 @@
-import { canPause, hasGroups, limitsOf, type LimitStatus } from '../../contract/index.js';
+import { canPause, type GroupingBackend, hasGroups, hasRate, limitsOf } from '../../contract/index.js';
+import { Batcher } from '../../internal/batcher.js';
+import type { QueueConnection } from '../../queue/index.js';
 import type { Runner } from './runner.js';
 import type { Session } from './session.js';
 import type { StoredStep } from './stored-step.js';
 
-/** How long a retry waits for its job to park before it first asks for the pauses. Those requests may count the backlog. */
-const FIRST_CHECK_MS = 1_000;
+const FIRST_RECHECK_MS = 1_000;
 
 /**
- * Makes the retries and deferrals of steps obey pauses and rates. Those apply when a worker fetches a job, so a retry parks
- * its job, and runs in the next delivery. Under a rate, each delivery pays for one retry.
+ * Makes the retries and deferrals of steps obey pauses and rates. Backends apply those when a worker fetches a job. So under
+ * a pause or a rate, a retry parks its job, and each delivery pays for one retry. Any other retry runs in place.
  */
 export class RetryGate {
-  readonly #session: Session;
-  /** The steps that were due when the job was fetched. A later attempt of a step is another object. */
-  readonly #due: Set<StoredStep>;
-  #isStartUsed = false;
-  /** Parallel steps share these requests. */
-  #hasRate: Promise<boolean> | undefined;
-  #isHeld: Promise<boolean> | undefined;
+  /** The start of this delivery covers one of the steps that were due then. A later attempt of a step is another object. */
+  readonly #covered: Set<StoredStep>;
+  /** Parallel steps share a request, but never one that was sent before a step began its pause. */
+  readonly #checks: Batcher<StoredStep, boolean>;
 
-  constructor(session: Session) {
-    const { journal, view } = session;
-    this.#session = session;
-    this.#due = new Set([...journal.steps.values()].filter(({ until = Infinity }) => until <= view.now));
+  constructor({ journal, view, parts, delivery: { job } }: Session) {
+    const { connection } = parts.steps.tracker;
+    this.#covered = new Set([...journal.steps.values()].filter(({ until = Infinity }) => until <= view.now));
+    this.#checks = new Batcher({
+      overlap: 'never',
+      async send(steps) {
+        // A limit that cannot be read counts as reached.
+        const isHeld = await isThrottled(connection, job.queue, job.body.group).catch(() => true);
+        return steps.map(() => isHeld);
+      },
+    });
   }
 
-  /** Resolves when a step may make its next attempt. If the job parks first, it never does. */
-  async pass(runner: Runner, step: StoredStep): Promise<void> {
-    const { until } = step;
-    if (until === undefined) return;
-    const since = performance.now();
-    const waitFor = (isOver: () => boolean) =>
-      runner.wait(step, () => (isOver() ? { finishedAt: until } : undefined));
-    // The runner resumes the step that has been due for longest first, so parallel steps take turns.
-    await waitFor(() => until <= this.#session.view.now);
-    if (!this.#canBeHeld() || (await this.#useStart(step))) return;
-    // Another step may keep the job from parking for hours.
-    for (let waitMs = FIRST_CHECK_MS; ; waitMs = 2 * (performance.now() - since)) {
-      await waitFor(() => performance.now() - since >= waitMs);
-      this.#isHeld ??= trueOnError(this.#readHold()).finally(() => (this.#isHeld = undefined));
-      if (!(await this.#isHeld)) return;
+  /** Resolves when a step that is due may make its next attempt. If the job parks first, it never does. */
+  async pass(runner: Runner, step: StoredStep, dueAt: number): Promise<void> {
+    if (this.#covered.has(step)) return this.#covered.clear();
+    // Another step may keep the job from parking for hours. The waits grow, because each check restarts the runner's linger.
+    for (let waitMs = FIRST_RECHECK_MS; await this.#checks.add(step); waitMs *= 2) {
+      const checkAt = performance.now() + waitMs;
+      await runner.wait(step, () => (performance.now() >= checkAt ? { finishedAt: dueAt } : undefined));
     }
-  }
-
-  /** Returns whether the start of this delivery covers the step's retry. */
-  async #useStart(step: StoredStep): Promise<boolean> {
-    if (!this.#due.has(step)) return false;
-    const isFirst = !this.#isStartUsed;
-    this.#isStartUsed = true;
-    if (isFirst) return true;
-    this.#hasRate ??= trueOnError(this.#readLimits().then((status) => this.#isUnderRate(status)));
-    return !(await this.#hasRate);
-  }
-
-  /** Nothing can hold back the jobs of a broker's queue without limits. */
-  #canBeHeld(): boolean {
-    const { backend, settings } = this.#connection;
-    const { queue, body } = this.#session.delivery.job;
-    const hasOverrides = hasGroups(backend) && backend.limitControls !== undefined;
-    const isListed = limitsOf(settings.limits, queue) !== undefined;
-    return isListed || body.group !== undefined || hasOverrides || canPause(backend);
-  }
-
-  /** Returns whether a rate or a pause applies to the job. */
-  async #readHold(): Promise<boolean> {
-    const { backend } = this.#connection;
-    const { queue, body } = this.#session.delivery.job;
-    const status = await this.#readLimits();
-    if (this.#isUnderRate(status) || status?.heldBy === 'paused') return true;
-    if (body.group !== undefined && hasGroups(backend)) {
-      const group = await backend.limitControls?.().groupStatus(queue, body.group);
-      if (group === undefined || group.heldBy === 'paused') return true;
-    }
-    return canPause(backend) && (await backend.count(queue)).paused;
-  }
-
-  /** On a backend with groups, an override can limit a queue that the configuration does not list. */
-  #readLimits(): Promise<LimitStatus | null> {
-    const { backend } = this.#connection;
-    const { queue } = this.#session.delivery.job;
-    return (hasGroups(backend) ? backend : this.#connection).limitStatus(queue, 0);
-  }
-
-  #isUnderRate(status: LimitStatus | null): boolean {
-    const { rate, perGroup } = status?.limits ?? {};
-    const isGrouped = this.#session.delivery.job.body.group !== undefined;
-    return rate !== undefined || (isGrouped && perGroup?.rate !== undefined);
-  }
-
-  get #connection() {
-    return this.#session.parts.steps.tracker.connection;
   }
 }
 
-/** A limit that cannot be read counts as reached. The retry then waits for the next delivery. */
-function trueOnError(isLimited: Promise<boolean>): Promise<boolean> {
-  return isLimited.catch(() => true);
+/** Returns whether a rate or a pause applies to a job. */
+async function isThrottled(
+  connection: QueueConnection,
+  queue: string,
+  group: string | undefined,
+): Promise<boolean> {
+  const { backend, settings } = connection;
+  const grouping = hasGroups(backend) ? backend : undefined;
+  if (grouping?.isThrottled) return grouping.isThrottled(queue, group);
+  // On a backend with groups, an override can limit a queue that the configuration does not list.
+  const status = await (grouping ?? connection).limitStatus(queue, 0);
+  const limits = status?.limits ?? limitsOf(settings.limits, queue);
+  if (hasRate(limits, group) || status?.heldBy === 'paused') return true;
+  if (grouping && group !== undefined && (await isGroupPaused(grouping, queue, group))) return true;
+  return canPause(backend) && (await backend.count(queue)).paused;
+}
+
+async function isGroupPaused(backend: GroupingBackend, queue: string, group: string): Promise<boolean> {
+  if (backend.limitControls)
+    return (await backend.limitControls().groupStatus(queue, group)).heldBy === 'paused';
+  const { groups } = await backend.limitStatus(queue, 0);
+  const { largestGroups } = await backend.limitStatus(queue, groups);
+  return largestGroups.some((each) => each.group === group && each.heldBy === 'paused');
 }

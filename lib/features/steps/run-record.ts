@@ -11,7 +11,7 @@
 // | forgetting | has stopped, and its journal is being deleted  | as from stopped. expired: ended. A tombstone: uncopied     |
 // | ended      | is over, and its other messages are outdated   | none: the record expires                                   |
 //
-// When the job's status has an outcome, `stopped()` or `ended()` applies in any stage.
+// When the job's status has an outcome, `stopped()` or `ended()` applies in any stage. `lingering()` also wakes a parked job.
 import * as v from 'valibot';
 import { encodeEnvelope, type JobBody, type QueuedJob, type StoredResult } from '../../contract/index.js';
 import { randomText } from '../../internal/random.js';
@@ -211,7 +211,7 @@ function handedOver(run: Run, { waits, lingerMs, takenSignals, ...undos }: Hando
   return {
     ...run,
     waits,
-    lingerMs: lingerMs ?? run.lingerMs ?? 0,
+    lingerMs: Math.max(lingerMs ?? 0, run.lingerMs ?? 0),
     signals: openSignals(run, takenSignals),
     ...undos,
   };
@@ -296,10 +296,18 @@ function withLookup(run: Run, waitMs: number, now: number): Run {
 }
 
 /** Why a job is woken before its wait has ended. */
-export type WakeReason = Pick<Run, 'isUndoing' | 'lingerMs'>;
+export type WakeReason = Pick<Run, 'isUndoing'>;
 
 export function wokenIfParked(run: Run | null, reason: WakeReason, now: number): Run | undefined {
   return run?.state === 'parked' ? woken({ ...run, ...reason }, now) : undefined;
+}
+
+/** Gives the handler more time outside its steps, and wakes a parked job. A job that was woken already needs that time too. */
+export function lingering(run: Run | null, ms: number, now: number): Run | undefined {
+  if (run?.job === undefined) return undefined;
+  const lingerMs = Math.max(ms, run.lingerMs ?? 0);
+  if (run.state === 'parked') return woken({ ...run, lingerMs }, now);
+  return lingerMs === run.lingerMs ? undefined : { ...run, lingerMs };
 }
 
 /** A parked job is replayed after this time at the latest. Its steps keep their own times. */

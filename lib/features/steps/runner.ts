@@ -57,6 +57,10 @@ export class Runner {
     return (this.#ending ?? this.#settled ?? this.#halted) === undefined;
   }
 
+  get isHalted(): boolean {
+    return this.#halted !== undefined;
+  }
+
   /** Resolves when the handler has ended or is suspended, and no step is running. Never rejects. */
   drive(handler: () => Promise<unknown>): Promise<Ending> {
     const { signal } = this.#session.delivery;

@@ -231,7 +231,7 @@ async function lingerLonger(
   if (state.parking === undefined) return;
   await state.parking;
   await parts.steps.parking
-    .wake(delivery.job.id, { lingerMs })
+    .linger(delivery.job.id, lingerMs)
     .catch((error: unknown) => parts.outages.log(delivery, error));
 }
 

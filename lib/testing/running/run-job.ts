@@ -152,6 +152,7 @@ class OneDelivery implements StateStoreBackend, GroupingBackend {
   job: NewJob | null = null;
   /** Time stands still at the job's due time, so that a slow test does not make the job expire. */
   nowMs: number;
+  #isPaused = false;
   readonly #schedule: RunJobOptions['schedule'];
   readonly #changes: Pick<JobHeader, 'attempts' | 'deferrals'>;
 
@@ -226,10 +227,13 @@ class OneDelivery implements StateStoreBackend, GroupingBackend {
     return { ready: 0, delayed: 0, reserved: 0, failed: null, oldestReadySeconds: null, paused: false };
   }
 
-  async pauseFor(): Promise<void> {}
+  /** There is only one job, so a pause of its group is as good as one of its queue. */
+  async pauseFor(): Promise<void> {
+    this.#isPaused = true;
+  }
 
   async limitStatus(): Promise<LimitStatus> {
-    return { limits: null, heldBy: null, groups: 0, largestGroups: [] };
+    return { limits: null, heldBy: this.#isPaused ? 'paused' : null, groups: 0, largestGroups: [] };
   }
 
   async close(): Promise<void> {}

@@ -41,6 +41,7 @@ describe('the run of a job', () => {
   const park = (handover) => (run) => runs.parked(viewOf(run), job, LATER, handover);
 
   it.each([
+    ['a longer linger', (run) => runs.lingering(run, 400, NOW), { parked: 'waking' }],
     ['a copy', (run) => runs.copied(viewOf(run), job, LATER), { uncopied: 'queued' }],
     [
       'a wait',

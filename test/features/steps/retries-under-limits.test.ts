@@ -1,7 +1,8 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { Steps } from '../../../lib/features/steps/index.js';
 import { DeferJobException, FailJobException } from '../../../lib/index.js';
 import { deferred, waitFor } from '../../support/eventually.js';
-import { memoryServers } from '../../support/feature-fixture.js';
+import { memoryServers, wrap } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
 import { manualSite, Site } from './support.js';
 
@@ -103,34 +104,182 @@ it('without a rate, the retries of parallel steps share a delivery', async () =>
     PUSH,
   );
   expect(site.ran.join('')).toBe('abcabc');
-  expect(site.main.opened).toBeLessThanOrEqual(2);
+  expect(site.main.opened).toBe(1);
 });
 
+it.for(Object.keys(PAUSES))('next to a long step, a retry waits for the pause of %s', async (pause) => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] });
+  onTestFinished(() => vi.useRealTimers());
+  const advanceUntil = async (holds: () => boolean) => {
+    while (!holds()) await vi.advanceTimersByTimeAsync(100);
+  };
+  const site = await siteWith({});
+  const checks = vi.spyOn(site.servers.jobs, 'isThrottled');
+  const long = deferred();
+  site.code = async (steps, _, delivery) => {
+    const call = failingOnce(site, 'call', () => PAUSES[pause](site, delivery));
+    await Promise.all([steps.run('long', () => long.promise), steps.run('call', call)]);
+  };
+  await site.push(PUSH);
+  const delivery = site.main.worker({ queues: [site.name] }).processNext(1);
+  await advanceUntil(() => checks.mock.calls.length > 1 || site.ran.length > 1);
+  expect(site.ran).toEqual(['call']);
+  await site.main.admin.resume(site.name);
+  await site.main.admin.resumeGroup(site.name, 'acme');
+  site.clock.ms += 60_000;
+  await advanceUntil(() => site.ran.length > 1);
+  long.resolve();
+  await delivery;
+  expect(site.main.opened).toBe(1);
+});
+
+it('retries a step that is not awaited, although the handler returns while the limits are read', async () => {
+  const site = await siteWith({});
+  const returned = deferred();
+  site.servers.jobs.isThrottled = () =>
+    returned.promise.then(() => new Promise(setImmediate)).then(() => false);
+  await site.begin(async (steps) => {
+    void steps.run('mail', failingOnce(site, 'mail'));
+    await steps.run('other', () => new Promise((resolve) => setImmediate(resolve)));
+    returned.resolve();
+  }, PUSH);
+  expect(site.ran).toEqual(['mail', 'mail']);
+});
+
+it('without a limit, a step that is retried wins a race against a slower one', async () => {
+  const site = await siteWith({});
+  const slow = async () => {
+    for (let tick = 0; tick < 50; tick += 1) await new Promise(setImmediate);
+    return 'slow';
+  };
+  const job = await site.begin(
+    (steps) =>
+      Promise.race([
+        steps.run('flaky', failingOnce(site, 'flaky')).then(() => 'flaky'),
+        steps.run('slow', slow),
+      ]),
+    PUSH,
+  );
+  expect(await job.status()).toMatchObject({ result: 'flaky' });
+});
+
+it('without a limit, a step polls in one delivery for a branch that is busy outside its steps', async () => {
+  const site = await siteWith({});
+  const outside = deferred();
+  const poll = () => {
+    if (site.ran.push('poll') === 3) setImmediate(outside.resolve);
+    if (!site.ran.includes('write')) throw new DeferJobException(0);
+  };
+  const job = await site.begin(async (steps) => {
+    await Promise.all([
+      steps.run('poll', poll),
+      outside.promise.then(() => steps.run('write', site.note('write'))),
+    ]);
+  });
+  expect([(await job.status()).state, site.main.opened]).toEqual(['succeeded', 1]);
+});
+
+it('under a rate, a job whose step polls gives more time to a branch that is busy outside its steps', async () => {
+  const site = await siteWith({ rate: RATE });
+  const { parking } = site.main.connection.feature(Steps);
+  const linger = vi.spyOn(parking, 'linger');
+  const outside = deferred();
+  const poll = () => {
+    if (!site.ran.includes('write')) throw new DeferJobException(0);
+  };
+  site.code = async (steps) => {
+    const busy = outside.promise.then(() => new Promise((resolve) => setTimeout(resolve, 50)));
+    await Promise.all([steps.run('poll', poll), busy.then(() => steps.run('write', site.note('write')))]);
+  };
+  const job = await site.push();
+  await work(site);
+  outside.resolve();
+  await (
+    await waitFor('the late branch', () => linger.mock.results[0])
+  ).value;
+  expect((await parking.records.read(job.id)).value).toMatchObject({
+    state: 'queued',
+    lingerMs: linger.mock.calls[0][1],
+  });
+  await waitFor('the success', async () => {
+    site.clock.ms += 60_000;
+    await work(site);
+    return (await job.status()).state === 'succeeded';
+  });
+});
+
+/** Runs one delivery of a job whose step fails once, and returns the number of its calls. */
+async function callsInOneDelivery(site: Site, push: object, before, process = site.main): Promise<number> {
+  site.code = (steps, _, delivery) =>
+    steps.run(
+      'call',
+      failingOnce(site, 'call', () => before?.(site, delivery)),
+    );
+  await site.push(push);
+  while (site.ran.length === 0) await process.worker({ queues: [site.name] }).processNext(1);
+  return site.ran.length;
+}
+
 it.for(['nothing', ...Object.keys(PAUSES)])(
-  'next to a long step, a retry waits for the pause of %s',
+  'a custom backend reports a pause of %s to a retry',
   async (pause) => {
-    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] });
-    onTestFinished(() => vi.useRealTimers());
-    const limits = { partner: {} };
-    const site = Object.assign(new Site(await memoryServers({ limits }), () => ({ limits })), {
-      name: 'partner',
-    });
-    const long = deferred();
-    site.code = async (steps, _, delivery) => {
-      const call = failingOnce(site, 'call', () => PAUSES[pause]?.(site, delivery));
-      await Promise.all([steps.run('long', () => long.promise), steps.run('call', call)]);
-    };
-    await site.push(PUSH);
-    const delivery = site.main.worker({ queues: [site.name] }).processNext(1);
-    for (let tick = 0; tick < 100; tick += 1) {
-      await new Promise(setImmediate);
-      vi.advanceTimersByTime(100);
+    for (const missing of [{}, { limitControls: undefined }]) {
+      const limits = { partner: {} };
+      const servers = await memoryServers({ limits });
+      const jobs = wrap(servers.jobs, { isThrottled: undefined, ...missing });
+      const [operator, site] = [servers, { ...servers, jobs }].map((each) =>
+        Object.assign(new Site(each, () => ({ limits })), { name: 'partner' }),
+      );
+      const calls = await callsInOneDelivery(site, PUSH, (_, delivery) =>
+        PAUSES[pause]?.(operator, delivery),
+      );
+      expect(calls).toBe(pause === 'nothing' ? 2 : 1);
     }
-    expect(site.ran).toHaveLength(pause === 'nothing' ? 2 : 1);
-    long.resolve();
-    await delivery;
   },
 );
+
+describeOnEachSite('the retry of a step in another process', (servers, backend) => {
+  const isBroker = backend === 'rabbitmq' || backend === 'sqs';
+  const override = (limits) => (site) => site.main.admin.setLimits(site.name, limits);
+  const plain = { maxAttempts: 5 };
+  const ofQueues = [
+    ['runs at once without a limit', 2, plain, undefined],
+    ['runs at once under a concurrency', 2, plain, override({ concurrency: 1 })],
+    ['waits under a rate', 1, plain, override({ rate: RATE })],
+  ];
+  const ofGroups = [
+    [
+      'runs at once if another group is paused',
+      2,
+      { ...PUSH, group: 'other' },
+      PAUSES['its group by an operator'],
+    ],
+    ['runs at once if only groups have a rate', 2, plain, override({ perGroup: { rate: RATE } })],
+    ['waits under the rate of its group', 1, PUSH, override({ perGroup: { rate: RATE } })],
+    ['waits if its group is paused', 1, PUSH, PAUSES['its group by an operator']],
+    ['waits if its queue is paused', 1, plain, PAUSES['its queue by an operator']],
+    [
+      'waits if its queue is paused for a time',
+      1,
+      plain,
+      (site) =>
+        override({ concurrency: 9 })(site).then(() => site.servers.jobs.pauseFor(site.name, null, 600)),
+    ],
+  ];
+  it.for(isBroker ? ofQueues : [...ofQueues, ...ofGroups])(
+    '%s, and counts no jobs',
+    async ([, calls, push, before]) => {
+      const site = new Site(servers, (queue) => (isBroker ? { limits: { [queue]: {} } } : {}));
+      const requests: string[] = [];
+      const process = site.process({
+        intercept: (name, send) => (requests.push(name), send()),
+        keepsStore: true,
+      });
+      expect(await callsInOneDelivery(site, push, before, process)).toBe(calls);
+      expect(requests.filter((name) => name === 'count' || name === 'limitStatus')).toEqual([]);
+    },
+  );
+});
 
 describeOnEachSite('the recipe for a 429 response in a step', (servers, backend) => {
   it('makes one call, and leaves the job in its queue', async () => {

@@ -1,6 +1,7 @@
 import {
   controlStatus,
   type GroupStatus,
+  hasRate,
   type LimitSettings,
   type LimitStatus,
   parseLimits,
@@ -51,6 +52,19 @@ export async function readGroupStatus(
   const limits = withOverride(configuredLimits(snapshot, listed), snapshot.override);
   const status = groupOf(await table.count(encodeGroup(group), MOST_COUNTED + 1), limits, snapshot.now);
   return status.waiting > MOST_COUNTED ? { ...status, waiting: MOST_COUNTED, hasMoreWaiting: true } : status;
+}
+
+export async function readIsThrottled(
+  table: GroupTable,
+  listed: LimitSettings | undefined,
+  group: string | undefined,
+): Promise<boolean> {
+  const snapshot = await table.snapshot();
+  const { now, own, override, isPaused } = snapshot;
+  const limits = withOverride(configuredLimits(snapshot, listed), override);
+  if (isPaused || hasRate(limits, group)) return true;
+  if (limits !== undefined && own.pausedUntil > now) return true;
+  return group !== undefined && (await table.find(encodeGroup(group))).pausedUntil > now;
 }
 
 function groupOf(row: SqlRow, limits: LimitSettings | undefined, now: number): GroupStatus {

@@ -2,6 +2,7 @@ import {
   addRefund,
   type GroupStatus,
   type JobBody,
+  type LimitSettings,
   limitsOf,
   type LimitStatus,
   type NewJob,
@@ -20,7 +21,7 @@ import type { SqlSettings } from '../sql.options.js';
 import { bounded, encodeGroup, WHOLE_QUEUE } from './group-row.js';
 import { GroupTable } from './group-table.js';
 import { clearGroupedJobs, hasGroupedJobs } from './grouped-jobs.js';
-import { readGroupStatus, readLimitStatus } from './limit-status.js';
+import { readGroupStatus, readIsThrottled, readLimitStatus } from './limit-status.js';
 import { type Proposal, Round, type RoundRequest, type RoundResult } from './round.js';
 
 /** How long a reserve works off arrivals and due jobs before it leases from the groups that it knows. */
@@ -181,18 +182,38 @@ export class SqlGroups {
   }
 
   async status(queue: string, largest: number): Promise<LimitStatus> {
+    return (
+      (await this.#readLimits(queue, (table, listed) => readLimitStatus(table, listed, largest))) ?? NO_GROUPS
+    );
+  }
+
+  async isThrottled(queue: string, group: string | undefined): Promise<boolean> {
+    const isThrottled = await this.#readLimits(queue, (table, listed) =>
+      readIsThrottled(table, listed, group),
+    );
+    if (isThrottled !== null) return isThrottled;
+    return (
+      (await this.#client.session((session, { sql }) => all(session, sql.isPaused, { queue }))).length > 0
+    );
+  }
+
+  /** Returns null if the queue does not need the tables of groups, and they are missing or forbidden. */
+  async #readLimits<T>(
+    queue: string,
+    read: (table: GroupTable, listed: LimitSettings | undefined) => Promise<T>,
+  ): Promise<T | null> {
     const configured = limitsOf(this.#limits, queue);
     if (configured !== undefined) await this.#assertTables();
-    else if ((await this.#version()) < GROUPS_SCHEMA_VERSION) return NO_GROUPS;
+    else if ((await this.#version()) < GROUPS_SCHEMA_VERSION) return null;
     try {
       return await this.#client.session((session, dialect) =>
-        readLimitStatus(new GroupTable(session, dialect, queue), configured, largest),
+        read(new GroupTable(session, dialect, queue), configured),
       );
     } catch (error) {
       if (configured !== undefined || !failedAs(error, 'schema', 'forbidden')) throw error;
       if (await this.#client.session((session, dialect) => hasGroupedJobs(session, dialect, queue)))
         throw error;
-      return NO_GROUPS;
+      return null;
     }
   }
 
