@@ -32,7 +32,7 @@ import {
   TIMER_LEASE_MS,
   timerPrefix,
 } from '../../state/index.js';
-import { type FinishedJobState, keptFor, UNFINISHED_SECONDS } from '../tracking/index.js';
+import { type FinishedJobState, hasMovedBefore, keptFor, UNFINISHED_SECONDS } from '../tracking/index.js';
 
 export const KEY_PREFIX = timerPrefix('key');
 
@@ -452,7 +452,7 @@ export function arrived(
   const own = state.sent.find((each) => each.id === id);
   if (own === undefined) return { ...noted, sent: [{ id, dueAt: now, stepsSeconds }, ...state.sent] };
   // The write for a retried job defeats that of a push which has seen the job as failed.
-  if (state === before && own.stepsSeconds === stepsSeconds && header.serial <= 1) return undefined;
+  if (state === before && own.stepsSeconds === stepsSeconds && !hasMovedBefore(header)) return undefined;
   return withSentAs(state, { ...own, stepsSeconds });
 }
 

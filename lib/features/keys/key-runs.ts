@@ -13,6 +13,7 @@ import {
   FINISHED_STATES,
   type FinishedJobState,
   hasBegunSteps,
+  hasMovedBefore,
   Outages,
   SHORT_RETRY_MS,
 } from '../tracking/index.js';
@@ -215,7 +216,7 @@ export class KeyRuns implements Feature {
 
   /** A placed job and a retry of a job with steps do not take the key in the backend, so they can tie with a push. */
   async #ifHeldInBackend(job: QueuedJob, key: string): Promise<Verdict | undefined> {
-    const isRetryWithoutKey = job.header.uniqueKey === null && job.header.serial > 1;
+    const isRetryWithoutKey = job.header.uniqueKey === null && hasMovedBefore(job.header);
     if (!isRetryWithoutKey && !isPlacedMessage(this.#parts.connection, job)) return undefined;
     const queued = await this.#parts.holders.inBackend(key);
     return queued?.stored?.state === 'reserved' && queued.id !== job.id
