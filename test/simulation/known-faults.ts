@@ -3,10 +3,7 @@
 import type { Job, Ledger } from './ledger.js';
 
 /** Each is `rules: tags`. It covers a violation of one of the rules whose jobs have all of the tags. `a|b` means either. */
-export const KNOWN_FAULTS: Record<string, string> = {
-  'a replaced job without a status is retried if its replacement is cancelled first':
-    'replaced-job-runs: untracked-removal cancel',
-};
+export const KNOWN_FAULTS: Record<string, string> = {};
 
 /** What a job has been through. */
 function tagsOf(ledger: Ledger, job: Job) {
@@ -25,7 +22,6 @@ function tagsOf(ledger: Ledger, job: Job) {
     ...actions.map(({ type }) => type),
     actions.some(isInterrupted) && 'interrupted-action',
     ledger.isDisturbed(job) && 'fault',
-
     rivals.some((each) => ledger.had(each, /^retry/, 0, ledger.repairedAt)) && 'retried-key',
     !job.hasStatus &&
       (job.tags.has('cancel') || pushes.some(({ replaces }) => replaces)) &&

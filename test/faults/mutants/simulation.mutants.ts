@@ -15,7 +15,11 @@ export const simulationMutants: SourceMutants = {
     caughtBy: { simulation: 'joined-dead-job' },
   },
   'a step starts without the claim of its job': {
-    patches: patch('steps/attempts', 'await session.assertClaim();', ''),
+    patches: patch(
+      'steps/attempts',
+      'await session.assertClaim();\n    assertMayWork(session, runner.isOpen);',
+      'assertMayWork(session, runner.isOpen);',
+    ),
     caughtBy: { file: 'test/features/steps/lost-claim.test.ts', tests: ['does not start its next step'] },
     alsoCaughtBy: { simulation: 'claim-ignored' },
   },
