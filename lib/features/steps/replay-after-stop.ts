@@ -32,7 +32,7 @@ export function replayAfterStop({ steps, worker }: SessionParts): Feature {
   };
   let scheduling: Promise<void> | undefined;
   // A forced stop may never reach `beforeStop()`.
-  worker.stopping.addEventListener('abort', () => (scheduling = scheduleReplays()), { once: true });
+  worker.stopping.addEventListener('abort', () => void (scheduling = scheduleReplays()), { once: true });
   return {
     afterSettle(delivery, { action }) {
       const state = STATE.get(delivery);

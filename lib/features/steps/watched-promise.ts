@@ -9,7 +9,7 @@ class WatchedPromise<Value> extends NativePromise<Value> {
   onUse: (() => void) | undefined;
 
   static {
-    Object.defineProperty(this.prototype, 'constructor', {
+    Reflect.defineProperty(this.prototype, 'constructor', {
       get(this: WatchedPromise<unknown>) {
         this.onUse?.();
         return NativePromise;
