@@ -29,8 +29,6 @@ export class CommitBatches {
   readonly #acks: SqlBatcher<SqlCommit, CommitOutcome>;
   readonly #others: SqlBatcher<SqlCommit, CommitOutcome>;
   #withoutRecordsUntil = 0;
-  /** Whether the last acks went with a reserve that found all the jobs it asked for. */
-  #hasBacklog = false;
 
   constructor(
     private readonly client: SqlClient,
@@ -63,7 +61,7 @@ export class CommitBatches {
       if (outcome.status === 'unsupported') outcome = await this.#others.add({ ...change, isGrouped: true });
       if (outcome.status !== 'applied') return outcome;
       // A stream of replacements would otherwise announce each cancellation by itself.
-      state.notify(writes, remove !== undefined || (ack !== undefined && this.#hasBacklog));
+      state.notify(writes, remove !== undefined || (ack !== undefined && state.hasBacklog));
       for (const queue of readyQueuesOf(store)) notifications.pushed(queue, startedAt);
       if (remove && groups.isInUse) notifications.notify(remove.queue);
       if (receipt && groups.limitsConcurrency(receipt.queue)) notifications.notify(receipt.queue);
@@ -128,7 +126,7 @@ export class CommitBatches {
         ];
         if (acks.length > 0 && !all.every(withoutOverlaps())) throw new Error('Two acks are for one job.');
         const { rows, outcomes } = await applyChanges(attempt, all, { request, claim, committing });
-        this.#hasBacklog = changes.length > 0 && rows.length === request.limit;
+        this.state.hasBacklog = all.length > 0 && rows.length === request.limit;
         resolveAll(changes, outcomes.slice(acks.length));
         return { rows, removed: outcomes.map(({ status }) => status === 'applied') };
       });
@@ -164,7 +162,7 @@ export class CommitBatches {
       isOfOneRequest: lacksTable,
       onBlocked: ({ ack }) => ack && this.settlements.stopWaitingFor(ack),
       run: (changes, timeoutMs, wasBlocked) => {
-        if (isSettlement) this.#hasBacklog = false;
+        if (isSettlement) this.state.hasBacklog = false;
         const options = { acquireTimeoutMs: timeoutMs, wasBlocked, isSettlement };
         const polled = wasBlocked && changes.length === 1 ? changes[0] : undefined;
         return this.state.change(options, async (attempt) => {

@@ -67,6 +67,8 @@ type GroupRows = { readonly now: number; readonly rows: readonly SqlRow[] };
 
 /** Keeps each record as a row of one table (ADR 0038). */
 export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
+  /** Whether the last acks went with a reserve that found all the jobs it asked for. Outcomes are then announced less often. */
+  hasBacklog = false;
   readonly #client: SqlClient;
   readonly #connection: string;
   readonly settings: SqlSettings;
@@ -280,7 +282,7 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
     }
   }
 
-  notify(applied: readonly StateWrite[], isBusy = false): void {
+  notify(applied: readonly StateWrite[], isBusy: boolean): void {
     const names = applied.filter(({ put }) => put?.notifies).map(({ name }) => name);
     this.#notifications.notify(names, isBusy);
   }
@@ -296,7 +298,10 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
     });
     const inOrder: (number | null)[] = given.map(() => null);
     for (const [place, index] of owners.entries()) inOrder[index] = times[place] ?? null;
-    this.notify(given.filter((_, index) => inOrder[index] !== null));
+    this.notify(
+      given.filter((_, index) => inOrder[index] !== null),
+      this.hasBacklog,
+    );
     return inOrder;
   }
 
