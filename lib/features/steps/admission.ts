@@ -71,10 +71,12 @@ async function admitWithSteps(
   options: JobBody['steps'],
 ): Promise<Verdict | undefined> {
   const { job } = delivery;
-  const seemsFirst = job.attempts === 1 && job.body.steps?.wake === undefined;
+  // A woken job has pages, so they must be read in one snapshot with its status. See `isStillCurrent()`.
+  const canReadEarly =
+    job.body.steps?.wake === undefined || steps.tracker.records.client.commits.backend !== null;
   const [view, earlyJournal] = await Promise.all([
     runOfMessage(steps, delivery),
-    seemsFirst ? steps.parking.readJournal(job.id) : undefined,
+    canReadEarly && job.attempts === 1 ? steps.parking.readJournal(job.id) : undefined,
   ]);
   if (view === null) {
     await passKeyOn(steps, job);

@@ -19,6 +19,7 @@ import {
   claimOf,
   isOtherMessage,
   isUndoing,
+  KNOWN_STATUS,
   LONG_RETRY_MS,
   Outages,
   SHORT_RETRY_MS,
@@ -168,9 +169,7 @@ async function startSession(
 ): Promise<Session | null> {
   const { steps, outages } = parts;
   const isPrompt = delivery.durationMs < SLOW_MS;
-  // Only a delivery with a claim writes to the journal, so an empty one is still empty at the job's first claim.
-  const isFirstClaim = admitted.record === null && !claim.hasPredecessor && !claim.view.value?.failures;
-  if (isPrompt && isFirstClaim && earlyJournal?.extent.length === 0)
+  if (isPrompt && earlyJournal && isStillCurrent(earlyJournal, admitted, delivery, claim))
     return new Session(parts, delivery, claim, earlyJournal, admitted);
   const view = isPrompt ? admitted : await steps.parking.admit(delivery.job);
   if (view === null) return null;
@@ -178,6 +177,20 @@ async function startSession(
     currentJournal(steps, delivery.job, view.value),
   );
   return new Session(parts, delivery, claim, journal, view);
+}
+
+/** Only a delivery with a claim writes to the journal. So one that was read before this claim is current, unless another came between. */
+function isStillCurrent(
+  { extent }: Journal,
+  admitted: RunView,
+  delivery: HeldDelivery,
+  claim: Claim,
+): boolean {
+  const { predecessor } = claim;
+  // An operator's retry erases the last run from the status, but keeps its failure.
+  if (predecessor === undefined)
+    return admitted.record === null && extent.length === 0 && !claim.view.value?.failures;
+  return predecessor === KNOWN_STATUS.get(delivery)?.value?.run && extent.length === admitted.value?.pages;
 }
 
 /** If the job were purged without a copy, it would keep waiting, and block its key or its schedule. */
@@ -318,7 +331,7 @@ async function endDelivery(
   const session = isOwner ? state.session : undefined;
   if (session) logUncertainSteps(session);
   await endJob(steps, job, END_STATES[verdict.action], {
-    wasRedelivered: claim.hasPredecessor,
+    wasRedelivered: claim.predecessor !== undefined,
     ack,
     known: session?.latestRun,
     status: await outcomeOfChild(delivery, claim, state.verdict),

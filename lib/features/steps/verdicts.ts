@@ -29,7 +29,7 @@ const NOT_FOUND =
 export interface StepsDelivery {
   /** The run when the message was admitted. A child without steps has none. */
   view?: RunView;
-  /** It was read with `view`, before the claim, if the message seemed to be the job's first. */
+  /** It was read with `view`, before the claim, which usually saves a request. */
   earlyJournal?: Journal | undefined;
   claim?: Claim | undefined;
   session?: Session;

@@ -72,8 +72,8 @@ export class Claim implements RecordWatcher<StatusView> {
   readonly lengthMs: number;
   /** The job was cancelled before this run, which only undoes its steps. */
   isForUndo = false;
-  /** Another run has claimed the job before. Its worker may still be writing. */
-  hasPredecessor = false;
+  /** The run that has claimed the job before this one. Its worker may still be writing. */
+  predecessor: string | undefined;
   /** What this run has written to `JobRecords.unsettled`. */
   copy: StatusView | undefined;
   /** What steps add to the record at the end of the run. */
@@ -158,7 +158,7 @@ export class Claim implements RecordWatcher<StatusView> {
       this.#view,
     );
     const { value: record } = (this.#view = view);
-    this.hasPredecessor ||= facts.found?.run !== undefined && !this.owns(facts.found);
+    if (facts.found?.run !== undefined && !this.owns(facts.found)) this.predecessor = facts.found.run;
     this.isForUndo = this.owns(record) && isUndoing(record);
     if (!this.isForUndo && (!this.owns(record) || record?.state !== 'running')) return record;
     this.#taken = record;
