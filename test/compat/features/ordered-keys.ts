@@ -27,22 +27,22 @@ export async function placedInTransactions(deploy: Deploy): Promise<void> {
   if (!isRollback(deploy) || !deploy.setup.isSql) return;
   const { writer } = deploy;
   await deploy.reach('stopped');
-  const old = await writer.call('push', specOf('plan', 'old', { delaySeconds: 3_600, track: true }));
+  const old = await writer.call('push', specOf('tier', 'old', { delaySeconds: 3_600, track: true }));
   const committer = await deploy.committer(writer);
-  const id = await committer.call('pushInTransaction', specOf('plan', 'new', REPLACE));
-  await writer.call('push', { label: 'after the plan', queue: 'ordered', group: 'plan' });
+  const id = await committer.call('pushInTransaction', specOf('tier', 'new', REPLACE));
+  await writer.call('push', { label: 'after the tier', queue: 'ordered', group: 'tier' });
 
   await deploy.reach('opened');
   // This applies the intents that the release can read.
-  await deploy.reader.call('find', 'ordered', 'plan');
+  await deploy.reader.call('find', 'ordered', 'tier');
   expect(await messagesOf(writer, id), 'the messages of the replacement').toHaveLength(1);
 
   await deploy.reach('finishing');
-  await deploy.ran('after the plan');
-  deploy.expectOrder('new plan', 'after the plan');
-  expect(await writer.call('find', 'ordered', 'plan')).toMatchObject({ id });
+  await deploy.ran('after the tier');
+  deploy.expectOrder('new tier', 'after the tier');
+  expect(await writer.call('find', 'ordered', 'tier')).toMatchObject({ id });
   await deploy.untilStatus(writer, old, { state: 'cancelled' });
-  await deploy.expectRuns({ 'old plan': 0, 'new plan': 1 });
+  await deploy.expectRuns({ 'old tier': 0, 'new tier': 1 });
 }
 
 /** The release ends the old job while the replacement waits behind another job of its group. */
