@@ -14,6 +14,14 @@ export const simulationMutants: SourceMutants = {
     patches: patch('debounce/debouncer', "?.state === 'waiting'", '?.state !== undefined'),
     caughtBy: { simulation: 'joined-dead-job' },
   },
+  'a push joins a job that undoes its steps': {
+    patches: patch('keys/ownership', 'record?.isFailing', 'false'),
+    caughtBy: { simulation: 'joined-dead-job' },
+  },
+  'a retry repeats a child that was cancelled after its start': {
+    patches: patch('steps/children', "cancelled: 'keep'", "cancelled: 'replace'"),
+    caughtBy: { simulation: 'child-repeated' },
+  },
   'a step starts without the claim of its job': {
     patches: patch(
       'steps/attempts',

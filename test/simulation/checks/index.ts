@@ -12,7 +12,13 @@ import { callsReturn, repliesAreTrue } from './replies.js';
 import { dueTimesAreExact, schedulesFire } from './schedules.js';
 import { waitsEndRightly } from './signals.js';
 import { repliesAreExact, statusesAreExact } from './statuses.js';
-import { racesHaveOneWinner, stepResultsAreExact, stepsNeedClaims, stoppedJobsRest } from './step-results.js';
+import {
+  cancelledChildrenStay,
+  racesHaveOneWinner,
+  stepResultsAreExact,
+  stepsNeedClaims,
+  stoppedJobsRest,
+} from './step-results.js';
 import { debtsArePaid, stepsStayFinished } from './steps.js';
 
 export const GUARANTEES = {
@@ -58,6 +64,7 @@ const STRICT = [
   burstsAreExact,
   backlogsShrink,
   racesHaveOneWinner,
+  cancelledChildrenStay,
   keysAreExact,
   batchStatesAreExact,
   dependentsWait,

@@ -129,6 +129,12 @@ export function* duplicatesHaveHolders(ledger: Ledger) {
 
 /** Without faults, a job has its key for as long as its code runs, even if it is cancelled. */
 export function* keysAreExact(ledger: Ledger) {
+  for (const { push, name, index } of ledger.keyedPushes()) {
+    const [joined] = push.reply?.[index] ? ledger.withId(push.reply[index]) : [];
+    const isUndoing = joined?.runs.some(({ type, at }) => type === 'undo' && at < push.at);
+    if (isUndoing && !ledger.had(joined, /^retry/, 0, push.endedAt))
+      yield broken`joined-dead-job: ${name} joins ${joined}, which undoes its steps.`;
+  }
   for (const retry of ledger.actions.filter(
     ({ job, reply }) => job?.key?.startsWith('key') && reply === 'retried',
   )) {

@@ -29,6 +29,16 @@ export function* stepResultsAreExact(ledger: Ledger) {
     }
 }
 
+/** A retry that keeps its finished steps does not repeat a child that was cancelled on request after its start. */
+export function* cancelledChildrenStay(ledger: Ledger) {
+  for (const child of ledger.jobs.filter(({ parent, runs }) => parent && runs.length > 0)) {
+    const { parent, plan, storedAt } = child;
+    if (!ledger.had(child, /^cancel$/) || parent.runs.some(({ type }) => type === 'undo')) continue;
+    const twin = ledger.named(plan.name).find((each) => each.parent === parent && each.storedAt > storedAt);
+    if (twin) yield broken`child-repeated: ${twin} takes the place of the cancelled ${child}.`;
+  }
+}
+
 export function* racesHaveOneWinner(ledger: Ledger) {
   for (const job of ledger.jobs.filter(
     ({ ancestry }) => !ancestry.some((each) => ledger.had(each, /^retry/)),

@@ -1,4 +1,4 @@
-import { words } from '../plan.js';
+import { type StepPlan, words } from '../plan.js';
 import type { Scene } from './scene.js';
 
 /** Most pushes aim at a change of one of the last jobs. */
@@ -95,6 +95,18 @@ export function duels(scene: Scene) {
         scene.act(scene.pick(words('find find cancel')), rival, scene.near(rival, 'reply outcome'));
     });
   }
+  if (scene.chance(0.3)) joinDuringUndo(scene);
+}
+
+function joinDuringUndo(scene: Scene) {
+  const steps: StepPlan[] = [
+    { name: 'run1', type: 'run', undo: { ms: 900 } },
+    { name: 'run2', type: 'run', does: ['fail'] },
+  ];
+  const failing = scene.job({ class: 'steps', steps }, { uniqueKey: 'undone' });
+  const joining = scene.job({}, { uniqueKey: 'undone', onDuplicate: 'join' });
+  scene.add('push', { jobs: [failing] });
+  scene.add('push', { jobs: [joining], when: { job: failing.name, moment: 'undo' }, ...scene.within(1_000) });
 }
 
 /** Debounced pushes arrive while the job of their key waits, becomes due, runs or is cancelled. */

@@ -137,6 +137,11 @@ export function families(scene: Scene) {
     const parent = push([...steps, childAt(3, { ms: 400, does: ['fail'] })]);
     scene.act('retry', parent, scene.near(parent, 'failure'));
   });
+  // This parent has nothing to undo, and is retried after the cancellation of its child has failed it.
+  const cancelled = childAt(1, { ms: 2_500 });
+  const retried = push([cancelled]);
+  scene.act('cancel', cancelled.child, scene.near(cancelled.child, 'start'));
+  scene.act('retry', retried, scene.near(retried, 'failure'));
 }
 
 /** A handler blocks its process between two steps, until another worker has taken its job. */
