@@ -214,7 +214,7 @@ export const redisMutants: SourceMutants = {
     caughtBy: { suite: 'redis', cases: ['unique: a job that does not hold its key frees none'] },
   },
   'redis keeps the unique key of a job that is done': {
-    patches: [script('parts/end-job', '  if job then free(job) end\n', '')],
+    patches: [script('parts/end-job', '  free(job)\n', '')],
     caughtBy: { suite: 'redis', cases: ['unique: an ack frees the key'] },
   },
   'redis drops a job that is given up on': {
