@@ -1,5 +1,5 @@
 -- The hash `limits` has the limits that all workers apply: `stored`, `version`, `changed-at` and `expires-at`. The rules and
--- the times are those of proposeLimits() in lib/contract/limits.ts. Version 0.2.0 knows only `applied`, and overwrites it.
+-- the times are those of proposeLimits() in lib/contract/limits.ts. Data of version 0.2.0 has only `applied`.
 local RENEWAL_MS, LEASE_MS = 1000, 6000
 
 local function field(name)
@@ -30,9 +30,6 @@ local function propose_limits(own, is_first)
     return own
   elseif stored ~= own then
     if left == math.huge then redis.call('HSET', LIMITS, 'expires-at', ms(now + LEASE_MS)) end
-  elseif applied ~= own and group_interval(applied) > group_interval(own) and now > field('changed-at') + LEASE_MS then
-    -- Version 0.2.0 has postponed groups by its slower rate.
-    store_limits(own, stored, applied)
   elseif left < LEASE_MS - RENEWAL_MS then
     redis.call('HDEL', LIMITS, 'expires-at')
   end
