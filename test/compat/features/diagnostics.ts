@@ -41,10 +41,11 @@ export async function blockedSchedules(deploy: Deploy): Promise<void> {
 export async function errorSamples(deploy: Deploy): Promise<void> {
   await deploy.writer.call('push', { label: 'sampled', queue: 'early', behaviour: 'throw-once' });
   await deploy.ran('sampled');
-  const errors = await deploy.handOver(
-    async (client) => ((await client.call('admin', 'metrics', 'early')) as { errors: object[] }).errors,
-  );
-  expect(errors).not.toEqual([]);
+  const read = async (client: FeatureClient) =>
+    ((await client.call('admin', 'metrics', 'early')) as { errors: object[] }).errors;
+  // A worker that stops on a busy machine may give up its last report.
+  await deploy.until(async () => expect(await read(deploy.writer)).not.toEqual([]));
+  expect(await deploy.handOver(read)).not.toEqual([]);
 }
 
 /** A rate without `burst` is stored with the pace that keeps each window within its maximum. */
