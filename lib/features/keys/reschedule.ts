@@ -28,10 +28,8 @@ export async function rescheduleInRecord(
   const key = keyRecordId(record.queue, record.uniqueKey);
   await intents.applyAll(key);
   for (;;) {
-    const { facts: moved, view } = await nextJobs.records.decide(
-      key,
-      ({ value, now }) => nextRescheduled(value, id, delaySeconds, now, nowOn(parts.connection.backend)),
-      (changed) => changed,
+    const { written: moved, view } = await nextJobs.records.tryUpdate(key, (state, { now }) =>
+      nextRescheduled(state, id, delaySeconds, now, nowOn(parts.connection.backend)),
     );
     if (moved !== undefined) {
       await tracker.records.keepThrough(id, delaySeconds);
