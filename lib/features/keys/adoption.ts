@@ -91,7 +91,8 @@ async function adopt(parts: AdoptionParts, push: PendingPush, occasion: Occasion
   if (!push.isPlaced) await intentRecords.deleteIf(push.name, push.version);
   if (hasNext(view.value, push.id)) await nextJobs.advance(push.key, view, occasion.report);
   if (!push.isPlaced) return;
-  if ((await endOfPlaced(parts, push)) !== null) await evictEarlierJobs(parts, push);
+  if (push.onDuplicate === 'replace' && (await endOfPlaced(parts, push)) !== null)
+    await evictEarlierJobs(parts, push);
   await intentRecords.deleteIf(push.name, push.version);
 }
 
@@ -176,12 +177,9 @@ async function fateIfOvertaken(
   return startsNow || isUnstarted(other) ? { action: 'cancel' } : null;
 }
 
-async function fateOfDuplicate(
-  { holders }: AdoptionParts,
-  push: PendingPush,
-  state: KeyRecord,
-): Promise<Fate> {
-  const found = await holders.contenders(push.key, state);
+async function fateOfDuplicate(parts: AdoptionParts, push: PendingPush, state: KeyRecord): Promise<Fate> {
+  if ((await endOfPlaced(parts, push)) !== null) return { action: 'done' };
+  const found = await parts.holders.contenders(push.key, state);
   if (found.queued?.id === push.id) return { action: 'done' };
   if (ownerOf(found, 'join') !== null) return { action: push.onDuplicate === 'drop' ? 'cancel' : 'wait' };
   return { action: 'adopt', sent: found.sent.filter(({ hasExpired }) => !hasExpired) };

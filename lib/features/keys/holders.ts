@@ -213,6 +213,8 @@ export class Holders {
     const last = state?.last;
     if (!last || last.id === id || !isTrackedByUser(track)) return false;
     if (Date.parse(pushedAt) > (last.pushedAt ?? 0)) return false;
+    // The later job was placed behind this one, and has the key already.
+    if (state.sent.some((each) => each.id === last.id)) return true;
     const [{ value: later }, { value: earlier }] = await Promise.all([
       this.readStatus(last.id),
       this.readStatus(id),

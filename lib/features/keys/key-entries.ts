@@ -6,16 +6,17 @@ import {
   type NewJob,
   settingOf,
   type StateCheck,
+  type StateWrite,
   UnserializableJobException,
 } from '../../contract/index.js';
 import type { OnDuplicate, QueueConnection } from '../../queue/index.js';
-import { type Hold, type JobTemplate, MAX_TEMPLATE_BYTES } from '../../state/index.js';
+import { type Hold, type JobTemplate, MAX_TEMPLATE_BYTES, newJobOf } from '../../state/index.js';
 import type { Tracker } from '../tracking/index.js';
 import { holderOf, type Holders } from './holders.js';
 import type { Intents } from './intents.js';
 import { keyRecordIdOf, type Offer } from './key-record.js';
 import type { KeyOutcome, NextJobs } from './next-jobs.js';
-import { needsPlace } from './placing.js';
+import { needsPlace, placedMessageOf } from './placing.js';
 
 export interface KeyParts {
   readonly connection: QueueConnection;
@@ -32,12 +33,14 @@ export interface KeyedEntry {
   readonly onDuplicate: OnDuplicate;
   /** The job gets its key through the key's record, where it can wait. */
   isOffered: boolean;
-  /** See placing.ts. */
-  readonly isPlaced: boolean;
+  /** It must keep its place in an ordered group if it waits for its key. See placing.ts. */
+  readonly isOrdered: boolean;
+  /** An ordered replacement is always placed. For any other entry, each try decides that again. */
+  isPlaced: boolean;
   /** An earlier entry that replaces the key's job. This entry is its duplicate. */
   readonly duplicateOf: KeyedEntry | undefined;
   /** What the commit of this try depends on. It is null if the entry must wait for the next try. */
-  conditions: { readonly holds: Hold[]; readonly checks: StateCheck[] } | null;
+  conditions: { readonly holds: Hold[]; readonly checks: StateCheck[]; creates?: StateWrite[] } | null;
   /** The backend had its key, but no job was found with it. */
   hasMissedHolder?: true;
   outcome?: KeyOutcome | undefined;
@@ -59,10 +62,21 @@ export function entriesOf(
     const needsRecord =
       key !== null && (holders.areInStateStore || inRecord.has(key) || hasSteps({ job, key }));
     const replaces = onDuplicate === 'replace';
-    const isPlaced = replaces && !needsRecord && !isStaged && needsPlace(connection, job);
+    const isOrdered = !needsRecord && !isStaged && needsPlace(connection, job);
+    const isPlaced = replaces && isOrdered;
     const isOffered = replaces ? !isPlaced : needsRecord && transaction === undefined;
     const duplicateOf = replaces ? undefined : replacements.get(key);
-    const entry = { job, index, key, onDuplicate, isOffered, isPlaced, duplicateOf, conditions: null };
+    const entry = {
+      job,
+      index,
+      key,
+      onDuplicate,
+      isOffered,
+      isOrdered,
+      isPlaced,
+      duplicateOf,
+      conditions: null,
+    };
     if (isOffered) inRecord.add(key);
     if (replaces) replacements.set(key, entry);
     return entry;
@@ -154,6 +168,19 @@ export function jobOf({ job }: KeyedEntry): NewJob {
 
 export function offerOf({ job, key, onDuplicate }: KeyedEntry): Offer {
   return { key: key as string, template: trackedTemplateOf(job), onDuplicate };
+}
+
+/** Returns the job as its queue gets it. */
+export function messageOf({ job, isPlaced }: KeyedEntry): NewJob {
+  if (!isPlaced) return job;
+  const { header, body } = newJobOf(trackedTemplateOf(job));
+  return placedMessageOf({ ...job, header, body });
+}
+
+/** Creates the status of a job that is tracked only because it waits for its key. */
+export function temporaryStatusOf({ tracker }: KeyParts, { job }: KeyedEntry): StateWrite[] {
+  if ((JSON.parse(job.body) as JobBody).track !== undefined) return [];
+  return [tracker.records.creationOf(job.id, tracker.recordOf(newJobOf(trackedTemplateOf(job))))];
 }
 
 /** A job that waits in a record needs a status, so that it can be cancelled and is not pushed again after it has run. */

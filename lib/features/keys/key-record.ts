@@ -17,6 +17,7 @@
 //
 // A replacement in an ordered group is placed: its push stores it without the backend's key, so that no later job overtakes it.
 // It is holding once the jobs that it replaces are gone. Until then it is read as `next`: see `storedFormOf()`.
+// A placed job that replaces nothing is holding at once, by placedBehind.
 import * as v from 'valibot';
 import type { JobBody, NewJob, QueuedJob, Tracking } from '../../contract/index.js';
 import type { OnDuplicate } from '../../queue/index.js';
@@ -103,7 +104,7 @@ export interface KeyRecord {
   readonly checkAt: number;
   /** The jobs that may not have ended. There are several only after the key has expired, or around a replacement. */
   readonly sent: readonly SentJob[];
-  /** A push with a rule is storing its job. */
+  /** A push with a rule, or one that is placed behind an ending job, is storing its job. */
   readonly reservedUntil?: number | undefined;
   /** The latest replacement. `late` is an earlier push that runs after it, because its transaction committed too late. */
   readonly replacement?: (Replacement & { readonly late?: Replacement }) | undefined;
@@ -165,6 +166,12 @@ export function mayBeInQueue({ sendingUntil }: Partial<NextJob>): boolean {
 /** Whether a job is in the state `placed`. */
 export function isPlacedNext(state: KeyRecord | null, id: string): boolean {
   return hasNext(state, id) && state.next.isPlaced === true;
+}
+
+/** Whether a push with `replace` has reached the record since it was `before`. */
+export function hasNewReplacement(state: KeyRecord | null, before: KeyRecord | null): boolean {
+  const id = state?.replacement?.id;
+  return id !== undefined && id !== before?.replacement?.id;
 }
 
 /** Returns the time before which a job must not start, or 0 if it is not postponed. */
@@ -244,8 +251,9 @@ export function knowsJob({ next, replacement, sent }: KeyRecord, id: string): bo
 }
 
 /** Whether an intent has been applied. A worker of version 0.4.0 lists a placed job in `sent` without applying its intent. */
-export function hasAdopted(state: KeyRecord, { template, isPlaced }: CommittedOffer): boolean {
-  return knowsJob(isPlaced ? { ...state, sent: [] } : state, template.body.id);
+export function hasAdopted(state: KeyRecord, { template, isPlaced, onDuplicate }: CommittedOffer): boolean {
+  const mustEvict = isPlaced === true && onDuplicate === 'replace';
+  return knowsJob(mustEvict ? { ...state, sent: [] } : state, template.body.id);
 }
 
 export function compareOrders(one: PushOrder, other: PushOrder): number {
@@ -273,20 +281,31 @@ export function adopted(
     order,
     isPlaced,
   } = offer;
-  const listed = isPlaced ? withSent(state, body, startsBy, now) : state;
+  if (isPlaced && offer.onDuplicate !== 'replace') return placedBehind(state, body, startsBy, now);
   const isLate = offer.onDuplicate === 'replace' && overtakerOf(state, order, now) !== null;
   if (!isLate) {
+    const listed = isPlaced ? withSent(state, body, startsBy, now) : state;
     const changed = withNext(listed, offer, order, now);
     return isPlaced ? { ...changed, next: { ...changed.next, isPlaced, sendingUntil: now } } : changed;
   }
   // A placed job blocks its group, so it must not wait for a holder that may be behind it there.
   const changed = isPlaced
-    ? withLast(listed, body)
-    : withNext(listed, { ...offer, onDuplicate: 'join' }, order, now);
+    ? placedBehind(state, body, startsBy, now)
+    : withNext(state, { ...offer, onDuplicate: 'join' }, order, now);
   return {
     ...changed,
     replacement: state.replacement && { ...state.replacement, late: { id: body.id, order } },
   };
+}
+
+/** Gives the key to a placed job that replaces nothing. Its worker waits while an earlier job of the key is running. */
+export function placedBehind(
+  state: KeyRecord,
+  body: JobBody,
+  startsBy: number | null,
+  now: number,
+): KeyRecord {
+  return { ...withLast(withSent(state, body, startsBy, now), body), reservedUntil: undefined };
 }
 
 /** Makes a job the next one, in place of any other. */

@@ -20,6 +20,7 @@ import {
 import type { KeyParts } from './key-entries.js';
 import {
   arrived,
+  hasNewReplacement,
   hasNext,
   jobIdOf,
   keyGroupOf,
@@ -69,7 +70,7 @@ export class KeyRuns implements Feature {
     const logged = (error: unknown) => void this.#outages.log(delivery, error);
     if (delivery.job.body.track === undefined)
       return action === 'retry' || action === 'defer'
-        ? this.#beforeRetry(delivery.job, key).catch(logged)
+        ? this.#beforeRetry(delivery, key).catch(logged)
         : undefined;
     return endsJob(action) ? this.#end(delivery, key, END_STATES[action]).catch(logged) : undefined;
   }
@@ -121,10 +122,14 @@ export class KeyRuns implements Feature {
   }
 
   /** A job that is not tracked has no status in which a replacement could have marked it. A batch would miss the discard. */
-  async #beforeRetry(job: QueuedJob, key: string): Promise<Verdict | undefined> {
-    return job.body.batch
-      ? undefined
-      : this.#ifReplaced(job, key, await this.#parts.nextJobs.records.read(key));
+  async #beforeRetry(delivery: HeldDelivery, key: string): Promise<Verdict | undefined> {
+    const { job } = delivery;
+    if (job.body.batch) return undefined;
+    const [before, view] = [RECORD.get(delivery), await this.#parts.nextJobs.records.read(key)];
+    const verdict = await this.#ifReplaced(job, key, view);
+    if (verdict !== undefined || before === undefined) return verdict;
+    // A replacement that was cancelled during this attempt is no longer the next job.
+    return hasNewReplacement(view.value, before.value) ? discardAsReplaced(job) : undefined;
   }
 
   /** A job that is already being pushed has seen the key free, so it does not replace this one. */

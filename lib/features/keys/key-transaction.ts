@@ -17,7 +17,7 @@ import {
   pendingPushesOf,
   templateOfIntent,
 } from './intent-record.js';
-import { hasSteps, type KeyedEntry, type KeyParts, offerOf } from './key-entries.js';
+import { hasSteps, type KeyedEntry, type KeyParts, offerOf, temporaryStatusOf } from './key-entries.js';
 import { type KeyView, overtakerOf, UNUSED_KEY } from './key-record.js';
 import { type KeyOutcome, producerMs } from './next-jobs.js';
 import { type Contenders, type Holder, isContested, ownerOf } from './ownership.js';
@@ -114,7 +114,8 @@ export class KeyTransaction {
 
     const recorded = await holders.inRecord(value, this.read);
     // The insert finds a job without steps for as long as that job has the key.
-    const isLeftToInsert = pending.length === 0 && !isContested(recorded) && !hasSteps(entry);
+    const isLeftToInsert =
+      pending.length === 0 && !isContested(recorded) && !hasSteps(entry) && !entry.isOrdered;
     if (isLeftToInsert || ownerOf(recorded, entry.onDuplicate) !== null) return recorded;
 
     const queued = await this.#inBackend(key);
@@ -130,7 +131,10 @@ export class KeyTransaction {
       newIntent(offerOf(entry), producerMs(), entry.isPlaced ? 'placed' : undefined),
     );
     const writes = intents.map((intent) => records.creationOf(intentNameOf(intent), intent));
-    assertWritten(await this.#store.write(writes, { transaction: this.#transaction }));
+    const statuses = entries.flatMap((entry) =>
+      entry.isPlaced ? temporaryStatusOf(this.#parts, entry) : [],
+    );
+    assertWritten(await this.#store.write([...writes, ...statuses], { transaction: this.#transaction }));
     const known = intentsCreatedBy.get(Object(this.#transaction));
     const created =
       known !== undefined && known.size < MAX_REMEMBERED_KEYS ? known : new Map<string, CreatedIntent>();

@@ -19,6 +19,7 @@ import {
   jobOf,
   type KeyedEntry,
   type KeyParts,
+  messageOf,
   offerOf,
   outcomeOfRepeating,
   problemOf,
@@ -41,7 +42,7 @@ import {
 import { KeyTransaction, type KeyWithIntents } from './key-transaction.js';
 import type { KeyOutcome } from './next-jobs.js';
 import { type Contenders, type Holder, isContested, type KeyRule, ownerOf, standingOf } from './ownership.js';
-import { placedMessageOf } from './placing.js';
+import { canPlaceBehind, conditionsOfPlace, confirmPlace, contendersOfOrdered } from './placing-behind.js';
 
 const LOOKUPS_AT_ONCE = 100;
 /** A push is repeated for this long while its key keeps changing, is reserved, or is about to be freed. */
@@ -107,8 +108,10 @@ export class KeyedPush {
 
   async #try(entries: readonly KeyedEntry[]): Promise<void> {
     const { connection, holders } = this.#parts;
-    for (const entry of entries)
+    for (const entry of entries) {
       entry.conditions = { holds: [...(this.#rule?.holds[entry.index] ?? [])], checks: [] };
+      entry.isPlaced &&= isReplacement(entry);
+    }
     const direct = entries.filter(({ isOffered }) => !isOffered);
     // The relay of an outbox decides later, and a backend that cannot find a holder decides alone.
     const isDecidedHere =
@@ -123,7 +126,7 @@ export class KeyedPush {
     if (this.#rule) await this.#askRule(this.#rule, entries.filter(isReady));
     const sent = firsts.filter((entry) => isReady(entry) && !entry.isOffered);
     const placed = sent.filter(({ isPlaced }) => isPlaced);
-    await this.#addIntentsTo(placed);
+    await this.#addIntentsTo(placed.filter(isReplacement));
     await allEnded(this.#commitsOf(sent).map((each) => this.#send(each, isDecidedHere)));
 
     shareRefusal(sent, entries);
@@ -131,7 +134,7 @@ export class KeyedPush {
     await this.#passToRecords(placed.filter(isStored), readyOffersOf(entries, repeats));
   }
 
-  /** Outside a transaction, a placed job and its intent share a commit. */
+  /** Outside a transaction, a placed replacement and its intent share a commit. */
   async #addIntentsTo(placed: readonly KeyedEntry[]): Promise<void> {
     if (placed[0] === undefined || this.#isInTransaction) return;
     const { nextJobs, intents } = this.#parts;
@@ -141,8 +144,12 @@ export class KeyedPush {
 
   async #passToRecords(placed: readonly KeyedEntry[], offered: readonly KeyedEntry[]): Promise<void> {
     if (this.#transaction === null) {
-      // If this fails, a worker applies the intents.
-      await Promise.allSettled(keysOf(placed).map((key) => this.#parts.intents.applyPlaced(key)));
+      // If these calls fail, a worker lists the jobs and applies the intents.
+      const behind = placed.filter((entry) => !isReplacement(entry));
+      await Promise.allSettled(behind.map((entry) => confirmPlace(this.#parts, entry)));
+      await Promise.allSettled(
+        keysOf(placed.filter(isReplacement)).map((key) => this.#parts.intents.applyPlaced(key)),
+      );
       return this.#offer(offered);
     }
     const entries = [...placed, ...offered].toSorted((one, other) => one.index - other.index);
@@ -178,11 +185,20 @@ export class KeyedPush {
 
   async #askRecord(entry: KeyedEntry, view: KeyWithIntents): Promise<void> {
     const state = view.value ?? UNUSED_KEY;
-    const found = await (this.#transaction?.contendersOf(entry, view) ?? this.#parts.holders.inRecord(state));
-    if (hasNext(state, entry.job.id)) entry.outcome = APPLIED;
-    else if (isContested(found)) await this.#contend(entry, found);
+    const found = await this.#contendersOf(entry, view);
+    const wasPlaced = entry.isOrdered && found.sent?.some(({ id }) => id === entry.job.id);
+    if (wasPlaced || hasNext(state, entry.job.id)) entry.outcome = APPLIED;
+    else if (isContested(found)) await this.#contend(entry, found, view);
     else if (state.last && (await this.#rule?.isKept(state.last.id))) entry.outcome = DUPLICATE;
     else if (!this.#isInTransaction) this.#dependOnRecord(entry, view);
+  }
+
+  #contendersOf(entry: KeyedEntry, view: KeyWithIntents): Promise<Contenders> {
+    if (this.#transaction !== null) return this.#transaction.contendersOf(entry, view);
+    const state = view.value ?? UNUSED_KEY;
+    return entry.isOrdered
+      ? contendersOfOrdered(this.#parts, entry, state)
+      : this.#parts.holders.inRecord(state);
   }
 
   /** Makes the commit of an entry fail if the record, in which its key was free, has changed. */
@@ -222,9 +238,9 @@ export class KeyedPush {
   /** Stores the entries in one request, as a call without keys would. */
   async #send(entries: readonly KeyedEntry[], isDecidedHere: boolean): Promise<void> {
     const byJob = new Map(
-      entries.map(({ job, isPlaced, conditions }) => [
-        isPlaced ? placedMessageOf(job) : job,
-        { ...this.#options.recordsOf?.(job), ...conditions },
+      entries.map((entry) => [
+        messageOf(entry),
+        { ...this.#options.recordsOf?.(entry.job), ...entry.conditions },
       ]),
     );
     const hasRecords =
@@ -266,17 +282,27 @@ export class KeyedPush {
   }
 
   /** Decides about a push whose key is not free. If none of the others can still run, it waits for them to go. */
-  async #contend(entry: KeyedEntry, found: Contenders): Promise<void> {
+  async #contend(entry: KeyedEntry, found: Contenders, view?: KeyView): Promise<void> {
     const { connection, holders, intents } = this.#parts;
     const holder = ownerOf(found, entry.onDuplicate) ?? (connection.hasStateStore ? null : found.queued);
     const canWait = sizeProblemOf([entry.job]) === null && (!this.#isInTransaction || intents.arePossible);
     if (holder) entry.outcome = { status: 'duplicate', holder };
-    else if (canWait) entry.isOffered = true;
+    else if (canWait) this.#letWait(entry, found, view);
     else {
       entry.conditions = null;
       if (!this.#isInTransaction && found.queued && standingOf(found.queued) === 'removable')
         await holders.evict(found.queued);
     }
+  }
+
+  /** `view` is the record, if the contenders were found from it. */
+  #letWait(entry: KeyedEntry, found: Contenders, view: KeyView | undefined): void {
+    if (view === undefined || this.#rule !== undefined || !canPlaceBehind(entry, found)) {
+      entry.isOffered = true;
+      return;
+    }
+    entry.isPlaced = true;
+    if (!this.#isInTransaction) entry.conditions = conditionsOfPlace(this.#parts, entry, view, found);
   }
 
   async #dropAndWarn(entry: KeyedEntry): Promise<void> {
@@ -367,6 +393,10 @@ export class KeyedPush {
 
 function asksForKey({ key, isPlaced }: KeyedEntry): boolean {
   return key !== null && !isPlaced;
+}
+
+function isReplacement({ onDuplicate }: KeyedEntry): boolean {
+  return onDuplicate === 'replace';
 }
 
 function isStored({ outcome }: KeyedEntry): boolean {

@@ -2,6 +2,7 @@ import { isRejection, type NewJob, QueueServerException, type StoreOutcome } fro
 import { ignoreOutage, type JobEnd, jobIn, type QueueConnection } from '../../queue/index.js';
 import {
   type Completion,
+  type JobTemplate,
   newJobOf,
   type NewRecords,
   pushPending,
@@ -56,6 +57,7 @@ import {
   type Contenders,
   replaces,
 } from './ownership.js';
+import { needsPlace } from './placing.js';
 
 const MAX_BLOCKED_KEYS = 1_000;
 /** After this many tries to take a key that looks free, a job waits for the holder that it cannot see. */
@@ -327,6 +329,7 @@ export class NextJobs {
     if (sendableAt(next, this.#place, now) > now) return;
     const job = { ...next.template, delaySeconds: Math.max(next.dueAt - now, 0) / 1_000 };
     const { id } = job.body;
+    if (next.replaces) this.#warnIfOvertaken(next.template);
     const [outcome] = (await pushPending(this.#target, [job], () => update(sendRenewed))) as [StoreOutcome];
     if ('error' in outcome) report?.({ event: 'timer.failed', id, error: outcome.error });
     if (outcome.status === 'applied') report?.({ event: 'timer.fired', id });
@@ -362,6 +365,16 @@ export class NextJobs {
   async #recordEnd(stored: NewJob, end: JobEnd): Promise<void> {
     const job = jobIn(withoutKey(stored));
     if (job !== null) await this.#connection.recordEnd(job, end);
+  }
+
+  /** A producer that knew of the order would have placed this job. An outbox has no order. */
+  #warnIfOvertaken(template: JobTemplate): void {
+    const connection = this.#connection;
+    if (connection.staging !== null || !needsPlace(connection, newJobOf(template))) return;
+    connection.warnOnce(
+      `A replacement has reached the queue "${template.queue}" late, so later jobs of its ordered group may have overtaken it. ` +
+        'Give every process that pushes to this queue the same `limits` and package version as its workers.',
+    );
   }
 
   #warnOfDelay(error: Error): void {

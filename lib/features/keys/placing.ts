@@ -1,10 +1,14 @@
-// A replacement usually reaches its queue when the old job is gone. In an ordered group, later jobs would overtake it by then.
-// So there its push places it: the job is stored at once without the backend's key, and an intent gets the key for it.
+// A job that waits for its key usually reaches its queue when the old job is gone. In an ordered group, later jobs would overtake
+// it by then. So there its push places it: the job is stored at once without the backend's key, and gets the key in the record.
 import { encodeEnvelope, type JobBody, limitsOf, type NewJob, type QueuedJob } from '../../contract/index.js';
 import { keepsKeysInStateStore, type QueueConnection } from '../../queue/index.js';
 
 /** A job with a delay has no order. */
-export function needsPlace(connection: QueueConnection, { queue, group, delaySeconds }: NewJob): boolean {
+export function needsPlace(
+  connection: QueueConnection,
+  { queue, header, group, delaySeconds }: NewJob,
+): boolean {
+  if (header.uniqueKey === null) return false;
   if (group === undefined || delaySeconds > 0 || keepsKeysInStateStore(connection.backend)) return false;
   return limitsOf(connection.settings.limits, queue)?.perGroup?.ordered === true;
 }

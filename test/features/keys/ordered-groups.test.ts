@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { ClearableQueue } from '../../../lib/api/index.js';
 import { redis } from '../../../lib/redis.js';
 import { testBackendContext } from '../../../lib/testing.js';
@@ -17,12 +17,14 @@ import { job, never, openSite } from '../../support/site.js';
 import { describeOnDatabases, LIMITS } from './database.js';
 
 const REPLACE = { uniqueKey: 'k', onDuplicate: 'replace' } as const;
+/** By the first word of a job's label. */
+const OPTIONS = { plan: REPLACE, join: { uniqueKey: 'k', onDuplicate: 'join' }, drop: { uniqueKey: 'k' } };
 
 function open(servers: Servers, intercept?: Interceptor) {
   const queue = 'ordered';
   const main = new FeatureFixture(servers, { limits: LIMITS, intercept });
   onTestFinished(() => main.stop());
-  const entryOf = (label: string) => ({ job: job(label), ...(label.startsWith('plan') && REPLACE) });
+  const entryOf = (label: string) => ({ job: job(label), ...OPTIONS[label.split(' ')[0]] });
   const push = (labels: string[], options = {}) =>
     main.queue.pushMany(labels.map(entryOf), { queue, group: 'g', ...options });
   const runNext = () => main.worker({ queues: [queue] }).processNext(20, [queue]);
@@ -30,7 +32,28 @@ function open(servers: Servers, intercept?: Interceptor) {
     while ((await servers.jobs.count(queue)).ready > 0) await runNext();
     return main.begun;
   }
-  return { main, queue, push, runNext, runAll };
+  /** Calls `work` while a cancelled job is still running, and so has the key. */
+  async function whileCancelled<T>(work: () => Promise<T>): Promise<T> {
+    const id = await main.queue.push(job('old'), { queue, group: 'g', uniqueKey: 'k', track: true });
+    let working: Promise<T>;
+    main.handler = (_, { label }) => label === 'old' && (working = main.queue.job(id).cancel().then(work));
+    await runNext();
+    return working;
+  }
+  return { main, queue, push, runNext, runAll, whileCancelled };
+}
+
+/** `around` calls a push with further options. */
+async function expectJoinInOrder({ push, whileCancelled, runAll }: ReturnType<typeof open>, around) {
+  const pushAround = (labels: string[]) => around((options) => push(labels, options));
+  await whileCancelled(async () => {
+    const [, id] = await pushAround(['a', 'join 1', 'b']);
+    expect(await pushAround(['join 2', 'c'])).toEqual([id, expect.any(String)]);
+  });
+  expect(await pushAround(['drop 1'])).toEqual([null]);
+  expect(await runAll()).toEqual(['old', 'a', 'join 1', 'b', 'c']);
+  await pushAround(['drop 2']);
+  expect((await runAll()).at(-1)).toBe('drop 2');
 }
 
 function cases(openQueue: () => Promise<ReturnType<typeof open>>): void {
@@ -50,6 +73,35 @@ function cases(openQueue: () => Promise<ReturnType<typeof open>>): void {
       throw new Error('No.');
     };
     expect(await runAll()).toEqual(['old', 'a', 'plan 2', 'b']);
+  });
+
+  it('keeps an untracked old job from its retry, even if the replacement is cancelled', async () => {
+    const { main, queue, push, runAll } = await openQueue();
+    await main.queue.push(job('old'), { queue, group: 'g', uniqueKey: 'k', maxAttempts: 2 });
+    main.handler = async () => {
+      const [id] = await push(['plan']);
+      await main.queue.job(id).cancel();
+      throw new Error('No.');
+    };
+    expect(await runAll()).toEqual(['old']);
+  });
+
+  it.for([true, false])('keeps its place if it joins a cancelled job (tracked: %s)', async (track) => {
+    await expectJoinInOrder(await openQueue(), (push) => push({ track }));
+  });
+
+  it('gives simultaneous joins after a cancelled job one id', async () => {
+    const { main, queue, push, whileCancelled, runAll } = await openQueue();
+    const ids = await whileCancelled(() => Promise.all([push(['join']), push(['join']), push(['join'])]));
+    expect(new Set(ids.flat()).size).toBe(1);
+    expect(await main.queue.find('k', { queue })).toMatchObject({ id: ids[0][0] });
+    expect(await runAll()).toEqual(['old', 'join']);
+  });
+
+  it('can be replaced after it has joined a cancelled job', async () => {
+    const { push, whileCancelled, runAll } = await openQueue();
+    await whileCancelled(() => push(['join', 'a']).then(() => push(['plan', 'b'])));
+    expect(await runAll()).toEqual(['old', 'a', 'plan', 'b']);
   });
 
   it('frees the group of an earlier replacement that waits for its retry', async () => {
@@ -82,11 +134,18 @@ function cases(openQueue: () => Promise<ReturnType<typeof open>>): void {
   });
 }
 
-describeOnDatabases('a replacement in an ordered group', (openDatabase) => {
+describeOnDatabases('a keyed job in an ordered group', (openDatabase) => {
   cases(() => openDatabase().then(({ backend }) => open({ jobs: backend, state: backend })));
+
+  it.for([true, false])('keeps its place if it joins in a transaction (tracked: %s)', async (track) => {
+    const { backend, committed } = await openDatabase();
+    await expectJoinInOrder(open({ jobs: backend, state: backend }), (push) =>
+      committed((transaction) => push({ track, transaction })),
+    );
+  });
 });
 
-describe.runIf(isTested('redis'))('a replacement in an ordered group (redis)', () => {
+describe.runIf(isTested('redis'))('a keyed job in an ordered group (redis)', () => {
   cases(async () => {
     const [prefix, client] = [`kinetis_test_${randomBytes(6).toString('hex')}`, plainClient()];
     onTestFinished(() => deleteKeys(client, prefix).finally(() => client.disconnect()));
@@ -98,7 +157,7 @@ describe.runIf(isTested('redis'))('a replacement in an ordered group (redis)', (
   });
 });
 
-describe.runIf(isTested('memory'))('a replacement in an ordered group, with separate requests', () => {
+describe.runIf(isTested('memory'))('a keyed job in an ordered group, with separate requests', () => {
   cases(async () => open(await memoryServers({ limits: LIMITS }), (_, call) => call()));
 
   it('waits for an old job that runs in another group', async () => {
@@ -107,6 +166,31 @@ describe.runIf(isTested('memory'))('a replacement in an ordered group, with sepa
     main.handler = (_, { label }) => label === 'old' && push(['plan']).then(runNext);
     await runNext();
     expect([main.begun, await main.queue.size(queue)]).toEqual([['old'], 1]);
+  });
+
+  it("keeps its place behind an expired job, and stays the key's last job", async () => {
+    const site = await openSite();
+    const { queue } = site.process(undefined, { limits: { default: LIMITS.ordered } });
+    const options = { uniqueKey: 'k', group: 'g', track: true };
+    await queue.push(job('old'), { ...options, expiresInSeconds: 1 });
+    await site.skip(2);
+    const id = await queue.push(job('new'), options);
+    await queue.push(job('later'), { group: 'g' });
+    expect(await site.runAll()).toEqual(['new', 'later']);
+    expect(await queue.find('k')).toMatchObject({ id });
+  });
+
+  it('makes the worker warn if its producer does not know that the group is ordered', async () => {
+    const servers = await memoryServers({ limits: LIMITS });
+    const { main, queue, push, runAll } = open(servers);
+    const warn = vi.spyOn(main.connection.reporter, 'warn');
+    const producer = new FeatureFixture(servers);
+    onTestFinished(() => producer.stop());
+    await push(['drop'], { track: true });
+    main.handler = (_, { label }) =>
+      label === 'drop' && producer.queue.push(job('plan'), { queue, group: 'g', ...REPLACE });
+    expect(await runAll()).toEqual(['drop', 'plan']);
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining('limits'));
   });
 
   it('keeps its key in a backlog of several days', async () => {

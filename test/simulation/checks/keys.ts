@@ -48,14 +48,7 @@ export function* keysHaveOneOwner(ledger: Ledger) {
       .pushesOf(job.key)
       .filter(({ options }) => options.onDuplicate === 'replace')) {
       const isBetween = job.push.endedAt < push.at && push.endedAt < run.deliveredAt;
-      // Exception: only its replacement marks a running job without a status, so cancelling that replacement spares the job.
-      const isSpared =
-        !isTracked(job.plan) &&
-        job.deliveries[0].at < push.endedAt &&
-        ledger.jobs.some(
-          (each) => each !== job && each.key === job.key && ledger.had(each, /^cancel/, push.at, at),
-        );
-      if (isBetween && !isSpared && !ledger.wasHeldUp(push.process, push.at, push.endedAt, 1))
+      if (isBetween && !ledger.wasHeldUp(push.process, push.at, push.endedAt, 1))
         yield broken`replaced-job-runs: ${job} starts after its replacement ${ledger.named(name)} was accepted.`;
     }
   }

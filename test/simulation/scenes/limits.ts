@@ -47,17 +47,37 @@ export function limits(scene: Scene) {
     });
 }
 
-/** The jobs of ordered groups are retried, deferred, replaced and cancelled. */
+/** The jobs of ordered groups are retried, deferred, replaced, joined and cancelled. */
 export function orderedGroups(scene: Scene) {
   scene.settings.profile = scene.pick(['one-server', 'separate-store']);
   scene.settings.limits = { perGroup: { concurrency: 1, ordered: true } };
-  const replaceRate = scene.pick([0, 0.4]);
+  const keyRate = scene.pick([0, 0.4, 0.6]);
+  const policies = scene.pick([['replace'], words('replace join join drop')]);
   scene.some(8, 12, () => {
     const group = scene.pick(GROUPS);
-    const key = scene.maybe(replaceRate, { uniqueKey: group, onDuplicate: 'replace' });
+    const key = scene.maybe(keyRate, { uniqueKey: group, onDuplicate: scene.pick(policies) });
     const job = scene.job(scene.code(0.3, [30, 400, 900]), { group, track: scene.maybe(0.4, true), ...key });
     const holder = key && scene.jobs.findLast((each) => each !== job && each.options.uniqueKey === group);
     scene.add('push', { ...(holder ? scene.near(holder, 'start') : scene.within(2_000)), jobs: [job] });
-    if (scene.chance(0.1)) scene.act('cancel', job);
+    if (scene.chance(key ? 0.25 : 0.1)) scene.act('cancel', job);
+  });
+  if (scene.chance(0.5)) joinAfterCancellation(scene);
+}
+
+/** Pushes join a job that is cancelled while it runs, and another job of the group follows them. */
+function joinAfterCancellation(scene: Scene) {
+  const options = { group: 'z', uniqueKey: 'z', onDuplicate: 'join' };
+  const old = scene.job({ ms: 900 }, { ...options, track: true });
+  scene.add('push', { jobs: [old] });
+  scene.act('cancel', old, { when: { job: old.name, moment: 'start' } });
+  scene.some(1, 3, () => {
+    const joining = scene.job(scene.code(0.3, [30, 400]), { ...options, track: scene.maybe(0.5, true) });
+    scene.add('push', { ...scene.near(old, 'outcome outcome end'), jobs: [joining] });
+    scene.add('push', {
+      when: { job: joining.name, moment: 'reply' },
+      afterMs: 1,
+      jobs: [scene.job({}, { group: 'z' })],
+    });
+    if (scene.chance(0.4)) scene.act(scene.pick(words('find find cancel')), joining);
   });
 }
