@@ -1,4 +1,5 @@
 import {
+  canBrowse,
   encodeEnvelope,
   type FailedJobsBackend,
   InvalidStepException,
@@ -11,6 +12,7 @@ import { type CheckedPush, encodePush, type PushRequest } from '../../queue/inde
 import {
   assertWritten,
   type JobTemplate,
+  NEW_VERSION,
   newJobOf,
   pushPending,
   Records,
@@ -121,6 +123,26 @@ export class Children {
     const view = await this.#tracker.records.readKept(id);
     if (view.value !== null) return isActive(view) ? null : outcomeIn(view.value);
     return (await this.outcomes.read(id)).value ?? unknownChild(view.now);
+  }
+
+  /**
+   * Returns the children that have never run and are not in their queue, as after a failover. That loses the latest pushes, so
+   * the others are looked up only if the newest is missing. Otherwise their turn comes when it has started.
+   */
+  async lostAmong(ids: readonly string[]): Promise<string[]> {
+    const {
+      records,
+      connection: { backend },
+    } = this.#tracker;
+    if (!canBrowse(backend)) return [];
+    const views = await Promise.all(ids.toSorted().map(async (id) => ({ id, ...(await records.read(id)) })));
+    const waiting = views.filter(awaitsFirstRun);
+    const isMissing = async ({ id, value }: (typeof views)[number]) =>
+      value !== null && (await backend.findJob(value.queue, id)) === null;
+    const newest = waiting.pop();
+    if (newest === undefined || !(await isMissing(newest))) return [];
+    const areMissing = await Promise.all(waiting.map(isMissing));
+    return [...waiting.filter((_, index) => areMissing[index]), newest].map(({ id }) => id);
   }
 
   async onRetry(id: string, outcome: ChildOutcome, wasPushed: boolean): Promise<RetryChoice> {
@@ -275,6 +297,12 @@ export class Children {
   async #expectMessage(id: string): Promise<void> {
     await this.outcomes.update(id, expectingMessage);
   }
+}
+
+/** Whether a child is as `push()` has left it, so that another call would store its message again. */
+function awaitsFirstRun({ value, record }: StatusView): boolean {
+  if (value?.state !== 'waiting' || value.startedAt !== undefined) return false;
+  return record?.version === NEW_VERSION || value.resumedAt !== undefined;
 }
 
 /** A descendant that is still at work has no journal here, and may yet fail to undo a step. */

@@ -52,6 +52,7 @@ import {
   hasGuardedOutcome,
   hasStopped,
   isAmbiguous,
+  isChildLookupDue,
   isLookupDue,
   lingering,
   parked,
@@ -81,6 +82,13 @@ interface Writer {
   readonly claim?: Claim;
 }
 
+/** What a check asks about the children that a job waits for. */
+interface ChildFacts {
+  /** Returns null until a child has ended. */
+  outcomeOf(id: string): Promise<object | null>;
+  lostAmong(ids: readonly string[]): Promise<readonly string[]>;
+}
+
 /** The delivery in which a job has ended. */
 export interface LastDelivery {
   readonly wasRedelivered?: boolean;
@@ -105,16 +113,15 @@ export class Parking {
   readonly #connection: QueueConnection;
   readonly #tracker: Tracker;
   readonly #pages: Records<Page>;
-  /** Returns null until a child has ended. */
-  readonly #outcomeOf: (child: string) => Promise<object | null>;
+  readonly #children: () => ChildFacts;
   readonly #target: PushTarget;
 
-  constructor(tracker: Tracker, outcomeOf: (child: string) => Promise<object | null>) {
+  constructor(tracker: Tracker, children: () => ChildFacts) {
     const { connection } = tracker;
     const client = () => connection.state('A job with steps');
     this.#connection = connection;
     this.#tracker = tracker;
-    this.#outcomeOf = outcomeOf;
+    this.#children = children;
     this.#pages = new Records(client, PAGES);
     this.records = new Records(client, runRecordType(connection.timers.kind, canBrowse(connection.backend)));
     this.#members = new Records<string>(client, {
@@ -330,10 +337,11 @@ export class Parking {
     now: number,
   ): Promise<{ status: StatusView; facts: CheckFacts }> {
     const { wake, waits } = run;
+    const [children, awaited] = [this.#children(), waits?.children ?? []];
     const [status, isBatchCancelled, ...outcomes] = await Promise.all([
       this.#tracker.records.read(body.id),
       this.#isBatchCancelled(body),
-      ...(waits?.children ?? []).map(this.#outcomeOf),
+      ...awaited.map((id) => children.outcomeOf(id)),
     ]);
     const facts = {
       wake,
@@ -341,6 +349,7 @@ export class Parking {
       isCancelled: status.value?.state === 'cancelled',
       isOver: isBatchCancelled || (status.value !== null && isFinished(status.value.state)),
       hasChildEnded: outcomes.some(Boolean),
+      hasLostChild: isChildLookupDue(run, now) && (await children.lostAmong(awaited)).length > 0,
       isMissing: isLookupDue(run, now) && (await this.#isMissing(queue, body.id, status)),
     };
     return { status, facts };

@@ -5,6 +5,7 @@ import { newId, type Verdict } from '../../queue/index.js';
 import type { JournalEntry, Journal } from './journal.js';
 import {
   awaitsRetry,
+  FIRST_LOOKUP_MS,
   retryBegun,
   retryRecorded,
   roundStarted,
@@ -118,6 +119,17 @@ export async function resumeChildren(session: Session): Promise<void> {
     if (next.isPushed) outcomes.set(step.child, { ...outcome, isSuspended: undefined });
     else await session.append(next);
   }
+}
+
+/** Makes the replay push the children again that a failover has lost. A job that a child's end has woken leaves that to its timer. */
+export async function reopenLostChildren(session: Session): Promise<void> {
+  const { journal, outcomes, parts } = session;
+  const pushed = journal.openChildren.filter(({ isPushed }) => isPushed);
+  const isOverdue = pushed.some(({ startedAt }) => session.now - startedAt >= FIRST_LOOKUP_MS);
+  if (!isOverdue || outcomes.size > 0 || session.isUndoing) return;
+  const ids = await session.request(() => parts.steps.children.lostAmong(pushed.map(({ child }) => child)));
+  const lost = pushed.filter(({ child }) => ids.includes(child));
+  await Promise.all(lost.map((step) => session.append({ ...step, isPushed: undefined })));
 }
 
 function retryChild(

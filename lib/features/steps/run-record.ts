@@ -36,7 +36,7 @@ const CHECK_MS = 60_000;
 /** A job that is still queued after its deadline may have been purged, so it is pushed again this often. */
 const RESEND_MS = 24 * 3_600_000;
 /** A failover can lose a message and keep the run. So a queued job is looked up after this long, and then at doubling intervals. */
-const FIRST_LOOKUP_MS = 15_000;
+export const FIRST_LOOKUP_MS = 15_000;
 /** How long a job waits after the backend has rejected its wake-up. */
 const REJECTED_MS = 15_000;
 /** More than the steps of one job can take. */
@@ -258,12 +258,19 @@ export interface CheckFacts {
   /** The job's status has an outcome, or its batch is cancelled. */
   readonly isOver: boolean;
   readonly hasChildEnded: boolean;
+  /** Only the job's replay can push that child again. */
+  readonly hasLostChild: boolean;
   /** The job should be in its queue, but the backend has not found it. */
   readonly isMissing: boolean;
 }
 
 export function isLookupDue(run: Run, now: number): run is Run & Required<Pick<Run, 'lookup'>> {
   return run.state === 'queued' && run.lookup !== undefined && run.lookup.at <= now;
+}
+
+/** A job that undoes its steps has cancelled its children. */
+export function isChildLookupDue(run: Run, now: number): boolean {
+  return run.state === 'parked' && !run.isUndoing && run.checkAt <= now;
 }
 
 /** Wakes the job if anything calls for that. Otherwise a record that is due gets the time of its next check. */
@@ -275,9 +282,13 @@ export function checked(run: Run | null, facts: CheckFacts, now: number): Run | 
   return run.checkAt <= now ? woken(run, now) : undefined;
 }
 
-function checkedWhileParked(run: Run, { isOver, hasChildEnded }: CheckFacts, now: number): Run | undefined {
+function checkedWhileParked(
+  run: Run,
+  { isOver, hasChildEnded, hasLostChild }: CheckFacts,
+  now: number,
+): Run | undefined {
   if (isOver && !run.isUndoing) return woken({ ...run, isUndoing: true }, now);
-  if (hasChildEnded) return woken(run, now);
+  if (hasChildEnded || hasLostChild) return woken(run, now);
   return run.checkAt <= now ? wokenIfDue(run, now) : undefined;
 }
 

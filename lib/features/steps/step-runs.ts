@@ -35,6 +35,7 @@ import {
   attemptsBeforeProgress,
   closeGaps,
   currentJournal,
+  reopenLostChildren,
   replaceForgottenJournal,
   resumeChildren,
   startRound,
@@ -144,6 +145,7 @@ async function open(
   await replaceForgottenJournal(session);
   await takeUpRetry(session);
   await resumeChildren(session);
+  await reopenLostChildren(session);
   if (!state.isConverted && needsCopy(session)) await session.keepCopy();
   const waiting = session.isUndoing ? await waitForChildren(session, state) : undefined;
   const unpaid = waiting ? undefined : await startRound(session);

@@ -62,7 +62,7 @@ export class Steps implements Feature, StepHooks {
 
   constructor(tracker: Tracker, batches: Batches) {
     this.tracker = tracker;
-    this.parking = new Parking(tracker, (id) => this.children.outcomeOf(id));
+    this.parking = new Parking(tracker, () => this.children);
     this.children = new Children(tracker, this.parking);
     this.stopped = new StoppedJobs(this);
     this.#batches = batches;

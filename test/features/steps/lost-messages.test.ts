@@ -2,6 +2,7 @@ import { expect, it, vi } from 'vitest';
 import { STEPS_PREFIX } from '../../../lib/features/steps/index.js';
 import { firedBy } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
+import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { BROKER, Order, shop, Site } from './support.js';
 
 /** A job that has charged a customer, and waits for a signal. */
@@ -53,6 +54,40 @@ it('does not send a job again on a broker, which cannot look it up', async () =>
   await job.signal('paid');
   await passWithoutWorker(3_600);
   expect(await jobs.count(site.name)).toMatchObject({ ready: 1 });
+});
+
+/** A parent that waits for two children in a queue without a worker. */
+async function parkedParent() {
+  const site = await shop();
+  const job = await site.begin(async (steps, label) => {
+    if (label === 'with steps') return site.charge(steps);
+    const children = [new LabelledJob('plain'), new Order('with steps')];
+    await Promise.all(children.map((child) => steps.job(child.label, child, { queue: 'children' })));
+    await site.step(steps, 'ship');
+  });
+  const ids = (await job.steps()).steps.map(({ childId }) => childId);
+  return { site, job, ids, jobs: site.servers.jobs };
+}
+
+it.for([[0], [1], [0, 1]])('pushes the children again whose first messages were lost (%#)', async (lost) => {
+  const { site, job, ids, jobs } = await parkedParent();
+  for (const index of lost) expect(await jobs.removeJob('children', ids[index])).toBe(true);
+  await site.work('children');
+  await site.drain();
+  await site.pass(61);
+  expect(await jobs.count('children')).toMatchObject({ ready: lost.length });
+  await site.work('children');
+  await site.drain();
+  expect([await site.stateOf(job), site.ran.toSorted()]).toEqual(['succeeded', ['charge', 'plain', 'ship']]);
+  expect((await job.steps()).steps.flatMap(({ childId }) => childId ?? [])).toEqual(ids);
+});
+
+it('looks for the children in a backlog ever less often, and does not push them again', async () => {
+  const { site, jobs } = await parkedParent();
+  const lookUps = vi.spyOn(jobs, 'findJob');
+  await site.passEach(60, 60);
+  expect(lookUps.mock.calls.length).toBeLessThan(10);
+  expect(await jobs.count('children')).toMatchObject({ ready: 2 });
 });
 
 describeOnEachSite('a wake-up', (servers, backend) => {
