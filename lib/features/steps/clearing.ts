@@ -2,7 +2,7 @@
 // so the records must show which jobs may be gone. Such a job is sent again if its run has a copy, and is otherwise cancelled.
 import * as v from 'valibot';
 import { canBrowse } from '../../contract/index.js';
-import type { ClearScope } from '../../queue/index.js';
+import type { ClearScope, Feature } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import type { Batches } from '../batches/index.js';
 import {
@@ -15,6 +15,7 @@ import {
   isUndoing,
   type JobRecord,
   noteCancellation,
+  type PurgeHooks,
   type StatusView,
   type Tracker,
   undoneWithoutWorker,
@@ -57,7 +58,7 @@ function isChildOrHasSteps({ parent, stepsSeconds }: JobRecord): boolean {
   return parent !== undefined || stepsSeconds !== undefined;
 }
 
-export class StepsClearing {
+export class StepsClearing implements Feature, PurgeHooks {
   readonly #steps: StepsParts;
   readonly #tracker: Tracker;
   readonly #batches: Batches;

@@ -70,7 +70,7 @@ export function phasesOfSteps(steps: Steps): Phases<WorkerFeature> {
   return {
     message: withParts(hooksBeforeTracking),
     resume: withParts(hooksAfterTracking),
-    confirm: [PARK_CONVERTED, steps],
+    confirm: [PARK_CONVERTED, steps, steps.clearing],
     observe: withParts(replayAfterStop),
   };
 }

@@ -11,7 +11,7 @@ import {
 } from '../../contract/index.js';
 import { type EntriesOf, strictOptions } from '../../internal/options.js';
 import { randomText } from '../../internal/random.js';
-import { type ClearScope, type Feature, hashUniqueKey, type JobEnd } from '../../queue/index.js';
+import { type Feature, hashUniqueKey, type JobEnd } from '../../queue/index.js';
 import { Records, timerKind } from '../../state/index.js';
 import type { Batches } from '../batches/index.js';
 import {
@@ -21,7 +21,6 @@ import {
   noteCancellation,
   type NotedCancellation,
   repairCancellations,
-  type StatusView,
   type StepHooks,
   type Tracker,
 } from '../tracking/index.js';
@@ -143,18 +142,6 @@ export class Steps implements Feature, StepHooks {
     return this.parking.wakeMembers(id);
   }
 
-  afterPurge(id: string): Promise<void> {
-    return this.clearing.afterPurge(id);
-  }
-
-  notePurge(queue: string, scope: ClearScope): Promise<void> {
-    return this.clearing.notePurge(queue, scope);
-  }
-
-  afterRetry(id: string, status: StatusView, since: number): Promise<void> {
-    return this.clearing.afterRetry(id, status, since);
-  }
-
   beforeChildRetry(id: string): Promise<unknown> {
     return this.children.outcomes.update(id, withRetryRequest);
   }
@@ -172,14 +159,6 @@ export class Steps implements Feature, StepHooks {
 
   async recordEnd(job: QueuedJob, { state }: JobEnd): Promise<void> {
     if (this.tracker.connection.hasStateStore) await endJob(this, job, state);
-  }
-
-  beforeClear(queue: string, scope: ClearScope): Promise<number> {
-    return this.clearing.beforeClear(queue, scope);
-  }
-
-  afterClear(queue: string, scope: ClearScope, purgedAt: number): Promise<void> {
-    return this.clearing.afterClear(queue, scope, purgedAt);
   }
 
   /** Returns false if the cancellation has not been written. */

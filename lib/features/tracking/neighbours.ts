@@ -26,19 +26,23 @@ export interface KeyHooks extends CancelListener {
   rescheduleHeld(id: string, record: JobRecord, delaySeconds: number): Promise<boolean | null>;
 }
 
-export interface StepHooks extends CancelListener {
-  signal(id: string, name: string, data: unknown, options: SignalOptions): Promise<boolean>;
-  timeline(id: string): Promise<StepTimeline | null>;
-  /** Makes a worker notice the cancellation, even if the caller crashes right after it. */
-  beforeCancel(id: string, record: JobRecord): Promise<void>;
-  /** Starts the undos of a cancelled job that is not running. It never rejects. */
-  afterCancel(id: string): Promise<void>;
+export interface PurgeHooks {
   /** Ends the tree of a retried job that was cancelled before its start, and that no worker may ever see. */
   afterPurge(id: string): Promise<void>;
   /** Remembers that a broker has just purged a queue. Call it before the time of that purge is taken. */
   notePurge(queue: string, scope: ClearScope): Promise<unknown>;
   /** Cancels a retried job if a purge may have deleted it before its status was written. `since` is on the store's clock. */
   afterRetry(id: string, status: StatusView, since: number): Promise<void>;
+}
+
+export interface StepHooks extends CancelListener {
+  readonly clearing: PurgeHooks;
+  signal(id: string, name: string, data: unknown, options: SignalOptions): Promise<boolean>;
+  timeline(id: string): Promise<StepTimeline | null>;
+  /** Makes a worker notice the cancellation, even if the caller crashes right after it. */
+  beforeCancel(id: string, record: JobRecord): Promise<void>;
+  /** Starts the undos of a cancelled job that is not running. It never rejects. */
+  afterCancel(id: string): Promise<void>;
   /** Records that an operator asks for the retry of a child. */
   beforeChildRetry(id: string): Promise<unknown>;
   /** Deletes the steps of a job that an operator has deleted from the failed jobs. */

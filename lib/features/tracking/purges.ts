@@ -74,7 +74,7 @@ export class PurgeTimer {
   /** Returns the time of the purge, on the store's clock. */
   async afterPurge(): Promise<number> {
     const { queue, scope } = this.#target;
-    await this.#tracker.steps.notePurge(queue, scope).catch(() => undefined);
+    await this.#tracker.steps.clearing.notePurge(queue, scope).catch(() => undefined);
     const at = await this.#noteTime();
     this.#nextLook = await nextLook(this.#tracker, { queue, scope, at }).catch(() => undefined);
     return at;

@@ -60,7 +60,7 @@ export async function cancelUnlessRunning(
   else if (search && view.value?.isQueued && claimLeftMs(view) === 0)
     await removeCancelled(tracker, id, view.value, search);
   else if (view.value?.isQueued && view.value.stepsSeconds && view.value.startedAt === undefined)
-    await tracker.steps.afterPurge(id);
+    await tracker.steps.clearing.afterPurge(id);
   return view;
 }
 
@@ -289,7 +289,7 @@ export async function prepareRetry(
   return () =>
     records
       .update(body.id, markWaiting, before)
-      .then((status) => steps.afterRetry(body.id, status, before.now))
+      .then((status) => steps.clearing.afterRetry(body.id, status, before.now))
       .catch(() => undefined);
 }
 
