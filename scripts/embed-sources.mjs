@@ -107,13 +107,13 @@ function sectionsOf(folder) {
   return sections;
 }
 
-const sqlParts = sectionsOf(join(target, 'state'));
+const sqlParts = sectionsOf(target);
 
-/** Returns the only statement of a section, with each `@include name` replaced by that section of state/parts.sql. */
+/** Returns the only statement of a section, with each `@include name` replaced by that section of parts.sql. */
 function statementOf(name, { file, text }) {
   const whole = text.replace(/@include (\w+)/g, (_, part) => {
     if (!sqlParts.has(part))
-      throw new Error(`${file}: ${name} includes ${part}, which is not in state/parts.sql.`);
+      throw new Error(`${file}: ${name} includes ${part}, which is not in parts.sql.`);
     return sqlParts.get(part).text;
   });
   const found = statementsOf(whole);

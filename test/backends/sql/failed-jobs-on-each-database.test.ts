@@ -62,6 +62,14 @@ describeOnEachDatabase('failed jobs', (driver) => {
     expect(warnings).toEqual([expect.stringMatching(/\b5\b.*"old"/), expect.stringMatching(/\b3\b.*"mail"/)]);
   });
 
+  it.runIf(driver?.backend === 'postgres')('that stay are not locked by the pruning', async () => {
+    const { backend, execute } = await open({ maxCount: 5 });
+    await failAll(backend, jobsOf(8));
+    await waitFor('five failed jobs', async () => (await backend.count('mail')).failed === 5);
+    // A lock leaves its transaction's id in the row.
+    expect(await execute(`select id from kinetis_queue_failed_jobs where xmax <> '0'`)).toEqual([]);
+  });
+
   it('are pruned in as many steps as it takes', async () => {
     const { backend } = await open({ maxCount: 1 });
     await failAll(backend, jobsOf(250));

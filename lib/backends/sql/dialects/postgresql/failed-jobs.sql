@@ -11,45 +11,16 @@ where seq = any (array(
 
 -- name: pruneOldFailed
 -- Deletes a batch of failed jobs that are older than the retention.
-delete from kinetis_queue_failed_jobs
-where seq = any (array(
-  select seq from kinetis_queue_failed_jobs
-  where failed_at < kinetis_now() - :maxAgeMs::bigint
-  order by failed_at
-  limit :limit
-  for update skip locked
-))
-returning queue;
+delete from kinetis_queue_failed_jobs where seq = any (array(@include lockOldFailed)) returning queue;
 
 -- name: pruneManyFailed
--- Deletes a batch of a queue's oldest failed jobs above the maximum count. The queue is a range and part of the order, and the
--- limits are subqueries, so that the planner uses the queue's index instead of scanning all failed jobs.
-delete from kinetis_queue_failed_jobs
-where seq = any (array(
-  select seq from kinetis_queue_failed_jobs
-  where queue >= :queue and queue <= :queue
-  order by queue desc, seq desc
-  limit (select :limit::bigint) offset (select :maxCount::bigint)
-  for update skip locked
-))
-returning queue;
+-- Deletes a batch of a queue's oldest failed jobs above the maximum count.
+delete from kinetis_queue_failed_jobs where seq = any (array(@include lockExcessFailed)) returning queue;
 
 -- name: pruneOldAndManyFailed
--- Deletes the batches of pruneOldFailed and pruneManyFailed.
+-- Deletes both batches.
 delete from kinetis_queue_failed_jobs
-where seq = any (array(
-  select seq from kinetis_queue_failed_jobs
-  where failed_at < kinetis_now() - :maxAgeMs::bigint
-  order by failed_at
-  limit :limit::bigint
-  for update skip locked
-) || array(
-  select seq from kinetis_queue_failed_jobs
-  where queue >= :queue and queue <= :queue
-  order by queue desc, seq desc
-  limit (select :limit::bigint) offset (select :maxCount::bigint)
-  for update skip locked
-))
+where seq = any (array(@include lockOldFailed) || array(@include lockExcessFailed))
 returning queue;
 
 -- name: retryOneFailed
