@@ -112,8 +112,7 @@ const sqlParts = sectionsOf(target);
 /** Returns the only statement of a section, with each `@include name` replaced by that section of parts.sql. */
 function statementOf(name, { file, text }) {
   const whole = text.replace(/@include (\w+)/g, (_, part) => {
-    if (!sqlParts.has(part))
-      throw new Error(`${file}: ${name} includes ${part}, which is not in parts.sql.`);
+    if (!sqlParts.has(part)) throw new Error(`${file}: ${name} includes ${part}, which is not in parts.sql.`);
     return sqlParts.get(part).text;
   });
   const found = statementsOf(whole);
