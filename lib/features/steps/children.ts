@@ -1,4 +1,5 @@
 import {
+  type BrowsingBackend,
   canBrowse,
   encodeEnvelope,
   type FailedJobsBackend,
@@ -125,24 +126,19 @@ export class Children {
     return (await this.outcomes.read(id)).value ?? unknownChild(view.now);
   }
 
-  /**
-   * Returns the children that have never run and are not in their queue, as after a failover. That loses the latest pushes, so
-   * the others are looked up only if the newest is missing. Otherwise their turn comes when it has started.
-   */
+  /** Returns the children that have never run and are not in their queue, as after a failover. */
   async lostAmong(ids: readonly string[]): Promise<string[]> {
-    const {
-      records,
-      connection: { backend },
-    } = this.#tracker;
+    const { records, connection } = this.#tracker;
+    const { backend } = connection;
     if (!canBrowse(backend)) return [];
     const views = await Promise.all(ids.toSorted().map(async (id) => ({ id, ...(await records.read(id)) })));
     const waiting = views.filter(awaitsFirstRun);
-    const isMissing = async ({ id, value }: (typeof views)[number]) =>
-      value !== null && (await backend.findJob(value.queue, id)) === null;
-    const newest = waiting.pop();
-    if (newest === undefined || !(await isMissing(newest))) return [];
-    const areMissing = await Promise.all(waiting.map(isMissing));
-    return [...waiting.filter((_, index) => areMissing[index]), newest].map(({ id }) => id);
+    const lost: string[] = [];
+    for (const queue of new Set(waiting.flatMap(({ value }) => value?.queue ?? []))) {
+      const inQueue = waiting.filter(({ value }) => value?.queue === queue).map(({ id }) => id);
+      lost.push(...(await missingAmong(backend, queue, inQueue)));
+    }
+    return lost;
   }
 
   async onRetry(id: string, outcome: ChildOutcome, wasPushed: boolean): Promise<RetryChoice> {
@@ -297,6 +293,18 @@ export class Children {
   async #expectMessage(id: string): Promise<void> {
     await this.outcomes.update(id, expectingMessage);
   }
+}
+
+/** A failover loses the latest pushes. So the older jobs are looked up only if the newest is missing, or once it has started. */
+async function missingAmong(
+  backend: BrowsingBackend,
+  queue: string,
+  oldestFirst: readonly string[],
+): Promise<string[]> {
+  const newest = oldestFirst.at(-1);
+  if (newest === undefined || (await backend.findJob(queue, newest)) !== null) return [];
+  const found = await Promise.all(oldestFirst.map((id) => backend.findJob(queue, id)));
+  return oldestFirst.filter((_, index) => found[index] === null);
 }
 
 /** Whether a child is as `push()` has left it, so that another call would store its message again. */

@@ -3,7 +3,7 @@ import { STEPS_PREFIX } from '../../../lib/features/steps/index.js';
 import { firedBy } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
-import { BROKER, Order, shop, Site } from './support.js';
+import { BROKER, childOf, Order, shop, Site } from './support.js';
 
 /** A job that has charged a customer, and waits for a signal. */
 async function parkedOrder(memory = {}) {
@@ -80,6 +80,16 @@ it.for([[0], [1], [0, 1]])('pushes the children again whose first messages were 
   await site.drain();
   expect([await site.stateOf(job), site.ran.toSorted()]).toEqual(['succeeded', ['charge', 'plain', 'ship']]);
   expect((await job.steps()).steps.flatMap(({ childId }) => childId ?? [])).toEqual(ids);
+});
+
+it('finds a lost child although a later one waits in another queue', async () => {
+  const site = await shop();
+  const job = await site.begin((steps) =>
+    Promise.all(['first', 'second'].map((queue) => steps.job(queue, new LabelledJob(queue), { queue }))),
+  );
+  expect(await site.servers.jobs.removeJob('first', (await childOf(job)).id)).toBe(true);
+  await site.pass(61);
+  expect(await site.servers.jobs.count('first')).toMatchObject({ ready: 1 });
 });
 
 it('looks for the children in a backlog ever less often, and does not push them again', async () => {
