@@ -182,6 +182,7 @@ async function fateOfDuplicate(parts: AdoptionParts, push: PendingPush, state: K
   const found = await parts.holders.contenders(push.key, state);
   if (found.queued?.id === push.id) return { action: 'done' };
   if (ownerOf(found, 'join') !== null) return { action: push.onDuplicate === 'drop' ? 'cancel' : 'wait' };
+  if (push.isPlaced) await parts.holders.evictCancelled(found);
   return { action: 'adopt', sent: found.sent.filter(({ hasExpired }) => !hasExpired) };
 }
 

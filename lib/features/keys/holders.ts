@@ -39,7 +39,7 @@ import {
   queueAndHashOf,
   type SentJob,
 } from './key-record.js';
-import type { Contenders, Holder } from './ownership.js';
+import { type Contenders, type Holder, standingOf } from './ownership.js';
 
 /** Reads a record, perhaps during a transaction or from a cache. */
 export type Read = <Value>(records: Records<Value>, id: string) => Promise<RecordView<Value>>;
@@ -237,6 +237,12 @@ export class Holders {
     // The next delivery of a job that has an outcome must still settle it.
     const hasOutcome = record !== null && record.state !== 'cancelled';
     return !hasOutcome && this.remove(stored);
+  }
+
+  /** A cancelled job that waits for its retry would block the group of the job that is placed behind it. */
+  async evictCancelled({ queued, sent = [] }: Contenders): Promise<void> {
+    for (const holder of [queued, ...sent])
+      if (holder && standingOf(holder) === 'removable') await this.evict(holder);
   }
 
   /** Whether a job of the list `sent` was placed. Any other one is on a broker, or has steps. */

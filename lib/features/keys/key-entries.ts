@@ -37,6 +37,8 @@ export interface KeyedEntry {
   readonly isOrdered: boolean;
   /** An ordered replacement is always placed. For any other entry, each try decides that again. */
   isPlaced: boolean;
+  /** The backend's holder is looked up before the insert, which would store the later jobs of an ordered group without this one. */
+  asksBackendFirst: boolean;
   /** An earlier entry that replaces the key's job. This entry is its duplicate. */
   readonly duplicateOf: KeyedEntry | undefined;
   /** What the commit of this try depends on. It is null if the entry must wait for the next try. */
@@ -48,7 +50,7 @@ export interface KeyedEntry {
 
 /** `policies` has the `onDuplicate` of each job. It defaults to `drop`. */
 export function entriesOf(
-  { connection, holders }: KeyParts,
+  { connection, holders, nextJobs }: KeyParts,
   jobs: readonly NewJob[],
   policies: readonly OnDuplicate[],
   transaction: unknown,
@@ -57,12 +59,16 @@ export function entriesOf(
   const inRecord = new Set<string | null>();
   const replacements = new Map<string | null, KeyedEntry>();
   const isStaged = connection.staging?.takes(jobs, transaction) === true;
+  // Between separate requests, a duplicate of a placed job would be accepted. Only a replacement has none.
+  const isAtomic =
+    connection.hasStateStore &&
+    (transaction !== undefined || nextJobs.records.client.commits.backend !== null);
   return jobs.map((job, index): KeyedEntry => {
     const [key, onDuplicate] = [keyRecordIdOf(job), policies[index] ?? 'drop'];
     const needsRecord =
       key !== null && (holders.areInStateStore || inRecord.has(key) || hasSteps({ job, key }));
     const replaces = onDuplicate === 'replace';
-    const isOrdered = !needsRecord && !isStaged && needsPlace(connection, job);
+    const isOrdered = !needsRecord && !isStaged && needsPlace(connection, job) && (replaces || isAtomic);
     const isPlaced = replaces && isOrdered;
     const isOffered = replaces ? !isPlaced : needsRecord && transaction === undefined;
     const duplicateOf = replaces ? undefined : replacements.get(key);
@@ -74,6 +80,7 @@ export function entriesOf(
       isOffered,
       isOrdered,
       isPlaced,
+      asksBackendFirst: isOrdered && index < jobs.length - 1,
       duplicateOf,
       conditions: null,
     };
@@ -177,10 +184,9 @@ export function messageOf({ job, isPlaced }: KeyedEntry): NewJob {
   return placedMessageOf({ ...job, header, body });
 }
 
-/** Creates the status of a job that is tracked only because it waits for its key. */
-export function temporaryStatusOf({ tracker }: KeyParts, { job }: KeyedEntry): StateWrite[] {
-  if ((JSON.parse(job.body) as JobBody).track !== undefined) return [];
-  return [tracker.records.creationOf(job.id, tracker.recordOf(newJobOf(trackedTemplateOf(job))))];
+/** Returns the write that creates the status of a job that waits for its key. */
+export function statusCreationOf({ tracker }: KeyParts, { job }: KeyedEntry): StateWrite {
+  return tracker.records.creationOf(job.id, tracker.recordOf(newJobOf(trackedTemplateOf(job))));
 }
 
 /** A job that waits in a record needs a status, so that it can be cancelled and is not pushed again after it has run. */

@@ -104,7 +104,7 @@ export interface KeyRecord {
   readonly checkAt: number;
   /** The jobs that may not have ended. There are several only after the key has expired, or around a replacement. */
   readonly sent: readonly SentJob[];
-  /** A push with a rule, or one that is placed behind an ending job, is storing its job. */
+  /** A push with a rule is storing its job. */
   readonly reservedUntil?: number | undefined;
   /** The latest replacement. `late` is an earlier push that runs after it, because its transaction committed too late. */
   readonly replacement?: (Replacement & { readonly late?: Replacement }) | undefined;
@@ -305,7 +305,7 @@ export function placedBehind(
   startsBy: number | null,
   now: number,
 ): KeyRecord {
-  return { ...withLast(withSent(state, body, startsBy, now), body), reservedUntil: undefined };
+  return withLast(withSent(state, body, startsBy, now), body);
 }
 
 /** Makes a job the next one, in place of any other. */

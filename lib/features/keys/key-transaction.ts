@@ -2,6 +2,7 @@ import {
   failedWrite,
   type FindOptions,
   isNotSetUp,
+  type JobBody,
   type JoiningBackend,
   type JoiningStateStore,
 } from '../../contract/index.js';
@@ -17,7 +18,7 @@ import {
   pendingPushesOf,
   templateOfIntent,
 } from './intent-record.js';
-import { hasSteps, type KeyedEntry, type KeyParts, offerOf, temporaryStatusOf } from './key-entries.js';
+import { hasSteps, type KeyedEntry, type KeyParts, offerOf, statusCreationOf } from './key-entries.js';
 import { type KeyView, overtakerOf, UNUSED_KEY } from './key-record.js';
 import { type KeyOutcome, producerMs } from './next-jobs.js';
 import { type Contenders, type Holder, isContested, ownerOf } from './ownership.js';
@@ -115,7 +116,7 @@ export class KeyTransaction {
     const recorded = await holders.inRecord(value, this.read);
     // The insert finds a job without steps for as long as that job has the key.
     const isLeftToInsert =
-      pending.length === 0 && !isContested(recorded) && !hasSteps(entry) && !entry.isOrdered;
+      pending.length === 0 && !isContested(recorded) && !hasSteps(entry) && !entry.asksBackendFirst;
     if (isLeftToInsert || ownerOf(recorded, entry.onDuplicate) !== null) return recorded;
 
     const queued = await this.#inBackend(key);
@@ -131,9 +132,10 @@ export class KeyTransaction {
       newIntent(offerOf(entry), producerMs(), entry.isPlaced ? 'placed' : undefined),
     );
     const writes = intents.map((intent) => records.creationOf(intentNameOf(intent), intent));
-    const statuses = entries.flatMap((entry) =>
-      entry.isPlaced ? temporaryStatusOf(this.#parts, entry) : [],
-    );
+    // A placed job has its key only with a status. Tracking creates that of any other job after the push.
+    const statuses = entries
+      .filter(({ isPlaced, job }) => isPlaced && (JSON.parse(job.body) as JobBody).track === undefined)
+      .map((entry) => statusCreationOf(this.#parts, entry));
     assertWritten(await this.#store.write([...writes, ...statuses], { transaction: this.#transaction }));
     const known = intentsCreatedBy.get(Object(this.#transaction));
     const created =

@@ -7,10 +7,11 @@ import {
   type NewJob,
   QueueServerException,
   ServerRefused,
+  type StateWrite,
 } from '../../contract/index.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { type CommitOptions, ignoreOutage, type OnDuplicate, type PushOutcome } from '../../queue/index.js';
-import { ABSENT, type Awaitable, newJobOf } from '../../state/index.js';
+import { ABSENT, type Awaitable } from '../../state/index.js';
 import type { Read } from './holders.js';
 import {
   decideRepeats,
@@ -27,6 +28,7 @@ import {
   repeatsAmong,
   shareRefusal,
   sizeProblemOf,
+  statusCreationOf,
 } from './key-entries.js';
 import {
   hasNext,
@@ -42,7 +44,7 @@ import {
 import { KeyTransaction, type KeyWithIntents } from './key-transaction.js';
 import type { KeyOutcome } from './next-jobs.js';
 import { type Contenders, type Holder, isContested, type KeyRule, ownerOf, standingOf } from './ownership.js';
-import { canPlaceBehind, conditionsOfPlace, confirmPlace, contendersOfOrdered } from './placing-behind.js';
+import { canPlaceBehind, conditionsOfPlace, contendersOfOrdered } from './placing-behind.js';
 
 const LOOKUPS_AT_ONCE = 100;
 /** A push is repeated for this long while its key keeps changing, is reserved, or is about to be freed. */
@@ -144,9 +146,7 @@ export class KeyedPush {
 
   async #passToRecords(placed: readonly KeyedEntry[], offered: readonly KeyedEntry[]): Promise<void> {
     if (this.#transaction === null) {
-      // If these calls fail, a worker lists the jobs and applies the intents.
-      const behind = placed.filter((entry) => !isReplacement(entry));
-      await Promise.allSettled(behind.map((entry) => confirmPlace(this.#parts, entry)));
+      // If this fails, a worker applies the intents.
       await Promise.allSettled(
         keysOf(placed.filter(isReplacement)).map((key) => this.#parts.intents.applyPlaced(key)),
       );
@@ -196,7 +196,7 @@ export class KeyedPush {
   #contendersOf(entry: KeyedEntry, view: KeyWithIntents): Promise<Contenders> {
     if (this.#transaction !== null) return this.#transaction.contendersOf(entry, view);
     const state = view.value ?? UNUSED_KEY;
-    return entry.isOrdered
+    return entry.asksBackendFirst
       ? contendersOfOrdered(this.#parts, entry, state)
       : this.#parts.holders.inRecord(state);
   }
@@ -287,7 +287,7 @@ export class KeyedPush {
     const holder = ownerOf(found, entry.onDuplicate) ?? (connection.hasStateStore ? null : found.queued);
     const canWait = sizeProblemOf([entry.job]) === null && (!this.#isInTransaction || intents.arePossible);
     if (holder) entry.outcome = { status: 'duplicate', holder };
-    else if (canWait) this.#letWait(entry, found, view);
+    else if (canWait) await this.#letWait(entry, found, view);
     else {
       entry.conditions = null;
       if (!this.#isInTransaction && found.queued && standingOf(found.queued) === 'removable')
@@ -296,13 +296,29 @@ export class KeyedPush {
   }
 
   /** `view` is the record, if the contenders were found from it. */
-  #letWait(entry: KeyedEntry, found: Contenders, view: KeyView | undefined): void {
-    if (view === undefined || this.#rule !== undefined || !canPlaceBehind(entry, found)) {
+  async #letWait(entry: KeyedEntry, found: Contenders, view: KeyView | undefined): Promise<void> {
+    if (this.#rule !== undefined || !canPlaceBehind(entry, found)) {
       entry.isOffered = true;
-      return;
+    } else if (view === undefined || !entry.asksBackendFirst) {
+      // The next try sees the contenders in both the record and the backend.
+      entry.asksBackendFirst = true;
+      entry.conditions = null;
+    } else {
+      entry.isPlaced = true;
+      if (this.#isInTransaction) return;
+      await this.#parts.holders.evictCancelled(found);
+      entry.conditions = await conditionsOfPlace(
+        this.#parts,
+        entry,
+        view,
+        found,
+        this.#statusCreationOf(entry),
+      );
     }
-    entry.isPlaced = true;
-    if (!this.#isInTransaction) entry.conditions = conditionsOfPlace(this.#parts, entry, view, found);
+  }
+
+  #statusCreationOf(entry: KeyedEntry): StateWrite {
+    return this.#options.recordsOf?.(entry.job).creates?.[0] ?? statusCreationOf(this.#parts, entry);
   }
 
   async #dropAndWarn(entry: KeyedEntry): Promise<void> {
@@ -315,8 +331,7 @@ export class KeyedPush {
   }
 
   async #offer(entries: readonly KeyedEntry[]): Promise<void> {
-    const { recordsOf } = this.#options;
-    const { tracker, nextJobs, intents } = this.#parts;
+    const { nextJobs, intents } = this.#parts;
     // A committed intent comes before any of these entries. Applied after a replacement, it would count as late.
     const keys = intents.arePossible ? keysOf(entries) : [];
     const keyViews = new Map(
@@ -331,12 +346,10 @@ export class KeyedPush {
       views.set(records.kind + id, records.read(id)).get(records.kind + id)) as Read;
     const offerOne = async (entry: KeyedEntry): Promise<void> => {
       const offer = offerOf(entry);
-      const [status = tracker.records.creationOf(entry.job.id, tracker.recordOf(newJobOf(offer.template)))] =
-        recordsOf?.(entry.job).creates ?? [];
       // A replacement always writes, so it notices if the record has changed since that read.
       const known = (entry.onDuplicate === 'replace' && keyViews.get(offer.key)) || undefined;
       entry.outcome = await nextJobs
-        .push(offer, { read, known, isKept: this.#rule?.isKept, creates: [status] })
+        .push(offer, { read, known, isKept: this.#rule?.isKept, creates: [this.#statusCreationOf(entry)] })
         .catch(failedWrite);
     };
     await this.#holding(entries, (ready) => Promise.all(ready.map(offerOne)));

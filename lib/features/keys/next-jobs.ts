@@ -329,7 +329,7 @@ export class NextJobs {
     if (sendableAt(next, this.#place, now) > now) return;
     const job = { ...next.template, delaySeconds: Math.max(next.dueAt - now, 0) / 1_000 };
     const { id } = job.body;
-    if (next.replaces) this.#warnIfOvertaken(next.template);
+    this.#warnIfOvertaken(next.template);
     const [outcome] = (await pushPending(this.#target, [job], () => update(sendRenewed))) as [StoreOutcome];
     if ('error' in outcome) report?.({ event: 'timer.failed', id, error: outcome.error });
     if (outcome.status === 'applied') report?.({ event: 'timer.fired', id });
@@ -367,13 +367,13 @@ export class NextJobs {
     if (job !== null) await this.#connection.recordEnd(job, end);
   }
 
-  /** A producer that knew of the order would have placed this job. An outbox has no order. */
+  /** The job's push could not place it. An outbox has no order. */
   #warnIfOvertaken(template: JobTemplate): void {
     const connection = this.#connection;
     if (connection.staging !== null || !needsPlace(connection, newJobOf(template))) return;
     connection.warnOnce(
-      `A replacement has reached the queue "${template.queue}" late, so later jobs of its ordered group may have overtaken it. ` +
-        'Give every process that pushes to this queue the same `limits` and package version as its workers.',
+      `A job has waited for its unique key outside the queue "${template.queue}", so later jobs of its ordered group may have ` +
+        "overtaken it. Give the queue's producers the same `limits` as its workers, and keep the state store on the queue's server.",
     );
   }
 

@@ -1,20 +1,17 @@
 // Places a push with `drop` or `join` behind the jobs of its key that are cancelled or ending. See placing.ts.
-import { isNotSetUp, type JobBody } from '../../contract/index.js';
-import { isActive } from '../tracking/index.js';
-import { type KeyedEntry, type KeyParts, offerOf, temporaryStatusOf } from './key-entries.js';
+import { isNotSetUp, type JobBody, type StateWrite } from '../../contract/index.js';
+import { type KeyedEntry, type KeyParts, offerOf } from './key-entries.js';
 import {
-  isReserved,
   keepingSent,
   type KeyRecord,
   type KeyView,
-  knowsJob,
   placedBehind,
   reserved,
   UNUSED_KEY,
 } from './key-record.js';
 import type { Contenders } from './ownership.js';
 
-/** An insert would find the backend's holder too late, when it has stored the later jobs of the same call. */
+/** Like `Holders.contenders()`, without the job itself, which an earlier call may have stored. */
 export async function contendersOfOrdered(
   { holders }: KeyParts,
   { job, key }: KeyedEntry,
@@ -39,16 +36,15 @@ export function canPlaceBehind({ job, isOrdered }: KeyedEntry, { queued, sent = 
   return [queued, ...sent].every((holder) => holder?.status?.value?.stepsSeconds === undefined);
 }
 
-/** Returns what gives the job its key in the commit that stores it, or null while another push is taking that key. */
-export function conditionsOfPlace(
-  parts: KeyParts,
+/** Returns what gives the job its key in the commit that stores it. That needs a status, which the job may lack. */
+export async function conditionsOfPlace(
+  { nextJobs, holders }: KeyParts,
   entry: KeyedEntry,
   view: KeyView,
   { sent = [] }: Contenders,
-): KeyedEntry['conditions'] {
-  const { nextJobs } = parts;
+  statusCreation: StateWrite,
+): Promise<KeyedEntry['conditions']> {
   const state = view.value ?? UNUSED_KEY;
-  if (isReserved(state, view.now)) return null;
   const offer = offerOf(entry);
   const taken = placedBehind(
     keepingSent(state, sent),
@@ -56,20 +52,10 @@ export function conditionsOfPlace(
     nextJobs.expiryOf(offer),
     view.now,
   );
-  const hold = nextJobs.records.holdOf(offer.key, view, taken, reserved(state, view.now));
-  const creates = temporaryStatusOf(parts, entry);
-  return { holds: [hold], checks: [], ...(creates.length > 0 && { creates }) };
-}
-
-/** Between separate requests, the end of the old job can change the record. The hold is then lost, although its job was stored. */
-export async function confirmPlace({ nextJobs, holders }: KeyParts, entry: KeyedEntry): Promise<void> {
-  const offer = offerOf(entry);
-  const { body } = offer.template;
-  await nextJobs.records.decide(
-    offer.key,
-    async ({ value }) =>
-      !knowsJob(value ?? UNUSED_KEY, body.id) && isActive(await holders.readStatus(body.id)),
-    (isMissing, { value, now }) =>
-      isMissing ? placedBehind(value ?? UNUSED_KEY, body, nextJobs.expiryOf(offer), now) : undefined,
-  );
+  const { value: status } = await holders.readStatus(entry.job.id);
+  return {
+    holds: [nextJobs.records.holdOf(offer.key, view, taken, reserved(state, view.now))],
+    checks: [],
+    creates: status === null ? [statusCreation] : [],
+  };
 }

@@ -6,6 +6,7 @@ import { testBackendContext } from '../../../lib/testing.js';
 import { deferred } from '../../support/eventually.js';
 import {
   FeatureFixture,
+  firedBy,
   type Interceptor,
   memoryServers,
   type Servers,
@@ -86,10 +87,6 @@ function cases(openQueue: () => Promise<ReturnType<typeof open>>): void {
     expect(await runAll()).toEqual(['old']);
   });
 
-  it.for([true, false])('keeps its place if it joins a cancelled job (tracked: %s)', async (track) => {
-    await expectJoinInOrder(await openQueue(), (push) => push({ track }));
-  });
-
   it('gives simultaneous joins after a cancelled job one id', async () => {
     const { main, queue, push, whileCancelled, runAll } = await openQueue();
     const ids = await whileCancelled(() => Promise.all([push(['join']), push(['join']), push(['join'])]));
@@ -134,8 +131,44 @@ function cases(openQueue: () => Promise<ReturnType<typeof open>>): void {
   });
 }
 
+/** For a server that commits a job with its records. */
+function atomicCases(openQueue: () => Promise<ReturnType<typeof open>>): void {
+  cases(openQueue);
+
+  it.for([true, false])('keeps its place if it joins a cancelled job (tracked: %s)', async (track) => {
+    await expectJoinInOrder(await openQueue(), (push) => push({ track }));
+  });
+
+  it('frees the group of a cancelled member that waits for its retry', async () => {
+    const opened = await openQueue();
+    await cancelWaitingMember(opened);
+    await opened.push(['drop', 'a']);
+    expect(await opened.main.queue.counts(opened.queue)).toMatchObject({ ready: 2, delayed: 0 });
+    expect(await opened.runAll()).toEqual(['old', 'drop', 'a']);
+  });
+}
+
+async function cancelWaitingMember({ main, queue, runNext }: ReturnType<typeof open>): Promise<void> {
+  const member = { job: job('old'), queue, group: 'g', uniqueKey: 'k', maxAttempts: 2, backoff: 600 };
+  const batch = await main.queue.batch([member]);
+  main.handler = (_, { label }) => label === 'old' && Promise.reject(new Error('No.'));
+  await runNext();
+  await batch.cancel();
+}
+
 describeOnDatabases('a keyed job in an ordered group', (openDatabase) => {
-  cases(() => openDatabase().then(({ backend }) => open({ jobs: backend, state: backend })));
+  atomicCases(() => openDatabase().then(({ backend }) => open({ jobs: backend, state: backend })));
+
+  it('frees the group of a cancelled member after a transaction', async () => {
+    const { backend, committed } = await openDatabase();
+    const opened = open({ jobs: backend, state: backend });
+    await cancelWaitingMember(opened);
+    await committed((transaction) => opened.push(['drop'], { transaction }));
+    await opened.push(['a']);
+    await firedBy(opened.main.connection);
+    expect(await backend.count(opened.queue)).toMatchObject({ ready: 2, delayed: 0 });
+    expect(await opened.runAll()).toEqual(['old', 'drop', 'a']);
+  });
 
   it.for([true, false])('keeps its place if it joins in a transaction (tracked: %s)', async (track) => {
     const { backend, committed } = await openDatabase();
@@ -146,7 +179,7 @@ describeOnDatabases('a keyed job in an ordered group', (openDatabase) => {
 });
 
 describe.runIf(isTested('redis'))('a keyed job in an ordered group (redis)', () => {
-  cases(async () => {
+  atomicCases(async () => {
     const [prefix, client] = [`kinetis_test_${randomBytes(6).toString('hex')}`, plainClient()];
     onTestFinished(() => deleteKeys(client, prefix).finally(() => client.disconnect()));
     const backend = await redis({ url: redisTestUrl().href, prefix, limits: LIMITS, ...LONG_TIMEOUT })(
@@ -157,7 +190,8 @@ describe.runIf(isTested('redis'))('a keyed job in an ordered group (redis)', () 
   });
 });
 
-describe.runIf(isTested('memory'))('a keyed job in an ordered group, with separate requests', () => {
+describe.runIf(isTested('memory'))('a keyed job in an ordered group (memory)', () => {
+  // An interceptor makes the requests separate.
   cases(async () => open(await memoryServers({ limits: LIMITS }), (_, call) => call()));
 
   it('waits for an old job that runs in another group', async () => {

@@ -99,9 +99,11 @@ export function* pausesHold(ledger: Ledger) {
 
 export function* groupsKeepOrder(ledger: Ledger) {
   for (const { job, at } of ledger.settings.limits?.perGroup?.ordered ? ledger.runs : []) {
-    const { group } = job.plan.options;
+    const { group, onDuplicate } = job.plan.options;
     // A failed job that is retried goes to the end of its group.
     if (group === undefined || job.failedAt < at) continue;
+    // Exception: with a separate store, only a replacement keeps its place while it waits for its key.
+    if (job.key && onDuplicate !== 'replace' && ledger.settings.profile === 'separate-store') continue;
     const later = ledger.jobs.find(
       (each) => isIn(each, group) && each.push.at > job.push.endedAt && each.runs[0]?.at < at,
     );

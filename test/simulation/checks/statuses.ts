@@ -52,9 +52,13 @@ const hasEndedBefore = (job: Job, { at, endedAt }: Action) =>
 const IS_WRONG: Record<string, (ledger: Ledger, job: Job, action: Action) => unknown> = {
   signal: (_, job, action) => (action.reply ? hasEndedBefore(job, action) : firstEndOf(job) > action.endedAt),
   cancel(ledger, job, action) {
+    // Two removals can both succeed. A call that comes before the job's push finds no status, and so removes the job too.
     const wins = ledger
       .actionsOn(job, /^cancel$/)
-      .filter(({ reply, event }) => reply && !event.options?.removes);
+      .filter(
+        ({ at, reply, event }) =>
+          reply && !event.options?.removes && (job.storedAt <= at || job.push.endedAt <= at),
+      );
     // Only a broker keeps the message of a cancelled job.
     const isLeftInQueue =
       !ledger.isBroker &&

@@ -52,7 +52,7 @@ export function orderedGroups(scene: Scene) {
   scene.settings.profile = scene.pick(['one-server', 'separate-store']);
   scene.settings.limits = { perGroup: { concurrency: 1, ordered: true } };
   const keyRate = scene.pick([0, 0.4, 0.6]);
-  const policies = scene.pick([['replace'], words('replace join join drop')]);
+  const policies = scene.pick([['replace'], ['replace', 'join', 'join', undefined]]);
   scene.some(8, 12, () => {
     const group = scene.pick(GROUPS);
     const key = scene.maybe(keyRate, { uniqueKey: group, onDuplicate: scene.pick(policies) });
