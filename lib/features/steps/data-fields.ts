@@ -33,9 +33,9 @@ export function dataFieldsOf(root: unknown): unknown {
 
 type Field = readonly [key: string, value: unknown];
 
-/** The rows of postgres.js are a subclass of Array, with details that are not enumerable. */
 function elementsOf(array: readonly unknown[]): Field[] | null {
-  if (array.length > MAX_ELEMENTS || hasGettersOrSymbols(array) || !hasDataClass(array)) return null;
+  if (array.length > MAX_ELEMENTS || hasGettersOrSymbols(array)) return null;
+  if (!isPostgresJsResult(array) && !hasDataClass(array)) return null;
   return Object.entries(array).map(([key, element]) => [key, element ?? null]);
 }
 
@@ -49,6 +49,11 @@ function fieldsOf(object: object): Field[] | null {
   const data = fields.filter(([key, field]) => !hasFunction(field, key.startsWith('_') ? 3 : 0));
   // An instance that has only functions keeps its state in their closures.
   return data.length === 0 && fields.length > 0 ? null : data;
+}
+
+/** Its elements are the rows. From version 4 on, its details are getters. */
+function isPostgresJsResult(array: readonly unknown[]): boolean {
+  return ['count', 'command', 'columns', 'statement'].every((detail) => detail in array);
 }
 
 /** mysql2 returns these next to its rows. Their getters only decode the column's names, which `inspect()` returns too. */
