@@ -1,11 +1,14 @@
 import { canPause, type GroupingBackend, hasGroups, hasRate, limitsOf } from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
+import { endsWithin } from '../../internal/deadline.js';
 import type { QueueConnection } from '../../queue/index.js';
 import type { Runner } from './runner.js';
 import type { Session } from './session.js';
 import type { StoredStep } from './stored-step.js';
 
 const FIRST_RECHECK_MS = 1_000;
+/** How long a retry waits for the replay to reach one that has been due for longer. After a deploy, it may never do so. */
+const YIELD_MS = 1_000;
 
 /**
  * Makes the retries and deferrals of steps obey pauses and rates. Backends apply those when a worker fetches a job. So under
@@ -14,12 +17,17 @@ const FIRST_RECHECK_MS = 1_000;
 export class RetryGate {
   /** The start of this delivery covers one of the steps that were due then. A later attempt of a step is another object. */
   readonly #covered: Set<StoredStep>;
+  readonly #yieldMs: number;
+  #noteUsed!: () => void;
+  /** Resolves when one of those steps has used that start. */
+  readonly #used = new Promise<void>((resolve) => (this.#noteUsed = resolve));
   /** Parallel steps share a request, but never one that was sent before a step began its pause. */
   readonly #checks: Batcher<StoredStep, boolean>;
 
   constructor({ journal, view, parts, delivery: { job } }: Session) {
     const { connection } = parts.steps.tracker;
     this.#covered = new Set([...journal.steps.values()].filter(({ until = Infinity }) => until <= view.now));
+    this.#yieldMs = YIELD_MS + (view.value?.lingerMs ?? 0);
     this.#checks = new Batcher({
       overlap: 'never',
       async send(steps) {
@@ -32,12 +40,24 @@ export class RetryGate {
 
   /** Resolves when a step that is due may make its next attempt. If the job parks first, it never does. */
   async pass(runner: Runner, step: StoredStep, dueAt: number): Promise<void> {
-    if (this.#covered.has(step)) return this.#covered.clear();
+    // Every replay reaches the steps in the same order, so the first of them could otherwise starve the others.
+    if (this.#isAheadOfOlder(step, dueAt) && (await this.#checks.add(step)))
+      await endsWithin(this.#yieldMs, this.#used);
+    if (this.#covered.has(step)) {
+      this.#covered.clear();
+      return this.#noteUsed();
+    }
     // Another step may keep the job from parking for hours. The waits grow, because each check restarts the runner's linger.
     for (let waitMs = FIRST_RECHECK_MS; await this.#checks.add(step); waitMs *= 2) {
       const checkAt = performance.now() + waitMs;
       await runner.wait(step, () => (performance.now() >= checkAt ? { finishedAt: dueAt } : undefined));
     }
+  }
+
+  #isAheadOfOlder(step: StoredStep, dueAt: number): boolean {
+    const isOlderRetry = ({ type, state, until = dueAt }: StoredStep) =>
+      type === step.type && state === 'waiting' && until < dueAt;
+    return this.#covered.has(step) && [...this.#covered].some(isOlderRetry);
   }
 }
 

@@ -97,6 +97,23 @@ it('parallel steps take turns under a rate', async () => {
   expect(site.ran.join('')).toBe('ababab');
 });
 
+it('a step gets its turn under a rate although each replay reaches it later than another', async () => {
+  const site = await siteWith({ rate: RATE });
+  const tick = () => new Promise(setImmediate);
+  const poll = () => {
+    site.clock.ms += 1;
+    if (site.ran.length < 2) throw new DeferJobException(0);
+  };
+  site.code = (steps) =>
+    Promise.all([
+      steps.run('poll', () => tick().then(tick).then(poll)),
+      tick().then(() => steps.run('upload', failingOnce(site, 'upload'))),
+    ]);
+  await site.push(PUSH);
+  for (let minute = 0; minute < 6; minute += 1) await work(site).then(() => (site.clock.ms += 60_000));
+  expect(site.ran).toEqual(['upload', 'upload']);
+});
+
 it('without a rate, the retries of parallel steps share a delivery', async () => {
   const site = await siteWith({ concurrency: 1 });
   await site.begin(
