@@ -10,6 +10,7 @@ import {
   type WireValue,
 } from '../../contract/index.js';
 import { must, type Schema } from '../../internal/options.js';
+import { isPlainObject } from '../../jobs/arguments/wire-value.js';
 import { REDACTED } from '../../jobs/index.js';
 import { exactResultOf, failureOf, storable, storedResult, summaryOf } from '../../queue/index.js';
 import type { Leftovers } from '../tracking/index.js';
@@ -126,7 +127,8 @@ export function storedError(thrown: unknown, secrets: readonly string[]): Stored
     typeof value === 'boolean' ||
     Number.isFinite(value) ||
     (typeof value === 'string' && value.length <= 1_000);
-  const fields = Object.entries(thrown instanceof Error ? Object.getOwnPropertyDescriptors(thrown) : {})
+  const hasFields = thrown instanceof Error || isPlainObject(thrown);
+  const fields = Object.entries(hasFields ? Object.getOwnPropertyDescriptors(thrown) : {})
     .filter(([key, { value, enumerable }]) => enumerable && key.length <= 100 && isSimple(value))
     .slice(0, MAX_ERROR_FIELDS)
     .map(([key, { value }]) => [key, value as WireValue] as const);

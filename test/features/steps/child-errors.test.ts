@@ -29,6 +29,15 @@ it.for([
   expect(seen).toEqual(Array(4).fill(seen[1]));
 });
 
+it('keeps the fields of a thrown plain object', async () => {
+  const site = await shop();
+  site.plain = throwing({ code: '23505', message: 'Duplicate.' });
+  const job = await site.begin((steps) =>
+    steps.job('child', new LabelledJob('child'), site.here).catch(({ cause }) => cause.code),
+  );
+  expect(await job.result()).toBe('23505');
+});
+
 it('keeps the fields after the child has left the history', async () => {
   const site = await shop();
   site.plain = throwing(new CardError('Declined.'));
