@@ -23,7 +23,7 @@ const BLOCKED_MS = { first: 1_000, longest: 30_000 };
 export const UNDO_NEXT = 'The job undoes its steps next.';
 export const OUTDATED = 'This message is outdated, and a later one continues the job.';
 const NOT_FOUND =
-  'The replay did not find this undo. Deploy code that has it, and give any new step before it `added: true`.';
+  'The replay did not find this undo. Deploy code that has it, and give any new or lost step before it `added: true`.';
 
 /** What the hooks of one delivery share. */
 export interface StepsDelivery {
