@@ -1,4 +1,4 @@
-// Replacements in ordered groups, which the current version stores before they have their keys.
+// Keyed jobs in ordered groups, which the current version stores before they have their keys.
 import { expect } from 'vitest';
 import type { Spec } from '../app/features-client.js';
 import { current } from '../versions.js';
@@ -86,4 +86,22 @@ export async function placedInOtherGroups(deploy: Deploy): Promise<void> {
     await writer.call('promote', 'ordered', id);
     expect(deploy.runs('new seat')).toHaveLength(1);
   });
+}
+
+/** The release runs a job once and in its place if that job was stored behind an expired one. */
+export async function placedBehindExpiredJobs(deploy: Deploy): Promise<void> {
+  if (!isRollback(deploy)) return;
+  const { writer } = deploy;
+  await deploy.reach('stopped');
+  await writer.call('push', specOf('quote', 'old', { expiresInSeconds: 1 }));
+  await deploy.until(async () => expect(await writer.call('push', specOf('quote', 'new'))).not.toBeNull());
+  await writer.call('push', { label: 'after the quote', queue: 'ordered', group: 'quote' });
+
+  await deploy.reach('opened');
+  expect(await deploy.reader.call('push', specOf('quote', 'repeated')), 'a duplicate').toBeNull();
+
+  await deploy.reach('finishing');
+  await deploy.ran('after the quote');
+  deploy.expectOrder('new quote', 'after the quote');
+  await deploy.expectRuns({ 'old quote': 0, 'new quote': 1 });
 }

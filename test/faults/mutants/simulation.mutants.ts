@@ -18,6 +18,10 @@ export const simulationMutants: SourceMutants = {
     patches: patch('keys/ownership', 'record?.isFailing', 'false'),
     caughtBy: { simulation: 'joined-dead-job' },
   },
+  'a push that joins a cancelled job loses its place in an ordered group': {
+    patches: patch('keys/keyed-pushes', '!canPlaceBehind(entry, found)', 'true'),
+    caughtBy: { simulation: 'overtaken' },
+  },
   'a retry repeats a child that was cancelled after its start': {
     patches: patch('steps/children', "cancelled: 'keep'", "cancelled: 'replace'"),
     caughtBy: { simulation: 'child-repeated' },
