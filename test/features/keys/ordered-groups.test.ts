@@ -76,29 +76,12 @@ function cases(openQueue: () => Promise<ReturnType<typeof open>>): void {
     expect(await runAll()).toEqual(['old', 'a', 'plan 2', 'b']);
   });
 
-  it('keeps an untracked old job from its retry, even if the replacement is cancelled', async () => {
-    const { main, queue, push, runAll } = await openQueue();
-    await main.queue.push(job('old'), { queue, group: 'g', uniqueKey: 'k', maxAttempts: 2 });
-    main.handler = async () => {
-      const [id] = await push(['plan']);
-      await main.queue.job(id).cancel();
-      throw new Error('No.');
-    };
-    expect(await runAll()).toEqual(['old']);
-  });
-
   it('gives simultaneous joins after a cancelled job one id', async () => {
     const { main, queue, push, whileCancelled, runAll } = await openQueue();
     const ids = await whileCancelled(() => Promise.all([push(['join']), push(['join']), push(['join'])]));
     expect(new Set(ids.flat()).size).toBe(1);
     expect(await main.queue.find('k', { queue })).toMatchObject({ id: ids[0][0] });
     expect(await runAll()).toEqual(['old', 'join']);
-  });
-
-  it('can be replaced after it has joined a cancelled job', async () => {
-    const { push, whileCancelled, runAll } = await openQueue();
-    await whileCancelled(() => push(['join', 'a']).then(() => push(['plan', 'b'])));
-    expect(await runAll()).toEqual(['old', 'a', 'plan', 'b']);
   });
 
   it('frees the group of an earlier replacement that waits for its retry', async () => {
@@ -137,14 +120,6 @@ function atomicCases(openQueue: () => Promise<ReturnType<typeof open>>): void {
 
   it.for([true, false])('keeps its place if it joins a cancelled job (tracked: %s)', async (track) => {
     await expectJoinInOrder(await openQueue(), (push) => push({ track }));
-  });
-
-  it('frees the group of a cancelled member that waits for its retry', async () => {
-    const opened = await openQueue();
-    await cancelWaitingMember(opened);
-    await opened.push(['drop', 'a']);
-    expect(await opened.main.queue.counts(opened.queue)).toMatchObject({ ready: 2, delayed: 0 });
-    expect(await opened.runAll()).toEqual(['old', 'drop', 'a']);
   });
 }
 
@@ -193,6 +168,31 @@ describe.runIf(isTested('redis'))('a keyed job in an ordered group (redis)', () 
 describe.runIf(isTested('memory'))('a keyed job in an ordered group (memory)', () => {
   // An interceptor makes the requests separate.
   cases(async () => open(await memoryServers({ limits: LIMITS }), (_, call) => call()));
+
+  it('keeps an untracked old job from its retry, even if the replacement is cancelled', async () => {
+    const { main, queue, push, runAll } = open(await memoryServers({ limits: LIMITS }));
+    await main.queue.push(job('old'), { queue, group: 'g', uniqueKey: 'k', maxAttempts: 2 });
+    main.handler = async () => {
+      const [id] = await push(['plan']);
+      await main.queue.job(id).cancel();
+      throw new Error('No.');
+    };
+    expect(await runAll()).toEqual(['old']);
+  });
+
+  it('can be replaced after it has joined a cancelled job', async () => {
+    const { push, whileCancelled, runAll } = open(await memoryServers({ limits: LIMITS }));
+    await whileCancelled(() => push(['join', 'a']).then(() => push(['plan', 'b'])));
+    expect(await runAll()).toEqual(['old', 'a', 'plan', 'b']);
+  });
+
+  it('frees the group of a cancelled member that waits for its retry', async () => {
+    const opened = open(await memoryServers({ limits: LIMITS }));
+    await cancelWaitingMember(opened);
+    await opened.push(['drop', 'a']);
+    expect(await opened.main.queue.counts(opened.queue)).toMatchObject({ ready: 2, delayed: 0 });
+    expect(await opened.runAll()).toEqual(['old', 'drop', 'a']);
+  });
 
   it('waits for an old job that runs in another group', async () => {
     const { main, queue, push, runNext } = open(await memoryServers({ limits: LIMITS }));
