@@ -1,7 +1,7 @@
 import { nowOn, QueueNotAdministrableException } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { staysPending, TIMER_LEASE_MS } from '../../state/index.js';
-import { type JobRecord, stateIn } from '../tracking/index.js';
+import { hasBegunSteps, type JobRecord, stateIn, type StatusView } from '../tracking/index.js';
 import { redeliveryTime } from './holders.js';
 import {
   delayedInBackend,
@@ -14,7 +14,9 @@ import {
 } from './key-record.js';
 import type { KeyParts } from './key-entries.js';
 
-const SENDING_POLL_MS = 50;
+const POLL_MS = 50;
+/** A delivery that has not requeued its job after this many polls is running it. */
+const REQUEUE_POLLS = 20;
 
 /** Reschedules a job that its key's record knows, and returns null for any other. */
 export async function rescheduleInRecord(
@@ -48,7 +50,7 @@ export async function rescheduleInRecord(
     // The job is on its way to the queue, where it can be rescheduled.
     const outcome = await nextJobs.advance(key, view);
     if (outcome && 'error' in outcome && staysPending(outcome)) throw outcome.error;
-    await sleep(SENDING_POLL_MS);
+    await sleep(POLL_MS);
   }
 }
 
@@ -72,13 +74,25 @@ async function postpone(parts: KeyParts, key: string, sent: SentJob, delaySecond
     );
   }
   await nextJobs.records.update(key, (state) => state && postponed(state, sent, dueAt));
-  const after = await holders.readStatus(sent.id);
-  const { value } = after;
+  // A delivery that began in the meantime may have read the record before this write. If it read it later, it requeues the job.
+  const hasNewRun = ({ value }: StatusView) => value?.state === 'running' && value.run !== status.value?.run;
+  let after = await holders.readStatus(sent.id);
+  // Without a delay, it has started on time either way.
+  if (hasNewRun(after) && delaySeconds === 0) return true;
+  for (let polls = 0; polls < REQUEUE_POLLS && hasNewRun(after); polls += 1) {
+    await sleep(POLL_MS);
+    after = await holders.readStatus(sent.id);
+  }
   // A worker has put the job off to its old time in the meantime.
   if (redeliveryTime(after) > dueAt + TIMER_LEASE_MS) return postpone(parts, key, sent, delaySeconds);
-  // A delivery that began in the meantime may have read the record before this write.
-  if (value?.state === 'waiting' || (value?.state === 'running' && value.run === status.value?.run))
-    return true;
+  if (waitsInQueue(after)) return true;
   await nextJobs.records.update(key, (state) => state && withSentAs(state, sent));
   return false;
+}
+
+/** A parked job shows as waiting too, but has no delay. */
+function waitsInQueue(status: StatusView): boolean {
+  const { value } = status;
+  const isParked = value?.state === 'waiting' && hasBegunSteps(value) && value.delaySeconds === undefined;
+  return stateIn(status) === 'waiting' && !isParked;
 }

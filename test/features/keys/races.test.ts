@@ -431,6 +431,19 @@ describe('on a backend without unique keys', () => {
     expect(await site.runAll()).toEqual(isMoved ? ['a'] : []);
   });
 
+  it('says whether reschedule() has moved a job that a worker receives at any moment of the call', async () => {
+    for (let afterMs = 40; afterMs < 120; afterMs += 4) {
+      const site = await openSite(BROKER);
+      const id = await push(site, 'a', { track: true });
+      const distant = () => site.process(slow(10, () => true));
+      const [isMoved] = await Promise.all([
+        sleep(50).then(() => distant().queue.job(id).reschedule({ delaySeconds: 600 })),
+        sleep(afterMs).then(() => distant().worker().processNext(1)),
+      ]);
+      expect(site.runs).toEqual(isMoved ? [] : ['a']);
+    }
+  });
+
   it('leaves no status of an untracked job that ended while its push was slow', async () => {
     const site = await openSite(BROKER);
     const finish = () => site.skip(6).then(async () => (await site.runAll(), site.skip(1)));
