@@ -59,16 +59,18 @@ export function entriesOf(
   const inRecord = new Set<string | null>();
   const replacements = new Map<string | null, KeyedEntry>();
   const isStaged = connection.staging?.takes(jobs, transaction) === true;
-  // Between separate requests, a duplicate of a placed job would be accepted. Only a replacement has none.
+  // Between separate requests, a duplicate of a placed job would be accepted. A replacement is accepted anyway.
   const isAtomic =
     connection.hasStateStore &&
     (transaction !== undefined || nextJobs.records.client.commits.backend !== null);
+  const canPlace = (job: NewJob, replaces: boolean): boolean =>
+    !isStaged && (replaces || isAtomic) && needsPlace(connection, job);
   return jobs.map((job, index): KeyedEntry => {
     const [key, onDuplicate] = [keyRecordIdOf(job), policies[index] ?? 'drop'];
     const needsRecord =
       key !== null && (holders.areInStateStore || inRecord.has(key) || hasSteps({ job, key }));
     const replaces = onDuplicate === 'replace';
-    const isOrdered = !needsRecord && !isStaged && needsPlace(connection, job) && (replaces || isAtomic);
+    const isOrdered = !needsRecord && canPlace(job, replaces);
     const isPlaced = replaces && isOrdered;
     const isOffered = replaces ? !isPlaced : needsRecord && transaction === undefined;
     const duplicateOf = replaces ? undefined : replacements.get(key);
