@@ -124,12 +124,13 @@ export class KeyRuns implements Feature {
   /** A job that is not tracked has no status in which a replacement could have marked it. A batch would miss the discard. */
   async #beforeRetry(delivery: HeldDelivery, key: string): Promise<Verdict | undefined> {
     const { job } = delivery;
-    if (job.body.batch) return undefined;
-    const [before, view] = [RECORD.get(delivery), await this.#parts.nextJobs.records.read(key)];
-    const verdict = await this.#ifReplaced(job, key, view);
-    if (verdict !== undefined || before === undefined) return verdict;
-    // A replacement that was cancelled during this attempt is no longer the next job.
-    return hasNewReplacement(view.value, before.value) ? discardAsReplaced(job) : undefined;
+    const { nextJobs } = this.#parts;
+    const before = RECORD.get(delivery);
+    if (job.body.batch || before === undefined) return undefined;
+    // The replacement need not be the next job any longer, because it may have been cancelled during this attempt.
+    if (!hasNewReplacement((await nextJobs.records.read(key)).value, before.value)) return undefined;
+    nextJobs.blocked.add(key);
+    return discardAsReplaced(job);
   }
 
   /** A job that is already being pushed has seen the key free, so it does not replace this one. */

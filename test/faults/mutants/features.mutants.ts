@@ -144,10 +144,17 @@ export const featureMutants: SourceMutants = {
     caughtBy: caughtBy('keys/ownership', 'frees the keys of a cancelled batch for a join (tracked: true)'),
   },
   'a job is retried after it was replaced': {
+    patches: [code('features/keys/key-runs', 'job.body.batch || before === undefined', 'true')],
+    caughtBy: caughtBy(
+      'keys/ordered-groups',
+      'keeps an untracked old job from its retry, even if the replacement is cancelled',
+    ),
+  },
+  'a job is redelivered and runs after it was replaced': {
     patches: [code('features/keys/key-runs', 'if (!next?.replaces ||', 'if (true ||')],
     caughtBy: caughtBy(
       'keys/races',
-      'does not retry an untracked job that another process replaced while it ran',
+      'runs no untracked job again after its replacement, if its worker died before the ack',
     ),
   },
   'a job starts although its claim has ended': {
