@@ -154,7 +154,7 @@ export const featureMutants: SourceMutants = {
     patches: [code('features/keys/key-runs', 'if (!next?.replaces ||', 'if (true ||')],
     caughtBy: caughtBy(
       'keys/races',
-      'runs no untracked job again after its replacement, if its worker died before the ack',
+      'does not run a replaced job that is redelivered before any timer has removed it',
     ),
   },
   'a job starts although its claim has ended': {

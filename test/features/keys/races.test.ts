@@ -277,6 +277,16 @@ describe.for([
 });
 
 describe('on a backend with unique keys', () => {
+  it('does not run a replaced job that is redelivered before any timer has removed it', async () => {
+    const site = await openSite();
+    await push(site, 'old', { maxAttempts: 3 });
+    await site.servers.jobs.reserve(['default'], 1);
+    await push(site, 'new', REPLACE);
+    site.jump(11);
+    await site.main.worker().processNext(1);
+    expect(await site.runAll()).toEqual(['new']);
+  });
+
   it('ends a reschedule() of a replacement whose push failed, while another job has the key', async () => {
     const site = await openSite();
     const id = await push(site.process(refusesStore), 'new', REPLACE);
