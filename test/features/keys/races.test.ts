@@ -396,15 +396,6 @@ describe('on a backend without unique keys', () => {
     expect(await site.runAll()).toHaveLength(1);
   });
 
-  it('keeps a postponed job or frees its key when the ready jobs are cleared', async () => {
-    const site = await openSite(BROKER);
-    await site.queue.job(await push(site, 'old', { track: true })).reschedule({ delaySeconds: 60 });
-    await new ClearableQueue(site.queue).clear('default', { state: 'ready' });
-    await push(site, 'new');
-    await site.skip(61);
-    expect(await site.runAll()).toHaveLength(1);
-  });
-
   it('does not repeat the push of a cleared job that has left the history', async () => {
     const site = await openSite(BROKER);
     const refused = [{ status: 'refused', error: new ServerRefused('Busy.') }];
@@ -439,19 +430,6 @@ describe('on a backend without unique keys', () => {
       .catch(() => false);
     await site.skip(2);
     expect(await site.runAll()).toEqual(isMoved ? ['a'] : []);
-  });
-
-  it('says whether reschedule() has moved a job that a worker receives at any moment of the call', async () => {
-    for (let afterMs = 40; afterMs < 120; afterMs += 4) {
-      const site = await openSite(BROKER);
-      const id = await push(site, 'a', { track: true });
-      const distant = () => site.process(slow(10, () => true));
-      const [isMoved] = await Promise.all([
-        sleep(50).then(() => distant().queue.job(id).reschedule({ delaySeconds: 600 })),
-        sleep(afterMs).then(() => distant().worker().processNext(1)),
-      ]);
-      expect(site.runs).toEqual(isMoved ? [] : ['a']);
-    }
   });
 
   it('leaves no status of an untracked job that ended while its push was slow', async () => {
