@@ -9,6 +9,7 @@ import {
   type Slice,
   type StoredJob,
 } from '../../contract/index.js';
+import { Batchers } from '../../internal/batcher.js';
 import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 import { readMember } from './member.js';
@@ -20,6 +21,9 @@ const NEWEST = 2_000;
 const THOROUGH = { depth: 50_000, neighbours: 3_000 };
 export const QUICK = { depth: 1_000, neighbours: 200 };
 const NEIGHBOURS_PAGE = 200;
+
+/** The server does nothing else while a script runs. */
+const IDS_PER_SCRIPT = 100;
 
 /** A scan can miss a job that an older worker moves meanwhile. A key whose job was deleted by hand is never found. */
 const MOST_SCANS_FOR_KEY = 5;
@@ -79,13 +83,38 @@ export async function runOnJob<Reply = number>(
   }
 }
 
-export async function findJob(
-  keyspace: Keyspace,
-  queue: string,
-  id: string,
-  search?: JobSearch,
-): Promise<StoredJob | null> {
-  return jobOf(queue, await runOnJob<Found>(keyspace, 'findJob', { queue, id, search }, ['']));
+/** Finds and removes jobs by id. A queue's calls of one tick share a script, and only the jobs that it misses are searched for. */
+export class SingleJobs {
+  readonly #keyspace: Keyspace;
+  readonly #lookups = this.#sharing<Found>('findLocated');
+  readonly #removals = this.#sharing<number>('removeLocated');
+
+  constructor(keyspace: Keyspace) {
+    this.#keyspace = keyspace;
+  }
+
+  async find(queue: string, id: string, search?: JobSearch): Promise<StoredJob | null> {
+    const located = await this.#lookups.of(queue).add(id);
+    return jobOf(
+      queue,
+      located || (await runOnJob<Found>(this.#keyspace, 'findJob', { queue, id, search }, [''])),
+    );
+  }
+
+  /** Returns the result of scripts/remove-job.lua. */
+  async remove(queue: string, id: string, search?: JobSearch): Promise<number> {
+    return (
+      (await this.#removals.of(queue).add(id)) || runOnJob(this.#keyspace, 'removeJob', { queue, id, search })
+    );
+  }
+
+  #sharing<Reply>(script: 'findLocated' | 'removeLocated') {
+    return new Batchers<string, Reply | 0>((queue) => ({
+      maxCount: IDS_PER_SCRIPT,
+      send: async (ids) =>
+        ids.length === 1 ? [0] : this.#keyspace.run<Reply[]>(script, queue, ['', '', '', ...ids]),
+    }));
+  }
 }
 
 /** Ids begin with the time of their push, so a binary search finds most jobs of a backlog that is too long to scan. */

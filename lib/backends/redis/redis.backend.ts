@@ -58,7 +58,7 @@ import { Commits } from './commits.js';
 import { RedisConnection } from './connection.js';
 import { checkWrites, diagnoseRedis, durabilityWarnings } from './diagnose.js';
 import { FailedJobs } from './failed-jobs.js';
-import { findByKey, findJob, listJobs, locateJob, QUICK, runOnJob, sliceJobs } from './job-browser.js';
+import { findByKey, listJobs, locateJob, QUICK, runOnJob, SingleJobs, sliceJobs } from './job-browser.js';
 import { Keyspace, notificationChannel, queueKey } from './keyspace.js';
 import { limitControls } from './limit-controls.js';
 import { readLimitStatus } from './limit-status.js';
@@ -134,6 +134,7 @@ export class RedisBackend
   readonly #commits: Commits;
   readonly #reserves: Reserves;
   readonly #failed: FailedJobs;
+  readonly #jobs: SingleJobs;
   readonly #state: RedisStateStore;
   #lastPushes: { flush(): void } | undefined;
 
@@ -160,6 +161,7 @@ export class RedisBackend
       notificationChannel(settings.prefix),
       settings.idlePollSeconds * 1_000,
     );
+    this.#jobs = new SingleJobs(this.#keyspace);
     this.#retention = new RetentionWarnings(warn);
     this.#storeBatches = new StoreBatches(this.#keyspace, this.#notifications, sizeLimit);
     this.#settlements = new SettleBatches(this.#keyspace, settings, sizeLimit, this.#retention);
@@ -374,7 +376,7 @@ export class RedisBackend
   }
 
   findJob(queue: string, id: string, search?: JobSearch): Promise<StoredJob | null> {
-    return translated('browse()', findJob(this.#keyspace, queue, id, search));
+    return translated('browse()', this.#jobs.find(queue, id, search));
   }
 
   findByKey(queue: string, uniqueKey: string): Promise<StoredJob | null> {
@@ -395,7 +397,7 @@ export class RedisBackend
   }
 
   async removeJob(queue: string, id: string, search?: JobSearch): Promise<boolean> {
-    const reply = await translated('remove()', runOnJob(this.#keyspace, 'removeJob', { queue, id, search }));
+    const reply = await translated('remove()', this.#jobs.remove(queue, id, search));
     // A job that waited for its retry may have held its group.
     if (reply === 2) this.#notifications.notify(queue);
     return reply > 0;

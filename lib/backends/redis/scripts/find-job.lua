@@ -4,13 +4,10 @@
 -- Result: a cursor, or 0 if the job is not found, or -1 if it is not found although it holds the key. Otherwise the
 -- state, the member, the time at which that state ends, and the large body (or empty).
 -- @types-first
--- @include locators-key, now, member, groups, member-in, notes, locators, ended, search
+-- @include locators-key, now, member, groups, member-in, notes, locators, ended, search, found-job
 local by_key = ARGV[4] ~= ''
 local id = by_key and redis.call('HGET', UNIQUE, ARGV[4]) or not by_key and ARGV[1]
 if not id then return 0 end
 local found, cursor = search(id, by_key)
 if not found then return cursor or by_key and -1 or 0 end
-local state = RUNNING_OF[found.name] and 'reserved' or string.find(found.name, 'delayed') and 'delayed'
-local ends_at = state and redis.call('ZSCORE', KEY[found.name], found.value) or '0'
-local ref = found.job[13]
-return { tonumber(ends_at) > now and state or 'ready', found.member, ends_at, ref ~= '' and redis.call('HGET', BODIES, ref) or '' }
+return describe_found(found)

@@ -14,6 +14,14 @@ local function job_at(name, value, id)
   if job and job[10] == id then return { name = name, value = value, member = member, job = job } end
 end
 
+-- Returns the job unless its locator is missing or stale, and whether there is a locator.
+local function by_locator(id)
+  local locator = redis.pcall('HGET', LOCATORS, id)
+  if type(locator) ~= 'string' then return nil, false end
+  local name, value = follow(locator)
+  return name and job_at(name, value, id), true
+end
+
 -- The offset counts from the end at which jobs join, so it stays valid while workers take jobs from the other end.
 local function scan(id)
   local left, depth = PAGE_SIZE, tonumber(ARGV[2]) or math.huge
@@ -53,14 +61,9 @@ end
 -- Returns the job with the name of its key, the value in that key and its member. Otherwise returns nil, and a cursor if
 -- the scan is not finished.
 local function search(id, is_known_to_exist)
-  local locator = redis.pcall('HGET', LOCATORS, id)
-  if type(locator) == 'string' then
-    local name, value = follow(locator)
-    local found = name and job_at(name, value, id)
-    if found then return found end
-  elseif not is_known_to_exist and has_ended(id) then
-    return nil
-  end
+  local found, had_locator = by_locator(id)
+  if found then return found end
+  if not had_locator and not is_known_to_exist and has_ended(id) then return nil end
   local oldest = ARGV[2] == '' and ARGV[3] == '' and among_oldest(id)
   if oldest then return oldest end
   return scan(id)

@@ -1,0 +1,13 @@
+-- Removes ready or delayed jobs by their locators, without a scan.
+-- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes
+-- ARGV: three empty values for parts/search.lua, then the ids.
+-- Result: for each id, the result of remove-job.lua, or 0 if that script must look for the job.
+-- @types-first
+-- @include locators-key, now, member, groups, member-in, notes, locators, ended, search, end-job
+local outcomes = {}
+for i = 4, #ARGV do
+  local found = by_locator(ARGV[i])
+  outcomes[i - 3] = found and not RUNNING_OF[found.name] and remove_job(found) or 0
+end
+if changed_locators > 0 then remove_stale_locators() end
+return outcomes
