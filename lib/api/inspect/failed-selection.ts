@@ -1,6 +1,12 @@
 import { setImmediate } from 'node:timers/promises';
 import * as v from 'valibot';
-import { type FailedJobsBackend, MAX_FAILED_SCAN, NAME } from '../../contract/index.js';
+import {
+  type FailedJobsBackend,
+  MAX_FAILED_SCAN,
+  mayHaveRecords,
+  NAME,
+  type StoredFailedJob,
+} from '../../contract/index.js';
 import { BOOLEAN, type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import { inParts, type QueueConnection } from '../../queue/index.js';
 import {
@@ -18,7 +24,10 @@ import { failedSource, pagesOf } from './scan.js';
 const SUMMARY_LIMITS = { jobs: 20_000, ms: 2_500 };
 const MAX_CACHED_PATTERNS = 1_000;
 const READS_AT_ONCE = 3;
-const CHANGES_AT_ONCE = 10;
+/** Concurrent changes share their requests. Jobs of different kinds take different requests, and can overtake each other. */
+const CHANGES_AT_ONCE = { ofOneKind: 100, mixed: 10 };
+
+type SelectedJob = { readonly id: string; readonly queue: string; readonly kind: string };
 
 /** Selects failed jobs. */
 export interface FailedJobsSelection extends JobFilter {
@@ -119,7 +128,7 @@ export class FailedSelection {
   async summary(): Promise<FailureSummary> {
     const groups = new Map<string, FailureGroup>();
     const patterns = new Map<string, string>();
-    const add = (job: JobSummary, at: Date): void => {
+    const add = (job: JobSummary, { failedAt: at }: StoredFailedJob): void => {
       const text = `${job.error?.name}\n${job.error?.message}`;
       const error = patterns.get(text) ?? errorPatternOf(job);
       if (patterns.size < MAX_CACHED_PATTERNS) patterns.set(text, error);
@@ -140,20 +149,21 @@ export class FailedSelection {
     apply: (id: string, queue: string) => Promise<boolean | 'duplicate'>,
     { dryRun, onProgress, signal }: BulkOptions,
   ): Promise<BulkResult> {
-    const jobs: (readonly [id: string, queue: string])[] = [];
+    const jobs: SelectedJob[] = [];
     const { isComplete } = await this.#forEach(
-      ({ id, queue }) => jobs.push([id, queue]),
+      ({ id, queue, name }, { header, body }) => {
+        const kind = [name, header?.uniqueKey === null, mayHaveRecords(header?.v, body)].join();
+        jobs.push({ id, queue, kind });
+      },
       () => signal?.aborted === true,
     );
     const result = { matched: jobs.length, changed: 0, duplicates: 0, isComplete };
     if (dryRun) return result;
     let done = 0;
     // Two scans of a broker's queue would hide jobs from each other.
-    for (const part of this.#scans
-      ? inParts(jobs, { maxCount: 1 })
-      : inParts(jobs.toReversed(), { maxCount: CHANGES_AT_ONCE })) {
+    for (const part of this.#scans ? inParts(jobs, { maxCount: 1 }) : concurrentParts(jobs.toReversed())) {
       if (signal?.aborted) return { ...result, isComplete: false };
-      for (const outcome of await Promise.all(part.map((job) => apply(...job))))
+      for (const outcome of await Promise.all(part.map(({ id, queue }) => apply(id, queue))))
         if (outcome) result[outcome === true ? 'changed' : 'duplicates'] += 1;
       onProgress?.((done += part.length), jobs.length);
     }
@@ -166,7 +176,7 @@ export class FailedSelection {
 
   /** The queues take turns and each gets at least one page, so a flood in one queue does not hide the others. */
   async #forEach(
-    visit: (job: JobSummary, failedAt: Date) => unknown,
+    visit: (job: JobSummary, stored: StoredFailedJob) => unknown,
     stops: (scanned: number) => boolean,
     queues: readonly (string | undefined)[] = [this.filter.queue],
   ) {
@@ -180,7 +190,7 @@ export class FailedSelection {
         for (const stored of jobs) {
           if (this.filter.failedUntil && stored.failedAt > this.filter.failedUntil) continue;
           const job = summarizer.ofStored(stored);
-          if (matches(job, this.filter, true)) visit(job, stored.failedAt);
+          if (matches(job, this.filter, true)) visit(job, stored);
         }
         scanned += jobs.length;
         if (next === null) continue;
@@ -193,4 +203,12 @@ export class FailedSelection {
     await Promise.all(Array.from({ length: READS_AT_ONCE }, read));
     return { scanned, isComplete: isComplete && (!this.#scans || scanned < MAX_FAILED_SCAN) };
   }
+}
+
+/** A short selection takes small parts too, so that it reports progress and can be stopped. */
+function concurrentParts(jobs: readonly SelectedJob[]): SelectedJob[][] {
+  const { ofOneKind, mixed } = CHANGES_AT_ONCE;
+  return inParts(jobs, { maxCount: jobs.length > ofOneKind ? ofOneKind : mixed }).flatMap((part) =>
+    part.every(({ kind }) => kind === part[0]?.kind) ? [part] : inParts(part, { maxCount: mixed }),
+  );
 }

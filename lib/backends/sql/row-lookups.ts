@@ -2,7 +2,7 @@ import type { BatcherOptions } from '../../internal/batcher.js';
 import type { SqlRow } from './executor/sql-executor.js';
 
 /** Each row may have a large body. */
-const MAX_LOOKUPS = 100;
+export const MAX_LOOKUPS = 100;
 
 /** Lets lookups by one column share a statement. Each gets the first row that has its value, or null. */
 export function lookupsBy(

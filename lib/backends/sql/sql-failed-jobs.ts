@@ -9,20 +9,31 @@ import {
 } from '../../contract/index.js';
 import { Batcher, deleteInBatches } from '../../internal/batcher.js';
 import type { CommonName } from './dialects/sql-dialect.js';
-import { all, run, textList, type Values } from './dialects/statement.js';
+import { all, run, seqList, textList, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FAILED_BATCH_SIZE, removeOldestFailed } from './failed-jobs-pruner.js';
 import { isStorableId, seqsOf, storedFailedJobOf } from './job-row.js';
 import type { Notifications } from './notifications.js';
-import { lookupsBy } from './row-lookups.js';
-import { translated } from './server-errors.js';
+import { lookupsBy, MAX_LOOKUPS } from './row-lookups.js';
+import { failedAs, translated } from './server-errors.js';
 import type { SqlClient, Work } from './sql-client.js';
+
+type FailedJobRef = { readonly id: string; readonly serial?: number | undefined };
 
 /** The methods of `FailedJobsBackend`. */
 export class SqlFailedJobs {
   readonly #client: SqlClient;
   readonly #notifications: Notifications;
   readonly #byId = new Batcher(lookupsBy('id', (ids) => this.#read('findFailed', textList(ids))));
+  /** The calls of one tick share statements. A call that gets false must try its job alone. */
+  readonly #retries = new Batcher<FailedJobRef, boolean>({
+    maxCount: MAX_LOOKUPS,
+    send: (jobs) => this.#together(jobs, (rows) => this.#retryRows(rows)),
+  });
+  readonly #deletions = new Batcher<FailedJobRef, boolean>({
+    maxCount: MAX_LOOKUPS,
+    send: (jobs) => this.#together(jobs, (rows) => this.#deleteRows(rows)),
+  });
 
   constructor(client: SqlClient, notifications: Notifications) {
     this.#client = client;
@@ -43,6 +54,7 @@ export class SqlFailedJobs {
 
   async retry(id: string, serial?: number): Promise<RetryOutcome> {
     if (!isStorableId(id)) return 'missing';
+    if (await this.#retries.add({ id, serial })) return 'retried';
     const batch = await this.#run((session, dialect) => dialect.retryOneFailed(session, id, serial));
     const [queue] = batch.queues;
     if (queue === undefined) return batch.duplicates === 1 ? 'duplicate' : 'missing';
@@ -69,7 +81,8 @@ export class SqlFailedJobs {
   }
 
   async forget(id: string): Promise<boolean> {
-    return isStorableId(id) && (await this.#write('forgetFailed', { id })) > 0;
+    if (!isStorableId(id)) return false;
+    return (await this.#deletions.add({ id })) || (await this.#write('forgetFailed', { id })) > 0;
   }
 
   flush(queue?: string): Promise<number> {
@@ -92,6 +105,50 @@ export class SqlFailedJobs {
     return flushed;
   }
 
+  /** `change` returns the ids that it has changed. It gets no job that is stored twice or has another serial. */
+  async #together(
+    jobs: readonly FailedJobRef[],
+    change: (rows: SqlRow[]) => Promise<string[]>,
+  ): Promise<boolean[]> {
+    if (jobs.length === 1) return [false];
+    const found = await this.#read('findFailed', textList(jobs.map(({ id }) => id)));
+    const rows = jobs.map(({ id, serial }) => {
+      const [row, copy] = found.filter((each) => String(each['id']) === id);
+      return copy === undefined && (serial === undefined || serial === Number(row?.['serial']))
+        ? row
+        : undefined;
+    });
+    const wanted = found.filter((row) => rows.includes(row));
+    const changed = new Set(wanted.length === 0 ? [] : await change(wanted));
+    // Of two calls for one job, only the first has changed it.
+    return jobs.map(({ id }, index) => rows[index] !== undefined && changed.delete(id));
+  }
+
+  /** It leaves out keyed jobs, because a key that an open transaction holds would delay all the others. */
+  async #retryRows(rows: readonly SqlRow[]): Promise<string[]> {
+    const seqs = seqsOf(rows.filter((row) => row['unique_key'] === null));
+    if (seqs.length === 0) return [];
+    const batch = await this.#run((session, dialect) => dialect.retryFailed(session, seqs, isAmong(rows)));
+    for (const queue of new Set(batch.queues)) this.#notifications.notify(queue);
+    return batch.ids;
+  }
+
+  #deleteRows(rows: readonly SqlRow[]): Promise<string[]> {
+    const deleting = this.#client.session((session, { sql }) =>
+      session.atomically(async () => {
+        const locked = (await all(session, sql.lockFailed, seqList(seqsOf(rows)))).filter(isAmong(rows));
+        await run(session, sql.removeFailed, seqList(seqsOf(locked)));
+        return locked.map((row) => String(row['id']));
+      }),
+    );
+    // On PostgreSQL, a lock needs the permission to update, but a single deletion does not.
+    const noneIfForbidden = (error: unknown) => {
+      if (failedAs(error, 'forbidden')) return [];
+      throw error;
+    };
+    return translated('failed jobs', deleting.catch(noneIfForbidden));
+  }
+
   #run<T>(work: Work<T>): Promise<T> {
     return translated('failed jobs', this.#client.session(work));
   }
@@ -103,6 +160,11 @@ export class SqlFailedJobs {
   #write(statement: CommonName, values: Values): Promise<number> {
     return this.#run((session, { sql }) => run(session, sql[statement], values));
   }
+}
+
+/** SQLite may have given the seq of a row to another failure by the time of the lock. */
+function isAmong(rows: readonly SqlRow[]): (locked: SqlRow) => boolean {
+  return (locked) => rows.some((row) => row['id'] === locked['id'] && row['serial'] === locked['serial']);
 }
 
 /** Picks the statement for the failed jobs of one queue or of all, and adds the queue to its values. */

@@ -4,11 +4,13 @@ import {
   type NewJob,
   type StoredFailedJob,
 } from '../../contract/index.js';
-import { jobIn } from '../../queue/index.js';
+import { inParts, jobIn } from '../../queue/index.js';
 import { type FailedJobChanges, findOnceSettled } from '../tracking/index.js';
 import { keyRecordIdOf, type KeyView, retried } from './key-record.js';
 import type { KeyParts } from './key-entries.js';
 import { ownerOf } from './ownership.js';
+
+const RETRIES_AT_ONCE = 100;
 
 /**
  * Lets a failed job have its key again, and returns false if another job has it. `taken` has the keys of the
@@ -66,10 +68,14 @@ export function retriesWithKeys(
         cursor = page.cursor;
       }
       if (counts.duplicates === 0) return changes.retryAllFailed(queue);
-      for (const job of free) {
-        const outcome = await changes.retryFailed(...job);
-        if (outcome === 'retried') counts.retried += 1;
-        if (outcome === 'duplicate') counts.duplicates += 1;
+      // The oldest jobs go first. Two scans of a broker's queue would hide jobs from each other.
+      const scans = backend.capabilities.failedJobs === 'scan';
+      for (const part of inParts(scans ? free : free.toReversed(), {
+        maxCount: scans ? 1 : RETRIES_AT_ONCE,
+      })) {
+        const outcomes = await Promise.all(part.map((job) => changes.retryFailed(...job)));
+        counts.retried += outcomes.filter((outcome) => outcome === 'retried').length;
+        counts.duplicates += outcomes.filter((outcome) => outcome === 'duplicate').length;
       }
       return counts;
     },
