@@ -5,6 +5,8 @@ const BAR_WIDTH = 24;
 const CLEAR_LINE = '\r\x1b[2K';
 const REDRAW_INTERVAL_MS = 100;
 const POLL_INTERVAL_MS = 500;
+/** A count may read the whole backlog, so the next one waits this many times as long as the last one took. */
+const REST_FACTOR = 10;
 
 /** Shows the progress of a long command: a bar on a terminal, and otherwise a line for every 10 %. */
 export class Progress {
@@ -49,8 +51,10 @@ export class Progress {
   }
 
   async #poll(remaining: () => Promise<number | null>, ended: AbortSignal): Promise<void> {
-    while (await sleep(POLL_INTERVAL_MS, ended)) {
+    for (let restMs = POLL_INTERVAL_MS; this.#total > 0 && (await sleep(restMs, ended));) {
+      const startedAt = performance.now();
       const count = await remaining();
+      restMs = Math.max(POLL_INTERVAL_MS, (performance.now() - startedAt) * REST_FACTOR);
       if (count !== null && !ended.aborted) this.update(this.#total - count);
     }
   }

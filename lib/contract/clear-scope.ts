@@ -6,6 +6,8 @@ export interface ClearScope extends ClearFilter {
   readonly group?: string;
   /** Gets each matching job that may have records, at least once. That job is neither removed nor counted. */
   readonly spare?: (id: string) => unknown;
+  /** Removes the jobs that were spared so far. That can push jobs, so only a backend that will not see those may call it. */
+  readonly removeSpared?: () => Promise<void>;
 }
 
 /** Whether a stored job, or a later job of its chain, may be tracked or belong to a batch. */

@@ -1,4 +1,5 @@
 import { type ClearScope, FEATURES_VERSION, mayHaveRecords, wasPushedBefore } from '../../contract/index.js';
+import { deleteInBatches } from '../../internal/batcher.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { all, first, run, seqList } from './dialects/statement.js';
 import type { SqlRow, SqlSession } from './executor/sql-executor.js';
@@ -9,6 +10,17 @@ import type { SqlClient } from './sql-client.js';
 /** The most rows that one batch reads, and the most bodies that it has in memory. */
 const BATCH_SIZE = 1_000;
 const MAX_BODIES = 100;
+
+/** Deletes the ready and delayed jobs that have no group, and returns their number. */
+export function clearUngrouped(client: SqlClient, queue: string, batchSize: number): Promise<number> {
+  return deleteInBatches(batchSize, (limit) =>
+    client.session(async (session, { sql }) => {
+      const ready = await run(session, sql.clearReady, { queue, limit });
+      if (ready >= limit) return ready;
+      return ready + (await run(session, sql.clearDelayed, { queue, limit: limit - ready }));
+    }),
+  );
+}
 
 /**
  * Deletes the matching jobs that were there at the start, and returns their number. No index has a queue's jobs in a stable
@@ -30,6 +42,8 @@ export async function clearMatching(client: SqlClient, queue: string, filter: Cl
     );
     cleared += result.cleared;
     after = result.after;
+    // SQLite reuses positions, so a job that is pushed now could come before `last`.
+    if (client.opened?.dialect.name !== 'sqlite') await filter.removeSpared?.();
   }
   return cleared;
 }

@@ -129,8 +129,8 @@ export const clearCommand = command({
     const cleared: { queue: string; removed: number }[] = [];
     for (const row of rows) {
       if (stop.aborted) break;
-      // Jobs are not counted by age, so there is then no total.
-      const progress = new Progress(terminal, row.queue, olderThan ? 0 : inState(row));
+      // Jobs are not counted by age, so with --older-than the progress may end below 100 %.
+      const progress = new Progress(terminal, row.queue, inState(row));
       const removed = await progress.track(clearable.clear(row.queue, filter), async () =>
         inState(await queue.counts(row.queue)),
       );
@@ -165,11 +165,11 @@ async function clearGroup(
   const cleared: { queue: string; removed: number }[] = [];
   for (const { name, waiting, running, hasMoreWaiting } of rows) {
     if (stop.aborted) break;
-    const progress = new Progress(terminal, name, hasMoreWaiting ? 0 : waiting);
-    const removed = await progress.track(
-      admin.clearGroup(name, group),
-      async () => (await admin.group(name, group)).waiting,
-    );
+    // A very large group is not counted in full, so the progress is then that of its queue.
+    const remaining = async () =>
+      hasMoreWaiting ? queue.size(name) : (await admin.group(name, group)).waiting;
+    const progress = new Progress(terminal, name, hasMoreWaiting ? await remaining() : waiting);
+    const removed = await progress.track(admin.clearGroup(name, group), remaining);
     cleared.push({ queue: name, removed });
     const kept = running > 0 ? `, and kept ${formatJobs(running, 'running')}` : '';
     terminal.print(`${placeOf(name, group)}: deleted ${formatJobs(removed)}${kept}`);

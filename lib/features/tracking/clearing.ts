@@ -39,19 +39,27 @@ export async function clearQueue(
 }
 
 /**
- * Deletes the jobs of a scope, and returns how many. Jobs with records are removed one by one, which cancels them. All are
- * selected first, because a cancellation can push jobs that must stay, such as the callbacks of a batch.
+ * Deletes the jobs of a scope, and returns how many. Jobs with records are removed by id, which cancels them. A cancellation can
+ * push jobs that must stay, such as the callbacks of a batch. So all ids are selected first, unless the backend can skip new jobs.
  */
 async function clearJobs(tracker: Tracker, queue: string, scope: ClearScope, purge: () => Promise<number>) {
   const { backend, hasStateStore } = tracker.connection;
   if (!hasStateStore || !canBrowse(backend)) return purge();
+  const removeAll = removerOf(tracker, backend, queue);
   if (isBuiltIn(backend) && isClearing(backend) && backend.clearMatching) {
     const ids = new Set<string>();
-    const plain = await backend.clearMatching(queue, { ...scope, spare: (id) => ids.add(id) } as ClearScope);
-    return plain + (await removeEach(tracker, backend, queue, [...ids]));
+    let removed = 0;
+    const removeSpared = async (): Promise<void> => {
+      removed += await removeAll([...ids]);
+      ids.clear();
+    };
+    const sparing: ClearScope = { ...scope, spare: (id) => ids.add(id), removeSpared };
+    const plain = await backend.clearMatching(queue, sparing);
+    await removeSpared();
+    return plain + removed;
   }
   const { ids, hasRecords } = await selectJobs(backend, queue, scope);
-  return hasRecords ? removeEach(tracker, backend, queue, ids) : purge();
+  return hasRecords ? removeAll(ids) : purge();
 }
 
 /** Returns the ids of the jobs in a scope, and whether any of those jobs may have records. */
@@ -73,7 +81,8 @@ async function selectJobs(backend: BrowsingBackend, queue: string, scope: ClearS
   return { ids: [...ids], hasRecords };
 }
 
-async function removeEach(tracker: Tracker, backend: BrowsingBackend, queue: string, ids: string[]) {
+/** Returns a function that removes jobs and returns how many. Concurrent removals share their requests. */
+function removerOf(tracker: Tracker, backend: BrowsingBackend, queue: string) {
   const removal = trackingRemovals(backend, tracker);
   const errors: unknown[] = [];
   const remove = async (id: string): Promise<boolean> => {
@@ -85,10 +94,12 @@ async function removeEach(tracker: Tracker, backend: BrowsingBackend, queue: str
     }
     return backend.removeJob(queue, id);
   };
-  let count = 0;
-  for (let at = 0; at < ids.length; at += AT_ONCE)
-    count += (await Promise.all(ids.slice(at, at + AT_ONCE).map(remove))).filter(Boolean).length;
-  return count;
+  return async (ids: readonly string[]): Promise<number> => {
+    let count = 0;
+    for (let at = 0; at < ids.length; at += AT_ONCE)
+      count += (await Promise.all(ids.slice(at, at + AT_ONCE).map(remove))).filter(Boolean).length;
+    return count;
+  };
 }
 
 /** An outage of the state store must not keep an operator from clearing a queue. */
