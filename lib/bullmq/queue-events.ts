@@ -1,4 +1,4 @@
-import { UnserializableResultException } from '../contract/index.js';
+import { countReady, UnserializableResultException } from '../contract/index.js';
 import { ListFollower } from '../features/tracking/index.js';
 import { allowProxies } from '../internal/bind-members.js';
 import { sleep, Wakeup } from '../internal/time.js';
@@ -148,8 +148,7 @@ export class QueueEvents<Result = Untyped> extends QueueBase<Required<QueueEvent
       this.#held = all;
       for (const event of due) this.#emitStored(event);
       if (this.listenerCount('drained') > 0 && due.some(([name]) => name === 'outcome')) {
-        const { ready, delayed, reserved } = await binding.client.queue.counts(binding.queue);
-        if (ready === 0 && !delayed && !reserved && !all.some(([name]) => name === 'outcome'))
+        if ((await isDrained(binding)) && !all.some(([name]) => name === 'outcome'))
           this.emit('drained', this.#nextId());
       }
     } catch (error) {
@@ -215,3 +214,8 @@ export class QueueEvents<Result = Untyped> extends QueueBase<Required<QueueEvent
 }
 
 allowProxies(QueueEvents);
+
+async function isDrained({ connection, queue }: QueueBinding): Promise<boolean> {
+  const { isEmpty } = await countReady(connection.backend, queue, 1);
+  return isEmpty && !(await connection.keys?.countDelayed(queue));
+}

@@ -1,4 +1,4 @@
-import { parseArgument } from '../contract/index.js';
+import { isQueuePaused, parseArgument } from '../contract/index.js';
 import { oneOf } from '../internal/options.js';
 import { deduplicationScope, oneJob } from './calls.js';
 import type { Untyped } from './connection.js';
@@ -184,7 +184,7 @@ export abstract class QueueGetters<
   }
 
   isPaused(): Promise<boolean> {
-    return this.readBinding(async ({ client, queue }) => (await client.queue.counts(queue)).paused);
+    return this.readBinding(({ connection, queue }) => isQueuePaused(connection.backend, queue));
   }
 
   isMaxed(): Promise<boolean> {

@@ -1,3 +1,4 @@
+import { countReady } from '../contract/index.js';
 import { randomUUID } from 'node:crypto';
 import { allowProxies } from '../internal/bind-members.js';
 import { endsWithin } from '../internal/deadline.js';
@@ -290,7 +291,9 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     const hasRoom = (): boolean =>
       !this.closing && !this.#isPaused && (this.#native?.status.running ?? 0) < this.#concurrency;
     if (this.listenerCount('drained') === 0 || !hasRoom()) return;
-    const { ready } = await this.useBinding(({ client, queue }) => client.queue.counts(queue));
+    const { ready } = await this.useBinding(({ connection, queue }) =>
+      countReady(connection.backend, queue, 1),
+    );
     if (ready > 0 || !hasRoom()) return;
     if (this.#native?.expectsJobs) this.#idleTimer?.refresh();
     else this.emit('drained');

@@ -82,6 +82,8 @@ export interface ObservedConnection {
   /** The name of the driver, such as "redis". */
   readonly driver: string;
   counts(queue: string): Promise<QueueCounts>;
+  /** @internal Like `counts()`, without the cost of the delayed and failed jobs. */
+  countWaiting?(queue: string): Promise<Pick<QueueCounts, 'ready' | 'parked' | 'oldestReadySeconds'>>;
   /** Returns null, without a request, unless the connection's `limits` list the queue. `largest` is the most groups to list. */
   limitStatus?(queue: string, largest: number): Promise<LimitStatus | null>;
 }

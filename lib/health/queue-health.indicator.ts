@@ -62,8 +62,7 @@ export class QueueHealthIndicator {
     const { connection, timeoutMs } = parseArgument('connectionCheck()', CONNECTION_CHECK, options);
     const checked = this.#connection(connection);
     try {
-      // Any queue will do. Only the response matters.
-      await within(timeoutMs, checked.size('default'));
+      await within(timeoutMs, checked.ping());
     } catch (error) {
       return down(key, { connection, ...safeError(error) });
     }

@@ -55,6 +55,8 @@ export interface KeyedWriter extends Pick<QueueBackend, 'store'> {
   keepFor(job: JobTemplate): Promise<void>;
   /** Counts the jobs that wait outside the backend. It is undefined if they never wait long. */
   countDelayed(queue: string): Promise<number> | undefined;
+  /** Waits for the state store if `countDelayed()` would, but reads no job. It never rejects. */
+  ping(): Promise<void>;
 }
 
 /** What is needed of a `QueueConnection` to store jobs. */

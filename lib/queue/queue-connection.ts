@@ -4,6 +4,7 @@ import {
   canListQueues,
   ConnectionFailed,
   type Consumption,
+  countReady,
   FEATURE_SETTINGS,
   type FeatureSettings,
   hasStateStore,
@@ -17,6 +18,7 @@ import {
   nowOn,
   type ObservedConnection,
   parseArgument,
+  ping,
   QUEUE_NAMES,
   type QueueBackend,
   QueueConfigurationException,
@@ -282,11 +284,27 @@ export class QueueConnection implements ObservedConnection {
 
   async counts(queue: string): Promise<QueueCounts> {
     parseArgument('counts(): queue', NAME, queue);
+    return this.#withParked(queue, () => this.#count(queue));
+  }
+
+  countWaiting(queue: string) {
+    return this.#withParked(queue, () => countReady(this.backend, queue));
+  }
+
+  /** Contacts the same servers as `size()`. On a built-in backend, its cost does not depend on the jobs. */
+  async ping(): Promise<void> {
+    await Promise.all([ping(this.backend), this.keys?.ping()]);
+  }
+
+  async #withParked<Counts extends object>(
+    queue: string,
+    count: () => Promise<Counts>,
+  ): Promise<Counts & Pick<QueueCounts, 'parked'>> {
     // An outage of the state store must not hide the backend's counts.
     let isPartial = false;
     const leaveOut = (error: unknown): void => void (isPartial = !isNotSetUp(error));
     const parking = this.hasStateStore ? this.parking?.count(queue).catch(leaveOut) : undefined;
-    const counts = await this.#count(queue);
+    const counts = await count();
     const parked = parking && (await within(PARKED_COUNT_MS, parking).catch(leaveOut));
     if (isPartial) this.warnOnce('The counts leave out parked jobs while the state store cannot be read.');
     return parked ? { ...counts, parked } : counts;

@@ -54,7 +54,8 @@ export class QueueGauges {
       for (const queue of this.#queuesOf(connection)) {
         // The connection may have closed while the previous queue was read.
         if (this.#queuesOf(connection).size === 0) return;
-        const { ready, parked = 0, oldestReadySeconds } = await connection.counts(queue);
+        const counting = connection.countWaiting?.(queue) ?? connection.counts(queue);
+        const { ready, parked = 0, oldestReadySeconds } = await counting;
         const attributes = queueAttributes(connection.name, queue);
         result.observe(this.#instruments.waiting, ready, attributes);
         result.observe(this.#instruments.parked, parked, attributes);

@@ -112,8 +112,8 @@ export async function diagnose(
   const watched = suspects.filter(({ before }) => !before.paused);
   for (let sample = 0; sample < LIMIT_SAMPLES && watched.length > 0; sample += 1) {
     await sleep((observeSeconds * 1_000) / LIMIT_SAMPLES);
-    for (const { queue, limits } of watched)
-      if (sample === 0 || limits[0]?.limits)
+    for (const { queue, limits, before } of watched)
+      if (needsSample(limits, before.ready))
         limits.push(
           await connection
             .feature(Limits)
@@ -140,6 +140,13 @@ export async function diagnose(
     if (finding !== null) findings.push({ ...finding, queue });
   }
   return findings;
+}
+
+/** On SQL, each sample reads all grouped jobs. So sampling ends as soon as a limit is seen to hold the queue. */
+function needsSample(samples: Observation['limits'], ready: number): boolean {
+  if (samples.length === 0) return true;
+  const isHeld = samples.some((status) => status && limitHolding(status, ready, String));
+  return Boolean(samples[0]?.limits) && !isHeld;
 }
 
 /**

@@ -3,6 +3,7 @@ import {
   canBrowse,
   canPause,
   hasGroups,
+  isQueuePaused,
   QueueNotAdministrableException,
   type StepTimeline,
   type StoredJob,
@@ -60,8 +61,7 @@ export async function waitReasons(connection: QueueConnection, facts: Facts): Pr
   if (own.length === 0) own.push(...(await ownReasons(connection, facts)));
   const isReady = own.length === 0;
   const [paused, limits, position] = await Promise.all([
-    canPause(backend) &&
-      (backend.readPause?.(job.queue) ?? backend.count(job.queue).then((counts) => counts.paused)),
+    canPause(backend) && isQueuePaused(backend, job.queue),
     limitReasons(connection, facts, isReady),
     isReady && stored && 'state' in stored && canBrowse(backend) ? positionOf(backend, stored) : null,
   ]);

@@ -176,6 +176,8 @@ export class MemoryBackend
     return { status: 'applied', now: this.#state.apply(writes) };
   }
 
+  async ping(): Promise<void> {}
+
   async count(queue: string): Promise<QueueCounts> {
     const counts = (this.#queues.get(queue) ?? new MemoryQueue()).count(this.#clock.now());
     return { ...counts, failed: this.#failed?.count(queue) ?? null };

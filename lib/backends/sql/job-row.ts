@@ -8,6 +8,7 @@ import {
   type NewJob,
   type QueueCounts,
   type RawHeader,
+  type ReadyCounts,
   type Receipt,
   type ReturnSettlement,
   type StoredFailedJob,
@@ -192,6 +193,11 @@ export function countsOf(row: SqlRow, keepsFailed: boolean): QueueCounts {
     oldestReadySeconds: oldestMs === null ? null : Math.max(0, Number(oldestMs) / 1_000),
     paused: isTrue(row['paused']),
   };
+}
+
+export function readyCountsOf(row: SqlRow = {}): ReadyCounts {
+  const { ready, oldestReadySeconds, paused } = countsOf(row, false);
+  return { ready, oldestReadySeconds, paused, isEmpty: ready === 0 && !isTrue(row['has_others']) };
 }
 
 export function storedFailedJobOf(row: SqlRow): StoredFailedJob {

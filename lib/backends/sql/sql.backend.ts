@@ -47,9 +47,8 @@ import {
   type StoreOutcome,
   type WaitOptions,
 } from '../../contract/index.js';
-import { deleteInBatches } from '../../internal/batcher.js';
 import { randomText } from '../../internal/random.js';
-import { clearMatching } from './clear-matching.js';
+import { clearMatching, clearUngrouped } from './clear-matching.js';
 import { CommitBatches } from './commit-batches.js';
 import { diagnoseSql } from './diagnose.js';
 import type { CommonName, ReserveRequest } from './dialects/sql-dialect.js';
@@ -65,6 +64,7 @@ import {
   foundJobOf,
   isStorableId,
   queuesOf,
+  readyCountsOf,
   readyQueuesOf,
   reservedItemOf,
   storedJobOf,
@@ -259,14 +259,16 @@ export class SqlBackend
     return countsOf(row, this.capabilities.failedJobs !== 'no');
   }
 
+  async countReady(queue: string, limit: number) {
+    return readyCountsOf((await this.#read('count()', 'countReady', { queue, limit }))[0]);
+  }
+
+  ping(): Promise<unknown> {
+    return this.#read('count()', 'ping');
+  }
+
   async clear(queue: string): Promise<number> {
-    const plain = await deleteInBatches(CLEAR_BATCH_SIZE, (limit) =>
-      this.#run('clear()', async (session, { sql }) => {
-        const ready = await run(session, sql.clearReady, { queue, limit });
-        if (ready >= limit) return ready;
-        return ready + (await run(session, sql.clearDelayed, { queue, limit: limit - ready }));
-      }),
-    );
+    const plain = await translated('clear()', clearUngrouped(this.#client, queue, CLEAR_BATCH_SIZE));
     return plain + (await translated('clear()', this.#groups.clear(queue, CLEAR_BATCH_SIZE)));
   }
 
@@ -312,10 +314,6 @@ export class SqlBackend
 
   async pauseQueue(queue: string): Promise<void> {
     await this.#run('pause()', (session, { sql }) => run(session, sql.pause, { queue }));
-  }
-
-  async readPause(queue: string): Promise<boolean> {
-    return (await this.#read('explain()', 'isPaused', { queue })).length > 0;
   }
 
   async resumeQueue(queue: string): Promise<void> {

@@ -104,6 +104,11 @@ export class Keys implements WorkerFeature, KeyedWriter {
     return client.store.count(kind, keyGroupOf(queue, 'waiting')).catch(() => 0);
   }
 
+  async ping(): Promise<void> {
+    const { holders, nextJobs } = this.#parts;
+    if (holders.areInStateStore) await nextJobs.records.read('ping').catch(() => undefined);
+  }
+
   /** Returns the job that has a key or waits for it, or else the last tracked job that had it. */
   async find<Result>(queue: string, uniqueKey: string): Promise<FoundJob<Result> | null> {
     const { connection, holders, intents } = this.#parts;

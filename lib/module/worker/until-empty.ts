@@ -6,6 +6,8 @@ import type { QueueWorker, WorkerLog } from '../../worker/index.js';
 import type { WorkerGroup } from './worker-group.js';
 
 const CHECK_INTERVAL_MS = 500;
+/** On SQL a check reads the backlog. So a long backlog that waits for its rate is checked less often. */
+const REST = { msPerJob: 0.1, longestMs: 10_000 };
 const OUTAGE_BACKOFF = { firstMs: CHECK_INTERVAL_MS, longestMs: 10_000, jitter: true };
 
 interface WatchedWorker {
@@ -60,18 +62,25 @@ async function staysEmpty(group: WorkerGroup, signal: AbortSignal): Promise<bool
     workersOf(group).every(
       (each) => each?.worker.isIdle && each.worker.received === received.get(each.worker),
     );
-  const isEmpty = async (): Promise<boolean> => isIdle() && !(await couldStartWork(workers)) && isIdle();
+  const isEmpty = async (): Promise<boolean> => {
+    if (!isIdle()) return false;
+    const backlog = await findBacklog(workers);
+    if (backlog > 0) await sleep(Math.min(backlog * REST.msPerJob, REST.longestMs), signal);
+    return backlog === 0 && isIdle();
+  };
   return (await isEmpty()) && (await sleep(CHECK_INTERVAL_MS, signal)) && isEmpty();
 }
 
-async function couldStartWork(workers: readonly WatchedWorker[]): Promise<boolean> {
+/** Returns the size of the first backlog from which work could start, or 0 if there is none. */
+async function findBacklog(workers: readonly WatchedWorker[]): Promise<number> {
   for (const { connection, queues, isPaused } of workers) {
     if (isPaused || queues.length === 0) continue;
     const demand = await connection.feature(DemandMeter).read({ queues, maxAgeSeconds: 0 });
-    if (demand.background > 0 || Object.values(demand.queues).some(({ startable }) => startable > 0))
-      return true;
+    const moving = Object.values(demand.queues).find(({ startable }) => startable > 0);
+    if (moving !== undefined) return moving.startable + moving.held;
+    if (demand.background > 0) return demand.background;
   }
-  return false;
+  return 0;
 }
 
 function workersOf(group: WorkerGroup): (WatchedWorker | null)[] {

@@ -1,3 +1,4 @@
+import { countReady } from '../../contract/index.js';
 import { type Feature, ignoreOutage, type QueueConnection } from '../../queue/index.js';
 import type { Slots } from '../fetch/slots.js';
 import type { WorkerContext } from '../options.js';
@@ -6,6 +7,7 @@ const CHECK_MS = 2_000;
 const LONG_WAIT_MS = 10_000;
 /** Bounds the requests of a busy worker whose other queues are merely empty. */
 const COUNTS_PER_CHECK = 3;
+const SAMPLED_JOBS = 100;
 const LONGEST_RECOUNT_MS = 30_000;
 
 const ADVICE =
@@ -30,7 +32,7 @@ export function starvedQueues(
   let stalls = new Map<string, Stall>();
 
   async function isStarved(queue: string, stall: Stall, now: number): Promise<boolean> {
-    const { ready, paused, oldestReadySeconds } = await connection.backend.count(queue);
+    const { ready, paused, oldestReadySeconds } = await countReady(connection.backend, queue, SAMPLED_JOBS);
     const hasJobs = holdsJobOf(queue) || (ready > 0 && !paused);
     stall.seenAt = hasJobs ? (stall.seenAt ?? now) : null;
     // A broker does not report the age of a job.

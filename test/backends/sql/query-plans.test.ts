@@ -51,6 +51,7 @@ const constantCost: StatementName[] = [
   'scan',
   'bodies',
   'clearGiven',
+  'countReady',
   'nextFailedQueue',
 ];
 

@@ -23,11 +23,13 @@ export async function hasGroupedJobs(
   return (await first(session, dialect.groupSql.hasJobs, { queue })) !== null;
 }
 
-export async function countJobs(session: SqlSession, { sql, groupSql }: SqlDialect, queue: string) {
-  const plain = (await first(session, sql.count, { queue })) ?? {};
-  return Number(plain['grouped_jobs']) > 0
-    ? ((await first(session, groupSql.count, { queue })) ?? {})
-    : plain;
+export async function countJobs(session: SqlSession, dialect: SqlDialect, queue: string) {
+  if (!(await hasGroupedJobs(session, dialect, queue))) {
+    const plain = (await first(session, dialect.sql.count, { queue })) ?? {};
+    // The first grouped job may have arrived between the two statements.
+    if (Number(plain['grouped_jobs']) === 0) return plain;
+  }
+  return (await first(session, dialect.groupSql.count, { queue })) ?? {};
 }
 
 /** How many positions per job of a page are read by the primary key. */

@@ -37,6 +37,7 @@ export const MYSQL_PLANS: { readonly [Name in StatementName]?: PlanValues } = {
   listFailedOfQueue: { seq: 20_000 },
   findFailed: { texts: ['failed7777', 'failed7778'] },
   lastFailed: {},
+  countReady: { limit: 100 },
   oldestFailed: RANGE,
   oldestFailedOfQueue: RANGE,
   lockFailed: { given: JSON.stringify(HELD) },

@@ -56,6 +56,8 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   flushFailed: { limit: 500 },
   flushFailedOfQueue: { limit: 500 },
   findJob: {},
+  ping: {},
+  countReady: { limit: 100 },
   queues: {},
   removeJob: {},
   promoteJob: {},
