@@ -83,6 +83,15 @@ export async function runOnJob<Reply = number>(
   }
 }
 
+export async function findJob(
+  keyspace: Keyspace,
+  queue: string,
+  id: string,
+  search?: JobSearch,
+): Promise<StoredJob | null> {
+  return jobOf(queue, await runOnJob<Found>(keyspace, 'findJob', { queue, id, search }, ['']));
+}
+
 /** Finds and removes jobs by id. A queue's calls of one tick share a script, and only the jobs that it misses are searched for. */
 export class SingleJobs {
   readonly #keyspace: Keyspace;
@@ -95,10 +104,7 @@ export class SingleJobs {
 
   async find(queue: string, id: string, search?: JobSearch): Promise<StoredJob | null> {
     const located = await this.#lookups.of(queue).add(id);
-    return jobOf(
-      queue,
-      located || (await runOnJob<Found>(this.#keyspace, 'findJob', { queue, id, search }, [''])),
-    );
+    return jobOf(queue, located) ?? findJob(this.#keyspace, queue, id, search);
   }
 
   /** Returns the result of scripts/remove-job.lua. */
