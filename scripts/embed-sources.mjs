@@ -78,6 +78,7 @@ const VARIANTS = [
   'grouped',
   'of queue',
   'of group',
+  'listed',
   'watching',
   'committing',
   'freely',

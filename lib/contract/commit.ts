@@ -55,6 +55,8 @@ export const CLAIMABLE_FEATURES = ['track', 'backoff', 'debounce', 'key', 'steps
 
 export interface ClaimingOptions extends ReserveOptions {
   readonly claim?: ReserveClaim | undefined;
+  /** Set by a worker, which keeps reserving. A job that is expensive to find may then be left to a later reserve. */
+  readonly isRepeated?: boolean | undefined;
 }
 
 export interface ClaimedItem extends ReservedItem {

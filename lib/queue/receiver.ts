@@ -13,7 +13,6 @@ import {
   type QueuedJob,
   type ReserveClaim,
   type ReservedItem,
-  type ReserveOptions,
   type Settlement,
   type SettleOutcome,
   type WaitOptions,
@@ -30,7 +29,7 @@ export type ReserveResult = QueuedJob | MalformedJobSettledException | DecodingD
  */
 export type ReserveAnswer = ReserveResult;
 
-export interface PollOptions extends ReserveOptions {
+export interface PollOptions extends Omit<ClaimingOptions, 'claim'> {
   /** The most items to reserve. */
   readonly limit: number;
   /** How long to keep polling, or Infinity. A request that is in flight at the deadline is still awaited. */
@@ -87,7 +86,7 @@ export class Receiver {
   /** Reserves and waits in turn until it has an item, the timeout ends or the signal aborts. */
   async poll(queues: readonly string[], options: PollOptions): Promise<PollResult> {
     const backend = this.#backend;
-    const { limit, signal, chunks, reserveOrder = queues } = options;
+    const { limit, signal, chunks, isRepeated, reserveOrder = queues } = options;
     let requestedAt = performance.now();
     const deadline = requestedAt + options.timeoutMs;
     while (queues.length > 0 && !signal.aborted) {
@@ -96,7 +95,7 @@ export class Receiver {
         reserveOrder,
         limit,
         signal,
-        (claim ?? chunks) && { claim, chunks },
+        claim || chunks || isRepeated ? { claim, chunks, isRepeated } : undefined,
       );
       if (reserved.length > 0) return { items: reserved, requestedAt };
       requestedAt = performance.now();

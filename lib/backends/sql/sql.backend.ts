@@ -209,6 +209,7 @@ export class SqlBackend
       options.timeoutMs,
       this.#notifications.nextPollInMs(queues),
       this.#groups.wakeInMs(queues),
+      this.#client.opened?.dialect.shortlists?.nextScanInMs(queues) ?? Infinity,
     );
     await this.#notifications.local.wait(queues, timeoutMs, options.signal);
     return [];

@@ -5,7 +5,7 @@ import { newPrivatePostgres } from '../../support/sql/private-postgres.js';
 import { type PrivateServer, started } from '../../support/processes/private-server.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { isTested } from '../../support/servers.js';
-import { openBackend } from '../../support/sql/files.js';
+import { backendContext, openBackend } from '../../support/sql/files.js';
 import { driverNamed, openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
 
 async function warningsOf(backend: SqlBackend, about: string): Promise<string[]> {
@@ -78,4 +78,25 @@ it.runIf(isTested('mariadb'))('doctor on MariaDB warns about grants to PUBLIC', 
   await execute('grant select on kinetis_queue_jobs to public');
   onTestFinished(async () => void (await execute('revoke select on kinetis_queue_jobs from public')));
   expect(await warningsOf(backend, 'grants')).toEqual([expect.stringContaining('PUBLIC')]);
+});
+
+describe.runIf(isTested('mariadb'))('an index as MariaDB before 10.8 creates it', () => {
+  it('makes workers and doctor warn, until their advice is followed', async () => {
+    const { connection, execute, backend } = await open(driverNamed('mariadb'));
+    const warningsAtStart = async () => {
+      const warnings: string[] = [];
+      await (await openBackend({ connection }, backendContext(new Map(), warnings))).connect();
+      return warnings;
+    };
+    const indexes = { ready: 'queue, state', group: 'group_state, queue, group_name' };
+    for (const [name, columns] of Object.entries(indexes)) {
+      await execute(`drop index kinetis_queue_jobs_${name} on kinetis_queue_jobs`);
+      await execute(`create index kinetis_queue_jobs_${name} on kinetis_queue_jobs (${columns}, rank, seq)`);
+    }
+    expect(await warningsOf(backend, 'settings')).toContainEqual(expect.stringContaining('10.8'));
+
+    const [warning] = await warningsAtStart();
+    await execute(/alter table[^"]+/.exec(warning)[0]);
+    expect(await warningsAtStart()).toEqual([]);
+  });
 });

@@ -1,6 +1,7 @@
 import { ok, warning } from '../../../contract/findings.js';
 import type { Finding } from '../../../contract/index.js';
 import type { SqlRow } from '../executor/sql-executor.js';
+import { quotedSchema, type TableNames, withTableNames } from '../tables.js';
 
 /** What follows from turning a setting off. Every other value waits at least for this server's disk. */
 const POSTGRESQL_RISKS = {
@@ -112,4 +113,27 @@ export function publicGrantFindings(rows: readonly SqlRow[]): readonly Finding[]
   const fix =
     'move the tables to a private schema and set the `schema` option (see docs/backends/sql.md), or revoke the grants';
   return [warning('grants', message, fix)];
+}
+
+/** The columns of MySQL's indexes that jobs are fetched from, by the name of the index after its prefix. */
+const DESCENDING_INDEXES = {
+  jobs_ready: 'queue, state, `rank` desc, seq',
+  jobs_group: 'group_state, queue, group_name, `rank` desc, seq',
+};
+
+/** An upgrade of the server does not rebuild the indexes, so the advice has both steps. */
+export function ascendingIndexFinding(rows: readonly SqlRow[], tables: TableNames): Finding | null {
+  const changes = Object.entries(DESCENDING_INDEXES)
+    .filter(([name]) => rows.some((row) => row['index_name'] === tables.prefix + name))
+    .map(([name, columns]) => `drop key kinetis_queue_${name}, add key kinetis_queue_${name} (${columns})`);
+  if (changes.length === 0) return null;
+  const rebuild = withTableNames(
+    `alter table kinetis_queue_jobs ${changes.join(', ')}`,
+    quotedSchema(tables, 'mysql'),
+  );
+  return warning(
+    'settings',
+    'each fetch sorts all ready jobs of its queue, because their index is ascending. MariaDB before 10.8 creates it that way',
+    `upgrade to MariaDB 10.8 or later if the server is older, and then run "${rebuild}"`,
+  );
 }

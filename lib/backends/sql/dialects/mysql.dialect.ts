@@ -5,11 +5,12 @@ import { MYSQL_STATEMENTS } from '../mysql-statements.generated.js';
 import { tryPermission } from '../permissions.js';
 import { type TableNames, TABLES } from '../tables.js';
 import { classifyMysql, isDuplicateKey } from './driver-errors.js';
-import { publicGrantFindings } from './findings.js';
+import { ascendingIndexFinding, publicGrantFindings } from './findings.js';
 import { MysqlInserter } from './mysql-insert.js';
 import { MysqlServer } from './mysql-server.js';
 import { settleOnMysql, sortedSeqs } from './mysql-settle.js';
 import { type Probe, probeOf, RecentProbes } from './probe.js';
+import { Shortlists } from './shortlists.js';
 import {
   type AckAndReserve,
   type FencedSettlement,
@@ -36,6 +37,7 @@ class StaleAck extends Error {}
 export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   readonly classify = classifyMysql;
   readonly server = new MysqlServer(this.sql);
+  override readonly shortlists = new Shortlists(this.sql);
   readonly #inserter = new MysqlInserter(this.server);
   readonly #probes = new RecentProbes();
 
@@ -56,10 +58,15 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   }
 
   async reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
-    const probe = await this.#probe(session, request);
-    for (const queue of probe.due) await this.promote(session, queue);
-    this.#probes.probed(probe);
-    const { open } = probe;
+    if (this.shortlists.applyTo(request)) {
+      return this.shortlists.reserve(
+        session,
+        request,
+        (queues) => this.#promoteAndProbe(session, { ...request, queues }),
+        (listed) => this.#leaseListed(session, request, listed),
+      );
+    }
+    const { open } = await this.#promoteAndProbe(session, request);
     if (open.length === 0) return [];
     let rows = await this.#lease(session, { ...request, queues: open });
     // Locked rows are skipped, and other workers may have locked all of the first jobs.
@@ -108,23 +115,27 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   }
 
   /** The statement names only one queue with due jobs and one with grouped jobs, so it is repeated for the others. */
-  async #probe(session: SqlSession, request: ReserveRequest): Promise<Probe> {
+  async #promoteAndProbe(session: SqlSession, request: ReserveRequest): Promise<Probe> {
     const found: SqlRow[] = [];
     for (let { queues } = request; queues.length > 0;) {
       const rows = await all(session, this.sql.probe, { queues, given: JSON.stringify(queues) });
+      if (found.length === 0) this.shortlists.probed(rows, request);
       found.push(...rows);
       const probe = probeOf(rows, queues);
       if (probe.due.length === 0 && probe.queues.length === queues.length) break;
       queues = probe.queues.filter((queue) => !probe.due.includes(queue));
     }
-    return probeOf(found, request.queues, request.onGrouped);
+    const probe = probeOf(found, request.queues, request.onGrouped);
+    for (const queue of probe.due) await this.promote(session, queue);
+    this.#probes.probed(probe);
+    return probe;
   }
 
   /** Skips the probe if the queue that had a backlog still fills the batch, and no earlier queue has a ready job. */
   async #reserveFromBacklog(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
     const { queues, limit } = request;
     const queue = this.#probes.firstWithJobs(queues);
-    if (queue === undefined) return this.reserve(session, request);
+    if (queue === undefined || this.shortlists.applyTo(request)) return this.reserve(session, request);
     const place = queues.indexOf(queue);
     const rows = await this.#lease(session, { ...request, queues: [queue] }, queues.slice(0, place));
     if (rows.length === limit) return rows;
@@ -138,7 +149,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
 
   /** Leases nothing if one of the `earlier` queues has a ready job. */
   #lease(session: SqlSession, request: ReserveRequest, earlier: readonly string[] = []): Promise<SqlRow[]> {
-    const { queues, limit, token, leaseSeconds } = request;
+    const { queues, limit } = request;
     // A list in SQL cannot be empty.
     const values = { earlier: earlier.length === 0 ? null : earlier };
     return session.atomically(async () => {
@@ -149,11 +160,25 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
           ...(await all(session, this.sql.pickReady, { ...values, queue, limit: limit - rows.length })),
         );
       }
-      if (rows.length === 0) return rows;
-      await run(session, this.sql.reserve, { seqs: seqsOf(rows), token, leaseSeconds });
-      // The rows were read before the statement that increments their serial.
-      return rows.map((row) => ({ ...row, serial: incremented(row['serial']) }));
+      return this.#leasePicked(session, request, rows);
     });
+  }
+
+  #leaseListed(session: SqlSession, request: ReserveRequest, listed: readonly number[]): Promise<SqlRow[]> {
+    const values = { given: JSON.stringify(listed), limit: request.limit };
+    return session.atomically(async () =>
+      this.#leasePicked(session, request, await all(session, this.sql.pickListed, values)),
+    );
+  }
+
+  async #leasePicked(
+    session: SqlSession,
+    { token, leaseSeconds }: ReserveRequest,
+    rows: readonly SqlRow[],
+  ): Promise<SqlRow[]> {
+    if (rows.length > 0) await run(session, this.sql.reserve, { seqs: seqsOf(rows), token, leaseSeconds });
+    // The rows were read before the statement that increments their serial.
+    return rows.map((row) => ({ ...row, serial: incremented(row['serial']) }));
   }
 
   /** Without RETURNING, the keys that are held must be read first. */
@@ -216,12 +241,13 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
     }
   }
 
-  /** This write changes nothing. It makes a worker fail at startup, and not at its first job, if no write can be logged. */
-  override async checkSettings(session: SqlSession): Promise<null> {
+  override async checkSettings(session: SqlSession): Promise<Finding | null> {
+    // This write changes nothing. It makes a worker fail at startup, and not at its first job, if no write can be logged.
     await tryPermission(session, this, ['update', 'jobs']).catch((error: unknown) => {
       if (!(error instanceof Error && 'errno' in error) || classifyMysql(error) === 'unknown') throw error;
     });
-    return null;
+    const values = { schema: this.tables.schema, table: `${this.tables.prefix}jobs`, column: 'rank' };
+    return ascendingIndexFinding(await all(session, this.sql.ascendingIndexes, values), this.tables);
   }
 
   override async hazards(session: SqlSession): Promise<readonly Finding[]> {

@@ -15,7 +15,8 @@ import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
 import type { TableNames } from '../tables.js';
 import { classifyPostgresql } from './driver-errors.js';
 import { oldSnapshotFindings, publicGrantFindings } from './findings.js';
-import { probeOf, RecentProbes } from './probe.js';
+import { type Probe, probeOf, RecentProbes } from './probe.js';
+import { type Candidates, Shortlists } from './shortlists.js';
 import {
   type AckAndReserve,
   type FencedSettlement,
@@ -37,10 +38,18 @@ const LOCK_WAIT_MS = 25;
 /** Precedes each body of an insert. JSON never contains it, and any other body that does is stored as base64. */
 const SEPARATOR = '\x1e';
 
+/** Where `next` looks for jobs: in queues, or among the jobs of shortlists. */
+interface Search extends Partial<Candidates> {
+  readonly queues?: readonly string[];
+  /** The queues whose probe it renews. */
+  readonly watched?: readonly string[];
+}
+
 /** PostgreSQL 13 or later. A batch is sent as one array per column, which a single statement unnests. */
 export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEMENTS> {
   readonly classify = classifyPostgresql;
   override readonly notificationChannel = `${this.tables.prefix}work`;
+  override readonly shortlists = new Shortlists(this.sql);
   readonly #probes = new RecentProbes();
   /** Whether the last settlements were all failures, and no reserve has followed them. */
   #hasJustFailed = false;
@@ -79,8 +88,16 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
 
   /** A failure frees a slot as an ack does, so the claim of the next job may rely on a recent probe too. */
   async reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
-    const hasBacklog = this.#hasJustFailed && this.#probes.firstWithJobs(request.queues) !== undefined;
+    const hasBacklog = this.#hasJustFailed && this.#maySkipProbe(request);
     this.#hasJustFailed = false;
+    if (this.shortlists.applyTo(request)) {
+      return this.shortlists.reserve(
+        session,
+        request,
+        (queues) => this.#promoteAndProbe(session, { ...request, queues }),
+        async (listed) => leasedRows(await this.#next(session, request, [], { listed }), request.queues),
+      );
+    }
     if (hasBacklog && request.records !== undefined) {
       const { rows } = await this.ackAndReserve(session, request, [], () => undefined);
       if (rows.length > 0) return rows;
@@ -88,16 +105,14 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     return this.#probeAndReserve(session, request);
   }
 
-  async #probeAndReserve(
-    session: SqlSession,
-    { onGrouped, records, ...request }: ReserveRequest,
-  ): Promise<readonly SqlRow[]> {
-    const queues = await this.#promoteAndProbe(session, request.queues, onGrouped);
+  async #probeAndReserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
+    const { limit, token, leaseSeconds, records } = request;
+    const { open: queues } = await this.#promoteAndProbe(session, request);
     if (queues.length === 0) return [];
     const lease = (): Promise<readonly SqlRow[]> =>
       records === undefined
-        ? all(session, this.sql.reserve, { ...request, queues })
-        : this.#next(session, { ...request, queues, records }, [], []);
+        ? all(session, this.sql.reserve, { queues, limit, token, leaseSeconds })
+        : this.#next(session, request, [], { queues });
     let rows = leasedRows(await lease(), queues);
     // Locked rows are skipped, and other workers may have locked all of the first jobs.
     if (rows.length === 0) rows = leasedRows(await lease(), queues);
@@ -105,26 +120,18 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     return rows;
   }
 
-  override readonly ackAndReserve: AckAndReserve = async (
-    session,
-    { onGrouped, ...request },
-    acks,
-    committing,
-  ) => {
-    const skipsProbe = request.limit === 0 || this.#probes.firstWithJobs(request.queues) !== undefined;
-    const queues = skipsProbe
-      ? request.queues
-      : await this.#promoteAndProbe(session, request.queues, onGrouped);
+  override readonly ackAndReserve: AckAndReserve = async (session, request, acks, committing) => {
+    const search = await this.#searchFor(session, request);
     committing();
-    if (queues.length === 0 && !request.records)
+    if (!search.queues?.length && !search.listed?.length && !request.records)
       return { rows: [], removed: await this.settle(session, acks) };
     const sentAt = performance.now();
-    const watched = skipsProbe ? this.#probes.aging(queues) : [];
-    const found = await this.#next(session, { ...request, queues }, acks, watched);
-    const rows = leasedRows(found, queues);
+    const found = await this.#next(session, request, acks, search);
+    const rows = leasedRows(found, request.queues);
     const notes = found.filter((row) => row['numbers'] === null);
-    if (notes.every((row) => row['queue'] === null)) this.#probes.renew(watched, sentAt);
+    if (notes.every((row) => row['queue'] === null)) this.#probes.renew(search.watched ?? [], sentAt);
     this.#probes.reserved(request, rows);
+    search.leased?.(rows);
     const deleted = notes.find((row) => row['body'] !== null);
     const keys = deleted && new Set(String(deleted['body']).split(','));
     return {
@@ -134,38 +141,59 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     };
   };
 
+  async #searchFor(session: SqlSession, request: ReserveRequest): Promise<Search> {
+    const probe = (queues: readonly string[]) => this.#promoteAndProbe(session, { ...request, queues });
+    if (this.shortlists.applyTo(request)) return this.shortlists.candidates(session, request, probe);
+    const { queues, limit } = request;
+    if (limit === 0 || this.#maySkipProbe(request)) return { queues, watched: this.#probes.aging(queues) };
+    return { queues: (await probe(queues)).open };
+  }
+
+  #maySkipProbe({ queues }: ReserveRequest): boolean {
+    return this.#probes.firstWithJobs(queues) !== undefined && !this.shortlists.needProbe(queues);
+  }
+
   /** Runs the cheapest statement that covers the request. */
   #next(
     session: SqlSession,
-    { queues, limit, token, leaseSeconds, records }: ReserveRequest,
+    { limit, token, leaseSeconds, records }: ReserveRequest,
     acks: readonly FencedSettlement[],
-    watched: readonly string[],
+    search: Search,
   ): Promise<readonly SqlRow[]> {
+    const { queues = [], watched = null, listed = null } = search;
+    const name = variantFor(search);
     const { seq, token: held } = receiptsOf(acks);
     const [onlyToken = null] = held.every((each) => each === held[0]) ? held : [];
-    if (!records && limit === 1 && acks.length === 1 && queues.length === 1 && watched.length === 0) {
+    if (!records && limit === 1 && acks.length === 1 && queues.length === 1 && name === 'next') {
       const values = { queue: queues[0] as string, token, leaseSeconds, seq: seq[0] as number, onlyToken };
       return all(session, this.sql.nextOne, values);
     }
     const tokens = onlyToken === null ? held : [];
-    const values = { queues, limit, token, leaseSeconds, seq: `{${seq.join()}}`, onlyToken, tokens, watched };
-    const name = watched.length === 0 ? 'next' : 'nextWatching';
+    const values = {
+      queues,
+      limit,
+      token,
+      leaseSeconds,
+      seq: `{${seq.join()}}`,
+      onlyToken,
+      tokens,
+      watched,
+      listed,
+    };
     if (!records) return all(session, this.sql[name], values);
     const statement = this.sql[`${name}Committing${records['createsOrDeletes'] ? 'Freely' : ''}`];
     return all(session, withoutLongWaits(statement), Object.assign(records, values));
   }
 
-  /** Makes due jobs ready, and returns the queues that have jobs to reserve. */
-  async #promoteAndProbe(
-    session: SqlSession,
-    queues: readonly string[],
-    onGrouped: ReserveRequest['onGrouped'],
-  ): Promise<readonly string[]> {
-    const probe = probeOf(await all(session, this.sql.probe, { queues }), queues, onGrouped);
+  async #promoteAndProbe(session: SqlSession, request: ReserveRequest): Promise<Probe> {
+    const { queues, onGrouped } = request;
+    const rows = await all(session, this.sql.probe, { queues });
+    this.shortlists.probed(rows, request);
+    const probe = probeOf(rows, queues, onGrouped);
     if (probe.due.length > 0)
       await run(session, this.sql.promote, { queues: probe.due, limit: PROMOTION_BATCH_SIZE });
     this.#probes.probed(probe);
-    return probe.open;
+    return probe;
   }
 
   async settle(session: SqlSession, entries: readonly FencedSettlement[]): Promise<readonly boolean[]> {
@@ -255,6 +283,11 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
       ...publicGrantFindings(await all(session, this.sql.publicGrants)),
     ];
   }
+}
+
+function variantFor({ listed, watched }: Search): 'next' | 'nextListed' | 'nextWatching' {
+  if (listed?.length) return 'nextListed';
+  return watched?.length ? 'nextWatching' : 'next';
 }
 
 /** Returns the time and the claimed jobs, if `next` has committed records. */

@@ -3,9 +3,11 @@ import { queuesOf } from '../job-row.js';
 import { isTrue } from './statement.js';
 
 /** How long a probe stays valid. A job that becomes due meanwhile is made ready up to that much later. */
-const PROBE_VALID_MS = 50;
+export const PROBE_VALID_MS = 50;
 /** This leaves time for the response of a reserve that renews a probe. */
 const RENEW_AFTER_MS = 15;
+/** Only a real probe counts dead rows, so renewals end after this long. */
+const RENEWABLE_MS = 1_000;
 
 /** What `probe` found. Each list keeps the order of the queues, and ends before the first one with a grouped job or an override. */
 export interface Probe {
@@ -37,6 +39,7 @@ export function probeOf(
 /** Lets a reserve skip the probe while its queues keep filling whole batches (ADRs 0024 and 0053). */
 export class RecentProbes {
   readonly #probedAt = new Map<string, number>();
+  readonly #renewableUntil = new Map<string, number>();
   /** The queues that had jobs when they were probed, and that no reserve has emptied since. */
   readonly #withJobs = new Set<string>();
 
@@ -51,6 +54,7 @@ export class RecentProbes {
     const now = performance.now();
     for (const queue of queues) {
       this.#probedAt.set(queue, now);
+      this.#renewableUntil.set(queue, now + RENEWABLE_MS);
       this.#withJobs.delete(queue);
     }
     for (const queue of open) this.#withJobs.add(queue);
@@ -64,7 +68,9 @@ export class RecentProbes {
 
   /** A statement that was sent at this time found no due or grouped job in the queues. */
   renew(queues: readonly string[], sentAt: number): void {
-    for (const queue of queues) this.#probedAt.set(queue, sentAt);
+    for (const queue of queues) {
+      if (sentAt < (this.#renewableUntil.get(queue) ?? 0)) this.#probedAt.set(queue, sentAt);
+    }
   }
 
   /** `rows` are in the order of the queues, so the queues before that of the last row of a full batch are empty. */

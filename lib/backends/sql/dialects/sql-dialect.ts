@@ -15,6 +15,7 @@ import { hasGroup, queuesOf, seqsOf, type SqlReceipt } from '../job-row.js';
 import type { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import { quotedSchema, type TableNames, withTableNames } from '../tables.js';
 import type { SqlFailure } from './driver-errors.js';
+import type { Shortlists } from './shortlists.js';
 import {
   all,
   first,
@@ -44,6 +45,8 @@ export interface ReserveRequest {
   readonly token: string;
   /** The lease of a job that has none of its own. */
   readonly leaseSeconds: number;
+  /** See `ClaimingOptions`. */
+  readonly isRepeated?: boolean | undefined;
   /** Called with the first queue in which a grouped job waits. Nothing is reserved from it or from later queues. */
   readonly onGrouped?: (queue: string) => void;
   /** On PostgreSQL, the values with which `next` commits and claims records. */
@@ -112,6 +115,8 @@ export abstract class SqlDialect<Name extends string = never> {
   readonly notificationChannel: string | null = null;
   /** Null if acks and reserves stay separate (ADR 0026). */
   readonly ackAndReserve: AckAndReserve | null = null;
+  /** Null if the database keeps no dead rows in its indexes. */
+  readonly shortlists: Shortlists | null = null;
   /** Set if the database's encoding lacks most characters. Text that is not ASCII is then stored as base64. */
   asciiOnly = false;
 

@@ -92,7 +92,7 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
 
   async reserve(
     session: SqlSession,
-    { queues, onGrouped, ...request }: Omit<ReserveRequest, 'records'>,
+    { queues, onGrouped, token, leaseSeconds, ...request }: ReserveRequest,
   ): Promise<readonly SqlRow[]> {
     const { sql } = this;
     const probe = probeOf(
@@ -106,7 +106,9 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
         if (probe.due.includes(queue)) await this.promote(session, queue);
         if (!probe.open.includes(queue)) continue;
         const limit = request.limit - rows.length;
-        rows.push(...inOrder(await all(session, sql.reserve, { ...request, queue, limit }), [queue]));
+        rows.push(
+          ...inOrder(await all(session, sql.reserve, { queue, limit, token, leaseSeconds }), [queue]),
+        );
       } catch (error) {
         // The jobs of earlier queues are already leased and must be returned. The next poll gets the error again.
         if (rows.length === 0) throw error;

@@ -19,6 +19,16 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   insertUniform: {},
   remove: held,
   next: { seq: HELD, tokens: held.token, onlyToken: null },
+  nextListed: {
+    seq: HELD,
+    tokens: held.token,
+    onlyToken: null,
+    queues: [],
+    listed: HELD.map((seq) => seq + 2),
+  },
+  firstReady: { limit: 500 },
+  newestRows: { after: 1_000, limit: 500 },
+  lastSeq: {},
   nextOne: { seq: 100, onlyToken: 't100' },
   nextWatching: { seq: HELD, tokens: held.token, onlyToken: null, watched: VALUES['queues'] ?? [] },
   return: {

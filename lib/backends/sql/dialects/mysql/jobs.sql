@@ -47,15 +47,19 @@ delete kinetis_queue_jobs from kinetis_queue_jobs force index (kinetis_queue_job
 -- Checks, without a lock, whether each queue has work. Result: queue, ready, due, grouped, paused.
 -- given: the queues as JSON. grouped: a job of a group is ready or due, or the queue has an override.
 -- It needs no table or column of version 3.
+-- read_before, read_after: the difference estimates the dead rows that `ready` has passed. InnoDB does not count them, but
+-- passes at least two in a microsecond.
 -- `due` and `grouped` each find the jobs of at most one queue, although they may apply to more. A subquery for each queue could
 -- not use a range of the index, and would read all delayed jobs.
 select
   wanted.queue,
+  2 * timestampdiff(microsecond, now(6), sysdate(6)) as read_before,
   (
     select 1 from kinetis_queue_jobs jobs force index (kinetis_queue_jobs_ready)
     where jobs.queue = wanted.queue and state = 0
     limit 1
   ) as ready,
+  2 * timestampdiff(microsecond, now(6), sysdate(6)) as read_after,
   wanted.queue = (
     select jobs.queue from kinetis_queue_jobs jobs force index (kinetis_queue_jobs_due)
     where jobs.queue in (:queues) and state in (1, 2) and due_at <= kinetis_now()

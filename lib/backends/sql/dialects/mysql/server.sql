@@ -49,3 +49,8 @@ where
   ours.table_schema = coalesce(:schema, database()) and ours.table_name in (:tables)
   and grants.grantee = '''PUBLIC''@''''' and grants.privilege_type in ('SELECT', 'INSERT', 'UPDATE', 'DELETE', 'DROP')
 order by 2;
+
+-- name: ascendingIndexes
+-- Returns the indexes of the table of jobs that store `rank` in ascending order, as MariaDB does before version 10.8.
+select index_name as index_name from information_schema.statistics
+where table_schema = coalesce(:schema, database()) and table_name = :table and column_name = :column and collation = 'A';

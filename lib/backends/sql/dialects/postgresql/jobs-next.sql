@@ -7,6 +7,7 @@
 -- onlyToken: replaces `tokens` if all acks are for the jobs of one reserve.
 -- watched: the queues in which to look for due and grouped jobs, as `probe` does. That part takes time even for an empty
 -- list, so only a variant has it.
+-- listed: the jobs of a shortlist, which a variant tries in their order. `queues` is then empty.
 -- Result: the rows of `reserve`, and rows without `numbers`. One with a `body` means that an ack is stale, and lists
 -- `seq:token` of the deleted jobs. One with a `queue` means that this queue has a due or grouped job, or an override.
 -- A variant also commits the records of the acks, whose owner is their `seq`, and claims new statuses that are not locked.
@@ -29,6 +30,16 @@ with
     returning seq, token
   ),
   picked as materialized (
+    /*if listed: select jobs.ctid
+    from unnest((select :listed::bigint[])) as listed (seq)
+    cross join lateral (
+      select ctid from kinetis_queue_jobs as candidate
+      where
+        seq = listed.seq and (state = 0) is true
+        and not exists (select 1 from kinetis_queue_paused_queues paused where paused.queue = candidate.queue)
+      for update of candidate skip locked
+    ) as jobs
+    union all */
     select jobs.ctid
     from unnest((select :queues::text[])) as wanted (queue)
     cross join lateral (

@@ -76,11 +76,13 @@ select count(*) as notified from notified;
 -- Checks, without a lock, whether each queue has work. Result: queue, ready, due, grouped, paused.
 -- grouped: a job of a group is ready or due, or the queue has an override.
 -- It needs no table or column of version 3.
+-- read_before, read_after: the difference is the number of index entries that `ready` has read, all but one of them dead.
 -- The orders make the planner use the indexes. With `exists` alone, it would expect an early match in a table scan.
 -- The redundant ranges are explained in `reserve`.
 -- The subquery hides the length of the list from the planner, which would otherwise plan again for each execution.
 select
   wanted.queue,
+  pg_stat_get_xact_tuples_returned((select to_regclass('kinetis_queue_jobs' || '_ready'))) as read_before,
   (
     select true from kinetis_queue_jobs jobs
     where
@@ -89,6 +91,7 @@ select
     order by rank desc, seq
     limit 1
   ) is not null as ready,
+  pg_stat_get_xact_tuples_returned((select to_regclass('kinetis_queue_jobs' || '_ready'))) as read_after,
   (
     select true from kinetis_queue_jobs jobs
     where
