@@ -94,7 +94,7 @@ function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Conne
   const { tables, failedJobs, prepareStatements, commandTimeoutMs, idlePollSeconds = 0 } = settings;
   const dialect = new (isPostgresql ? PostgresqlDialect : MysqlDialect)(tables, failedJobs);
   const protocol = isPostgresql
-    ? pgProtocol(prepareStatements, commandTimeoutMs)
+    ? pgProtocol(prepareStatements, commandTimeoutMs, tables)
     : mysqlProtocol(commandTimeoutMs);
   let tlsFindings: readonly Finding[] = [];
   const logIn: Connect = async (owner) => {

@@ -1,10 +1,11 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
 import type { Settlement } from '../../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
 import { waitFor } from '../../support/eventually.js';
 import { isTested } from '../../support/servers.js';
-import { newJob, openBackend } from '../../support/sql/files.js';
+import { newJob, openBackend, openDatabase } from '../../support/sql/files.js';
+import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { driverNamed, newDatabase, openServerOrm, type ServerOrm } from '../../support/sql/servers.js';
 
 /** Executions behind which PostgreSQL keeps a plan for good, or until the table's statistics change. */
@@ -66,5 +67,33 @@ describe.runIf(isTested('postgres'))('a worker that began on empty tables of Pos
     };
     await waitFor('new plans', async () => (await walkedBy(() => everyStatement(backend))) < BACKLOG / 10);
     expect(await walkedBy(() => everyStatement(backend))).toBeLessThan(BACKLOG / 10);
+  });
+});
+
+describe.runIf(isTested('postgres'))('a connection to PostgreSQL', () => {
+  // Changes to roles and much activity in other databases also make the server plan again.
+  it('keeps its plans until a table has grown', { tags: ['release', 'alone'] }, async () => {
+    const connection = await newQueueDatabase(driverNamed('postgresql'));
+    vi.useFakeTimers({ toFake: ['performance'] });
+    onTestFinished(() => void vi.useRealTimers());
+    const { executor } = await openDatabase({ connection, poolSize: 1 });
+    const query = (sql: string) => executor.session({ acquireTimeoutMs: 45_000 }, ({ all }) => all(sql));
+    // The planner calls an immutable function, and the plan keeps the result.
+    await query(`
+      create function plan_id() returns float immutable language plpgsql as 'begin return random(); end';
+      prepare plan_id as select plan_id()`);
+    async function planAfterTenSeconds() {
+      for (let second = 0; second < 10; second++) {
+        vi.advanceTimersByTime(1_000);
+        await query('select 1');
+      }
+      return query('execute plan_id');
+    }
+
+    const plan = await planAfterTenSeconds();
+    expect(await planAfterTenSeconds()).toEqual(plan);
+
+    await (await openBackend({ connection })).store([newJob()]);
+    expect(await planAfterTenSeconds()).not.toEqual(plan);
   });
 });

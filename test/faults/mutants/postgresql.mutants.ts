@@ -80,8 +80,8 @@ export const postgresqlMutants: SourceMutants = {
     patches: [
       {
         file: 'lib/backends/sql/executor/pg.driver.ts',
-        find: "return prepare ? 'discard plans' : undefined;",
-        replace: 'return undefined;',
+        find: 'if (!prepare) return;',
+        replace: 'return;',
       },
     ],
     caughtBy: {

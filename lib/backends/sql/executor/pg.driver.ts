@@ -1,5 +1,7 @@
 import { createHash } from 'node:crypto';
 import { endsPostgresqlConnection, isNameMismatch } from '../dialects/driver-errors.js';
+import type { TableNames } from '../tables.js';
+import { PlannedSizes } from './pg-plans.js';
 import type { ServerProtocol } from './server.executor.js';
 import {
   type SqlRow,
@@ -91,7 +93,8 @@ export function withoutLongWaits<Statement extends { readonly sql: string }>(
 }
 
 /** `prepare` names the statements that have values, until the server shows that a pooler shares its sessions. */
-export function pgProtocol(prepare: boolean, idleTimeoutMs: number): ServerProtocol {
+export function pgProtocol(prepare: boolean, idleTimeoutMs: number, tables: TableNames): ServerProtocol {
+  const plannedSizes = new PlannedSizes(tables);
   // Without the timeout, the rows that a frozen or vanished worker has locked would stay locked for hours.
   const begin = `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${Math.ceil(idleTimeoutMs)}`;
   return {
@@ -101,8 +104,12 @@ export function pgProtocol(prepare: boolean, idleTimeoutMs: number): ServerProto
       const corrections = await correctSettings(pgStatements(raw), Reflect.get(raw, 'processID'));
       if (corrections !== null) pooledCorrections.set(raw, corrections);
     },
-    get discardPlans() {
-      return prepare ? 'discard plans' : undefined;
+    async refreshPlans(raw) {
+      if (!prepare) return;
+      const statements = this.statements(raw, () => false);
+      // Behind a pooler, the next statement may run in another session, whose plans have any age.
+      if (pooledCorrections.has(raw) || (await plannedSizes.areOutdated(raw, statements)))
+        await statements.run('discard plans');
     },
     statements(raw, isInTransaction) {
       const corrections = pooledCorrections.get(raw);

@@ -11,10 +11,10 @@ export interface ServerProtocol {
   /** Runs once on each new connection. */
   setUp(raw: object): Promise<void>;
   /**
-   * Makes a connection plan its prepared statements again. A plan fits the size that a table had when it was made. A queue
-   * can grow from empty to a million jobs in seconds, and the server's statistics follow a minute later.
+   * Makes a connection plan its prepared statements again if the tables have changed. A plan fits the size that a table had when
+   * it was made. A queue can grow from empty to a million jobs in seconds, and the server's statistics follow a minute later.
    */
-  readonly discardPlans?: string | undefined;
+  refreshPlans?(raw: object): Promise<void>;
   statements(raw: object, isInTransaction: () => boolean): Statements;
   /** Whether a connection must be replaced after this error. */
   endsConnection(error: unknown): boolean;
@@ -23,7 +23,7 @@ export interface ServerProtocol {
 /** How long `close()` waits for running statements at most, in milliseconds. */
 const CLOSE_GRACE_MS = 5_000;
 
-/** How long a connection keeps its plans, in milliseconds. */
+/** How long a connection keeps its plans without a check, in milliseconds. */
 const PLAN_LIFETIME_MS = 1_000;
 /** It also keeps them for this many uses, so that not every poll of an idle worker costs a second request. */
 const PLAN_LIFETIME_USES = 5;
@@ -53,13 +53,12 @@ export function serverExecutor(
 
   /** The caller already has its result, and does not wait for this. */
   async function release(connection: PooledConnection): Promise<void> {
-    const { discardPlans } = protocol;
     const { since, uses } = plans.get(connection) ?? { since: connection.openedAt, uses: 0 };
     const areOld = uses + 1 >= PLAN_LIFETIME_USES && performance.now() - since > PLAN_LIFETIME_MS;
     plans.set(connection, areOld ? { since: performance.now(), uses: 0 } : { since, uses: uses + 1 });
-    if (discardPlans !== undefined && areOld) {
+    if (protocol.refreshPlans !== undefined && areOld) {
       try {
-        await within(commandTimeoutMs, run(connection.raw, discardPlans));
+        await within(commandTimeoutMs, protocol.refreshPlans(connection.raw));
       } catch {
         return pool.discard(connection);
       }
