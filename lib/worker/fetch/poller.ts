@@ -156,9 +156,11 @@ export class Poller {
     const half = Math.ceil((options.concurrency + window) / 2);
     // While there are jobs to run, one large poll later costs less than many small ones now.
     if (waiting.size > 0 && room < half) return;
-    // A poll for the rest of the window would split it into ever smaller parts.
-    if (expected > 0 && room < window / 2) return;
-    const most = slots.fetchesAhead ? Math.max(half, connection.backend.deliveriesPerRequest ?? 1) : room;
+    const { deliveriesPerRequest = 1 } = connection.backend;
+    const least = Math.max(window / 2, Math.min(deliveriesPerRequest, Math.floor(options.concurrency / 2)));
+    // A second poll for a small rest would split the room into ever smaller parts, which never join again.
+    if (expected > 0 && room < least) return;
+    const most = slots.fetchesAhead ? Math.max(half, deliveriesPerRequest) : room;
     const limit = Math.min(room, most, this.#allowance - starting);
     if (limit <= 0) return;
     const pollsAll = !this.#longPolls || (this.#isNearLimit && this.#waits === 0);
