@@ -112,7 +112,13 @@ function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Conne
   const listen: SqlDatabase['listen'] = (onWork, onUndeliverable) =>
     listenToPostgres({ ...options, onWork, onUndeliverable });
   const listenOn: SqlDatabase['listenOn'] = (other, onWork) =>
-    listenToPostgres({ ...options, channel: other, onWork, onUndeliverable: () => undefined });
+    listenToPostgres({
+      ...options,
+      channel: other,
+      holdsLock: true,
+      onWork,
+      onUndeliverable: () => undefined,
+    });
   return { ...database, listen, listenOn };
 }
 

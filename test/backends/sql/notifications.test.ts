@@ -1,3 +1,4 @@
+import pg from 'pg';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
@@ -5,6 +6,7 @@ import { waitFor } from '../../support/eventually.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { isTested } from '../../support/servers.js';
 import { newJob, openBackend, openDatabase } from '../../support/sql/files.js';
+import { write } from '../../support/sql/state.js';
 import { stopTimers, withTimersStopped } from '../../support/time.js';
 import {
   administer,
@@ -57,6 +59,24 @@ describe.runIf(isTested('postgres'))('notifications between processes on Postgre
     await two.pusher.store([newJob()]);
     await waiting;
     expect(await two.worker.reserve(['mail'], 10)).toHaveLength(1);
+  });
+
+  it('name a finished job only while a process waits for results', async () => {
+    const { database, orm, pusher, worker } = await twoBackends();
+    const bystander = new pg.Client({ ...driver.address, database });
+    await bystander.connect();
+    onTestFinished(() => bystander.end());
+    const heard = [];
+    bystander.on('notification', ({ payload }) => heard.push(payload));
+    await bystander.query('listen kinetis_queue_results');
+    const earlier = await openBackend({ orm });
+    await earlier.stateStore().write([write('unawaited', null, { notifies: true })]);
+    await earlier.close();
+
+    await new Promise((listens) => void pusher.stateStore().listen(listens, WAIT.signal));
+    await worker.stateStore().write([write('awaited', null, { notifies: true })]);
+    await waitFor('the notification', () => heard.includes('awaited'));
+    expect(heard).toEqual(['awaited']);
   });
 
   it('of a push in a transaction come with its commit', async () => {

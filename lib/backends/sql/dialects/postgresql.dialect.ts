@@ -269,12 +269,12 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     };
   }
 
-  override notify(
-    session: SqlSession,
-    queue: string,
-    channel: string = this.notificationChannel,
-  ): Promise<unknown> {
-    return all(session, this.sql.notify, { channel, queue });
+  override notify(session: SqlSession, queue: string): Promise<unknown> {
+    return all(session, this.sql.notify, { channel: this.notificationChannel, queue });
+  }
+
+  override notifyIfHeard(session: SqlSession, channel: string, message: string): Promise<unknown> {
+    return all(session, this.sql.notifyIfHeard, { channel, message });
   }
 
   override async hazards(session: SqlSession): Promise<readonly Finding[]> {

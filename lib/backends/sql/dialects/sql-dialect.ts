@@ -223,7 +223,10 @@ export abstract class SqlDialect<Name extends string = never> {
   hazards?(session: SqlSession): Promise<readonly Finding[]>;
 
   /** Notifies listening workers. Inside a transaction, they are notified at the commit. */
-  notify?(session: SqlSession, queue: string, channel?: string): Promise<unknown>;
+  notify?(session: SqlSession, queue: string): Promise<unknown>;
+
+  /** Notifies a channel of `SqlDatabase.listenOn()`, unless it has no listener. */
+  notifyIfHeard?(session: SqlSession, channel: string, message: string): Promise<unknown>;
 
   /** Returns the quoted schema of the tables, or null if they do not exist. Only PostgreSQL has a search path. */
   schemaOfTables?(session: SqlSession): Promise<string | null>;

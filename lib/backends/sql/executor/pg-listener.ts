@@ -25,6 +25,8 @@ interface ListenerOptions {
   /** The connection is not checked more often than this. */
   readonly idlePollSeconds: number;
   readonly channel: string;
+  /** Holds a shared lock, by which `notifyIfHeard` knows that the channel has a listener. */
+  readonly holdsLock?: boolean;
   /** Called with each payload. It gets null when listening starts, because earlier notifications were missed. */
   onWork(payload: string | null): void;
   /** Called when a pooler turns out to drop notifications. The listener has stopped then. */
@@ -57,6 +59,12 @@ export function listenToPostgres(options: ListenerOptions): { close(): Promise<v
     client.on('notification', ({ channel, payload }) => {
       if (channel === options.channel && !isStopped) options.onWork(payload ?? '');
     });
+    if (options.holdsLock)
+      await query(
+        client,
+        `select pg_advisory_lock_shared(hashtextextended('${options.channel}', 0))`,
+        options,
+      );
     const subscribe = (): Promise<unknown> => query(client, `listen "${options.channel}"`, options);
     await subscribe();
     if (!connection.isOpen) return;

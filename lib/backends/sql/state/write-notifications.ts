@@ -58,7 +58,7 @@ export class WriteNotifications {
     const message = this.#names.slice(1);
     this.#names = '';
     await this.#client
-      .session(async (session, dialect) => dialect.notify?.(session, message, this.#channel))
+      .session(async (session, dialect) => dialect.notifyIfHeard?.(session, this.#channel, message))
       .catch(() => undefined);
     this.#isSending = false;
     if (this.#names !== '' && this.#isEnabled) this.#throttle.notify(this.#channel);

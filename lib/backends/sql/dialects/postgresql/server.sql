@@ -6,6 +6,11 @@ select current_setting('server_encoding') as encoding;
 -- Notifies listening workers that a queue has work. Inside a transaction, they are notified at the commit.
 select pg_notify(:channel, :queue);
 
+-- name: notifyIfHeard
+-- Notifies a channel only if a listener holds its lock (see pg-listener.ts). Any notification wakes the listening
+-- connections of all workers, whatever their channel.
+select pg_notify(:channel, :message) where not pg_try_advisory_xact_lock(hashtextextended(:channel, 0));
+
 -- name: findSchema
 -- Returns the quoted name of the schema in which this connection finds the table, or no row.
 select relnamespace::regnamespace::text as name from pg_class
