@@ -46,7 +46,8 @@ const seqConditions = {
 /** The SQL for `kinetis_is_given(column)`, which takes the values of `textList()`. */
 const textConditions = {
   sqlite: 'in (select value from json_each(:given) as given)',
-  postgresql: '= any (:texts::text[])',
+  // The subquery hides the list. Without statistics, the planner expects 100 ids to match much of the table, and scans it.
+  postgresql: '= any ((select :texts::text[])::text[])',
   mysql: 'in (:texts)',
 };
 
