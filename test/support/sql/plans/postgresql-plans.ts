@@ -72,7 +72,7 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   removeJob: {},
   promoteJob: {},
   findJobs: {},
-  lockJobs: {},
+  lockJobs: { texts: Array.from({ length: 200 }, (_, index) => `id${77_000 + index}`) },
   removeAll: { seqs: HELD },
   findByKeys: { texts: ['key77773', 'key77774'] },
   rescheduleJob: {},

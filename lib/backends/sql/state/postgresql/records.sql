@@ -1,6 +1,7 @@
 -- name: read
 -- Looks records up by name or by group, and returns a row for each query whose record does not have the known version.
 -- place counts from 0. The limits force one index lookup for each query. The redundant ranges are explained in `nextDue`.
+-- A range on the kind would make the primary key look as cheap for a group, and all records of that kind would be read.
 select place - 1 as place, records.name, version, value, updated_at, kinetis_now() as now
 from unnest((select :kind::text[]), (select :name::text[]), (select :known::text[]), (select :group::text[]))
   with ordinality as given (kind, name, known, list_group, place)
@@ -11,7 +12,7 @@ left join lateral (
     select name, version, value, updated_at from kinetis_queue_state_records
     where
       given.list_group is not null and kind = given.kind and list_group = given.list_group
-      and list_group between given.list_group and given.list_group and kind between given.kind and given.kind
+      and list_group between given.list_group and given.list_group
       and (expires_at is null or expires_at > kinetis_now())
     order by list_position, name
     limit 1
@@ -28,7 +29,7 @@ cross join lateral (
   select list_group, name, version, value, updated_at from kinetis_queue_state_records
   where
     kind = :kind and list_group = given.list_group
-    and list_group between given.list_group and given.list_group and kind between :kind and :kind
+    and list_group between given.list_group and given.list_group
     and (expires_at is null or expires_at > kinetis_now())
   order by list_position, name
   limit :limit
