@@ -79,6 +79,7 @@ const VARIANTS = [
   'of queue',
   'of group',
   'listed',
+  'continued',
   'watching',
   'committing',
   'freely',

@@ -30,6 +30,7 @@ async function afterManyJobs(driver: ServerDriver) {
   async function newWorker(queues = ['mail']) {
     const backend = await openBackend({ connection, idlePollSeconds: 3_600, notify: false });
     const fetch = (limit = 10) => backend.reserve(queues, limit, { isRepeated: true });
+    await push(['first']);
     for (let polls = 0; polls < 5; polls++) await fetch();
     /** Acks together with the next fetch, as a worker does. */
     async function drain() {
@@ -68,6 +69,17 @@ describeOnEachServer('fetching while an old snapshot keeps dead rows', (driver) 
     expect(await worker.drain()).toEqual(['old']);
   });
 
+  it('works through a backlog without passing them again', async () => {
+    const { newWorker, producer, push } = await afterManyJobs(driver);
+    const worker = await newWorker();
+    const old = newJob({ body: 'old', delaySeconds: 3_600 });
+    await producer.store([old]);
+    await push(numbered(2_000));
+    await worker.fetch();
+    await producer.promoteJob('mail', old.id);
+    expect((await worker.drain()).indexOf('old')).toBeGreaterThan(1_500);
+  });
+
   it('lets a single reserve find that job at once', async () => {
     const { newWorker, readyOldJob } = await afterManyJobs(driver);
     const worker = await newWorker();
@@ -80,7 +92,7 @@ describeOnEachServer('fetching while an old snapshot keeps dead rows', (driver) 
     const worker = await newWorker();
     await endReport();
     await orm.em.execute('truncate kinetis_queue_jobs');
-    vi.advanceTimersByTime(5_000);
+    vi.advanceTimersByTime(10_000);
     await readyOldJob(worker);
     expect(await worker.drain()).toEqual(['old']);
   });
@@ -129,7 +141,7 @@ describeOnEachServer('fetching while an old snapshot keeps dead rows', (driver) 
 
   it('delivers each job to one of several workers', async () => {
     const { newWorker, push } = await afterManyJobs(driver);
-    const workers = await Promise.all([newWorker(), newWorker(), newWorker(), newWorker()]);
+    const workers = [await newWorker(), await newWorker(), await newWorker(), await newWorker()];
     await push(numbered(1_500));
     const delivered = await Promise.all(workers.map((worker) => worker.drain()));
     expect(delivered.flat().sort()).toEqual(numbered(1_500).sort());

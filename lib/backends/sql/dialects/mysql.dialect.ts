@@ -58,14 +58,13 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   }
 
   async reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
-    if (this.shortlists.applyTo(request)) {
-      return this.shortlists.reserve(
-        session,
-        request,
-        (queues) => this.#promoteAndProbe(session, { ...request, queues }),
-        (listed) => this.#leaseListed(session, request, listed),
-      );
-    }
+    const fromLists = await this.shortlists.reserve(
+      session,
+      request,
+      (queues) => this.#promoteAndProbe(session, { ...request, queues }),
+      (listed) => this.#leaseListed(session, request, listed),
+    );
+    if (fromLists !== null) return fromLists;
     const { open } = await this.#promoteAndProbe(session, request);
     if (open.length === 0) return [];
     let rows = await this.#lease(session, { ...request, queues: open });
@@ -177,6 +176,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
     rows: readonly SqlRow[],
   ): Promise<SqlRow[]> {
     if (rows.length > 0) await run(session, this.sql.reserve, { seqs: seqsOf(rows), token, leaseSeconds });
+    this.shortlists.noteLeased(rows);
     // The rows were read before the statement that increments their serial.
     return rows.map((row) => ({ ...row, serial: incremented(row['serial']) }));
   }

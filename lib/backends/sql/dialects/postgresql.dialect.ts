@@ -90,14 +90,13 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   async reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
     const hasBacklog = this.#hasJustFailed && this.#maySkipProbe(request);
     this.#hasJustFailed = false;
-    if (this.shortlists.applyTo(request)) {
-      return this.shortlists.reserve(
-        session,
-        request,
-        (queues) => this.#promoteAndProbe(session, { ...request, queues }),
-        async (listed) => leasedRows(await this.#next(session, request, [], { listed }), request.queues),
-      );
-    }
+    const fromLists = await this.shortlists.reserve(
+      session,
+      request,
+      (queues) => this.#promoteAndProbe(session, { ...request, queues }),
+      async (listed) => leasedRows(await this.#next(session, request, [], { listed }), request.queues),
+    );
+    if (fromLists !== null) return fromLists;
     if (hasBacklog && request.records !== undefined) {
       const { rows } = await this.ackAndReserve(session, request, [], () => undefined);
       if (rows.length > 0) return rows;
@@ -117,6 +116,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     // Locked rows are skipped, and other workers may have locked all of the first jobs.
     if (rows.length === 0) rows = leasedRows(await lease(), queues);
     this.#probes.reserved(request, rows);
+    this.shortlists.noteLeased(rows);
     return rows;
   }
 
@@ -131,6 +131,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     const notes = found.filter((row) => row['numbers'] === null);
     if (notes.every((row) => row['queue'] === null)) this.#probes.renew(search.watched ?? [], sentAt);
     this.#probes.reserved(request, rows);
+    this.shortlists.noteLeased(rows);
     search.leased?.(rows);
     const deleted = notes.find((row) => row['body'] !== null);
     const keys = deleted && new Set(String(deleted['body']).split(','));

@@ -7,8 +7,10 @@ import { all, type NamedStatements } from './statement.js';
 const MANY_DEAD_ROWS = 1_000;
 /** One slow probe proves nothing: PostgreSQL reads every dead row once, and MySQL's count is an estimate. */
 const SLOW_PROBES_IN_A_ROW = 3;
-/** Shortlists stay in use for this long after a slow probe. A probe is also fast if a job lies in front of the dead rows. */
-const IN_USE_MS = 5_000;
+/** Shortlists then stay in use for this long. */
+const IN_USE_MS = 10_000;
+/** The scans of these last milliseconds probe again. One may fail to see the dead rows, because a job lies in front of them. */
+const RENEWAL_MS = 3_000;
 
 /** The age at which a shortlist is read again. */
 const VALID_MS = 1_000;
@@ -16,6 +18,7 @@ const VALID_MS = 1_000;
 const FULL_LENGTH = 500;
 /** Concurrent pushes commit out of order, so this many positions before the newest known row are read again. */
 const OVERLAP = 50;
+const MAX_TRIES = 3;
 
 interface Fetch {
   readonly queues: readonly string[];
@@ -28,6 +31,8 @@ type PromoteAndProbe = (queues: readonly string[]) => Promise<Probe>;
 export interface Candidates {
   /** The `seq` of each job, in the order of delivery. */
   readonly listed: readonly number[];
+  /** False if the queues may have more ready jobs. */
+  readonly areAll: boolean;
   /** Takes the rows that the fetch has leased, in the same order. */
   readonly leased: (rows: readonly SqlRow[]) => void;
 }
@@ -35,32 +40,30 @@ export interface Candidates {
 /** The first ready jobs of one queue. Other workers may have taken any of them. */
 class Shortlist {
   /** The rank of each job, by its `seq`. */
-  readonly #ranks: Map<number, number>;
-  /** The highest rank that may have ready jobs beyond the list. New jobs of that rank or lower must not overtake them. */
-  readonly #unlistedRank: number;
-  readonly #seqAtScan: number;
+  readonly #ranks = new Map<number, number>();
+  /** The last job that was read, if the queue may have more. New jobs of its rank or lower must not overtake those. */
+  end: { readonly rank: number; readonly seq: number } | undefined;
   readonly expiresAt = performance.now() + VALID_MS;
   /** When the list last got the newest jobs. */
   readAt = performance.now();
 
-  /** `rows` are in the order of delivery, and were read after the row `lastSeq` was stored. */
+  /** `rows` were read after the row `lastSeq` was stored. */
   constructor(
     rows: readonly SqlRow[],
     public lastSeq: number,
   ) {
-    this.#ranks = new Map(rows.map((row) => [Number(row['seq']), Number(row['rank'])]));
-    this.#unlistedRank = rows.length < FULL_LENGTH ? -Infinity : Number(rows.at(-1)?.['rank']);
-    this.#seqAtScan = lastSeq;
+    this.append(rows);
   }
 
-  get isComplete(): boolean {
-    return this.#unlistedRank === -Infinity;
+  get size(): number {
+    return this.#ranks.size;
   }
 
-  /** Without a scan after many pushes, the next probe would count dead rows that no snapshot holds. */
-  canServe(limit: number): boolean {
-    const isRecent = performance.now() < this.expiresAt && this.lastSeq - this.#seqAtScan < FULL_LENGTH;
-    return isRecent && (this.isComplete || this.#ranks.size >= limit);
+  /** Takes the next jobs of the queue, in order. */
+  append(rows: readonly SqlRow[]): void {
+    const jobs = rows.map(({ rank, seq }) => ({ rank: Number(rank), seq: Number(seq) }));
+    for (const { rank, seq } of jobs) this.#ranks.set(seq, rank);
+    this.end = jobs.length < FULL_LENGTH ? undefined : jobs.at(-1);
   }
 
   inOrder(): number[] {
@@ -69,9 +72,9 @@ class Shortlist {
       .map(([seq]) => seq);
   }
 
-  add(rows: readonly SqlRow[], lastSeq: number): void {
+  addNewest(rows: readonly SqlRow[], lastSeq: number): void {
     for (const { seq, rank } of rows) {
-      if (Number(rank) > this.#unlistedRank) this.#ranks.set(Number(seq), Number(rank));
+      if (this.end === undefined || Number(rank) > this.end.rank) this.#ranks.set(Number(seq), Number(rank));
     }
     this.lastSeq = Math.max(this.lastSeq, lastSeq);
     this.readAt = performance.now();
@@ -92,14 +95,16 @@ export class Shortlists {
   /** For each queue whose last probe was slow, the number of such probes in a row. */
   readonly #slowProbes = new Map<string, number>();
   #inUseUntil = -Infinity;
-  /** The newest row that this connection has seen, in any queue. */
+  /** The newest row that this connection has seen, in any queue. Without one, all dead rows would count as new. */
   #lastSeq = 0;
 
-  constructor(private readonly sql: NamedStatements<'firstReady' | 'newestRows' | 'lastSeq'>) {}
+  constructor(
+    private readonly sql: NamedStatements<'firstReady' | 'firstReadyContinued' | 'newestRows' | 'lastSeq'>,
+  ) {}
 
   /** A single fetch, such as that of `pop()`, must not miss a job. */
   applyTo({ isRepeated, limit }: Fetch): boolean {
-    return isRepeated === true && limit > 0 && this.#areInUse;
+    return isRepeated === true && limit > 0 && this.#lastSeq > 0 && this.#areInUse;
   }
 
   get #areInUse(): boolean {
@@ -113,20 +118,22 @@ export class Shortlists {
 
   /** Takes the rows of `probe`. The last two batches of a worker are dead without any snapshot. */
   probed(rows: readonly SqlRow[], { limit }: Fetch): void {
-    if (!this.#areInUse) {
-      this.#lists.clear();
-      this.#lastSeq = 0;
-    }
+    if (!this.#areInUse) this.#lists.clear();
     for (const row of rows) {
       const queue = String(row['queue']);
       const deadRows = Number(row['read_after']) - Number(row['read_before']);
-      const isSlow = deadRows > MANY_DEAD_ROWS + 2 * limit;
-      const inARow = (this.#slowProbes.get(queue) ?? 0) + 1;
-      if (isSlow) this.#slowProbes.set(queue, inARow);
+      const inARow = deadRows > MANY_DEAD_ROWS + 2 * limit ? (this.#slowProbes.get(queue) ?? 0) + 1 : 0;
+      if (inARow > 0) this.#slowProbes.set(queue, inARow);
       else this.#slowProbes.delete(queue);
-      if (isSlow && (this.#areInUse || inARow >= SLOW_PROBES_IN_A_ROW))
-        this.#inUseUntil = performance.now() + IN_USE_MS;
+      if (inARow >= SLOW_PROBES_IN_A_ROW) this.#inUseUntil = performance.now() + IN_USE_MS;
     }
+  }
+
+  /** Takes the rows that any fetch has leased. */
+  noteLeased(rows: readonly SqlRow[]): void {
+    const seq = Number(rows.at(-1)?.['seq'] ?? this.#lastSeq);
+    // A table that was restored or created again has lower positions.
+    this.#lastSeq = this.#areInUse ? Math.max(this.#lastSeq, seq) : seq;
   }
 
   /** Returns the milliseconds until the next scan, which an idle worker must not sleep through. */
@@ -136,20 +143,20 @@ export class Shortlists {
     return Math.max(1, Math.ceil(Math.min(...waits.filter((ms) => ms > -PROBE_VALID_MS))));
   }
 
-  /** Leases jobs from the lists. It tries twice, because other workers may have taken all jobs of an incomplete list. */
+  /** Returns null if the fetch must do without the lists: they do not apply, or others keep taking the start of a backlog. */
   async reserve(
     session: SqlSession,
     fetch: Fetch,
     promoteAndProbe: PromoteAndProbe,
     lease: (seqs: readonly number[]) => Promise<readonly SqlRow[]>,
-  ): Promise<readonly SqlRow[]> {
-    for (let tries = 1; ; tries += 1) {
-      const { listed, leased } = await this.candidates(session, fetch, promoteAndProbe);
-      if (listed.length === 0) return [];
-      const rows = await lease(listed);
+  ): Promise<readonly SqlRow[] | null> {
+    for (let tries = 0; tries < MAX_TRIES && this.applyTo(fetch); tries += 1) {
+      const { listed, areAll, leased } = await this.candidates(session, fetch, promoteAndProbe);
+      const rows = listed.length === 0 ? [] : await lease(listed);
       leased(rows);
-      if (rows.length > 0 || tries === 2) return rows;
+      if (rows.length > 0 || areAll) return rows;
     }
+    return null;
   }
 
   /** Returns the jobs that a fetch should try to lease. */
@@ -157,34 +164,62 @@ export class Shortlists {
     const known = this.#candidatesOf(fetch);
     const readAfter = performance.now() - PROBE_VALID_MS;
     const isFresh = (queue: string): boolean => (this.#lists.get(queue)?.readAt ?? -Infinity) > readAfter;
-    if (known.listed.length >= fetch.limit && fetch.queues.every(isFresh)) return known;
+    if (known.listed.length >= fetch.limit && fetch.queues.every(isFresh)) return { ...known, areAll: false };
 
     const open = await this.#addNewJobs(session, fetch.queues);
-    if (open.every((queue) => this.#lists.get(queue)?.canServe(fetch.limit)))
-      return this.#candidatesOf({ ...fetch, queues: open });
-    const lastSeq = this.#lastSeq;
-    const probe = await promoteAndProbe(open);
-    const limit = Math.max(FULL_LENGTH, fetch.limit);
-    for (const queue of probe.queues) {
-      const rows = probe.open.includes(queue)
-        ? await all(session, this.sql.firstReady, { queue, limit })
-        : [];
-      this.#lists.set(queue, new Shortlist(rows, lastSeq));
+    const request = { ...fetch, queues: open };
+    if (await this.#refill(session, request)) return this.#candidatesOf(request);
+    return this.#candidatesOf({ ...fetch, queues: await this.#scan(session, request, promoteAndProbe) });
+  }
+
+  /** Continues the lists that run out in a backlog. Returns false if the queues need a scan. */
+  async #refill(session: SqlSession, { queues, limit }: Fetch): Promise<boolean> {
+    for (const queue of queues) {
+      const list = this.#lists.get(queue);
+      if (list === undefined || list.expiresAt <= performance.now()) return false;
+      if (list.end === undefined || list.size >= limit) continue;
+      const values = { ...list.end, queue, limit: Math.max(FULL_LENGTH, limit) };
+      const rows = await all(session, this.sql.firstReadyContinued, values);
+      if (rows.length < values.limit) return false;
+      list.append(rows);
     }
-    return this.#candidatesOf({ ...fetch, queues: probe.queues });
+    return true;
+  }
+
+  /** Reads new lists from the start of the indexes. Returns the queues before the first one with grouped jobs. */
+  async #scan(
+    session: SqlSession,
+    fetch: Fetch,
+    promoteAndProbe: PromoteAndProbe,
+  ): Promise<readonly string[]> {
+    const { queues } = fetch;
+    const lastSeq = this.#lastSeq;
+    // Probes that are a second apart would each find new dead rows, even without a snapshot.
+    for (const queue of queues) this.#slowProbes.delete(queue);
+    let probe = await promoteAndProbe(queues);
+    for (let probes = 1; probes < SLOW_PROBES_IN_A_ROW && this.needProbe(queues); probes += 1) {
+      if (this.#inUseUntil - performance.now() < RENEWAL_MS) probe = await promoteAndProbe(queues);
+    }
+    const limit = Math.max(FULL_LENGTH, fetch.limit);
+    const found = new Map<string, readonly SqlRow[]>();
+    for (const queue of probe.open)
+      found.set(queue, await all(session, this.sql.firstReady, { queue, limit }));
+    for (const queue of probe.queues) this.#lists.set(queue, new Shortlist(found.get(queue) ?? [], lastSeq));
+    return probe.queues;
   }
 
   #candidatesOf({ queues, limit }: Fetch): Candidates {
-    const lists: Shortlist[] = [];
-    for (const queue of queues) {
-      const list = this.#lists.get(queue);
-      if (list !== undefined) lists.push(list);
-      // A later queue must not overtake the unlisted jobs of this one.
-      if (!list?.isComplete) break;
-    }
+    const ofQueues = queues.map((queue) => this.#lists.get(queue));
+    // A later queue must not overtake the unlisted jobs of an earlier one.
+    const incomplete = ofQueues.findIndex((list) => list === undefined || list.end !== undefined);
+    const areAll = incomplete === -1;
+    const lists = (areAll ? ofQueues : ofQueues.slice(0, incomplete + 1)).filter(
+      (list) => list !== undefined,
+    );
     const seqs = lists.flatMap((list) => list.inOrder());
     return {
       listed: seqs,
+      areAll,
       leased(rows) {
         const last = rows[limit - 1];
         const tried = last === undefined ? seqs : seqs.slice(0, seqs.indexOf(Number(last['seq'])) + 1);
@@ -211,7 +246,7 @@ export class Shortlists {
     const having = (kind: string): SqlRow[] => found.filter((row) => row['kind'] === kind);
     const [ready, paused] = [having('ready'), queuesOf(having('paused'))];
     for (const [queue, list] of lists)
-      list.add(
+      list.addNewest(
         ready.filter((row) => row['queue'] === queue),
         lastSeq,
       );

@@ -19,6 +19,7 @@ export const MYSQL_PLANS: { readonly [Name in StatementName]?: PlanValues } = {
   promote: { seqs: PROMOTED },
   pickReady: { earlier: ['none', 'empty'] },
   pickListed: { given: JSON.stringify(HELD.map((seq) => seq + 2)) },
+  firstReadyContinued: { limit: 500, rank: 1 },
   firstReady: { limit: 500 },
   newestRows: { given: JSON.stringify(['q1']), after: 1_000, limit: 500 },
   lastSeq: {},

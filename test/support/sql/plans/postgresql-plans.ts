@@ -26,6 +26,7 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
     queues: [],
     listed: HELD.map((seq) => seq + 2),
   },
+  firstReadyContinued: { limit: 500, rank: 1 },
   firstReady: { limit: 500 },
   newestRows: { after: 1_000, limit: 500 },
   lastSeq: {},

@@ -1,7 +1,8 @@
 -- name: firstReady
 -- Returns the first ready jobs of a queue, without a lock.
+-- A variant continues after a job, within its rank.
 select seq, rank from kinetis_queue_jobs force index (kinetis_queue_jobs_ready)
-where queue = :queue and state = 0
+where queue = :queue and state = 0 /*if continued: and rank = :rank and seq > :seq */
 order by rank desc, seq
 limit kinetis_limit();
 

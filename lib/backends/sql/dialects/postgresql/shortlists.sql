@@ -1,9 +1,11 @@
 -- name: firstReady
 -- Returns the first ready jobs of a queue, without a lock. The redundant ranges are explained in `reserve`.
+-- A variant continues after a job, within its rank.
 select seq, rank from kinetis_queue_jobs
 where
   queue = (select :queue::text) and state = 0
   and queue between (select :queue) and (select :queue) and rank between (select -2147483648) and (select 2147483647)
+  /*if continued: and rank between (select :rank::integer) and (select :rank) and seq > (select :seq::bigint) */
 order by rank desc, seq
 limit kinetis_limit();
 
