@@ -80,6 +80,7 @@ const VARIANTS = [
   'of queue',
   'of group',
   'listed',
+  'continued',
   'watching',
   'committing',
   'freely',
