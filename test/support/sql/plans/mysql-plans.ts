@@ -114,7 +114,8 @@ function growing(plan: unknown): string[] {
   const sorts = stored.length < tables.length ? [] : found(plan, (node) => 'filesort' in node);
   const rows = rowsRead(stored);
   return [
-    ...walks.map(({ table_name }) => `a scan of ${table_name}`),
+    // The rows of a derived table count below.
+    ...walks.map(({ table_name }) => `a scan of ${table_name}`).filter((text) => !text.includes('<derived')),
     ...sorts.map(() => 'a sort'),
     ...(rows > MOST_ROWS ? [`${rows} rows read`] : []),
   ];

@@ -51,33 +51,40 @@ from clock, ready, waiting;
 -- name: countReady
 -- Counts up to `limit` each of the ready jobs, the due jobs, and the grouped jobs that are either. It reads the columns of `count`.
 -- has_others: the queue has a job whose stored state is not ready.
--- The orders make the planner use the indexes. PostgreSQL would ignore an order by a column that equals one value.
+-- The orders make the planner use the indexes.
+-- The redundant ranges are explained in `reserve`.
 select
   count(*) as ready_jobs,
   kinetis_now() - min(since) as oldest_ms,
   exists (select 1 from kinetis_queue_paused_queues where queue = :queue) as paused,
   (
     select 1 from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
-    where queue = :queue and state > 0 /*if postgresql: order by due_at desc */ limit 1
+    where queue = :queue and state > 0
+      /*if postgresql: and queue between (select :queue) and (select :queue) */
+      /*if postgresql: and due_at between (select -9007199254740991) and (select 9223372036854775807) order by due_at desc */
+    limit 1
   ) as has_others
 from (
   select since from (
     select due_at as since from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
-    where queue between :queue and :queue and state = 0
-    order by queue limit kinetis_limit()
+    where queue = :queue and state = 0
+      /*if postgresql: and queue between (select :queue) and (select :queue) */
+    limit kinetis_limit()
   ) as ready
   union all
   select since from (
     select due_at as since from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
     where queue = :queue and state > 0 /*if mysql: and state in (1, 2) */ and due_at <= kinetis_now()
-    /*if postgresql: order by due_at */ limit kinetis_limit()
+      /*if postgresql: and queue between (select :queue) and (select :queue) and due_at >= (select -9007199254740991) order by due_at */
+    limit kinetis_limit()
   ) as due
   union all
   select since from (
     select due_at % kinetis_group_ready() as since from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
     where queue = :queue and state > 0 and state <> 1 /*if mysql: and state = 2 */
       and due_at between kinetis_group_ready() and kinetis_group_timed() + kinetis_now()
-    order by due_at limit kinetis_limit()
+      /*if postgresql: and queue between (select :queue) and (select :queue) order by due_at */
+    limit kinetis_limit()
   ) as in_groups
 ) as counted;
 
