@@ -1,9 +1,10 @@
 // Compares this package with other libraries on the same server: npm run bench -- <backend | all>
-import { saveKept, saveResult, writeDocs } from './compare/docs/save.mjs';
+import { saveResult, writeDocs } from './compare/docs/save.mjs';
 import { readFlags } from './compare/flags.mjs';
 import { LibraryProcess } from './compare/process.mjs';
 import { reportOf, targetsReportOf } from './compare/report.mjs';
 import { runBackend } from './compare/run-backend.mjs';
+import { comparisonTargets } from './compare/targets.mjs';
 
 const flags = readFlags();
 const startedAt = new Date().toISOString();
@@ -16,12 +17,12 @@ for (const backend of flags.backends) {
     results.push(result);
     if (result.failures.length > 0) process.exitCode = 1;
     console.log(reportOf(result));
-    if (flags.writeDocs) await (flags.kept ? saveKept : saveResult)(result);
+    if (flags.writeDocs) await saveResult(backend, result);
   } catch (error) {
     if (LibraryProcess.isStopped) process.exit(130);
     console.error(`The comparison on ${backend} failed: ${error.stack}`);
     process.exitCode = 1;
   }
 }
-if (results.length > 0) console.log(targetsReportOf(results));
+if (results.length > 0) console.log(targetsReportOf(results, comparisonTargets));
 if (flags.writeDocs) await writeDocs();

@@ -4,12 +4,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Job, KinetisQueueModule, provideJobs, Queue } from '../dist/lib/index.js';
-import { median } from './compare/figures.mjs';
+import { ratioIn, spreadText } from './compare/figures.mjs';
+import { targetsReportOf } from './compare/report.mjs';
+import { atLeast, ratios } from './compare/targets.mjs';
 import { backendOf, withTestbed } from './compare/testbed.mjs';
 import { readCommandLine } from './support/command-line.mjs';
 
 const ONE_PER_GROUP = { default: { perGroup: { concurrency: 1 } } };
 const HUNDRED_PER_SECOND = { default: { rate: { max: 100, perSeconds: 1 } } };
+const TARGETS = { postgres: ratios(['drain'], 'grouped', 'plain', atLeast(0.6)) };
 
 const { backends, scale } = readCommandLine({ scale: 0.2 }, ['redis', 'postgres']);
 
@@ -73,15 +76,17 @@ async function shareOfRate(testbed) {
   return share;
 }
 
-async function measure(testbed) {
+async function measure(backend, testbed) {
   const [plain, grouped] = [[], []];
   for (let round = 0; round < 3; round += 1) {
     plain.push(await drain(testbed, {}));
     grouped.push(await drain(testbed, { limits: ONE_PER_GROUP, isGrouped: true }));
   }
+  const result = { backend, figures: { drain: { plain, grouped } } };
   console.log(testbed.settings);
-  console.log(`grouped drain ÷ plain drain: ${(median(grouped) / median(plain)).toFixed(2)}`);
+  console.log(`grouped drain ÷ plain drain: ${spreadText(ratioIn(result, 'drain', 'grouped', 'plain'))}`);
   console.log(`share of the rate limit: ${(await shareOfRate(testbed)).toFixed(2)}`);
+  if (backend in TARGETS) console.log(targetsReportOf([result], () => TARGETS[backend]));
 }
 
-for (const backend of backends) await withTestbed(backend, {}, measure);
+for (const backend of backends) await withTestbed(backend, {}, (testbed) => measure(backend, testbed));

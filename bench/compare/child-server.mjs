@@ -23,7 +23,7 @@ async function answers(port, withinMs) {
   return false;
 }
 
-/** Starts a server on a free port. Returns the port and a function that stops the server with `signal`. */
+/** Starts a server on a free port. Returns the port, the process id and a function that stops the server with `signal`. */
 export async function startServer(command, argsOf, { signal = 'SIGKILL', detached }) {
   const port = await freePort();
   const child = spawn(command, argsOf(port), { stdio: 'ignore', detached });
@@ -35,6 +35,7 @@ export async function startServer(command, argsOf, { signal = 'SIGKILL', detache
   failed.catch(() => {});
   return {
     port,
+    pid: child.pid,
     async end() {
       // Ctrl-C in a terminal may have stopped the server already.
       if (child.exitCode !== null || child.signalCode !== null) return;

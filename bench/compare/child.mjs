@@ -1,11 +1,11 @@
 // The process of one library. It runs the parent's commands on the driver that was opened last.
 import { measurements } from './measurements.mjs';
 
-const { open } = await import(process.argv[2]);
+const { open, commands = measurements } = await import(process.argv[2]);
 let library;
 
 async function run(command, args) {
-  if (command !== 'open') return measurements[command](library, args);
+  if (command !== 'open') return commands[command](library, args);
   library = await open(args.where, args.options);
   return null;
 }

@@ -1,8 +1,8 @@
 // Parses the command line of compare.mjs. Invalid input exits with code 64.
-import { existsSync } from 'node:fs';
 import { parseArgs } from 'node:util';
-import { comparisons, KEPT_COLUMNS, node24 } from './libraries.mjs';
+import { comparisons, HEADLINE_BACKENDS } from './libraries.mjs';
 import { PAYLOAD_BYTES } from './payload.mjs';
+import { arePeersInstalled, INSTALL_PEERS } from './peers.mjs';
 import { scenarios } from './scenarios.mjs';
 
 const WARM_UP_MS = 250;
@@ -11,18 +11,16 @@ const USAGE = `Usage: npm run bench -- <all | ${names.join(' | ')}>… [options]
   --only=<a,b>    Takes only these measurements. The part before a dot selects a group, such as drain.
                   ${Object.keys(scenarios).join(', ')}
   --libraries=<a,b>  Measures only these setups and peers, such as tracked,pg-boss.
-  --kept          Measures only the table "Jobs kept", and for longer: it defaults to --rounds=5 --seconds=1.
   --rounds=3      How often each measurement is taken.
-  --seconds=0.5   The seconds that count, after a warm-up. A drain that prefetches or keeps its jobs counts twice as long.
+  --seconds=0.5   The seconds that count, after a warm-up. A drain on Redis or PostgreSQL, or with prefetch, counts twice as long.
   --write-docs    Saves the results in docs/performance/, and updates the performance page and the README.
   --remake-docs   Updates the same pages from the saved results, without measuring.`;
 
 const options = {
   only: { type: 'string' },
   libraries: { type: 'string' },
-  kept: { type: 'boolean' },
-  rounds: { type: 'string' },
-  seconds: { type: 'string' },
+  rounds: { type: 'string', default: '3' },
+  seconds: { type: 'string', default: '0.5' },
   'write-docs': { type: 'boolean' },
   'remake-docs': { type: 'boolean' },
   help: { type: 'boolean' },
@@ -54,8 +52,15 @@ function librariesOf(list, backends) {
   return named;
 }
 
-const keepersOn = (backend) =>
-  comparisons[backend].libraries.filter(({ keepsJobs }) => keepsJobs).map(({ name }) => name);
+function checkIsWhole({ only, libraries }, backends) {
+  if (only !== undefined || libraries !== undefined)
+    refuse('The page shows whole comparisons, so --write-docs cannot be used with --only or --libraries.');
+  const isNamed = (backend) => backends.includes(backend);
+  if (HEADLINE_BACKENDS.some(isNamed) && !HEADLINE_BACKENDS.every(isNamed))
+    refuse(
+      `The README's figures come from one run, so --write-docs needs ${HEADLINE_BACKENDS.join(' and ')} together.`,
+    );
+}
 
 export function readFlags() {
   const { values: flags, positionals } = parsed();
@@ -64,27 +69,18 @@ export function readFlags() {
     process.exit(0);
   }
   if (flags['remake-docs']) return { backends: [], writeDocs: true };
-  flags.rounds ??= flags.kept ? '5' : '3';
-  flags.seconds ??= flags.kept ? '1' : '0.5';
-  const offered = names.filter((name) => !flags.kept || keepersOn(name).length > 0);
-  const backends = positionals.includes('all') ? offered : positionals;
-  if (backends.length === 0 || backends.some((name) => !offered.includes(name)))
-    refuse(`Expected backends among ${offered.join(', ')}, but got "${backends.join(' ')}".`);
+  const backends = positionals.includes('all') ? names : positionals;
+  if (backends.length === 0 || backends.some((name) => !names.includes(name)))
+    refuse(`Expected backends among ${names.join(', ')}, but got "${backends.join(' ')}".`);
   for (const name of ['rounds', 'seconds']) {
     if (!(Number(flags[name]) > 0)) refuse(`Expected --${name} to be above 0, but got "${flags[name]}".`);
   }
-  if (flags['write-docs'] && (flags.only ?? flags.libraries) !== undefined)
-    refuse('The page shows whole comparisons, so --write-docs cannot be used with --only or --libraries.');
-  const needsNode24 = backends.some((backend) => comparisons[backend].needsNode24);
-  if (!existsSync(new URL('../peers/node_modules', import.meta.url)) || (needsNode24 && !existsSync(node24)))
-    refuse(
-      'The peers are not installed. Run `npm ci --prefix bench/peers && npm ci --prefix bench/runtime`.',
-    );
+  if (flags['write-docs']) checkIsWhole(flags, backends);
+  if (!arePeersInstalled(backends)) refuse(INSTALL_PEERS);
   return {
     backends,
-    named: librariesOf(flags.libraries, backends) ?? (flags.kept ? backends.flatMap(keepersOn) : undefined),
-    kept: flags.kept,
-    only: flags.only?.split(',').flatMap(scenariosOf) ?? (flags.kept ? KEPT_COLUMNS : Object.keys(scenarios)),
+    named: librariesOf(flags.libraries, backends),
+    only: flags.only?.split(',').flatMap(scenariosOf) ?? Object.keys(scenarios),
     rounds: Number(flags.rounds),
     effort: { warmMs: WARM_UP_MS, ms: flags.seconds * 1_000, bytes: PAYLOAD_BYTES },
     writeDocs: flags['write-docs'],

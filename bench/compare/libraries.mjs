@@ -5,6 +5,7 @@
 // - A library without a `title` has no row in the main table of the performance page.
 // - Libraries with the same `process` are setups of one library, and they share a warmed-up process.
 // - A library with `keepsJobs` keeps the status of each finished job.
+// - A library with `isOptional` is measured only if --libraries names it.
 import { fileURLToPath } from 'node:url';
 
 const DRAINS = ['drain.c1', 'drain.c10', 'drain.c100'];
@@ -68,19 +69,22 @@ const keptAlike = [
   setup('tracked-with-data', { tracked: true, keepsData: true }, KEPT, { process: 'tracked' }),
   setup('tracked-with-key', { tracked: true, keepsData: true, keyed: true }, KEPT, { process: 'tracked' }),
   { ...classes, name: 'classes-with-id', title: undefined, options: { removes: false, keyed: true } },
-];
+].map((library) => ({ ...library, isOptional: true }));
 const scoped = setup('request-scoped', { scoped: true }, ['drain.c100'], { process: 'request-scoped' });
 
 /** Some peers need Node 24. The libraries that they are compared with then run on it too. */
 export const node24 = fileURLToPath(new URL('../runtime/node_modules/node/bin/node', import.meta.url));
+
+/** The backends that the README quotes. Only they have other libraries that keep their jobs. */
+export const HEADLINE_BACKENDS = ['redis', 'postgres'];
 
 export const comparisons = {
   redis: {
     title: 'Redis',
     libraries: [
       ...ours,
-      prefetch,
       tracked,
+      prefetch,
       classes,
       { ...classes, name: 'classes-keeping-jobs', options: { removes: false }, keepsJobs: true },
       ...keptAlike,
@@ -102,8 +106,8 @@ export const comparisons = {
     needsNode24: true,
     libraries: [
       ...ours,
-      prefetch,
       tracked,
+      prefetch,
       peer('postgres', 'graphile-worker', 'Graphile Worker with local queue', {
         name: 'graphile-local-queue',
         process: 'graphile-local-queue',

@@ -1,7 +1,7 @@
-// A TCP proxy that delays or counts the requests to a server. It counts by protocol, so a pipeline is several requests.
+// A TCP proxy that delays and counts the requests to a server. It counts by protocol, so a pipeline is several requests.
 import { connect, createServer } from 'node:net';
 
-const { host, port, protocol, delayMs } = JSON.parse(process.argv[2]);
+const { host, port, protocol, delayMs, counts } = JSON.parse(process.argv[2]);
 
 /** Each returns the length of the first message and whether it is a request. The length is NaN while it is unknown. */
 const FIRST_MESSAGE = {
@@ -46,10 +46,9 @@ const FIRST_MESSAGE = {
 
 let requests = 0;
 
-function counting(server) {
+function counting() {
   let unread = Buffer.alloc(0);
   return (chunk) => {
-    server.write(chunk);
     unread = Buffer.concat([unread, chunk]);
     for (;;) {
       const [length, isRequest] = FIRST_MESSAGE[protocol](unread);
@@ -74,7 +73,8 @@ function delaying(server) {
 
 const proxy = createServer({ noDelay: true }, (client) => {
   const server = connect({ host, port, noDelay: true });
-  client.on('data', delayMs > 0 ? delaying(server) : counting(server));
+  client.on('data', delayMs > 0 ? delaying(server) : (chunk) => server.write(chunk));
+  if (counts) client.on('data', counting());
   server.pipe(client);
   // The last requests of a client may still be held.
   client.on('error', () => {}).on('close', () => setTimeout(() => server.destroy(), delayMs + 5));

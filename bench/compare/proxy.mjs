@@ -6,9 +6,9 @@ import { fileURLToPath } from 'node:url';
 const script = fileURLToPath(new URL('proxy-process.mjs', import.meta.url));
 const HOST = '127.0.0.1';
 
-/** Calls `use` with a proxy that delays requests by `delayMs`, or else counts them. */
-export async function withProxy({ address }, { delayMs = 0 }, use) {
-  const child = fork(script, [JSON.stringify({ ...address, delayMs })]);
+/** Calls `use` with a proxy that delays requests by `delayMs`. By default, it counts them only without a delay. */
+export async function withProxy({ address }, { delayMs = 0, counts = delayMs === 0 }, use) {
+  const child = fork(script, [JSON.stringify({ ...address, delayMs, counts })]);
   const answer = async () => (await once(child, 'message'))[0];
   try {
     const port = await answer();

@@ -24,8 +24,10 @@ export function reportOf(result) {
   ].join('\n');
 }
 
-export function targetsReportOf(results) {
-  const checks = results.flatMap((result) => checkTargets(result).map((check) => ({ ...result, ...check })));
+export function targetsReportOf(results, targetsOf) {
+  const checks = results.flatMap((result) =>
+    checkTargets(result, targetsOf).map((check) => ({ ...result, ...check })),
+  );
   const rows = checks
     .filter(({ figure }) => figure !== null)
     .map(({ backend, what, goal, figure, verdict, close }) => [

@@ -10,9 +10,14 @@ import { openTestbed } from './testbed.mjs';
 
 const MEASUREMENT_MS = 30_000;
 const CLOSE_MS = 5_000;
-/** Some libraries differ by less than two rounds do, so they are compared in more rounds. */
+/** The figures of the README get more rounds. So do libraries that differ by less than two rounds do. */
 const EXTRA = {
-  postgres: { rounds: 8, measurements: /^drain/, libraries: /^(prefetch|graphile-local-queue)$/ },
+  redis: { rounds: 2, measurements: /^drain\.c10$/, libraries: /^(ours|tracked|bee-queue|bullmq.*)$/ },
+  postgres: {
+    rounds: 2,
+    measurements: /^drain\.c10$/,
+    libraries: /^(ours|tracked|pg-boss|graphile-worker|bullmq.*)$/,
+  },
   mariadb: { rounds: 4, measurements: /^turns/, libraries: /^three-queues$/ },
   rabbitmq: { rounds: 4, measurements: /^turns/, libraries: /^three-queues$/ },
 };
@@ -129,12 +134,19 @@ function versionsOf(libraries) {
   return versions;
 }
 
+/** Describes the machine and the programs of a run. */
+export const environmentOf = (node, libraries) => ({
+  machine: `${cpus().length} cores of ${cpus()[0].model}`,
+  node: execFileSync(node, ['--version'], { encoding: 'utf8' }).trim().slice(1),
+  versions: versionsOf(libraries),
+});
+
 export async function runBackend(backend, { named, only, rounds, effort }) {
   const began = performance.now();
   const seconds = () => Math.round((performance.now() - began) / 1_000);
   const node = comparisons[backend].needsNode24 ? node24 : process.execPath;
   const libraries = comparisons[backend].libraries
-    .filter(({ name }) => named?.includes(name) ?? true)
+    .filter(({ name, isOptional }) => named?.includes(name) ?? !isOptional)
     .map((library) => ({ ...library, node }));
   const testbed = await openTestbed(backend);
   const run = new Run(backend, testbed, effort);
@@ -161,10 +173,8 @@ export async function runBackend(backend, { named, only, rounds, effort }) {
   }
   return {
     backend,
-    machine: `${cpus().length} cores of ${cpus()[0].model}`,
-    node: execFileSync(node, ['--version'], { encoding: 'utf8' }).trim().slice(1),
+    ...environmentOf(node, libraries),
     server: testbed.settings,
-    versions: versionsOf(libraries),
     rounds,
     effort,
     seconds: seconds(),

@@ -1,6 +1,7 @@
 // What is measured. `take(run, library)` returns figures by name, and `takeAll(run, libraries)` measures all at once.
 import { setTimeout as pause } from 'node:timers/promises';
 import { quantile } from './figures.mjs';
+import { HEADLINE_BACKENDS } from './libraries.mjs';
 import { withProxy } from './proxy.mjs';
 
 /** Query planners treat a smaller table differently. */
@@ -50,8 +51,9 @@ const drainScenario = (name, [share, prefetchShare], settings) => ({
     const guess = (run.warmUpRates.get(library.process) ?? 0) * (prefetches ? prefetchShare : share);
     const expectedRate = run.latest(name, library) ?? guess;
     // The CPU limits a library that prefetches or keeps its jobs, and Node needs longer than a warm-up to optimize it.
-    const effort =
-      (prefetches || library.keepsJobs) && name.startsWith('drain') ? longer(run.effort, 3, 2) : {};
+    // Kept and removed jobs are shown together, so on their backends every library gets that time.
+    const isLong = name.startsWith('drain') && (prefetches || HEADLINE_BACKENDS.includes(run.backend));
+    const effort = isLong ? longer(run.effort, 3, 2) : {};
     const given = { expectedRate, ...effort, ...settings };
     const { perSecond, cpuMicrosPerJob } = await drain(run, library, given);
     return { [name]: perSecond, ...(name === 'drain.c100' && { cpuMicrosPerJob }) };

@@ -3,12 +3,12 @@ import { figureIn, ratioIn, ratioOf } from './figures.mjs';
 
 const DRAINS = ['drain.c1', 'drain.c10', 'drain.c100'];
 
-const atLeast = (bound) => ({ goal: `≥ ${bound}`, isMet: (value) => value >= bound });
-const atMost = (bound) => ({ goal: `≤ ${bound}`, isMet: (value) => value <= bound });
+export const atLeast = (bound) => ({ goal: `≥ ${bound}`, isMet: (value) => value >= bound });
+export const atMost = (bound) => ({ goal: `≤ ${bound}`, isMet: (value) => value <= bound });
 const above = (bound) => ({ goal: `> ${bound}`, isMet: (value) => value > bound });
 const below = (bound) => ({ goal: `< ${bound}`, isMet: (value) => value < bound });
 
-const ratios = (names, library, other, goal) =>
+export const ratios = (names, library, other, goal) =>
   names.map((name) => ({
     what: `${name}: ${library} ÷ ${other}`,
     figureOf: (result) => ratioIn(result, name, library, other),
@@ -54,7 +54,7 @@ const targets = {
     ...ratios(['drain.c10'], 'ours', 'bullmq', atLeast(2)),
     ...trackedOver('bullmq-keeping-jobs', {
       'drain.c1': 0.8,
-      'drain.c10': 1,
+      'drain.c10': 1.1,
       'drain.c100': 1.5,
       'enqueue.one': 0.9,
       'enqueue.bulk': 1,
@@ -84,9 +84,11 @@ const targets = {
   memory: ratios(['cpuMicrosPerJob'], 'request-scoped', 'ours', atMost(4)),
 };
 
+export const comparisonTargets = (backend) => [...threeQueues, ...(targets[backend] ?? [])];
+
 /** The median decides. A verdict is `close` if another round would have given the opposite one. */
-export function checkTargets(result) {
-  return [...threeQueues, ...(targets[result.backend] ?? [])].map(({ what, goal, figureOf, isMet }) => {
+export function checkTargets(result, targetsOf) {
+  return targetsOf(result.backend).map(({ what, goal, figureOf, isMet }) => {
     const figure = figureOf(result);
     if (figure === null) return { what, goal, figure, verdict: 'not measured' };
     const close = isMet(figure.min) !== isMet(figure.max);

@@ -3,7 +3,7 @@
 
 /**
  * With `usesTestServer`, PostgreSQL is the server of the tests instead of a private one. With `detached`, Ctrl-C does not
- * reach a private server, so that the caller can finish its jobs.
+ * reach a private server, so that the caller can finish its jobs. `parameters` configures a private PostgreSQL server.
  */
 export async function openTestbed(backend, options) {
   return (await import(`./testbeds/${backend}.mjs`)).openTestbed(options);

@@ -2,8 +2,8 @@ import { basename } from 'node:path';
 import { parseArgs } from 'node:util';
 
 /**
- * Returns the options, and the named `backends` or else all of them. `defaults` has a number for each option, or false
- * for a switch. It exits after --help, and with code 64 on invalid input.
+ * Returns the options, and the named `backends` or else all of them. `defaults` has a number for each option, false
+ * for a switch, or the choices for a list. It exits after --help, and with code 64 on invalid input.
  */
 export function readCommandLine(defaults = {}, backends = []) {
   const entries = Object.entries(defaults);
@@ -26,12 +26,19 @@ export function readCommandLine(defaults = {}, backends = []) {
     if (unknown !== undefined) throw new Error(`Unexpected argument "${unknown}".`);
     const flags = { ...defaults, backends: positionals.length > 0 ? positionals : backends };
     for (const [name, value] of Object.entries(values))
-      flags[name] = value === true || numberOf(name, value, Number.isInteger(defaults[name]));
+      flags[name] = value === true || valueOf(name, value, defaults[name]);
     return flags;
   } catch (error) {
     console.error(`${error.message}\n${usage}`);
     return process.exit(64);
   }
+}
+
+function valueOf(name, text, byDefault) {
+  if (!Array.isArray(byDefault)) return numberOf(name, text, Number.isInteger(byDefault));
+  const chosen = text.split(',');
+  if (chosen.every((choice) => byDefault.includes(choice))) return chosen;
+  throw new Error(`Expected --${name} to be among ${byDefault.join(', ')}, but got "${text}".`);
 }
 
 function numberOf(name, text, isCount) {

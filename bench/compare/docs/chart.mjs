@@ -1,6 +1,6 @@
 // docs/performance/drain.svg: jobs per second by concurrency, with a row for each backend and a column each for jobs removed and kept.
 import { figureIn } from '../figures.mjs';
-import { comparisons } from '../libraries.mjs';
+import { comparisons, HEADLINE_BACKENDS } from '../libraries.mjs';
 
 const PANEL = { width: 480, height: 280 };
 const COLUMNS = 2;
@@ -91,10 +91,9 @@ function panel({ result, keeps }, index) {
   ];
 }
 
-/** Only Redis and PostgreSQL have other libraries that keep their jobs. */
 export function chartOf(results) {
   const drained = results
-    .filter(({ backend }) => ['redis', 'postgres'].includes(backend))
+    .filter(({ backend }) => HEADLINE_BACKENDS.includes(backend))
     .flatMap((result) => [false, true].map((keeps) => ({ result, keeps })));
   const width = 2 * MARGIN + COLUMNS * PANEL.width;
   const height = TITLE + Math.ceil(drained.length / COLUMNS) * PANEL.height + MARGIN / 2;

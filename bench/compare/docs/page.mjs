@@ -1,6 +1,6 @@
 // The parts of the docs that are computed from saved results. Each replaces the text after `<!-- measured: name -->`.
 import { figureIn, figureOf, numberText, quantile, ratioIn, spreadText } from '../figures.mjs';
-import { comparisons, KEPT_COLUMNS } from '../libraries.mjs';
+import { comparisons, HEADLINE_BACKENDS, KEPT_COLUMNS } from '../libraries.mjs';
 
 /** The timed columns of the main table. */
 const TIMED = {
@@ -17,10 +17,10 @@ const TIMED = {
 };
 const COLUMNS = { ...TIMED, idle: 'Idle', rssMb: 'MB' };
 
-const list = (items) => new Intl.ListFormat('en-GB').format(items);
+export const list = (items) => new Intl.ListFormat('en-GB').format(items);
 const unique = (items) => [...new Set(items)];
-const titleOf = ({ backend }) => comparisons[backend].title;
-const text = (result, name, library) => numberText(figureIn(result, name, library));
+export const titleOf = ({ backend }) => comparisons[backend].title;
+export const text = (result, name, library) => numberText(figureIn(result, name, library));
 
 /** The libraries that have a row in the main table. */
 const shownIn = (result) =>
@@ -30,7 +30,7 @@ const shownIn = (result) =>
 const peersIn = (result) => shownIn(result).filter(({ kind }) => kind === 'peer');
 
 /** A Markdown table. The first `left` columns are aligned to the left. */
-function table([head, ...rows], left = 1) {
+export function table([head, ...rows], left = 1) {
   const rule = head.map((_, n) => (n < left ? '---' : '---:'));
   return [head, rule, ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }
@@ -128,12 +128,19 @@ function spreadOf(results) {
   return `Between rounds, half of the timings stayed within ${half}, nine in ten within ${most}, and all within ${all}.`;
 }
 
-const keptRun = ({ startedAt, machine, rounds, effort }) =>
-  `"Jobs kept" comes from a separate run on ${startedAt.slice(0, 10)}, on ${machine}, with ${rounds} rounds of ${effort.ms} ms.`;
+/** The results of each run. */
+const runsOf = (results) =>
+  unique(results.map(({ startedAt }) => startedAt)).map((run) =>
+    results.filter(({ startedAt }) => startedAt === run),
+  );
+
+function runText(results) {
+  const [{ startedAt, machine, rounds, effort }] = results;
+  return `- ${list(results.map(titleOf))}: one run on ${startedAt.slice(0, 10)}, on ${machine}, with ${rounds} rounds of ${effort.ms} ms.`;
+}
 
 function setup(results) {
   const all = (valueOf) => list(unique(results.map(valueOf)));
-  const runs = unique(results.map(({ startedAt }) => startedAt)).length;
   const versions = Object.entries(Object.assign({}, ...results.map((result) => result.versions)));
   const nodes = unique(results.map(({ node }) => node)).map(
     (node) => `${node} (${list(results.filter((result) => result.node === node).map(titleOf))})`,
@@ -142,12 +149,12 @@ function setup(results) {
     result.failures.map(({ library, measurement }) => `${library} on ${titleOf(result)} (${measurement})`),
   );
   return [
-    `The figures come from ${runs === 1 ? 'one run' : `${runs} runs`} on ${all(({ startedAt }) => startedAt.slice(0, 10))}, on ${all(({ machine }) => machine)} shared by workers and servers.`,
-    `Each is the median of ${all(({ rounds }) => String(rounds))} rounds of ${all(({ effort }) => String(effort.ms))} ms after a warm-up, with ${all(({ effort }) => String(effort.bytes))}-byte payloads.`,
-    ...unique(results.flatMap(({ kept }) => (kept ? keptRun(kept) : []))),
+    `Each figure is the median of its rounds after a warm-up, with ${all(({ effort }) => String(effort.bytes))}-byte payloads.`,
+    'Workers and servers share the machine. Compare figures only within one run.',
     spreadOf(results),
     ...(failures.length === 0 ? [] : [`These measurements failed: ${list(failures)}.`]),
     '',
+    ...runsOf(results).map(runText),
     `- Servers: ${list(results.filter(({ backend }) => backend !== 'memory').map(({ server }) => server))}.`,
     `- Libraries: ${list(versions.map((entry) => entry.join(' ')))}.`,
     `- Node: ${list(nodes)}.`,
@@ -155,21 +162,24 @@ function setup(results) {
 }
 
 function headline(results) {
-  const lines = results
-    .filter(({ backend }) => backend === 'redis' || backend === 'postgres')
-    .map((result) => {
-      const rate = (library) => text(result, 'drain.c10', library);
-      const peers = (keeps) =>
-        peersIn(result)
-          .filter(({ keepsJobs = false, against }) => keepsJobs === keeps && against !== 'prefetch')
-          .map(({ name, title }) => `${title} ${rate(name)}`)
-          .join(', ');
-      return `- **${titleOf(result)}:** ${rate('ours')} with jobs removed (${peers(false)}), and ${rate('tracked')} with jobs kept (${peers(true)}).`;
-    });
+  const quoted = results.filter(({ backend }) => HEADLINE_BACKENDS.includes(backend));
+  if (runsOf(quoted).length > 1)
+    throw new Error(
+      `The README's figures must come from one run. Run \`npm run bench -- ${HEADLINE_BACKENDS.join(' ')} --write-docs\`.`,
+    );
+  const lines = quoted.map((result) => {
+    const rate = (library) => text(result, 'drain.c10', library);
+    const peers = (keeps) =>
+      peersIn(result)
+        .filter(({ keepsJobs = false, against }) => keepsJobs === keeps && against !== 'prefetch')
+        .map(({ name, title }) => `${title} ${rate(name)}`)
+        .join(', ');
+    return `- **${titleOf(result)}:** ${rate('ours')} with jobs removed (${peers(false)}), and ${rate('tracked')} with jobs kept (${peers(true)}).`;
+  });
   return `These are jobs per second for one worker process at concurrency 10, with empty handlers:\n\n${lines.join('\n')}`;
 }
 
-export const parts = {
+export const comparisonParts = {
   chart: () =>
     '![Jobs per second for each library at concurrency 1, 10 and 100, with jobs removed and kept](performance/drain.svg)',
   removed: (results) =>

@@ -10,8 +10,8 @@ import { queueNames } from '../libraries.mjs';
 import { backendOf } from '../testbed.mjs';
 
 const { Job, Handle, JobSucceeded, KinetisQueueModule, OnJobEvent, provideJobs, Queue } = lib;
-/** The Redis server of the comparison has no persistence on purpose. */
-const warn = (message) => String(message).includes('appendonly') || console.warn(message);
+/** The Redis server has no persistence on purpose, and the benchmark closes its workers itself. */
+const warn = (entry) => /appendonly|no-shutdown-hooks/.test(JSON.stringify(entry)) || console.warn(entry);
 const SILENT = { log() {}, warn, error: console.error, fatal: console.error };
 /** The peers keep every finished job, so the history has no lower limit than the backlog. */
 const TRACKED = { stateStore: true, track: true, history: { maxCount: 10_000_000 } };
@@ -85,18 +85,18 @@ async function connectionOf({ name, options }, features) {
   return { backend: () => store, isShared: true };
 }
 
-export async function open(
-  where,
-  { scoped = false, tracked = false, keepsData, keyed, queues, prefetch, fanOut, chunk },
-) {
+function featuresOf({ tracked, fanOut, features }) {
+  if (tracked) return TRACKED;
+  return fanOut ? { stateStore: true } : features;
+}
+
+export async function open(where, setup) {
+  const { scoped = false, keepsData, keyed, queues, prefetch, chunk, logger = SILENT } = setup;
   const SendInvoice = scoped ? JOBS.scoped : keepsData ? JOBS.kept : JOBS.static;
   const job = chunk
     ? (payload) => new ChunkedInvoice(payload)
     : ({ invoice, address, at, note }) => new SendInvoice(invoice, address, at, note);
-  const { backend, isShared } = await connectionOf(
-    where.ours,
-    tracked ? TRACKED : fanOut ? { stateStore: true } : {},
-  );
+  const { backend, isShared } = await connectionOf(where.ours, featuresOf(setup));
 
   async function application(worker, onJob = () => {}) {
     class BenchModule {}
@@ -111,7 +111,7 @@ export async function open(
         ...(chunk ? [chunkProcessor(chunk)] : provideJobs(SendInvoice)),
       ],
     };
-    return NestFactory.createApplicationContext(module, { logger: SILENT });
+    return NestFactory.createApplicationContext(module, { logger });
   }
 
   let pusher = await application();
@@ -119,9 +119,10 @@ export async function open(
   const key = () => ({ uniqueKey: randomUUID() });
   const queue = pusher.get(Queue);
   return {
+    queue,
     push: (payload) => queue.push(job(payload), keyed && key()),
-    pushMany: (payloads) =>
-      queue.pushMany(payloads.map(keyed ? (each) => ({ job: job(each), ...key() }) : job)),
+    pushMany: (payloads, options) =>
+      queue.pushMany(payloads.map(keyed ? (each) => ({ job: job(each), ...key() }) : job), options),
     result: async (payload) => queue.job(await queue.push(job(payload))).result(),
     async fanOut(parts, parent) {
       const batch = await queue.batch([], { open: true, onSuccess: job(parent) });

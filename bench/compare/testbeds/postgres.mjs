@@ -20,7 +20,7 @@ const asPostgres = (command) =>
     ? ['setpriv', '--reuid=postgres', '--regid=postgres', '--init-groups', ...command]
     : command;
 
-async function ownServer(detached) {
+async function ownServer(detached, parameters) {
   const [version] = readdirSync(INSTALLED)
     .map(Number)
     .toSorted((a, b) => b - a);
@@ -41,12 +41,14 @@ async function ownServer(detached) {
   ]);
   execFileSync(file, args, { stdio: 'ignore', cwd: folder });
   const [command, ...given] = asPostgres([program('postgres'), '-D', data, '-k', folder, '-h', '127.0.0.1']);
-  const { port, end } = await startServer(command, (own) => [...given, '-p', String(own)], {
+  const flags = Object.entries(parameters).map(([name, value]) => `--${name}=${value}`);
+  const { port, pid, end } = await startServer(command, (own) => [...given, ...flags, '-p', String(own)], {
     signal: 'SIGINT',
     detached,
   });
   return {
     url: `postgresql://postgres@127.0.0.1:${port}/postgres`,
+    pid,
     async end() {
       await end();
       await rm(folder, { recursive: true, force: true });
@@ -71,10 +73,11 @@ async function connected(connectionString) {
 const SETTINGS = `select current_setting('server_version') as version, current_setting('fsync') as fsync`;
 const SESSIONS = `select from pg_stat_activity where datname = $1 and backend_type = 'client backend'`;
 
-export async function openTestbed({ usesTestServer, detached } = {}) {
+export async function openTestbed({ usesTestServer, detached, parameters = {} } = {}) {
   const { migrateSqlQueue } = await import('../../../dist/lib/sql.js');
   const given = usesTestServer ? TEST_SERVER : process.env.KINETIS_BENCH_POSTGRES_URL;
-  const { url, end } = given === undefined ? await ownServer(detached) : { url: given, end: async () => {} };
+  const { url, pid, end } =
+    given === undefined ? await ownServer(detached, parameters) : { url: given, end: async () => {} };
   const admin = await connected(url).catch(async (error) => {
     await end();
     throw error;
@@ -99,6 +102,8 @@ export async function openTestbed({ usesTestServer, detached } = {}) {
   return {
     settings: `PostgreSQL ${version.split(' ')[0]} (fsync ${fsync})`,
     address: { protocol: 'postgres', host: hostname, port: Number(port || 5432) },
+    pid,
+    admin,
     async fresh({ kind }) {
       await drop();
       belongsToPeer = kind !== 'ours';
