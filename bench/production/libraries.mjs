@@ -19,18 +19,27 @@ const onEmptyStore = {
   store: 'empty',
   sizes: { kept: 0, failed: 0, delayed: 0 },
 };
+/** Jobs share requests at a higher rate, so one rate alone says little about a server's capacity. */
+const busy = {
+  ...kinetis,
+  name: 'busy',
+  title: 'at ten times the rate, for half as long',
+  rateFactor: 10,
+  timeFactor: 0.5,
+};
 const pgBoss = library('pg-boss', 'pg-boss with NOTIFY', { options: { notify: true } });
 
 export const libraries = {
   postgres: [
     kinetis,
     onEmptyStore,
+    busy,
     pgBoss,
     { ...pgBoss, name: 'pg-boss-polling', title: 'pg-boss with polling', options: { notify: false } },
     // It deletes a job that has succeeded.
     library('graphile-worker', 'Graphile Worker', { sizes: { kept: 0 } }),
   ],
-  redis: [kinetis, onEmptyStore, library('bullmq', 'BullMQ')],
+  redis: [kinetis, onEmptyStore, busy, library('bullmq', 'BullMQ')],
 };
 
 const cpuOver = (bounds) =>

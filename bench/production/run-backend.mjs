@@ -15,6 +15,7 @@ export async function runBackend(backend, chosen, settings) {
   const stores = new Map();
   const figures = {};
   const failures = [];
+  let opening = Promise.resolve();
 
   /** After a failure, the content of a store is unknown, so it is not used again. */
   async function attempt({ name, store }, measurement, work) {
@@ -29,7 +30,11 @@ export async function runBackend(backend, chosen, settings) {
   }
 
   async function fill(library) {
-    const testbed = await openTestbed(backend, { ...server.options(settings), detached: true });
+    // Creating a server blocks this process, which would use up the time that another one has to start.
+    opening = opening
+      .catch(() => {})
+      .then(() => openTestbed(backend, { ...server.options(settings), detached: true }));
+    const testbed = await opening;
     const store = new Store(testbed, server, settings);
     stores.set(library.store, store);
     await store.fill(library);
@@ -40,9 +45,10 @@ export async function runBackend(backend, chosen, settings) {
       ((figures[name] ??= {})[library.name] ??= [])[round] = Number(value.toPrecision(4));
   }
 
-  for (const library of libraries) {
-    if (!stores.has(library.store)) await attempt(library, 'fill', () => fill(library));
-  }
+  const fillers = libraries.filter(
+    (library) => library === libraries.find(({ store }) => store === library.store),
+  );
+  await Promise.all(fillers.map((library) => attempt(library, 'fill', () => fill(library))));
   for (let round = 0; round < settings.rounds; round += 1) {
     for (const library of round % 2 === 0 ? libraries : libraries.toReversed())
       await attempt(library, `round ${round + 1}`, () => measure(library, round));

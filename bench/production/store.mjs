@@ -84,7 +84,9 @@ export class Store {
 
   /** Starts a new fleet, and returns its figures by name. */
   measure(library) {
-    const { rate, seconds, statements } = this.settings;
+    const { statements } = this.settings;
+    const rate = this.settings.rate * (library.rateFactor ?? 1);
+    const seconds = Math.ceil(this.settings.seconds * (library.timeFactor ?? 1));
     return withProxy(this.testbed, { delayMs: LATENCY_MS, counts: true }, (proxy) =>
       this.#withChildren(1_000 * seconds, async () => {
         const [producer, ...fleet] = await this.#startFleet(library, proxy.reroute(this.#where));

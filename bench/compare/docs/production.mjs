@@ -35,31 +35,23 @@ function production({ startedAt, settings, results }) {
   ].join('\n');
 }
 
-function sizing({ settings: { rate, workers }, results }) {
-  const rows = results.map((result) => {
-    const [cpuMs, storedBytes, walBytes] = ['cpuMsPerJob', 'bytesPerStoredJob', 'walBytesPerJob'].map(
-      (name) => figureIn(result, name, 'ours')?.median,
-    );
-    return [
-      titleOf(result),
-      `${roughly((100 * cpuMs * rate) / 1_000)} %`,
-      roughly(1_000 / cpuMs),
-      `${roughly(storedBytes / 1_000)} GB`,
-      walBytes === undefined ? '' : `${roughly(walBytes / 1_000)} GB`,
-    ];
-  });
+function sizingRow(result, library) {
+  const [rate, cpuMs, storedBytes] = ['jobsPerSecond', 'cpuMsPerJob', 'bytesPerStoredJob'].map(
+    (name) => figureIn(result, name, library).median,
+  );
   return [
-    `The share of a core was measured in that run, with ${workers} workers. The other columns are linear extrapolations, not measured limits.`,
+    titleOf(result),
+    ...[rate, (cpuMs * rate) / 1_000, 1_000 / cpuMs, storedBytes / 1_000].map(roughly),
+  ];
+}
+
+function sizing({ settings: { workers }, results }) {
+  return [
+    `The rates and the cores were measured in that run, with ${workers} workers. The last two columns are linear extrapolations, not measured limits.`,
     '',
     table([
-      [
-        'Server',
-        `Share of a core at ${exactly(rate)} jobs per second`,
-        'Jobs per second for a full core',
-        'Size of a million stored jobs',
-        'WAL of a million jobs',
-      ],
-      ...rows,
+      ['Server', 'Jobs per second', 'Cores used', 'Jobs per second per core', 'GB per million stored jobs'],
+      ...results.flatMap((result) => ['ours', 'busy'].map((library) => sizingRow(result, library))),
     ]),
   ].join('\n');
 }
