@@ -21,7 +21,7 @@ const {
     rate: 50,
     workers: 20,
     processes: 2,
-    seconds: 25,
+    seconds: 20,
     rounds: 1,
     libraries: [...new Set(everyLibrary.map(({ name }) => name))],
     statements: false,
