@@ -9,6 +9,7 @@ import {
   Tracker,
 } from '../features/tracking/index.js';
 import { Batchers } from '../internal/batcher.js';
+import { EveryNth } from '../internal/every-nth.js';
 import { newView } from '../state/index.js';
 import {
   countJobs,
@@ -31,8 +32,10 @@ import { reportsOf } from './worker-report.js';
 
 const AT_ONCE = 100;
 const MAX_TRIMMED = 5_000;
-/** Finding the oldest failed jobs passes all that are kept, so a large count may be exceeded by this share. */
-const FAILED_SLACK = 0.01;
+/** Finding the oldest jobs passes all that are kept, so a large count may be exceeded by this share. */
+const SLACK = 0.01;
+/** Up to this count, completed jobs get no slack. */
+const EXACT_COUNT = 1_000;
 /** The notes and keys of trimmed jobs are invisible, so they are trimmed only this often. */
 const LEFTOVERS_MS = 1_000;
 const UNLESS_ACTIVE: Cancellation = { isCurrent: (status) => Promise.resolve(claimLeftMs(status) === 0) };
@@ -206,6 +209,8 @@ export async function deleteRest(binding: QueueBinding): Promise<void> {
 export class Retention {
   readonly #binding: QueueBinding;
   #leftoversAt = 0;
+  /** By state and count. */
+  readonly #paces = new Map<string, EveryNth>();
   readonly #trims = new Batchers<Keep, undefined>((state) => ({
     overlap: 'never',
     send: async (rules) => {
@@ -232,9 +237,24 @@ export class Retention {
         operations.push(afterMember(binding, entry, state === 'completed' ? keep : undefined));
       if (hasNotes && state === 'completed')
         operations.push(binding.annotate(entry.nativeId, () => ({ end: { state, at: Date.now() } })));
-      if ((keep.count ?? keep.age ?? null) !== null) operations.push(this.#trims.of(state).add(keep));
+      const { count, ...byAge } = keep;
+      const due: Keep = this.#isCountDue(state, count ?? 0) ? keep : byAge;
+      if ((due.count ?? due.age ?? null) !== null) operations.push(this.#trims.of(state).add(due));
     }
     return operations.length === 0 ? undefined : Promise.all(operations);
+  }
+
+  /** SQL reads all the kept jobs to find the excess, so only some of the finished jobs apply a large count. */
+  #isCountDue(state: FinishedStatus, count: number): boolean {
+    if (!this.#isSql || (state === 'completed' && count <= EXACT_COUNT)) return true;
+    const key = `${state}:${count}`;
+    const pace = this.#paces.get(key) ?? new EveryNth();
+    this.#paces.set(key, pace);
+    return pace.selects(1, count * SLACK);
+  }
+
+  get #isSql(): boolean {
+    return this.#binding.connection.driver === 'sql';
   }
 
   async #trim(state: FinishedStatus, { count, age, limit }: Keep): Promise<void> {
@@ -269,8 +289,9 @@ export class Retention {
   }
 
   async #trimFailed(count: number): Promise<void> {
-    const [stored = 0] = await countJobs(this.#binding, ['failed']);
-    if (stored <= count * (1 + FAILED_SLACK)) return;
+    // On SQL, a count would also read the backlog.
+    const [stored = Infinity] = this.#isSql ? [] : await countJobs(this.#binding, ['failed']);
+    if (stored <= count * (1 + SLACK)) return;
     const excess = await jobsInRange(this.#binding, 'failed', count, count + MAX_TRIMMED - 1, false);
     await inParts(excess, (entry) => deleteJob(this.#binding, entry));
   }

@@ -193,10 +193,11 @@ export function rejectAll<Request, Result>(batch: Batch<Request, Result>, error:
 export async function deleteInBatches(
   limit: number,
   remove: (limit: number) => Promise<number>,
+  most = Infinity,
 ): Promise<number> {
   for (let total = 0; ;) {
-    const deleted = await remove(limit);
+    const deleted = await remove(Math.min(limit, most - total));
     total += deleted;
-    if (deleted < limit) return total;
+    if (deleted < limit || total >= most) return total;
   }
 }

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { ID_PATTERN, LIMIT, type StatePut, type StateWrite } from '../contract/index.js';
+import { deleteInBatches } from '../internal/batcher.js';
 import { must } from '../internal/options.js';
 import { uniqueText } from '../internal/random.js';
 import type { AckCommit } from './ack-commit.js';
@@ -22,6 +23,11 @@ export const PAGE = {
   limit: v.optional(LIMIT, 50),
   cursor: v.optional(must('the cursor of the previous page', v.string())),
 };
+
+/** Each call of `trim()` may read all the records that it keeps, so it may delete in proportion to them. */
+export function trimLimitOf(keep: number): number {
+  return Math.max(1_000, Math.ceil(keep / 4));
+}
 
 export type Awaitable<T> = T | Promise<T>;
 
@@ -254,7 +260,9 @@ export class Records<Value> {
 
   /** Deletes all but the first `keep` records of a group. */
   async trim(group: string, keep: number): Promise<void> {
-    while ((await this.client.store.trim(this.kind, group, { keep, limit: PAGE_SIZE })) >= PAGE_SIZE);
+    await deleteInBatches(trimLimitOf(keep), (limit) =>
+      this.client.store.trim(this.kind, group, { keep, limit }),
+    );
   }
 
   /** Visits a whole group, one page at a time. */

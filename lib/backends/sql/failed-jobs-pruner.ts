@@ -1,5 +1,6 @@
 import { type FailedJobsRetention, retentionOf, RetentionWarnings } from '../../contract/index.js';
-import { endsWithin } from '../../internal/deadline.js';
+import { endsWithin, LONGEST_TIMER_MS } from '../../internal/deadline.js';
+import { EveryNth } from '../../internal/every-nth.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { all, first, run, seqList } from './dialects/statement.js';
 import type { SqlSession } from './executor/sql-executor.js';
@@ -15,6 +16,12 @@ const LONGEST_WAIT_MS = 1_000;
 
 /** How often the queues without a new failure are pruned, if each one needs its own statements. */
 const SWEEP_INTERVAL_MS = 60_000;
+
+/** A count reads all the failed jobs that a queue keeps, so it waits for this share of them in new failures. */
+const SLACK = 0.01;
+
+/** A count also follows the last failure after this long for each kept job. */
+const QUIET_MS_PER_JOB = 1;
 
 const NONE: FailedJobsRetention = { maxAgeSeconds: 0, maxCount: 0 };
 
@@ -47,8 +54,11 @@ export class FailedJobsPruner {
   #nextSweepAt: number;
   readonly #warn: (message: string) => void;
   readonly #warnings: RetentionWarnings;
-  /** The queues that have had a failure since they were last pruned. */
-  readonly #due = new Set<string>();
+  /** The queues to prune, with their failures since they were last pruned. */
+  readonly #due = new Map<string, number>();
+  readonly #paces = new Map<string, EveryNth>();
+  /** The queues that may exceed `maxCount`, with their last position when a count was skipped. */
+  readonly #uncounted = new Map<string, { readonly lastSeq: number; readonly timer: NodeJS.Timeout }>();
   #running: Promise<unknown> | undefined;
   #hasWarned = false;
   #closed = false;
@@ -65,23 +75,37 @@ export class FailedJobsPruner {
     this.#warnings = new RetentionWarnings(warn);
   }
 
-  /** Call after jobs of these queues failed. Never rejects. */
-  async prune(queues: Iterable<string>): Promise<void> {
-    for (const queue of queues) this.#due.add(queue);
-    if (this.#due.size > 0 && !this.#closed)
-      await (this.#running ??= endsWithin(LONGEST_WAIT_MS, this.#run()));
+  /** Call after jobs failed, with the queue of each. Never rejects. */
+  prune(queues: Iterable<string>): Promise<void> {
+    return this.#start(queues, 1);
   }
 
   async close(): Promise<void> {
     await this.#running;
+    await this.#start(this.#uncounted.keys(), 0);
+    for (const { timer } of this.#uncounted.values()) clearTimeout(timer);
     this.#closed = true;
     this.#warnings.close();
+  }
+
+  async #start(queues: Iterable<string>, failures: number): Promise<void> {
+    for (const queue of queues) this.#makeDue(queue, failures);
+    if (this.#due.size > 0 && !this.#closed)
+      await (this.#running ??= endsWithin(LONGEST_WAIT_MS, this.#run()));
+  }
+
+  #makeDue(queue: string, failures = 0): void {
+    this.#due.set(queue, (this.#due.get(queue) ?? 0) + failures);
   }
 
   async #run(): Promise<void> {
     try {
       if (performance.now() >= this.#nextSweepAt) await this.#makeAllDue();
-      while (this.#due.size > 0 && !this.#closed) await this.#pruneDueQueues();
+      // The loop also visits the queues that become due meanwhile.
+      for (const [queue, failures] of this.#due) {
+        this.#due.delete(queue);
+        if (!this.#closed) await this.#pruneQueue(queue, failures);
+      }
       this.#hasWarned = false;
     } catch (error) {
       this.#warnOnce(error);
@@ -98,63 +122,77 @@ export class FailedJobsPruner {
         first(session, sql.nextFailedQueue, values),
       );
       if (next === null) return;
-      this.#due.add((queue = String(next['queue'])));
+      this.#makeDue((queue = String(next['queue'])));
     }
   }
 
-  /** Deletes one batch for each queue. A queue that may have more to delete stays due. */
-  async #pruneDueQueues(): Promise<void> {
-    const queues = [...this.#due];
-    this.#due.clear();
-    const maxAgeMs = Math.ceil(this.#longestAgeSeconds * 1_000);
-    const atOnce = this.#inOneStatement(queues, maxAgeMs);
-    if (atOnce !== undefined) {
-      if (await this.#delete(atOnce)) for (const queue of queues) this.#due.add(queue);
-      return;
-    }
-    const hasMoreOld = await this.#delete((session, dialect) =>
-      dialect.pruneOlder(session, maxAgeMs, FAILED_BATCH_SIZE),
-    );
-    for (const queue of queues) {
-      if ((await this.#pruneQueue(queue)) || hasMoreOld) this.#due.add(queue);
-    }
-  }
-
-  /** Usually one queue is due, and it has no age of its own. */
-  #inOneStatement([queue, ...others]: readonly string[], maxAgeMs: number): Work<string[]> | undefined {
-    const dialect = this.#client.opened?.dialect;
-    const prune = dialect?.pruneOlderAndExcess?.bind(dialect);
-    if (prune === undefined || queue === undefined || others.length > 0) return undefined;
+  async #pruneQueue(queue: string, failures: number): Promise<void> {
     const { maxAgeSeconds, maxCount } = retentionOf(this.#retention, queue) ?? NONE;
-    if (maxAgeSeconds < this.#longestAgeSeconds || maxCount >= Number.MAX_SAFE_INTEGER) return undefined;
-    return (session) => prune(session, { maxAgeMs, queue, maxCount, limit: FAILED_BATCH_SIZE });
+    const ends = await this.#client.session((session, { sql }) => first(session, sql.failedEnds, { queue }));
+    const oldestMs = Number(ends?.['oldest_ms']);
+    const longestMs = Math.ceil(this.#longestAgeSeconds * 1_000);
+    if (oldestMs > longestMs)
+      await this.#deleteAll((session, dialect) => dialect.pruneOlder(session, longestMs, FAILED_BATCH_SIZE));
+    const hasOwnAge = maxCount > 0 && maxAgeSeconds < this.#longestAgeSeconds;
+    if (hasOwnAge && oldestMs > maxAgeSeconds * 1_000) await this.#pruneOlder(queue, maxAgeSeconds * 1_000);
+    const lastSeq = Number(ends?.['last_seq']);
+    const mayExceed = lastSeq - Number(ends?.['first_seq']) >= maxCount;
+    if (!mayExceed) this.#takeUncounted(queue);
+    else if (this.#takesCount(queue, failures, lastSeq, maxCount)) await this.#pruneExcess(queue, maxCount);
   }
 
-  /** Returns whether a batch was full. */
-  async #pruneQueue(queue: string): Promise<boolean> {
-    const { maxAgeSeconds, maxCount } = retentionOf(this.#retention, queue) ?? NONE;
-    const pruneOlder: Work<string[]> = async (session, dialect) => {
-      const range = { queue, after: 0, last: Number.MAX_SAFE_INTEGER };
-      const isOld = (failedAt: number, now: number): boolean => now - failedAt > maxAgeSeconds * 1_000;
+  /** Returns whether to count now. A count that is skipped is owed by the worker that has seen the queue's newest failure. */
+  #takesCount(queue: string, failures: number, lastSeq: number, maxCount: number): boolean {
+    const skippedSeq = this.#takeUncounted(queue);
+    const pace = this.#paces.get(queue) ?? new EveryNth();
+    this.#paces.set(queue, pace);
+    if (pace.selects(failures, maxCount * SLACK)) return true;
+    if (failures === 0) return skippedSeq !== undefined && lastSeq <= skippedSeq;
+    const quietMs = Math.min(maxCount * QUIET_MS_PER_JOB, LONGEST_TIMER_MS);
+    const timer = setTimeout(() => void this.#start([queue], 0), quietMs).unref();
+    this.#uncounted.set(queue, { lastSeq, timer });
+    return false;
+  }
+
+  /** Forgets a skipped count, and returns its position. */
+  #takeUncounted(queue: string): number | undefined {
+    const skipped = this.#uncounted.get(queue);
+    clearTimeout(skipped?.timer);
+    this.#uncounted.delete(queue);
+    return skipped?.lastSeq;
+  }
+
+  #pruneOlder(queue: string, maxAgeMs: number): Promise<void> {
+    const range = { queue, after: 0, last: Number.MAX_SAFE_INTEGER };
+    const isOld = (failedAt: number, now: number): boolean => now - failedAt > maxAgeMs;
+    return this.#deleteAll(async (session, dialect) => {
       const { removed } = await removeOldestFailed(session, dialect, range, isOld);
       return Array.from({ length: removed }, () => queue);
-    };
-    if (maxCount > 0 && maxAgeSeconds < this.#longestAgeSeconds && (await this.#delete(pruneOlder)))
-      return true;
-    // Without a limit, the statement would count all of the queue's failed jobs for nothing.
-    return (
-      maxCount < Number.MAX_SAFE_INTEGER &&
-      this.#delete((session, dialect) => dialect.pruneExcess(session, queue, maxCount, FAILED_BATCH_SIZE))
-    );
+    });
   }
 
-  /** Returns whether the batch was full. */
-  async #delete(work: Work<readonly string[]>): Promise<boolean> {
-    const deleted = await this.#client.session(work);
-    for (const queue of new Set(deleted)) {
-      this.#warnings.deleted(queue, deleted.filter((name) => name === queue).length);
+  async #pruneExcess(queue: string, maxCount: number): Promise<void> {
+    const values = { queue, offset: maxCount };
+    const newest = await this.#client.session((session, { sql }) => first(session, sql.newestExcess, values));
+    if (newest === null) return;
+    const batch = {
+      queue,
+      seq: Number(newest['seq']),
+      countedAt: Number(newest['now']),
+      limit: FAILED_BATCH_SIZE,
+    };
+    await this.#deleteAll((session, dialect) => dialect.pruneExcess(session, batch));
+  }
+
+  /** Repeats a deletion until its batch is not full. */
+  async #deleteAll(work: Work<readonly string[]>): Promise<void> {
+    while (!this.#closed) {
+      const deleted = await this.#client.session(work);
+      for (const queue of new Set(deleted)) {
+        this.#warnings.deleted(queue, deleted.filter((name) => name === queue).length);
+      }
+      if (deleted.length < FAILED_BATCH_SIZE) return;
     }
-    return deleted.length >= FAILED_BATCH_SIZE;
   }
 
   #warnOnce(error: unknown): void {

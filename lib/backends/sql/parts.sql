@@ -50,26 +50,3 @@ removed as (
   using accepted
   where accepted.version is null and is_check is null and records.kind = accepted.kind and records.name = accepted.name
 )
-
--- name: lockOldFailed
--- Locks a batch of failed jobs that are older than the retention.
-select seq from kinetis_queue_failed_jobs
-where failed_at < kinetis_now() - :maxAgeMs::bigint
-order by failed_at
-limit :limit::bigint
-for update skip locked
-
--- name: lockExcessFailed
--- Locks a batch of a queue's failed jobs above the maximum count. A lock in the inner query would also take every row that the
--- offset skips. The queue is a range and part of the order, and the limits are subqueries, so that the planner uses the queue's
--- index instead of scanning all failed jobs.
-select seq from kinetis_queue_failed_jobs
-where queue >= :queue and queue <= :queue and seq <= (
-  select seq from kinetis_queue_failed_jobs
-  where queue >= :queue and queue <= :queue
-  order by queue desc, seq desc
-  limit 1 offset (select :maxCount::bigint)
-)
-order by queue, seq
-limit kinetis_limit()
-for update skip locked

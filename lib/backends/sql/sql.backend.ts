@@ -32,6 +32,7 @@ import {
   type PausingBackend,
   placeOfCursor,
   type QueueCounts,
+  type ReadyCounts,
   type QueuedJob,
   type ReservedItem,
   type RetryAllResult,
@@ -65,6 +66,7 @@ import {
   foundJobOf,
   isStorableId,
   queuesOf,
+  readyCountsOf,
   readyQueuesOf,
   reservedItemOf,
   storedJobOf,
@@ -257,6 +259,10 @@ export class SqlBackend
   async count(queue: string): Promise<QueueCounts> {
     const row = await this.#run('count()', (session, dialect) => countJobs(session, dialect, queue));
     return countsOf(row, this.capabilities.failedJobs !== 'no');
+  }
+
+  async countReady(queue: string): Promise<ReadyCounts> {
+    return readyCountsOf((await this.#read('count()', 'countReady', { queue }))[0] ?? {});
   }
 
   async clear(queue: string): Promise<number> {

@@ -10,10 +10,10 @@ import {
 import type { WorkerContext } from '../../worker/index.js';
 import {
   claimOf,
-  FINISHED_STATES,
   type FinishedJobState,
   hasBegunSteps,
   hasMovedBefore,
+  HistoryTrimmer,
   Outages,
   SHORT_RETRY_MS,
 } from '../tracking/index.js';
@@ -34,9 +34,6 @@ import {
 import { isRunning, ownerOf, replaces } from './ownership.js';
 import { isPlacedMessage } from './placing.js';
 
-const TRIM_MS = 5_000;
-const TRIM_LIMIT = 1_000;
-
 /** The key's record before and after the run. */
 const RECORD = new DeliveryData<KeyView>();
 const ENDED = new DeliveryData<KeyView>();
@@ -45,12 +42,13 @@ const ENDED = new DeliveryData<KeyView>();
 export class KeyRuns implements Feature {
   readonly #parts: KeyParts;
   readonly #outages: Outages;
-  /** The queues in which keyed jobs have ended since the last trim. */
-  readonly #grown = new Set<string>();
+  readonly #trimmer: HistoryTrimmer;
 
   constructor(parts: KeyParts, worker: WorkerContext) {
     this.#parts = parts;
     this.#outages = new Outages(parts.connection, worker);
+    const lists = { kind: parts.nextJobs.records.kind, groupOf: keyGroupOf };
+    this.#trimmer = new HistoryTrimmer(parts.connection.name, parts.tracker.records, lists);
   }
 
   beforeRun(delivery: HeldDelivery): Promise<Verdict | undefined> | undefined {
@@ -92,7 +90,7 @@ export class KeyRuns implements Feature {
   async #end(delivery: HeldDelivery, key: string, state: FinishedJobState): Promise<undefined> {
     const { job, ack } = delivery;
     const { nextJobs, tracker, intents } = this.#parts;
-    this.#grown.add(job.queue);
+    this.#trimmer.note(job.queue);
     // A job that ends without running is its key's last job too.
     const known =
       RECORD.get(delivery) ??
@@ -105,20 +103,8 @@ export class KeyRuns implements Feature {
   }
 
   /** A key remembers its last job only while the history can have it. */
-  async periodicTask(): Promise<number | null> {
-    const { connection, tracker, nextJobs } = this.#parts;
-    if (!connection.hasStateStore) return null;
-    const { client, kind } = nextJobs.records;
-    let hasMore = false;
-    for (const queue of this.#grown) {
-      const options = { keep: tracker.records.historyOf(queue).maxCount, limit: TRIM_LIMIT };
-      const deleted = await Promise.all(
-        FINISHED_STATES.map((state) => client.store.trim(kind, keyGroupOf(queue, state), options)),
-      );
-      if (deleted.includes(TRIM_LIMIT)) hasMore = true;
-      else this.#grown.delete(queue);
-    }
-    return hasMore ? 0 : TRIM_MS;
+  async periodicTask(signal: AbortSignal): Promise<number | null> {
+    return this.#parts.connection.hasStateStore ? this.#trimmer.trimDue(signal) : null;
   }
 
   /** A job that is not tracked has no status in which a replacement could have marked it. A batch would miss the discard. */

@@ -1,4 +1,4 @@
-import { DeferJobException } from '../../contract/index.js';
+import { countReady, DeferJobException } from '../../contract/index.js';
 import { formatErrorLine } from '../../internal/format.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
@@ -137,7 +137,7 @@ export class Recorder {
     this.#backlogged.clear();
     for (const [index, queue] of queues.entries()) {
       if (!turns[index]) continue;
-      const { ready, oldestReadySeconds } = await this.connection.backend.count(queue);
+      const { ready, oldestReadySeconds } = await countReady(this.connection.backend, queue);
       if (ready > 0 && watched.includes(queue)) this.#backlogged.add(queue);
       if (ready === 0 && !busy.has(queue)) continue;
       this.#sliceAt = Math.max(this.#sliceAt, now - (now % SLICE_MS));

@@ -177,6 +177,8 @@ async function isDeleted(connection: QueueConnection, id: string, { queue, uniqu
 /** A long queue is not searched. */
 async function isMissing({ backend }: QueueConnection, queue: string, id: string): Promise<boolean> {
   if (!backend.capabilities.exactCounts) return false;
+  // SQL finds a job by an index, but reads the whole queue for a count.
+  if (backend.driver === 'sql' && canBrowse(backend) && (await backend.findJob(queue, id))) return false;
   const { ready, delayed, reserved } = await backend.count(queue);
   if (ready === 0 && delayed === 0 && reserved === 0) return true;
   const size = ready + (delayed ?? 0) + (reserved ?? 0);

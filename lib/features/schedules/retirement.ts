@@ -3,7 +3,6 @@
 import { type Records, TIMER_LEASE_MS } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import {
-  GROUP,
   isRetired,
   newestPlan,
   type ScheduleState,
@@ -19,8 +18,16 @@ const REVIVED_MS = 5 * 60_000;
 /** A long list is searched less often. */
 const SEARCH_MS_PER_SCHEDULE = 100;
 
+/** What a read of all schedules found. `at` is a `performance.now()` time. */
+export interface ScheduleSearch {
+  readonly inCode: ReadonlyMap<string, ScheduleState>;
+  readonly count: number;
+  readonly at: number;
+}
+
 interface Schedules extends Pick<Records<ScheduleState>, 'update'> {
-  readonly records: Records<ScheduleState>;
+  readonly lastSearch: ScheduleSearch | undefined;
+  search(): Promise<ScheduleSearch>;
   readonly declared: ReadonlyMap<string, unknown>;
 }
 
@@ -38,13 +45,9 @@ export function retireSchedules(scheduler: Schedules, worker: WorkerContext): ()
     // Workers that start together get the time to declare their schedules.
     searchAt ??= performance.now() + GRACE_MS;
     if (performance.now() >= searchAt) {
-      let count = 0;
-      const search = scheduler.records.forEach(GROUP, (name, { value }) => {
-        count += 1;
-        if (isCandidate(name, value)) names.add(name);
-      });
       // The poll of the timers reports an outage of the store.
-      await search.catch(() => undefined);
+      const { inCode = [], count = 0 } = (await recentSearch(scheduler).catch(() => undefined)) ?? {};
+      for (const [name, state] of inCode) if (isCandidate(name, state)) names.add(name);
       searchAt = performance.now() + Math.max(SEEN_EVERY_MS, count * SEARCH_MS_PER_SCHEDULE);
     }
     let waitMs = searchAt - performance.now();
@@ -59,6 +62,13 @@ export function retireSchedules(scheduler: Schedules, worker: WorkerContext): ()
     await Promise.allSettled([...names].map(check));
     return Math.max(waitMs, 1_000);
   };
+}
+
+/** A worker reads all schedules when it starts, and does not read a long list again so soon. */
+async function recentSearch(scheduler: Schedules): Promise<ScheduleSearch> {
+  const last = scheduler.lastSearch;
+  const isRecent = last !== undefined && performance.now() - last.at < last.count * SEARCH_MS_PER_SCHEDULE;
+  return isRecent ? last : scheduler.search();
 }
 
 /** Returns the time by which a process that declares any of the plans writes the schedule. */

@@ -29,7 +29,7 @@ import {
   type Transition,
   withJob,
 } from './firing.js';
-import { retireSchedules } from './retirement.js';
+import { retireSchedules, type ScheduleSearch } from './retirement.js';
 import {
   GROUP,
   isRetired,
@@ -58,6 +58,7 @@ const PENDING_POLL_MS = 20;
 export class Scheduler implements WorkerFeature {
   readonly records: Records<ScheduleState>;
   readonly runs: ScheduleRuns;
+  lastSearch: ScheduleSearch | undefined;
   readonly #connection: QueueConnection;
   readonly #declared = new Map<string, DeclaredSchedule>();
   /** For each declared schedule, what the last poll found. An unchanged record then needs no work until `until`. */
@@ -75,19 +76,28 @@ export class Scheduler implements WorkerFeature {
     connection.timers.on('', async (name, view, report) =>
       this.#fire(name, await this.#push(name, this.records.viewOf(view), report), report),
     );
-    connection.timers.onClockBack.push((isCertain) =>
-      // A write also ends a lease that was taken by the wrong clock. At a worker's start, schedules follow their jobs.
-      this.records.forEach(GROUP, (name, view) =>
-        this.update(
-          name,
-          (state) => {
-            const next = state && this.#inQueueOfJob(name, state);
-            return next && (isCertain || next !== state) ? next : undefined;
-          },
-          view,
-        ),
-      ),
-    );
+    connection.timers.onClockBack.push((isCertain) => this.#repairAll(isCertain));
+  }
+
+  /** A write also ends a lease that was taken by the wrong clock. At a worker's start, schedules follow their jobs. */
+  async #repairAll(isClockBack: boolean): Promise<void> {
+    const repaired = (name: string, state: ScheduleState | null) => {
+      const next = state && this.#inQueueOfJob(name, state);
+      return next && (isClockBack || next !== state) ? next : undefined;
+    };
+    await this.search((name, view) => this.update(name, (state) => repaired(name, state), view));
+  }
+
+  /** Reads all schedules. */
+  async search(visit?: (name: string, view: ScheduleView) => unknown): Promise<ScheduleSearch> {
+    const inCode = new Map<string, ScheduleState>();
+    let count = 0;
+    await this.records.forEach(GROUP, (name, view) => {
+      count += 1;
+      if (view.value?.template === null) inCode.set(name, view.value);
+      return visit?.(name, view);
+    });
+    return (this.lastSearch = { inCode, count, at: performance.now() });
   }
 
   get declared(): ReadonlyMap<string, DeclaredSchedule> {

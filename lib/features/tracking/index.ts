@@ -19,3 +19,4 @@ export * from './tracked-admin.js';
 export * from './tracked-job.js';
 export { claimOf } from './tracked-runs.js';
 export * from './tracker.js';
+export { HistoryTrimmer } from './history-trimmer.js';

@@ -1,8 +1,11 @@
 import * as v from 'valibot';
 import { NAME, parseArgument } from '../../contract/index.js';
+import { endsWithin } from '../../internal/deadline.js';
+import { InFlight } from '../../internal/in-flight.js';
 import { BOOLEAN, type EntriesOf, oneOf } from '../../internal/options.js';
 import { deletionOptions, timeAgo } from '../../queue/index.js';
 import { assertWritten, PAGE } from '../../state/index.js';
+import { HistoryTrimmer } from './history-trimmer.js';
 import { type JobDetails, readDetails } from './job-details.js';
 import {
   claimLeftMs,
@@ -100,47 +103,42 @@ export class JobHistory {
 }
 
 const SWEEP_MS = 60_000;
-/** A history that is growing is trimmed this often. */
-const TRIM_MS = 5_000;
+const STOP_WAIT_MS = 1_000;
 const DELETE_LIMIT = 1_000;
 
 /** A worker's share of the retention: it trims the history of its own queues, and removes expired records of any kind. */
 export class HistorySweeper {
+  readonly trimmer: HistoryTrimmer;
   readonly #records: JobRecords;
   readonly #worker: { readonly queues: readonly string[] };
-  readonly #grown = new Set<string>();
+  readonly #sweeps = new InFlight();
   #sweptAt = -Infinity;
 
-  constructor(records: JobRecords, worker: { readonly queues: readonly string[] }) {
+  constructor(connection: string, records: JobRecords, worker: { readonly queues: readonly string[] }) {
+    this.trimmer = new HistoryTrimmer(connection, records);
     this.#records = records;
     this.#worker = worker;
   }
 
-  noteFinished(queue: string): void {
-    this.#grown.add(queue);
+  /** Returns the milliseconds until the next call. Each call removes one batch of expired records, so that a stop can end it. */
+  sweep(signal: AbortSignal): Promise<number> {
+    return this.#sweeps.track(this.#sweep(signal));
   }
 
-  /** Returns the milliseconds until the next call. Each call deletes one batch of each sort, so that a stop can end it. */
-  async sweep(): Promise<number> {
-    const { client } = this.#records;
+  /** Gives the first sweep of a short-lived worker the time to end. Never rejects. */
+  async finish(): Promise<void> {
+    const handedOver = this.#sweeps.ended().then(() => this.trimmer.handOver());
+    await endsWithin(STOP_WAIT_MS, handedOver);
+  }
+
+  async #sweep(signal: AbortSignal): Promise<number> {
     const isDue = performance.now() - this.#sweptAt >= SWEEP_MS;
-    const queues = isDue ? new Set([...this.#worker.queues, ...this.#grown]) : [...this.#grown];
-    this.#grown.clear();
-    const hasMoreExpired = isDue && (await client.store.removeExpired(DELETE_LIMIT)) >= DELETE_LIMIT;
-    let hasMore = hasMoreExpired;
-    for (const queue of queues) {
-      for (const state of FINISHED_STATES) {
-        const options = { keep: this.#records.historyOf(queue).maxCount, limit: DELETE_LIMIT };
-        const deleted = await client.store.trim(
-          this.#records.kind,
-          this.#records.groupOf(queue, state),
-          options,
-        );
-        if (deleted >= DELETE_LIMIT) this.#grown.add(queue);
-        hasMore ||= deleted >= DELETE_LIMIT;
-      }
+    const hasMore = isDue && (await this.#records.client.store.removeExpired(DELETE_LIMIT)) >= DELETE_LIMIT;
+    if (isDue && !hasMore) {
+      this.#sweptAt = performance.now();
+      for (const queue of this.#worker.queues) this.trimmer.note(queue, 0);
     }
-    if (isDue && !hasMoreExpired) this.#sweptAt = performance.now();
-    return hasMore ? 0 : TRIM_MS;
+    const waitMs = await this.trimmer.trimDue(signal);
+    return hasMore ? 0 : waitMs;
   }
 }

@@ -82,7 +82,9 @@ export class TrackedRuns implements Feature {
     this.#records = records;
     this.#worker = worker;
     this.#outages = new Outages(connection, worker);
-    this.#sweeper = connection.hasStateStore ? new HistorySweeper(records, worker.options) : null;
+    this.#sweeper = connection.hasStateStore
+      ? new HistorySweeper(connection.name, records, worker.options)
+      : null;
     this.#claimOptions = {
       worker: worker.options.name,
       renews: worker.options.renewLeases || !capabilities.extend,
@@ -105,9 +107,9 @@ export class TrackedRuns implements Feature {
     await this.#records.client.store.connect().catch(ignoreOutage);
   }
 
-  async periodicTask(): Promise<number | null> {
+  async periodicTask(signal: AbortSignal): Promise<number | null> {
     try {
-      return (await this.#sweeper?.sweep()) ?? null;
+      return (await this.#sweeper?.sweep(signal)) ?? null;
     } catch (error) {
       // Without its tables, the store has nothing to remove. Whatever needs them reports that they are missing.
       if (error instanceof SchemaOutdatedException) return 60_000;
@@ -202,7 +204,9 @@ export class TrackedRuns implements Feature {
   }
 
   async beforeStop(): Promise<void> {
-    if (this.#expectsTracked) await endsWithin(SHORT_RETRY_MS, this.#cleanUps.ended());
+    if (!this.#expectsTracked) return;
+    const sweeping = this.#worker.stopping.aborted ? this.#sweeper?.finish() : undefined;
+    await Promise.all([sweeping, endsWithin(SHORT_RETRY_MS, this.#cleanUps.ended())]);
   }
 
   /** The claim of a reserve must also end if its job is settled before `beforeRun()`. */
@@ -261,7 +265,7 @@ export class TrackedRuns implements Feature {
     if (delivery.ack === undefined)
       return this.#recordNow(delivery, claim, verdict, async () => claim.end(outcome));
     run.isConcluded = false;
-    this.#sweeper?.noteFinished(delivery.job.queue);
+    this.#sweeper?.trimmer.note(delivery.job.queue);
     return void claim.end(outcome);
   }
 
@@ -275,7 +279,7 @@ export class TrackedRuns implements Feature {
     try {
       const retryMs = isFinal ? claim.lengthMs : SHORT_RETRY_MS;
       const record = await this.#outages.retry(delivery, retryMs, end);
-      if (record !== null && isFinished(record.state)) this.#sweeper?.noteFinished(delivery.job.queue);
+      if (record !== null && isFinished(record.state)) this.#sweeper?.trimmer.note(delivery.job.queue);
       if (claim.owns(record) && record?.state !== 'cancelled') return undefined;
       return await this.#yieldTo(record, delivery, claim);
     } catch (error) {
@@ -348,7 +352,7 @@ export class TrackedRuns implements Feature {
     if (record?.state === 'cancelled' && !isKeyInUse) {
       const records = this.#records;
       await this.#outages.retry(delivery, SHORT_RETRY_MS, () => records.cancelLaterLinks(job.body));
-      this.#sweeper?.noteFinished(job.queue);
+      this.#sweeper?.trimmer.note(job.queue);
       return {
         action: 'discard',
         error: new JobCancelledException(`Job ${job.class} (${job.id}) was cancelled.`),

@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
 import type { FailedJobsOption, NewJob } from '../../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
@@ -8,6 +8,7 @@ import { SETTLEMENTS } from '../../support/backends/jobs.js';
 import { backendContext, newJob, openBackend, openOrm, temporaryFile } from '../../support/sql/files.js';
 import { openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
 import { describeOnEachDatabase } from '../../support/sql/state.js';
+import { withTimersStopped } from '../../support/time.js';
 
 const FORBID_DELETES = {
   sqlite: `create trigger keep before delete on kinetis_queue_failed_jobs begin select raise(abort, 'kept'); end`,
@@ -74,6 +75,30 @@ describeOnEachDatabase('failed jobs', (driver) => {
     const { backend } = await open({ maxCount: 1 });
     await failAll(backend, jobsOf(250));
     await waitFor('one failed job', async () => (await backend.count('mail')).failed === 1);
+  });
+
+  it('are counted after 1% of the limit in failures, and by the worker of the last failure', async () => {
+    const random = vi.spyOn(Math, 'random').mockReturnValue(0);
+    onTestFinished(() => random.mockRestore());
+    const failedJobs = { maxCount: 400 };
+    const { orm, backend } = await open(failedJobs);
+    const [early, late] = [await openBackend({ orm, failedJobs }), await openBackend({ orm, failedJobs })];
+    const kept = async () => (await backend.count('mail')).failed;
+    await failAll(backend, jobsOf(400));
+    await withTimersStopped(async () => {
+      await failAll(early, jobsOf(3));
+      expect(await kept()).toBe(403);
+      await failAll(early, jobsOf(1));
+      expect(await kept()).toBe(400);
+      for (const worker of [early, late]) await failAll(worker, jobsOf(1));
+      await early.close();
+      expect(await kept()).toBe(402);
+      await late.close();
+      expect(await kept()).toBe(400);
+      await failAll(backend, jobsOf(1));
+      vi.advanceTimersByTime(400);
+    });
+    await waitFor('the count after the last failure', async () => (await kept()) === 400);
   });
 
   it('are kept under infinite, huge and fractional limits', async () => {

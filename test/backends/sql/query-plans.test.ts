@@ -32,6 +32,8 @@ const constantCost: StatementName[] = [
   'fail',
   'pruneOldFailed',
   'pruneManyFailed',
+  'failedEnds',
+  'newestExcess',
   'listFailed',
   'listFailedOfQueue',
   'findFailed',

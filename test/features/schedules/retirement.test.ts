@@ -77,3 +77,14 @@ it('counts the declaration of a process without a worker', async () => {
   await run(110);
   expect(await due()).toEqual([]);
 });
+
+it('does not read a long list of schedules again just after the start', async () => {
+  const { other, run, calls, get } = await deploy();
+  const { value } = await other.scheduler.records.read(name);
+  await Promise.all(Array.from({ length: 100 }, (_, n) => other.scheduler.update(`copy-${n}`, () => value)));
+  await other.fire();
+  calls.length = 0;
+  await run(10);
+  expect(calls).not.toContain('state.list');
+  expect((await get()).retired).toBe(true);
+});

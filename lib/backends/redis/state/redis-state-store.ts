@@ -17,6 +17,7 @@ import {
   type StateSnapshot,
   type StateWrite,
 } from '../../../contract/index.js';
+import { deleteInBatches } from '../../../internal/batcher.js';
 import { randomText } from '../../../internal/random.js';
 import type { RedisConnection } from '../connection.js';
 import type { RedisSettings } from '../redis.options.js';
@@ -218,7 +219,12 @@ export class RedisStateStore implements QueryingStateStore {
     return (await this.#endOf(kind, group, 0)).count;
   }
 
-  async trim(kind: string, group: string, { keep, limit }: { keep: number; limit: number }): Promise<number> {
+  /** A script blocks the server, so each one deletes at most 1,000 records. */
+  trim(kind: string, group: string, { keep, limit }: { keep: number; limit: number }): Promise<number> {
+    return deleteInBatches(1_000, (size) => this.#trimBatch(kind, group, keep, size), limit);
+  }
+
+  async #trimBatch(kind: string, group: string, keep: number, limit: number): Promise<number> {
     const expected = Math.min((await this.count(kind, group)) - keep, limit);
     if (expected <= 0) return 0;
     // Another process may have trimmed meanwhile, so only the count that comes with the members says what may go.

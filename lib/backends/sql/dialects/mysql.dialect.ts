@@ -14,6 +14,7 @@ import {
   type AckAndReserve,
   type FencedSettlement,
   type InsertOptions,
+  type PruningBatch,
   type ReserveRequest,
   SqlDialect,
   uniqueKeyOf,
@@ -181,11 +182,8 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
     return this.#removeFailed(session, await all(session, this.sql.pickOldFailed, { maxAgeMs, limit }));
   }
 
-  async pruneExcess(session: SqlSession, queue: string, maxCount: number, limit: number): Promise<string[]> {
-    const last = await first(session, this.sql.lastKept, { queue, offset: maxCount });
-    if (last === null) return [];
-    const picked = await all(session, this.sql.pickManyFailed, { queue, seq: Number(last['seq']), limit });
-    return this.#removeFailed(session, picked);
+  async pruneExcess(session: SqlSession, batch: PruningBatch): Promise<string[]> {
+    return this.#removeFailed(session, await all(session, this.sql.pickManyFailed, batch));
   }
 
   /** Deletes each queue's rows separately, because another worker may delete some first and the counts must be exact. */

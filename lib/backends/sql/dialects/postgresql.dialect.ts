@@ -203,12 +203,8 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     return queuesOf(await all(session, this.sql.pruneOldFailed, { maxAgeMs, limit }));
   }
 
-  async pruneExcess(session: SqlSession, queue: string, maxCount: number, limit: number): Promise<string[]> {
-    return queuesOf(await all(session, this.sql.pruneManyFailed, { queue, maxCount, limit }));
-  }
-
-  override async pruneOlderAndExcess(session: SqlSession, batch: PruningBatch): Promise<string[]> {
-    return queuesOf(await all(session, this.sql.pruneOldAndManyFailed, batch));
+  async pruneExcess(session: SqlSession, batch: PruningBatch): Promise<string[]> {
+    return queuesOf(await all(session, this.sql.pruneManyFailed, batch));
   }
 
   override async retryOneFailed(session: SqlSession, id: string, serial?: number) {

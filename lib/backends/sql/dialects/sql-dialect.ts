@@ -195,12 +195,7 @@ export abstract class SqlDialect<Name extends string = never> {
 
   /** Both delete up to `limit` failed jobs that the retention no longer covers, and return the queue of each. */
   abstract pruneOlder(session: SqlSession, maxAgeMs: number, limit: number): Promise<readonly string[]>;
-  abstract pruneExcess(
-    session: SqlSession,
-    queue: string,
-    maxCount: number,
-    limit: number,
-  ): Promise<readonly string[]>;
+  abstract pruneExcess(session: SqlSession, batch: PruningBatch): Promise<readonly string[]>;
 
   /** Runs a migration while no other process runs one. It is atomic if the database supports that. */
   abstract exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T>;
@@ -263,9 +258,6 @@ export abstract class SqlDialect<Name extends string = never> {
     return this.retryFailed(session, [Number(row['seq'])], isSame);
   }
 
-  /** Does the work of `pruneOlder()` and `pruneExcess()` in one statement. */
-  pruneOlderAndExcess?(session: SqlSession, batch: PruningBatch): Promise<string[]>;
-
   /** Copies failed jobs to their queues unless their unique key is held, and returns those that it copied. */
   protected async requeue(session: SqlSession, failed: readonly SqlRow[]): Promise<readonly SqlRow[]> {
     const stored = await all(session, this.sql.retryFailed, seqList(seqsOf(failed)));
@@ -274,7 +266,8 @@ export abstract class SqlDialect<Name extends string = never> {
   }
 }
 
-export type PruningBatch = Readonly<{ maxAgeMs: number; queue: string; maxCount: number; limit: number }>;
+/** `seq` and `countedAt` are from `newestExcess`. */
+export type PruningBatch = Readonly<{ queue: string; seq: number; countedAt: number; limit: number }>;
 
 /** Identifies a row's unique key across queues, as JSON. Returns null if the row has none. */
 export function uniqueKeyOf(row: SqlRow): string | null {

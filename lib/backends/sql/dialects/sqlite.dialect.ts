@@ -25,6 +25,7 @@ import {
   type FencedSettlement,
   inOrder,
   type InsertOptions,
+  type PruningBatch,
   type ReserveRequest,
   SqlDialect,
 } from './sql-dialect.js';
@@ -151,8 +152,8 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     return queuesOf(await all(session, this.sql.pruneOldFailed, { maxAgeMs, limit }));
   }
 
-  async pruneExcess(session: SqlSession, queue: string, maxCount: number, limit: number): Promise<string[]> {
-    return queuesOf(await all(session, this.sql.pruneManyFailed, { queue, maxCount, limit }));
+  async pruneExcess(session: SqlSession, batch: PruningBatch): Promise<string[]> {
+    return queuesOf(await all(session, this.sql.pruneManyFailed, batch));
   }
 
   exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T> {

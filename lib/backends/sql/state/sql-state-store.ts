@@ -17,7 +17,7 @@ import {
   type StoreOptions,
   UnserializableJobException,
 } from '../../../contract/index.js';
-import { Batchers } from '../../../internal/batcher.js';
+import { Batchers, deleteInBatches } from '../../../internal/batcher.js';
 import { isDuplicateKey } from '../dialects/driver-errors.js';
 import type { SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first, textList } from '../dialects/statement.js';
@@ -240,13 +240,15 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
     return Number(row?.['records']);
   }
 
-  trim(kind: string, group: string, { keep, limit }: { keep: number; limit: number }): Promise<number> {
-    return this.#run(async (session, dialect) => {
-      const excess = await first(session, dialect.sql.firstExcess, { kind, group, keep });
-      if (excess === null) return 0;
-      const [position, name] = placeOf(excess);
-      return dialect.trim(session, { kind, group, position, name, limit });
-    });
+  async trim(kind: string, group: string, { keep, limit }: { keep: number; limit: number }): Promise<number> {
+    const excess = await this.#run((session, { sql }) =>
+      first(session, sql.firstExcess, { kind, group, keep }),
+    );
+    if (excess === null) return 0;
+    const [position, name] = placeOf(excess);
+    const trimBatch = (size: number) =>
+      this.#run((session, dialect) => dialect.trim(session, { kind, group, position, name, limit: size }));
+    return deleteInBatches(MAX_BATCH_COUNT, trimBatch, limit);
   }
 
   removeExpired(limit: number): Promise<number> {

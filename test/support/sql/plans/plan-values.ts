@@ -29,7 +29,7 @@ export const VALUES: PlanValues = {
   leaseSeconds: 90,
   state: 1,
   maxAgeMs: 30 * 24 * 3_600_000,
-  maxCount: 10_000,
+  countedAt: 0,
 };
 
 /** The same value for each of the rows that are held. */

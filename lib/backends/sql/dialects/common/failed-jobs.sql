@@ -34,6 +34,30 @@ limit kinetis_limit() /*if sliced: offset :offset */;
 -- Returns the position of the newest failed job, or null.
 select max(seq) as seq from kinetis_queue_failed_jobs;
 
+-- name: failedEnds
+-- Returns the first and last position of a queue's failed jobs, and the age of the oldest failed job of any queue.
+-- On PostgreSQL the queue is a range, so that the planner uses the queue's index instead of scanning all failed jobs.
+select
+  (
+    select seq from kinetis_queue_failed_jobs /*if mysql: force index (kinetis_queue_failed_jobs_queue) */
+    where /*if postgresql: queue >= :queue and queue <= :queue */ /*if sqlite mysql: queue = :queue */
+    order by queue, seq limit 1
+  ) as first_seq,
+  (
+    select seq from kinetis_queue_failed_jobs /*if mysql: force index (kinetis_queue_failed_jobs_queue) */
+    where /*if postgresql: queue >= :queue and queue <= :queue */ /*if sqlite mysql: queue = :queue */
+    order by queue desc, seq desc limit 1
+  ) as last_seq,
+  kinetis_now() - (select min(failed_at) from kinetis_queue_failed_jobs) as oldest_ms;
+
+-- name: newestExcess
+-- Returns the newest of a queue's failed jobs that exceed the maximum count. It reads the index entries of all that are kept.
+select seq, (select kinetis_now()) as now
+from kinetis_queue_failed_jobs /*if mysql: force index (kinetis_queue_failed_jobs_queue) */
+where /*if postgresql: queue >= :queue and queue <= :queue */ /*if sqlite mysql: queue = :queue */
+order by queue desc, seq desc
+limit 1 offset /*if postgresql: (select :offset::bigint) */ /*if sqlite mysql: :offset */;
+
 -- name: oldestFailed
 -- Returns the oldest failed jobs in a range of positions.
 select seq, failed_at, kinetis_now() as now from kinetis_queue_failed_jobs

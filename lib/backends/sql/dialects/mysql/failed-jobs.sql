@@ -42,10 +42,6 @@ order by failed_at
 limit :limit
 for update skip locked;
 
--- name: lastKept
--- Returns the newest of a queue's failed jobs that exceed the maximum count.
-select seq from kinetis_queue_failed_jobs where queue = :queue order by seq desc limit 1 offset :offset;
-
 -- name: pickManyFailed
 -- Returns a batch of a queue's failed jobs up to a position. Rows that another worker has locked are skipped.
 select seq, queue from kinetis_queue_failed_jobs

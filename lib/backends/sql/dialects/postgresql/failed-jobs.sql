@@ -11,16 +11,27 @@ where seq = any (array(
 
 -- name: pruneOldFailed
 -- Deletes a batch of failed jobs that are older than the retention.
-delete from kinetis_queue_failed_jobs where seq = any (array(@include lockOldFailed)) returning queue;
+delete from kinetis_queue_failed_jobs
+where seq = any (array(
+  select seq from kinetis_queue_failed_jobs
+  where failed_at < kinetis_now() - :maxAgeMs::bigint
+  order by failed_at
+  limit :limit::bigint
+  for update skip locked
+))
+returning queue;
 
 -- name: pruneManyFailed
--- Deletes a batch of a queue's oldest failed jobs above the maximum count.
-delete from kinetis_queue_failed_jobs where seq = any (array(@include lockExcessFailed)) returning queue;
-
--- name: pruneOldAndManyFailed
--- Deletes both batches.
+-- Deletes a batch of a queue's failed jobs up to a position. The range of queues is explained in `failedEnds`.
+-- The position would not end a scan of that range, so it only filters the oldest jobs.
 delete from kinetis_queue_failed_jobs
-where seq = any (array(@include lockOldFailed) || array(@include lockExcessFailed))
+where seq = any (array(
+  select seq from kinetis_queue_failed_jobs
+  where seq + 0 <= :seq::bigint and seq = any (array(
+    select seq from kinetis_queue_failed_jobs where queue >= :queue and queue <= :queue order by queue, seq limit kinetis_limit()
+  ))
+  for update skip locked
+))
 returning queue;
 
 -- name: retryOneFailed

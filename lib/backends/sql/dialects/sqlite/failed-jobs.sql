@@ -15,9 +15,9 @@ where seq in (
 returning queue;
 
 -- name: pruneManyFailed
--- Deletes a batch of a queue's oldest failed jobs above the maximum count.
+-- Deletes a batch of a queue's failed jobs up to a position. After a flush, SQLite gives the same positions to new failures.
 delete from kinetis_queue_failed_jobs
 where seq in (
-  select seq from kinetis_queue_failed_jobs where queue = :queue order by seq desc limit +:limit offset :maxCount
-)
+  select seq from kinetis_queue_failed_jobs where queue = :queue and seq <= :seq order by seq limit +:limit
+) and +failed_at <= :countedAt
 returning queue;
