@@ -26,6 +26,20 @@ for (const site of ['memory', 'sqlite', 'redis', 'postgres', 'mariadb', 'rabbitm
       }));
     if (site === 'rabbitmq') return;
 
+    it.runIf(site === 'sqlite')(
+      'large keep counts are applied once per 1% of them, without a count of the queue',
+      () =>
+        run(async (p) => {
+          const { connection, statuses } = await storeOf(p.queue);
+          const trim = vi.spyOn(statuses, 'trim');
+          const count = vi.spyOn(connection.backend, 'count');
+          await p.queue.addBulk(bulkOf(18, () => ({ removeOnComplete: 1_600, removeOnFail: 1 })));
+          await p.work(18, async ({ data }) => data >= 2 || fail());
+          expect([trim.mock.calls.length, count.mock.calls.length]).toEqual([1, 0]);
+          expect(dataOf(await p.queue.getFailed())).toEqual([1]);
+        }),
+    );
+
     it('pages add up to the whole list, and do not read it', () =>
       run(async (p) => {
         await p.queue.addBulk(bulkOf(24));

@@ -73,8 +73,8 @@ describe.runIf(isTested('postgres'))('the plans of the statements on PostgreSQL'
   describe('after a vacuum under an old snapshot recorded the tables as empty', () => {
     beforeAll(() => backlog.refillAfterVacuum());
 
-    // The others serve operators, and may be slow until the server has analyzed the tables again.
-    const ofWorkers = cases.filter(({ name }) => !/Failed|[qQ]ueues|scan/.test(name));
+    // The others serve operators and retention, and may be slow until the server has analyzed the tables again.
+    const ofWorkers = cases.filter(({ name }) => !/[fF]ailed|Excess|[qQ]ueues|scan/.test(name));
 
     it.each(ofWorkers)('$name: no backlog is walked or sorted ($mode)', async ({ mode, name }) => {
       expect(await growsOnPostgresql(backlog, name, mode)).toEqual([]);

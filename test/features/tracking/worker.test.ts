@@ -64,7 +64,8 @@ describe('the cost of tracking in separate requests', () => {
   });
 
   it('is one write for a push of 100 jobs, and three writes and no read for their deliveries', async () => {
-    const { fixture, calls } = await open();
+    // The workers of a longer history also share a record for its trims.
+    const { fixture, calls } = await open({ history: { maxCount: 100 } });
     await fixture.queue.pushMany(Array.from({ length: 100 }, () => new LabelledJob('a')));
     expect(calls.splice(0)).toEqual(['state.write']);
     await fixture.worker({ concurrency: 100, maxJobs: 100 }).run();
