@@ -115,7 +115,12 @@ export function markBuiltIn<Target extends Bypassed>(target: Target): Target {
     seen.removeJob === removeJob &&
     seen.read === read &&
     seen.write === write;
-  return Object.assign(target, { builtIn: { isIntact } });
+  return Object.assign(target, { builtIn: { isIntact, count: Reflect.get(target, 'count') } });
+}
+
+/** A program that wraps a backend, or replaces its `count()`, must still see every count. */
+export function hasBuiltInCount(backend: QueueBackend & { builtIn?: { count?: unknown } }): boolean {
+  return backend.builtIn?.count === backend.count && isBuiltIn(backend);
 }
 
 export function isBuiltIn(target: QueueBackend): target is CommittingBackend;

@@ -20,6 +20,7 @@ export * from './pace.js';
 export * from './optional-methods.js';
 export * from './pages.js';
 export * from './permits.js';
+export * from './probes.js';
 export * from './queue-backend.js';
 export * from './queued-job.js';
 export * from './settlement.js';

@@ -1,6 +1,6 @@
 import type { RawHeader } from './envelope.js';
 import type { Limiter } from './limits.js';
-import type { QueueBackend, QueueCounts, ReservedItem } from './queue-backend.js';
+import type { QueueBackend, ReservedItem } from './queue-backend.js';
 import type { Failure } from './settlement.js';
 import type { StateStore } from './state-store.js';
 import type { StoreOptions } from './store.js';
@@ -53,21 +53,6 @@ export interface PausingBackend extends QueueBackend {
    * @internal
    */
   readPause?(queue: string): Promise<boolean>;
-}
-
-export type ReadyCounts = Pick<QueueCounts, 'ready' | 'oldestReadySeconds' | 'paused'>;
-
-/** Returns a part of `count()`. The SQL backend then reads no delayed or failed job. */
-export function countReady(
-  backend: QueueBackend & { countReady?(queue: string): Promise<ReadyCounts> },
-  queue: string,
-): Promise<ReadyCounts> {
-  return backend.countReady?.(queue) ?? backend.count(queue);
-}
-
-/** Returns `paused` of `count()`, without a count if the backend can. */
-export async function isQueuePaused(backend: QueueBackend, queue: string): Promise<boolean> {
-  return canPause(backend) && (backend.readPause?.(queue) ?? (await backend.count(queue)).paused);
 }
 
 export function canPause(backend: QueueBackend): backend is PausingBackend {

@@ -7,7 +7,6 @@ import {
   leaseSecondsOf,
   type NewJob,
   type QueueCounts,
-  type ReadyCounts,
   type RawHeader,
   type Receipt,
   type ReturnSettlement,
@@ -184,20 +183,12 @@ export function foundJobOf(row: SqlRow): StoredJob {
 }
 
 export function countsOf(row: SqlRow, keepsFailed: boolean): QueueCounts {
-  const { ready, ...others } = readyCountsOf(row);
-  return {
-    ready,
-    delayed: Number(row['delayed_jobs']),
-    reserved: Number(row['reserved_jobs']),
-    failed: keepsFailed ? Number(row['failed_jobs']) : null,
-    ...others,
-  };
-}
-
-export function readyCountsOf(row: SqlRow): ReadyCounts {
   const { oldest_ms: oldestMs = null } = row;
   return {
     ready: Number(row['ready_jobs']),
+    delayed: Number(row['delayed_jobs']),
+    reserved: Number(row['reserved_jobs']),
+    failed: keepsFailed ? Number(row['failed_jobs']) : null,
     oldestReadySeconds: oldestMs === null ? null : Math.max(0, Number(oldestMs) / 1_000),
     paused: isTrue(row['paused']),
   };

@@ -32,7 +32,6 @@ import {
   type PausingBackend,
   placeOfCursor,
   type QueueCounts,
-  type ReadyCounts,
   type QueuedJob,
   type ReservedItem,
   type RetryAllResult,
@@ -66,7 +65,6 @@ import {
   foundJobOf,
   isStorableId,
   queuesOf,
-  readyCountsOf,
   readyQueuesOf,
   reservedItemOf,
   storedJobOf,
@@ -260,10 +258,6 @@ export class SqlBackend
   async count(queue: string): Promise<QueueCounts> {
     const row = await this.#run('count()', (session, dialect) => countJobs(session, dialect, queue));
     return countsOf(row, this.capabilities.failedJobs !== 'no');
-  }
-
-  async countReady(queue: string): Promise<ReadyCounts> {
-    return readyCountsOf((await this.#read('count()', 'countReady', { queue }))[0] ?? {});
   }
 
   async clear(queue: string): Promise<number> {

@@ -1,4 +1,4 @@
-import { isQueuePaused, type QueueBackend } from '../../contract/index.js';
+import type { QueueBackend } from '../../contract/index.js';
 import type { Feature } from '../../queue/index.js';
 import type { WorkerLog } from '../report/log.js';
 
@@ -6,10 +6,11 @@ import type { WorkerLog } from '../report/log.js';
 export function pausedQueues(backend: QueueBackend, queues: readonly string[], log: WorkerLog): Feature {
   return {
     async periodicTask(signal) {
+      if (!backend.capabilities.pause) return null;
       const paused: string[] = [];
       try {
         // One at a time, so that a long list does not delay the first poll.
-        for (const queue of queues) if (await isQueuePaused(backend, queue)) paused.push(queue);
+        for (const queue of queues) if ((await backend.count(queue)).paused) paused.push(queue);
       } catch {
         // The fetch loop reports problems with the server.
         return null;

@@ -1,4 +1,3 @@
-import { countReady } from '../../contract/index.js';
 import { type Feature, ignoreOutage, type QueueConnection } from '../../queue/index.js';
 import type { Slots } from '../fetch/slots.js';
 import type { WorkerContext } from '../options.js';
@@ -8,8 +7,6 @@ const LONG_WAIT_MS = 10_000;
 /** Bounds the requests of a busy worker whose other queues are merely empty. */
 const COUNTS_PER_CHECK = 3;
 const LONGEST_RECOUNT_MS = 30_000;
-/** A long backlog that a pause or a limit holds is counted less often. */
-const RECOUNT_MS_PER_JOB = 10;
 
 const ADVICE =
   'Give each queue its own slots with concurrencyPerQueue or --concurrency-per-queue, and set no lower total concurrency.';
@@ -33,14 +30,13 @@ export function starvedQueues(
   let stalls = new Map<string, Stall>();
 
   async function isStarved(queue: string, stall: Stall, now: number): Promise<boolean> {
-    const { ready, paused, oldestReadySeconds } = await countReady(connection.backend, queue);
+    const { ready, paused, oldestReadySeconds } = await connection.backend.count(queue);
     const hasJobs = holdsJobOf(queue) || (ready > 0 && !paused);
     stall.seenAt = hasJobs ? (stall.seenAt ?? now) : null;
     // A broker does not report the age of a job.
     const ageMs = Math.max((oldestReadySeconds ?? 0) * 1_000, now - (stall.seenAt ?? now));
     const leftMs = LONG_WAIT_MS - Math.min(ageMs, now - stall.since + CHECK_MS);
-    const recountMs = Math.max(Math.min(now - stall.since, LONGEST_RECOUNT_MS), ready * RECOUNT_MS_PER_JOB);
-    stall.countAt = now + (hasJobs && leftMs > 0 ? leftMs : recountMs);
+    stall.countAt = now + (hasJobs && leftMs > 0 ? leftMs : Math.min(now - stall.since, LONGEST_RECOUNT_MS));
     return hasJobs && leftMs <= 0 && !(await connection.limitStatus(queue, 1))?.heldBy;
   }
 

@@ -48,26 +48,6 @@ select
   exists (select 1 from kinetis_queue_paused_queues where queue = :queue) as paused
 from clock, ready, waiting;
 
--- name: countReady
--- Like `count`, but it reads only the jobs that are ready or due, including grouped ones.
-select
-  count(*) as ready_jobs,
-  kinetis_now() - min(due_at) as oldest_ms,
-  exists (select 1 from kinetis_queue_paused_queues where queue = :queue) as paused
-from (
-  select due_at from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */ where queue = :queue and state = 0
-  union all
-  select due_at from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
-  where
-    queue = :queue and state > 0 /*if mysql: and state in (1, 2) */ and due_at <= (select kinetis_now())
-    /*if postgresql: and due_at >= (select -9007199254740991) */
-  union all
-  select due_at % kinetis_group_ready() from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
-  where
-    queue = :queue and state > 0 and state = 2
-    and due_at between (select kinetis_group_ready()) and (select kinetis_group_timed() + kinetis_now())
-) as jobs;
-
 -- name: countLowPriority
 -- Counts the ready jobs of a queue that have a negative rank.
 select count(*) as jobs from kinetis_queue_jobs ready where ready.queue = :queue and ready.state = 0 and ready.rank < 0;
