@@ -78,6 +78,8 @@ const VARIANTS = [
   'grouped',
   'of queue',
   'of group',
+  'probing',
+  'unless locked',
   'watching',
   'committing',
   'freely',

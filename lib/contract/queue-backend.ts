@@ -9,6 +9,13 @@ import type { NewJob, StoreOptions, StoreOutcome } from './store.js';
 export interface ReserveOptions {
   /** Only a backend with `groups` gets it. Without it, the calls of a chunk handler are small when many groups wait. */
   readonly chunks?: ChunkRequest | undefined;
+  /**
+   * The caller keeps polling, so the backend may leave out a limited queue that other workers are serving. `waitForWork()`
+   * must then end when that queue is worth another reserve.
+   *
+   * @internal
+   */
+  readonly keepsPolling?: boolean | undefined;
 }
 
 /** Limits of `waitForWork()`. */

@@ -16,6 +16,11 @@ export class Notifier {
     for (const topic of topics) this.#notified.set(topic, false);
   }
 
+  /** Whether the topic was notified since its last poll began. */
+  isNotified(topic: string): boolean {
+    return this.#notified.get(topic) === true;
+  }
+
   notify(topic: string): void {
     if (this.#notified.has(topic)) this.#notified.set(topic, true);
     for (const waiter of this.#waiters) if (waiter.topics.includes(topic)) waiter.wake();
@@ -29,7 +34,7 @@ export class Notifier {
 
   /** Resolves when a topic is notified, the timeout ends or the signal aborts. Leaves no timer behind. */
   async wait(topics: readonly string[], timeoutMs: number, signal: AbortSignal): Promise<void> {
-    if (signal.aborted || timeoutMs <= 0 || topics.some((topic) => this.#notified.get(topic) === true))
+    if (signal.aborted || timeoutMs <= 0 || topics.some((topic) => this.isNotified(topic)))
       return;
     await new Promise<void>((resolve) => {
       const wake = (): void => {

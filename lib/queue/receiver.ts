@@ -87,7 +87,7 @@ export class Receiver {
   /** Reserves and waits in turn until it has an item, the timeout ends or the signal aborts. */
   async poll(queues: readonly string[], options: PollOptions): Promise<PollResult> {
     const backend = this.#backend;
-    const { limit, signal, chunks, reserveOrder = queues } = options;
+    const { limit, signal, chunks, keepsPolling, reserveOrder = queues } = options;
     let requestedAt = performance.now();
     const deadline = requestedAt + options.timeoutMs;
     while (queues.length > 0 && !signal.aborted) {
@@ -96,7 +96,7 @@ export class Receiver {
         reserveOrder,
         limit,
         signal,
-        (claim ?? chunks) && { claim, chunks },
+        claim || chunks || keepsPolling ? { claim, chunks, keepsPolling } : undefined,
       );
       if (reserved.length > 0) return { items: reserved, requestedAt };
       requestedAt = performance.now();

@@ -58,6 +58,7 @@ export class Notifications {
   #announcement: { readonly text: string; readonly since: number } | undefined;
   /** When a poll last found a job in each queue. */
   readonly #foundAt = new Map<string, number>();
+  readonly #awaited = new Set<string>();
   #pushedAt = -Infinity;
   #pushingSince = 0;
   #isEnabled: boolean;
@@ -92,13 +93,16 @@ export class Notifications {
     this.#foundAt.set(queue, performance.now());
   }
 
-  /** Returns a function to call if the poll leaves the queues empty. It tells other idle workers not to poll (ADR 0053). */
-  beforePoll(queues: readonly string[]): () => void {
+  /**
+   * Returns a function to call with the queues in which the poll has left nothing to start. It tells other idle workers not
+   * to poll (ADR 0053).
+   */
+  beforePoll(queues: readonly string[]): (emptied: readonly string[]) => void {
     this.local.beforePoll(queues);
     const since = this.#received;
-    return () => {
+    return (emptied) => {
       if (this.#announcement !== undefined) return;
-      const covered = queues
+      const covered = emptied
         .filter((queue) => (this.#notifiedAt.get(queue) ?? Infinity) <= since)
         .slice(0, MAX_ANNOUNCED_QUEUES);
       const text = this.#standby.announcementOf(covered);
@@ -106,6 +110,19 @@ export class Notifications {
       this.#announcement = { text, since };
       this.#send(text).catch(() => (this.#announcement = undefined));
     };
+  }
+
+  /** Says whether an idle worker of this process will wake for a limit of the queue before the others poll again. */
+  setAwaited(queue: string, isAwaited: boolean): void {
+    if (isAwaited) this.#awaited.add(queue);
+    else this.#awaited.delete(queue);
+  }
+
+  /** Call when this process may have no free slot. Workers on standby do not know when a limit ends, so one must take over. */
+  handOver(): void {
+    if (this.#awaited.size === 0) return;
+    for (const queue of this.#awaited) this.publish(queue);
+    this.#awaited.clear();
   }
 
   listen(): void {
@@ -138,6 +155,7 @@ export class Notifications {
 
   /** Sends the notifications that were held back, and stops listening. */
   async close(): Promise<void> {
+    this.handOver();
     const stopped = this.#listening?.then((listener) => listener?.close());
     await endsWithin(CLOSE_TIMEOUT_MS, Promise.all([this.#throttle.close(), stopped]));
     this.#standby.close();

@@ -1,3 +1,18 @@
+-- name: configureRound
+-- A condition that is always true, for the statement that takes the lock of a queue's groups.
+-- The settings end with the transaction. They bound the wait for the lock, and how long a frozen worker can keep it. They
+-- also keep the later statements on their indexes, whatever the statistics say about tables that change this fast. One
+-- plan therefore fits all values.
+concat(
+  set_config('lock_timeout', '1s', true),
+  set_config('idle_in_transaction_session_timeout', :idleMs, true),
+  set_config('enable_seqscan', 'off', true),
+  set_config('enable_bitmapscan', 'off', true),
+  set_config('enable_sort', 'off', true),
+  set_config('plan_cache_mode', 'force_generic_plan', true),
+  set_config('jit', 'off', true)
+) <> ''
+
 -- name: lockRecords
 -- Locks the existing records in the order of the lists, and compares their versions. owner: the change that a write is part of.
 -- Each list is joined by record separators (U+001E), which needs no escaping. A null is empty.

@@ -135,7 +135,7 @@ export class SqlBackend
     this.#context = context;
     this.#notifications = new Notifications(client, settings, warn);
     this.#storeBatches = new StoreBatches(client, this.#notifications, settings);
-    this.#groups = new SqlGroups(client, settings, context.connection);
+    this.#groups = new SqlGroups(client, this.#notifications, settings, context.connection);
     this.#settlements = new SettleBatches(client, settings.acquireTimeoutMs, this.#groups.limitsConcurrency);
     const state = markBuiltIn(new SqlStateStore(client, settings, context.connection));
     this.#commits = new CommitBatches(client, state, this.#settlements, this.#groups, this.#notifications);
@@ -155,7 +155,7 @@ export class SqlBackend
 
   /** A reserve on MySQL, or with limits or groups, is a transaction of several round trips, and not worth splitting. */
   get deliveriesPerRequest(): number {
-    if (this.#client.opened?.dialect.name === 'mysql' || this.#groups.isInUse) return Infinity;
+    if (this.#client.opened?.dialect.name === 'mysql' || this.#groups.isFetching) return Infinity;
     // A statement with records has a high fixed cost, so only a large one is split.
     return this.#hasStateStore && !this.#foundPlainJob && this.settlesBeforeReserve ? 25 : 1;
   }
@@ -189,13 +189,10 @@ export class SqlBackend
     options?: ClaimingOptions,
   ): Promise<ReservedItem[]> {
     if (queues.length === 0 || limit < 1) return [];
-    const announceEmpty = this.#notifications.beforePoll(queues);
     const request = { queues, limit, token: randomText(16, 'hex'), leaseSeconds: this.leaseSeconds };
     const plain = (part: ReserveRequest) => this.#commits.reserve(part, options?.claim);
     const settled = (): Promise<void> => this.#settlements.applied();
     const rows = await this.#groups.reserve({ ...options, ...request }, plain, settled);
-    // With limits or groups, each worker must poll to learn when to wake.
-    if (rows.length < limit && !this.#groups.isInUse) announceEmpty();
     const items = rows.map((row) => reservedItemOf(row, request.token, this.leaseSeconds));
     for (const item of items) this.#client.noteLease(item.leaseSeconds);
     if (items[0] !== undefined) this.#notifications.foundWork(items[0].queue);

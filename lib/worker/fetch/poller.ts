@@ -253,17 +253,10 @@ export class Poller {
       );
     if (chunks !== undefined) poll.limit = chunks.maxItems;
     const onWait = (isWaiting: boolean): boolean => (poll.isWaiting = isWaiting);
+    const keepsPolling = !this.#isNearLimit && connection.backend.capabilities.groups;
+    const request = { limit, timeoutMs, signal, claimer, chunks, keepsPolling, onWait };
     if (group.length === options.queues.length)
-      return connection.next(options.queues, {
-        limit,
-        timeoutMs,
-        signal,
-        reserveOrder,
-        claimer,
-        chunks,
-        onWait,
-      });
-    const request = { limit, timeoutMs, signal, claimer, chunks, onWait };
+      return connection.next(options.queues, { ...request, reserveOrder });
     return connection.next(reserveOrder, request).catch((error: unknown) => {
       // It is an outage only if the queues that have a long poll reject requests too.
       if (error instanceof ServerRefused && this.#groups === null)

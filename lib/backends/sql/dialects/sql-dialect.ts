@@ -32,7 +32,8 @@ export type CommonName = Exclude<
   `prune${string}` | `insertList${string}` | 'stored'
 >;
 
-export type GroupStatements = NamedStatements<keyof typeof GROUP_STATEMENTS.postgresql>;
+/** A few of them exist only in the dialect that needs them. */
+export type GroupStatements = NamedStatements<keyof typeof GROUP_STATEMENTS.postgresql | keyof typeof GROUP_STATEMENTS.mysql>;
 
 /** The most groups that one statement announces. */
 const ANNOUNCE_BATCH_SIZE = 500;
@@ -122,7 +123,7 @@ export abstract class SqlDialect<Name extends string = never> {
     protected readonly retention: FailedJobsRetention | null,
   ) {
     this.sql = this.onTables(statements);
-    this.groupSql = this.onTables<keyof GroupStatements>(GROUP_STATEMENTS[name]);
+    this.groupSql = this.onTables<string>(GROUP_STATEMENTS[name]) as GroupStatements;
   }
 
   /** Returns statements with the application's table prefix and schema. */

@@ -12,7 +12,7 @@ import {
 } from '../../../contract/index.js';
 import { isNameMismatch } from '../dialects/driver-errors.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
-import type { GroupStatements, SqlDialect } from '../dialects/sql-dialect.js';
+import { type GroupStatements, inOrder, type ReserveRequest, type SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first, isTrue, run, seqList } from '../dialects/statement.js';
 import { preparingInTransactions } from '../executor/pg.driver.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
@@ -26,9 +26,16 @@ export interface QueueRow extends GroupRow {
   limits: string | null;
 }
 
+/** What the limits of the whole queue allowed when its row had `lastTurn`. */
+interface Allowance {
+  readonly room: number;
+  readonly lastTurn: number;
+  readonly rate: Rate | undefined;
+}
+
 export type Snapshot = Awaited<ReturnType<GroupTable['snapshot']>>;
 
-/** The statements for the groups of one queue, on one connection. Only the holder of `lock()` may write. */
+/** The statements for the groups of one queue, on one connection. Each write needs the queue's lock. */
 export class GroupTable {
   readonly #session: SqlSession;
   readonly #dialect: SqlDialect;
@@ -46,17 +53,65 @@ export class GroupTable {
    * Runs work in a transaction that holds the queue's lock. Its statements see everything that the last holder wrote.
    * The server closes the connection of a process that sends nothing for `idleMs`, because the whole queue waits for it.
    */
-  async lock<T>(idleMs: number, work: (locked: GroupTable) => Promise<T>): Promise<T> {
+  lock<T>(idleMs: number, work: (locked: GroupTable) => Promise<T>): Promise<T> {
+    return this.#inTransaction(idleMs, async (table) => {
+      await run(table.#session, this.#sql.lock, { queue: this.#queue, idleMs: String(Math.ceil(idleMs)) });
+      return work(table);
+    });
+  }
+
+  /** Like `lock()`, but returns null at once if the queue's row is locked or missing. */
+  tryLock<T>(idleMs: number, work: (locked: GroupTable) => Promise<T>): Promise<T | null> {
+    return this.#inTransaction(idleMs, async (table) => {
+      const values = { queue: this.#queue, idleMs: String(Math.ceil(idleMs)) };
+      return (await first(table.#session, this.#sql.tryLock, values)) && work(table);
+    });
+  }
+
+  /** False on SQLite, where a statement is not a round trip. */
+  get isRemote(): boolean {
+    return this.#dialect.name !== 'sqlite';
+  }
+
+  /**
+   * Leases jobs of a queue without groups on a remote server. One statement takes the lock and frees it, so no worker waits for
+   * the round trips of another. Each start takes a turn, so `last_turn` shows how much of the room others have used meanwhile.
+   */
+  async leaseUngrouped(
+    { limit, token, leaseSeconds }: ReserveRequest,
+    { room, lastTurn, rate }: Allowance,
+    waits: boolean,
+  ): Promise<readonly SqlRow[]> {
+    const [session, sql, queue] = [this.#session, this.#sql, this.#queue];
+    const values = {
+      queue,
+      token,
+      leaseSeconds,
+      lastTurn,
+      limit: Math.min(limit, room),
+      maxTurn: Math.min(lastTurn + room, Number.MAX_SAFE_INTEGER),
+      intervalMs: rate ? intervalMs(rate) : 0,
+      graceMs: rate?.pace?.graceMs ?? 0,
+    };
+    if (this.#dialect.name === 'postgresql') {
+      const statement = waits ? sql.leaseUngrouped : sql.leaseUngroupedUnlessLocked;
+      return inOrder(await all(session, statement, values), [queue]);
+    }
+    // An update cannot skip a locked row, so the snapshot has probed it.
+    const changed = await run(session, sql.leaseUngrouped, values);
+    if (changed === 0) return [];
+    // One of the changed rows is that of the queue.
+    return inOrder(await all(session, sql.justLeased, { queue, token, limit: changed - 1 }), [queue]);
+  }
+
+  async #inTransaction<T>(idleMs: number, work: (table: GroupTable) => Promise<T>): Promise<T> {
     const [session, dialect] = [this.#session, this.#dialect];
     // MariaDB has a timeout for idle transactions on every connection. MySQL has only one for idle connections.
     const setsTimeout = dialect instanceof MysqlDialect && !(await dialect.server.isMariadb(session));
     if (setsTimeout) await session.run(`set session wait_timeout = ${Math.ceil(idleMs / 1_000)}`);
     const inside = dialect.name === 'postgresql' ? preparingInTransactions(session) : session;
     const attempt = (): Promise<T> =>
-      session.atomically(async () => {
-        await run(inside, this.#sql.lock, { queue: this.#queue, idleMs: String(Math.ceil(idleMs)) });
-        return work(new GroupTable(inside, dialect, this.#queue));
-      });
+      session.atomically(() => work(new GroupTable(inside, dialect, this.#queue)));
     try {
       return await attempt();
     } catch (error) {
@@ -69,11 +124,12 @@ export class GroupTable {
     }
   }
 
-  /** `running` is 0 unless `countsRunning`. */
-  async snapshot(countsRunning = false) {
+  /** `running` is 0 unless `countsRunning`. `isLocked` is false unless `probesLock`, and except on MySQL. */
+  async snapshot(countsRunning = false, probesLock = false) {
     await this.#dialect.addGroupColumns?.(this.#session);
     const counts = Number(countsRunning);
-    const row = (await first(this.#session, this.#sql.snapshot, { queue: this.#queue, counts })) ?? {};
+    const statement = probesLock && this.#dialect.name === 'mysql' ? 'snapshotProbing' : 'snapshot';
+    const row = (await first(this.#session, this.#sql[statement], { queue: this.#queue, counts })) ?? {};
     const own: QueueRow = {
       ...groupRowOf(WHOLE_QUEUE, row),
       lastTurn: Number(row['last_turn'] ?? 0),
@@ -93,6 +149,7 @@ export class GroupTable {
       overriddenAt: Number(row['overridden_at'] ?? 0),
       hasOwnRow: row['turn'] !== null,
       running: Number(row['running'] ?? 0),
+      isLocked: isTrue(row['is_locked']),
       isPaused: isTrue(row['paused']),
       hasPlainReady: isTrue(row['plain_ready']),
       hasPlainDue: isTrue(row['plain_due']),

@@ -37,15 +37,27 @@ export type RoundRequest = ReserveRequest & ReserveOptions;
 export interface RoundResult {
   /** The leased rows, in the order of delivery. */
   readonly rows: readonly SqlRow[];
-  /** True if the round leased nothing because it had a full batch of other work. Another one must follow. */
-  readonly isBehind: boolean;
+  /**
+   * Why it leased no more.
+   *
+   * - `full`: it got all that was requested, and the limits of the whole queue allow more.
+   * - `throttled`: the rate or the timed pause of the whole queue lets nothing start for `wakeInMs`.
+   * - `exhausted`: no other job is ready, or another limit holds it back.
+   * - `contended`: another connection has the lock, or has just taken what the limits allowed.
+   * - `behind`: it had a full batch of other work, and leased nothing. Another round must follow.
+   */
+  readonly end: 'full' | 'throttled' | 'exhausted' | 'contended' | 'behind';
   /** The milliseconds until a rate, a pause, a delay or a lease ends. */
   readonly wakeInMs: number;
   /** True if the queue has neither limits nor groups now, so a plain reserve will do. */
   readonly isPlain: boolean;
-  /** It is absent if the round could not read the queue. */
+  /** This field and the next are absent if the round could not read the queue. */
   readonly isOverridden?: boolean;
+  /** It rises whenever any worker starts a job of the queue. */
+  readonly lastTurn?: number;
 }
+
+export const CONTENDED: RoundResult = { rows: [], end: 'contended', wakeInMs: 0, isPlain: false };
 
 /** What a connection brings to a round. */
 export interface Proposal {
@@ -75,6 +87,7 @@ export class Round {
   /** The groups to write back, and the names of those to delete. */
   readonly #changed: GroupRow[] = [];
   readonly #emptied: string[] = [];
+  readonly #readAt = performance.now();
   #wakeAt: number;
 
   private constructor(table: GroupTable, snapshot: Snapshot, proposal: Proposal) {
@@ -95,29 +108,52 @@ export class Round {
     );
   }
 
-  static async begin(table: GroupTable, proposal: Proposal): Promise<Round> {
+  static async begin(table: GroupTable, proposal: Proposal, probesLock = false): Promise<Round> {
     const counts = proposal.isOverridden === true || parseLimits(proposal.limits)?.concurrency !== undefined;
-    const round = new Round(table, await table.snapshot(counts), proposal);
+    const round = new Round(table, await table.snapshot(counts, probesLock), proposal);
     if (round.#limits?.concurrency === undefined || counts) return round;
-    return new Round(table, await table.snapshot(true), proposal);
+    return new Round(table, await table.snapshot(true, probesLock), proposal);
   }
 
-  /** Returns the result if a round would change nothing, or else null. It needs no lock. */
-  async idleResult(limit: number): Promise<RoundResult | null> {
-    const { now, hasPlainReady, hasGroups, hasOwnRow } = this.#snapshot;
-    if (this.#mustCatchUp || (this.#isPlain && hasOwnRow)) return null;
-    if (limit > 0 && this.#room > 0) {
-      if (hasPlainReady) return null;
-      const concurrency = this.#limits?.perGroup?.concurrency;
-      if (hasGroups && (await this.#table.candidates(now, concurrency, 1)).length > 0) return null;
-    }
+  /** True if the round has something to store that another holder of the lock would not. */
+  get mustWrite(): boolean {
+    return this.#isChanged || !this.#snapshot.hasOwnRow;
+  }
+
+  get isLocked(): boolean {
+    return this.#snapshot.isLocked;
+  }
+
+  /** Serves a queue that can start nothing, or has no groups. Returns null if the round needs the lock. */
+  async reserveWithoutLock(request: RoundRequest, waits: boolean): Promise<RoundResult | null> {
+    const { now, hasArrivals, hasPlainReady, hasGroups, hasOwnRow } = this.#snapshot;
+    if (this.#isChanged || this.#hasDueJobs || (this.#isPlain && hasOwnRow)) return null;
+    // Arrivals can wait for a round that may start their jobs.
+    if (this.#room === 0 && request.keepsPolling) return this.#result([]);
+    if (hasArrivals) return null;
+    if (Math.min(request.limit, this.#room) === 0) return this.#result([]);
+    if (hasPlainReady) return this.#leaseUngrouped(request, waits);
+    const concurrency = this.#limits?.perGroup?.concurrency;
+    if (hasGroups && (await this.#table.candidates(now, concurrency, 1)).length > 0) return null;
     return this.#result([]);
+  }
+
+  async #leaseUngrouped(request: RoundRequest, waits: boolean): Promise<RoundResult | null> {
+    const { now, own, hasGroups, hasOwnRow } = this.#snapshot;
+    if (hasGroups || !hasOwnRow || this.isLocked || !this.#table.isRemote) return null;
+    const [room, rate] = [this.#room, this.#limits?.rate];
+    const rows = await this.#table.leaseUngrouped(request, { room, rate, lastTurn: own.lastTurn }, waits);
+    if (rows.length === 0) return request.keepsPolling ? { ...this.#result([]), ...CONTENDED } : null;
+    for (const row of rows) Object.assign(row, { started_at: now });
+    own.lastTurn += rows.length;
+    if (rate !== undefined) own.fullAt = afterStarts(rate, own.fullAt, now, rows.length);
+    return this.#result(rows, rows.length === request.limit && room > request.limit);
   }
 
   /** Needs the lock. `isLate` makes it lease jobs even if it is behind with arrivals and due jobs. */
   async reserve(request: RoundRequest, isLate: boolean): Promise<RoundResult> {
     if (!this.#mustCatchUp) return this.#lease(request);
-    if ((await this.#catchUp()) && !isLate) return this.#result([], true);
+    if ((await this.#catchUp()) && !isLate) return this.#behind();
     return (await this.#next()).#lease(request);
   }
 
@@ -138,10 +174,17 @@ export class Round {
     return withOverride(parseLimits(configured), this.#snapshot.override);
   }
 
+  get #isChanged(): boolean {
+    return this.#proposed !== this.#stored || this.#isRefitted || this.#proposal.refunds.size > 0;
+  }
+
+  get #hasDueJobs(): boolean {
+    const { now, hasPlainDue, nextJobAt } = this.#snapshot;
+    return hasPlainDue || nextJobAt <= now;
+  }
+
   get #mustCatchUp(): boolean {
-    const { now, hasArrivals, hasPlainDue, nextJobAt } = this.#snapshot;
-    const isChanged = this.#proposed !== this.#stored || this.#isRefitted || this.#proposal.refunds.size > 0;
-    return hasArrivals || hasPlainDue || nextJobAt <= now || isChanged;
+    return this.#snapshot.hasArrivals || this.#hasDueJobs || this.#isChanged;
   }
 
   get #isPlain(): boolean {
@@ -198,6 +241,7 @@ export class Round {
   }
 
   async #lease({ limit, token, leaseSeconds, chunks }: RoundRequest): Promise<RoundResult> {
+    const allowsMore = this.#room > limit;
     const room = Math.min(limit, this.#room);
     const candidates = room === 0 ? [] : await this.#findCandidates(room);
     const dealt = await (chunks &&
@@ -222,9 +266,10 @@ export class Round {
     if (this.#isPlain) this.#emptied.push(WHOLE_QUEUE);
     else if (dealt.size > 0) this.#endQueueTurn(leased.length);
     await this.#write();
+    if (candidates === null) return this.#behind();
     return this.#result(
       [...dealt.keys()].map((seq) => bySeq.get(seq)).filter((row) => row !== undefined),
-      candidates === null,
+      allowsMore && leased.length >= limit,
     );
   }
 
@@ -329,15 +374,22 @@ export class Round {
     await this.#table.drop(this.#emptied.splice(0));
   }
 
-  #result(rows: readonly SqlRow[], isBehind = false): RoundResult {
+  #behind(): RoundResult {
+    return { ...this.#result([]), end: 'behind', wakeInMs: 0 };
+  }
+
+  #result(rows: readonly SqlRow[], isFull = false): RoundResult {
     const { now, own } = this.#snapshot;
     const opensAt = openAt(own, this.#limits?.rate, now);
+    const isThrottled = this.#limits !== undefined && opensAt > now;
+    const end = isFull ? 'full' : 'exhausted';
     // While the whole queue must wait, the times of its groups do not matter.
-    const wakeAt = this.#limits !== undefined && opensAt > now ? opensAt : this.#wakeAt;
+    const wakeAt = isThrottled ? opensAt : this.#wakeAt;
     return {
       rows,
-      isBehind,
-      wakeInMs: wakeAt - now,
+      end: isThrottled ? 'throttled' : end,
+      wakeInMs: wakeAt - now - (performance.now() - this.#readAt),
+      lastTurn: own.lastTurn,
       isPlain: this.#isPlain,
       isOverridden: this.#snapshot.override !== null,
     };

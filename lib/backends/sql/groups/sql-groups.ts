@@ -6,7 +6,6 @@ import {
   limitsOf,
   type LimitStatus,
   type NewJob,
-  type Refund,
   SchemaOutdatedException,
 } from '../../../contract/index.js';
 import { deleteInBatches } from '../../../internal/batcher.js';
@@ -15,6 +14,7 @@ import { all } from '../dialects/statement.js';
 import type { SqlRow } from '../executor/sql-executor.js';
 import { queuesOf, type SqlReceipt } from '../job-row.js';
 import { assertSchema, GROUPS_SCHEMA_VERSION } from '../migrations.js';
+import type { Notifications } from '../notifications.js';
 import { Blocked, failedAs, translateError } from '../server-errors.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
@@ -22,7 +22,8 @@ import { bounded, encodeGroup, WHOLE_QUEUE } from './group-row.js';
 import { GroupTable } from './group-table.js';
 import { clearGroupedJobs, hasGroupedJobs } from './grouped-jobs.js';
 import { readGroupStatus, readIsThrottled, readLimitStatus } from './limit-status.js';
-import { type Proposal, Round, type RoundRequest, type RoundResult } from './round.js';
+import { CONTENDED, type Proposal, Round, type RoundRequest, type RoundResult } from './round.js';
+import { WatchedQueue } from './watched-queue.js';
 
 /** How long a reserve works off arrivals and due jobs before it leases from the groups that it knows. */
 const LONGEST_CATCH_UP_MS = 2_000;
@@ -30,41 +31,40 @@ const LONGEST_CATCH_UP_MS = 2_000;
 /** How long a frozen process can keep the lock of a queue on PostgreSQL and MySQL. */
 const LONGEST_IDLE_MS = 5_000;
 
-const BLOCKED: RoundResult = { rows: [], isBehind: false, wakeInMs: 0, isPlain: false };
-
 const NO_GROUPS: LimitStatus = { limits: null, heldBy: null, groups: 0, largestGroups: [] };
 
-/** What this connection knows about a queue that has limits or groups. */
-class Watched {
-  /** The last reserve in line. They would only wait for each other's lock, and use up the pool meanwhile. */
-  last: Promise<unknown> = Promise.resolve();
-  /** True if the last reserve found nothing. The next one then checks for work before it takes the lock. */
-  isIdle = true;
-  /** True if the last reserve found an override of the limits. */
-  isOverridden = false;
-  /** When a waiting worker must reserve again, on the clock of `performance.now()`. */
-  wakeAt = Infinity;
-  /** For the next round, by the stored name of the group. */
-  refunds = new Map<string, Refund>();
+/** How a round deals with the queue's lock. */
+interface Approach {
+  /** It first reads the queue without the lock, which it may then not need. */
+  readonly readsFirst: boolean;
+  /** It waits if another connection has the lock. */
+  readonly waits: boolean;
+  /** It leases jobs even if it is behind with arrivals and due jobs. */
+  readonly isLate?: boolean;
 }
 
 /** Applies limits and lets groups take turns. A queue that has neither keeps its plain reserve (ADR 0042). */
 export class SqlGroups {
+  /** Whether the last reserve included a queue with limits or groups. Before the first one, any limit counts. */
+  isFetching: boolean;
   readonly #client: SqlClient;
+  readonly #notifications: Notifications;
   readonly #limits: SqlSettings['limits'];
   readonly #idleMs: number;
   readonly #connection: string;
-  readonly #watched = new Map<string, Watched>();
+  readonly #watched = new Map<string, WatchedQueue>();
   /** The queues for which this connection has proposed its limits. */
   readonly #proposed = new Set<string>();
   #hasTables = false;
 
-  constructor(client: SqlClient, settings: SqlSettings, connection: string) {
+  constructor(client: SqlClient, notifications: Notifications, settings: SqlSettings, connection: string) {
     this.#client = client;
+    this.#notifications = notifications;
     this.#limits = settings.limits;
     this.#idleMs = Math.min(settings.commandTimeoutMs, LONGEST_IDLE_MS);
     this.#connection = connection;
     for (const queue of Object.keys(settings.limits)) this.#watch(queue);
+    this.isFetching = this.isInUse;
   }
 
   /** True if this connection has limits, or has met a group. */
@@ -117,6 +117,13 @@ export class SqlGroups {
     const rows: SqlRow[] = [];
     const isWatched = (queue: string): boolean => this.#watched.has(queue);
     let { queues } = request;
+    const watchedQueues = queues.filter(isWatched);
+    this.isFetching = watchedQueues.length > 0;
+    for (const queue of watchedQueues)
+      if (this.#notifications.local.isNotified(queue)) this.#watch(queue).notified();
+    const announceEmpty = this.#notifications.beforePoll(queues);
+    if (request.keepsPolling) queues = queues.filter((queue) => !this.#watched.get(queue)?.isResting);
+    let emptied = queues;
     try {
       while (queues[0] !== undefined && rows.length < request.limit) {
         const next = { ...request, limit: request.limit - rows.length, onGrouped: this.#watch };
@@ -125,15 +132,29 @@ export class SqlGroups {
           rows.push(...(await plain({ ...next, queues: plainQueues })));
           queues = queues.slice(until(plainQueues, isWatched).length);
         } else {
-          rows.push(...(await this.#reserveInLine(queues[0], next, settled)));
+          const [queue] = queues;
+          const { rows: leased, end } = await this.#reserveFrom(queue, next, settled);
+          rows.push(...leased);
+          if (end === 'contended' || end === 'behind') emptied = emptied.filter((each) => each !== queue);
           queues = queues.slice(1);
         }
       }
     } catch (error) {
       // The jobs of earlier queues are already leased and must be returned. The next poll gets the error again.
       if (rows.length === 0) throw translateError(error, 'reserve()');
+      return rows;
+    }
+    if (rows.length >= request.limit) this.#notifications.handOver();
+    else {
+      announceEmpty(emptied);
+      for (const queue of emptied) this.#noteTimer(queue);
     }
     return rows;
+  }
+
+  #noteTimer(queue: string): void {
+    const pollMs = this.#notifications.pollSeconds * 1_000;
+    this.#notifications.setAwaited(queue, this.wakeInMs([queue]) < pollMs);
   }
 
   /** Returns the milliseconds until a rate, a pause or a delay lets a job of these queues start. */
@@ -144,7 +165,8 @@ export class SqlGroups {
 
   async renewLimits(queue: string): Promise<void> {
     const request = { queues: [queue], limit: 0, token: '', leaseSeconds: 0 };
-    await this.#reserveInLine(queue, request, async () => undefined);
+    const watched = this.#watch(queue);
+    await watched.inLine(() => this.#round(queue, request, watched, { readsFirst: true, waits: false }));
   }
 
   /** Returns false if the queue has no limits. */
@@ -245,41 +267,37 @@ export class SqlGroups {
     while (await this.#locked(queue, batch)) if (group !== undefined) break;
   }
 
-  readonly #watch = (queue: string): Watched => {
-    const watched = this.#watched.get(queue) ?? new Watched();
+  readonly #watch = (queue: string): WatchedQueue => {
+    const watched = this.#watched.get(queue) ?? new WatchedQueue();
     this.#watched.set(queue, watched);
     return watched;
   };
 
-  #reserveInLine(
-    queue: string,
-    request: RoundRequest,
-    settled: () => Promise<void>,
-  ): Promise<readonly SqlRow[]> {
+  #reserveFrom(queue: string, request: RoundRequest, settled: () => Promise<void>): Promise<RoundResult> {
     const watched = this.#watch(queue);
-    const reserve = async (): Promise<readonly SqlRow[]> => {
+    return watched.inLine(async () => {
       await settled();
-      if (request.limit > 0) watched.wakeAt = Infinity;
+      // The lock's holder takes what a limit allows. Only a surplus is worth a wait, and must go before later queues.
+      const waits = !request.keepsPolling || watched.hasSurplus;
+      const readsFirst = !watched.expectsGroupedJobs;
+      watched.beginReserve();
       const lateAt = performance.now() + LONGEST_CATCH_UP_MS;
-      let result: RoundResult;
-      for (let isLate = false; ; isLate = performance.now() > lateAt) {
-        result = await this.#round(queue, request, watched, isLate);
-        if (request.limit === 0) return [];
-        watched.isIdle = result.rows.length === 0 && !result.isBehind;
-        if (!result.isBehind || isLate) break;
+      let result = await this.#round(queue, request, watched, { readsFirst, waits });
+      for (let isLate = false; result.end === 'behind' && !isLate; ) {
+        isLate = performance.now() > lateAt;
+        result = await this.#round(queue, request, watched, { readsFirst: false, waits: true, isLate });
       }
-      watched.wakeAt = performance.now() + (result.isBehind ? 0 : result.wakeInMs);
+      watched.endReserve(result, request.keepsPolling ? this.#notifications.pollSeconds * 1_000 : 0);
       if (result.isPlain) this.#watched.delete(queue);
-      return result.rows;
-    };
-    return (watched.last = watched.last.then(reserve, reserve));
+      return result;
+    });
   }
 
   async #round(
     queue: string,
     request: RoundRequest,
-    watched: Watched,
-    isLate: boolean,
+    watched: WatchedQueue,
+    { readsFirst, waits, isLate = false }: Approach,
   ): Promise<RoundResult> {
     const limits = limitsOf(this.#limits, queue);
     const proposal: Proposal = {
@@ -290,24 +308,25 @@ export class SqlGroups {
     };
     // A round that fails may have been applied, so its refunds are not repeated.
     watched.refunds = new Map();
-    const mayBeIdle = (watched.isIdle || request.limit === 0) && proposal.refunds.size === 0;
+    const hasRefunds = proposal.refunds.size > 0;
     try {
       const result = await this.#client.sessionUnlessBlocked(async (session, dialect) => {
         const table = new GroupTable(session, dialect, queue);
-        const idle = mayBeIdle ? await (await Round.begin(table, proposal)).idleResult(request.limit) : null;
-        return (
-          idle ??
-          table.lock(this.#idleMs, async (locked) =>
-            (await Round.begin(locked, proposal)).reserve(request, isLate),
-          )
-        );
+        const unlocked = readsFirst && !hasRefunds ? await Round.begin(table, proposal, !waits) : null;
+        const early = await unlocked?.reserveWithoutLock(request, waits);
+        if (early) return early;
+        const reserve = async (locked: GroupTable): Promise<RoundResult> =>
+          (await Round.begin(locked, proposal)).reserve(request, isLate);
+        if (waits || hasRefunds || unlocked?.mustWrite) return table.lock(this.#idleMs, reserve);
+        if (unlocked?.isLocked) return CONTENDED;
+        return (await table.tryLock(this.#idleMs, reserve)) ?? CONTENDED;
       });
       this.#proposed.add(queue);
-      watched.isOverridden = result.isOverridden === true;
+      watched.isOverridden = result.isOverridden ?? watched.isOverridden;
       return result;
     } catch (error) {
       // Another worker has kept the lock for a second. This one goes on with its other queues.
-      if (error instanceof Blocked) return BLOCKED;
+      if (error instanceof Blocked) return CONTENDED;
       throw error;
     }
   }

@@ -17,9 +17,15 @@ select seq, group_name from kinetis_queue_group_arrivals where queue = :queue or
 -- Deletes the arrivals whose groups were woken.
 delete from kinetis_queue_group_arrivals where kinetis_seq_is_given();
 
+-- name: tryLock
+-- Locks and returns the queue's own row, unless it is locked already.
+select 1 as locked from kinetis_queue_groups where group_name = '' and queue = :queue
+/*if mysql: for update skip locked */;
+
 -- name: snapshot
 -- Returns what a reserve must know about a queue at one instant, with the queue's own row, its stored limits and its override.
 -- counts: 1 to count the reserved jobs. next_job_at: when the first delay or lease of a grouped job ends.
+-- A variant for MySQL reports whether the queue is locked. On PostgreSQL, that would be a write.
 -- The orders make the planner use the indexes. The redundant ranges are explained in PostgreSQL's `reserve`.
 select
   kinetis_now() as now, own.due_at, own.turn, own.full_at, own.paused_until, own.last_turn, own.limits,
@@ -54,6 +60,9 @@ select
   (
     select due_at from kinetis_queue_groups where queue = :queue and due_at > kinetis_now() order by due_at limit 1
   ) as next_group_at,
+  /*if probing: (
+    select 1 from kinetis_queue_groups where group_name = '' and queue = :queue for update skip locked
+  ) is null as is_locked, */
   case when :counts = 1 then
     (
       select count(*) from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */

@@ -19,3 +19,46 @@ where seq = any (array(
   limit (select :limit::bigint)
   for update skip locked
 ));
+
+-- name: leaseUngrouped
+-- Leases the first jobs without a group, and charges them to the queue's own row as afterStarts() does.
+-- lastTurn: the queue's last turn when its limits were checked. maxTurn: the last turn that they allowed.
+-- intervalMs: 0 without a rate. The conditions that look redundant are explained in `reserve`.
+with
+  own as materialized (
+    select :maxTurn::bigint - last_turn as room from kinetis_queue_groups
+    where
+      group_name = '' and queue = :queue and last_turn >= :lastTurn and last_turn < :maxTurn::bigint
+      and paused_until <= kinetis_now() and (select set_config('lock_timeout', '1s', true)) is not null
+    for update /*if unless locked: skip locked */
+  ),
+  taken as (
+    update kinetis_queue_jobs
+    set
+      state = 2,
+      token = :token,
+      serial = kinetis_next_serial(),
+      due_at = (select kinetis_now()) + round(
+        1000 * case when lease_seconds > 0 and lease_seconds < 1e12 then lease_seconds else :leaseSeconds end
+      )::bigint
+    where ctid = any (array(
+      select ctid from kinetis_queue_jobs
+      where
+        queue = (select :queue::text) and state = 0
+        and queue between (select :queue) and (select :queue) and rank between (select -2147483648) and (select 2147483647)
+      order by rank desc, seq
+      limit least(:limit::bigint, coalesce((select room from own), 0))
+      for update skip locked
+    ))
+    returning seq, queue, id, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body
+  ),
+  charged as (
+    update kinetis_queue_groups
+    set
+      last_turn = last_turn + (select count(*) from taken),
+      full_at = case when :intervalMs::float8 = 0 then full_at else
+        greatest(full_at, kinetis_now() - sign(full_at) * :graceMs::float8) + (select count(*) from taken) * :intervalMs::float8
+      end
+    where group_name = '' and queue = :queue and exists (select from taken)
+  )
+select * from taken;

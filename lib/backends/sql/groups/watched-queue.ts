@@ -1,0 +1,75 @@
+import type { Refund } from '../../../contract/index.js';
+import type { RoundResult } from './round.js';
+
+/** How a worker's backoff grows each time that other workers were first. It grows slowly, because they may soon be full. */
+const BACKOFF = { stepMs: 4, factor: 1.25 };
+
+/** A worker without notifications must still notice an override or a free permit. */
+const LONGEST_REST_MS = 1_000;
+
+/**
+ * What one connection knows about a queue that has limits or groups, and when its workers should fetch from it again
+ * (ADR 0042). Times are on the clock of `performance.now()`.
+ */
+export class WatchedQueue {
+  /** True if the last round found an override of the limits. */
+  isOverridden = false;
+  /** For the next round, by the stored name of the group. */
+  refunds = new Map<string, Refund>();
+  /** When a waiting worker must reserve again. */
+  wakeAt = Infinity;
+  /** True if the last reserve got all that it asked for, and the limits of the whole queue allowed more. */
+  hasSurplus = false;
+  #last: Promise<unknown> = Promise.resolve();
+  #gotGroupedJobs = false;
+  #isNotified = false;
+  #restsUntil = 0;
+  #backoffMs = 0;
+  #lastTurn: number | undefined;
+
+  /** True while a worker's fetch leaves the queue out. */
+  get isResting(): boolean {
+    return !this.#isNotified && performance.now() < this.#restsUntil;
+  }
+
+  /** True if the next reserve will probably need the lock, so that a check without it would be wasted. */
+  get expectsGroupedJobs(): boolean {
+    return this.#gotGroupedJobs && (this.hasSurplus || this.#isNotified);
+  }
+
+  /** Runs one reserve at a time. They would only wait for each other's lock, and use up the pool meanwhile. */
+  inLine<T>(reserve: () => Promise<T>): Promise<T> {
+    return (this.#last = this.#last.then(reserve, reserve));
+  }
+
+  notified(): void {
+    this.#isNotified = true;
+  }
+
+  beginReserve(): void {
+    if (this.#isNotified) this.#backoffMs = 0;
+    this.#isNotified = false;
+    this.#restsUntil = 0;
+    this.wakeAt = Infinity;
+  }
+
+  /** `pollMs` is the interval of an idle worker's polls, or 0 if the caller must neither rest nor back off. */
+  endReserve({ rows, end, wakeInMs, lastTurn = this.#lastTurn }: RoundResult, pollMs: number): void {
+    const longestMs = Math.min(pollMs, LONGEST_REST_MS);
+    const wereOthersFirst = end === 'contended' || lastTurn !== (this.#lastTurn ?? lastTurn);
+    if (rows.length > 0 || end === 'behind') this.#backoffMs = 0;
+    else if (wereOthersFirst) this.#backoffMs = this.#backoffMs * BACKOFF.factor + BACKOFF.stepMs;
+    else this.#backoffMs /= BACKOFF.factor;
+    this.#backoffMs = Math.min(this.#backoffMs, longestMs);
+    this.#lastTurn = lastTurn;
+    this.hasSurplus = end === 'full';
+    this.#gotGroupedJobs = rows.some((row) => Boolean(row['group_name']));
+
+    const now = performance.now();
+    const backoffMs = this.#backoffMs * (0.5 + Math.random() / 2);
+    this.wakeAt = now + wakeInMs + backoffMs;
+    if (end === 'throttled' || end === 'contended') this.#restsUntil = Math.min(this.wakeAt, now + longestMs);
+    // A poll during the rest leaves the queue out, and must not put off the next read by another interval.
+    if (this.#restsUntil > now) this.wakeAt = this.#restsUntil;
+  }
+}
