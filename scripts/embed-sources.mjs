@@ -73,6 +73,12 @@ function overrideMark(dialect, queue) {
     : `('override/' || ${queue})`;
 }
 
+/**
+ * The SQL for `kinetis_is_queue(column)`, in a look-up of a group by its name. With statistics from a time of few groups,
+ * PostgreSQL would otherwise use the index of turns, and read all groups of the queue.
+ */
+const queueConditions = { sqlite: '$1 = :queue', postgresql: '($1 = :queue) is true', mysql: '$1 = :queue' };
+
 /** A statement has a variant for each combination of these that it has conditions for, such as `insertGroupedTimed`. */
 const VARIANTS = [
   'grouped',
@@ -140,6 +146,7 @@ function compile(dialect, statement, variants) {
     .replaceAll('kinetis_now()', () => clocks[dialect])
     .replaceAll('kinetis_seq_is_given()', () => seqConditions[dialect])
     .replace(/kinetis_is_given\((\w+)\)/g, `$1 ${textConditions[dialect]}`)
+    .replace(/kinetis_is_queue\((.+?)\)/g, queueConditions[dialect])
     .replaceAll('kinetis_limit()', () => limits[dialect])
     .replaceAll('kinetis_next_serial()', () => nextSerial(dialect))
     .replace(/kinetis_override_mark\((.+?)\)/g, (_, queue) => overrideMark(dialect, queue))

@@ -58,7 +58,9 @@ export class Notifications {
   #announcement: { readonly text: string; readonly since: number } | undefined;
   /** When a poll last found a job in each queue. */
   readonly #foundAt = new Map<string, number>();
-  readonly #awaited = new Set<string>();
+  /** The queues whose last announcement came from this worker. */
+  readonly #announcedLast = new Set<string>();
+  readonly #onDuty = new Set<string>();
   #pushedAt = -Infinity;
   #pushingSince = 0;
   #isEnabled: boolean;
@@ -93,36 +95,36 @@ export class Notifications {
     this.#foundAt.set(queue, performance.now());
   }
 
-  /**
-   * Returns a function to call with the queues in which the poll has left nothing to start. It tells other idle workers not
-   * to poll (ADR 0053).
-   */
+  /** Returns a function to call with the queues that the poll leaves empty. It tells other idle workers not to poll (ADR 0053). */
   beforePoll(queues: readonly string[]): (emptied: readonly string[]) => void {
     this.local.beforePoll(queues);
     const since = this.#received;
-    return (emptied) => {
-      if (this.#announcement !== undefined) return;
-      const covered = emptied
-        .filter((queue) => (this.#notifiedAt.get(queue) ?? Infinity) <= since)
-        .slice(0, MAX_ANNOUNCED_QUEUES);
-      const text = this.#standby.announcementOf(covered);
-      if (text === null) return;
-      this.#announcement = { text, since };
-      this.#send(text).catch(() => (this.#announcement = undefined));
-    };
+    return (emptied) => this.#announce(emptied, since);
   }
 
-  /** Says whether an idle worker of this process will wake for a limit of the queue before the others poll again. */
-  setAwaited(queue: string, isAwaited: boolean): void {
-    if (isAwaited) this.#awaited.add(queue);
-    else this.#awaited.delete(queue);
+  /**
+   * Call before a poll that includes limits or groups, because it can outlast the delay of the workers on standby. The worker
+   * that announced a queue last announces it again at once, and is then on duty for it.
+   */
+  announceEarly(queues: readonly string[]): void {
+    const own = queues.filter((queue) => this.#announcedLast.has(queue) && this.#notifiedAt.has(queue));
+    for (const queue of own) this.#onDuty.add(queue);
+    this.#announce(own, this.#received);
   }
 
-  /** Call when this process may have no free slot. Workers on standby do not know when a limit ends, so one must take over. */
+  /** Being on duty means that workers on standby may rely on this process to poll the queue, as when a limit ends. */
+  setOnDuty(queue: string, isOnDuty: boolean): void {
+    if (isOnDuty) this.#onDuty.add(queue);
+    else this.#onDuty.delete(queue);
+  }
+
+  /** Call when this process may not poll again soon. It wakes other workers for the queues that it was on duty for. */
   handOver(): void {
-    if (this.#awaited.size === 0) return;
-    for (const queue of this.#awaited) this.publish(queue);
-    this.#awaited.clear();
+    for (const queue of this.#onDuty) {
+      this.#onDuty.delete(queue);
+      this.#announcedLast.delete(queue);
+      this.publish(queue);
+    }
   }
 
   listen(): void {
@@ -161,6 +163,19 @@ export class Notifications {
     this.#standby.close();
   }
 
+  /** `since` is the value of `#received` before the poll. */
+  #announce(queues: readonly string[], since: number): void {
+    if (this.#announcement !== undefined) return;
+    const covered = queues
+      .filter((queue) => (this.#notifiedAt.get(queue) ?? Infinity) <= since)
+      .slice(0, MAX_ANNOUNCED_QUEUES);
+    const text = this.#standby.announcementOf(covered);
+    if (text === null) return;
+    for (const queue of covered) this.#announcedLast.add(queue);
+    this.#announcement = { text, since };
+    this.#send(text).catch(() => (this.#announcement = undefined));
+  }
+
   /** A message is a queue's name or an announcement. Null means that messages may have been missed. */
   #receive(message: string | null): void {
     const announcement = this.#announcement;
@@ -174,6 +189,7 @@ export class Notifications {
       // This worker's announcement has made the others drop a notification that came after its poll, so that is sent again.
       if (message === announcement?.text && (this.#notifiedAt.get(queue) ?? 0) > announcement.since)
         this.notify(queue);
+      if (announcement === undefined) this.#announcedLast.delete(queue);
       if (this.#announcement === undefined) this.#notifiedAt.delete(queue);
     }
   }

@@ -40,7 +40,7 @@ export interface RoundResult {
   /**
    * Why it leased no more.
    *
-   * - `full`: it got all that was requested, and the limits of the whole queue allow more.
+   * - `full`: it got all that it could take at once, and the limits of the whole queue allow more.
    * - `throttled`: the rate or the timed pause of the whole queue lets nothing start for `wakeInMs`.
    * - `exhausted`: no other job is ready, or another limit holds it back.
    * - `contended`: another connection has the lock, or has just taken what the limits allowed.
@@ -147,7 +147,7 @@ export class Round {
     for (const row of rows) Object.assign(row, { started_at: now });
     own.lastTurn += rows.length;
     if (rate !== undefined) own.fullAt = afterStarts(rate, own.fullAt, now, rows.length);
-    return this.#result(rows, rows.length === request.limit && room > request.limit);
+    return this.#result(rows, rows.length === Math.min(request.limit, room));
   }
 
   /** Needs the lock. `isLate` makes it lease jobs even if it is behind with arrivals and due jobs. */
@@ -241,7 +241,6 @@ export class Round {
   }
 
   async #lease({ limit, token, leaseSeconds, chunks }: RoundRequest): Promise<RoundResult> {
-    const allowsMore = this.#room > limit;
     const room = Math.min(limit, this.#room);
     const candidates = room === 0 ? [] : await this.#findCandidates(room);
     const dealt = await (chunks &&
@@ -269,7 +268,7 @@ export class Round {
     if (candidates === null) return this.#behind();
     return this.#result(
       [...dealt.keys()].map((seq) => bySeq.get(seq)).filter((row) => row !== undefined),
-      allowsMore && leased.length >= limit,
+      leased.length >= room,
     );
   }
 
@@ -378,13 +377,15 @@ export class Round {
     return { ...this.#result([]), end: 'behind', wakeInMs: 0 };
   }
 
-  #result(rows: readonly SqlRow[], isFull = false): RoundResult {
-    const { now, own } = this.#snapshot;
+  /** `gotAll` means that the round found as many jobs as it was allowed to take. */
+  #result(rows: readonly SqlRow[], gotAll = false): RoundResult {
+    const { now, own, running } = this.#snapshot;
     const opensAt = openAt(own, this.#limits?.rate, now);
     const isThrottled = this.#limits !== undefined && opensAt > now;
-    const end = isFull ? 'full' : 'exhausted';
+    const hasPermits = running + rows.length < (this.#limits?.concurrency ?? Infinity);
+    const end = gotAll && rows.length > 0 && hasPermits ? 'full' : 'exhausted';
     // While the whole queue must wait, the times of its groups do not matter.
-    const wakeAt = isThrottled ? opensAt : this.#wakeAt;
+    const wakeAt = isThrottled ? opensAt : Math.min(this.#wakeAt, end === 'full' ? now : Infinity);
     return {
       rows,
       end: isThrottled ? 'throttled' : end,

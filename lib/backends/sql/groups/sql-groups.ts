@@ -114,47 +114,52 @@ export class SqlGroups {
     plain: (request: ReserveRequest) => Promise<readonly SqlRow[]>,
     settled: () => Promise<void>,
   ): Promise<readonly SqlRow[]> {
+    const notifications = this.#notifications;
+    const queues = this.#queuesToRead(request);
+    const announceEmpty = notifications.beforePoll(request.queues);
+    if (request.keepsPolling && this.isFetching) notifications.announceEarly(queues);
     const rows: SqlRow[] = [];
-    const isWatched = (queue: string): boolean => this.#watched.has(queue);
-    let { queues } = request;
-    const watchedQueues = queues.filter(isWatched);
-    this.isFetching = watchedQueues.length > 0;
-    for (const queue of watchedQueues)
-      if (this.#notifications.local.isNotified(queue)) this.#watch(queue).notified();
-    const announceEmpty = this.#notifications.beforePoll(queues);
-    if (request.keepsPolling) queues = queues.filter((queue) => !this.#watched.get(queue)?.isResting);
-    let emptied = queues;
+    let left = queues;
     try {
-      while (queues[0] !== undefined && rows.length < request.limit) {
+      while (left[0] !== undefined && rows.length < request.limit) {
         const next = { ...request, limit: request.limit - rows.length, onGrouped: this.#watch };
-        const plainQueues = until(queues, isWatched);
+        const plainQueues = until(left, this.#isWatched);
         if (plainQueues.length > 0) {
           rows.push(...(await plain({ ...next, queues: plainQueues })));
-          queues = queues.slice(until(plainQueues, isWatched).length);
+          left = left.slice(until(plainQueues, this.#isWatched).length);
         } else {
-          const [queue] = queues;
-          const { rows: leased, end } = await this.#reserveFrom(queue, next, settled);
-          rows.push(...leased);
-          if (end === 'contended' || end === 'behind') emptied = emptied.filter((each) => each !== queue);
-          queues = queues.slice(1);
+          rows.push(...(await this.#reserveFrom(left[0], next, settled)));
+          left = left.slice(1);
         }
       }
     } catch (error) {
+      notifications.handOver();
       // The jobs of earlier queues are already leased and must be returned. The next poll gets the error again.
       if (rows.length === 0) throw translateError(error, 'reserve()');
       return rows;
     }
-    if (rows.length >= request.limit) this.#notifications.handOver();
-    else {
-      announceEmpty(emptied);
-      for (const queue of emptied) this.#noteTimer(queue);
-    }
+    if (rows.length >= request.limit) notifications.handOver();
+    else announceEmpty(this.#takeDuty(queues, request));
     return rows;
   }
 
-  #noteTimer(queue: string): void {
-    const pollMs = this.#notifications.pollSeconds * 1_000;
-    this.#notifications.setAwaited(queue, this.wakeInMs([queue]) < pollMs);
+  /** Leaves out the queues that rest, unless they were notified. */
+  #queuesToRead({ queues, keepsPolling }: RoundRequest): readonly string[] {
+    this.isFetching = queues.some(this.#isWatched);
+    if (!this.isFetching) return queues;
+    for (const queue of queues)
+      if (this.#notifications.local.isNotified(queue)) this.#watched.get(queue)?.notified();
+    return keepsPolling ? queues.filter((queue) => !this.#watched.get(queue)?.isResting) : queues;
+  }
+
+  /**
+   * Returns the queues that other idle workers need not poll. They do not learn when a limit lets the next job start, so a
+   * caller that may not poll again must not speak for such a queue.
+   */
+  #takeDuty(queues: readonly string[], { keepsPolling }: RoundRequest): readonly string[] {
+    if (!keepsPolling) return queues.filter((queue) => !this.#isWatched(queue));
+    for (const queue of queues) this.#notifications.setOnDuty(queue, this.wakeInMs([queue]) <= this.#pollMs);
+    return queues;
   }
 
   /** Returns the milliseconds until a rate, a pause or a delay lets a job of these queues start. */
@@ -267,13 +272,19 @@ export class SqlGroups {
     while (await this.#locked(queue, batch)) if (group !== undefined) break;
   }
 
+  get #pollMs(): number {
+    return this.#notifications.pollSeconds * 1_000;
+  }
+
+  readonly #isWatched = (queue: string): boolean => this.#watched.has(queue);
+
   readonly #watch = (queue: string): WatchedQueue => {
     const watched = this.#watched.get(queue) ?? new WatchedQueue();
     this.#watched.set(queue, watched);
     return watched;
   };
 
-  #reserveFrom(queue: string, request: RoundRequest, settled: () => Promise<void>): Promise<RoundResult> {
+  #reserveFrom(queue: string, request: RoundRequest, settled: () => Promise<void>): Promise<readonly SqlRow[]> {
     const watched = this.#watch(queue);
     return watched.inLine(async () => {
       await settled();
@@ -287,9 +298,9 @@ export class SqlGroups {
         isLate = performance.now() > lateAt;
         result = await this.#round(queue, request, watched, { readsFirst: false, waits: true, isLate });
       }
-      watched.endReserve(result, request.keepsPolling ? this.#notifications.pollSeconds * 1_000 : 0);
+      watched.endReserve(result, request.keepsPolling ? this.#pollMs : 0);
       if (result.isPlain) this.#watched.delete(queue);
-      return result;
+      return result.rows;
     });
   }
 

@@ -1,8 +1,11 @@
 import type { Refund } from '../../../contract/index.js';
 import type { RoundResult } from './round.js';
 
-/** How a worker's backoff grows each time that other workers were first. It grows slowly, because they may soon be full. */
-const BACKOFF = { stepMs: 4, factor: 1.25 };
+/**
+ * Each time that other workers were first, a worker's backoff grows by this factor, and by the time that it has wasted. It
+ * grows slowly, because the others may soon be full.
+ */
+const BACKOFF = { factor: 1.25, shortestStepMs: 4 };
 
 /** A worker without notifications must still notice an override or a free permit. */
 const LONGEST_REST_MS = 1_000;
@@ -18,11 +21,12 @@ export class WatchedQueue {
   refunds = new Map<string, Refund>();
   /** When a waiting worker must reserve again. */
   wakeAt = Infinity;
-  /** True if the last reserve got all that it asked for, and the limits of the whole queue allowed more. */
+  /** True if the last reserve got all that it could take, and the limits of the whole queue allowed more. */
   hasSurplus = false;
   #last: Promise<unknown> = Promise.resolve();
   #gotGroupedJobs = false;
   #isNotified = false;
+  #beganAt = 0;
   #restsUntil = 0;
   #backoffMs = 0;
   #lastTurn: number | undefined;
@@ -49,23 +53,25 @@ export class WatchedQueue {
   beginReserve(): void {
     if (this.#isNotified) this.#backoffMs = 0;
     this.#isNotified = false;
+    this.#beganAt = performance.now();
     this.#restsUntil = 0;
     this.wakeAt = Infinity;
   }
 
   /** `pollMs` is the interval of an idle worker's polls, or 0 if the caller must neither rest nor back off. */
   endReserve({ rows, end, wakeInMs, lastTurn = this.#lastTurn }: RoundResult, pollMs: number): void {
+    const now = performance.now();
+    const stepMs = Math.max(now - this.#beganAt, BACKOFF.shortestStepMs);
     const longestMs = Math.min(pollMs, LONGEST_REST_MS);
     const wereOthersFirst = end === 'contended' || lastTurn !== (this.#lastTurn ?? lastTurn);
     if (rows.length > 0 || end === 'behind') this.#backoffMs = 0;
-    else if (wereOthersFirst) this.#backoffMs = this.#backoffMs * BACKOFF.factor + BACKOFF.stepMs;
+    else if (wereOthersFirst) this.#backoffMs = this.#backoffMs * BACKOFF.factor + stepMs;
     else this.#backoffMs /= BACKOFF.factor;
     this.#backoffMs = Math.min(this.#backoffMs, longestMs);
     this.#lastTurn = lastTurn;
     this.hasSurplus = end === 'full';
     this.#gotGroupedJobs = rows.some((row) => Boolean(row['group_name']));
 
-    const now = performance.now();
     const backoffMs = this.#backoffMs * (0.5 + Math.random() / 2);
     this.wakeAt = now + wakeInMs + backoffMs;
     if (end === 'throttled' || end === 'contended') this.#restsUntil = Math.min(this.wakeAt, now + longestMs);

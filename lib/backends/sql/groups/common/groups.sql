@@ -25,6 +25,7 @@ select 1 as locked from kinetis_queue_groups where group_name = '' and queue = :
 -- name: snapshot
 -- Returns what a reserve must know about a queue at one instant, with the queue's own row, its stored limits and its override.
 -- counts: 1 to count the reserved jobs. next_job_at: when the first delay or lease of a grouped job ends.
+-- has_groups reads the end of the line, because each turn leaves a dead row at its front.
 -- A variant for MySQL reports whether the queue is locked. On PostgreSQL, that would be a write.
 -- The orders make the planner use the indexes. The redundant ranges are explained in PostgreSQL's `reserve`.
 select
@@ -49,13 +50,15 @@ select
   (
     select due_at - kinetis_group_timed()
     from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_due) */
-    where queue = :queue and state > 0 and state = 2 and due_at >= kinetis_group_timed()
+    where
+      queue = :queue and state > 0 and due_at >= kinetis_group_timed() /*if mysql sqlite: and state = 2 */
+      /*if postgresql: and state <> 1 and queue between (select :queue) and (select :queue) */
     order by jobs.due_at
     limit 1
   ) as next_job_at,
   (select 1 from kinetis_queue_group_arrivals where queue = :queue order by seq limit 1) as has_arrivals,
   (
-    select 1 from kinetis_queue_groups where queue = :queue and group_name <> '' order by due_at, turn limit 1
+    select 1 from kinetis_queue_groups where queue = :queue and group_name <> '' order by due_at desc, turn desc limit 1
   ) as has_groups,
   (
     select due_at from kinetis_queue_groups where queue = :queue and due_at > kinetis_now() order by due_at limit 1
@@ -73,7 +76,7 @@ select
     )
   end as running
 from (select 1 as one) as always
-left join kinetis_queue_groups own on own.group_name = '' and own.queue = :queue
+left join kinetis_queue_groups own on own.group_name = '' and kinetis_is_queue(own.queue)
 left join kinetis_queue_groups saved on saved.group_name = :queue and saved.queue = ''
 left join kinetis_queue_groups overrides on overrides.group_name = :queue and overrides.queue = 'override/';
 
@@ -124,7 +127,7 @@ limit /*if sqlite: + */ :limit;
 -- Returns the row of one group.
 select group_name, due_at, turn, full_at, paused_until, held_by
 from kinetis_queue_groups
-where group_name = :group and queue = :queue;
+where group_name = :group and kinetis_is_queue(queue);
 
 -- name: pausedGroups
 -- Returns the groups whose pause ends after a time. Their due_at does not tell, because a push moves it up.
@@ -167,7 +170,7 @@ where
 -- Deletes the rows of groups that have nothing left to remember. groups: their names. given: the same as JSON.
 delete from kinetis_queue_groups
 where
-  /*if postgresql: group_name = any (:groups::text[]) and (queue = :queue) is true */
+  /*if postgresql: group_name = any (:groups::text[]) and kinetis_is_queue(queue) */
   /*if sqlite: group_name in (select value from json_each(:given)) and +queue = :queue */;
 
 -- name: markOverride

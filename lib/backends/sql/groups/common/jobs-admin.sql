@@ -43,7 +43,7 @@ from (
   order by waiting desc, group_name
   limit /*if sqlite: + */ :limit
 ) as sizes
-left join kinetis_queue_groups turns on turns.group_name = sizes.group_name and turns.queue = :queue
+left join kinetis_queue_groups turns on turns.group_name = sizes.group_name and kinetis_is_queue(turns.queue)
 order by sizes.waiting desc, sizes.group_name;
 
 -- name: oneGroup
@@ -82,7 +82,7 @@ select
     limit 1
   ) as holder_retry_in_ms
 from (select 1 as one) as always
-left join kinetis_queue_groups turns on turns.group_name = :group and turns.queue = :queue;
+left join kinetis_queue_groups turns on turns.group_name = :group and kinetis_is_queue(turns.queue);
 
 -- name: browse
 -- Replaces the dialect's browse statements for a queue with grouped jobs. Returns a page of its jobs, oldest first.

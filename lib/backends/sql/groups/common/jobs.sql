@@ -1,7 +1,10 @@
 -- name: hasJobs
 -- Returns a row if the queue has a grouped job. It also runs on tables of version 1.
+-- Without statistics, `state = 2` would make PostgreSQL read and sort all of them. The range is explained in its `reserve`.
 select 1 as found from kinetis_queue_jobs
-where queue = :queue and state > 0 and state = 2 and due_at >= kinetis_group_ready()
+where
+  queue = :queue and state > 0 and due_at >= kinetis_group_ready() /*if mysql sqlite: and state = 2 */
+  /*if postgresql: and state <> 1 and queue between (select :queue) and (select :queue) */
 order by due_at
 limit 1;
 
@@ -87,8 +90,8 @@ set
   )
 where
   /*if mysql sqlite: kinetis_seq_is_given() */
-  /*if postgresql: seq = any (array(
-    select seq from kinetis_queue_jobs
+  /*if postgresql: ctid = any (array(
+    select ctid from kinetis_queue_jobs
     where kinetis_seq_is_given() and (state = 0 or group_state = 0) is true
     for update skip locked
   )) */

@@ -8,7 +8,7 @@ on conflict (group_name, queue) do update set turn = 0 where false;
 -- name: tryLock
 -- Locks and returns the queue's own row, unless it is locked already.
 select 1 as locked from kinetis_queue_groups
-where group_name = '' and (queue = :queue) is true and (select @include configureRound)
+where group_name = '' and kinetis_is_queue(queue) and (select @include configureRound)
 for update skip locked;
 
 -- name: wake

@@ -28,7 +28,7 @@ with
   own as materialized (
     select :maxTurn::bigint - last_turn as room from kinetis_queue_groups
     where
-      group_name = '' and queue = :queue and last_turn >= :lastTurn and last_turn < :maxTurn::bigint
+      group_name = '' and kinetis_is_queue(queue) and last_turn >= :lastTurn and last_turn < :maxTurn::bigint
       and paused_until <= kinetis_now() and (select set_config('lock_timeout', '1s', true)) is not null
     for update /*if unless locked: skip locked */
   ),
@@ -59,6 +59,6 @@ with
       full_at = case when :intervalMs::float8 = 0 then full_at else
         greatest(full_at, kinetis_now() - sign(full_at) * :graceMs::float8) + (select count(*) from taken) * :intervalMs::float8
       end
-    where group_name = '' and queue = :queue and exists (select from taken)
+    where group_name = '' and kinetis_is_queue(queue) and exists (select from taken)
   )
 select * from taken;
