@@ -86,6 +86,7 @@ const VARIANTS = [
   'of group',
   'probing',
   'unless locked',
+  'listed',
   'watching',
   'committing',
   'freely',

@@ -129,7 +129,7 @@ export class Round {
     const { now, hasArrivals, hasPlainReady, hasGroups, hasOwnRow } = this.#snapshot;
     if (this.#isChanged || this.#hasDueJobs || (this.#isPlain && hasOwnRow)) return null;
     // Arrivals can wait for a round that may start their jobs.
-    if (this.#room === 0 && request.keepsPolling) return this.#result([]);
+    if (this.#room === 0 && request.isRepeated) return this.#result([]);
     if (hasArrivals) return null;
     if (Math.min(request.limit, this.#room) === 0) return this.#result([]);
     if (hasPlainReady) return this.#leaseUngrouped(request, waits);
@@ -143,7 +143,7 @@ export class Round {
     if (hasGroups || !hasOwnRow || this.isLocked || !this.#table.isRemote) return null;
     const [room, rate] = [this.#room, this.#limits?.rate];
     const rows = await this.#table.leaseUngrouped(request, { room, rate, lastTurn: own.lastTurn }, waits);
-    if (rows.length === 0) return request.keepsPolling ? { ...this.#result([]), ...CONTENDED } : null;
+    if (rows.length === 0) return request.isRepeated ? { ...this.#result([]), ...CONTENDED } : null;
     for (const row of rows) Object.assign(row, { started_at: now });
     own.lastTurn += rows.length;
     if (rate !== undefined) own.fullAt = afterStarts(rate, own.fullAt, now, rows.length);

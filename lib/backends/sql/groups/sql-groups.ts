@@ -117,7 +117,7 @@ export class SqlGroups {
     const notifications = this.#notifications;
     const queues = this.#queuesToRead(request);
     const announceEmpty = notifications.beforePoll(request.queues);
-    if (request.keepsPolling && this.isFetching) notifications.announceEarly(queues);
+    if (request.isRepeated && this.isFetching) notifications.announceEarly(queues);
     const rows: SqlRow[] = [];
     let left = queues;
     try {
@@ -144,20 +144,20 @@ export class SqlGroups {
   }
 
   /** Leaves out the queues that rest, unless they were notified. */
-  #queuesToRead({ queues, keepsPolling }: RoundRequest): readonly string[] {
+  #queuesToRead({ queues, isRepeated }: RoundRequest): readonly string[] {
     this.isFetching = queues.some(this.#isWatched);
     if (!this.isFetching) return queues;
     for (const queue of queues)
       if (this.#notifications.local.isNotified(queue)) this.#watched.get(queue)?.notified();
-    return keepsPolling ? queues.filter((queue) => !this.#watched.get(queue)?.isResting) : queues;
+    return isRepeated ? queues.filter((queue) => !this.#watched.get(queue)?.isResting) : queues;
   }
 
   /**
    * Returns the queues that other idle workers need not poll. They do not learn when a limit lets the next job start, so a
    * caller that may not poll again must not speak for such a queue.
    */
-  #takeDuty(queues: readonly string[], { keepsPolling }: RoundRequest): readonly string[] {
-    if (!keepsPolling) return queues.filter((queue) => !this.#isWatched(queue));
+  #takeDuty(queues: readonly string[], { isRepeated }: RoundRequest): readonly string[] {
+    if (!isRepeated) return queues.filter((queue) => !this.#isWatched(queue));
     for (const queue of queues) this.#notifications.setOnDuty(queue, this.wakeInMs([queue]) <= this.#pollMs);
     return queues;
   }
@@ -289,7 +289,7 @@ export class SqlGroups {
     return watched.inLine(async () => {
       await settled();
       // The lock's holder takes what a limit allows. Only a surplus is worth a wait, and must go before later queues.
-      const waits = !request.keepsPolling || watched.hasSurplus;
+      const waits = !request.isRepeated || watched.hasSurplus;
       const readsFirst = !watched.expectsGroupedJobs;
       watched.beginReserve();
       const lateAt = performance.now() + LONGEST_CATCH_UP_MS;
@@ -298,7 +298,7 @@ export class SqlGroups {
         isLate = performance.now() > lateAt;
         result = await this.#round(queue, request, watched, { readsFirst: false, waits: true, isLate });
       }
-      watched.endReserve(result, request.keepsPolling ? this.#pollMs : 0);
+      watched.endReserve(result, request.isRepeated ? this.#pollMs : 0);
       if (result.isPlain) this.#watched.delete(queue);
       return result.rows;
     });
