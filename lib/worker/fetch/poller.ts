@@ -255,7 +255,7 @@ export class Poller {
       );
     if (chunks !== undefined) poll.limit = chunks.maxItems;
     const onWait = (isWaiting: boolean): boolean => (poll.isWaiting = isWaiting);
-    const request = { limit, timeoutMs, signal, claimer, chunks, onWait, isRepeated: true };
+    const request = { limit, timeoutMs, signal, claimer, chunks, onWait, isRepeated: !options.once };
     if (group.length === options.queues.length)
       return connection.next(options.queues, { ...request, reserveOrder });
     return connection.next(reserveOrder, request).catch((error: unknown) => {

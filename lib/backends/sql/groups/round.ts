@@ -51,9 +51,11 @@ export interface RoundResult {
   readonly wakeInMs: number;
   /** True if the queue has neither limits nor groups now, so a plain reserve will do. */
   readonly isPlain: boolean;
+  /** True if it has woken groups or made due jobs ready. */
+  readonly hasCaughtUp?: boolean;
   /** This field and the next are absent if the round could not read the queue. */
   readonly isOverridden?: boolean;
-  /** It rises whenever any worker starts a job of the queue. */
+  /** It rises whenever any worker starts a job or wakes a group. */
   readonly lastTurn?: number;
 }
 
@@ -154,7 +156,8 @@ export class Round {
   async reserve(request: RoundRequest, isLate: boolean): Promise<RoundResult> {
     if (!this.#mustCatchUp) return this.#lease(request);
     if ((await this.#catchUp()) && !isLate) return this.#behind();
-    return (await this.#next()).#lease(request);
+    const next = await this.#next();
+    return { ...(await next.#lease(request)), hasCaughtUp: true };
   }
 
   /** Needs the lock. Deletes a batch of empty groups. Returns true if there may be more. */
@@ -374,7 +377,7 @@ export class Round {
   }
 
   #behind(): RoundResult {
-    return { ...this.#result([]), end: 'behind', wakeInMs: 0 };
+    return { ...this.#result([]), end: 'behind', wakeInMs: 0, hasCaughtUp: true };
   }
 
   /** `gotAll` means that the round found as many jobs as it was allowed to take. */

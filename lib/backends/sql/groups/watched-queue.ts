@@ -59,12 +59,13 @@ export class WatchedQueue {
   }
 
   /** `pollMs` is the interval of an idle worker's polls, or 0 if the caller must neither rest nor back off. */
-  endReserve({ rows, end, wakeInMs, lastTurn = this.#lastTurn }: RoundResult, pollMs: number): void {
+  endReserve(result: RoundResult, pollMs: number): void {
+    const { rows, end, wakeInMs, hasCaughtUp, lastTurn = this.#lastTurn } = result;
     const now = performance.now();
     const stepMs = Math.max(now - this.#beganAt, BACKOFF.shortestStepMs);
     const longestMs = Math.min(pollMs, LONGEST_REST_MS);
     const wereOthersFirst = end === 'contended' || lastTurn !== (this.#lastTurn ?? lastTurn);
-    if (rows.length > 0 || end === 'behind') this.#backoffMs = 0;
+    if (rows.length > 0 || hasCaughtUp) this.#backoffMs = 0;
     else if (wereOthersFirst) this.#backoffMs = this.#backoffMs * BACKOFF.factor + stepMs;
     else this.#backoffMs /= BACKOFF.factor;
     this.#backoffMs = Math.min(this.#backoffMs, longestMs);

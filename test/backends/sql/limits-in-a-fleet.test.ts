@@ -1,0 +1,140 @@
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { GroupTable } from '../../../lib/backends/sql/groups/group-table.js';
+import { SqlClient } from '../../../lib/backends/sql/sql-client.js';
+import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
+import type { QueueLimits } from '../../../lib/contract/index.js';
+import { waitFor } from '../../support/eventually.js';
+import { isTested } from '../../support/servers.js';
+import { newJob, openBackend } from '../../support/sql/files.js';
+import { driverNamed, type ServerDriver } from '../../support/sql/servers.js';
+import { databaseAt, describeOnEachDatabase } from '../../support/sql/state.js';
+
+const QUEUES = ['mail', 'other'];
+const WAIT = { timeoutMs: 60_000, signal: new AbortController().signal, limit: 1 };
+const SESSION = { acquireTimeoutMs: 45_000 };
+
+const hourly = (burst: number): QueueLimits => ({ rate: { max: 1, perSeconds: 3_600, burst } });
+
+function jobsOf(queue: string, count: number, group?: string) {
+  return Array.from({ length: count }, () => ({ ...newJob({ queue }), group }));
+}
+
+/** Reserves as a worker does, and returns the queue of each job. */
+async function fetchQueues(backend: SqlBackend, limit: number, queues = QUEUES): Promise<string[]> {
+  return (await backend.reserve(queues, limit, { isRepeated: true })).map(({ queue }) => queue);
+}
+
+async function setUp(driver: ServerDriver | null, limits: QueueLimits) {
+  const { connection, database, execute } = await databaseAt(3, driver);
+  const open = () => openBackend({ connection, limits: { mail: limits }, idlePollSeconds: 60 });
+  const [producer, worker] = [await open(), await open()];
+  await worker.renewLimits('mail');
+  onTestFinished(() => void vi.restoreAllMocks());
+  return { database, execute, open, producer, worker };
+}
+
+describeOnEachDatabase('a limited queue in a fleet', (driver) => {
+  it.runIf(driver !== null).each([undefined, 'a'])(
+    'is skipped while it is locked, and served afterwards (group: %s)',
+    async (group) => {
+      const { database, producer, worker } = await setUp(driver, hourly(5));
+      await producer.store([...jobsOf('mail', 1, group), ...jobsOf('other', 1)]);
+      const sessions = vi.spyOn(SqlClient.prototype, 'sessionUnlessBlocked');
+      const whileLocked = await database.executor.session(SESSION, (session) =>
+        new GroupTable(session, database.dialect, 'mail').lock(30_000, () => fetchQueues(worker, 5)),
+      );
+      expect(whileLocked).toEqual(['other']);
+      // A wait for the lock would have timed out.
+      expect(sessions.mock.settledResults.filter(({ type }) => type === 'rejected')).toEqual([]);
+      while ((await fetchQueues(worker, 5)).length === 0) await worker.waitForWork(QUEUES, WAIT);
+    },
+  );
+
+  it('costs a worker no request while its rate is used up, until it is notified', async () => {
+    const { producer, worker } = await setUp(driver, hourly(1));
+    await producer.store(jobsOf('mail', 3));
+    vi.spyOn(performance, 'now').mockReturnValue(performance.now());
+    expect(await fetchQueues(worker, 5)).toEqual(['mail']);
+    const sessions = vi.spyOn(SqlClient.prototype, 'sessionUnlessBlocked');
+    expect(await fetchQueues(worker, 5, ['mail'])).toEqual([]);
+    expect(sessions).not.toHaveBeenCalled();
+    await worker.limitControls().override('mail', { rate: null });
+    expect(await fetchQueues(worker, 1)).toEqual(['mail']);
+  });
+
+  it('is always read by a single reserve', async () => {
+    const { producer, worker } = await setUp(driver, hourly(1));
+    await producer.store([...jobsOf('mail', 2), ...jobsOf('other', 1)]);
+    expect(await fetchQueues(worker, 1)).toEqual(['mail']);
+    await producer.limitControls().override('mail', { rate: null });
+    expect(await worker.reserve(QUEUES, 1)).toMatchObject([{ queue: 'mail' }]);
+  });
+
+  it.each([hourly(7), { concurrency: 7 }])('gives competing workers only its first jobs: %j', async (limits) => {
+    const { producer, worker, open } = await setUp(driver, limits);
+    const jobs = jobsOf('mail', 20).map((job, index) => ({ ...job, body: `{"n":${index}}` }));
+    await producer.store(jobs);
+    const workers = [producer, worker, await open(), await open()];
+    await Promise.all(workers.map((each) => each.renewLimits('mail')));
+    const items = (await Promise.all(workers.map((each) => each.reserve(['mail'], 3)))).flat();
+    expect(items.map(({ body }) => body).sort()).toEqual(jobs.slice(0, 7).map(({ body }) => body));
+  });
+
+  it.runIf(driver !== null)('is not charged for a job that a transaction has locked', async () => {
+    const { database, producer, worker } = await setUp(driver, hourly(3));
+    await producer.store(jobsOf('mail', 3));
+    await database.executor.session(SESSION, (session) =>
+      session.atomically(async () => {
+        await session.all('select seq from kinetis_queue_jobs order by seq limit 1 for update');
+        expect(await fetchQueues(worker, 5)).toHaveLength(2);
+      }),
+    );
+    expect(await fetchQueues(worker, 5)).toHaveLength(1);
+  });
+});
+
+describe.runIf(isTested('postgres'))('a worker with limits on PostgreSQL', () => {
+  const driver = driverNamed('postgresql');
+
+  it('tells the others not to poll, and wakes them when it has no slot for the next start', async () => {
+    const { database, producer, worker } = await setUp(driver, { rate: { max: 1, perSeconds: 30 } });
+    const heard: (string | null)[] = [];
+    const listener = database.listen?.(
+      (message) => heard.push(message),
+      () => undefined,
+    );
+    onTestFinished(() => listener?.close());
+    await waitFor('the listener', () => heard.length > 0);
+    // The first wait ends when the worker has begun to listen.
+    for (const jobs of [[], jobsOf('mail', 2)]) {
+      await fetchQueues(worker, 5);
+      await Promise.all([worker.waitForWork(QUEUES, WAIT), producer.store(jobs)]);
+    }
+    expect(await fetchQueues(worker, 5)).toEqual(['mail']);
+    await waitFor('the announcement', () => heard.some((message) => message?.endsWith(' mail')));
+
+    heard.length = 0;
+    await producer.store(jobsOf('other', 1));
+    expect(await fetchQueues(worker, 1)).toEqual(['other']);
+    await waitFor('the notification', () => heard.includes('mail'));
+  });
+
+  it('does not read all groups when the statistics are from a time without any', async () => {
+    const { database, execute } = await setUp(driver, {});
+    await execute('vacuum analyze kinetis_queue_groups');
+    const [read] = await database.executor.session(SESSION, (session) =>
+      new GroupTable(session, database.dialect, 'mail').lock(30_000, async (table) => {
+        await table.wake(
+          Array.from({ length: 3_000 }, (_, turn) => [`g${turn}`, turn]),
+          1,
+        );
+        await table.snapshot();
+        await table.find('g2999');
+        return session.all(
+          "select seq_tup_read + idx_tup_fetch as rows from pg_stat_xact_user_tables where relname = 'kinetis_queue_groups'",
+        );
+      }),
+    );
+    expect(Number(read?.['rows'])).toBeLessThan(100);
+  });
+});
