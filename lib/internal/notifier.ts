@@ -34,8 +34,7 @@ export class Notifier {
 
   /** Resolves when a topic is notified, the timeout ends or the signal aborts. Leaves no timer behind. */
   async wait(topics: readonly string[], timeoutMs: number, signal: AbortSignal): Promise<void> {
-    if (signal.aborted || timeoutMs <= 0 || topics.some((topic) => this.isNotified(topic)))
-      return;
+    if (signal.aborted || timeoutMs <= 0 || topics.some((topic) => this.isNotified(topic))) return;
     await new Promise<void>((resolve) => {
       const wake = (): void => {
         clearTimeout(timer);

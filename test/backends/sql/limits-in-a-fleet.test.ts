@@ -70,14 +70,34 @@ describeOnEachDatabase('a limited queue in a fleet', (driver) => {
     expect(await worker.reserve(QUEUES, 1)).toMatchObject([{ queue: 'mail' }]);
   });
 
-  it.each([hourly(7), { concurrency: 7 }])('gives competing workers only its first jobs: %j', async (limits) => {
-    const { producer, worker, open } = await setUp(driver, limits);
-    const jobs = jobsOf('mail', 20).map((job, index) => ({ ...job, body: `{"n":${index}}` }));
+  it.each([hourly(7), { concurrency: 7 }])(
+    'gives competing workers only its first jobs: %j',
+    async (limits) => {
+      const { producer, worker, open } = await setUp(driver, limits);
+      const jobs = jobsOf('mail', 20).map((job, index) => ({ ...job, body: `{"n":${index}}` }));
+      await producer.store(jobs);
+      const workers = [producer, worker, await open(), await open()];
+      await Promise.all(workers.map((each) => each.renewLimits('mail')));
+      const items = (await Promise.all(workers.map((each) => each.reserve(['mail'], 3)))).flat();
+      expect(items.map(({ body }) => body).sort()).toEqual(jobs.slice(0, 7).map(({ body }) => body));
+    },
+  );
+
+  it('keeps its order while workers compete for a single permit', { tags: ['release'] }, async () => {
+    const { producer, worker, open } = await setUp(driver, { concurrency: 1 });
+    const jobs = jobsOf('mail', 100).map((job, index) => ({ ...job, body: `{"n":${index}}` }));
     await producer.store(jobs);
-    const workers = [producer, worker, await open(), await open()];
-    await Promise.all(workers.map((each) => each.renewLimits('mail')));
-    const items = (await Promise.all(workers.map((each) => each.reserve(['mail'], 3)))).flat();
-    expect(items.map(({ body }) => body).sort()).toEqual(jobs.slice(0, 7).map(({ body }) => body));
+    const started: unknown[] = [];
+    const drain = async (backend: SqlBackend): Promise<void> => {
+      while (started.length < jobs.length) {
+        for (const { body, receipt } of await backend.reserve(['mail'], 1)) {
+          started.push(body);
+          await backend.settle([{ operation: 'ack', receipt, followUps: [] }]);
+        }
+      }
+    };
+    await Promise.all([producer, worker, await open(), await open()].map(drain));
+    expect(started).toEqual(jobs.map(({ body }) => body));
   });
 
   it.runIf(driver !== null)('is not charged for a job that a transaction has locked', async () => {

@@ -34,7 +34,9 @@ export type CommonName = Exclude<
 >;
 
 /** A few of them exist only in the dialect that needs them. */
-export type GroupStatements = NamedStatements<keyof typeof GROUP_STATEMENTS.postgresql | keyof typeof GROUP_STATEMENTS.mysql>;
+export type GroupStatements = NamedStatements<
+  keyof typeof GROUP_STATEMENTS.postgresql | keyof typeof GROUP_STATEMENTS.mysql
+>;
 
 /** The most groups that one statement announces. */
 const ANNOUNCE_BATCH_SIZE = 500;

@@ -12,7 +12,12 @@ import {
 } from '../../../contract/index.js';
 import { isNameMismatch } from '../dialects/driver-errors.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
-import { type GroupStatements, inOrder, type ReserveRequest, type SqlDialect } from '../dialects/sql-dialect.js';
+import {
+  type GroupStatements,
+  inOrder,
+  type ReserveRequest,
+  type SqlDialect,
+} from '../dialects/sql-dialect.js';
 import { all, first, isTrue, run, seqList } from '../dialects/statement.js';
 import { preparingInTransactions } from '../executor/pg.driver.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
@@ -68,13 +73,16 @@ export class GroupTable {
     });
   }
 
-  /** False on SQLite, where a statement is not a round trip. */
-  get isRemote(): boolean {
-    return this.#dialect.name !== 'sqlite';
+  /** SQLite has no round trips to save. MySQL may lock the jobs before the queue's row, and later jobs would then pass them. */
+  async canLeaseUngrouped(): Promise<boolean> {
+    const dialect = this.#dialect;
+    return dialect instanceof MysqlDialect
+      ? dialect.server.isMariadb(this.#session)
+      : dialect.name === 'postgresql';
   }
 
   /**
-   * Leases jobs of a queue without groups on a remote server. One statement takes the lock and frees it, so no worker waits for
+   * Leases jobs of a queue without groups. One statement takes the lock and frees it, so no worker waits for
    * the round trips of another. Each start takes a turn, so `last_turn` shows how much of the room others have used meanwhile.
    */
   async leaseUngrouped(

@@ -142,7 +142,7 @@ export class Round {
 
   async #leaseUngrouped(request: RoundRequest, waits: boolean): Promise<RoundResult | null> {
     const { now, own, hasGroups, hasOwnRow } = this.#snapshot;
-    if (hasGroups || !hasOwnRow || this.isLocked || !this.#table.isRemote) return null;
+    if (hasGroups || !hasOwnRow || this.isLocked || !(await this.#table.canLeaseUngrouped())) return null;
     const [room, rate] = [this.#room, this.#limits?.rate];
     const rows = await this.#table.leaseUngrouped(request, { room, rate, lastTurn: own.lastTurn }, waits);
     if (rows.length === 0) return request.isRepeated ? { ...this.#result([]), ...CONTENDED } : null;

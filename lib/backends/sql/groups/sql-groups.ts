@@ -284,7 +284,11 @@ export class SqlGroups {
     return watched;
   };
 
-  #reserveFrom(queue: string, request: RoundRequest, settled: () => Promise<void>): Promise<readonly SqlRow[]> {
+  #reserveFrom(
+    queue: string,
+    request: RoundRequest,
+    settled: () => Promise<void>,
+  ): Promise<readonly SqlRow[]> {
     const watched = this.#watch(queue);
     return watched.inLine(async () => {
       await settled();
@@ -294,7 +298,7 @@ export class SqlGroups {
       watched.beginReserve();
       const lateAt = performance.now() + LONGEST_CATCH_UP_MS;
       let result = await this.#round(queue, request, watched, { readsFirst, waits });
-      for (let isLate = false; result.end === 'behind' && !isLate; ) {
+      for (let isLate = false; result.end === 'behind' && !isLate;) {
         isLate = performance.now() > lateAt;
         result = await this.#round(queue, request, watched, { readsFirst: false, waits: true, isLate });
       }

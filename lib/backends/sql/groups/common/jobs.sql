@@ -90,8 +90,8 @@ set
   )
 where
   /*if mysql sqlite: kinetis_seq_is_given() */
-  /*if postgresql: ctid = any (array(
-    select ctid from kinetis_queue_jobs
+  /*if postgresql: seq = any (array(
+    select seq from kinetis_queue_jobs
     where kinetis_seq_is_given() and (state = 0 or group_state = 0) is true
     for update skip locked
   )) */

@@ -17,7 +17,7 @@ where group_state = :state;
 
 -- name: leaseUngrouped
 -- Leases the first jobs without a group, and charges them to the queue's own row as afterStarts() does. It leases none
--- unless `limit` jobs still fit. The server locks the queue's row first, because its whole primary key is given.
+-- unless `limit` jobs still fit. MariaDB locks the queue's row first, because its whole primary key is given.
 -- lastTurn: the queue's last turn when its limits were checked. maxTurn: the last turn that they allowed.
 -- intervalMs: 0 without a rate.
 update kinetis_queue_groups own
