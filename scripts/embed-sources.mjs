@@ -87,6 +87,7 @@ const VARIANTS = [
   'probing',
   'unless locked',
   'listed',
+  'continued',
   'watching',
   'committing',
   'freely',
