@@ -1,5 +1,6 @@
 import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import type { GROUP_STATEMENTS } from '../groups/statements.generated.js';
 import { queuesOf, seqsOf } from '../job-row.js';
 import { MYSQL_STATEMENTS } from '../mysql-statements.generated.js';
 import { tryPermission } from '../permissions.js';
@@ -19,7 +20,7 @@ import {
   SqlDialect,
   uniqueKeyOf,
 } from './sql-dialect.js';
-import { all, first, isTrue, run, seqList } from './statement.js';
+import { all, first, isTrue, type NamedStatements, run, seqList } from './statement.js';
 
 /** The most due jobs in each state that one reserve makes ready. */
 const PROMOTION_BATCH_SIZE = 500;
@@ -35,6 +36,7 @@ class StaleAck extends Error {}
  * changed by primary key, which locks no other row (ADR 0026).
  */
 export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
+  declare readonly groupSql: NamedStatements<keyof typeof GROUP_STATEMENTS.mysql>;
   readonly classify = classifyMysql;
   readonly server = new MysqlServer(this.sql);
   override readonly shortlists = new Shortlists(this.sql);

@@ -1,6 +1,7 @@
 import { areUniform, type FailedJobsRetention, type Finding, type NewJob } from '../../../contract/index.js';
 import { withoutLongWaits } from '../executor/pg.driver.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import type { GROUP_STATEMENTS } from '../groups/statements.generated.js';
 import {
   columnsOf,
   encodeStoredBody,
@@ -27,7 +28,7 @@ import {
   type ReserveRequest,
   SqlDialect,
 } from './sql-dialect.js';
-import { all, first, isTrue, listsOf, run } from './statement.js';
+import { all, first, isTrue, listsOf, type NamedStatements, run } from './statement.js';
 
 /** The most due jobs of a queue that one reserve makes ready. */
 const PROMOTION_BATCH_SIZE = 500;
@@ -47,6 +48,7 @@ interface Search extends Partial<Candidates> {
 
 /** PostgreSQL 13 or later. A batch is sent as one array per column, which a single statement unnests. */
 export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEMENTS> {
+  declare readonly groupSql: NamedStatements<keyof typeof GROUP_STATEMENTS.postgresql>;
   readonly classify = classifyPostgresql;
   override readonly notificationChannel = `${this.tables.prefix}work`;
   override readonly shortlists = new Shortlists(this.sql);

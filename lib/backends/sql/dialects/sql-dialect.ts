@@ -33,10 +33,7 @@ export type CommonName = Exclude<
   `prune${string}` | `insertList${string}` | 'stored'
 >;
 
-/** A few of them exist only in the dialect that needs them. */
-export type GroupStatements = NamedStatements<
-  keyof typeof GROUP_STATEMENTS.postgresql | keyof typeof GROUP_STATEMENTS.mysql
->;
+export type GroupStatements = NamedStatements<keyof (typeof GROUP_STATEMENTS)[keyof typeof GROUP_STATEMENTS]>;
 
 /** The most groups that one statement announces. */
 const ANNOUNCE_BATCH_SIZE = 500;
@@ -130,7 +127,7 @@ export abstract class SqlDialect<Name extends string = never> {
     protected readonly retention: FailedJobsRetention | null,
   ) {
     this.sql = this.onTables(statements);
-    this.groupSql = this.onTables<string>(GROUP_STATEMENTS[name]) as GroupStatements;
+    this.groupSql = this.onTables<keyof GroupStatements>(GROUP_STATEMENTS[name]);
   }
 
   /** Returns statements with the application's table prefix and schema. */

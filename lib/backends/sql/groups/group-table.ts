@@ -12,6 +12,7 @@ import {
 } from '../../../contract/index.js';
 import { isNameMismatch } from '../dialects/driver-errors.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
+import type { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
 import {
   type GroupStatements,
   inOrder,
@@ -82,15 +83,17 @@ export class GroupTable {
   }
 
   /**
-   * Leases jobs of a queue without groups. One statement takes the lock and frees it, so no worker waits for
-   * the round trips of another. Each start takes a turn, so `last_turn` shows how much of the room others have used meanwhile.
+   * Leases jobs of a queue without groups, if `canLeaseUngrouped()`. One statement takes the lock and frees it,
+   * so no worker waits for the round trips of another. Each start takes a turn, so `last_turn` shows how much of the room
+   * others have used meanwhile.
    */
   async leaseUngrouped(
     { limit, token, leaseSeconds }: ReserveRequest,
     { room, lastTurn, rate }: Allowance,
     waits: boolean,
   ): Promise<readonly SqlRow[]> {
-    const [session, sql, queue] = [this.#session, this.#sql, this.#queue];
+    const [session, queue] = [this.#session, this.#queue];
+    const sql = (this.#dialect as MysqlDialect | PostgresqlDialect).groupSql;
     const values = {
       queue,
       token,
@@ -101,7 +104,7 @@ export class GroupTable {
       intervalMs: rate ? intervalMs(rate) : 0,
       graceMs: rate?.pace?.graceMs ?? 0,
     };
-    if (this.#dialect.name === 'postgresql') {
+    if ('leaseUngroupedUnlessLocked' in sql) {
       const statement = waits ? sql.leaseUngrouped : sql.leaseUngroupedUnlessLocked;
       return inOrder(await all(session, statement, values), [queue]);
     }
