@@ -33,7 +33,7 @@ export type CommonName = Exclude<
   `prune${string}` | `insertList${string}` | 'stored'
 >;
 
-export type GroupStatements = NamedStatements<keyof typeof GROUP_STATEMENTS.postgresql>;
+export type GroupStatements = NamedStatements<keyof (typeof GROUP_STATEMENTS)[keyof typeof GROUP_STATEMENTS]>;
 
 /** The most groups that one statement announces. */
 const ANNOUNCE_BATCH_SIZE = 500;
