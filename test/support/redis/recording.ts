@@ -48,7 +48,7 @@ export async function openRecordedRedis(prefix: string) {
 }
 
 /** Parses one command, which is an array of bulk strings. Returns null until all of it has arrived. */
-function firstCommand(bytes: string): { readonly words: string[]; readonly length: number } | null {
+export function firstCommand(bytes: string): { readonly words: string[]; readonly length: number } | null {
   let at = bytes.indexOf('\r\n') + 2;
   if (at < 2) return null;
   const words: string[] = [];

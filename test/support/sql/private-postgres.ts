@@ -47,7 +47,8 @@ export async function newPrivatePostgres(options: readonly string[] = []): Promi
       `--unix-socket-directories=${folder.path}`,
       ...options,
     ]),
-    ready: /ready to accept connections/,
+    // A test that sends the log to a file must wait for the first of these lines there.
+    ready: /ready to accept connections|redirecting log output/,
     removeFiles: () => folder.remove(),
   });
 }

@@ -1,0 +1,171 @@
+// @module-tag release
+// Checks the guarantee "Cost follows the work". CONTRIBUTING.md describes how to run and extend it.
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { isTested } from '../support/servers.js';
+import { type Allowance, growth, MAX_GROWTH, type Measure, total } from './costs.js';
+import { COUNTS, HOUSEKEEPING, NOT_RUN, RARE_SCANS } from './exceptions.js';
+import { kinetis, RELEASE } from './library.js';
+import { METERS, type Request } from './meters.js';
+import { COUNTING, fail, FLEET_JOBS, SAME_WORK, SAME_WORK_ON_SQL, type Scenario } from './scenarios.js';
+import { type Application, BACKLOGS, DAY, PATIENCE_MS, Site, Task, times } from './site.js';
+
+const SIZE = Number(process.env['KINETIS_SCALE_SIZE'] ?? 500);
+
+const IDLE_MS = 5_000;
+/** What the rarer reports of twenty workers can add to one statement, outside the idle measurement. */
+const REPORTS = { requests: 200, read: 2_000, locked: 200 };
+
+/** A short measurement can contain a few of the scans that many jobs pay for. */
+const housekeeping = (name: string, what: Measure): number =>
+  what === 'read' ? (RARE_SCANS[name] ?? 0) * 10 * SIZE : 0;
+
+for (const [backend, openMeter] of Object.entries(METERS)) {
+  describe.runIf(isTested(backend))(`cost on ${backend}`, { timeout: 2 * PATIENCE_MS }, () => {
+    const isSql = backend !== 'redis';
+    const cleanups: (() => unknown)[] = [];
+    const defer = (cleanup: () => unknown): void => void cleanups.unshift(cleanup);
+    /** The small site and the large one. */
+    const sites: Site[] = [];
+    let applications: Application[];
+    const seen: Request[][] = [[], []];
+
+    /** Both sites are measured over the same time, so a slow machine adds as many polls to one as to the other. */
+    async function measure(scenario: Scenario): Promise<Request[][]> {
+      await Promise.all(applications.map(scenario));
+      // A settlement that comes later still counts, in the next measurement.
+      await sleep(100);
+      const requests = await Promise.all(applications.map(({ site }) => site.meter.take()));
+      for (const index of [0, 1]) seen[index] = seen[index].concat(requests[index]);
+      return requests;
+    }
+
+    /** A start may read more, such as all schedules. Work that does not end is left for the tests to report. */
+    async function waitForStart(allowance: Allowance): Promise<void> {
+      await measure(() => sleep(5_000));
+      for (let round = 0; round < 20; round += 1)
+        if (growth(await measure(() => sleep(2_000)), allowance).length === 0) return;
+    }
+
+    beforeAll(async () => {
+      for (const size of [SIZE, 10 * SIZE]) {
+        const site = new Site(await openMeter(defer), size, defer);
+        await site.fill();
+        await site.meter.begin();
+        sites.push(site);
+      }
+    }, 3 * PATIENCE_MS);
+
+    afterAll(async () => {
+      for (const cleanup of cleanups) await cleanup();
+    }, PATIENCE_MS);
+
+    describe('with ten times the store and the workers', () => {
+      const fleet: Application[] = [];
+
+      beforeAll(async () => {
+        const worker = { queues: ['default', 'fleet-groups', 'fleet-rate'], concurrency: 5 };
+        for (const site of sites)
+          for (let count = 0; count < (2 * site.size) / SIZE; count += 1)
+            fleet.push(await site.boot([worker]));
+        applications = await Promise.all(sites.map((site) => site.boot([])));
+        await measure(() => sleep(3_000));
+      }, PATIENCE_MS);
+
+      afterAll(() => Promise.all([...fleet, ...applications].map(({ app }) => app.close())), PATIENCE_MS);
+
+      it.each(Object.entries(FLEET_JOBS))('does not grow for %s jobs', async (kind, optionsOf) => {
+        const start = performance.now();
+        const busy = await measure(async ({ site, queue }) => {
+          const { job, ran } = site.handler(kind === 'failing' ? fail : undefined);
+          for (let n = 0; n < 100; n += 1) {
+            await queue.push(job, optionsOf(n));
+            if (kind !== 'rate-limited') await sleep(30);
+          }
+          await ran(100);
+        });
+        // Each worker also polls and reports without any job. That cost is measured next, and is allowed.
+        const busyMs = performance.now() - start;
+        const [, idle] = await measure(() => sleep(IDLE_MS));
+        const share = (1.5 * busyMs) / (performance.now() - start - busyMs);
+        const polls: Allowance = (name, what) =>
+          HOUSEKEEPING.includes(name)
+            ? housekeeping(name, what)
+            : share * total(idle, what, name) + REPORTS[what];
+        expect(growth(busy, polls)).toEqual([]);
+      });
+    });
+
+    describe('with ten times the store', () => {
+      let started: { at: number; requests: number[] };
+
+      beforeAll(async () => {
+        for (const site of sites) await site.addSchedules();
+        const workers = [
+          { queues: ['default', 'chunks', 'later', ...Object.keys(BACKLOGS)], concurrency: 10 },
+          ...(isSql ? [{ connection: 'broker', queues: ['default'] }] : []),
+        ];
+        applications = await Promise.all(sites.map((site) => site.boot(workers, { hasOutbox: isSql })));
+        const at = performance.now();
+        await waitForStart(housekeeping);
+        // The worker has now created the rows of the groups.
+        if (isSql) for (const { meter } of sites) await meter.begin();
+        started = { at, requests: seen.map(({ length }) => length) };
+      }, PATIENCE_MS);
+
+      it.each(Object.entries({ ...SAME_WORK, ...(isSql && SAME_WORK_ON_SQL) }))(
+        'does not grow: %s',
+        async (_, scenario) => {
+          expect(growth(await measure(scenario), housekeeping)).toEqual([]);
+        },
+      );
+
+      it.runIf(isSql)('notices a call that does read the backlog', async () => {
+        const requests = await measure(({ queue }) => queue.counts());
+        expect(growth(requests, housekeeping)).toContainEqual(expect.stringMatching(/^count: rows read/));
+      });
+
+      it.each(Object.entries(COUNTING))('grows only by counting: %s', async (title, scenario) => {
+        // demand() reads all schedules, and then keeps the result for longer the more there are.
+        if (title === 'demand()') await measure(scenario);
+        const counts: Allowance = (name, what) =>
+          what === 'read' && COUNTS.includes(name) ? Infinity : housekeeping(name, what);
+        expect(growth(await measure(scenario), counts)).toEqual([]);
+      });
+
+      it.each([
+        ['plain', () => ({ track: false })],
+        ['tracked', (n) => ({ delaySeconds: (n % 2) * DAY })],
+        ['keyed', (n) => ({ uniqueKey: `key-${n}` })],
+        ['grouped', (n) => ({ group: `tenant-${n}` })],
+      ])('clear() works in batches on %s jobs', async (kind, optionsOf) => {
+        const requests = await measure(async ({ site, queue }) => {
+          const entries = times(site.size / 5, (n) => ({ job: new Task('succeed'), ...optionsOf(n) }));
+          await queue.pushMany(entries, { queue: `clear-${kind}` });
+          expect(await new kinetis.ClearableQueue(queue).clear(`clear-${kind}`)).toBe(entries.length);
+        });
+        const tenTimesTheRows: Allowance = (name, what, before) =>
+          what === 'requests' ? 0 : 9 * MAX_GROWTH * before + housekeeping(name, what);
+        expect(growth(requests, tenTimesTheRows)).toEqual([]);
+      });
+
+      it('does not grow for the timers of a minute, or for all housekeeping since the start', async () => {
+        const rest = await measure(async ({ queue }) => {
+          do await queue.push(new Task('succeed')).then(() => sleep(500));
+          while (performance.now() < started.at + 70_000);
+        });
+        const chores = seen.map((requests, index) =>
+          requests.slice(started.requests[index]).filter(({ name }) => HOUSEKEEPING.includes(name)),
+        );
+        expect([...growth(rest, housekeeping), ...growth(chores, housekeeping)]).toEqual([]);
+      });
+    });
+
+    it.skipIf(RELEASE)('has run every statement and script, or lists why not', () => {
+      const known = new Set([...seen.flat().map(({ name }) => name), ...Object.values(NOT_RUN).flat()]);
+      const { names } = sites[0].meter.catalog;
+      const missing = names.filter((name) => !known.has(name));
+      expect(missing, 'Add a scenario that runs these, or a reason to exceptions.ts').toEqual([]);
+    });
+  });
+}

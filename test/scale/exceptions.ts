@@ -1,0 +1,82 @@
+// What may grow, and what the test does not run. A name that is not here must run, and must not grow.
+
+/** Counts and searches. They may read the backlog in the scenarios of `COUNTING`. */
+export const COUNTS = [
+  'count',
+  'countReady',
+  'groups/count',
+  'groups/largest',
+  'groups/pausedGroups',
+  'state/count',
+  // On Redis, clearGroup() searches the whole queue for the group's tracked jobs.
+  'lua/clearMatching',
+];
+
+/** These find the end of a retained list by reading it, so they must run less often the longer it is. */
+export const HOUSEKEEPING = ['state/firstExcess', 'newestExcess'];
+
+/** How many times a statement may read a pile of the large site during any one measurement. */
+export const RARE_SCANS: Record<string, number> = {
+  ...Object.fromEntries(HOUSEKEEPING.map((name) => [name, 4])),
+  // Once a minute, monitoring records the depth of the five backlogs. MariaDB reports each row up to four times.
+  countReady: 20,
+  // On Redis, each count of that sample reads a few hundred elements.
+  'lua/count': 1,
+  'lua/state/count': 1,
+};
+
+/** The names that need no scenario, by reason. They are still judged if they run. */
+export const NOT_RUN: Record<string, string[]> = {
+  'It runs at the start, in a migration or for the doctor.': [
+    'ascendingIndexes',
+    'defaultSchema',
+    'durability',
+    'findSchema',
+    'findTables',
+    'lockMigration',
+    'unlockMigration',
+    'oldSnapshots',
+    'publicGrants',
+    'lua/refusedCommands',
+  ],
+  'It lists or counts jobs for an operator, or for the getters of the BullMQ classes.': [
+    'browseReady',
+    'browseWaiting',
+    'slice',
+    'countLowPriority',
+    'groups/browse',
+    'groups/browseNearby',
+    'lua/browse',
+    'lua/countLowPriority',
+  ],
+  'It applies changed limits or a repair to a whole queue, once.': [
+    'groups/announceAll',
+    'groups/applyRate',
+    'groups/wakeAll',
+    'groups/markOverride',
+    'groups/unmarkOverride',
+    'groups/bodyStarts',
+    'groups/readJobs',
+    'lua/overrideLimits',
+  ],
+  'It runs only under an old snapshot, which has its own test.': [
+    'firstReady',
+    'lastSeq',
+    'newestRows',
+    'pickListed',
+  ],
+  'It needs failed jobs that are days old. server-query-plans.test.ts checks its plan.': [
+    'pruneOldFailed',
+    'pickOldFailed',
+  ],
+  'It touches one job by its key, after a conflict with a transaction.': [
+    'preventCompletion',
+    'removeUncommitted',
+    'unstore',
+    'lockByKey',
+  ],
+  'PostgreSQL does this within another statement.': ['groups/pick', 'state/findExpired'],
+  'It searches a queue for the jobs that a failover has lost.': ['lua/scanIds'],
+  'It reads one row by its primary key.': ['isPaused'],
+  'It keeps the limits of a broker in one record.': ['lua/state/acquire'],
+};

@@ -1,0 +1,257 @@
+// What the test does on both sites. It uses only the public API of release 0.4.0.
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect } from 'vitest';
+import type { PushOptions } from '../../lib/index.js';
+import { kinetis } from './library.js';
+import {
+  type Application,
+  BACKLOGS,
+  Chunked,
+  DAY,
+  PATIENCE_MS,
+  Renewed,
+  Story,
+  Task,
+  times,
+} from './site.js';
+
+export type Scenario = (application: Application) => Promise<unknown>;
+
+const succeed = new Task('succeed');
+const PATIENT = { timeoutMs: PATIENCE_MS };
+
+export function fail(): never {
+  throw new Error('The partner is down.');
+}
+
+function failOnce({ attempts }: { attempts: number }): void {
+  if (attempts === 1) fail();
+}
+
+/** Jobs that come alone and jobs that come together take different statements. */
+const runJobs =
+  (options: PushOptions, handle?: typeof failOnce): Scenario =>
+  async ({ site, queue }) => {
+    const { job, ran } = site.handler(handle);
+    const attempts = options.maxAttempts ?? 1;
+    for (let count = 1; count <= 10; count += 1) {
+      await queue.push(job, options);
+      await ran(count * attempts);
+    }
+    await queue.pushMany(
+      times(50, () => job),
+      options,
+    );
+    await ran(60 * attempts);
+  };
+
+/** Runs about 60 jobs of a backlog. Some of them fail. */
+const runBacklog =
+  (name: string): Scenario =>
+  async ({ site, admin }) => {
+    let count = 0;
+    let paused: Promise<void> | undefined;
+    site.handlers.set(name, async () => {
+      count += 1;
+      if (count >= 60) await (paused ??= admin.pause(name));
+      else if (count % 10 === 0) fail();
+    });
+    await admin.resume(name);
+    await site.until(`the jobs of ${name}`, () => count >= 60);
+    await paused;
+  };
+
+const changeJobs =
+  (options: PushOptions & { queue: string }): Scenario =>
+  async ({ queue, admin }) => {
+    const where = { queue: options.queue };
+    const push = () => queue.push(succeed, { ...options, delaySeconds: DAY });
+    const id = await push();
+    expect(await admin.reschedule(id, { delaySeconds: 2 * DAY }, where)).toBe(true);
+    expect(await admin.cancel(id, where)).toBe(true);
+    expect(await admin.browse.promote(options.queue, await push())).toBe(true);
+    expect(await admin.browse.remove(options.queue, await push())).toBe(true);
+    const keyed = { ...options, uniqueKey: 'one', delaySeconds: DAY };
+    for (const onDuplicate of ['drop', 'drop', 'join', 'replace'] as const)
+      await queue.push(succeed, { ...keyed, onDuplicate });
+    expect(await (await queue.find('one', where))?.cancel()).toBe(true);
+  };
+
+async function clearSmallQueue({ queue }: Application): Promise<void> {
+  for (const options of [{ state: 'delayed' }, undefined] as const) {
+    await queue.pushMany([succeed, { job: succeed, delaySeconds: DAY }, { job: succeed, group: 'one' }], {
+      queue: 'small',
+    });
+    await new kinetis.ClearableQueue(queue).clear('small', options);
+  }
+}
+
+/** The same work on both sites, so it must cost the same. */
+export const SAME_WORK: Record<string, Scenario> = {
+  'plain jobs': runJobs({ track: false }),
+  'tracked jobs': runJobs({}),
+  'delayed jobs': runJobs({ delaySeconds: 0.05, priority: 1 }),
+  retries: runJobs({ maxAttempts: 2, backoff: 0 }, failOnce),
+  'failures of plain jobs': runJobs({ track: false }, fail),
+  'failures of tracked jobs': runJobs({}, fail),
+  ...Object.fromEntries(Object.keys(BACKLOGS).map((name) => [`the backlog "${name}"`, runBacklog(name)])),
+  'changes of a job among delayed jobs': changeJobs({ queue: 'default' }),
+  'changes of a job behind a backlog': changeJobs({ queue: 'tracked' }),
+  'changes of a grouped job': changeJobs({ queue: 'tenants', group: 'tenant-1' }),
+
+  async 'an application without features'({ site }) {
+    const application = await site.boot([{ queues: ['single'], concurrency: 1, prefetch: 0 }], {
+      isPlain: true,
+    });
+    const { app, queue, admin } = application;
+    await runJobs({ queue: 'single' })(application);
+    await clearSmallQueue(application);
+    await queue.push(succeed, { queue: 'tenants', group: 'small' });
+    await admin.clearGroup('tenants', 'small');
+    await app.close();
+  },
+
+  async 'cancelling a ready job'({ queue }) {
+    for (const options of [{ queue: 'plain' }, { queue: 'ordered', group: 'tenant-1' }])
+      expect(await queue.job(await queue.push(succeed, options)).cancel()).toBe(true);
+  },
+
+  async 'retrying and forgetting a failed job'({ admin }) {
+    const { jobs } = await admin.failed.list({ queue: 'default', limit: 2 });
+    await admin.failed.retry(jobs[0].id);
+    await admin.failed.forget(jobs[1].id);
+    const [plain] = (await admin.failed.list({ queue: 'plain', limit: 1 })).jobs;
+    await admin.failed.retry(plain.id);
+    for (const queue of ['plain', 'tracked']) await admin.failed.retryAll({ queue });
+    await admin.failed.flush({ queue: 'tenants' });
+    await admin.failed.flush({ queue: 'ordered', olderThanSeconds: 1 });
+  },
+
+  async 'progress, logs and leases'({ site, queue }) {
+    const { name } = site.handler(async (delivery) => {
+      delivery.log('Started.');
+      await delivery.progress(50);
+      await sleep(2_500);
+      await delivery.extend({ seconds: 60 });
+    });
+    const job = queue.job(await queue.push(new Renewed(name)));
+    await job.result();
+    await job.details();
+  },
+
+  async 'chains, flows and batches'({ site, queue }) {
+    const { job, ran } = site.handler();
+    await queue.chain([job, job]);
+    await queue.flow({ first: job, second: { job, after: ['first'] } }, { onFinish: job });
+    await queue.batch([succeed, new Task('fail')], { onFinish: job });
+    await queue.batch(site.batchId).add(times(10, () => job));
+    await ran(16);
+    await queue.batch(site.batchId).status();
+    await (await queue.batch([{ job, delaySeconds: 3_600 }])).cancel();
+  },
+
+  async 'steps, signals and undos'({ site, queue }) {
+    let isUndone = false;
+    const { name } = site.handler(async ({ steps }) => {
+      await steps.run('book', () => 1, { undo: () => void (isUndone = true) });
+      await steps.sleep('rest', { seconds: 1.5 });
+      await steps.job('child', succeed);
+      await steps.waitFor('go');
+      fail();
+    });
+    const job = queue.job(await queue.push(new Story(name)));
+    const parked = queue.job(await queue.push(new Story('park')));
+    await job.signal('go');
+    await site.until('the undo', () => isUndone);
+    await parked.signal('go');
+    await parked.result();
+  },
+
+  async 'debounces and schedules'({ site, queue, admin }) {
+    const [debounced, scheduled] = [site.handler(), site.handler()];
+    await Promise.all(times(3, () => queue.push(debounced.job, { debounce: { key: 'one', seconds: 0.1 } })));
+    await admin.schedules.upsert('often', { everySeconds: 0.5, job: scheduled.job });
+    await Promise.all([debounced.ran(1), scheduled.ran(2)]);
+    await admin.schedules.remove('often');
+  },
+
+  async chunks({ queue }) {
+    const ids = await queue.pushMany(times(12, () => new Chunked()));
+    await Promise.all(ids.map((id) => queue.job(id).result()));
+  },
+
+  async 'pauses and retries in a group'({ site, queue, admin }) {
+    const { job, ran } = site.handler(async (delivery) => {
+      await delivery.pauseGroup({ seconds: 0.05 });
+      await delivery.pauseQueue({ seconds: 0.05 });
+      failOnce(delivery);
+    });
+    await admin.pauseGroup('later', 'now');
+    await queue.push(job, {
+      queue: 'later',
+      group: 'now',
+      delaySeconds: 0.05,
+      maxAttempts: 2,
+      backoff: 0.05,
+    });
+    await admin.group('later', 'now');
+    await admin.resumeGroup('later', 'now');
+    await ran(2);
+  },
+
+  'clear() of a small queue': clearSmallQueue,
+
+  async 'connectionCheck()'({ health }) {
+    for (let count = 0; count < 30; count += 1)
+      expect(await health.connectionCheck('queue', PATIENT)).toMatchObject({ queue: { status: 'up' } });
+  },
+};
+
+export const SAME_WORK_ON_SQL: Record<string, Scenario> = {
+  async transactions({ site, queue }) {
+    const keyed = { uniqueKey: 'order', onDuplicate: 'replace', delaySeconds: DAY } as const;
+    await queue.push(succeed, keyed);
+    await site.inTransaction(async (transaction) => {
+      await queue.push(succeed, { transaction });
+      for (const uniqueKey of ['order', 'new', 'new'])
+        await queue.push(succeed, { ...keyed, uniqueKey, transaction });
+      await queue.push(succeed, { ...keyed, onDuplicate: 'join', transaction });
+    });
+    const { job } = site.handler((delivery) =>
+      site.inTransaction((transaction) => delivery.complete({ transaction })),
+    );
+    await queue.job(await queue.push(job)).result();
+  },
+
+  async 'the outbox'({ site, app, health }) {
+    const { job, ran } = site.handler();
+    await site.inTransaction((transaction) =>
+      app.get(kinetis.getQueueToken('broker')).push(job, { transaction }),
+    );
+    await ran(1);
+    await health.outboxCheck('outbox', { connection: 'broker', ...PATIENT });
+  },
+};
+
+/** These count or search, so the statements in `COUNTS` may read the backlog. Their other statements may not. */
+export const COUNTING: Record<string, Scenario> = {
+  'backlogCheck()': ({ health }) =>
+    health.backlogCheck('queue', { queue: 'tenants', maxWaiting: 1, ...PATIENT }),
+  'liveWorkersCheck()': ({ health }) => health.liveWorkersCheck('workers', PATIENT),
+  'demand()': ({ admin }) => admin.demand({ maxAgeSeconds: 0 }),
+  'a scrape': ({ scraper }) => scraper.collect(),
+  'metrics()': ({ admin }) => admin.metrics('default'),
+  async 'clearGroup() of a small group'({ queue, admin }) {
+    await queue.push(succeed, { queue: 'tenants', group: 'small' });
+    expect(await admin.clearGroup('tenants', 'small')).toBe(1);
+  },
+};
+
+/** The jobs that two workers run on one site, and twenty on the other. */
+export const FLEET_JOBS: Record<string, (n: number) => PushOptions> = {
+  plain: () => ({ track: false }),
+  tracked: () => ({}),
+  failing: () => ({}),
+  grouped: (n) => ({ queue: 'fleet-groups', group: `tenant-${n % 10}` }),
+  'rate-limited': () => ({ queue: 'fleet-rate', track: false }),
+};
