@@ -78,6 +78,8 @@ const VARIANTS = [
   'grouped',
   'of queue',
   'of group',
+  'listed',
+  'continued',
   'watching',
   'committing',
   'freely',
