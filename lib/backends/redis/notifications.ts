@@ -1,27 +1,27 @@
-import { NotificationThrottle, Notifier } from '../../internal/notifier.js';
-import { Standby } from '../../internal/standby.js';
+import { NotificationThrottle } from '../../internal/notifier.js';
 import type { RedisConnection } from './connection.js';
 import { Subscription } from './subscription.js';
+import { Waits } from './waits.js';
 
 /** Wakes the idle workers of all processes when a queue has new jobs. A lost notification delays a job until the next poll. */
 export class Notifications {
   /** Wakes the workers of this process. */
-  readonly local = new Notifier();
+  readonly local: Waits;
   /** Wakes the workers of other processes. */
   readonly remote: NotificationThrottle;
   readonly channel: string;
   /** How often an idle worker polls, in case it missed a notification. */
   readonly pollMs: number;
   readonly subscription: Subscription;
-  readonly #standby = new Standby((queue) => this.local.notify(queue));
 
   constructor(connection: RedisConnection, channel: string, pollMs: number) {
     this.pollMs = pollMs;
+    this.local = new Waits(channel, pollMs);
     this.subscription = new Subscription(connection, {
       channel,
       pollMs,
-      onMessage: (message) => this.#standby.receive(message),
-      onSubscribed: () => this.local.notifyAll(),
+      onMessage: (message) => this.local.receive(message),
+      onSubscribed: (database) => this.local.subscribed(database),
     });
     this.channel = channel;
     this.remote = new NotificationThrottle((queue) => connection.send('publish', [channel, queue]), 2);
@@ -37,16 +37,9 @@ export class Notifications {
     return delaySeconds * 1_000 < this.pollMs;
   }
 
-  /** Returns the argument that scripts/parts/announcement.lua reads, which is empty unless one of the queues was notified. */
-  announcementOf(queues: readonly string[]): string {
-    const announcement = this.#standby.announcementOf(queues);
-    return announcement === null ? '' : `${this.pollMs} ${this.channel} ${announcement}`;
-  }
-
   /** Ends every wait, stops listening, and sends the notifications that were held back. */
   async close(): Promise<void> {
-    this.local.close();
-    this.#standby.close();
+    this.local.wakeAll();
     this.subscription.close();
     await this.remote.close();
   }

@@ -169,7 +169,7 @@ export class RedisBackend
       settings,
       this.#settlements.batchers,
       this.#commits,
-      this.#notifications,
+      this.#notifications.local,
     );
     this.#failed = new FailedJobs(this.#keyspace, (queue) => this.#notifications.notify(queue));
   }
@@ -200,18 +200,12 @@ export class RedisBackend
     limit: number,
     options?: ClaimingOptions,
   ): Promise<readonly ReservedItem[]> {
-    this.#notifications.local.beforePoll(queues);
     return this.#reserves.reserve(queues, limit, options);
   }
 
   async waitForWork(queues: readonly string[], options: WaitOptions): Promise<readonly ReservedItem[]> {
     this.#notifications.subscription.listen();
-    const waitMs = Math.min(
-      options.timeoutMs,
-      this.#notifications.pollMs,
-      Math.max(1, this.#reserves.untilDueMs(queues)),
-    );
-    await this.#notifications.local.wait(queues, waitMs, options.signal);
+    await this.#notifications.local.wait(queues, options.timeoutMs, options.signal);
     return [];
   }
 

@@ -18,11 +18,11 @@ import type { Commits } from './commits.js';
 import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 import { readMember } from './member.js';
-import type { Notifications } from './notifications.js';
 import { MAX_QUEUES } from './packed-arguments.js';
 import { isGrouped, outcomeOf, RedisReceipt, tokenOf } from './receipt.js';
 import type { RedisSettings } from './redis.options.js';
 import { isReply, NoResponse, translateError } from './server-errors.js';
+import type { Waits } from './waits.js';
 
 /** The most reservations in one script. The server does nothing else while it runs. */
 const MAX_RESERVE_BATCH = 1_000;
@@ -51,7 +51,7 @@ function encodeChunks({ sizes, maxItems, maxTurns, partial }: ChunkRequest): obj
 
 /** The result of scripts/reserve-many.lua. */
 type ManyReply = [
-  waitMs: Buffer,
+  waits: Buffer,
   stoppedAt: number,
   outcomes: number[][],
   jobs: [number, ...Buffer[]][],
@@ -64,9 +64,7 @@ export class Reserves {
   readonly #settings: RedisSettings;
   readonly #settlements: Batchers<Settlement, SettleOutcome>;
   readonly #commits: Commits;
-  readonly #notifications: Notifications;
-  /** For each queue that was found empty, when its next delay or lease ends, by `performance.now()`. */
-  readonly #nextDueAt = new Map<string, number>();
+  readonly #waits: Waits;
   /** The queues in which a reserve has found groups or limits. They stay with the script that handles every queue. */
   readonly #limited = new Set<string>();
   readonly #overridden = new Set<string>();
@@ -75,27 +73,20 @@ export class Reserves {
   /** For the next reserve of each queue, by group. The group '' is the whole queue. */
   readonly #refunds = new Map<string, Map<string, Refund>>();
   #isSharded: boolean;
-  /** The queue of the last reserve, if that reached a limit of several jobs. */
-  #lastFull: string | undefined;
 
   constructor(
     keyspace: Keyspace,
     settings: RedisSettings,
     settlements: Batchers<Settlement, SettleOutcome>,
     commits: Commits,
-    notifications: Notifications,
+    waits: Waits,
   ) {
     this.#keyspace = keyspace;
     this.#settings = settings;
     this.#settlements = settlements;
     this.#commits = commits;
-    this.#notifications = notifications;
+    this.#waits = waits;
     this.#isSharded = settings.isCluster;
-  }
-
-  /** The milliseconds until a delay or a lease ends in one of the queues, as of their last reserve. */
-  untilDueMs(queues: readonly string[]): number {
-    return Math.min(...queues.map((queue) => this.#nextDueAt.get(queue) ?? Infinity)) - performance.now();
   }
 
   /** Whether the queue's limits had an override at its last reserve. */
@@ -180,16 +171,13 @@ export class Reserves {
     const acks = this.#takeAcks(queue);
     const limits = this.#limitsAsJson(queue);
     const isLimited = limits !== '' || this.#limited.has(queue) || requestsOf(acks).some(isGrouped);
-    const hint = this.#lastFull === queue ? 'backlog' : '';
-    const args = this.#argumentsOf(
-      limit,
-      isLimited ? limits : this.#notifications.announcementOf([queue]) || hint,
-    );
+    const args = this.#argumentsOf([queue], limit);
     if (isLimited) {
       const refunds = Object.fromEntries(this.#refunds.get(queue) ?? []);
       args.push(
         JSON.stringify({
           isFirst: !this.#proposed.has(queue),
+          limits,
           refunds,
           chunks: chunks && encodeChunks(chunks),
         }),
@@ -220,8 +208,7 @@ export class Reserves {
       return this.#reserveFrom(queue, limit, items, claim, chunks);
     }
     if (isLimited) this.#proposed.add(queue);
-    this.#lastFull = limit > 1 && end > 3 * limit ? queue : undefined;
-    if (limit > 0) this.#setDue([queue], reply[0]);
+    if (limit > 0) this.#waits.afterReserve([queue], String(reply[0]), end > 3 * limit);
     this.#readItems(queue, reply, end, items);
     return 1;
   }
@@ -233,7 +220,7 @@ export class Reserves {
     items: ClaimedItem[],
     claim?: ReserveClaim,
   ): Promise<number> {
-    const args = this.#argumentsOf(limit, this.#notifications.announcementOf(queues));
+    const args = this.#argumentsOf(queues, limit);
     args.push(this.#limitsByIndex(queues));
     const carried: { readonly queue: string; readonly acks: Acks }[] = [];
     queues.forEach((queue, index) => {
@@ -253,7 +240,7 @@ export class Reserves {
       // The error may concern only a later queue, as a missing permission does.
       return this.#reserveFrom(queues[0] as string, limit, items);
     }
-    const [waitMs, stoppedAt, outcomes, jobs, overridden] = reply;
+    const [waits, stoppedAt, outcomes, jobs, overridden] = reply;
     for (const [index] of jobs) this.#noteOverride(queues[index - 1] as string, overridden.includes(index));
     for (const index of overridden) this.#noteOverride(queues[index - 1] as string, true);
     carried.forEach(({ queue, acks }, index) => {
@@ -262,7 +249,7 @@ export class Reserves {
     });
     const before = items.length;
     for (const values of jobs) this.#readItems(queues[values[0] - 1] as string, values, values.length, items);
-    if (jobs.length === 0) this.#setDue(queues, waitMs);
+    this.#waits.afterReserve(queues, String(waits), items.length - before >= limit);
     if (stoppedAt === 0) return queues.length;
     // The queue's own script reports the error.
     await this.#reserveFrom(queues[stoppedAt - 1] as string, limit - (items.length - before), items);
@@ -284,9 +271,9 @@ export class Reserves {
   }
 
   /** Every reserve script begins with these arguments. */
-  #argumentsOf(limit: number, fourth: string): Argument[] {
+  #argumentsOf(queues: readonly string[], limit: number): Argument[] {
     const token = randomText(12, 'base64url');
-    return [limit, this.#settings.leaseSeconds * 1_000, token, fourth];
+    return [limit, this.#settings.leaseSeconds * 1_000, token, limit > 0 ? this.#waits.beforeReserve(queues) : ''];
   }
 
   #limitsAsJson(queue: string): string {
@@ -298,11 +285,6 @@ export class Reserves {
     if (Object.keys(this.#settings.limits).length === 0) return '';
     const entries = queues.map((queue, index) => [index + 1, this.#limitsAsJson(queue)]);
     return JSON.stringify(Object.fromEntries(entries.filter(([, json]) => json !== '')));
-  }
-
-  #setDue(queues: readonly string[], waitMs: unknown): void {
-    const dueAt = Number(waitMs) < 0 ? Infinity : performance.now() + Number(waitMs);
-    for (const queue of queues) this.#nextDueAt.set(queue, dueAt);
   }
 
   /** Reads three values for each job, from the second value up to `end`. */

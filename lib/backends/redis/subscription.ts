@@ -11,7 +11,7 @@ interface SubscriptionOptions {
   readonly pollMs: number;
   onMessage(message: string): void;
   /** Messages may have been missed until now. */
-  onSubscribed(): void;
+  onSubscribed(database: number): void;
   /** The server is down, or forbids the subscription. */
   onError?(error: unknown): void;
 }
@@ -71,7 +71,7 @@ export class Subscription {
   #subscribe(subscriber: Redis): void {
     const { channel, pollMs, onSubscribed, onError } = this.#options;
     this.#renewAt = performance.now() + Math.max(RENEW_MS, pollMs);
-    subscriber.subscribe(channel).then(onSubscribed, (error: unknown) => {
+    subscriber.subscribe(channel).then(() => onSubscribed(subscriber.options.db ?? 0), (error: unknown) => {
       this.#renewAt = performance.now() + RETRY_MS;
       onError?.(error);
     });

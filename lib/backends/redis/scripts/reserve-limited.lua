@@ -1,12 +1,13 @@
 -- reserve.lua for a queue with limits or groups.
 -- KEYS: pending, delayed, leased, running, prioritized, bodies, place, paused, limits, timers, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes
--- ARGV: limit, default lease in ms, token of this reserve, the connection's limits as JSON (or empty), a JSON object with
--- `isFirst`, the `refunds` by group and any `chunks`, then the tokens to acknowledge. Those come first, because they free permits.
+-- ARGV: limit, default lease in ms, token of this reserve, the argument of parts/announcement.lua, a JSON object with
+-- `isFirst`, the connection's `limits` as JSON (or empty), the `refunds` by group and any `chunks`, then the tokens to
+-- acknowledge. Those come first, because they free permits.
 -- Result: that of reserve.lua. The wait also ends when a rate or a pause lets a job start. One more value at the end
 -- is 1 if the queue has an override, or else 0. With `chunks`, a pair follows: the number of jobs that the last turn still
 -- wanted, and the number of turns that are left.
 -- @types-first
--- @include locators-key, now, member, locate, ready, delivery, lease, groups, timers, override, stored-limits, limited, when-full
+-- @include locators-key, now, member, locate, ready, delivery, announcement, lease, groups, timers, override, stored-limits, limited, when-full
 run_when_full()
 local outcomes, answer = acknowledge_any(6, #ARGV), { '-1' }
 if string.find(table.concat(ARGV, '', 6), '\f', 1, true) then
@@ -18,7 +19,9 @@ if request.chunks then
   -- @include chunk-turns
   dealer = deal_chunks
 end
-answer[1] = wait_until(lease_limited(tonumber(ARGV[1]), ARGV[4], answer, request, dealer))
+local limit = tonumber(ARGV[1])
+local next_start = lease_limited(limit, request.limits, answer, request, dealer)
+answer[1] = announce(#answer > 3 * limit, wait_of(next_start - now))
 for _, outcome in ipairs(outcomes) do answer[#answer + 1] = outcome end
 answer[#answer + 1] = override and 1 or 0
 if request.chunks then answer[#answer + 1] = { request.chunks.missing or 0, request.chunks.maxTurns } end

@@ -1,17 +1,16 @@
 -- Acknowledges deliveries of several queues, and then leases jobs from the queues in order. It cannot run on a cluster.
 -- KEYS: pending
 -- There is one such key for each queue. A queue is named by the index of its key.
--- ARGV: limit, default lease in ms, token of this reserve, an announcement (or empty), a JSON object that has the limits of queues
+-- ARGV: limit, default lease in ms, token of this reserve, the argument of parts/announcement.lua, a JSON object that has the limits of queues
 -- as JSON strings by index (or empty). Then for each queue with acknowledgements: its index, their number, and the tokens.
--- Result: ms to wait as in reserve.lua. The index of the queue at which an error stopped the reserve (or 0). A list for each
+-- Result: the waits of parts/announcement.lua. The index of the queue at which an error stopped the reserve (or 0). A list for each
 -- queue with acknowledgements, which has 1 or 0 for each, and is empty after an error. A list for each queue with jobs,
 -- which has its index and three values for each job. The indexes of the served queues that have an override.
--- @include packed, queue-keys, now, member, locate, ready, delivery, lease, announcement, when-full
+-- @include packed, queue-keys, now, member, locate, ready, delivery, announcement, lease, when-full
 select_queue(1)
 run_when_full()
 local left = tonumber(ARGV[1])
 local limits_by_index = ARGV[5] ~= '' and cjson.decode(ARGV[5])
-local due_at, wakes_at = math.huge, math.huge
 local overridden = {}
 
 -- Lua creates every function anew in each run, so those for groups and limits wait until a queue needs them.
@@ -48,22 +47,21 @@ while at <= #ARGV do
   at = last + 1
 end
 
+-- Returns the time from which another reserve may find a job, unless nobody needs it.
 local function lease_from(index, jobs)
   read_sizes()
   local json = limits_by_index and limits_by_index[tostring(index)] or ''
   if json ~= '' or LIMITS_SIZE > 0 then
     local lease = use_limited().lease
     read_group_sizes()
-    wakes_at = math.min(wakes_at, lease(left, json, jobs))
+    local next_start = lease(left, json, jobs)
     if limited.override() then overridden[#overridden + 1] = index end
-    -- A rate may let a job start at any time, and the other workers must poll to learn when.
-    due_at = 0
-  elseif PAUSED_SIZE == 0 then
-    lease_plain(left, recover(), jobs)
-    if #jobs > 3 * left then return end
-    local next_due = first_score(DELAYED)
-    due_at, wakes_at = math.min(due_at, next_due), math.min(wakes_at, next_due, first_score(LEASED))
+    return next_start
   end
+  if PAUSED_SIZE > 0 then return math.huge end
+  lease_plain(left, recover(), jobs)
+  local is_full = #jobs > 3 * left
+  return is_full and not must_announce(true) and math.huge or next_plain_start(is_full)
 end
 
 -- `limits` stays while a queue with limits is empty, so there the field for its groups decides.
@@ -74,18 +72,19 @@ end
 
 local function serve(index, leased)
   select_queue(index)
-  if not has_jobs() then return end
+  if not has_jobs() then return '-1' end
   local jobs = { index }
-  lease_from(index, jobs)
-  if #jobs == 1 then return end
-  leased[#leased + 1] = jobs
+  local next_start = lease_from(index, jobs)
+  if #jobs > 1 then leased[#leased + 1] = jobs end
   left = left - (#jobs - 1) / 3
+  return wait_of(next_start - now)
 end
 
-local leased = {}
+local leased, waits = {}, {}
 for index = 1, #KEYS do
-  if not pcall(serve, index, leased) then return { '-1', index, acknowledged, leased, overridden } end
+  local is_served, wait = pcall(serve, index, leased)
+  waits[index] = is_served and wait or '-1'
+  if not is_served then return { table.concat(waits, '\t'), index, acknowledged, leased, overridden } end
   if left < 1 then break end
 end
-if ARGV[4] ~= '' and left > 0 then publish_announcement(due_at) end
-return { wait_until(wakes_at), 0, acknowledged, leased, overridden }
+return { announce(left < 1, table.concat(waits, '\t')), 0, acknowledged, leased, overridden }

@@ -133,10 +133,8 @@ local function lease_plain(limit, has_ranks, answer)
   lease_prioritized(AFTER_TIMED, '+inf')
 end
 
-local function first_score(key)
-  return tonumber(redis.call('ZRANGE', key, 0, 0, 'WITHSCORES')[2]) or math.huge
-end
-
-local function wait_until(time)
-  return time == math.huge and '-1' or ms(math.max(0, time - now))
+-- The time from which another reserve may find a job. Only a full reserve leaves ready ones.
+local function next_plain_start(is_full)
+  if is_full and redis.call('EXISTS', PENDING, PRIORITIZED) > 0 then return now end
+  return math.min(first_score(DELAYED), first_score(LEASED))
 end

@@ -159,8 +159,8 @@ local function end_turn(candidate)
   end
 end
 
--- Appends three values for each job to `answer`. Returns the time from which another reserve may find a job, if there was
--- none. `json` is the connection's limits for the queue, or empty. reserve-limited.lua describes `request`.
+-- Appends three values for each job to `answer`. Returns the time from which another reserve may find a job, unless
+-- nobody needs it. `json` is the connection's limits for the queue, or empty. reserve-limited.lua describes `request`.
 -- `deal_chunks` is from parts/chunk-turns.lua, if the request has chunks.
 local function lease_limited(wanted, json, answer, request, deal_chunks)
   local is_sweeping = use_limits(json, request or {})
@@ -187,10 +187,14 @@ local function lease_limited(wanted, json, answer, request, deal_chunks)
     for i = candidate.read + 1, candidate.read + 3 do answer[#answer + 1] = candidate.leased[i] end
     candidate.read = candidate.read + 3
   end
-  if #dealt > 0 then return math.huge end
+  if #dealt >= math.max(wanted, 1) and not must_announce(true) then return math.huge end
   if is_sweeping then return now end
+  if #dealt > 0 then
+    TIMERS_SIZE = redis.call('ZCARD', TIMERS)
+    opens_at = select(2, queue_allowance())
+  end
 
-  if LIMITS_SIZE > 0 and redis.call('EXISTS', GROUP_READY, GROUP_DELAYED, GROUP_LEASED, TIMERS) == 0 then
+  if #dealt == 0 and LIMITS_SIZE > 0 and redis.call('EXISTS', GROUP_READY, GROUP_DELAYED, GROUP_LEASED, TIMERS) == 0 then
     redis.call('DEL', GROUP_SIZES)
     redis.call('HDEL', LIMITS, 'has-groups')
   end
