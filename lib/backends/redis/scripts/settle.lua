@@ -19,7 +19,7 @@ local has_failed = false
 function settle.ack(token, i, member)
   local count = tonumber(ARGV[i])
   if member then
-    for n = 0, count - 1 do store_job(i + 1 + 8 * n) end
+    if count > 0 then store_jobs(i + 1, i + 8 * count) end
     ack_job(token, member)
   end
   return i + 1 + 8 * count

@@ -6,10 +6,7 @@
 -- @types-first
 -- @include packed, locators-key, now, member, locate, ready, groups, store-job, when-full
 if ARGV[3] == '1' then run_when_full() end
-local stored = {}
-for i = 4, #ARGV, 8 do
-  stored[#stored + 1] = store_job(i) and 1 or 0
-end
+local stored = store_jobs(4, #ARGV)
 if changed_locators > 0 then
   -- @include notes, locators
   remove_stale_locators()

@@ -73,12 +73,21 @@ local function put_in_group(group, rank, place, member, due, job)
   end
 end
 
--- Adds a job to the end of a group. The field in `limits` sends every worker to reserve-limited.lua.
+local function place_digits(place)
+  return string.format('%07d%06d', place / 1e6, place % 1e6)
+end
+
+-- The field in `limits` sends every worker to reserve-limited.lua.
 local is_marked = false
-local function join_group(group, rank, member, due, job)
+local function mark_grouped()
   if not is_marked then is_marked = redis.call('HSET', LIMITS, 'has-groups', 1) end
+end
+
+-- Adds a job to the end of a group.
+local function join_group(group, rank, member, due, job)
+  mark_grouped()
   redis.call('ZADD', GROUP_SIZES, 'INCR', '1', group)
-  put_in_group(group, rank_digits(rank), string.format('%013.0f', redis.call('INCR', PLACE)), member, due, job)
+  put_in_group(group, rank_digits(rank), place_digits(redis.call('INCR', PLACE)), member, due, job)
 end
 
 -- Call after a job has left its group. The size is for `stats`, so a wrong one must not cost a group its turn.

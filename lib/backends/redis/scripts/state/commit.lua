@@ -13,6 +13,7 @@
 -- (2 if it may have freed a group), 0 for a conflict, the ids of duplicates, -1 if a removal needs a scan, or an error.
 -- @include ../../parts/packed, ../../parts/now, record, put
 local result, results, shards, old, when_full = { math.floor(now), nil, nil }, {}, {}, {}, nil
+local VALUES_PER_COMMAND, MANY_RECORDS = 250, 16
 -- The queue of the current commit, and what is left to do for it.
 local base, RUNNING, queue, acked, pushed
 
@@ -43,8 +44,28 @@ local function index_of(shard, name)
   return key
 end
 
+local function push(first, last)
+  local members, locators, size = { '', '' }, { '', '' }, 0
+  for i = first, last, 3 do
+    local since = due_after(0)
+    members[size + 1], members[size + 2] = since, 'q1|' .. ARGV[i + 1] .. '|' .. since .. '|||' .. ARGV[i + 2]
+    locators[size + 1], locators[size + 2] = ARGV[i], 'prioritized ' .. since .. ' q1|' .. ARGV[i + 1] .. '|' .. since .. '|||'
+    size = size + 2
+    if size == 2 * VALUES_PER_COMMAND or i + 3 > last then
+      pushed = pushed + call('ZADD', base .. 'prioritized', unpack(members, 1, size))
+      redis.pcall('HSET', base .. 'locators', unpack(locators, 1, size))
+      size = 0
+    end
+  end
+end
+
 local function commit(action, target, first, jobs, last)
-  local is_new = jobs <= last
+  local create_records
+  if jobs - first >= 6 * MANY_RECORDS then
+    -- @include new-records
+    first, create_records = check_new_records(first, jobs - 1)
+  end
+  local is_new = jobs <= last or create_records
   for i = first, jobs - 1, 6 do
     local shard = shards[ARGV[i]] or { records = KEYS[ARGV[i] + 0], due = false, listed = false, expiry = false }
     local is_expected, due, place = expects(i + 1, call('HGET', shard.records, ARGV[i + 1]))
@@ -70,13 +91,9 @@ local function commit(action, target, first, jobs, last)
     outcome = open_queue().replace(target, jobs, last)
     if outcome ~= 1 and outcome ~= 2 then return outcome end
   else
-    for i = jobs, last, 3 do
-      local since = due_after(0)
-      local head = 'q1|' .. ARGV[i + 1] .. '|' .. since .. '|||'
-      pushed = pushed + call('ZADD', base .. 'prioritized', since, head .. ARGV[i + 2])
-      redis.pcall('HSET', base .. 'locators', ARGV[i], 'prioritized ' .. since .. ' ' .. head)
-    end
+    push(jobs, last)
   end
+  if create_records then create_records() end
   for i = first, jobs - 1, 6 do
     if ARGV[i + 3] ~= '=' then put(i + 1, shards[ARGV[i]], old[i] or '', old[i + 1] or '') end
   end

@@ -13,14 +13,20 @@ function queue.replace(id, first, last)
     found, cursor = search(id)
     if not found or RUNNING_OF[found.name] then return cursor and -1 or 0 end
   end
-  for i = first, last, 8 do
-    local holder = ARGV[i + 2] ~= '' and call('HGET', UNIQUE, ARGV[i + 2])
-    local is_freed = found and holder == id and found.job[9] == ARGV[i + 2]
-    if holder and not is_freed then duplicates[#duplicates + 1] = ARGV[i + 3] end
+  for from = first, last, 8 * VALUES_PER_COMMAND do
+    local keys, ids, size = {}, {}, 0
+    for i = from, math.min(from + 8 * VALUES_PER_COMMAND - 1, last), 8 do
+      if ARGV[i + 2] ~= '' then keys[size + 1], ids[size + 1], size = ARGV[i + 2], ARGV[i + 3], size + 1 end
+    end
+    local holders = size > 0 and call('HMGET', UNIQUE, unpack(keys))
+    for n = 1, size do
+      local is_freed = found and holders[n] == id and found.job[9] == keys[n]
+      if holders[n] and not is_freed then duplicates[#duplicates + 1] = ids[n] end
+    end
   end
   if #duplicates > 0 then return duplicates end
   local outcome = found and remove_job(found) or 1
-  for i = first, last, 8 do store_job(i) end
+  store_jobs(first, last, true)
   return outcome
 end
 
