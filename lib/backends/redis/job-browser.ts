@@ -12,6 +12,7 @@ import {
 import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 import { readMember } from './member.js';
+import type { SharedScans } from './shared-scans.js';
 
 /** How many values of each key a search for the `newest` jobs scans. */
 const NEWEST = 2_000;
@@ -60,32 +61,31 @@ function jobsIn(reply: readonly (Buffer | null)[], queue: string, state: JobStat
   });
 }
 
+interface JobQuery {
+  readonly queue: string;
+  readonly id: string;
+  readonly search?: JobSearch | number | undefined;
+  readonly scans?: SharedScans;
+}
+
 /** Runs a script that includes scripts/parts/search.lua, until it returns something other than a cursor. */
 export async function runOnJob<Reply = number>(
   keyspace: Keyspace,
   script: 'findJob' | 'removeJob' | 'rescheduleJob',
-  {
-    queue,
-    id,
-    search,
-  }: { readonly queue: string; readonly id: string; readonly search?: JobSearch | number | undefined },
+  { queue, id, search, scans }: JobQuery,
   args: readonly Argument[] = [],
 ): Promise<Reply> {
   const depth = typeof search === 'number' ? search : search === 'newest' ? NEWEST : '';
-  for (let cursor = ''; ;) {
+  for (let cursor = '', page = 1; ; page += 1) {
     const reply = await keyspace.run<Reply | Buffer>(script, queue, [id, depth, cursor, ...args]);
     if (!Buffer.isBuffer(reply)) return reply;
     cursor = String(reply);
+    if (scans && page === 1 && depth === '') cursor = await scans.skipAhead(queue, { id, cursor });
   }
 }
 
-export async function findJob(
-  keyspace: Keyspace,
-  queue: string,
-  id: string,
-  search?: JobSearch,
-): Promise<StoredJob | null> {
-  return jobOf(queue, await runOnJob<Found>(keyspace, 'findJob', { queue, id, search }, ['']));
+export async function findJob(keyspace: Keyspace, query: JobQuery): Promise<StoredJob | null> {
+  return jobOf(query.queue, await runOnJob<Found>(keyspace, 'findJob', query, ['']));
 }
 
 /** Ids begin with the time of their push, so a binary search finds most jobs of a backlog that is too long to scan. */
@@ -95,7 +95,7 @@ export async function locateJob(
   id: string,
   { depth, neighbours } = THOROUGH,
 ): Promise<StoredJob | null | undefined> {
-  const found = jobOf(queue, await runOnJob<Found>(keyspace, 'findJob', { queue, id, search: depth }, ['']));
+  const found = await findJob(keyspace, { queue, id, search: depth });
   if (found !== null) return found;
   const [ready = 0, delayed = 0, reserved = 0] = await keyspace.run<number[]>('count', queue);
   if (ready + delayed + reserved <= depth) return null;

@@ -71,6 +71,7 @@ import { type RedisOptions, type RedisSettings, redisSettings } from './redis.op
 import { Reserves } from './reserves.js';
 import { isFromReplica, translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
+import { SharedScans } from './shared-scans.js';
 import { SizeLimit } from './size-limit.js';
 import { RedisStateStore } from './state/redis-state-store.js';
 import { StoreBatches } from './store-batches.js';
@@ -134,6 +135,7 @@ export class RedisBackend
   readonly #commits: Commits;
   readonly #reserves: Reserves;
   readonly #failed: FailedJobs;
+  readonly #scans: SharedScans;
   readonly #state: RedisStateStore;
   #lastPushes: { flush(): void } | undefined;
 
@@ -171,6 +173,7 @@ export class RedisBackend
       this.#commits,
       this.#notifications.local,
     );
+    this.#scans = new SharedScans(this.#keyspace);
     this.#failed = new FailedJobs(this.#keyspace, (queue) => this.#notifications.notify(queue));
   }
 
@@ -368,7 +371,7 @@ export class RedisBackend
   }
 
   findJob(queue: string, id: string, search?: JobSearch): Promise<StoredJob | null> {
-    return translated('browse()', findJob(this.#keyspace, queue, id, search));
+    return translated('browse()', findJob(this.#keyspace, { queue, id, search, scans: this.#scans }));
   }
 
   findByKey(queue: string, uniqueKey: string): Promise<StoredJob | null> {

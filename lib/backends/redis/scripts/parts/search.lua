@@ -15,7 +15,8 @@ local function job_at(name, value, id)
 end
 
 -- The offset counts from the end at which jobs join, so it stays valid while workers take jobs from the other end.
-local function scan(id)
+-- It stops at the first value for which `visit` returns a job.
+local function scan(visit, id)
   local left, depth = PAGE_SIZE, tonumber(ARGV[2]) or math.huge
   while SCANNED[place] do
     if left == 0 then return nil, string.format('%d %d %s', place, offset, ms(began)) end
@@ -23,7 +24,7 @@ local function scan(id)
     local values = name == 'pending' and redis.call('LRANGE', PENDING, offset, offset + count - 1)
       or redis.call('ZRANGE', KEY[name], -offset - count, -offset - 1)
     for i, value in ipairs(values) do
-      local found = job_at(name, value, id)
+      local found = visit(name, value, id)
       if found then
         found.index = offset + i - 1
         return found
@@ -63,5 +64,5 @@ local function search(id, is_known_to_exist)
   end
   local oldest = ARGV[2] == '' and ARGV[3] == '' and among_oldest(id)
   if oldest then return oldest end
-  return scan(id)
+  return scan(job_at, id)
 end
