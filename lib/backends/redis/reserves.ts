@@ -273,7 +273,12 @@ export class Reserves {
   /** Every reserve script begins with these arguments. */
   #argumentsOf(queues: readonly string[], limit: number): Argument[] {
     const token = randomText(12, 'base64url');
-    return [limit, this.#settings.leaseSeconds * 1_000, token, limit > 0 ? this.#waits.beforeReserve(queues) : ''];
+    return [
+      limit,
+      this.#settings.leaseSeconds * 1_000,
+      token,
+      limit > 0 ? this.#waits.beforeReserve(queues) : '',
+    ];
   }
 
   #limitsAsJson(queue: string): string {

@@ -71,9 +71,12 @@ export class Subscription {
   #subscribe(subscriber: Redis): void {
     const { channel, pollMs, onSubscribed, onError } = this.#options;
     this.#renewAt = performance.now() + Math.max(RENEW_MS, pollMs);
-    subscriber.subscribe(channel).then(() => onSubscribed(subscriber.options.db ?? 0), (error: unknown) => {
-      this.#renewAt = performance.now() + RETRY_MS;
-      onError?.(error);
-    });
+    subscriber.subscribe(channel).then(
+      () => onSubscribed(subscriber.options.db ?? 0),
+      (error: unknown) => {
+        this.#renewAt = performance.now() + RETRY_MS;
+        onError?.(error);
+      },
+    );
   }
 }

@@ -113,7 +113,7 @@ export class Waits {
   notify(queue: string): void {
     const line = this.#lines.get(queue);
     if (line !== undefined) line.isUrgent = true;
-    this.#markDue(queue);
+    this.#reschedule([queue]);
   }
 
   /** Call with each message of the channel, in order. A message is the name of a queue or an announcement. */

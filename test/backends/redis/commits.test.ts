@@ -108,6 +108,43 @@ describe.runIf(isTested('redis'))('a commit on Redis', () => {
     expect(await backend.commit({ writes: [], remove: newJob() })).toEqual({ status: 'unsupported' });
   });
 
+  it.for<[string, (index: number) => NewJob]>([
+    ['no options', () => tracked()],
+    ['a delay', () => tracked({ delaySeconds: 60 })],
+    ['a priority', () => tracked({ priority: 1 })],
+    ['a key', (index) => tracked({ uniqueKey: String(index) })],
+    ['a group', () => ({ ...tracked(), group: 'tenant' })],
+  ])('stores many jobs with %s in order, with few commands', async ([, jobOf]) => {
+    const server = await privateRedis();
+    const backend = await openRedis({ url: server.url });
+    const jobs = Array.from({ length: 600 }, (_, index) => jobOf(index));
+    await backend.commit(push(...jobs.slice(0, -1)));
+    await backend.commit(push(jobs[599]));
+    const commands = /total_commands_processed:(\d+)/.exec(await clientOf(server).info('stats'))?.[1];
+    expect(Number(commands)).toBeLessThan(200);
+    const { state } = await backend.findJob('mail', jobs[300].id);
+    const page = await backend.listJobs({ queue: 'mail', state, limit: 600 });
+    expect(page.jobs.map(({ body }) => body)).toEqual(jobs.map(({ body }) => body));
+    expect(await versionOf(backend, jobs[598])).toBe('new');
+  });
+
+  it('stores none of many jobs if one has a record or a held key, but replaces an expired record', async () => {
+    const backend = await openRedis({ prefix: newPrefix().prefix });
+    const jobs = Array.from({ length: 300 }, (_, index) => tracked({ uniqueKey: String(index) }));
+    const [holder, duplicate] = [tracked({ uniqueKey: 'held' }), tracked({ uniqueKey: 'held' })];
+    await backend.commit(push(holder));
+    const checks = [{ kind: 'job', name: holder.id, ifVersion: null }];
+    const changes = [push(...jobs, holder), { ...push(...jobs), checks }, push(...jobs, duplicate)];
+    expect(await Promise.all(changes.map((change) => backend.commit(change)))).toEqual([
+      { status: 'conflict' },
+      { status: 'conflict' },
+      { status: 'conflict', duplicates: [duplicate.id] },
+    ]);
+    await backend.commit({ writes: [status(jobs[9].id, null, 'old', { expires: { at: 1 } })] });
+    expect(await backend.commit(push(...jobs))).toMatchObject(APPLIED);
+    expect(await backend.count('mail')).toMatchObject({ ready: 301 });
+  });
+
   it.for(['records', 'due', 'listed', 'expiry'])('changes nothing if `%s` holds other data', async (key) => {
     const { prefix, client } = newPrefix();
     const backend = await openRedis({ prefix });

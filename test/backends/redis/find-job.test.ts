@@ -6,6 +6,7 @@ import { Tracker } from '../../../lib/features/tracking/index.js';
 import { isInBackend } from '../../../lib/queue/index.js';
 import { FeatureFixture, wrap } from '../../support/feature-fixture.js';
 import { newJob, newPrefix, openRedis } from '../../support/redis/queue.js';
+import { openRecordedRedis } from '../../support/redis/recording.js';
 import { isTested } from '../../support/servers.js';
 import { WorkerFixture } from '../../support/worker/worker-fixture.js';
 
@@ -31,7 +32,22 @@ describe.runIf(isTested('redis'))('the search for a job', () => {
       client.zpopmin(queueKey(prefix, 'mail', 'prioritized'), 100),
     );
     const id = jobs[1_050]?.id as string;
-    expect(await findJob(keyspace, 'mail', id)).toMatchObject({ id });
+    expect(await findJob(keyspace, { queue: 'mail', id })).toMatchObject({ id });
+  });
+
+  it('shares its scan with concurrent searches', async () => {
+    const { backend, recordScripts } = await openRecordedRedis(newPrefix().prefix);
+    const jobs = Array.from({ length: 9_000 }, () => newJob());
+    const grouped = { ...newJob(), group: 'tenant' };
+    await backend.store(jobs);
+    await backend.reserve(['mail'], 1);
+    await backend.store([grouped]);
+    const stored = [jobs[0], jobs[500], jobs[5_000], grouped].map(({ id }) => id);
+    const ids = [...stored, ...Array.from({ length: 20 }, () => newJob().id)];
+    const calls = recordScripts();
+    const found = await Promise.all(ids.map((id) => backend.findJob('mail', id)));
+    expect(found.flatMap((job) => job?.id ?? [])).toEqual(stored);
+    expect(calls().length).toBeLessThan(5 * ids.length);
   });
 
   it.each([

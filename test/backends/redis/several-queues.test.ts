@@ -150,6 +150,8 @@ describe.runIf(isTested('redis')).each([[['mail']], [['other', 'mail']]])('idle 
     await client.on('message', (_, message) => messages.push(message)).subscribe('kinetis_queue:hints');
     for (const worker of workers) await worker.reserve(queues, 5);
     await Promise.all([...workers.map(wait), pusher.store([newJob()])]);
+    await waitFor('the notification', () => messages.at(-1) === 'mail');
+    messages.length = 0;
     return { pusher, workers, wait, messages };
   }
 
@@ -157,20 +159,27 @@ describe.runIf(isTested('redis')).each([[['mail']], [['other', 'mail']]])('idle 
     const { pusher, workers, wait, messages } = await idleWorkers();
     const [announcer, other] = workers;
     expect(await announcer.reserve(queues, 5)).toHaveLength(1);
-    await waitFor('the announcement', () => messages.length === 2);
+    await waitFor('the announcement', () => messages.length > 0);
+    // Version 0.4.0 would take the words after a space for empty queues.
+    expect(messages[0]).toMatch(/^@[^ ]*$/);
     await announcer.close();
     await other.reserve(queues, 5);
     await Promise.all([wait(other), pusher.store([newJob()])]);
     expect(await other.reserve(queues, 5)).toHaveLength(1);
   });
 
-  it('get no announcement from a worker that may have left a job behind, or knows of one that is due soon', async () => {
-    const { pusher, workers, messages } = await idleWorkers();
-    expect(await workers[0].reserve(queues, 1)).toHaveLength(1);
-    await pusher.store([newJob({ delaySeconds: 60 })]);
-    await workers[0].reserve(queues, 5);
-    await pusher.resumeQueue('last');
-    await waitFor('the last message', () => messages.includes('last'));
-    expect(new Set(messages)).toEqual(new Set(['mail', 'last']));
+  it.each([
+    ['ready', 0, 1],
+    ['delayed', 0.05, 5],
+  ])('pick up a %s job that another worker has left behind', async (_, delaySeconds, limit) => {
+    const { pusher, workers, wait } = await idleWorkers();
+    const [announcer, other] = workers;
+    await pusher.store([newJob({ delaySeconds })]);
+    let { length } = await announcer.reserve(queues, limit);
+    while (length < 2) {
+      await wait(other);
+      length += (await other.reserve(queues, 5)).length;
+    }
+    expect(await pusher.count('mail')).toMatchObject({ reserved: 2 });
   });
 });

@@ -63,8 +63,8 @@ describe.runIf(isTested('redis'))('the token of a delivery', () => {
     await backend.reserve(['mail'], 1);
     const [reserve = expect.unreachable('The reserve called no script.')] = ran();
     // The same request at the same time asks for the same tokens.
-    const source = SCRIPTS.reserve.source.replace(
-      "redis.call('TIME')",
+    const source = SCRIPTS.reserve.source.replaceAll(
+      /(redis\.)?call\('TIME'\)/g,
       `{ ${Math.floor(Date.now() / 1_000)}, 0 }`,
     );
     const repeat = () => client.eval(source, reserve.keys.length, ...reserve.keys, ...reserve.args);

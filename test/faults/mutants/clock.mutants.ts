@@ -1,4 +1,5 @@
 import { type CaughtBy, type SourceMutants, statementsIn } from './mutant.js';
+import { NO_SHORTCUT } from './redis.mutants.js';
 
 function caughtBy(backend: string): CaughtBy {
   return {
@@ -12,6 +13,7 @@ function caughtBy(backend: string): CaughtBy {
 export const clockMutants: SourceMutants = {
   'redis promotes by the clock of the process': {
     patches: [
+      NO_SHORTCUT,
       {
         file: 'lib/backends/redis/scripts/parts/lease.lua',
         find: 'local token = ARGV[3]',

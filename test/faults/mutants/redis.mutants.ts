@@ -4,6 +4,9 @@ function script(name: string, find: string, replace: string): SourcePatch {
   return { file: `lib/backends/redis/scripts/${name}.lua`, find, replace };
 }
 
+/** Sends the jobs without options through parts/lease.lua too. */
+export const NO_SHORTCUT = script('reserve', 'answer = take_shortcut()', 'answer');
+
 const LOST_MIDWAY: CaughtBy = {
   file: 'test/backends/redis/half-done.test.ts',
   tests: ['loses no job that it was leasing or recovering, and leaks no key'],
@@ -20,6 +23,7 @@ const ackedWithReserve = (test: string): CaughtBy => ({
 export const redisMutants: SourceMutants = {
   'redis gives every delivery of a job the same token': {
     patches: [
+      NO_SHORTCUT,
       script(
         'parts/lease',
         "local delivery = string.format('%s.%.0f%s', token, delivered, holds)",
@@ -118,6 +122,7 @@ export const redisMutants: SourceMutants = {
   },
   'redis takes a job out before it is leased': {
     patches: [
+      NO_SHORTCUT,
       script(
         'parts/lease',
         "if #members > 0 and lease(members) then redis.call('LTRIM', PENDING, 0, -#members - 1) end",
@@ -153,15 +158,15 @@ export const redisMutants: SourceMutants = {
     caughtBy: { suite: 'redis', cases: ['priority: higher priorities come first'] },
   },
   'redis gives a retried job the receipts that it had': {
-    patches: [script('parts/lease', 'token, delivered, holds)', "'0', LEASED_SIZE + n, holds)")],
+    patches: [NO_SHORTCUT, script('parts/lease', 'token, delivered, holds)', "'0', LEASED_SIZE + n, holds)")],
     caughtBy: { suite: 'redis', cases: ['failed: a retry starts over with the same job'] },
   },
   'redis forgets the acks of a reserve where the queue is paused': {
     patches: [
       script(
         'reserve',
-        'if PAUSED_SIZE > 0 then return acknowledge(5, answer) end',
-        'if PAUSED_SIZE > 0 then for i = 5, #ARGV do answer[#answer + 1] = 1 end return answer end',
+        "if PAUSED_SIZE > 0 then return acknowledge(5, { announce(false, '-1') }) end",
+        'if PAUSED_SIZE > 0 then answer = { -1 } for i = 5, #ARGV do answer[#answer + 1] = 1 end return answer end',
       ),
     ],
     caughtBy: ackedWithReserve('acknowledge on a paused queue'),
@@ -193,7 +198,7 @@ export const redisMutants: SourceMutants = {
     },
   },
   'redis loses the follow-ups of an ack': {
-    patches: [script('settle', '    for n = 0, count - 1 do store_job(i + 1 + 8 * n) end\n', '')],
+    patches: [script('settle', '    if count > 0 then store_jobs(i + 1, i + 8 * count) end\n', '')],
     caughtBy: {
       suite: 'redis',
       cases: ['chain: each job is there when the one before it was acknowledged, and not before'],
@@ -203,8 +208,8 @@ export const redisMutants: SourceMutants = {
     patches: [
       script(
         'settle',
-        '  if member then\n    for n = 0, count - 1 do store_job(i + 1 + 8 * n) end\n',
-        '  for n = 0, count - 1 do store_job(i + 1 + 8 * n) end\n  if member then\n',
+        '  if member then\n    if count > 0 then store_jobs(i + 1, i + 8 * count) end\n',
+        '  if count > 0 then store_jobs(i + 1, i + 8 * count) end\n  if member then\n',
       ),
     ],
     caughtBy: { suite: 'redis', cases: ['stale: an ack that is stale stores no follow-ups'] },
