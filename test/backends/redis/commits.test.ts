@@ -128,6 +128,15 @@ describe.runIf(isTested('redis'))('a commit on Redis', () => {
     expect(await versionOf(backend, jobs[598])).toBe('new');
   });
 
+  it('keeps the order of more jobs than fit into the millisecond at which they are due', async () => {
+    const backend = await openRedis({ prefix: newPrefix().prefix });
+    const runAt = Date.now() + 60_000;
+    const jobs = Array.from({ length: 1_100 }, () => ({ ...tracked({ delaySeconds: 60 }), runAt }));
+    for (const part of [jobs.slice(0, 7), jobs.slice(7)]) await backend.commit(push(...part));
+    const page = await backend.listJobs({ queue: 'mail', state: 'delayed', limit: jobs.length });
+    expect(page.jobs.map(({ id }) => id)).toEqual(jobs.map(({ id }) => id));
+  });
+
   it('stores none of many jobs if one has a record or a held key, but replaces an expired record', async () => {
     const backend = await openRedis({ prefix: newPrefix().prefix });
     const jobs = Array.from({ length: 300 }, (_, index) => tracked({ uniqueKey: String(index) }));
