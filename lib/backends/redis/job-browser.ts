@@ -13,6 +13,7 @@ import { Batchers } from '../../internal/batcher.js';
 import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 import { readMember } from './member.js';
+import { SharedScans } from './shared-scans.js';
 
 /** How many values of each key a search for the `newest` jobs scans. */
 const NEWEST = 2_000;
@@ -64,47 +65,48 @@ function jobsIn(reply: readonly (Buffer | null)[], queue: string, state: JobStat
   });
 }
 
+interface JobQuery {
+  readonly queue: string;
+  readonly id: string;
+  readonly search?: JobSearch | number | undefined;
+  readonly scans?: SharedScans;
+}
+
 /** Runs a script that includes scripts/parts/search.lua, until it returns something other than a cursor. */
 export async function runOnJob<Reply = number>(
   keyspace: Keyspace,
   script: 'findJob' | 'removeJob' | 'rescheduleJob',
-  {
-    queue,
-    id,
-    search,
-  }: { readonly queue: string; readonly id: string; readonly search?: JobSearch | number | undefined },
+  { queue, id, search, scans }: JobQuery,
   args: readonly Argument[] = [],
 ): Promise<Reply> {
   const depth = typeof search === 'number' ? search : search === 'newest' ? NEWEST : '';
-  for (let cursor = ''; ;) {
+  for (let cursor = '', page = 1; ; page += 1) {
     const reply = await keyspace.run<Reply | Buffer>(script, queue, [id, depth, cursor, ...args]);
     if (!Buffer.isBuffer(reply)) return reply;
     cursor = String(reply);
+    if (scans && page === 1 && depth === '') cursor = await scans.skipAhead(queue, { id, cursor });
   }
 }
 
-export async function findJob(
-  keyspace: Keyspace,
-  queue: string,
-  id: string,
-  search?: JobSearch,
-): Promise<StoredJob | null> {
-  return jobOf(queue, await runOnJob<Found>(keyspace, 'findJob', { queue, id, search }, ['']));
+async function findJob(keyspace: Keyspace, query: JobQuery): Promise<StoredJob | null> {
+  return jobOf(query.queue, await runOnJob<Found>(keyspace, 'findJob', query, ['']));
 }
 
 /** Finds and removes jobs by id. A queue's calls of one tick share a script, and only the jobs that it misses are searched for. */
 export class SingleJobs {
   readonly #keyspace: Keyspace;
+  readonly #scans: SharedScans;
   readonly #lookups = this.#sharing<Found>('findLocated');
   readonly #removals = this.#sharing<number>('removeLocated');
 
   constructor(keyspace: Keyspace) {
     this.#keyspace = keyspace;
+    this.#scans = new SharedScans(keyspace);
   }
 
   async find(queue: string, id: string, search?: JobSearch): Promise<StoredJob | null> {
     const located = await this.#lookups.of(queue).add(id);
-    return jobOf(queue, located) ?? findJob(this.#keyspace, queue, id, search);
+    return jobOf(queue, located) ?? findJob(this.#keyspace, { queue, id, search, scans: this.#scans });
   }
 
   /** Returns the result of scripts/remove-job.lua. */
@@ -130,7 +132,7 @@ export async function locateJob(
   id: string,
   { depth, neighbours } = THOROUGH,
 ): Promise<StoredJob | null | undefined> {
-  const found = jobOf(queue, await runOnJob<Found>(keyspace, 'findJob', { queue, id, search: depth }, ['']));
+  const found = await findJob(keyspace, { queue, id, search: depth });
   if (found !== null) return found;
   const [ready = 0, delayed = 0, reserved = 0] = await keyspace.run<number[]>('count', queue);
   if (ready + delayed + reserved <= depth) return null;
