@@ -47,6 +47,12 @@ export interface PausingBackend extends QueueBackend {
   pauseQueue(queue: string): Promise<void>;
   /** Ends the pause of a queue. */
   resumeQueue(queue: string): Promise<void>;
+  /**
+   * Returns `paused` of `count()`, for a backend that is slow to count a long queue.
+   *
+   * @internal
+   */
+  readPause?(queue: string): Promise<boolean>;
 }
 
 export function canPause(backend: QueueBackend): backend is PausingBackend {

@@ -1,5 +1,6 @@
 // On SQL, `count()` reads every job of a queue. Code that runs in a probe, on a timer or in every worker asks for less.
 import { hasBuiltInCount } from './commit.js';
+import { canPause } from './optional-methods.js';
 import type { QueueBackend, QueueCounts } from './queue-backend.js';
 
 export interface ReadyCounts extends Pick<QueueCounts, 'ready' | 'oldestReadySeconds' | 'paused'> {
@@ -36,5 +37,6 @@ export async function countReady(
 }
 
 export async function isQueuePaused(backend: QueueBackend, queue: string): Promise<boolean> {
-  return backend.capabilities.pause && (await countReady(backend, queue, 0)).paused;
+  if (!canPause(backend)) return false;
+  return backend.readPause?.(queue) ?? (await countReady(backend, queue, 0)).paused;
 }
