@@ -11,7 +11,11 @@ select distinct queue, group_name from kinetis_queue_jobs where group_state = 0;
 
 -- name: arrivals
 -- Returns the oldest arrivals of a queue. Those of a transaction that is still open are not visible yet.
-select seq, group_name from kinetis_queue_group_arrivals where queue = :queue order by seq limit /*if sqlite: + */ :limit;
+-- On PostgreSQL the queue is a range, or the planner would walk the primary key through the arrivals of other queues.
+select seq, group_name from kinetis_queue_group_arrivals
+where /*if postgresql: queue between :queue and :queue */ /*if mysql sqlite: queue = :queue */
+order by queue, seq
+limit /*if sqlite: + */ :limit;
 
 -- name: removeArrivals
 -- Deletes the arrivals whose groups were woken.
@@ -56,7 +60,12 @@ select
     order by jobs.due_at
     limit 1
   ) as next_job_at,
-  (select 1 from kinetis_queue_group_arrivals where queue = :queue order by seq limit 1) as has_arrivals,
+  (
+    select 1 from kinetis_queue_group_arrivals
+    where /*if postgresql: queue between :queue and :queue */ /*if mysql sqlite: queue = :queue */
+    order by queue, seq
+    limit 1
+  ) as has_arrivals,
   (
     select 1 from kinetis_queue_groups where queue = :queue and group_name <> '' order by due_at desc, turn desc limit 1
   ) as has_groups,
