@@ -118,10 +118,10 @@ export class Notifications {
     else this.#onDuty.delete(queue);
   }
 
-  /** Call when this process may not poll again soon. It wakes other workers for the queues that it was on duty for. */
-  handOver(): void {
-    for (const queue of this.#onDuty) {
-      this.#onDuty.delete(queue);
+  /** Call when this process may not poll these queues again soon. It wakes other workers for those that it was on duty for. */
+  handOver(queues: Iterable<string> = this.#onDuty): void {
+    for (const queue of queues) {
+      if (!this.#onDuty.delete(queue)) continue;
       this.#announcedLast.delete(queue);
       this.publish(queue);
     }

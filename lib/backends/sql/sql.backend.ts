@@ -209,7 +209,7 @@ export class SqlBackend
       this.#client.opened?.dialect.shortlists?.nextScanInMs(queues) ?? Infinity,
     );
     await this.#notifications.local.wait(queues, timeoutMs, options.signal);
-    if (options.signal.aborted) this.#notifications.handOver();
+    if (options.signal.aborted) this.#notifications.handOver(queues);
     return [];
   }
 

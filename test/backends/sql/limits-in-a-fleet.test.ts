@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { GroupTable } from '../../../lib/backends/sql/groups/group-table.js';
 import { SqlClient } from '../../../lib/backends/sql/sql-client.js';
@@ -22,6 +23,18 @@ function jobsOf(queue: string, count: number, group?: string) {
 /** Reserves as a worker does, and returns the queue of each job. */
 async function fetchQueues(backend: SqlBackend, limit: number, queues = QUEUES): Promise<string[]> {
   return (await backend.reserve(queues, limit, { isRepeated: true })).map(({ queue }) => queue);
+}
+
+const LOCK_MS = 700;
+
+/** Starts a fetch while another connection holds the lock of a queue for a while. */
+async function behindLock(database, queue: string, fetch: () => Promise<unknown>) {
+  const { fetching } = await database.executor.session(SESSION, (session) =>
+    new GroupTable(session, database.dialect, queue).lock(30_000, () =>
+      sleep(LOCK_MS, { fetching: fetch() }),
+    ),
+  );
+  return fetching;
 }
 
 async function setUp(driver: ServerDriver | null, limits: QueueLimits) {
@@ -49,6 +62,29 @@ describeOnEachDatabase('a limited queue in a fleet', (driver) => {
       while ((await fetchQueues(worker, 5)).length === 0) await worker.waitForWork(QUEUES, WAIT);
     },
   );
+
+  it.runIf(driver !== null)(
+    'keeps its place among the queues if it has only groups',
+    { tags: ['release'] },
+    async () => {
+      const { database, producer, worker } = await setUp(driver, hourly(1));
+      await producer.store([...jobsOf('tenants', 5, 'a'), ...jobsOf('other', 1)]);
+      await producer.reserve(['tenants'], 1);
+      const fetch = () => fetchQueues(worker, 1, ['tenants', 'other']);
+      expect(await behindLock(database, 'tenants', fetch)).toEqual(['tenants']);
+    },
+  );
+
+  it.runIf(driver !== null)('gains no starts from a wait for its lock', { tags: ['release'] }, async () => {
+    const { database, producer, worker } = await setUp(driver, {
+      rate: { max: 10, perSeconds: 1, burst: 10 },
+    });
+    await producer.store(jobsOf('mail', 20));
+    const unlockedAt = performance.now() + LOCK_MS;
+    expect(await behindLock(database, 'mail', () => worker.reserve(['mail'], 10))).toHaveLength(10);
+    const more = await worker.reserve(['mail'], 10);
+    expect(more.length).toBeLessThanOrEqual(Math.ceil((performance.now() - unlockedAt) / 100));
+  });
 
   it('costs a worker no request while its rate is used up, until it is notified', async () => {
     const { producer, worker } = await setUp(driver, hourly(1));

@@ -1,4 +1,4 @@
-import pg from 'pg';
+import { Client } from 'pg';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
@@ -63,7 +63,7 @@ describe.runIf(isTested('postgres'))('notifications between processes on Postgre
 
   it('name a finished job only while a process waits for results', async () => {
     const { database, orm, pusher, worker } = await twoBackends();
-    const bystander = new pg.Client({ ...driver.address, database });
+    const bystander = new Client({ ...driver.address, database });
     await bystander.connect();
     onTestFinished(() => bystander.end());
     const heard = [];

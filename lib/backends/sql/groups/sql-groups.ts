@@ -133,12 +133,12 @@ export class SqlGroups {
         }
       }
     } catch (error) {
-      notifications.handOver();
+      notifications.handOver(request.queues);
       // The jobs of earlier queues are already leased and must be returned. The next poll gets the error again.
       if (rows.length === 0) throw translateError(error, 'reserve()');
       return rows;
     }
-    if (rows.length >= request.limit) notifications.handOver();
+    if (rows.length >= request.limit) notifications.handOver(request.queues);
     else announceEmpty(this.#takeDuty(queues, request));
     return rows;
   }
@@ -293,7 +293,8 @@ export class SqlGroups {
     return watched.inLine(async () => {
       await settled();
       // The lock's holder takes what a limit allows. Only a surplus is worth a wait, and must go before later queues.
-      const waits = !request.isRepeated || watched.hasSurplus;
+      const hasLimits = limitsOf(this.#limits, queue) !== undefined || watched.isOverridden;
+      const waits = !request.isRepeated || watched.hasSurplus || !hasLimits;
       const readsFirst = !watched.expectsGroupedJobs;
       watched.beginReserve();
       const lateAt = performance.now() + LONGEST_CATCH_UP_MS;

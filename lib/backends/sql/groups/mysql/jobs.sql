@@ -18,6 +18,8 @@ where group_state = :state;
 -- name: leaseUngrouped
 -- Leases the first jobs without a group, and charges them to the queue's own row as afterStarts() does. It leases none
 -- unless `limit` jobs still fit. MariaDB locks the queue's row first, because its whole primary key is given.
+-- The jobs start after any wait for the lock, so they are not charged at the time when the statement began.
+-- The modulo removes a change of daylight saving time from the length of that wait.
 -- lastTurn: the queue's last turn when its limits were checked. maxTurn: the last turn that they allowed.
 -- intervalMs: 0 without a rate.
 update kinetis_queue_groups own
@@ -35,7 +37,10 @@ straight_join kinetis_queue_jobs jobs force index (primary) on jobs.seq = picked
 set
   own.last_turn = own.last_turn + picked.total,
   own.full_at = case when :intervalMs = 0 then own.full_at else
-    greatest(own.full_at, kinetis_now() - sign(own.full_at) * :graceMs) + picked.total * :intervalMs
+    greatest(
+      own.full_at,
+      kinetis_now() + greatest(timestampdiff(microsecond, now(6), sysdate(6)) div 1000, 0) % 60000 - sign(own.full_at) * :graceMs
+    ) + picked.total * :intervalMs
   end,
   jobs.state = 2,
   jobs.token = :token,

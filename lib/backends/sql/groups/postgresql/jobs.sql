@@ -22,6 +22,7 @@ where seq = any (array(
 
 -- name: leaseUngrouped
 -- Leases the first jobs without a group, and charges them to the queue's own row as afterStarts() does.
+-- The jobs start after any wait for the lock, so they are not charged at the time when the statement began.
 -- lastTurn: the queue's last turn when its limits were checked. maxTurn: the last turn that they allowed.
 -- intervalMs: 0 without a rate. The conditions that look redundant are explained in `reserve`.
 with
@@ -57,7 +58,8 @@ with
     set
       last_turn = last_turn + (select count(*) from taken),
       full_at = case when :intervalMs::float8 = 0 then full_at else
-        greatest(full_at, kinetis_now() - sign(full_at) * :graceMs::float8) + (select count(*) from taken) * :intervalMs::float8
+        greatest(full_at, (extract(epoch from clock_timestamp()) * 1000)::bigint - sign(full_at) * :graceMs::float8)
+        + (select count(*) from taken) * :intervalMs::float8
       end
     where group_name = '' and kinetis_is_queue(queue) and exists (select from taken)
   )
