@@ -1,8 +1,8 @@
 import { endsWithin } from '../../internal/deadline.js';
 import { NotificationThrottle, Notifier } from '../../internal/notifier.js';
-import { Standby } from '../../internal/standby.js';
 import type { SqlClient } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
+import { Standby } from './standby.js';
 
 /** How often an idle worker polls by default, in case it missed a notification. */
 const POLL_SECONDS = 1;
@@ -19,9 +19,6 @@ const POLLS_AFTER_WORK = {
   sqlite: { ofElapsed: 1 / 8, ofInterval: 1 / 1_000, forMs: 100 },
   postgresql: null,
 };
-
-/** An announcement follows a probe and a reserve, whose commit waits for the disk. */
-const STANDBY_DELAY = { shortestMs: 25, longestMs: 100 };
 
 const STREAM = { gapMs: 0.5, afterMs: 20 };
 
@@ -50,7 +47,7 @@ export class Notifications {
   readonly #client: SqlClient;
   readonly #warn: (message: string) => void;
   readonly #idlePollSeconds: number | undefined;
-  readonly #standby = new Standby((queue) => this.local.notify(queue), STANDBY_DELAY);
+  readonly #standby = new Standby((queue) => this.local.notify(queue));
   /** The number of messages received so far, and what it was after the last notification of each unannounced queue. */
   #received = 0;
   readonly #notifiedAt = new Map<string, number>();
@@ -93,6 +90,7 @@ export class Notifications {
 
   foundWork(queue: string): void {
     this.#foundAt.set(queue, performance.now());
+    this.#standby.foundWork();
   }
 
   /** Returns a function to call with the queues that the poll leaves empty. It tells other idle workers not to poll (ADR 0053). */

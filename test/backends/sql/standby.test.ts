@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { Standby } from '../../lib/internal/standby.js';
+import { Standby } from '../../../lib/backends/sql/standby.js';
 
 /** Twenty workers on one channel. `woken` lists the workers that were notified, in order. */
 function channelOfWorkers() {
@@ -30,13 +30,30 @@ describe('workers on standby', () => {
     expect(woken).toEqual([]);
   });
 
-  it('are all woken within 30 ms if no announcement follows, however many notifications do', () => {
+  it('are all woken within 100 ms if no announcement follows, however many notifications do', () => {
     const { woken, publish } = channelOfWorkers();
-    for (let ms = 0; ms < 30; ms += 1) {
+    for (let ms = 0; ms < 100; ms += 1) {
       publish('mail');
       vi.advanceTimersByTime(1);
     }
     expect(new Set(woken).size).toBe(20);
+  });
+
+  it('learn to wait for a late announcement, until they find a job or some time has passed', () => {
+    const { woken, workers, publish, announce } = channelOfWorkers();
+    const wokenBySlowJob = () => {
+      publish('mail');
+      vi.advanceTimersByTime(150);
+      announce(7);
+      return woken.splice(0);
+    };
+    const polls = Array.from({ length: 20 }, wokenBySlowJob).flat();
+    expect(polls.length).toBeLessThanOrEqual(20 + 3 * 19);
+
+    workers[3].foundWork();
+    expect(wokenBySlowJob()).toContain(3);
+    vi.advanceTimersByTime(5_000);
+    expect(wokenBySlowJob()).toHaveLength(20);
   });
 
   it('follow the worker that takes over', () => {
