@@ -88,7 +88,7 @@ export async function runOnJob<Reply = number>(
   }
 }
 
-async function findJob(keyspace: Keyspace, query: JobQuery): Promise<StoredJob | null> {
+export async function findJob(keyspace: Keyspace, query: JobQuery): Promise<StoredJob | null> {
   return jobOf(query.queue, await runOnJob<Found>(keyspace, 'findJob', query, ['']));
 }
 
