@@ -239,7 +239,7 @@ export class Shortlists {
     const areTooMany = rows.length === FULL_LENGTH;
     const lastSeq = Math.max(
       after + OVERLAP,
-      ...seqsOf(areTooMany ? await all(session, this.sql.lastSeq) : rows),
+      ...seqsOf(areTooMany ? await all(session, this.sql.lastSeq, values) : rows),
     );
     this.#lastSeq = Math.max(this.#lastSeq, lastSeq);
 

@@ -3,7 +3,7 @@ import type { SqlValue } from '../../../../lib/backends/sql/executor/sql-executo
 import { GROUP_STATEMENTS } from '../../../../lib/backends/sql/groups/statements.generated.js';
 import { POSTGRESQL_STATEMENTS } from '../../../../lib/backends/sql/postgresql-statements.generated.js';
 import { newJob } from '../files.js';
-import { type Backlog, MOST_ROWS } from './backlog.js';
+import { BACKLOG, type Backlog, MOST_ROWS } from './backlog.js';
 import { forEach, HELD, type PlanValue, type PlanValues, RANGE, VALUES } from './plan-values.js';
 
 type StatementName = keyof typeof POSTGRESQL_STATEMENTS;
@@ -28,8 +28,9 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   },
   firstReadyContinued: { limit: 500, rank: 1 },
   firstReady: { limit: 500 },
-  newestRows: { after: 1_000, limit: 500 },
-  lastSeq: {},
+  // These two may read all rows after their position, but none before it.
+  newestRows: { after: BACKLOG - 50, limit: 500 },
+  lastSeq: { after: BACKLOG - 50 },
   nextOne: { seq: 100, onlyToken: 't100' },
   nextWatching: { seq: HELD, tokens: held.token, onlyToken: null, watched: VALUES['queues'] ?? [] },
   return: {

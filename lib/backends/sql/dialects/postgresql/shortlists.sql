@@ -10,8 +10,12 @@ order by rank desc, seq
 limit kinetis_limit();
 
 -- name: lastSeq
--- Returns the position of the newest job.
-select seq from kinetis_queue_jobs order by seq desc limit 1;
+-- Returns the position of the newest job. After a vacuum has recorded the table as empty, this statement and the next sort
+-- their whole range, which is the rows that the worker has not seen yet.
+select seq from kinetis_queue_jobs
+where seq between (select :after::bigint + 1) and (select 9007199254740991)
+order by seq desc
+limit 1;
 
 -- name: newestRows
 -- Returns the jobs of all queues after a position, and rows without `seq` for those of the given queues that have a mark.
