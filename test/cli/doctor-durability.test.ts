@@ -1,3 +1,4 @@
+// @module-tag release
 import { expect, onTestFinished, test } from 'vitest';
 import { newPrivateMariadb } from '../support/sql/private-mariadb.js';
 import { newPrivatePostgres } from '../support/sql/private-postgres.js';

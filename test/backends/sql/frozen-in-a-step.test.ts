@@ -1,3 +1,4 @@
+// @module-tag release
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { QueueBackend, Settlement } from '../../../lib/contract/index.js';
 import type { SqlOptions, SqlServerConnectionOptions } from '../../../lib/sql.js';
