@@ -38,5 +38,5 @@ export async function countReady(
 
 export async function isQueuePaused(backend: QueueBackend, queue: string): Promise<boolean> {
   if (!canPause(backend)) return false;
-  return backend.readPause?.(queue) ?? (await countReady(backend, queue, 0)).paused;
+  return backend.readPause?.(queue) ?? (await backend.count(queue)).paused;
 }

@@ -77,6 +77,5 @@ export const NOT_RUN: Record<string, string[]> = {
   ],
   'PostgreSQL does this within another statement.': ['groups/pick', 'state/findExpired'],
   'It searches a queue for the jobs that a failover has lost.': ['lua/scanIds'],
-  'It reads one row by its primary key.': ['isPaused'],
   'It keeps the limits of a broker in one record.': ['lua/state/acquire'],
 };

@@ -94,10 +94,10 @@ export class Notifications {
   }
 
   /** Returns a function to call with the queues that the poll leaves empty. It tells other idle workers not to poll (ADR 0053). */
-  beforePoll(queues: readonly string[]): (emptied: readonly string[]) => void {
+  beforePoll(queues: readonly string[]): (emptied?: readonly string[]) => void {
     this.local.beforePoll(queues);
     const since = this.#received;
-    return (emptied) => this.#announce(emptied, since);
+    return (emptied = queues) => this.#announce(emptied, since);
   }
 
   /**

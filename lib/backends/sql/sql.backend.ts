@@ -315,6 +315,10 @@ export class SqlBackend
     await this.#run('pause()', (session, { sql }) => run(session, sql.pause, { queue }));
   }
 
+  async readPause(queue: string): Promise<boolean> {
+    return (await this.#read('count()', 'isPaused', { queue })).length > 0;
+  }
+
   async resumeQueue(queue: string): Promise<void> {
     await this.#run('resume()', (session, { sql }) => run(session, sql.resume, { queue }));
     this.#notifications.notify(queue);
