@@ -30,7 +30,7 @@ const {
   Object.keys(libraries),
 );
 const chosenOn = (backend) => libraries[backend].filter(({ name }) => named.includes(name));
-const chosen = new Set(backends.flatMap(chosenOn));
+const chosen = [...new Set(backends)].flatMap(chosenOn);
 
 function refuse(message) {
   console.error(message);
@@ -38,8 +38,8 @@ function refuse(message) {
 }
 
 if (!arePeersInstalled(backends)) refuse(INSTALL_PEERS);
-if (chosen.size === 0) refuse(`None of these libraries runs on ${backends.join(' or ')}.`);
-if (writesDocs && (chosen.size < everyLibrary.length || settings.statements))
+if (chosen.length === 0) refuse(`None of these libraries runs on ${backends.join(' or ')}.`);
+if (writesDocs && (chosen.length < everyLibrary.length || settings.statements))
   refuse('--write-docs needs every backend and library, and cannot be used with --statements.');
 if (backends.includes('postgres') && process.env.KINETIS_BENCH_POSTGRES_URL !== undefined)
   refuse('This benchmark reads the CPU time of a private server. Unset KINETIS_BENCH_POSTGRES_URL.');
