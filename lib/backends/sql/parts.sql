@@ -65,3 +65,12 @@ removed as (
   using accepted
   where accepted.version is null and is_check is null and records.kind = accepted.kind and records.name = accepted.name
 )
+
+-- name: leaseJob
+-- The assignments that lease a job without a group. leaseSeconds: the lease of a job that has none of its own.
+state = 2,
+token = :token,
+serial = kinetis_next_serial(),
+due_at = (select kinetis_now()) + round(
+  1000 * case when lease_seconds > 0 and lease_seconds < 1e12 then lease_seconds else :leaseSeconds end
+)::bigint

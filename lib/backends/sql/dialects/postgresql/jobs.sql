@@ -166,13 +166,7 @@ with picked as materialized (
   limit :limit
 )
 update kinetis_queue_jobs
-set
-  state = 2,
-  token = :token,
-  serial = kinetis_next_serial(),
-  due_at = (select kinetis_now()) + round(
-    1000 * case when lease_seconds > 0 and lease_seconds < 1e12 then lease_seconds else :leaseSeconds end
-  )::bigint
+set @include leaseJob
 where seq = any (array(select seq from picked))
 returning
   concat_ws(',', seq, rank, v, serial, attempts, deferrals, grace_rounds, priority) as numbers,

@@ -35,13 +35,7 @@ with
   ),
   taken as (
     update kinetis_queue_jobs
-    set
-      state = 2,
-      token = :token,
-      serial = kinetis_next_serial(),
-      due_at = (select kinetis_now()) + round(
-        1000 * case when lease_seconds > 0 and lease_seconds < 1e12 then lease_seconds else :leaseSeconds end
-      )::bigint
+    set @include leaseJob
     where ctid = any (array(
       select ctid from kinetis_queue_jobs
       where
