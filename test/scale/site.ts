@@ -160,6 +160,7 @@ export class Site {
       await push(new Task(name), (n) => ({ queue: name, ...optionsOf(n) }));
     }
     await push(job, (n) => ({ queue: 'later', group: `later-${n >> 1}`, track: false, delaySeconds: DAY }));
+    await push(job, () => ({ queue: 'limited', track: false, delaySeconds: DAY }));
     // A worker that stops has the jobs replayed that it has parked in the last minute.
     const now = performance.now.bind(performance);
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => now() + 61_000);

@@ -39,7 +39,8 @@ async function behindLock(database, queue: string, fetch: () => Promise<unknown>
 
 async function setUp(driver: ServerDriver | null, limits: QueueLimits) {
   const { connection, database, execute } = await databaseAt(3, driver);
-  const open = () => openBackend({ connection, limits: { mail: limits }, idlePollSeconds: 60 });
+  const open = (byQueue: Record<string, QueueLimits> = { mail: limits }) =>
+    openBackend({ connection, limits: byQueue, idlePollSeconds: 60 });
   const [producer, worker] = [await open(), await open()];
   await worker.renewLimits('mail');
   onTestFinished(() => void vi.restoreAllMocks());
@@ -118,6 +119,45 @@ describeOnEachDatabase('a limited queue in a fleet', (driver) => {
       expect(items.map(({ body }) => body).sort()).toEqual(jobs.slice(0, 7).map(({ body }) => body));
     },
   );
+
+  describe('with a concurrency, and many jobs that are due before a lease ends', () => {
+    async function setUpDelayed() {
+      const site = await setUp(driver, { concurrency: 3 });
+      const delayed = jobsOf('mail', 100).map((job) => ({ ...job, delaySeconds: 3_600 }));
+      const ready = Array.from({ length: 10 }, () => newJob({ leaseSeconds: 7_200 }));
+      await site.producer.store([...delayed, ...ready]);
+      return site;
+    }
+
+    it.each([0, 5])('counts each job until it is settled, next to %i grouped jobs', async (grouped) => {
+      const { producer, worker, open } = await setUpDelayed();
+      await producer.store(jobsOf('mail', grouped, 'a'));
+      const workers = [producer, worker, await open()];
+      const reserveAll = async () =>
+        (await Promise.all(workers.map((each) => each.reserve(['mail'], 1)))).flat();
+      for (let round = 0; round < 3; round += 1) {
+        const items = await reserveAll();
+        expect(items).toHaveLength(3);
+        expect(await reserveAll()).toEqual([]);
+        await worker.settle(items.map(({ receipt }) => ({ operation: 'ack', receipt, followUps: [] })));
+      }
+    });
+
+    it('counts the jobs that started while the limit was lifted', async () => {
+      const { worker, open } = await setUpDelayed();
+      await worker.limitControls().override('mail', { concurrency: null });
+      expect(await (await open({})).reserve(['mail'], 2)).toHaveLength(2);
+      await worker.limitControls().override('mail', null);
+      expect(await worker.reserve(['mail'], 5)).toHaveLength(1);
+    });
+  });
+
+  it('counts the jobs of a worker that does not have its concurrency yet', async () => {
+    const { producer, worker, open } = await setUp(driver, { concurrency: 3 });
+    await producer.store(jobsOf('mail', 5));
+    expect(await (await open({})).reserve(['mail'], 2)).toHaveLength(2);
+    expect(await worker.reserve(['mail'], 5)).toHaveLength(1);
+  });
 
   it('keeps its order while workers compete for a single permit', { tags: ['release'] }, async () => {
     const { producer, worker, open } = await setUp(driver, { concurrency: 1 });

@@ -30,6 +30,11 @@ export interface QueueRow extends GroupRow {
   lastTurn: number;
   /** A copy of the stored limits, as JSON. Data of version 0.2.0 has only this copy. */
   limits: string | null;
+  /**
+   * The `seq` of each reserved job without a group. It is stored as JSON in place of `heldBy`, and is null if the jobs were
+   * not counted, and on MySQL.
+   */
+  readonly holders: number[] | null;
 }
 
 /** What the limits of the whole queue allowed when its row had `lastTurn`. */
@@ -37,6 +42,7 @@ interface Allowance {
   readonly room: number;
   readonly lastTurn: number;
   readonly rate: Rate | undefined;
+  readonly holders: QueueRow['holders'];
 }
 
 export type Snapshot = Awaited<ReturnType<GroupTable['snapshot']>>;
@@ -89,7 +95,7 @@ export class GroupTable {
    */
   async leaseUngrouped(
     { limit, token, leaseSeconds }: ReserveRequest,
-    { room, lastTurn, rate }: Allowance,
+    { room, lastTurn, rate, holders }: Allowance,
     waits: boolean,
   ): Promise<readonly SqlRow[]> {
     const [session, queue] = [this.#session, this.#queue];
@@ -99,6 +105,7 @@ export class GroupTable {
       token,
       leaseSeconds,
       lastTurn,
+      heldBy: holders && JSON.stringify(holders),
       limit: Math.min(limit, room),
       maxTurn: Math.min(lastTurn + room, Number.MAX_SAFE_INTEGER),
       intervalMs: rate ? intervalMs(rate) : 0,
@@ -145,6 +152,7 @@ export class GroupTable {
       ...groupRowOf(WHOLE_QUEUE, row),
       lastTurn: Number(row['last_turn'] ?? 0),
       limits: textOrNull(row['limits']),
+      holders: row['holders'] ? (JSON.parse(String(row['holders'])) as number[]) : null,
     };
     const stored: VersionedLimits = {
       version: Number(row['version'] ?? 0),
@@ -159,7 +167,8 @@ export class GroupTable {
       override: parseOverride(textOrNull(row['override_limits'])),
       overriddenAt: Number(row['overridden_at'] ?? 0),
       hasOwnRow: row['turn'] !== null,
-      running: Number(row['running'] ?? 0),
+      running: (own.holders?.length ?? 0) + Number(row['others_running'] ?? 0),
+      lacksHolders: isTrue(row['lacks_holders']),
       isLocked: isTrue(row['is_locked']),
       isPaused: isTrue(row['paused']),
       hasPlainReady: isTrue(row['plain_ready']),
@@ -294,8 +303,10 @@ export class GroupTable {
 
   async save(rows: readonly (GroupRow & Partial<QueueRow>)[]): Promise<void> {
     if (rows.length === 0) return;
-    const lists = rows.map(({ name, dueAt, turn, fullAt, pausedUntil, heldBy, lastTurn = 0, limits }) => {
-      return [name, dueAt, turn, fullAt, pausedUntil, heldBy, lastTurn, limits ?? null];
+    const lists = rows.map((row) => {
+      const { name, dueAt, turn, fullAt, pausedUntil, holders, lastTurn = 0, limits = null } = row;
+      const heldBy = holders ? JSON.stringify(holders) : row.heldBy;
+      return [name, dueAt, turn, fullAt, pausedUntil, heldBy, lastTurn, limits];
     });
     await run(this.#session, this.#sql.save, { queue: this.#queue, given: JSON.stringify(lists) });
   }

@@ -144,7 +144,7 @@ export class Round {
     const { now, own, hasGroups, hasOwnRow } = this.#snapshot;
     if (hasGroups || !hasOwnRow || this.isLocked || !(await this.#table.canLeaseUngrouped())) return null;
     const [room, rate] = [this.#room, this.#limits?.rate];
-    const rows = await this.#table.leaseUngrouped(request, { room, rate, lastTurn: own.lastTurn }, waits);
+    const rows = await this.#table.leaseUngrouped(request, { ...own, room, rate }, waits);
     if (rows.length === 0) return request.isRepeated ? { ...this.#result([]), ...CONTENDED } : null;
     for (const row of rows) Object.assign(row, { started_at: now });
     own.lastTurn += rows.length;
@@ -178,6 +178,7 @@ export class Round {
   }
 
   get #isChanged(): boolean {
+    if (this.#snapshot.lacksHolders && this.#limits?.concurrency !== undefined) return true;
     return this.#proposed !== this.#stored || this.#isRefitted || this.#proposal.refunds.size > 0;
   }
 
@@ -266,7 +267,7 @@ export class Round {
     }
     for (const [candidate, rows] of started) this.#endTurn(candidate, rows);
     if (this.#isPlain) this.#emptied.push(WHOLE_QUEUE);
-    else if (dealt.size > 0) this.#endQueueTurn(leased.length);
+    else if (dealt.size > 0) this.#endQueueTurn(leased);
     await this.#write();
     if (candidates === null) return this.#behind();
     return this.#result(
@@ -353,10 +354,11 @@ export class Round {
     else this.#keep(row, openAt(row, rate, now));
   }
 
-  #endQueueTurn(started: number): void {
+  #endQueueTurn(started: readonly SqlRow[]): void {
     const { now, own } = this.#snapshot;
     const rate = this.#limits?.rate;
-    if (rate !== undefined) own.fullAt = afterStarts(rate, own.fullAt, now, started);
+    if (rate !== undefined) own.fullAt = afterStarts(rate, own.fullAt, now, started.length);
+    for (const job of started) if (job['group_name'] === null) own.holders?.push(Number(job['seq']));
     this.#changed.push(own);
   }
 

@@ -28,7 +28,8 @@ select 1 as locked from kinetis_queue_groups where group_name = '' and queue = :
 
 -- name: snapshot
 -- Returns what a reserve must know about a queue at one instant, with the queue's own row, its stored limits and its override.
--- counts: 1 to count the reserved jobs. next_job_at: when the first delay or lease of a grouped job ends.
+-- counts: 1 to find the reserved jobs. Each of them is either listed in holders or counted in others_running.
+-- next_job_at: when the first delay or lease of a grouped job ends.
 -- has_groups reads the end of the line, because each turn leaves a dead row at its front.
 -- A variant for MySQL reports whether the queue is locked. On PostgreSQL, that would be a write.
 -- The orders make the planner use the indexes. The redundant ranges are explained in PostgreSQL's `reserve`.
@@ -75,15 +76,31 @@ select
   /*if probing: (
     select 1 from kinetis_queue_groups where group_name = '' and queue = :queue for update skip locked
   ) is null as is_locked, */
+  /*if postgresql: case when :counts = 1 then (
+    select coalesce(jsonb_agg(seq), '[]')::text from (
+      @include firstLeases
+      union
+      select seq from kinetis_queue_jobs
+      where seq = any (array(select jsonb_array_elements_text(own.held_by::jsonb)::bigint)) and @include isLeased
+    ) as reserved
+  ) end as holders, */
+  /*if sqlite: case when :counts = 1 then (
+    select json_group_array(seq) from (
+      @include firstLeases
+      union
+      select seq from kinetis_queue_jobs where seq in (select value from json_each(own.held_by)) and @include isLeased
+    )
+  ) end as holders, */
+  /*if postgresql sqlite: own.held_by is null as lacks_holders, */
   case when :counts = 1 then
-    (
-      select count(*) from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
-      where queue = :queue and state > 0 and state = 2 and due_at < kinetis_group_ready()
-    ) + (
+    /*if mysql: (
+      select count(*) from kinetis_queue_jobs force index (kinetis_queue_jobs_due)
+      where queue = :queue and state = 2 and due_at < kinetis_group_ready()
+    ) + */ (
       select count(*) from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_group) */
       where group_state = 2 and queue = :queue
     )
-  end as running
+  end as others_running
 from (select 1 as one) as always
 left join kinetis_queue_groups own on own.group_name = '' and kinetis_is_queue(own.queue)
 left join kinetis_queue_groups saved on saved.group_name = :queue and saved.queue = ''

@@ -24,6 +24,8 @@ where seq = any (array(
 -- Leases the first jobs without a group, and charges them to the queue's own row as afterStarts() does.
 -- The jobs start after any wait for the lock, so they are not charged at the time when the statement began.
 -- lastTurn: the queue's last turn when its limits were checked. maxTurn: the last turn that they allowed.
+-- heldBy: the jobs that were reserved at that check, or null without a concurrency. If other workers have started jobs since,
+-- only the stored list has those.
 -- intervalMs: 0 without a rate. The conditions that look redundant are explained in `reserve`.
 with
   own as materialized (
@@ -51,6 +53,10 @@ with
     update kinetis_queue_groups
     set
       last_turn = last_turn + (select count(*) from taken),
+      held_by = (
+        case when last_turn = :lastTurn or :heldBy::text is null then :heldBy else held_by end::jsonb
+        || (select jsonb_agg(seq) from taken)
+      )::text,
       full_at = case when :intervalMs::float8 = 0 then full_at else
         greatest(full_at, (extract(epoch from clock_timestamp()) * 1000)::bigint - sign(full_at) * :graceMs::float8)
         + (select count(*) from taken) * :intervalMs::float8
