@@ -99,6 +99,20 @@ describeOnEachDatabase('a limited queue in a fleet', (driver) => {
     expect(await fetchQueues(worker, 1)).toEqual(['mail']);
   });
 
+  it.runIf(driver !== null)('does not race for the lock again with each new job', async () => {
+    const { database, worker } = await setUp(driver, { perGroup: { concurrency: 1 } });
+    await worker.store(jobsOf('mail', 1, 'a'));
+    const start = performance.now();
+    const clock = vi.spyOn(performance, 'now').mockReturnValue(start);
+    await database.executor.session(SESSION, (session) =>
+      new GroupTable(session, database.dialect, 'mail').lock(30_000, () => fetchQueues(worker, 5)),
+    );
+    await worker.store(jobsOf('mail', 1, 'b'));
+    expect(await fetchQueues(worker, 5)).toEqual([]);
+    clock.mockReturnValue(start + 100);
+    expect(await fetchQueues(worker, 5)).toEqual(['mail', 'mail']);
+  });
+
   it('is always read by a single reserve', async () => {
     const { producer, worker } = await setUp(driver, hourly(1));
     await producer.store([...jobsOf('mail', 2), ...jobsOf('other', 1)]);

@@ -23,6 +23,8 @@ export class WatchedQueue {
   wakeAt = Infinity;
   /** True if the last reserve got all that it could take, and the limits of the whole queue allowed more. */
   hasSurplus = false;
+  /** True if the last reserve lost the race for the lock. It is repeated after the backoff. */
+  wasContended = false;
   #last: Promise<unknown> = Promise.resolve();
   #gotGroupedJobs = false;
   #isNotified = false;
@@ -46,8 +48,9 @@ export class WatchedQueue {
     return (this.#last = this.#last.then(reserve, reserve));
   }
 
+  /** The losers of a race keep their backoff, or each new job would start another race. */
   notified(): void {
-    this.#isNotified = true;
+    if (!this.wasContended) this.#isNotified = true;
   }
 
   beginReserve(): void {
@@ -71,6 +74,7 @@ export class WatchedQueue {
     this.#backoffMs = Math.min(this.#backoffMs, longestMs);
     this.#lastTurn = lastTurn;
     this.hasSurplus = end === 'full';
+    this.wasContended = end === 'contended';
     this.#gotGroupedJobs = rows.some((row) => Boolean(row['group_name']));
 
     const backoffMs = this.#backoffMs * (0.5 + Math.random() / 2);
