@@ -79,20 +79,18 @@ due_at = (select kinetis_now()) + round(
 -- Whether a job of the queue is reserved and has no group. `is true` keeps the condition from choosing an index.
 (queue = :queue and state = 2 and due_at < kinetis_group_ready()) is true
 
--- name: firstLeases
+-- name: indexedLeases
 -- Returns reserved jobs without a group. Their index also has the delayed jobs, so it is read to its end only if the queue's
 -- row does not list them (ADR 0042). Its first entries are always read, for the jobs of workers that do not have the limit yet.
+select seq from (
+  select seq, state from kinetis_queue_jobs
+  where queue = :queue and queue between (select :queue) and (select :queue) and state > 0 and due_at < kinetis_group_ready()
+  order by due_at
+  limit 100
+) as earliest
+where state = 2
+union
 select seq from kinetis_queue_jobs
 where
-  queue = :queue and queue between (select :queue) and (select :queue) and state > 0 and state <> 1
-  and due_at < coalesce(
-    case when own.held_by is not null then (
-      select due_at from kinetis_queue_jobs
-      where
-        queue = :queue and queue between (select :queue) and (select :queue) and state > 0
-        and due_at < kinetis_group_ready()
-      order by due_at
-      limit 1 offset 50
-    ) end,
-    kinetis_group_ready()
-  )
+  own.held_by is null and queue = :queue and queue between (select :queue) and (select :queue)
+  and state > 0 and state = 2 and due_at < kinetis_group_ready()

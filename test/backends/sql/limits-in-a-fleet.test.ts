@@ -137,7 +137,7 @@ describeOnEachDatabase('a limited queue in a fleet', (driver) => {
   describe('with a concurrency, and many jobs that are due before a lease ends', () => {
     async function setUpDelayed() {
       const site = await setUp(driver, { concurrency: 3 });
-      const delayed = jobsOf('mail', 100).map((job) => ({ ...job, delaySeconds: 3_600 }));
+      const delayed = jobsOf('mail', 200).map((job) => ({ ...job, delaySeconds: 3_600 }));
       const ready = Array.from({ length: 10 }, () => newJob({ leaseSeconds: 7_200 }));
       await site.producer.store([...delayed, ...ready]);
       return site;
@@ -168,9 +168,10 @@ describeOnEachDatabase('a limited queue in a fleet', (driver) => {
 
   it('counts the jobs of a worker that does not have its concurrency yet', async () => {
     const { producer, worker, open } = await setUp(driver, { concurrency: 3 });
-    await producer.store(jobsOf('mail', 5));
-    expect(await (await open({})).reserve(['mail'], 2)).toHaveLength(2);
-    expect(await worker.reserve(['mail'], 5)).toHaveLength(1);
+    await producer.store(jobsOf('mail', 205));
+    const unlimited = await open({});
+    expect(await unlimited.reserve(['mail'], 200)).toHaveLength(200);
+    expect(await worker.reserve(['mail'], 5)).toEqual([]);
   });
 
   it('keeps its order while workers compete for a single permit', { tags: ['release'] }, async () => {
@@ -227,6 +228,37 @@ describe.runIf(isTested('postgres'))('a worker with limits on PostgreSQL', () =>
     await producer.store(jobsOf('other', 1));
     expect(await fetchQueues(worker, 1)).toEqual(['other']);
     await waitFor('the notification', () => heard.includes('mail'));
+  });
+
+  it('keeps the row of a queue small although another worker always starts jobs first', async () => {
+    const { database, execute, producer, worker } = await setUp(driver, { concurrency: 1_000 });
+    await producer.store(jobsOf('mail', 2_000));
+    vi.spyOn(GroupTable.prototype, 'canLeaseUngrouped').mockImplementation(async () => {
+      await execute("update kinetis_queue_groups set last_turn = last_turn + 1 where group_name = ''");
+      return true;
+    });
+    for (let round = 0; round < 10; round += 1) {
+      const items = await worker.reserve(['mail'], 200);
+      await worker.settle(items.map(({ receipt }) => ({ operation: 'ack', receipt, followUps: [] })));
+    }
+    const [row] = await database.executor.session(SESSION, (session) =>
+      session.all("select held_by from kinetis_queue_groups where group_name = ''"),
+    );
+    expect(JSON.parse(row.held_by).length).toBeLessThan(1_000);
+  });
+
+  it('takes a new job at once while a transaction has locked the first one', async () => {
+    const { database, worker } = await setUp(driver, hourly(3));
+    await worker.store(jobsOf('mail', 1));
+    vi.spyOn(performance, 'now').mockReturnValue(performance.now());
+    await database.executor.session(SESSION, (session) =>
+      session.atomically(async () => {
+        await session.all('select seq from kinetis_queue_jobs for update');
+        expect(await fetchQueues(worker, 5)).toEqual([]);
+        await worker.store(jobsOf('mail', 1));
+        expect(await fetchQueues(worker, 5)).toEqual(['mail']);
+      }),
+    );
   });
 
   it('does not read all groups when the statistics are from a time without any', async () => {

@@ -23,7 +23,7 @@ import { all, first, isTrue, run, seqList } from '../dialects/statement.js';
 import { preparingInTransactions } from '../executor/pg.driver.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { seqsOf } from '../job-row.js';
-import { bounded, type GroupRow, groupRowOf, textOrNull, WHOLE_QUEUE } from './group-row.js';
+import { bounded, type GroupRow, groupRowOf, numberOrNull, textOrNull, WHOLE_QUEUE } from './group-row.js';
 
 export interface QueueRow extends GroupRow {
   /** The highest turn that a group has been given. */
@@ -168,7 +168,7 @@ export class GroupTable {
       overriddenAt: Number(row['overridden_at'] ?? 0),
       hasOwnRow: row['turn'] !== null,
       running: (own.holders?.length ?? 0) + Number(row['others_running'] ?? 0),
-      lacksHolders: isTrue(row['lacks_holders']),
+      storedHolders: numberOrNull(row['stored_holders']),
       isLocked: isTrue(row['is_locked']),
       isPaused: isTrue(row['paused']),
       hasPlainReady: isTrue(row['plain_ready']),

@@ -32,6 +32,9 @@ import type { GroupTable, Snapshot } from './group-table.js';
 /** The most arrivals, due jobs or waiting groups that one round deals with. It bounds how long the lock is held. */
 const BATCH_SIZE = 1_000;
 
+/** Overlapping leases without the lock can only add to the stored list of reserved jobs. It may keep so many that have ended. */
+const MAX_ENDED_HOLDERS = 300;
+
 export type RoundRequest = ReserveRequest & ReserveOptions;
 
 export interface RoundResult {
@@ -129,7 +132,8 @@ export class Round {
   /** Serves a queue that can start nothing, or has no groups. Returns null if the round needs the lock. */
   async reserveWithoutLock(request: RoundRequest, waits: boolean): Promise<RoundResult | null> {
     const { now, hasArrivals, hasPlainReady, hasGroups, hasOwnRow } = this.#snapshot;
-    if (this.#isChanged || this.#hasDueJobs || (this.#isPlain && hasOwnRow)) return null;
+    if (this.#isChanged || this.#hasDueJobs || this.#mustStoreHolders) return null;
+    if (this.#isPlain && hasOwnRow) return null;
     // Arrivals can wait for a round that may start their jobs.
     if (this.#room === 0 && request.isRepeated) return this.#result([]);
     if (hasArrivals) return null;
@@ -178,8 +182,13 @@ export class Round {
   }
 
   get #isChanged(): boolean {
-    if (this.#snapshot.lacksHolders && this.#limits?.concurrency !== undefined) return true;
     return this.#proposed !== this.#stored || this.#isRefitted || this.#proposal.refunds.size > 0;
+  }
+
+  get #mustStoreHolders(): boolean {
+    const { own, storedHolders } = this.#snapshot;
+    if (own.holders === null) return false;
+    return storedHolders === null || storedHolders > own.holders.length + MAX_ENDED_HOLDERS;
   }
 
   get #hasDueJobs(): boolean {
@@ -268,6 +277,7 @@ export class Round {
     for (const [candidate, rows] of started) this.#endTurn(candidate, rows);
     if (this.#isPlain) this.#emptied.push(WHOLE_QUEUE);
     else if (dealt.size > 0) this.#endQueueTurn(leased);
+    else if (this.#mustStoreHolders) this.#changed.push(this.#snapshot.own);
     await this.#write();
     if (candidates === null) return this.#behind();
     return this.#result(

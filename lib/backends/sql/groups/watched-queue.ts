@@ -67,14 +67,16 @@ export class WatchedQueue {
     const now = performance.now();
     const stepMs = Math.max(now - this.#beganAt, BACKOFF.shortestStepMs);
     const longestMs = Math.min(pollMs, LONGEST_REST_MS);
-    const wereOthersFirst = end === 'contended' || lastTurn !== (this.#lastTurn ?? lastTurn);
+    const hasTurnChanged = lastTurn !== (this.#lastTurn ?? lastTurn);
+    const wereOthersFirst = end === 'contended' || hasTurnChanged;
     if (rows.length > 0 || hasCaughtUp) this.#backoffMs = 0;
     else if (wereOthersFirst) this.#backoffMs = this.#backoffMs * BACKOFF.factor + stepMs;
     else this.#backoffMs /= BACKOFF.factor;
     this.#backoffMs = Math.min(this.#backoffMs, longestMs);
+    // If no worker has started anything, a transaction may have locked the job, and a new one could start.
+    this.wasContended = end === 'contended' && (result.lastTurn === undefined || hasTurnChanged);
     this.#lastTurn = lastTurn;
     this.hasSurplus = end === 'full';
-    this.wasContended = end === 'contended';
     this.#gotGroupedJobs = rows.some((row) => Boolean(row['group_name']));
 
     const backoffMs = this.#backoffMs * (0.5 + Math.random() / 2);

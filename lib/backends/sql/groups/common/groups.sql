@@ -78,7 +78,7 @@ select
   ) is null as is_locked, */
   /*if postgresql: case when :counts = 1 then (
     select coalesce(jsonb_agg(seq), '[]')::text from (
-      @include firstLeases
+      @include indexedLeases
       union
       select seq from kinetis_queue_jobs
       where seq = any (array(select jsonb_array_elements_text(own.held_by::jsonb)::bigint)) and @include isLeased
@@ -86,12 +86,13 @@ select
   ) end as holders, */
   /*if sqlite: case when :counts = 1 then (
     select json_group_array(seq) from (
-      @include firstLeases
+      @include indexedLeases
       union
       select seq from kinetis_queue_jobs where seq in (select value from json_each(own.held_by)) and @include isLeased
     )
   ) end as holders, */
-  /*if postgresql sqlite: own.held_by is null as lacks_holders, */
+  /*if postgresql: json_array_length(own.held_by::json) as stored_holders, */
+  /*if sqlite: json_array_length(own.held_by) as stored_holders, */
   case when :counts = 1 then
     /*if mysql: (
       select count(*) from kinetis_queue_jobs force index (kinetis_queue_jobs_due)

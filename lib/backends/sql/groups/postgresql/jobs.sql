@@ -24,8 +24,8 @@ where seq = any (array(
 -- Leases the first jobs without a group, and charges them to the queue's own row as afterStarts() does.
 -- The jobs start after any wait for the lock, so they are not charged at the time when the statement began.
 -- lastTurn: the queue's last turn when its limits were checked. maxTurn: the last turn that they allowed.
--- heldBy: the jobs that were reserved at that check, or null without a concurrency. If other workers have started jobs since,
--- only the stored list has those.
+-- heldBy: the jobs that were reserved at that check, or null if they were not counted. If other workers have started jobs
+-- since, only the stored list has those.
 -- intervalMs: 0 without a rate. The conditions that look redundant are explained in `reserve`.
 with
   own as materialized (
