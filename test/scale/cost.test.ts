@@ -12,6 +12,7 @@ import { type Application, BACKLOGS, DAY, PATIENCE_MS, Site, Task, times } from 
 
 const SIZE = Number(process.env['KINETIS_SCALE_SIZE'] ?? 500);
 
+const STATE_WRITE = /state\/(write|insert|lock|occupy)$/;
 const IDLE_MS = 5_000;
 /** What the rarer reports of twenty workers can add to one statement, outside the idle measurement. */
 const REPORTS = { requests: 200, read: 2_000, locked: 200 };
@@ -93,6 +94,19 @@ for (const [backend, openMeter] of Object.entries(METERS)) {
             ? housekeeping(name, what)
             : share * total(idle, what, name) + REPORTS[what];
         expect(growth(busy, polls)).toEqual([]);
+      });
+
+      it('does not repeat conflicting writes for the members of a batch', async () => {
+        const requests = await measure(async ({ site, queue }) => {
+          // Both fleets finish about 100 members a second.
+          const { job } = site.handler(() => sleep((Math.random() * 200 * site.size) / SIZE));
+          const batch = await queue.batch(times(1_000, () => ({ job, track: false })));
+          await batch.wait();
+        });
+        const [small, large] = requests.map(
+          (each) => each.filter(({ name }) => STATE_WRITE.test(name)).length,
+        );
+        expect(large).toBeLessThan(1.8 * small);
       });
     });
 

@@ -48,11 +48,16 @@ export class BatchProgress {
     this.#retries = new MemberRetries(tracker);
   }
 
-  /** Applies reports to their chunks and then to the batch, and pushes the jobs that follow from them. Returns the batch. */
-  async apply(id: string, reports: readonly MemberReport[], isRepair: boolean): Promise<BatchRecord | null> {
-    const view = await this.#records.read(id);
+  /** Applies reports to their chunks and then to the batch, and pushes the jobs that follow from them. */
+  async apply(
+    id: string,
+    reports: readonly MemberReport[],
+    isRepair: boolean,
+    known?: BatchView,
+  ): Promise<void> {
+    const view = known ?? (await this.#records.read(id));
     const before = batchIn(view);
-    if (before === null || before.state === 'succeeded') return before;
+    if (before === null || before.state === 'succeeded') return;
     const [graph, outdated] = await Promise.all([
       before.kind === 'flow' ? this.#records.readGraph(id) : [],
       this.#storeDetails(id, before, reports),
@@ -86,10 +91,9 @@ export class BatchProgress {
     // A removal may have missed the parts that were just written.
     if (batch === null) await this.#records.finishRemoval(id);
     // An interrupted push may have left a status, so a repair finishes it. A worker then cancels the job.
-    if (batch === null || (batch.state === 'cancelled' && !isRepair)) return batch;
+    if (batch === null || (batch.state === 'cancelled' && !isRepair)) return;
     for (const due of chunks)
       await this.#pushMembers(id, batch, batch.state === 'cancelled' ? { ...due, retried: [] } : due);
-    return batch;
   }
 
   /** Changes a batch, and pushes the callbacks that become due. Returns null if the batch is unknown. */

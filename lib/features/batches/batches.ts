@@ -1,11 +1,5 @@
 import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
-import {
-  encodeEnvelope,
-  type FailureCause,
-  type JobBody,
-  nowOn,
-  type QueuedJob,
-} from '../../contract/index.js';
+import { encodeEnvelope, type FailureCause, type JobBody, type QueuedJob } from '../../contract/index.js';
 import { type Batch, Batcher, type Pending, rejectAll } from '../../internal/batcher.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { endsWithin } from '../../internal/deadline.js';
@@ -26,8 +20,9 @@ import {
 import { assertWritten, holdLease, NEW_VERSION, type Report, type StateView } from '../../state/index.js';
 import { type BatchHooks, failedDeliveryOf, type Tracker } from '../tracking/index.js';
 import { BatchProgress } from './batch-progress.js';
-import { type BatchRecord, countsOf, deadlineOf, placeOf } from './batch-record.js';
+import { type BatchView, placeOf } from './batch-record.js';
 import { BATCH_PREFIX, type BatchCancelListener, BatchRecords, type MemberReport } from './batch-records.js';
+import { areSuccesses, Collectors, type Role, type Turn } from './collectors.js';
 import { noteRetry } from './member-retries.js';
 import { MEMBER } from './member-states.js';
 
@@ -39,11 +34,8 @@ const CLOSE_WAIT_MS = 5_000;
 const REPORT_BYTES = 40;
 /** A busy process waits this many times as long as it took to apply its reports, so that processes rarely collide. */
 const PAUSE = { factor: 4, shortestMs: 20, longestMs: 1_000 };
-/**
- * Many successes cost no more to apply than one. A process collects only a share of the pending members, because others
- * collect too.
- */
-const COLLECT = { fromPending: 20, msPerPending: 0.5, longestMs: 100, share: 0.1, beforeDeadlineMs: 60_000 };
+/** A collector stops waiting when it has this share of the pending members itself, because the batch is about to end. */
+const COLLECTED_SHARE = 0.1;
 
 /** How a job ended. `secrets` are removed from what is stored, and default to every argument. */
 export type MemberOutcome = (
@@ -61,7 +53,7 @@ interface PendingReport {
 /** Reports that wait for their turn, with the journal that holds them. */
 interface Update {
   readonly reports: readonly MemberReport[];
-  readonly journal?: { readonly id: string; readonly version: string; release(): void };
+  readonly journal?: { readonly id: string; readonly version: string; readonly release?: () => void };
   /** A caller waits until the reports are applied. */
   readonly isAwaited: boolean;
   readonly isRepair?: boolean;
@@ -81,7 +73,7 @@ interface Line {
  *
  * The outcomes of one event loop turn are written to a new record, a journal, which no other writer competes for. That is all
  * that a member waits for. The process then applies its journals in the background and deletes them. If it dies first, they become
- * due and another worker applies them.
+ * due and another worker applies them. In a busy batch, one process at a time collects the successes of all.
  */
 export class Batches implements Feature, BatchHooks {
   readonly records: BatchRecords;
@@ -90,6 +82,7 @@ export class Batches implements Feature, BatchHooks {
   readonly calls = new InFlight();
   readonly #applying = new InFlight();
   readonly #connection: QueueConnection;
+  readonly #collectors: Collectors;
   readonly #journal = new Batcher<PendingReport, void>({
     maxSize: MAX_JOURNAL_BYTES,
     sizeOf: ({ report }) =>
@@ -106,6 +99,7 @@ export class Batches implements Feature, BatchHooks {
     this.#connection = connection;
     this.records = new BatchRecords(connection, tracker, steps);
     this.progress = new BatchProgress(this.records, tracker);
+    this.#collectors = new Collectors(this.records);
     connection.timers.on(BATCH_PREFIX, (id, view, report) => this.#handleDue(id, view, report));
   }
 
@@ -114,7 +108,7 @@ export class Batches implements Feature, BatchHooks {
       await endsWithin(CLOSE_WAIT_MS, Promise.all([this.calls.ended(), this.#flush()]));
   }
 
-  /** Resolves when the outcomes that this process has recorded are applied, or are left to a repair. */
+  /** Resolves when the outcomes that this process has recorded are applied, or are left to another process. */
   beforeStop(): Promise<void> | undefined {
     return this.#waiting.size === 0 ? undefined : this.#flush();
   }
@@ -153,7 +147,7 @@ export class Batches implements Feature, BatchHooks {
     return this.#enqueue(id, { reports, isAwaited: true });
   }
 
-  /** Resolves when the outcomes of one batch that this process has recorded are applied, or are left to a repair. */
+  /** Resolves when the outcomes of one batch that this process has recorded are applied, or are left to another process. */
   async applied(id: string): Promise<void> {
     if (this.#waiting.has(id)) await this.apply(id, []).catch(() => undefined);
   }
@@ -247,38 +241,56 @@ export class Batches implements Feature, BatchHooks {
   }
 
   async #applyWaiting(id: string, line: Line): Promise<void> {
-    const { updates } = line;
-    while (updates.length > 0) {
-      const startedAt = performance.now();
-      const taken = updates.splice(0);
-      let batch: BatchRecord | null = null;
-      try {
-        batch = await this.#applyAll(
-          id,
-          taken.map(({ request }) => request),
-        );
-        for (const { resolve } of taken) resolve();
-      } catch (error) {
-        for (const { reject } of taken) reject(error);
-      }
-      const busyMs = Math.max((performance.now() - startedAt) * PAUSE.factor, PAUSE.shortestMs);
-      if (updates.length > 0) await this.#pause(line, Math.min(busyMs, PAUSE.longestMs));
-      if (batch !== null && !taken.some(hasWaiter)) await this.#collect(line, batch);
+    while (line.updates.length > 0) {
+      const busyMs = Math.max((await this.#applyNext(id, line)) * PAUSE.factor, PAUSE.shortestMs);
+      if (line.updates.length > 0) await this.#pause(line, Math.min(busyMs, PAUSE.longestMs));
     }
     this.#waiting.delete(id);
   }
 
-  /** Waits for more successes, as long as they cannot decide the batch. The jobs of a flow wait for each other, so it does not. */
-  async #collect(line: Line, batch: BatchRecord): Promise<void> {
-    const { pending } = countsOf(batch);
-    if (batch.state !== 'running' || batch.kind === 'flow' || pending < COLLECT.fromPending) return;
-    if (deadlineOf(batch) - nowOn(this.#connection.backend) < COLLECT.beforeDeadlineMs) return;
-    await this.#pause(line, Math.min(pending * COLLECT.msPerPending, COLLECT.longestMs), () => {
-      const reports = line.updates.flatMap(({ request }) => request.reports);
-      return (
-        reports.length >= pending * COLLECT.share || reports.some(({ state }) => state !== MEMBER.succeeded)
-      );
+  /** Applies the waiting updates, or leaves them to a collector. Returns the milliseconds that applying took. */
+  async #applyNext(id: string, line: Line): Promise<number> {
+    // A collector may miss the journals that are written from now on.
+    const written = line.updates.length;
+    const role: Role = this.#canWait(line) ? await this.#collectors.roleIn(id) : { action: 'apply' };
+    if (role.action === 'leave' && this.#canWait(line)) {
+      for (const { request, resolve } of line.updates.splice(0, written)) {
+        request.journal?.release?.();
+        resolve();
+      }
+      return 0;
+    }
+    const ofOthers = role.action === 'collect' ? await this.#collect(id, line, role) : [];
+    const known = role.action === 'apply' ? role.view : undefined;
+    const startedAt = performance.now();
+    // A later update may follow from a change of the batch that the view does not show.
+    const taken = line.updates.splice(0, known ? written : Infinity);
+    try {
+      await this.#applyAll(id, [...taken.map(({ request }) => request), ...ofOthers], known);
+      for (const { resolve } of taken) resolve();
+    } catch (error) {
+      for (const { reject } of taken) reject(error);
+    }
+    return performance.now() - startedAt;
+  }
+
+  #canWait({ updates }: Line): boolean {
+    const isUrgent = ({ isAwaited, isRepair, reports }: Update) =>
+      isAwaited || isRepair || !areSuccesses(reports);
+    return this.#flushes === 0 && !updates.some(({ request }) => isUrgent(request));
+  }
+
+  /** Waits for more successes, and returns those of the other processes. */
+  async #collect(id: string, line: Line, turn: Turn): Promise<Update[]> {
+    await this.#pause(line, turn.waitMs, () => {
+      const count = line.updates.reduce((sum, { request }) => sum + request.reports.length, 0);
+      return count >= turn.pending * COLLECTED_SHARE || !this.#canWait(line);
     });
+    const journals = await this.#collectors.endTurn(id);
+    const own = new Set(line.updates.map(({ request }) => request.journal?.id));
+    return journals
+      .filter((journal) => !own.has(journal.id))
+      .map((journal) => ({ reports: journal.reports, journal, isAwaited: false }));
   }
 
   /** A caller that waits for its update, as `add()` does, ends the pause. */
@@ -292,22 +304,22 @@ export class Batches implements Feature, BatchHooks {
     line.checkPause = undefined;
   }
 
-  async #applyAll(id: string, updates: readonly Update[]): Promise<BatchRecord | null> {
+  async #applyAll(id: string, updates: readonly Update[], known?: BatchView): Promise<void> {
     const journals = updates.flatMap(({ journal }) => journal ?? []);
     try {
       const reports = updates.flatMap((update) => update.reports);
-      const batch = await this.progress.apply(
+      await this.progress.apply(
         id,
         reports,
         updates.some(({ isRepair }) => isRepair),
+        known,
       );
       // A journal that is not deleted is applied again, which changes nothing.
       await Promise.all(
         journals.map((journal) => this.records.journals.deleteIf(journal.id, journal.version)),
       );
-      return batch;
     } finally {
-      for (const { release } of journals) release();
+      for (const { release } of journals) release?.();
     }
   }
 
