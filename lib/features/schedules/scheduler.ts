@@ -48,6 +48,17 @@ import { ScheduleRuns } from './schedule-runs.js';
 import { isSameTiming } from './timing.js';
 
 const PENDING_POLL_MS = 20;
+/** The worker that has fired a declared schedule gets this head start for the next due time, so that workers rarely conflict. */
+const HEAD_START_MS = 500;
+
+interface Idle {
+  readonly version: string;
+  readonly since: number;
+  readonly until: number;
+  readonly nextDueAt: number;
+  /** How long after the due time this process wakes up. */
+  readonly lagMs: number;
+}
 
 /**
  * Fires the schedules of one connection. Every worker takes part, and conditional writes decide which of them fires.
@@ -62,7 +73,7 @@ export class Scheduler implements WorkerFeature {
   readonly #connection: QueueConnection;
   readonly #declared = new Map<string, DeclaredSchedule>();
   /** For each declared schedule, what the last poll found. An unchanged record then needs no work until `until`. */
-  readonly #idle = new Map<string, { version: string; since: number; until: number; nextDueAt: number }>();
+  readonly #idle = new Map<string, Idle>();
   /** The jobs of this process, once it has a worker. */
   #registry: JobRegistry | null = null;
 
@@ -73,9 +84,10 @@ export class Scheduler implements WorkerFeature {
       scheduleRecordType(connection.timers.kind),
     );
     this.runs = new ScheduleRuns(connection, this.records);
-    connection.timers.on('', async (name, view, report) =>
-      this.#fire(name, await this.#push(name, this.records.viewOf(view), report), report),
-    );
+    connection.timers.on('', async (name, view, report) => {
+      const pushed = await this.#push(name, this.records.viewOf(view), report);
+      return (await this.#fire(name, pushed, report)).nextDueAt;
+    });
     connection.timers.onClockBack.push((isCertain) => this.#repairAll(isCertain));
   }
 
@@ -210,9 +222,11 @@ export class Scheduler implements WorkerFeature {
       view.now >= idle.since &&
       view.now < idle.until
     )
-      return idle.nextDueAt;
+      return idle.nextDueAt + idle.lagMs;
     const seen = await this.#see(schedule, view);
-    const nextDueAt = await this.#fire(name, seen, report);
+    const { nextDueAt, hasDecided } = await this.#fire(name, seen, report);
+    const hasLost = idle !== undefined && (idle.lagMs > 0 || idle.nextDueAt <= view.now);
+    const lagMs = hasLost && !hasDecided ? HEAD_START_MS : 0;
     const seenAt = (seen.value && this.fireable(name, seen.value)?.plan.seenAt) ?? 0;
     const until = Math.min(nextDueAt, seenAt + SEEN_EVERY_MS);
     this.#idle.set(name, {
@@ -220,8 +234,9 @@ export class Scheduler implements WorkerFeature {
       since: view.now - CLOCK_TOLERANCE_MS,
       until,
       nextDueAt,
+      lagMs,
     });
-    return nextDueAt;
+    return nextDueAt + lagMs;
   }
 
   /** Records that the schedule is declared. A corrupt record is replaced, because the code has all that it needs. */
@@ -236,7 +251,11 @@ export class Scheduler implements WorkerFeature {
   }
 
   /** Decides on the due jobs and pushes them. Returns when the schedule is due again. */
-  async #fire(name: string, known: StateView, report: Report): Promise<number> {
+  async #fire(
+    name: string,
+    known: StateView,
+    report: Report,
+  ): Promise<{ nextDueAt: number; hasDecided: boolean }> {
     const decided = await this.#commit(name, known, report, async (stored, now) => {
       const checked = await checkAhead(this.#connection.feature(Tracker), stored, now);
       const state = this.#inQueueOfJob(name, checked);
@@ -250,7 +269,11 @@ export class Scheduler implements WorkerFeature {
       if (upcoming.first <= now) return decideDue(this.#connection, schedule, state, upcoming, now);
       return checked === stored ? undefined : { state, reports: [] };
     });
-    const { value: state, now } = decided.isApplied ? await this.#push(name, decided, report) : decided;
+    const view = decided.isApplied ? await this.#push(name, decided, report) : decided;
+    return { nextDueAt: await this.#nextDueAt(name, view), hasDecided: decided.isApplied };
+  }
+
+  async #nextDueAt(name: string, { value: state, now }: ScheduleView): Promise<number> {
     const schedule = state && this.fireable(name, state);
     if (state === null || schedule === null || state.pending.length > 0) return Infinity;
     if (state.requested !== null) return now;
