@@ -4,4 +4,5 @@ export * from './pending-push.js';
 export * from './record-poll.js';
 export * from './records.js';
 export * from './state-client.js';
+export * from './timer-pace.js';
 export * from './timers.js';

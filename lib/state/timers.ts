@@ -58,6 +58,10 @@ export interface TimerPoll {
   readonly nextDueAt: number;
   /** Each resolves with the next due time of its timer, and never rejects. */
   readonly started: readonly Promise<number>[];
+  /** The number of due timers that this process got. */
+  readonly leased: number;
+  /** It had no room for more. */
+  readonly isFull: boolean;
 }
 
 /**
@@ -106,11 +110,12 @@ export class Timers {
   async poll(report: Report, signal?: AbortSignal): Promise<TimerPoll> {
     const client = this.#client();
     const watched = [...this.watched].filter(([name]) => !this.#runningWatched.has(name));
+    const limit = Math.min(LEASE_LIMIT, MAX_RUNNING - this.#running);
     const [{ now, records, nextDueAt }, ...views] = await Promise.all([
-      this.#lease(client),
+      this.#lease(client, limit),
       ...watched.map(([name]) => client.read(this.kind, name)),
     ]);
-    if (signal?.aborted) return { now, nextDueAt: Infinity, started: [] };
+    if (signal?.aborted) return { now, nextDueAt: Infinity, started: [], leased: 0, isFull: false };
     this.#running += records.length;
     const started = [
       ...records.map((record) =>
@@ -124,7 +129,13 @@ export class Timers {
       ...this.#checkClock(now, report),
     ];
     const isBusy = records.length === 0 && (nextDueAt ?? Infinity) <= now;
-    return { now, nextDueAt: isBusy ? now + BUSY_MS : (nextDueAt ?? Infinity), started };
+    return {
+      now,
+      nextDueAt: isBusy ? now + BUSY_MS : (nextDueAt ?? Infinity),
+      started,
+      leased: records.length,
+      isFull: records.length >= limit,
+    };
   }
 
   /** Returns timers that are due, and leaves them to the workers. */
@@ -140,8 +151,7 @@ export class Timers {
     return reported(name, this.#handlers.get(prefix)?.(name.slice(prefix.length), view, named), report);
   }
 
-  async #lease({ store }: StateClient): Promise<DueRecords> {
-    const limit = Math.min(LEASE_LIMIT, MAX_RUNNING - this.#running);
+  async #lease({ store }: StateClient, limit: number): Promise<DueRecords> {
     if (limit > 0) return store.claimDue(this.kind, { limit, leaseMs: TIMER_LEASE_MS });
     return { now: (await store.read(this.kind, [])).now, records: [], nextDueAt: 0 };
   }

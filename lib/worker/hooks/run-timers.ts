@@ -2,7 +2,7 @@ import { SchemaOutdatedException } from '../../contract/index.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { backoffMs, Wakeup } from '../../internal/time.js';
 import type { Feature, QueueConnection } from '../../queue/index.js';
-import type { Report, Timers } from '../../state/index.js';
+import { type Report, TimerPace, type Timers } from '../../state/index.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 
 /** How soon a worker notices a timer that another process has created or changed. */
@@ -41,7 +41,10 @@ async function pollUntilAborted(timers: Timers, started: InFlight, log: WorkerLo
     log.worker(LEVELS[event], event, error === undefined ? fields : { ...fields, ...errorFields(error) });
   const wakeup = new Wakeup();
   signal.addEventListener('abort', wakeup.wake);
+  const pace = new TimerPace();
   let pollAt = 0;
+  let pausedUntil = 0;
+  const leftMs = (): number => Math.max(Math.ceil(Math.max(pollAt, pausedUntil) - performance.now()), 0);
   const expect = (inMs: number): void => {
     if (performance.now() + inMs >= pollAt) return;
     pollAt = performance.now() + inMs;
@@ -53,6 +56,7 @@ async function pollUntilAborted(timers: Timers, started: InFlight, log: WorkerLo
     pollAt = polledAt + POLL_MS;
     try {
       const poll = await timers.poll(report, signal);
+      pausedUntil = polledAt + pace.pauseAfter(poll, performance.now() - polledAt);
       const pollBy = (dueAt: number): void => {
         pollAt = Math.min(pollAt, polledAt + dueAt - poll.now);
         wakeup.wake();
@@ -67,8 +71,8 @@ async function pollUntilAborted(timers: Timers, started: InFlight, log: WorkerLo
       pollAt = performance.now() + (isUnused ? 30 * POLL_MS : backoffMs((failures += 1), OUTAGE_BACKOFF));
     }
     // Even a poll that is due waits for a timer, so that a store in memory cannot starve the event loop.
-    do await wakeup.wait(signal.aborted ? 0 : Math.max(Math.ceil(pollAt - performance.now()), 0));
-    while (!signal.aborted && performance.now() < pollAt);
+    do await wakeup.wait(signal.aborted ? 0 : leftMs());
+    while (!signal.aborted && leftMs() > 0);
   }
   timers.onExpected.delete(expect);
 }
