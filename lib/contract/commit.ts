@@ -55,7 +55,7 @@ export const CLAIMABLE_FEATURES = ['track', 'backoff', 'debounce', 'key', 'steps
 
 export interface ClaimingOptions extends ReserveOptions {
   readonly claim?: ReserveClaim | undefined;
-  /** Set by a worker, which keeps reserving. A job that is expensive to find may then be left to a later reserve. */
+  /** Set by a worker or a relay, which keeps reserving. A job that is expensive to find may then be left to a later reserve. */
   readonly isRepeated?: boolean | undefined;
 }
 

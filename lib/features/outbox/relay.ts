@@ -1,4 +1,5 @@
 import {
+  type ClaimingOptions,
   ConnectionFailed,
   decodeItem,
   FEATURES_VERSION,
@@ -86,7 +87,7 @@ export class Relay {
     let storing = Promise.resolve(0);
     while (!stop.aborted) {
       try {
-        const rows = await this.#reserve();
+        const rows = await this.#reserve({ isRepeated: true });
         const pauseMs = await storing;
         storing = Promise.resolve(0);
         if (pauseMs > 0 || stop.aborted) {
@@ -117,9 +118,9 @@ export class Relay {
     return pauseMs === 0;
   }
 
-  async #reserve(): Promise<readonly ReservedItem[]> {
+  async #reserve(options?: ClaimingOptions): Promise<readonly ReservedItem[]> {
     const { backend, queue } = this.#outbox;
-    const rows = await backend.reserve([queue], this.#batchSize);
+    const rows = await backend.reserve([queue], this.#batchSize, options);
     this.#observer.succeeded(queue);
     if (rows.length === 0) return rows;
     const averageLength = rows.reduce((sum, { body }) => sum + body.length, 0) / rows.length;

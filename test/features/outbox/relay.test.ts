@@ -44,6 +44,17 @@ it('relays a job that expires while it waits in the outbox, and a worker fails i
   expect(fixture.begun).toEqual(['timely']);
 });
 
+it('lets the database skip dead rows for a running relay, as it does for a worker', async () => {
+  const options: unknown[] = [];
+  const intercept: Interceptor = (name, call, args) => {
+    if (name === 'db.reserve') options.push(args[2]);
+    return call();
+  };
+  new OutboxFixture(await memoryOutbox(), { intercept }).startRelay();
+  await waitFor('a fetch', () => options.length > 0);
+  expect(options[0]).toEqual({ isRepeated: true });
+});
+
 describe('an outage', () => {
   it.for([
     new ConnectionFailed('down'),
