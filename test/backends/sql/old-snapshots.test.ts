@@ -31,7 +31,7 @@ async function afterManyJobs(driver: ServerDriver) {
     const backend = await openBackend({ connection, idlePollSeconds: 3_600, notify: false });
     const fetch = (limit = 10) => backend.reserve(queues, limit, { isRepeated: true });
     await push(['first']);
-    for (let polls = 0; polls < 5; polls++) await fetch();
+    for (let polls = 0; polls < 15; polls++) await fetch();
     /** Acks together with the next fetch, as a worker does. */
     async function drain() {
       const bodies = [];

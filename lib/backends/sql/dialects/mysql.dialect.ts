@@ -26,6 +26,9 @@ import { all, first, isTrue, type NamedStatements, run, seqList } from './statem
 /** The most due jobs in each state that one reserve makes ready. */
 const PROMOTION_BATCH_SIZE = 500;
 
+/** The probe estimates dead rows from its time. A busy server and the open fetches of other workers also slow a few in a row. */
+const SLOW_PROBES_FOR_SHORTLISTS = 12;
+
 /** How long a migration waits for the migration of another process. */
 const MIGRATION_WAIT_SECONDS = 30;
 
@@ -40,7 +43,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   declare readonly groupSql: NamedStatements<keyof typeof GROUP_STATEMENTS.mysql>;
   readonly classify = classifyMysql;
   readonly server = new MysqlServer(this.sql);
-  override readonly shortlists = new Shortlists(this.sql);
+  override readonly shortlists = new Shortlists(this.sql, SLOW_PROBES_FOR_SHORTLISTS);
   readonly #inserter = new MysqlInserter(this.server);
   readonly #probes = new RecentProbes();
 

@@ -100,6 +100,7 @@ export class Shortlists {
 
   constructor(
     private readonly sql: NamedStatements<'firstReady' | 'firstReadyContinued' | 'newestRows' | 'lastSeq'>,
+    private readonly slowProbesToBegin = SLOW_PROBES_IN_A_ROW,
   ) {}
 
   /** A single fetch, such as that of `pop()`, must not miss a job. */
@@ -119,13 +120,14 @@ export class Shortlists {
   /** Takes the rows of `probe`. The last two batches of a worker are dead without any snapshot. */
   probed(rows: readonly SqlRow[], { limit }: Fetch): void {
     if (!this.#areInUse) this.#lists.clear();
+    const needed = this.#areInUse ? SLOW_PROBES_IN_A_ROW : this.slowProbesToBegin;
     for (const row of rows) {
       const queue = String(row['queue']);
       const deadRows = Number(row['read_after']) - Number(row['read_before']);
       const inARow = deadRows > MANY_DEAD_ROWS + 2 * limit ? (this.#slowProbes.get(queue) ?? 0) + 1 : 0;
       if (inARow > 0) this.#slowProbes.set(queue, inARow);
       else this.#slowProbes.delete(queue);
-      if (inARow >= SLOW_PROBES_IN_A_ROW) this.#inUseUntil = performance.now() + IN_USE_MS;
+      if (inARow >= needed) this.#inUseUntil = performance.now() + IN_USE_MS;
     }
   }
 
