@@ -99,6 +99,9 @@ const VARIANTS = [
   'reversed',
 ];
 
+/** A fetch from a shortlist renews no probe. */
+const isUsed = (variants) => !(variants.includes('listed') && variants.includes('watching'));
+
 /** Splits the SQL files of a folder at their `-- name: x` lines, and returns the file and the text of each name. */
 function sectionsOf(folder) {
   const sections = new Map();
@@ -206,7 +209,7 @@ function compileStatements(parent, dialect) {
     const combinations = [[]];
     for (const variant of VARIANTS.filter((each) => statement.includes(` ${each}:`)))
       combinations.push(...combinations.map((others) => [...others, variant]));
-    for (const variants of combinations) {
+    for (const variants of combinations.filter(isUsed)) {
       const fullName = camelCase([name, ...variants].join(' '));
       if (fullName in statements)
         throw new Error(`${section.file}: ${fullName} names both a statement and a variant.`);

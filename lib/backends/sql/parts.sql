@@ -74,3 +74,17 @@ serial = kinetis_next_serial(),
 due_at = (select kinetis_now()) + round(
   1000 * case when lease_seconds > 0 and lease_seconds < 1e12 then lease_seconds else :leaseSeconds end
 )::bigint
+
+-- name: newestJobs
+-- The jobs of all queues after a position. kind: `ready`, `grouped` as in `probe`, or null for any other job.
+select
+  seq, queue, rank,
+  case
+    when state = 0 then 'ready'
+    when state = 2 and due_at between kinetis_group_ready() and kinetis_group_timed() then 'grouped'
+  end as kind
+from kinetis_queue_jobs
+/*if mysql: force index (primary) where seq > :after */
+/*if postgresql: where seq between (select :after::bigint + 1) and (select 9007199254740991) */
+order by seq
+limit kinetis_limit()

@@ -19,19 +19,7 @@ limit 1;
 
 -- name: newestRows
 -- Returns the jobs of all queues after a position, and rows without `seq` for those of the given queues that have a mark.
--- kind: `ready`, `paused`, or `grouped` as in `probe`. It is null for any other job.
-(
-  select
-    seq, queue, rank,
-    case
-      when state = 0 then 'ready'
-      when state = 2 and due_at between kinetis_group_ready() and kinetis_group_timed() then 'grouped'
-    end as kind
-  from kinetis_queue_jobs
-  where seq between (select :after::bigint + 1) and (select 9007199254740991)
-  order by seq
-  limit kinetis_limit()
-)
+(@include newestJobs)
 union all
 select null, wanted.queue, null, case when marks.queue = wanted.queue then 'paused' else 'grouped' end
 from unnest((select :queues::text[])) as wanted (queue)
