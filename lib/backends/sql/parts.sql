@@ -94,3 +94,17 @@ select seq from kinetis_queue_jobs
 where
   own.held_by is null and queue = :queue and queue between (select :queue) and (select :queue)
   and state > 0 and state = 2 and due_at < kinetis_group_ready()
+
+-- name: newestJobs
+-- The jobs of all queues after a position. kind: `ready`, `grouped` as in `probe`, or null for any other job.
+select
+  seq, queue, rank,
+  case
+    when state = 0 then 'ready'
+    when state = 2 and due_at between kinetis_group_ready() and kinetis_group_timed() then 'grouped'
+  end as kind
+from kinetis_queue_jobs
+/*if mysql: force index (primary) where seq > :after */
+/*if postgresql: where seq between (select :after::bigint + 1) and (select 9007199254740991) */
+order by seq
+limit kinetis_limit()
