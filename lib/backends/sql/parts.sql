@@ -82,11 +82,12 @@ due_at = (select kinetis_now()) + round(
 -- name: indexedLeases
 -- Returns reserved jobs without a group. Their index also has the delayed jobs, so it is read to its end only if the queue's
 -- row does not list them (ADR 0042). Its first entries are always read, for the jobs of workers that do not have the limit yet.
+-- The subquery hides their number from the planner, which would otherwise sort all entries when it estimates that they are few.
 select seq from (
   select seq, state from kinetis_queue_jobs
   where queue = :queue and queue between (select :queue) and (select :queue) and state > 0 and due_at < kinetis_group_ready()
   order by due_at
-  limit 100
+  limit (select 100)
 ) as earliest
 where state = 2
 union

@@ -208,7 +208,7 @@ export class SqlBackend
       this.#groups.wakeInMs(queues),
       this.#client.opened?.dialect.shortlists?.nextScanInMs(queues) ?? Infinity,
     );
-    await this.#notifications.local.wait(queues, timeoutMs, options.signal);
+    await this.#notifications.local.wait(this.#groups.uncontended(queues), timeoutMs, options.signal);
     if (options.signal.aborted) this.#notifications.handOver(queues);
     return [];
   }

@@ -117,7 +117,7 @@ export class SqlGroups {
     const notifications = this.#notifications;
     const queues = this.#queuesToRead(request);
     const announceEmpty = notifications.beforePoll(request.queues);
-    if (request.isRepeated && this.isFetching) notifications.announceEarly(this.#uncontended(queues));
+    if (request.isRepeated && this.isFetching) notifications.announceEarly(this.uncontended(queues));
     const rows: SqlRow[] = [];
     let left = queues;
     try {
@@ -159,11 +159,11 @@ export class SqlGroups {
   #takeDuty(queues: readonly string[], { isRepeated }: RoundRequest): readonly string[] {
     if (!isRepeated) return queues.filter((queue) => !this.#isWatched(queue));
     for (const queue of queues) this.#notifications.setOnDuty(queue, this.wakeInMs([queue]) <= this.#pollMs);
-    return this.#uncontended(queues);
+    return this.uncontended(queues);
   }
 
-  /** A worker that backs off ignores notifications, so the others must not leave a queue to it. */
-  #uncontended(queues: readonly string[]): readonly string[] {
+  /** Leaves out the queues whose notifications this worker ignores while it backs off. Others must not leave those to it. */
+  uncontended(queues: readonly string[]): readonly string[] {
     return queues.filter((queue) => !this.#watched.get(queue)?.wasContended);
   }
 
