@@ -19,11 +19,14 @@ export class TimerPace {
   pauseAfter(poll: TimerPoll, durationMs: number): number {
     const wasDue = this.#nextDueAt <= poll.now;
     this.#nextDueAt = poll.nextDueAt;
-    if (poll.leased > 0) this.#misses = 0;
+    // A timer that was postponed or deleted looks like a miss too, so misses only count while timers are frequent.
+    const isQuiet = poll.nextDueAt - poll.now > LONGEST_PAUSE_MS;
+    if (poll.leased > 0 || isQuiet) this.#misses = 0;
     if (poll.isFull) return 0;
     const pauseMs = Math.min(durationMs * PAUSE_PER_POLL_MS, LONGEST_PAUSE_MS);
     if (poll.leased > 0) return pauseMs;
     if (!wasDue) return 0;
+    if (isQuiet) return pauseMs;
     this.#misses += 1;
     return Math.max(pauseMs, backoffMs(this.#misses, MISS_BACKOFF));
   }

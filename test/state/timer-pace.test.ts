@@ -9,8 +9,7 @@ useVirtualTime();
 
 const prefix = timerPrefix('test');
 
-/** Returns the polls for each timer, and the longest delay of a timer. */
-async function fire({ timers = 40, apartMs = 50, workers = 1, pollMs = 0 }) {
+async function openTimers() {
   const site = await openSite();
   const { connection } = site.main;
   const records = new Records<number>(() => connection.state('A timer'), {
@@ -19,6 +18,12 @@ async function fire({ timers = 40, apartMs = 50, workers = 1, pollMs = 0 }) {
     schema: v.number(),
     storage: (at) => ({ due: { at } }),
   });
+  return { site, records };
+}
+
+/** Returns the polls for each timer, and the longest delay of a timer. */
+async function fire({ timers = 40, apartMs = 50, workers = 1, pollMs = 0 }) {
+  const { site, records } = await openTimers();
   const firstAt = Date.now() + 100;
   const times = Array.from({ length: timers }, (_, index) => firstAt + index * apartMs);
   await Promise.all(times.map((at, index) => records.update(`${index}`, () => at)));
@@ -52,4 +57,20 @@ it('lets timers share a slow poll, and delays them by half a second at most', as
 
 it('does not pause in a backlog of due timers', async () => {
   expect((await fire({ timers: 300, apartMs: 0, pollMs: 50 })).delayMs).toBeLessThan(250);
+});
+
+it('keeps a single worker on time for a timer that was often postponed, as a debounce is', async () => {
+  const { site, records } = await openTimers();
+  const fired = new Promise<number>((resolve) =>
+    site.main.connection.timers.on(prefix, async (_, { now }) => resolve(now)),
+  );
+  let dueAt = Date.now() + 800;
+  await records.update('a', () => dueAt);
+  site.main.start();
+  for (const laterMs of [800, 800, 800, 800, 100]) {
+    await passInSteps((dueAt - 200 - Date.now()) / 1_000);
+    dueAt += laterMs;
+    await records.update('a', () => dueAt);
+  }
+  expect((await fired) - dueAt).toBeLessThan(25);
 });
