@@ -26,6 +26,7 @@ export const SCENE_VOCABULARY = {
     'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups',
   ),
   controls: words('throttle pauseGroup clearGroup setLimits suspend'),
+  batches: words('collector'),
 };
 
 export interface Plan {

@@ -136,13 +136,16 @@ export class Servers {
       0,
       ...jobs.flatMap((job) => moments.map((moment) => moment && ledger.onMoment(job, moment))),
     );
+    const isTurn = isWrite && request.includes(':collector:');
+    const subjects = isTurn ? [...jobs, 'a collector'] : jobs;
     // Only a fault needs the description.
-    const call = this.#armed.size > 0 || holdMs > 0 ? describe(method, args, jobs) : '';
+    const call = this.#armed.size > 0 || holdMs > 0 ? describe(method, args, subjects) : '';
     const fault =
       this.#faultFor(process, server, isAck ? 'ack' : args[0]?.store ? 'store' : method, isWrite, call) ??
       (holdMs > 0 ? { type: 'slow', ms: holdMs } : undefined);
     const { type, ms = 50 } = fault ?? {};
     if (fault) this.#noteFault(process, fault, call, jobs);
+    if (isTurn) ledger.tag('collector');
     // A process can be hit before or after its request leaves, and a call can be slow in either direction.
     const isEarly = fault && (holdMs > 0 || this.#random.chance(0.5));
     if (['kill', 'freeze', 'stop'].includes(type)) {
@@ -296,9 +299,9 @@ function settlementsIn(method: string, first) {
   return method === 'settle' ? first : first?.settle ? [{ operation: 'ack', receipt: first.settle }] : [];
 }
 
-function describe(method: string, [first]: any[], jobs: Job[]) {
+function describe(method: string, [first]: any[], subjects: (Job | string)[]) {
   const details = [first?.writes ?? first]
     .flat()
     .map((each) => each?.operation ?? each?.kind ?? (method === 'read' ? each : ''));
-  return `${method}(${[...new Set(details)].join()})${jobs.length > 0 ? ` of ${jobs.join(', ')}` : ''}`;
+  return `${method}(${[...new Set(details)].join()})${subjects.length > 0 ? ` of ${subjects.join(', ')}` : ''}`;
 }

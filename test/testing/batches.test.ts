@@ -1,6 +1,6 @@
 import { Test } from '@nestjs/testing';
 import { SpanKind } from '@opentelemetry/api';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { Handle, Job, JobDelivery, KinetisQueueModule, provideJobs, sync } from '../../lib/index.js';
 import { Queue } from '../../lib/api/index.js';
 import { advanceTime, drain, recordQueues } from '../../lib/testing.js';
@@ -78,4 +78,15 @@ test('advanceTime() reaches the deadline of a batch', async () => {
   await advanceTime(app, 1);
   expect(await drained()).toEqual(['Notify']);
   expect(await batch.status()).toMatchObject({ state: 'failed', reason: 'never-sealed' });
+});
+
+test('drain() finishes a large batch under fake timers', async () => {
+  const { queue, drained } = await compile();
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  await queue.batch(
+    Array.from({ length: 30 }, (_, value) => new Add(value)),
+    { onSuccess: new Notify() },
+  );
+  expect((await drained()).slice(30)).toEqual(['Notify']);
 });

@@ -44,3 +44,14 @@ it('finishes a batch whose collector crashes while others rely on it', async () 
   expect(await batch.wait()).toMatchObject({ succeeded: 30 });
   await waitFor('the callback', () => site.runs.includes('done'));
 });
+
+it('counts every success before the workers of a busy batch have stopped', async () => {
+  const site = await openSite();
+  const batch = await site.queue.batch(jobs(200));
+  site.handler = () => sleep(5);
+  const fixtures = [1, 2, 3].map((ms) => site.process((_, call) => sleep(ms).then(call)));
+  for (const fixture of fixtures) fixture.start({ concurrency: 1 });
+  await waitFor('some members', () => site.runs.length >= 10);
+  await Promise.all(fixtures.map((fixture) => fixture.stop()));
+  expect(await batch.status()).toMatchObject({ state: 'running', succeeded: site.runs.length });
+});

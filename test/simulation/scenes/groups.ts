@@ -45,6 +45,16 @@ export function batches(scene: Scene) {
       next,
     });
   });
+  if (scene.chance(0.3)) busyBatch(scene);
+}
+
+/** So many members end within moments that one worker collects the successes of the others. */
+function busyBatch(scene: Scene) {
+  const errorRate = scene.pick([0, 0, 0.1]);
+  const jobs = scene.some(26, 34, () => scene.job(scene.code(errorRate, [scene.integer(1, 150)])));
+  scene.add('batch', { jobs, options: { open: scene.maybe(0.3, true) } });
+  for (const type of words('cancel-batch retry-batch'))
+    if (scene.chance(0.25)) scene.act(type, jobs[0], scene.near(scene.pick(jobs), 'end'));
 }
 
 /** Tracked jobs and chains throw, and are awaited, cancelled, moved, retried and deleted. */

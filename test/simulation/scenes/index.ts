@@ -37,6 +37,10 @@ export function faultyScene(seed: number, turn: number) {
   // A worker that dies while it pushes a job needs the repair that every feature has.
   const fault =
     turn % 2 === 0 ? { type: 'kill', calls: 'worker (store|commit)', rate: 0.5 } : { type, calls, rate };
-  scene.add('fault', { faults: [{ ...fault, ms: 400, forMs: 10_000 }] });
+  const faults = [
+    fault,
+    ...(scene.settings.scene === 'batches' ? [{ type, calls: 'collector', rate: 0.4 }] : []),
+  ];
+  scene.add('fault', { faults: faults.map((each) => ({ ...each, ms: 400, forMs: 10_000 })) });
   return { seed, settings: { ...scene.settings, leaseSeconds: 4 }, events: scene.events };
 }
