@@ -31,6 +31,11 @@ export class WatchedQueue {
   #beganAt = 0;
   #restsUntil = 0;
   #backoffMs = 0;
+  /**
+   * The least backoff after a lost race. It doubles with each of them, and any other reserve only halves it. If a win ended it, the
+   * last winners would all keep racing.
+   */
+  #raceMs = 0;
   #lastTurn: number | undefined;
 
   /** True while a worker's fetch leaves the queue out. */
@@ -63,26 +68,34 @@ export class WatchedQueue {
 
   /** `pollMs` is the interval of an idle worker's polls, or 0 if the caller must neither rest nor back off. */
   endReserve(result: RoundResult, pollMs: number): void {
-    const { rows, end, wakeInMs, hasCaughtUp, lastTurn = this.#lastTurn } = result;
+    const { rows, end, wakeInMs } = result;
     const now = performance.now();
-    const stepMs = Math.max(now - this.#beganAt, BACKOFF.shortestStepMs);
     const longestMs = Math.min(pollMs, LONGEST_REST_MS);
-    const hasTurnChanged = lastTurn !== (this.#lastTurn ?? lastTurn);
-    const wereOthersFirst = end === 'contended' || hasTurnChanged;
-    if (rows.length > 0 || hasCaughtUp) this.#backoffMs = 0;
-    else if (wereOthersFirst) this.#backoffMs = this.#backoffMs * BACKOFF.factor + stepMs;
-    else this.#backoffMs /= BACKOFF.factor;
-    this.#backoffMs = Math.min(this.#backoffMs, longestMs);
-    // If no worker has started anything, a transaction may have locked the job, and a new one could start.
-    this.wasContended = end === 'contended' && (result.lastTurn === undefined || hasTurnChanged);
-    this.#lastTurn = lastTurn;
     this.hasSurplus = end === 'full';
     this.#gotGroupedJobs = rows.some((row) => Boolean(row['group_name']));
 
-    const backoffMs = this.#backoffMs * (0.5 + Math.random() / 2);
-    this.wakeAt = now + wakeInMs + backoffMs;
+    const backoffMs = this.#backOff(result, now - this.#beganAt, longestMs);
+    this.wakeAt = now + wakeInMs + backoffMs * (0.5 + Math.random() / 2);
     if (end === 'throttled' || end === 'contended') this.#restsUntil = Math.min(this.wakeAt, now + longestMs);
     // A poll during the rest leaves the queue out, and must not put off the next read by another interval.
     if (this.#restsUntil > now) this.wakeAt = this.#restsUntil;
+  }
+
+  /** Notes whether other workers were first, and returns the backoff. */
+  #backOff(result: RoundResult, durationMs: number, longestMs: number): number {
+    const { rows, end, hasCaughtUp, lastTurn = this.#lastTurn } = result;
+    const stepMs = Math.max(durationMs, BACKOFF.shortestStepMs);
+    const hasTurnChanged = lastTurn !== (this.#lastTurn ?? lastTurn);
+    this.#lastTurn = lastTurn;
+    if (rows.length > 0 || hasCaughtUp) this.#backoffMs = 0;
+    else if (end === 'contended' || hasTurnChanged)
+      this.#backoffMs = this.#backoffMs * BACKOFF.factor + stepMs;
+    else this.#backoffMs /= BACKOFF.factor;
+    this.#backoffMs = Math.min(this.#backoffMs, longestMs);
+
+    // If no worker has started anything, a transaction may have locked the job, and a new one could start.
+    this.wasContended = end === 'contended' && (result.lastTurn === undefined || hasTurnChanged);
+    this.#raceMs = this.wasContended ? Math.min(2 * this.#raceMs + stepMs, longestMs) : this.#raceMs / 2;
+    return this.wasContended ? Math.max(this.#raceMs, this.#backoffMs) : this.#backoffMs;
   }
 }
