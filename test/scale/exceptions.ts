@@ -8,8 +8,6 @@ export const COUNTS = [
   'groups/largest',
   'groups/pausedGroups',
   'state/count',
-  // On Redis, clearGroup() searches the whole queue for the group's tracked jobs.
-  'lua/clearMatching',
 ];
 
 /** These find the end of a retained list by reading it, so they must run less often the longer it is. */

@@ -26,3 +26,32 @@ describe.runIf(isTested('redis'))('a clear of thousands of jobs with unique keys
     expect(again.map(({ status }) => status)).toEqual(['applied', 'applied', 'duplicate']);
   });
 });
+
+describe.runIf(isTested('redis'))('a filtered clear of one group', () => {
+  const jobsOf = (group: string, length: number, delaySeconds = 0): NewJob[] =>
+    Array.from({ length }, () => ({ ...newJob({ delaySeconds }), group }));
+
+  it('takes no more requests when other groups have many jobs', async () => {
+    const { backend, recordScripts } = await openRecordedRedis(newPrefix().prefix);
+    await backend.store(jobsOf('acme', 1));
+    await backend.reserve(['mail'], 1);
+    const requestsToClear = async (): Promise<number> => {
+      await backend.store(jobsOf('acme', 2));
+      const ran = recordScripts();
+      expect(await backend.clearMatching('mail', { group: 'acme' })).toBe(2);
+      return ran().length;
+    };
+    const alone = await requestsToClear();
+    await backend.store([...jobsOf('acm', 1_100), ...jobsOf('acme 2', 1_100), ...jobsOf('late', 1_100, 60)]);
+    expect(await requestsToClear()).toBe(alone);
+    expect(await backend.count('mail')).toMatchObject({ ready: 2_200, delayed: 1_100, reserved: 1 });
+  });
+
+  it('removes more than one batch of its ready and delayed jobs', async () => {
+    const { backend } = await openRecordedRedis(newPrefix().prefix);
+    await backend.store([...jobsOf('a', 1), ...jobsOf('z', 1), ...jobsOf('z', 1, 60)]);
+    await backend.store([...jobsOf('acme', 1_100), ...jobsOf('acme', 1_100, 60)]);
+    expect(await backend.clearMatching('mail', { group: 'acme' })).toBe(2_200);
+    expect(await backend.count('mail')).toMatchObject({ ready: 2, delayed: 1 });
+  });
+});

@@ -45,11 +45,22 @@ local function matches(job)
   return seconds and (seconds < before_seconds or seconds == before_seconds and millis < before_ms)
 end
 
+-- Returns the first and last index at which a key can have jobs of the group. Its ready jobs are one range. Its delayed ones
+-- are among those of all groups, so they are searched for only if the group's size shows that there are any.
+local function range_of_group(key)
+  local first, after = index_in(GROUP_READY, '0', group .. '\t'), index_in(GROUP_READY, '0', group .. '\n')
+  if key == GROUP_READY then return first, after - 1 end
+  local size = tonumber(redis.call('ZSCORE', GROUP_SIZES, group)) or 0
+  return 0, size == after - first + permits_of(group, false, -1) and -1 or math.huge
+end
+
 -- The cursor is the score and the value of the next job, so it stays valid while other jobs come and go.
 local function clear_sorted(key)
   local is_grouped, due = string.find(name, '^group'), string.find(name, 'delayed') and redis.call('ZCOUNT', key, '-inf', ms(now))
-  local first = math.max(ARGV[6] and index_in(key, ARGV[6], ARGV[7]) or 0, state == 'delayed' and due or 0)
-  local last = math.min(first + BATCH, state == 'ready' and due and due - 1 or math.huge)
+  local from, to = 0, math.huge
+  if group ~= '' then from, to = range_of_group(key) end
+  local first = math.max(from, ARGV[6] and index_in(key, ARGV[6], ARGV[7]) or 0, state == 'delayed' and due or 0)
+  local last = math.min(to, first + BATCH, state == 'ready' and due and due - 1 or math.huge)
   for i, value in ipairs(last < first and {} or redis.call('ZRANGE', key, first, last)) do
     if i > BATCH or bytes > MOST_BYTES then return redis.call('ZSCORE', key, value), value end
     local is_in_scope = group == '' or group_of(value) == group
