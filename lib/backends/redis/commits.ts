@@ -173,7 +173,7 @@ function claimArguments(claim: ReserveClaim | undefined): Argument[] {
   if (claim === undefined) return ['', '', '', ''];
   const { run, startedAt, claimMs, worker } = claim;
   const fields = JSON.stringify({ run, startedAt, claimMs, worker }).slice(1, -1);
-  return [claimMs, run.replaceAll('%', '%%'), fields.replaceAll('%', '%%'), CLAIMABLE];
+  return [claimMs, run, fields, CLAIMABLE];
 }
 
 function outcomeOf(change: Commit, reply: unknown, now: number): CommitOutcome {

@@ -1,6 +1,6 @@
 -- Claims the new tracked jobs in `reserved`. The third value of each becomes the time, or a pair of that and its large body.
 -- The 4 arguments from ARGV[at] on are the claim's length in ms (empty for none), the new version, the JSON fields to add,
--- and the claimable features as JSON. In the second and third, '%' is doubled.
+-- and the claimable features as JSON.
 local find, fields, lists, indexes = string.find, {}, {}, {}
 
 local function is_claimable(body)
@@ -25,10 +25,18 @@ for _, jobs in ipairs(type(reserved[5]) == 'table' and type(reserved[3]) == 'tab
   end
 end
 
-local NEW = '^(\n%d+\n)%d+\n\nnew\n{"state":"waiting"(.-),"attempts":0,'
-local running = '%1' .. written_at .. '\n\n' .. ARGV[at + 1] .. '\n{"state":"running"%2,"attempts":1,' .. ARGV[at + 2] .. ','
 -- The record keeps its expiry, so no index changes. It must outlast the claim by a day.
 local earliest, left, seen = now + ARGV[at] + 86400000, #fields, {}
+
+-- Returns the record with the claim, or nil unless it is new.
+local function with_claim(record)
+  local expires, after_state = match(record, '^\n(%d+)\n%d+\n\nnew\n{"state":"waiting"()')
+  local from, to = find(record, ',"attempts":0,', after_state, true)
+  if not (expires and from and tonumber(expires) > earliest) then return nil end
+  return '\n' .. expires .. '\n' .. written_at .. '\n\n' .. ARGV[at + 1] .. '\n{"state":"running"' .. sub(record, after_state, from)
+    .. '"attempts":1,' .. ARGV[at + 2] .. sub(record, to)
+end
+
 -- Asking each shard is faster than hashing the names in Lua. An error must not lose the jobs, which are leased.
 for shard = 1, 4 do
   if left == 0 then break end
@@ -39,9 +47,9 @@ for shard = 1, 4 do
     if not records[n] then
       left = left + 1
       fields[left], lists[left], indexes[left] = field, jobs, i
-    elseif not seen[field] and (tonumber(match(records[n], '^\n(%d+)')) or 0) > earliest then
-      local record, changes = string.gsub(records[n], NEW, running)
-      seen[field] = changes == 1 and redis.pcall('HSET', KEYS[shard], field, record) == 0
+    elseif not seen[field] then
+      local record = with_claim(records[n])
+      seen[field] = record and redis.pcall('HSET', KEYS[shard], field, record) == 0
       if seen[field] then jobs[i + 2] = jobs[i + 2] == '' and result[1] or { result[1], jobs[i + 2] } end
     end
   end
