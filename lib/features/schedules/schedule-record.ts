@@ -20,6 +20,12 @@ const OLD_TIMING_MS = 5 * 60_000;
 /** How often one of the workers records that a schedule is still declared. */
 export const SEEN_EVERY_MS = 60_000;
 
+/**
+ * A worker pushes the next job ahead before it runs the current one. If the timer recorded each dropped due time of a short
+ * interval meanwhile, a slow worker's write would conflict forever. So the timer rests this long after a drop.
+ */
+const AHEAD_REST_MS = 1_000;
+
 export const GROUP = 'all';
 export const RECENT_RUNS = 10;
 const MAX_ERROR_LENGTH = 1_000;
@@ -250,6 +256,7 @@ async function storageOf(state: ScheduleState, name: string): Promise<Storage> {
   if (state.template === null || state.paused) return { ...put, ...expiry };
   const { first } = await upcomingOf(name, state);
   const checkAt = Math.max(aheadOf(state)?.at ?? Infinity, newestPlan(state).seenAt) + TIMER_LEASE_MS;
-  const at = Math.min(first, checkAt);
+  const waitsForStart = state.ahead !== undefined && state.jobIds.some((id) => id === state.dropped?.jobId);
+  const at = Math.min(waitsForStart ? Math.max(first, state.cursor + AHEAD_REST_MS) : first, checkAt);
   return at === Infinity ? put : { ...put, due: { at } };
 }
