@@ -74,3 +74,18 @@ it('keeps a single worker on time for a timer that was often postponed, as a deb
   }
   expect((await fired) - dueAt).toBeLessThan(25);
 });
+
+it('does not pause beyond the next due time of a timer that repeats', async () => {
+  const { site, records } = await openTimers();
+  const fixture = site.process((name, call) => (name === 'state.claimDue' ? sleep(40).then(call) : call()));
+  const firedAt: number[] = [];
+  fixture.connection.timers.on(prefix, async (id, { now }) => {
+    firedAt.push(now);
+    await records.update(id, () => now + 100);
+    return now + 100;
+  });
+  await records.update('often', () => Date.now());
+  fixture.start();
+  while (firedAt.length < 5) await passInSteps(0.1);
+  expect(firedAt[4] - firedAt[0]).toBeLessThan(600);
+});

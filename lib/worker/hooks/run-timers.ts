@@ -61,7 +61,12 @@ async function pollUntilAborted(timers: Timers, started: InFlight, log: WorkerLo
         pollAt = Math.min(pollAt, polledAt + dueAt - poll.now);
         wakeup.wake();
       };
-      for (const timer of poll.started) void started.track(timer).then(pollBy);
+      // A pause would make a schedule with a short interval miss due times.
+      const repeatAt = (dueAt: number): void => {
+        pausedUntil = Math.min(pausedUntil, polledAt + dueAt - poll.now);
+        pollBy(dueAt);
+      };
+      for (const timer of poll.started) void started.track(timer).then(repeatAt);
       pollBy(poll.nextDueAt);
       failures = 0;
     } catch (error) {
