@@ -59,7 +59,7 @@ export class OutcomesListener {
 
   #settled(queue: string, line: Omit<SettleEntry, 'atUs' | 'process'>): void {
     const { kind, id, operation } = line;
-    if (queue !== FEATURE_QUEUE) this.history.write({ ...line, sentUs: this.sent.takeSentUs(id) });
+    if (queue !== FEATURE_QUEUE) this.history.write({ ...line, sentUs: this.sent.takeSentUs(id, operation) });
     else if (kind === 'settle-ok' && operation === 'ack') this.history.write({ kind: 'run-acked', id });
   }
 }

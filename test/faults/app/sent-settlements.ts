@@ -10,22 +10,25 @@ import type {
 import { nowUs } from '../history/history-writer.js';
 import { withMethods } from './with-methods.js';
 
+/** A worker can requeue the redelivery of a job while the stale ack of its first delivery is still in flight. */
+const keyOf = (id: string, operation: string): string => (operation === 'ack' ? `ack ${id}` : id);
+
 /**
  * Records when settlements are passed to the backend. Events give only the time of the response, and another worker may
  * have completed a requeued job by then.
  */
 export class SentSettlements {
   readonly #idOfReceipt = new Map<unknown, string>();
-  readonly #sentUsOfId = new Map<string, number>();
+  readonly #sentUs = new Map<string, number>();
 
   watching(factory: BackendFactory): BackendFactory {
     return async (context) => this.#watched(await factory(context));
   }
 
   /** Returns and forgets the time of a job's last settlement, because a later delivery may end without one. */
-  takeSentUs(id: string): number | undefined {
-    const sentUs = this.#sentUsOfId.get(id);
-    this.#sentUsOfId.delete(id);
+  takeSentUs(id: string, operation: string): number | undefined {
+    const sentUs = this.#sentUs.get(keyOf(id, operation));
+    this.#sentUs.delete(keyOf(id, operation));
     return sentUs;
   }
 
@@ -44,7 +47,7 @@ export class SentSettlements {
         for (const { operation, receipt } of settlements) {
           const id = this.#idOfReceipt.get(receipt);
           if (id === undefined || operation === 'extend') continue;
-          this.#sentUsOfId.set(id, nowUs());
+          this.#sentUs.set(keyOf(id, operation), nowUs());
           // A settlement that is repeated may have taken effect the first time.
           this.#idOfReceipt.delete(receipt);
         }
