@@ -69,6 +69,7 @@ function decodeEnvelope(item: ReservedItem): Decoded {
       body,
       leaseSeconds: item.leaseSeconds,
       lost: item.lost,
+      crashes: item.crashes,
     }),
   };
 }

@@ -167,6 +167,11 @@ export interface ReservedItem {
    * channel may share one signal. Leave it out if a delivery outlives its connection.
    */
   readonly lost?: AbortSignal | undefined;
+  /**
+   * How many earlier deliveries of the job were never settled. A backend without `countsCrashes` can report it here, and the
+   * crash limit then applies. They must not be a part of `attempts`.
+   */
+  readonly crashes?: number | undefined;
   /** The group from which the item was reserved. It is absent for an item of the plain queue. */
   readonly group?: string | undefined;
 }

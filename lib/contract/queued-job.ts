@@ -12,6 +12,8 @@ export interface QueuedJobFields {
   readonly body: JobBody;
   readonly leaseSeconds: number | null;
   readonly lost?: AbortSignal | undefined;
+  /** @internal */
+  readonly crashes?: number | undefined;
 }
 
 /**
@@ -33,6 +35,8 @@ export class QueuedJob {
 
   /** @internal Set if the reserve has claimed the job. */
   declare claim?: GrantedClaim;
+  /** @internal See `ReservedItem.crashes`. */
+  declare readonly crashes?: number;
 
   constructor(fields: QueuedJobFields) {
     assertValid(fields);
@@ -42,6 +46,7 @@ export class QueuedJob {
     this.body = fields.body;
     this.leaseSeconds = fields.leaseSeconds;
     this.lost = fields.lost ?? null;
+    if (fields.crashes !== undefined) this.crashes = fields.crashes;
   }
 
   /** The id that the push returned. It is the same in every delivery. */

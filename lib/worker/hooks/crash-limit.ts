@@ -1,36 +1,48 @@
-import { type Capabilities, MaxAttemptsExceededException } from '../../contract/index.js';
-import type { Feature } from '../../queue/index.js';
+import { type Capabilities, MaxAttemptsExceededException, type QueuedJob } from '../../contract/index.js';
+import type { Feature, HeldDelivery } from '../../queue/index.js';
 import { describeJob, type WorkerLog } from '../report/log.js';
 
+/** The number of a job's attempt, including the attempts that crashes have ended. It is null if nothing counts those. */
+export function attemptWithCrashes(job: QueuedJob, capabilities: Capabilities): number | null {
+  // The status of a tracked job counts them. Without `freeDeferral`, however, a deferral looks like a crash.
+  const isCountedByStatus = capabilities.freeDeferral && job.body.track !== undefined;
+  if (capabilities.countsCrashes || isCountedByStatus) return job.attempts;
+  return job.crashes === undefined ? null : job.attempts + job.crashes;
+}
+
 /**
- * Fails a job that keeps crashing its workers, without running it again. It needs a backend with `countsCrashes`, or a
- * tracked job, whose record counts them.
- *
- * A job that throws fails at its max attempts, so a later attempt proves that earlier deliveries were never settled. Up to
- * that limit, a crash cannot be told from a retry.
+ * How much of its crash allowance a job has used, if the result is positive. A job that throws fails at its max attempts, so
+ * each later attempt proves that a delivery was never settled. Up to that limit, a crash cannot be told from a retry.
  */
+export function usedAllowance({ maxAttempts, excusedAttempts }: HeldDelivery, attempt: number): number {
+  return attempt - Math.max(maxAttempts, 1) - excusedAttempts;
+}
+
+/** Fails a job whose deliveries keep ending without a settlement, and does not run it again. */
 export function crashLimit(allowance: number, capabilities: Capabilities, log: WorkerLog): Feature {
-  const { countsCrashes, freeDeferral } = capabilities;
+  const otherCause = capabilities.extend
+    ? 'its lease expired, as when a handler blocks the event loop'
+    : "its channel closed, as when a handler blocks the event loop or outlasts the broker's consumer_timeout";
   return {
-    beforeRun({ job, maxAttempts, excusedAttempts }) {
-      // Without `freeDeferral`, a deferral looks like a crash.
-      if (!countsCrashes && !(freeDeferral && job.body.track !== undefined)) return undefined;
+    beforeRun(delivery) {
+      const { job, maxAttempts } = delivery;
       const regularAttempts = Math.max(maxAttempts, 1);
-      const attemptsLeft = regularAttempts + allowance + excusedAttempts - job.attempts;
+      const attempt = attemptWithCrashes(job, capabilities);
+      if (attempt === null || attempt <= regularAttempts) return undefined;
+      const attemptsLeft = allowance - usedAllowance(delivery, attempt);
       if (attemptsLeft < 0) {
         const error = new MaxAttemptsExceededException(
-          `${describeJob(job)} was not run again, because its workers keep crashing. This was attempt ${job.attempts}, ` +
-            `and the limit is ${regularAttempts + allowance} (maxAttempts ${regularAttempts} plus crashAllowance ` +
-            `${allowance}). Find what ends the process, such as a memory limit or a native crash, then retry the failed job.`,
+          `${describeJob(job)} was not run again, because its deliveries keep ending without an outcome. Either its ` +
+            `worker crashed, or ${otherCause}. This was attempt ${attempt}, and the limit is ${regularAttempts + allowance} ` +
+            `(maxAttempts ${regularAttempts} plus crashAllowance ${allowance}). If the job blocks, runs out of memory ` +
+            'or crashes, give it `isolated: true`. Then retry the failed job.',
         );
         return { action: 'fail', error, cause: 'crash-limit' };
       }
-      if (job.attempts <= regularAttempts) return undefined;
       log.job('warn', 'job.reclaimed', job, null, {
         maxAttempts,
         attemptsLeft: Number.isFinite(attemptsLeft) ? attemptsLeft : null,
-        advice:
-          'Earlier deliveries were never settled. Look for workers that crashed or lost their connection.',
+        advice: `An earlier delivery was never settled. Either its worker crashed, or ${otherCause}.`,
       });
       return undefined;
     },
