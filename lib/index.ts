@@ -14,6 +14,7 @@ export { provideSchedules } from './module/provide-schedules.js';
 export { KinetisQueueModule } from './module/kinetis-queue.module.js';
 export { getQueueToken, InjectQueue } from './module/queue-token.js';
 export { runWorker } from './module/worker/run-worker.js';
+export { isIsolatedProcess } from './worker/index.js';
 export { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from './api/index.js';
 export { QueueSchedules } from './api/index.js';
 export { QueueWorkers } from './module/worker/queue-workers.js';
@@ -169,13 +170,14 @@ export type { MemoryOptions } from './backends/memory/memory.js';
 export type { AnyJobEvent, JobEvent, JobEventClass } from './events/index.js';
 export type {
   InAppWorkerOptions,
+  IsolationOptions,
   QueueConnections,
   QueueConnectionsFactory,
   QueueModuleAsyncOptions,
   QueueModuleOptions,
 } from './module/queue-module-options.js';
 export type { QueueFacade, QueueToken } from './module/queue-token.js';
-export type { RunWorkerOptions } from './module/worker/run-worker.js';
+export type { RunWorkerOptions } from './module/worker/worker-application.js';
 export type { ConnectQueueOptions, QueueClient } from './module/connect-queue.js';
 export type { RunningWorker } from './module/worker/running-worker.js';
 export type { WorkerExitCode, WorkerResult } from './worker/index.js';

@@ -53,6 +53,15 @@ export class NativeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
       );
     await unwatch();
     await this.#booted;
+    const isolated = this.#workers.host.jobs.registry
+      .definitions()
+      .find((job) => job.isolated && job.queue === queue);
+    if (isolated !== undefined) {
+      throw new QueueConfigurationException(
+        `The job ${isolated.name} is isolated, but a BullMQ Worker serves its queue "${queue}". Move the job to a queue ` +
+          'of a native worker.',
+      );
+    }
     await unwatch();
     return this.#handles(queue)
       ? this.#workers.host.workerDependencies({ joinsTransaction: false })

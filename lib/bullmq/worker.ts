@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { countReady } from '../contract/index.js';
 import { randomUUID } from 'node:crypto';
 import { allowProxies } from '../internal/bind-members.js';
@@ -7,7 +8,7 @@ import { withDefaults } from '../module/configuration/option.js';
 import { WORKER_OPTIONS } from '../module/configuration/worker-options.js';
 import { type HostDependencies, workerNameOf } from '../module/worker/build-worker.js';
 import { unmanagedWorkers } from '../module/worker/until-empty.js';
-import { type LiveOptions, QueueWorker, type WorkerLogger } from '../worker/index.js';
+import { isIsolatedProcess, type LiveOptions, QueueWorker, type WorkerLogger } from '../worker/index.js';
 import { Attempts } from './attempts.js';
 import { UNORDERED } from './calls.js';
 import type { Untyped } from './connection.js';
@@ -204,6 +205,8 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   }
 
   async #run(): Promise<void> {
+    // The application also boots in each process for isolated jobs, which must take no other work.
+    if (isIsolatedProcess()) return void (await once(this.closeController.signal, 'abort'));
     unmanagedWorkers.set(this, () => null);
     const linking = NativeHandlers.current?.takeOver(this.nativeName);
     if (linking === undefined) unlinked.add(this);

@@ -246,6 +246,32 @@ export class JobTimeoutException extends QueueException {
   readonly code = 'JOB_TIMEOUT';
 }
 
+/** What ended the process of an isolated job. `memory` is its `maxMemoryMb`, and `heap` is the limit of Node's heap. */
+export type JobCrashReason =
+  | 'memory'
+  | 'heap'
+  | 'signal'
+  | 'exit'
+  | 'unhandled-rejection'
+  | 'uncaught-exception';
+
+/**
+ * The process of an isolated job crashed, which fails the attempt. `reason` says how.
+ *
+ * @publicApi
+ */
+export class JobCrashedException extends QueueException {
+  readonly code = 'JOB_CRASHED';
+
+  constructor(
+    readonly reason: JobCrashReason,
+    message: string,
+    options?: ErrorOptions,
+  ) {
+    super(message, options);
+  }
+}
+
 /**
  * A job did not start within `expiresInSeconds` of its due time, so it failed permanently without running.
  *
@@ -301,7 +327,7 @@ export class JobReconstructionException extends QueueException {
 }
 
 /**
- * A job crashed its worker more often than the crash limit allows, so it failed permanently without running again.
+ * A job crashed its worker or lost its lease more often than the crash limit allows. It failed permanently without running again.
  *
  * @publicApi
  */

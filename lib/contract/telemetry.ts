@@ -50,6 +50,8 @@ export interface DeliveryOutcome {
 
 /** The span of a delivery. */
 export interface JobSpan {
+  /** Keys that `continueJob()` gets. It is read only for an isolated job. */
+  readonly carrier?: Readonly<Record<string, string>>;
   /** Runs the handler, log lines and events in the span's context. It may be called after `end()`. */
   run<T>(work: () => T): T;
   /**
@@ -103,6 +105,8 @@ export interface QueueTelemetry {
   startPushMany?(pushes: readonly PushDescription[]): PushSpan;
   /** Starts the span of a delivery, before its handler runs. */
   startJob?(job: QueuedJob, connection: string): JobSpan;
+  /** Called in the process of an isolated job, to run its handler in the context of the span that the worker has started. */
+  continueJob?(job: QueuedJob, carrier: Readonly<Record<string, string>>): Pick<JobSpan, 'run'>;
   /** Called in the context of the job's span. A step that is replayed has no span. */
   startStep?(job: QueuedJob, step: StepDescription): StepSpan;
   /** Called for an item that is not a valid job. It has no delivery, and therefore no span. */

@@ -17,6 +17,7 @@ import {
   type AsyncBackoff,
   decoratorOptions,
   INJECT,
+  ISOLATED,
   type JobOptions,
   SHARED_JOB_OPTIONS,
   STEPS,
@@ -68,6 +69,7 @@ const OPTIONS = decoratorOptions({
   ...SHARED_JOB_OPTIONS,
   inject: INJECT,
   steps: STEPS,
+  isolated: ISOLATED,
   schema: v.optional(
     must('a Standard Schema, such as one of Zod or Valibot', v.custom<StandardSchema>(isSchema)),
   ),

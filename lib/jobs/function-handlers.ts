@@ -64,6 +64,12 @@ export class FunctionHandlers implements DeliveryScopes {
         `${subject} needs the option onFailed, because only a Nest application calls the job's @OnJobFailed() method.`,
       );
     }
+    if (definition.isolated !== undefined) {
+      throw new JobDeclarationException(
+        `${subject} cannot be a function, because the job is isolated. Run it in a Nest application with runWorker(), or ` +
+          'remove the option isolated.',
+      );
+    }
     if (chunk !== undefined) assertChunkable(subject, definition);
     this.registry.add(definition);
     this.#functions.set(definition, { handle, onFailed });

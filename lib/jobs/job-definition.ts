@@ -106,6 +106,8 @@ export interface JobDefinition {
   readonly track?: TrackOption | undefined;
   /** It is undefined unless the job has durable steps. */
   readonly steps?: { readonly deadlineSeconds: number } | undefined;
+  /** It is undefined unless the job runs in a child process. */
+  readonly isolated?: { readonly maxMemoryMb?: number | undefined } | undefined;
   /** Its result has not been validated. */
   readonly group?: ((job: PushableJob) => unknown) | undefined;
   readonly args: readonly ArgumentPlan[];
@@ -120,9 +122,14 @@ const DEFINITION = 'kinetis-queue:job';
 const SUBCLASSES = 'kinetis-queue:job-subclasses';
 
 export function storeDefinition(
-  settings: SharedJobSettings & Pick<JobDefinition, 'steps'>,
+  settings: SharedJobSettings & Pick<JobDefinition, 'steps' | 'isolated'>,
   fields: Omit<JobDefinition, keyof SharedJobSettings>,
 ): JobDefinition {
+  if (settings.steps !== undefined && settings.isolated !== undefined) {
+    throw new JobDeclarationException(
+      `Job ${fields.name} cannot have steps and be isolated. Move its heavy work to an isolated job, and run that with steps.job().`,
+    );
+  }
   const definition: JobDefinition = Object.freeze({
     ...fields,
     aliases: [...new Set(settings.aliases)].filter((alias) => alias !== fields.name),
@@ -136,6 +143,7 @@ export function storeDefinition(
     expiresInSeconds: settings.expiresInSeconds,
     track: settings.steps === undefined ? settings.track : forcedTracking(settings.track),
     steps: settings.steps,
+    isolated: settings.isolated,
     group: settings.group,
   });
   Reflect.defineMetadata(DEFINITION, definition, fields.target);
@@ -220,9 +228,23 @@ export function groupOf({ name, group }: JobDefinition, job: PushableJob): strin
 }
 
 /** A chunk shares one call of its handler, which cannot be suspended for one job. `subject` begins the error. */
-export function assertChunkable(subject: string, { name, steps }: JobDefinition): void {
+export function assertChunkable(subject: string, { name, steps, isolated }: JobDefinition): void {
+  if (isolated !== undefined) {
+    throw new JobDeclarationException(
+      `${subject} handles chunks, but ${name} is isolated, and runs alone in its process. Remove the option chunk, or ` +
+        'push one isolated job with a list of items.',
+    );
+  }
   if (steps === undefined) return;
   throw new JobDeclarationException(
     `${subject} handles chunks, but ${name} has steps. Remove the option chunk, or move the shared work to a child job.`,
+  );
+}
+
+/** The worker holds the job, and cannot join a transaction of its child. Tests that run the job in place get the same error. */
+export function cannotComplete(name: string): Error {
+  return new JobDeclarationException(
+    `complete() cannot end the isolated job ${name}. Make its writes idempotent, or push a job that is not isolated to make ` +
+      'them and call complete().',
   );
 }

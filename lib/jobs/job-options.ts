@@ -11,7 +11,7 @@ import {
   type TrackOption,
 } from '../contract/index.js';
 import { didYouMean } from '../internal/near-miss.js';
-import { type EntriesOf, finite, must, positive } from '../internal/options.js';
+import { type EntriesOf, finite, integer, must, positive } from '../internal/options.js';
 
 export type { ExponentialBackoff };
 
@@ -81,6 +81,11 @@ export interface JobOptions {
    * That defaults to 30 days, and is at most a year.
    */
   readonly steps?: boolean | { readonly deadlineSeconds?: number };
+  /**
+   * Runs the middleware and the handler in a child process, with the application's providers. A handler that blocks, leaks or
+   * crashes there harms no other job. An attempt fails if the resident memory of that whole process exceeds `maxMemoryMb`.
+   */
+  readonly isolated?: boolean | { readonly maxMemoryMb?: number };
   /** The properties that hold the constructor's arguments, in order. By default they are read from its source. */
   readonly args?: readonly string[];
   /** The injection tokens for the parameters of `handle()`, in order. Defaults to the parameters' emitted types. */
@@ -88,7 +93,7 @@ export interface JobOptions {
 }
 
 /** The options that queued listeners have too. */
-export type SharedJobOptions = Omit<JobOptions, 'name' | 'args' | 'inject' | 'steps'>;
+export type SharedJobOptions = Omit<JobOptions, 'name' | 'args' | 'inject' | 'steps' | 'isolated'>;
 
 export const STORED_NAME = must(
   'a non-empty string of well-formed Unicode',
@@ -160,19 +165,24 @@ export type SharedJobSettings = v.InferOutput<v.ObjectSchema<typeof SHARED_JOB_O
 
 export const INJECT = v.optional(must('an array of injection tokens', v.array(v.unknown())));
 
-const STEPS_SETTINGS = decoratorOptions({
+/** An option that is true, false or an object of settings. It is undefined while it is off. */
+function switchWith<const Entries extends v.ObjectEntries>(settings: Entries) {
+  return v.optional(
+    v.pipe(
+      v.unknown(),
+      v.transform(
+        (input) => (typeof input === 'boolean' ? (input ? {} : undefined) : input) as object | undefined,
+      ),
+      v.optional(decoratorOptions(settings)),
+    ),
+  );
+}
+
+export const STEPS = switchWith({
   deadlineSeconds: v.optional(positive('seconds', 366 * 86_400), 30 * 86_400),
 });
 
-export const STEPS = v.optional(
-  v.pipe(
-    v.unknown(),
-    v.transform(
-      (input) => (typeof input === 'boolean' ? (input ? {} : undefined) : input) as object | undefined,
-    ),
-    v.optional(STEPS_SETTINGS),
-  ),
-);
+export const ISOLATED = switchWith({ maxMemoryMb: v.optional(integer(1, 1_000_000)) });
 
 export const JOB_OPTIONS = decoratorOptions({
   name: v.optional(STORED_NAME),
@@ -180,4 +190,5 @@ export const JOB_OPTIONS = decoratorOptions({
   args: v.optional(must('an array of property names', v.array(STORED_NAME))),
   inject: INJECT,
   steps: STEPS,
+  isolated: ISOLATED,
 } satisfies EntriesOf<JobOptions>);

@@ -82,6 +82,7 @@ const KNOWN_OPTIONS = [
   'imports',
   'inject',
   'isGlobal',
+  'isolation',
   'middleware',
   'telemetry',
   'useClass',
@@ -106,13 +107,14 @@ function register(
     const advice = didYouMean(unknown, KNOWN_OPTIONS) || ' Remove it.';
     throw invalid(`the option "${unknown}" is unknown.${advice}`);
   }
-  const { captureMetadata, middleware = [], telemetry, isGlobal = true } = options;
+  const { captureMetadata, middleware = [], telemetry, isolation, isGlobal = true } = options;
   const providers = queueProviders({
     connections,
     fromEnvironment,
     captureMetadata,
     middleware,
     telemetry,
+    isolation,
   }).concat(workerProvider(options));
   // Nest reads these while it scans, when every file of the application has been loaded.
   const all = () => [...factories, ...providers, ...unknownConnectionProviders(connections)];

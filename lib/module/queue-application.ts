@@ -10,6 +10,7 @@ import { type ModuleRef, ModulesContainer } from '@nestjs/core';
 import {
   canMigrate,
   DuplicateQueueModuleException,
+  type QueueBackend,
   QueueConfigurationException,
   SchemaOutdatedException,
 } from '../contract/index.js';
@@ -27,15 +28,24 @@ import {
   methodWarnings,
   NestDeliveryScopes,
 } from '../jobs/scope/index.js';
-import type { QueueConnection } from '../queue/index.js';
-import { type JobEventListener, WorkerLog } from '../worker/index.js';
+import type { QueueConnection, QueueConnectionOptions } from '../queue/index.js';
+import {
+  type ChildPool,
+  forwardToWorker,
+  isIsolatedProcess,
+  type JobEventListener,
+  WorkerLog,
+} from '../worker/index.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
 import { assertConnectionNames, invalid, unknownConnection } from './connections.js';
 import { applicationReader, environmentNames } from './environment-connections.js';
 import { mikroOrmContext } from './mikro-orm-context.js';
+import type { IsolationOptions } from './queue-module-options.js';
 import { QueueRuntime, type RuntimeSettings } from './queue-runtime.js';
 import { assertKnownConnections } from './queue-token.js';
 import { NestWorkerLogger } from './worker/default-logger.js';
+import { createChildPool } from './worker/isolation.js';
+import { isWorkerProcess } from './worker/shutdown-order.js';
 
 /** In this time a worker has started, and a test or script that only boots has ended without touching the database. */
 const TABLE_CHECK_DELAY_MS = 200;
@@ -46,6 +56,7 @@ export interface QueueApplicationSettings extends RuntimeSettings {
   /** True if environment variables configure the connections. */
   readonly fromEnvironment: boolean;
   readonly middleware: readonly Type<JobMiddleware>[];
+  readonly isolation?: IsolationOptions | undefined;
 }
 
 export interface ApplicationJobs {
@@ -61,6 +72,7 @@ export class QueueApplication
   extends QueueRuntime<QueueApplicationSettings>
   implements OnModuleInit, OnApplicationBootstrap, BeforeApplicationShutdown
 {
+  readonly children: ChildPool;
   readonly #moduleRef: ModuleRef;
   readonly #modules: ModulesContainer;
   readonly #schedules: readonly DeclaredSchedule[];
@@ -76,6 +88,7 @@ export class QueueApplication
     assertConnectionNames(settings.connections);
     assertKnownConnections(this.#modules, settings.connections);
     this.#schedules = discoverSchedules(this.#modules, settings.connections);
+    this.children = createChildPool(settings.isolation, this.connections, isWorkerProcess(this.#modules));
   }
 
   /** Read this only after all providers exist, because handlers depend on them. */
@@ -93,7 +106,7 @@ export class QueueApplication
   }
 
   onApplicationBootstrap(): void {
-    if (this.connections.all().some(({ backend }) => canMigrate(backend)))
+    if (!isIsolatedProcess() && this.connections.all().some(({ backend }) => canMigrate(backend)))
       this.#tableCheck = setTimeout(() => this.#warnOfMissingTables(), TABLE_CHECK_DELAY_MS).unref();
   }
 
@@ -112,6 +125,11 @@ export class QueueApplication
     super.addConnection(connection);
     for (const schedule of this.#schedules)
       if (schedule.connection === connection.name) connection.feature(Scheduler).declare(schedule);
+  }
+
+  override connectionOptions(name: string, backend: QueueBackend): QueueConnectionOptions {
+    if (isIsolatedProcess()) forwardToWorker(backend, name);
+    return super.connectionOptions(name, backend);
   }
 
   protected resolve<T>(token: unknown): T {

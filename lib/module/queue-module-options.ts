@@ -21,8 +21,27 @@ export interface QueueModuleSettings {
   readonly middleware?: readonly Type<JobMiddleware>[];
   /** Hooks around pushes and deliveries. */
   readonly telemetry?: QueueTelemetry;
+  /** The child processes that run isolated jobs. */
+  readonly isolation?: IsolationOptions;
   /** Whether every module can inject the queues without importing this module. Defaults to true. */
   readonly isGlobal?: boolean;
+}
+
+/**
+ * Options of the child processes that run the jobs with `isolated`.
+ *
+ * @publicApi
+ */
+export interface IsolationOptions {
+  /**
+   * The compiled file that a child runs, which must call `runWorker()`. A relative path starts at the working directory. Defaults
+   * to the worker's own file. A worker inside a web application needs this option.
+   */
+  readonly entry?: string | URL;
+  /** The most children of one worker process. Defaults to the available cores. */
+  readonly maxProcesses?: number;
+  /** A child ends after this long without a job. Defaults to 60 seconds. */
+  readonly idleSeconds?: number;
 }
 
 /**

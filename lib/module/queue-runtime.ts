@@ -18,7 +18,7 @@ import {
   type QueueConnectionOptions,
   type QueueReporter,
 } from '../queue/index.js';
-import { InlineRunner, watchedQueues } from '../worker/index.js';
+import { InlineRunner, isIsolatedProcess, watchedQueues } from '../worker/index.js';
 import { assertBackend, assertFactories, unknownConnection } from './connections.js';
 import { createConnection, linkConnections } from './features.js';
 import type { HostDependencies, WorkerHost } from './worker/build-worker.js';
@@ -71,7 +71,8 @@ export abstract class QueueRuntime<Settings extends RuntimeSettings = RuntimeSet
     this.connections.add(connection);
     connection.feature(DemandMeter).registeredQueues = () =>
       watchedQueues(this.jobs.registry, connection.name, DEFAULT_CONNECTION);
-    this.#stopObserving.push(connection.telemetry.openConnection(connection));
+    // The worker already reports the gauges of its connections.
+    if (!isIsolatedProcess()) this.#stopObserving.push(connection.telemetry.openConnection(connection));
   }
 
   async closeConnections(): Promise<void> {

@@ -117,6 +117,13 @@ export interface Feature {
   whileFetching?(signal: AbortSignal): Promise<void>;
 }
 
+/** Lists the features that have each hook, so that a job does not visit the others. */
+export function byHook(features: readonly Feature[]) {
+  const having = (hook: keyof Feature): readonly Feature[] =>
+    features.filter((each) => each[hook] !== undefined);
+  return { beforeRun: having('beforeRun'), afterRun: having('afterRun'), afterSettle: having('afterSettle') };
+}
+
 export type ReadRecord = (kind: string, name: string) => Promise<StateView>;
 
 /** The actions after which a job is not delivered again, and the states in which they leave it. */
@@ -251,6 +258,8 @@ interface Redelivery {
   readonly warning?: string | null;
   /** See `ReturnSettlement.losesPlace`. */
   readonly losesPlace?: true;
+  /** A copy of the job is already in its queue, so this message is only deleted. */
+  readonly isResent?: true;
 }
 
 /** Jobs that an ack stores. */

@@ -25,6 +25,19 @@ export class EarlierResult {
   constructor(readonly stored: StoredResult) {}
 }
 
+/** Stands for what an isolated handler returned, if its process has found that it cannot be stored. */
+export class UnstorableResult {
+  constructor(
+    readonly copy: unknown,
+    readonly error: unknown,
+  ) {}
+
+  /** Unlike `instanceof`, it runs no code of a proxy. */
+  static is(value: unknown): value is UnstorableResult {
+    return typeof value === 'object' && !types.isProxy(value) && value instanceof UnstorableResult;
+  }
+}
+
 /** Copies a progress value as JSON data. Throws `UnserializableResultException`. */
 export function storedProgress(job: string, value: unknown, redact: Redact): WireValue {
   try {
@@ -37,6 +50,7 @@ export function storedProgress(job: string, value: unknown, redact: Redact): Wir
 
 /** Copies a result for display, and also exactly if that differs. Throws `UnserializableResultException`. */
 export function storedResult(job: string, value: unknown, secrets: () => readonly string[]): StoredResult {
+  if (UnstorableResult.is(value)) throw value.error;
   try {
     if (value === undefined) return { result: undefined };
     if (value instanceof EarlierResult)

@@ -16,6 +16,7 @@ import type { JobDefinition } from '../jobs/index.js';
 const MAX_CARRIER_BYTES = 4_096;
 
 type Outcomes = readonly StoreOutcome[] | null;
+type SpanContext = Pick<PushSpan, 'run'>;
 type OnError = (hook: string, error: unknown, job: QueuedJob | null) => void;
 
 /** The spans of one call that pushes: one for all of its jobs, or one for each. */
@@ -78,6 +79,14 @@ export class TelemetryGuard {
     return this.#guard('telemetry.startJob', () => this.#hooks.startJob?.(job, this.#connection), job);
   }
 
+  carrierOfJob(span: JobSpan | null, job: QueuedJob): Record<string, string> {
+    return this.#guard('telemetry span.carrier', () => carrierOf(span), job) ?? {};
+  }
+
+  continueJob(job: QueuedJob, carrier: Readonly<Record<string, string>>): SpanContext | null {
+    return this.#guard('telemetry.continueJob', () => this.#hooks.continueJob?.(job, carrier), job);
+  }
+
   endJob(span: JobSpan, job: QueuedJob, error: unknown, outcome: DeliveryOutcome): void {
     this.#guard('telemetry span.end', () => span.end(error, outcome), job);
   }
@@ -91,11 +100,11 @@ export class TelemetryGuard {
   }
 
   /** Calls `work` exactly once, in the span's context if possible, whatever the span does. */
-  within<T>(span: PushSpan | JobSpan | null, job: QueuedJob | null, work: () => T): T {
+  within<T>(span: SpanContext | null, job: QueuedJob | null, work: () => T): T {
     return span?.run === undefined ? work() : this.#runIn(span, job, work);
   }
 
-  #runIn<T>(span: PushSpan | JobSpan, job: QueuedJob | null, work: () => T): T {
+  #runIn<T>(span: SpanContext, job: QueuedJob | null, work: () => T): T {
     let done: { readonly result: T } | { readonly error: unknown } | undefined;
     const once = (): T => {
       try {
@@ -159,7 +168,7 @@ export class TelemetryGuard {
  * Returns the span's keys that are stored with a job's metadata. Short entries go first, so that long baggage never costs
  * a job its trace. Entries that are not strings, or that do not fit, are left out.
  */
-export function carrierOf(span: PushSpan | null): Record<string, string> {
+export function carrierOf(span: PushSpan | JobSpan | null): Record<string, string> {
   const entries = Object.entries<unknown>(span?.carrier ?? {})
     .filter((entry): entry is [string, string] => entry.every(isWellFormed))
     .map(([key, value]) => ({ key, value, bytes: Buffer.byteLength(key + value) }))

@@ -5,7 +5,7 @@ import { operationAttributes, SCOPE_NAME } from './attributes.js';
 import { createInstruments, type Instruments } from './instruments.js';
 import { type OpenTelemetryOptions, telemetrySettings } from './open-telemetry.options.js';
 import { QueueGauges } from './queue-gauges.js';
-import { startJobSpan, startPushSpan, startStepSpan } from './spans.js';
+import { continueJobSpan, startJobSpan, startPushSpan, startStepSpan } from './spans.js';
 
 const OPENTELEMETRY: Peer = {
   name: '@opentelemetry/api',
@@ -36,6 +36,7 @@ export function openTelemetry(options: OpenTelemetryOptions = {}): QueueTelemetr
     startPush: (push) => startPushSpan(tracer, instruments(), [push], false),
     startPushMany: (pushes) => startPushSpan(tracer, instruments(), pushes, true),
     startJob: (job, connection) => startJobSpan(tracer, instruments(), job, connection, settings),
+    continueJob: (_job, carrier) => continueJobSpan(carrier),
     startStep: (job, step) => startStepSpan(tracer, job, step),
     malformed({ queue, disposition }, connection) {
       const attributes = operationAttributes('process', connection, queue);

@@ -137,6 +137,11 @@ export function startJobSpan(
   const jobContext = trace.setSpan(withoutPush, span);
   const startedAt = performance.now();
   return {
+    get carrier() {
+      const carrier: Record<string, string> = {};
+      propagation.inject(jobContext, carrier);
+      return carrier;
+    },
     run: (work) => context.with(jobContext, work),
     end: (error, outcome) => {
       const isFailure = outcome.jobFailed || error !== undefined;
@@ -158,6 +163,11 @@ export function startJobSpan(
       else if (outcome.settlement !== 'applied') instruments.unknownSettlements.add(1, common);
     },
   };
+}
+
+/** Makes the worker's span the parent of the spans of an isolated job. */
+export function continueJobSpan(carrier: Readonly<Record<string, string>>): Pick<JobSpan, 'run'> {
+  return { run: (work) => context.with(propagation.extract(context.active(), carrier), work) };
 }
 
 /** The name of a step may hold an id, so it is an attribute and not a part of the span's name. */

@@ -1,6 +1,11 @@
 export { expiryOf } from './delivery/expiry.js';
 export * from './health-server.js';
 export * from './inline-runner.js';
+export { guardChild, isIsolatedProcess } from './isolation/child-guard.js';
+export { ChildPool } from './isolation/child-pool.js';
+export { ChildRunner } from './isolation/child-runner.js';
+export { parentChannel } from './isolation/protocol.js';
+export { callForChild, forwardToWorker } from './isolation/shared-memory.js';
 export * from './options.js';
 export * from './queue-worker.js';
 export { errorFields, WorkerLog, type WorkerLogger } from './report/log.js';

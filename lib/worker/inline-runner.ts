@@ -6,7 +6,7 @@ import {
   POSITIVE_SECONDS,
   type QueuedJob,
 } from '../contract/index.js';
-import { JobDelivery } from '../jobs/index.js';
+import { cannotComplete, JobDelivery } from '../jobs/index.js';
 import { Chains, TelemetryGuard, type Verdict } from '../queue/index.js';
 import { throughMiddleware } from './delivery/middleware.js';
 import { APPLIED } from './delivery/settlement.js';
@@ -63,6 +63,7 @@ export class InlineRunner {
       maxAttempts: job.maxAttempts ?? 0,
       signal: new AbortController().signal,
       extend: async (seconds) => void parseArgument('extend(): seconds', POSITIVE_SECONDS, seconds),
+      ...(definition?.isolated && { complete: () => Promise.reject(cannotComplete(job.class)) }),
       pauseFor: async (call, _, seconds) => void parseArgument(`${call}: seconds`, POSITIVE_SECONDS, seconds),
       warn: (event, call, error) => this.#log.job('warn', event, job, null, { call, ...errorFields(error) }),
       warnOfObservable: (warning) => this.#log.observableIgnored(warning),

@@ -2,6 +2,7 @@ import type { QueueTelemetry } from '../contract/index.js';
 import type { MarkedListener } from '../events/index.js';
 import type { DeliveryScopes, JobDefinition, JobRegistry, ProviderRef } from '../jobs/index.js';
 import { DEFAULT_CONNECTION, type Feature, type HeldDelivery, type QueueConnection } from '../queue/index.js';
+import type { ChildPool } from './isolation/child-pool.js';
 import type { WorkerLog, WorkerLogger } from './report/log.js';
 
 /** The options that can change while a worker runs. Read them when they are needed, and keep no copy. */
@@ -75,6 +76,8 @@ export interface WorkerDependencies {
   readonly features?: readonly Feature[];
   /** Workers that share it stop fetching together. */
   readonly stopping?: AbortController | undefined;
+  /** @internal Without it, isolated jobs run in this process, as tests need. */
+  readonly children?: ChildPool | undefined;
   readonly telemetry: QueueTelemetry | null;
   readonly logger: WorkerLogger;
 }

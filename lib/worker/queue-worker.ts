@@ -10,13 +10,13 @@ import {
 import { inCleanContext } from '../internal/clean-context.js';
 import { endsWithin, LONGEST_TIMER_MS } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
-import { backoffMs, sleep } from '../internal/time.js';
-import { type Feature, TelemetryGuard } from '../queue/index.js';
+import { byHook, type Feature, TelemetryGuard } from '../queue/index.js';
 import { Chunks } from './chunks/chunks.js';
 import { warnOfChunksUnderRates } from './chunks/rate-warning.js';
-import { skipCompleted } from './delivery/completion.js';
-import { byHook, Delivery, type DeliveryContext } from './delivery/delivery.js';
+import { RunAlone } from './crashes/run-alone.js';
+import { Delivery, type DeliveryContext } from './delivery/delivery.js';
 import { SettlementSender } from './delivery/settlement.js';
+import type { RequeueOptions } from './delivery/verdict.js';
 import { Watchdog } from './delivery/watchdog.js';
 import { FetchLoop, resultOfError } from './fetch/fetch-loop.js';
 import { whyNoPrefetch } from './fetch/prefetch.js';
@@ -25,16 +25,13 @@ import { Slots } from './fetch/slots.js';
 import type { FetchContext } from './fetch/source.js';
 import { WaitingArea } from './fetch/waiting-area.js';
 import type { WorkerStatus } from './health-server.js';
-import { crashLimit } from './hooks/crash-limit.js';
-import { failedJobHook } from './hooks/failed-job-hook.js';
-import { pausedQueues } from './hooks/paused-queues.js';
-import { runTimers } from './hooks/run-timers.js';
-import { starvedQueues } from './hooks/starved-queues.js';
+import { runPeriodicTask } from './hooks/periodic-task.js';
+import { workerFeatures } from './hooks/worker-features.js';
+import { IsolatedJobs } from './isolation/isolated-jobs.js';
 import type {
   LiveOptions,
   WorkerContext,
   WorkerDependencies,
-  WorkerFeature,
   WorkerOptions,
   WorkerResult,
 } from './options.js';
@@ -43,7 +40,6 @@ import { Reporter } from './report/reporter.js';
 
 /** How long a forced stop waits for the aborted handlers, and then for the backend to requeue the remaining jobs. */
 const FORCED_STOP_WAIT_MS = 1_000;
-const TASK_BACKOFF = { firstMs: 1_000, longestMs: 30_000, jitter: true };
 
 const FORCED_TO_STOP = 'The worker was forced to stop.';
 const ABANDONED =
@@ -62,6 +58,7 @@ export class QueueWorker {
   readonly #options: WorkerOptions;
   readonly #wantedPrefetch: number;
   readonly #chunks: Chunks;
+  readonly #alone: RunAlone;
   readonly #log: WorkerLog;
   readonly #slots: Slots;
   readonly #watchdog: Watchdog;
@@ -109,6 +106,15 @@ export class QueueWorker {
       inOwnContext: (work) => this.#inOwnContext(work),
     });
     this.#watchdog = new Watchdog(() => this.#slots.all().concat(this.#unstarted()), log);
+    const unstarted = (): readonly Delivery[] => this.#unstarted();
+    this.#alone = new RunAlone(registry, {
+      options,
+      log,
+      capabilities: backend.capabilities,
+      inSlots: () => this.#slots.all(),
+      unstarted,
+      fetching: () => this.#fetchLoop,
+    });
     const worker: WorkerContext = {
       options,
       registry,
@@ -118,19 +124,8 @@ export class QueueWorker {
       isShuttingDown: () => this.#shutdownTimer !== undefined,
       running: () => this.#slots.all(),
     };
-    const features: readonly Feature[] = [
-      ...connection.features.map((feature: WorkerFeature) => feature.inWorker?.(worker) ?? feature),
-      ...(dependencies.features ?? []),
-      skipCompleted(log),
-      crashLimit(options.crashAllowance, backend.capabilities, log),
-      this.#chunks,
-      failedJobHook(log),
-      runTimers(connection, log),
-      pausedQueues(backend, options.queues, log),
-      starvedQueues(connection, worker, this.#slots, (queue) =>
-        this.#unstarted().some(({ job }) => job.queue === queue),
-      ),
-    ];
+    const parts = { alone: this.#alone, chunks: this.#chunks, slots: this.#slots, unstarted };
+    const features = workerFeatures(dependencies, worker, parts);
     this.#context = {
       ...dependencies,
       options,
@@ -314,27 +309,37 @@ export class QueueWorker {
   async #fetchAndDrain(): Promise<WorkerResult> {
     const { connection, options, features } = this.#context;
     const limits = new RunLimits(options);
-    const waiting = new WaitingArea(this.#slots, this.#chunks, options, connection.backend.capabilities, {
-      run: (delivery) => {
-        limits.take();
-        this.#deliver(delivery).catch(this.#context.onInternalError);
-      },
-      requeue: this.#requeueUnstarted,
+    const isolated = IsolatedJobs.of(this.#context, this.#stopped.signal, {
+      waiting: () => waiting.all(),
+      expire: () => waiting.expire(),
+      wake: () => this.#slots.wake(),
+      restartFetching: () => void this.#fetchLoop?.restart(),
     });
+    const parts = { options, isolated, slots: this.#slots, chunks: this.#chunks };
+    const waiting: WaitingArea = new WaitingArea(
+      { ...parts, backend: connection.backend },
+      {
+        run: (delivery) => {
+          limits.take();
+          this.#deliver(delivery).catch(this.#context.onInternalError);
+        },
+        requeue: this.#requeueUnstarted,
+      },
+    );
     const context: FetchContext = {
+      ...parts,
       connection,
-      options,
       limits,
       waiting,
       features,
-      slots: this.#slots,
-      chunks: this.#chunks,
       signal: this.#stopping.signal,
       start: (item, reservedAt, onFree) => {
         if (item instanceof QueuedJob) {
           const delivery = this.#receive(item, reservedAt, onFree);
           const mayGather = limits.remaining > 0 && !this.#isEndingEarly;
-          return mayGather && this.#chunks.add(delivery) ? limits.take() : waiting.add(delivery);
+          if (mayGather && this.#chunks.add(delivery)) return limits.take();
+          waiting.add(delivery);
+          return this.#alone.keepFromSuspects(delivery, waiting);
         }
         limits.take();
         onFree?.();
@@ -345,8 +350,8 @@ export class QueueWorker {
     };
     this.#waiting = waiting;
     this.#fetchLoop = new FetchLoop(context, this.#log);
-    const startTasks = (): void => features.forEach((feature) => void this.#runTask(feature));
-    const result = await this.#fetchLoop.run(startTasks);
+    this.#alone.join(this.#stopped.signal);
+    const result = await this.#fetchLoop.run(() => features.forEach(this.#startTasks));
     this.#stopping.abort();
     // Handlers that ignored their timeout may never end.
     if (this.#slots.abandoned > 0) this.#startShutdownTimer();
@@ -355,21 +360,10 @@ export class QueueWorker {
     return this.#failure ?? result;
   }
 
-  async #runTask(feature: Feature): Promise<void> {
+  readonly #startTasks = (feature: Feature): void => {
     if (feature.whileFetching) void this.#background.track(feature.whileFetching(this.#stopping.signal));
-    const { signal } = this.#stopped;
-    let failures = 0;
-    let waitMs: number | null | undefined;
-    do {
-      try {
-        waitMs = await feature.periodicTask?.(signal);
-        failures = 0;
-      } catch (error) {
-        this.#log.observerFailed('periodic task', error, null);
-        waitMs = backoffMs((failures += 1), TASK_BACKOFF);
-      }
-    } while (typeof waitMs === 'number' && (await sleep(Math.min(waitMs, LONGEST_TIMER_MS), signal)));
-  }
+    void runPeriodicTask(feature, this.#stopped.signal, this.#log);
+  };
 
   #receive(job: QueuedJob, reservedAt: number, onFree?: () => void): Delivery {
     const delivery = new Delivery(this.#context, job, reservedAt);
@@ -386,7 +380,9 @@ export class QueueWorker {
       if (!this.#isEndingEarly) await this.#inOwnContext(() => delivery.run());
       else await this.#inOwnContext(() => delivery.requeue(new Error(FORCED_TO_STOP)));
     } finally {
+      delivery.isolated?.release();
       this.#slots.remove(delivery);
+      this.#alone.slotFreed(delivery);
     }
   }
 
@@ -397,14 +393,14 @@ export class QueueWorker {
     });
   }
 
-  readonly #requeueUnstarted = (delivery: Delivery, reason: string): Promise<void> => {
+  readonly #requeueUnstarted = (delivery: Delivery, reason: string, how?: RequeueOptions): Promise<void> => {
     delivery.onFree?.();
-    return this.#background.track(this.#requeue(delivery, reason));
+    return this.#background.track(this.#requeue(delivery, reason, how));
   };
 
-  async #requeue(delivery: Delivery, reason: string): Promise<void> {
+  async #requeue(delivery: Delivery, reason: string, how?: RequeueOptions): Promise<void> {
     try {
-      await this.#inOwnContext(() => delivery.requeue(new Error(reason)));
+      await this.#inOwnContext(() => delivery.requeue(new Error(reason), how));
     } catch (error) {
       this.#fail('a job could not be requeued', error);
     }
@@ -418,8 +414,15 @@ export class QueueWorker {
 
   async #idle(): Promise<void> {
     await this.#slots.empty(() => this.#chunks.hasReady);
-    await this.#background.ended();
+    await this.#requeuesEnded();
     await this.#finishFeatures();
+  }
+
+  /** A job may still be waiting for a child. */
+  async #requeuesEnded(): Promise<void> {
+    this.#waiting?.close('requeue');
+    await this.#waiting?.requeuesEnded();
+    await this.#background.ended();
   }
 
   async #finishFeatures(): Promise<void> {
@@ -442,7 +445,7 @@ export class QueueWorker {
       this.#slots.all().every((each) => each.state === 'abandoned' || each.hasFreedSlot)
     ) {
       this.#stopping.abort();
-      void this.#requeueArrivals(() => this.#background.ended()).then(() => {
+      void this.#requeueArrivals(() => this.#requeuesEnded()).then(() => {
         this.#endEarly(this.#failure ?? { exitCode: 1, reason: `all slots ${ABANDONED}` });
       });
     } else if (areAllAbandoned || queue !== undefined) {

@@ -3,6 +3,7 @@ import { firstRepeated, limitsOf, QueueConfigurationException } from '../../cont
 import { Scheduler } from '../../features/schedules/index.js';
 import { type ConnectionDirectory, DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
 import {
+  type ChildPool,
   jobsOn,
   type LiveOptions,
   QueueWorker,
@@ -23,6 +24,9 @@ export interface WorkerHost {
   readonly connections: ConnectionDirectory;
   readonly settings: { readonly connections: readonly string[] };
   readonly jobs: Pick<WorkerDependencies, 'registry' | 'scopes'>;
+  readonly workers: { readonly runsJobs: boolean };
+  /** Only a Nest application runs isolated jobs. */
+  readonly children?: ChildPool;
   workerDependencies(options: { readonly joinsTransaction: boolean }): HostDependencies;
   onWorkerStarted?(): void;
 }
@@ -153,8 +157,18 @@ export function liveOptionsOf({ queues: given, total, perQueue }: SlotPlan): Liv
   return { queues, concurrency: Math.min(maxConcurrency, sum), maxConcurrency, concurrencyByQueue };
 }
 
+/** Throws if the worker could not run a job of one of the queues as its class asks. */
+export function assertCanWatch(host: WorkerHost, plan: WorkerPlan, queues: readonly string[]): void {
+  const { name, backend } = plan.connection;
+  const hasIsolated = jobsOn(host.jobs.registry, name).some(
+    (job) => job.isolated && queues.includes(job.queue),
+  );
+  if (hasIsolated && host.workers.runsJobs && backend.capabilities.delivers) host.children?.assertEntry();
+  assertChunksAllowed(host, plan, queues);
+}
+
 /** Throws if a job on one of the queues has a chunk handler that could not keep its promises. */
-export function assertChunksAllowed(
+function assertChunksAllowed(
   { jobs }: WorkerHost,
   { connection, options }: WorkerPlan,
   queues: readonly string[],
@@ -185,7 +199,7 @@ export function buildWorker(
 ): QueueWorker {
   const { connection, options, unwatched } = plan;
   host.jobs.scopes.assertHandlers?.(host.jobs.registry.definitions());
-  assertChunksAllowed(host, plan, options.queues);
+  assertCanWatch(host, plan, options.queues);
   if (unwatched.length > 0) {
     new WorkerLog(logger, connection.name, options.name).worker('warn', 'worker.unwatched-queues', {
       reason: 'Registered jobs use these queues, but this worker does not watch them.',
@@ -193,5 +207,5 @@ export function buildWorker(
     });
   }
   const dependencies = host.workerDependencies({ joinsTransaction: false });
-  return new QueueWorker({ ...dependencies, connection, logger, stopping }, options);
+  return new QueueWorker({ ...dependencies, connection, logger, stopping, children: host.children }, options);
 }

@@ -5,7 +5,8 @@ import {
   type OnModuleDestroy,
   type OnModuleInit,
 } from '@nestjs/common';
-import { ModuleRef, ModulesContainer } from '@nestjs/core';
+import { HttpAdapterHost, ModuleRef, ModulesContainer } from '@nestjs/core';
+import { isIsolatedProcess } from '../../worker/index.js';
 import {
   checkWorkerOptions,
   type GivenWorkerOptions,
@@ -40,6 +41,10 @@ class InAppWorkerFarthestModule implements OnModuleInit, OnModuleDestroy {
 
   onModuleInit(): void {
     const application = this.#moduleRef.get(QueueApplication, ANYWHERE);
+    if (isIsolatedProcess() && this.#moduleRef.get(HttpAdapterHost, ANYWHERE).httpAdapter)
+      throw invalid(
+        'the entry file for isolated jobs starts a web server. Set isolation.entry to a file that only calls runWorker().',
+      );
     application.workers.open(() => this.#addDeclared(application));
   }
 

@@ -1,5 +1,4 @@
-import { type INestApplicationContext, Logger, type LoggerService, type LogLevel } from '@nestjs/common';
-import { ModulesContainer, NestFactory } from '@nestjs/core';
+import { type INestApplicationContext, Logger } from '@nestjs/common';
 import {
   DuplicateQueueModuleException,
   InvalidQueueArgumentException,
@@ -14,7 +13,13 @@ import {
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
-import { errorFields, type WorkerExitCode, WorkerHealthServer, WorkerLog } from '../../worker/index.js';
+import {
+  errorFields,
+  isIsolatedProcess,
+  type WorkerExitCode,
+  WorkerHealthServer,
+  WorkerLog,
+} from '../../worker/index.js';
 import { readFlags } from '../configuration/flags.js';
 import { inspectEnvironment } from '../configuration/inspect-environment.js';
 import {
@@ -24,38 +29,26 @@ import {
   workerHelp,
 } from '../configuration/worker-options.js';
 import { environmentNames } from '../environment-connections.js';
-import { QueueApplication } from '../queue-application.js';
+import type { QueueApplication } from '../queue-application.js';
+import type { QueueRuntime } from '../queue-runtime.js';
 import { connectionOf, planWorkers, workerNameOf } from './build-worker.js';
-import { defaultLogger, NestWorkerLogger } from './default-logger.js';
-import { type ApplicationModule, WorkerDrain, WorkerRootModule } from './shutdown-order.js';
+import { NestWorkerLogger } from './default-logger.js';
+import { runChild } from './run-child.js';
+import { type ApplicationModule, WorkerDrain } from './shutdown-order.js';
 import { untilEmpty } from './until-empty.js';
+import {
+  countNestSchedules,
+  createApplication,
+  queueApplicationOf,
+  type RunWorkerOptions,
+  useLogger,
+} from './worker-application.js';
 import type { WorkerGroup } from './worker-group.js';
 
 /**
- * Options of `runWorker()`.
- *
- * @publicApi
- */
-export interface RunWorkerOptions {
-  /** As in `NestFactory`. Defaults to JSON lines, or to readable lines on a terminal. */
-  readonly logger?: LoggerService | LogLevel[] | false;
-  /** As in `NestFactory`. Buffers log lines until `configure` has run. */
-  readonly bufferLogs?: boolean;
-  /** As in `NestFactory`, such as the `ObserveInstrument` of `@nestjs/observe`. */
-  readonly instrument?: { instanceDecorator: (instance: unknown) => unknown } | undefined;
-  /** Called after the application is initialized and before the worker starts, for example to call `app.useLogger()`. */
-  configure?(app: INestApplicationContext): void | Promise<void>;
-  /** The flags. Defaults to `process.argv.slice(2)`. */
-  readonly argv?: readonly string[];
-  /** The worker's environment variables. Defaults to `process.env`. */
-  readonly env?: Readonly<Record<string, string | undefined>>;
-  /** Ends the process. Defaults to `process.exit`. */
-  exit?(code: number): void;
-}
-
-/**
  * Runs a worker process for an application: `await runWorker(AppModule)`. It reads flags and environment variables, runs
- * jobs until SIGTERM, SIGINT or a limit, closes the application and exits.
+ * jobs until SIGTERM, SIGINT or a limit, closes the application and exits. The worker runs the same file again for
+ * each process of its isolated jobs, and there this function runs only those.
  *
  * The exit code is 0 after a stop or a limit, 1 after a forced stop or an unknown error, 64 for invalid configuration or an
  * outdated schema, 69 if the server is unreachable, and 70 for an internal error. If `exit` returns, as in tests, the
@@ -85,7 +78,10 @@ async function run(module: ApplicationModule, options: RunWorkerOptions): Promis
     process.stderr.write(`${error.message}\n`);
     return exitCodeOf(error);
   }
-  return new WorkerProcess(module, options, given).run();
+  const log = new WorkerLog(new NestWorkerLogger(), connectionOf(given), workerNameOf(given));
+  return isIsolatedProcess()
+    ? runChild(module, options, given, log)
+    : new WorkerProcess(module, options, given, log).run();
 }
 
 /** Errors in code or configuration, which a restart does not fix. */
@@ -119,7 +115,6 @@ class WorkerProcess {
   readonly #module: ApplicationModule;
   readonly #options: RunWorkerOptions;
   readonly #given: GivenWorkerOptions;
-  readonly #logger = new NestWorkerLogger();
   readonly #log: WorkerLog;
   #worker: WorkerGroup | null = null;
   /** When a worker of the flags stops fetching, they all do, so the process restarts instead of serving only some queues. */
@@ -129,11 +124,16 @@ class WorkerProcess {
   #forced = false;
   #endNow: (code: number) => void = () => undefined;
 
-  constructor(module: ApplicationModule, options: RunWorkerOptions, given: GivenWorkerOptions) {
+  constructor(
+    module: ApplicationModule,
+    options: RunWorkerOptions,
+    given: GivenWorkerOptions,
+    log: WorkerLog,
+  ) {
     this.#module = module;
     this.#options = options;
     this.#given = given;
-    this.#log = new WorkerLog(this.#logger, connectionOf(given), workerNameOf(given));
+    this.#log = log;
   }
 
   async run(): Promise<number> {
@@ -175,23 +175,17 @@ class WorkerProcess {
     if (this.#options.bufferLogs === true) Logger.flush();
   }
 
-  async #createApplication(): Promise<INestApplicationContext> {
-    const { logger = defaultLogger(), bufferLogs = false, instrument, env = process.env } = this.#options;
-    // Log to the same place as Nest, before its first line.
-    Logger.overrideLogger(logger);
-    if (bufferLogs) Logger.attachBuffer();
+  #createApplication(): Promise<INestApplicationContext> {
+    const { env = process.env } = this.#options;
+    const logger = useLogger(this.#options);
     const { used } = inspectEnvironment(env, environmentNames(env));
     this.#log.worker('log', 'worker.environment', { variables: used });
-    const root = WorkerRootModule.around(this.#module, (application) => this.#addWorkers(application));
-    return NestFactory.createApplicationContext(root, {
-      logger,
-      bufferLogs,
-      abortOnError: false,
-      ...(instrument && { instrument }),
-    });
+    return createApplication(this.#module, { ...this.#options, logger }, (application) =>
+      this.#addWorkers(application),
+    );
   }
 
-  #addWorkers(application: QueueApplication): void {
+  #addWorkers(application: QueueRuntime): void {
     const { workers } = application;
     const plans = planWorkers(application, this.#given);
     for (const { connection } of plans) connection.assertDelivers();
@@ -307,43 +301,6 @@ class WorkerProcess {
   }
 }
 
-function queueApplicationOf(app: INestApplicationContext): QueueApplication {
-  try {
-    return app.get(QueueApplication, { strict: false });
-  } catch (error) {
-    throw new QueueConfigurationException(
-      'runWorker(): the module has no queues. Import KinetisQueueModule.forRoot() or forRootAsync() in it.',
-      { cause: error },
-    );
-  }
-}
-
 function textOf(error: unknown): string {
   return error instanceof Error ? error.message : errorText(error).message;
-}
-
-/** The part of `@nestjs/schedule`'s registry that is read here. The package itself is never imported. */
-interface SchedulerRegistry {
-  getCronJobs(): ReadonlyMap<string, { readonly isActive?: boolean; readonly running?: boolean }>;
-  getIntervals(): readonly string[];
-  getTimeouts(): readonly string[];
-}
-
-/** Counts the crons, intervals and timeouts that `@nestjs/schedule` runs in an initialized application. */
-function countNestSchedules(app: INestApplicationContext): number {
-  let count = 0;
-  for (const { providers } of app.get(ModulesContainer, { strict: false }).values()) {
-    for (const { name, instance } of providers.values()) {
-      if (name !== 'SchedulerRegistry' || !isRegistry(instance)) continue;
-      // A disabled cron is registered, but not started. `running` was renamed to `isActive` in version 4 of `cron`.
-      const crons = [...instance.getCronJobs().values()].filter((cron) => cron.isActive ?? cron.running);
-      count += crons.length + instance.getIntervals().length + instance.getTimeouts().length;
-    }
-  }
-  return count;
-}
-
-function isRegistry(instance: unknown): instance is SchedulerRegistry {
-  const methods = ['getCronJobs', 'getIntervals', 'getTimeouts'];
-  return methods.every((method) => typeof Reflect.get(Object(instance), method) === 'function');
 }

@@ -5,7 +5,7 @@ import { matching } from '../configuration/option.js';
 import { QUEUE_ENTRY } from '../configuration/worker-options.js';
 import { quoted } from '../connections.js';
 import {
-  assertChunksAllowed,
+  assertCanWatch,
   entryOf,
   liveOptionsOf,
   type SlotPlan,
@@ -114,7 +114,7 @@ export class ManagedWorker implements RunningWorker {
         `watch(): this worker serves the connection "${this.connection}". Start another worker for "${connection}".`,
       );
     }
-    assertChunksAllowed(this.#owner.host, this.#plan, [queue]);
+    assertCanWatch(this.#owner.host, this.#plan, [queue]);
     return this.#setQueue('watch()', queue, concurrency ?? this.#slots.queues.get(queue));
   }
 

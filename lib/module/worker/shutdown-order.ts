@@ -9,7 +9,7 @@ import {
 } from '@nestjs/common';
 import { ModuleRef, ModulesContainer } from '@nestjs/core';
 import { unsupportedNest } from '../../jobs/scope/index.js';
-import type { QueueApplication } from '../queue-application.js';
+import type { QueueRuntime } from '../queue-runtime.js';
 
 /** Closer than the root module, whose distance is 1. */
 export const BEFORE_ALL_OTHERS = -1;
@@ -106,7 +106,7 @@ class WorkerFarthestModule extends EndModule {
   }
 }
 
-export type AddWorkers = (application: QueueApplication) => void;
+export type AddWorkers = (application: QueueRuntime) => void;
 /** Provides the function that adds the workers of the process's flags. */
 export const ADD_PROCESS_WORKERS = Symbol('kinetis-queue:add-process-workers');
 

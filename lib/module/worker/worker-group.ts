@@ -1,5 +1,5 @@
 import { QueueConfigurationException } from '../../contract/index.js';
-import type { WorkerResult, WorkerStatus } from '../../worker/index.js';
+import { isIsolatedProcess, type WorkerResult, type WorkerStatus } from '../../worker/index.js';
 import { buildWorker, type WorkerHost, type WorkerPlan } from './build-worker.js';
 import type { NestWorkerLogger } from './default-logger.js';
 import { ManagedWorker } from './running-worker.js';
@@ -7,8 +7,8 @@ import { ManagedWorker } from './running-worker.js';
 /** All workers of one application: those of its options or flags, and those that `QueueWorkers` has started. */
 export class WorkerGroup {
   readonly host: WorkerHost;
-  /** False under `recordQueues()`, where a worker accepts every call but takes no job. */
-  runsJobs = true;
+  /** False under `recordQueues()` and in a child, where a worker accepts every call but takes no job. */
+  runsJobs = !isIsolatedProcess();
   /** A worker was started, or the option says that this process has none. */
   isConfigured = false;
   /** Called when a worker has ended with a failure. */
@@ -122,6 +122,7 @@ export class WorkerGroup {
   async stop(): Promise<void> {
     this.#phase = 'closing';
     await Promise.all([...this.#workers].map((worker) => worker.drain()));
+    await this.host.children?.close();
   }
 
   async forceStop(): Promise<void> {

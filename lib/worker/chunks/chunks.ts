@@ -4,6 +4,7 @@ import { InFlight } from '../../internal/in-flight.js';
 import { sleep, unlessAborted } from '../../internal/time.js';
 import type { ChunkHandler } from '../../jobs/index.js';
 import type { Feature, HeldDelivery } from '../../queue/index.js';
+import { attemptWithCrashes } from '../crashes/crash-limit.js';
 import type { Delivery } from '../delivery/delivery.js';
 import type { Slots } from '../fetch/slots.js';
 import { jobsOn, type WorkerDependencies, type WorkerOptions } from '../options.js';
@@ -187,9 +188,10 @@ export class Chunks implements Feature {
    * a deferral counts as an attempt too, a few more are no sign of that.
    */
   readonly #isSuspect = ({ job, maxAttempts }: Delivery): boolean => {
-    const { freeDeferral, countsCrashes } = this.#dependencies.connection.backend.capabilities;
+    const { capabilities } = this.#dependencies.connection.backend;
+    const { freeDeferral, countsCrashes } = capabilities;
     return (
-      job.attempts >
+      (attemptWithCrashes(job, capabilities, this.#options.crashAllowance) ?? job.attempts) >
       Math.max(maxAttempts, 1) + (freeDeferral || countsCrashes ? 0 : this.#options.crashAllowance)
     );
   };

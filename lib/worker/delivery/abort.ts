@@ -110,6 +110,15 @@ export class TimeLimit {
     });
   }
 
+  /** Stops the clock until `restart()`, unless the job has timed out. */
+  pause(): void {
+    if (this.error === null) this.dueAt = Infinity;
+  }
+
+  restart(): void {
+    if (this.error === null) this.dueAt = performance.now() + this.#seconds * 1_000;
+  }
+
   check(now: number): void {
     if (now < this.dueAt) return;
     if (this.error !== null) {

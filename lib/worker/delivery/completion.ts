@@ -17,7 +17,7 @@ import {
 } from '../../contract/index.js';
 import { must } from '../../internal/options.js';
 import { backoffMs, sleep } from '../../internal/time.js';
-import { type CompleteOptions, secretsOf } from '../../jobs/index.js';
+import { cannotComplete, type CompleteOptions, secretsOf } from '../../jobs/index.js';
 import type { Feature, HeldDelivery, QueueConnection, Verdict } from '../../queue/index.js';
 import { EarlierResult, storedResult } from '../../queue/reported-value.js';
 import { describeJob, errorFields, type WorkerLog } from '../report/log.js';
@@ -74,6 +74,7 @@ export class Completion {
 
   async complete(options: CompleteOptions): Promise<void> {
     const { job, definition, lease, signal, state } = this.#delivery;
+    if (definition?.isolated !== undefined) throw cannotComplete(job.class);
     parseArgument('complete(): options', OPTIONS, options);
     if (job.body.steps !== undefined) {
       throw new InvalidStepException(

@@ -16,10 +16,11 @@ import {
   NOTHING_TO_DISPOSE,
   secretsOf,
 } from '../../jobs/index.js';
-import type { Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
+import type { byHook, Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
 import { EarlierResult } from '../../queue/reported-value.js';
 import { AckCommit } from '../../state/index.js';
 import type { Chunk } from '../chunks/chunk.js';
+import { type IsolatedRun, KILL_SECONDS } from '../isolation/isolated-run.js';
 import type { WorkerDependencies, WorkerOptions } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { endSpan, type Reporter } from '../report/reporter.js';
@@ -29,7 +30,7 @@ import { expiryOf, verdictOnExpiry } from './expiry.js';
 import { Lease } from './lease.js';
 import { throughMiddleware } from './middleware.js';
 import type { SettlementResult, SettlementSender } from './settlement.js';
-import { fail, readable, rebuild, requeue, SUCCEED, verdictOnError } from './verdict.js';
+import { fail, readable, rebuild, requeue, type RequeueOptions, SUCCEED, verdictOnError } from './verdict.js';
 
 /**
  * A delivery only moves down this list, and may skip states. It is settled by whichever comes first of its handler, its
@@ -46,13 +47,6 @@ type State =
 type Thrown = { readonly error: unknown } | null;
 
 const threw = (error: unknown): Thrown => ({ error });
-
-/** Lists the features that have each hook, so that a job does not visit the others. */
-export function byHook(features: readonly Feature[]) {
-  const having = (hook: keyof Feature): readonly Feature[] =>
-    features.filter((each) => each[hook] !== undefined);
-  return { beforeRun: having('beforeRun'), afterRun: having('afterRun'), afterSettle: having('afterSettle') };
-}
 
 /** What the deliveries of one worker share. */
 export interface DeliveryContext extends Omit<WorkerDependencies, 'telemetry'> {
@@ -105,11 +99,13 @@ export class Delivery implements HeldDelivery {
   chunk: Chunk | null = null;
   /** How long it has waited in its slot for its chunk's call. */
   chunkWaitMs = 0;
+  /** Set from when an isolated job gets its slot. */
+  isolated: IsolatedRun | null = null;
+  timeLimit: TimeLimit | null = null;
   #pausedAt: number | null = null;
   readonly #context: DeliveryContext;
   readonly #abort: AbortState;
   #state: State = 'reserved';
-  #timeLimit: TimeLimit | null = null;
   #span: JobSpan | null = null;
   #completion: Completion | null = null;
 
@@ -189,15 +185,17 @@ export class Delivery implements HeldDelivery {
   #startTimeLimit(): TimeLimit | null {
     const seconds = this.definition?.timeoutSeconds ?? null;
     if (seconds === null) return null;
-    this.#timeLimit = new TimeLimit(this.job, seconds, this.#context.options.timeoutGraceSeconds);
+    const graceSeconds =
+      this.#context.options.timeoutGraceSeconds + (this.isolated === null ? 0 : KILL_SECONDS);
+    this.timeLimit = new TimeLimit(this.job, seconds, graceSeconds);
     this.reschedule();
-    return this.#timeLimit;
+    return this.timeLimit;
   }
 
-  /** Runs the middleware, and the handler inside it. Never rejects. */
+  /** Runs the middleware, and the handler inside it. The child of an isolated job does both. Never rejects. */
   #attempt(view: JobDelivery, scopeFailure: Thrown): Promise<Thrown> {
     const { scope } = this;
-    const { middleware } = this.#context;
+    const middleware = this.isolated === null ? this.#context.middleware : undefined;
     try {
       if (scope === null) return Promise.resolve(this.#reportStart()).then(() => scopeFailure, threw);
       const running = middleware?.length
@@ -229,8 +227,13 @@ export class Delivery implements HeldDelivery {
     if (this.chunk !== null) return (this.handling = this.chunk.join(this, instance, view));
     const around = this.aroundHandler;
     if (around !== undefined)
-      return this.withinSpan(() => (this.handling = around(() => scope.handle(instance))));
-    return this.withinSpan(() => (this.handling = scope.handle(instance)));
+      return this.withinSpan(() => (this.handling = around(() => this.#call(scope, instance))));
+    return this.withinSpan(() => (this.handling = this.#call(scope, instance)));
+  }
+
+  #call(scope: DeliveryScope, instance: object): Promise<unknown> {
+    if (this.isolated === null) return scope.handle(instance);
+    return this.isolated.handle(this.#context.telemetry.carrierOfJob(this.#span, this.job));
   }
 
   /** Middleware and listeners may continue after a timeout or a forced stop. The job may run elsewhere by then. */
@@ -279,9 +282,9 @@ export class Delivery implements HeldDelivery {
   }
 
   /** Returns the job to its queue without waiting for its handler. Does nothing if it is already being settled. */
-  async requeue(reason: Error): Promise<void> {
+  async requeue(reason: Error, how?: RequeueOptions): Promise<void> {
     this.stop(reason);
-    await this.#settle(requeue(this.#abort.stopReason));
+    await this.#settle({ ...requeue(this.#abort.stopReason), ...how });
   }
 
   #settle(verdict: Verdict): Promise<void> | undefined {
@@ -378,12 +381,12 @@ export class Delivery implements HeldDelivery {
 
   /** Null unless the job has timed out. */
   get timeout(): Error | null {
-    return this.#timeLimit?.error ?? null;
+    return this.timeLimit?.error ?? null;
   }
 
   /** When `check()` next has something to do. */
   get dueAt(): number {
-    const limitAt = this.#pausedAt === null ? this.#timeLimit?.dueAt : undefined;
+    const limitAt = this.#pausedAt === null ? this.timeLimit?.dueAt : undefined;
     return Math.min(this.lease?.dueAt ?? Infinity, limitAt ?? Infinity);
   }
 
@@ -394,7 +397,7 @@ export class Delivery implements HeldDelivery {
   /** Renews the lease, aborts the signal or abandons the handler, if that is due. */
   check(now: number): void {
     this.lease?.check(now);
-    if (this.#pausedAt === null) this.#timeLimit?.check(now);
+    if (this.#pausedAt === null) this.timeLimit?.check(now);
     if (this.timeout !== null) this.abort(this.timeout);
   }
 
@@ -421,8 +424,8 @@ export class Delivery implements HeldDelivery {
   }
 
   postponeTimeout(ms: number): void {
-    if (this.#state !== 'running' || this.#timeLimit?.error !== null) return;
-    this.#timeLimit.dueAt += ms;
+    if (this.#state !== 'running' || this.timeLimit?.error !== null) return;
+    this.timeLimit.dueAt += ms;
     this.reschedule();
   }
 
@@ -448,6 +451,7 @@ export class Delivery implements HeldDelivery {
   /** Aborts the signal for a forced stop. If the handler then throws, the job is requeued. */
   stop(reason: Error): void {
     this.#abort.stop(reason);
+    this.isolated?.killSoon();
   }
 
   async extend(seconds: number): Promise<void> {

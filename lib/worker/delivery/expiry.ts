@@ -1,7 +1,6 @@
 // The rules of `expiresInSeconds` in a worker (ADR 0062). They do no I/O. If a job may have started, it does not expire.
 import {
   type Capabilities,
-  encodeEnvelope,
   JobExpiredException,
   type QueuedJob,
   type ReturnSettlement,
@@ -11,6 +10,7 @@ import {
 } from '../../contract/index.js';
 import type { HeldDelivery, Verdict } from '../../queue/index.js';
 import { describeJob } from '../report/log.js';
+import { canResend, copyOf } from './resend.js';
 import { fail } from './verdict.js';
 
 const MOST_MARKS = WAKE_MARK / UNSTARTED_MARK - 1;
@@ -48,15 +48,15 @@ export function verdictOnExpiry({ job, expiresAt }: ExpiringDelivery, now: numbe
 /** Returns the settlement for a release that spends no attempt. The next delivery can tell whether the job has started. */
 export function keepingExpiry(
   release: ReturnSettlement,
-  { job, instance, lease, expiresAt }: ExpiringDelivery,
+  delivery: ExpiringDelivery,
   capabilities: Capabilities,
 ): Settlement {
-  const { freeDeferral, maxPushDelaySeconds } = capabilities;
+  const { job, instance, expiresAt } = delivery;
   const { receipt, changes, delaySeconds } = release;
-  const { id, queue, header, body } = job;
+  const { header, body } = job;
   const isUnstarted = instance === null && job.attempts === 1;
   const fillMs = Math.round((expiresAt ?? 0) - (expiryOf(job, capabilities) ?? expiresAt ?? 0));
-  if (freeDeferral) {
+  if (capabilities.freeDeferral) {
     const marks = Math.min(
       Math.floor(header.graceRounds / UNSTARTED_MARK) + Math.ceil(fillMs / 1_000),
       MOST_MARKS,
@@ -64,11 +64,7 @@ export function keepingExpiry(
     const rounds = (changes.graceRounds ?? header.graceRounds) % UNSTARTED_MARK;
     return { ...release, changes: { graceRounds: rounds + (isUnstarted ? marks * UNSTARTED_MARK : 0) } };
   }
-  // The backend would count this delivery as an attempt, so a new message replaces the job.
-  const isHeld = lease === null || performance.now() < lease.endsAt;
-  if (!isUnstarted || !isHeld || header.uniqueKey !== null || delaySeconds > maxPushDelaySeconds)
-    return release;
-  const envelope = encodeEnvelope({ ...body, dueAt: (body.dueAt ?? 0) + fillMs }, header);
-  const copy = { id, queue, ...envelope, delaySeconds, group: body.group };
+  if (!canResend(delivery, capabilities, delaySeconds)) return release;
+  const copy = copyOf(job, delaySeconds, { ...body, dueAt: (body.dueAt ?? 0) + fillMs });
   return { operation: 'ack', receipt, followUps: [copy] };
 }

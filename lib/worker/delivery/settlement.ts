@@ -17,7 +17,7 @@ import type { AckCommit } from '../../state/index.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { type ExpiringDelivery, keepingExpiry } from './expiry.js';
 import type { Lease } from './lease.js';
-import { requeue } from './verdict.js';
+import { requeue, SUCCEED } from './verdict.js';
 
 /** How a settlement ended, after all its repeats. After an internal error, the state of the job is unknown too. */
 export type SettlementResult =
@@ -71,7 +71,7 @@ export class SettlementSender {
     const stored = followUpsOf(verdict)?.end;
     try {
       const secrets = verdict.action === 'fail' ? secretsOf(definition, job.args) : undefined;
-      const plain = settler.settlementOf(job, verdict, secrets);
+      const plain = settler.settlementOf(job, 'isResent' in verdict ? SUCCEED : verdict, secrets);
       if ('losesPlace' in verdict) Object.assign(plain, { losesPlace: true });
       const mayExpire =
         delivery.expiresAt !== null && plain.operation === 'release' && verdict.action !== 'retry';

@@ -37,14 +37,16 @@ interface FailedAttempt {
   readonly job: object | null;
 }
 
+export type RequeueOptions = { readonly delaySeconds: number; readonly isResent?: true };
+
 export const SUCCEED: Verdict = { action: 'succeed' };
 
 export function fail(error: unknown, cause: FailureCause): Verdict {
   return { action: 'fail', error, cause };
 }
 
-export function requeue(error: unknown): Verdict {
-  return { action: 'requeue', error, delaySeconds: 0 };
+export function requeue(error: unknown, delaySeconds = 0): Extract<Verdict, { action: 'requeue' }> {
+  return { action: 'requeue', error, delaySeconds };
 }
 
 /** The retry policy: decides what happens to a job that threw. It does no I/O, and waits only for an async backoff. */

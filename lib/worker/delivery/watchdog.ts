@@ -44,8 +44,8 @@ export class Watchdog {
       lagMs: Math.round(lagMs),
       leaseSeconds: job.leaseSeconds,
       advice:
-        'The event loop was blocked for more than a third of the lease, which delays renewals. Move blocking work to a ' +
-        'worker thread, or raise leaseSeconds.',
+        'The event loop was blocked for more than a third of the lease, which delays renewals. Give the job that blocks ' +
+        '`isolated: true`, or raise leaseSeconds.',
     });
   }
 

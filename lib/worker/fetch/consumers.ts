@@ -38,6 +38,8 @@ const isActive = ({ activeAt }: Source, now: number): boolean => now - activeAt 
 export class Consumers {
   /** The broker must not send more jobs than the run may take, so the poller fetches the last ones. */
   isFinished = false;
+  /** The queues are being polled, or their consumers opened. */
+  isInRound = false;
   readonly #context: FetchContext;
   readonly #sources: Sources;
   /** How many of the leading queues the current round has dealt with. They hold up no job. */
@@ -135,8 +137,10 @@ export class Consumers {
     const now = performance.now();
     waiting.longestWaitMs ??= LONGEST_WAIT_MS;
     const due = now < this.#nextRoundAt ? [] : this.#queuesToCheck(now);
+    this.isInRound = due.length > 0;
     if (due.length > 0) await this.#round(due).catch(this.#sources.fail);
     else if (limits.reached() === null) await this.#wait(now);
+    this.isInRound = false;
   }
 
   #needsResizing(source: Source, now: number): boolean {

@@ -60,6 +60,10 @@ export class FetchLoop {
     return this.#poller.isReserving || this.#context.slots.all().some(({ state }) => state === 'reserved');
   }
 
+  get isReserving(): boolean {
+    return this.#poller.isReserving || this.#consumers.isInRound;
+  }
+
   get isReachable(): boolean {
     return this.#isConnected && (this.#failures === 0 || this.#sources.all.length === 0);
   }
@@ -93,6 +97,22 @@ export class FetchLoop {
       if (this.#isFetching) this.#sources.wake();
       else this.#applyChanges();
     });
+  }
+
+  /** Stops fetching until `resume()`. Where that spends no attempt, it also requeues the jobs that have no slot. */
+  async suspend(reason: string): Promise<void> {
+    const { connection, waiting, chunks } = this.#context;
+    const restarting = this.restart(() => (this.#sources.isSuspended = true));
+    if (!connection.backend.capabilities.freeDeferral) return;
+    await restarting;
+    for (const { lastWait } of this.#sources.known.values()) await lastWait;
+    chunks.flush(() => true);
+    await Promise.all([waiting.requeue(reason, () => true), chunks.requeueReady(reason, () => true)]);
+    await waiting.requeuesEnded();
+  }
+
+  resume(): void {
+    void this.restart(() => (this.#sources.isSuspended = false));
   }
 
   /** Requeues the jobs that a change has left without a slot. Afterwards, no job starts that the change forbids. */

@@ -241,8 +241,8 @@ export class Poller {
     const { group, timeoutMs } = poll;
     const { signal } = this.#closed;
     const reserveOrder = namesOf(group);
-    const { name, needsPermits, chunked } = group[0] as Source;
-    const mayWait = options.prefetch || needsPermits || chunked;
+    const { name, needsPermits, chunked, holdsJobsBack } = group[0] as Source;
+    const mayWait = options.prefetch || holdsJobsBack;
     const claimer = mayWait ? undefined : this.#claimer;
     poll.limit = limit;
     const chunks =

@@ -63,6 +63,10 @@ export class Slots {
     return this.#byQueue.get(queue)?.starts ?? 0;
   }
 
+  usedBy(queue: string): number {
+    return this.#byQueue.get(queue)?.used ?? 0;
+  }
+
   /** How many jobs of the queue may run at a time. */
   concurrencyOf(queue: string): number {
     const { concurrency, concurrencyByQueue } = this.#options;
@@ -73,7 +77,7 @@ export class Slots {
   roomFor(queue: string): number {
     const own = this.concurrencyOf(queue);
     if (own >= this.#options.concurrency) return Infinity;
-    return own - (this.#byQueue.get(queue)?.used ?? 0);
+    return own - this.usedBy(queue);
   }
 
   all(): readonly Delivery[] {
@@ -82,7 +86,7 @@ export class Slots {
 
   /** More jobs run than a lowered concurrency allows. */
   isOverfull(queue: string): boolean {
-    return this.free < 0 || (this.#byQueue.get(queue)?.used ?? 0) > this.concurrencyOf(queue);
+    return this.free < 0 || this.usedBy(queue) > this.concurrencyOf(queue);
   }
 
   /** Abandoned handlers hold every slot that the watched queues could use. */

@@ -2,6 +2,7 @@ import type { Consumption } from '../../contract/index.js';
 import type { Feature, FetchLimit, PollResult, QueueConnection, ReserveResult } from '../../queue/index.js';
 import type { ChunkedQueue } from '../chunks/chunked-queue.js';
 import type { Chunks } from '../chunks/chunks.js';
+import type { IsolatedJobs } from '../isolation/isolated-jobs.js';
 import type { WorkerOptions } from '../options.js';
 import type { RunLimits } from './run-limits.js';
 import type { Slots } from './slots.js';
@@ -15,6 +16,8 @@ export interface FetchContext {
   readonly slots: Slots;
   readonly waiting: WaitingArea;
   readonly chunks: Chunks;
+  /** Null if the application has no isolated job. */
+  readonly isolated: IsolatedJobs | null;
   readonly limits: RunLimits;
   /** Ends the fetching. Jobs that were reserved by then still start if they have a slot. */
   readonly signal: AbortSignal;
@@ -45,6 +48,8 @@ export class Source {
   lastWait: Promise<void> | undefined;
   /** Set if it has jobs for chunks. */
   chunked: ChunkedQueue | undefined;
+  /** It has lately delivered isolated jobs. */
+  hasIsolatedJobs = false;
   /** A limit granted fewer permits than were wanted, and nothing has changed since. */
   isBlocked = false;
   restedAt = -Infinity;
@@ -78,14 +83,26 @@ export class Source {
   /** A reserve has one limit for all its queues, so such a queue is polled on its own. */
   get isLimited(): boolean {
     const { slots, options } = this.#context;
-    return (
-      this.needsPermits || this.chunked !== undefined || slots.concurrencyOf(this.name) < options.concurrency
-    );
+    return this.holdsJobsBack || slots.concurrencyOf(this.name) < options.concurrency;
+  }
+
+  /** Its jobs may have to wait in the worker although they were fetched for a free slot. */
+  get holdsJobsBack(): boolean {
+    return this.needsPermits || this.chunked !== undefined || this.hasIsolatedJobs;
   }
 
   /** How many more slots its jobs may take. */
   get room(): number {
-    return this.chunked?.isBlocked ? 0 : this.#context.slots.roomFor(this.name);
+    const { slots, waiting } = this.#context;
+    if (this.chunked?.isBlocked) return 0;
+    if (!this.hasIsolatedJobs) return slots.roomFor(this.name);
+    const held = slots.usedBy(this.name) + waiting.all().filter(({ job }) => job.queue === this.name).length;
+    return this.#concurrency - held;
+  }
+
+  get #concurrency(): number {
+    const { slots, isolated } = this.#context;
+    return Math.min(slots.concurrencyOf(this.name), isolated?.limitOf(this.name) ?? Infinity);
   }
 
   jobsFor(slots: number): number {
@@ -119,8 +136,8 @@ export class Source {
 
   /** Opens a consumer. All its errors go to `ended`. */
   async consume(window: number, take: FetchContext['start'], ended: (error: Error) => void): Promise<void> {
-    const { connection, slots } = this.#context;
-    const prefetch = slots.concurrencyOf(this.name) + window;
+    const { connection } = this.#context;
+    const prefetch = Math.max(this.#concurrency, 1) + (this.hasIsolatedJobs ? 0 : window);
     const opening = connection.consume(this.name, { prefetch, take, ended }).catch(ended);
     this.sample = NO_SAMPLE;
     this.consumer = { window, opening };

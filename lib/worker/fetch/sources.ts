@@ -10,6 +10,8 @@ export class Sources {
   readonly known = new Map<string, Source>();
   /** The fetch loop must end all polls and consumers, and then call `readOptions()`. */
   isChanging = false;
+  /** A job has the process to itself. */
+  isSuspended = false;
   readonly #context: FetchContext;
   readonly #onResponse: () => void;
   readonly #wakeup = new Wakeup();
@@ -24,8 +26,8 @@ export class Sources {
   }
 
   readOptions(): void {
-    const { options, chunks } = this.#context;
-    const names = new Set(options.isPaused ? [] : options.queues);
+    const { options, chunks, isolated } = this.#context;
+    const names = new Set(options.isPaused || this.isSuspended ? [] : options.queues);
     for (const [name, { needsPermits, isWaiting }] of this.known)
       if (!names.has(name) && !needsPermits && !isWaiting) this.known.delete(name);
     // Queues keep their turns, or frequent changes would favour the first.
@@ -36,6 +38,7 @@ export class Sources {
       const source = this.known.get(name) ?? new Source(name, this.#context, this.wake);
       this.known.set(name, source);
       source.chunked = chunks.queue(name);
+      source.hasIsolatedJobs = isolated?.limitOf(name) !== undefined;
       source.restsUntil = 0;
       return source;
     });

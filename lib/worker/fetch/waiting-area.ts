@@ -1,7 +1,11 @@
-import type { Capabilities } from '../../contract/index.js';
+import type { Capabilities, QueueBackend } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
+import { InFlight } from '../../internal/in-flight.js';
 import type { Chunks } from '../chunks/chunks.js';
 import type { Delivery } from '../delivery/delivery.js';
+import { canResend, sendCopy } from '../delivery/resend.js';
+import type { RequeueOptions } from '../delivery/verdict.js';
+import type { IsolatedJobs } from '../isolation/isolated-jobs.js';
 import type { WorkerOptions } from '../options.js';
 import { PrefetchWindow } from './prefetch.js';
 import type { Slots } from './slots.js';
@@ -10,22 +14,36 @@ import type { Slots } from './slots.js';
 const LONGEST_WAIT_MS = 5_000;
 /** The same limit where a requeue spends an attempt. */
 const LONGEST_COSTLY_WAIT_MS = 30_000;
+/** There, a job that can be resent for free leaves once the worker has had no slot for this long. */
+const RESEND_AFTER_MS = 1_000;
+/** How long an isolated job waits for a child that is busy. */
+const CHILD_WAIT_MS = { withLease: 4_000, withoutLease: 1_000 };
 /** Prefetched jobs start for this long without a break. Then timers, signals and sockets get their turn. */
 const SLICE_MS = 10;
 
 const STOPPED = 'The worker stopped before the job started.';
 const WAITED_TOO_LONG = 'The job waited too long for a slot, and another worker may be idle.';
+const NO_CHILD = 'No process for isolated jobs could take the job, and another worker may have one.';
 const REDELIVERED = 'The job was prefetched with other redelivered jobs, one of which may crash the worker.';
 
 interface Actions {
   /** Must add the delivery to the slots at once. */
   run(delivery: Delivery): void;
   /** Never rejects. */
-  requeue(delivery: Delivery, reason: string): Promise<void>;
+  requeue(delivery: Delivery, reason: string, how: RequeueOptions): Promise<void>;
+}
+
+interface Parts {
+  readonly slots: Slots;
+  readonly chunks: Chunks;
+  readonly isolated: IsolatedJobs | null;
+  readonly options: WorkerOptions;
+  readonly backend: QueueBackend;
 }
 
 /**
- * Every job that a run receives passes through here. It starts at once if a slot is free. Otherwise it waits, in the order of
+ * Every job that a run receives passes through here. It starts at once if a slot is free, and a child if it needs one.
+ * Otherwise it waits, in the order of
  * the worker's queues, and the watchdog renews its lease like that of a running job (ADR 0051).
  */
 export class WaitingArea {
@@ -39,6 +57,12 @@ export class WaitingArea {
   readonly #capabilities: Capabilities;
   readonly #actions: Actions;
   readonly #chunks: Chunks;
+  readonly #isolated: IsolatedJobs | null;
+  readonly #backend: QueueBackend;
+  readonly #requeues = new InFlight();
+  /** The jobs whose copy the backend did not confirm. */
+  readonly #notResent = new WeakSet<Delivery>();
+  #startedJobAt = Infinity;
   #prefetches = false;
   /** Empty if the queues take turns. */
   #ranks: ReadonlyMap<string, number> = new Map();
@@ -48,19 +72,16 @@ export class WaitingArea {
   /** What happens to arrivals after `close()`. */
   #afterClose: 'start' | 'requeue' | null = null;
   #expiry: NodeJS.Timeout | undefined;
+  #expiresAt = Infinity;
   #sliceEndsAt: number | null = null;
 
-  constructor(
-    slots: Slots,
-    chunks: Chunks,
-    options: WorkerOptions,
-    capabilities: Capabilities,
-    actions: Actions,
-  ) {
+  constructor({ slots, chunks, isolated, options, backend }: Parts, actions: Actions) {
     this.prefetch = new PrefetchWindow(options);
     this.#slots = slots;
     this.#options = options;
-    this.#capabilities = capabilities;
+    this.#backend = backend;
+    this.#capabilities = backend.capabilities;
+    this.#isolated = isolated;
     this.#actions = actions;
     this.#chunks = chunks;
     this.readOptions();
@@ -108,8 +129,8 @@ export class WaitingArea {
     else waiting.splice(index, 0, delivery);
     this.startWaiting();
     if (this.#afterClose !== null) this.close(this.#afterClose);
-    if (this.#waiting.length > 0 && this.longestWaitMs !== null && this.#expiry === undefined)
-      this.#expire(this.longestWaitMs);
+    this.#isolated?.received(delivery);
+    if (delivery.slot < 0 && this.#waiting.length > 0) this.#expireAt(this.#leavesAt(delivery));
   }
 
   /** A job that a hook skips frees its slot synchronously, which must not lead to a deep recursion. */
@@ -134,6 +155,8 @@ export class WaitingArea {
       else this.#waiting.splice(this.#waiting.indexOf(delivery), 1);
       if (dropIfLost(delivery)) continue;
       delivery.takeSlot(now);
+      this.#startedJobAt = now;
+      this.#isolated?.start(delivery);
       if (this.#prefetches) this.prefetch.countStart(now);
       this.#actions.run(delivery);
     }
@@ -166,10 +189,11 @@ export class WaitingArea {
 
   /** Until it has used up its attempts, a job that crashes its workers looks like any job that is retried. */
   #isSuspect({ job }: Delivery): boolean {
-    return job.attempts > 1 && this.#capabilities.countsCrashes;
+    return (job.attempts > 1 && this.#capabilities.countsCrashes) || (job.crashes ?? 0) > 0;
   }
 
-  readonly #hasRoom = ({ job }: Delivery): boolean => this.#slots.roomFor(job.queue) > 0;
+  readonly #hasRoom = (delivery: Delivery): boolean =>
+    this.#slots.roomFor(delivery.job.queue) > 0 && this.#isolated?.lacksChild(delivery) !== true;
 
   #rankOf({ job }: Delivery): number {
     return this.#ranks.get(job.queue) ?? 0;
@@ -189,26 +213,89 @@ export class WaitingArea {
     return false;
   }
 
-  /** Requeues the jobs that have waited too long, and sets one timer for the rest. */
-  #expire(longestWaitMs: number): void {
-    const arrivedBy = performance.now() - longestWaitMs;
-    void this.requeue(WAITED_TOO_LONG, ({ startedAt }) => startedAt <= arrivedBy);
-    const oldest = this.#waiting.reduce((first, { startedAt }) => Math.min(first, startedAt), Infinity);
-    const again = (): void => {
-      this.#expire(longestWaitMs);
-      this.#slots.wake();
-    };
-    this.#expiry = oldest === Infinity ? undefined : setTimeout(again, Math.ceil(oldest - arrivedBy)).unref();
+  /** When a job that still waits goes back to its queue. */
+  #leavesAt(delivery: Delivery): number {
+    const { startedAt } = delivery;
+    const { freeDeferral, extend } = this.#capabilities;
+    const isolated = this.#isolated;
+    if (!isolated?.covers(delivery)) {
+      if (this.#canResend(delivery)) return Math.min(startedAt, this.#startedJobAt) + RESEND_AFTER_MS;
+      return startedAt + (this.longestWaitMs ?? Infinity);
+    }
+    if (!freeDeferral && !this.#canResend(delivery))
+      return (isolated.lacksChild(delivery) ? performance.now() : startedAt) + LONGEST_COSTLY_WAIT_MS;
+    if (isolated.pool.outageSeconds > 0) return startedAt;
+    // Without leases, the wait counts towards the broker's own timeout, so not even a boot may prolong it.
+    if (!extend) return startedAt + CHILD_WAIT_MS.withoutLease;
+    return (isolated.expectsChild(delivery) ? performance.now() : startedAt) + CHILD_WAIT_MS.withLease;
   }
 
-  requeue(reason: string, matches: (delivery: Delivery) => boolean): Promise<unknown> {
+  #canResend(delivery: Delivery, delaySeconds = 0): boolean {
+    return canResend(delivery, this.#capabilities, delaySeconds) && !this.#notResent.has(delivery);
+  }
+
+  /** Requeues the jobs that have waited too long, and sets one timer for the rest. */
+  expire(): void {
+    const now = performance.now();
+    for (const delivery of this.#remove((each) => this.#leavesAt(each) <= now)) {
+      // While no child can boot, a delay lets the other jobs of the queue pass.
+      if (this.#isolated?.lacksChild(delivery))
+        void this.#requeue(delivery, NO_CHILD, this.#isolated.pool.outageSeconds, 'hold');
+      else void this.#requeue(delivery, WAITED_TOO_LONG, 0, 'hold');
+    }
+    this.#expireAt(this.#waiting.reduce((first, each) => Math.min(first, this.#leavesAt(each)), Infinity));
+  }
+
+  #expireAt(time: number): void {
+    if (time >= this.#expiresAt) return;
+    clearTimeout(this.#expiry);
+    this.#expiresAt = time;
+    const fire = (): void => {
+      this.#expiresAt = Infinity;
+      this.expire();
+      this.#slots.wake();
+    };
+    this.#expiry = setTimeout(fire, Math.max(Math.ceil(time - performance.now()), 0)).unref();
+  }
+
+  requeue(reason: string, matches: (delivery: Delivery) => boolean, delaySeconds = 0): Promise<unknown> {
+    return Promise.all(
+      this.#remove(matches).map((each) => this.#requeue(each, reason, delaySeconds, 'release')),
+    );
+  }
+
+  /** Resolves when the jobs that have left are back in their queues. */
+  requeuesEnded(): Promise<void> {
+    return this.#requeues.ended();
+  }
+
+  #remove(matches: (delivery: Delivery) => boolean): Delivery[] {
     const leaving: Delivery[] = [];
     const staying: Delivery[] = [];
     for (const delivery of this.#waiting) {
       if (!dropIfLost(delivery)) (matches(delivery) ? leaving : staying).push(delivery);
     }
     this.#waiting = staying;
-    return Promise.all(leaving.map((delivery) => this.#actions.requeue(delivery, reason)));
+    return leaving;
+  }
+
+  /** A worker may lack the permission to send. `ifNotResent` says whether the job then keeps waiting, or spends an attempt. */
+  #requeue(
+    delivery: Delivery,
+    reason: string,
+    delaySeconds: number,
+    ifNotResent: 'hold' | 'release',
+  ): Promise<void> {
+    const release = (): Promise<void> => this.#actions.requeue(delivery, reason, { delaySeconds });
+    const resend = async (): Promise<void> => {
+      if (await sendCopy(this.#backend, delivery.job, delaySeconds))
+        return this.#actions.requeue(delivery, reason, { delaySeconds, isResent: true });
+      this.#notResent.add(delivery);
+      if (ifNotResent === 'release' || this.#afterClose === 'requeue') return release();
+      delivery.reschedule();
+      this.add(delivery);
+    };
+    return this.#requeues.track(this.#canResend(delivery, delaySeconds) ? resend() : release());
   }
 }
 

@@ -24,6 +24,7 @@ import {
   exactResultOf,
   type HeldDelivery,
   type TelemetryGuard,
+  UnstorableResult,
   type Verdict,
 } from '../../queue/index.js';
 import type { SettlementResult } from '../delivery/settlement.js';
@@ -251,7 +252,7 @@ class EventData implements JobEventData {
   get result(): unknown {
     if (this.#result instanceof EarlierResult)
       this.#result = exactResultOf(this.#job.class, this.#result.stored);
-    return this.#result;
+    return UnstorableResult.is(this.#result) ? this.#result.copy : this.#result;
   }
 }
 

@@ -188,7 +188,7 @@ export const workerMutants: SourceMutants = {
     ),
   },
   'a worker runs a job that crashes it for ever': {
-    patches: [code('hooks/crash-limit', 'if (attemptsLeft < 0) {', 'if (false) {')],
+    patches: [code('crashes/crash-limit', 'if (attemptsLeft < 0) {', 'if (false) {')],
     caughtBy: caughtBy(
       'crash-allowance',
       'a job whose leases ran out in worker after worker fails permanently',

@@ -2,6 +2,7 @@ import type { MikroORM } from '@mikro-orm/core';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Queue } from '../../../lib/api/index.js';
+import type { FeatureOptions } from '../../../lib/contract/index.js';
 import type { SqlConnectionOptions } from '../../../lib/sql.js';
 import type { HistoryLine } from '../apps/history.js';
 import { openSqlQueue, temporaryFolder } from '../sql/sqlite-queue.js';
@@ -43,8 +44,8 @@ export class ProcessFixture {
     this.connection = connection ?? { driver: 'sqlite', file: this.databaseFile };
   }
 
-  async open(leaseSeconds: number): Promise<Queue> {
-    this.#open = await openSqlQueue(this.connection, leaseSeconds);
+  async open(leaseSeconds: number, features?: FeatureOptions): Promise<Queue> {
+    this.#open = await openSqlQueue(this.connection, leaseSeconds, features);
     return this.#open.queue;
   }
 

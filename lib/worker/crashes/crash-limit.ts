@@ -3,11 +3,18 @@ import type { Feature, HeldDelivery } from '../../queue/index.js';
 import { describeJob, type WorkerLog } from '../report/log.js';
 
 /** The number of a job's attempt, including the attempts that crashes have ended. It is null if nothing counts those. */
-export function attemptWithCrashes(job: QueuedJob, capabilities: Capabilities): number | null {
+export function attemptWithCrashes(
+  job: QueuedJob,
+  capabilities: Capabilities,
+  allowance: number,
+): number | null {
   // The status of a tracked job counts them. Without `freeDeferral`, however, a deferral looks like a crash.
   const isCountedByStatus = capabilities.freeDeferral && job.body.track !== undefined;
   if (capabilities.countsCrashes || isCountedByStatus) return job.attempts;
-  return job.crashes === undefined ? null : job.attempts + job.crashes;
+  if (job.crashes === undefined) return null;
+  // After its own crash, a broker reports its whole backlog as redelivered. That must neither fail those jobs nor put them at risk.
+  const excused = allowance < 2 ? Math.min(job.crashes, 1) : 0;
+  return job.attempts + job.crashes - excused;
 }
 
 /**
@@ -27,7 +34,7 @@ export function crashLimit(allowance: number, capabilities: Capabilities, log: W
     beforeRun(delivery) {
       const { job, maxAttempts } = delivery;
       const regularAttempts = Math.max(maxAttempts, 1);
-      const attempt = attemptWithCrashes(job, capabilities);
+      const attempt = attemptWithCrashes(job, capabilities, allowance);
       if (attempt === null || attempt <= regularAttempts) return undefined;
       const attemptsLeft = allowance - usedAllowance(delivery, attempt);
       if (attemptsLeft < 0) {

@@ -1,0 +1,60 @@
+import { type INestApplicationContext, Logger } from '@nestjs/common';
+import { errorText } from '../../queue/index.js';
+import { ChildRunner, guardChild, parentChannel, type WorkerLog } from '../../worker/index.js';
+import type { GivenWorkerOptions } from '../configuration/worker-options.js';
+import type { QueueRuntime } from '../queue-runtime.js';
+import { planWorkers } from './build-worker.js';
+import { NestWorkerLogger } from './default-logger.js';
+import type { ApplicationModule } from './shutdown-order.js';
+import {
+  countNestSchedules,
+  createApplication,
+  queueApplicationOf,
+  type RunWorkerOptions,
+} from './worker-application.js';
+
+/** What `runWorker()` does in a child: it boots the application, and runs the jobs that the worker sends. Returns the exit code. */
+export async function runChild(
+  module: ApplicationModule,
+  options: RunWorkerOptions,
+  given: GivenWorkerOptions,
+  log: WorkerLog,
+): Promise<number> {
+  const limitMemory = guardChild();
+  const parent = parentChannel();
+  let app: INestApplicationContext;
+  let runner: ChildRunner;
+  try {
+    app = await createApplication(module, options, (application) => addIdleWorkers(application, given));
+    await options.configure?.(app);
+    const dependencies = queueApplicationOf(app).workerDependencies({ joinsTransaction: false });
+    runner = new ChildRunner({ ...dependencies, logger: new NestWorkerLogger(), log, parent, limitMemory });
+  } catch (error) {
+    await parent.call('bootFailed', errorText(error).message);
+    return 1;
+  }
+  if (options.bufferLogs === true) Logger.flush();
+  await new Promise<void>((close) => {
+    parent.methods = {
+      run: (request) => runner.run(request),
+      abort: (reason) => runner.abort(reason),
+      close,
+    };
+    parent.notify('booted', countNestSchedules(app));
+  });
+  await app
+    .close()
+    .catch((error: unknown) =>
+      log.worker('error', 'worker.close-failed', { error: errorText(error).message }),
+    );
+  return 0;
+}
+
+/** A boot hook may expect the workers of the flags in `QueueWorkers.list()`. They never start here. */
+function addIdleWorkers(application: QueueRuntime, given: GivenWorkerOptions): void {
+  try {
+    application.workers.add(planWorkers(application, given).map((plan) => ({ ...plan, unwatched: [] })));
+  } catch {
+    // The module of a separate entry file need not have the connections and jobs that the flags are for.
+  }
+}

@@ -1,0 +1,234 @@
+// The leases of a crashed worker expire together, so its jobs meet the culprit again and again. This file separates them
+// before they reach the crash limit.
+//
+// - A job is *at risk* if it is near that limit. It runs as the only job of its process.
+// - A job is a *suspect* if it was delivered so often that it may have caused the crashes of a job at risk. With a high
+//   `maxAttempts`, it need not be at risk itself. It never starts next to a job that is.
+import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
+import type { Capabilities } from '../../contract/index.js';
+import { inCleanContext } from '../../internal/clean-context.js';
+import { sleep, unlessAborted, Wakeup } from '../../internal/time.js';
+import type { JobRegistry } from '../../jobs/index.js';
+import type { Feature, HeldDelivery, Verdict } from '../../queue/index.js';
+import { requeue } from '../delivery/verdict.js';
+import type { Delivery } from '../delivery/delivery.js';
+import type { WaitingArea } from '../fetch/waiting-area.js';
+import type { WorkerLog } from '../report/log.js';
+import { attemptWithCrashes, usedAllowance } from './crash-limit.js';
+import { crashesUntilRisk, longestDrainMs, type Neighbour, requeueDelaySeconds, turnOf } from './turns.js';
+
+/** A job may run for hours, or wait for another job. After this long, only suspects are kept out of its process. */
+const LONGEST_ALONE_MS = 60_000;
+/** How long a suspect waits for the polls in flight, and how often it looks. */
+const POLLS = { waitMs: 100, checkMs: 2 };
+const MAX_REMEMBERED_JOBS = 10_000;
+
+const MUST_RUN_ALONE = 'The job is near its crash limit, and waits for a worker in which it can run alone.';
+const OTHER_RUNS_ALONE = 'Another job is near its crash limit, and must run alone in this process.';
+
+/** What running alone needs of a worker. */
+interface Worker {
+  readonly options: { readonly crashAllowance: number };
+  readonly capabilities: Capabilities;
+  readonly log: WorkerLog;
+  inSlots(): readonly Delivery[];
+  unstarted(): readonly Delivery[];
+  /** Null unless the worker runs its fetch loop. */
+  fetching(): Fetching | null;
+}
+
+interface Fetching {
+  readonly isReserving: boolean;
+  /** Resolves when no job can arrive, and the jobs without a slot are back in their queues. */
+  suspend(reason: string): Promise<void>;
+  resume(): void;
+}
+
+/** The time in which one job has the process. */
+interface Turn {
+  readonly delivery: Delivery;
+  readonly suspended: Promise<unknown>;
+  timer?: NodeJS.Timeout;
+}
+
+/** What the workers of one application share, because a crash ends them all. */
+class SharedProcess {
+  readonly workers = new Set<RunAlone>();
+  readonly slotFreed = new Wakeup();
+  /** Since when each requeued job waits for its turn, by id. */
+  readonly waitingSince = new Map<string, number>();
+  turn: Turn | null = null;
+}
+
+const processes = new WeakMap<JobRegistry, SharedProcess>();
+
+export class RunAlone implements Feature {
+  readonly #worker: Worker;
+  readonly #process: SharedProcess;
+  readonly #crashesUntilRisk: number;
+
+  /** The workers of one application have the same registry, and make room for each other. */
+  constructor(registry: JobRegistry, worker: Worker) {
+    this.#worker = worker;
+    this.#process = processes.get(registry) ?? new SharedProcess();
+    processes.set(registry, this.#process);
+    // Making room must cost no attempt.
+    this.#crashesUntilRisk = worker.capabilities.freeDeferral
+      ? crashesUntilRisk(worker.options.crashAllowance)
+      : Infinity;
+  }
+
+  /** Call when the worker's fetch loop exists. */
+  join(stopped: AbortSignal): void {
+    stopped.addEventListener('abort', () => this.#leave());
+    this.#process.workers.add(this);
+    if (this.#process.turn !== null) void this.#worker.fetching()?.suspend(OTHER_RUNS_ALONE);
+  }
+
+  #leave(): void {
+    this.#process.workers.delete(this);
+    for (const delivery of this.#worker.inSlots()) this.slotFreed(delivery);
+  }
+
+  /** It comes after tracking and steps, which correct the attempts. */
+  beforeRun(held: HeldDelivery): Promise<Verdict | undefined> | undefined {
+    const delivery = held as Delivery;
+    const { turn, workers } = this.#process;
+    if (turn === null && this.#attemptOf(delivery) <= this.#crashesUntilRisk) return undefined;
+    if (!workers.has(this) || !this.#worker.capabilities.freeDeferral) return undefined;
+    if (turn !== null) return this.#makeRoom(delivery, turn);
+    if (this.#isAtRisk(delivery)) return this.#takeTurn(delivery);
+    return this.#isSuspect(delivery) ? this.#admitSuspect(delivery) : undefined;
+  }
+
+  /** A job at risk must not wait for a slot or a child while a suspect runs. */
+  keepFromSuspects(delivery: Delivery, waiting: WaitingArea): void {
+    if (delivery.slot >= 0 || !this.#isAtRisk(delivery)) return;
+    if (!this.#neighbours().some(({ isSuspect }) => isSuspect)) return;
+    void waiting.requeue(
+      MUST_RUN_ALONE,
+      (each) => each === delivery,
+      requeueDelaySeconds(this.#waitedMs(delivery)),
+    );
+  }
+
+  slotFreed(delivery: Delivery): void {
+    if (this.#process.turn === null) return;
+    this.#process.slotFreed.wake();
+    if (this.#process.turn.delivery === delivery) this.#endTurn();
+  }
+
+  /** It waits until the fetching has stopped, or the job would come straight back. */
+  async #makeRoom(delivery: Delivery, { suspended }: Turn): Promise<Verdict> {
+    await unlessAborted(suspended, delivery.signal);
+    return requeue(new Error(OTHER_RUNS_ALONE));
+  }
+
+  /** A job at risk may be later in the same poll, or on its way in another. A suspect could crash before it is seen. */
+  async #admitSuspect(delivery: Delivery): Promise<Verdict | undefined> {
+    const isReserving = (): boolean => this.#workers.some((each) => each.#worker.fetching()?.isReserving);
+    const deadline = performance.now() + POLLS.waitMs;
+    // The fetch loop takes one iteration to send its next poll.
+    await nextEventLoopTurn();
+    await nextEventLoopTurn();
+    while (isReserving() && performance.now() < deadline) await sleep(POLLS.checkMs);
+    if (this.#process.turn !== null) return this.#makeRoom(delivery, this.#process.turn);
+    if (!this.#holdsJobAtRisk(({ state }) => state !== 'settled' && state !== 'abandoned')) return undefined;
+    return this.#requeue(delivery, OTHER_RUNS_ALONE);
+  }
+
+  async #takeTurn(delivery: Delivery): Promise<Verdict | undefined> {
+    if (this.#holdsJobAtRisk(({ state }) => state === 'running'))
+      return this.#requeue(delivery, MUST_RUN_ALONE);
+    const waitedMs = this.#waitedMs(delivery);
+    const attemptsLeft = this.#worker.options.crashAllowance - this.#crashesOf(delivery);
+    const how = turnOf({ neighbours: this.#neighbours(), waitedMs, isLastAttempt: attemptsLeft === 0 });
+    if (how === 'requeue') return this.#requeue(delivery, MUST_RUN_ALONE);
+
+    const suspended = Promise.all(
+      this.#workers.map((each) => each.#worker.fetching()?.suspend(OTHER_RUNS_ALONE)),
+    );
+    const turn: Turn = (this.#process.turn = { delivery, suspended });
+    delivery.keepLease();
+    const isAlone = await unlessAborted(this.#drain(turn, longestDrainMs(waitedMs)), delivery.signal);
+    if (isAlone === null || (!isAlone && how === 'drain')) return this.#requeue(delivery, MUST_RUN_ALONE);
+
+    this.#process.waitingSince.delete(delivery.job.id);
+    turn.timer = inCleanContext(() => setTimeout(() => this.#endTurn(), LONGEST_ALONE_MS).unref());
+    const neighbours = this.#neighbours().length;
+    this.#worker.log.job('warn', 'job.runs-alone', delivery.job, null, { attemptsLeft, neighbours });
+    delivery.takeSlot(performance.now());
+    await delivery.lease?.restore();
+    return undefined;
+  }
+
+  /** Returns whether the other jobs have left the process in time. */
+  async #drain(turn: Turn, longestMs: number): Promise<boolean> {
+    const isOther = (each: Delivery): boolean => each !== turn.delivery && each.state !== 'abandoned';
+    await turn.suspended;
+    const deadline = performance.now() + longestMs;
+    while (this.#workers.some((each) => each.#worker.inSlots().some(isOther))) {
+      if (performance.now() >= deadline || this.#process.turn !== turn) return false;
+      await this.#process.slotFreed.wait(Math.ceil(deadline - performance.now()));
+    }
+    return true;
+  }
+
+  #endTurn(): void {
+    clearTimeout(this.#process.turn?.timer);
+    this.#process.turn = null;
+    for (const each of this.#workers) each.#worker.fetching()?.resume();
+  }
+
+  #requeue(delivery: Delivery, reason: string): Verdict {
+    return requeue(new Error(reason), requeueDelaySeconds(this.#waitedMs(delivery)));
+  }
+
+  /** The first call for a job starts its clock. */
+  #waitedMs({ job }: Delivery): number {
+    const { waitingSince } = this.#process;
+    // A job that another process runs is never removed.
+    if (waitingSince.size > MAX_REMEMBERED_JOBS) waitingSince.clear();
+    const since = waitingSince.get(job.id) ?? performance.now();
+    waitingSince.set(job.id, since);
+    return performance.now() - since;
+  }
+
+  get #workers(): RunAlone[] {
+    return [...this.#process.workers];
+  }
+
+  #neighbours(): Neighbour[] {
+    return this.#workers.flatMap((worker) =>
+      worker.#worker
+        .inSlots()
+        .filter(({ state }) => state === 'running')
+        .map((each) => ({ runningMs: each.durationMs, isSuspect: worker.#isSuspect(each) })),
+    );
+  }
+
+  #holdsJobAtRisk(matches: (delivery: Delivery) => boolean): boolean {
+    return this.#workers.some((worker) =>
+      [...worker.#worker.inSlots(), ...worker.#worker.unstarted()].some(
+        (each) => matches(each) && worker.#isAtRisk(each),
+      ),
+    );
+  }
+
+  #attemptOf({ job }: Delivery): number {
+    return attemptWithCrashes(job, this.#worker.capabilities, this.#worker.options.crashAllowance) ?? 1;
+  }
+
+  #crashesOf(delivery: Delivery): number {
+    return usedAllowance(delivery, this.#attemptOf(delivery));
+  }
+
+  #isAtRisk(delivery: Delivery): boolean {
+    return this.#crashesOf(delivery) >= this.#crashesUntilRisk;
+  }
+
+  /** An isolated job cannot crash the worker. */
+  #isSuspect(delivery: Delivery): boolean {
+    return delivery.isolated === null && this.#attemptOf(delivery) > this.#crashesUntilRisk;
+  }
+}

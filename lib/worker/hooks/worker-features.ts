@@ -1,0 +1,41 @@
+import type { Feature } from '../../queue/index.js';
+import type { Chunks } from '../chunks/chunks.js';
+import { crashLimit } from '../crashes/crash-limit.js';
+import type { RunAlone } from '../crashes/run-alone.js';
+import { skipCompleted } from '../delivery/completion.js';
+import type { Delivery } from '../delivery/delivery.js';
+import type { Slots } from '../fetch/slots.js';
+import type { WorkerContext, WorkerDependencies, WorkerFeature } from '../options.js';
+import { failedJobHook } from './failed-job-hook.js';
+import { pausedQueues } from './paused-queues.js';
+import { runTimers } from './run-timers.js';
+import { starvedQueues } from './starved-queues.js';
+
+interface Parts {
+  readonly alone: RunAlone;
+  readonly chunks: Chunks;
+  readonly slots: Slots;
+  unstarted(): readonly Delivery[];
+}
+
+/** The features of one worker, in the order in which their hooks are called. */
+export function workerFeatures(
+  { connection, features = [] }: WorkerDependencies,
+  worker: WorkerContext,
+  { alone, chunks, slots, unstarted }: Parts,
+): readonly Feature[] {
+  const { backend } = connection;
+  const { options, log } = worker;
+  return [
+    ...connection.features.map((feature: WorkerFeature) => feature.inWorker?.(worker) ?? feature),
+    ...features,
+    skipCompleted(log),
+    crashLimit(options.crashAllowance, backend.capabilities, log),
+    alone,
+    chunks,
+    failedJobHook(log),
+    runTimers(connection, log),
+    pausedQueues(backend, options.queues, log),
+    starvedQueues(connection, worker, slots, (queue) => unstarted().some(({ job }) => job.queue === queue)),
+  ];
+}

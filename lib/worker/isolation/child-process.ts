@@ -1,0 +1,227 @@
+import { type ChildProcess, fork } from 'node:child_process';
+import { once } from 'node:events';
+import { InvalidQueueArgumentException, type JobCrashReason } from '../../contract/index.js';
+import { endsWithin, setDeadline } from '../../internal/deadline.js';
+import { errorText } from '../../queue/index.js';
+import {
+  Channel,
+  type ChildMethods,
+  type FlowResult,
+  MEMORY_NOTICE,
+  PARENT_VARIABLE,
+  type ParentMethods,
+  type RunOutcome,
+  type RunRequest,
+} from './protocol.js';
+import { pack } from './transfer.js';
+
+const BOOT_SECONDS = 120;
+/** How long a child gets for its shutdown hooks. */
+const CLOSE_MS = 3_000;
+/** How long the last output of a dead child may take to arrive, and how much of it is searched for the cause. */
+const STDERR = { waitMs: 200, keptLength: 16_384 };
+/** A child leads its own process group. Ctrl-C then misses it, and a kill also ends the programs that its job has started. */
+const HAS_GROUPS = process.platform !== 'win32';
+/** With these options, a child would compete for the debugger's port or wait for a debugger. */
+const INSPECTOR_OPTION = /^--(inspect|debug)/;
+const INSPECTOR_OPTION_BEFORE_VALUE = /^--(inspect-port|debug-port|inspect-publish-uid)$/;
+
+/** How a child has ended. `description` continues the sentence "The process …". */
+export interface Exit {
+  readonly type: 'exit';
+  readonly reason: JobCrashReason;
+  readonly description: string;
+}
+
+/** The delivery for which a child runs a job. */
+export interface RunListener {
+  onStarted(): void;
+  readonly delivery: {
+    onProgress(value: unknown): Promise<void>;
+    onLog(line: string): void;
+    extend(seconds: number): Promise<void>;
+    pauseFor(call: string, group: string | null, seconds: number): Promise<void>;
+    readResults(): Promise<object>;
+  };
+}
+
+export type Boot = { readonly schedules: number } | { readonly error: string };
+
+export interface ChildOwner extends Pick<ParentMethods, 'backend' | 'retire'> {
+  /** Returns the file that a child runs, or throws with advice. */
+  entry(): string;
+  readonly args: readonly string[];
+}
+
+/** One child, as its worker sees it. It runs one job at a time. */
+export class Child {
+  readonly booted: Promise<Boot>;
+  readonly exited: Promise<void>;
+  /** It has ended, is ending, or has asked for no further job. */
+  isRetired = false;
+  wasEndedByWorker = false;
+  #process: ChildProcess | null = null;
+  #channel: Channel<ChildMethods, ParentMethods> | null = null;
+  #runs = 0;
+  #current: (RunListener & { end(exit: Exit): void }) | null = null;
+  #exit: Exit | null = null;
+  #stderr = '';
+  #onBoot: (boot: Boot) => void = () => undefined;
+
+  constructor(owner: ChildOwner) {
+    const cancelDeadline = setDeadline(BOOT_SECONDS * 1_000, () =>
+      this.#onBoot({
+        error: `The process was not ready after ${BOOT_SECONDS} s. Check that its entry file calls runWorker().`,
+      }),
+    );
+    this.booted = new Promise<Boot>((resolve) => (this.#onBoot = resolve)).finally(cancelDeadline);
+    this.exited = this.#live(owner).then((exit) => {
+      this.#exit = exit;
+      this.#onBoot({
+        error: `The process ${exit.description} before runWorker() had started the application.`,
+      });
+      this.#current?.end(exit);
+    });
+  }
+
+  get pid(): number | undefined {
+    return this.#process?.pid;
+  }
+
+  get isFresh(): boolean {
+    return this.#runs === 0;
+  }
+
+  async run(request: Omit<RunRequest, 'run'>, listener: RunListener): Promise<RunOutcome | Exit> {
+    const run = (this.#runs += 1);
+    if (this.#exit !== null) return this.#exit;
+    try {
+      return await new Promise((resolve, reject) => {
+        this.#current = { ...listener, end: resolve };
+        this.#channel?.call('run', { ...request, run }).then(resolve, reject);
+      });
+    } finally {
+      this.#current = null;
+    }
+  }
+
+  abort(reason: unknown): void {
+    this.#channel?.notify('abort', pack(reason));
+  }
+
+  /** Lets the application close. Resolves when the process has ended. */
+  async close(): Promise<void> {
+    this.isRetired = true;
+    this.#channel?.notify('close');
+    if (!(await endsWithin(CLOSE_MS, this.exited))) await this.kill();
+  }
+
+  /** Resolves when the process has ended. */
+  kill(): Promise<void> {
+    this.isRetired = true;
+    this.wasEndedByWorker = true;
+    this.#process?.kill('SIGKILL');
+    return this.exited;
+  }
+
+  /** Starts the process, and resolves when it has ended. Never rejects. */
+  async #live(owner: ChildOwner): Promise<Exit> {
+    try {
+      const child = (this.#process = start(owner.entry(), owner.args));
+      this.#channel = new Channel(child);
+      this.#channel.methods = this.#methods(owner);
+      // The cause of a lack of memory is only ever written here.
+      child.stderr?.on('data', (chunk: Buffer) => {
+        process.stderr.write(chunk);
+        this.#stderr = (this.#stderr + chunk.toString('latin1')).slice(-STDERR.keptLength);
+      });
+      const closed = new Promise((resolve) => child.once('close', resolve));
+      await once(child, 'exit');
+      this.isRetired = true;
+      killGroup(child);
+      await endsWithin(STDERR.waitMs, closed);
+      return { type: 'exit', ...causeOfExit(child, this.#stderr) };
+    } catch (error) {
+      this.isRetired = true;
+      return {
+        type: 'exit',
+        reason: 'exit',
+        description: `could not be created (${errorText(error).message})`,
+      };
+    }
+  }
+
+  #methods(owner: ChildOwner): ParentMethods {
+    const find = (run: number) => (run === this.#runs ? this.#current?.delivery : undefined);
+    const get = (run: number): RunListener['delivery'] => {
+      const delivery = find(run);
+      if (delivery !== undefined) return delivery;
+      throw new InvalidQueueArgumentException(
+        'The isolated job has already ended. Await this call in its handler.',
+      );
+    };
+    return {
+      booted: (schedules) => this.#onBoot({ schedules }),
+      bootFailed: (error) => this.#onBoot({ error }),
+      started: () => this.#current?.onStarted(),
+      retire: () => {
+        this.isRetired = true;
+        owner.retire();
+      },
+      progress: async (run, value) => find(run)?.onProgress(value),
+      log: (run, line) => find(run)?.onLog(line),
+      extend: (run, seconds) => get(run).extend(seconds),
+      pauseFor: (run, ...args) => get(run).pauseFor(...args),
+      results: async (run) => flowResultsOf(await get(run).readResults()),
+      backend: owner.backend,
+    };
+  }
+}
+
+function start(entry: string, args: readonly string[]): ChildProcess {
+  const nodeOptions = process.env['NODE_OPTIONS'];
+  return fork(entry, args, {
+    execArgv: withoutInspector(process.execArgv),
+    env: {
+      ...process.env,
+      ...(nodeOptions && { NODE_OPTIONS: withoutInspector(nodeOptions.split(' ')).join(' ') }),
+      [PARENT_VARIABLE]: String(process.pid),
+    },
+    stdio: ['ignore', 'inherit', 'pipe', 'ipc'],
+    serialization: 'advanced',
+    detached: HAS_GROUPS,
+  });
+}
+
+function withoutInspector(options: readonly string[]): string[] {
+  return options.filter(
+    (option, index) =>
+      !INSPECTOR_OPTION.test(option) && !INSPECTOR_OPTION_BEFORE_VALUE.test(options[index - 1] ?? ''),
+  );
+}
+
+function killGroup({ pid }: ChildProcess): void {
+  try {
+    if (HAS_GROUPS && pid !== undefined) process.kill(-pid, 'SIGKILL');
+  } catch {
+    // The child has left no process behind.
+  }
+}
+
+function causeOfExit({ exitCode, signalCode }: ChildProcess, stderr: string): Omit<Exit, 'type'> {
+  if (stderr.includes(MEMORY_NOTICE)) return { reason: 'memory', description: 'exceeded its memory limit' };
+  if (stderr.includes('JavaScript heap out of memory'))
+    return { reason: 'heap', description: 'ran out of heap memory' };
+  if (signalCode === null) return { reason: 'exit', description: `exited with code ${exitCode}` };
+  return { reason: 'signal', description: `was ended by the signal ${signalCode}` };
+}
+
+function flowResultsOf(results: object): FlowResult[] {
+  return Object.getOwnPropertyNames(results).map((name) => {
+    try {
+      return { name, value: pack(Reflect.get(results, name)), throws: false };
+    } catch (error) {
+      return { name, value: pack(error), throws: true };
+    }
+  });
+}

@@ -1,0 +1,115 @@
+import type { Delivery, DeliveryContext } from '../delivery/delivery.js';
+import { jobsOn, type WorkerOptions } from '../options.js';
+import type { WorkerLog } from '../report/log.js';
+import type { ChildPool, PoolUser } from './child-pool.js';
+import { IsolatedRun } from './isolated-run.js';
+
+interface Actions {
+  /** The jobs that have no slot yet. */
+  waiting(): readonly Delivery[];
+  /** Called when waiting jobs may start. */
+  wake(): void;
+  /** Called when waiting jobs must leave. */
+  expire(): void;
+  /** Makes the polls and consumers follow `limitOf()`. */
+  restartFetching(): void;
+}
+
+/**
+ * The isolated jobs of one worker. Such a job gets its slot only together with a child. Until then it stays in the waiting
+ * area, where it has no timeout, and counts only against its own queue.
+ */
+export class IsolatedJobs implements PoolUser {
+  readonly log: WorkerLog;
+  readonly pool: ChildPool;
+  readonly options: WorkerOptions;
+  readonly #context: DeliveryContext;
+  readonly #actions: Actions;
+  /** The queues that have lately delivered isolated jobs. Fetching from the others costs nothing extra. */
+  readonly #queues = new Map<string, { hasOtherJobs: boolean }>();
+
+  /** Returns null if no job needs a child. The worker uses the pool until `stopped` aborts. */
+  static of(context: DeliveryContext, stopped: AbortSignal, actions: Actions): IsolatedJobs | null {
+    const { children: pool, registry } = context;
+    if (pool === undefined || !registry.definitions().some(({ isolated }) => isolated)) return null;
+    const jobs = new IsolatedJobs(pool, context, actions);
+    pool.users.add(jobs);
+    stopped.addEventListener('abort', () => pool.users.delete(jobs));
+    return jobs;
+  }
+
+  private constructor(pool: ChildPool, context: DeliveryContext, actions: Actions) {
+    this.pool = pool;
+    this.log = context.log;
+    this.options = context.options;
+    this.#context = context;
+    this.#actions = actions;
+  }
+
+  /** Call for each job that has joined the waiting area. */
+  received(delivery: Delivery): void {
+    if (!isIsolated(delivery)) {
+      const known = this.#queues.size === 0 ? undefined : this.#queues.get(delivery.job.queue);
+      if (known !== undefined) known.hasOtherJobs = true;
+      return;
+    }
+    if (!this.#queues.has(delivery.job.queue)) this.#addQueue(delivery.job.queue);
+    if (delivery.isolated !== null) return;
+    delivery.keepLease();
+    this.pool.grow();
+  }
+
+  /**
+   * How many jobs of the queue the worker may hold, or undefined if it has had no isolated jobs lately. Jobs beyond the
+   * number of children are left to other workers, unless jobs that need no child may be behind them.
+   */
+  limitOf(queue: string): number | undefined {
+    const known = this.#queues.get(queue);
+    if (known === undefined) return undefined;
+    if (known.hasOtherJobs) return Infinity;
+    return this.pool.outageSeconds > 0 ? 0 : this.pool.maxProcesses;
+  }
+
+  covers(delivery: Delivery): boolean {
+    return isIsolated(delivery);
+  }
+
+  lacksChild(delivery: Delivery): boolean {
+    return isIsolated(delivery) && !this.pool.hasIdleChild;
+  }
+
+  /** Whether the job is in line for one of the children that are booting. */
+  expectsChild(delivery: Delivery): boolean {
+    const { booting } = this.pool;
+    return booting > 0 && this.#actions.waiting().filter(isIsolated).indexOf(delivery) < booting;
+  }
+
+  /** Call when a job gets its slot. */
+  start(delivery: Delivery): void {
+    if (isIsolated(delivery)) delivery.isolated = new IsolatedRun(delivery, this);
+  }
+
+  waiting(): number {
+    return this.#queues.size === 0 ? 0 : this.#actions.waiting().filter(isIsolated).length;
+  }
+
+  onPoolChanged(): void {
+    if (this.#queues.size === 0) return;
+    if (this.pool.outageSeconds > 0) this.#actions.expire();
+    this.#actions.wake();
+    if (!this.pool.isUnused || this.waiting() > 0) return;
+    this.#queues.clear();
+    this.#actions.restartFetching();
+  }
+
+  #addQueue(name: string): void {
+    const { registry, connection } = this.#context;
+    const jobs = jobsOn(registry, connection.name).filter(({ queue }) => queue === name);
+    this.#queues.set(name, { hasOtherJobs: jobs.some(({ isolated }) => isolated === undefined) });
+    this.#actions.restartFetching();
+  }
+}
+
+function isIsolated({ definition }: Delivery): boolean {
+  return definition?.isolated !== undefined;
+}

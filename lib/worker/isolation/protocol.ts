@@ -1,0 +1,152 @@
+// What a worker and its child say to each other.
+import type { JobBody, JobHeader, StoredResult, WireValue } from '../../contract/index.js';
+import { pack, type Packed, unpack } from './transfer.js';
+
+/** Marks a process as a child. Its value is the process id of the worker. */
+export const PARENT_VARIABLE = 'KINETIS_ISOLATION_PARENT';
+/** A child may be blocked when it exceeds its memory, so its guard thread writes this to stderr instead of sending a message. */
+export const MEMORY_NOTICE = 'This process of an isolated job has exceeded maxMemoryMb, and is killed.';
+
+export interface RunRequest {
+  /** Tells this run from the earlier ones of the child, whose code may still make calls. */
+  readonly run: number;
+  readonly connection: string;
+  readonly worker: string;
+  readonly queue: string;
+  readonly header: JobHeader;
+  readonly body: JobBody;
+  readonly leaseSeconds: number | null;
+  readonly maxAttempts: number;
+  readonly maxMemoryMb: number | undefined;
+  readonly carrier: Readonly<Record<string, string>>;
+}
+
+export type RunOutcome =
+  | { readonly type: 'returned'; readonly result: StoredResult }
+  /** `error` says why the result cannot be stored. Listeners still get a copy. */
+  | { readonly type: 'returnedUnstorable'; readonly value: Packed; readonly error: Packed }
+  | { readonly type: 'threw'; readonly error: Packed; readonly isRebuilt: boolean }
+  /** The handler may still be running. `isOwn` means that this job's code is known to be the cause. */
+  | {
+      readonly type: 'unhandled';
+      readonly origin: NodeJS.UncaughtExceptionOrigin;
+      readonly error: Packed;
+      readonly isOwn: boolean;
+    }
+  /** The process needs too much memory even before the job starts. */
+  | { readonly type: 'tooLarge'; readonly memoryMb: number };
+
+/** The result of one dependency in a flow. If it could not be stored, `value` is the error that reading it throws. */
+export interface FlowResult {
+  readonly name: string;
+  readonly value: Packed;
+  readonly throws: boolean;
+}
+
+/** A call of an in-memory backend, or of the object that its method `part` returns. */
+export interface BackendCall {
+  readonly connection: string;
+  readonly part: 'stateStore' | 'limitControls' | null;
+  readonly method: string;
+  readonly args: Packed;
+}
+
+export interface ChildMethods {
+  run(request: RunRequest): Promise<RunOutcome>;
+  abort(reason: Packed): void;
+  close(): void;
+}
+
+export interface ParentMethods {
+  /** `schedules` counts those of `@nestjs/schedule`. */
+  booted(schedules: number): void;
+  bootFailed(error: string): void;
+  started(): void;
+  /** The child must get no further job. */
+  retire(): void;
+  progress(run: number, value: WireValue): Promise<void>;
+  log(run: number, line: string): void;
+  extend(run: number, seconds: number): Promise<void>;
+  pauseFor(run: number, call: string, group: string | null, seconds: number): Promise<void>;
+  results(run: number): Promise<FlowResult[]>;
+  backend(call: BackendCall): Promise<Packed>;
+}
+
+type Message =
+  | {
+      readonly kinetis: 'call';
+      readonly id: number | null;
+      readonly method: string;
+      readonly args: unknown[];
+    }
+  | { readonly kinetis: 'resolve'; readonly id: number; readonly value: unknown }
+  | { readonly kinetis: 'reject'; readonly id: number; readonly error: Packed };
+
+/** A `ChildProcess`, or the child's own `process`. */
+interface Port {
+  send?(message: Message, handle: undefined, options: undefined, onSent: () => void): unknown;
+  on(event: 'message', listener: (message: unknown) => void): unknown;
+}
+
+type Methods<Side> = { [Name in keyof Side]: (...args: never[]) => unknown };
+
+/** Calls the methods of the other process. If that process ends, its open calls never settle. */
+export class Channel<Remote extends Methods<Remote>, Local extends object> {
+  methods: Local | null = null;
+  readonly #port: Port;
+  readonly #open = new Map<number, { resolve(value: unknown): void; reject(error: unknown): void }>();
+  #lastId = 0;
+
+  constructor(port: Port) {
+    this.#port = port;
+    port.on('message', (message) => this.#receive(message as Message | null));
+  }
+
+  call<Name extends keyof Remote & string>(
+    method: Name,
+    ...args: Parameters<Remote[Name]>
+  ): Promise<Awaited<ReturnType<Remote[Name]>>> {
+    return new Promise((resolve, reject) => {
+      const id = (this.#lastId += 1);
+      this.#send({ kinetis: 'call', id, method, args });
+      this.#open.set(id, { resolve, reject });
+    });
+  }
+
+  notify<Name extends keyof Remote & string>(method: Name, ...args: Parameters<Remote[Name]>): void {
+    this.#send({ kinetis: 'call', id: null, method, args });
+  }
+
+  /** The callback keeps a closed channel from emitting an error. */
+  #send(message: Message): void {
+    this.#port.send?.(message, undefined, undefined, () => undefined);
+  }
+
+  /** The application may send other messages, such as those for a process manager. */
+  #receive(message: Message | null): void {
+    if (message?.kinetis === undefined) return;
+    if (message.kinetis === 'call') return void this.#respond(message);
+    const call = this.#open.get(message.id);
+    this.#open.delete(message.id);
+    if (message.kinetis === 'resolve') call?.resolve(message.value);
+    else call?.reject(unpack(message.error));
+  }
+
+  async #respond({ id, method, args }: Extract<Message, { kinetis: 'call' }>): Promise<void> {
+    try {
+      const value: unknown = await Reflect.apply(Reflect.get(this.methods ?? {}, method), this.methods, args);
+      if (id !== null) this.#send({ kinetis: 'resolve', id, value });
+    } catch (error) {
+      if (id !== null) this.#send({ kinetis: 'reject', id, error: pack(error) });
+    }
+  }
+}
+
+export type ParentChannel = Channel<ParentMethods, ChildMethods>;
+
+let toParent: ParentChannel | undefined;
+
+/** The channel of a child to its worker. */
+export function parentChannel(): ParentChannel {
+  return (toParent ??= new Channel(process));
+}

@@ -1,0 +1,120 @@
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { Job } from '../../../lib/index.js';
+import { Heavy, openSite, Plain, RELEASE, site, Workflow } from './site.js';
+
+const secret = 'hunter2-token';
+
+describe('in a child', () => {
+  let shared: Awaited<ReturnType<typeof openSite>>;
+  beforeAll(async () => void (shared = await openSite({ args: ['--queue=heavy,plain,limited'] })));
+  afterAll(() => shared.fixture.close());
+
+  test('which starts on demand and is reused, only isolated jobs run', async () => {
+    const { run, worker, fixture } = shared;
+    expect(await run(new Plain({ act: 'pid' }))).toBe(worker.pid);
+    expect(fixture.lines('boot')).toHaveLength(1);
+    const pid = await run(new Heavy({ act: 'pid' }));
+    expect(pid).not.toBe(worker.pid);
+    expect(await run(new Heavy({ act: 'pid' }))).toBe(pid);
+  });
+
+  test('results are exact, and progress and logs are redacted', async () => {
+    const job = await shared.push(new Heavy({ act: 'report', secret }));
+    expect(await job.result()).toEqual({ secret, at: new Date(5), size: 1n, bytes: Buffer.from('a') });
+    expect(await job.status()).toMatchObject({ progress: { secret: '[redacted]' } });
+    expect(JSON.stringify(await job.logs())).toContain('line [redacted]');
+    await shared.logged('handler.logged');
+  });
+
+  test('a result that cannot be stored is reported, and the job succeeds', async () => {
+    const job = await shared.push(new Heavy({ act: 'unstorable' }));
+    await expect(job.result()).rejects.toMatchObject({ code: 'UNSERIALIZABLE_RESULT' });
+    expect(await job.status()).toMatchObject({ state: 'succeeded' });
+  });
+
+  test('a subclass of FailJobException ends the retries, and the failure hook gets it in the worker', async () => {
+    expect(await shared.failureOf(new Heavy({ act: 'fatal', secret }), { maxAttempts: 3 })).toMatchObject({
+      pid: shared.worker.pid,
+      name: 'CorruptFile',
+      page: 7,
+      cause: 'TypeError',
+      status: { attempts: 1 },
+    });
+    expect(shared.worker.output).not.toContain(secret);
+  });
+
+  test('a deferral spends no attempt', async () => {
+    expect(await shared.run(new Heavy({ act: 'defer' }))).toBe(1);
+  });
+
+  test('the signal has the reason of a cancellation', async () => {
+    const starts = shared.fixture.lines('start').length;
+    const job = await shared.push(new Heavy({ act: 'obey' }));
+    await shared.fixture.seen('start', starts + 1);
+    await job.cancel();
+    expect(await shared.fixture.seen('aborted')).toMatchObject([{ code: 'JOB_CANCELLED' }]);
+  });
+
+  test('a job of a flow reads the results before it', async () => {
+    const flow = await shared.queue.flow({
+      first: new Plain({ act: 'pid' }),
+      second: { job: new Heavy({ act: 'results' }), after: ['first'] },
+    });
+    await expect
+      .poll(() => flow.results(), { timeout: 45_000 })
+      .toMatchObject({ second: { first: shared.worker.pid } });
+  });
+
+  test('a pause reaches the worker, which checks it', async () => {
+    await shared.run(new Heavy({ act: 'pause' }), { queue: 'limited' });
+    expect(await shared.failureOf(new Heavy({ act: 'pause' }))).toMatchObject({
+      code: 'INVALID_QUEUE_ARGUMENT',
+    });
+  });
+
+  test('a job pushes another', async () => {
+    expect(await shared.run(new Heavy({ act: 'push' }))).toBe(shared.worker.pid);
+  });
+
+  test('the child job of a workflow runs', async () => {
+    expect(await shared.run(new Workflow({ act: 'child' }))).toBe(shared.fixture.lines('boot').at(-1)!.pid);
+  });
+
+  test('complete() is rejected', async () => {
+    expect(await shared.failureOf(new Heavy({ act: 'complete' }))).toMatchObject({ code: 'JOB_DECLARATION' });
+  });
+});
+
+test("a child's push to an in-memory connection reaches the worker", RELEASE, async () => {
+  const { fixture, worker } = await site({ env: { IN_MEMORY: '1' } });
+  expect(await fixture.seen('end', 2)).toMatchObject([{ act: 'pid', pid: worker.pid }, { act: 'push' }]);
+});
+
+@Job({ queue: 'heavy' })
+class Scoped {}
+
+test(
+  'a child has scopes, middleware, ORM contexts and the trace, and starts no worker',
+  RELEASE,
+  async () => {
+    const { fixture, worker, run, logged } = await site({
+      app: 'isolated-scopes-worker',
+      args: ['--health-port=0'],
+    });
+    const metadata = { tenant: 'acme' };
+    const results = [await run(new Scoped(), { metadata }), await run(new Scoped(), { metadata })];
+    const events = await fixture.seen('succeeded', 2, worker.pid);
+    expect(results).toMatchObject(
+      events.map(({ id, span }, index) => ({ id, span, uses: 1, tenant: 'acme', jobs: index + 1 })),
+    );
+    expect(results[0].span).toMatch(/^[\da-f]{16}$/);
+    expect(results[0].em).not.toBe(results[1].em);
+    const { pid } = await logged('worker.child-started');
+    expect(fixture.lines('middleware')).toMatchObject([{ pid }, { pid }]);
+    expect(fixture.lines('disposed')).toMatchObject([{ pid }, { pid }]);
+    expect(worker.logged().filter((line) => line.pid === pid && line.message.event)).toEqual([]);
+    expect(worker.logged().filter(({ message }) => message.event === 'worker.runs-schedules')).toHaveLength(
+      2,
+    );
+  },
+);
