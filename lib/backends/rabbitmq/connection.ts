@@ -44,6 +44,10 @@ export class Connection {
     readonly warn: (message: string) => void,
   ) {}
 
+  get isBlocked(): boolean {
+    return this.#session?.isBlocked === true;
+  }
+
   /** Rejects with `NoConnection` if no host can be reached. */
   session(): Promise<Session> {
     const checking = this.#freezes.afterFreeze(async () =>

@@ -54,7 +54,8 @@ export function deadHeaders(
 ): MessageHeaders {
   const { cause, error, message, stack } = death.failure;
   return {
-    ...returnedHeaders(received, queueType, {}),
+    // A shovel or a retry by version 0.4.0 would keep the count, and the job would fail again without running.
+    ...without(['crashes'], returnedHeaders(received, queueType, {})),
     id: death.id,
     originalQueue: death.queue,
     deathReason: cause,
@@ -75,7 +76,11 @@ function truncated(text: string, maxBytes: number): string {
 /** Returns the headers of a failed job that is retried, with its counters reset. */
 export function retriedHeaders(received: unknown): MessageHeaders {
   const headers = returnedHeaders(received, 'classic', { attempts: 0, deferrals: 0, graceRounds: 0 });
-  return Object.fromEntries(Object.entries(headers).filter(([name]) => !DEATH_HEADERS.includes(name)));
+  return without([...DEATH_HEADERS, 'crashes'], headers);
+}
+
+function without(names: readonly string[], headers: MessageHeaders): MessageHeaders {
+  return Object.fromEntries(Object.entries(headers).filter(([name]) => !names.includes(name)));
 }
 
 export function failedJobIn(queue: string, workQueue: string, message: Message): StoredFailedJob {

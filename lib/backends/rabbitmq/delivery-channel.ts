@@ -2,7 +2,7 @@ import { setMaxListeners } from 'node:events';
 import type { Channel, GetMessage, Message } from 'amqplib';
 import { ConnectionFailed, ServerRefused } from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
-import { within } from '../../internal/deadline.js';
+import { endsWithin, within } from '../../internal/deadline.js';
 import { closeChannel } from './channels.js';
 import { brokerText, replyCodeOf } from './errors.js';
 
@@ -21,6 +21,11 @@ export class DeliveryChannel {
   readonly #acks = new Batcher<Message, boolean>({ send: async (messages) => this.#sendAcks(messages) });
   /** False once the channel is polled. A late response is then an untracked delivery, which a combined ack would remove. */
   #canCombineAcks = true;
+  readonly #confirmations = new Batcher<null, null>({
+    overlap: 'never',
+    send: (requests) => this.#confirm().then(() => requests),
+  });
+  #hasUnconfirmed = false;
   #lastError: unknown;
   #closesWhenSettled = false;
   #closing: Promise<void> | undefined;
@@ -49,12 +54,21 @@ export class DeliveryChannel {
     return this.#unsettled.size;
   }
 
-  /** Returns the next message of a queue, or null. A message that arrives after the timeout is requeued. */
-  async get(queue: string): Promise<GetMessage | null> {
+  holds(message: Message): boolean {
+    return !this.closed && this.#unsettled.has(message.fields.deliveryTag);
+  }
+
+  /** Returns the next message of a queue, or null. A message that arrives after the timeout goes to `requeue`. */
+  async get(
+    queue: string,
+    requeue = (late: Message): unknown => this.requeue(late),
+  ): Promise<GetMessage | null> {
     this.#canCombineAcks = false;
     const response = this.channel.get(queue, { noAck: false });
     const message = await within(this.#timeoutMs, response, (late) => {
-      if (late !== false && !this.closed) this.channel.nack(late, false, true);
+      if (late === false || this.closed) return;
+      this.delivered(late);
+      requeue(late);
     });
     if (message === false) return null;
     this.delivered(message);
@@ -75,6 +89,20 @@ export class DeliveryChannel {
     const isSent = this.#settle(message, () => this.channel.nack(message, false, true));
     if (this.#closesWhenSettled) this.closeWhenSettled();
     return isSent;
+  }
+
+  /** Resolves when the broker has read the acks and requeues so far, the channel is lost, or the timeout has passed. */
+  async confirmSettlements(): Promise<void> {
+    await endsWithin(this.#timeoutMs, this.#confirmations.add(null));
+  }
+
+  /** AMQP has no response to an ack, but a channel handles its frames in order. */
+  async #confirm(): Promise<void> {
+    this.#acks.flush();
+    if (!this.#hasUnconfirmed || this.closed) return;
+    this.#hasUnconfirmed = false;
+    // This request needs no permission and changes nothing, because a prefetch applies only to later consumers.
+    await (this.#closing ?? this.channel.prefetch(1));
   }
 
   closeWhenSettled(): void {
@@ -123,6 +151,7 @@ export class DeliveryChannel {
     if (this.closed || !this.#unsettled.delete(message.fields.deliveryTag)) return false;
     try {
       send();
+      this.#hasUnconfirmed = true;
       return true;
     } catch {
       // The channel is closing, but amqplib has not emitted the event yet.

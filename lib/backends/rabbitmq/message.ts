@@ -8,6 +8,8 @@ import {
   MAX_PRIORITY,
   MIN_PRIORITY,
   type RawHeader,
+  UNSTARTED_MARK,
+  WAKE_MARK,
 } from '../../contract/index.js';
 import type { QueueType } from './rabbitmq.options.js';
 
@@ -82,6 +84,16 @@ export function levelOf(
   return Math.round(((clamped - MIN_PRIORITY) / (MAX_PRIORITY - MIN_PRIORITY)) * (maxPriority - 1));
 }
 
+/**
+ * Returns the level for a copy that stands in for a redelivery. A copy joins the back of a level, so the next level is the
+ * closest to the front of the job's own. A deferred job stays above all levels.
+ */
+export function levelAhead({ properties }: Message, maxPriority: number | null): number | undefined {
+  const level = levelOf({ priority: properties.headers?.['priority'] }, maxPriority);
+  if (level === undefined || maxPriority === null) return undefined;
+  return properties.priority === maxPriority ? maxPriority : level + 1;
+}
+
 const ZERO_BY_DEFAULT = ['serial', 'attempts', 'deferrals', 'graceRounds', 'priority'] as const;
 
 /**
@@ -126,6 +138,31 @@ function deliveryCount(headers: MessageHeaders): number {
   return Math.max(0, ...[headers['x-delivery-count'], headers['x-acquired-count']].filter(isCount));
 }
 
+/** An invalid count is ignored, because another program may use a header of this name. */
+export function readCrashes(headers: MessageHeaders | undefined): number | undefined {
+  const crashes = headers?.['crashes'];
+  return isCount(crashes) && crashes > 0 ? crashes : undefined;
+}
+
+/** Writes what the delivery shows about a job's past into its headers, so that every copy of the message has it. */
+export function recordHistory(message: Message, queueType: QueueType): void {
+  const { fields, properties } = message;
+  // A shovel keeps the delivery count of the dead-letter queue, which rises each time that queue is read.
+  const wasDead = properties.headers?.['deathReason'] !== undefined;
+  if (!fields.redelivered && wasDead) properties.headers = carriedHeaders(properties.headers);
+  // Only a shovel is a retry.
+  if (wasDead || fields.redelivered) markStarted(message, { isRetry: wasDead });
+  if (fields.redelivered && queueType === 'classic')
+    properties.headers = { ...properties.headers, crashes: (readCrashes(properties.headers) ?? 0) + 1 };
+}
+
+/** A job that may have started must not expire. A retry also removes the mark of a wake-up. */
+export function markStarted({ properties }: Message, { isRetry }: { readonly isRetry: boolean }): void {
+  const rounds: unknown = properties.headers?.['graceRounds'];
+  if (typeof rounds === 'number' && rounds >= UNSTARTED_MARK && (isRetry || rounds < WAKE_MARK))
+    properties.headers = { ...properties.headers, graceRounds: rounds % UNSTARTED_MARK };
+}
+
 function isCount(value: unknown): value is number {
   return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
 }
@@ -160,7 +197,7 @@ const MAX_CARRIED_BYTES = 16_384;
 const BROKER_HEADER = /^(x-|b?cc$)/i;
 
 /** The headers of a failure are not listed, because each failure writes them again. */
-const OWN_HEADERS: ReadonlySet<string> = new Set(['id', 'v', ...ZERO_BY_DEFAULT, 'leaseSeconds']);
+const OWN_HEADERS: ReadonlySet<string> = new Set(['id', 'v', ...ZERO_BY_DEFAULT, 'leaseSeconds', 'crashes']);
 
 /** Keeps unknown headers too, because newer code may have written them. If they do not all fit, ours come first. */
 export function carriedHeaders(received: unknown): MessageHeaders {

@@ -38,6 +38,8 @@ import { messageOf, sendMessage } from './publish.js';
 import { clearQueue, countQueue } from './queue-counts.js';
 import type { RabbitMqSettings } from './rabbitmq.options.js';
 import { hasReadyJobs, openConsumer, reserveJobs, withWorkQueue } from './receive.js';
+import { Redeliveries } from './redeliveries.js';
+import type { Session } from './session.js';
 import { asRabbitMqReceipt, Settler } from './settle.js';
 
 /** A polling worker finds a job from another process within this time. */
@@ -57,18 +59,23 @@ export class RabbitMqBackend
   readonly #publishing: Connection;
   /** For everything except publishing. */
   readonly #receiving: Connection;
+  readonly #redeliveries: Redeliveries;
   readonly #settler: Settler;
   readonly #failed: RabbitMqFailedJobs;
   readonly #pruner: FailedJobsPruner;
   readonly #notifier = new Notifier();
   readonly #inFlight = new InFlight();
+  /** The consumers that are opening or stopping. */
+  readonly #consumerChanges = new InFlight();
+  #isClosed = false;
 
   constructor(settings: RabbitMqSettings, warn: (message: string) => void) {
     this.capabilities = rabbitMqCapabilities(settings);
     this.whyNot = whyNot(settings);
     this.#publishing = new Connection(settings, warn);
     this.#receiving = new Connection(settings, warn);
-    this.#settler = new Settler(this.#publishing);
+    this.#redeliveries = new Redeliveries(this.#publishing);
+    this.#settler = new Settler(this.#publishing, this.#redeliveries);
     this.#failed = new RabbitMqFailedJobs(this.#receiving, this.#publishing, (queue) =>
       this.#notifier.notify(queue),
     );
@@ -78,6 +85,7 @@ export class RabbitMqBackend
   }
 
   async connect(): Promise<void> {
+    this.#isClosed = false;
     this.#publishing.reopen();
     this.#receiving.reopen();
     await translateErrors('connect()', this.#receiving.session());
@@ -94,7 +102,7 @@ export class RabbitMqBackend
 
   reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
     this.#notifier.beforePoll(queues);
-    return translateErrors('reserve()', reserveJobs(this.#receiving, queues, limit));
+    return translateErrors('reserve()', reserveJobs(this.#receiving, this.#redeliveries, queues, limit));
   }
 
   async waitForWork(
@@ -124,8 +132,30 @@ export class RabbitMqBackend
   }
 
   consume(queue: string, options: ConsumeOptions): Promise<Consumption> {
-    const opening = withWorkQueue(this.#receiving, queue, (session) => openConsumer(session, queue, options));
+    const opening = withWorkQueue(this.#receiving, queue, (session) =>
+      this.#consumerChanges.track(this.#openConsumer(session, queue, options)),
+    );
     return translateErrors('consume()', opening);
+  }
+
+  /**
+   * A worker that stops does not wait for a consumer to open, so jobs can arrive during `close()`. They are requeued here,
+   * because closing their channel would count as a crash.
+   */
+  async #openConsumer(session: Session, queue: string, options: ConsumeOptions): Promise<Consumption> {
+    let isChanging = true;
+    const onItem = (item: ReservedItem): void => {
+      if (this.#isClosed && isChanging) void this.#redeliveries.requeue(asRabbitMqReceipt(item.receipt));
+      else options.onItem(item);
+    };
+    const consumption = await openConsumer(session, this.#redeliveries, queue, { ...options, onItem });
+    if (this.#isClosed) await consumption.stop();
+    isChanging = false;
+    const stop = (): Promise<void> => {
+      isChanging = true;
+      return this.#consumerChanges.track(consumption.stop());
+    };
+    return { stop };
   }
 
   hasReadyJobs(queue: string): Promise<boolean> {
@@ -186,7 +216,9 @@ export class RabbitMqBackend
 
   async close(): Promise<void> {
     this.#notifier.close();
-    await this.#inFlight.ended();
+    this.#isClosed = true;
+    await this.#consumerChanges.ended();
+    await Promise.all([this.#inFlight.ended(), this.#redeliveries.replaced()]);
     await this.#pruner.finish();
     await Promise.all([this.#publishing.close(), this.#receiving.close()]);
   }

@@ -1,18 +1,17 @@
-import type { ConsumeMessage, Message } from 'amqplib';
+import type { ConsumeMessage, Message, Replies } from 'amqplib';
 import {
   type ConsumeOptions,
   type Consumption,
   type ReservedItem,
   ServerRefused,
-  UNSTARTED_MARK,
-  WAKE_MARK,
 } from '../../contract/index.js';
-import { within } from '../../internal/deadline.js';
+import { endsWithin, within } from '../../internal/deadline.js';
 import { utf8Text } from '../../internal/utf8.js';
 import type { Connection } from './connection.js';
 import type { DeliveryChannel } from './delivery-channel.js';
 import { isMissing } from './errors.js';
-import { carriedHeaders, readHeader } from './message.js';
+import { readCrashes, readHeader, recordHistory } from './message.js';
+import type { ReceivedItem, Redeliveries } from './redeliveries.js';
 import type { Session } from './session.js';
 import { RabbitMqReceipt } from './settle.js';
 import { workQueueName } from './topology.js';
@@ -24,6 +23,7 @@ const MAX_PREFETCH = 65_535;
 
 export async function reserveJobs(
   connection: Connection,
+  redeliveries: Redeliveries,
   queues: readonly string[],
   limit: number,
 ): Promise<readonly ReservedItem[]> {
@@ -32,7 +32,9 @@ export async function reserveJobs(
   for (const queue of queues) {
     if (items.length >= limit) break;
     try {
-      await withWorkQueue(connection, queue, (session) => poll(session, queue, limit, dropLost()));
+      await withWorkQueue(connection, queue, (session) =>
+        poll(session, redeliveries, queue, limit, dropLost()),
+      );
     } catch (error) {
       // Jobs that were delivered must reach the caller. The next poll meets the error again.
       if (dropLost().length === 0) throw error;
@@ -42,20 +44,32 @@ export async function reserveJobs(
   return items;
 }
 
-/** Adds deliveries to `items`, so that the caller has them even if a later request fails. */
-async function poll(session: Session, queue: string, limit: number, items: ReservedItem[]): Promise<void> {
+/**
+ * Adds deliveries to `items`, so that the caller has them even if a later request fails. A message that is replaced does not
+ * count, so the poll goes on and finds its copy.
+ */
+async function poll(
+  session: Session,
+  redeliveries: Redeliveries,
+  queue: string,
+  limit: number,
+  items: ReservedItem[],
+): Promise<void> {
   const channel = await session.pollChannel(queue);
   const name = workQueueName(session.settings.queuePrefix, queue);
-  const take = (message: Message): void => void items.push(reservedItem(session, queue, channel, message));
+  const itemOf = (message: Message): ReceivedItem => reservedItem(session, queue, channel, message);
+  const get = () => channel.get(name, (late) => redeliveries.requeue(itemOf(late).receipt));
   while (items.length < limit) {
-    const first = await channel.get(name);
+    const first = await get();
     if (first === null) return;
-    take(first);
+    const received = [itemOf(first)];
     // A request that finds nothing costs as much as any other, so ask only for the messages that were waiting.
-    const more = Math.min(limit - items.length, first.fields.messageCount, MAX_GETS_AT_ONCE);
-    const results = await Promise.allSettled(Array.from({ length: more }, () => channel.get(name)));
+    const more = Math.min(limit - items.length - 1, first.fields.messageCount, MAX_GETS_AT_ONCE);
+    const results = await Promise.allSettled(Array.from({ length: more }, get));
     for (const result of results)
-      if (result.status === 'fulfilled' && result.value !== null) take(result.value);
+      if (result.status === 'fulfilled' && result.value !== null) received.push(itemOf(result.value));
+    const admitted = await Promise.all(received.map((item) => redeliveries.admit(session, item)));
+    items.push(...received.filter((_, index) => admitted[index]));
     for (const result of results) if (result.status === 'rejected') throw result.reason;
   }
 }
@@ -73,6 +87,7 @@ export async function hasReadyJobs(session: Session, queue: string): Promise<boo
 /** Starts a consumer on its own channel. */
 export async function openConsumer(
   session: Session,
+  redeliveries: Redeliveries,
   queue: string,
   { prefetch, onItem, onLost }: ConsumeOptions,
 ): Promise<Consumption> {
@@ -86,6 +101,15 @@ export async function openConsumer(
     reportsLoss = false;
     onLost(deliveries.lost.reason as Error);
   };
+  /** Set while items wait to be admitted. Later items wait behind them. */
+  let passing: Promise<void> | undefined;
+  const passInOrder = (item: ReceivedItem): void => {
+    const passed = Promise.all([redeliveries.admit(session, item), passing]).then(([isAdmitted]) => {
+      if (passing === passed) passing = undefined;
+      if (isAdmitted && !deliveries.closed) onItem(item);
+    });
+    passing = passed;
+  };
   const take = (message: ConsumeMessage | null): void => {
     if (message === null) {
       session.declarations.forget(queue);
@@ -94,18 +118,27 @@ export async function openConsumer(
       return reportLoss();
     }
     deliveries.delivered(message);
-    if (isStopped) deliveries.requeue(message);
-    else onItem(reservedItem(session, queue, deliveries, message));
+    const item = reservedItem(session, queue, deliveries, message);
+    if (isStopped) void redeliveries.requeue(item.receipt);
+    else if (passing === undefined && redeliveries.isReady(item)) onItem(item);
+    else passInOrder(item);
+  };
+  let consuming: Promise<Replies.Consume> | undefined;
+  const cancel = async (consumerTag: string): Promise<void> => {
+    if (!deliveries.closed) await channel.cancel(consumerTag);
   };
   const name = workQueueName(queuePrefix, queue);
   let consumerTag: string;
   try {
     await within(confirmTimeoutMs, channel.prefetch(Math.min(prefetch, MAX_PREFETCH)));
-    ({ consumerTag } = await within(confirmTimeoutMs, channel.consume(name, take, { noAck: false })));
+    consuming = channel.consume(name, take, { noAck: false });
+    ({ consumerTag } = await within(confirmTimeoutMs, consuming));
   } catch (error) {
     reportsLoss = false;
-    // A late response would start a consumer that nobody listens to.
-    void deliveries.close();
+    isStopped = true;
+    // A late response starts a consumer that nobody listens to. Closing its channel at once would count as a crash.
+    const cancelling = consuming?.then((late) => cancel(late.consumerTag));
+    void Promise.allSettled([cancelling]).then(() => deliveries.closeWhenSettled());
     throw error;
   }
   if (deliveries.closed) reportLoss();
@@ -113,13 +146,12 @@ export async function openConsumer(
   let stopping: Promise<void> | undefined;
   const stop = async (): Promise<void> => {
     reportsLoss = false;
-    try {
-      if (!deliveries.closed) await within(confirmTimeoutMs, channel.cancel(consumerTag));
-    } catch {
-      // Either the channel was closed meanwhile, or the broker keeps sending and `take` requeues those jobs.
-    }
+    const cancelling = cancel(consumerTag);
+    // If this fails, either the channel was closed meanwhile, or the broker keeps sending and `take` requeues those jobs.
+    await endsWithin(confirmTimeoutMs, cancelling);
     isStopped = true;
-    deliveries.closeWhenSettled();
+    void Promise.allSettled([cancelling]).then(() => deliveries.closeWhenSettled());
+    await passing;
   };
   return { stop: () => (stopping ??= stop()) };
 }
@@ -159,23 +191,15 @@ function reservedItem(
   queue: string,
   channel: DeliveryChannel,
   message: Message,
-): ReservedItem {
-  const { fields, properties } = message;
-  // A shovel keeps the delivery count of the dead-letter queue, which rises each time that queue is read.
-  const wasDead = properties.headers?.['deathReason'] !== undefined;
-  if (!fields.redelivered && wasDead) properties.headers = carriedHeaders(properties.headers);
-  // A job must not expire after a crash or a shovel, which no counter of a classic queue shows. Only a shovel is a retry.
-  const rounds: unknown = properties.headers?.['graceRounds'];
-  if (
-    typeof rounds === 'number' &&
-    rounds >= UNSTARTED_MARK &&
-    (wasDead || (fields.redelivered && rounds < WAKE_MARK))
-  )
-    properties.headers = { ...properties.headers, graceRounds: rounds % UNSTARTED_MARK };
+): ReceivedItem {
+  const { queueType } = session.settings;
+  recordHistory(message, queueType);
+  const { headers } = message.properties;
   return {
     queue,
     receipt: new RabbitMqReceipt(queue, channel, message),
-    header: readHeader(properties.headers, session.settings.queueType),
+    header: readHeader(headers, queueType),
+    crashes: queueType === 'classic' ? readCrashes(headers) : undefined,
     body: utf8Text(message.content) ?? message.content,
     leaseSeconds: null,
     lost: channel.lost,

@@ -22,6 +22,8 @@ export class Session {
   readonly delayed: PublishChannel;
   /** The error that ended the connection, if any. Its channels report only that they were closed. */
   error: unknown;
+  /** Whether an alarm blocks the connection. The broker reports that only after a publish. */
+  isBlocked = false;
   readonly #socket: OpenSocket;
   readonly #timeoutMs: number;
   readonly #pollChannels = new Map<string, Promise<DeliveryChannel>>();
@@ -42,6 +44,8 @@ export class Session {
     this.declarations = new Declarations(client, settings, warn);
     this.direct = new PublishChannel(client, this.#timeoutMs);
     this.delayed = new PublishChannel(client, this.#timeoutMs);
+    client.on('blocked', () => (this.isBlocked = true));
+    client.on('unblocked', () => (this.isBlocked = false));
     client.once('blocked', () =>
       warn(
         'rabbitmq(): RabbitMQ has blocked publishing (connection.blocked) because of a memory or disk alarm. Pushes ' +
@@ -78,6 +82,10 @@ export class Session {
     this.#deliveryChannels.add(deliveries);
     deliveries.lost.addEventListener('abort', () => this.#deliveryChannels.delete(deliveries));
     return deliveries;
+  }
+
+  async confirmSettlements(): Promise<void> {
+    await Promise.all([...this.#deliveryChannels].map((channel) => channel.confirmSettlements()));
   }
 
   async withPassiveChannel<T>(use: (channel: PassiveChannel) => Promise<T>): Promise<T> {

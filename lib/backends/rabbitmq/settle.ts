@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import type { Message } from 'amqplib';
 import {
   ID_PATTERN,
@@ -15,9 +16,10 @@ import { backoffMs } from '../../internal/time.js';
 import type { Connection } from './connection.js';
 import { deadHeaders } from './dead-letter-message.js';
 import type { DeliveryChannel } from './delivery-channel.js';
-import { levelOf, receivedContent, returnedHeaders } from './message.js';
+import { levelOf, markStarted, receivedContent, returnedHeaders } from './message.js';
 import { messageOf, type MessageToSend, sendMessage } from './publish.js';
 import type { RabbitMqSettings } from './rabbitmq.options.js';
+import type { Redeliveries } from './redeliveries.js';
 
 const APPLIED = { status: 'applied' } as const;
 const STALE = { status: 'stale' } as const;
@@ -53,7 +55,7 @@ export class RabbitMqReceipt {
   }
 
   /** Requeues the delivery later, unless it is locked again or lost before then. */
-  requeueAfter(delayMs: number): void {
+  requeueAfter(delayMs: number, redeliveries: Redeliveries): void {
     const { lost } = this.channel;
     if (lost.aborted) return;
     const cancel = (): void => {
@@ -63,7 +65,8 @@ export class RabbitMqReceipt {
     const timer = setTimeout(() => {
       cancel();
       this.#isLocked = true;
-      this.channel.requeue(this.message);
+      markStarted(this.message, { isRetry: false });
+      void redeliveries.requeue(this);
     }, delayMs);
     lost.addEventListener('abort', cancel);
     this.#cancelRequeue = cancel;
@@ -83,10 +86,12 @@ export function asRabbitMqReceipt(receipt: Receipt): RabbitMqReceipt {
  */
 export class Settler {
   readonly #publishing: Connection;
-  /** How often each message id could not be settled, with the most recent last. */
+  readonly #redeliveries: Redeliveries;
+  /** How often each message could not be settled, with the most recent last. */
   readonly #failures = new Map<unknown, number>();
 
-  constructor(publishing: Connection) {
+  constructor(publishing: Connection, redeliveries: Redeliveries) {
+    this.#redeliveries = redeliveries;
     this.#publishing = publishing;
   }
 
@@ -94,8 +99,15 @@ export class Settler {
     const receipt = asRabbitMqReceipt(settlement.receipt);
     if (!receipt.lock()) return STALE;
     const replacements = replacementsOf(this.#publishing.settings, receipt, settlement);
-    if (replacements.length > 0) return this.#replace(settlement, receipt, replacements);
-    return (await receipt.channel.ack(receipt.message)) ? APPLIED : STALE;
+    let outcome: SettleOutcome;
+    if (replacements.length > 0) outcome = await this.#replace(settlement, receipt, replacements);
+    else outcome = (await receipt.channel.ack(receipt.message)) ? APPLIED : STALE;
+    if (outcome.status !== 'applied') return outcome;
+    this.#redeliveries.noteSettled(receipt);
+    // The caller's next job may kill the process. An original whose ack is lost would then stay alongside its copy.
+    if (settlement.operation !== 'ack' || this.#redeliveries.holdsSuspect())
+      await receipt.channel.confirmSettlements();
+    return outcome;
   }
 
   async #replace(
@@ -137,7 +149,7 @@ export class Settler {
       return receipt.channel.requeue(receipt.message) ? APPLIED : STALE;
     if (isUnchanged && !(cause instanceof UnserializableJobException)) {
       receipt.unlock();
-      receipt.requeueAfter(ABANDONED_AFTER_MS);
+      receipt.requeueAfter(ABANDONED_AFTER_MS, this.#redeliveries);
       return { status: 'refused', error: new ServerRefused(cause.message, { cause }) };
     }
     this.#requeueWithBackoff(receipt);
@@ -147,16 +159,17 @@ export class Settler {
 
   /** RabbitMQ redelivers at once, so a job that can never be settled would otherwise run in a tight loop. */
   #requeueWithBackoff(receipt: RabbitMqReceipt): void {
-    const id: unknown = receipt.message.properties.messageId;
+    // Each copy has a new message id, but the same body.
+    const id = createHash('sha256').update(receipt.message.content).digest('base64');
     const failures = (this.#failures.get(id) ?? 0) + 1;
     this.#failures.delete(id);
     this.#failures.set(id, failures);
     if (this.#failures.size > REMEMBERED_MESSAGES) this.#failures.delete(this.#failures.keys().next().value);
-    receipt.requeueAfter(backoffMs(failures, { firstMs: 250, longestMs: 30_000 }));
+    receipt.requeueAfter(backoffMs(failures, { firstMs: 250, longestMs: 30_000 }), this.#redeliveries);
   }
 }
 
-/** Such a release needs no copy. A copy is tried first, because a quorum queue counts a requeue as an attempt. */
+/** Such a release needs no copy. A copy is tried first, because a nack counts as a crash. */
 function isPlainRequeue(settlement: Settlement): boolean {
   return (
     settlement.operation === 'release' &&

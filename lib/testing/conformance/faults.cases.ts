@@ -55,6 +55,30 @@ export const faultCases = [
     expectSame(again.lost?.aborted, false, 'lost.aborted of the new delivery');
     if (session.backend.capabilities.countsCrashes) expectSame(again.attempts, 2, 'attempts');
   }),
+  lostCase(
+    'crashes, if reported, count only unsettled deliveries, until a failed job is retried',
+    async (session) => {
+      const { backend } = session;
+      const first = await session.pushAndTake('a');
+      expectSame(first.crashes, undefined, 'crashes of a new job');
+      await session.facility('disconnect')();
+      let job = await session.take();
+      if (job.crashes === undefined) return;
+      expectSame([job.crashes, job.attempts], [1, 1], 'crashes and attempts after a lost delivery');
+      await session.facility('disconnect')();
+      job = await session.take();
+      expectSame(job.crashes, 2, 'crashes after two lost deliveries');
+      for (const operation of ['release', 'defer', 'requeue'] as const) {
+        await acts[operation](session, job);
+        job = await session.take();
+        expectSame(job.crashes, 2, `crashes after a ${operation}`);
+      }
+      if (!keepsFailedJobs(backend)) return;
+      await session.fail(job);
+      await backend.retryFailed(job.id, session.queue);
+      expectSame((await session.take()).crashes, undefined, 'crashes of a retried job');
+    },
+  ),
   lostCase('an ack settles no delivery that came before it', async (session) => {
     await session.pushAll(['first', 'second']);
     const jobs = await session.takeMany(2);

@@ -162,6 +162,14 @@ export const rabbitMqMutants: SourceMutants = {
     patches: [code('message', 'attempts: changes.attempts ?? (isCount', 'attempts: (isCount')],
     caughtBy: caughtBy('attempts: a release adds 1 to attempts and 0 to deferrals'),
   },
+  'rabbitmq runs a redelivered job without storing its crash count': {
+    patches: [
+      code('redeliveries', 'this.#needsCopy(item) &&', '!this.#isClassic && this.#needsCopy(item) &&'),
+    ],
+    caughtBy: caughtBy(
+      'lost: crashes, if reported, count only unsettled deliveries, until a failed job is retried',
+    ),
+  },
   'rabbitmq releases at once what has a delay': {
     patches: [code('settle', 'delaySeconds: settlement.delaySeconds,', 'delaySeconds: 0,')],
     caughtBy: caughtBy('delays: a released job waits for its delay'),
