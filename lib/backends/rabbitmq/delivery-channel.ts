@@ -11,6 +11,8 @@ import { brokerText, replyCodeOf } from './errors.js';
  * name a different message on another one. When the channel closes, the broker redelivers every unsettled job.
  */
 export class DeliveryChannel {
+  /** How many of the latest deliveries were all flagged as redelivered. */
+  redeliveriesInARow = 0;
   readonly #timeoutMs: number;
   readonly #lost = new AbortController();
   /**
@@ -77,6 +79,7 @@ export class DeliveryChannel {
 
   delivered(message: Message): void {
     this.#unsettled.add(message.fields.deliveryTag);
+    this.redeliveriesInARow = message.fields.redelivered ? this.redeliveriesInARow + 1 : 0;
   }
 
   /** Sends the ack at the end of this tick. Returns false if the channel is closed or the delivery was already settled. */

@@ -163,8 +163,10 @@ export class RabbitMqBackend
     return translateErrors('hasReadyJobs()', checking);
   }
 
-  count(queue: string): Promise<QueueCounts> {
-    return translateErrors('count()', countQueue(this.#receiving, queue));
+  async count(queue: string): Promise<QueueCounts> {
+    const counts = await translateErrors('count()', countQueue(this.#receiving, queue));
+    // During a slow copy, the queue would otherwise look empty to `--stop-when-empty`.
+    return { ...counts, ready: counts.ready + this.#redeliveries.countAdmitting(queue) };
   }
 
   clear(queue: string): Promise<number> {

@@ -6,6 +6,13 @@ import { carriedHeaders, levelAhead, receivedContent } from './message.js';
 import { sendMessage } from './publish.js';
 import type { Session } from './session.js';
 
+/**
+ * After its own crash, a broker flags its whole backlog. Without priority levels, the copies join the back of the queue, and
+ * no job would run until all were copied. So originals run after this many in a row. A job that crashes the worker then is
+ * at the front for the next channel, which counts it.
+ */
+const MOST_COPIES_IN_A_ROW = 1_000;
+
 export interface HeldMessage {
   readonly queue: string;
   readonly channel: DeliveryChannel;
@@ -26,6 +33,7 @@ export class Redeliveries {
   readonly #isClassic: boolean;
   readonly #replacing = new Set<Promise<boolean>>();
   readonly #suspects = new Set<HeldMessage>();
+  readonly #admitting = new Set<ReceivedItem>();
   #hasWarned = false;
 
   constructor(publishing: Connection) {
@@ -40,15 +48,26 @@ export class Redeliveries {
 
   /** Resolves to false if the item was replaced or lost, and to true once it may run. Never rejects. */
   async admit(session: Session, item: ReceivedItem): Promise<boolean> {
+    if (this.isReady(item)) return !item.receipt.channel.closed;
     const { receipt } = item;
-    if (this.#needsCopy(item) && (await this.#replace(receipt))) return false;
-    if (this.#isSuspect(item)) {
-      this.#suspects.add(receipt);
-      await session.confirmSettlements();
+    this.#admitting.add(item);
+    try {
+      if (this.#needsCopy(item) && (await this.#replace(receipt))) return false;
+      if (this.#isSuspect(item)) {
+        this.#suspects.add(receipt);
+        await session.confirmSettlements();
+      }
+      // If this job killed the process between another job's copy and its ack, both messages would stay.
+      await this.replaced();
+      return !receipt.channel.closed;
+    } finally {
+      this.#admitting.delete(item);
     }
-    // If this job killed the process between another job's copy and its ack, both messages would stay.
-    await this.replaced();
-    return !receipt.channel.closed;
+  }
+
+  /** Counts the jobs that have left the broker's queue, but have not reached the caller. */
+  countAdmitting(queue: string): number {
+    return [...this.#admitting].filter((item) => item.queue === queue).length;
   }
 
   /** Resolves when no message is being replaced. */
@@ -82,6 +101,8 @@ export class Redeliveries {
   /** The status of a tracked job counts its crashes, and an item that cannot be decoded never runs. */
   #needsCopy(item: ReceivedItem): boolean {
     if (!this.#isClassic || !item.receipt.message.fields.redelivered) return false;
+    const goesToBack = this.#publishing.settings.maxPriority === null;
+    if (goesToBack && item.receipt.channel.redeliveriesInARow > MOST_COPIES_IN_A_ROW) return false;
     const decoded = decodeItem(item);
     return decoded.kind === 'job' && decoded.job.body.track === undefined;
   }

@@ -134,6 +134,34 @@ describe.runIf(isTested('rabbitmq'))('crashes on a classic queue', () => {
     for (const job of jobs) expect((await nextItem(backend, 'q')).body).toBe(job.body);
   });
 
+  it('a job counts as ready while its copy is not stored yet', async () => {
+    const { backend, wire, crash, ready } = await open(jobsOf(1));
+    await crash();
+    let isPublished = false;
+    // Drops the publish and its content frames, which have the types 2 and 3.
+    wire.rewrite(({ method, bytes }) => {
+      isPublished ||= method === 'basic.publish';
+      return method === 'basic.publish' || bytes[0] === 2 || bytes[0] === 3 ? Buffer.alloc(0) : bytes;
+    });
+    await consume(backend);
+    await waitFor('the publish', () => isPublished);
+    expect([await ready(), (await backend.count('q')).ready]).toEqual([0, 1]);
+    wire.cut();
+  });
+
+  it(
+    'without priorities, jobs start before a redelivered backlog is copied',
+    { tags: ['release'] },
+    async () => {
+      const jobs = jobsOf(1_200);
+      const { backend, crash } = await open(jobs, { maxPriority: 0 });
+      await crash(jobs.length);
+      const items = await backend.reserve(['q'], 20);
+      expect(items).toHaveLength(20);
+      expect(items.map(idOf)).not.toContain(jobs[0]?.id);
+    },
+  );
+
   it('an invalid count is ignored', async () => {
     const { backend, channel, name, crash } = await open([]);
     for (const crashes of ['9', -1, 1.5, { many: true }]) {
