@@ -101,15 +101,7 @@ export async function openConsumer(
     reportsLoss = false;
     onLost(deliveries.lost.reason as Error);
   };
-  /** Set while items wait to be admitted. Later items wait behind them. */
-  let passing: Promise<void> | undefined;
-  const passInOrder = (item: ReceivedItem): void => {
-    const passed = Promise.all([redeliveries.admit(session, item), passing]).then(([isAdmitted]) => {
-      if (passing === passed) passing = undefined;
-      if (isAdmitted && !deliveries.closed) onItem(item);
-    });
-    passing = passed;
-  };
+  const arrivals = admitInOrder(session, redeliveries, onItem);
   const take = (message: ConsumeMessage | null): void => {
     if (message === null) {
       session.declarations.forget(queue);
@@ -120,8 +112,7 @@ export async function openConsumer(
     deliveries.delivered(message);
     const item = reservedItem(session, queue, deliveries, message);
     if (isStopped) void redeliveries.requeue(item.receipt);
-    else if (passing === undefined && redeliveries.isReady(item)) onItem(item);
-    else passInOrder(item);
+    else arrivals.add(item);
   };
   let consuming: Promise<Replies.Consume> | undefined;
   const cancel = async (consumerTag: string): Promise<void> => {
@@ -151,9 +142,23 @@ export async function openConsumer(
     await endsWithin(confirmTimeoutMs, cancelling);
     isStopped = true;
     void Promise.allSettled([cancelling]).then(() => deliveries.closeWhenSettled());
-    await passing;
+    await arrivals.passed();
   };
   return { stop: () => (stopping ??= stop()) };
+}
+
+/** Passes a consumer's items on. While one waits to be admitted, later items wait behind it. */
+function admitInOrder(session: Session, redeliveries: Redeliveries, onItem: ConsumeOptions['onItem']) {
+  let last: Promise<void> | undefined;
+  const add = (item: ReceivedItem): void => {
+    if (last === undefined && redeliveries.isReady(item)) return onItem(item);
+    const passing = Promise.all([redeliveries.admit(session, item), last]).then(([isAdmitted]) => {
+      if (last === passing) last = undefined;
+      if (isAdmitted && !item.receipt.channel.closed) onItem(item);
+    });
+    last = passing;
+  };
+  return { add, passed: () => last };
 }
 
 function consumerCancelled(queue: string): Error {
