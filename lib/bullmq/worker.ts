@@ -90,7 +90,10 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
     checkWorkerOptions(opts);
     if (!processor) throw unsupported('A Worker without a processor', USE_PROCESSOR);
     if (typeof processor !== 'function')
-      throw unsupported('A sandboxed processor', 'Import its function, and pass that.');
+      throw unsupported(
+        'A sandboxed processor',
+        'Import its function and pass that, or use a native job with `isolated: true`.',
+      );
     super(name, opts, opts.lockDuration);
     this.opts = {
       prefix: 'bull',

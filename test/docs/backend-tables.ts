@@ -34,7 +34,7 @@ const MEANINGS: { readonly [Name in keyof Capabilities]: string } = {
   exactCounts: 'Exact job counts',
   extend: 'Renewable leases',
   fencedSettlement: 'A worker that lost a job cannot ack or fail it',
-  countsCrashes: 'Crash loops are detected',
+  countsCrashes: 'A crash counts as an attempt',
   freeDeferral: 'Deferring or requeueing uses no attempt',
   keepsOrder: 'FIFO within a priority',
   keepsPlace: 'A requeued job keeps its position',

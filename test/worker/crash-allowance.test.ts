@@ -67,3 +67,21 @@ test('a job whose leases ran out in worker after worker fails permanently', asyn
   await fixture.worker({}, OUTCOMES).processNext(1);
   expect(fixture.events).toMatchObject([{ cause: 'crash-limit', attempts: 5 }]);
 });
+
+test.each([
+  [3, 3, true],
+  [3, 4, false],
+  [0, 1, true],
+  [0, 2, false],
+])(
+  'with an allowance of %i, a job for which a broker reports %i crashes runs again: %s',
+  async (crashAllowance, crashes, runs) => {
+    const backend = new Attempted(0, false);
+    backend.reserve = async (...args) =>
+      (await backend.inner.reserve(...args)).map((item) => ({ ...item, crashes }));
+    const fixture = new WorkerFixture(backend);
+    await fixture.push('a');
+    await fixture.worker({ crashAllowance }).processNext(1);
+    expect(backend.applied).toEqual([runs ? 'ack' : 'fail']);
+  },
+);

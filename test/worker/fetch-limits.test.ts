@@ -158,7 +158,7 @@ describe('concurrency per queue', () => {
 });
 
 describe('a job that a long poll receives when the slots are taken', () => {
-  /** Two jobs of `b` hold the slots, and a job of `a` has arrived. The lease is 0.3 seconds. */
+  /** Two jobs of `b` hold the slots, and a job of `a` has arrived, which cannot be resent. The lease is 0.3 seconds. */
   async function arrive() {
     const fixture = new WorkerFixture(new ScriptedBackend(0.3));
     const { inner } = fixture.backend;
@@ -175,6 +175,7 @@ describe('a job that a long poll receives when the slots are taken', () => {
     await fill(fixture, { b: 2 });
     await eventually('both slots to be taken', () => fixture.begun.length === 2);
     await fill(fixture, { a: 1 });
+    fixture.backend.store = () => Promise.reject(new Error('The worker may not send.'));
     await sleep(1_000);
     return { fixture, gate, ...started };
   }

@@ -38,7 +38,7 @@ const fill = (fixture: WorkerFixture, queue: string, length: number) =>
   );
 
 /** Gives an idle worker with one slot a job that does not end, and then a job on its other queue. */
-async function busyWorker(options: object) {
+async function busyWorker(options: object, { attempts = 0, maySend = true } = {}) {
   const fixture = new WorkerFixture(new LongPollingBackend(32));
   const gate = deferred();
   fixture.handler = () => gate.promise;
@@ -47,16 +47,32 @@ async function busyWorker(options: object) {
   await sleep(100);
   await fill(fixture, 'a', 1);
   await eventually('the long job', () => fixture.begun.length === 1);
+  const { backend } = fixture;
+  backend.store = (jobs) =>
+    backend.inner.store(jobs.map((job) => ({ ...job, header: { ...job.header, attempts } })));
   await fill(fixture, 'b', 1);
-  await sleep(10_000);
+  if (!maySend) backend.store = async () => [{ status: 'refused', error: new Error('Access denied.') }];
+  await sleep(2_000);
   const stop = () => (worker.stop(), gate.resolve(), ended);
-  return { counts: () => fixture.backend.count('b'), stop };
+  return { backend, counts: () => fixture.backend.count('b'), stop };
 }
 
-test.each([{}, { maxTimeSeconds: 8 }])(
-  'a job from a long poll goes back to other workers if no slot becomes free (%j)',
-  async (options) => {
-    const { counts, stop } = await busyWorker(options);
+test('a new job from a long poll is resent if no slot is free, which spends no attempt', async () => {
+  const { backend, counts, stop } = await busyWorker({});
+  expect(await counts()).toMatchObject({ ready: 1, reserved: 0 });
+  expect(backend.applied).toEqual(['ack']);
+  await stop();
+});
+
+test.each([
+  [{}, { attempts: 1 }],
+  [{ maxTimeSeconds: 8 }, { attempts: 1 }],
+  [{}, { maySend: false }],
+])(
+  'a job that cannot be resent is held, and then goes back to other workers (%j, %j)',
+  async (options, job) => {
+    const { counts, stop } = await busyWorker(options, job);
+    await sleep(8_000);
     expect(await counts()).toMatchObject({ reserved: 1 });
     await sleep(25_000);
     expect(await counts()).toMatchObject({ ready: 1 });

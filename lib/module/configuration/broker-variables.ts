@@ -34,7 +34,7 @@ export const RABBITMQ_OPTIONS = {
   queueType: {
     schema: v.unwrap(RABBITMQ.entries.queueType),
     variable: 'QUEUE_RABBITMQ_<NAME>_QUEUE_TYPE',
-    summary: '`classic` or `quorum`. Quorum queues are replicated and count crashes, but have no priorities.',
+    summary: '`classic` or `quorum`. Quorum queues are replicated, but have no priorities.',
     defaultText: 'classic',
   },
   delays: {

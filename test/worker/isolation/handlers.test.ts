@@ -22,7 +22,7 @@ describe('in a child', () => {
     const job = await shared.push(new Heavy({ act: 'report', secret }));
     expect(await job.result()).toEqual({ secret, at: new Date(5), size: 1n, bytes: Buffer.from('a') });
     expect(await job.status()).toMatchObject({ progress: { secret: '[redacted]' } });
-    expect(JSON.stringify(await job.logs())).toContain('line [redacted]');
+    expect((await job.details())!.log.lines).toMatchObject([{ text: 'line [redacted]' }]);
     await shared.logged('handler.logged');
   });
 

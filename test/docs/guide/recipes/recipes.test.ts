@@ -17,7 +17,6 @@ import {
 import { migrateSqlQueue } from '@kinetis/nestjs-queue/sql';
 import { advanceTime, drain, recordQueues, runJob } from '@kinetis/nestjs-queue/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { CheckPrime, Primes } from './primes.js';
 import { scaleWorkers } from './scale-workers.js';
 import { limits, SendWebhook } from './send-webhook.job.js';
 import { Files, Uploads } from './uploads.js';
@@ -33,15 +32,6 @@ async function appWith(...providers: Provider[]) {
   onTestFinished(() => app.close());
   return app;
 }
-
-test('the thread pool returns results, and replaces a thread that threw', async () => {
-  const app = await appWith(Primes);
-  const check = (number: bigint) => runJob(app, new CheckPrime({ number }), { track: true });
-
-  expect(await check(7n)).toMatchObject({ status: { result: true } });
-  expect(await check(-1n)).toMatchObject({ outcome: 'failed' });
-  expect(await check(8n)).toMatchObject({ status: { result: false } });
-});
 
 test('a payload that is too large for a job reaches the handler', async () => {
   const files = new Map<string, string>();

@@ -1,0 +1,115 @@
+import { expect, onTestFinished, test } from 'vitest';
+import { sleep } from '../../lib/internal/time.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { deferred, eventually, waitFor } from '../support/eventually.js';
+import { passInSteps, useVirtualTime } from '../support/time.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
+
+useVirtualTime();
+
+const queues = ['a', 'b', 'c'];
+const ownSlots = new Map(queues.map((queue) => [queue, 4]));
+
+test.each([
+  ['after a while', { crashMs: 20 }],
+  ['at once', {}],
+  ['with more attempts than its neighbours', { crashMs: 20, maxAttempts: 8 }],
+  ['at once, with more attempts', { maxAttempts: 8 }],
+  ['with an allowance of 1', { crashMs: 20, options: { crashAllowance: 1 } }],
+  ['next to queues with their own slots', { maxAttempts: 8, options: { concurrencyByQueue: ownSlots } }],
+  ['next to other workers of its process', { crashMs: 20, workers: queues.map((queue) => [queue]) }],
+])(
+  'a job that kills its worker %s fails alone',
+  async (_, { crashMs, maxAttempts, options, workers = [queues] }) => {
+    const backend = new ScriptedBackend(0.5);
+    const producer = new WorkerFixture(backend);
+    await producer.push('culprit', { queue: 'a', maxAttempts });
+    for (let n = 1; n < 30; n += 1) await producer.push(String(n), { queue: queues[n % 3] });
+    const never = deferred().promise;
+    const startProcess = (): void => {
+      let isDead = false;
+      const own = Object.create(backend, { capabilities: { value: backend.capabilities } });
+      for (const name of ['reserve', 'waitForWork', 'settle'])
+        own[name] = (...args) => (isDead ? never : backend[name](...args));
+      const fixture = new WorkerFixture(own);
+      fixture.handler = async (_delivery, { label }) => {
+        if (label !== 'culprit') return sleep(100);
+        if (crashMs) await sleep(crashMs);
+        isDead = true;
+        startProcess();
+        return never;
+      };
+      for (const watched of workers)
+        void fixture.worker({ queues: watched, concurrency: 10, ...options }).run();
+    };
+    startProcess();
+    const ends = () => backend.applied.filter((operation) => operation === 'ack' || operation === 'fail');
+    await waitFor('all jobs to end', async () => (await passInSteps(0.2, 5), ends().length === 30));
+    expect(ends().filter((operation) => operation === 'fail')).toHaveLength(1);
+  },
+);
+
+/** A worker whose jobs run until the test ends them. */
+function holdingWorker() {
+  const fixture = new WorkerFixture();
+  const { backend } = fixture;
+  const running = new Map<string, () => void>();
+  fixture.handler = (_, { label }) =>
+    new Promise<void>((end) => running.set(label, end)).then(() => running.delete(label));
+  const worker = fixture.worker({ concurrency: 5 });
+  void worker.run();
+  onTestFinished(() => worker.stopFetching());
+  const push = async (label: string, attempts = 0, maxAttempts = 1) => {
+    backend.store = (jobs) =>
+      backend.inner.store(jobs.map((job) => ({ ...job, header: { ...job.header, attempts } })));
+    await fixture.push(label, { maxAttempts });
+    await sleep(50);
+  };
+  const end = async (label: string) => (running.get(label)!(), sleep(50));
+  return { push, end, running: () => [...running.keys()] };
+}
+
+test('after one crash, jobs still run together, and so do ordinary retries', async () => {
+  const { push, running } = holdingWorker();
+  for (const label of ['a', 'b']) await push(label, 1);
+  for (const label of ['c', 'd']) await push(label, 5, 10);
+  expect(running()).toEqual(['a', 'b', 'c', 'd']);
+});
+
+test('a job near its limit waits for short neighbours, and later jobs wait for it', async () => {
+  const { push, end, running } = holdingWorker();
+  await push('short');
+  await push('at risk', 2);
+  await push('later');
+  expect(running()).toEqual(['short']);
+  await end('short');
+  expect(running()).toEqual(['at risk']);
+  await end('at risk');
+  expect(running()).toEqual(['later']);
+});
+
+test('a neighbour that runs for hours stops neither the other jobs nor, in the end, the job near its limit', async () => {
+  const { push, end, running } = holdingWorker();
+  await push('long');
+  await passInSteps(10, 200);
+  await push('at risk', 3);
+  await push('later');
+  expect(running()).toEqual(['long', 'later']);
+  await end('later');
+  await passInSteps(400, 200);
+  expect(running()).toEqual(['long', 'at risk']);
+});
+
+test('a job that runs alone for hours lets other jobs start, except possible culprits', async () => {
+  const { push, end, running } = holdingWorker();
+  await push('long', 3);
+  await push('suspect', 4, 10);
+  await push('at risk', 3);
+  await push('new');
+  await passInSteps(400, 200);
+  expect(running()).toEqual(['long', 'new']);
+  await end('new');
+  await end('long');
+  await passInSteps(20, 200);
+  await eventually('one of them', () => running().length > 0);
+});
