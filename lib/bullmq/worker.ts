@@ -55,6 +55,7 @@ const LONGEST_HOLD_MS = 30_000;
 /** Every other warning or error of the native worker becomes an `error` event. */
 const EXPECTED = new Set([
   'job.reclaimed',
+  'job.runs-alone',
   'job.still-running',
   'job.progress-dropped',
   'job.already-failed',

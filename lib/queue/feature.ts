@@ -260,6 +260,8 @@ interface Redelivery {
   readonly losesPlace?: true;
   /** A copy of the job is already in its queue, so this message is only deleted. */
   readonly isResent?: true;
+  /** The job has not run and cannot loop quickly, so it does not count towards a rate. */
+  readonly refundsStart?: true;
 }
 
 /** Jobs that an ack stores. */

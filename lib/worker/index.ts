@@ -1,7 +1,7 @@
 export { expiryOf } from './delivery/expiry.js';
 export * from './health-server.js';
 export * from './inline-runner.js';
-export { guardChild, isIsolatedProcess } from './isolation/child-guard.js';
+export { ChildGuard, isIsolatedProcess } from './isolation/child-guard.js';
 export { ChildPool } from './isolation/child-pool.js';
 export { ChildRunner } from './isolation/child-runner.js';
 export { parentChannel } from './isolation/protocol.js';

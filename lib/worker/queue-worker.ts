@@ -312,7 +312,7 @@ export class QueueWorker {
     const isolated = IsolatedJobs.of(this.#context, this.#stopped.signal, {
       waiting: () => waiting.all(),
       expire: () => waiting.expire(),
-      wake: () => this.#slots.wake(),
+      slots: this.#slots,
       restartFetching: () => void this.#fetchLoop?.restart(),
     });
     const parts = { options, isolated, slots: this.#slots, chunks: this.#chunks };

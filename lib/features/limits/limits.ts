@@ -220,10 +220,10 @@ async function renewAll(
   return LIMITS_RENEWAL_MS;
 }
 
-/** A job that is requeued without running keeps its start, or it could be redelivered in a busy loop. */
+/** A job that is requeued without running usually keeps its start, or it could be redelivered in a busy loop. */
 function onDropped(refund: (delivery: HeldDelivery) => void): NonNullable<Feature['afterRun']> {
-  return (delivery, { action }) => {
-    if (delivery.isSkipped && endsJob(action)) refund(delivery);
+  return (delivery, verdict) => {
+    if ((delivery.isSkipped && endsJob(verdict.action)) || 'refundsStart' in verdict) refund(delivery);
     return undefined;
   };
 }

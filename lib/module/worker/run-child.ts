@@ -1,6 +1,6 @@
 import { type INestApplicationContext, Logger } from '@nestjs/common';
 import { errorText } from '../../queue/index.js';
-import { ChildRunner, guardChild, parentChannel, type WorkerLog } from '../../worker/index.js';
+import { ChildGuard, ChildRunner, parentChannel, type WorkerLog } from '../../worker/index.js';
 import type { GivenWorkerOptions } from '../configuration/worker-options.js';
 import type { QueueRuntime } from '../queue-runtime.js';
 import { planWorkers } from './build-worker.js';
@@ -20,7 +20,7 @@ export async function runChild(
   given: GivenWorkerOptions,
   log: WorkerLog,
 ): Promise<number> {
-  const limitMemory = guardChild();
+  const guard = new ChildGuard();
   const parent = parentChannel();
   let app: INestApplicationContext;
   let runner: ChildRunner;
@@ -28,7 +28,7 @@ export async function runChild(
     app = await createApplication(module, options, (application) => addIdleWorkers(application, given));
     await options.configure?.(app);
     const dependencies = queueApplicationOf(app).workerDependencies({ joinsTransaction: false });
-    runner = new ChildRunner({ ...dependencies, logger: new NestWorkerLogger(), log, parent, limitMemory });
+    runner = new ChildRunner({ ...dependencies, logger: new NestWorkerLogger(), log, parent, guard });
   } catch (error) {
     await parent.call('bootFailed', errorText(error).message);
     return 1;

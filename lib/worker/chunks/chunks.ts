@@ -6,6 +6,7 @@ import type { ChunkHandler } from '../../jobs/index.js';
 import type { Feature, HeldDelivery } from '../../queue/index.js';
 import { attemptWithCrashes } from '../crashes/crash-limit.js';
 import type { Delivery } from '../delivery/delivery.js';
+import { wasRequeued } from '../delivery/verdict.js';
 import type { Slots } from '../fetch/slots.js';
 import { jobsOn, type WorkerDependencies, type WorkerOptions } from '../options.js';
 import { Chunk, type ChunkSettings } from './chunk.js';
@@ -125,10 +126,8 @@ export class Chunks implements Feature {
       queue.hasSuspects = true;
     }
     // If a requeued job waited for more jobs again, the next group could take its slot in every round.
-    // A delivery raises the serial by two at most.
-    const wasRequeued =
-      job.body.group !== undefined && job.header.serial > 2 * (job.attempts + job.deferrals);
-    const mayWait = handler.waitSeconds > 0 && !queue.hasSuspects && !queue.isOverdue && !wasRequeued;
+    const hasLostTurn = job.body.group !== undefined && wasRequeued(job);
+    const mayWait = handler.waitSeconds > 0 && !queue.hasSuspects && !queue.isOverdue && !hasLostTurn;
     if (isFull || this.#isClosed || !mayWait) this.#makeReady(gathering);
     else if (queue.isCrowded(this.#slots.concurrencyOf(job.queue)))
       this.#makeReady(this.#fullestOf(gathering));

@@ -55,7 +55,7 @@ interface Turn {
 class SharedProcess {
   readonly workers = new Set<RunAlone>();
   readonly slotFreed = new Wakeup();
-  /** Since when each requeued job waits for its turn, by id. */
+  /** Since when each requeued job waits for its turn, by id and attempt. */
   readonly waitingSince = new Map<string, number>();
   turn: Turn | null = null;
 }
@@ -121,7 +121,7 @@ export class RunAlone implements Feature {
   /** It waits until the fetching has stopped, or the job would come straight back. */
   async #makeRoom(delivery: Delivery, { suspended }: Turn): Promise<Verdict> {
     await unlessAborted(suspended, delivery.signal);
-    return requeue(new Error(OTHER_RUNS_ALONE));
+    return requeue(new Error(OTHER_RUNS_ALONE), { delaySeconds: 0, refundsStart: true });
   }
 
   /** A job at risk may be later in the same poll, or on its way in another. A suspect could crash before it is seen. */
@@ -153,7 +153,6 @@ export class RunAlone implements Feature {
     const isAlone = await unlessAborted(this.#drain(turn, longestDrainMs(waitedMs)), delivery.signal);
     if (isAlone === null || (!isAlone && how === 'drain')) return this.#requeue(delivery, MUST_RUN_ALONE);
 
-    this.#process.waitingSince.delete(delivery.job.id);
     turn.timer = inCleanContext(() => setTimeout(() => this.#endTurn(), LONGEST_ALONE_MS).unref());
     const neighbours = this.#neighbours().length;
     this.#worker.log.job('warn', 'job.runs-alone', delivery.job, null, { attemptsLeft, neighbours });
@@ -181,16 +180,20 @@ export class RunAlone implements Feature {
   }
 
   #requeue(delivery: Delivery, reason: string): Verdict {
-    return requeue(new Error(reason), requeueDelaySeconds(this.#waitedMs(delivery)));
+    return requeue(new Error(reason), {
+      delaySeconds: requeueDelaySeconds(this.#waitedMs(delivery)),
+      refundsStart: true,
+    });
   }
 
-  /** The first call for a job starts its clock. */
-  #waitedMs({ job }: Delivery): number {
+  /** The first call for an attempt starts its clock. */
+  #waitedMs(delivery: Delivery): number {
     const { waitingSince } = this.#process;
-    // A job that another process runs is never removed.
+    const key = `${delivery.job.id}/${this.#attemptOf(delivery)}`;
+    // This process does not learn when another one has run the job.
     if (waitingSince.size > MAX_REMEMBERED_JOBS) waitingSince.clear();
-    const since = waitingSince.get(job.id) ?? performance.now();
-    waitingSince.set(job.id, since);
+    const since = waitingSince.get(key) ?? performance.now();
+    waitingSince.set(key, since);
     return performance.now() - since;
   }
 

@@ -16,21 +16,31 @@ import {
   NOTHING_TO_DISPOSE,
   secretsOf,
 } from '../../jobs/index.js';
-import type { byHook, Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
+import type { Feature, HeldDelivery, Verdict } from '../../queue/index.js';
 import { EarlierResult } from '../../queue/reported-value.js';
 import { AckCommit } from '../../state/index.js';
 import type { Chunk } from '../chunks/chunk.js';
 import { type IsolatedRun, KILL_SECONDS } from '../isolation/isolated-run.js';
-import type { WorkerDependencies, WorkerOptions } from '../options.js';
-import { errorFields, type WorkerLog } from '../report/log.js';
-import { endSpan, type Reporter } from '../report/reporter.js';
+import { errorFields } from '../report/log.js';
+import { endSpan } from '../report/reporter.js';
 import { AbortState, TimeLimit } from './abort.js';
 import { Completion } from './completion.js';
+import type { SharedContext } from './context.js';
 import { expiryOf, verdictOnExpiry } from './expiry.js';
 import { Lease } from './lease.js';
 import { throughMiddleware } from './middleware.js';
-import type { SettlementResult, SettlementSender } from './settlement.js';
-import { fail, readable, rebuild, requeue, type RequeueOptions, SUCCEED, verdictOnError } from './verdict.js';
+import type { SettlementResult } from './settlement.js';
+import {
+  fail,
+  readable,
+  rebuild,
+  requeue,
+  type RequeueOptions,
+  SUCCEED,
+  threw,
+  type Thrown,
+  verdictOnError,
+} from './verdict.js';
 
 /**
  * A delivery only moves down this list, and may skip states. It is settled by whichever comes first of its handler, its
@@ -43,29 +53,7 @@ type State =
   | 'settled' // Listeners and hooks run, and the scope is disposed.
   | 'abandoned'; // It is settled, but its handler ignores the timeout and keeps the slot.
 
-/** What the job's code threw, which may be `undefined`. Null if it returned. */
-type Thrown = { readonly error: unknown } | null;
-
-const threw = (error: unknown): Thrown => ({ error });
-
-/** What the deliveries of one worker share. */
-export interface DeliveryContext extends Omit<WorkerDependencies, 'telemetry'> {
-  readonly options: WorkerOptions;
-  readonly features: readonly Feature[];
-  readonly having: ReturnType<typeof byHook>;
-  readonly telemetry: TelemetryGuard;
-  readonly log: WorkerLog;
-  readonly reporter: Reporter;
-  readonly sender: SettlementSender;
-  readonly watchdog: { watch(delivery: Delivery): void; checkLag(delivery: Delivery): void };
-  readonly slots: {
-    settlementSent(delivery: Delivery, verdict: Verdict): void;
-    settlementFailed(delivery: Delivery): void;
-  };
-  readonly onAbandoned: () => void;
-  /** For an abandoned delivery, whose `run()` cannot reject until its handler ends. */
-  readonly onInternalError: (error: unknown) => void;
-}
+export type DeliveryContext = SharedContext<Delivery>;
 
 /** The life of one delivery, from its reservation to the disposal of its scope. The methods are in that order. */
 export class Delivery implements HeldDelivery {
@@ -284,7 +272,7 @@ export class Delivery implements HeldDelivery {
   /** Returns the job to its queue without waiting for its handler. Does nothing if it is already being settled. */
   async requeue(reason: Error, how?: RequeueOptions): Promise<void> {
     this.stop(reason);
-    await this.#settle({ ...requeue(this.#abort.stopReason), ...how });
+    await this.#settle(requeue(this.#abort.stopReason, how));
   }
 
   #settle(verdict: Verdict): Promise<void> | undefined {
@@ -445,7 +433,9 @@ export class Delivery implements HeldDelivery {
 
   abort(reason: Error): void {
     this.#abort.abort(reason);
-    if (reason instanceof LeaseLostException) this.chunk?.stopWaitingFor(this);
+    if (!(reason instanceof LeaseLostException)) return;
+    this.chunk?.stopWaitingFor(this);
+    this.isolated?.killSoon();
   }
 
   /** Aborts the signal for a forced stop. If the handler then throws, the job is requeued. */

@@ -37,7 +37,9 @@ interface FailedAttempt {
   readonly job: object | null;
 }
 
-export type RequeueOptions = { readonly delaySeconds: number; readonly isResent?: true };
+type Requeue = Extract<Verdict, { action: 'requeue' }>;
+
+export type RequeueOptions = Pick<Requeue, 'delaySeconds' | 'isResent' | 'refundsStart'>;
 
 export const SUCCEED: Verdict = { action: 'succeed' };
 
@@ -45,8 +47,13 @@ export function fail(error: unknown, cause: FailureCause): Verdict {
   return { action: 'fail', error, cause };
 }
 
-export function requeue(error: unknown, delaySeconds = 0): Extract<Verdict, { action: 'requeue' }> {
-  return { action: 'requeue', error, delaySeconds };
+export function requeue(error: unknown, how?: RequeueOptions): Verdict {
+  return { action: 'requeue', error, delaySeconds: 0, ...how };
+}
+
+/** A delivery raises the serial by two at most, so a higher one shows a delivery that was neither an attempt nor a deferral. */
+export function wasRequeued({ header, attempts, deferrals }: QueuedJob): boolean {
+  return header.serial > 2 * (attempts + deferrals);
 }
 
 /** The retry policy: decides what happens to a job that threw. It does no I/O, and waits only for an async backoff. */
@@ -182,3 +189,8 @@ export function readable(thrown: unknown): unknown {
     return new Error('The job threw a value that cannot be read.');
   }
 }
+
+/** What the job's code threw, which may be `undefined`. Null if it returned. */
+export type Thrown = { readonly error: unknown } | null;
+
+export const threw = (error: unknown): Thrown => ({ error });

@@ -16,8 +16,6 @@ const LONGEST_WAIT_MS = 5_000;
 const LONGEST_COSTLY_WAIT_MS = 30_000;
 /** There, a job that can be resent for free leaves once the worker has had no slot for this long. */
 const RESEND_AFTER_MS = 1_000;
-/** How long an isolated job waits for a child that is busy. */
-const CHILD_WAIT_MS = { withLease: 4_000, withoutLease: 1_000 };
 /** Prefetched jobs start for this long without a break. Then timers, signals and sockets get their turn. */
 const SLICE_MS = 10;
 
@@ -118,7 +116,7 @@ export class WaitingArea {
 
   add(delivery: Delivery): void {
     if (this.#prefetches && this.#afterClose === null) {
-      if (this.#isSuspect(delivery)) this.#isPaused = true;
+      if (this.#mayHaveCrashed(delivery)) this.#isPaused = true;
       this.prefetch.isSuspended = this.#isPaused;
     }
     const waiting = this.#waiting;
@@ -169,7 +167,7 @@ export class WaitingArea {
   async resume(): Promise<void> {
     let suspects = 0;
     const { concurrency } = this.#options;
-    await this.requeue(REDELIVERED, (each) => this.#isSuspect(each) && (suspects += 1) > concurrency);
+    await this.requeue(REDELIVERED, (each) => this.#mayHaveCrashed(each) && (suspects += 1) > concurrency);
     this.#isPaused = false;
     this.startWaiting();
   }
@@ -188,7 +186,7 @@ export class WaitingArea {
   }
 
   /** Until it has used up its attempts, a job that crashes its workers looks like any job that is retried. */
-  #isSuspect({ job }: Delivery): boolean {
+  #mayHaveCrashed({ job }: Delivery): boolean {
     return (job.attempts > 1 && this.#capabilities.countsCrashes) || (job.crashes ?? 0) > 0;
   }
 
@@ -216,18 +214,11 @@ export class WaitingArea {
   /** When a job that still waits goes back to its queue. */
   #leavesAt(delivery: Delivery): number {
     const { startedAt } = delivery;
-    const { freeDeferral, extend } = this.#capabilities;
-    const isolated = this.#isolated;
-    if (!isolated?.covers(delivery)) {
-      if (this.#canResend(delivery)) return Math.min(startedAt, this.#startedJobAt) + RESEND_AFTER_MS;
-      return startedAt + (this.longestWaitMs ?? Infinity);
-    }
-    if (!freeDeferral && !this.#canResend(delivery))
-      return (isolated.lacksChild(delivery) ? performance.now() : startedAt) + LONGEST_COSTLY_WAIT_MS;
-    if (isolated.pool.outageSeconds > 0) return startedAt;
-    // Without leases, the wait counts towards the broker's own timeout, so not even a boot may prolong it.
-    if (!extend) return startedAt + CHILD_WAIT_MS.withoutLease;
-    return (isolated.expectsChild(delivery) ? performance.now() : startedAt) + CHILD_WAIT_MS.withLease;
+    const isResendable = this.#canResend(delivery);
+    const leavesAt = this.#isolated?.leavesAt(delivery, isResendable || this.#capabilities.freeDeferral);
+    if (leavesAt !== undefined) return leavesAt;
+    if (isResendable) return Math.min(startedAt, this.#startedJobAt) + RESEND_AFTER_MS;
+    return startedAt + (this.longestWaitMs ?? Infinity);
   }
 
   #canResend(delivery: Delivery, delaySeconds = 0): boolean {
@@ -238,10 +229,8 @@ export class WaitingArea {
   expire(): void {
     const now = performance.now();
     for (const delivery of this.#remove((each) => this.#leavesAt(each) <= now)) {
-      // While no child can boot, a delay lets the other jobs of the queue pass.
-      if (this.#isolated?.lacksChild(delivery))
-        void this.#requeue(delivery, NO_CHILD, this.#isolated.pool.outageSeconds, 'hold');
-      else void this.#requeue(delivery, WAITED_TOO_LONG, 0, 'hold');
+      const how = this.#isolated?.requeueOptionsOf(delivery);
+      void this.#requeue(delivery, how ? NO_CHILD : WAITED_TOO_LONG, how ?? { delaySeconds: 0 }, 'hold');
     }
     this.#expireAt(this.#waiting.reduce((first, each) => Math.min(first, this.#leavesAt(each)), Infinity));
   }
@@ -260,7 +249,7 @@ export class WaitingArea {
 
   requeue(reason: string, matches: (delivery: Delivery) => boolean, delaySeconds = 0): Promise<unknown> {
     return Promise.all(
-      this.#remove(matches).map((each) => this.#requeue(each, reason, delaySeconds, 'release')),
+      this.#remove(matches).map((each) => this.#requeue(each, reason, { delaySeconds }, 'release')),
     );
   }
 
@@ -283,13 +272,14 @@ export class WaitingArea {
   #requeue(
     delivery: Delivery,
     reason: string,
-    delaySeconds: number,
+    how: RequeueOptions,
     ifNotResent: 'hold' | 'release',
   ): Promise<void> {
-    const release = (): Promise<void> => this.#actions.requeue(delivery, reason, { delaySeconds });
+    const { delaySeconds } = how;
+    const release = (): Promise<void> => this.#actions.requeue(delivery, reason, how);
     const resend = async (): Promise<void> => {
       if (await sendCopy(this.#backend, delivery.job, delaySeconds))
-        return this.#actions.requeue(delivery, reason, { delaySeconds, isResent: true });
+        return this.#actions.requeue(delivery, reason, { ...how, isResent: true });
       this.#notResent.add(delivery);
       if (ifNotResent === 'release' || this.#afterClose === 'requeue') return release();
       delivery.reschedule();

@@ -1,4 +1,5 @@
 // Runs in a child, and ties its life to its worker alone.
+import { createHook } from 'node:async_hooks';
 import { Worker } from 'node:worker_threads';
 import { MEMORY_NOTICE, PARENT_VARIABLE } from './protocol.js';
 
@@ -7,11 +8,13 @@ const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGUSR2'];
 /** `enableShutdownHooks()` listens for these too. With a listener, native code that crashes would hang instead. */
 const CRASH_SIGNALS = ['SIGSEGV', 'SIGBUS', 'SIGILL', 'SIGFPE', 'SIGABRT', 'SIGTRAP'];
 
+/** How long the code of an earlier job may block the current one. */
+const LONGEST_LATE_MS = 5_000;
 export const BYTES_IN_MB = 1_024 * 1_024;
 
-/** A blocked child sees no event, so a thread watches its worker and its memory. It is a string, which survives bundlers. */
+/** A blocked child sees no event, so a thread watches over it. The code is a string, which survives bundlers. */
 const THREAD = `
-const { parentPid, limitMb, notice } = require('node:worker_threads').workerData;
+const { parentPid, notice, limitMb, longestLateMs, runsLateCode } = require('node:worker_threads').workerData;
 const { writeSync } = require('node:fs');
 const succeeds = (work) => {
   try {
@@ -24,7 +27,10 @@ const succeeds = (work) => {
 // Windows keeps the id of a dead parent.
 const hasParent = () =>
   process.platform === 'win32' ? succeeds(() => process.kill(parentPid, 0)) : process.ppid === parentPid;
+let lateSince = performance.now();
 while (hasParent()) {
+  if (Atomics.load(runsLateCode, 0) === 0) lateSince = performance.now();
+  else if (performance.now() - lateSince > Atomics.load(longestLateMs, 0)) break;
   const limit = Atomics.load(limitMb, 0);
   let bytes = 0;
   if (limit > 0) succeeds(() => (bytes = process.memoryUsage.rss()));
@@ -32,7 +38,7 @@ while (hasParent()) {
     succeeds(() => writeSync(2, notice));
     break;
   }
-  Atomics.wait(limitMb, 0, limit, limit > 0 ? 20 : 200);
+  Atomics.wait(limitMb, 0, limit, limit > 0 ? 20 : 100);
 }
 succeeds(() => process.kill(-process.pid, 'SIGKILL'));
 process.kill(process.pid, 'SIGKILL');
@@ -56,17 +62,39 @@ export function isIsolatedProcess(): boolean {
   return parentPid !== null;
 }
 
-/** Starts the guard. The returned function sets the limit of resident memory, or removes it. */
-export function guardChild(): (maxMemoryMb: number | undefined) => void {
-  takeOverSignals();
-  const limitMb = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-  const workerData = { parentPid, limitMb, notice: `${MEMORY_NOTICE}\n` };
-  // The thread keeps the process alive until it has killed the whole group. It must not load the application's preloads.
-  // oxlint-disable-next-line no-new -- Nothing talks to the thread.
-  new Worker(THREAD, { eval: true, workerData, execArgv: [], env: {} });
-  return (maxMemoryMb = 0) => {
-    if (Atomics.exchange(limitMb, 0, maxMemoryMb) < maxMemoryMb) Atomics.notify(limitMb, 0);
-  };
+const sharedNumber = (): Int32Array => new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+
+/** Kills the process if its worker is gone, if it exceeds its memory, or if code that an earlier job has left blocks it. */
+export class ChildGuard {
+  readonly #shared = { limitMb: sharedNumber(), longestLateMs: sharedNumber(), runsLateCode: sharedNumber() };
+
+  constructor() {
+    takeOverSignals();
+    const workerData = { ...this.#shared, parentPid, notice: `${MEMORY_NOTICE}\n` };
+    // The thread keeps the process alive until it has killed the whole group. It must not load the application's preloads.
+    new Worker(THREAD, { eval: true, workerData, execArgv: [], env: {} }).ref();
+  }
+
+  /** Late code is stopped well before the job's timeout, so that the job can run again in a new process. */
+  startJob(maxMemoryMb = 0, timeoutSeconds = Infinity): void {
+    const { limitMb, longestLateMs } = this.#shared;
+    Atomics.store(longestLateMs, 0, Math.min(LONGEST_LATE_MS, (timeoutSeconds * 1_000) / 2));
+    Atomics.store(limitMb, 0, maxMemoryMb);
+    if (maxMemoryMb > 0) Atomics.notify(limitMb, 0);
+  }
+
+  endJob(): void {
+    Atomics.store(this.#shared.limitMb, 0, 0);
+  }
+
+  /** `isLate` is called before each callback, and says whether that belongs to an earlier job. */
+  watchCallbacks(isLate: () => boolean): void {
+    const { runsLateCode } = this.#shared;
+    createHook({
+      before: () => void (runsLateCode[0] = Number(isLate())),
+      after: () => void (runsLateCode[0] = 0),
+    }).enable();
+  }
 }
 
 /** The application's listeners would close it in the middle of a job. */

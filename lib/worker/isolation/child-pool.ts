@@ -16,6 +16,8 @@ export interface PoolUser {
   readonly log: WorkerLog;
   /** How many of its jobs wait for a child. */
   waiting(): number;
+  /** It has no free slot. */
+  isFull(): boolean;
   /** Called when a child has become idle or has ended, or when the pool has failed or may try again. */
   onPoolChanged(): void;
 }
@@ -88,7 +90,12 @@ export class ChildPool {
   release(child: Child): void {
     if (child.isRetired) return void this.#end(child);
     const idleMs = Math.min(this.#settings.idleSeconds * 1_000, LONGEST_TIMER_MS);
-    this.#idle.push({ child, timer: setTimeout(() => this.#endIfIdle(child), idleMs) });
+    const timer = setTimeout(() => {
+      // Other jobs may have taken the slots during the boot. If the child ended now, its job would lose every such race.
+      if (child.isFresh && [...this.users].some((user) => user.isFull())) timer.refresh();
+      else this.#endIfIdle(child);
+    }, idleMs);
+    this.#idle.push({ child, timer });
     this.#changed();
   }
 

@@ -8,7 +8,7 @@ import { throughMiddleware } from '../delivery/middleware.js';
 import { readable } from '../delivery/verdict.js';
 import type { WorkerDependencies } from '../options.js';
 import { errorFields, WorkerLog } from '../report/log.js';
-import { BYTES_IN_MB } from './child-guard.js';
+import { BYTES_IN_MB, type ChildGuard } from './child-guard.js';
 import type { FlowResult, ParentChannel, RunOutcome, RunRequest } from './protocol.js';
 import { pack, type Packed, unpack } from './transfer.js';
 
@@ -16,7 +16,7 @@ interface Dependencies extends Omit<WorkerDependencies, 'connection'> {
   readonly parent: ParentChannel;
   /** For the entries that belong to no job. */
   readonly log: WorkerLog;
-  limitMemory(maxMemoryMb: number | undefined): void;
+  readonly guard: ChildGuard;
 }
 
 interface Run {
@@ -39,17 +39,20 @@ export class ChildRunner {
 
   constructor(dependencies: Dependencies) {
     this.#dependencies = dependencies;
+    dependencies.guard.watchCallbacks(() => {
+      const owner = this.#owner.getStore();
+      return this.#current !== null && owner !== undefined && owner !== this.#current;
+    });
     process.on('unhandledRejection', (error) => this.#onUnhandled(error, 'unhandledRejection'));
     process.on('uncaughtException', (error, origin) => this.#onUnhandled(error, origin));
   }
 
   async run(request: RunRequest): Promise<RunOutcome> {
-    const { parent, registry, limitMemory, inContext = (work) => work() } = this.#dependencies;
+    const { parent, registry, guard, inContext = (work) => work() } = this.#dependencies;
     const { maxMemoryMb } = request;
     const isTooLarge = (): boolean => maxMemoryMb !== undefined && memoryMb() > maxMemoryMb;
     parent.notify('started');
     if (isTooLarge()) return { type: 'tooLarge', memoryMb: memoryMb() };
-    limitMemory(maxMemoryMb);
     const outcome = await new Promise<RunOutcome>((end, reject) => {
       const job = new QueuedJob({ ...request, handle: null });
       const definition = registry.find(job.class);
@@ -62,10 +65,11 @@ export class ChildRunner {
         end,
       };
       this.#current = run;
+      guard.startJob(maxMemoryMb, definition?.timeoutSeconds ?? undefined);
       inCleanContext(() => this.#owner.run(run, () => inContext(() => this.#handle(run)))).then(end, reject);
     });
     this.#current = null;
-    limitMemory(undefined);
+    guard.endJob();
     if (isTooLarge()) parent.notify('retire');
     return outcome;
   }
@@ -78,7 +82,7 @@ export class ChildRunner {
   async #handle(run: Run): Promise<RunOutcome> {
     const { scopes, middleware = [], telemetry } = this.#dependencies;
     const { job, definition, log, request, controller } = run;
-    const guard = new TelemetryGuard(telemetry, request.connection, (...args) => log.observerFailed(...args));
+    const hooks = new TelemetryGuard(telemetry, request.connection, (...args) => log.observerFailed(...args));
     const delivery = this.#deliveryOf(run);
     const scope = scopes.open(definition, delivery);
     let returned: unknown;
@@ -90,8 +94,8 @@ export class ChildRunner {
         if (definition === null) throw notInChild(job);
         const instance = rebuildJob(definition, job.body);
         isRebuilt = true;
-        const span = guard.continueJob(job, request.carrier);
-        return (returned = await guard.within(span, job, () => scope.handle(instance)));
+        const span = hooks.continueJob(job, request.carrier);
+        return (returned = await hooks.within(span, job, () => scope.handle(instance)));
       });
       return outcomeOfResult(job, returned);
     } catch (error) {

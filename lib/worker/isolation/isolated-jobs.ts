@@ -1,14 +1,26 @@
 import type { Delivery, DeliveryContext } from '../delivery/delivery.js';
+import { type RequeueOptions, wasRequeued } from '../delivery/verdict.js';
+import type { Slots } from '../fetch/slots.js';
 import { jobsOn, type WorkerOptions } from '../options.js';
 import type { WorkerLog } from '../report/log.js';
 import type { ChildPool, PoolUser } from './child-pool.js';
 import { IsolatedRun } from './isolated-run.js';
 
+/** How long a job waits for a child before it is requeued for other workers. */
+const WAIT_MS = {
+  first: 4_000,
+  /** The job has come back, so no other worker seems to be idle. */
+  again: 20_000,
+  /** The wait counts towards the broker's own timeout, so not even a boot prolongs it. */
+  withoutLease: 1_000,
+  /** The requeue spends an attempt. */
+  costly: 900_000,
+};
+
 interface Actions {
+  readonly slots: Slots;
   /** The jobs that have no slot yet. */
   waiting(): readonly Delivery[];
-  /** Called when waiting jobs may start. */
-  wake(): void;
   /** Called when waiting jobs must leave. */
   expire(): void;
   /** Makes the polls and consumers follow `limitOf()`. */
@@ -67,21 +79,38 @@ export class IsolatedJobs implements PoolUser {
     const known = this.#queues.get(queue);
     if (known === undefined) return undefined;
     if (known.hasOtherJobs) return Infinity;
-    return this.pool.outageSeconds > 0 ? 0 : this.pool.maxProcesses;
-  }
-
-  covers(delivery: Delivery): boolean {
-    return isIsolated(delivery);
+    if (this.pool.outageSeconds > 0) return 0;
+    // A free child goes to a job that is already here. So a queue keeps its priority only if its next jobs are here too.
+    const { queues, queuesTakeTurns } = this.options;
+    const precedesOthers = !queuesTakeTurns && queues.findLast((each) => this.#queues.has(each)) !== queue;
+    return this.pool.maxProcesses * (precedesOthers ? 2 : 1);
   }
 
   lacksChild(delivery: Delivery): boolean {
     return isIsolated(delivery) && !this.pool.hasIdleChild;
   }
 
-  /** Whether the job is in line for one of the children that are booting. */
-  expectsChild(delivery: Delivery): boolean {
+  /** When a job that still waits goes back to its queue. It is undefined if the job is not isolated. */
+  leavesAt(delivery: Delivery, isRequeueFree: boolean): number | undefined {
+    if (!isIsolated(delivery)) return undefined;
+    const { startedAt, lease, job } = delivery;
+    if (!isRequeueFree) return startedAt + WAIT_MS.costly;
+    if (this.pool.outageSeconds > 0) return startedAt;
+    if (lease === null) return startedAt + WAIT_MS.withoutLease;
     const { booting } = this.pool;
-    return booting > 0 && this.#actions.waiting().filter(isIsolated).indexOf(delivery) < booting;
+    const expectsChild =
+      booting > 0 && this.#actions.waiting().filter(isIsolated).indexOf(delivery) < booting;
+    if (expectsChild) return performance.now() + WAIT_MS.first;
+    return startedAt + (wasRequeued(job) ? WAIT_MS.again : WAIT_MS.first);
+  }
+
+  /** While no child can boot, a delay lets the other jobs of the queue pass. It is undefined if the job is not isolated. */
+  requeueOptionsOf(delivery: Delivery): RequeueOptions | undefined {
+    return isIsolated(delivery) ? { delaySeconds: this.pool.outageSeconds, refundsStart: true } : undefined;
+  }
+
+  isFull(): boolean {
+    return this.#actions.slots.free <= 0;
   }
 
   /** Call when a job gets its slot. */
@@ -96,7 +125,7 @@ export class IsolatedJobs implements PoolUser {
   onPoolChanged(): void {
     if (this.#queues.size === 0) return;
     if (this.pool.outageSeconds > 0) this.#actions.expire();
-    this.#actions.wake();
+    this.#actions.slots.wake();
     if (!this.pool.isUnused || this.waiting() > 0) return;
     this.#queues.clear();
     this.#actions.restartFetching();

@@ -73,6 +73,8 @@ export class IsolatedRun {
       return this.#resultOf(await this.#run(this.#child as Child, carrier));
     } finally {
       signal.removeEventListener('abort', this.#onAbort);
+      // A handler can return at the abort and leave its work running, as with `Promise.race()`.
+      if (signal.aborted && this.#hasStarted) await this.#child?.close();
       this.release();
     }
   }
@@ -96,9 +98,9 @@ export class IsolatedRun {
     const { isFresh } = child;
     signal.throwIfAborted();
     const outcome = await this.#send(child, carrier);
+    timeLimit?.pause();
     if (hasHandlerEnded(outcome)) return outcome;
 
-    timeLimit?.pause();
     await child.kill();
     signal.throwIfAborted();
     if (isFresh && !this.#hasStarted) throw noChild();

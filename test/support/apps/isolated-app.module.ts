@@ -40,6 +40,7 @@ class CorruptFile extends FailJobException {
 
 const ACTS: Record<string, (delivery: JobDelivery, queue: Queue, secret: string) => unknown> = {
   pid: () => sleep(20, process.pid),
+  slow: () => sleep(300),
   block: () => {
     while (!existsSync(variable('HOLD_FILE'))) block(10);
   },
@@ -70,6 +71,7 @@ const ACTS: Record<string, (delivery: JobDelivery, queue: Queue, secret: string)
   leaveRejection: (_, __, secret) => leave(() => fail(secret)),
   leaveException: (_, __, secret) => leave(() => setImmediate(() => fail(secret))),
   leaveExit: () => leave(() => process.exit(1)),
+  leaveLaterLoop: () => leave(() => block(Infinity)),
   leaveLoop: () => void setTimeout(() => (history.write('looping'), block(Infinity)), 300),
   fatal: (_, __, secret) =>
     Promise.reject(new CorruptFile(`bad ${secret}`, { cause: new TypeError('inner') })),
@@ -124,7 +126,7 @@ export function isolatedApp(options: QueueModuleOptions = {}): DynamicModule {
     stateStore: true,
     track: true,
     leaseSeconds: Number(variable('LEASE_SECONDS')),
-    limits: { limited: {} },
+    limits: { limited: {}, rated: { rate: { max: 2, perSeconds: 3_600, burst: 2 } } },
   };
   const connection = JSON.parse(variable('DATABASE_CONNECTION')) as SqlConnectionOptions;
   const queues = KinetisQueueModule.forRoot({

@@ -85,6 +85,12 @@ describe('an endless loop, with the programs that it has started,', () => {
   });
 });
 
+test('work that a handler leaves behind at its timeout ends before the attempt does', RELEASE, async () => {
+  const { fixture, failureOf } = await site();
+  expect(await failureOf(new Timed({ act: 'obey' }))).toMatchObject({ code: 'JOB_TIMEOUT' });
+  expect(isRunning(fixture.lines('start')[0].pid)).toBe(false);
+});
+
 describe('a crash fails only its attempt', () => {
   async function check(job, reason, env = {}) {
     const { fixture, worker, push, failureOf, logged } = await site({ env: { SHUTDOWN_HOOKS: '1', ...env } });
@@ -130,6 +136,7 @@ describe('in a reused child', RELEASE, () => {
     ['leaveException', Timed],
     ['leaveExit', Timed],
     ['leaveLoop', Timed],
+    ['leaveLaterLoop', Timed],
     ['leak', Bounded],
   ])('%s of an earlier job costs the next one neither an attempt nor its timeout', async (act, Next) => {
     const { fixture, worker, run } = await site();

@@ -48,6 +48,32 @@ test('a plain job passes an isolated job of its own queue that waits for a child
   expect(await run(new Plain({ act: 'pid' }))).toBe(worker.pid);
 });
 
+test('a job that is requeued for lack of a child does not use up its rate', async () => {
+  const { fixture, queue, logged } = await site({ args: ['--queue=rated'] });
+  await queue.pushMany([new Heavy({ act: 'block' }), new Heavy({ act: 'pid' })], { queue: 'rated' });
+  await logged('job.given-back');
+  fixture.letGo();
+  expect(await fixture.seen('end', 2)).toMatchObject([{ act: 'block' }, { act: 'pid' }]);
+});
+
+test('a job whose slot is taken during the boot still finds its child', async () => {
+  const env = { QUEUE_CONCURRENCY: '1', ISOLATION: '{"idleSeconds":0.1}' };
+  const { fixture, push, logged } = await site({ args: ['--queue=heavy,plain'], env });
+  for (const job of [new Heavy({ act: 'pid' }), new Plain({ act: 'hold' }), new Plain({ act: 'obey' })])
+    await push(job);
+  await logged('job.given-back');
+  fixture.letGo();
+  expect((await fixture.seen('start', 3)).map(({ act }) => act)).toEqual(['hold', 'pid', 'obey']);
+  expect(fixture.lines('boot')).toHaveLength(2);
+});
+
+test('an earlier queue gets the children first', async () => {
+  const { fixture, push } = await site({ args: ['--queue=heavy,limited'] });
+  for (let n = 0; n < 8; n += 1) await push(new Heavy({ act: 'slow' }));
+  await push(new Heavy({ act: 'pid' }), { queue: 'limited' });
+  expect((await fixture.seen('start', 9)).at(-1)).toMatchObject({ act: 'pid' });
+});
+
 test('children run side by side up to their limit, end when idle, and start again', async () => {
   const { fixture, push, run } = await site({ env: { ISOLATION: '{"maxProcesses":2,"idleSeconds":0.5}' } });
   for (let n = 0; n < 3; n += 1) await push(new Heavy({ act: 'block' }));

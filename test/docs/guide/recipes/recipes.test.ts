@@ -15,7 +15,7 @@ import {
   Queue,
 } from '@kinetis/nestjs-queue';
 import { migrateSqlQueue } from '@kinetis/nestjs-queue/sql';
-import { advanceTime, drain, recordQueues, runJob } from '@kinetis/nestjs-queue/testing';
+import { advanceTime, drain, recordQueues } from '@kinetis/nestjs-queue/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { scaleWorkers } from './scale-workers.js';
 import { limits, SendWebhook } from './send-webhook.job.js';
