@@ -12,7 +12,7 @@ import { backendOf } from '../testbed.mjs';
 const { Job, Handle, JobSucceeded, KinetisQueueModule, OnJobEvent, provideJobs, Queue } = lib;
 /** The Redis server has no persistence on purpose, and the benchmark closes its workers itself. */
 const warn = (entry) => /appendonly|no-shutdown-hooks/.test(JSON.stringify(entry)) || console.warn(entry);
-const SILENT = { log() {}, warn, error: console.error, fatal: console.error };
+export const SILENT = { log() {}, warn, error: console.error, fatal: console.error };
 /** The peers keep every finished job, so the history has no lower limit than the backlog. */
 const TRACKED = { stateStore: true, track: true, history: { maxCount: 10_000_000 } };
 
