@@ -5,6 +5,7 @@ import { sql } from '@kinetis/nestjs-queue/sql';
 import { isLocal } from './board/local-only.js';
 import { DatabaseModule } from './database/database.module.js';
 import { DemoModule } from './demo/demo.module.js';
+import { DuplicatesModule } from './duplicates/duplicates.module.js';
 import { HealthModule } from './health/health.module.js';
 import { HomeController } from './home.controller.js';
 import { ImportsModule } from './imports/imports.module.js';
@@ -36,6 +37,8 @@ const localUnlessPassword: CanActivate = {
           },
         }),
       },
+      // `node dist/worker` does not need this option. A worker inside the web application does.
+      isolation: { entry: new URL('worker.js', import.meta.url) },
     }),
     QueueDashboardModule.registerAsync({
       path: 'dashboard',
@@ -46,6 +49,7 @@ const localUnlessPassword: CanActivate = {
     RegistrationsModule,
     ReportsModule,
     ImportsModule,
+    DuplicatesModule,
     OrdersModule,
     StatisticsModule,
     HealthModule,

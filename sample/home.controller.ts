@@ -3,7 +3,7 @@ import { pageHead } from './page-head.js';
 
 const PAGE = `${pageHead('Kinetis Queue sample')}
 <section>
-  <p>Push a few minutes of work: webhooks for five tenants, orders with steps, failures, a batch, two flows and a schedule.</p>
+  <p>Push a few minutes of work: webhooks for five tenants, orders with steps, an isolated job, failures, a batch, two flows and a schedule.</p>
   <form method="post" action="demo"><button>Create some work</button> <a href="dashboard">Open the dashboard</a></form>
 </section>
 <ul>
@@ -12,6 +12,8 @@ const PAGE = `${pageHead('Kinetis Queue sample')}
   <li><code>POST /registrations</code> with <code>name</code> and <code>email</code> stores a row and sends a welcome email.
   <li><code>POST /orders</code> with <code>item</code> starts an order that waits, even across a restart, for
     <code>POST /orders/&lt;job&gt;/approve</code> or <code>/reject</code>, or for that signal from the dashboard.
+  <li><code>POST /duplicates</code> compares all registrations in a child process, as an isolated job.
+    <code>GET /duplicates/&lt;job&gt;</code> shows the pairs whose addresses differ by a typo.
   <li>Health checks: <a href="health/ready">ready</a> and <a href="health/backlog">backlog</a>.
   <li><a href="queues">Bull Board</a> shows the same queues.
 </ul>

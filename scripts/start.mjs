@@ -124,7 +124,7 @@ async function main() {
       'The worker',
       [
         'dist/worker.js',
-        '--queue=mail,reports,imports,orders,statistics,webhooks:6,videos:2',
+        '--queue=mail,reports,imports,duplicates,orders,statistics,webhooks:6,videos:2',
         '--concurrency-per-queue=1',
       ],
       'inherit',

@@ -1,5 +1,6 @@
 import { Controller, Module, Post, Redirect } from '@nestjs/common';
 import { provideJobs, Queue, QueueSchedules } from '@kinetis/nestjs-queue';
+import { FindDuplicates } from '../duplicates/find-duplicates.job.js';
 import { ProcessOrder } from '../orders/process-order.job.js';
 import { DeliverWebhook, ProcessVideo } from './demo.jobs.js';
 
@@ -22,6 +23,7 @@ class DemoController {
       job: new ProcessVideo('trailer.avi', 1),
     });
     await this.schedules.runNow('nightly-trailer');
+    await this.queue.push(new FindDuplicates());
     await this.placeOrders();
     await this.publish('interview', 'interview.srt');
     await this.publish('keynote', 'keynote.mp4');

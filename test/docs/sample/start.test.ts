@@ -37,6 +37,16 @@ async function expectOpenOnlyLocally(address: string): Promise<void> {
 const untilOk = (url: string): Promise<boolean> =>
   waitFor(`200 of ${url}`, async () => (await statusOf(url)) === 200);
 
+async function expectDuplicateFoundInChild(start: SampleProcess, address: string): Promise<void> {
+  await post(`${address}/registrations`, { name: 'Ada', email: 'ada@exmple.com' });
+  const { job } = (await (await post(`${address}/duplicates`, {})).json()) as { job: string };
+  await start.printed(/child-started[^]*ran FindDuplicates/);
+  expect(await (await fetch(`${address}/duplicates/${job}`)).json()).toEqual({
+    state: 'succeeded',
+    result: { pairs: 1, examples: [[1, 4]] },
+  });
+}
+
 test('npm start runs a web application and a worker, which sends the mail of a registration', async () => {
   const { env, read } = await sampleFolder();
   const start = new SampleProcess(env, START);
@@ -83,6 +93,9 @@ test('npm start runs a web application and a worker, which sends the mail of a r
   expect(read('outbox.log')).toContain('2 of 3');
   expect(await statusOf(`${address}/imports/${job}`)).toBe(404);
 
+  await expectDuplicateFoundInChild(start, address);
+  expect(await statusOf(`${address}/duplicates/${job}`)).toBe(404);
+
   const token = /\b[0-9a-f]{32}\b/.exec(mail['text'] ?? '')?.[0];
   expect(token).toBeDefined();
   expect(start.output).not.toContain(token);
@@ -98,12 +111,13 @@ test('npm start runs a web application and a worker, which sends the mail of a r
 
 // Release tier: each test starts three processes or more, and two signals count as one only within half a second.
 describe('the sample', { tags: ['release'] }, () => {
-  test('one button leads to the dashboard without a password, and starts jobs with steps', async () => {
+  test('one button leads to the dashboard without a password, and starts jobs with steps and an isolated job', async () => {
     const start = new SampleProcess((await sampleFolder()).env, START);
     const address = await start.printed(ADDRESS);
     expect(await post(`${address}/demo`, {})).toMatchObject({ status: 200, url: `${address}/dashboard` });
     await start.printed(/Shipped book/);
     await start.printed(/Released piano/);
+    await start.printed(/ran FindDuplicates/);
   });
 
   test('one Ctrl-C that arrives twice, from the terminal and from npm, ends both in order', async () => {
