@@ -22,16 +22,18 @@ export function whyNoPrefetch(
   return limited === undefined ? null : `the queue "${limited}" has limits, chunks or its own concurrency`;
 }
 
+type WindowOptions = Pick<WorkerOptions, 'prefetch' | 'concurrency'>;
+
 /** How many jobs a worker may reserve beyond its free slots. It follows the pace of the handlers, so slow ones get none. */
 export class PrefetchWindow {
-  readonly #options: WorkerOptions;
+  readonly #options: WindowOptions;
   #periodEndsAt = 0;
   #started = 0;
   #startedBefore = 0;
   /** The queue is delivering jobs that may crash the worker. */
   isSuspended = false;
 
-  constructor(options: WorkerOptions) {
+  constructor(options: WindowOptions) {
     this.#options = options;
   }
 

@@ -8,7 +8,7 @@ const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGUSR2'];
 /** `enableShutdownHooks()` listens for these too. With a listener, native code that crashes would hang instead. */
 const CRASH_SIGNALS = ['SIGSEGV', 'SIGBUS', 'SIGILL', 'SIGFPE', 'SIGABRT', 'SIGTRAP'];
 
-/** How long the code of an earlier job may block the current one. */
+/** How long the code of an earlier job may block the process. */
 const LONGEST_LATE_MS = 5_000;
 export const BYTES_IN_MB = 1_024 * 1_024;
 
@@ -85,6 +85,7 @@ export class ChildGuard {
 
   endJob(): void {
     Atomics.store(this.#shared.limitMb, 0, 0);
+    Atomics.store(this.#shared.longestLateMs, 0, LONGEST_LATE_MS);
   }
 
   /** `isLate` is called before each callback, and says whether that belongs to an earlier job. */

@@ -188,7 +188,6 @@ function start(entry: string, args: readonly string[]): ChildProcess {
       [PARENT_VARIABLE]: String(process.pid),
     },
     stdio: ['ignore', 'inherit', 'pipe', 'ipc'],
-    serialization: 'advanced',
     detached: HAS_GROUPS,
   });
 }

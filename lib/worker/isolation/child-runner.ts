@@ -41,7 +41,7 @@ export class ChildRunner {
     this.#dependencies = dependencies;
     dependencies.guard.watchCallbacks(() => {
       const owner = this.#owner.getStore();
-      return this.#current !== null && owner !== undefined && owner !== this.#current;
+      return owner !== undefined && owner !== this.#current;
     });
     process.on('unhandledRejection', (error) => this.#onUnhandled(error, 'unhandledRejection'));
     process.on('uncaughtException', (error, origin) => this.#onUnhandled(error, origin));
@@ -51,7 +51,7 @@ export class ChildRunner {
     const { parent, registry, guard, inContext = (work) => work() } = this.#dependencies;
     const { maxMemoryMb } = request;
     const isTooLarge = (): boolean => maxMemoryMb !== undefined && memoryMb() > maxMemoryMb;
-    parent.notify('started');
+    if (request.confirmsStart) parent.notify('started');
     if (isTooLarge()) return { type: 'tooLarge', memoryMb: memoryMb() };
     const outcome = await new Promise<RunOutcome>((end, reject) => {
       const job = new QueuedJob({ ...request, handle: null });
@@ -89,7 +89,8 @@ export class ChildRunner {
     let isRebuilt = true;
     try {
       await throughMiddleware(middleware, scope, delivery, async () => {
-        controller.signal.throwIfAborted();
+        // Without middleware, no time has passed, and creating the signal is slow.
+        if (middleware.length > 0) controller.signal.throwIfAborted();
         isRebuilt = false;
         if (definition === null) throw notInChild(job);
         const instance = rebuildJob(definition, job.body);

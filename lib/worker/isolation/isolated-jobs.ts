@@ -1,5 +1,6 @@
 import type { Delivery, DeliveryContext } from '../delivery/delivery.js';
 import { type RequeueOptions, wasRequeued } from '../delivery/verdict.js';
+import { PrefetchWindow } from '../fetch/prefetch.js';
 import type { Slots } from '../fetch/slots.js';
 import { jobsOn, type WorkerOptions } from '../options.js';
 import type { WorkerLog } from '../report/log.js';
@@ -37,6 +38,8 @@ export class IsolatedJobs implements PoolUser {
   readonly options: WorkerOptions;
   readonly #context: DeliveryContext;
   readonly #actions: Actions;
+  /** How many jobs may wait for a child because the children finish their jobs quickly. */
+  readonly #window: PrefetchWindow;
   /** The queues that have lately delivered isolated jobs. Fetching from the others costs nothing extra. */
   readonly #queues = new Map<string, { hasOtherJobs: boolean }>();
 
@@ -56,6 +59,7 @@ export class IsolatedJobs implements PoolUser {
     this.options = context.options;
     this.#context = context;
     this.#actions = actions;
+    this.#window = new PrefetchWindow({ prefetch: Infinity, concurrency: pool.maxProcesses });
   }
 
   /** Call for each job that has joined the waiting area. */
@@ -72,7 +76,7 @@ export class IsolatedJobs implements PoolUser {
   }
 
   /**
-   * How many jobs of the queue the worker may hold, or undefined if it has had no isolated jobs lately. Jobs beyond the
+   * How many jobs of the queue the worker may hold, or undefined if it has had no isolated jobs lately. Slow jobs beyond the
    * number of children are left to other workers, unless jobs that need no child may be behind them.
    */
   limitOf(queue: string): number | undefined {
@@ -83,7 +87,7 @@ export class IsolatedJobs implements PoolUser {
     // A free child goes to a job that is already here. So a queue keeps its priority only if its next jobs are here too.
     const { queues, queuesTakeTurns } = this.options;
     const precedesOthers = !queuesTakeTurns && queues.findLast((each) => this.#queues.has(each)) !== queue;
-    return this.pool.maxProcesses * (precedesOthers ? 2 : 1);
+    return this.pool.maxProcesses * (precedesOthers ? 2 : 1) + this.#window.size;
   }
 
   lacksChild(delivery: Delivery): boolean {
@@ -115,7 +119,9 @@ export class IsolatedJobs implements PoolUser {
 
   /** Call when a job gets its slot. */
   start(delivery: Delivery): void {
-    if (isIsolated(delivery)) delivery.isolated = new IsolatedRun(delivery, this);
+    if (!isIsolated(delivery)) return;
+    delivery.isolated = new IsolatedRun(delivery, this);
+    this.#window.countStart(delivery.startedAt);
   }
 
   waiting(): number {

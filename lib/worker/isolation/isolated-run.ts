@@ -120,14 +120,16 @@ export class IsolatedRun {
     const delivery = this.#delivery;
     const { connection, maxAttempts, timeLimit } = delivery;
     const { queue, header, body, leaseSeconds } = delivery.job;
-    const cancelDeadline = setDeadline(START_MS, () => void child.kill());
+    // The confirmation is a third of an empty job's messages, so it is left out where nothing depends on it.
+    const confirmsStart = child.isFresh || timeLimit !== null;
+    const cancelDeadline = confirmsStart ? setDeadline(START_MS, () => void child.kill()) : undefined;
     const onStarted = (): void => {
       this.#hasStarted = true;
-      cancelDeadline();
+      cancelDeadline?.();
       timeLimit?.restart();
       delivery.reschedule();
     };
-    this.#hasStarted = false;
+    this.#hasStarted = !confirmsStart;
     timeLimit?.pause();
     const worker = this.#context.options.name;
     const maxMemoryMb = this.#maxMemoryMb;
@@ -140,6 +142,7 @@ export class IsolatedRun {
       leaseSeconds,
       maxAttempts,
       maxMemoryMb,
+      confirmsStart,
       carrier,
     };
     return child.run(request, { delivery, onStarted }).finally(cancelDeadline);

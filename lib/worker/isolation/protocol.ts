@@ -18,6 +18,8 @@ export interface RunRequest {
   readonly leaseSeconds: number | null;
   readonly maxAttempts: number;
   readonly maxMemoryMb: number | undefined;
+  /** The child must call `started()`. */
+  readonly confirmsStart: boolean;
   readonly carrier: Readonly<Record<string, string>>;
 }
 

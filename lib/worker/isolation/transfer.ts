@@ -1,11 +1,12 @@
 // Copies values between a worker and its child. The structured clone alone would throw for a function, and would drop the
 // class and the fields of an error.
 import { types } from 'node:util';
+import { deserialize, serialize } from 'node:v8';
 import * as nest from '@nestjs/common';
 import * as contract from '../../contract/index.js';
 
-/** The result of `pack()`, which a channel can send. */
-export type Packed = { readonly packed: unknown };
+/** The result of `pack()`, which a channel can send. Channels use JSON, because that is faster for their usual messages. */
+export type Packed = { readonly base64: string };
 
 /** The error of an HTTP client or an ORM can refer to most of the process, so only this many of its levels are copied. */
 const ERROR_DEPTH = 8;
@@ -57,10 +58,10 @@ export function pack(root: unknown): Packed {
   };
   const packed = orUndefined(() => copy(root, MAX_DEPTH));
   for (const fillNext of unfilled) orUndefined(fillNext);
-  return { packed };
+  return { base64: orUndefined(() => encode(packed)) ?? encode(undefined) };
 }
 
-export function unpack({ packed }: Packed): unknown {
+export function unpack({ base64 }: Packed): unknown {
   const copies = new Map<object, unknown>();
   const copy = (value: unknown): unknown => {
     if (typeof value !== 'object' || value === null || isClonedWhole(value)) return value;
@@ -72,7 +73,11 @@ export function unpack({ packed }: Packed): unknown {
     for (const key of mark?.hidden ?? []) Object.defineProperty(target, key, { enumerable: false });
     return target;
   };
-  return copy(packed);
+  return copy(deserialize(Buffer.from(base64, 'base64')));
+}
+
+function encode(value: unknown): string {
+  return serialize(value).toString('base64');
 }
 
 function isClonedWhole(value: object): boolean {

@@ -136,9 +136,10 @@ describe('in a reused child', RELEASE, () => {
     ['leaveException', Timed],
     ['leaveExit', Timed],
     ['leaveLoop', Timed],
+    ['leaveLoop', Heavy],
     ['leaveLaterLoop', Timed],
     ['leak', Bounded],
-  ])('%s of an earlier job costs the next one neither an attempt nor its timeout', async (act, Next) => {
+  ])('%s of an earlier job costs the next one neither an attempt nor its timeout (%#)', async (act, Next) => {
     const { fixture, worker, run } = await site();
     await run(new Heavy({ act, secret }));
     const [{ pid }] = await fixture.seen(act === 'leaveLoop' ? 'looping' : 'end');

@@ -1,11 +1,10 @@
-import { deserialize, serialize } from 'node:v8';
 import { BadRequestException } from '@nestjs/common';
 import { expect, test } from 'vitest';
 import { DeferJobException } from '../../../lib/index.js';
 import { failureOf } from '../../../lib/queue/index.js';
 import { pack, unpack } from '../../../lib/worker/isolation/transfer.js';
 
-const sent = (value: unknown) => unpack(deserialize(serialize(pack(value))));
+const sent = (value: unknown) => unpack(JSON.parse(JSON.stringify(pack(value))));
 
 class Throttled extends DeferJobException {}
 
