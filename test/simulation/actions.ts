@@ -38,7 +38,7 @@ const ON_JOB = {
     usesHandle && isTracked(job.plan)
       ? handle.reschedule({ delaySeconds: seconds })
       : admin.reschedule(job.id, { delaySeconds: seconds }, QUEUE),
-  retry: ({ admin, job }) => admin.failed.retry(job.id, QUEUE),
+  retry: ({ admin, job }) => admin.failed.retry(job.id, { queue: job.plan.options.queue ?? 'default' }),
   retryUndos: ({ admin, job }) => admin.steps.retryUndos(job.id),
   forgetSteps: ({ admin, job }) => admin.steps.forget(job.id),
   forget: ({ admin, job }) => admin.failed.forget(job.id, QUEUE),

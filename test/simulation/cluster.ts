@@ -110,7 +110,7 @@ export class Cluster {
 
   async #boot(member: Member) {
     const { handlers, ledger } = this;
-    const { usesNest, concurrency = 1, prefetch, crashAllowance } = ledger.settings;
+    const { usesNest, concurrency = 1, ownSlots, prefetch, crashAllowance } = ledger.settings;
     const connection = this.servers.connectionsOf(member);
     const handle = (job, delivery) => handlers.handle(member.version, job, delivery);
     const handleChunk = (jobs, deliveries) =>
@@ -132,8 +132,8 @@ export class Cluster {
     };
     const worker = await application.workers.start({
       name: member.name,
-      queues: ['default'],
-      concurrency,
+      queues: ledger.queues.map((name, index) => (ownSlots ? `${name}:${ownSlots[index]}` : name)),
+      concurrency: ownSlots ? undefined : concurrency,
       prefetch,
       crashAllowance,
       ...timeouts,

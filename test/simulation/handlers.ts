@@ -231,7 +231,8 @@ export class Handlers {
     const { process } = clock;
     if (!process.isAlive) await sleep(0);
     const calls = this.#calls.get(code) ?? 0;
-    const [planned = 'ok', ms = 1] = ledger.phase === 'faults' ? [code.does?.[calls], code.ms] : [];
+    const next = code.killsAfterMs === undefined ? code.does?.[calls] : 'crash';
+    const [planned = 'ok', ms = 1] = ledger.phase === 'faults' ? [next, code.ms] : [];
     const does = planned === 'bad-value' && type !== 'step' ? 'ok' : planned;
     const deliveredAt = job.deliveries.findLast((each) => each.process === process).at;
     const run = {
@@ -255,6 +256,10 @@ export class Handlers {
       `starts ${title}${{ hang: ', which hangs', crash: ', which crashes the process' }[does] ?? ''}`,
     );
     ledger.onMoment(job, type === 'undo' ? type : 'start');
+    if (does === 'crash' && code.killsAfterMs > 0) {
+      await sleep(code.killsAfterMs);
+      ledger.note(`is killed by ${job}`);
+    }
     if (does === 'crash') this.hit(process, 'kill');
     try {
       await (does === 'hang' ? sleep(HANG_MS) : sleep(ms, ms > 1_000 ? signal : undefined));

@@ -212,6 +212,7 @@ export class Ledger {
   /** When the last thing happened. */
   notedAt = 0;
   readonly settings: Plan['settings'];
+  readonly queues: string[];
   readonly leaseMs: number;
   readonly isBroker: boolean;
   /** The run has no faults, so none of their exceptions applies. */
@@ -225,6 +226,7 @@ export class Ledger {
 
   constructor({ settings }: Plan) {
     this.settings = settings;
+    this.queues = settings.queues ?? ['default'];
     this.isCalm = settings.isCalm === true;
     this.isBroker = settings.profile === 'broker';
     this.leaseMs = settings.leaseSeconds * 1_000;

@@ -7,7 +7,6 @@ import { clock } from './clock.js';
 import type { Job, Ledger } from './ledger.js';
 import { isTracked } from './plan.js';
 
-const QUEUES = ['default', 'bull'];
 const TAGS = {
   JobExpiredException: 'expiry',
   StepsDeadlineException: 'deadline',
@@ -45,8 +44,12 @@ export class Observer {
 
   /** The number of jobs in the queues. */
   async backlog() {
-    const counts = await Promise.all(QUEUES.map((queue) => this.client.queue.counts(queue)));
+    const counts = await Promise.all(this.#queues.map((queue) => this.client.queue.counts(queue)));
     return counts.reduce((sum, { ready, delayed, reserved }) => sum + ready + delayed + reserved, 0);
+  }
+
+  get #queues() {
+    return [...this.ledger.queues, 'bull'];
   }
 
   async #readStatus(job: Job) {
@@ -78,7 +81,7 @@ export class Observer {
   async #readFailedJobs() {
     const { ledger } = this;
     const pages = await Promise.all(
-      QUEUES.map((queue) => this.client.admin.failed.list({ queue, limit: 500 })),
+      this.#queues.map((queue) => this.client.admin.failed.list({ queue, limit: 500 })),
     );
     const listed = new Map(
       pages

@@ -23,7 +23,7 @@ export const VOCABULARY = {
 /** What only the scenes have. */
 export const SCENE_VOCABULARY = {
   scenes: words(
-    'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups',
+    'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes',
   ),
   controls: words('throttle pauseGroup clearGroup setLimits suspend'),
   batches: words('collector'),
@@ -39,6 +39,8 @@ export interface Plan {
 export interface Code {
   ms?: number;
   does?: string[];
+  /** Every call kills its process after this long. */
+  killsAfterMs?: number;
 }
 
 export interface StepPlan extends Code {

@@ -17,6 +17,8 @@ import { Servers } from './servers.js';
 const RECOVERY_MS = 120_000;
 const DAY_MS = 86_400_000;
 const LONGEST_FAULT_PHASE_MS = 70_000;
+/** Jobs that kill their workers go on until they fail, and may have to wait for long jobs. */
+const LONGEST_CRASH_PHASE_MS = 1_800_000;
 /** For the planned delays, sleeps and hangs that remain when the faults stop. */
 const OWN_WAITS_MS = 30_000 + HANG_MS;
 
@@ -98,6 +100,8 @@ class Simulation {
       (clock.now < this.#lastEventAt + 1_000 ||
         (clock.now < this.ledger.notedAt + silenceMs && (await this.#isBusy())))
     );
+    if (this.ledger.settings.scene !== 'crashes') return;
+    while (clock.now < LONGEST_CRASH_PHASE_MS && (await this.#isBusy())) await sleep(5_000);
   }
 
   #schedule(event: PlannedEvent, job?: Job, process?) {
@@ -174,10 +178,8 @@ class Simulation {
       await sleep(1_500);
     }
     for (const job of failed) {
-      this.#actions.start(
-        { type: job.isBullMq ? 'retryJobs' : this.plan.seed % 5 < 3 ? 'retry' : 'retryAll' },
-        job,
-      );
+      const retriesAll = this.plan.seed % 5 >= 3 && ledger.queues.length === 1;
+      this.#actions.start({ type: job.isBullMq ? 'retryJobs' : retriesAll ? 'retryAll' : 'retry' }, job);
       await sleep(1_500);
     }
     if ((failed.length > 0 || !ledger.isCalm) && !(await this.#recover())) return;

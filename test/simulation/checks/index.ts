@@ -2,6 +2,7 @@
 import type { Ledger } from '../ledger.js';
 import { attemptsAreExact } from './attempts.js';
 import { batchStatesAreExact, dependentsWait } from './batch-states.js';
+import { badJobsFailAlone } from './crashes.js';
 import { backlogsShrink, burstsAreExact, burstsJoinLiveJobs } from './debounce.js';
 import { batchesEnd, orderInGroups } from './groups.js';
 import { jobsEnd, outcomesAgree } from './jobs.js';
@@ -37,6 +38,7 @@ export const GUARANTEES = {
     'ran-again too-many-attempts outcome-changed wrong-result wrong-event wrong-count wrong-batch batch-failed wrong-callback wrong-order wrong-attempt wrong-status wrong-error error-fields-lost wrong-due-time wrong-options',
   'Storage is bounded': 'kept-too-long kept-forever dropped-too-soon',
   'Limits hold': 'over-concurrency over-rate overtaken retry-unlimited',
+  'A bad job fails alone': 'neighbour-failed culprit-not-stopped',
 };
 
 /** These find what has yet to happen. */
@@ -53,6 +55,7 @@ const SAFETY = [
   burstsJoinLiveJobs,
   limitsHold,
   pausesHold,
+  badJobsFailAlone,
 ];
 /** These hold only without faults. */
 const STRICT = [

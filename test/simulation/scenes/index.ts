@@ -1,4 +1,5 @@
 import { VOCABULARY, words } from '../plan.js';
+import { crashes } from './crashes.js';
 import { batches, schedules, statuses } from './groups.js';
 import { bursts, duels, keys } from './keys.js';
 import { limits, orderedGroups } from './limits.js';
@@ -22,6 +23,12 @@ function play(scenes: typeof COMMON, seed: number, turn: number) {
 export function calmScene(seed: number, turn: number) {
   const { settings, events } = play(CALM, seed, turn);
   return { seed, settings: { ...settings, isCalm: true }, events };
+}
+
+/** The jobs themselves cause the only faults. */
+export function crashScene(seed: number, turn: number) {
+  const { settings, events } = play([crashes], seed, turn);
+  return { seed, settings, events };
 }
 
 /** One kind of fault keeps hitting one kind of call. */

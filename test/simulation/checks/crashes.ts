@@ -1,0 +1,16 @@
+// A bad job fails alone. Only the scene `crashes` can show that, because elsewhere workers also die of other faults.
+import { broken, type Job, type Ledger } from '../ledger.js';
+
+const isCulprit = ({ plan }: Job) =>
+  [plan, ...(plan.steps ?? [])].some(({ killsAfterMs }) => killsAfterMs !== undefined);
+
+export function* badJobsFailAlone(ledger: Ledger) {
+  if (ledger.settings.scene !== 'crashes') return;
+  for (const job of ledger.jobs) {
+    const hasReachedLimit = job.failures.some(({ cause }) => cause === 'crash-limit');
+    if (isCulprit(job) && !hasReachedLimit)
+      yield broken`culprit-not-stopped: ${job} kills its workers, but does not fail at the crash limit.`;
+    if (!isCulprit(job) && hasReachedLimit)
+      yield broken`neighbour-failed: ${job} fails for the crashes of another job.`;
+  }
+}
