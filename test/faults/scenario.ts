@@ -19,6 +19,8 @@ export interface Scenario {
   readonly needs: TargetNeeds;
   /** What the faults must hit for a run to be valid. */
   readonly expectedHits: readonly ExpectedHit[];
+  /** Only the jobs that are recorded as poisoned may fail. */
+  readonly sparesHealthyJobs?: boolean;
   /** How many of the first faults target pushes. The pusher holds jobs back for each. */
   readonly pushFaults?: number;
   /** Returns why the scenario does not apply to a target, or null if it does. */

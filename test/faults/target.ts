@@ -28,6 +28,7 @@ export interface DeliveryRules {
   readonly confirmsAcks: boolean;
   /** The service itself may redeliver a settled job. */
   readonly redelivers: boolean;
+  /** The crash limit applies. */
   readonly countsCrashes: boolean;
   /** Failed jobs can be listed. */
   readonly listsFailed: boolean;

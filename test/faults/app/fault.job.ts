@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DeferJobException, Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
+import { DeferJobException, Handle, isIsolatedProcess, Job, JobDelivery } from '@kinetis/nestjs-queue';
 import { HistoryWriter } from '../history/history-writer.js';
 import { FaultActs } from './fault-acts.js';
 import { payloadOf } from './job-plan.js';
@@ -20,7 +20,7 @@ export class FaultJob {
   @Handle()
   async handle(history: HistoryWriter, acts: FaultActs, delivery: JobDelivery): Promise<void> {
     const line = { job: this.job, id: delivery.id, attempt: delivery.attempts };
-    history.write({ kind: 'start', ...line });
+    history.write({ kind: 'start', ...line, ...(isIsolatedProcess() && { child: process.pid }) });
     if (this.payload !== payloadOf(this.job, this.payload.length)) {
       history.write({
         kind: 'defect',
@@ -29,6 +29,8 @@ export class FaultJob {
     }
     if (this.kind === 'exits') acts.exit(this.job);
     if (this.kind === 'blocks') acts.block(this.job);
+    if (this.kind === 'hangs-once') acts.hang(this.job);
+    if (this.kind.startsWith('child-')) acts.ruinChild(this.kind);
     await sleep(this.kind === 'slow-once' && delivery.attempts > 1 ? SHORT_MS : this.durationMs);
     const isFirst = delivery.attempts === 1 && delivery.deferrals === 0;
     if (this.kind === 'throws' || (this.kind === 'throws-once' && isFirst)) {

@@ -5,8 +5,10 @@
  * - `throws-once`, `defers-once`: its first attempt throws, or defers.
  * - `throws`: every attempt throws.
  * - `dies-after-effect`: once, its process is killed between the effect and the ack.
- * - `exits`: its first two deliveries end the process, and more would be beyond its crash allowance.
+ * - `exits`: its first four deliveries end the process, and more would be beyond its crash allowance.
  * - `blocks`: once, it blocks the event loop for longer than the lease.
+ * - `hangs-once`: once, it blocks its child until that is killed.
+ * - `child-loops`, `child-exits`, `child-segfaults`, `child-leaks`: every run does that in its child.
  * - `unknown-class`: no worker knows its class.
  */
 export type JobKind =
@@ -18,7 +20,15 @@ export type JobKind =
   | 'dies-after-effect'
   | 'exits'
   | 'blocks'
+  | 'hangs-once'
+  | 'child-loops'
+  | 'child-exits'
+  | 'child-segfaults'
+  | 'child-leaks'
   | 'unknown-class';
+
+/** One attempt and the default crash allowance. */
+export const EXITS = 4;
 
 /** One job, generated from the seed. */
 export interface JobPlan {
@@ -28,6 +38,9 @@ export interface JobPlan {
   readonly payloadBytes: number;
   /** Defaults to the queue of the job's class. */
   readonly queue?: string;
+  /** Defaults to 5. */
+  readonly maxAttempts?: number;
+  readonly isIsolated?: boolean;
 }
 
 /** The file in the run's folder that holds the plans of all jobs. */

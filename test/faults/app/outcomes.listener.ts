@@ -14,7 +14,7 @@ import { HistoryWriter } from '../history/history-writer.js';
 import { FEATURE_QUEUE } from './feature-plan.js';
 import { SentSettlements } from './sent-settlements.js';
 
-/** Records the result of each settlement of a plain job, and the acks of the others. */
+/** Records the result of each settlement of a plain job, and the acks and crash limits of the others. */
 @Injectable()
 export class OutcomesListener {
   constructor(
@@ -58,8 +58,9 @@ export class OutcomesListener {
   }
 
   #settled(queue: string, line: Omit<SettleEntry, 'atUs' | 'process'>): void {
-    const { kind, id, operation } = line;
+    const { kind, id, operation, cause } = line;
     if (queue !== FEATURE_QUEUE) this.history.write({ ...line, sentUs: this.sent.takeSentUs(id, operation) });
     else if (kind === 'settle-ok' && operation === 'ack') this.history.write({ kind: 'run-acked', id });
+    else if (cause === 'crash-limit') this.history.write({ kind: 'run-crash-limit', id });
   }
 }

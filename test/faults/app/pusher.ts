@@ -13,6 +13,7 @@ import {
 import { faultConnections, faultHistory, faultsBegun, featureSetup, pushPlan } from './fault-environment.js';
 import { FaultJob } from './fault.job.js';
 import { FeatureLoad } from './feature-load.js';
+import { IsolatedJob } from './isolated.job.js';
 import { type JobPlan, payloadOf, pushesAllowed } from './job-plan.js';
 import { watchLoopLag } from './loop-lag.js';
 import { UnregisteredJob } from './unregistered.job.js';
@@ -68,11 +69,8 @@ async function isPushed(plan: JobPlan): Promise<boolean> {
   }
 }
 
-function push({ job, kind, durationMs, payloadBytes, queue: name }: JobPlan): Promise<string> {
+function push({ job, kind, durationMs, payloadBytes, isIsolated, ...options }: JobPlan): Promise<string> {
   if (kind === 'unknown-class') return queue.push(new UnregisteredJob(job));
-  const options = { throws: { maxAttempts: 2 }, exits: { maxAttempts: 1 } }[kind as string] ?? {};
-  return queue.push(new FaultJob(job, kind, durationMs, payloadOf(job, payloadBytes)), {
-    ...options,
-    ...(name === undefined ? {} : { queue: name }),
-  });
+  const Class = isIsolated === true ? IsolatedJob : FaultJob;
+  return queue.push(new Class(job, kind, durationMs, payloadOf(job, payloadBytes)), options);
 }

@@ -1,10 +1,11 @@
 import { Injectable, Module, type OnApplicationBootstrap } from '@nestjs/common';
-import { KinetisQueueModule, provideJobs } from '@kinetis/nestjs-queue';
+import { isIsolatedProcess, KinetisQueueModule, provideJobs } from '@kinetis/nestjs-queue';
 import { HistoryWriter } from '../history/history-writer.js';
 import { FaultActs } from './fault-acts.js';
 import { faultConnections, faultHistory, featureSetup } from './fault-environment.js';
 import { FaultJob } from './fault.job.js';
 import { FeatureJob, SteppedJob } from './feature.job.js';
+import { IsolatedJob } from './isolated.job.js';
 import { watchLoopLag } from './loop-lag.js';
 import { withNotedCommits } from './noted-commits.js';
 import { OutcomesListener } from './outcomes.listener.js';
@@ -14,10 +15,13 @@ import { WorkflowChildJob, WorkflowJob } from './workflow.job.js';
 const history = faultHistory();
 const sent = new SentSettlements();
 const connections = faultConnections(history);
+if (isIsolatedProcess()) history.write({ kind: 'child-up', child: process.pid });
 
 @Injectable()
 class Up implements OnApplicationBootstrap {
   onApplicationBootstrap(): void {
+    // The lag of a child must not excuse a lost lease.
+    if (isIsolatedProcess()) return;
     watchLoopLag(history);
     history.write({ kind: 'up', of: history.name });
   }
@@ -35,6 +39,7 @@ class Up implements OnApplicationBootstrap {
       FaultJob,
       FeatureJob,
       ...(featureSetup() ? [SteppedJob, WorkflowJob, WorkflowChildJob] : []),
+      ...(process.env['FAULT_ISOLATION'] ? [IsolatedJob] : []),
     ),
   ],
 })
@@ -45,6 +50,7 @@ class FaultModule {}
     FaultModule,
     KinetisQueueModule.forRoot({
       connections: { ...connections, default: sent.watching(withNotedCommits(connections.default, history)) },
+      isolation: { maxProcesses: 2 },
     }),
   ],
 })

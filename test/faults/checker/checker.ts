@@ -1,5 +1,6 @@
 import type { HistoryEntry } from '../history/entries.js';
 import { type Evidence, collectEvidence, type Rule, type RunFacts } from './evidence.js';
+import { neighbours, orphans } from './rules/bad-jobs.js';
 import { duplicates, secondDeliveries } from './rules/duplicates.js';
 import { faultsHit } from './rules/faults-hit.js';
 import { features } from './rules/features.js';
@@ -22,6 +23,8 @@ const RULES: readonly Rule[] = [
   unknownOutcomes,
   lateSettlements,
   stops,
+  neighbours,
+  orphans,
   features,
 ];
 

@@ -26,13 +26,17 @@ type Mutable<T> = { -readonly [Key in keyof T]: T[Key] };
 export function deliveriesOf(entries: readonly HistoryEntry[]): readonly Delivery[] {
   const deliveries: Delivery[] = [];
   const known = new Map<string, Mutable<Delivery>[]>();
+  const deadChildren = new Set<number | undefined>();
   for (const entry of entries) {
+    if (entry.kind === 'fault' && entry.child !== undefined) deadChildren.add(entry.child);
     if (!isOfDelivery(entry)) continue;
     const key = `${entry.process} ${entry.id} ${entry.attempt}`;
     const own = known.get(key) ?? [];
     known.set(key, own);
-    const delivery = ownerOf(entry, own);
     const last = own.at(-1);
+    // After the death of a reused child, the same delivery starts again in a fresh one.
+    const isRerun = entry.kind === 'start' && last?.settled === null && deadChildren.has(last.start?.child);
+    const delivery = isRerun ? last : ownerOf(entry, own);
     if (delivery !== undefined) add(delivery, entry);
     else if (
       last !== undefined &&

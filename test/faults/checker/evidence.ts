@@ -38,6 +38,8 @@ export interface RunFacts {
   readonly jobsWait?: boolean;
   readonly rules: DeliveryRules;
   readonly expectedHits: readonly ExpectedHit[];
+  /** Only the jobs that are recorded as poisoned may fail. */
+  readonly sparesHealthyJobs?: boolean;
   /** The backend's counts after draining, or null if it did not respond. */
   readonly leftovers: Leftovers | null;
   /** With the features on: the concurrency limit of their queue, and their state, which is null if it could not be read. */

@@ -6,6 +6,7 @@ export type SettledOperation = 'ack' | 'release' | 'defer' | 'fail';
 /**
  * The kinds of fault.
  * - `killed`, `exited`: the process is gone.
+ * - `child-died`: a child of the worker is killed, crashes or blocks forever.
  * - `stopped`, `blocked`: the process is frozen until the fault is healed.
  * - `sigterm`, `second-sigterm`: a graceful shutdown, and a forced stop.
  * - `server-killed`, `server-stopped`, `cut`, `stalled`, `half-open`, `slow`, `reply-dropped`: server and network faults.
@@ -19,6 +20,7 @@ export type SettledOperation = 'ack' | 'release' | 'defer' | 'fail';
 export type FaultName =
   | 'killed'
   | 'exited'
+  | 'child-died'
   | 'stopped'
   | 'blocked'
   | 'sigterm'
@@ -60,6 +62,14 @@ export interface HandleEntry extends EntryFields {
   readonly job: number;
   readonly id: string;
   readonly attempt: number;
+  /** For the start of an isolated job: the process id of its child. */
+  readonly child?: number;
+}
+
+/** The child with this process id has started, waits to be killed, or has outlived its worker. */
+export interface ChildEntry extends EntryFields {
+  readonly kind: 'child-up' | 'child-hangs' | 'orphan';
+  readonly child: number;
 }
 
 /** The result of a settlement, as the worker saw it. */
@@ -89,6 +99,8 @@ export interface FaultEntry extends EntryFields {
   /** The job id, if it affects only one delivery. */
   readonly id?: string;
   readonly attempt?: number;
+  /** For `child-died`: the process id. */
+  readonly child?: number;
   /** What was injected where, or how long. */
   readonly detail?: string;
 }
@@ -173,6 +185,12 @@ export interface RunAckedEntry extends EntryFields {
   readonly id: string;
 }
 
+/** A feature's job failed at the crash limit. */
+export interface RunCrashLimitEntry extends EntryFields {
+  readonly kind: 'run-crash-limit';
+  readonly id: string;
+}
+
 /** The progress of a workflow's step or of its undo. `received` means that the handler got the value, also in a replay. */
 export interface StepEntry extends EntryFields {
   readonly kind: 'step';
@@ -211,6 +229,8 @@ export type HistoryEntry =
   | RunStartEntry
   | RunEndEntry
   | RunAckedEntry
+  | RunCrashLimitEntry
+  | ChildEntry
   | StepEntry
   | CommittedEntry
   | FaultsOverEntry;

@@ -32,7 +32,10 @@ ${tableOf('Fault', ran, ({ scenario }) => scenario.title)}
 ${reasonsOf(fields)}
 ## When a run passes
 
-No job may be lost or invented, and every second delivery must have a known cause. With the features on, the workers also run tracked, keyed, debounced and
+No job may be lost or invented, and every second delivery must have a known cause. In the runs with poison or isolated jobs, no healthy job
+may fail, and no child process may outlive its worker by more than two seconds.
+
+With the features on, the workers also run tracked, keyed, debounced and
 scheduled jobs, jobs with steps, batches and flows, which the tables do not count. Then these rules apply too:
 
 - Every tracked job ends in a status that agrees with its runs, and does not start after its success was acked.

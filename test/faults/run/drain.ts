@@ -71,4 +71,5 @@ export async function stopAll(run: FaultRun): Promise<void> {
       clearTimeout(timer);
     }),
   );
+  await Promise.all(run.orphanChecks);
 }

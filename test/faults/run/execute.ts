@@ -127,6 +127,7 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
     jobsWait: variant.prefetch || ((variant.queues > 1 || variant.features) && kind.rules.redelivers),
     rules: kind.rules,
     expectedHits: scenario.expectedHits,
+    sparesHealthyJobs: scenario.sparesHealthyJobs === true,
     leftovers: null,
   };
   // The memory backend and the proxies run in this process, which parallel runs can stall.

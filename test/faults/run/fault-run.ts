@@ -8,6 +8,7 @@ import type { FaultEntry, FaultName, HandleEntry } from '../history/entries.js';
 import { HistoryReader, PROGRESS_MS } from '../history/history-reader.js';
 import { HistoryWriter } from '../history/history-writer.js';
 import type { FaultTarget, Role } from '../target.js';
+import { endOrphans } from './children.js';
 import type { FeatureServers } from './feature-servers.js';
 import { deliveriesInFlight } from './in-flight.js';
 import { RunProcess } from './run-process.js';
@@ -55,6 +56,8 @@ export class FaultRun {
   readonly history: HistoryReader;
   readonly writer: HistoryWriter;
   readonly processes: RunProcess[] = [];
+  /** One for each process that has exited. It resolves when the children of that process have ended too. */
+  readonly orphanChecks: Promise<void>[] = [];
   pusher: RunProcess | null = null;
   /** Whether the folder is kept for debugging. */
   isKept = false;
@@ -135,6 +138,7 @@ export class FaultRun {
     this.processes.push(process);
     void process.exited().then((how) => {
       this.writer.write({ kind: 'exit', of: name, ...how });
+      this.orphanChecks.push(endOrphans(this, name));
       if (script === 'worker' && !process.isRetired) this.#replace(process);
     });
     return process;
@@ -150,7 +154,7 @@ export class FaultRun {
   fault(
     fault: FaultName,
     of: string,
-    more: Partial<Pick<FaultEntry, 'id' | 'attempt' | 'detail'>> = {},
+    more: Partial<Pick<FaultEntry, 'id' | 'attempt' | 'child' | 'detail'>> = {},
   ): number {
     this.#faults += 1;
     this.writer.write({ kind: 'fault', fault, of, number: this.#faults, ...more });

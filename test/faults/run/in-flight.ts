@@ -13,7 +13,7 @@ export function deliveriesInFlight(entries: readonly HistoryEntry[]): readonly H
 
 /** Counts the deliveries of one process that have no recorded settlement. */
 export function unsettled(entries: readonly HistoryEntry[], process: string): number {
-  const own = entries.filter((entry) => entry.process === process);
+  const own = entries.filter((entry) => entry.process === process || entry.kind === 'fault');
   return deliveriesOf(own).filter(({ settled }) => settled === null).length;
 }
 

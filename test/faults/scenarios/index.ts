@@ -9,6 +9,7 @@ import { clockShifted } from './process/clock-shifted.js';
 import { crossedSettlement } from './process/crossed-settlement.js';
 import { failingCalls } from './process/failing-calls.js';
 import { gracefulShutdown } from './process/graceful-shutdown.js';
+import { isolatedKilled, isolatedPoison } from './process/isolated.js';
 import {
   poisonBlocks,
   poisonExits,
@@ -44,4 +45,7 @@ export const SCENARIOS: readonly Scenario[] = [
   slowWire,
   pushReplyLost,
   settlementReplyLost,
+  // Faults of isolated jobs
+  isolatedKilled,
+  isolatedPoison,
 ];

@@ -42,11 +42,10 @@ const RULES: DeliveryRules = {
   // The broker closes a connection after two silent intervals, and a client sends a heartbeat every half interval.
   silenceSeconds: 1.5 * HEARTBEAT_SECONDS,
   confirmsAcks: false,
-  countsCrashes: false,
 };
 
 export const rabbitmqTarget = targetOf('rabbitmq', 'classic', RULES);
-export const rabbitmqQuorumTarget = targetOf('rabbitmq-quorum', 'quorum', { ...RULES, countsCrashes: true });
+export const rabbitmqQuorumTarget = targetOf('rabbitmq-quorum', 'quorum', RULES);
 
 function targetOf(
   name: 'rabbitmq' | 'rabbitmq-quorum',

@@ -1,12 +1,17 @@
 import { newHeader } from '../../../../lib/contract/index.js';
 import { waitFor } from '../../../support/eventually.js';
+import { EXITS, type JobPlan } from '../../app/job-plan.js';
 import { PROGRESS_MS } from '../../history/history-reader.js';
 import type { FaultRun } from '../../run/fault-run.js';
 import { everywhere, type Scenario, NEEDS_NOTHING } from '../../scenario.js';
 import { FAULT_QUEUE } from '../../target.js';
 
 /** Records each job as poisoned, and waits until it has failed permanently with that cause. */
-async function waitForPermanentFailure(run: FaultRun, jobs: readonly number[], cause: string): Promise<void> {
+export async function waitForPermanentFailure(
+  run: FaultRun,
+  jobs: readonly number[],
+  cause: string,
+): Promise<void> {
   for (const job of jobs) {
     const id = await idOf(run, job);
     run.fault('poisoned', 'queue', { id, detail: cause });
@@ -40,15 +45,21 @@ export const poisonThrows: Scenario = {
   title: 'poison: throws always',
   needs: NEEDS_NOTHING,
   expectedHits: [{ fault: 'poisoned', while: 'anything', times: THROWING_JOBS.length }],
+  sparesHealthyJobs: true,
   reason: everywhere,
-  plan: (_random, job) => (THROWING_JOBS.includes(job) ? { kind: 'throws' } : {}),
+  plan: (_random, job) => (THROWING_JOBS.includes(job) ? { kind: 'throws', maxAttempts: 2 } : {}),
   async inject(run) {
     await waitForPermanentFailure(run, THROWING_JOBS, 'exhausted');
   },
 };
 
+/** The jobs around a bad one are slow enough to be hit with it, and have no attempt to spare. */
+function neighbourOf(badJobs: readonly number[], job: number): Partial<JobPlan> {
+  const isNear = badJobs.some((bad) => Math.abs(job - bad) <= 12);
+  return isNear ? { kind: 'work', durationMs: 200, maxAttempts: 1 } : {};
+}
+
 const EXITING_JOB = 60;
-const EXITS = 2;
 
 /** A job that always crashes its process fails permanently if the backend counts crashes. Its neighbours do not. */
 export const poisonExits: Scenario = {
@@ -56,9 +67,10 @@ export const poisonExits: Scenario = {
   title: 'poison: exits the process',
   needs: NEEDS_NOTHING,
   expectedHits: [{ fault: 'exited', while: 'delivery', times: EXITS }],
-  workers: { environment: { QUEUE_CRASH_ALLOWANCE: '1' } },
+  sparesHealthyJobs: true,
   reason: everywhere,
-  plan: (_random, job) => (job === EXITING_JOB ? { kind: 'exits' } : {}),
+  plan: (_random, job) =>
+    job === EXITING_JOB ? { kind: 'exits', maxAttempts: 1 } : neighbourOf([EXITING_JOB], job),
   async inject(run) {
     const exits = (): number => run.history.of('fault').filter(({ fault }) => fault === 'exited').length;
     await waitFor(`${EXITS} workers to end`, () => exits() >= EXITS, PROGRESS_MS);
@@ -74,8 +86,10 @@ export const poisonBlocks: Scenario = {
   title: 'poison: blocks the loop past the lease',
   needs: NEEDS_NOTHING,
   expectedHits: [{ fault: 'blocked', while: 'delivery', times: BLOCKING_JOBS.length }],
+  sparesHealthyJobs: true,
   reason: everywhere,
-  plan: (_random, job) => (BLOCKING_JOBS.includes(job) ? { kind: 'blocks' } : {}),
+  plan: (_random, job) =>
+    BLOCKING_JOBS.includes(job) ? { kind: 'blocks' } : neighbourOf(BLOCKING_JOBS, job),
   async inject({ history }) {
     await waitFor(
       'the blocked event loops to resume',
@@ -93,6 +107,7 @@ export const poisonMalformed: Scenario = {
   title: 'poison: malformed bytes',
   needs: NEEDS_NOTHING,
   expectedHits: [{ fault: 'poisoned', while: 'anything', times: BODIES.length - 1 }],
+  sparesHealthyJobs: true,
   reason: everywhere,
   async inject(run) {
     const { backend, close } = await run.target.open();
@@ -121,6 +136,7 @@ export const poisonUnknownClass: Scenario = {
   needs: NEEDS_NOTHING,
   expectedHits: [{ fault: 'poisoned', while: 'anything', times: UNKNOWN_CLASS_JOBS.length }],
   workers: { environment: { QUEUE_SCHEMA_GRACE: '0' } },
+  sparesHealthyJobs: true,
   reason: everywhere,
   plan: (_random, job) => (UNKNOWN_CLASS_JOBS.includes(job) ? { kind: 'unknown-class' } : {}),
   async inject(run) {
