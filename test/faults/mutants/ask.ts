@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type Finding, findingOf } from './verdict.js';
 import type { CaughtByChecker, CaughtByTests, StoreName } from './mutant.js';
 
-const VITEST = 'node_modules/vitest/vitest.mjs';
+const VITEST = join(process.cwd(), 'node_modules/vitest/vitest.mjs');
 
 /** A mutant can loop or grow forever, so its process group is killed after this time. */
 const LONGEST_MS = 300_000;
@@ -104,7 +104,7 @@ function environmentFor(backend: string | undefined): NodeJS.ProcessEnv {
 /** Runs tests of one file on a copy of the library. */
 export async function askTests(
   copy: string,
-  { file, tests, backend }: CaughtByTests,
+  { file, tests, backend, startsApps }: CaughtByTests,
 ): Promise<readonly Finding[]> {
   const report = join(copy, `report-${process.pid}-${Math.random().toString(36).slice(2)}.json`);
   const child = spawn(
@@ -118,7 +118,12 @@ export async function askTests(
       `--testNamePattern=(${tests.map(escaped).join('|')})$`,
       file.replace(/\.ts$/, '.js'),
     ],
-    { env: environmentFor(backend), stdio: ['ignore', 'pipe', 'pipe'], detached: true },
+    {
+      cwd: startsApps && copy,
+      env: environmentFor(backend),
+      stdio: ['ignore', 'pipe', 'pipe'],
+      detached: true,
+    },
   );
   const { code, output } = await endOf(child);
   const text = await readFile(report, 'utf8').catch(() => {

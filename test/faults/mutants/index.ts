@@ -1,3 +1,4 @@
+import { badJobMutants } from './bad-jobs.mutants.js';
 import { clockMutants } from './clock.mutants.js';
 import { featureMutants } from './features.mutants.js';
 import { memoryMutants } from './memory.mutants.js';
@@ -27,6 +28,7 @@ export const sourceMutants: SourceMutants = {
   ...clockMutants,
   ...queueMutants,
   ...workerMutants,
+  ...badJobMutants,
   ...featureMutants,
   ...stepMutants,
   ...simulationMutants,

@@ -59,7 +59,7 @@ const TEST_CONFIGURATION = `export default {
     include: ['test/**/*.test.js'],
     setupFiles: ['test/support/setup.js'],
     strictTags: false,
-    testTimeout: 60_000,
+    testTimeout: 120_000,
     hookTimeout: 60_000,
     maxWorkers: 1,
     server: { deps: { external: [/\\/mutants\\/\\d+\\/[^/]+\\/lib\\//] } },
@@ -85,14 +85,15 @@ export async function compileGoodCopy(
     if (file.endsWith('.ts')) await compile(await readFile(join(project, file), 'utf8'), file, copy);
     else await copyFile(join(project, file), join(copy, file));
   }
-  await linkFaultApp(copy);
+  await linkApps(copy);
   await embedSources(copy);
 }
 
-/** Fault runs look for their application in build/faults. */
-async function linkFaultApp(copy: string): Promise<void> {
+/** Fault runs look for their application in build/faults, and other tests in build/apps. */
+async function linkApps(copy: string): Promise<void> {
   await mkdir(join(copy, 'build'), { recursive: true });
   await symlink('../test/faults', join(copy, 'build/faults'));
+  await symlink('../test/support/apps', join(copy, 'build/apps'));
 }
 
 /** Creates a patched copy. Its other files are hard links to the unchanged copy. */
@@ -113,7 +114,7 @@ export async function breakCopy(
     await mkdir(join(broken, folder), { recursive: true });
   }
   for (const file of files) await link(join(good, file), join(broken, file));
-  await linkFaultApp(broken);
+  await linkApps(broken);
   for (const [file, source] of sources) {
     if (file.endsWith('.ts')) await compile(source, file, broken);
     else await replaceFile(join(broken, file), source);

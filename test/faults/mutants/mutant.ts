@@ -39,6 +39,8 @@ export interface CaughtByTests {
   readonly tests: readonly [string, ...string[]];
   /** Limits the tests to one backend, by its name in KINETIS_TEST_BACKENDS. */
   readonly backend?: string;
+  /** The tests start applications of test/support/apps, which must run the mutant too. */
+  readonly startsApps?: true;
 }
 
 /** A fault run on the mutant, and the checker rules that it must violate. */
