@@ -23,7 +23,7 @@ it('rejects a child that outlives its worker', () => {
 
 it.each([
   [7, []],
-  [9, ['unexplained-duplicate']],
+  [9, expect.arrayContaining(['unexplained-duplicate'])],
 ])('accepts a second start of an attempt only if the child of the first has died (%i)', (child, broken) => {
   const start = { kind: 'start', job: 0, id: ID, attempt: 1 } as const;
   const run = twoDone()

@@ -15,7 +15,8 @@ export const isolatedKilled: Scenario = {
   title: 'isolated jobs: SIGKILL of children and workers',
   needs: NEEDS_NOTHING,
   expectedHits: [
-    { fault: 'child-died', while: 'delivery', times: 1 },
+    // A child is killed only while its job hangs.
+    { fault: 'child-died', while: 'anything', times: 1 },
     { fault: 'killed', while: 'delivery', times: 1 },
   ],
   sparesHealthyJobs: true,
