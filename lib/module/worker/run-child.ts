@@ -36,7 +36,7 @@ export async function runChild(
   if (options.bufferLogs === true) Logger.flush();
   await new Promise<void>((close) => {
     parent.methods = {
-      run: (request) => runner.run(request),
+      run: (id, request) => runner.run(id, request),
       abort: (reason) => runner.abort(reason),
       close,
     };

@@ -21,6 +21,11 @@ import { crashesUntilRisk, longestDrainMs, type Neighbour, requeueDelaySeconds, 
 const LONGEST_ALONE_MS = 60_000;
 /** How long a suspect waits for the polls in flight, and how often it looks. */
 const POLLS = { waitMs: 100, checkMs: 2 };
+/**
+ * Leases expire in the rhythm in which they began, so a job that was being fetched during one crash would be again during
+ * the next. The first suspects of a process therefore start after a random pause.
+ */
+const JITTER = { longestMs: 500, suspects: 20 };
 const MAX_REMEMBERED_JOBS = 10_000;
 
 const MUST_RUN_ALONE = 'The job is near its crash limit, and waits for a worker in which it can run alone.';
@@ -58,6 +63,7 @@ class SharedProcess {
   /** Since when each requeued job waits for its turn, by id and attempt. */
   readonly waitingSince = new Map<string, number>();
   turn: Turn | null = null;
+  pausesLeft = JITTER.suspects;
 }
 
 const processes = new WeakMap<JobRegistry, SharedProcess>();
@@ -101,6 +107,11 @@ export class RunAlone implements Feature {
     return this.#isSuspect(delivery) ? this.#admitSuspect(delivery) : undefined;
   }
 
+  /** Where jobs throw, a suspect is probably a plain retry, whose backoff should be exact. */
+  afterRun(_delivery: HeldDelivery, { action }: Verdict): undefined {
+    if (action === 'retry') this.#process.pausesLeft = 0;
+  }
+
   /** A job at risk must not wait for a slot or a child while a suspect runs. */
   keepFromSuspects(delivery: Delivery, waiting: WaitingArea): void {
     if (delivery.slot >= 0 || !this.#isAtRisk(delivery)) return;
@@ -126,6 +137,10 @@ export class RunAlone implements Feature {
 
   /** A job at risk may be later in the same poll, or on its way in another. A suspect could crash before it is seen. */
   async #admitSuspect(delivery: Delivery): Promise<Verdict | undefined> {
+    if (this.#process.pausesLeft > 0) {
+      this.#process.pausesLeft -= 1;
+      await beforeStart(delivery, sleep(Math.ceil(Math.random() * JITTER.longestMs)));
+    }
     const isReserving = (): boolean => this.#workers.some((each) => each.#worker.fetching()?.isReserving);
     const deadline = performance.now() + POLLS.waitMs;
     // The fetch loop takes one iteration to send its next poll.
@@ -149,15 +164,12 @@ export class RunAlone implements Feature {
       this.#workers.map((each) => each.#worker.fetching()?.suspend(OTHER_RUNS_ALONE)),
     );
     const turn: Turn = (this.#process.turn = { delivery, suspended });
-    delivery.keepLease();
-    const isAlone = await unlessAborted(this.#drain(turn, longestDrainMs(waitedMs)), delivery.signal);
+    const isAlone = await beforeStart(delivery, this.#drain(turn, longestDrainMs(waitedMs)));
     if (isAlone === null || (!isAlone && how === 'drain')) return this.#requeue(delivery, MUST_RUN_ALONE);
 
     turn.timer = inCleanContext(() => setTimeout(() => this.#endTurn(), LONGEST_ALONE_MS).unref());
     const neighbours = this.#neighbours().length;
     this.#worker.log.job('warn', 'job.runs-alone', delivery.job, null, { attemptsLeft, neighbours });
-    delivery.takeSlot(performance.now());
-    await delivery.lease?.restore();
     return undefined;
   }
 
@@ -234,4 +246,13 @@ export class RunAlone implements Feature {
   #isSuspect(delivery: Delivery): boolean {
     return delivery.isolated === null && this.#attemptOf(delivery) > this.#crashesUntilRisk;
   }
+}
+
+/** Waits without using up the job's lease or adding to its duration. Returns null if its signal aborts. */
+async function beforeStart<T>(delivery: Delivery, wait: Promise<T>): Promise<T | null> {
+  delivery.keepLease();
+  const result = await unlessAborted(wait, delivery.signal);
+  delivery.takeSlot(performance.now());
+  await delivery.lease?.restore();
+  return result;
 }

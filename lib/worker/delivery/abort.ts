@@ -8,6 +8,7 @@ export class AbortState {
   /** Called at a forced stop. The signal cannot report that after a timeout has aborted it. */
   onStop: (() => void) | undefined;
   readonly #job: QueuedJob;
+  #onAbort: ((reason: Error) => void) | undefined;
   /** Created on first use, because it is expensive and most handlers never read it. */
   #controller: AbortController | null = null;
   #reason: Error | null = null;
@@ -31,7 +32,17 @@ export class AbortState {
   }
 
   get isSignalAborted(): boolean {
-    return this.#controller?.signal.aborted ?? false;
+    return this.#reason !== null && this.#isObserved;
+  }
+
+  /** For a handler whose signal is in another process. Unlike a signal, it reports every reason, and not only the first. */
+  observe(onAbort: (reason: Error) => void): void {
+    this.#onAbort = onAbort;
+    this.#lost?.addEventListener('abort', this);
+  }
+
+  get #isObserved(): boolean {
+    return this.#controller !== null || this.#onAbort !== undefined;
   }
 
   get reason(): Error | null {
@@ -51,6 +62,7 @@ export class AbortState {
     this.#noteLoss();
     this.#reason ??= reason;
     this.#controller?.abort(this.#reason);
+    this.#onAbort?.(reason);
   }
 
   stop(reason: Error): void {
@@ -62,7 +74,7 @@ export class AbortState {
   /** Call when the delivery has ended, because the channel's signal outlives it. */
   stopListening(): void {
     this.#noteLoss();
-    if (this.#controller !== null) this.#lost?.removeEventListener('abort', this);
+    if (this.#isObserved) this.#lost?.removeEventListener('abort', this);
     this.#lost = null;
   }
 

@@ -221,6 +221,7 @@ export class Delivery implements HeldDelivery {
 
   #call(scope: DeliveryScope, instance: object): Promise<unknown> {
     if (this.isolated === null) return scope.handle(instance);
+    this.#abort.observe(this.isolated.onAbort);
     return this.isolated.handle(this.#context.telemetry.carrierOfJob(this.#span, this.job));
   }
 
@@ -433,15 +434,12 @@ export class Delivery implements HeldDelivery {
 
   abort(reason: Error): void {
     this.#abort.abort(reason);
-    if (!(reason instanceof LeaseLostException)) return;
-    this.chunk?.stopWaitingFor(this);
-    this.isolated?.killSoon();
+    if (reason instanceof LeaseLostException) this.chunk?.stopWaitingFor(this);
   }
 
   /** Aborts the signal for a forced stop. If the handler then throws, the job is requeued. */
   stop(reason: Error): void {
     this.#abort.stop(reason);
-    this.isolated?.killSoon();
   }
 
   async extend(seconds: number): Promise<void> {

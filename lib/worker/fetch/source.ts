@@ -48,7 +48,7 @@ export class Source {
   lastWait: Promise<void> | undefined;
   /** Set if it has jobs for chunks. */
   chunked: ChunkedQueue | undefined;
-  /** It has lately delivered isolated jobs. */
+  /** It has lately delivered isolated jobs, which may have to wait for a child. */
   hasIsolatedJobs = false;
   /** A limit granted fewer permits than were wanted, and nothing has changed since. */
   isBlocked = false;

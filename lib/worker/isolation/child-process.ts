@@ -63,7 +63,7 @@ export class Child {
   #process: ChildProcess | null = null;
   #channel: Channel<ChildMethods, ParentMethods> | null = null;
   #runs = 0;
-  #current: (RunListener & { end(exit: Exit): void }) | null = null;
+  #current: { readonly listener: RunListener; end(exit: Exit): void } | null = null;
   #exit: Exit | null = null;
   #stderr = '';
   #onBoot: (boot: Boot) => void = () => undefined;
@@ -92,13 +92,13 @@ export class Child {
     return this.#runs === 0;
   }
 
-  async run(request: Omit<RunRequest, 'run'>, listener: RunListener): Promise<RunOutcome | Exit> {
+  async run(request: RunRequest, listener: RunListener): Promise<RunOutcome | Exit> {
     const run = (this.#runs += 1);
     if (this.#exit !== null) return this.#exit;
     try {
       return await new Promise((resolve, reject) => {
-        this.#current = { ...listener, end: resolve };
-        this.#channel?.call('run', { ...request, run }).then(resolve, reject);
+        this.#current = { listener, end: resolve };
+        this.#channel?.call('run', run, request).then(resolve, reject);
       });
     } finally {
       this.#current = null;
@@ -152,7 +152,7 @@ export class Child {
   }
 
   #methods(owner: ChildOwner): ParentMethods {
-    const find = (run: number) => (run === this.#runs ? this.#current?.delivery : undefined);
+    const find = (run: number) => (run === this.#runs ? this.#current?.listener.delivery : undefined);
     const get = (run: number): RunListener['delivery'] => {
       const delivery = find(run);
       if (delivery !== undefined) return delivery;
@@ -163,7 +163,7 @@ export class Child {
     return {
       booted: (schedules) => this.#onBoot({ schedules }),
       bootFailed: (error) => this.#onBoot({ error }),
-      started: () => this.#current?.onStarted(),
+      started: () => this.#current?.listener.onStarted(),
       retire: () => {
         this.isRetired = true;
         owner.retire();

@@ -20,6 +20,7 @@ interface Dependencies extends Omit<WorkerDependencies, 'connection'> {
 }
 
 interface Run {
+  readonly id: number;
   readonly request: RunRequest;
   readonly job: QueuedJob;
   readonly definition: JobDefinition | null;
@@ -47,16 +48,17 @@ export class ChildRunner {
     process.on('uncaughtException', (error, origin) => this.#onUnhandled(error, origin));
   }
 
-  async run(request: RunRequest): Promise<RunOutcome> {
+  async run(id: number, request: RunRequest): Promise<RunOutcome> {
     const { parent, registry, guard, inContext = (work) => work() } = this.#dependencies;
-    const { maxMemoryMb } = request;
+    const { queue, header, body, leaseSeconds, maxMemoryMb } = request;
     const isTooLarge = (): boolean => maxMemoryMb !== undefined && memoryMb() > maxMemoryMb;
     if (request.confirmsStart) parent.notify('started');
     if (isTooLarge()) return { type: 'tooLarge', memoryMb: memoryMb() };
     const outcome = await new Promise<RunOutcome>((end, reject) => {
-      const job = new QueuedJob({ ...request, handle: null });
+      const job = new QueuedJob({ queue, header, body, leaseSeconds, handle: null });
       const definition = registry.find(job.class);
       const run = {
+        id,
         request,
         job,
         definition,
@@ -112,8 +114,8 @@ export class ChildRunner {
 
   #deliveryOf(run: Run): JobDelivery {
     const { parent } = this.#dependencies;
-    const { job, log, controller } = run;
-    const { run: id, connection, maxAttempts } = run.request;
+    const { id, job, log, controller } = run;
+    const { connection, maxAttempts } = run.request;
     // The worker redacts, because only it knows all secrets of the job.
     const progressOf = (value: unknown) =>
       job.body.track === undefined ? null : storedProgress(job.class, value, (text) => text);

@@ -76,16 +76,18 @@ export class IsolatedJobs implements PoolUser {
   }
 
   /**
-   * How many jobs of the queue the worker may hold, or undefined if it has had no isolated jobs lately. Slow jobs beyond the
+   * How many jobs of the queue the worker may hold, or undefined if its slots alone decide that. Slow jobs beyond the
    * number of children are left to other workers, unless jobs that need no child may be behind them.
    */
   limitOf(queue: string): number | undefined {
     const known = this.#queues.get(queue);
-    if (known === undefined) return undefined;
+    const { queues, queuesTakeTurns, concurrency } = this.options;
+    // With a child for each slot, jobs wait only for a boot, which matters only to other queues.
+    const needsNoLimit = queues.length === 1 && concurrency <= this.pool.maxProcesses;
+    if (known === undefined || needsNoLimit) return undefined;
     if (known.hasOtherJobs) return Infinity;
     if (this.pool.outageSeconds > 0) return 0;
     // A free child goes to a job that is already here. So a queue keeps its priority only if its next jobs are here too.
-    const { queues, queuesTakeTurns } = this.options;
     const precedesOthers = !queuesTakeTurns && queues.findLast((each) => this.#queues.has(each)) !== queue;
     return this.pool.maxProcesses * (precedesOthers ? 2 : 1) + this.#window.size;
   }

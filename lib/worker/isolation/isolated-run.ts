@@ -35,6 +35,8 @@ type Holder = Omit<HeldDelivery, 'instance'> &
   RunListener['delivery'] & {
     instance: object | null;
     readonly connection: string;
+    readonly abortReason: Error | null;
+    readonly isForcedToStop: boolean;
     readonly lease: { restore(): Promise<void> | undefined } | null;
     readonly timeLimit: { pause(): void; restart(): void } | null;
     reschedule(): void;
@@ -56,7 +58,7 @@ export class IsolatedRun {
   /** Null once the pool has it back. */
   #child: Child | null;
   #hasStarted = false;
-  readonly #killTimers: NodeJS.Timeout[] = [];
+  #kill: { readonly at: number; readonly timer: NodeJS.Timeout } | undefined;
 
   constructor(delivery: Holder, context: Context) {
     this.#delivery = delivery;
@@ -66,43 +68,36 @@ export class IsolatedRun {
 
   /** Runs the middleware and the handler in the child, and settles as they do. */
   async handle(carrier: RunRequest['carrier']): Promise<unknown> {
-    const { signal, lease } = this.#delivery;
-    signal.addEventListener('abort', this.#onAbort);
     try {
-      await lease?.restore();
+      await this.#delivery.lease?.restore();
       return this.#resultOf(await this.#run(this.#child as Child, carrier));
     } finally {
-      signal.removeEventListener('abort', this.#onAbort);
       // A handler can return at the abort and leave its work running, as with `Promise.race()`.
-      if (signal.aborted && this.#hasStarted) await this.#child?.close();
+      if (this.#delivery.abortReason !== null && this.#hasStarted) await this.#child?.close();
       this.release();
     }
-  }
-
-  killSoon(): void {
-    this.#killIn(SHORT_GRACE_MS);
   }
 
   /** Returns the child to the pool. It is safe to repeat. */
   release(): void {
     const child = this.#child;
     this.#child = null;
-    for (const timer of this.#killTimers) clearTimeout(timer);
+    clearTimeout(this.#kill?.timer);
     if (child !== null) this.#context.pool.release(child);
   }
 
   /** An earlier job may have caused the crash of a reused child, so the job then runs again in a fresh one. */
   async #run(child: Child, carrier: RunRequest['carrier']): Promise<HandlerEnd> {
-    const { job, signal, timeLimit } = this.#delivery;
+    const { job, timeLimit } = this.#delivery;
     const { pool, log } = this.#context;
     const { isFresh } = child;
-    signal.throwIfAborted();
+    this.#throwIfAborted();
     const outcome = await this.#send(child, carrier);
     timeLimit?.pause();
     if (hasHandlerEnded(outcome)) return outcome;
 
     await child.kill();
-    signal.throwIfAborted();
+    this.#throwIfAborted();
     if (isFresh && !this.#hasStarted) throw noChild();
     const isOwnFault = isFresh || (outcome.type === 'unhandled' && outcome.isOwn);
     if (isOwnFault) throw this.#errorOf(outcome);
@@ -111,7 +106,7 @@ export class IsolatedRun {
     log.job('warn', 'job.child-replaced', job, null, { reason: `The process ${reason}.` });
     const fresh = (this.#child = pool.replace(child));
     if (await pool.boot(fresh)) return this.#run(fresh, carrier);
-    signal.throwIfAborted();
+    this.#throwIfAborted();
     throw noChild();
   }
 
@@ -170,22 +165,30 @@ export class IsolatedRun {
     );
   }
 
-  readonly #onAbort = (): void => {
-    const reason: unknown = this.#delivery.signal.reason;
-    this.#child?.abort(reason);
-    this.#killIn(this.#context.options.timeoutGraceSeconds * 1_000);
-    if (reason instanceof LeaseLostException) this.killSoon();
+  #throwIfAborted(): void {
+    const { abortReason } = this.#delivery;
+    if (abortReason !== null) throw abortReason;
+  }
+
+  /** A later reason can shorten the grace. */
+  readonly onAbort = (reason: Error): void => {
+    const isUrgent = reason instanceof LeaseLostException || this.#delivery.isForcedToStop;
+    const graceMs = Math.min(
+      this.#context.options.timeoutGraceSeconds * 1_000,
+      isUrgent ? SHORT_GRACE_MS : LONGEST_TIMER_MS,
+    );
+    const at = performance.now() + graceMs;
+    if (this.#child === null || at >= (this.#kill?.at ?? Infinity)) return;
+    this.#child.abort(reason);
+    clearTimeout(this.#kill?.timer);
+    this.#kill = { at, timer: setTimeout(() => this.#killNow(), graceMs) };
   };
 
-  #killIn(ms: number): void {
-    if (this.#child === null) return;
-    const kill = (): void => {
-      if (this.#child === null || this.#child.wasEndedByWorker) return;
-      const { job, durationMs } = this.#delivery;
-      this.#context.log.job('warn', 'job.child-killed', job, durationMs, { pid: this.#child.pid });
-      void this.#child.kill();
-    };
-    this.#killTimers.push(setTimeout(kill, Math.min(ms, LONGEST_TIMER_MS)));
+  #killNow(): void {
+    if (this.#child === null || this.#child.wasEndedByWorker) return;
+    const { job, durationMs } = this.#delivery;
+    this.#context.log.job('warn', 'job.child-killed', job, durationMs, { pid: this.#child.pid });
+    void this.#child.kill();
   }
 }
 

@@ -8,8 +8,6 @@ export const PARENT_VARIABLE = 'KINETIS_ISOLATION_PARENT';
 export const MEMORY_NOTICE = 'This process of an isolated job has exceeded maxMemoryMb, and is killed.';
 
 export interface RunRequest {
-  /** Tells this run from the earlier ones of the child, whose code may still make calls. */
-  readonly run: number;
   readonly connection: string;
   readonly worker: string;
   readonly queue: string;
@@ -54,7 +52,8 @@ export interface BackendCall {
 }
 
 export interface ChildMethods {
-  run(request: RunRequest): Promise<RunOutcome>;
+  /** The number tells this run from the earlier ones of the child, whose code may still make calls. */
+  run(run: number, request: RunRequest): Promise<RunOutcome>;
   abort(reason: Packed): void;
   close(): void;
 }

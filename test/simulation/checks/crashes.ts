@@ -4,13 +4,17 @@ import { broken, type Job, type Ledger } from '../ledger.js';
 const isCulprit = ({ plan }: Job) =>
   [plan, ...(plan.steps ?? [])].some(({ killsAfterMs }) => killsAfterMs !== undefined);
 
+const isLong = ({ plan }: Job) => [plan, ...(plan.steps ?? [])].some(({ ms = 0 }) => ms > 60_000);
+
 export function* badJobsFailAlone(ledger: Ledger) {
   if (ledger.settings.scene !== 'crashes') return;
   for (const job of ledger.jobs) {
     const hasReachedLimit = job.failures.some(({ cause }) => cause === 'crash-limit');
     if (isCulprit(job) && !hasReachedLimit)
       yield broken`culprit-not-stopped: ${job} kills its workers, but does not fail at the crash limit.`;
-    if (!isCulprit(job) && hasReachedLimit)
+    // Exception: a job runs alone for a minute at most. After that, a further culprit can start next to it.
+    const mayMeetAnother = isLong(job) && ledger.jobs.filter(isCulprit).length > 1;
+    if (!isCulprit(job) && hasReachedLimit && !mayMeetAnother)
       yield broken`neighbour-failed: ${job} fails for the crashes of another job.`;
   }
 }
