@@ -78,9 +78,10 @@ export class Poller {
     return this.#sources.wait(now, isBusy ? Infinity : now + limits.pollMs);
   }
 
-  /** Slots that become free during a poll are saved for one larger poll. */
+  /** Slots that become free during a poll are saved for one larger poll, unless that would leave a child idle. */
   onFree(): void {
-    if (this.#groups !== null || this.#polls.length === 0) this.#sources.wake();
+    if (this.#groups !== null || this.#polls.length === 0 || this.#context.isolated?.hasJustStartedJobs)
+      this.#sources.wake();
   }
 
   get isReserving(): boolean {

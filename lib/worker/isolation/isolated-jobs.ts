@@ -115,6 +115,10 @@ export class IsolatedJobs implements PoolUser {
     return isIsolated(delivery) ? { delaySeconds: this.pool.outageSeconds, refundsStart: true } : undefined;
   }
 
+  get hasJustStartedJobs(): boolean {
+    return this.#queues.size > 0 && this.#window.size > 0;
+  }
+
   isFull(): boolean {
     return this.#actions.slots.free <= 0;
   }
