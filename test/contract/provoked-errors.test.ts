@@ -358,6 +358,7 @@ const NOT_PROVOKED: Readonly<Partial<Record<ExceptionName, string>>> = {
   FailJobException: 'a handler throws it: its message is the application’s',
   DeferJobException:
     'a handler throws it: its message is the application’s, "the job asked to be deferred" without one',
+  JobCrashedException: 'it needs a child process, which test/worker/isolation starts',
   PublishNotConfirmedException: 'no backend of this version publishes to a broker that confirms',
 };
 

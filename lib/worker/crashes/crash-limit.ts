@@ -35,7 +35,7 @@ export function crashLimit(allowance: number, capabilities: Capabilities, log: W
       const { job, maxAttempts } = delivery;
       const regularAttempts = Math.max(maxAttempts, 1);
       const attempt = attemptWithCrashes(job, capabilities, allowance);
-      if (attempt === null || attempt <= regularAttempts) return undefined;
+      if (attempt === null) return undefined;
       const attemptsLeft = allowance - usedAllowance(delivery, attempt);
       if (attemptsLeft < 0) {
         const error = new MaxAttemptsExceededException(
@@ -46,6 +46,7 @@ export function crashLimit(allowance: number, capabilities: Capabilities, log: W
         );
         return { action: 'fail', error, cause: 'crash-limit' };
       }
+      if (attempt <= regularAttempts) return undefined;
       log.job('warn', 'job.reclaimed', job, null, {
         maxAttempts,
         attemptsLeft: Number.isFinite(attemptsLeft) ? attemptsLeft : null,

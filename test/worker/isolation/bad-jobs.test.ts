@@ -23,7 +23,7 @@ test(
 describe('an endless loop, with the programs that it has started,', () => {
   const env = { ISOLATION: '{"maxProcesses":2}' };
 
-  test('is killed after its timeout, before its next attempt', async () => {
+  test('is killed after its timeout, before its next attempt', RELEASE, async () => {
     const { fixture, failureOf } = await site({ env });
     const failure = failureOf(new Timed({ act: 'loop' }), { maxAttempts: 2 });
     const [first] = await fixture.seen('program', 2);
