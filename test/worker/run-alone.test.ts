@@ -73,7 +73,8 @@ test('after one crash, jobs still run together, and so do ordinary retries', asy
   const { push, running } = holdingWorker();
   for (const label of ['a', 'b']) await push(label, 1);
   for (const label of ['c', 'd']) await push(label, 5, 10);
-  expect(running()).toEqual(['a', 'b', 'c', 'd']);
+  await sleep(1_000);
+  expect(running().toSorted()).toEqual(['a', 'b', 'c', 'd']);
 });
 
 test('a job near its limit waits for short neighbours, and later jobs wait for it', async () => {

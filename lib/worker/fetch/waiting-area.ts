@@ -285,7 +285,9 @@ export class WaitingArea {
       delivery.reschedule();
       this.add(delivery);
     };
-    return this.#requeues.track(this.#canResend(delivery, delaySeconds) ? resend() : release());
+    // A forced stop could end the process between the two requests. Only isolated jobs also get here in a graceful stop.
+    const isInHurry = this.#afterClose === 'requeue' && delivery.definition?.isolated === undefined;
+    return this.#requeues.track(this.#canResend(delivery, delaySeconds) && !isInHurry ? resend() : release());
   }
 }
 

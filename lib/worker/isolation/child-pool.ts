@@ -90,10 +90,14 @@ export class ChildPool {
   release(child: Child): void {
     if (child.isRetired) return void this.#end(child);
     const idleMs = Math.min(this.#settings.idleSeconds * 1_000, LONGEST_TIMER_MS);
+    let wasAwaited = false;
     const timer = setTimeout(() => {
-      // Other jobs may have taken the slots during the boot. If the child ended now, its job would lose every such race.
-      if (child.isFresh && [...this.users].some((user) => user.isFull())) timer.refresh();
+      // Other jobs may have taken the slots during the boot. If the child ended before a slot has been free for a while, its
+      // job would lose every such race.
+      const isAwaited = child.isFresh && [...this.users].some((user) => user.isFull());
+      if (isAwaited || wasAwaited) timer.refresh();
       else this.#endIfIdle(child);
+      wasAwaited = isAwaited;
     }, idleMs);
     this.#idle.push({ child, timer });
     this.#changed();

@@ -111,9 +111,32 @@ describe.runIf(isTested('sqs'))('a worker of several SQS queues', () => {
     expect(new Set(fixture.begun.slice(0, 6)).size).toBe(3);
   });
 
-  /** Returns a worker with one slot that runs one job and holds two more. */
+  it('hands a job that it has no slot for to another worker, on its first attempt', async () => {
+    const { high, low, fixture, start, longPolls, fill, begun } = await open({ waitTimeSeconds: 5 });
+    const gate = deferred();
+    const attempts: number[] = [];
+    fixture.handler = (delivery) => (attempts.push(delivery.attempts), gate.promise);
+    start();
+    await longPolls(1);
+    await fill(high, 1);
+    await begun(1);
+    await fill(low, 1);
+    start();
+    await begun(2);
+    gate.resolve();
+    expect(attempts).toEqual([1, 1]);
+  });
+
+  /** Returns a worker with one slot that runs one job and holds two more, whose copies are rejected. */
   async function holdTwoJobs(options: OpenSqsOptions = {}) {
     const sqs = await open(options);
+    const { backend } = sqs.fixture;
+    const [store, pushed] = [backend.store.bind(backend), new Set()];
+    backend.store = async ([job]) => {
+      if (pushed.has(job.id)) return [{ status: 'refused', error: new Error('Access denied.') }];
+      pushed.add(job.id);
+      return store([job]);
+    };
     const gate = deferred();
     const attempts: number[] = [];
     sqs.fixture.handler = (delivery) => (attempts.push(delivery.attempts), gate.promise);

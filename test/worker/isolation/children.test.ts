@@ -57,7 +57,7 @@ test('a job that is requeued for lack of a child does not use up its rate', asyn
 });
 
 test('a job whose slot is taken during the boot still finds its child', async () => {
-  const env = { QUEUE_CONCURRENCY: '1', ISOLATION: '{"idleSeconds":0.1}' };
+  const env = { QUEUE_CONCURRENCY: '1', ISOLATION: '{"idleSeconds":0.3}' };
   const { fixture, push, logged } = await site({ args: ['--queue=heavy,plain'], env });
   for (const job of [new Heavy({ act: 'pid' }), new Plain({ act: 'hold' }), new Plain({ act: 'obey' })])
     await push(job);
