@@ -176,13 +176,13 @@ describe.runIf(isTested('rabbitmq'))('crashes on a classic queue', () => {
     const fixture = new WorkerFixture(backend);
     fixture.handler = () => wire.disconnect();
     await fixture.push('poison', { queue: 'q' });
-    const worker = fixture.worker({ queues: ['q'], crashAllowance: 1 });
+    const worker = fixture.worker({ queues: ['q'], crashAllowance: 2 });
     const run = worker.run();
     await channel.assertQueue(`${name}.dead`, { arguments: { 'x-queue-type': 'classic' } });
     const { properties } = await waitFor('the dead letter', () => channel.get(`${name}.dead`));
     worker.stop();
     await run;
-    expect(fixture.begun).toHaveLength(2);
+    expect(fixture.begun).toHaveLength(3);
     expect(properties.headers).toMatchObject({ deathReason: 'crash-limit', attempts: 0 });
     expect(properties.headers).not.toHaveProperty('crashes');
   });
