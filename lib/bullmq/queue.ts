@@ -1,4 +1,4 @@
-import { canPause, InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
+import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
 import { allowProxies } from '../internal/bind-members.js';
 import { finite } from '../internal/options.js';
 import type { Records } from '../state/index.js';
@@ -9,13 +9,14 @@ import type { QueueBaseOptions, Untyped } from './connection.js';
 import { type JobEntry, firstJobs, hasEnded } from './find-jobs.js';
 import type { DefaultJobOptions, JobsOptions } from './job-options.js';
 import { loadJob } from './job.js';
+import { obliterate } from './obliterate.js';
 import { Job } from './public-job.js';
 import { BASE_OPTIONS } from './queue-base.js';
 import { stateOf } from './queue-getters.js';
 import { QueueSchedulers } from './queue-schedulers.js';
-import { deleteRest, drain, inParts, removeJob, removeParentsOf } from './remove-jobs.js';
+import { drain, inParts, removeJob, removeParentsOf } from './remove-jobs.js';
 import { retryingJobs } from './retry-jobs.js';
-import { listSchedulers, removeScheduler, restoreNextJob } from './schedulers.js';
+import { restoreNextJob } from './schedulers.js';
 import type { FinishedStatus, JobProgress, JobType } from './queue-binding.js';
 import { digestOf, type SourceJob, storedJobOf } from './stored-job.js';
 import { rejectMembers, USE_MONITORING, warnOfUnused } from './unsupported.js';
@@ -184,23 +185,7 @@ export class Queue<
 
   /** Deletes the queue's jobs, schedulers and limits. Without `force`, an active job leaves the queue paused instead. */
   obliterate({ force = false }: { force?: boolean; count?: number } = {}): Promise<void> {
-    return this.withStore(async (binding) => {
-      const { client, queue, connection } = binding;
-      const pauses = canPause(connection.backend);
-      if (pauses) await client.admin.pause(queue).then(() => this.emit('paused'));
-      const active = await firstJobs(binding, 'active', Infinity, true);
-      if (active.length > 0 && !force) throw new Error('Cannot obliterate queue with active jobs');
-      await inParts(await listSchedulers(this, binding), ({ key }) => removeScheduler(binding, key));
-      // A parent in another queue must not wait for a failed child that is gone.
-      const failed = await firstJobs(binding, 'failed', Infinity, false, ({ label }) => Boolean(label.flow));
-      await removeParentsOf(binding, [...active, ...failed]);
-      await inParts(failed, (entry) => removeJob(binding, entry));
-      await inParts(active, ({ nativeId }) => client.queue.job(nativeId).cancel());
-      await drain(binding, true);
-      await deleteRest(binding);
-      if ((await client.admin.limits(queue)).override) await client.admin.resetLimits(queue);
-      if (pauses) await client.admin.resume(queue);
-    });
+    return this.withStore((binding) => obliterate(this, binding, force));
   }
 
   /** Retries the jobs that had finished by `timestamp`, oldest first. */
