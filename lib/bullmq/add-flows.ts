@@ -1,5 +1,18 @@
-import { Batches, memberIdOf, prepareTree, type TreeMember } from '../features/batches/index.js';
+// Adding a tree has three phases: it is stored, it takes its `jobId`s, and it starts. The trees of one call pass each phase
+// together, so that they share its requests.
+import type { StateWrite } from '../contract/index.js';
+import {
+  Batches,
+  levelByLevel,
+  memberIdOf,
+  type NewTree,
+  prepareTree,
+  startTrees,
+  storeTrees,
+  type TreeMember,
+} from '../features/batches/index.js';
 import { Keys } from '../features/keys/index.js';
+import { inParts as split, type QueueConnection } from '../queue/index.js';
 import { findJob, findNative } from './find-jobs.js';
 import { unsupported } from './job-options.js';
 import type { QueueBase } from './queue-base.js';
@@ -13,80 +26,157 @@ export type Member = TreeMember & {
   readonly label: Label;
 };
 
-export function addingTrees(trees: readonly { id: string; members: Member[] }[]) {
-  let operations: (() => Promise<void>)[] | undefined;
-  return async (binding: QueueBinding, bindings: Map<string, QueueBinding>): Promise<void> => {
-    operations ??= (
-      await Promise.all(trees.map(({ id, members }) => operationsOf(binding, bindings, id, members)))
-    ).flat();
-    // A repeated call goes on with the operation that failed. Storing a tree again after it has finished would run it twice.
+/** By the native name of the queue. */
+type Bindings = ReadonlyMap<string, QueueBinding>;
+type Operation = () => Promise<unknown>;
+
+const PART = {
+  maxSize: 1_000,
+  sizeOf: ({ members }: TreeToAdd) => members.length,
+  /** Of two trees with the same `jobId`, the later one must find the earlier one complete. */
+  newFilter() {
+    const seen = new Set<string>();
+    return ({ members }: TreeToAdd) => members.every(({ name }) => !seen.has(name) && seen.add(name));
+  },
+};
+
+/**
+ * Returns the work of `addBulk()`. If it is repeated, it goes on with the operation that failed, because storing a tree again
+ * after it has finished would run it twice.
+ */
+export function addingTrees(given: readonly { id: string; members: readonly Member[] }[]) {
+  let operations: Operation[] | undefined;
+  return async ({ connection }: QueueBinding, bindings: Bindings): Promise<void> => {
+    if (operations === undefined) {
+      const trees = given.map(
+        ({ id, members }) => new TreeToAdd(prepareTree(connection, id, members), members, bindings),
+      );
+      const fresh = await inParts(trees, (tree) => tree.isNew());
+      operations = split(fresh, PART).flatMap((part) => operationsOf(connection, part));
+    }
     for (; operations[0] !== undefined; operations.shift()) await operations[0]();
   };
 }
 
-function announce({ events }: QueueBinding, { id, label, request, after }: Member): void {
-  const { id: jobId = id, name = request.definition.name, opts } = label;
-  if (after.length === 0) return events.added(jobId, name, opts.delay && Date.now() + opts.delay);
-  events.publish('added', jobId, { name });
-  events.publish('waiting-children', jobId);
+/** Each operation is safe to repeat. */
+function operationsOf(connection: QueueConnection, trees: readonly TreeToAdd[]): Operation[] {
+  const accepted = () => trees.filter(({ lost }) => lost === undefined);
+  return [
+    () =>
+      storeTrees(
+        connection,
+        trees.map(({ encoded }) => encoded),
+        trees.flatMap((tree) => tree.listings()),
+      ),
+    () => Promise.all(trees.map((tree) => tree.takeIds())),
+    async () => accepted().forEach((tree) => tree.announce()),
+    () =>
+      startTrees(
+        connection,
+        accepted().map(({ encoded }) => encoded),
+      ),
+    () => Promise.all(trees.filter(({ lost }) => lost).map((tree) => tree.withdraw(connection))),
+  ];
 }
 
-/** Checks a tree, and returns the operations that add it. Each is safe to repeat. */
-async function operationsOf(
-  { connection, client }: QueueBinding,
-  bindings: Map<string, QueueBinding>,
-  treeId: string,
-  members: readonly Member[],
-) {
-  const bindingOf = (queue: string) => bindings.get(queue) as QueueBinding;
-  const storeTree = prepareTree(connection, treeId, members);
-  const [batches, keys] = [connection.feature(Batches), connection.feature(Keys)];
-  const root = members.at(-1) as Member;
-  const isTaken = async ({ queue, label }: Member) => (await findJob(bindingOf(queue), label.id)) !== null;
-  const isLost = async ({ queue, label, id }: Member): Promise<boolean> => {
-    const isKept = async (other: string) => (await findNative(bindingOf(queue), other)) !== null;
-    const key = keyOf(label.id as string);
-    if (!(await keys.takeLast(queue, key, id, isKept))) return true;
-    // A job that is not tracked has its key only in the backend.
-    return ((await client.queue.find(key, { queue }))?.id ?? id) !== id;
-  };
-  const conflict = () =>
-    unsupported(
-      'A flow with both a taken jobId and a new job',
-      'Use another id, or remove the job that has it.',
-    );
-  const dropAsDuplicate = async (): Promise<void> => {
-    const holder = await findJob(bindingOf(root.queue), root.label.id);
+class TreeToAdd {
+  /** A member whose `jobId` another job has taken since the check. */
+  lost: Member | undefined;
+  readonly #root: Member;
+  /** The members that have a `jobId`, from the root on. */
+  readonly #named: readonly Member[];
+  readonly #parents: readonly Member[];
+
+  constructor(
+    readonly encoded: NewTree,
+    readonly members: readonly Member[],
+    private readonly bindings: Bindings,
+  ) {
+    this.#root = members.at(-1) as Member;
+    this.#named = members.filter(({ label }) => label.id !== undefined).toReversed();
+    this.#parents = members.filter(({ after }) => after.length > 0);
+  }
+
+  /** Returns false for a duplicate, and throws if only some of the `jobId`s are taken. */
+  async isNew(): Promise<boolean> {
+    const taken = await inParts(this.#named, (member) => this.#isTaken(member));
+    // A root takes its id first, so it is looked up last.
+    if (taken.length > 0 && (await this.#isTaken(this.#root))) {
+      await this.#dropAsDuplicate();
+      return false;
+    }
+    const repeatsId = new Set(this.#named.map(({ name }) => name)).size < this.#named.length;
+    if (repeatsId || taken.some((member) => member !== this.#root)) throw conflict();
+    return true;
+  }
+
+  /** The writes that list the parents as `waiting-children`. */
+  listings(): StateWrite[] {
+    return this.#parents.map((parent) => this.#bindingOf(parent).parents.creationOf(parent.id, {}));
+  }
+
+  async takeIds(): Promise<void> {
+    // The first id alone decides between two calls with the same tree.
+    for (const part of [this.#named.slice(0, 1), this.#named.slice(1)])
+      this.lost ??= (await inParts(part, (member) => this.#losesId(member)))[0];
+  }
+
+  announce(): void {
+    for (const member of levelByLevel(this.members)) {
+      const { id: jobId = member.id, name = member.request.definition.name, opts } = member.label;
+      const { events } = this.#bindingOf(member);
+      if (member.after.length === 0) {
+        events.added(jobId, name, opts.delay && Date.now() + opts.delay);
+      } else {
+        events.publish('added', jobId, { name });
+        events.publish('waiting-children', jobId);
+      }
+    }
+  }
+
+  /** Deletes a tree that has lost an id, and throws unless it is a duplicate. */
+  async withdraw(connection: QueueConnection): Promise<void> {
+    const dropped = { state: 'cancelled', reason: 'not-stored', retentionMs: 1 } as const;
+    await connection.feature(Batches).progress.update(this.encoded.id, (batch) => ({ ...batch, ...dropped }));
+    await inParts(this.#parents, (parent) => this.#bindingOf(parent).parents.update(parent.id, () => null));
+    if (this.lost !== this.#root) throw conflict();
+    await this.#dropAsDuplicate();
+  }
+
+  async #dropAsDuplicate(): Promise<void> {
+    const holder = await findJob(this.#bindingOf(this.#root), this.#root.label.id);
     // The other tree may not have taken the ids of its children yet.
-    const added = await inParts([...members.slice(0, -1).entries()], async ([index, child]) => {
-      const twin = holder && (await findNative(bindingOf(child.queue), memberIdOf(holder.nativeId, index)));
-      return !(twin && twin.id === child.label.id) && !(await isTaken(child));
+    const added = await inParts([...this.members.slice(0, -1).entries()], async ([index, child]) => {
+      const twin = holder && (await findNative(this.#bindingOf(child), memberIdOf(holder.nativeId, index)));
+      return !(twin && twin.id === child.label.id) && !(await this.#isTaken(child));
     });
     if (added.length > 0) throw conflict();
-    bindingOf(root.queue).events.publish('duplicated', root.label.id as string);
-  };
-  // A root takes its id first, so it is looked up last.
-  const named = members.filter(({ label }) => label.id !== undefined).toReversed();
-  const taken = await inParts(named, isTaken);
-  if (await isTaken(root)) return dropAsDuplicate().then(() => []);
-  if (taken.some((each) => each !== root) || new Set(named.map(({ name }) => name)).size < named.length)
-    throw conflict();
-  let lost: Member | undefined;
-  const stage = async (): Promise<void> => {
-    await storeTree();
-    await inParts(
-      members.filter(({ after }) => after.length > 0),
-      ({ queue, id }) => bindingOf(queue).parents.update(id, () => ({})),
-    );
-  };
-  const takeIds = async (): Promise<void> => {
-    // The first id alone decides between two calls with the same tree.
-    lost ??= (await inParts(named.slice(0, 1), isLost))[0] ?? (await inParts(named.slice(1), isLost))[0];
-    if (lost === undefined) return members.forEach((member) => announce(bindingOf(member.queue), member));
-    const dropped = { state: 'cancelled', reason: 'not-stored', retentionMs: 1 } as const;
-    await batches.progress.update(treeId, (batch) => ({ ...batch, ...dropped }));
-    if (lost !== root) throw conflict();
-    await dropAsDuplicate();
-  };
-  return [stage, takeIds, () => batches.startTree(treeId)];
+    for (const member of levelByLevel(this.members))
+      this.#bindingOf(member).events.publish('duplicated', member.label.id as string);
+  }
+
+  async #isTaken(member: Member): Promise<boolean> {
+    return (await findJob(this.#bindingOf(member), member.label.id)) !== null;
+  }
+
+  async #losesId(member: Member): Promise<boolean> {
+    const { queue, label, id } = member;
+    const binding = this.#bindingOf(member);
+    const isKept = async (other: string) => (await findNative(binding, other)) !== null;
+    const key = keyOf(label.id as string);
+    if (!(await binding.connection.feature(Keys).takeLast(queue, key, id, isKept))) return true;
+    // A job that is not tracked has its key only in the backend.
+    return ((await binding.client.queue.find(key, { queue }))?.id ?? id) !== id;
+  }
+
+  #bindingOf({ queue }: Member): QueueBinding {
+    return this.bindings.get(queue) as QueueBinding;
+  }
+}
+
+function conflict(): Error {
+  return unsupported(
+    'A flow with both a taken jobId and a new job',
+    'Use another id, or remove the job that has it.',
+  );
 }

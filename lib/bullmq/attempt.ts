@@ -1,12 +1,11 @@
 import { DeferJobException, FailJobException, type QueuedJob } from '../contract/index.js';
-import { hasMovedBefore } from '../features/tracking/index.js';
 import { Batcher } from '../internal/batcher.js';
 import { hasObservable, type JobDelivery, notSubscribed } from '../jobs/index.js';
 import { errorText, failureOf } from '../queue/index.js';
 import { CALL_BYTES, UNORDERED } from './calls.js';
 import { isNamed, UnrecoverableError, warnOnce } from './errors.js';
 import { type JobEntry, entryOfBody } from './find-jobs.js';
-import { assertChildrenDone } from './flow-children.js';
+import { assertNoChildFailed, obstacleOf } from './flow-children.js';
 import { type Keep, keepOf, lastFitting, processors } from './job-options.js';
 import { type Activity, type Job, jobOf } from './job.js';
 import type { QueueBase } from './queue-base.js';
@@ -36,6 +35,8 @@ export class Attempt implements Activity {
   notes: Notes = {};
   hasNotes = false;
   isDiscarded = false;
+  /** For a job that has failed before: when its notes were last written, which every retry does. */
+  retriedAt: number | undefined;
   #changes: Batcher<(notes: Notes) => Notes, undefined> | undefined;
   /** The last write of the job's methods. The attempt waits for it, even if the processor does not. */
   #written: Promise<unknown> | undefined;
@@ -114,10 +115,11 @@ export class Attempt implements Activity {
     processors.running += 1;
     try {
       this.#assertMayStart(job, stalls);
-      if (entry.label.flow?.failsWithChild) await assertChildrenDone(this.binding, entry);
+      if (entry.label.flow?.failsWithChild) await assertNoChildFailed(this.binding, entry, this.retriedAt);
       const returned: unknown = await processor(job, job.token, signal);
       if (hasObservable(returned)) warnOnce(notSubscribed(`The processor of the queue "${owner.name}"`));
       if (this.dueAt === undefined) {
+        if (entry.label.flow?.isParent) await this.#assertMayComplete();
         this.result = JSON.stringify(returned) ?? 'null';
         job.returnvalue = returned;
         return entry.isTracked ? JSON.parse(this.result) : undefined;
@@ -144,12 +146,10 @@ export class Attempt implements Activity {
 
   #announceStart({ timestamp, opts }: Job, stalls: number): void {
     const { events } = this.binding;
-    const { id, pushedAt, label } = this.entry;
+    const { id, pushedAt } = this.entry;
     const { delay = opts.delay, processedOn = timestamp } = this.notes;
     // The producer's clock may be ahead.
     const order = events.nextOrder(pushedAt + 1);
-    if (label.flow?.isParent && !hasMovedBefore(this.delivered.header))
-      events.publish('waiting', id, { prev: 'waiting-children' }, order);
     // A job that starts early was promoted, which has its own event.
     if (delay && stalls <= 0 && processedOn + delay <= Date.now() + 1)
       events.publish('waiting', id, { prev: 'delayed' }, order);
@@ -185,6 +185,15 @@ export class Attempt implements Activity {
       throw new UnrecoverableError('job stalled more than allowable limit');
     if (maxStartedAttempts && job.attemptsStarted > maxStartedAttempts)
       throw new UnrecoverableError('job started more than allowable limit');
+  }
+
+  /** As in BullMQ, the attempt fails, and the worker also emits the error. An outage does not undo the processor's work. */
+  async #assertMayComplete(): Promise<void> {
+    const { binding, entry, owner } = this;
+    const obstacle = await binding.calls.outlast(() => obstacleOf(binding, entry)).catch(owner.emitAsError);
+    if (!obstacle) return;
+    owner.emitAsError(obstacle);
+    throw obstacle;
   }
 
   /** Returns what to throw to the native worker. */

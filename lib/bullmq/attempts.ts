@@ -143,6 +143,7 @@ export class Attempts implements Feature, DeliveryScopes {
       ]);
       attempt.notes = notes?.value ?? {};
       attempt.hasNotes = Boolean(notes?.record);
+      if (attempt.notes.stacktrace) attempt.retriedAt = notes?.record?.updatedAt;
       if (waitMs === 0) return undefined;
       this.options.hold(waitMs);
       return requeue(new Error('The limiter has no start left.'));

@@ -2,8 +2,8 @@ import { DELAY_SECONDS, type JobBody, parseArgument } from '../contract/index.js
 import { jobIn } from '../queue/index.js';
 import { ownedByScheduler } from './errors.js';
 import { type JobEntry, findJob } from './find-jobs.js';
-import { removeTree } from './flow-children.js';
 import type { QueueBinding } from './queue-binding.js';
+import { removeTree } from './remove-tree.js';
 import { isNextJob } from './stored-scheduler.js';
 
 /** Returns false if the job is active. */

@@ -7,10 +7,12 @@ import {
   MAX_DELAY_SECONDS,
   OutcomeUnknown,
 } from '../contract/index.js';
+import { Batches } from '../features/batches/index.js';
 import { backoffMs } from '../internal/time.js';
 import { connectQueue, type QueueClient } from '../module/connect-queue.js';
 import type { QueueConnections } from '../module/queue-module-options.js';
 import { warnOnce } from './errors.js';
+import { announceRelease } from './flow-members.js';
 import { unsupported } from './job-options.js';
 import { QueueBinding } from './queue-binding.js';
 
@@ -76,9 +78,21 @@ export function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK
       await client?.close();
     },
   };
+  if (!byLock.has(key)) announceReleases(shared).catch(() => undefined);
   shared.users += 1;
   clients.set(identityOf(connection), byLock.set(key, shared));
   return shared;
+}
+
+/** A parent's queue may have no open object in this process. */
+async function announceReleases({ opening, bindings }: SharedClient): Promise<void> {
+  const client = await opening;
+  client.queue.connection.feature(Batches).progress.releaseListeners.add(async (parent, at) => {
+    const inUse = await bindings.get(parent.queue)?.opening;
+    const binding = inUse ?? new QueueBinding(client, parent.queue);
+    announceRelease(binding, parent, at);
+    if (inUse === undefined) await binding.events.flush();
+  });
 }
 
 /** The objects of one queue on one client share a binding, and so the order of their calls. */

@@ -45,7 +45,7 @@ export function isNamed(error: unknown, name: string): boolean {
   );
 }
 
-// Programs test the codes and the messages of the next three, so those are the same as in BullMQ.
+// Programs test the codes and the messages of the next five, so those are the same as in BullMQ.
 
 export function missingJob(id: string | undefined, operation: string): Error {
   return Object.assign(new Error(`Missing key for job ${id}. ${operation}`), { code: -1 });
@@ -54,6 +54,15 @@ export function missingJob(id: string | undefined, operation: string): Error {
 export function ownedByScheduler(id: string | undefined): Error {
   const message = `Job ${id} belongs to a job scheduler and cannot be removed directly. removeJob`;
   return Object.assign(new Error(message), { code: -8 });
+}
+
+export function pendingChildren(id: string): Error {
+  return Object.assign(new Error(`Job ${id} has pending dependencies. moveToFinished`), { code: -4 });
+}
+
+export function failedChildren(id: string): Error {
+  const message = `Cannot complete job ${id} because it has at least one failed child. moveToFinished`;
+  return Object.assign(new UnrecoverableError(message), { code: -9 });
 }
 
 export function wrongState(id: string | undefined, state: string, operation: string): Error {

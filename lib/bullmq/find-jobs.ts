@@ -1,12 +1,11 @@
 import { locate } from '../api/inspect/index.js';
 import {
   ID_PATTERN,
-  isBuiltIn,
+  inKnownQueue,
   type JobBody,
   type JobState as NativeState,
   keepsFailedJobs,
   MAX_FAILED_SCAN,
-  type Slice,
   type StoredFailedJob,
   type StoredJob,
 } from '../contract/index.js';
@@ -41,11 +40,8 @@ export interface JobEntry {
 
 export const NATIVE_STATES = { completed: 'succeeded', failed: 'failed' } as const;
 const PAGE_SIZE = 500;
-/** The most jobs that one request reads. */
-const MAX_SLICE = 10_000;
-const ANY = (_entry: JobEntry) => true;
 const NO_LABEL: Label = { opts: {} };
-const BROWSED: Partial<Record<JobState, NativeState>> = {
+export const BROWSED: Partial<Record<JobState, NativeState>> = {
   waiting: 'ready',
   prioritized: 'ready',
   delayed: 'delayed',
@@ -68,7 +64,7 @@ export function entryOfBody(body: JobBody, state: JobState): JobEntry {
   };
 }
 
-function entryOfStored(stored: StoredJob | StoredFailedJob): JobEntry | null {
+export function entryOfStored(stored: StoredJob | StoredFailedJob): JobEntry | null {
   const job = jobIn(stored);
   if (job === null) return null;
   if ('failure' in stored) {
@@ -125,7 +121,11 @@ async function findBeyondHistory(binding: QueueBinding, id: string): Promise<Job
   const matches = (entry: JobEntry): boolean => entry.id === id;
   if (binding.failedJobs === null) return (await deadLetters(binding)).find(matches) ?? null;
   if (!hasLimitedHistory(binding)) return null;
-  return (await scanJobs(binding, 'failed', 1, false, matches))[0] ?? null;
+  for await (const page of pagesOf(binding, 'failed')) {
+    const entry = page.find(matches);
+    if (entry !== undefined) return entry;
+  }
+  return null;
 }
 
 async function findByOwnId(binding: QueueBinding, id: string): Promise<JobEntry | null> {
@@ -162,7 +162,7 @@ export async function hasSameEnd(
 ): Promise<boolean> {
   const { backend } = binding.connection;
   if (status === undefined && keepsFailedJobs(backend))
-    return (await backend.findFailed(nativeId, binding.queue))?.header?.serial === serial;
+    return (await inKnownQueue(backend).findFailed(nativeId, binding.queue))?.header?.serial === serial;
   return isSameEnd((await binding.statuses.read(nativeId)).value, status?.value ?? null);
 }
 
@@ -183,11 +183,15 @@ export async function* pagesOf(
   state: JobState,
   firstSize = PAGE_SIZE,
 ): AsyncGenerator<JobEntry[]> {
-  let cursor: string | null | undefined;
-  for (let limit = Math.min(firstSize, PAGE_SIZE); cursor !== null; limit = PAGE_SIZE) {
-    const page = await pageOf(binding, state, limit, cursor);
-    cursor = page.cursor;
-    yield page.entries.filter((entry): entry is JobEntry => entry?.state === state);
+  // On a broker, the status of a stalled job is still listed with those of the active ones.
+  const mayBeStalled = binding.browser === null && BROWSED[state] === 'ready';
+  for (const list of mayBeStalled ? (['active', state] as const) : [state]) {
+    let cursor: string | null | undefined;
+    for (let limit = Math.min(firstSize, PAGE_SIZE); cursor !== null; limit = PAGE_SIZE) {
+      const page = await pageOf(binding, list, limit, cursor);
+      cursor = page.cursor;
+      yield page.entries.filter((entry): entry is JobEntry => entry?.state === state);
+    }
   }
 }
 
@@ -215,145 +219,4 @@ export function groupOf({ statuses, queue }: QueueBinding, state: JobState): str
 
 export function hasEnded(state: string): state is 'completed' | 'failed' {
   return state === 'completed' || state === 'failed';
-}
-
-/** Jobs that compare as equal keep the order of their storage. */
-function compare(a: JobEntry, b: JobEntry): number {
-  const priorities =
-    a.state === 'prioritized' ? (a.label.opts.priority ?? 0) - (b.label.opts.priority ?? 0) : 0;
-  const order = priorities || (a.at ?? 0) - (b.at ?? 0);
-  if (order !== 0 || a.status === undefined) return order;
-  const starts = (a.status.value?.startedAt ?? 0) - (b.status?.value?.startedAt ?? 0);
-  return starts || a.pushedAt - b.pushedAt || (a.label.serial ?? 0) - (b.label.serial ?? 0);
-}
-
-/** Reads only the jobs of a slice, or returns null if the server cannot skip the others. */
-async function readSlice(binding: QueueBinding, state: JobState, slice: Slice): Promise<JobEntry[] | null> {
-  if (slice.limit > MAX_SLICE || state === 'waiting-children') return null;
-  const backend = state === 'failed' ? binding.failedJobs : binding.browser;
-  if (state === 'completed' || (state === 'failed' && backend === null))
-    return readEnded(binding, state, slice);
-  if (backend === null || !isBuiltIn(backend)) return null;
-  const list = state === 'prioritized' ? 'low' : (BROWSED[state] ?? 'failed');
-  const jobs = await backend.listSlice(binding.queue, list, slice);
-  return jobs && jobs.flatMap((job) => entryOfStored(job) ?? []);
-}
-
-/** The history does not order the jobs of one millisecond, so the slice is widened until it splits none of those. */
-async function readEnded(
-  binding: QueueBinding,
-  state: JobState,
-  slice: Slice,
-  margin = 2,
-): Promise<JobEntry[] | null> {
-  const { statuses } = binding;
-  if (!isBuiltIn(statuses.client.store)) return null;
-  const before = Math.min(margin, slice.offset);
-  const wider = { ...slice, offset: slice.offset - before, limit: before + slice.limit + margin };
-  const { now, records } = await statuses.client.store.listSlice(
-    statuses.kind,
-    groupOf(binding, state),
-    wider,
-  );
-  const entries = records
-    .flatMap((record) => (record && entryOfStatus(record.name, statuses.viewOf({ now, record }))) ?? [])
-    .sort(slice.isReversed ? compare : (a, b) => compare(b, a));
-  if (entries.length < records.length) return null;
-  const page = entries.slice(before, before + slice.limit);
-  const splitsFirst = wider.offset > 0 && page.length > 0 && entries[0]?.at === page[0]?.at;
-  const splitsLast = entries.length === wider.limit && entries.at(-1)?.at === page.at(-1)?.at;
-  return splitsFirst || splitsLast ? readEnded(binding, state, slice, margin * 4) : page;
-}
-
-/** Returns the jobs from `start` to `end` in BullMQ's order, with the indexes of `rangeOf()`. */
-export async function jobsInRange(
-  binding: QueueBinding,
-  state: JobState,
-  start: number,
-  end: number,
-  asc: boolean,
-) {
-  if (start === 0 && end === -1) return scanJobs(binding, state, Infinity, asc);
-  const [total = Infinity] = start < 0 || end < 0 || end > MAX_SLICE ? await countJobs(binding, [state]) : [];
-  const offset = Math.trunc(start < 0 ? Math.max(total + start, 0) : start || 0);
-  const reach = Math.trunc(Math.min((end < 0 ? total + end : end) + 1, total));
-  if (!(reach > offset)) return [];
-  const slice = { offset, limit: reach - offset, isReversed: asc === hasEnded(state) };
-  return (
-    (await readSlice(binding, state, slice)) ?? (await scanJobs(binding, state, reach, asc)).slice(offset)
-  );
-}
-
-/** Returns the first `count` matching jobs in BullMQ's order. Among finished jobs, those that match must come first. */
-export async function firstJobs(
-  binding: QueueBinding,
-  state: JobState,
-  count: number,
-  isAscending: boolean,
-  matches = ANY,
-): Promise<JobEntry[]> {
-  const slice = { offset: 0, limit: Math.trunc(count), isReversed: isAscending === hasEnded(state) };
-  const first = (await readSlice(binding, state, slice))?.filter((entry) => entry.state === state);
-  // Only a slice of the history has no gaps. Another short slice may have skipped jobs that cannot be read.
-  const isWhole = state === 'completed' || first?.length === count;
-  if (first && isWhole && (hasEnded(state) || first.every(matches))) return first.filter(matches);
-  return scanJobs(binding, state, count, isAscending, matches);
-}
-
-/** Unless the jobs are stored in the order that is asked for, all are read. */
-async function scanJobs(
-  binding: QueueBinding,
-  state: JobState,
-  count: number,
-  isAscending: boolean,
-  matches = ANY,
-) {
-  const isForward = isAscending !== hasEnded(state);
-  const isSorted = (state !== 'delayed' && state !== 'prioritized') || binding.connection.driver === 'redis';
-  const sorted = (entries: JobEntry[]): JobEntry[] =>
-    entries.sort(hasEnded(state) ? (a, b) => compare(b, a) : compare);
-  let kept: JobEntry[] = [];
-  for await (const page of pagesOf(binding, state, count + 20)) {
-    kept.push(...page.filter(matches));
-    if (kept.length < count) continue;
-    kept = isForward ? sorted(kept).slice(0, count) : sorted(kept).slice(-count);
-    if (isForward && isSorted) break;
-  }
-  return isForward ? sorted(kept) : sorted(kept).toReversed();
-}
-
-/** `end` is included, and a negative index counts from the last item. */
-export function rangeOf<Item>(items: readonly Item[], start: number, end: number): Item[] {
-  return items.slice(start, end === -1 ? undefined : end + 1);
-}
-
-export async function countJobs(
-  binding: QueueBinding,
-  states: readonly (JobState | null)[],
-): Promise<number[]> {
-  const { queue, browser, statuses } = binding;
-  const listed = (state: JobState) => statuses.client.store.count(statuses.kind, groupOf(binding, state));
-  const scanned = async (state: JobState): Promise<number> => {
-    let count = 0;
-    for await (const page of pagesOf(binding, state)) count += page.length;
-    return count;
-  };
-  const [counts, low] = await Promise.all([
-    states.some((state) => state !== 'completed') ? browser?.count(queue) : undefined,
-    browser && states.some((state) => state && BROWSED[state] === 'ready')
-      ? (browser.countLowPriority?.(queue) ?? scanned('prioritized'))
-      : 0,
-  ]);
-  const known: Partial<Record<JobState, number | null>> | undefined = counts && {
-    waiting: Math.max(counts.ready - low, 0),
-    prioritized: low,
-    delayed: counts.delayed,
-    active: counts.reserved,
-    failed: binding.failedJobs && counts.failed,
-  };
-  return Promise.all(
-    states.map(async (state) =>
-      state === null ? 0 : (known?.[state] ?? (hasEnded(state) ? listed : scanned)(state)),
-    ),
-  );
 }

@@ -1,12 +1,17 @@
 import { DeferJobException, UnknownBatchException } from '../contract/index.js';
-import { readChildren } from '../features/batches/index.js';
+import {
+  Batches,
+  placeOf,
+  readChildren,
+  readChildResults,
+  type TreeChild,
+} from '../features/batches/index.js';
 import { ignoreOutage } from '../queue/index.js';
 import type { Untyped } from './connection.js';
-import { UnrecoverableError } from './errors.js';
-import { type JobEntry, findNative } from './find-jobs.js';
+import { failedChildren, pendingChildren, UnrecoverableError } from './errors.js';
+import type { JobEntry } from './find-jobs.js';
 import { FAILURE_OPTIONS, failureOptionOf, type JobsOptions } from './job-options.js';
-import { inParts, removeJob } from './remove-jobs.js';
-import { QueueBinding } from './queue-binding.js';
+import type { QueueBinding } from './queue-binding.js';
 
 /** The children of a job by their keys, with their results or the reasons of their failures. */
 export interface Dependencies {
@@ -68,54 +73,63 @@ export async function dependenciesOf(
   const found: Dependencies = { processed: {}, unprocessed: [], ignored: {}, failed: [] };
   if (!entry?.label.flow?.isParent) return found;
   const children = await readChildren(connection, entry.nativeId);
-  if (children === null)
-    throw new UnknownBatchException(
-      'The flow of this job is no longer kept. Read its children in the processor.',
-    );
-  for (const { name, state, onFailure, error, result } of children) {
-    // A result that could not be stored throws only when it is read.
-    if (result) Object.defineProperty(found.processed, name, result);
-    else if (state === 'succeeded') found.processed[name] = null;
-    else if (state !== 'failed' || onFailure === 'block') found.unprocessed.push(name);
-    else if (onFailure === 'ignore') found.ignored[name] = error?.message ?? '';
-    else found.failed.push(name);
+  if (children === null) throw flowIsGone();
+  found.processed = await readChildResults(connection, children);
+  for (const child of children) {
+    if (isUnprocessed(child)) found.unprocessed.push(child.name);
+    else if (isIgnored(child)) found.ignored[child.name] = child.failure?.error.message ?? '';
+    else if (child.state === 'failed') found.failed.push(child.name);
   }
   return found;
 }
 
-/** A child with `failParentOnFailure` releases its parent, which then fails in place of running. */
-export async function assertChildrenDone(binding: QueueBinding, entry: JobEntry): Promise<void> {
-  const found = await dependenciesOf(binding, entry).catch(ignoreOutage);
-  if (!found) throw new DeferJobException(1);
-  const { failed, unprocessed } = found;
-  if (failed.length > 0) throw new UnrecoverableError(`child ${failed[0]} failed`);
-  if (unprocessed.length > 0) throw new UnrecoverableError(`Job ${entry.id} has pending dependencies.`);
+function isUnprocessed({ state, onFailure }: TreeChild): boolean {
+  return state === 'failed' ? onFailure === 'block' : state !== 'succeeded';
 }
 
-/** Returns false if one of the jobs is active. Each parent goes before its children, whose removal would release it. */
-export async function removeTree(
-  binding: QueueBinding,
-  root: JobEntry,
-  withChildren: boolean,
-): Promise<boolean> {
-  const jobs = [{ binding, entry: root }];
-  // The list grows while it is read.
-  for (const { entry: parent } of withChildren ? jobs : []) {
-    const children = parent.label.flow?.isParent && (await readChildren(binding.connection, parent.nativeId));
-    await inParts(children || [], async ({ id, queue }) => {
-      const own =
-        queue === binding.queue
-          ? binding
-          : new QueueBinding(binding.client, queue as string, binding.calls.patience);
-      const entry = await findNative(own, id as string);
-      if (entry !== null) jobs.push({ binding: own, entry });
-    });
-  }
-  if (jobs.some(({ entry }) => entry.state === 'active')) return false;
-  for (const { binding: own, entry } of jobs) {
-    const prev = entry.state === 'waiting' ? 'wait' : entry.state;
-    if (await removeJob(own, entry)) own.events.publish('removed', entry.id, { prev });
-    else if (entry === root) return false;
-  }
-  return true;
+function isIgnored({ state, onFailure }: TreeChild): boolean {
+  return state === 'failed' && onFailure === 'ignore';
+}
+
+function flowIsGone(): Error {
+  return new UnknownBatchException(
+    'The flow of this job is no longer kept. Read its children in the processor.',
+  );
+}
+
+/**
+ * A child with `failParentOnFailure` releases its parent, which then fails in place of running, even if that child is retried
+ * first. After the parent's own retry, only a new failure counts.
+ */
+export async function assertNoChildFailed(
+  { connection }: QueueBinding,
+  { nativeId }: JobEntry,
+  retriedAt: number | undefined,
+): Promise<void> {
+  const children = await readChildren(connection, nativeId).catch(ignoreOutage);
+  if (children === undefined) throw new DeferJobException(1);
+  if (children === null) throw flowIsGone();
+  const failedAt = ({ failure }: TreeChild): number => failure?.failedAt ?? -Infinity;
+  const counts = (child: TreeChild): boolean =>
+    retriedAt === undefined
+      ? child.failure !== null
+      : child.state === 'failed' && failedAt(child) >= retriedAt;
+  const [latest] = children
+    .filter((child) => child.onFailure === 'release' && counts(child))
+    .sort((a, b) => failedAt(b) - failedAt(a));
+  if (latest) throw new UnrecoverableError(`child ${latest.name} failed`);
+}
+
+/** Returns why a parent cannot complete. That happens only if it, or one of its children, was retried after its release. */
+export async function obstacleOf(
+  { connection }: QueueBinding,
+  { id, nativeId }: JobEntry,
+): Promise<Error | null> {
+  const place = placeOf(nativeId);
+  if (place === null) return null;
+  const graph = await connection.feature(Batches).records.readGraph(place.id);
+  const hasAwaitedAll = graph[place.index]?.after.every((child) => graph[child]?.onFailure === 'block');
+  const children = hasAwaitedAll ? [] : ((await readChildren(connection, nativeId)) ?? []);
+  if (children.some(isUnprocessed)) return pendingChildren(id);
+  return children.some((child) => child.state === 'failed' && !isIgnored(child)) ? failedChildren(id) : null;
 }

@@ -3,8 +3,9 @@ import { oneOf } from '../internal/options.js';
 import { deduplicationScope, oneJob } from './calls.js';
 import type { Untyped } from './connection.js';
 import { holderOf } from './deduplication.js';
-import { countJobs, type JobEntry, findJob, firstJobs, jobsInRange, pagesOf, rangeOf } from './find-jobs.js';
+import { type JobEntry, findJob, pagesOf } from './find-jobs.js';
 import { Job, loadJob } from './job.js';
+import { countJobs, firstJobs, jobsInStates, rangeOf } from './list-jobs.js';
 import { QueueBase } from './queue-base.js';
 import { listSchedulers } from './schedulers.js';
 import type { JobState, JobType, QueueBinding } from './queue-binding.js';
@@ -36,10 +37,11 @@ async function entriesOf(
   asc: boolean,
 ): Promise<JobEntry[]> {
   const states = new Set(types.length === 0 ? STATES : types.flatMap((type) => stateOf(type) ?? []));
-  const lists = await Promise.all(
-    [...states].map((state) => jobsInRange(binding, state, Number(start), Number(end), Boolean(asc))),
-  );
-  return [...new Map(lists.flat().map((entry) => [entry.id, entry])).values()];
+  return jobsInStates(binding, [...states], {
+    start: Number(start),
+    end: Number(end),
+    isAscending: Boolean(asc),
+  });
 }
 
 /** The methods of `Queue` that change nothing. */

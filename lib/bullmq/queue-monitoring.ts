@@ -1,5 +1,5 @@
 import type { QueueBaseOptions, Untyped } from './connection.js';
-import { rangeOf } from './find-jobs.js';
+import { rangeOf } from './list-jobs.js';
 import { QueueGetters } from './queue-getters.js';
 import type { FinishedStatus } from './queue-binding.js';
 import { counting, type Metrics, reportsOf } from './worker-report.js';

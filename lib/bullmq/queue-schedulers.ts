@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { InvalidQueueArgumentException } from '../contract/index.js';
 import { type Scope, SOME_JOBS } from './calls.js';
 import type { Untyped } from './connection.js';
-import { rangeOf } from './find-jobs.js';
+import { rangeOf } from './list-jobs.js';
 import type { JobSchedulerTemplateOptions, JobsOptions, RepeatOptions } from './job-options.js';
 import { QueueMonitoring } from './queue-monitoring.js';
 import {

@@ -1,34 +1,34 @@
-import { isClearing, keepsFailedJobs, stateCursorOf } from '../contract/index.js';
-import { Batches } from '../features/batches/index.js';
+import { inKnownQueue, isClearing, keepsFailedJobs, stateCursorOf } from '../contract/index.js';
+import { Batches, placeOf } from '../features/batches/index.js';
 import { Keys } from '../features/keys/index.js';
 import {
   type Cancellation,
   cancelled,
   cancelTracked,
   claimLeftMs,
+  removeReserved,
   Tracker,
+  trackingFailedJobs,
 } from '../features/tracking/index.js';
 import { Batchers } from '../internal/batcher.js';
 import { EveryNth } from '../internal/every-nth.js';
 import { newView } from '../state/index.js';
 import {
-  countJobs,
   type JobEntry,
   entryOfBody,
   entryOfStatus,
   findNative,
   groupOf,
   hasEnded,
-  jobsInRange,
   NATIVE_STATES,
   pagesOf,
 } from './find-jobs.js';
-import { afterMember, parentsOf, removeHeld } from './flow-members.js';
+import { afterMember, leaveTrees, parentsOf } from './flow-members.js';
 import type { Keep } from './job-options.js';
+import { countJobs, jobsInRange } from './list-jobs.js';
 import type { FinishedStatus, JobState, QueueBinding } from './queue-binding.js';
 import { digestOf, keyOf } from './stored-job.js';
 import { isNextJob } from './stored-scheduler.js';
-import { reportsOf } from './worker-report.js';
 
 const AT_ONCE = 100;
 const MAX_TRIMMED = 5_000;
@@ -73,22 +73,33 @@ const endOf = ({ state }: JobEntry) => (hasEnded(state) ? NATIVE_STATES[state] :
 export async function deleteJob(binding: QueueBinding, entry: JobEntry, hasNotes = true): Promise<boolean> {
   const { client, queue, browser, connection } = binding;
   const { nativeId, state } = entry;
-  if (state === 'active' || (state === 'waiting-children' && !(await removeHeld(binding, nativeId))))
-    return false;
-  if (state === 'failed' && keepsFailedJobs(connection.backend)) {
-    const isForgotten = await client.admin.failed.forget(nativeId, { queue });
+  if (state === 'active') return false;
+  if (state === 'waiting-children') {
+    if ((await leaveTrees(binding, [nativeId])).size === 0) return false;
+  } else if (state === 'failed' && keepsFailedJobs(connection.backend)) {
+    const failedJobs = trackingFailedJobs(inKnownQueue(connection.backend), connection.feature(Tracker));
+    const isForgotten = await failedJobs.forgetFailed(nativeId, queue);
     if (!isForgotten && (binding.failedJobs !== null || !(await cancelFailed(binding, nativeId))))
       return false;
-  } else if (!hasEnded(state) && state !== 'waiting-children') {
+  } else if (!hasEnded(state)) {
     const isOnlyInBackend = browser !== null && entry.status === undefined;
     const isRemoved = isOnlyInBackend
-      ? await client.admin.browse.remove(queue, nativeId)
+      ? (await client.admin.browse.remove(queue, nativeId)) || (await removeStalled(binding, entry))
       : await cancelTracked(connection.feature(Tracker), nativeId, UNLESS_ACTIVE);
     if (!isRemoved) return false;
   }
   const isDeleted = await deleteRecords(binding, entry, endOf(entry), hasNotes);
   // A retry may have replaced a completed job.
   return isDeleted || state !== 'completed';
+}
+
+/** A stalled job stays reserved until a worker's next poll, and an untracked one has no status that could stop it. */
+async function removeStalled(
+  { browser, queue, connection }: QueueBinding,
+  { nativeId, isTracked }: JobEntry,
+): Promise<boolean> {
+  const reservation = isTracked ? null : await browser?.findReservation?.(queue, nativeId);
+  return reservation?.job.state === 'ready' && removeReserved(connection.feature(Tracker), reservation);
 }
 
 /** A job that a broker does not show as failed may be on its way back to its queue. Only its status can stop it there. */
@@ -112,7 +123,8 @@ export async function deleteRecords(
   if (state === 'cancelled' && (await isNextJob(binding, { nativeId, label, state: 'waiting' })))
     return false;
   // Until its flow knows of its end, only its status keeps a member from being pushed again.
-  if (label.flow) await afterMember(binding, entry);
+  const tree = label.flow && placeOf(nativeId);
+  if (tree) await binding.connection.feature(Batches).applied(tree.id);
   if (isTracked) {
     // Only its status keeps a cancelled job that is still queued from running.
     const {
@@ -126,8 +138,10 @@ export async function deleteRecords(
     if (label.id !== undefined)
       await binding.connection.feature(Keys).forgetLast(binding.queue, keyOf(label.id), nativeId);
   }
-  if (label.flow) await afterMember(binding, entry, { count: 0 });
-  if (hasNotes) await binding.notes.update(nativeId, () => null);
+  await Promise.all([
+    tree && afterMember(binding, entry, { count: 0 }),
+    hasNotes && binding.notes.update(nativeId, () => null),
+  ]);
   return isDeleted;
 }
 
@@ -157,9 +171,22 @@ export async function releaseOriginal(
 }
 
 /** As in BullMQ, draining or cleaning the last pending child removes a parent in the same queue. */
-export async function removeParentsOf(binding: QueueBinding, entries: readonly JobEntry[]): Promise<void> {
-  for (const body of await parentsOf(binding, entries))
-    await removeJob(binding, entryOfBody(body, 'waiting-children'));
+export async function removeParentsOf(
+  binding: QueueBinding,
+  children: readonly Pick<JobEntry, 'nativeId'>[],
+): Promise<void> {
+  const parents = await parentsOf(
+    binding,
+    children.map(({ nativeId }) => nativeId),
+  );
+  const ids = parents.map(({ id }) => id);
+  await binding.calls.outlast(async () => {
+    const removed = await leaveTrees(binding, ids);
+    const entries = parents
+      .filter(({ id }) => removed.has(id))
+      .map((body) => entryOfBody(body, 'waiting-children'));
+    await inParts(entries, (entry) => deleteRecords(binding, entry, 'cancelled'));
+  });
 }
 
 /** Returns the jobs of schedulers that it could not spare. */
@@ -188,21 +215,6 @@ export async function drain(binding: QueueBinding, includesDelayed: boolean): Pr
   };
   await binding.calls.outlast(() => inParts(tracked, forget));
   return tracked.filter(({ label }) => label.scheduler);
-}
-
-/** Deletes the finished jobs and every record of the queue. */
-export async function deleteRest(binding: QueueBinding): Promise<void> {
-  const { client, queue, connection } = binding;
-  if (keepsFailedJobs(connection.backend)) await client.admin.failed.flush({ queue });
-  await client.admin.history.clear({ queue });
-  for (const state of ['succeeded', 'failed', 'cancelled'] as const)
-    await connection.feature(Keys).trim(queue, state, 0);
-  for (const group of ['open', 'completed', 'failed']) await binding.notes.trim(`${queue}:${group}`, 0);
-  await binding.successors.trim(queue, 0);
-  for (const records of [reportsOf(binding).totals, reportsOf(binding).minutes])
-    for (const state of ['completed', 'failed']) await records.update(state, () => null);
-  await binding.originals.trim(queue, 0);
-  await binding.rate.records.update('', () => null);
 }
 
 /** Applies `removeOnComplete` and `removeOnFail` when a job has finished. Jobs that finish together share the requests. */
@@ -292,7 +304,11 @@ export class Retention {
     // On SQL, a count would also read the backlog.
     const [stored = Infinity] = this.#isSql ? [] : await countJobs(this.#binding, ['failed']);
     if (stored <= count * (1 + SLACK)) return;
-    const excess = await jobsInRange(this.#binding, 'failed', count, count + MAX_TRIMMED - 1, false);
+    const excess = await jobsInRange(this.#binding, 'failed', {
+      start: count,
+      end: count + MAX_TRIMMED - 1,
+      isAscending: false,
+    });
     await inParts(excess, (entry) => deleteJob(this.#binding, entry));
   }
 }

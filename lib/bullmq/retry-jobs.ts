@@ -1,12 +1,13 @@
 // A retry applies only to the end of a job that its caller has seen. So of any concurrent or repeated retries, one has an effect.
-import { type FailedJobsBackend, keepsFailedJobs } from '../contract/index.js';
+import { type FailedJobsBackend, inKnownQueue, keepsFailedJobs } from '../contract/index.js';
 import { type KeyRule, Keys } from '../features/keys/index.js';
 import { Tracker, trackingFailedJobs, untilSettled } from '../features/tracking/index.js';
 import { backoffMs, sleep } from '../internal/time.js';
 import { requestOf } from '../queue/index.js';
 import { JOBS_IN_TURN, type Place } from './calls.js';
-import { deadLetters, type JobEntry, findNative, firstJobs, hasEnded, hasSameEnd } from './find-jobs.js';
+import { deadLetters, type JobEntry, findNative, hasEnded, hasSameEnd } from './find-jobs.js';
 import { unsupported, USE_FLOWS } from './job-options.js';
+import { firstJobs } from './list-jobs.js';
 import { deleteJob } from './remove-jobs.js';
 import type { FinishedStatus, Notes, QueueBinding } from './queue-binding.js';
 import { type SourceJob, storedJobOf } from './stored-job.js';
@@ -73,7 +74,7 @@ async function runAgain(binding: QueueBinding, entry: JobEntry, load: Load, rese
     const { id, name, data, opts, timestamp, attemptsMade } = await load(binding, entry);
     return replace(binding, entry, { id, name, data, opts, timestamp, attemptsMade, ...resets });
   }
-  if (entry.status === undefined) return requeue(binding, backend, entry, resets);
+  if (entry.status === undefined) return requeue(binding, inKnownQueue(backend), entry, resets);
   // A broker hides its failed jobs while another caller reads them.
   for (let tries = 1; tries <= MAX_SCANS && (await hasSameEnd(binding, entry)); tries += 1) {
     if (await requeue(binding, backend, entry, resets)) return true;

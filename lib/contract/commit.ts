@@ -1,5 +1,11 @@
 // What a built-in backend offers when it is its own state store (ADR 0039). It is not a public API.
-import type { JobState, StoredFailedJob, StoredJob } from './optional-methods.js';
+import type {
+  FailedJobsBackend,
+  JobState,
+  RetryOutcome,
+  StoredFailedJob,
+  StoredJob,
+} from './optional-methods.js';
 import type { QueueBackend, ReservedItem, ReserveOptions } from './queue-backend.js';
 import type { Receipt } from './settlement.js';
 import type { StateRecord, StateSnapshot, StateStore, StateWrite } from './state-store.js';
@@ -68,8 +74,7 @@ export interface ClaimedItem extends ReservedItem {
 export type Slice = { readonly offset: number; readonly limit: number; readonly isReversed: boolean };
 
 /** `low` has the jobs of `countLowPriority()` by rank, and `ready` the other ready ones. `delayed` is ordered by due time. */
-export type JobList = JobState | 'low' | 'failed';
-export type SlicedJobs = readonly (StoredJob | StoredFailedJob)[] | null;
+export type JobList = JobState | 'low';
 
 export interface CommittingBackend extends QueueBackend {
   /** False if no change can be applied at once, as on a cluster. */
@@ -79,8 +84,25 @@ export interface CommittingBackend extends QueueBackend {
    * never fail each other. `settlesBeforeReserve` holds for its ack.
    */
   commit(change: Commit): Promise<CommitOutcome>;
-  /** Transfers no other jobs. Returns null if the queue can only be read page by page. */
-  listSlice(queue: string, list: JobList, slice: Slice): Promise<SlicedJobs>;
+  /** Returns a slice of each list, all from one instant. Returns null if the queue can only be read page by page. */
+  sliceJobs(queue: string, lists: readonly JobList[], slice: Slice): Promise<StoredJob[][] | null>;
+  /** The list begins with the newest failure. */
+  sliceFailed(queue: string, slice: Slice): Promise<StoredFailedJob[]>;
+  /** Set by a backend that otherwise searches every queue for a failed job that is missing. */
+  readonly failedInQueue?: FailedJobsById;
+}
+
+/** These methods look only in the given queue. */
+export interface FailedJobsById {
+  findFailed(id: string, queue: string): Promise<StoredFailedJob | null>;
+  retryFailed(id: string, queue: string, serial?: number): Promise<RetryOutcome>;
+  forgetFailed(id: string, queue: string): Promise<boolean>;
+}
+
+/** For a caller that always names the job's own queue. A missing job then costs one request, however many queues exist. */
+export function inKnownQueue(backend: FailedJobsBackend): FailedJobsBackend {
+  const methods = isBuiltIn(backend) && backend.failedInQueue;
+  return methods ? Object.assign(Object.create(backend) as FailedJobsBackend, methods) : backend;
 }
 
 /** Asks for a record, or for any one record of a group. */

@@ -1,7 +1,7 @@
 import type { RawHeader } from './envelope.js';
 import type { Limiter } from './limits.js';
 import type { QueueBackend, ReservedItem } from './queue-backend.js';
-import type { Failure } from './settlement.js';
+import type { Failure, Receipt } from './settlement.js';
 import type { StateStore } from './state-store.js';
 import type { StoreOptions } from './store.js';
 
@@ -182,6 +182,18 @@ export interface BrowsingBackend extends QueueBackend {
    * @internal
    */
   uniqueKeyHolder?(queue: string, uniqueKey: string): Promise<string | null>;
+  /**
+   * Returns a job's reservation, even an expired one. An ack with its receipt takes the job away from its worker.
+   *
+   * @internal
+   */
+  findReservation?(queue: string, id: string): Promise<Reservation | null>;
+}
+
+/** A job with the receipt that its worker holds. */
+export interface Reservation {
+  readonly job: StoredJob;
+  readonly receipt: Receipt;
 }
 
 export function canBrowse(backend: QueueBackend): backend is BrowsingBackend {

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { FlowProducer, Queue, Worker } from '../../lib/bullmq.js';
 import { defineJob, InvalidQueueArgumentException, memory, UnknownBatchException } from '../../lib/index.js';
-import { Batches, MEMBER, placeOf } from '../../lib/features/batches/index.js';
+import { Batches, MEMBER, memberIdOf, placeOf } from '../../lib/features/batches/index.js';
 import { firedBy } from '../support/feature-fixture.js';
 import { node } from './support/flow-scenarios.js';
 import { ended } from './support/program.js';
@@ -111,6 +111,9 @@ test('a lookup releases a parent that a worker of version 0.3.0 has skipped', as
   const child = node('a', [], { ignoreDependencyOnFailure: true });
   const { job } = await flows.add(node('p', [child], { jobId: undefined }));
   const { records } = await queue.withStore(({ connection }) => connection.feature(Batches));
+  await queue.withStore(({ statuses }) =>
+    statuses.update(memberIdOf(job.id, 0), (status) => ({ ...status, state: 'failed' })),
+  );
   await records.parts(placeOf(job.id).id, 'states').update('0', () => `9:${MEMBER.failed}${MEMBER.skipped}`);
   expect(await job.getState()).toBe('waiting');
 });

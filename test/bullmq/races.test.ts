@@ -100,3 +100,53 @@ test.for(['crash', 'lost reply'])(
     }
   },
 );
+
+test.for(['crash', 'lost reply'])(
+  'after a %s at any request of remove(), a tree runs whole or not at all',
+  async (fault) => {
+    for (let at = 1, isHit = true; isHit; at += 1) {
+      const [start, runs] = [await openServer(), [] as string[]];
+      await start()
+        .flows()
+        .add(job('r', [job('p', [job('a')]), job('b')]));
+      let [requests, isRemoved] = [0, false];
+      const faulty = start((name, call) => {
+        if (name.includes('Symbol')) return call();
+        const number = (requests += 1);
+        if (fault === 'crash' && number >= at) return never;
+        return number === at
+          ? call().then(() => Promise.reject(new OutcomeUnknown('The reply was lost.')))
+          : call();
+      });
+      void faulty
+        .queue()
+        .remove('r')
+        .then((answer) => (isRemoved = answer === 1));
+      await waitFor('the end of the call', () => isRemoved || (fault === 'crash' && requests >= at));
+      isHit = requests >= at;
+      const [queue, worker] = [start().queue(), start().worker(async ({ name }) => runs.push(name))];
+      await waitFor(
+        'an empty queue',
+        async () => (await queue.getJobCountByTypes('waiting-children', 'waiting', 'active')) === 0,
+      );
+      await worker.close();
+      expect(isRemoved ? [0] : [0, 4], `request ${at}`).toContain(runs.length);
+    }
+  },
+);
+
+test('a parent is released if its retried child fails again while its sibling ends', async () => {
+  for (let ms = 0; ms < 200; ms += 20) {
+    const start = await openServer();
+    const children = [job('x', [], { ignoreDependencyOnFailure: true }), job('a', [], { delay: 600_000 })];
+    const tree = await start(far(10)).flows().add(job('p', children));
+    const worker = start().worker(
+      async ({ name }) => name === 'p' || sleep(ms).then(() => Promise.reject(new Error('No.'))),
+    );
+    await ended(worker, 1);
+    await start().queue().retryJobs();
+    await Promise.all([ended(worker, 2), tree.children[1].job.remove()]);
+    expect(await tree.job.getState()).toBe('completed');
+    await worker.close();
+  }
+});

@@ -1,6 +1,7 @@
 import {
   canBrowse,
   ID_PATTERN,
+  inKnownQueue,
   keepsFailedJobs,
   QueueNotAdministrableException,
   type StoredFailedJob,
@@ -129,7 +130,8 @@ async function findInBackend(
   } else if (!status?.value)
     notes.push(`The ${driver} backend cannot look up a waiting job, unless the job is tracked.`);
   if (!keepsFailedJobs(backend) || state === 'succeeded') return null;
-  if (backend.capabilities.failedJobs !== 'scan') return backend.findFailed(id, queue);
+  if (backend.capabilities.failedJobs !== 'scan')
+    return (isRoutine && queue ? inKnownQueue(backend) : backend).findFailed(id, queue);
   // Reading a broker's failed jobs requeues them.
   if (isRoutine || (state && state !== 'failed')) return null;
   for (const name of queues) {

@@ -31,6 +31,7 @@ import {
   type PausingBackend,
   type QueueCounts,
   type ReserveClaim,
+  type Reservation,
   type ReservedItem,
   RetentionWarnings,
   type RetryAllResult,
@@ -38,7 +39,6 @@ import {
   type Settlement,
   type SettleOutcome,
   type Slice,
-  type SlicedJobs,
   sliceOf,
   type StateStore,
   type StateStoreBackend,
@@ -282,13 +282,31 @@ export class MemoryBackend
     return this.#queue(query.queue).list(query, this.#clock.now());
   }
 
-  async listSlice(queue: string, list: JobList, slice: Slice): Promise<SlicedJobs> {
-    if (list === 'failed') return sliceOf((await this.listFailed({ queue, limit: Infinity })).jobs, slice);
-    const { jobs } = await this.listJobs({ queue, state: list === 'low' ? 'ready' : list, limit: Infinity });
-    if (list === 'reserved') return sliceOf(jobs, slice);
+  sliceJobs(queue: string, lists: readonly JobList[], slice: Slice): Promise<StoredJob[][]> {
+    const now = this.#clock.now();
+    return Promise.resolve(lists.map((list) => sliceOf(this.#listOf(queue, list, now), slice)));
+  }
+
+  #listOf(queue: string, list: JobList, now: number): readonly StoredJob[] {
+    const { jobs } = this.#queue(queue).list(
+      { queue, state: list === 'low' ? 'ready' : list, limit: Infinity },
+      now,
+    );
+    if (list === 'reserved') return jobs;
     const placeOf = ({ dueAt, header }: StoredJob) => dueAt?.getTime() ?? -Number(header?.priority);
     const own = jobs.filter((job) => (list === 'ready' ? placeOf(job) <= 0 : placeOf(job) > 0));
-    return sliceOf(list === 'ready' ? own : own.sort((a, b) => placeOf(a) - placeOf(b)), slice);
+    return list === 'ready' ? own : own.sort((a, b) => placeOf(a) - placeOf(b));
+  }
+
+  async sliceFailed(queue: string, slice: Slice): Promise<StoredFailedJob[]> {
+    return sliceOf((await this.listFailed({ queue, limit: Infinity })).jobs, slice);
+  }
+
+  async findReservation(queue: string, id: string): Promise<Reservation | null> {
+    const [entry, now] = [this.#find(queue, id), this.#clock.now()];
+    if (entry?.state !== 'reserved') return null;
+    const receipt: MemoryReceipt = { entry, serial: entry.serial, reservedAt: now };
+    return { job: storedJob(entry, now), receipt };
   }
 
   async findJob(queue: string, id: string): Promise<StoredJob | null> {

@@ -1,4 +1,5 @@
 import {
+  type FailedJobsById,
   type FailedJobsPage,
   type FailedJobsQuery,
   type Failure,
@@ -12,6 +13,7 @@ import {
 import { deleteInBatches } from '../../internal/batcher.js';
 import type { Keyspace } from './keyspace.js';
 import { readMember } from './member.js';
+import { translated } from './server-errors.js';
 
 /** The most failed jobs that one script moves or deletes. */
 const BATCH_SIZE = 100;
@@ -33,6 +35,12 @@ function newestFirst(pages: readonly (readonly Listed[])[]): Listed[] {
 
 /** Each queue keeps its failed jobs in a hash and an index. A call without a queue merges all of them. */
 export class FailedJobs {
+  readonly inQueue: FailedJobsById = {
+    findFailed: (id, queue) => translated('failed jobs', this.#findIn(queue, id)),
+    retryFailed: (id, queue, serial) => translated('failed jobs', this.#retryOneIn(queue, id, serial)),
+    forgetFailed: (id, queue) => translated('failed jobs', this.#forgetIn(queue, id)),
+  };
+
   readonly #keyspace: Keyspace;
   readonly #onRetried: (queue: string) => void;
 
@@ -67,20 +75,12 @@ export class FailedJobs {
     return (await this.#page(queue, isReversed ? '-inf' : '+inf', limit, offset)).map(({ job }) => job);
   }
 
-  async find(id: string, queue?: string): Promise<StoredFailedJob | null> {
-    for (const name of await this.#queuesStartingWith(queue)) {
-      const [record, largeBody] = await this.#keyspace.run<Buffer[]>('findFailed', name, [id]);
-      if (record !== undefined) return readRecord(name, id, record, largeBody).job;
-    }
-    return null;
+  find(id: string, queue?: string): Promise<StoredFailedJob | null> {
+    return this.#inAnyQueue(queue, null, (name) => this.#findIn(name, id));
   }
 
-  async retry(id: string, queue?: string, serial?: number): Promise<RetryOutcome> {
-    for (const name of await this.#queuesStartingWith(queue)) {
-      const [outcome = 'missing'] = await this.#retryIn(name, [id], serial);
-      if (outcome !== 'missing') return outcome;
-    }
-    return 'missing';
+  retry(id: string, queue?: string, serial?: number): Promise<RetryOutcome> {
+    return this.#inAnyQueue(queue, 'missing', (name) => this.#retryOneIn(name, id, serial));
   }
 
   /** Oldest first, up to the newest failure at the start, so that a job that fails again is not retried twice. */
@@ -101,11 +101,8 @@ export class FailedJobs {
     return counts;
   }
 
-  async forget(id: string, queue?: string): Promise<boolean> {
-    for (const name of await this.#queuesStartingWith(queue)) {
-      if ((await this.#keyspace.run('forgetFailed', name, [id])) === 1) return true;
-    }
-    return false;
+  forget(id: string, queue?: string): Promise<boolean> {
+    return this.#inAnyQueue(queue, false, (name) => this.#forgetIn(name, id));
   }
 
   async flush(queue: string | undefined, before?: Date): Promise<number> {
@@ -127,6 +124,19 @@ export class FailedJobs {
     return page;
   }
 
+  async #findIn(queue: string, id: string): Promise<StoredFailedJob | null> {
+    const [record, largeBody] = await this.#keyspace.run<Buffer[]>('findFailed', queue, [id]);
+    return record === undefined ? null : readRecord(queue, id, record, largeBody).job;
+  }
+
+  async #forgetIn(queue: string, id: string): Promise<boolean> {
+    return (await this.#keyspace.run('forgetFailed', queue, [id])) === 1;
+  }
+
+  async #retryOneIn(queue: string, id: string, serial?: number): Promise<RetryOutcome> {
+    return (await this.#retryIn(queue, [id], serial))[0] ?? 'missing';
+  }
+
   async #retryIn(queue: string, ids: readonly string[], serial?: number): Promise<RetryOutcome[]> {
     const replies = await this.#keyspace.run<number[]>('retryFailed', queue, [serial ?? '', ...ids]);
     const outcomes = replies.map((reply) => OUTCOMES[reply] ?? 'missing');
@@ -139,9 +149,18 @@ export class FailedJobs {
   }
 
   /** An id is enough to find a job, so the caller's queue only says where to look first. */
-  async #queuesStartingWith(first: string | undefined): Promise<readonly string[]> {
-    const names = await this.#keyspace.queues();
-    return first === undefined ? names : [first, ...names.filter((name) => name !== first)];
+  async #inAnyQueue<Result>(
+    first: string | undefined,
+    missing: Result,
+    attempt: (queue: string) => Promise<Result>,
+  ): Promise<Result> {
+    const inFirst = first === undefined ? missing : await attempt(first);
+    if (inFirst !== missing) return inFirst;
+    for (const name of await this.#keyspace.queues()) {
+      const result = name === first ? missing : await attempt(name);
+      if (result !== missing) return result;
+    }
+    return missing;
   }
 }
 

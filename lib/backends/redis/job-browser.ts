@@ -2,10 +2,12 @@ import { createHash } from 'node:crypto';
 import {
   type BrowsePage,
   type BrowseQuery,
+  type JobList,
   type JobSearch,
   type JobState,
   pageOf,
   placeOfCursor,
+  type Reservation,
   type Slice,
   type StoredJob,
 } from '../../contract/index.js';
@@ -13,6 +15,7 @@ import { Batchers } from '../../internal/batcher.js';
 import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 import { readMember } from './member.js';
+import { RedisReceipt } from './receipt.js';
 import { SharedScans } from './shared-scans.js';
 
 /** How many values of each key a search for the `newest` jobs scans. */
@@ -29,8 +32,11 @@ const IDS_PER_SCRIPT = 100;
 /** A scan can miss a job that an older worker moves meanwhile. A key whose job was deleted by hand is never found. */
 const MOST_SCANS_FOR_KEY = 5;
 
+/** The result of scripts/browse.lua. */
+type Pages = (Buffer | null)[][];
+
 /** The result of scripts/find-job.lua. */
-type Found = number | [state: Buffer, member: Buffer, dueAt: Buffer, largeBody: Buffer];
+type Found = number | [state: Buffer, member: Buffer, dueAt: Buffer, largeBody: Buffer, token?: Buffer];
 
 /**
  * The cursor is an offset, so a job that moves between two pages may be listed twice or missed. Among ready jobs, it has a
@@ -40,7 +46,7 @@ export async function listJobs(keyspace: Keyspace, query: BrowseQuery): Promise<
   const { queue, state, limit } = query;
   const [, first = query.cursor, second] = /^(\d+)-(\d+)$/.exec(query.cursor ?? '') ?? [];
   const [skip, merged] = [placeOfCursor(first, 0), placeOfCursor(second, 0)];
-  const reply = await keyspace.run<(Buffer | null)[]>('browse', queue, [state, skip, limit + 1, merged]);
+  const [reply = []] = await keyspace.run<Pages>('browse', queue, [state, skip, limit + 1, merged]);
   const found = jobsIn(reply, queue, state);
   const cursorAfter = (index: number): string => {
     const mergedSoFar = state === 'ready' ? Number(reply[3 * index + 1]) : 0;
@@ -50,11 +56,24 @@ export async function listJobs(keyspace: Keyspace, query: BrowseQuery): Promise<
   return { jobs: jobs.flat(), cursor };
 }
 
-export async function sliceJobs(keyspace: Keyspace, queue: string, list: JobState | 'low', slice: Slice) {
+export async function sliceJobs(
+  keyspace: Keyspace,
+  queue: string,
+  lists: readonly JobList[],
+  slice: Slice,
+): Promise<StoredJob[][]> {
   const { offset, limit, isReversed } = slice;
-  const args = [list === 'ready' ? 'usual' : list, offset, limit, isReversed ? 'end' : 'start'];
-  const jobs = jobsIn(await keyspace.run('browse', queue, args), queue, list === 'low' ? 'ready' : list);
-  return (isReversed ? jobs.toReversed() : jobs).flat();
+  const names = lists.map((list) => (list === 'ready' ? 'usual' : list)).join(' ');
+  const pages = await keyspace.run<Pages>('browse', queue, [
+    names,
+    offset,
+    limit,
+    isReversed ? 'end' : 'start',
+  ]);
+  return lists.map((list, index) => {
+    const jobs = jobsIn(pages[index] ?? [], queue, list === 'low' ? 'ready' : list);
+    return (isReversed ? jobs.toReversed() : jobs).flat();
+  });
 }
 
 function jobsIn(reply: readonly (Buffer | null)[], queue: string, state: JobState): StoredJob[][] {
@@ -90,6 +109,17 @@ export async function runOnJob<Reply = number>(
 
 export async function findJob(keyspace: Keyspace, query: JobQuery): Promise<StoredJob | null> {
   return jobOf(query.queue, await runOnJob<Found>(keyspace, 'findJob', query, ['']));
+}
+
+export async function findReservation(
+  keyspace: Keyspace,
+  queue: string,
+  id: string,
+): Promise<Reservation | null> {
+  const found = await runOnJob<Found>(keyspace, 'findJob', { queue, id }, ['']);
+  const job = jobOf(queue, found);
+  const token = typeof found === 'number' ? undefined : found[4];
+  return job && token ? { job, receipt: new RedisReceipt(queue, String(token)) } : null;
 }
 
 /** Finds and removes jobs by id. A queue's calls of one tick share a script, and only the jobs that it misses are searched for. */

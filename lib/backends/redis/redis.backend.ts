@@ -14,6 +14,7 @@ import {
   delayMsOf,
   type DiagnosingBackend,
   type FailedJobsBackend,
+  type FailedJobsById,
   type FailedJobsPage,
   type FailedJobsQuery,
   type Finding,
@@ -32,6 +33,7 @@ import {
   type NewJob,
   type PausingBackend,
   type QueueCounts,
+  type Reservation,
   type ReservedItem,
   RetentionWarnings,
   type RetryAllResult,
@@ -39,7 +41,6 @@ import {
   type Settlement,
   type SettleOutcome,
   type Slice,
-  type SlicedJobs,
   type StateStore,
   type StateStoreBackend,
   type StoredFailedJob,
@@ -58,7 +59,16 @@ import { Commits } from './commits.js';
 import { RedisConnection } from './connection.js';
 import { checkWrites, diagnoseRedis, durabilityWarnings } from './diagnose.js';
 import { FailedJobs } from './failed-jobs.js';
-import { findByKey, listJobs, locateJob, QUICK, runOnJob, SingleJobs, sliceJobs } from './job-browser.js';
+import {
+  findByKey,
+  findReservation,
+  listJobs,
+  locateJob,
+  QUICK,
+  runOnJob,
+  SingleJobs,
+  sliceJobs,
+} from './job-browser.js';
 import { Keyspace, notificationChannel, queueKey } from './keyspace.js';
 import { limitControls } from './limit-controls.js';
 import { readLimitStatus } from './limit-status.js';
@@ -356,13 +366,24 @@ export class RedisBackend
     return translated('failed jobs', this.#failed.flush(queue, time));
   }
 
+  get failedInQueue(): FailedJobsById {
+    return this.#failed.inQueue;
+  }
+
   listJobs(query: BrowseQuery): Promise<BrowsePage> {
     return translated('browse()', listJobs(this.#keyspace, query));
   }
 
-  listSlice(queue: string, list: JobList, slice: Slice): Promise<SlicedJobs> {
-    if (list === 'failed') return translated('failed jobs', this.#failed.slice(queue, slice));
-    return translated('browse()', sliceJobs(this.#keyspace, queue, list, slice));
+  sliceJobs(queue: string, lists: readonly JobList[], slice: Slice): Promise<StoredJob[][]> {
+    return translated('browse()', sliceJobs(this.#keyspace, queue, lists, slice));
+  }
+
+  sliceFailed(queue: string, slice: Slice): Promise<StoredFailedJob[]> {
+    return translated('failed jobs', this.#failed.slice(queue, slice));
+  }
+
+  findReservation(queue: string, id: string): Promise<Reservation | null> {
+    return translated('browse()', findReservation(this.#keyspace, queue, id));
   }
 
   locateJob(queue: string, id: string, isQuick: boolean): Promise<StoredJob | null | undefined> {

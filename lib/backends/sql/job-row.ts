@@ -10,6 +10,7 @@ import {
   type RawHeader,
   type ReadyCounts,
   type Receipt,
+  type Reservation,
   type ReturnSettlement,
   type StoredFailedJob,
   type StoredJob,
@@ -181,6 +182,13 @@ export function standingOf(row: SqlRow) {
 export function foundJobOf(row: SqlRow): StoredJob {
   const { state, dueAt } = standingOf(row);
   return storedJobOf({ ...row, state: JOB_STATES.indexOf(state), due_at: dueAt });
+}
+
+export function reservationOf(row: SqlRow): Reservation | null {
+  const { isWaiting, isGrouped } = standingOf(row);
+  if (isWaiting) return null;
+  const job = foundJobOf(row);
+  return { job, receipt: new SqlReceipt(Number(row['seq']), String(row['token']), job.queue, isGrouped) };
 }
 
 export function countsOf(row: SqlRow, keepsFailed: boolean): QueueCounts {

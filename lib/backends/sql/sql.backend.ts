@@ -33,6 +33,7 @@ import {
   placeOfCursor,
   type QueueCounts,
   type QueuedJob,
+  type Reservation,
   type ReservedItem,
   type RetryAllResult,
   type RetryOutcome,
@@ -68,6 +69,8 @@ import {
   readyQueuesOf,
   reservedItemOf,
   storedJobOf,
+  reservationOf,
+  storedFailedJobOf,
 } from './job-row.js';
 import { migrateTables, peekAtVersion, schemaState } from './migrate.js';
 import { assertSchema, neededVersion } from './migrations.js';
@@ -362,8 +365,19 @@ export class SqlBackend
     return pageOf(rows, limit, storedJobOf, (row) => row['seq']);
   }
 
-  listSlice(queue: string, list: JobList, slice: Slice) {
-    return this.#run('browse()', (...args) => sliceJobs(...args, { queue, list, ...slice }));
+  sliceJobs(queue: string, lists: readonly JobList[], slice: Slice): Promise<StoredJob[][] | null> {
+    return this.#run('browse()', (...args) => sliceJobs(...args, { queue, lists, ...slice }));
+  }
+
+  async sliceFailed(queue: string, { isReversed, ...part }: Slice): Promise<StoredFailedJob[]> {
+    const statement = isReversed ? 'listFailedOfQueueSlicedReversed' : 'listFailedOfQueueSliced';
+    const values = { queue, ...part, seq: Number.MAX_SAFE_INTEGER };
+    return (await this.#read('browse()', statement, values)).map(storedFailedJobOf);
+  }
+
+  async findReservation(queue: string, id: string): Promise<Reservation | null> {
+    const row = isStorableId(id) ? await this.#jobs.byId.of(queue).add(id) : null;
+    return row && reservationOf(row);
   }
 
   async findJob(queue: string, id: string): Promise<StoredJob | null> {

@@ -1,7 +1,8 @@
 import { addSuccessor } from '../../bullmq/add-jobs.js';
-import { countJobs, type JobEntry, entryOfBody, findJob, findNative } from '../../bullmq/find-jobs.js';
+import { type JobEntry, entryOfBody, findJob, findNative } from '../../bullmq/find-jobs.js';
 import { Job, loadJob } from '../../bullmq/job.js';
 import type { QueueBase } from '../../bullmq/queue-base.js';
+import { countJobs } from '../../bullmq/list-jobs.js';
 import { removeJob } from '../../bullmq/remove-jobs.js';
 import { type JobSchedulerJson, listSchedulers, removeScheduler } from '../../bullmq/schedulers.js';
 import { digestOf, labelOf, scheduleNameOf } from '../../bullmq/stored-job.js';

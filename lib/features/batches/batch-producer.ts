@@ -26,7 +26,7 @@ import {
   type QueueConnection,
   templateOf,
 } from '../../queue/index.js';
-import { assertWritten, dueAtTime } from '../../state/index.js';
+import { assertWritten, dueAtTime, type JobTemplate } from '../../state/index.js';
 import { type BatchRequest, MAX_MEMBERS, parseFlow, type Links } from './batch-options.js';
 import { type BatchRecord, type Callback, TREE_SECONDS } from './batch-record.js';
 import type { BatchRecords, MemberReport } from './batch-records.js';
@@ -107,8 +107,18 @@ export type TreeMember = Pick<Dependent, 'after' | 'onFailure'> & {
   request: Links[0];
 };
 
-/** Checks and encodes a tree of tracked jobs. Returns the call that stores it without starting it, and is safe to repeat. */
-export function prepareTree(connection: QueueConnection, id: string, tree: readonly TreeMember[]) {
+export interface NewTree {
+  readonly id: string;
+  readonly batch: BatchRecord;
+  readonly parts: readonly StateWrite[];
+  /** The characters of all its jobs. */
+  readonly size: number;
+  /** The jobs without children, by their numbers and in the order of their pushes. */
+  readonly leaves: ReadonlyMap<number, JobTemplate>;
+}
+
+/** Checks and encodes a tree of tracked jobs. */
+export function prepareTree(connection: QueueConnection, id: string, tree: readonly TreeMember[]): NewTree {
   if (chunkOf(tree.length - 1) > 0)
     throw new InvalidQueueArgumentException('add(): a flow can have at most 20000 jobs. Split it.');
   const { records } = connection.feature(Batches);
@@ -119,18 +129,35 @@ export function prepareTree(connection: QueueConnection, id: string, tree: reado
     const pushes: Pushes = [
       { ...(connection.pusher.check([member.request])[0] as CheckedPush), id: member.id },
     ];
-    const job = encodePush(pushes[0], null, [], { id, index, name });
+    const encoded = encodePush(pushes[0], null, [], { id, index, name });
+    const job = member.after.length > 0 ? asParent(encoded) : encoded;
     assertMember(pushes, undefined, request.deadlineSeconds);
     // This throws for a job that a record or the backend cannot take.
-    templateOf(pushes[0], connection.backend, job);
-    return { key: index, pushes, job };
+    const template = { ...templateOf(pushes[0], connection.backend, job), delaySeconds: job.delaySeconds };
+    return { key: index, pushes, job, template };
   });
   const members = held.map(({ pushes }) => pushes);
   const { batch, parts } = firstRecords({ connection, records, id, request, members, held }, []);
-  return async (): Promise<void> => {
-    assertWritten(await Promise.all(parts.map((write) => records.client.write(write))));
-    assertWritten([await records.client.write(records.creationOf(id, batch))]);
-  };
+  const size = held.reduce((sum, { job }) => sum + job.body.length, 0);
+  const leaves = levelByLevel(dependents)
+    .filter(({ after }) => after.length === 0)
+    .map(({ index }) => [index, held[index]?.template as JobTemplate] as const);
+  return { id, batch, parts, size, leaves: new Map(leaves) };
+}
+
+/** As in BullMQ, a parent without a priority or a delay goes ahead of the waiting jobs, so that begun trees finish first. */
+function asParent(job: NewJob): NewJob {
+  return job.header.rank === 0 && job.delaySeconds === 0
+    ? { ...job, header: { ...job.header, rank: 1 } }
+    : job;
+}
+
+/** Returns the jobs of a tree from its root down, which is the order in which BullMQ adds them. */
+export function levelByLevel<Member extends Pick<Dependent, 'after'>>(tree: readonly Member[]): Member[] {
+  const members = tree.slice(-1);
+  // The list grows while it is read.
+  for (const { after } of members) members.push(...after.map((index) => tree[index] as Member));
+  return members;
 }
 
 /** Adds members to a batch. Only one of its own jobs may add to a sealed batch, which cannot finish while that job runs. */

@@ -1,5 +1,5 @@
 import { isRejection, type StoreOutcome } from '../../contract/index.js';
-import { summaryOf } from '../../queue/index.js';
+import { inParts, summaryOf } from '../../queue/index.js';
 import {
   assertWritten,
   type JobTemplate,
@@ -21,8 +21,8 @@ import {
 import { type BatchRecords, type MemberReport, PUSH_LIMIT } from './batch-records.js';
 import { storeResults } from './flow-results.js';
 import { withFailure } from './member-failure.js';
-import { MemberRetries } from './member-retries.js';
-import { chunkOf, MEMBER } from './member-states.js';
+import { isRetried, MemberRetries } from './member-retries.js';
+import { chunkOf, type Dependent, MEMBER } from './member-states.js';
 
 const LOST: StoreOutcome = { status: 'refused', error: new Error('It is missing from the state store.') };
 
@@ -33,11 +33,15 @@ interface Due {
   readonly retried: readonly number[];
 }
 
+/** Called with a parent that this process has released in a tree, and a time just before that. */
+export type ReleaseListener = (parent: JobTemplate, at: number) => Promise<void>;
+
 /**
  * Moves batches forward. Each change is stored before the next one begins and is safe to repeat. A job is pushed by the
  * process whose write made it due. After a crash, a repair pushes every job that is still due.
  */
 export class BatchProgress {
+  readonly releaseListeners = new Set<ReleaseListener>();
   readonly #records: BatchRecords;
   readonly #tracker: Tracker;
   readonly #retries: MemberRetries;
@@ -69,31 +73,63 @@ export class BatchProgress {
     );
     const updateChunk = async (chunk: number) => {
       let retried: number[] = [];
+      let parents: Dependent[] = [];
       const updated = await this.#records.updateStates(id, before, chunk, (states) => {
         const pushing = [...states.indexesOf(MEMBER.released), ...states.indexesOf(MEMBER.retried)];
         const ofOthers = new Set(isRepair ? [] : pushing);
+        const held = states.heldParents(graph);
         for (const { index, state, failure } of ordered)
           if (chunkOf(index) === chunk && !(failure && outdated.has(index))) states.report(index, state);
         states.advanceFlow(graph, before.state === 'cancelled');
+        parents = held.filter(({ index }) => states.get(index) === MEMBER.released);
         // A repair leaves the retries of other journals to their holders.
         retried = states.indexesOf(MEMBER.retried).filter((index) => own.has(index) && !ofOthers.has(index));
         return states.indexesOf(MEMBER.released).filter((index) => !ofOthers.has(index));
       });
-      return { chunk, retried, ...updated };
+      return { chunk, retried, parents, ...updated };
     };
+    const startedAt = Date.now();
     const chunks = await Promise.all([...new Set([...own].map(chunkOf))].map(updateChunk));
     const hasDetails = reports.some(({ failure, result }) => failure ?? result);
-    const batch = await this.update(
-      id,
-      (current) => withTallies(current, chunks),
-      hasDetails ? undefined : view,
-    );
+    const [batch] = await Promise.all([
+      this.update(id, (current) => withTallies(current, chunks), hasDetails ? undefined : view),
+      this.#announce(id, chunks[0]?.parents ?? [], startedAt),
+    ]);
     // A removal may have missed the parts that were just written.
     if (batch === null) await this.#records.finishRemoval(id);
     // An interrupted push may have left a status, so a repair finishes it. A worker then cancels the job.
     if (batch === null || (batch.state === 'cancelled' && !isRepair)) return;
     for (const due of chunks)
       await this.#pushMembers(id, batch, batch.state === 'cancelled' ? { ...due, retried: [] } : due);
+    if (batch.state !== 'cancelled')
+      await this.#releaseUnlessRetried(id, chunks[0]?.states.heldByIgnored(graph) ?? []);
+  }
+
+  /** An error loses only an event, and must not hold up the flow. */
+  async #announce(id: string, parents: readonly Dependent[], at: number): Promise<void> {
+    if (this.releaseListeners.size === 0) return;
+    const announce = async ({ index }: Dependent): Promise<void> => {
+      const job = await this.#records.readPart(id, 'held', index);
+      if (job !== null) for (const listener of this.releaseListeners) await listener(job, at);
+    };
+    await Promise.allSettled(parents.map(announce));
+  }
+
+  /**
+   * Releases the parents whose ignored children are all still failed. This process has written the states, and now reads the
+   * statuses. The worker of a retried child does the reverse, so at least one of the two sees that both children have ended.
+   */
+  async #releaseUnlessRetried(id: string, parents: readonly Dependent[]): Promise<void> {
+    const reportsFor = async ({ index, after }: Dependent): Promise<MemberReport[]> => {
+      // A bulk retry usually reaches the last children last.
+      for (const part of inParts(after.toReversed(), { maxCount: PUSH_LIMIT })) {
+        const retries = await Promise.all(part.map((child) => isRetried(this.#tracker, id, child)));
+        if (retries.includes(true)) return [];
+      }
+      return [{ index, state: MEMBER.released }];
+    };
+    const reports = (await Promise.all(parents.map(reportsFor))).flat();
+    if (reports.length > 0) await this.apply(id, reports, false);
   }
 
   /** Changes a batch, and pushes the callbacks that become due. Returns null if the batch is unknown. */

@@ -284,7 +284,7 @@ export class BatchRecords extends Records<BatchRecord> {
 
   /**
    * Changes the states of one chunk. `change` returns the jobs that it releases, and is called again whenever another writer came
-   * first. Returns the counts, and those of the jobs that must still be pushed.
+   * first. Returns the counts, the states, and those of the jobs that must still be pushed.
    */
   async updateStates(
     id: string,
@@ -307,14 +307,22 @@ export class BatchRecords extends Records<BatchRecord> {
       });
     });
     const after = new MemberStates(chunk, value ?? undefined);
-    return { tally, released: released.filter((index) => after.get(index) === MEMBER.released) };
+    return {
+      tally,
+      states: after,
+      released: released.filter((index) => after.get(index) === MEMBER.released),
+    };
   }
 
   /** Held jobs are tracked, so one that is pushed twice still succeeds once. */
   async heldJob(id: string, key: number | Callback): Promise<JobTemplate | null> {
     const job = await this.readPart(id, 'held', key);
-    const dueAt = nowOn(this.#tracker.connection.backend) + (job?.delaySeconds ?? 0) * 1_000;
-    return job && dueAtTime(pushedAtTime(job, Date.now()), dueAt);
+    return job && this.releasedNow(job);
+  }
+
+  releasedNow(job: JobTemplate): JobTemplate {
+    const dueAt = nowOn(this.#tracker.connection.backend) + (job.delaySeconds ?? 0) * 1_000;
+    return dueAtTime(pushedAtTime(job, Date.now()), dueAt);
   }
 
   async #storing<Value>(id: string, keys: readonly (number | Callback)[], value: Value) {

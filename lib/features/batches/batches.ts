@@ -37,6 +37,9 @@ const PAUSE = { factor: 4, shortestMs: 20, longestMs: 1_000 };
 /** A collector stops waiting when it has this share of the pending members itself, because the batch is about to end. */
 const COLLECTED_SHARE = 0.1;
 
+/** It changes no member, but applying any report releases the jobs that wait for nothing. */
+const START: readonly MemberReport[] = [{ index: 0, state: MEMBER.queued }];
+
 /** How a job ended. `secrets` are removed from what is stored, and default to every argument. */
 export type MemberOutcome = (
   | { readonly state: 'succeeded'; readonly result?: unknown; readonly problem?: string | undefined }
@@ -50,10 +53,16 @@ interface PendingReport {
   readonly isAwaited: boolean;
 }
 
+interface Journal {
+  readonly id: string;
+  readonly version: string;
+  readonly release?: () => void;
+}
+
 /** Reports that wait for their turn, with the journal that holds them. */
 interface Update {
   readonly reports: readonly MemberReport[];
-  readonly journal?: { readonly id: string; readonly version: string; readonly release?: () => void };
+  readonly journal?: Journal;
   /** A caller waits until the reports are applied. */
   readonly isAwaited: boolean;
   readonly isRepair?: boolean;
@@ -157,9 +166,25 @@ export class Batches implements Feature, BatchHooks {
     await this.#enqueue(id, await this.#writeJournal(id, reports, true));
   }
 
-  /** Releases the leaves of a tree, through a report that changes no member. It is safe to repeat. */
+  /** Releases the leaves of a tree. It is safe to repeat. */
   startTree(id: string): Promise<void> {
-    return this.applyDurably(id, [{ index: 0, state: MEMBER.queued }]);
+    return this.applyDurably(id, START);
+  }
+
+  /** Lets `start` release and push the leaves of several trees. A repair finishes that after a crash, or if it returns false. */
+  async startDurably(ids: readonly string[], start: () => Promise<boolean>): Promise<void> {
+    const writing = ids.map(async (id) => ({ id, ...(await this.#writeJournal(id, START, true)) }));
+    try {
+      const updates = await Promise.all(writing);
+      const isStarted = await start();
+      const finish = ({ id, ...update }: (typeof updates)[number]) =>
+        isStarted
+          ? this.records.journals.deleteIf(update.journal.id, update.journal.version)
+          : this.#enqueue(id, { ...update, isRepair: true });
+      await Promise.all(updates.map(finish));
+    } finally {
+      await Promise.allSettled(writing.map(async (update) => (await update).journal.release?.()));
+    }
   }
 
   /** Lets the parent of a failed job in a tree stop waiting for a retry. It ignores other jobs. */
@@ -209,7 +234,7 @@ export class Batches implements Feature, BatchHooks {
     batchId: string,
     reports: readonly MemberReport[],
     isAwaited: boolean,
-  ): Promise<Update> {
+  ): Promise<Update & { readonly journal: Journal }> {
     const id = `${batchId}:${randomText(9, 'base64url')}`;
     const { journals } = this.records;
     assertWritten([await journals.client.write(journals.creationOf(id, reports))]);
@@ -217,7 +242,7 @@ export class Batches implements Feature, BatchHooks {
   }
 
   /** Keeps other workers from repairing a journal, however long it takes to apply. Its version names its holder. */
-  #hold(id: string, reports: readonly MemberReport[], version: string): NonNullable<Update['journal']> {
+  #hold(id: string, reports: readonly MemberReport[], version: string): Journal {
     const renew = () => {
       const { put, ...write } = this.records.journals.creationOf(id, reports);
       return this.records.journals.client.write({

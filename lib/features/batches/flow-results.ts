@@ -58,7 +58,7 @@ export async function readResults(
   return results;
 }
 
-function propertyOf(member: MemberResult): PropertyDescriptor {
+export function propertyOf(member: MemberResult): PropertyDescriptor {
   try {
     if (member.problem !== undefined) throw new UnserializableResultException(member.problem);
     return { value: exactResultOf(member.name, member), writable: true };

@@ -7,5 +7,6 @@ export { BATCH_PREFIX } from './batch-records.js';
 export * from './batch-runs.js';
 export * from './batches.js';
 export * from './find-node.js';
+export { isRetried } from './member-retries.js';
 export { COUNTS, MEMBER } from './member-states.js';
 export * from './trees.js';

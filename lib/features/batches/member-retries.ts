@@ -1,4 +1,5 @@
 import {
+  inKnownQueue,
   type JobBody,
   keepsFailedJobs,
   type NewJob,
@@ -9,6 +10,7 @@ import { Batcher } from '../../internal/batcher.js';
 import { isInBackend, jobIn, storeEach } from '../../queue/index.js';
 import { newJobOf, type Records, WithEffects } from '../../state/index.js';
 import { prepareRetry, stateIn, type Tracker } from '../tracking/index.js';
+import { memberIdOf } from './batch-record.js';
 import type { BatchRecords } from './batch-records.js';
 import { copyOf, isReplaced, type MemberFailure, replacedBy, withRetry } from './member-failure.js';
 
@@ -37,7 +39,7 @@ export class MemberRetries {
     const markWaiting = await prepareRetry(this.#tracker, failure);
     await forgetReplaced(backend, failure);
     const status = keepsFailedJobs(backend)
-      ? await backend.retryFailed(failure.body.id, failure.queue)
+      ? await inKnownQueue(backend).retryFailed(failure.body.id, failure.queue)
       : 'missing';
     if (status === 'duplicate') return { status };
     if (status === 'missing' && (await this.#wasRetried(failure))) return APPLIED;
@@ -88,7 +90,13 @@ export async function noteRetry(records: BatchRecords, job: JobBody): Promise<vo
 /** A job can join the failed jobs while it is replaced. Both sides call this after their write, so one sees the other's. */
 export async function forgetReplaced(backend: QueueBackend, failure: MemberFailure | null): Promise<void> {
   if (failure?.replacedUntil === undefined || !keepsFailedJobs(backend)) return;
-  const stored = await backend.findFailed(failure.body.id, failure.queue);
+  const stored = await inKnownQueue(backend).findFailed(failure.body.id, failure.queue);
   const job = stored && jobIn(stored);
-  if (job && isReplaced(job.body, failure)) await backend.forgetFailed(job.id, job.queue);
+  if (job && isReplaced(job.body, failure)) await inKnownQueue(backend).forgetFailed(job.id, job.queue);
+}
+
+/** Whether a job that its tree counts as failed has been retried. Another report of that job then follows. */
+export async function isRetried({ records }: Tracker, treeId: string, index: number): Promise<boolean> {
+  const state = stateIn(await records.read(memberIdOf(treeId, index)));
+  return state === 'waiting' || state === 'running' || state === 'succeeded';
 }

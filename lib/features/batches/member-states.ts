@@ -25,6 +25,7 @@ const { absent, held, released, retried, queued, succeeded, failed, cancelled, s
 /** For each state that can be reported, the states that it replaces. A report can therefore be applied twice. */
 const REPLACES: Partial<Record<MemberState, readonly MemberState[]>> = {
   [queued]: [absent],
+  [released]: [held],
   [retried]: [failed],
   [skipped]: [held, skipped],
   [failed]: [absent, released, retried, queued],
@@ -125,6 +126,26 @@ export class MemberStates {
     return state === failed ? tree[index]?.onFailure === 'block' : state !== succeeded && state !== cancelled;
   }
 
+  /** Whether a job in a tree has failed, and its parent waits for it only during a retry. No state shows such a retry. */
+  isIgnored(index: number, tree: readonly Dependent[]): boolean {
+    return this.get(index) === failed && tree[index]?.onFailure === 'ignore';
+  }
+
+  /** It is empty for a flow that is not a tree. */
+  heldParents(tree: readonly Dependent[]): Dependent[] {
+    return tree.filter(
+      ({ index, after, onFailure }) => onFailure && after.length > 0 && this.get(index) === held,
+    );
+  }
+
+  /** Returns the held jobs of a tree that wait for nothing but ignored failures, with those children as `after`. */
+  heldByIgnored(tree: readonly Dependent[]): Dependent[] {
+    return this.heldParents(tree)
+      .filter(({ after }) => !after.some((child) => this.isAwaited(child, tree)))
+      .map((parent) => ({ ...parent, after: parent.after.filter((child) => this.isIgnored(child, tree)) }))
+      .filter(({ after }) => after.length > 0);
+  }
+
   /** Releases or skips the jobs of a flow that have not been pushed. A skipped job is held again after a retry. */
   advanceFlow(dependents: readonly Dependent[], isCancelled = false): void {
     for (const job of dependents) {
@@ -143,7 +164,10 @@ export class MemberStates {
 
   #nextInTree({ after }: Dependent, tree: readonly Dependent[]): MemberState {
     const releases = (child: number) => tree[child]?.onFailure === 'release' && this.get(child) === failed;
-    return after.some(releases) || !after.some((child) => this.isAwaited(child, tree)) ? released : held;
+    if (after.some(releases)) return released;
+    return after.some((child) => this.isAwaited(child, tree) || this.isIgnored(child, tree))
+      ? held
+      : released;
   }
 
   /** Returns the stored form and the counts. */

@@ -1,6 +1,6 @@
 // A child in a worker. It has its claim before it looks at its ancestors, and they record a stop before they look at claims,
 // so one always sees the other.
-import { FailJobException, type JobBody, keepsFailedJobs } from '../../contract/index.js';
+import { FailJobException, inKnownQueue, type JobBody, keepsFailedJobs } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, storedResult, type Verdict } from '../../queue/index.js';
 import {
@@ -133,7 +133,7 @@ function undoesWork(status: JobRecord | null, journal: Journal): boolean {
 async function retry({ tracker }: Steps, id: string, queue: string): Promise<boolean> {
   const { backend, keys } = tracker.connection;
   if (!keepsFailedJobs(backend)) return false;
-  const stored = await backend.findFailed(id, queue);
+  const stored = await inKnownQueue(backend).findFailed(id, queue);
   if (stored === null) {
     const { value: status } = await tracker.records.read(id);
     return status !== null && !status.failedDelivery;

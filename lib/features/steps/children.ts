@@ -5,6 +5,7 @@ import {
   type FailedJobsBackend,
   InvalidStepException,
   type JobBody,
+  inKnownQueue,
   keepsFailedJobs,
   type QueueBackend,
   type StoreOutcome,
@@ -320,7 +321,7 @@ export function mayOwe({ journal }: { readonly journal: Journal | null }): boole
 
 /** Returns the backend if it can look up a failed job. One that scans needs the queue. */
 export function failedJobsOf(backend: QueueBackend, queue: string | undefined): FailedJobsBackend | null {
-  return keepsFailedJobs(backend) && (queue !== undefined || backend.capabilities.failedJobs === 'yes')
-    ? backend
-    : null;
+  if (!keepsFailedJobs(backend)) return null;
+  if (queue !== undefined) return inKnownQueue(backend);
+  return backend.capabilities.failedJobs === 'yes' ? backend : null;
 }

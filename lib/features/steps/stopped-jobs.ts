@@ -1,4 +1,4 @@
-import { type JobBody, keepsFailedJobs, type RetryOutcome } from '../../contract/index.js';
+import { inKnownQueue, type JobBody, keepsFailedJobs, type RetryOutcome } from '../../contract/index.js';
 import { jobIn } from '../../queue/index.js';
 import { type JobTemplate, newJobOf, Records, type RecordView, type Report } from '../../state/index.js';
 import { Batches, batchIn } from '../batches/index.js';
@@ -149,7 +149,8 @@ export class StoppedJobs {
    */
   async dropIfCancelled(id: string, queue: string): Promise<void> {
     const { backend } = this.#parts.tracker.connection;
-    if (keepsFailedJobs(backend) && (await this.#wasCancelled(id))) await backend.forgetFailed(id, queue);
+    if (keepsFailedJobs(backend) && (await this.#wasCancelled(id)))
+      await inKnownQueue(backend).forgetFailed(id, queue);
   }
 
   /** Ends the round for the descendants. Only their owed undos are left, and it returns whether there may be any. */
@@ -309,7 +310,7 @@ export class StoppedJobs {
     if (!isActive(status) && facts.run?.job) return;
     if (isUndoing(status.value)) {
       if (stopped.state === 'failed' && keepsFailedJobs(backend))
-        await backend.forgetFailed(id, stopped.queue);
+        await inKnownQueue(backend).forgetFailed(id, stopped.queue);
       await tracker.records.unsettled.update(id, () => null);
       // A worker drops a message from before the child was resumed.
       const { resumedAt } = status.value ?? {};
@@ -357,7 +358,8 @@ export class StoppedJobs {
     const { backend } = this.#parts.tracker.connection;
     if (!expiresSoon(stopped, now)) return stopped.deadlineAt;
     const canBeRetried =
-      isNeeded || (keepsFailedJobs(backend) && (await backend.findFailed(id, stopped.queue)) !== null);
+      isNeeded ||
+      (keepsFailedJobs(backend) && (await inKnownQueue(backend).findFailed(id, stopped.queue)) !== null);
     if (!canBeRetried) return stopped.deadlineAt;
     await this.#keepThrough(id, now);
     return now;

@@ -1,12 +1,19 @@
 import * as v from 'valibot';
-import { canBrowse, preventCompletion, type QueuedJob } from '../../contract/index.js';
+import { canBrowse, preventCompletion, type QueuedJob, type Reservation } from '../../contract/index.js';
 import { jobIn } from '../../queue/index.js';
 import { ABSENT, type Completion, timerPrefix, WithEffects } from '../../state/index.js';
-import { claimLeftMs, isFinished, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
-import { LATE_MS, repairTimers } from './removals.js';
+import {
+  claimLeftMs,
+  isFinished,
+  type JobRecord,
+  stateIn,
+  type StatusView,
+  waitingRecord,
+} from './job-record.js';
+import { LATE_MS, recordRemoval, repairTimers } from './removals.js';
 import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
-import { cancelledInRun, dequeued, stageOfStatus } from './job-status.js';
+import { cancelledInRun, cancelledUnlessEnded, dequeued, stageOfStatus } from './job-status.js';
 
 /** A cancellation with a condition, such as that of a child by its parent. */
 export interface Cancellation extends Pick<JobRecord, 'isSuspended'> {
@@ -19,6 +26,8 @@ export interface NotedCancellation extends Pick<JobRecord, 'parent'> {
   readonly isBatch?: true;
 }
 
+/** The most statuses that one commit cancels. Redis does nothing else meanwhile. */
+const MAX_COMMITTED = 2_000;
 const NOTED = { prefix: timerPrefix('cancel'), schema: v.object({}) };
 
 /** See `TrackedJob.cancel()`. */
@@ -42,6 +51,54 @@ export async function cancelTracked(tracker: Tracker, id: string, how?: Cancella
   if (!hasLeftQueue && claimLeftMs(view) === 0) await removeCancelled(tracker, id, record, search);
   await tracker.notifyCancelled(id, record);
   return true;
+}
+
+/**
+ * Cancels several jobs without steps, or returns false if one is running. Their messages stay in their queues. A job that is
+ * not pushed yet brings its first record. Without a commit for all of them, a job that starts during the call is cancelled
+ * while it runs.
+ */
+export async function cancelTogether(
+  tracker: Tracker,
+  jobs: readonly { readonly id: string; readonly first?: JobRecord | undefined }[],
+): Promise<boolean> {
+  const { records } = tracker;
+  const seen = await Promise.all(jobs.map(async (job) => ({ ...job, view: await records.read(job.id) })));
+  if (seen.some(({ view }) => stateIn(view) === 'running')) return false;
+  const writes = seen.flatMap(({ id, first, view }) => {
+    const next = cancelledUnlessEnded(view.value ?? first, view, Date.now());
+    return next ? [records.replacementOf(id, view, next)] : [];
+  });
+  if (writes.length === 0) return true;
+  const outcome = writes.length > MAX_COMMITTED ? undefined : await records.client.commits.atOnce({ writes });
+  if (outcome?.status === 'applied') return true;
+  if (outcome?.status === 'conflict') return cancelTogether(tracker, jobs);
+  await Promise.all(
+    seen.map(({ id, first }) =>
+      records.update(id, (record, view) => cancelledUnlessEnded(record ?? first, view, Date.now())),
+    ),
+  );
+  return true;
+}
+
+/**
+ * Deletes a job that a worker has reserved, so that it is neither retried nor redelivered. Returns false if the reservation
+ * has ended, or if a worker must still undo the job's steps or pass on its outcome.
+ */
+export async function removeReserved(
+  tracker: Tracker,
+  { job: stored, receipt }: Reservation,
+): Promise<boolean> {
+  const job = jobIn(stored);
+  if (job === null) return false;
+  if (job.body.track !== undefined) await cancelTracked(tracker, job.id);
+  const { steps, parent, completed } = job.body;
+  const hasGainedSteps = (await tracker.records.read(job.id)).value?.stepsSeconds !== undefined;
+  if (steps || hasGainedSteps || parent || completed) return false;
+  await recordRemoval(tracker, job);
+  const [outcome] = await tracker.connection.backend.settle([{ operation: 'ack', receipt, followUps: [] }]);
+  if (outcome && 'error' in outcome) throw outcome.error;
+  return outcome?.status === 'applied';
 }
 
 /** Returns what removes a waiting job in the commit that cancels it, unless another record must learn of its end first. */

@@ -276,6 +276,12 @@ export function cancelled(record: JobRecord, view: StatusView, now: number): Job
   return { ...withClaimLeft(finished(record, 'cancelled', now), view), isQueued: true };
 }
 
+/** A job with steps is left alone, because more than its status must learn of a cancellation. */
+export function cancelledUnlessEnded(record: JobRecord | undefined, view: StatusView, now: number): Next {
+  if (record === undefined || isFinished(record.state) || hasBegunSteps(record)) return undefined;
+  return cancelled(record, view, now);
+}
+
 /** Only the run that the caller has seen is kept from committing `complete()`, so a later one must not be cancelled. */
 export function cancelledInRun(
   view: StatusView,

@@ -1,6 +1,12 @@
 // No record stops an untracked job, so its batch and its chain are told only after it is removed. A timer that is written
 // first makes up for a caller that crashes in between.
-import { canBrowse, encodeEnvelope, keepsFailedJobs, type QueuedJob } from '../../contract/index.js';
+import {
+  canBrowse,
+  encodeEnvelope,
+  inKnownQueue,
+  keepsFailedJobs,
+  type QueuedJob,
+} from '../../contract/index.js';
 import { uniqueText } from '../../internal/random.js';
 import { jobIn, type WaitingJobs } from '../../queue/index.js';
 import {
@@ -89,7 +95,7 @@ export function repairRemovals(tracker: Tracker): void {
 async function hasTrace({ records, connection: { backend } }: Tracker, job: QueuedJob): Promise<boolean> {
   for (const { id, queue } of [job, ...job.body.chain]) {
     if (canBrowse(backend) && (await backend.findJob(queue, id))) return true;
-    if (keepsFailedJobs(backend) && (await backend.findFailed(id, queue))) return true;
+    if (keepsFailedJobs(backend) && (await inKnownQueue(backend).findFailed(id, queue))) return true;
     if ((await records.read(id)).value?.startedAt !== undefined) return true;
   }
   return false;
@@ -104,7 +110,8 @@ export async function isDeleted(
   if (backend.capabilities.failedJobs === 'scan' || backend.keepsFailedElsewhere) return false;
   if (!canBrowse(backend))
     return !keepsFailedJobs(backend) && (await records.unsettled.read(id)).value === null;
-  const isListed = async () => keepsFailedJobs(backend) && (await backend.findFailed(id, queue)) !== null;
+  const isListed = async () =>
+    keepsFailedJobs(backend) && (await inKnownQueue(backend).findFailed(id, queue)) !== null;
   // The job can move either way between the requests. A search of a long queue gives up.
   return (
     !(await isListed()) &&

@@ -1,4 +1,5 @@
 import {
+  inKnownQueue,
   type JobBody,
   JobCancelledException,
   JobExpiredException,
@@ -92,7 +93,7 @@ export class TrackedRuns implements Feature {
       isAmongFailedJobs: async ({ id, queue }) =>
         capabilities.failedJobs === 'yes' &&
         keepsFailedJobs(backend) &&
-        (await backend.findFailed(id, queue)) !== null,
+        (await inKnownQueue(backend).findFailed(id, queue)) !== null,
       onError: (delivery, error) => this.#outages.log(delivery, error),
     };
   }

@@ -55,6 +55,26 @@ const afterFailure =
     see(parent.failedReason, parent.attemptsMade, await parent.getDependencies());
   };
 
+/** The child "x" fails, and is retried while its sibling is unfinished. */
+const afterRetry =
+  (opts: object, retry: (queue: Program['queue']) => Promise<unknown>): Scenario =>
+  async (p) => {
+    const { flows, see, states, work } = open(p);
+    const { job, children } = await flows.add(
+      node('p', [node('x', [], opts), node('a', [], { delay: HOUR })], {}, 'other'),
+    );
+    await work(1);
+    await retry(p.queue);
+    await children[1].job.remove();
+    await states('px');
+    see(await job.getDependencies(), await job.getDependenciesCount());
+    await work(1);
+    await states('px');
+    see(await job.getDependencies());
+  };
+
+const retryOne = async (queue: Program['queue']) => (await queue.getJob('x')).retry();
+
 const afterRemoval =
   (remove: (queue: Program['queue']) => Promise<unknown>): Scenario =>
   async (p) => {
@@ -174,6 +194,85 @@ export const flowScenarios: Record<string, Scenario> = {
     p.see([...'pqab'].map((id) => heard.filter(([, { jobId }]) => jobId === id)));
   },
 
+  async 'a parent cannot complete while its child is retried'(p) {
+    const { flows, states } = open(p);
+    await flows.add(node('p', [node('x', [], { ignoreDependencyOnFailure: true })]));
+    const processor = async ({ id, attemptsMade }) => {
+      if (id === 'p') await retryOne(p.queue);
+      else if (attemptsMade === 0) throw new Error('No.');
+    };
+    // The child waits for the only slot.
+    await p.work(3, processor, {}, 'stalled');
+    await states('px');
+    p.see((await p.queue.getJob('p')).failedReason);
+  },
+
+  async 'a retried parent cannot complete before its failed child has'(p) {
+    const { flows, see, work } = open(p);
+    const { job } = await flows.add(node('p', [node('x', [], { failParentOnFailure: true })]));
+    await work(2);
+    await job.retry();
+    await work(1);
+    see((await p.queue.getJob('p')).failedReason);
+    await p.queue.retryJobs();
+    await work(2);
+    see(await job.getState());
+  },
+
+  async 'parents emit their events without a worker of their own'(p) {
+    const { flows } = open(p);
+    const tree = node('r', [node('q', [node('c')]), node('d')]);
+    await seeEvents(p, async () => {
+      await flows.add(tree);
+      await flows.add(tree);
+      await p.queue.remove('d');
+      await p.queue.remove('r');
+      await flows.add(node('p', [node('a', [], {}, 'other')]));
+      await flows.add(node('l', [node('b', [], {}, 'other')], { delay: HOUR }));
+      await ended(p.closeLater(new p.lib.Worker('other', async () => 1, p.options)), 2);
+    });
+    const [heard] = p.seen.pop();
+    p.see(heard.filter(([name]) => name !== 'waiting'));
+    p.see([...'rqpl'].map((id) => heard.filter(([, { jobId }]) => jobId === id)));
+  },
+
+  async 'the upper leaves of a tree come first'(p) {
+    const { flows } = open(p);
+    await flows.add(
+      node('r', [node('p', [node('q', [node('a')]), node('b')]), node('c'), node('o', [node('d')])]),
+    );
+    p.see((await p.queue.getWaiting()).map(({ id }) => id));
+  },
+
+  async 'a released parent runs before the waiting jobs'(p) {
+    const { flows, work } = open(p);
+    const { children } = await flows.add(node('p', [node('c')]));
+    await flows.addBulk([node('a'), node('b')]);
+    await children[0].job.remove();
+    await work(3);
+  },
+
+  async 'the trees of a bulk call keep their order'(p) {
+    const { flows } = open(p);
+    for (const queueName of ['{mail}', 'other']) {
+      const treeOf = (id) => node(id, [node(`${id}1`), node(`${id}2`, [], {}, queueName)]);
+      await flows.addBulk([...'abcbd'].map((id) => treeOf(queueName + id)));
+    }
+    p.see(
+      (await p.queue.getWaiting()).map(({ id }) => id),
+      await p.queue.getWaitingChildrenCount(),
+    );
+  },
+
+  'retry() of an ignored child': afterRetry({ ignoreDependencyOnFailure: true }, retryOne),
+  'retryJobs() of an ignored child': afterRetry({ ignoreDependencyOnFailure: true }, (queue) =>
+    queue.retryJobs(),
+  ),
+  'retry() of a child that is no longer a dependency': afterRetry(
+    { removeDependencyOnFailure: true },
+    retryOne,
+  ),
+  'retry() of a child that has failed its parent': afterRetry({ failParentOnFailure: true }, retryOne),
   'a child with ignoreDependencyOnFailure': afterFailure({ ignoreDependencyOnFailure: true }),
   'a child with removeDependencyOnFailure': afterFailure({ removeDependencyOnFailure: true }),
   'a child with removeOnFail': afterFailure({ removeOnFail: true }),

@@ -1,13 +1,12 @@
--- Lists one page of a queue's jobs in one state. Ready jobs are in delivery order, first the plain ones and then those
+-- Lists one page of a queue's jobs in each given state. Ready jobs are in delivery order, first the plain ones and then those
 -- of each group. The due jobs and expired leases that no reserve has moved yet come last.
 -- KEYS: pending, delayed, leased, running, prioritized, bodies, group-ready, group-delayed, group-leased, group-running
--- ARGV: ready (or its parts low and usual), delayed or reserved, then offset and limit. The last is how many of the jobs before
--- the offset were merged into `pending`, or else `start` or `end` for where the offset counts from.
--- Result: three values for each job: member, due time in ms, large body (or empty). The member is nil for a token without
+-- ARGV: any of ready (or its parts low and usual), delayed and reserved, separated by spaces. Then offset and limit. The last is
+-- how many of the jobs before the offset were merged into `pending`, or else `start` or `end` for where the offset counts from.
+-- Result: the pages, with three values for each job: member, due time in ms, large body (or empty). The member is nil for a token without
 -- a job, which still counts towards the page. A ready job has, in place of the time, the fourth argument for the next page.
 -- @include now, member, ready, groups, member-in
-local skip, limit = tonumber(ARGV[2]), tonumber(ARGV[3])
-local page, total = {}, 0
+local skip, limit, page, total
 
 local function add(member, due)
   local job = member and read(member)
@@ -75,12 +74,17 @@ local function walk(list)
   for _, key in ipairs({ DELAYED, GROUP_DELAYED, LEASED, GROUP_LEASED }) do by_score(key, '-inf', ms(now)) end
 end
 
-if ARGV[4] == 'end' then
-  -- A walk without a limit to spend only counts.
-  limit = 0
-  walk(ARGV[1])
-  limit = math.min(ARGV[3], total - ARGV[2])
-  skip = total - ARGV[2] - limit
+local pages = {}
+for list in string.gmatch(ARGV[1], '%S+') do
+  skip, limit, page, total = tonumber(ARGV[2]), tonumber(ARGV[3]), {}, 0
+  if ARGV[4] == 'end' then
+    -- A walk without a limit to spend only counts.
+    limit = 0
+    walk(list)
+    limit = math.min(ARGV[3], total - ARGV[2])
+    skip = total - ARGV[2] - limit
+  end
+  walk(list)
+  pages[#pages + 1] = page
 end
-walk(ARGV[1])
-return page
+return pages

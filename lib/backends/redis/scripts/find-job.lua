@@ -2,7 +2,7 @@
 -- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running
 -- ARGV: three values for parts/search.lua, then a unique key (or empty). With a key, the id is that of its holder.
 -- Result: a cursor, or 0 if the job is not found, or -1 if it is not found although it holds the key. Otherwise the
--- state, the member, the time at which that state ends, and the large body (or empty).
+-- state, the member, the time at which that state ends, the large body (or empty), and the token of a reservation.
 -- @types-first
 -- @include locators-key, now, member, groups, member-in, notes, locators, ended, search, found-job
 local by_key = ARGV[4] ~= ''
@@ -10,4 +10,6 @@ local id = by_key and redis.call('HGET', UNIQUE, ARGV[4]) or not by_key and ARGV
 if not id then return 0 end
 local found, cursor = search(id, by_key)
 if not found then return cursor or by_key and -1 or 0 end
-return describe_found(found)
+local result = describe_found(found)
+if RUNNING_OF[found.name] then result[5] = found.value end
+return result

@@ -5,11 +5,12 @@ import type {
   ReturnSettlement,
   Settlement,
   Slice,
+  StoredJob,
 } from '../../../contract/index.js';
 import type { FencedSettlement, SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first, run, seqList } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { decodeStoredBody, foundJobOf, JOB_STATES, standingOf, storedFailedJobOf } from '../job-row.js';
+import { decodeStoredBody, foundJobOf, JOB_STATES, standingOf } from '../job-row.js';
 import { decodeGroup } from './group-row.js';
 
 // The operations on the jobs of a queue that may have grouped jobs. Each uses the columns of groups only after it has found
@@ -57,18 +58,19 @@ export async function listJobs(
   return all(session, statement, values);
 }
 
+/** The statement `slice` numbers the lists in this order. */
+const LISTS: readonly JobList[] = ['ready', 'low', 'delayed', 'reserved'];
+
 export async function sliceJobs(
   session: SqlSession,
   dialect: SqlDialect,
-  { list, isReversed, ...part }: Slice & { queue: string; list: JobList },
-) {
-  const [{ sql }, order] = [dialect, isReversed ? 'Reversed' : ''] as const;
-  const values = { ...part, reach: part.offset + part.limit, seq: Number.MAX_SAFE_INTEGER };
-  if (list === 'failed')
-    return (await all(session, sql[`listFailedOfQueueSliced${order}`], values)).map(storedFailedJobOf);
+  { lists, isReversed, ...part }: Slice & { queue: string; lists: readonly JobList[] },
+): Promise<StoredJob[][] | null> {
   if (await hasGroupedJobs(session, dialect, part.queue)) return null;
-  const number = list === 'low' ? -1 : JOB_STATES.indexOf(list);
-  return (await all(session, sql[`slice${order}`], { ...values, list: number })).map(foundJobOf);
+  const wanted = Object.fromEntries(LISTS.map((list) => [list, Number(lists.includes(list))]));
+  const values = { ...part, ...wanted, reach: part.offset + part.limit };
+  const rows = await all(session, dialect.sql[isReversed ? 'sliceReversed' : 'slice'], values);
+  return lists.map((list) => rows.filter((row) => LISTS[Number(row['list'])] === list).map(foundJobOf));
 }
 
 /** Removes or promotes a job. The group of a removed job is woken, because the job may have held it. */

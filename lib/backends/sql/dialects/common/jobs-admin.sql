@@ -169,26 +169,41 @@ where seq in (
 order by seq;
 
 -- name: slice
--- Returns a slice of a queue without grouped jobs. reach: the offset plus the limit.
--- list: 0 (ready), 1 (delayed), 2 (reserved) or -1 (ready with a negative rank).
+-- Returns the same slice of several lists of a queue without grouped jobs. reach: the offset plus the limit.
+-- ready, low, delayed, reserved: 1 if that list is wanted. `list` in the result numbers them in this order.
+-- `seq + 0` keeps the planner from scanning the whole table by its primary key.
 select
   id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
-  due_at, state, kinetis_now() as now
+  due_at, state, list, kinetis_now() as now
 from (
-  select seq, 0 as place from (
-    select seq from kinetis_queue_jobs where :list = 0 and queue = :queue and state = 0 and rank = 0
-    order by seq /*if reversed: desc */ limit :reach
-  ) as usual
+  select seq, 0 as list, 0 as place from (
+    select seq from (
+      select seq from kinetis_queue_jobs where :ready = 1 and queue = :queue and state = 0 and rank = 0
+      order by seq /*if reversed: desc */ limit :reach
+    ) as usual
+    union all
+    select seq from kinetis_queue_jobs where :ready = 1 and queue = :queue and state = 0 and rank > 0
+    union all
+    select seq from kinetis_queue_jobs where :ready = 1 and queue = :queue and state > 0 and due_at <= kinetis_now()
+    order by seq /*if reversed: desc */ limit :limit offset :offset
+  ) as ready_jobs
   union all
-  select seq, 0 from kinetis_queue_jobs where :list = 0 and queue = :queue and state = 0 and rank > 0
+  select seq, 1, place from (
+    select seq, -rank as place from kinetis_queue_jobs where :low = 1 and queue = :queue and state = 0 and rank < 0
+    order by place /*if reversed: desc */, seq /*if reversed: desc */ limit :limit offset :offset
+  ) as low_jobs
   union all
-  select seq, -rank from kinetis_queue_jobs where :list = -1 and queue = :queue and state = 0 and rank < 0
+  select seq, 2, due_at from (
+    select seq, due_at from kinetis_queue_jobs
+    where :delayed = 1 and queue = :queue and state > 0 and state = 1 and due_at > kinetis_now()
+    order by due_at /*if reversed: desc */, seq /*if reversed: desc */ limit :limit offset :offset
+  ) as delayed_jobs
   union all
-  select seq, 0 from kinetis_queue_jobs where :list = 0 and queue = :queue and state > 0 and due_at <= kinetis_now()
-  union all
-  select seq, case when state = 1 then due_at else 0 end from kinetis_queue_jobs
-  where :list > 0 and queue = :queue and state > 0 and state = :list and due_at > kinetis_now()
-  order by place /*if reversed: desc */, seq /*if reversed: desc */ limit :limit offset :offset
+  select seq, 3, 0 from (
+    select seq from kinetis_queue_jobs
+    where :reserved = 1 and queue = :queue and state > 0 and state = 2 and due_at > kinetis_now()
+    order by seq + 0 /*if reversed: desc */ limit :limit offset :offset
+  ) as reserved_jobs
 ) as page
 join kinetis_queue_jobs jobs on jobs.seq = page.seq
 order by place /*if reversed: desc */, page.seq /*if reversed: desc */;
