@@ -29,12 +29,21 @@ export class KeptSockets {
   }
 }
 
-/** Finds none if the client has another request handler than the SDK's default one. */
+/** Each idle worker holds a socket for its long poll. With the SDK's limit of 50, pushes would wait for those polls. */
+export function liftSocketLimit(client: SQSClient): void {
+  for (const agent of agentsOf(client)) agent.maxSockets = Infinity;
+}
+
 function socketsOf(client: SQSClient, pool: 'freeSockets' | 'sockets'): Socket[] {
+  return agentsOf(client).flatMap((agent) =>
+    Object.values(agent[pool] ?? {}).flatMap((sockets) => sockets ?? []),
+  );
+}
+
+/** Finds none before the first request, or if the client has another request handler than the SDK's default one. */
+function agentsOf(client: SQSClient): Agent[] {
   const handler = Object(client.config?.requestHandler);
   // Old versions of the SDK lack the method.
   const { httpAgent, httpsAgent } = Object(handler.httpHandlerConfigs?.() ?? handler.config);
-  return [httpAgent, httpsAgent].flatMap((agent?: Agent) =>
-    Object.values(agent?.[pool] ?? {}).flatMap((sockets) => sockets ?? []),
-  );
+  return [httpAgent, httpsAgent].filter(Boolean);
 }

@@ -6,7 +6,7 @@ import { InFlight } from '../../internal/in-flight.js';
 import { importDriver } from '../import-driver.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { notPrepared, RequestFailed, type Stage } from './errors.js';
-import { KeptSockets } from './kept-sockets.js';
+import { KeptSockets, liftSocketLimit } from './kept-sockets.js';
 import type { SqsOptions, SqsSettings } from './sqs.options.js';
 
 /** The responses of all requests that this backend makes. */
@@ -102,6 +102,7 @@ export class Transport {
       const command = new Command(input);
       disableRetries(command, () => {
         if (!WORKER_REQUESTS.has(name)) this.#sockets.dropFrozen(client);
+        if (this.#settings.client === undefined) liftSocketLimit(client);
         stage = 'sent';
       });
       // The signal alone would not end the wait for a credential provider.
