@@ -6,10 +6,13 @@ import {
   identityOf,
   MAX_DELAY_SECONDS,
   OutcomeUnknown,
+  settingsKeyOf,
 } from '../contract/index.js';
+import { settingsKey } from '../internal/settings-key.js';
 import { backoffMs } from '../internal/time.js';
 import { connectQueue, type QueueClient } from '../module/connect-queue.js';
 import type { QueueConnections } from '../module/queue-module-options.js';
+import type { Patience } from './calls.js';
 import { warnOnce } from './errors.js';
 import { unsupported } from './job-options.js';
 import { QueueBinding } from './queue-binding.js';
@@ -42,6 +45,7 @@ export interface QueueBaseOptions {
 export interface SharedClient {
   readonly opening: Promise<QueueClient>;
   readonly bindings: Map<string, { readonly opening: Promise<QueueBinding>; users: number }>;
+  readonly patience: Patience;
   users: number;
   release(): Promise<void>;
 }
@@ -53,41 +57,70 @@ const RECONNECT = { firstMs: 1_000, longestMs: 20_000 };
 const DEFAULT_LOCK_MS = 30_000;
 /** The options of each job decide what is removed. */
 export const KEEP_ALL = { maxAgeSeconds: MAX_DELAY_SECONDS, maxCount: 2 ** 31 - 1 };
-const clients = new WeakMap<object, Map<number, SharedClient>>();
+const clientsOfServers = new Map<string, SharedClient>();
+/** A client with jobs in memory is never closed, so it must be collected with its backend. */
+const clientsByBackend = new WeakMap<object, Map<string, SharedClient>>();
 
 export function isBackend(connection: ConnectionOptions): connection is BackendFactory | QueueConnections {
   return typeof connection === 'function' || typeof connection['default'] === 'function';
 }
 
-/** Objects that have the same `connection` share one client. The last `release()` closes it. */
+/** Objects whose `connection` is equal share one client. The last `release()` closes it. */
 export function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK_MS): SharedClient {
-  const byLock = clients.get(identityOf(connection)) ?? new Map<number, SharedClient>();
-  const key = isBackend(connection) ? 0 : lockMs;
-  const shared: SharedClient = byLock.get(key) ?? {
+  const clients = clientsLike(connection);
+  const key = clientKeyOf(connection, lockMs);
+  const forget = (): void => {
+    if (clients.get(key) === shared) clients.delete(key);
+  };
+  const shared: SharedClient = clients.get(key) ?? {
     opening: open(isBackend(connection) ? connection : redisOf(connection, lockMs)),
     bindings: new Map(),
+    patience: patienceOf(connection),
     users: 0,
     async release() {
       const client = await shared.opening.catch(() => null);
       shared.users -= 1;
       // The jobs in memory must outlive the Queue that added them.
       if (shared.users > 0 || client?.queue.connection.backend.capabilities.durable === false) return;
-      byLock.delete(key);
+      forget();
       await client?.close();
     },
   };
+  // A later object must not inherit the error of an earlier one.
+  shared.opening.catch(forget);
   shared.users += 1;
-  clients.set(identityOf(connection), byLock.set(key, shared));
+  clients.set(key, shared);
   return shared;
+}
+
+function backendsOf(connection: BackendFactory | QueueConnections): QueueConnections {
+  return typeof connection === 'function' ? { default: connection } : connection;
+}
+
+/** Returns the map in which the client of this connection belongs. */
+function clientsLike(connection: ConnectionOptions): Map<string, SharedClient> {
+  const backend = isBackend(connection) ? backendsOf(connection)['default'] : undefined;
+  if (backend === undefined || settingsKeyOf(backend) !== undefined) return clientsOfServers;
+  const clients = clientsByBackend.get(identityOf(backend)) ?? new Map<string, SharedClient>();
+  clientsByBackend.set(identityOf(backend), clients);
+  return clients;
+}
+
+/** The lease is a setting of the backend, so each `lockDuration` needs a client. */
+function clientKeyOf(connection: ConnectionOptions, lockMs: number): string {
+  if (!isBackend(connection)) return settingsKey({ connection, lockMs });
+  const backends = Object.entries(backendsOf(connection)).map(([name, backend]) => [
+    name,
+    settingsKeyOf(backend) ?? identityOf(backend),
+  ]);
+  return settingsKey(Object.fromEntries(backends));
 }
 
 /** The objects of one queue on one client share a binding, and so the order of their calls. */
 export function shareBinding(connection: ConnectionOptions, queue: string, lockMs?: number) {
   const shared = shareClient(connection, lockMs);
   const binding = shared.bindings.get(queue) ?? {
-    opening: shared.opening.then(
-      (client) => new QueueBinding(client, queue, (error) => reconnects(connection, error)),
-    ),
+    opening: shared.opening.then((client) => new QueueBinding(client, queue, shared.patience)),
     users: 0,
   };
   binding.users += 1;
@@ -101,14 +134,34 @@ export function shareBinding(connection: ConnectionOptions, queue: string, lockM
   };
 }
 
-/** Yields the delays of the reconnects through which ioredis would keep a command. */
-function* reconnects(connection: ConnectionOptions, error: Error): Generator<number, void> {
-  if (isBackend(connection)) return yield BACKEND_PATIENCE_MS;
+/** Returns a copy, because the application may change its object to configure the next connection. */
+function ioredisOptionsOf(connection: RedisOptions): RedisOptions {
   const options: RedisOptions = connection['options'] ?? connection;
-  const { maxRetriesPerRequest = connection['isCluster'] ? null : 20, enableOfflineQueue } = options;
+  const { enableOfflineQueue, autoResendUnfulfilledCommands } = options;
+  const { maxRetriesPerRequest = connection['isCluster'] ? null : 20 } = options;
   const {
     retryStrategy = options['clusterRetryStrategy'] ?? ((times: number) => backoffMs(times, RECONNECT)),
   } = options;
+  const { commandTimeout = options['commandTimeout'], connectTimeout } = options['redisOptions'] ?? options;
+  return {
+    enableOfflineQueue,
+    autoResendUnfulfilledCommands,
+    maxRetriesPerRequest,
+    retryStrategy,
+    commandTimeout,
+    connectTimeout,
+  };
+}
+
+function patienceOf(connection: ConnectionOptions): Patience {
+  if (isBackend(connection)) return () => [BACKEND_PATIENCE_MS].values();
+  const options = ioredisOptionsOf(connection);
+  return (error) => reconnects(options, error);
+}
+
+/** Yields the delays of the reconnects through which ioredis would keep a command. */
+function* reconnects(options: RedisOptions, error: Error): Generator<number, void> {
+  const { maxRetriesPerRequest, enableOfflineQueue, retryStrategy } = options;
   const mayRepeat = options['autoResendUnfulfilledCommands'] !== false || !(error instanceof OutcomeUnknown);
   let leftMs: number =
     enableOfflineQueue !== false && mayRepeat ? (options['commandTimeout'] ?? Infinity) : 0;
@@ -144,7 +197,7 @@ function redisOf(connection: RedisOptions, lockMs: number): BackendFactory {
 }
 
 async function open(given: BackendFactory | QueueConnections): Promise<QueueClient> {
-  const factories = typeof given === 'function' ? { default: given } : given;
+  const factories = { ...backendsOf(given) };
   const withState: BackendFactory = async (context) => {
     const backend = await (factories['default'] as BackendFactory)(context);
     const { history } = GIVEN_FEATURES.get(backend) ?? backend.featureOptions ?? {};

@@ -1,3 +1,4 @@
+import { settingsKey } from '../internal/settings-key.js';
 import type { Capabilities } from './capabilities.js';
 import type { ChunkRequest } from './chunk-turns.js';
 import type { RawHeader } from './envelope.js';
@@ -142,9 +143,23 @@ export type BackendFactory = {
 /**
  * Lets the users of one configured backend recognize it, and share its connections. `@nestjs/observe` replaces a function in
  * a module's options by a new wrapper each time, unless the function has a property.
+ *
+ * Backends with equal `settings` are interchangeable, so one that keeps its jobs in memory passes none. The others pass their
+ * options and also what they have read from them, because an instance of a class can change between two calls.
  */
-export function withIdentity(factory: BackendFactory): BackendFactory {
-  return Object.assign(factory, { identity: {} });
+export function withIdentity(factory: BackendFactory, settings?: object): BackendFactory {
+  const identity = new Identity(settings && settingsKey(settings));
+  return Object.assign(factory, { identity });
+}
+
+class Identity {
+  constructor(readonly key: string | undefined) {}
+}
+
+/** Returns what interchangeable backends have in common, or undefined for a backend that equals only itself. */
+export function settingsKeyOf(factory: BackendFactory): string | undefined {
+  const identity = identityOf(factory);
+  return identity instanceof Identity ? identity.key : undefined;
 }
 
 export function identityOf(connection: object): object {

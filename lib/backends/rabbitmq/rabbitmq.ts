@@ -15,7 +15,7 @@ import { type RabbitMqOptions, rabbitMqSettings, rabbitMqWarnings } from './rabb
  */
 export function rabbitmq(options: RabbitMqOptions = {}): BackendFactory {
   const settings = rabbitMqSettings(options);
-  return withIdentity(async (context) => {
+  const factory: BackendFactory = async (context) => {
     for (const warning of rabbitMqWarnings(options, settings)) context.warn(warning);
     await importAmqpLib();
     const connectionName = settings.connectionName ?? `kinetis ${context.connection}`;
@@ -23,5 +23,6 @@ export function rabbitmq(options: RabbitMqOptions = {}): BackendFactory {
       new RabbitMqBackend({ ...settings, connectionName }, (message) => context.warn(message)),
     );
     return withFeatures(backend, options);
-  });
+  };
+  return withIdentity(factory, { driver: 'rabbitmq', options, settings });
 }

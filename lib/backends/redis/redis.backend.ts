@@ -86,12 +86,15 @@ import { StoreBatches } from './store-batches.js';
  */
 export function redis(options: RedisOptions<PasswordFunction> = {}): BackendFactory {
   const settings = redisSettings(options);
-  return withIdentity(async (context) => {
+  const factory: BackendFactory = async (context) => {
     await importIoRedis();
     for (const warning of settings.warnings) context.warn(warning);
     const backend = bindMembers(new RedisBackend(settings, (message) => context.warn(message)));
     return withFeatures(markBuiltIn(backend), options);
-  });
+  };
+  // The functions of `credentials` are new in each call, and follow from the options.
+  const source = { ...settings.source, credentials: undefined };
+  return withIdentity(factory, { driver: 'redis', options, settings: { ...settings, source } });
 }
 
 export const REDIS_CAPABILITIES: Capabilities = {

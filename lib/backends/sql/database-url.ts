@@ -229,10 +229,15 @@ function readTls(parameters: UrlParameters, host: string, isPostgresql: boolean)
   // Without `host`, Node would compare the certificate of an IP address with "localhost".
   if (mode === 'verify-full') return [{ ...files, host: host || 'localhost' }];
   if (files.ca !== undefined)
-    return [{ ...files, verifyIdentity: false, checkServerIdentity: () => undefined }];
+    return [{ ...files, verifyIdentity: false, checkServerIdentity: acceptAnyName }];
   if (mode === 'require') return [unverified];
   // Anyone can get a certificate from a public CA, so checking against those without the name proves nothing.
   return fail(owner, 'has sslmode=verify-ca but no CA. Add sslrootcert=<file>, or use sslmode=verify-full.');
+}
+
+/** It is one function for all URLs, so that equal URLs have equal settings. */
+function acceptAnyName(): undefined {
+  return undefined;
 }
 
 function readMode({ owner, take, unread }: UrlParameters): Mode | undefined {

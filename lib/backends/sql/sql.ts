@@ -1,3 +1,4 @@
+import { resolve } from 'node:path';
 import { type BackendFactory, markBuiltIn, withFeatures, withIdentity } from '../../contract/index.js';
 import { bindMembers } from '../../internal/bind-members.js';
 import type { PasswordFunction } from '../../internal/password.js';
@@ -21,12 +22,15 @@ import { sqlSettings, type SqlOptions } from './sql.options.js';
  */
 export function sql(options: SqlOptions<PasswordFunction> = {}): BackendFactory {
   const settings = sqlSettings(options);
-  return withIdentity(async (context) => {
+  const factory: BackendFactory = async (context) => {
     for (const warning of settings.warnings) context.warn(warning);
-    const source = await databaseSource(settings, context);
-    const client = new SqlClient(source, settings);
+    const client = new SqlClient(await databaseSource(settings, context), settings);
     const backend = bindMembers(new SqlBackend(client, settings, context));
     Object.assign(backend, locationMethods(client, settings));
     return withFeatures(markBuiltIn(backend), options);
-  });
+  };
+  const { source } = settings;
+  if (source.kind !== 'file') return withIdentity(factory, { driver: 'sql', options, settings });
+  if (source.file === ':memory:') return withIdentity(factory);
+  return withIdentity(factory, { driver: 'sql', options, settings, path: resolve(source.file) });
 }

@@ -16,10 +16,11 @@ import { importSqs } from './transport.js';
  */
 export function sqs(options: SqsOptions = {}): BackendFactory {
   const settings = sqsSettings(options);
-  return withIdentity(async (context) => {
+  const factory: BackendFactory = async (context) => {
     for (const warning of unknownOptions('sqs()', SQS_OPTIONS, options)) context.warn(warning);
     await importSqs();
     const backend = bindMembers(new SqsBackend(settings, (message) => context.warn(message)));
     return withFeatures(backend, options);
-  });
+  };
+  return withIdentity(factory, { driver: 'sqs', options, settings });
 }

@@ -1,0 +1,41 @@
+import { createHash } from 'node:crypto';
+import { types } from 'node:util';
+
+const serials = new WeakMap<object, number>();
+let lastSerial = 0;
+
+/**
+ * Returns the same string for settings that are equal now. The order of properties does not count, and neither do those that
+ * are undefined. A function, an instance of a class and an object with a getter equal only themselves. The string is a digest,
+ * because settings contain passwords.
+ */
+export function settingsKey(settings: unknown): string {
+  return createHash('sha256').update(textOf(settings, [])).digest('base64');
+}
+
+function textOf(value: unknown, ancestors: readonly object[]): string {
+  if (typeof value === 'string') return JSON.stringify(value);
+  if (Object(value) !== value) return `${typeof value} ${String(value)}`;
+  if (types.isUint8Array(value)) return `bytes ${Buffer.from(value).toString('base64')}`;
+  const object = value as object;
+  if (!isPlain(object) || ancestors.includes(object)) return referenceTo(object);
+  const properties = Object.entries(Object.getOwnPropertyDescriptors(object));
+  const texts = properties
+    .filter(([, property]) => property.value !== undefined)
+    .map(([name, property]) => `${JSON.stringify(name)}: ${textOf(property.value, [...ancestors, object])}`);
+  // Two getters may agree now and differ later, as those of rotating passwords do.
+  if (properties.some(([, property]) => property.get !== undefined)) texts.push(referenceTo(object));
+  return `{${texts.sort().join()}}`;
+}
+
+function isPlain(object: object): boolean {
+  if (types.isProxy(object)) return false;
+  const prototype: object | null = Object.getPrototypeOf(object);
+  // Under Jest, there is more than one `Object.prototype`.
+  return Array.isArray(object) || prototype === null || Object.hasOwn(prototype, 'isPrototypeOf');
+}
+
+function referenceTo(object: object): string {
+  if (!serials.has(object)) serials.set(object, (lastSerial += 1));
+  return `reference ${serials.get(object)}`;
+}
