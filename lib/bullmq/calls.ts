@@ -55,6 +55,8 @@ interface Group {
 
 const YIELD_MS = 1_000;
 const RETRY = { firstMs: 20, longestMs: 500, jitter: true };
+/** A timer can fire early, and another try could then take a whole timeout. */
+const EARLY_MS = 5;
 const REDIS_OUTAGES = ['LOADING', 'READONLY', 'MASTERDOWN', 'CLUSTERDOWN', 'TRYAGAIN'];
 /** The codes of a wrong password, database or certificate in SQL and TLS. */
 const MISCONFIGURED = /^(28...|3D000)$|ACCESS_DENIED|BAD_DB|CANTOPEN|CERT/;
@@ -76,6 +78,16 @@ export function isOutage(error: unknown): error is QueueServerException {
   if (hasCause(error, 'code', MISCONFIGURED) || hasCause(error, 'reason', /^held$/)) return false;
   const reply = replyCodeOf(error.cause);
   return reply === undefined ? !(error instanceof ServerRefused) : REDIS_OUTAGES.includes(reply);
+}
+
+/** Adds waits to the time `until`, until it reaches `wanted` or none is left. */
+function extendedTo(wanted: number, until: number, waits: Iterator<number>): number {
+  while (until < wanted) {
+    const wait = waits.next();
+    if (wait.done) break;
+    until += wait.value;
+  }
+  return until;
 }
 
 /** The calls of one queue on one connection. */
@@ -176,8 +188,11 @@ export class Calls {
               ),
             );
           waits ??= this.patience(error);
-          while (until <= performance.now()) until += waits.next().value ?? this.#giveUp(error);
-          if (!(await sleep(backoffMs(failures, RETRY), this.closed))) this.#giveUp(error);
+          const now = performance.now();
+          const retryAt = now + backoffMs(failures, RETRY);
+          until = extendedTo(retryAt, until, waits);
+          if (until < now + EARLY_MS) this.#giveUp(error);
+          if (!(await sleep(Math.min(retryAt, until) - now, this.closed))) this.#giveUp(error);
         }
       }
     } finally {

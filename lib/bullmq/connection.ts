@@ -1,4 +1,4 @@
-import { redis } from '../backends/redis/redis.backend.js';
+import { impatientRedis } from '../backends/redis/redis.backend.js';
 import {
   type BackendFactory,
   GIVEN_FEATURES,
@@ -148,9 +148,14 @@ function ioredisOptionsOf(connection: RedisOptions): RedisOptions {
     autoResendUnfulfilledCommands,
     maxRetriesPerRequest,
     retryStrategy,
-    commandTimeout,
-    connectTimeout,
+    commandTimeout: timeoutOf(commandTimeout),
+    connectTimeout: timeoutOf(connectTimeout),
   };
+}
+
+/** A value that comes from a variable can be a string or NaN. */
+function timeoutOf(given: unknown): number | undefined {
+  return Number(given) > 0 ? Number(given) : undefined;
 }
 
 function patienceOf(connection: ConnectionOptions): Patience {
@@ -174,14 +179,14 @@ function* reconnects(options: RedisOptions, error: Error): Generator<number, voi
 }
 
 function redisOf(connection: RedisOptions, lockMs: number): BackendFactory {
-  const { enableOfflineQueue, commandTimeout } = connection['options'] ?? connection;
+  const { enableOfflineQueue, commandTimeout, connectTimeout } = ioredisOptionsOf(connection);
+  const failsFast = enableOfflineQueue === false || commandTimeout !== undefined;
+  const impatience = { failsFast, silenceMs: commandTimeout, connectTimeoutMs: connectTimeout };
   // ioredis waits for a stalled server without a limit. But a dead socket must be replaced before a lease ends.
-  const waits = enableOfflineQueue !== false &&
-    !commandTimeout &&
-    lockMs >= DEFAULT_LOCK_MS && { commandTimeoutMs: DEFAULT_LOCK_MS / 3 };
+  const waits = !failsFast && lockMs >= DEFAULT_LOCK_MS && { commandTimeoutMs: DEFAULT_LOCK_MS / 3 };
   const settings = { leaseSeconds: lockMs / 1_000, failedJobs: KEEP_ALL, ...waits };
   if (typeof connection['defineCommand'] === 'function')
-    return redis({ ...settings, client: connection as never });
+    return impatientRedis({ ...settings, client: connection as never }, impatience);
   if (typeof connection['connect'] === 'function' || 'connectionString' in connection)
     throw unsupported(
       'This connection',
@@ -193,7 +198,7 @@ function redisOf(connection: RedisOptions, lockMs: number): BackendFactory {
     if (Object.getOwnPropertyDescriptor(connection, key)?.get)
       Object.defineProperty(options, key, { get: () => connection[key] });
   }
-  return redis({ ...settings, options, ...(url && { url }) });
+  return impatientRedis({ ...settings, options, ...(url && { url }) }, impatience);
 }
 
 async function open(given: BackendFactory | QueueConnections): Promise<QueueClient> {

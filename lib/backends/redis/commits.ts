@@ -10,7 +10,7 @@ import {
   storeWeightOf,
 } from '../../contract/index.js';
 import { type Batch, Batchers, rejectAll } from '../../internal/batcher.js';
-import type { Argument } from './connection.js';
+import type { Argument, Purpose } from './connection.js';
 import { type Keyspace, queueKey, type ScriptRunner } from './keyspace.js';
 import { argumentsOf, headOf, isOnlyTracked } from './member.js';
 import type { Notifications } from './notifications.js';
@@ -75,11 +75,11 @@ export class Commits {
       this.acks.of(queue).flush();
     }
     if (acks.length === 0 && (claim === undefined || !this.isSupported)) return undefined;
-    return async (connection, script, keys, args, isSettlement) => {
+    return async (connection, script, keys, args, purpose) => {
       const rest = claimArguments(claim).concat(args);
-      const reply = await this.#run(this.#combined(script), keys, acks, '', rest, isSettlement);
+      const reply = await this.#run(this.#combined(script), keys, acks, '', rest, purpose);
       // Alone, the reserve either works or reports its own error.
-      return reply ?? runScript(connection, script, keys, args, isSettlement);
+      return reply ?? runScript(connection, script, keys, args, purpose);
     };
   }
 
@@ -115,7 +115,7 @@ export class Commits {
     batch: Changes,
     notification: string,
     rest: readonly Argument[] = [],
-    isSettlement = false,
+    purpose: Purpose = 'call',
   ): Promise<unknown> {
     const { connection, prefix } = this.#keyspace;
     try {
@@ -125,9 +125,9 @@ export class Commits {
         const queue = queueOf(request);
         addCommit(args, queue === last ? '' : queueKey(prefix, (last = queue), ''), request);
       }
-      isSettlement ||= batch[0]?.request.settle !== undefined;
+      if (batch[0]?.request.settle !== undefined) purpose = 'settlement';
       const allKeys = this.#recordKeys.concat(keys);
-      const reply = await runScript<unknown[]>(connection, script, allKeys, args.concat(rest), isSettlement);
+      const reply = await runScript<unknown[]>(connection, script, allKeys, args.concat(rest), purpose);
       batch.forEach(({ request, resolve }, index) => {
         if (reply[index + 1] === 2) this.#notifications.notify(queueOf(request));
         resolve(outcomeOf(request, reply[index + 1], Number(reply[0])));

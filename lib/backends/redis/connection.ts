@@ -4,6 +4,7 @@ import { FreezeWatch } from '../../internal/freeze.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { NoPassword } from '../../internal/password.js';
 import { NO_SENTINEL_PASSWORD } from './credentials.js';
+import { FailFast } from './fail-fast.js';
 import { databaseWarning } from './misplaced-jobs.js';
 import { importIoRedis, openClient, type RedisClient, unsupportedIoRedis } from './open-client.js';
 import type { RedisSettings } from './redis.options.js';
@@ -12,12 +13,16 @@ import { type IoRedis, Sockets } from './sockets.js';
 
 export type Argument = string | Buffer | number;
 
+/** Only a `call` may fail fast. Giving up on a reserve or a settlement would leave its jobs stalled. */
+export type Purpose = 'call' | 'reserve' | 'settlement';
+
 /** Replaces an abandoned command, so that the replies still match their commands. */
 const PING = '*1\r\n$4\r\nPING\r\n';
 
 interface Opened {
   readonly ioredis: IoRedis;
   readonly client: RedisClient;
+  readonly failFast: FailFast | undefined;
   /**
    * The commands that wait until the client is ready. The offline queue of ioredis would also keep abandoned commands, for
    * as long as a cluster or all sentinels are down.
@@ -29,6 +34,8 @@ interface CommandState {
   /** Its bytes were written to a socket, and no reply says that they had no effect. */
   isSent: boolean;
   isAbandoned: boolean;
+  /** The socket that it was last written to. */
+  socket?: object;
   /** The last error reply, if the command was not written again since. */
   errorReply?: Error | undefined;
 }
@@ -61,27 +68,28 @@ export class RedisConnection {
     this.#warn = warn;
     this.#settings = settings;
     this.#onFailure = onFailure;
-    this.#sockets = new Sockets(settings.commandTimeoutMs);
+    this.#sockets = new Sockets(settings.commandTimeoutMs, settings.impatience.connectTimeoutMs);
   }
 
   /** Strings in the reply are buffers. After a freeze, every command but a settlement waits for a check of the sockets. */
-  send(name: string, args: readonly Argument[], isSettlement = false): Promise<unknown> {
-    const checking = isSettlement ? undefined : this.#freezes.afterFreeze(this.#checkSockets);
+  send(name: string, args: readonly Argument[], purpose: Purpose = 'call'): Promise<unknown> {
+    const checking = purpose === 'settlement' ? undefined : this.#freezes.afterFreeze(this.#checkSockets);
     // No command may overtake one that waits.
     if (checking !== undefined || this.#opened === undefined || this.#deferred > 0 || this.#isClosed)
-      return this.#sendLater(checking, name, args);
-    return this.#inFlight.track(this.#dispatch(this.#opened, name, args));
+      return this.#sendLater(checking, name, args, purpose);
+    return this.#inFlight.track(this.#dispatch(this.#opened, name, args, purpose));
   }
 
   async #sendLater(
     checking: Promise<unknown> | undefined,
     name: string,
     args: readonly Argument[],
+    purpose: Purpose,
   ): Promise<unknown> {
     this.#deferred += 1;
     try {
       if (checking !== undefined) await checking;
-      return this.#inFlight.track(this.#dispatch(await this.#open(), name, args));
+      return this.#inFlight.track(this.#dispatch(await this.#open(), name, args, purpose));
     } finally {
       this.#deferred -= 1;
     }
@@ -120,7 +128,10 @@ export class RedisConnection {
     const client = this.#client;
     if (client === undefined) return;
     const nodes = client.isCluster ? (client as Cluster).nodes() : [client as Redis];
+    const failFast = client.status === 'ready' ? this.#opened?.failFast : undefined;
     await Promise.all(nodes.map((node) => this.#sockets.dropIfDead(node, () => this.#inFlight.ended())));
+    // A socket that died during a freeze says nothing about the server.
+    if (failFast) failFast.isFirstAttempt = true;
   };
 
   #open(): Promise<Opened> {
@@ -142,13 +153,16 @@ export class RedisConnection {
       waiting.clear();
       for (const command of commands) command[action]();
     };
+    const failFast = this.#settings.impatience.failsFast
+      ? new FailFast(client, this.#sockets, this.#settings)
+      : undefined;
     let timedOut = false;
     // ioredis prints an error that has no listener. It becomes the cause of the next command that fails.
     for (const event of ['error', 'node error']) {
       client.on(event, (error: unknown) => {
         this.#warnOfDatabase(error);
         this.#lastError = withoutArguments(error);
-        timedOut ||= isTimeout(error);
+        timedOut ||= isTimeout(error) && !this.#isConnectTimeout(error);
       });
     }
     client.on(NO_SENTINEL_PASSWORD, (error: NoPassword) => {
@@ -169,7 +183,13 @@ export class RedisConnection {
       if (this.#client === client) this.#opening = this.#opened = undefined;
       release('fail');
     });
-    return (this.#opened = { ioredis, client, waiting });
+    return (this.#opened = { ioredis, client, failFast, waiting });
+  }
+
+  #isConnectTimeout(error: unknown): boolean {
+    return (
+      error instanceof DeadlineExceeded && error.timeoutMs === this.#settings.impatience.connectTimeoutMs
+    );
   }
 
   /** It warns once, although every reconnect has the same error. */
@@ -180,7 +200,11 @@ export class RedisConnection {
     this.#warn = undefined;
   }
 
-  #dispatch({ ioredis, client, waiting }: Opened, name: string, args: readonly Argument[]): Promise<unknown> {
+  #dispatch(opened: Opened, name: string, args: readonly Argument[], purpose: Purpose): Promise<unknown> {
+    const { ioredis, client, waiting } = opened;
+    const failFast = purpose === 'call' ? opened.failFast : undefined;
+    const outage = failFast?.outage();
+    if (outage !== undefined) return Promise.reject(new NoResponse(false, this.#lastError ?? outage));
     const { commandTimeoutMs } = this.#settings;
     return new Promise((resolve, reject) => {
       const state: CommandState = { isSent: false, isAbandoned: false };
@@ -191,6 +215,7 @@ export class RedisConnection {
       const end = (): void => {
         state.isAbandoned = true;
         cancelDeadline();
+        cancelWatch?.();
       };
       const fail = (cause: unknown): void => {
         end();
@@ -198,10 +223,14 @@ export class RedisConnection {
         reject(error);
         this.#onFailure?.(error);
       };
-      const cancelDeadline = setSocketDeadline(commandTimeoutMs, () => {
+      const expire = (error: Error): void => {
         waiting.delete(entry);
-        fail(Object.assign(new DeadlineExceeded(commandTimeoutMs), { cause: this.#lastError }));
-      });
+        fail(Object.assign(error, { cause: this.#lastError }));
+      };
+      const cancelDeadline = setSocketDeadline(commandTimeoutMs, () =>
+        expire(new DeadlineExceeded(commandTimeoutMs)),
+      );
+      const cancelWatch = failFast?.watch(state, expire);
       command.promise.then(
         (reply: unknown) => {
           end();
@@ -250,6 +279,7 @@ function sendTracked(client: RedisClient, command: Command, state: CommandState)
   command.toWritable = (socket) => {
     if (state.isAbandoned) return PING;
     state.isSent = true;
+    state.socket = socket;
     state.errorReply = undefined;
     return toWritable.call(command, socket);
   };

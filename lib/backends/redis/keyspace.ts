@@ -1,4 +1,4 @@
-import type { Argument, RedisConnection } from './connection.js';
+import type { Argument, Purpose, RedisConnection } from './connection.js';
 import { MAX_QUEUES } from './packed-arguments.js';
 import { runScript } from './run-script.js';
 import { SCRIPTS } from './scripts.generated.js';
@@ -55,12 +55,12 @@ export class Keyspace {
     name: ScriptName,
     queue: string,
     args: readonly Argument[] = [],
-    isSettlement = false,
+    purpose: Purpose = 'call',
     run: ScriptRunner = runScript,
   ): Promise<Reply> {
     if (this.#last[name]?.queue !== queue)
       this.#last[name] = { queue, keys: KEYS[name].map((key) => queueKey(this.prefix, queue, key)) };
-    return run(this.connection, SCRIPTS[name], this.#last[name].keys, args, isSettlement) as Promise<Reply>;
+    return run(this.connection, SCRIPTS[name], this.#last[name].keys, args, purpose) as Promise<Reply>;
   }
 
   /** Runs a script that takes the key `pending` of each queue. A cluster rejects it. */
@@ -68,11 +68,11 @@ export class Keyspace {
     name: ScriptName,
     queues: readonly string[],
     args: readonly Argument[],
-    isSettlement: boolean,
+    purpose: Purpose,
     run: ScriptRunner = runScript,
   ): Promise<Reply> {
     const keys = queues.map((queue) => queueKey(this.prefix, queue, 'pending'));
-    return run(this.connection, SCRIPTS[name], keys, args, isSettlement) as Promise<Reply>;
+    return run(this.connection, SCRIPTS[name], keys, args, purpose) as Promise<Reply>;
   }
 
   isRegistered(queue: string): boolean {

@@ -67,7 +67,7 @@ import { refOf } from './member.js';
 import { Notifications } from './notifications.js';
 import { importIoRedis } from './open-client.js';
 import { receiptOf, RedisReceipt } from './receipt.js';
-import { type RedisOptions, type RedisSettings, redisSettings } from './redis.options.js';
+import { type Impatience, type RedisOptions, type RedisSettings, redisSettings } from './redis.options.js';
 import { Reserves } from './reserves.js';
 import { isFromReplica, translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
@@ -85,7 +85,15 @@ import { StoreBatches } from './store-batches.js';
  * @publicApi
  */
 export function redis(options: RedisOptions<PasswordFunction> = {}): BackendFactory {
-  const settings = redisSettings(options);
+  return impatientRedis(options, {});
+}
+
+/** @internal */
+export function impatientRedis(
+  options: RedisOptions<PasswordFunction>,
+  impatience: Impatience,
+): BackendFactory {
+  const settings = redisSettings(options, impatience);
   const factory: BackendFactory = async (context) => {
     await importIoRedis();
     for (const warning of settings.warnings) context.warn(warning);

@@ -97,6 +97,15 @@ type Server =
   | { readonly kind: 'cluster'; readonly nodes: readonly ClusterNode[]; readonly options: ClusterOptions }
   | { readonly kind: 'client'; readonly client: Redis | Cluster };
 
+/** What the BullMQ classes take from the options of ioredis, which `redis()` ignores. */
+export interface Impatience {
+  /** A command fails at once while the server is known to be away. */
+  readonly failsFast?: boolean;
+  /** With `failsFast`, how long a command waits for a silent server. */
+  readonly silenceMs?: number | undefined;
+  readonly connectTimeoutMs?: number | undefined;
+}
+
 export type RedisSettings = ReturnType<typeof redisSettings>;
 
 const HOST = must(
@@ -173,7 +182,7 @@ const SERVER_KEYS = Object.keys(SERVER) as ServerKey[];
 const SOURCES = ['url', 'cluster', 'client'] as const;
 
 /** Throws `QueueConfigurationException` for an invalid option. `warnings` name the settings that have no effect. */
-export function redisSettings(given: GivenOptions) {
+export function redisSettings(given: GivenOptions, impatience: Impatience = {}) {
   const warnings = unknownOptions('redis()', OPTIONS, given);
   // Each key is read from the object itself, which may be a configuration class with getters.
   const input = Object.fromEntries(Object.keys(OPTIONS.entries).map((key) => [key, Reflect.get(given, key)]));
@@ -202,6 +211,7 @@ export function redisSettings(given: GivenOptions) {
     leaseSeconds,
     failedJobs,
     commandTimeoutMs,
+    impatience,
     idlePollSeconds,
     limits,
     warnings,

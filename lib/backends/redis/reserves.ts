@@ -192,7 +192,7 @@ export class Reserves {
         isLimited ? 'reserveLimited' : 'reserve',
         queue,
         args,
-        acks.length > 0,
+        acks.length > 0 ? 'settlement' : 'reserve',
         this.#commits.withReserve([queue], claim),
       );
     } catch (error) {
@@ -230,9 +230,10 @@ export class Reserves {
       args.push(index + 1, acks.length, ...requestsOf(acks).map(tokenOf));
     });
     const run = this.#commits.withReserve(queues, claim);
+    const purpose = carried.length > 0 ? 'settlement' : 'reserve';
     let reply: ManyReply;
     try {
-      reply = await this.#keyspace.runOnMany('reserveMany', queues, args, carried.length > 0, run);
+      reply = await this.#keyspace.runOnMany('reserveMany', queues, args, purpose, run);
     } catch (error) {
       for (const { queue, acks } of carried) this.#settleWithoutReserve(queue, acks, error);
       if (!isReply(error)) throw error;

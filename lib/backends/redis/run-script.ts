@@ -1,4 +1,4 @@
-import type { Argument, RedisConnection } from './connection.js';
+import type { Argument, Purpose, RedisConnection } from './connection.js';
 import { MAX_ARGUMENTS, packArguments } from './packed-arguments.js';
 import { replyCodeOf } from './server-errors.js';
 
@@ -13,14 +13,14 @@ export async function runScript<Reply>(
   { sha, source }: Script,
   keys: readonly string[],
   args: readonly Argument[],
-  isSettlement = false,
+  purpose: Purpose = 'call',
 ): Promise<Reply> {
   const head: Argument[] = [sha, keys.length];
   const all = head.concat(keys, keys.length + args.length > MAX_ARGUMENTS ? packArguments(args) : args);
   try {
-    return (await connection.send('evalsha', all, isSettlement)) as Reply;
+    return (await connection.send('evalsha', all, purpose)) as Reply;
   } catch (error) {
     if (replyCodeOf(error) !== 'NOSCRIPT') throw error;
-    return (await connection.send('eval', all.with(0, source), isSettlement)) as Reply;
+    return (await connection.send('eval', all.with(0, source), purpose)) as Reply;
   }
 }

@@ -77,8 +77,13 @@ export class SettleBatches {
       // Failed jobs are found through the registry, which lacks a queue that only another program has written to.
       if (settlements.some(({ operation }) => operation === 'fail')) await this.#keyspace.register([queue]);
       const reply: number[] = await (settlements.every(isPlainAck) && !settlements.some(needsMoreKeys)
-        ? this.#keyspace.run('ack', queue, settlements.map(tokenOf), true)
-        : this.#keyspace.run('settle', queue, [...retention, ...settlements.flatMap(settleArguments)], true));
+        ? this.#keyspace.run('ack', queue, settlements.map(tokenOf), 'settlement')
+        : this.#keyspace.run(
+            'settle',
+            queue,
+            [...retention, ...settlements.flatMap(settleArguments)],
+            'settlement',
+          ));
       this.#retention.deleted(queue, reply[settlements.length] ?? 0);
       return reply.slice(0, settlements.length).map(outcomeOf);
     } catch (error) {

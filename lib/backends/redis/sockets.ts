@@ -33,10 +33,13 @@ declare class SentinelConnector extends Connector {
 export class Sockets {
   readonly #open = new Set<Socket>();
   readonly #timeoutMs: number;
+  readonly #connectTimeoutMs: number;
+  readonly #heardAt = new WeakMap<object, number>();
   readonly #closing = new AbortController();
   readonly closed: AbortSignal = this.#closing.signal;
 
-  constructor(timeoutMs: number) {
+  constructor(timeoutMs: number, connectTimeoutMs = timeoutMs) {
+    this.#connectTimeoutMs = Math.min(connectTimeoutMs, timeoutMs);
     this.#timeoutMs = timeoutMs;
     setMaxListeners(0, this.closed);
   }
@@ -51,6 +54,11 @@ export class Sockets {
       socketTimeout: undefined,
       commandTimeout: undefined,
     };
+  }
+
+  /** Returns the `performance.now()` at which the socket connected or last received data. */
+  heardAt(socket: object): number {
+    return this.#heardAt.get(socket) ?? -Infinity;
   }
 
   /** Limits each login of the client. A socket that is dropped between two replies of a login would look idle. */
@@ -103,10 +111,8 @@ export class Sockets {
     if (this.closed.aborted) socket.destroy();
     if (socket.destroyed) return;
     let cancel: (() => void) | undefined;
-    const expectData = (): void => {
-      cancel ??= setSocketDeadline(this.#timeoutMs, () =>
-        socket.destroy(new DeadlineExceeded(this.#timeoutMs)),
-      );
+    const expectData = (timeoutMs = this.#timeoutMs): void => {
+      cancel ??= setSocketDeadline(timeoutMs, () => socket.destroy(new DeadlineExceeded(timeoutMs)));
     };
     const stopWaiting = (): void => {
       cancel?.();
@@ -117,9 +123,11 @@ export class Sockets {
       if (!socket.destroyed) expectData();
       return write(...args);
     };
-    if (socket.connecting) expectData();
+    if (socket.connecting) expectData(this.#connectTimeoutMs);
     const connected = socket instanceof TLSSocket ? 'secureConnect' : 'connect';
     for (const event of [connected, 'data', 'close']) socket.on(event, stopWaiting);
+    for (const event of [connected, 'data'])
+      socket.on(event, () => this.#heardAt.set(socket, performance.now()));
     this.#open.add(socket);
     socket.once('close', () => this.#open.delete(socket));
   }
