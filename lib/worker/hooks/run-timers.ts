@@ -18,6 +18,35 @@ const LEVELS = {
   'job.undo-failed': 'error',
 } as const;
 
+interface Participant {
+  readonly log: WorkerLog;
+  readonly started: InFlight;
+}
+
+/** The workers of one connection share a poll. The oldest one logs for it, and waits for its timers at a stop. */
+class SharedPoll {
+  readonly #participants = new Set<Participant>();
+  readonly #ended = new AbortController();
+  readonly signal: AbortSignal = this.#ended.signal;
+
+  constructor(public oldest: Participant) {
+    this.#participants.add(oldest);
+  }
+
+  add(participant: Participant): void {
+    this.#participants.add(participant);
+  }
+
+  remove(participant: Participant): void {
+    this.#participants.delete(participant);
+    const [oldest] = this.#participants;
+    if (oldest === undefined) this.#ended.abort();
+    else this.oldest = oldest;
+  }
+}
+
+const polls = new WeakMap<Timers, SharedPoll>();
+
 /** Makes the worker take part in firing the timers of its connection. Without a state store it does nothing. */
 export function runTimers(connection: QueueConnection, log: WorkerLog): Feature {
   if (!connection.hasStateStore) return {};
@@ -28,17 +57,37 @@ export function runTimers(connection: QueueConnection, log: WorkerLog): Feature 
     },
     /** A stop waits for the timers that have started, but not for a poll. */
     async whileFetching(signal) {
-      const started = new InFlight();
-      void pollUntilAborted(timers, started, log, signal);
-      if (!signal.aborted) await new Promise((resolve) => signal.addEventListener('abort', resolve));
-      await started.ended();
+      if (signal.aborted) return;
+      const participant = { log, started: new InFlight() };
+      const shared = joinPoll(timers, participant);
+      signal.addEventListener('abort', () => shared.remove(participant));
+      await new Promise((resolve) => signal.addEventListener('abort', resolve));
+      await participant.started.ended();
     },
   };
 }
 
-async function pollUntilAborted(timers: Timers, started: InFlight, log: WorkerLog, signal: AbortSignal) {
+function joinPoll(timers: Timers, participant: Participant): SharedPoll {
+  const running = polls.get(timers);
+  if (running !== undefined && !running.signal.aborted) {
+    running.add(participant);
+    timers.expect(0);
+    return running;
+  }
+  const shared = new SharedPoll(participant);
+  polls.set(timers, shared);
+  void pollUntilAborted(timers, shared);
+  return shared;
+}
+
+async function pollUntilAborted(timers: Timers, shared: SharedPoll) {
+  const { signal } = shared;
   const report: Report = ({ event, error, ...fields }) =>
-    log.worker(LEVELS[event], event, error === undefined ? fields : { ...fields, ...errorFields(error) });
+    shared.oldest.log.worker(
+      LEVELS[event],
+      event,
+      error === undefined ? fields : { ...fields, ...errorFields(error) },
+    );
   const wakeup = new Wakeup();
   signal.addEventListener('abort', wakeup.wake);
   const pace = new TimerPace();
@@ -66,13 +115,13 @@ async function pollUntilAborted(timers: Timers, started: InFlight, log: WorkerLo
         pausedUntil = Math.min(pausedUntil, polledAt + dueAt - poll.now);
         pollBy(dueAt);
       };
-      for (const timer of poll.started) void started.track(timer).then(repeatAt);
+      for (const timer of poll.started) void shared.oldest.started.track(timer).then(repeatAt);
       pollBy(poll.nextDueAt);
       failures = 0;
     } catch (error) {
       // Without the tables no timer can exist, and the worker may not need them.
       const isUnused = error instanceof SchemaOutdatedException && timers.watched.size === 0;
-      if (!isUnused && !signal.aborted) log.observerFailed('periodic task', error, null);
+      if (!isUnused && !signal.aborted) shared.oldest.log.observerFailed('periodic task', error, null);
       pollAt = performance.now() + (isUnused ? 30 * POLL_MS : backoffMs((failures += 1), OUTAGE_BACKOFF));
     }
     // Even a poll that is due waits for a timer, so that a store in memory cannot starve the event loop.
