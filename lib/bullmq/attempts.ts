@@ -1,3 +1,4 @@
+import { hasGroups } from '../contract/index.js';
 import { claimOf, hasMovedBefore } from '../features/tracking/index.js';
 import { BusyMap } from '../internal/busy-map.js';
 import { sleep } from '../internal/time.js';
@@ -100,7 +101,11 @@ export class Attempts implements Feature, DeliveryScopes {
   /** Notices a new global rate, and adds the successors that a crashed worker has left. */
   async periodicTask(): Promise<number> {
     const { rate, successors, queue } = this.binding;
-    await rate.readGlobal().catch(ignoreOutage);
+    const { backend } = this.binding.connection;
+    // The reserves of an idle worker show whether there is a rate to read.
+    const isIdle = !this.isBusy && !this.owner.isPaused();
+    const hasNoRate = isIdle && hasGroups(backend) && backend.mayBeOverridden?.(queue) === false;
+    if (!hasNoRate || rate.global) await rate.readGlobal().catch(ignoreOutage);
     if (performance.now() >= this.#successorsAt) {
       this.#successorsAt = performance.now() + SUCCESSORS_MS;
       await successors.forEach(queue, (key) => addSuccessor(this.binding, key)).catch(ignoreOutage);

@@ -6,6 +6,7 @@ import { type Feature, type HeldDelivery, ignoreOutage, type Verdict } from '../
 import { MetricsTime } from './constants.js';
 import type { QueueBase } from './queue-base.js';
 import type { FinishedStatus, QueueBinding } from './queue-binding.js';
+import { SharedInterval } from './shared-interval.js';
 
 /** `data` has the finished jobs of each minute, newest first. A minute is added when a job of a later one finishes. */
 export interface Metrics {
@@ -23,6 +24,7 @@ type Options = {
 
 const WRITE_MS = 1_000;
 const HEARTBEAT_MS = 10_000;
+const heartbeats = new SharedInterval(HEARTBEAT_MS);
 /** The reports of this process that count jobs. A reader flushes them first. */
 export const counting = new Set<WorkerReport>();
 
@@ -45,8 +47,9 @@ export function reportsOf(binding: QueueBinding) {
 /** Lists a `Worker` while it is open, and counts its jobs if it has `metrics`. A failed write affects no job. */
 export class WorkerReport implements Feature {
   readonly #finishedAt: Record<FinishedStatus, number[]> = { completed: [], failed: [] };
-  readonly #timers: NodeJS.Timeout[] = [];
   readonly #records: ReturnType<typeof reportsOf>;
+  #stopHeartbeat: (() => void) | undefined;
+  #flushTimer: NodeJS.Timeout | undefined;
   #writing: Promise<unknown> | undefined;
 
   constructor(
@@ -71,10 +74,10 @@ export class WorkerReport implements Feature {
         this.#records.workers.update(id, () => record),
         this.binding.connection.feature(Monitoring).noteQueues([this.binding.queue], BULLMQ_QUEUES),
       ]);
-    this.#timers.push(setInterval(() => void beat(), HEARTBEAT_MS).unref());
+    this.#stopHeartbeat = heartbeats.join(this.binding.connection, () => void beat());
     if (opts.metrics?.maxDataPoints) {
       counting.add(this);
-      this.#timers.push(setInterval(() => void this.flush(), WRITE_MS).unref());
+      this.#flushTimer = setInterval(() => void this.flush(), WRITE_MS).unref();
     }
     await beat();
   }
@@ -92,7 +95,8 @@ export class WorkerReport implements Feature {
   /** An outage does not hold up the shutdown, because the worker's record expires anyway. */
   async stop(): Promise<void> {
     counting.delete(this);
-    for (const timer of this.#timers) clearInterval(timer);
+    this.#stopHeartbeat?.();
+    clearInterval(this.#flushTimer);
     const leaving = this.#records.workers.update(this.owner.id, () => null);
     await endsWithin(2 * WRITE_MS, this.#attempt([this.flush(), leaving]));
   }

@@ -400,6 +400,12 @@ export interface Limiter {
    * @internal
    */
   isThrottled?(queue: string, group: string | undefined): Promise<boolean>;
+  /**
+   * Returns false if the last reserve of this connection found no override of the queue's limits. It sends no request.
+   *
+   * @internal
+   */
+  mayBeOverridden?(queue: string): boolean;
   /** Does what a reserve does for the limits of a queue, without leasing a job. A worker calls it every second. */
   renewLimits?(queue: string): Promise<void>;
   /**

@@ -67,6 +67,8 @@ const NEWER_VERSION_DELAY_SECONDS = 30;
 /** A grouped job can be in the plain queue after it failed and was retried. It must not run outside its group's limits. */
 type Sorted = Decoded | { readonly kind: 'misplaced'; readonly group: string; readonly job: QueuedJob };
 
+const EARLY_TIMER_MS = 2;
+
 /** How many regrouped jobs are remembered. One that returns is enough to show that the backend drops groups. */
 const MOST_REGROUPED = 1_000;
 
@@ -106,6 +108,8 @@ export class Receiver {
       options.onWait?.(false);
       if (received.length > 0) return { items: received, requestedAt };
       requestedAt = performance.now();
+      // The next poll begins with a reserve anyway.
+      if (isRepeated && requestedAt >= deadline - EARLY_TIMER_MS) break;
     }
     return { items: [], requestedAt };
   }

@@ -75,5 +75,8 @@ export const NOT_RUN: Record<string, string[]> = {
   ],
   'PostgreSQL does this within another statement.': ['groups/pick', 'state/findExpired'],
   'It searches a queue for the jobs that a failover has lost.': ['lua/scanIds'],
+  'It runs only for several idle workers of one connection, and reads only sizes and first scores.': [
+    'lua/nextStarts',
+  ],
   'It keeps the limits of a broker in one record.': ['lua/state/acquire'],
 };

@@ -320,6 +320,10 @@ export class RedisBackend
     return translated('limitStatus()', readLimitStatus(this.#keyspace, queue, limits, largest));
   }
 
+  mayBeOverridden(queue: string): boolean {
+    return this.#reserves.isOverridden(queue);
+  }
+
   async isThrottled(queue: string, group: string | undefined): Promise<boolean> {
     const { limits, prefix } = this.#settings;
     const reads = Promise.all([

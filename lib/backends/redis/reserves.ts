@@ -87,6 +87,7 @@ export class Reserves {
     this.#commits = commits;
     this.#waits = waits;
     this.#isSharded = settings.isCluster;
+    if (!settings.isCluster) waits.readWaits = (queues) => this.#readWaits(queues);
   }
 
   /** Whether the queue's limits had an override at its last reserve. */
@@ -133,6 +134,15 @@ export class Reserves {
     const refunds = this.#refunds.get(queue) ?? new Map<string, Refund>();
     for (const name of new Set(['', group])) refunds.set(name, addRefund(refunds.get(name), reservedAt));
     this.#refunds.set(queue, refunds);
+  }
+
+  async #readWaits(queues: readonly string[]): Promise<string> {
+    try {
+      return String(await this.#keyspace.runOnMany('nextStarts', queues, [], 'reserve'));
+    } catch (error) {
+      if (isReply(error) && ONE_QUEUE_PER_SCRIPT.test(error.message)) this.#waits.readWaits = undefined;
+      throw error;
+    }
   }
 
   /** The script for several queues takes no first proposal and no refund. */

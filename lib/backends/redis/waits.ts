@@ -1,4 +1,5 @@
 import { randomText } from '../../internal/random.js';
+import { MAX_QUEUES } from './packed-arguments.js';
 
 /** The second worker in line waits this long. The steps shrink after it, so that a long line of dead workers costs little. */
 const STANDBY_MS = 20;
@@ -7,6 +8,8 @@ const LONGEST_STANDBY_MS = 250;
 const MOST_AHEAD = 1_000;
 /** A timer can fire early, and a job can become due while a request is on its way. */
 const EARLY_MS = 5;
+/** From this many waiters on, one check replaces their idle polls. A queue that has work then takes a second request. */
+const SHARED_CHECK_FROM = 3;
 
 /**
  * No queue name begins with this. Version 0.4.0 reads the words after a space as queues that are empty, so an announcement
@@ -19,6 +22,8 @@ interface Line {
   /** From when a job may be able to start. */
   dueAt: number;
   announcedAt: number;
+  /** When a shared check last included the queue. */
+  checkedAt: number;
   /** The workers with free slots that have announced the queue since this one did. */
   readonly ahead: Set<string>;
   /** The last reserve filled its slots, so the others do not count on this worker. */
@@ -40,6 +45,8 @@ interface Waiter {
  * is full. The first in line wakes on time. Each of the others waits a little longer, and usually hears an announcement first.
  */
 export class Waits {
+  /** Returns the waits of several queues, as a reserve does. It is unset if the server cannot do that in one request. */
+  readWaits: ((queues: readonly string[]) => Promise<string>) | undefined;
   readonly #id = randomText(6, 'base64url');
   readonly #channel: string;
   readonly #pollMs: number;
@@ -96,11 +103,13 @@ export class Waits {
         resolve();
       };
       const schedule = (): void => {
-        const wakeAt = Math.min(startedAt + timeoutMs, ...lines.map((line) => this.#pollAt(line, startedAt)));
-        const waitMs = wakeAt - performance.now();
+        const wakeAt = Math.min(startedAt + timeoutMs, ...lines.map(reactAt));
+        const pollAt = Math.min(...lines.map((line) => this.#idlePollAt(line, startedAt)));
+        const act = wakeAt <= pollAt ? wake : () => void this.#pollIdle(waiter);
+        const waitMs = Math.min(wakeAt, pollAt) - performance.now();
         clearTimeout(timer);
         if (waitMs <= 0) wake();
-        else timer = setTimeout(wake, Math.ceil(waitMs));
+        else timer = setTimeout(act, Math.ceil(waitMs));
       };
       const waiter: Waiter = { queues, schedule, wake };
       signal.addEventListener('abort', wake);
@@ -166,20 +175,52 @@ export class Waits {
   }
 
   /** An announcement says as much as an idle poll would, so it postpones that poll. */
-  #pollAt({ isUrgent, ahead, dueAt, announcedAt }: Line, idleSince: number): number {
-    if (isUrgent) return -Infinity;
-    const standbyMs = Math.min(STANDBY_MS * Math.sqrt(ahead.size), LONGEST_STANDBY_MS);
-    return Math.min(dueAt + standbyMs, Math.max(idleSince, announcedAt + standbyMs) + this.#pollMs);
+  #idlePollAt(line: Line, idleSince: number): number {
+    return Math.max(idleSince, line.checkedAt, line.announcedAt + standbyMsOf(line)) + this.#pollMs;
+  }
+
+  /** Checks the queues of all waiters at once, or else lets this waiter poll. Never rejects. */
+  async #pollIdle(waiter: Waiter): Promise<void> {
+    if (this.readWaits === undefined || this.#waiters.size < SHARED_CHECK_FROM) return waiter.wake();
+    const queues = [...new Set([...this.#waiters].flatMap((each) => each.queues))];
+    if (queues.length > MAX_QUEUES) return waiter.wake();
+    const lines = queues.map((queue) => this.#lineOf(queue));
+    for (const line of lines) line.checkedAt = performance.now();
+    for (const each of this.#waiters) each.schedule();
+    try {
+      const times = dueTimesOf(await this.readWaits(queues), performance.now());
+      lines.forEach((line, index) => (line.dueAt = Math.min(line.dueAt, times[index] ?? Infinity)));
+      for (const each of this.#waiters) each.schedule();
+    } catch {
+      // Each worker's own reserve either works or reports the error.
+      this.wakeAll();
+    }
   }
 
   #lineOf(queue: string): Line {
     let line = this.#lines.get(queue);
     if (line === undefined) {
-      line = { dueAt: Infinity, announcedAt: -Infinity, ahead: new Set(), isFull: false, isUrgent: false };
+      line = {
+        dueAt: Infinity,
+        announcedAt: -Infinity,
+        checkedAt: -Infinity,
+        ahead: new Set(),
+        isFull: false,
+        isUrgent: false,
+      };
       this.#lines.set(queue, line);
     }
     return line;
   }
+}
+
+function standbyMsOf({ ahead }: Line): number {
+  return Math.min(STANDBY_MS * Math.sqrt(ahead.size), LONGEST_STANDBY_MS);
+}
+
+/** When the worker polls for a job that it knows of. */
+function reactAt(line: Line): number {
+  return line.isUrgent ? -Infinity : line.dueAt + standbyMsOf(line);
 }
 
 function dueTimesOf(waits: string, now: number): number[] {

@@ -79,6 +79,10 @@ export class SqlGroups {
     return (limits?.concurrency ?? limits?.perGroup?.concurrency) !== undefined;
   };
 
+  mayBeOverridden(queue: string): boolean {
+    return this.#isWatched(queue);
+  }
+
   /** Finds the rows that earlier workers left, so that they are removed even if their queue gets no grouped job again. */
   async connect(version: number): Promise<void> {
     if (version < GROUPS_SCHEMA_VERSION) return;
