@@ -57,6 +57,8 @@ const YIELD_MS = 1_000;
 const RETRY = { firstMs: 20, longestMs: 500, jitter: true };
 /** A timer can fire early, and another try could then take a whole timeout. */
 const EARLY_MS = 5;
+/** A third of the default lease. */
+const INSIST_MS = 10_000;
 const REDIS_OUTAGES = ['LOADING', 'READONLY', 'MASTERDOWN', 'CLUSTERDOWN', 'TRYAGAIN'];
 /** The codes of a wrong password, database or certificate in SQL and TLS. */
 const MISCONFIGURED = /^(28...|3D000)$|ACCESS_DENIED|BAD_DB|CANTOPEN|CERT/;
@@ -197,6 +199,19 @@ export class Calls {
       }
     } finally {
       if (failures > 0) this.#retrying -= 1;
+    }
+  }
+
+  /** Repeats a worker's own write through a short outage, even if the settings make the application's calls fail fast. */
+  async insist<T>(write: () => Promise<T>): Promise<T> {
+    const until = performance.now() + INSIST_MS;
+    for (let failures = 1; ; failures += 1) {
+      try {
+        return await write();
+      } catch (error) {
+        const mayRepeat = isOutage(error) && performance.now() < until;
+        if (!mayRepeat || !(await sleep(backoffMs(failures, RETRY), this.closed))) throw error;
+      }
     }
   }
 
