@@ -13,6 +13,15 @@ export function settingsKey(settings: unknown): string {
   return createHash('sha256').update(textOf(settings, [])).digest('base64');
 }
 
+/** Returns equal settings that a later assignment to the given object does not change, if a copy can be equal. */
+export function copyOfSettings<Settings extends object>(settings: Settings): Settings {
+  return isPlain(settings) && !hasGetter(settings) ? { ...settings } : settings;
+}
+
+function hasGetter(object: object): boolean {
+  return Object.values(Object.getOwnPropertyDescriptors(object)).some(({ get }) => get !== undefined);
+}
+
 function textOf(value: unknown, ancestors: readonly object[]): string {
   if (typeof value === 'string') return JSON.stringify(value);
   if (Object(value) !== value) return `${typeof value} ${String(value)}`;
@@ -24,7 +33,7 @@ function textOf(value: unknown, ancestors: readonly object[]): string {
     .filter(([, property]) => property.value !== undefined)
     .map(([name, property]) => `${JSON.stringify(name)}: ${textOf(property.value, [...ancestors, object])}`);
   // Two getters may agree now and differ later, as those of rotating passwords do.
-  if (properties.some(([, property]) => property.get !== undefined)) texts.push(referenceTo(object));
+  if (hasGetter(object)) texts.push(referenceTo(object));
   return `{${texts.sort().join()}}`;
 }
 
