@@ -5,6 +5,7 @@ import { Wakeup } from '../internal/time.js';
 import { inParts } from '../queue/index.js';
 import { assertWritten, type Records } from '../state/index.js';
 import { isOutage } from './calls.js';
+import { SharedInterval } from './shared-interval.js';
 
 /** `text` is the result as JSON, or the reason of the failure. It is null for a result that is too large. */
 export type Outcome = readonly [
@@ -42,6 +43,8 @@ const MAX_WAITING = 1_000;
 /** How long a page and the mark of a listener last. */
 export const KEPT_MS = 60_000;
 const MAX_BYTES = 256 * 1_024;
+export const POLL_MS = 100;
+const checks = new SharedInterval(POLL_MS);
 
 /** Returns the events of a page that may have happened since a time of the store. */
 export function eventsIn({ at, outcomes, events, time = 0 }: Page, since: number): QueueEvent[] {
@@ -69,6 +72,32 @@ export class EventPages {
     readonly listeners: Records<object>,
     private readonly onError: (error: unknown) => void,
   ) {}
+
+  /**
+   * Wakes a listener every `POLL_MS` while its queue has pages, until the returned function is called. All the queues of a
+   * connection share the request that finds this out.
+   */
+  watch(queue: string, wakeup: Wakeup): () => void {
+    const { client, kind } = this.pages;
+    let hasPages = false;
+    let isChecking = false;
+    const check = async (): Promise<void> => {
+      const hadPages = hasPages;
+      if (hadPages) wakeup.wake();
+      if (isChecking) return;
+      isChecking = true;
+      // The listener's own poll reports an error.
+      hasPages = await client.mayHaveAny(kind, queue).catch(() => true);
+      isChecking = false;
+      if (hasPages && !hadPages) wakeup.wake();
+    };
+    const stop = checks.join(client, () => void check());
+    this.nearby.add(wakeup);
+    return () => {
+      stop();
+      this.nearby.delete(wakeup);
+    };
+  }
 
   /** Call it before a change that makes a job ready, so that its event comes before those of a worker. */
   nextOrder(notBefore = 0): number {

@@ -89,8 +89,10 @@ export type StateQuery =
   | { readonly kind: string; readonly group: string };
 
 export interface QueryingStateStore extends StateStore {
-  /** Like `read()`, for any kinds. A record that has its `knownVersion` is not transferred. Only SQL is asked for groups. */
+  /** Like `read()`, for any kinds. A record that has its `knownVersion` is not transferred. */
   lookUp(queries: readonly StateQuery[]): Promise<StateSnapshot<StateRecord | null | 'unchanged'>>;
+  /** A store that has this method is not asked for groups in `lookUp()`. The calls of one tick share a request. */
+  mayHaveAny?(kind: string, group: string): Promise<boolean>;
   /** Transfers no other records. One that has expired or moved may leave a null. */
   listSlice(kind: string, group: string, slice: Slice): Promise<StateSnapshot<StateRecord | null>>;
 }

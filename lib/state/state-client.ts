@@ -142,9 +142,12 @@ export class StateClient {
     return this.#queries.add({ kind, name, knownVersion, known });
   }
 
-  /** Returns false if a group is known to be empty. It shares the request of the reads. */
+  /** Returns false if a group is known to be empty. The calls of one tick share a request. */
   async mayHaveAny(kind: string, group: string): Promise<boolean> {
-    return !isBuiltIn(this.store) || (await this.#queries.add({ kind, group })).record !== null;
+    if (!isBuiltIn(this.store)) return true;
+    const store = this.store as QueryingStateStore;
+    if (store.mayHaveAny) return store.mayHaveAny(kind, group);
+    return (await this.#queries.add({ kind, group })).record !== null;
   }
 
   write(write: StateWrite): Promise<StateOutcome> {

@@ -78,5 +78,6 @@ export const NOT_RUN: Record<string, string[]> = {
   'It runs only for several idle workers of one connection, and reads only sizes and first scores.': [
     'lua/nextStarts',
   ],
+  'It runs only for an idle QueueEvents, and reads one index entry of each group.': ['lua/state/hasAny'],
   'It keeps the limits of a broker in one record.': ['lua/state/acquire'],
 };

@@ -17,7 +17,7 @@ import {
   type StateSnapshot,
   type StateWrite,
 } from '../../../contract/index.js';
-import { deleteInBatches } from '../../../internal/batcher.js';
+import { Batcher, deleteInBatches } from '../../../internal/batcher.js';
 import { randomText } from '../../../internal/random.js';
 import type { RedisConnection } from '../connection.js';
 import type { RedisSettings } from '../redis.options.js';
@@ -51,6 +51,13 @@ export class RedisStateStore implements QueryingStateStore {
   /** Workers do not subscribe to it, because it names every job that finishes. */
   readonly #channel: string;
   readonly #subscriptions = new Set<Subscription>();
+  readonly #groupChecks = new Batcher<string, boolean>({
+    maxCount: 1_000,
+    send: async (groups) => {
+      const replies = await this.#shards.onAll<number[]>('hasAny', groups);
+      return groups.map((_, index) => replies.some(({ reply }) => reply[index] === 1));
+    },
+  });
   #warn: ((message: string) => void) | undefined;
 
   constructor(connection: RedisConnection, settings: RedisSettings, warn: (message: string) => void) {
@@ -213,6 +220,10 @@ export class RedisStateStore implements QueryingStateStore {
       : this.#startOf(kind, group, reach));
     const page = members.slice(slice.offset, reach);
     return this.read(kind, page.map(nameIn), page.map(storedPlaceIn));
+  }
+
+  mayHaveAny(kind: string, group: string): Promise<boolean> {
+    return this.#groupChecks.add(fieldOf(kind, group));
   }
 
   async count(kind: string, group: string): Promise<number> {
