@@ -2,6 +2,7 @@ import { describe, test } from 'vitest';
 import { LONG } from '../support/long.js';
 import { isTested } from '../support/servers.js';
 import { callScenarios } from './support/call-scenarios.js';
+import { connectionScenarios, outageScenarios } from './support/connection-scenarios.js';
 import { flowScenarios } from './support/flow-scenarios.js';
 import { clientScenarios, habitScenarios } from './support/habit-scenarios.js';
 import { jobScenarios } from './support/job-scenarios.js';
@@ -16,6 +17,7 @@ const ALL = {
   ...jobScenarios,
   ...queueScenarios,
   ...callScenarios,
+  ...connectionScenarios,
   ...flowScenarios,
   ...habitScenarios,
   ...monitoringScenarios,
@@ -30,6 +32,7 @@ for (const site of ['redis', 'postgres', 'memory', 'sqlite', 'mariadb', 'rabbitm
     const { run } = useSite(site);
     const scenarios = Object.entries(site === 'rabbitmq' || site === 'sqs' ? jobScenarios : ALL);
     if (site === 'redis') scenarios.push(...Object.entries({ ...redisScenarios, ...clientScenarios }));
+    if (site === 'redis') scenarios.push(...Object.entries(outageScenarios));
 
     test.concurrent.for(scenarios)('%s', async ([name, scenario], { expect }) => {
       const [ours, theirs] = await Promise.all([run(scenario), (expected[name] ??= onBullMq(scenario))]);
