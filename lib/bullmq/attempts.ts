@@ -104,7 +104,8 @@ export class Attempts implements Feature, DeliveryScopes {
     const { backend } = this.binding.connection;
     // The reserves of an idle worker show whether there is a rate to read.
     const isIdle = !this.isBusy && !this.owner.isPaused();
-    const hasNoRate = isIdle && hasGroups(backend) && backend.mayBeOverridden?.(queue) === false;
+    const hasNoRate =
+      isIdle && hasGroups(backend) && backend.limitControls?.().mayBeOverridden?.(queue) === false;
     if (!hasNoRate || rate.global) await rate.readGlobal().catch(ignoreOutage);
     if (performance.now() >= this.#successorsAt) {
       this.#successorsAt = performance.now() + SUCCESSORS_MS;

@@ -374,6 +374,12 @@ export interface LimitStatus {
  * `limitStatus()` must report `override` and `configured` while there is an override, and `pausedGroups` while there are any.
  */
 export interface LimitControls {
+  /**
+   * Returns false if the last reserve of this connection found no override of the queue's limits. It sends no request.
+   *
+   * @internal
+   */
+  mayBeOverridden?(queue: string): boolean;
   /** Atomically merges the fields into the queue's override, or removes the override if it gets null. */
   override(queue: string, override: Override | null): Promise<void>;
   /** Reserves nothing from the group until `resumeGroup()`, even if the group is empty in between. */
@@ -400,12 +406,6 @@ export interface Limiter {
    * @internal
    */
   isThrottled?(queue: string, group: string | undefined): Promise<boolean>;
-  /**
-   * Returns false if the last reserve of this connection found no override of the queue's limits. It sends no request.
-   *
-   * @internal
-   */
-  mayBeOverridden?(queue: string): boolean;
   /** Does what a reserve does for the limits of a queue, without leasing a job. A worker calls it every second. */
   renewLimits?(queue: string): Promise<void>;
   /**

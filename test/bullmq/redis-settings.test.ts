@@ -140,6 +140,7 @@ describe.runIf(isTested('redis'))('with Redis settings', () => {
     const { proxy, options } = await behindProxy({ tls: {}, connectTimeout: 200, maxRetriesPerRequest: 0 });
     proxy.stall();
     const adding = opened(new Queue('a', options())).add('a', {});
-    expect(await msUntil(expect(adding).rejects.toThrow(ConnectionFailed))).toBeLessThan(2_000);
+    expect(await msUntil(Promise.allSettled([adding]))).toBeLessThan(2_000);
+    await expect(adding).rejects.toThrow(ConnectionFailed);
   });
 });

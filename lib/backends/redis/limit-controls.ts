@@ -4,14 +4,17 @@ import type { Keyspace } from './keyspace.js';
 import { readLimitStatus } from './limit-status.js';
 import type { Notifications } from './notifications.js';
 import type { RedisSettings } from './redis.options.js';
+import type { Reserves } from './reserves.js';
 import { translated } from './server-errors.js';
 
 export function limitControls(
   keyspace: Keyspace,
   settings: RedisSettings,
   notifications: Notifications,
+  reserves: Reserves,
 ): LimitControls {
   return {
+    mayBeOverridden: (queue) => reserves.isOverridden(queue),
     async override(queue, override) {
       const [call, json] = override ? ['setLimits()', JSON.stringify(override)] : ['resetLimits()', ''];
       await translated(call, keyspace.run('overrideLimits', queue, [json]));

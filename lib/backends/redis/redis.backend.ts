@@ -320,10 +320,6 @@ export class RedisBackend
     return translated('limitStatus()', readLimitStatus(this.#keyspace, queue, limits, largest));
   }
 
-  mayBeOverridden(queue: string): boolean {
-    return this.#reserves.isOverridden(queue);
-  }
-
   async isThrottled(queue: string, group: string | undefined): Promise<boolean> {
     const { limits, prefix } = this.#settings;
     const reads = Promise.all([
@@ -336,7 +332,7 @@ export class RedisBackend
   }
 
   limitControls(): LimitControls {
-    return limitControls(this.#keyspace, this.#settings, this.#notifications);
+    return limitControls(this.#keyspace, this.#settings, this.#notifications, this.#reserves);
   }
 
   listFailed(query: FailedJobsQuery): Promise<FailedJobsPage> {

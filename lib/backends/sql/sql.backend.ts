@@ -290,10 +290,6 @@ export class SqlBackend
     return translated('limitStatus()', this.#groups.status(queue, largest));
   }
 
-  mayBeOverridden(queue: string): boolean {
-    return this.#groups.mayBeOverridden(queue);
-  }
-
   isThrottled(queue: string, group: string | undefined): Promise<boolean> {
     return translated('isThrottled()', this.#groups.isThrottled(queue, group));
   }

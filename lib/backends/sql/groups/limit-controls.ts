@@ -26,6 +26,7 @@ export function limitControls(
     notifications.notify(queue);
   };
   return {
+    mayBeOverridden: (queue) => groups.mayBeOverridden(queue),
     override: (queue, given) =>
       change(given ? 'setLimits()' : 'resetLimits()', queue, (table) => override(table, given)),
     pauseGroup: (queue, group) =>
