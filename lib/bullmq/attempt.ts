@@ -247,6 +247,7 @@ export class Attempt implements Activity {
   async #write(notes: Notes): Promise<void> {
     if (this.isAbandoned) return;
     this.hasNotes = true;
-    await this.binding.annotate(this.entry.nativeId, () => notes).catch(this.owner.emitAsError);
+    const write = () => this.binding.annotate(this.entry.nativeId, () => notes);
+    await this.binding.calls.insist(write).catch(this.owner.emitAsError);
   }
 }

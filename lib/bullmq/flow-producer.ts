@@ -1,5 +1,6 @@
 import { memberIdOf, newTreeId, readChildren } from '../features/batches/index.js';
 import { allowProxies } from '../internal/bind-members.js';
+import { copyOfSettings } from '../internal/settings-key.js';
 import { requestOf } from '../queue/index.js';
 import { addingTrees, type Member } from './add-flows.js';
 import { assertAddable } from './add-jobs.js';
@@ -58,7 +59,7 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
   /** Version 0.3.0 declared this type. */
   constructor(opts?: unknown);
   constructor(given?: QueueBaseOptions) {
-    const opts = { prefix: 'bull', ...given, connection: given?.connection ?? {} };
+    const opts = { prefix: 'bull', ...given, connection: copyOfSettings(given?.connection ?? {}) };
     super('flow-producer', opts);
     this.opts = opts;
   }

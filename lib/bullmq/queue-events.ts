@@ -1,9 +1,9 @@
 import { countReady, UnserializableResultException } from '../contract/index.js';
-import { ListFollower } from '../features/tracking/index.js';
+import { jobEvents, ListFollower } from '../features/tracking/index.js';
 import { allowProxies } from '../internal/bind-members.js';
 import { sleep, Wakeup } from '../internal/time.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
-import { eventsIn, KEPT_MS, type Outcome, type Page, type QueueEvent } from './event-pages.js';
+import { eventsIn, KEPT_MS, type Outcome, type Page, POLL_MS, type QueueEvent } from './event-pages.js';
 import { entryOfStatus, hasEnded } from './find-jobs.js';
 import { unsupported } from './job-options.js';
 import { BASE_OPTIONS, QueueBase } from './queue-base.js';
@@ -40,7 +40,6 @@ export interface QueueEventsListener<Result = Untyped> {
   drained?: (id: string) => void;
 }
 
-const POLL_MS = 100;
 /** An outcome in the history waits this long for its worker's page, which has the outcomes in order. */
 const PAGE_WAIT_MS = 1_000;
 const MAX_RECENT = 100;
@@ -112,14 +111,14 @@ export class QueueEvents<Result = Untyped> extends QueueBase<Required<QueueEvent
   async #followPages(binding: QueueBinding, startedAt: number): Promise<void> {
     const [{ signal }, wakeup] = [this.closeController, new Wakeup()];
     signal.addEventListener('abort', wakeup.wake);
-    binding.events.nearby.add(wakeup);
+    const stopWatching = binding.events.watch(binding.queue, wakeup);
     while (!signal.aborted) {
-      await (this.#held.length > 0 ? sleep(POLL_MS / 2, signal) : wakeup.wait(POLL_MS));
+      await (this.#held.length > 0 ? sleep(POLL_MS / 2, signal) : wakeup.wait(OVERLAP_MS));
       // The last poll has the events of the calls before `close()`.
       if (signal.aborted) await binding.events.flush();
       await this.#poll(binding, startedAt);
     }
-    binding.events.nearby.delete(wakeup);
+    stopWatching();
   }
 
   async #read({ events, queue }: QueueBinding, startedAt: number): Promise<QueueEvent[]> {
@@ -162,9 +161,10 @@ export class QueueEvents<Result = Untyped> extends QueueBase<Required<QueueEvent
   }
 
   /** A native worker writes no pages, and a crash can lose one. */
-  async #followHistory({ client, queue, statuses }: QueueBinding, since: Date): Promise<void> {
+  async #followHistory({ queue, statuses }: QueueBinding, since: Date): Promise<void> {
     const { signal } = this.closeController;
-    for await (const event of client.admin.events({ queues: [queue], since, signal })) {
+    const reading = { states: ['succeeded', 'failed'], pollMs: PAGE_WAIT_MS } as const;
+    for await (const event of jobEvents(statuses, { queues: [queue], since, signal }, reading)) {
       if (event.type !== 'succeeded' && event.type !== 'failed') continue;
       const { id, finishedAt, result, error } = event.job;
       const key = `${event.type === 'failed' ? 'failed' : 'completed'}:${id}`;

@@ -34,6 +34,12 @@ export type JobOutcomeEvent =
   | { readonly type: FinishedJobState; readonly job: JobStatus }
   | { readonly type: 'gap'; readonly queue: string };
 
+/** Which lists of the history are read, and how often. */
+interface Reading {
+  readonly states: readonly FinishedJobState[];
+  readonly pollMs: number;
+}
+
 type Poll = () => Promise<JobOutcomeEvent[]>;
 
 const OPTIONS = strictOptions({
@@ -50,25 +56,25 @@ const OPTIONS = strictOptions({
 export function jobEvents(
   records: JobRecords,
   options: JobEventsOptions,
+  { states, pollMs }: Reading = { states: FINISHED_STATES, pollMs: POLL_MS },
 ): AsyncGenerator<JobOutcomeEvent, void, undefined> {
   const { queues, since, overlapSeconds, signal } = parseArgument('events()', OPTIONS, options);
   const readers = [...new Set(queues)].flatMap((queue) =>
-    FINISHED_STATES.map((state) =>
-      historyPoll(records, queue, state, since.getTime(), overlapSeconds * 1_000),
-    ),
+    states.map((state) => historyPoll(records, queue, state, since.getTime(), overlapSeconds * 1_000)),
   );
-  return stream(readers, AbortSignal.any([records.client.closed, ...(signal ? [signal] : [])]));
+  return stream(readers, pollMs, AbortSignal.any([records.client.closed, ...(signal ? [signal] : [])]));
 }
 
 async function* stream(
   readers: readonly Poll[],
+  pollMs: number,
   signal: AbortSignal,
 ): AsyncGenerator<JobOutcomeEvent, void, undefined> {
   while (!signal.aborted) {
     const polls = Promise.all(readers.map((poll) => poll().catch(ignoreOutage)));
     for (const events of (await unlessAborted(polls, signal)) ?? [])
       for (const event of events ?? []) if (!signal.aborted) yield event;
-    await sleep(POLL_MS, signal);
+    await sleep(pollMs, signal);
   }
 }
 
