@@ -77,7 +77,7 @@ import { refOf } from './member.js';
 import { Notifications } from './notifications.js';
 import { importIoRedis } from './open-client.js';
 import { receiptOf, RedisReceipt } from './receipt.js';
-import { type RedisOptions, type RedisSettings, redisSettings } from './redis.options.js';
+import { type Impatience, type RedisOptions, type RedisSettings, redisSettings } from './redis.options.js';
 import { Reserves } from './reserves.js';
 import { isFromReplica, translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
@@ -95,13 +95,24 @@ import { StoreBatches } from './store-batches.js';
  * @publicApi
  */
 export function redis(options: RedisOptions<PasswordFunction> = {}): BackendFactory {
-  const settings = redisSettings(options);
-  return withIdentity(async (context) => {
+  return impatientRedis(options, {});
+}
+
+/** @internal */
+export function impatientRedis(
+  options: RedisOptions<PasswordFunction>,
+  impatience: Impatience,
+): BackendFactory {
+  const settings = redisSettings(options, impatience);
+  const factory: BackendFactory = async (context) => {
     await importIoRedis();
     for (const warning of settings.warnings) context.warn(warning);
     const backend = bindMembers(new RedisBackend(settings, (message) => context.warn(message)));
     return withFeatures(markBuiltIn(backend), options);
-  });
+  };
+  // The functions of `credentials` are new in each call, and follow from the options.
+  const source = { ...settings.source, credentials: undefined };
+  return withIdentity(factory, { driver: 'redis', options, settings: { ...settings, source } });
 }
 
 export const REDIS_CAPABILITIES: Capabilities = {
@@ -331,7 +342,7 @@ export class RedisBackend
   }
 
   limitControls(): LimitControls {
-    return limitControls(this.#keyspace, this.#settings, this.#notifications);
+    return limitControls(this.#keyspace, this.#settings, this.#notifications, this.#reserves);
   }
 
   listFailed(query: FailedJobsQuery): Promise<FailedJobsPage> {

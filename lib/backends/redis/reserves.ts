@@ -87,6 +87,7 @@ export class Reserves {
     this.#commits = commits;
     this.#waits = waits;
     this.#isSharded = settings.isCluster;
+    if (!settings.isCluster) waits.readWaits = (queues) => this.#readWaits(queues);
   }
 
   /** Whether the queue's limits had an override at its last reserve. */
@@ -133,6 +134,15 @@ export class Reserves {
     const refunds = this.#refunds.get(queue) ?? new Map<string, Refund>();
     for (const name of new Set(['', group])) refunds.set(name, addRefund(refunds.get(name), reservedAt));
     this.#refunds.set(queue, refunds);
+  }
+
+  async #readWaits(queues: readonly string[]): Promise<string> {
+    try {
+      return String(await this.#keyspace.runOnMany('nextStarts', queues, [], 'reserve'));
+    } catch (error) {
+      if (isReply(error) && ONE_QUEUE_PER_SCRIPT.test(error.message)) this.#waits.readWaits = undefined;
+      throw error;
+    }
   }
 
   /** The script for several queues takes no first proposal and no refund. */
@@ -192,7 +202,7 @@ export class Reserves {
         isLimited ? 'reserveLimited' : 'reserve',
         queue,
         args,
-        acks.length > 0,
+        acks.length > 0 ? 'settlement' : 'reserve',
         this.#commits.withReserve([queue], claim),
       );
     } catch (error) {
@@ -230,9 +240,10 @@ export class Reserves {
       args.push(index + 1, acks.length, ...requestsOf(acks).map(tokenOf));
     });
     const run = this.#commits.withReserve(queues, claim);
+    const purpose = carried.length > 0 ? 'settlement' : 'reserve';
     let reply: ManyReply;
     try {
-      reply = await this.#keyspace.runOnMany('reserveMany', queues, args, carried.length > 0, run);
+      reply = await this.#keyspace.runOnMany('reserveMany', queues, args, purpose, run);
     } catch (error) {
       for (const { queue, acks } of carried) this.#settleWithoutReserve(queue, acks, error);
       if (!isReply(error)) throw error;
