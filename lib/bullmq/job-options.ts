@@ -145,7 +145,7 @@ export const MAX_NOTE_BYTES = 256 * 1_024;
 export function assertFits(call: string, text: string): void {
   if (Buffer.byteLength(text) <= MAX_NOTE_BYTES) return;
   throw new InvalidQueueArgumentException(
-    `${call}: the value has more than ${MAX_NOTE_BYTES} bytes. QueueBinding it elsewhere and pass a reference.`,
+    `${call}: the value has more than ${MAX_NOTE_BYTES} bytes. Store it elsewhere and pass a reference.`,
   );
 }
 

@@ -16,6 +16,7 @@ import {
   unsupported,
   USE_FLOWS,
 } from './job-options.js';
+import { assertNotMissing, showMissingData, showMissingResult } from './missing-data.js';
 import type { QueueBase } from './queue-base.js';
 import type { QueueEvents } from './queue-events.js';
 import { releaseOriginal } from './remove-jobs.js';
@@ -254,9 +255,10 @@ export class Job<
 
   /** Later attempts and reads get this data. */
   async updateData(data: Data): Promise<void> {
+    assertNotMissing(data);
     const text = JSON.stringify(data) ?? '{}';
     assertFits('updateData()', JSON.stringify(text));
-    Object.defineProperty(this, 'data', { value: data, enumerable: true, writable: true });
+    this.data = data;
     await this.#annotate('updateData', text.length, () => ({ data: text }), markNotes);
   }
 
@@ -450,14 +452,7 @@ export async function loadJob(queue: QueueBase, binding: QueueBinding, entry: Jo
     job.stacktrace = failure?.stack ? [failure.stack] : [];
     job.attemptsMade = job.attemptsStarted = notes?.attemptsMade ?? record?.attempts ?? 1;
   }
-  if ((entry.args ?? notes?.data) === undefined)
-    Object.defineProperty(job, 'data', { enumerable: false, get: throwWithoutData });
+  if ((entry.args ?? notes?.data) === undefined) showMissingData(job);
+  if (state === 'completed' && record?.error) showMissingResult(job);
   return job;
-}
-
-function throwWithoutData(): never {
-  throw unsupported(
-    'Reading the data of this job',
-    'It waits in a broker or an outbox, or it finished with more than 256 KiB. Read the data in the processor.',
-  );
 }

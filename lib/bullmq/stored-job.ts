@@ -13,6 +13,7 @@ import {
   unsupported,
   USE_FLOWS,
 } from './job-options.js';
+import { assertNotMissing } from './missing-data.js';
 
 export interface SourceJob {
   readonly name: string;
@@ -118,6 +119,7 @@ export function storedJobOf(
   const { name, data = {}, attemptsMade = 0 } = source;
   const opts = checkedOptions(call, source.opts ?? {});
   if (opts.parent && !source.flow) throw unsupported(`${call}: the option parent`, USE_FLOWS);
+  assertNotMissing(data);
   const text = JSON.stringify(data) ?? '{}';
   if (opts.sizeLimit && Buffer.byteLength(text) > opts.sizeLimit)
     throw new InvalidQueueArgumentException(

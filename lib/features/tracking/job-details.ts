@@ -1,7 +1,7 @@
 import * as v from 'valibot';
-import type { JobBody, WireObject } from '../../contract/index.js';
+import { type JobBody, MAX_STATE_BYTES, type WireObject } from '../../contract/index.js';
 import { hasSensitiveArgs, type JobDefinition, secretsOf } from '../../jobs/index.js';
-import { displayed, redactor, storable } from '../../queue/index.js';
+import { displayed, redactor, storable, type StoredResult } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import {
   type JobRecord,
@@ -17,6 +17,10 @@ const MAX_LINE_LENGTH = 1_000;
 const MAX_LOG_LENGTH = 16_384;
 const MAX_FAILURES = 10;
 const MAX_ARGS_BYTES = 256 * 1_024;
+/** The rest of a record is for its log, progress, errors and metadata. */
+const MAX_ARGS_AND_RESULT_BYTES = MAX_STATE_BYTES - 192 * 1_024;
+/** A result can be stored twice: exactly, and for display. */
+const MAX_STORED_RESULT_BYTES = 512 * 1_024;
 
 /** One attempt of a tracked job. */
 export interface JobAttempt {
@@ -118,9 +122,15 @@ export function failuresAfter(
   return [...failures, { attempts, worker, startedAt, finishedAt, error }].slice(-MAX_FAILURES);
 }
 
-/** Returns the arguments that the history keeps, if any. */
-export function keptArgs({ track, args }: JobBody): WireObject | undefined {
-  return track?.args && Buffer.byteLength(JSON.stringify(args)) <= MAX_ARGS_BYTES ? args : undefined;
+/** Returns the arguments that the history keeps, if any. Without `result`, it leaves room for the largest one. */
+export function keptArgs({ track, args, metadata }: JobBody, result?: StoredResult): WireObject | undefined {
+  if (!track?.args) return undefined;
+  const bytes = Buffer.byteLength(JSON.stringify(args));
+  if (bytes <= MAX_ARGS_BYTES) return args;
+  // The BullMQ classes read and retry a completed job from its record, so their jobs get all of its room.
+  if (metadata['bullmq'] === undefined) return undefined;
+  const resultBytes = result ? Buffer.byteLength(JSON.stringify(result)) : MAX_STORED_RESULT_BYTES;
+  return bytes + resultBytes <= MAX_ARGS_AND_RESULT_BYTES ? args : undefined;
 }
 
 /** A record outlives its job's arguments, so a reader could no longer tell a sensitive value in its metadata or group. */
