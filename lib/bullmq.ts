@@ -2,6 +2,7 @@ export type { ConnectionOptions, QueueBaseOptions, RedisOptions } from './bullmq
 export { DelayedError, RateLimitError, UnrecoverableError, WaitingError } from './bullmq/errors.js';
 export * from './bullmq/constants.js';
 export * from './bullmq/helpers.js';
+export type * from './bullmq/telemetry-types.js';
 export type * from './bullmq/type-names.js';
 export type { RetryOptions } from './bullmq/retry-jobs.js';
 export {
@@ -29,6 +30,7 @@ export type {
   FlowJob,
   FlowJob as FlowChildJob,
   FlowOpts,
+  FlowProducerOptions,
   JobNode,
   NodeOpts,
 } from './bullmq/flow-producer.js';

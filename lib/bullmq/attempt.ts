@@ -7,11 +7,13 @@ import { CALL_BYTES, UNORDERED } from './calls.js';
 import { isNamed, UnrecoverableError, warnOnce } from './errors.js';
 import { type JobEntry, entryOfBody } from './find-jobs.js';
 import { assertChildrenDone } from './flow-children.js';
+import type { AttemptEnd } from './job-meter.js';
 import { type Keep, keepOf, lastFitting, processors } from './job-options.js';
 import { type Activity, type Job, jobOf } from './job.js';
 import type { QueueBase } from './queue-base.js';
 import { advanceScheduler } from './schedulers.js';
 import type { FinishedStatus, Notes, QueueBinding } from './queue-binding.js';
+import type { OpenSpan } from './tracing.js';
 import type { Processor, WorkerOptions } from './worker-options.js';
 
 /** What an attempt needs of its `Worker`. */
@@ -47,6 +49,8 @@ export class Attempt implements Activity {
   controller: AbortController | undefined;
   #reject: ((error: Error) => void) | undefined;
   isAbandoned = false;
+  /** It lasts from the start of the processor until the delivery is settled. */
+  span: OpenSpan | undefined;
 
   constructor(
     private readonly owner: Owner,
@@ -96,6 +100,26 @@ export class Attempt implements Activity {
     this.#reject?.(new DeferJobException(0));
   }
 
+  /** Emits the outcome on the worker. Its listeners run in the attempt's span. */
+  emitOutcome(event: FinishedStatus): void {
+    const { owner, job, failure } = this;
+    if (job === undefined) return;
+    owner.jobMeter?.countAttempt(job, this.#endOf(event));
+    this.span?.recordOutcome(job, this.result, failure);
+    const detail: unknown = event === 'completed' ? job.returnvalue : failure?.error;
+    this.#inSpan(() => owner.emit(event, job, detail, 'active'));
+  }
+
+  #endOf(event: FinishedStatus): AttemptEnd {
+    const retryMs = this.failure?.retryMs ?? null;
+    if (retryMs === null) return event;
+    return retryMs > 0 ? 'delayed' : 'retried';
+  }
+
+  #inSpan<T>(work: () => T): T {
+    return this.span ? this.span.within(work) : work();
+  }
+
   async #run(processor: Processor, data: unknown): Promise<unknown> {
     const { owner, entry } = this;
     const stalls = this.delivered.attempts - 1 - (this.notes.spent ?? 0);
@@ -111,11 +135,12 @@ export class Attempt implements Activity {
     job.setActivity(this);
     const signal = processor.length > 2 ? this.#signal() : undefined;
     owner.emit('active', job, 'waiting');
+    this.span = owner.tracing?.startAttempt(owner, job);
     processors.running += 1;
     try {
       this.#assertMayStart(job, stalls);
       if (entry.label.flow?.failsWithChild) await assertChildrenDone(this.binding, entry);
-      const returned: unknown = await processor(job, job.token, signal);
+      const returned: unknown = await this.#inSpan(() => processor(job, job.token, signal));
       if (hasObservable(returned)) warnOnce(notSubscribed(`The processor of the queue "${owner.name}"`));
       if (this.dueAt === undefined) {
         this.result = JSON.stringify(returned) ?? 'null';
@@ -139,6 +164,7 @@ export class Attempt implements Activity {
     }
     const delay = Math.max(this.dueAt - Date.now(), 0);
     await this.#note(job, { delay, spent: this.#spentByDeferral });
+    owner.jobMeter?.countAttempt(job, this.dueAt > 0 ? 'delayed' : 'waiting');
     throw new DeferJobException(delay / 1_000);
   }
 

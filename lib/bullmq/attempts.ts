@@ -174,6 +174,7 @@ export class Attempts implements Feature, DeliveryScopes {
         this.running.delete(attempt as Attempt);
         this.admit();
         this.options.onEnd();
+        attempt?.span?.endAttempt();
         return scope?.dispose() ?? NOTHING_TO_DISPOSE;
       },
     };
@@ -239,7 +240,7 @@ export class Attempts implements Feature, DeliveryScopes {
         this.owner.emitAsError,
       );
     if (verdict.action !== 'succeed' && verdict.action !== 'fail') {
-      if (attempt.failure) this.owner.emit('failed', attempt.job, attempt.failure.error, 'active');
+      if (attempt.failure) attempt.emitOutcome('failed');
       return undefined;
     }
     const state = verdict.action === 'fail' ? 'failed' : 'completed';
@@ -280,7 +281,8 @@ export class Attempts implements Feature, DeliveryScopes {
     });
   }
 
-  #announce({ job, entry, result, failure }: Attempt, state: FinishedStatus): void {
+  #announce(attempt: Attempt, state: FinishedStatus): void {
+    const { job, entry, result, failure } = attempt;
     const text = state === 'completed' ? result : (job?.failedReason ?? errorText(failure?.error).message);
     const { events } = this.binding;
     events.publish('outcome', null, [
@@ -296,6 +298,6 @@ export class Attempts implements Feature, DeliveryScopes {
     else job.failedReason = text;
     if (state === 'failed' && job.attemptsMade >= (job.opts.attempts ?? 0))
       events.publish('retries-exhausted', entry.id, { attemptsMade: String(job.attemptsMade) });
-    this.owner.emit(state, job, state === 'completed' ? job.returnvalue : failure?.error, 'active');
+    attempt.emitOutcome(state);
   }
 }

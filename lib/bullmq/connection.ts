@@ -13,6 +13,7 @@ import type { QueueConnections } from '../module/queue-module-options.js';
 import { warnOnce } from './errors.js';
 import { unsupported } from './job-options.js';
 import { QueueBinding } from './queue-binding.js';
+import type { Telemetry } from './telemetry-types.js';
 
 /** The default type of data and results. Programs that are written for BullMQ rely on it being `any`. */
 // oxlint-disable-next-line typescript/no-explicit-any
@@ -35,6 +36,8 @@ export interface QueueBaseOptions {
   connection: ConnectionOptions;
   /** Separates queues of the same name. It becomes a part of the queue's native name. */
   prefix?: string;
+  /** Records spans and metrics. Pass `new BullMQOtel()` of the package `bullmq-otel`. */
+  telemetry?: Telemetry;
   skipVersionCheck?: boolean;
   skipWaitingForReady?: boolean;
 }

@@ -38,15 +38,7 @@ export const WAITING_CHILDREN_ERROR = 'bullmq:movedToWaitingChildren';
 /** The default message of `WaitingError`. */
 export const WAITING_ERROR = 'bullmq:movedToWait';
 
-// The rest have no meaning for our classes. They exist so that a program that imports them from BullMQ still starts.
-
-/** The kinds of Redis connections. This package does not use them. */
-export enum ClientType {
-  blocking = 'blocking',
-  normal = 'normal',
-}
-
-/** The kinds of spans. This package does not use them. */
+/** The kinds of spans. */
 export enum SpanKind {
   INTERNAL,
   SERVER,
@@ -55,7 +47,7 @@ export enum SpanKind {
   CONSUMER,
 }
 
-/** The names of BullMQ's OpenTelemetry metrics. This package does not use them. */
+/** The names of BullMQ's OpenTelemetry metrics. */
 export enum MetricNames {
   QueueJobsCount = 'bullmq.queue.jobs',
   JobsCompleted = 'bullmq.jobs.completed',
@@ -68,7 +60,7 @@ export enum MetricNames {
   JobsAdded = 'bullmq.jobs.added',
 }
 
-/** The attributes of BullMQ's spans. This package does not use them. */
+/** The attributes of BullMQ's spans. */
 export enum TelemetryAttributes {
   QueueName = 'bullmq.queue.name',
   QueueOperation = 'bullmq.queue.operation',
@@ -109,6 +101,14 @@ export enum TelemetryAttributes {
   JobStatus = 'bullmq.job.status',
   JobState = 'bullmq.job.state',
   QueueCleanCount = 'bullmq.queue.clean.count',
+}
+
+// The rest have no meaning for our classes. They exist so that a program that imports them from BullMQ still starts.
+
+/** The kinds of Redis connections. This package does not use them. */
+export enum ClientType {
+  blocking = 'blocking',
+  normal = 'normal',
 }
 
 /** The messages to a sandbox. This package does not use them. */

@@ -13,6 +13,12 @@ import { QueueBase } from './queue-base.js';
 import { Queue, type QueueOptions } from './queue.js';
 import { QueueBinding } from './queue-binding.js';
 import { storedJobOf } from './stored-job.js';
+import type { JobsAddedMetricAttributes } from './telemetry-types.js';
+
+/** The options of `FlowProducer`. */
+export interface FlowProducerOptions extends QueueBaseOptions {
+  jobsAddedMetricAttributes?: JobsAddedMetricAttributes;
+}
 
 /** A job that runs after its children. */
 export interface FlowJob {
@@ -50,14 +56,14 @@ const NOT_IN_FLOWS = ['parent', 'deduplication', 'transaction', 'repeat'] as con
  * @publicApi
  */
 export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
-  readonly opts: QueueBaseOptions;
+  readonly opts: FlowProducerOptions;
   /** The returned jobs make their calls through these. */
   readonly #queues = new Map<string, Queue>();
 
-  constructor(opts?: QueueBaseOptions);
+  constructor(opts?: FlowProducerOptions);
   /** Version 0.3.0 declared this type. */
   constructor(opts?: unknown);
-  constructor(given?: QueueBaseOptions) {
+  constructor(given?: FlowProducerOptions) {
     const opts = { prefix: 'bull', ...given, connection: given?.connection ?? {} };
     super('flow-producer', opts);
     this.opts = opts;
@@ -65,11 +71,18 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
 
   /** Stores the whole tree or none of it. If a `jobId` is taken, it throws unless every job of the tree exists. */
   async add(flow: FlowJob, opts?: FlowOpts): Promise<JobNode> {
-    return (await this.addBulk([flow], opts))[0] as JobNode;
+    const span = this.tracing?.startFlow(flow.queueName, flow.name);
+    const [root] = await (span ? span.around(() => this.#add([flow], opts)) : this.#add([flow], opts));
+    return root as JobNode;
   }
 
   /** Checks all trees, and then stores one after another. */
   async addBulk(flows: FlowJob[], opts?: FlowOpts): Promise<JobNode[]> {
+    const span = this.tracing?.startFlows(flows.map(({ name }) => name));
+    return span ? span.around(() => this.#add(flows, opts)) : this.#add(flows, opts);
+  }
+
+  async #add(flows: FlowJob[], opts: FlowOpts | undefined): Promise<JobNode[]> {
     if (this.closing) throw new Error('Connection is closed.');
     const trees = flows.map((flow) => this.#treeOf(flow, opts));
     const addTrees = addingTrees(trees);
@@ -87,7 +100,9 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
         throw unsupported('FlowProducer on a broker', 'Use the native queue.flow().');
       await addTrees(binding, bindings);
     });
-    return trees.map(({ root }) => root);
+    const roots = trees.map(({ root }) => root);
+    this.jobMeter?.countAdded(roots.flatMap(jobsIn), this.opts.jobsAddedMetricAttributes);
+    return roots;
   }
 
   /** As in BullMQ, it returns undefined for an unknown job. */
@@ -133,7 +148,9 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
       const index = members.length + sizeOf(node) - 1;
       const [id, after] = [memberIdOf(treeId, index), [] as number[]];
       const self = { id: given.jobId || id, queue: queue.qualifiedName };
-      const children = node.children?.map((child) => visit(child, self, after)) ?? [];
+      const span = this.tracing?.startNode(queueName, name, self.id);
+      const visitChildren = (): JobNode[] => node.children?.map((child) => visit(child, self, after)) ?? [];
+      const children = span ? span.aroundSync(visitChildren) : visitChildren();
       const failsWithChild = children.some(({ job }) => job.opts.failParentOnFailure);
       const flow = {
         queueName,
@@ -141,7 +158,7 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
         isParent: after.length > 0,
         failsWithChild,
       };
-      const opts = { ...given, ...(parent && { parent }) };
+      const opts = { ...(span ? span.propagate(given) : given), ...(parent && { parent }) };
       const form = storedJobOf(queue.nativeName, { name, data, opts, timestamp, flow });
       assertAddable(given);
       const option = failureOptionOf(given);
@@ -165,6 +182,10 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
     };
     return { id: treeId, members, root: visit(root) };
   }
+}
+
+function jobsIn({ job, children = [] }: JobNode): Job[] {
+  return [job, ...children.flatMap(jobsIn)];
 }
 
 function sizeOf({ children }: FlowJob): number {

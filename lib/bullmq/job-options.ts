@@ -49,12 +49,14 @@ export interface JobsOptions extends DefaultJobOptions, Partial<Record<FailureOp
   repeat?: RepeatOptions;
   /** The due time of a job whose scheduler has a pattern. */
   prevMillis?: number;
+  /** `metadata` is the context of the job's parent span. With `omitContext`, the producer's context is not stored. */
+  telemetry?: { metadata?: string; omitContext?: boolean };
   /** An open database transaction. The job is stored only if it commits. BullMQ has no such option. */
   transaction?: unknown;
 }
 
 /** The options of the jobs of a job scheduler. */
-export type JobSchedulerTemplateOptions = Omit<DefaultJobOptions, 'delay'>;
+export type JobSchedulerTemplateOptions = Omit<DefaultJobOptions, 'delay'> & Pick<JobsOptions, 'telemetry'>;
 
 /** When a job scheduler is due. Set either `pattern` or `every`. */
 export interface RepeatOptions {
@@ -101,7 +103,6 @@ const UNSUPPORTED = new Map(
   Object.entries({
     lifo: 'Give the other jobs a priority, which makes them run later.',
     debounce: 'Use deduplication, as in BullMQ 6.',
-    telemetry: 'Use the telemetry of native jobs (docs/operations/observability.md).',
     continueParentOnFailure: 'Use ignoreDependencyOnFailure or failParentOnFailure.',
   }),
 );

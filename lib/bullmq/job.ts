@@ -22,6 +22,7 @@ import type { QueueEvents } from './queue-events.js';
 import { releaseOriginal } from './remove-jobs.js';
 import { resetsOf, retryJob, type RetryOptions } from './retry-jobs.js';
 import type { FinishedStatus, JobProgress, JobState, Notes, QueueBinding } from './queue-binding.js';
+import { withShownContext } from './stored-context.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
 import { waitForJob } from './wait-for-job.js';
 
@@ -98,6 +99,7 @@ export class Job<
     super(opts);
     markTarget(this);
     this.#queue = queue;
+    this.opts = withShownContext(opts);
     this.delay = opts.delay as number;
     this.priority = opts.priority ?? 0;
     this.timestamp = opts.timestamp || Date.now();

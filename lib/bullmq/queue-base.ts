@@ -6,16 +6,19 @@ import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
 import { type Place, READING, type Scope, WHOLE_QUEUE } from './calls.js';
 import { type QueueBaseOptions, type RedisOptions, shareBinding, type Untyped } from './connection.js';
+import { JobMeter } from './job-meter.js';
 import { unsupported } from './job-options.js';
 import { openRedisClient } from './redis-client.js';
 import type { QueueBinding } from './queue-binding.js';
 import { queueNameOf } from './stored-job.js';
-import { rejectMembers, USE_MONITORING } from './unsupported.js';
+import { Tracing } from './tracing.js';
+import { rejectMembers } from './unsupported.js';
 
 /** The last three ask for what these classes do anyway. */
 export const BASE_OPTIONS = [
   'connection',
   'prefix',
+  'telemetry',
   'sharedConnection',
   'skipVersionCheck',
   'skipWaitingForReady',
@@ -38,6 +41,10 @@ export abstract class QueueBase<
   closing: Promise<void> | undefined;
   /** @internal */
   readonly closeController = new AbortController();
+  /** @internal */
+  readonly tracing: Tracing | undefined;
+  /** @internal */
+  readonly jobMeter: JobMeter | undefined;
   readonly #shared: ReturnType<typeof shareBinding>;
   readonly #connection: RedisOptions;
   readonly #calls = new InFlight();
@@ -51,7 +58,11 @@ export abstract class QueueBase<
     if (typeof name !== 'string' || name === '')
       throw new InvalidQueueArgumentException('Queue name must be provided');
     if (name.includes(':')) throw new InvalidQueueArgumentException('Queue name cannot contain :');
-    if (Reflect.get(opts, 'telemetry')) throw unsupported('The option telemetry', USE_MONITORING);
+    const { telemetry } = opts;
+    if (telemetry && !(telemetry.tracer && telemetry.contextManager))
+      throw new InvalidQueueArgumentException(
+        'The option telemetry needs a tracer and a contextManager. Pass new BullMQOtel() of the package bullmq-otel.',
+      );
     if (Reflect.get(opts, 'settings')?.repeatStrategy)
       throw unsupported('repeatStrategy', 'Use a cron pattern or every.');
     if (typeof opts.connection === 'string') throw unsupported('A string as connection', 'Pass { url }.');
@@ -59,6 +70,8 @@ export abstract class QueueBase<
     this.name = name;
     this.qualifiedName = `${prefix}:${name}`;
     this.nativeName = queueNameOf(name, prefix);
+    this.tracing = telemetry ? new Tracing(telemetry, name) : undefined;
+    this.jobMeter = telemetry?.meter ? new JobMeter(telemetry.meter, this.emitAsError) : undefined;
     this.#connection = opts.connection ?? {};
     this.#shared = shareBinding(this.#connection, this.nativeName, lockMs);
     // Every call rejects with an error of the opening.

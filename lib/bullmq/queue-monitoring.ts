@@ -1,7 +1,7 @@
 import type { QueueBaseOptions, Untyped } from './connection.js';
 import { rangeOf } from './find-jobs.js';
 import { QueueGetters } from './queue-getters.js';
-import type { FinishedStatus } from './queue-binding.js';
+import type { FinishedStatus, JobType } from './queue-binding.js';
 import { counting, type Metrics, reportsOf } from './worker-report.js';
 
 /** The result of `getMeta()`. `max` and `duration` are the global rate limit. */
@@ -53,6 +53,13 @@ export abstract class QueueMonitoring<
         `bullmq_job_${state}_total{${labelsOf()}} ${meta.count}`,
       ]),
     ].join('\n');
+  }
+
+  /** Like `getJobCounts()`. It also records the counts with the meter of the option `telemetry`. */
+  async recordJobCountsMetric(...types: JobType[]): Promise<Record<string, number>> {
+    const counts = await this.getJobCounts(...types);
+    this.jobMeter?.recordCounts(this.name, counts);
+    return counts;
   }
 
   /** `addr` is a host name and a process id. A worker that has crashed stays listed for up to 30 seconds. */

@@ -10,9 +10,9 @@ import {
   type JobSchedulerJson,
   listSchedulers,
   removeScheduler,
+  type Upsert,
   upsertScheduler,
 } from './schedulers.js';
-import type { SourceScheduler } from './stored-scheduler.js';
 
 /** A job scheduler, as BullMQ 5 lists its repeatable jobs. */
 export interface RepeatableJob extends Pick<JobSchedulerJson, 'key' | 'name' | 'id' | 'next'> {
@@ -59,7 +59,11 @@ export abstract class QueueSchedulers<
     repeat: RepeatOptions,
     template?: { name?: Name; data?: Data; opts?: JobSchedulerTemplateOptions },
   ): Promise<JobOfQueue> {
-    return this.storeScheduler({ id, repeat, template }, false);
+    if (!this.tracing) return this.storeScheduler({ id, repeat, template });
+    const opts = { ...this.jobsOpts, ...template?.opts };
+    return this.tracing.upsertScheduler(id, template?.name ?? id, opts, (telemetry) =>
+      this.storeScheduler({ id, repeat, template, telemetry }),
+    );
   }
 
   getJobScheduler(id: string): Promise<JobSchedulerJson<Data> | undefined> {
@@ -95,23 +99,31 @@ export abstract class QueueSchedulers<
   }
 
   /** @internal */
-  protected addRepeatable(name: Name, data: Data, { jobId, ...opts }: JobsOptions): Promise<JobOfQueue> {
+  protected addRepeatable(
+    name: Name,
+    data: Data,
+    { jobId, telemetry, ...opts }: JobsOptions,
+  ): Promise<JobOfQueue> {
     const repeat = { ...opts.repeat, ...(jobId && { jobId }) };
-    return this.storeScheduler(
-      { id: repeatKeyOf(name, repeat), repeat, template: { name, data, opts } },
-      true,
-    );
+    return this.storeScheduler({
+      id: repeatKeyOf(name, repeat),
+      repeat,
+      template: { name, data, opts },
+      telemetry,
+      isRepeatable: true,
+    });
   }
 
   /** @internal */
-  protected async storeScheduler({ id, repeat, template }: SourceScheduler, isRepeatable: boolean) {
+  protected async storeScheduler(given: Omit<Upsert, 'calledAt'>) {
+    const { id, repeat, template, isRepeatable = false } = given;
     const opts = { ...this.jobsOpts, ...template?.opts };
     const problem =
       isRepeatable && opts.transaction
         ? 'add(): repeat cannot be part of a transaction. Add the job after the commit.'
         : problemOf(repeat, isRepeatable);
     if (problem) throw new InvalidQueueArgumentException(problem);
-    const source = { id, repeat, template: { ...template, opts }, isRepeatable, calledAt: Date.now() };
+    const source = { ...given, template: { ...template, opts }, calledAt: Date.now() };
     return this.withStore(
       (binding) => upsertScheduler(this, binding, source),
       scopeOf(id),

@@ -19,11 +19,14 @@ import { retryingJobs } from './retry-jobs.js';
 import { restoreNextJob } from './schedulers.js';
 import type { FinishedStatus, JobProgress, JobType } from './queue-binding.js';
 import { digestOf, type SourceJob, storedJobOf } from './stored-job.js';
+import type { JobsAddedMetricAttributes } from './telemetry-types.js';
+import { QUEUE_CALLS, traceCalls } from './tracing.js';
 import { rejectMembers, USE_MONITORING, warnOfUnused } from './unsupported.js';
 
 /** The options of `Queue`. */
 export interface QueueOptions extends QueueBaseOptions {
   defaultJobOptions?: DefaultJobOptions;
+  jobsAddedMetricAttributes?: JobsAddedMetricAttributes;
   skipMetasUpdate?: boolean;
   /** It has no effect. */
   streams?: { events: { maxLen: number } };
@@ -49,6 +52,7 @@ type FieldOf<Given, Field extends keyof Job, Otherwise> = 0 extends 1 & Given
 
 /** `@nestjs/bullmq` passes its own options on. */
 const NEST_OPTIONS = ['name', 'configKey', 'processors', 'forceDisconnectOnShutdown', 'extraOptions'];
+const OWN_OPTIONS = ['defaultJobOptions', 'jobsAddedMetricAttributes', 'skipMetasUpdate'];
 const TIME = finite('a number of milliseconds', -Infinity);
 
 /**
@@ -71,7 +75,7 @@ export class Queue<
     super(name, opts);
     this.opts = { prefix: 'bull', ...opts };
     this.jobsOpts = opts.defaultJobOptions ?? {};
-    warnOfUnused('Queue', opts, [...BASE_OPTIONS, ...NEST_OPTIONS, 'defaultJobOptions', 'skipMetasUpdate']);
+    warnOfUnused('Queue', opts, [...BASE_OPTIONS, ...NEST_OPTIONS, ...OWN_OPTIONS]);
   }
 
   get defaultJobOptions(): JobsOptions {
@@ -79,7 +83,12 @@ export class Queue<
   }
 
   /** For a duplicate, it stores nothing and returns a job with the id of the original. */
-  async add(name: Name, data: Data, opts?: JobsOptions): Promise<Job<Data, Result, Name>> {
+  add(name: Name, data: Data, opts?: JobsOptions): Promise<Job<Data, Result, Name>> {
+    if (this.tracing) return this.tracing.add(name, opts, (traced) => this.#addOne(name, data, traced));
+    return this.#addOne(name, data, opts);
+  }
+
+  async #addOne(name: Name, data: Data, opts?: JobsOptions): Promise<Job<Data, Result, Name>> {
     if (opts?.repeat) return this.addRepeatable(name, data, opts);
     const [job] = await this.#add('add()', [{ name, data, opts }]);
     this.emit('waiting', job);
@@ -87,6 +96,7 @@ export class Queue<
   }
 
   addBulk(jobs: { name: Name; data: Data; opts?: JobsOptions }[]): Promise<Job<Data, Result, Name>[]> {
+    if (this.tracing) return this.tracing.addBulk(jobs, (traced) => this.#add('addBulk()', traced));
     return this.#add('addBulk()', jobs);
   }
 
@@ -105,12 +115,14 @@ export class Queue<
       return form;
     });
     const ids = await this.useBinding((binding) => addJobs(binding, forms, transaction));
-    return forms.map(({ label }, index) => {
+    const added = forms.map(({ label }, index) => {
       const { name, data } = jobs[index] as SourceJob;
       const job = new Job<Data, Result, Name>(this, name as Name, data as Data, label.opts, ids[index]);
       job.timestamp = label.opts.timestamp || (label.timestamp as number);
       return job;
     });
+    this.jobMeter?.countAdded(added, this.opts.jobsAddedMetricAttributes);
+    return added;
   }
 
   /** Returns 0 if the job is active, and otherwise 1. */
@@ -257,9 +269,10 @@ async function deleteRecord<Value>(records: Records<Value>, id: string): Promise
   return Number(view.record !== null);
 }
 
+traceCalls(Queue, QUEUE_CALLS);
 allowProxies(Queue);
 rejectMembers(Queue, {
-  'getQueueEvents() recordJobCountsMetric()': USE_MONITORING,
+  'getQueueEvents()': USE_MONITORING,
   'getDebounceJobId() removeDebounceKey()': 'Use getDeduplicationJobId() and removeDeduplicationKey().',
   'trimEvents() removeDeprecatedPriorityKey() removeOrphanedJobs()':
     'There is no such data, so remove the call.',

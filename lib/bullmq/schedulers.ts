@@ -7,11 +7,12 @@ import { checkPush, requestOf, templateOf } from '../queue/index.js';
 import { CLOCK_TOLERANCE_MS, dueAtTime, type JobTemplate } from '../state/index.js';
 import type { Untyped } from './connection.js';
 import { type JobEntry, entryOfBody } from './find-jobs.js';
-import type { JobSchedulerTemplateOptions, RepeatOptions } from './job-options.js';
+import type { JobSchedulerTemplateOptions, JobsOptions, RepeatOptions } from './job-options.js';
 import { type Job, jobOf } from './job.js';
 import type { QueueBase } from './queue-base.js';
 import { deleteRecords } from './remove-jobs.js';
 import type { Notes, QueueBinding } from './queue-binding.js';
+import { withShownContext } from './stored-context.js';
 import { labelOf, scheduleNameOf, storedJobOf } from './stored-job.js';
 import { recordsOf, type SourceScheduler, storedSchedulerOf } from './stored-scheduler.js';
 import * as schedules from '../features/schedules/index.js';
@@ -33,10 +34,19 @@ export interface Upsert extends SourceScheduler {
   readonly calledAt: number;
   /** The option `repeat` of BullMQ 5 counts an interval from 1970, and does not start at once. */
   readonly isRepeatable?: boolean;
+  /** Each job passes this context on to the next. It stays out of the template, which it would change at every upsert. */
+  readonly telemetry?: JobsOptions['telemetry'];
 }
 
 /** `now` is the store's time, and `at` follows the clock of this process. `dueAt` is for a job that was moved. */
-type Run = Readonly<{ id: string; at: number; dueAt?: number; repeat: RepeatOptions; now: number }>;
+type Run = Readonly<{
+  id: string;
+  at: number;
+  dueAt?: number;
+  repeat: RepeatOptions;
+  now: number;
+  telemetry: JobsOptions['telemetry'];
+}>;
 
 const CALL = 'upsertJobScheduler()';
 
@@ -91,6 +101,7 @@ export async function upsertScheduler(queue: QueueBase, binding: QueueBinding, s
       at,
       now,
       repeat: { ...given, ...repeat, count },
+      telemetry: source.telemetry,
     });
     job = added?.job;
     return added?.state ?? (stored ? state : undefined);
@@ -122,7 +133,7 @@ async function withRun(
   run: Run,
   notes?: Notes,
 ) {
-  const { id, at, repeat, now, dueAt } = run;
+  const { id, at, repeat, now, dueAt, telemetry } = run;
   const { connection } = binding;
   const plan = newestPlan(state);
   if (!state.template || at > (plan.endAt ?? Number.MAX_VALUE) || schedules.runsLeft(state, plan) <= 0)
@@ -133,7 +144,12 @@ async function withRun(
   const delay = Math.max(dueAt === undefined ? at - timestamp : dueAt - now, 0);
   const isPushed = pushesAhead(binding, state) || (delay === 0 && !state.paused);
   const own = { delay, timestamp, repeat, ...(repeat.pattern && { prevMillis: at }) };
-  const opts = { ...entry.label.opts, ...own, ...(isPushed && { jobId }) };
+  const opts = {
+    ...withShownContext(entry.label.opts),
+    ...own,
+    ...(telemetry && { telemetry }),
+    ...(isPushed && { jobId }),
+  };
   const shownId = isPushed ? jobId : schedules.firingId(connection.name, name, at);
   const job = jobOf(queue, { ...entry, id: shownId, label: { ...entry.label, opts } }, notes ?? {});
   if (!isPushed) return { job, state };
@@ -193,7 +209,7 @@ export async function advanceScheduler(
       Math.max(latest.at, Date.now() - (own.every ? 1 : 0), (newestPlan(state).startAt ?? 0) - 1),
     );
     const repeat = { ...own, count: (own.count ?? 0) + 1 };
-    added = await withRun(queue, binding, state, { id, at, repeat, now });
+    added = await withRun(queue, binding, state, { id, at, repeat, now, telemetry: job.opts.telemetry });
     return added?.state ?? state;
   });
   announce(binding, added?.job);
@@ -217,7 +233,8 @@ export async function restoreNextJob(
     const state = await schedules.withdrawLatest(binding.connection.feature(Tracker), stored);
     cleared = state === stored ? undefined : latestOf(stored);
     const repeat = label.opts.repeat ?? repeatIn(state.template);
-    const run = cleared && { id, at: cleared.at, dueAt: at, repeat, now };
+    const { telemetry } = withShownContext(label.opts);
+    const run = cleared && { id, at: cleared.at, dueAt: at, repeat, now, telemetry };
     return run && (await withRun(queue, binding, state, run, notes ?? undefined))?.state;
   });
   await forgetCancelled(binding, id, cleared);

@@ -14,6 +14,7 @@ import {
   USE_FLOWS,
 } from './job-options.js';
 import { assertNotMissing } from './missing-data.js';
+import { type StoredOptions, withFittingContext, withStoredContext } from './stored-context.js';
 
 export interface SourceJob {
   readonly name: string;
@@ -30,7 +31,7 @@ export interface SourceJob {
 
 /** What the metadata says about a job. */
 export interface Label {
-  readonly opts: JobsOptions;
+  readonly opts: StoredOptions;
   readonly timestamp?: number | undefined;
   /** Without it, the job shows its native id. */
   readonly id?: string | undefined;
@@ -130,8 +131,8 @@ export function storedJobOf(
   const id = source.id ?? (opts.jobId || undefined);
   const isClassName = typeof name === 'string' && name !== '' && name.isWellFormed();
   const isPlain = mayBePlain && leavesNothing(opts, id);
-  const label: Label = {
-    opts,
+  const label = withFittingContext<Label>({
+    opts: withStoredContext(opts),
     timestamp: source.timestamp,
     id,
     name: isClassName && name.length > 100 ? undefined : String(name ?? ''),
@@ -140,7 +141,7 @@ export function storedJobOf(
     flow: source.flow,
     isText: text.includes('\\ud') || isDeeper(copy, MAX_LEVELS) || undefined,
     serial: isPlain ? undefined : (serial += 1),
-  };
+  });
   const backoff = backoffOf(opts, attemptsMade);
   const delayMs = opts.delay ? opts.delay + (opts.timestamp ? opts.timestamp - Date.now() : 0) : 0;
   const options: PushOptions = {

@@ -3,6 +3,7 @@ import type { DefinedJob } from '../jobs/index.js';
 import { type JobEntry, hasEnded } from './find-jobs.js';
 import type { RepeatOptions } from './job-options.js';
 import type { QueueBinding } from './queue-binding.js';
+import { withFittingContext } from './stored-context.js';
 import { scheduleNameOf, type SourceJob, storedJobOf } from './stored-job.js';
 
 export interface SourceScheduler {
@@ -35,7 +36,7 @@ export function storedSchedulerOf(
     options: {
       ...push,
       job,
-      metadata: { bullmq: JSON.stringify(stored) },
+      metadata: { bullmq: JSON.stringify(withFittingContext(stored)) },
       // BullMQ never has more than one job of a scheduler waiting.
       overlap: 'skip',
       ...(pattern && { cron: pattern, timeZone: tz ?? new Intl.DateTimeFormat().resolvedOptions().timeZone }),

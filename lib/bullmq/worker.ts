@@ -19,6 +19,7 @@ import { NativeHandlers, unlinked } from './native-handlers.js';
 import type { Job } from './public-job.js';
 import { QueueBase } from './queue-base.js';
 import type { JobProgress, QueueBinding } from './queue-binding.js';
+import { traceCalls, WORKER_CALLS } from './tracing.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
 import {
   checkConcurrency,
@@ -307,6 +308,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   }
 }
 
+traceCalls(Worker, WORKER_CALLS);
 allowProxies(Worker);
 rejectMembers(Worker, {
   'getNextJob() processJob() extendJobLocks() startStalledCheckTimer()': USE_PROCESSOR,
