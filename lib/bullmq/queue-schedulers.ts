@@ -37,10 +37,41 @@ function problemOf(
     : 'Either .pattern or .every options must be defined for this repeatable job';
 }
 
+/** The key of a repeatable job before it is hashed. */
+function identityOf(name: string, { jobId, endDate, tz, pattern, every }: RepeatOptions): string {
+  return [name, jobId, endDate ? new Date(endDate).getTime() : '', tz, pattern || every].join(':');
+}
+
 /** The key that BullMQ 5 gives a repeatable job. It is the id of its scheduler, also after an import. */
-function repeatKeyOf(name: string, { key, jobId, endDate, tz, pattern, every }: RepeatOptions): string {
-  const parts = [name, jobId, endDate ? new Date(endDate).getTime() : '', tz, pattern || every];
-  return key ?? createHash('md5').update(parts.join(':')).digest('hex');
+function repeatKeyOf(name: string, repeat: RepeatOptions): string {
+  return repeat.key ?? createHash('md5').update(identityOf(name, repeat)).digest('hex');
+}
+
+/** Earlier versions of BullMQ did not hash a key. An imported repeatable job can still have such a key. */
+function jobIdInKey({ key, name, endDate, tz, pattern, every }: JobSchedulerJson): string | undefined {
+  const before = `${name}:`;
+  const after = ['', endDate, tz, pattern || every].join(':');
+  return key.startsWith(before) && key.endsWith(after) ? key.slice(before.length, -after.length) : undefined;
+}
+
+function repeatableOf(scheduler: JobSchedulerJson): RepeatableJob {
+  const { key, name, endDate = null, tz = null, pattern = null, every, next } = scheduler;
+  const id = scheduler.jobId ?? jobIdInKey(scheduler);
+  return {
+    key,
+    name,
+    ...(id && { id }),
+    endDate,
+    tz,
+    pattern,
+    every: every ? String(every) : null,
+    ...(next && { next }),
+  };
+}
+
+/** Only `getRepeatableJobs()` shows that id. */
+function withoutJobId({ jobId: _jobId, ...scheduler }: JobSchedulerJson): JobSchedulerJson {
+  return scheduler;
 }
 
 const scopeOf = (id: string): Scope => [...SOME_JOBS, [`scheduler:${id}`, 'alone'], ['lookup', 'scheduler']];
@@ -66,13 +97,14 @@ export abstract class QueueSchedulers<
     );
   }
 
-  getJobScheduler(id: string): Promise<JobSchedulerJson<Data> | undefined> {
-    return this.readBinding((binding) => findScheduler(this, binding, id));
+  async getJobScheduler(id: string): Promise<JobSchedulerJson<Data> | undefined> {
+    const found = await this.readBinding((binding) => findScheduler(this, binding, id));
+    return found && withoutJobId(found);
   }
 
   async getJobSchedulers(start = 0, end = -1, asc = false): Promise<JobSchedulerJson<Data>[]> {
     const all = await this.readBinding((binding) => listSchedulers(this, binding));
-    return rangeOf(asc ? all : all.toReversed(), start, end);
+    return rangeOf(asc ? all : all.toReversed(), start, end).map(withoutJobId);
   }
 
   getJobSchedulersCount(): Promise<number> {
@@ -83,15 +115,24 @@ export abstract class QueueSchedulers<
     return this.withStore((binding) => removeScheduler(binding, id), scopeOf(id));
   }
 
-  async getRepeatableJobs(start?: number, end?: number, asc?: boolean): Promise<RepeatableJob[]> {
-    const schedulers = await this.getJobSchedulers(start, end, asc);
-    return schedulers.map(({ key, name, endDate = null, tz = null, pattern = null, every, next }) => {
-      return { key, name, endDate, tz, pattern, every: every ? String(every) : null, ...(next && { next }) };
-    });
+  /** `id` is the `jobId` with which a job was added. */
+  async getRepeatableJobs(start = 0, end = -1, asc = false): Promise<RepeatableJob[]> {
+    const all = await this.readBinding((binding) => listSchedulers(this, binding));
+    return rangeOf(asc ? all : all.toReversed(), start, end).map(repeatableOf);
   }
 
-  removeRepeatable(name: Name, repeat: RepeatOptions, jobId?: string): Promise<boolean> {
-    return this.removeJobScheduler(repeatKeyOf(name, { ...repeat, ...(jobId && { jobId }) }));
+  /** It takes the options of `add()`, or the fields that `getRepeatableJobs()` returns. */
+  removeRepeatable(name: Name, given: RepeatOptions, jobId?: string): Promise<boolean> {
+    const repeat = { ...given, ...(jobId && { jobId }) };
+    if (repeat.key) return this.removeJobScheduler(repeat.key);
+    return this.withStore(async (binding) => {
+      for (const key of [repeatKeyOf(name, repeat), identityOf(name, repeat)])
+        if (await removeScheduler(binding, key)) return true;
+      if (repeat.tz !== 'UTC') return false;
+      // The list shows the option `utc` as a zone, but its key has no zone.
+      const found = await findScheduler(this, binding, repeatKeyOf(name, { ...repeat, tz: '' }));
+      return found?.tz === 'UTC' && removeScheduler(binding, found.key);
+    });
   }
 
   removeRepeatableByKey(key: string): Promise<boolean> {

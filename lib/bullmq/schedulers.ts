@@ -298,6 +298,8 @@ async function jsonOf(
   const latest = latestOf(state);
   const status = latest && (await binding.statuses.read(latest.id)).value;
   const waiting = status && status.startedAt === undefined ? latest : undefined;
+  // Version 0.4.0 stored the `jobId` of a repeatable job only in its runs.
+  const jobId = entry.label.scheduler.jobId ?? labelOf(status?.metadata)?.opts.repeat?.jobId;
   const next = waiting?.at ?? first;
   const { name: jobName, data, opts } = jobOf(queue, entry, {});
   if (opts.attempts === 0) delete opts.attempts;
@@ -306,6 +308,7 @@ async function jsonOf(
     ...(repeat as Partial<JobSchedulerJson>),
     key,
     name: jobName,
+    ...(jobId && { jobId }),
     iterationCount: (state.runs ?? 0) + Number(!waiting && first !== Infinity),
     offset: repeat.every ? repeat.offset || (startAt ?? since) % repeat.every : 0,
     ...(next !== Infinity && { next }),

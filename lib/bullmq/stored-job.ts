@@ -44,7 +44,10 @@ export interface Label {
   readonly hasNotes?: true;
   /** Orders the jobs of one producer that finish in the same millisecond. */
   readonly serial?: number | undefined;
-  readonly scheduler?: { readonly id: string; readonly repeat: RepeatOptions } | undefined;
+  /** `jobId` is that of a repeatable job. Inside `repeat`, it would make the next upsert look like a change. */
+  readonly scheduler?:
+    | { readonly id: string; readonly repeat: RepeatOptions; readonly jobId?: string | undefined }
+    | undefined;
   readonly flow?:
     | { queueName: string; prefix: string; isParent: boolean; failsWithChild: boolean }
     | undefined;

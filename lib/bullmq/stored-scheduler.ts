@@ -30,7 +30,12 @@ export function storedSchedulerOf(
   );
   const repeat = { pattern, every, tz, limit, offset, startDate, endDate };
   const startAt = next ?? startDate ?? (every && offset ? offset : undefined);
-  const stored = { ...label, id: undefined, serial: undefined, scheduler: { id, repeat } };
+  const stored = {
+    ...label,
+    id: undefined,
+    serial: undefined,
+    scheduler: { id, repeat, jobId: given.jobId },
+  };
   return {
     name: scheduleNameOf(queue, id),
     options: {

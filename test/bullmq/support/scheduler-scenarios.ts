@@ -105,7 +105,9 @@ export const repeatScenario: Scenario = async (p) => {
   for (const opts of [{ repeat: LEAP_DAY }, { repeat: ending, jobId: '7' }, { repeat: { every: START } }]) {
     const { id } = await p.queue.add('a', 1, structuredClone(opts));
     await p.queue.add('a', 1, structuredClone(opts));
-    p.see(id, await p.queue.getRepeatableJobs(), await p.queue.getDelayedCount());
+    // Recent versions of BullMQ 5 list no id.
+    const listed = (await p.queue.getRepeatableJobs()).map((each) => ({ ...each, id: undefined }));
+    p.see(id, listed, await p.queue.getDelayedCount());
     p.see(await p.queue.removeRepeatable('b', opts.repeat, opts.jobId));
     p.see(await p.queue.removeRepeatable('a', opts.repeat, opts.jobId), await p.queue.count());
   }
