@@ -10,26 +10,32 @@ export {
   type JobsOptions as BaseJobOptions,
   type JobsOptions as BulkJobOptions,
   type DeduplicationOptions,
+  type DeduplicationOptions as DebounceOptions,
   type DefaultJobOptions,
   type JobSchedulerTemplateOptions,
   type JobsOptions,
   type KeepJobs,
   PRIORITY_LIMIT,
   type RepeatOptions,
+  type RepeatOptions as JobSchedulerRepeatOptions,
 } from './bullmq/job-options.js';
-export { Job, type Job as MinimalJob } from './bullmq/public-job.js';
+export { Job, type Job as MinimalJob, type Job as SandboxedJob } from './bullmq/public-job.js';
 export { NativeHandlers } from './bullmq/native-handlers.js';
 export { useKinetisQueue } from './bullmq/nest.js';
 export { Queue, type QueueListener, type QueueOptions } from './bullmq/queue.js';
+export { type IoredisListener, QueueBase } from './bullmq/queue-base.js';
+export { RedisConnection } from './bullmq/redis-connection.js';
 export { QueueEvents, type QueueEventsListener, type QueueEventsOptions } from './bullmq/queue-events.js';
-export type { RepeatableJob } from './bullmq/queue-schedulers.js';
+export type { AdvancedRepeatOptions, RepeatableJob } from './bullmq/queue-schedulers.js';
 export type { JobSchedulerJson } from './bullmq/schedulers.js';
 export type { FinishedStatus, JobProgress, JobState, JobType } from './bullmq/queue-binding.js';
 export { FlowProducer } from './bullmq/flow-producer.js';
 export type {
   FlowJob,
   FlowJob as FlowChildJob,
+  FlowJob as FlowJobNode,
   FlowOpts,
+  FlowProducerListener,
   FlowProducerOptions,
   JobNode,
   NodeOpts,

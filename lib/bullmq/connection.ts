@@ -28,8 +28,13 @@ export interface RedisOptions {
   [option: string]: Untyped;
 }
 
+/** ioredis and BullMQ 5 allow null as `retryStrategy`, and BullMQ 6 does not. This type fits all three. */
+interface IoredisOptions extends RedisOptions {
+  retryStrategy?: Untyped;
+}
+
 /** Redis settings, an ioredis client, a backend such as `sql({ url })`, or backends by name as for `connectQueue()`. */
-export type ConnectionOptions = RedisOptions | BackendFactory;
+export type ConnectionOptions = RedisOptions | IoredisOptions | BackendFactory;
 
 /** The options that `Queue`, `Worker` and `QueueEvents` share. */
 export interface QueueBaseOptions {
@@ -40,6 +45,9 @@ export interface QueueBaseOptions {
   telemetry?: Telemetry;
   skipVersionCheck?: boolean;
   skipWaitingForReady?: boolean;
+  sharedConnection?: boolean;
+  /** It has no effect. */
+  blockingConnection?: boolean;
 }
 
 export interface SharedClient {

@@ -9,7 +9,7 @@ import { findJob } from './find-jobs.js';
 import { FAILURE_OPTIONS, failureOptionOf, type JobsOptions, unsupported } from './job-options.js';
 import { loadJob } from './job.js';
 import { Job } from './public-job.js';
-import { QueueBase } from './queue-base.js';
+import { clientOwners, type IoredisListener, QueueBase } from './queue-base.js';
 import { Queue, type QueueOptions } from './queue.js';
 import { QueueBinding } from './queue-binding.js';
 import { storedJobOf } from './stored-job.js';
@@ -48,14 +48,19 @@ export interface NodeOpts extends Pick<FlowJob, 'queueName' | 'prefix'> {
   maxChildren?: number;
 }
 
-const NOT_IN_FLOWS = ['parent', 'deduplication', 'transaction', 'repeat'] as const;
+/** The events of a `FlowProducer`. */
+export interface FlowProducerListener extends IoredisListener {
+  error: (error: Error) => void;
+}
+
+const NOT_IN_FLOWS = ['parent', 'deduplication', 'debounce', 'transaction', 'repeat'] as const;
 
 /**
  * BullMQ's `FlowProducer`, for trees whose jobs are all known when they are added.
  *
  * @publicApi
  */
-export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
+export class FlowProducer extends QueueBase<Required<FlowProducerListener>> {
   readonly opts: FlowProducerOptions;
   /** The returned jobs make their calls through these. */
   readonly #queues = new Map<string, Queue>();
@@ -67,6 +72,11 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
     const opts = { prefix: 'bull', ...given, connection: given?.connection ?? {} };
     super('flow-producer', opts);
     this.opts = opts;
+    // Bull Board creates a producer from `queue.client` and never closes it, which would keep the process alive.
+    const ownerClosed = clientOwners.get(opts.connection)?.closeController.signal;
+    ownerClosed?.addEventListener('abort', () => void this.close().catch(this.emitAsError), {
+      signal: this.closeController.signal,
+    });
   }
 
   /** Stores the whole tree or none of it. If a `jobId` is taken, it throws unless every job of the tree exists. */

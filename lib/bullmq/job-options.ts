@@ -45,6 +45,8 @@ export interface JobsOptions extends DefaultJobOptions, Partial<Record<FailureOp
   parent?: { id: string; queue: string };
   jobId?: string;
   deduplication?: DeduplicationOptions;
+  /** BullMQ 5's name for `deduplication`. */
+  debounce?: DeduplicationOptions;
   /** Makes `add()` upsert a job scheduler, as in BullMQ 5. */
   repeat?: RepeatOptions;
   /** The due time of a job whose scheduler has a pattern. */
@@ -102,7 +104,7 @@ export function failureOptionOf(opts: JobsOptions): FailureOption | undefined {
 const UNSUPPORTED = new Map(
   Object.entries({
     lifo: 'Give the other jobs a priority, which makes them run later.',
-    debounce: 'Use deduplication, as in BullMQ 6.',
+    debounce: 'Use it in queue.add(), without repeat.',
     continueParentOnFailure: 'Use ignoreDependencyOnFailure or failParentOnFailure.',
   }),
 );
@@ -174,6 +176,12 @@ export function withNumbers<Options>(options: Options, ...names: string[]): Opti
     if (typeof value === 'string' && /^\d+$/.test(value)) options = { ...options, [name]: Number(value) };
   }
   return options;
+}
+
+export function withDeduplication(opts: JobsOptions): JobsOptions {
+  if (!opts.debounce) return opts;
+  const { debounce, deduplication = debounce, ...others } = opts;
+  return { ...others, deduplication };
 }
 
 /** Returns the options as `job.opts` shows them. An application's own keys stay, as they do in BullMQ. */

@@ -159,6 +159,16 @@ export class Job<
     return this.queueQualifiedName.slice(0, -this.queueName.length - 1);
   }
 
+  /** BullMQ 5's name for `deduplicationId`. */
+  get debounceId(): string | undefined {
+    return this.deduplicationId;
+  }
+
+  /** It is protected, as in BullMQ. */
+  protected toKey(id: string): string {
+    return `${this.queueQualifiedName}:${id}`;
+  }
+
   /** @internal */
   setActivity(activity: Activity | undefined): void {
     this.#activity = activity;
@@ -226,6 +236,11 @@ export class Job<
 
   async isWaitingChildren(): Promise<boolean> {
     return (await this.getState()) === 'waiting-children';
+  }
+
+  /** The earlier name of `getIgnoredChildrenFailures()`. */
+  getFailedChildrenValues(): Promise<Record<string, string>> {
+    return this.getIgnoredChildrenFailures();
   }
 
   protected readDependencies(): Promise<Dependencies> {
@@ -409,7 +424,6 @@ rejectMembers(Job, {
   'extendLock()': 'The worker renews its locks. Set lockDuration for longer ones.',
   'moveToCompleted() moveToFailed()': USE_PROCESSOR,
   'moveToWaitingChildren() removeChildDependency() removeUnprocessedChildren()': USE_FLOWS,
-  'getFailedChildrenValues()': 'Use getIgnoredChildrenFailures().',
 });
 
 function dataOf({ args, label }: JobEntry): unknown {

@@ -13,7 +13,18 @@ export interface Job<
   Result = Untyped,
   Name extends string = string,
   Progress extends JobProgress = JobProgress,
-> extends Omit<JobClass<Data, Result, Name, Progress>, 'discard' | 'setActivity' | 'storeProgress'> {}
+> extends Omit<
+  JobClass<Data, Result, Name, Progress>,
+  'debounceId' | 'discard' | 'setActivity' | 'storeProgress'
+> {
+  /** BullMQ 5's name for `deduplicationId`. */
+  readonly debounceId?: string | undefined;
+  /**
+   * Call `discard()` in the processor, and a failure of that attempt is not retried. The jobs of BullMQ 6 lack it but must fit
+   * this type, so it is optional. It is untyped, so that a call needs no check.
+   */
+  discard?: Untyped;
+}
 
 /** The class of every job. */
 export const Job = JobClass;

@@ -1,5 +1,5 @@
 import { EventEmitter } from 'node:events';
-import { InvalidQueueArgumentException, QueueServerException } from '../contract/index.js';
+import { ConnectionFailed, InvalidQueueArgumentException, QueueServerException } from '../contract/index.js';
 import { allowProxies, markTarget } from '../internal/bind-members.js';
 import { endsWithin } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
@@ -27,6 +27,15 @@ export const BASE_OPTIONS = [
 /** How long `close()` waits for calls in an outage. */
 const CLOSE_WAIT_MS = 10_000;
 const RECONNECT = { firstMs: 200, longestMs: 5_000 };
+
+/** The event that all classes share. */
+export interface IoredisListener {
+  /** A call or a worker has found the server unreachable. It is emitted on every backend. */
+  'ioredis:close'?: () => void;
+}
+
+/** The object that has opened each `client`. */
+export const clientOwners = new WeakMap<object, QueueBase>();
 
 type Listener = (...args: Untyped[]) => void;
 
@@ -75,7 +84,7 @@ export abstract class QueueBase<
     this.#connection = opts.connection ?? {};
     this.#shared = shareBinding(this.#connection, this.nativeName, lockMs);
     // Every call rejects with an error of the opening.
-    this.useBinding(({ calls }) => calls.errorListeners.add(this.emitAsError)).catch(() => undefined);
+    this.useBinding(({ calls }) => calls.errorListeners.add(this.#onCallError)).catch(() => undefined);
   }
 
   /** On Redis, an ioredis client that is closed with this object. The jobs are not under BullMQ's keys. */
@@ -84,8 +93,16 @@ export abstract class QueueBase<
     this.#client ??= this.#shared.opening.then((binding) =>
       openRedisClient(binding, `${this.qualifiedName}:`, signal),
     );
-    this.#client.catch(() => undefined);
+    this.#client.then(
+      (client) => clientOwners.set(client as object, this),
+      () => undefined,
+    );
     return this.#client;
+  }
+
+  /** Returns BullMQ's key for a job id, as `getChildrenValues()` and `parentKey` show it. Nothing is stored under it. */
+  toKey(id: string): string {
+    return `${this.qualifiedName}:${id}`;
   }
 
   override on<Name extends keyof Events>(event: Name, listener: Events[Name]): this;
@@ -165,13 +182,18 @@ export abstract class QueueBase<
   /** @internal */
   readonly emitAsError = (error: unknown): void => void this.emit('error', error);
 
+  readonly #onCallError = (error: unknown): void => {
+    if (error instanceof ConnectionFailed) this.emit('ioredis:close');
+    this.emitAsError(error);
+  };
+
   protected async releaseStore(): Promise<void> {
     this.#isClosed = true;
     this.closeController.abort();
     const binding = await releaseAfter(this.#shared, this.#calls.ended()).finally(() =>
       this.#released.abort(),
     );
-    binding?.calls.errorListeners.delete(this.emitAsError);
+    binding?.calls.errorListeners.delete(this.#onCallError);
   }
 
   /** Makes it an error to listen for an event that would never come. */
@@ -197,6 +219,7 @@ async function releaseAfter(
 
 allowProxies(QueueBase);
 rejectMembers(QueueBase, {
-  'backend getBackend toKey keys redisVersion': 'Use client for Redis, and read jobs through the Queue.',
+  'backend getBackend keys scripts redisVersion databaseType':
+    'Use client for Redis, and read jobs through the Queue.',
   'jobScheduler repeat': 'Use queue.upsertJobScheduler() and its related methods.',
 });

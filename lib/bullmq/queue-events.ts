@@ -6,19 +6,23 @@ import type { QueueBaseOptions, Untyped } from './connection.js';
 import { eventsIn, KEPT_MS, type Outcome, type Page, type QueueEvent } from './event-pages.js';
 import { entryOfStatus, hasEnded } from './find-jobs.js';
 import { unsupported } from './job-options.js';
-import { BASE_OPTIONS, QueueBase } from './queue-base.js';
+import { BASE_OPTIONS, type IoredisListener, QueueBase } from './queue-base.js';
 import type { JobProgress, QueueBinding } from './queue-binding.js';
 import { warnOfUnused } from './unsupported.js';
 
 /** The options of `QueueEvents`. */
 export interface QueueEventsOptions extends QueueBaseOptions {
   autorun?: boolean;
+  /** Only `$` is supported, which means new events. */
+  lastEventId?: string;
+  /** It has no effect. */
+  blockingTimeout?: number;
 }
 
 type JobListener<Args = object> = (args: { jobId: string } & Args, id: string) => void;
 
 /** The events of `QueueEvents`. */
-export interface QueueEventsListener<Result = Untyped> {
+export interface QueueEventsListener<Result = Untyped> extends IoredisListener {
   completed: (args: { jobId: string; returnvalue: Result; prev?: string }, id: string) => void;
   failed: (args: { jobId: string; failedReason: string; prev?: string }, id: string) => void;
   error: (error: Error) => void;
@@ -33,6 +37,8 @@ export interface QueueEventsListener<Result = Untyped> {
   removed?: JobListener<{ prev: string }>;
   duplicated?: JobListener;
   deduplicated?: JobListener<{ deduplicationId: string; deduplicatedJobId: string }>;
+  /** BullMQ 5's name for `deduplicated`. */
+  debounced?: JobListener<{ debounceId: string }>;
   'retries-exhausted'?: JobListener<{ attemptsMade: string }>;
   cleaned?: (args: { count: string }, id: string) => void;
   paused?: (args: object, id: string) => void;
@@ -75,7 +81,7 @@ export class QueueEvents<Result = Untyped> extends QueueBase<Required<QueueEvent
   #serial = 0;
 
   constructor(name: string, opts: QueueEventsOptions = { connection: {} }) {
-    if ((Reflect.get(opts, 'lastEventId') ?? '$') !== '$')
+    if ((opts.lastEventId ?? '$') !== '$')
       throw unsupported(
         'The option lastEventId',
         'Read earlier outcomes with queue.getCompleted() and getFailed().',
@@ -196,6 +202,8 @@ export class QueueEvents<Result = Untyped> extends QueueBase<Required<QueueEvent
 
   #emitStored([name, jobId, args]: QueueEvent): void {
     if (name === 'outcome') return this.#announce(args as Outcome, true);
+    if (name === 'deduplicated')
+      this.#emitOf('debounced', jobId, { debounceId: (args as { deduplicationId: string }).deduplicationId });
     if (name !== 'stored') return this.#emitOf(name, jobId, args);
     const [jobName, delay] = args as [string, number | null];
     this.#emitOf('added', jobId, { name: jobName });

@@ -1,9 +1,10 @@
-import { createHash } from 'node:crypto';
+import { createHash, getFips } from 'node:crypto';
 import { InvalidQueueArgumentException } from '../contract/index.js';
 import { type Scope, SOME_JOBS } from './calls.js';
 import type { Untyped } from './connection.js';
 import { rangeOf } from './find-jobs.js';
 import type { JobSchedulerTemplateOptions, JobsOptions, RepeatOptions } from './job-options.js';
+import type { QueueBinding } from './queue-binding.js';
 import { QueueMonitoring } from './queue-monitoring.js';
 import {
   findScheduler,
@@ -13,6 +14,14 @@ import {
   type Upsert,
   upsertScheduler,
 } from './schedulers.js';
+import { scheduleNameOf } from './stored-job.js';
+import { recordsOf } from './stored-scheduler.js';
+
+/** The `settings` of a `Queue`. */
+export interface AdvancedRepeatOptions {
+  /** The hash in the keys of repeatable jobs. Defaults to `md5`. */
+  repeatKeyHashAlgorithm?: string;
+}
 
 /** A job scheduler, as BullMQ 5 lists its repeatable jobs. */
 export interface RepeatableJob extends Pick<JobSchedulerJson, 'key' | 'name' | 'id' | 'next'> {
@@ -37,14 +46,24 @@ function problemOf(
     : 'Either .pattern or .every options must be defined for this repeatable job';
 }
 
-/** The key of a repeatable job before it is hashed. */
-function identityOf(name: string, { jobId, endDate, tz, pattern, every }: RepeatOptions): string {
-  return [name, jobId, endDate ? new Date(endDate).getTime() : '', tz, pattern || every].join(':');
+/**
+ * Returns the key that BullMQ 5 gives a repeatable job, which is the id of its scheduler. The keys that it may have already
+ * follow: version 0.4.0 always used MD5, and an imported key may not be hashed.
+ */
+function repeatKeysOf(name: string, repeat: RepeatOptions, algorithm = 'md5'): [string, ...string[]] {
+  const { key, jobId, endDate, tz, pattern, every } = repeat;
+  if (key) return [key];
+  const plain = [name, jobId, endDate ? new Date(endDate).getTime() : '', tz, pattern || every].join(':');
+  const hashOf = (kind: string): string => createHash(kind).update(plain).digest('hex');
+  const mayHaveUsedMd5 = algorithm !== 'md5' && !getFips();
+  return [hashOf(algorithm), ...(mayHaveUsedMd5 ? [hashOf('md5')] : []), plain];
 }
 
-/** The key that BullMQ 5 gives a repeatable job. It is the id of its scheduler, also after an import. */
-function repeatKeyOf(name: string, repeat: RepeatOptions): string {
-  return repeat.key ?? createHash('md5').update(identityOf(name, repeat)).digest('hex');
+async function firstStored(binding: QueueBinding, ids: readonly string[]): Promise<string | undefined> {
+  const views = await Promise.all(
+    ids.map((id) => recordsOf(binding).read(scheduleNameOf(binding.queue, id))),
+  );
+  return ids.find((_, index) => views[index]?.value);
 }
 
 /** Earlier versions of BullMQ did not hash a key. An imported repeatable job can still have such a key. */
@@ -74,7 +93,11 @@ function withoutJobId({ jobId: _jobId, ...scheduler }: JobSchedulerJson): JobSch
   return scheduler;
 }
 
-const scopeOf = (id: string): Scope => [...SOME_JOBS, [`scheduler:${id}`, 'alone'], ['lookup', 'scheduler']];
+const scopeOf = (...ids: string[]): Scope => [
+  ...SOME_JOBS,
+  ...ids.map((id): Scope[number] => [`scheduler:${id}`, 'alone']),
+  ['lookup', 'scheduler'],
+];
 
 /** The methods of `Queue` for job schedulers, and for the repeatable jobs of BullMQ 5. */
 export abstract class QueueSchedulers<
@@ -83,6 +106,7 @@ export abstract class QueueSchedulers<
   Data,
   Name extends string,
 > extends QueueMonitoring<JobOfQueue, Events> {
+  abstract opts: { settings?: AdvancedRepeatOptions };
   abstract jobsOpts: JobsOptions;
 
   upsertJobScheduler(
@@ -124,15 +148,19 @@ export abstract class QueueSchedulers<
   /** It takes the options of `add()`, or the fields that `getRepeatableJobs()` returns. */
   removeRepeatable(name: Name, given: RepeatOptions, jobId?: string): Promise<boolean> {
     const repeat = { ...given, ...(jobId && { jobId }) };
-    if (repeat.key) return this.removeJobScheduler(repeat.key);
-    return this.withStore(async (binding) => {
-      for (const key of [repeatKeyOf(name, repeat), identityOf(name, repeat)])
-        if (await removeScheduler(binding, key)) return true;
-      if (repeat.tz !== 'UTC') return false;
-      // The list shows the option `utc` as a zone, but its key has no zone.
-      const found = await findScheduler(this, binding, repeatKeyOf(name, { ...repeat, tz: '' }));
-      return found?.tz === 'UTC' && removeScheduler(binding, found.key);
-    });
+    const algorithm = this.opts.settings?.repeatKeyHashAlgorithm;
+    const keys = repeatKeysOf(name, repeat, algorithm);
+    // The list shows the option `utc` as a zone, but the key has no zone.
+    const utcKeys =
+      repeat.tz === 'UTC' && !repeat.key ? repeatKeysOf(name, { ...repeat, tz: '' }, algorithm) : [];
+    return this.withStore(
+      async (binding) => {
+        for (const key of utcKeys)
+          if ((await findScheduler(this, binding, key))?.tz === 'UTC') return removeScheduler(binding, key);
+        return removeScheduler(binding, (await firstStored(binding, keys)) ?? keys[0]);
+      },
+      scopeOf(...keys, ...utcKeys),
+    );
   }
 
   removeRepeatableByKey(key: string): Promise<boolean> {
@@ -146,17 +174,15 @@ export abstract class QueueSchedulers<
     { jobId, telemetry, ...opts }: JobsOptions,
   ): Promise<JobOfQueue> {
     const repeat = { ...opts.repeat, ...(jobId && { jobId }) };
-    return this.storeScheduler({
-      id: repeatKeyOf(name, repeat),
-      repeat,
-      template: { name, data, opts },
-      telemetry,
-      isRepeatable: true,
-    });
+    const [id, ...formerIds] = repeatKeysOf(name, repeat, this.opts.settings?.repeatKeyHashAlgorithm);
+    return this.storeScheduler(
+      { id, repeat, template: { name, data, opts }, telemetry, isRepeatable: true },
+      formerIds,
+    );
   }
 
-  /** @internal */
-  protected async storeScheduler(given: Omit<Upsert, 'calledAt'>) {
+  /** @internal A scheduler that exists under one of `formerIds` keeps that id. */
+  protected async storeScheduler(given: Omit<Upsert, 'calledAt'>, formerIds: string[] = []) {
     const { id, repeat, template, isRepeatable = false } = given;
     const opts = { ...this.jobsOpts, ...template?.opts };
     const problem =
@@ -166,8 +192,11 @@ export abstract class QueueSchedulers<
     if (problem) throw new InvalidQueueArgumentException(problem);
     const source = { ...given, template: { ...template, opts }, calledAt: Date.now() };
     return this.withStore(
-      (binding) => upsertScheduler(this, binding, source),
-      scopeOf(id),
+      async (binding) => {
+        const storedId = formerIds.length > 0 ? await firstStored(binding, [id, ...formerIds]) : undefined;
+        return upsertScheduler(this, binding, { ...source, id: storedId ?? id });
+      },
+      scopeOf(id, ...formerIds),
     ) as Promise<JobOfQueue>;
   }
 }

@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
 import { allowProxies } from '../internal/bind-members.js';
 import { finite } from '../internal/options.js';
@@ -7,13 +8,13 @@ import { deduplicationScope, JOBS_IN_TURN, oneJob } from './calls.js';
 import { delayJob, removeById } from './change-job.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
 import { type JobEntry, firstJobs, hasEnded } from './find-jobs.js';
-import type { DefaultJobOptions, JobsOptions } from './job-options.js';
+import { type DefaultJobOptions, type JobsOptions, withDeduplication } from './job-options.js';
 import { loadJob } from './job.js';
 import { obliterate } from './obliterate.js';
 import { Job } from './public-job.js';
-import { BASE_OPTIONS } from './queue-base.js';
+import { BASE_OPTIONS, type IoredisListener } from './queue-base.js';
 import { stateOf } from './queue-getters.js';
-import { QueueSchedulers } from './queue-schedulers.js';
+import { type AdvancedRepeatOptions, QueueSchedulers } from './queue-schedulers.js';
 import { drain, inParts, removeJob, removeParentsOf } from './remove-jobs.js';
 import { retryingJobs } from './retry-jobs.js';
 import { restoreNextJob } from './schedulers.js';
@@ -27,13 +28,14 @@ import { rejectMembers, USE_MONITORING, warnOfUnused } from './unsupported.js';
 export interface QueueOptions extends QueueBaseOptions {
   defaultJobOptions?: DefaultJobOptions;
   jobsAddedMetricAttributes?: JobsAddedMetricAttributes;
+  settings?: AdvancedRepeatOptions;
   skipMetasUpdate?: boolean;
   /** It has no effect. */
   streams?: { events: { maxLen: number } };
 }
 
 /** The events of a `Queue`. They report the calls of that object only. */
-export interface QueueListener<JobOfQueue = Job> {
+export interface QueueListener<JobOfQueue = Job> extends IoredisListener {
   waiting: (job: JobOfQueue) => void;
   removed: (jobId: string) => void;
   progress: (jobId: string, progress: JobProgress) => void;
@@ -52,7 +54,7 @@ type FieldOf<Given, Field extends keyof Job, Otherwise> = 0 extends 1 & Given
 
 /** `@nestjs/bullmq` passes its own options on. */
 const NEST_OPTIONS = ['name', 'configKey', 'processors', 'forceDisconnectOnShutdown', 'extraOptions'];
-const OWN_OPTIONS = ['defaultJobOptions', 'jobsAddedMetricAttributes', 'skipMetasUpdate'];
+const OWN_OPTIONS = ['defaultJobOptions', 'jobsAddedMetricAttributes', 'settings', 'skipMetasUpdate'];
 const TIME = finite('a number of milliseconds', -Infinity);
 
 /**
@@ -67,7 +69,13 @@ export class Queue<
   Data = FieldOf<DataOrJob, 'data', DataOrJob>,
   Result = FieldOf<DataOrJob, 'returnvalue', DefaultResult>,
   Name extends string = FieldOf<DataOrJob, 'name', DefaultName>,
-> extends QueueSchedulers<Job<Data, Result, Name>, QueueListener<Job<Data, Result, Name>>, Data, Name> {
+> extends QueueSchedulers<
+  Job<Data, Result, Name>,
+  Required<QueueListener<Job<Data, Result, Name>>>,
+  Data,
+  Name
+> {
+  readonly token: string = randomUUID();
   opts: QueueOptions;
   jobsOpts: JobsOptions;
 
@@ -105,7 +113,7 @@ export class Queue<
     // The time is stored, so that every copy of the job shows the same one.
     const timestamp = Date.now();
     const forms = jobs.map(({ name, data, opts: own }) => {
-      const opts = own ? Object.assign({}, this.jobsOpts, own) : this.jobsOpts;
+      const opts = withDeduplication(own ? Object.assign({}, this.jobsOpts, own) : this.jobsOpts);
       if (opts.transaction !== transaction)
         throw new InvalidQueueArgumentException(
           `${call}: give every job the same transaction in its own options, or none.`,
@@ -261,6 +269,16 @@ export class Queue<
       deduplicationScope(id),
     );
   }
+
+  /** BullMQ 5's name for `removeDeduplicationKey()`. */
+  removeDebounceKey(id: string): Promise<number> {
+    return this.removeDeduplicationKey(id);
+  }
+
+  /** BullMQ 5's name for `getDeduplicationJobId()`. */
+  getDebounceJobId(id: string): Promise<string | null> {
+    return this.getDeduplicationJobId(id);
+  }
 }
 
 async function deleteRecord<Value>(records: Records<Value>, id: string): Promise<number> {
@@ -273,7 +291,6 @@ traceCalls(Queue, QUEUE_CALLS);
 allowProxies(Queue);
 rejectMembers(Queue, {
   'getQueueEvents()': USE_MONITORING,
-  'getDebounceJobId() removeDebounceKey()': 'Use getDeduplicationJobId() and removeDeduplicationKey().',
   'trimEvents() removeDeprecatedPriorityKey() removeOrphanedJobs()':
     'There is no such data, so remove the call.',
   'getDependencies()': 'Use job.getDependencies().',

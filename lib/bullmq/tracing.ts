@@ -221,8 +221,7 @@ export const QUEUE_CALLS: Record<string, TracedCall> = {
     },
   }),
   updateJobProgress: ([id, progress]) => ({
-    attributes: { [Attribute.JobId]: id },
-    ofResult: () => ({ [Attribute.JobProgress]: JSON.stringify(progress) }),
+    attributes: { [Attribute.JobId]: id, [Attribute.JobProgress]: JSON.stringify(progress) },
   }),
   retryJobs: ([options = {}]) => ({
     kind: SpanKind.PRODUCER,

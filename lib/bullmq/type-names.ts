@@ -1,8 +1,13 @@
 import type { Untyped } from './connection.js';
+import type { FlowJob, FlowOpts } from './flow-producer.js';
+import type { JobsOptions } from './job-options.js';
 import type { Job } from './public-job.js';
+import type { Queue } from './queue.js';
+import type { JobSchedulerJson } from './schedulers.js';
 import type { WorkerOptions } from './worker-options.js';
 
 export type { RedisOptions as ClusterOptions } from './connection.js';
+export type { QueueBase as MinimalQueue } from './queue-base.js';
 export type { QueueMeta } from './queue-monitoring.js';
 export type { Metrics } from './worker-report.js';
 /** The `settings` of a `Worker`. */
@@ -13,3 +18,19 @@ export type MetricsOptions = NonNullable<WorkerOptions['metrics']>;
 export type JobJson = ReturnType<Job['asJSON']>;
 /** An ioredis client. It is untyped, because ioredis need not be installed. */
 export type RedisClient = Untyped;
+/** Another name of `RedisClient`. */
+export type IRedisClient = RedisClient;
+/** The options of `queue.obliterate()`. */
+export type ObliterateOpts = NonNullable<Parameters<Queue['obliterate']>[0]>;
+/** The options of `job.getDependencies()`. */
+export type DependenciesOpts = NonNullable<Parameters<Job['getDependencies']>[0]>;
+/** The option `parent` of a job in a flow. */
+export type ParentOptions = NonNullable<JobsOptions['parent']>;
+/** The type of `job.parent`. */
+export type ParentKeys = NonNullable<Job['parent']>;
+/** A `FlowJob` with a custom type of options. */
+export type FlowJobBase<Options> = Omit<FlowJob, 'opts'> & { opts?: Options };
+/** The `queuesOptions` of a flow. */
+export type FlowQueuesOpts = FlowOpts['queuesOptions'];
+/** The `template` of a job scheduler. */
+export type JobSchedulerTemplateJson<Data = Untyped> = NonNullable<JobSchedulerJson<Data>['template']>;

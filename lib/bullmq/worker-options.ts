@@ -31,7 +31,7 @@ export interface WorkerOptions extends QueueBaseOptions {
   autorun?: boolean;
   concurrency?: number;
   limiter?: RateLimiterOptions;
-  settings?: { backoffStrategy?: BackoffStrategy };
+  settings?: { backoffStrategy?: BackoffStrategy; repeatKeyHashAlgorithm?: string };
   /** These two apply to the jobs that do not set their own. */
   removeOnComplete?: KeepJobs;
   removeOnFail?: KeepJobs;
@@ -48,6 +48,9 @@ export interface WorkerOptions extends QueueBaseOptions {
   lockRenewTime?: number;
   drainDelay?: number;
   runRetryDelay?: number;
+  useWorkerThreads?: boolean;
+  workerForkOptions?: Untyped;
+  workerThreadsOptions?: Untyped;
 }
 
 const CHECKED = v.object({

@@ -17,7 +17,7 @@ import { unsupported, withNumbers } from './job-options.js';
 import { warnOfLeftBehind } from './left-behind.js';
 import { NativeHandlers, unlinked } from './native-handlers.js';
 import type { Job } from './public-job.js';
-import { QueueBase } from './queue-base.js';
+import { type IoredisListener, QueueBase } from './queue-base.js';
 import type { JobProgress, QueueBinding } from './queue-binding.js';
 import { traceCalls, WORKER_CALLS } from './tracing.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
@@ -30,7 +30,11 @@ import {
 import { WorkerReport } from './worker-report.js';
 
 /** The events of a `Worker`. */
-export interface WorkerListener<Data = Untyped, Result = Untyped, Name extends string = string> {
+export interface WorkerListener<
+  Data = Untyped,
+  Result = Untyped,
+  Name extends string = string,
+> extends IoredisListener {
   active: (job: Job<Data, Result, Name>, prev: string) => void;
   progress: (job: Job<Data, Result, Name>, progress: JobProgress) => void;
   completed: (job: Job<Data, Result, Name>, result: Result, prev: string) => void;
@@ -71,7 +75,7 @@ const EXPECTED = new Set([
  * @publicApi
  */
 export class Worker<Data = Untyped, Result = Untyped, Name extends string = string> extends QueueBase<
-  WorkerListener<Data, Result, Name>
+  Required<WorkerListener<Data, Result, Name>>
 > {
   readonly id: string = randomUUID();
   readonly opts: WorkerOptions;
@@ -267,6 +271,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
       const isOwn =
         (event === 'job.threw' || event === 'job.failed') && registry.find(job) === registry.fallback;
       if (isOwn || EXPECTED.has(event)) return;
+      if (event === 'worker.connection-lost') this.emit('ioredis:close');
       if (event === 'job.lease-lost')
         this.emit('lockRenewalFailed', [
           running.keys().find((each) => each.entry.nativeId === id)?.entry.id ?? id,

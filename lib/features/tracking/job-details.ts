@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { type JobBody, MAX_STATE_BYTES, type WireObject } from '../../contract/index.js';
 import { hasSensitiveArgs, type JobDefinition, secretsOf } from '../../jobs/index.js';
-import { displayed, redactor, storable, type StoredResult } from '../../queue/index.js';
+import { displayed, redactor, storable } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import {
   type JobRecord,
@@ -123,7 +123,10 @@ export function failuresAfter(
 }
 
 /** Returns the arguments that the history keeps, if any. Without `result`, it leaves room for the largest one. */
-export function keptArgs({ track, args, metadata }: JobBody, result?: StoredResult): WireObject | undefined {
+export function keptArgs(
+  { track, args, metadata }: JobBody,
+  result?: Pick<JobRecord, 'result' | 'exactResult'>,
+): WireObject | undefined {
   if (!track?.args) return undefined;
   const bytes = Buffer.byteLength(JSON.stringify(args));
   if (bytes <= MAX_ARGS_BYTES) return args;
