@@ -47,7 +47,7 @@ test('what cannot be honoured throws, and an option without effect warns', async
   const rejected = [{ lifo: true }, { parent: {} }, { priority: 0.5 }, { delay: NaN }, { sizeLimit: 1 }];
   const calls = [
     ...rejected.map((opts) => () => queue.add('a', {}, opts)),
-    () => queue.toKey('wait'),
+    () => queue.keys,
     () => queue.getJobs(['finished']),
     () => new Job(queue, 'a', {}).moveToCompleted({}),
     () => new Job(queue, 'a', {}).waitUntilFinished(Object.create(real.QueueEvents.prototype)),

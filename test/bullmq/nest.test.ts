@@ -27,6 +27,7 @@ import { deleteKeys, plainClient, redisTestUrl } from '../support/redis/servers.
 import { isTested } from '../support/servers.js';
 import { switchNestForTest } from './support/nest-switch.js';
 import { newPrefix, useSite } from './support/program.js';
+import { openTelemetry } from './support/tracing-scenarios.js';
 
 const seen: unknown[] = [];
 const heard: unknown[] = [];
@@ -115,6 +116,14 @@ test.runIf(isTested('redis'))(
 test('the same application runs on our classes', async () => {
   switchNestForTest();
   await expectMail({ connection: memory(), forceDisconnectOnShutdown: true });
+});
+
+test('the telemetry of BullModule links each processor to its producer', async () => {
+  switchNestForTest();
+  const { sdk, telemetry, paths } = openTelemetry();
+  onTestFinished(() => sdk.close());
+  await expectMail({ connection: memory(), telemetry });
+  expect(paths()).toContain('add {mail}.welcome > process {mail}');
 });
 
 test.for([

@@ -6,9 +6,11 @@ import { flowScenarios } from './support/flow-scenarios.js';
 import { clientScenarios, habitScenarios } from './support/habit-scenarios.js';
 import { jobScenarios } from './support/job-scenarios.js';
 import { monitoringScenarios } from './support/monitoring-scenarios.js';
+import { nameScenarios } from './support/name-scenarios.js';
 import { pageScenarios } from './support/page-scenarios.js';
 import { onBullMq, type Site, useSite } from './support/program.js';
 import { queueScenarios, randomCalls, redisScenarios } from './support/queue-scenarios.js';
+import { tracingScenarios } from './support/tracing-scenarios.js';
 
 const SEED = Number(process.env['KINETIS_TEST_SEED'] ?? 1);
 const SEEDS = Array.from({ length: LONG ? 12 : 1 }, (_, index) => SEED + index);
@@ -19,6 +21,8 @@ const ALL = {
   ...flowScenarios,
   ...habitScenarios,
   ...monitoringScenarios,
+  ...nameScenarios,
+  ...tracingScenarios,
   ...pageScenarios,
   ...Object.fromEntries(SEEDS.map((seed) => [`random calls of seed ${seed}`, randomCalls(seed, 120)])),
 };

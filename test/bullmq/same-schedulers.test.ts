@@ -1,6 +1,7 @@
 import * as bullMq5 from 'bullmq-5';
 import { describe, test, vi } from 'vitest';
 import { isTested } from '../support/servers.js';
+import { bullMq5Scenarios } from './support/name-scenarios.js';
 import { HOUR, onBullMq, type Scenario, type Site, useSite } from './support/program.js';
 import { backoffScenario, repeatScenario, schedulerScenarios } from './support/scheduler-scenarios.js';
 
@@ -20,11 +21,15 @@ for (const site of ['redis', 'postgres', 'memory', 'sqlite', 'mariadb', 'rabbitm
     const isBroker = site === 'rabbitmq' || site === 'sqs';
     const scenarios = {
       'the backoff of a run holds up no other': backoffScenario,
-      ...(!isBroker && { ...schedulerScenarios, 'repeatable jobs have the same keys': repeatScenario }),
+      ...(!isBroker && {
+        ...schedulerScenarios,
+        ...bullMq5Scenarios,
+        'repeatable jobs have the same keys': repeatScenario,
+      }),
     };
 
-    test.concurrent.for(Object.entries(scenarios))('%s', async ([, scenario], { expect }) => {
-      const lib = scenario === repeatScenario ? bullMq5 : undefined;
+    test.concurrent.for(Object.entries(scenarios))('%s', async ([name, scenario], { expect }) => {
+      const lib = scenario === repeatScenario || name in bullMq5Scenarios ? bullMq5 : undefined;
       const [ours, theirs] = await Promise.all([run(scenario), onBullMq(scenario, lib)]);
       expect(ours).toEqual(theirs);
     });

@@ -30,3 +30,17 @@ test.for([
   const problems = ts.getPreEmitDiagnostics(ts.createProgram(files, { ...OPTIONS, paths }, host));
   expect(ts.formatDiagnostics(problems, host)).toBe('');
 });
+
+test(
+  'programs and the packages around BullMQ compile if "bullmq" re-exports our classes',
+  { tags: ['release'] },
+  () => {
+    const paths = { bullmq: [resolve('dist/lib/bullmq.d.ts')] };
+    const program = ts.createProgram([ORIGINAL], { ...OPTIONS, paths, skipLibCheck: false }, host);
+    const problems = program
+      .getSourceFiles()
+      .filter(({ fileName }) => /typed-program|bullmq-otel|@nestjs\/bullmq|dist\/lib\/bullmq/.test(fileName))
+      .flatMap((file) => program.getSemanticDiagnostics(file));
+    expect(ts.formatDiagnostics(problems, host)).toBe('');
+  },
+);

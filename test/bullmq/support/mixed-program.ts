@@ -2,6 +2,8 @@
 import { BullMQAdapter } from '@bull-board/api/bullMQAdapter';
 import { BullModule, QueueEventsHost, WorkerHost } from '@nestjs/bullmq';
 import type * as theirs from 'bullmq';
+import { BullMQOtel } from 'bullmq-otel';
+import type { Cluster, ClusterOptions, Redis, RedisOptions } from 'ioredis';
 import * as ours from '@kinetis/nestjs-queue/bullmq';
 import { sql } from '@kinetis/nestjs-queue/sql';
 
@@ -20,6 +22,7 @@ declare const their: {
   events: theirs.QueueEvents;
   queue: theirs.Queue;
   opts: theirs.JobsOptions;
+  flow: theirs.FlowJob;
   repeat: theirs.RepeatOptions;
   type: theirs.JobType;
   queueOptions: theirs.QueueOptions;
@@ -33,11 +36,15 @@ BullModule.forRoot({ connection });
 BullModule.forRootAsync({ useFactory: () => ({ connection }) });
 BullModule.registerQueue({ name: 'mail', connection, defaultJobOptions: our.opts });
 
-// The types of ioredis allow null as `retryStrategy`. Those of BullMQ 6 and ours do not.
-const settings = their.queueOptions.connection as ours.ConnectionOptions;
-const queue = new ours.Queue('mail', { ...their.queueOptions, connection: settings });
-export const worker = new ours.Worker('mail', async () => 1, { ...their.workerOptions, connection });
-export const events = new ours.QueueEvents('mail', { ...their.eventsOptions, connection });
+const queue = new ours.Queue('mail', their.queueOptions);
+export const worker = new ours.Worker('mail', async () => 1, their.workerOptions);
+export const events = new ours.QueueEvents('mail', their.eventsOptions);
+await new ours.FlowProducer(their.queueOptions).add(their.flow);
+declare const settings: RedisOptions | ClusterOptions | Redis | Cluster;
+export const options: ours.QueueOptions = { connection: settings, telemetry: new BullMQOtel() };
+export const status: string = ours.isRedisInstance(settings) ? settings.status : 'settings';
+BullModule.forRoot(options);
+worker.on('ioredis:close', () => our.job.discard());
 export const job: ours.Job<Mail> = their.job;
 export const metrics: theirs.MetricsOptions = { maxDataPoints: ours.MetricsTime.ONE_HOUR };
 await queue.add('send', {}, their.opts);

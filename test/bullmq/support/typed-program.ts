@@ -25,6 +25,7 @@ import {
   type WorkerListener,
   type WorkerOptions,
 } from 'bullmq';
+import { BullMQOtel } from 'bullmq-otel';
 import { Redis } from 'ioredis';
 import { memory } from '@kinetis/nestjs-queue';
 import { useKinetisQueue } from '@kinetis/nestjs-queue/bullmq';
@@ -42,9 +43,10 @@ const defaultJobOptions: DefaultJobOptions = {
   backoff: { type: 'mine' },
   removeOnFail: { age: 1, count: 2 },
 };
-const options: QueueOptions = { connection, prefix: 'shop', defaultJobOptions };
+const options: QueueOptions = { connection, prefix: 'shop', defaultJobOptions, telemetry: new BullMQOtel() };
 const opts: JobsOptions & BulkJobOptions = {
   jobId: 'a',
+  telemetry: { omitContext: true },
   delay: 1,
   priority: 1,
   deduplication: { id: 'a', ttl: 1 },
