@@ -14,10 +14,9 @@ import { warnOnce } from './errors.js';
 import { unsupported } from './job-options.js';
 import { QueueBinding } from './queue-binding.js';
 import type { Telemetry } from './telemetry-types.js';
+import type { Untyped } from './untyped.js';
 
-/** The default type of data and results. Programs that are written for BullMQ rely on it being `any`. */
-// oxlint-disable-next-line typescript/no-explicit-any
-export type Untyped = any;
+export type { Untyped };
 
 /** Options of ioredis, with an optional `url`. */
 export interface RedisOptions {

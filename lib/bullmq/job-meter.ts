@@ -1,7 +1,7 @@
 import { MetricNames, TelemetryAttributes as Attribute } from './constants.js';
 import { warnOnce } from './errors.js';
-import type { Job } from './public-job.js';
 import type { JobsAddedMetricAttributes, Meter } from './telemetry-types.js';
+import type { TracedJob } from './tracing.js';
 
 /** A retry with a backoff counts as `delayed`. */
 const COUNTERS = {
@@ -21,7 +21,7 @@ export class JobMeter {
     private readonly onError: (error: unknown) => void,
   ) {}
 
-  countAdded(jobs: readonly Job[], extra: JobsAddedMetricAttributes | undefined): void {
+  countAdded(jobs: readonly TracedJob[], extra: JobsAddedMetricAttributes | undefined): void {
     const options = { description: 'Added jobs', unit: '1' };
     for (const { queueName, name, data, opts } of jobs) {
       try {
@@ -34,7 +34,7 @@ export class JobMeter {
     }
   }
 
-  countAttempt({ queueName, name, processedOn }: Job, end: AttemptEnd): void {
+  countAttempt({ queueName, name, processedOn }: TracedJob, end: AttemptEnd): void {
     const attributes = {
       [Attribute.QueueName]: queueName,
       [Attribute.JobName]: name,

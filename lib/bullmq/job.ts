@@ -1,6 +1,5 @@
 import { InvalidQueueArgumentException, OutcomeUnknown } from '../contract/index.js';
 import { allowProxies, markTarget } from '../internal/bind-members.js';
-import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
 import type { JobDelivery } from '../jobs/index.js';
 import { deduplicationScope, movingJob, oneJob, READING, UNORDERED } from './calls.js';
 import { delayJob, markNotes, removeById } from './change-job.js';
@@ -23,6 +22,7 @@ import { releaseOriginal } from './remove-jobs.js';
 import { resetsOf, retryJob, type RetryOptions } from './retry-jobs.js';
 import type { FinishedStatus, JobProgress, JobState, Notes, QueueBinding } from './queue-binding.js';
 import { withShownContext } from './stored-context.js';
+import { dataOf } from './stored-job.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
 import { waitForJob } from './wait-for-job.js';
 
@@ -58,7 +58,6 @@ type Field =
   | 'deduplicationId';
 
 const MAX_STAMPED_LINES = 200;
-const DATA = taggedCodec([]);
 
 /**
  * The fields describe a job when it was read, and the methods ask again.
@@ -426,14 +425,13 @@ rejectMembers(Job, {
   'moveToWaitingChildren() removeChildDependency() removeUnprocessedChildren()': USE_FLOWS,
 });
 
-function dataOf({ args, label }: JobEntry): unknown {
-  const stored = args?.['data'];
-  if (stored === undefined) return args;
-  return label.isText ? JSON.parse(stored as string) : DATA.decode(stored, []);
-}
-
 /** `data` saves decoding it again. */
-export function jobOf(queue: QueueBase, entry: JobEntry, notes: Notes, data = dataOf(entry)): Job {
+export function jobOf(
+  queue: QueueBase,
+  entry: JobEntry,
+  notes: Notes,
+  data = dataOf(entry.args, entry.label),
+): Job {
   const { label, state } = entry;
   const job = new Job<Untyped, Untyped, string>(queue, label.name ?? entry.name, data, label.opts, entry.id);
   if (notes.data !== undefined) job.data = JSON.parse(notes.data);

@@ -15,7 +15,7 @@ export interface Job<
   Progress extends JobProgress = JobProgress,
 > extends Omit<
   JobClass<Data, Result, Name, Progress>,
-  'debounceId' | 'discard' | 'setActivity' | 'storeProgress'
+  'debounceId' | 'discard' | 'getFailedChildrenValues' | 'setActivity' | 'storeProgress'
 > {
   /** BullMQ 5's name for `deduplicationId`. */
   readonly debounceId?: string | undefined;
@@ -24,6 +24,8 @@ export interface Job<
    * this type, so it is optional. It is untyped, so that a call needs no check.
    */
   discard?: Untyped;
+  /** The earlier name of `getIgnoredChildrenFailures()`. It is optional, so that a mock of a job need not have it. */
+  getFailedChildrenValues?: Untyped;
 }
 
 /** The class of every job. */

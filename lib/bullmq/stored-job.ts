@@ -1,6 +1,12 @@
 // How a BullMQ job is stored: as a `defineJob()` job of the same name and data, with its BullMQ options in its metadata.
 import { createHash } from 'node:crypto';
-import { InvalidQueueArgumentException, isName, type StoredBackoff } from '../contract/index.js';
+import {
+  InvalidQueueArgumentException,
+  isName,
+  type StoredBackoff,
+  type WireObject,
+} from '../contract/index.js';
+import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
 import { type DefinedJobClass, defineJob } from '../jobs/define-job.js';
 import type { DefinedJob } from '../jobs/index.js';
 import { type PushOptions, RUN_AT } from '../queue/index.js';
@@ -68,6 +74,7 @@ const SHARED_LEVELS = [100, 300, 1_000, 3_000, 10_000, 30_000, 100_000, 300_000,
 /** A tag can double the levels of an object, and an argument may have 32. */
 const MAX_LEVELS = 15;
 const MAX_CLASSES = 1_000;
+const DATA = taggedCodec([]);
 const classes = new Map<string, DefinedJobClass<unknown>>();
 let serial = 0;
 
@@ -161,6 +168,12 @@ export function storedJobOf(
   if (mayBePlain && opts.delay)
     RUN_AT.set(job, Math.ceil((opts.timestamp || source.timestamp || Date.now()) + opts.delay));
   return { name, job, options, label, size: text.length };
+}
+
+export function dataOf(args: WireObject | undefined, label: Label): unknown {
+  const stored = args?.['data'];
+  if (stored === undefined) return args;
+  return label.isText ? JSON.parse(stored as string) : DATA.decode(stored, []);
 }
 
 /** Returns undefined for a custom strategy, which only a `Worker` knows. */

@@ -1,7 +1,7 @@
 // The types of BullMQ's option `telemetry`. The declarations of `bullmq-otel` import them by these names.
-import type { Untyped } from './connection.js';
 import type { SpanKind } from './constants.js';
 import type { JobsOptions } from './job-options.js';
+import type { Untyped } from './untyped.js';
 
 /** An adapter for spans and metrics, such as `new BullMQOtel()`. */
 export interface Telemetry<Context = Untyped> {

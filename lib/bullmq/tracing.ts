@@ -4,7 +4,6 @@ import type { Untyped } from './connection.js';
 import { SpanKind, TelemetryAttributes as Attribute } from './constants.js';
 import { warnOnce } from './errors.js';
 import type { JobsOptions } from './job-options.js';
-import type { Job } from './public-job.js';
 import type { Attributes, ContextManager, Span, Telemetry } from './telemetry-types.js';
 
 interface SpanStart {
@@ -16,6 +15,19 @@ interface SpanStart {
   /** It becomes a part of the span's name. */
   readonly jobName?: string;
   readonly attributes?: Attributes;
+}
+
+/** What spans and metrics show of a job. */
+export interface TracedJob {
+  readonly id?: string | undefined;
+  readonly name: string;
+  readonly queueName: string;
+  readonly data: unknown;
+  readonly opts: JobsOptions;
+  readonly attemptsMade: number;
+  readonly processedOn?: number | undefined;
+  readonly returnvalue: unknown;
+  readonly failedReason: string;
 }
 
 interface NamedWorker {
@@ -67,7 +79,7 @@ export class OpenSpan {
   }
 
   /** `result` is JSON. */
-  recordOutcome(job: Job, result: string, failure: { readonly error: unknown } | undefined): void {
+  recordOutcome(job: TracedJob, result: string, failure: { readonly error: unknown } | undefined): void {
     this.span.setAttributes({ [Attribute.JobAttemptsMade]: job.attemptsMade });
     if (failure === undefined) {
       const attributes = job.returnvalue === undefined ? {} : { [Attribute.JobResult]: result };
@@ -160,7 +172,7 @@ export class Tracing {
     return this.start({ operation: 'addNode', kind: SpanKind.PRODUCER, queue, attributes });
   }
 
-  startAttempt(worker: NamedWorker, job: Job): OpenSpan {
+  startAttempt(worker: NamedWorker, job: TracedJob): OpenSpan {
     const attributes = {
       ...attributesOfWorker(worker),
       [Attribute.JobId]: job.id,
@@ -170,7 +182,7 @@ export class Tracing {
     return this.start({ operation: 'process', kind: SpanKind.CONSUMER, attributes }, this.#contextOf(job));
   }
 
-  #contextOf({ opts }: Job): unknown {
+  #contextOf({ opts }: TracedJob): unknown {
     if (!opts.telemetry?.metadata) return this.#initialContext;
     try {
       return this.telemetry.contextManager.fromMetadata(this.#initialContext, opts.telemetry.metadata);
@@ -186,7 +198,7 @@ export class Tracing {
 
 /** A scheduler that has ended adds no job. */
 function attributesOfAdded(job: unknown): Attributes {
-  return { [Attribute.JobId]: (job as Job | undefined)?.id };
+  return { [Attribute.JobId]: (job as TracedJob | undefined)?.id };
 }
 
 function attributesOfWorker({ id, opts }: NamedWorker): Attributes {
