@@ -1,6 +1,6 @@
 import { InvalidQueueArgumentException, OutcomeUnknown } from '../contract/index.js';
 import { allowProxies, markTarget } from '../internal/bind-members.js';
-import type { JobDelivery } from '../jobs/index.js';
+import type { Activity } from './activity.js';
 import { deduplicationScope, movingJob, oneJob, READING, UNORDERED } from './calls.js';
 import { delayJob, markNotes, removeById } from './change-job.js';
 import type { Untyped } from './connection.js';
@@ -25,20 +25,6 @@ import { withShownContext } from './stored-context.js';
 import { dataOf } from './stored-job.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
 import { waitForJob } from './wait-for-job.js';
-
-/** What a job shares with its worker while the processor runs. */
-export interface Activity {
-  readonly entry: JobEntry;
-  view: JobDelivery | undefined;
-  isDiscarded: boolean;
-  annotate(
-    change: (notes: Notes) => Notes,
-    bytes: number,
-    after?: (binding: QueueBinding, entry: JobEntry) => unknown,
-  ): Promise<void>;
-  /** The job is requeued for this time when its processor has ended. */
-  dueAt: number | undefined;
-}
 
 type Field =
   | 'id'
