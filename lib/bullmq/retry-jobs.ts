@@ -1,5 +1,10 @@
 // A retry applies only to the end of a job that its caller has seen. So of any concurrent or repeated retries, one has an effect.
-import { type FailedJobsBackend, keepsFailedJobs } from '../contract/index.js';
+import {
+  type FailedJobsBackend,
+  InvalidQueueArgumentException,
+  keepsFailedJobs,
+  UnserializableJobException,
+} from '../contract/index.js';
 import { type KeyRule, Keys } from '../features/keys/index.js';
 import { Tracker, trackingFailedJobs, untilSettled } from '../features/tracking/index.js';
 import { backoffMs, sleep } from '../internal/time.js';
@@ -27,6 +32,7 @@ const CLEARED: Notes = { failedReason: undefined, processedOn: undefined, end: u
 export function retryingJobs(load: Load, state: FinishedStatus, timestamp: number | undefined) {
   const calledAt = Date.now();
   let left: JobEntry[] | undefined;
+  let rejection: Error | undefined;
   const isInTime = async (
     binding: QueueBinding,
     { at = 0, nativeId, status }: JobEntry,
@@ -47,8 +53,17 @@ export function retryingJobs(load: Load, state: FinishedStatus, timestamp: numbe
     for (const total = left.length; left.length > 0; left.pop()) {
       if (total - left.length === JOBS_IN_TURN) place.leave();
       const oldest = left.at(-1) as JobEntry;
-      if (await isInTime(binding, oldest)) await retryJob(binding, oldest, load);
+      try {
+        if (await isInTime(binding, oldest)) await retryJob(binding, oldest, load);
+      } catch (error) {
+        // A job that can never be retried, such as one without its data, must not hold up the others.
+        const isPermanent =
+          error instanceof InvalidQueueArgumentException || error instanceof UnserializableJobException;
+        if (!isPermanent) throw error;
+        rejection ??= error;
+      }
     }
+    if (rejection) throw rejection;
   };
 }
 

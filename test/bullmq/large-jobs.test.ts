@@ -32,6 +32,20 @@ for (const site of ['memory', 'sqlite', 'redis', 'postgres', 'mariadb', 'rabbitm
         expect((await p.queue.getJob(job.id)).returnvalue).toBe('bob');
       }));
 
+    // A retry has a key, and a broker limits such a job to 256 KiB.
+    test.skipIf(site === 'rabbitmq')(
+      'retryJobs() retries the jobs whose data fitted next to their result, and then rejects',
+      () =>
+        run(async (p) => {
+          for (const name of ['large result', 'small result']) await p.queue.add(name, mail(840_000));
+          await p.work(2, async ({ name }) => mail(name === 'large result' ? 250_000 : 1), {}, '');
+          await expect(p.queue.retryJobs({ state: 'completed' })).rejects.toThrow(
+            InvalidQueueArgumentException,
+          );
+          expect(await p.queue.getWaiting()).toMatchObject([{ name: 'small result' }]);
+        }),
+    );
+
     test.runIf(site === 'memory')('reading missing data or a missing result warns once', () =>
       run(async (p) => {
         const warning = vi.spyOn(process, 'emitWarning').mockReturnValue();

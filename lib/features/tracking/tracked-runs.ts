@@ -297,13 +297,14 @@ export class TrackedRuns implements Feature {
     const { job, definition } = delivery;
     const secrets = () => secretsOf(definition, job.args);
     const errorOf = (thrown: unknown) => summaryOf(thrown, secrets());
-    const args = this.#argsOf(job.body);
     if (verdict.action === 'succeed') {
       try {
         const result = storedResult(job.class, returned, secrets);
+        const args = this.#argsOf(job.body, result);
         return (running, now) => succeeded(running, result, args, now);
       } catch (error) {
         this.#worker.log.job('warn', 'job.result-dropped', job, null, { error: errorText(error).message });
+        const args = this.#argsOf(job.body);
         return (running, now) => succeeded(running, { error: errorOf(error) }, args, now);
       }
     }
@@ -313,7 +314,7 @@ export class TrackedRuns implements Feature {
       const failure = {
         error: errorOf(verdict.error),
         delivery: failedDeliveryOf(claim.job, verdict.cause),
-        args,
+        args: this.#argsOf(job.body),
       };
       return (running, now) => (hasExpired ? expired(running, failure, now) : failed(running, failure, now));
     }
@@ -325,11 +326,11 @@ export class TrackedRuns implements Feature {
         : waitingAgain(running, verdict, error, this.#claimOptions.capabilities, now);
   }
 
-  #argsOf(body: JobBody): JobRecord['args'] {
-    const args = keptArgs(body);
+  #argsOf(body: JobBody, result: Pick<JobRecord, 'result' | 'exactResult'> = {}): JobRecord['args'] {
+    const args = keptArgs(body, result);
     if (body.track?.args && args === undefined)
       this.#connection.warnOnce(
-        `The history does not keep the arguments of a ${body.class} job, because they have more than 256 KiB.`,
+        `The history does not keep the arguments of a ${body.class} job, because they are too large. Store large data elsewhere.`,
       );
     return args;
   }
