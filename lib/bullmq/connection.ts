@@ -18,10 +18,10 @@ import { warnOnce } from './errors.js';
 import { announceRelease } from './flow-members.js';
 import { unsupported } from './job-options.js';
 import { QueueBinding } from './queue-binding.js';
+import type { Telemetry } from './telemetry-types.js';
+import type { Untyped } from './untyped.js';
 
-/** The default type of data and results. Programs that are written for BullMQ rely on it being `any`. */
-// oxlint-disable-next-line typescript/no-explicit-any
-export type Untyped = any;
+export type { Untyped };
 
 /** Options of ioredis, with an optional `url`. */
 export interface RedisOptions {
@@ -32,16 +32,26 @@ export interface RedisOptions {
   [option: string]: Untyped;
 }
 
+/** ioredis and BullMQ 5 allow null as `retryStrategy`, and BullMQ 6 does not. This type fits all three. */
+interface IoredisOptions extends RedisOptions {
+  retryStrategy?: Untyped;
+}
+
 /** Redis settings, an ioredis client, a backend such as `sql({ url })`, or backends by name as for `connectQueue()`. */
-export type ConnectionOptions = RedisOptions | BackendFactory;
+export type ConnectionOptions = RedisOptions | IoredisOptions | BackendFactory;
 
 /** The options that `Queue`, `Worker` and `QueueEvents` share. */
 export interface QueueBaseOptions {
   connection: ConnectionOptions;
   /** Separates queues of the same name. It becomes a part of the queue's native name. */
   prefix?: string;
+  /** Records spans and metrics. Pass `new BullMQOtel()` of the package `bullmq-otel`. */
+  telemetry?: Telemetry;
   skipVersionCheck?: boolean;
   skipWaitingForReady?: boolean;
+  sharedConnection?: boolean;
+  /** It has no effect. */
+  blockingConnection?: boolean;
 }
 
 export interface SharedClient {

@@ -10,10 +10,16 @@ import { findJob } from './find-jobs.js';
 import { FAILURE_OPTIONS, failureOptionOf, type JobsOptions, unsupported } from './job-options.js';
 import { loadJob } from './job.js';
 import { Job } from './public-job.js';
-import { QueueBase } from './queue-base.js';
+import { clientOwners, type IoredisListener, QueueBase } from './queue-base.js';
 import { Queue, type QueueOptions } from './queue.js';
 import { QueueBinding } from './queue-binding.js';
 import { storedJobOf } from './stored-job.js';
+import type { JobsAddedMetricAttributes } from './telemetry-types.js';
+
+/** The options of `FlowProducer`. */
+export interface FlowProducerOptions extends QueueBaseOptions {
+  jobsAddedMetricAttributes?: JobsAddedMetricAttributes;
+}
 
 /** A job that runs after its children. */
 export interface FlowJob {
@@ -43,34 +49,51 @@ export interface NodeOpts extends Pick<FlowJob, 'queueName' | 'prefix'> {
   maxChildren?: number;
 }
 
-const NOT_IN_FLOWS = ['parent', 'deduplication', 'transaction', 'repeat'] as const;
+/** The events of a `FlowProducer`. */
+export interface FlowProducerListener extends IoredisListener {
+  error: (error: Error) => void;
+}
+
+const NOT_IN_FLOWS = ['parent', 'deduplication', 'debounce', 'transaction', 'repeat'] as const;
 
 /**
  * BullMQ's `FlowProducer`, for trees whose jobs are all known when they are added.
  *
  * @publicApi
  */
-export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
-  readonly opts: QueueBaseOptions;
+export class FlowProducer extends QueueBase<Required<FlowProducerListener>> {
+  readonly opts: FlowProducerOptions;
   /** The returned jobs make their calls through these. */
   readonly #queues = new Map<string, Queue>();
 
-  constructor(opts?: QueueBaseOptions);
+  constructor(opts?: FlowProducerOptions);
   /** Version 0.3.0 declared this type. */
   constructor(opts?: unknown);
-  constructor(given?: QueueBaseOptions) {
+  constructor(given?: FlowProducerOptions) {
     const opts = { prefix: 'bull', ...given, connection: copyOfSettings(given?.connection ?? {}) };
     super('flow-producer', opts);
     this.opts = opts;
+    // Bull Board creates a producer from `queue.client` and never closes it, which would keep the process alive.
+    const ownerClosed = clientOwners.get(opts.connection)?.closeController.signal;
+    ownerClosed?.addEventListener('abort', () => void this.close().catch(this.emitAsError), {
+      signal: this.closeController.signal,
+    });
   }
 
   /** Stores the whole tree or none of it. If a `jobId` is taken, it throws unless every job of the tree exists. */
   async add(flow: FlowJob, opts?: FlowOpts): Promise<JobNode> {
-    return (await this.addBulk([flow], opts))[0] as JobNode;
+    const span = this.tracing?.startFlow(flow.queueName, flow.name);
+    const [root] = await (span ? span.around(() => this.#add([flow], opts)) : this.#add([flow], opts));
+    return root as JobNode;
   }
 
-  /** Checks all trees, and then stores one after another. */
+  /** Checks all trees before it stores any. Each tree is stored whole or not at all. */
   async addBulk(flows: FlowJob[], opts?: FlowOpts): Promise<JobNode[]> {
+    const span = this.tracing?.startFlows(flows.map(({ name }) => name));
+    return span ? span.around(() => this.#add(flows, opts)) : this.#add(flows, opts);
+  }
+
+  async #add(flows: FlowJob[], opts: FlowOpts | undefined): Promise<JobNode[]> {
     if (this.closing) throw new Error('Connection is closed.');
     const trees = flows.map((flow) => this.#treeOf(flow, opts));
     const addTrees = addingTrees(trees);
@@ -88,7 +111,9 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
         throw unsupported('FlowProducer on a broker', 'Use the native queue.flow().');
       await addTrees(binding, bindings);
     });
-    return trees.map(({ root }) => root);
+    const roots = trees.map(({ root }) => root);
+    this.jobMeter?.countAdded(roots.flatMap(jobsIn), this.opts.jobsAddedMetricAttributes);
+    return roots;
   }
 
   /** As in BullMQ, it returns undefined for an unknown job. */
@@ -104,7 +129,7 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
         if (!all || all.length === 0) return [{ job }];
         const children = all
           .slice(0, maxChildren)
-          .map((child) => read(child.queue as string, child.id as string, level + 1));
+          .map((child) => read(child.queue, child.id, level + 1));
         return [{ job, children: (await Promise.all(children)).flat() }];
       };
       return (await read(this.#queueOf(root).nativeName, rootId, 1))[0] as JobNode;
@@ -134,7 +159,9 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
       const index = members.length + sizeOf(node) - 1;
       const [id, after] = [memberIdOf(treeId, index), [] as number[]];
       const self = { id: given.jobId || id, queue: queue.qualifiedName };
-      const children = node.children?.map((child) => visit(child, self, after)) ?? [];
+      const span = this.tracing?.startNode(queueName, name, self.id);
+      const visitChildren = (): JobNode[] => node.children?.map((child) => visit(child, self, after)) ?? [];
+      const children = span ? span.aroundSync(visitChildren) : visitChildren();
       const failsWithChild = children.some(({ job }) => job.opts.failParentOnFailure);
       const flow = {
         queueName,
@@ -142,7 +169,7 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
         isParent: after.length > 0,
         failsWithChild,
       };
-      const opts = { ...given, ...(parent && { parent }) };
+      const opts = { ...(span ? span.propagate(given) : given), ...(parent && { parent }) };
       const form = storedJobOf(queue.nativeName, { name, data, opts, timestamp, flow });
       assertAddable(given);
       const option = failureOptionOf(given);
@@ -166,6 +193,10 @@ export class FlowProducer extends QueueBase<{ error: (error: Error) => void }> {
     };
     return { id: treeId, members, root: visit(root) };
   }
+}
+
+function jobsIn({ job, children = [] }: JobNode): Job[] {
+  return [job, ...children.flatMap(jobsIn)];
 }
 
 function sizeOf({ children }: FlowJob): number {

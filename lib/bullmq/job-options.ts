@@ -45,16 +45,20 @@ export interface JobsOptions extends DefaultJobOptions, Partial<Record<FailureOp
   parent?: { id: string; queue: string };
   jobId?: string;
   deduplication?: DeduplicationOptions;
+  /** BullMQ 5's name for `deduplication`. */
+  debounce?: DeduplicationOptions;
   /** Makes `add()` upsert a job scheduler, as in BullMQ 5. */
   repeat?: RepeatOptions;
   /** The due time of a job whose scheduler has a pattern. */
   prevMillis?: number;
+  /** `metadata` is the context of the job's parent span. With `omitContext`, the producer's context is not stored. */
+  telemetry?: { metadata?: string; omitContext?: boolean };
   /** An open database transaction. The job is stored only if it commits. BullMQ has no such option. */
   transaction?: unknown;
 }
 
 /** The options of the jobs of a job scheduler. */
-export type JobSchedulerTemplateOptions = Omit<DefaultJobOptions, 'delay'>;
+export type JobSchedulerTemplateOptions = Omit<DefaultJobOptions, 'delay'> & Pick<JobsOptions, 'telemetry'>;
 
 /** When a job scheduler is due. Set either `pattern` or `every`. */
 export interface RepeatOptions {
@@ -100,8 +104,7 @@ export function failureOptionOf(opts: JobsOptions): FailureOption | undefined {
 const UNSUPPORTED = new Map(
   Object.entries({
     lifo: 'Give the other jobs a priority, which makes them run later.',
-    debounce: 'Use deduplication, as in BullMQ 6.',
-    telemetry: 'Use the telemetry of native jobs (docs/operations/observability.md).',
+    debounce: 'Use it in queue.add(), without repeat.',
     continueParentOnFailure: 'Use ignoreDependencyOnFailure or failParentOnFailure.',
   }),
 );
@@ -145,7 +148,7 @@ export const MAX_NOTE_BYTES = 256 * 1_024;
 export function assertFits(call: string, text: string): void {
   if (Buffer.byteLength(text) <= MAX_NOTE_BYTES) return;
   throw new InvalidQueueArgumentException(
-    `${call}: the value has more than ${MAX_NOTE_BYTES} bytes. QueueBinding it elsewhere and pass a reference.`,
+    `${call}: the value has more than ${MAX_NOTE_BYTES} bytes. Store it elsewhere and pass a reference.`,
   );
 }
 
@@ -173,6 +176,12 @@ export function withNumbers<Options>(options: Options, ...names: string[]): Opti
     if (typeof value === 'string' && /^\d+$/.test(value)) options = { ...options, [name]: Number(value) };
   }
   return options;
+}
+
+export function withDeduplication(opts: JobsOptions): JobsOptions {
+  if (!opts.debounce) return opts;
+  const { debounce, deduplication = debounce, ...others } = opts;
+  return { ...others, deduplication };
 }
 
 /** Returns the options as `job.opts` shows them. An application's own keys stay, as they do in BullMQ. */

@@ -1,7 +1,6 @@
 import { InvalidQueueArgumentException, OutcomeUnknown } from '../contract/index.js';
 import { allowProxies, markTarget } from '../internal/bind-members.js';
-import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
-import type { JobDelivery } from '../jobs/index.js';
+import type { Activity } from './activity.js';
 import { deduplicationScope, movingJob, oneJob, READING, UNORDERED } from './calls.js';
 import { delayJob, markNotes, removeById } from './change-job.js';
 import type { Untyped } from './connection.js';
@@ -16,27 +15,16 @@ import {
   unsupported,
   USE_FLOWS,
 } from './job-options.js';
+import { assertNotMissing, showMissingData, showMissingResult } from './missing-data.js';
 import type { QueueBase } from './queue-base.js';
 import type { QueueEvents } from './queue-events.js';
 import { releaseOriginal } from './remove-jobs.js';
 import { resetsOf, retryJob, type RetryOptions } from './retry-jobs.js';
 import type { FinishedStatus, JobProgress, JobState, Notes, QueueBinding } from './queue-binding.js';
+import { withShownContext } from './stored-context.js';
+import { dataOf } from './stored-job.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
 import { waitForJob } from './wait-for-job.js';
-
-/** What a job shares with its worker while the processor runs. */
-export interface Activity {
-  readonly entry: JobEntry;
-  view: JobDelivery | undefined;
-  isDiscarded: boolean;
-  annotate(
-    change: (notes: Notes) => Notes,
-    bytes: number,
-    after?: (binding: QueueBinding, entry: JobEntry) => unknown,
-  ): Promise<void>;
-  /** The job is requeued for this time when its processor has ended. */
-  dueAt: number | undefined;
-}
 
 type Field =
   | 'id'
@@ -56,7 +44,6 @@ type Field =
   | 'deduplicationId';
 
 const MAX_STAMPED_LINES = 200;
-const DATA = taggedCodec([]);
 
 /**
  * The fields describe a job when it was read, and the methods ask again.
@@ -97,6 +84,7 @@ export class Job<
     super(opts);
     markTarget(this);
     this.#queue = queue;
+    this.opts = withShownContext(opts);
     this.delay = opts.delay as number;
     this.priority = opts.priority ?? 0;
     this.timestamp = opts.timestamp || Date.now();
@@ -154,6 +142,16 @@ export class Job<
 
   get prefix(): string {
     return this.queueQualifiedName.slice(0, -this.queueName.length - 1);
+  }
+
+  /** BullMQ 5's name for `deduplicationId`. */
+  get debounceId(): string | undefined {
+    return this.deduplicationId;
+  }
+
+  /** It is protected, as in BullMQ. */
+  protected toKey(id: string): string {
+    return `${this.queueQualifiedName}:${id}`;
   }
 
   /** @internal */
@@ -225,6 +223,11 @@ export class Job<
     return (await this.getState()) === 'waiting-children';
   }
 
+  /** The earlier name of `getIgnoredChildrenFailures()`. */
+  getFailedChildrenValues(): Promise<Record<string, string>> {
+    return this.getIgnoredChildrenFailures();
+  }
+
   protected readDependencies(): Promise<Dependencies> {
     return this.#queue.withStore(
       async (binding) => dependenciesOf(binding, this.#activity?.entry ?? (await findJob(binding, this.id))),
@@ -254,9 +257,10 @@ export class Job<
 
   /** Later attempts and reads get this data. */
   async updateData(data: Data): Promise<void> {
+    assertNotMissing(data);
     const text = JSON.stringify(data) ?? '{}';
     assertFits('updateData()', JSON.stringify(text));
-    Object.defineProperty(this, 'data', { value: data, enumerable: true, writable: true });
+    this.data = data;
     await this.#annotate('updateData', text.length, () => ({ data: text }), markNotes);
   }
 
@@ -405,17 +409,15 @@ rejectMembers(Job, {
   'extendLock()': 'The worker renews its locks. Set lockDuration for longer ones.',
   'moveToCompleted() moveToFailed()': USE_PROCESSOR,
   'moveToWaitingChildren() removeChildDependency() removeUnprocessedChildren()': USE_FLOWS,
-  'getFailedChildrenValues()': 'Use getIgnoredChildrenFailures().',
 });
 
-function dataOf({ args, label }: JobEntry): unknown {
-  const stored = args?.['data'];
-  if (stored === undefined) return args;
-  return label.isText ? JSON.parse(stored as string) : DATA.decode(stored, []);
-}
-
 /** `data` saves decoding it again. */
-export function jobOf(queue: QueueBase, entry: JobEntry, notes: Notes, data = dataOf(entry)): Job {
+export function jobOf(
+  queue: QueueBase,
+  entry: JobEntry,
+  notes: Notes,
+  data = dataOf(entry.args, entry.label),
+): Job {
   const { label, state } = entry;
   const job = new Job<Untyped, Untyped, string>(queue, label.name ?? entry.name, data, label.opts, entry.id);
   if (notes.data !== undefined) job.data = JSON.parse(notes.data);
@@ -450,14 +452,7 @@ export async function loadJob(queue: QueueBase, binding: QueueBinding, entry: Jo
     job.stacktrace = failure?.stack ? [failure.stack] : [];
     job.attemptsMade = job.attemptsStarted = notes?.attemptsMade ?? record?.attempts ?? 1;
   }
-  if ((entry.args ?? notes?.data) === undefined)
-    Object.defineProperty(job, 'data', { enumerable: false, get: throwWithoutData });
+  if ((entry.args ?? notes?.data) === undefined) showMissingData(job);
+  if (state === 'completed' && record?.error) showMissingResult(job);
   return job;
-}
-
-function throwWithoutData(): never {
-  throw unsupported(
-    'Reading the data of this job',
-    'It waits in a broker or an outbox, or it finished with more than 256 KiB. Read the data in the processor.',
-  );
 }

@@ -1,18 +1,27 @@
-import { createHash } from 'node:crypto';
+import { createHash, getFips } from 'node:crypto';
 import { InvalidQueueArgumentException } from '../contract/index.js';
 import { type Scope, SOME_JOBS } from './calls.js';
 import type { Untyped } from './connection.js';
 import { rangeOf } from './list-jobs.js';
 import type { JobSchedulerTemplateOptions, JobsOptions, RepeatOptions } from './job-options.js';
+import type { QueueBinding } from './queue-binding.js';
 import { QueueMonitoring } from './queue-monitoring.js';
 import {
   findScheduler,
   type JobSchedulerJson,
   listSchedulers,
   removeScheduler,
+  type Upsert,
   upsertScheduler,
 } from './schedulers.js';
-import type { SourceScheduler } from './stored-scheduler.js';
+import { scheduleNameOf } from './stored-job.js';
+import { recordsOf } from './stored-scheduler.js';
+
+/** The `settings` of a `Queue`. */
+export interface AdvancedRepeatOptions {
+  /** The hash in the keys of repeatable jobs. Defaults to `md5`. */
+  repeatKeyHashAlgorithm?: string;
+}
 
 /** A job scheduler, as BullMQ 5 lists its repeatable jobs. */
 export interface RepeatableJob extends Pick<JobSchedulerJson, 'key' | 'name' | 'id' | 'next'> {
@@ -37,13 +46,58 @@ function problemOf(
     : 'Either .pattern or .every options must be defined for this repeatable job';
 }
 
-/** The key that BullMQ 5 gives a repeatable job. It is the id of its scheduler, also after an import. */
-function repeatKeyOf(name: string, { key, jobId, endDate, tz, pattern, every }: RepeatOptions): string {
-  const parts = [name, jobId, endDate ? new Date(endDate).getTime() : '', tz, pattern || every];
-  return key ?? createHash('md5').update(parts.join(':')).digest('hex');
+/**
+ * Returns the key that BullMQ 5 gives a repeatable job, which is the id of its scheduler. The keys that it may have already
+ * follow: version 0.4.0 always used MD5, and an imported key may not be hashed.
+ */
+function repeatKeysOf(name: string, repeat: RepeatOptions, algorithm = 'md5'): [string, ...string[]] {
+  const { key, jobId, endDate, tz, pattern, every } = repeat;
+  if (key) return [key];
+  const plain = [name, jobId, endDate ? new Date(endDate).getTime() : '', tz, pattern || every].join(':');
+  const hashOf = (kind: string): string => createHash(kind).update(plain).digest('hex');
+  const mayHaveUsedMd5 = algorithm !== 'md5' && !getFips();
+  return [hashOf(algorithm), ...(mayHaveUsedMd5 ? [hashOf('md5')] : []), plain];
 }
 
-const scopeOf = (id: string): Scope => [...SOME_JOBS, [`scheduler:${id}`, 'alone'], ['lookup', 'scheduler']];
+async function firstStored(binding: QueueBinding, ids: readonly string[]): Promise<string | undefined> {
+  const views = await Promise.all(
+    ids.map((id) => recordsOf(binding).read(scheduleNameOf(binding.queue, id))),
+  );
+  return ids.find((_, index) => views[index]?.value);
+}
+
+/** Earlier versions of BullMQ did not hash a key. An imported repeatable job can still have such a key. */
+function jobIdInKey({ key, name, endDate, tz, pattern, every }: JobSchedulerJson): string | undefined {
+  const before = `${name}:`;
+  const after = ['', endDate, tz, pattern || every].join(':');
+  return key.startsWith(before) && key.endsWith(after) ? key.slice(before.length, -after.length) : undefined;
+}
+
+function repeatableOf(scheduler: JobSchedulerJson): RepeatableJob {
+  const { key, name, endDate = null, tz = null, pattern = null, every, next } = scheduler;
+  const id = scheduler.jobId ?? jobIdInKey(scheduler);
+  return {
+    key,
+    name,
+    ...(id && { id }),
+    endDate,
+    tz,
+    pattern,
+    every: every ? String(every) : null,
+    ...(next && { next }),
+  };
+}
+
+/** Only `getRepeatableJobs()` shows that id. */
+function withoutJobId({ jobId: _jobId, ...scheduler }: JobSchedulerJson): JobSchedulerJson {
+  return scheduler;
+}
+
+const scopeOf = (...ids: string[]): Scope => [
+  ...SOME_JOBS,
+  ...ids.map((id): Scope[number] => [`scheduler:${id}`, 'alone']),
+  ['lookup', 'scheduler'],
+];
 
 /** The methods of `Queue` for job schedulers, and for the repeatable jobs of BullMQ 5. */
 export abstract class QueueSchedulers<
@@ -52,6 +106,7 @@ export abstract class QueueSchedulers<
   Data,
   Name extends string,
 > extends QueueMonitoring<JobOfQueue, Events> {
+  abstract opts: { settings?: AdvancedRepeatOptions };
   abstract jobsOpts: JobsOptions;
 
   upsertJobScheduler(
@@ -59,16 +114,21 @@ export abstract class QueueSchedulers<
     repeat: RepeatOptions,
     template?: { name?: Name; data?: Data; opts?: JobSchedulerTemplateOptions },
   ): Promise<JobOfQueue> {
-    return this.storeScheduler({ id, repeat, template }, false);
+    if (!this.tracing) return this.storeScheduler({ id, repeat, template });
+    const opts = { ...this.jobsOpts, ...template?.opts };
+    return this.tracing.upsertScheduler(id, template?.name ?? id, opts, (telemetry) =>
+      this.storeScheduler({ id, repeat, template, telemetry }),
+    );
   }
 
-  getJobScheduler(id: string): Promise<JobSchedulerJson<Data> | undefined> {
-    return this.readBinding((binding) => findScheduler(this, binding, id));
+  async getJobScheduler(id: string): Promise<JobSchedulerJson<Data> | undefined> {
+    const found = await this.readBinding((binding) => findScheduler(this, binding, id));
+    return found && withoutJobId(found);
   }
 
   async getJobSchedulers(start = 0, end = -1, asc = false): Promise<JobSchedulerJson<Data>[]> {
     const all = await this.readBinding((binding) => listSchedulers(this, binding));
-    return rangeOf(asc ? all : all.toReversed(), start, end);
+    return rangeOf(asc ? all : all.toReversed(), start, end).map(withoutJobId);
   }
 
   getJobSchedulersCount(): Promise<number> {
@@ -79,15 +139,28 @@ export abstract class QueueSchedulers<
     return this.withStore((binding) => removeScheduler(binding, id), scopeOf(id));
   }
 
-  async getRepeatableJobs(start?: number, end?: number, asc?: boolean): Promise<RepeatableJob[]> {
-    const schedulers = await this.getJobSchedulers(start, end, asc);
-    return schedulers.map(({ key, name, endDate = null, tz = null, pattern = null, every, next }) => {
-      return { key, name, endDate, tz, pattern, every: every ? String(every) : null, ...(next && { next }) };
-    });
+  /** `id` is the `jobId` with which a job was added. */
+  async getRepeatableJobs(start = 0, end = -1, asc = false): Promise<RepeatableJob[]> {
+    const all = await this.readBinding((binding) => listSchedulers(this, binding));
+    return rangeOf(asc ? all : all.toReversed(), start, end).map(repeatableOf);
   }
 
-  removeRepeatable(name: Name, repeat: RepeatOptions, jobId?: string): Promise<boolean> {
-    return this.removeJobScheduler(repeatKeyOf(name, { ...repeat, ...(jobId && { jobId }) }));
+  /** It takes the options of `add()`, or the fields that `getRepeatableJobs()` returns. */
+  removeRepeatable(name: Name, given: RepeatOptions, jobId?: string): Promise<boolean> {
+    const repeat = { ...given, ...(jobId && { jobId }) };
+    const algorithm = this.opts.settings?.repeatKeyHashAlgorithm;
+    const keys = repeatKeysOf(name, repeat, algorithm);
+    // The list shows the option `utc` as a zone, but the key has no zone.
+    const utcKeys =
+      repeat.tz === 'UTC' && !repeat.key ? repeatKeysOf(name, { ...repeat, tz: '' }, algorithm) : [];
+    return this.withStore(
+      async (binding) => {
+        for (const key of utcKeys)
+          if ((await findScheduler(this, binding, key))?.tz === 'UTC') return removeScheduler(binding, key);
+        return removeScheduler(binding, (await firstStored(binding, keys)) ?? keys[0]);
+      },
+      scopeOf(...keys, ...utcKeys),
+    );
   }
 
   removeRepeatableByKey(key: string): Promise<boolean> {
@@ -95,26 +168,35 @@ export abstract class QueueSchedulers<
   }
 
   /** @internal */
-  protected addRepeatable(name: Name, data: Data, { jobId, ...opts }: JobsOptions): Promise<JobOfQueue> {
+  protected addRepeatable(
+    name: Name,
+    data: Data,
+    { jobId, telemetry, ...opts }: JobsOptions,
+  ): Promise<JobOfQueue> {
     const repeat = { ...opts.repeat, ...(jobId && { jobId }) };
+    const [id, ...formerIds] = repeatKeysOf(name, repeat, this.opts.settings?.repeatKeyHashAlgorithm);
     return this.storeScheduler(
-      { id: repeatKeyOf(name, repeat), repeat, template: { name, data, opts } },
-      true,
+      { id, repeat, template: { name, data, opts }, telemetry, isRepeatable: true },
+      formerIds,
     );
   }
 
-  /** @internal */
-  protected async storeScheduler({ id, repeat, template }: SourceScheduler, isRepeatable: boolean) {
+  /** @internal A scheduler that exists under one of `formerIds` keeps that id. */
+  protected async storeScheduler(given: Omit<Upsert, 'calledAt'>, formerIds: string[] = []) {
+    const { id, repeat, template, isRepeatable = false } = given;
     const opts = { ...this.jobsOpts, ...template?.opts };
     const problem =
       isRepeatable && opts.transaction
         ? 'add(): repeat cannot be part of a transaction. Add the job after the commit.'
         : problemOf(repeat, isRepeatable);
     if (problem) throw new InvalidQueueArgumentException(problem);
-    const source = { id, repeat, template: { ...template, opts }, isRepeatable, calledAt: Date.now() };
+    const source = { ...given, template: { ...template, opts }, calledAt: Date.now() };
     return this.withStore(
-      (binding) => upsertScheduler(this, binding, source),
-      scopeOf(id),
+      async (binding) => {
+        const storedId = formerIds.length > 0 ? await firstStored(binding, [id, ...formerIds]) : undefined;
+        return upsertScheduler(this, binding, { ...source, id: storedId ?? id });
+      },
+      scopeOf(id, ...formerIds),
     ) as Promise<JobOfQueue>;
   }
 }

@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
 import { allowProxies } from '../internal/bind-members.js';
 import { finite } from '../internal/options.js';
@@ -7,31 +8,35 @@ import { deduplicationScope, JOBS_IN_TURN, oneJob } from './calls.js';
 import { delayJob, removeById } from './change-job.js';
 import type { QueueBaseOptions, Untyped } from './connection.js';
 import { type JobEntry, hasEnded } from './find-jobs.js';
-import type { DefaultJobOptions, JobsOptions } from './job-options.js';
+import { type DefaultJobOptions, type JobsOptions, withDeduplication } from './job-options.js';
 import { loadJob } from './job.js';
 import { firstJobs } from './list-jobs.js';
 import { obliterate } from './obliterate.js';
 import { Job } from './public-job.js';
-import { BASE_OPTIONS } from './queue-base.js';
+import { BASE_OPTIONS, type IoredisListener } from './queue-base.js';
 import { stateOf } from './queue-getters.js';
-import { QueueSchedulers } from './queue-schedulers.js';
+import { type AdvancedRepeatOptions, QueueSchedulers } from './queue-schedulers.js';
 import { drain, inParts, removeJob, removeParentsOf } from './remove-jobs.js';
 import { retryingJobs } from './retry-jobs.js';
 import { restoreNextJob } from './schedulers.js';
 import type { FinishedStatus, JobProgress, JobType } from './queue-binding.js';
 import { digestOf, type SourceJob, storedJobOf } from './stored-job.js';
+import type { JobsAddedMetricAttributes } from './telemetry-types.js';
+import { QUEUE_CALLS, traceCalls } from './tracing.js';
 import { rejectMembers, USE_MONITORING, warnOfUnused } from './unsupported.js';
 
 /** The options of `Queue`. */
 export interface QueueOptions extends QueueBaseOptions {
   defaultJobOptions?: DefaultJobOptions;
+  jobsAddedMetricAttributes?: JobsAddedMetricAttributes;
+  settings?: AdvancedRepeatOptions;
   skipMetasUpdate?: boolean;
   /** It has no effect. */
   streams?: { events: { maxLen: number } };
 }
 
 /** The events of a `Queue`. They report the calls of that object only. */
-export interface QueueListener<JobOfQueue = Job> {
+export interface QueueListener<JobOfQueue = Job> extends IoredisListener {
   waiting: (job: JobOfQueue) => void;
   removed: (jobId: string) => void;
   progress: (jobId: string, progress: JobProgress) => void;
@@ -50,6 +55,7 @@ type FieldOf<Given, Field extends keyof Job, Otherwise> = 0 extends 1 & Given
 
 /** `@nestjs/bullmq` passes its own options on. */
 const NEST_OPTIONS = ['name', 'configKey', 'processors', 'forceDisconnectOnShutdown', 'extraOptions'];
+const OWN_OPTIONS = ['defaultJobOptions', 'jobsAddedMetricAttributes', 'settings', 'skipMetasUpdate'];
 const TIME = finite('a number of milliseconds', -Infinity);
 
 /**
@@ -64,7 +70,13 @@ export class Queue<
   Data = FieldOf<DataOrJob, 'data', DataOrJob>,
   Result = FieldOf<DataOrJob, 'returnvalue', DefaultResult>,
   Name extends string = FieldOf<DataOrJob, 'name', DefaultName>,
-> extends QueueSchedulers<Job<Data, Result, Name>, QueueListener<Job<Data, Result, Name>>, Data, Name> {
+> extends QueueSchedulers<
+  Job<Data, Result, Name>,
+  Required<QueueListener<Job<Data, Result, Name>>>,
+  Data,
+  Name
+> {
+  readonly token: string = randomUUID();
   opts: QueueOptions;
   jobsOpts: JobsOptions;
 
@@ -72,7 +84,7 @@ export class Queue<
     super(name, opts);
     this.opts = { prefix: 'bull', ...opts };
     this.jobsOpts = opts.defaultJobOptions ?? {};
-    warnOfUnused('Queue', opts, [...BASE_OPTIONS, ...NEST_OPTIONS, 'defaultJobOptions', 'skipMetasUpdate']);
+    warnOfUnused('Queue', opts, [...BASE_OPTIONS, ...NEST_OPTIONS, ...OWN_OPTIONS]);
   }
 
   get defaultJobOptions(): JobsOptions {
@@ -80,7 +92,12 @@ export class Queue<
   }
 
   /** For a duplicate, it stores nothing and returns a job with the id of the original. */
-  async add(name: Name, data: Data, opts?: JobsOptions): Promise<Job<Data, Result, Name>> {
+  add(name: Name, data: Data, opts?: JobsOptions): Promise<Job<Data, Result, Name>> {
+    if (this.tracing) return this.tracing.add(name, opts, (traced) => this.#addOne(name, data, traced));
+    return this.#addOne(name, data, opts);
+  }
+
+  async #addOne(name: Name, data: Data, opts?: JobsOptions): Promise<Job<Data, Result, Name>> {
     if (opts?.repeat) return this.addRepeatable(name, data, opts);
     const [job] = await this.#add('add()', [{ name, data, opts }]);
     this.emit('waiting', job);
@@ -88,6 +105,7 @@ export class Queue<
   }
 
   addBulk(jobs: { name: Name; data: Data; opts?: JobsOptions }[]): Promise<Job<Data, Result, Name>[]> {
+    if (this.tracing) return this.tracing.addBulk(jobs, (traced) => this.#add('addBulk()', traced));
     return this.#add('addBulk()', jobs);
   }
 
@@ -96,7 +114,7 @@ export class Queue<
     // The time is stored, so that every copy of the job shows the same one.
     const timestamp = Date.now();
     const forms = jobs.map(({ name, data, opts: own }) => {
-      const opts = own ? Object.assign({}, this.jobsOpts, own) : this.jobsOpts;
+      const opts = withDeduplication(own ? Object.assign({}, this.jobsOpts, own) : this.jobsOpts);
       if (opts.transaction !== transaction)
         throw new InvalidQueueArgumentException(
           `${call}: give every job the same transaction in its own options, or none.`,
@@ -106,12 +124,14 @@ export class Queue<
       return form;
     });
     const ids = await this.useBinding((binding) => addJobs(binding, forms, transaction));
-    return forms.map(({ label }, index) => {
+    const added = forms.map(({ label }, index) => {
       const { name, data } = jobs[index] as SourceJob;
       const job = new Job<Data, Result, Name>(this, name as Name, data as Data, label.opts, ids[index]);
       job.timestamp = label.opts.timestamp || (label.timestamp as number);
       return job;
     });
+    this.jobMeter?.countAdded(added, this.opts.jobsAddedMetricAttributes);
+    return added;
   }
 
   /** Returns 0 if the job is active, and otherwise 1. */
@@ -250,6 +270,16 @@ export class Queue<
       deduplicationScope(id),
     );
   }
+
+  /** BullMQ 5's name for `removeDeduplicationKey()`. */
+  removeDebounceKey(id: string): Promise<number> {
+    return this.removeDeduplicationKey(id);
+  }
+
+  /** BullMQ 5's name for `getDeduplicationJobId()`. */
+  getDebounceJobId(id: string): Promise<string | null> {
+    return this.getDeduplicationJobId(id);
+  }
 }
 
 async function deleteRecord<Value>(records: Records<Value>, id: string): Promise<number> {
@@ -258,10 +288,10 @@ async function deleteRecord<Value>(records: Records<Value>, id: string): Promise
   return Number(view.record !== null);
 }
 
+traceCalls(Queue, QUEUE_CALLS);
 allowProxies(Queue);
 rejectMembers(Queue, {
-  'getQueueEvents() recordJobCountsMetric()': USE_MONITORING,
-  'getDebounceJobId() removeDebounceKey()': 'Use getDeduplicationJobId() and removeDeduplicationKey().',
+  'getQueueEvents()': USE_MONITORING,
   'trimEvents() removeDeprecatedPriorityKey() removeOrphanedJobs()':
     'There is no such data, so remove the call.',
   'getDependencies()': 'Use job.getDependencies().',

@@ -1,6 +1,12 @@
 // How a BullMQ job is stored: as a `defineJob()` job of the same name and data, with its BullMQ options in its metadata.
 import { createHash } from 'node:crypto';
-import { InvalidQueueArgumentException, isName, type StoredBackoff } from '../contract/index.js';
+import {
+  InvalidQueueArgumentException,
+  isName,
+  type StoredBackoff,
+  type WireObject,
+} from '../contract/index.js';
+import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
 import { type DefinedJobClass, defineJob } from '../jobs/define-job.js';
 import type { DefinedJob } from '../jobs/index.js';
 import { type PushOptions, RUN_AT } from '../queue/index.js';
@@ -13,6 +19,8 @@ import {
   unsupported,
   USE_FLOWS,
 } from './job-options.js';
+import { assertNotMissing } from './missing-data.js';
+import { type StoredOptions, withFittingContext, withStoredContext } from './stored-context.js';
 
 export interface SourceJob {
   readonly name: string;
@@ -29,7 +37,7 @@ export interface SourceJob {
 
 /** What the metadata says about a job. */
 export interface Label {
-  readonly opts: JobsOptions;
+  readonly opts: StoredOptions;
   readonly timestamp?: number | undefined;
   /** Without it, the job shows its native id. */
   readonly id?: string | undefined;
@@ -42,7 +50,10 @@ export interface Label {
   readonly hasNotes?: true;
   /** Orders the jobs of one producer that finish in the same millisecond. */
   readonly serial?: number | undefined;
-  readonly scheduler?: { readonly id: string; readonly repeat: RepeatOptions } | undefined;
+  /** `jobId` is that of a repeatable job. Inside `repeat`, it would make the next upsert look like a change. */
+  readonly scheduler?:
+    | { readonly id: string; readonly repeat: RepeatOptions; readonly jobId?: string | undefined }
+    | undefined;
   readonly flow?:
     | { queueName: string; prefix: string; isParent: boolean; failsWithChild: boolean }
     | undefined;
@@ -63,6 +74,7 @@ const SHARED_LEVELS = [100, 300, 1_000, 3_000, 10_000, 30_000, 100_000, 300_000,
 /** A tag can double the levels of an object, and an argument may have 32. */
 const MAX_LEVELS = 15;
 const MAX_CLASSES = 1_000;
+const DATA = taggedCodec([]);
 const classes = new Map<string, DefinedJobClass<unknown>>();
 let serial = 0;
 
@@ -118,6 +130,7 @@ export function storedJobOf(
   const { name, data = {}, attemptsMade = 0 } = source;
   const opts = checkedOptions(call, source.opts ?? {});
   if (opts.parent && !source.flow) throw unsupported(`${call}: the option parent`, USE_FLOWS);
+  assertNotMissing(data);
   const text = JSON.stringify(data) ?? '{}';
   if (opts.sizeLimit && Buffer.byteLength(text) > opts.sizeLimit)
     throw new InvalidQueueArgumentException(
@@ -128,8 +141,8 @@ export function storedJobOf(
   const id = source.id ?? (opts.jobId || undefined);
   const isClassName = typeof name === 'string' && name !== '' && name.isWellFormed();
   const isPlain = mayBePlain && leavesNothing(opts, id);
-  const label: Label = {
-    opts,
+  const label = withFittingContext<Label>({
+    opts: withStoredContext(opts),
     timestamp: source.timestamp,
     id,
     name: isClassName && name.length > 100 ? undefined : String(name ?? ''),
@@ -138,7 +151,7 @@ export function storedJobOf(
     flow: source.flow,
     isText: text.includes('\\ud') || isDeeper(copy, MAX_LEVELS) || undefined,
     serial: isPlain ? undefined : (serial += 1),
-  };
+  });
   const backoff = backoffOf(opts, attemptsMade);
   const delayMs = opts.delay ? opts.delay + (opts.timestamp ? opts.timestamp - Date.now() : 0) : 0;
   const options: PushOptions = {
@@ -155,6 +168,12 @@ export function storedJobOf(
   if (mayBePlain && opts.delay)
     RUN_AT.set(job, Math.ceil((opts.timestamp || source.timestamp || Date.now()) + opts.delay));
   return { name, job, options, label, size: text.length };
+}
+
+export function dataOf(args: WireObject | undefined, label: Label): unknown {
+  const stored = args?.['data'];
+  if (stored === undefined) return args;
+  return label.isText ? JSON.parse(stored as string) : DATA.decode(stored, []);
 }
 
 /** Returns undefined for a custom strategy, which only a `Worker` knows. */

@@ -3,6 +3,7 @@ import type { DefinedJob } from '../jobs/index.js';
 import { type JobEntry, hasEnded } from './find-jobs.js';
 import type { RepeatOptions } from './job-options.js';
 import type { QueueBinding } from './queue-binding.js';
+import { withFittingContext } from './stored-context.js';
 import { scheduleNameOf, type SourceJob, storedJobOf } from './stored-job.js';
 
 export interface SourceScheduler {
@@ -29,13 +30,18 @@ export function storedSchedulerOf(
   );
   const repeat = { pattern, every, tz, limit, offset, startDate, endDate };
   const startAt = next ?? startDate ?? (every && offset ? offset : undefined);
-  const stored = { ...label, id: undefined, serial: undefined, scheduler: { id, repeat } };
+  const stored = {
+    ...label,
+    id: undefined,
+    serial: undefined,
+    scheduler: { id, repeat, jobId: given.jobId },
+  };
   return {
     name: scheduleNameOf(queue, id),
     options: {
       ...push,
       job,
-      metadata: { bullmq: JSON.stringify(stored) },
+      metadata: { bullmq: JSON.stringify(withFittingContext(stored)) },
       // BullMQ never has more than one job of a scheduler waiting.
       overlap: 'skip',
       ...(pattern && { cron: pattern, timeZone: tz ?? new Intl.DateTimeFormat().resolvedOptions().timeZone }),
