@@ -1,3 +1,3 @@
-export { redis } from './backends/redis/redis.backend.js';
+export { redis } from './backends/redis/redis.js';
 export type { RedisClusterOptions, RedisOptions } from './backends/redis/redis.options.js';
 export type { PasswordFunction } from './internal/password.js';

@@ -1,4 +1,4 @@
-import { impatientRedis } from '../backends/redis/redis.backend.js';
+import { impatientRedis } from '../backends/redis/redis.js';
 import {
   type BackendFactory,
   GIVEN_FEATURES,
@@ -20,8 +20,6 @@ import { unsupported } from './job-options.js';
 import { QueueBinding } from './queue-binding.js';
 import type { Telemetry } from './telemetry-types.js';
 import type { Untyped } from './untyped.js';
-
-export type { Untyped };
 
 /** Options of ioredis, with an optional `url`. */
 export interface RedisOptions {

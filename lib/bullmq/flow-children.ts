@@ -7,11 +7,11 @@ import {
   type TreeChild,
 } from '../features/batches/index.js';
 import { ignoreOutage } from '../queue/index.js';
-import type { Untyped } from './connection.js';
 import { failedChildren, pendingChildren, UnrecoverableError } from './errors.js';
 import type { JobEntry } from './find-jobs.js';
 import { FAILURE_OPTIONS, failureOptionOf, type JobsOptions } from './job-options.js';
 import type { QueueBinding } from './queue-binding.js';
+import type { Untyped } from './untyped.js';
 
 /** The children of a job by their keys, with their results or the reasons of their failures. */
 export interface Dependencies {

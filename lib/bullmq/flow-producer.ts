@@ -5,7 +5,7 @@ import { requestOf } from '../queue/index.js';
 import { addingTrees, type Member } from './add-flows.js';
 import { assertAddable } from './add-jobs.js';
 import { oneJob, SOME_JOBS } from './calls.js';
-import type { QueueBaseOptions, Untyped } from './connection.js';
+import type { QueueBaseOptions } from './connection.js';
 import { findJob } from './find-jobs.js';
 import { FAILURE_OPTIONS, failureOptionOf, type JobsOptions, unsupported } from './job-options.js';
 import { loadJob } from './job.js';
@@ -15,6 +15,7 @@ import { Queue, type QueueOptions } from './queue.js';
 import { QueueBinding } from './queue-binding.js';
 import { storedJobOf } from './stored-job.js';
 import type { JobsAddedMetricAttributes } from './telemetry-types.js';
+import type { Untyped } from './untyped.js';
 
 /** The options of `FlowProducer`. */
 export interface FlowProducerOptions extends QueueBaseOptions {
@@ -127,9 +128,7 @@ export class FlowProducer extends QueueBase<Required<FlowProducerListener>> {
         const all =
           level < depth && entry.label.flow?.isParent && (await readChildren(connection, entry.nativeId));
         if (!all || all.length === 0) return [{ job }];
-        const children = all
-          .slice(0, maxChildren)
-          .map((child) => read(child.queue, child.id, level + 1));
+        const children = all.slice(0, maxChildren).map((child) => read(child.queue, child.id, level + 1));
         return [{ job, children: (await Promise.all(children)).flat() }];
       };
       return (await read(this.#queueOf(root).nativeName, rootId, 1))[0] as JobNode;

@@ -1,7 +1,7 @@
 import { ConnectionFailed, OutcomeUnknown } from '../contract/index.js';
 import { sleep } from '../internal/time.js';
-import type { Untyped } from './connection.js';
 import { CONNECTION_CLOSED_ERROR_MSG, WAITING_CHILDREN_ERROR } from './constants.js';
+import type { Untyped } from './untyped.js';
 
 /** BullMQ's processors throw it after `job.moveToWaitingChildren()`. */
 export class WaitingChildrenError extends Error {

@@ -3,7 +3,6 @@ import { allowProxies, markTarget } from '../internal/bind-members.js';
 import type { Activity } from './activity.js';
 import { deduplicationScope, movingJob, oneJob, READING, UNORDERED } from './calls.js';
 import { delayJob, markNotes, removeById } from './change-job.js';
-import type { Untyped } from './connection.js';
 import { missingJob, ownedByScheduler, wrongState } from './errors.js';
 import { type JobEntry, findJob, hasEnded } from './find-jobs.js';
 import { type Dependencies, dependenciesOf, JobWithChildren } from './flow-children.js';
@@ -15,7 +14,7 @@ import {
   unsupported,
   USE_FLOWS,
 } from './job-options.js';
-import { assertNotMissing, showMissingData, showMissingResult } from './missing-data.js';
+import { assertNotMissing, rejectReadOfData, showMissingData, showMissingResult } from './missing-data.js';
 import type { QueueBase } from './queue-base.js';
 import type { QueueEvents } from './queue-events.js';
 import { releaseOriginal } from './remove-jobs.js';
@@ -24,6 +23,7 @@ import type { FinishedStatus, JobProgress, JobState, Notes, QueueBinding } from 
 import { withShownContext } from './stored-context.js';
 import { dataOf } from './stored-job.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
+import type { Untyped } from './untyped.js';
 import { waitForJob } from './wait-for-job.js';
 
 type Field =
@@ -260,7 +260,7 @@ export class Job<
     assertNotMissing(data);
     const text = JSON.stringify(data) ?? '{}';
     assertFits('updateData()', JSON.stringify(text));
-    this.data = data;
+    Object.defineProperty(this, 'data', { value: data, enumerable: true, writable: true });
     await this.#annotate('updateData', text.length, () => ({ data: text }), markNotes);
   }
 
@@ -452,7 +452,7 @@ export async function loadJob(queue: QueueBase, binding: QueueBinding, entry: Jo
     job.stacktrace = failure?.stack ? [failure.stack] : [];
     job.attemptsMade = job.attemptsStarted = notes?.attemptsMade ?? record?.attempts ?? 1;
   }
-  if ((entry.args ?? notes?.data) === undefined) showMissingData(job);
+  if ((entry.args ?? notes?.data) === undefined) (hasEnded(state) ? showMissingData : rejectReadOfData)(job);
   if (state === 'completed' && record?.error) showMissingResult(job);
   return job;
 }

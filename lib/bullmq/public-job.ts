@@ -1,6 +1,6 @@
-import type { Untyped } from './connection.js';
 import { Job as JobClass } from './job.js';
 import type { JobProgress } from './queue-binding.js';
+import type { Untyped } from './untyped.js';
 
 /**
  * A job as BullMQ shows it. The type has no private members, so that it fits `WorkerHost.process()`, which is declared

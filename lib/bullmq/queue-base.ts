@@ -5,7 +5,7 @@ import { endsWithin } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
 import { type Place, READING, type Scope, WHOLE_QUEUE } from './calls.js';
-import { type QueueBaseOptions, type RedisOptions, shareBinding, type Untyped } from './connection.js';
+import { type QueueBaseOptions, type RedisOptions, shareBinding } from './connection.js';
 import { JobMeter } from './job-meter.js';
 import { unsupported } from './job-options.js';
 import { openRedisClient } from './redis-client.js';
@@ -13,6 +13,7 @@ import type { QueueBinding } from './queue-binding.js';
 import { queueNameOf } from './stored-job.js';
 import { Tracing } from './tracing.js';
 import { rejectMembers } from './unsupported.js';
+import type { Untyped } from './untyped.js';
 
 /** The last three ask for what these classes do anyway. */
 export const BASE_OPTIONS = [

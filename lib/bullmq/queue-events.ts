@@ -2,13 +2,14 @@ import { countReady, UnserializableResultException } from '../contract/index.js'
 import { jobEvents, ListFollower } from '../features/tracking/index.js';
 import { allowProxies } from '../internal/bind-members.js';
 import { sleep, Wakeup } from '../internal/time.js';
-import type { QueueBaseOptions, Untyped } from './connection.js';
+import type { QueueBaseOptions } from './connection.js';
 import { eventsIn, KEPT_MS, type Outcome, type Page, POLL_MS, type QueueEvent } from './event-pages.js';
 import { entryOfStatus, hasEnded } from './find-jobs.js';
 import { unsupported } from './job-options.js';
 import { BASE_OPTIONS, type IoredisListener, QueueBase } from './queue-base.js';
 import type { JobProgress, QueueBinding } from './queue-binding.js';
 import { warnOfUnused } from './unsupported.js';
+import type { Untyped } from './untyped.js';
 
 /** The options of `QueueEvents`. */
 export interface QueueEventsOptions extends QueueBaseOptions {

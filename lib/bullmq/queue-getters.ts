@@ -1,7 +1,6 @@
 import { isQueuePaused, parseArgument } from '../contract/index.js';
 import { oneOf } from '../internal/options.js';
 import { deduplicationScope, oneJob } from './calls.js';
-import type { Untyped } from './connection.js';
 import { holderOf } from './deduplication.js';
 import { type JobEntry, findJob, pagesOf } from './find-jobs.js';
 import { Job, loadJob } from './job.js';
@@ -10,6 +9,7 @@ import { QueueBase } from './queue-base.js';
 import { listSchedulers } from './schedulers.js';
 import type { JobState, JobType, QueueBinding } from './queue-binding.js';
 import { digestOf } from './stored-job.js';
+import type { Untyped } from './untyped.js';
 
 const STATES = [
   'active',

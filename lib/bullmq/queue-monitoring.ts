@@ -1,7 +1,8 @@
-import type { QueueBaseOptions, Untyped } from './connection.js';
+import type { QueueBaseOptions } from './connection.js';
 import { rangeOf } from './list-jobs.js';
 import { QueueGetters } from './queue-getters.js';
 import type { FinishedStatus, JobType } from './queue-binding.js';
+import type { Untyped } from './untyped.js';
 import { counting, type Metrics, reportsOf } from './worker-report.js';
 
 /** The result of `getMeta()`. `max` and `duration` are the global rate limit. */

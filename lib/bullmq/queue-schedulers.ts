@@ -1,7 +1,6 @@
 import { createHash, getFips } from 'node:crypto';
 import { InvalidQueueArgumentException } from '../contract/index.js';
 import { type Scope, SOME_JOBS } from './calls.js';
-import type { Untyped } from './connection.js';
 import { rangeOf } from './list-jobs.js';
 import type { JobSchedulerTemplateOptions, JobsOptions, RepeatOptions } from './job-options.js';
 import type { QueueBinding } from './queue-binding.js';
@@ -16,6 +15,7 @@ import {
 } from './schedulers.js';
 import { scheduleNameOf } from './stored-job.js';
 import { recordsOf } from './stored-scheduler.js';
+import type { Untyped } from './untyped.js';
 
 /** The `settings` of a `Queue`. */
 export interface AdvancedRepeatOptions {

@@ -6,7 +6,7 @@ import type { Records } from '../state/index.js';
 import { addJobs, assertAddable } from './add-jobs.js';
 import { deduplicationScope, JOBS_IN_TURN, oneJob } from './calls.js';
 import { delayJob, removeById } from './change-job.js';
-import type { QueueBaseOptions, Untyped } from './connection.js';
+import type { QueueBaseOptions } from './connection.js';
 import { type JobEntry, hasEnded } from './find-jobs.js';
 import { type DefaultJobOptions, type JobsOptions, withDeduplication } from './job-options.js';
 import { loadJob } from './job.js';
@@ -24,6 +24,7 @@ import { digestOf, type SourceJob, storedJobOf } from './stored-job.js';
 import type { JobsAddedMetricAttributes } from './telemetry-types.js';
 import { QUEUE_CALLS, traceCalls } from './tracing.js';
 import { rejectMembers, USE_MONITORING, warnOfUnused } from './unsupported.js';
+import type { Untyped } from './untyped.js';
 
 /** The options of `Queue`. */
 export interface QueueOptions extends QueueBaseOptions {

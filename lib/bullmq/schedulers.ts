@@ -5,7 +5,6 @@ import { Tracker } from '../features/tracking/index.js';
 import { LONGEST_TIMER_MS } from '../internal/deadline.js';
 import { checkPush, requestOf, templateOf } from '../queue/index.js';
 import { CLOCK_TOLERANCE_MS, dueAtTime, type JobTemplate } from '../state/index.js';
-import type { Untyped } from './connection.js';
 import { type JobEntry, entryOfBody } from './find-jobs.js';
 import type { JobSchedulerTemplateOptions, JobsOptions, RepeatOptions } from './job-options.js';
 import { type Job, jobOf } from './job.js';
@@ -16,6 +15,7 @@ import { withShownContext } from './stored-context.js';
 import { labelOf, scheduleNameOf, storedJobOf } from './stored-job.js';
 import { recordsOf, type SourceScheduler, storedSchedulerOf } from './stored-scheduler.js';
 import * as schedules from '../features/schedules/index.js';
+import type { Untyped } from './untyped.js';
 
 /** A job scheduler. Times are milliseconds since 1970. */
 export interface JobSchedulerJson<Data = Untyped> extends Omit<RepeatOptions, 'immediately'> {

@@ -1,9 +1,9 @@
-import type { Untyped } from './connection.js';
 import type { FlowJob, FlowOpts } from './flow-producer.js';
 import type { JobsOptions } from './job-options.js';
 import type { Job } from './public-job.js';
 import type { Queue } from './queue.js';
 import type { JobSchedulerJson } from './schedulers.js';
+import type { Untyped } from './untyped.js';
 import type { WorkerOptions } from './worker-options.js';
 
 export type { RedisOptions as ClusterOptions } from './connection.js';

@@ -1,13 +1,14 @@
 import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
 import { finite, positive } from '../internal/options.js';
-import { isBackend, type QueueBaseOptions, type Untyped } from './connection.js';
+import { isBackend, type QueueBaseOptions } from './connection.js';
 import type { KeepJobs } from './job-options.js';
 import type { Job } from './public-job.js';
 import { BASE_OPTIONS } from './queue-base.js';
 import type { RateLimiterOptions } from './rate-window.js';
 import type { JobProgress } from './queue-binding.js';
 import { warnOfUnused } from './unsupported.js';
+import type { Untyped } from './untyped.js';
 
 /** Runs a job. It gets a `signal` only if it declares that parameter. */
 export type Processor<

@@ -11,7 +11,6 @@ import { unmanagedWorkers } from '../module/worker/until-empty.js';
 import { isIsolatedProcess, type LiveOptions, QueueWorker, type WorkerLogger } from '../worker/index.js';
 import { Attempts } from './attempts.js';
 import { UNORDERED } from './calls.js';
-import type { Untyped } from './connection.js';
 import { RateLimitError } from './errors.js';
 import { unsupported, withNumbers } from './job-options.js';
 import { warnOfLeftBehind } from './left-behind.js';
@@ -21,6 +20,7 @@ import { type IoredisListener, QueueBase } from './queue-base.js';
 import type { JobProgress, QueueBinding } from './queue-binding.js';
 import { traceCalls, WORKER_CALLS } from './tracing.js';
 import { rejectMembers, USE_PROCESSOR } from './unsupported.js';
+import type { Untyped } from './untyped.js';
 import {
   checkConcurrency,
   checkWorkerOptions,

@@ -173,7 +173,7 @@ async function loadBackend({ backend, options }: ReturnType<typeof readConnectio
     case 'sql':
       return (await import('../backends/sql/sql.js')).sql(options);
     case 'redis':
-      return (await import('../backends/redis/redis.backend.js')).redis(options);
+      return (await import('../backends/redis/redis.js')).redis(options);
     case 'rabbitmq':
       return (await import('../backends/rabbitmq/rabbitmq.js')).rabbitmq(options);
     case 'sqs':

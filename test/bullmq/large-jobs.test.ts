@@ -69,10 +69,7 @@ for (const site of ['memory', 'sqlite', 'redis', 'postgres', 'mariadb', 'rabbitm
         run(async (p) => {
           await p.queue.add('mail', mail(1));
           const [job] = await p.queue.getWaiting();
-          expect(job.data.to).toBeUndefined();
-          await expect(job.updateData({ ...job.data, cc: 'bob' })).rejects.toThrow(
-            InvalidQueueArgumentException,
-          );
+          expect(() => job.data).toThrow(InvalidQueueArgumentException);
           await p.work(1, async () => 'sent', {}, '');
           expect((await p.queue.getJob(job.id)).data).toEqual(mail(1));
         }),

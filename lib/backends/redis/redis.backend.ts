@@ -1,5 +1,4 @@
 import {
-  type BackendFactory,
   type BrowsePage,
   type BrowseQuery,
   type BrowsingBackend,
@@ -48,12 +47,8 @@ import {
   type StoreOptions,
   type StoreOutcome,
   type WaitOptions,
-  withFeatures,
-  withIdentity,
 } from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
-import { bindMembers } from '../../internal/bind-members.js';
-import type { PasswordFunction } from '../../internal/password.js';
 import { clearMatching } from './clear-matching.js';
 import { Commits } from './commits.js';
 import { RedisConnection } from './connection.js';
@@ -75,45 +70,14 @@ import { readLimitStatus } from './limit-status.js';
 import { redisLocation } from './location.js';
 import { refOf } from './member.js';
 import { Notifications } from './notifications.js';
-import { importIoRedis } from './open-client.js';
 import { receiptOf, RedisReceipt } from './receipt.js';
-import { type Impatience, type RedisOptions, type RedisSettings, redisSettings } from './redis.options.js';
+import type { RedisSettings } from './redis.options.js';
 import { Reserves } from './reserves.js';
 import { isFromReplica, translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
 import { SizeLimit } from './size-limit.js';
 import { RedisStateStore } from './state/redis-state-store.js';
 import { StoreBatches } from './store-batches.js';
-
-/**
- * Stores jobs in Redis or Valkey through ioredis: on one server, behind Sentinel, or on a Cluster. Jobs are only as
- * durable as the server, so set `appendonly yes` and `maxmemory-policy noeviction`. See docs/backends/redis.md.
- *
- * Throws `QueueConfigurationException` for an invalid option. The returned factory rejects with
- * `QueueUnavailableException` if ioredis is not installed.
- *
- * @publicApi
- */
-export function redis(options: RedisOptions<PasswordFunction> = {}): BackendFactory {
-  return impatientRedis(options, {});
-}
-
-/** @internal */
-export function impatientRedis(
-  options: RedisOptions<PasswordFunction>,
-  impatience: Impatience,
-): BackendFactory {
-  const settings = redisSettings(options, impatience);
-  const factory: BackendFactory = async (context) => {
-    await importIoRedis();
-    for (const warning of settings.warnings) context.warn(warning);
-    const backend = bindMembers(new RedisBackend(settings, (message) => context.warn(message)));
-    return withFeatures(markBuiltIn(backend), options);
-  };
-  // The functions of `credentials` are new in each call, and follow from the options.
-  const source = { ...settings.source, credentials: undefined };
-  return withIdentity(factory, { driver: 'redis', options, settings: { ...settings, source } });
-}
 
 export const REDIS_CAPABILITIES: Capabilities = {
   ...DATABASE_CAPABILITIES,

@@ -1,15 +1,18 @@
+import type { JobReschedule } from '../../contract/index.js';
 import { Batchers } from '../../internal/batcher.js';
 import { all, textList } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { changeJob } from './groups/grouped-jobs.js';
+import { isStorableId } from './job-row.js';
 import { MAX_REMOVALS, removeTogether } from './remove-jobs.js';
+import { rescheduleJob } from './reschedule-job.js';
 import { lookupsBy } from './row-lookups.js';
 import { failedAs, translated } from './server-errors.js';
 import type { SqlClient } from './sql-client.js';
 
 /** Finds and changes single jobs. A bulk push does that for each of its jobs, so a queue's calls of one tick share statements. */
 export class SingleJobs {
-  readonly byId = new Batchers((queue) =>
+  readonly #byId = new Batchers((queue) =>
     lookupsBy('id', (ids) => translated('browse()', this.#read('findJobs', queue, ids))),
   );
   readonly byKey = new Batchers((queue) =>
@@ -25,7 +28,18 @@ export class SingleJobs {
     this.#client = client;
   }
 
+  async find<Found>(queue: string, id: string, decode: (row: SqlRow) => Found): Promise<Found | null> {
+    const row = isStorableId(id) ? await this.#byId.of(queue).add(id) : null;
+    return row && decode(row);
+  }
+
+  async reschedule(queue: string, id: string, change: JobReschedule): Promise<boolean> {
+    if (!isStorableId(id)) return false;
+    return this.#client.session((session, dialect) => rescheduleJob(session, dialect, { queue, id }, change));
+  }
+
   async change(change: 'remove' | 'promote', queue: string, id: string): Promise<boolean> {
+    if (!isStorableId(id)) return false;
     const isRemoved = change === 'remove' ? await this.#removals.of(queue).add(id) : null;
     if (isRemoved !== null) return isRemoved;
     return this.#client.session((session, dialect) => changeJob(session, dialect, change, { queue, id }));

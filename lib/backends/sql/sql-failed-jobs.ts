@@ -5,6 +5,7 @@ import {
   placeOfCursor,
   type RetryAllResult,
   type RetryOutcome,
+  type Slice,
   type StoredFailedJob,
 } from '../../contract/index.js';
 import { Batcher, deleteInBatches } from '../../internal/batcher.js';
@@ -44,6 +45,12 @@ export class SqlFailedJobs {
     const seq = placeOfCursor(cursor, Number.MAX_SAFE_INTEGER);
     const rows = await this.#read(...ofQueue('listFailed', queue, { seq, limit: limit + 1 }));
     return pageOf(rows, limit, storedFailedJobOf, (row) => row['seq']);
+  }
+
+  async slice(queue: string, { isReversed, ...part }: Slice): Promise<StoredFailedJob[]> {
+    const statement = isReversed ? 'listFailedOfQueueSlicedReversed' : 'listFailedOfQueueSliced';
+    const values = { queue, ...part, seq: Number.MAX_SAFE_INTEGER };
+    return (await this.#read(statement, values)).map(storedFailedJobOf);
   }
 
   async find(id: string): Promise<StoredFailedJob | null> {

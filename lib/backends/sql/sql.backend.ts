@@ -63,19 +63,16 @@ import {
   asSqlReceipt,
   countsOf,
   foundJobOf,
-  isStorableId,
   queuesOf,
   readyCountsOf,
   readyQueuesOf,
   reservedItemOf,
   storedJobOf,
   reservationOf,
-  storedFailedJobOf,
 } from './job-row.js';
 import { migrateTables, peekAtVersion, schemaState } from './migrate.js';
 import { assertSchema, neededVersion } from './migrations.js';
 import { Notifications } from './notifications.js';
-import { rescheduleJob } from './reschedule-job.js';
 import { translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
 import { SingleJobs } from './single-jobs.js';
@@ -369,21 +366,16 @@ export class SqlBackend
     return this.#run('browse()', (...args) => sliceJobs(...args, { queue, lists, ...slice }));
   }
 
-  async sliceFailed(queue: string, { isReversed, ...part }: Slice): Promise<StoredFailedJob[]> {
-    const statement = isReversed ? 'listFailedOfQueueSlicedReversed' : 'listFailedOfQueueSliced';
-    const values = { queue, ...part, seq: Number.MAX_SAFE_INTEGER };
-    return (await this.#read('browse()', statement, values)).map(storedFailedJobOf);
+  sliceFailed(queue: string, slice: Slice): Promise<StoredFailedJob[]> {
+    return this.#failed.slice(queue, slice);
   }
 
-  async findReservation(queue: string, id: string): Promise<Reservation | null> {
-    const row = isStorableId(id) ? await this.#jobs.byId.of(queue).add(id) : null;
-    return row && reservationOf(row);
+  findReservation(queue: string, id: string): Promise<Reservation | null> {
+    return this.#jobs.find(queue, id, reservationOf);
   }
 
-  async findJob(queue: string, id: string): Promise<StoredJob | null> {
-    if (!isStorableId(id)) return null;
-    const row = await this.#jobs.byId.of(queue).add(id);
-    return row && foundJobOf(row);
+  findJob(queue: string, id: string): Promise<StoredJob | null> {
+    return this.#jobs.find(queue, id, foundJobOf);
   }
 
   async findByKey(queue: string, uniqueKey: string, options: FindOptions = {}): Promise<StoredJob | null> {
@@ -412,10 +404,7 @@ export class SqlBackend
   }
 
   async rescheduleJob(queue: string, id: string, change: JobReschedule): Promise<boolean> {
-    if (!isStorableId(id)) return false;
-    const isChanged = await this.#run('reschedule()', (session, dialect) =>
-      rescheduleJob(session, dialect, { queue, id }, change),
-    );
+    const isChanged = await translated('reschedule()', this.#jobs.reschedule(queue, id, change));
     if (isChanged && change.delaySeconds <= this.idlePollSeconds) this.#notifications.notify(queue);
     return isChanged;
   }
@@ -460,7 +449,6 @@ export class SqlBackend
 
   /** A removal can let a job start too, if the removed job held an ordered group. */
   async #changeJob(change: 'remove' | 'promote', queue: string, id: string): Promise<boolean> {
-    if (!isStorableId(id)) return false;
     const isChanged = await translated(`${change}()`, this.#jobs.change(change, queue, id));
     if (isChanged && (change === 'promote' || this.#groups.isInUse)) this.#notifications.notify(queue);
     return isChanged;

@@ -1,0 +1,36 @@
+import { type BackendFactory, markBuiltIn, withFeatures, withIdentity } from '../../contract/index.js';
+import { bindMembers } from '../../internal/bind-members.js';
+import type { PasswordFunction } from '../../internal/password.js';
+import { importIoRedis } from './open-client.js';
+import { RedisBackend } from './redis.backend.js';
+import { type Impatience, type RedisOptions, redisSettings } from './redis.options.js';
+
+/**
+ * Stores jobs in Redis or Valkey through ioredis: on one server, behind Sentinel, or on a Cluster. Jobs are only as
+ * durable as the server, so set `appendonly yes` and `maxmemory-policy noeviction`. See docs/backends/redis.md.
+ *
+ * Throws `QueueConfigurationException` for an invalid option. The returned factory rejects with
+ * `QueueUnavailableException` if ioredis is not installed.
+ *
+ * @publicApi
+ */
+export function redis(options: RedisOptions<PasswordFunction> = {}): BackendFactory {
+  return impatientRedis(options, {});
+}
+
+/** @internal */
+export function impatientRedis(
+  options: RedisOptions<PasswordFunction>,
+  impatience: Impatience,
+): BackendFactory {
+  const settings = redisSettings(options, impatience);
+  const factory: BackendFactory = async (context) => {
+    await importIoRedis();
+    for (const warning of settings.warnings) context.warn(warning);
+    const backend = bindMembers(new RedisBackend(settings, (message) => context.warn(message)));
+    return withFeatures(markBuiltIn(backend), options);
+  };
+  // The functions of `credentials` are new in each call, and follow from the options.
+  const source = { ...settings.source, credentials: undefined };
+  return withIdentity(factory, { driver: 'redis', options, settings: { ...settings, source } });
+}
