@@ -42,6 +42,8 @@ export class IsolatedJobs implements PoolUser {
   readonly #window: PrefetchWindow;
   /** The queues that have lately delivered isolated jobs. Fetching from the others costs nothing extra. */
   readonly #queues = new Map<string, { hasOtherJobs: boolean }>();
+  /** No child could boot when the pool last changed. */
+  #isInOutage = false;
 
   /** Returns null if no job needs a child. The worker uses the pool until `stopped` aborts. */
   static of(context: DeliveryContext, stopped: AbortSignal, actions: Actions): IsolatedJobs | null {
@@ -83,7 +85,7 @@ export class IsolatedJobs implements PoolUser {
     const known = this.#queues.get(queue);
     const { queues, queuesTakeTurns, concurrency } = this.options;
     // With a child for each slot, jobs wait only for a boot, which matters only to other queues.
-    const needsNoLimit = queues.length === 1 && concurrency <= this.pool.maxProcesses;
+    const needsNoLimit = queues.length === 1 && concurrency <= this.pool.maxProcesses && !this.#isInOutage;
     if (known === undefined || needsNoLimit) return undefined;
     if (known.hasOtherJobs) return Infinity;
     if (this.pool.outageSeconds > 0) return 0;
@@ -136,7 +138,10 @@ export class IsolatedJobs implements PoolUser {
 
   onPoolChanged(): void {
     if (this.#queues.size === 0) return;
-    if (this.pool.outageSeconds > 0) this.#actions.expire();
+    const wasInOutage = this.#isInOutage;
+    this.#isInOutage = this.pool.outageSeconds > 0;
+    if (this.#isInOutage !== wasInOutage) this.#actions.restartFetching();
+    if (this.#isInOutage) this.#actions.expire();
     this.#actions.slots.wake();
     if (!this.pool.isUnused || this.waiting() > 0) return;
     this.#queues.clear();
