@@ -2,14 +2,15 @@ import type { QueueBinding } from '../bullmq/queue-binding.js';
 import { type CommandContext, CommandRefusedException } from './command.js';
 import type { Source } from './import/source.js';
 import { Progress } from './progress.js';
+import { formatJobs } from './terminal.js';
 import type { TransferTally } from './transfer-tally.js';
 
 const MARK_MS = 30 * 86_400_000;
 
-/** What the source has. `waiting` includes prioritized and delayed jobs. */
+/** What the source has. `waiting` includes prioritized and delayed jobs, and those whose locks have expired. */
 export type Counts = Readonly<Record<'waiting' | 'active' | 'failed' | 'flow' | 'repeat', number>>;
 
-/** Imports or exports one queue. `bull` is BullMQ's side, and `store` is ours. */
+/** Imports or exports one queue. `bull` is BullMQ's side, and `binding` is ours. */
 export abstract class QueueTransfer {
   /** Until the jobs have been counted, the tally would say that there are none. */
   hasStarted = false;
@@ -43,6 +44,24 @@ export abstract class QueueTransfer {
       const { schedulers } = tally;
       schedulers.left = after?.repeat ?? before.repeat - schedulers.moved - schedulers.alreadyThere;
     }
+    this.#warnOfUnfinished();
+  }
+
+  /** Scripts rely on exit code 0 when these jobs stay, so the code does not show them. */
+  #warnOfUnfinished(): void {
+    const { direction, queue, left } = this.tally;
+    const { terminal } = this.context;
+    const start = `warning: The ${direction} of "${queue}" leaves`;
+    if (left.active) {
+      terminal.note(
+        `${start} ${formatJobs(left.active, 'locked')} behind. If a worker was killed, wait for its lockDuration ` +
+          '(30 seconds by default) or the leaseSeconds of its backend, and run the command again.',
+      );
+    }
+    if (left.flow)
+      terminal.note(
+        `${start} ${formatJobs(left.flow)} of unfinished flows behind. Let your old workers finish those flows.`,
+      );
   }
 
   /** Copies settings, unless an earlier run in this direction has: someone may have changed them since. */

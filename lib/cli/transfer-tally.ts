@@ -2,7 +2,7 @@ import { formatCount, formatJobs } from './terminal.js';
 
 /** Why a job stays. The keys appear in the JSON output. */
 const LEFT = {
-  active: 'active, or held by a worker that stopped. Let a worker finish them.',
+  active: 'locked by a worker. If it was killed, run this again when its locks have expired.',
   failed: 'failed. To move them, call retryJobs() and run this again.',
   flow: 'part of an unfinished flow or batch. Let workers finish them.',
   native: 'pushed as native jobs. Let workers finish them.',
@@ -79,7 +79,7 @@ export class TransferTally {
     return Object.values(this.left).reduce((sum, count) => sum + count, this.removed);
   }
 
-  /** Active jobs, failed jobs and flows are expected to stay. */
+  /** Locked jobs, failed jobs and flows are expected to stay. */
   get isComplete(): boolean {
     return !(this.left.idInUse || this.left.rejected || this.left.notReached || this.schedulers.left);
   }

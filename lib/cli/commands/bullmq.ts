@@ -35,9 +35,10 @@ export const BULLMQ_COMMANDS = DIRECTIONS.map(({ direction, Transfer, flag, thei
     name: `${direction} bullmq`,
     summary: `Moves waiting jobs and job schedulers ${flag} BullMQ 5 or 6.`,
     details: [
-      'Jobs keep their id, data, options, due time, attempts, priority and order. Active jobs, failed jobs and',
+      'Jobs keep their id, data, options, due time, attempts, priority and order. Locked jobs, failed jobs and',
       'unfinished flows stay where they are. Stop the workers of both libraries first. Each job is stored before',
       `it is removed from its source, so an interrupted ${direction} loses no jobs. Run it again to continue.`,
+      'The jobs of a killed worker are moved once their locks have expired.',
     ],
     options: {
       queues: { ...queuesOption(REQUIRED), ...listOf(/./, 'names of BullMQ queues') },

@@ -8,6 +8,7 @@ import { digestOf, labelOf, scheduleNameOf } from '../../bullmq/stored-job.js';
 import { reportsOf } from '../../bullmq/worker-report.js';
 import type { BrowsingBackend, StoredJob } from '../../contract/index.js';
 import { newestPlan, Scheduler } from '../../features/schedules/index.js';
+import { claimLeftMs } from '../../features/tracking/index.js';
 import { installedVersion, isInRange } from '../../internal/peer.js';
 import { jobIn } from '../../queue/index.js';
 import { CommandRefusedException } from '../command.js';
@@ -17,6 +18,7 @@ import { type Counts, QueueTransfer } from '../queue-transfer.js';
 import { type CopyResult, isStored } from '../transfer-tally.js';
 import { listedPages } from '../transfer.js';
 import { type Copy, Destination, hashCommand, importBullmq } from './destination.js';
+import { requeueExpired } from './expired-leases.js';
 
 export class QueueExport extends QueueTransfer {
   readonly #to = new Destination(this.bull, this.isDryRun);
@@ -45,6 +47,7 @@ export class QueueExport extends QueueTransfer {
     if (!Object.values(before).some(Boolean))
       context.terminal.note(`warning: The queue "${binding.queue}" is empty. Check --queue and --prefix.`);
     await this.#copySettings();
+    if (!this.isDryRun) await requeueExpired(this.#browser, binding.queue);
     if (!this.isDryRun) await binding.successors.forEach(binding.queue, (key) => addSuccessor(binding, key));
     for (const scheduler of await listSchedulers(this.#owner, binding))
       if (!context.stop.aborted) await this.#exportScheduler(scheduler);
@@ -99,6 +102,8 @@ export class QueueExport extends QueueTransfer {
     const entry = { ...entryOfBody(body, stored.state === 'delayed' ? 'delayed' : 'waiting') };
     if (label.scheduler && body.schedule) entry.id = `repeat:${label.scheduler.id}:${body.schedule.at}`;
     const status = entry.isTracked ? await binding.statuses.read(stored.id) : undefined;
+    // The worker's claim can outlast its lease.
+    if (status && claimLeftMs(status) > 0) return tally.leave('active');
     // A crash can leave such a job in its queue. Only its status keeps it from running.
     if (status?.value?.state === 'cancelled' || status?.value?.state === 'succeeded') {
       const isRemoved = this.isDryRun || (await this.#browser.removeJob(binding.queue, stored.id));
@@ -127,7 +132,7 @@ export class QueueExport extends QueueTransfer {
       return tally.count(entry.id, result);
     const found = await findNative(binding, entry.nativeId);
     await tally.count(entry.id, result, found ? 'changed' : 'gone', () => this.#to.withdraw(entry.id));
-    // A job whose lease has expired is listed as ready, but only a worker can take it.
+    // A job whose lease has expired during the export is listed as ready, but has not been requeued.
     if (found?.state === 'waiting' || found?.state === 'prioritized') tally.leave('active');
   }
 
@@ -143,6 +148,8 @@ export class QueueExport extends QueueTransfer {
     // A job that the timer has pushed shows its native id.
     const firedId = (state.lastRunAt ?? 0) === next ? state.jobIds.at(-1) : undefined;
     const entry = await findJob(binding, firedId ?? `repeat:${key}:${next}`);
+    if (entry?.state === 'active')
+      return tally.explain(key, 'A worker holds its next job. Run this again when that lease has expired.');
     const isNew = !(await this.bull.hasLiveScheduler(key));
     const replacesJob = entry !== null && (isNew || entry.state === 'delayed');
     if (replacesJob) this.#nextJobs.add(entry.nativeId);

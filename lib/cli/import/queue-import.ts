@@ -5,7 +5,7 @@ import { type Counts, QueueTransfer } from '../queue-transfer.js';
 import { isStored, type LeftReason } from '../transfer-tally.js';
 import { isRepeatable } from './convert.js';
 import { type Copy, Destination, rejectionOf } from './destination.js';
-import { type BullJob, WAITING_STATES, type WaitingState } from './source.js';
+import { type BullJob, type SourceCounts, type UnfinishedState, WAITING_STATES } from './source.js';
 
 export class QueueImport extends QueueTransfer {
   readonly #to = new Destination(this.binding, this.binding.queue, this.isDryRun);
@@ -33,23 +33,28 @@ export class QueueImport extends QueueTransfer {
 
   protected async counts() {
     const counts = await this.bull.counts();
-    const waiting = WAITING_STATES.reduce((sum, state) => sum + counts[state], 0);
+    const waiting = WAITING_STATES.reduce((sum, state) => sum + counts[state], counts.stalled);
     return { ...counts, waiting, flow: counts['waiting-children'] };
   }
 
-  protected async moveAll(before: Counts & Record<WaitingState, number>, progress: Progress): Promise<void> {
+  protected async moveAll(before: Counts & SourceCounts, progress: Progress): Promise<void> {
     const { client, queue } = this.binding;
     const meta = await this.bull.hash('meta');
     this.tally.limits = await this.#to.storeLimits(meta);
     const pause = meta['paused'] === undefined ? null : () => client.admin.pause(queue);
     this.tally.paused = (await this.once(pause)) || (!!pause && (await client.queue.counts(queue)).paused);
     await this.#importSchedulers(before.repeat, progress);
+    // BullMQ would run its stalled jobs first too.
+    if (before.stalled > 0) await this.#importJobs('active', before.active + before.stalled, progress);
     for (const state of WAITING_STATES) await this.#importJobs(state, before[state], progress);
   }
 
   async #assertNoWorker(): Promise<void> {
     const worker = await this.bull.worker();
-    const wait = worker === 'recent' ? ' wait for their stalledInterval (30 seconds by default),' : '';
+    const wait =
+      worker === 'recent'
+        ? ' wait for their stalledInterval (30 seconds by default),'
+        : ' wait until Redis has closed their connections,';
     if (worker !== null) this.refuseWorker('A BullMQ worker', wait);
   }
 
@@ -75,14 +80,14 @@ export class QueueImport extends QueueTransfer {
   }
 
   /** `count` ends the import even if producers add jobs as fast as they are imported. */
-  async #importJobs(state: WaitingState, count: number, progress: Progress): Promise<void> {
+  async #importJobs(state: UnfinishedState, count: number, progress: Progress): Promise<void> {
     const { isDryRun } = this.#to;
     for (let seen = 0, offset = 0; seen < count && !this.context.stop.aborted;) {
       if (!isDryRun) await this.#assertNoWorker();
       const page = await this.bull.jobs(state, offset);
       if (page.length === 0) return;
       const copies: Copy[] = [];
-      for (const job of page.filter(({ id }) => !this.#replacedJobs.has(id))) {
+      for (const job of page.filter(({ id, isLocked }) => !isLocked && !this.#replacedJobs.has(id))) {
         const copy = this.#reasonToLeave(job) ?? this.#to.copyOf(job);
         if (typeof copy === 'string' || copy instanceof Error) await this.tally.count(job.id, copy);
         else copies.push(copy);
@@ -106,6 +111,7 @@ export class QueueImport extends QueueTransfer {
     if (job.parentKey !== '' || job.hasChildren) return 'flow';
     if (job.defa !== '')
       return new Error('It has stalled too often, and BullMQ would fail it without running it.');
+    if (job.hasSuccessor) return new Error('A job of keepLastIfActive waits for it. Let a worker finish it.');
     return this.#leftSchedulers.has(job.rjk) ? 'rejected' : null;
   }
 }

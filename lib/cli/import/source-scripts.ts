@@ -19,7 +19,10 @@ export const FIELDS = [
 /** `read()` returns the fields of a job, and a version that changes with them and with its score. */
 const SHARED = `
 local base, state = KEYS[1], ARGV[1]
-local key, isList = base .. state, state == 'wait' or state == 'paused'
+local key, isList = base .. state, state == 'wait' or state == 'paused' or state == 'active'
+local function isLocked(id)
+  return state == 'active' and redis.call('EXISTS', base .. id .. ':lock') == 1
+end
 local function read(id)
   local fields = redis.call('HMGET', base .. id, '${FIELDS.join("', '")}')
   for index = 1, #fields do fields[index] = fields[index] or '' end
@@ -28,9 +31,18 @@ local function read(id)
   return fields, redis.sha1hex(text), score, #text
 end`;
 
+/** ARGV: `active`. Returns how many of those jobs have a lock, and how many have none. */
+export const COUNT_ACTIVE = `${SHARED}
+local ids, locked = redis.call('LRANGE', key, 0, -1), 0
+for _, id in ipairs(ids) do
+  if isLocked(id) then locked = locked + 1 end
+end
+return { locked, #ids - locked }`;
+
 /**
  * ARGV: state, offset, limit, bytes. Returns the jobs in the order in which they would run, each as its id, version, score,
- * number of keys about children, the PTTL of the deduplication key that it holds, and its fields.
+ * number of keys about children, the PTTL of the deduplication key that it holds, whether it is locked, whether it has a
+ * successor, and its fields.
  */
 export const READ_JOBS = `${SHARED}
 local offset, limit, bytes = tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4])
@@ -40,10 +52,12 @@ local jobs = {}
 for index = 1, #ids do
   local id = ids[isList and #ids + 1 - index or index]
   local fields, version, score, size = read(id)
-  local job, held = base .. id, base .. 'de:' .. fields[${FIELDS.indexOf('deid') + 1}]
+  local deduplicationId = fields[${FIELDS.indexOf('deid') + 1}]
+  local job, held = base .. id, base .. 'de:' .. deduplicationId
   local children = redis.call('EXISTS', job .. ':dependencies', job .. ':processed', job .. ':failed', job .. ':unsuccessful')
   local ttl = redis.call('GET', held) == id and redis.call('PTTL', held) or 0
-  jobs[index] = { id, version, score, children, ttl, unpack(fields) }
+  local successor = ttl ~= 0 and redis.call('EXISTS', base .. 'dn:' .. deduplicationId) or 0
+  jobs[index] = { id, version, score, children, ttl, isLocked(id) and 1 or 0, successor, unpack(fields) }
   bytes = bytes - size
   if bytes <= 0 then break end
 end
@@ -68,8 +82,9 @@ for at = 2, #ARGV, 4 do
   local fields, version = read(id)
   if fields[1] ~= ARGV[at + 1] then
     result = 'gone'
-  elseif version == ARGV[at + 2] and take(id, -1 - tonumber(ARGV[at + 3])) then
+  elseif version == ARGV[at + 2] and not isLocked(id) and take(id, -1 - tonumber(ARGV[at + 3])) then
     result = 'removed'
+    if state == 'active' then redis.call('SREM', base .. 'stalled', id) end
     redis.call('DEL', base .. id, base .. id .. ':logs')
     local held = base .. 'de:' .. fields[${FIELDS.indexOf('deid') + 1}]
     if redis.call('GET', held) == id and redis.call('PTTL', held) < 0 then redis.call('DEL', held) end

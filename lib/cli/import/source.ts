@@ -2,18 +2,19 @@ import type { Argument, RedisConnection } from '../../backends/redis/connection.
 import { translated } from '../../backends/redis/server-errors.js';
 import { ServerRefused } from '../../contract/index.js';
 import type { Removal } from '../transfer-tally.js';
-import { FIELDS, READ_JOBS, REMOVE_JOBS, REMOVE_SCHEDULER } from './source-scripts.js';
+import { COUNT_ACTIVE, FIELDS, READ_JOBS, REMOVE_JOBS, REMOVE_SCHEDULER } from './source-scripts.js';
 
 /** Where jobs wait, in the order in which BullMQ would run them. Only BullMQ 5 uses `paused`. */
 export const WAITING_STATES = ['paused', 'wait', 'prioritized', 'delayed'] as const;
-const COUNTED = [...WAITING_STATES, 'active', 'failed', 'waiting-children', 'repeat'] as const;
+const COUNTED = [...WAITING_STATES, 'failed', 'waiting-children', 'repeat'] as const;
 const PAGE_JOBS = 500;
 const PAGE_BYTES = 2 * 1_024 * 1_024;
 /** The low 12 bits of a score in `delayed` order the jobs of one millisecond. */
 const SCORES_PER_MS = 4_096;
 
-export type WaitingState = (typeof WAITING_STATES)[number];
-type SourceCounts = Readonly<Record<(typeof COUNTED)[number], number>>;
+export type UnfinishedState = (typeof WAITING_STATES)[number] | 'active';
+/** BullMQ lists a `stalled` job as active, but its lock has expired. Here it does not count as `active`. */
+export type SourceCounts = Readonly<Record<(typeof COUNTED)[number] | 'active' | 'stalled', number>>;
 export type Hash = Readonly<Record<string, string | undefined>>;
 
 /** A field that the job does not have is an empty string. */
@@ -24,6 +25,9 @@ export interface BullJob extends Readonly<Record<(typeof FIELDS)[number], string
   /** It is 0 unless the job is delayed. */
   readonly dueAt: number;
   readonly hasChildren: boolean;
+  readonly isLocked: boolean;
+  /** BullMQ adds a job of `keepLastIfActive` when this one has finished. */
+  readonly hasSuccessor: boolean;
   /** How long the job keeps its deduplication id: 0 if it has none, or -1 until it has finished. */
   readonly deduplicationMs: number;
 }
@@ -56,11 +60,12 @@ export class Source {
   }
 
   async counts(): Promise<SourceCounts> {
+    const [active, stalled] = await this.#run<number>(COUNT_ACTIVE, 'active');
     const counts = COUNTED.map(async (state) => {
-      const command = ['paused', 'wait', 'active'].includes(state) ? 'llen' : 'zcard';
+      const command = ['paused', 'wait'].includes(state) ? 'llen' : 'zcard';
       return [state, Number(await this.#send(command, this.#base + state))];
     });
-    return Object.fromEntries(await Promise.all(counts)) as SourceCounts;
+    return { ...Object.fromEntries(await Promise.all(counts)), active, stalled } as SourceCounts;
   }
 
   /** A worker names its connection. Where clients cannot be listed, its last check for stalled jobs shows it. */
@@ -72,9 +77,9 @@ export class Source {
     return names.some((name) => name === unnamed || name.startsWith(`${unnamed}:w:`)) ? 'connected' : null;
   }
 
-  async jobs(state: WaitingState, offset: number): Promise<BullJob[]> {
+  async jobs(state: UnfinishedState, offset: number): Promise<BullJob[]> {
     const rows = await this.#run<unknown[]>(READ_JOBS, state, offset, PAGE_JOBS, PAGE_BYTES);
-    return rows.map(([id, version, score, children, ttl, ...fields], index) => ({
+    return rows.map(([id, version, score, children, ttl, lock, successor, ...fields], index) => ({
       ...(Object.fromEntries(FIELDS.map((name, at) => [name, String(fields[at])])) as Pick<
         BullJob,
         (typeof FIELDS)[number]
@@ -84,12 +89,14 @@ export class Source {
       position: offset + index,
       dueAt: state === 'delayed' ? dueAtOf(score) : 0,
       hasChildren: children !== 0,
+      isLocked: lock !== 0,
+      hasSuccessor: successor !== 0,
       deduplicationMs: Number(ttl),
     }));
   }
 
   /** Removes the jobs that are still as they were read. */
-  async remove(state: WaitingState, jobs: readonly BullJob[]): Promise<Removal[]> {
+  async remove(state: UnfinishedState, jobs: readonly BullJob[]): Promise<Removal[]> {
     if (jobs.length === 0) return [];
     const args = jobs.flatMap((job) => [job.id, job.timestamp, job.version, job.position]);
     return (await this.#run(REMOVE_JOBS, state, ...args)).map(String) as Removal[];

@@ -1,7 +1,6 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { RedisConnection } from '../../../lib/backends/redis/connection.js';
 import { Destination } from '../../../lib/cli/export/destination.js';
-import { waitFor } from '../../support/eventually.js';
 import { isTested } from '../../support/servers.js';
 import { HOUR, killed } from '../import/fixture.js';
 import { STORES } from '../support/stores.js';
@@ -73,17 +72,6 @@ describe.runIf(isTested('redis'))('export bullmq', () => {
     beforeRemoval(run);
     await run();
     expect(idsOf(await work())).toEqual(idsOf(jobs));
-  });
-
-  test('the jobs of a crashed worker are exported once or stay', async () => {
-    const { ours, run, work, backend, queue } = await exportFixture();
-    const [tracked] = await ours.addBulk([...many(1), ...many(1, { removeOnComplete: true })]);
-    const items = await backend.reserve([queue], 2);
-    await backend.settle(items.map(({ receipt }) => ({ operation: 'extend', receipt, seconds: 0.001 })));
-    await waitFor('the leases to expire', async () => (await backend.count(queue)).ready === 2);
-    await run();
-    expect(await run()).toMatchObject({ code: 0, tally: { total: 2, left: { active: 1, empty: 1 } } });
-    expect(idsOf(await work())).toEqual([tracked.id]);
   });
 
   test.each(STORES)(
