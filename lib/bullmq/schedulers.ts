@@ -6,6 +6,7 @@ import { LONGEST_TIMER_MS } from '../internal/deadline.js';
 import { checkPush, requestOf, templateOf } from '../queue/index.js';
 import { CLOCK_TOLERANCE_MS, dueAtTime, type JobTemplate } from '../state/index.js';
 import type { Untyped } from './connection.js';
+import { warnOfCronDifference } from './cron-difference.js';
 import { type JobEntry, entryOfBody } from './find-jobs.js';
 import type { JobSchedulerTemplateOptions, RepeatOptions } from './job-options.js';
 import { type Job, jobOf } from './job.js';
@@ -57,6 +58,7 @@ export async function upsertScheduler(queue: QueueBase, binding: QueueBinding, s
   const { immediately, ...given } = source.repeat;
   const { name, options } = storedSchedulerOf(binding.queue, source);
   const { plan, template } = await schedules.planOf(connection, CALL, name, options);
+  await warnOfCronDifference(given.pattern);
   const repeat = repeatIn(template);
   let job: Job | undefined;
   let replaced: schedules.Firing | undefined;
