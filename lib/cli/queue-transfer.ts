@@ -74,6 +74,13 @@ export abstract class QueueTransfer {
     return true;
   }
 
+  protected warnOfScheduler(id: string, warning: string | null): void {
+    if (warning !== null)
+      this.context.terminal.note(
+        `warning: Scheduler ${JSON.stringify(id)} of "${this.bull.name}": ${warning}`,
+      );
+  }
+
   /** A dry run only warns. */
   protected refuseWorker(worker: string, wait = ''): void {
     const message = `${worker} is consuming "${this.bull.name}", so jobs could run twice. Stop the queue's workers`;

@@ -14,6 +14,7 @@ import { command, type CommandContext } from '../command.js';
 import { QueueExport } from '../export/queue-export.js';
 import { QueueImport } from '../import/queue-import.js';
 import { Source } from '../import/source.js';
+import { isBullmqReplaced } from '../installed-bullmq.js';
 import { formatLocation } from '../locations.js';
 import { CONNECTION, queuesOption, REQUIRED, required } from '../options.js';
 import { TransferTally } from '../transfer-tally.js';
@@ -29,6 +30,10 @@ const SERVER = {
   summary: "BullMQ's Redis server, as a URL or as the name of a Redis connection.",
   defaultText: 'the server of --connection',
 };
+
+const REPLACED_NOTE =
+  'The installed package "bullmq" is a shim or an alias of @kinetis/nestjs-queue. The import works without BullMQ, ' +
+  'but you need the real package to run or retry any jobs that stay there.';
 
 export const BULLMQ_COMMANDS = DIRECTIONS.map(({ direction, Transfer, flag, theirs, ours }) =>
   command({
@@ -53,6 +58,7 @@ export const BULLMQ_COMMANDS = DIRECTIONS.map(({ direction, Transfer, flag, thei
       const { name: connection, backend } = client.queue.connection;
       const redis = await openRedis(flag, server ?? connection, context);
       context.terminal.note(`Using BullMQ: ${formatLocation(redisLocation(await redis.client(), prefix))}`);
+      if (direction === 'import' && (await isBullmqReplaced())) context.terminal.note(REPLACED_NOTE);
       const transfers = names.map((name) => {
         const binding = new QueueBinding(client, queueNameOf(name, prefix));
         const tally = new TransferTally(direction, name, binding.queue);

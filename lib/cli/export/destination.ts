@@ -2,14 +2,12 @@ import type * as BullMQ from 'bullmq';
 import { isReply, NoResponse, translated, withoutArguments } from '../../backends/redis/server-errors.js';
 import { PRIORITY_LIMIT } from '../../bullmq/job-options.js';
 import type { Job } from '../../bullmq/job.js';
-import { QueueConfigurationException } from '../../contract/index.js';
 import { within } from '../../internal/deadline.js';
-import { importPeer } from '../../internal/peer.js';
 import { storedOptionsOf } from '../import/convert.js';
 import type { Source } from '../import/source.js';
+import { importBullmq } from '../installed-bullmq.js';
 import type { CopyResult } from '../transfer-tally.js';
 
-const PEER = { name: 'bullmq', supported: '^5 || ^6', neededBy: 'export bullmq' };
 const TIMEOUT_MS = 30_000;
 /** A BullMQ worker cannot start the job of a scheduler without `repeat`. This one adds no further job. */
 const LAST_RUN = { repeat: { every: 1, limit: 1, count: 1 } };
@@ -36,10 +34,6 @@ export interface Copy {
 }
 
 const textOf = (value: unknown): string => String(value).toWellFormed();
-
-export function importBullmq(): Promise<typeof BullMQ> {
-  return importPeer({ ...PEER, Exception: QueueConfigurationException }, () => import('bullmq'));
-}
 
 export function hashCommand(key: string | undefined, fields: object): unknown[] {
   return ['HSET', key, ...Object.entries(fields).flatMap((entry) => (entry[1] ? entry : []))];

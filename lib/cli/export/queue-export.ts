@@ -1,4 +1,5 @@
 import { addSuccessor } from '../../bullmq/add-jobs.js';
+import { cronDifferenceOf, newerCronSyntaxOf } from '../../bullmq/cron-difference.js';
 import { countJobs, type JobEntry, entryOfBody, findJob, findNative } from '../../bullmq/find-jobs.js';
 import { Job, loadJob } from '../../bullmq/job.js';
 import type { QueueBase } from '../../bullmq/queue-base.js';
@@ -13,11 +14,12 @@ import { installedVersion, isInRange } from '../../internal/peer.js';
 import { jobIn } from '../../queue/index.js';
 import { CommandRefusedException } from '../command.js';
 import { storedOptionsOf } from '../import/convert.js';
+import { importBullmq, isBullmq5Installed } from '../installed-bullmq.js';
 import type { Progress } from '../progress.js';
 import { type Counts, QueueTransfer } from '../queue-transfer.js';
 import { type CopyResult, isStored } from '../transfer-tally.js';
 import { listedPages } from '../transfer.js';
-import { type Copy, Destination, hashCommand, importBullmq } from './destination.js';
+import { type Copy, Destination, hashCommand } from './destination.js';
 import { requeueExpired } from './expired-leases.js';
 
 export class QueueExport extends QueueTransfer {
@@ -49,8 +51,11 @@ export class QueueExport extends QueueTransfer {
     await this.#copySettings();
     if (!this.isDryRun) await requeueExpired(this.#browser, binding.queue);
     if (!this.isDryRun) await binding.successors.forEach(binding.queue, (key) => addSuccessor(binding, key));
-    for (const scheduler of await listSchedulers(this.#owner, binding))
-      if (!context.stop.aborted) await this.#exportScheduler(scheduler);
+    for (const scheduler of await listSchedulers(this.#owner, binding)) {
+      if (context.stop.aborted) return;
+      await this.#checkPattern(scheduler);
+      await this.#exportScheduler(scheduler);
+    }
     // Delayed jobs go first, so that a job that becomes due in the meantime goes with the ready ones.
     for (const state of ['delayed', 'ready'] as const) {
       for await (const page of listedPages(this.#browser, binding.queue, state)) {
@@ -134,6 +139,11 @@ export class QueueExport extends QueueTransfer {
     await tally.count(entry.id, result, found ? 'changed' : 'gone', () => this.#to.withdraw(entry.id));
     // A job whose lease has expired during the export is listed as ready, but has not been requeued.
     if (found?.state === 'waiting' || found?.state === 'prioritized') tally.leave('active');
+  }
+
+  async #checkPattern({ key, pattern }: JobSchedulerJson): Promise<void> {
+    if (await isBullmq5Installed())
+      this.warnOfScheduler(key, newerCronSyntaxOf(pattern) ?? (await cronDifferenceOf(pattern)));
   }
 
   /** It does not overwrite a scheduler that the application or an earlier run has stored. */

@@ -1,3 +1,4 @@
+import { cronDifferenceOf } from '../../bullmq/cron-difference.js';
 import { canPause } from '../../contract/index.js';
 import { CommandRefusedException } from '../command.js';
 import type { Progress } from '../progress.js';
@@ -43,7 +44,9 @@ export class QueueImport extends QueueTransfer {
     this.tally.limits = await this.#to.storeLimits(meta);
     const pause = meta['paused'] === undefined ? null : () => client.admin.pause(queue);
     this.tally.paused = (await this.once(pause)) || (!!pause && (await client.queue.counts(queue)).paused);
-    await this.#importSchedulers(before.repeat, progress);
+    // Early releases of BullMQ 5 store no version.
+    const isBullmq6 = meta['version']?.startsWith('bullmq:6.') === true;
+    await this.#importSchedulers(before.repeat, isBullmq6, progress);
     // BullMQ would run its stalled jobs first too.
     if (before.stalled > 0) await this.#importJobs('active', before.active + before.stalled, progress);
     for (const state of WAITING_STATES) await this.#importJobs(state, before[state], progress);
@@ -58,7 +61,7 @@ export class QueueImport extends QueueTransfer {
     if (worker !== null) this.refuseWorker('A BullMQ worker', wait);
   }
 
-  async #importSchedulers(count: number, progress: Progress): Promise<void> {
+  async #importSchedulers(count: number, isBullmq6: boolean, progress: Progress): Promise<void> {
     const { tally, isDryRun } = this;
     for (let seen = 0; seen < count && !this.context.stop.aborted; seen += 1) {
       const scheduler = await this.bull.scheduler(isDryRun ? seen : this.#leftSchedulers.size);
@@ -69,6 +72,7 @@ export class QueueImport extends QueueTransfer {
         tally.explain(scheduler.id, result.message);
         continue;
       }
+      if (!isBullmq6) this.warnOfScheduler(scheduler.id, await cronDifferenceOf(scheduler.fields['pattern']));
       if (!isDryRun) await this.bull.removeScheduler(scheduler, result.replacesJob);
       tally.schedulers[result.isNew ? 'moved' : 'alreadyThere'] += 1;
       if (isRepeatable(scheduler)) tally.schedulers.repeatable += 1;

@@ -65,6 +65,17 @@ describe.runIf(isTested('redis')).each([5, 6] as const)('to BullMQ %i', (version
     expect(idsOf(await ours.getWaiting())).toEqual(['1', '2', later]);
   });
 
+  test('both commands warn of a pattern that has other days in BullMQ, also in a dry run', async () => {
+    const { old, run, runImport } = await exportFixture({ version });
+    await old.upsertJobScheduler('weekly', { pattern: '0 3 */1 * 1' });
+    for (const command of [runImport, run]) {
+      for (const flags of [['--dry-run'], []]) {
+        const { code, err } = await command(flags);
+        expect([code, err.includes('0 3 * * 1')]).toEqual([0, version === 5]);
+      }
+    }
+  });
+
   test('a job replaces a completed one with its id, and stays for any other', async () => {
     const { ours, add, take, run, work } = await exportFixture({ version });
     for (const jobId of ['done', 'broken', 'queued']) {
