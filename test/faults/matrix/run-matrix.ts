@@ -25,7 +25,7 @@ export async function runMatrix(options: MatrixOptions): Promise<readonly Field[
   console.log(`${turns.length} runs of 200 jobs, ${options.parallel} at a time, seeds from ${options.seed}`);
   const stop = (): void => {
     console.log(
-      'No more runs are begun; those that run come to their end. A second signal leaves their processes behind.',
+      'No more runs will start, and the current ones will finish. A second signal leaves their processes behind.',
     );
     turns.length = 0;
   };
@@ -84,7 +84,7 @@ async function hold({ field, seed, variant }: PlannedRun): Promise<void> {
   } catch (error) {
     errors.push(String(error));
     console.log(
-      `FAILED ${scenario.name} on ${target.name}, seed ${seed}: the run could not be held: ${String(error)}`,
+      `FAILED ${scenario.name} on ${target.name}, seed ${seed}: the run could not be completed: ${String(error)}`,
     );
   }
 }
