@@ -31,14 +31,6 @@ local function read(id)
   return fields, redis.sha1hex(text), score, #text
 end`;
 
-/** ARGV: `active`. Returns how many of those jobs have a lock, and how many have none. */
-export const COUNT_ACTIVE = `${SHARED}
-local ids, locked = redis.call('LRANGE', key, 0, -1), 0
-for _, id in ipairs(ids) do
-  if isLocked(id) then locked = locked + 1 end
-end
-return { locked, #ids - locked }`;
-
 /**
  * ARGV: state, offset, limit, bytes. Returns the jobs in the order in which they would run, each as its id, version, score,
  * number of keys about children, the PTTL of the deduplication key that it holds, whether it is locked, whether it has a

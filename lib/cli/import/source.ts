@@ -2,7 +2,7 @@ import type { Argument, RedisConnection } from '../../backends/redis/connection.
 import { translated } from '../../backends/redis/server-errors.js';
 import { ServerRefused } from '../../contract/index.js';
 import type { Removal } from '../transfer-tally.js';
-import { COUNT_ACTIVE, FIELDS, READ_JOBS, REMOVE_JOBS, REMOVE_SCHEDULER } from './source-scripts.js';
+import { FIELDS, READ_JOBS, REMOVE_JOBS, REMOVE_SCHEDULER } from './source-scripts.js';
 
 /** Where jobs wait, in the order in which BullMQ would run them. Only BullMQ 5 uses `paused`. */
 export const WAITING_STATES = ['paused', 'wait', 'prioritized', 'delayed'] as const;
@@ -60,7 +60,10 @@ export class Source {
   }
 
   async counts(): Promise<SourceCounts> {
-    const [active, stalled] = await this.#run<number>(COUNT_ACTIVE, 'active');
+    const ids = await this.#send<Buffer[]>('lrange', `${this.#base}active`, 0, -1);
+    const locks = ids.map((id) => `${this.#base}${String(id)}:lock`);
+    const active = locks.length === 0 ? 0 : Number(await this.#send('exists', ...locks));
+    const stalled = ids.length - active;
     const counts = COUNTED.map(async (state) => {
       const command = ['paused', 'wait'].includes(state) ? 'llen' : 'zcard';
       return [state, Number(await this.#send(command, this.#base + state))];
