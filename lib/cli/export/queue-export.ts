@@ -182,12 +182,12 @@ export class QueueExport extends QueueTransfer {
 
   /** An upsert would skip a run that is due and restart the `limit`, so the scheduler is written with its next job. */
   async #nextRunOf(scheduler: JobSchedulerJson, entry: JobEntry | null, maxRuns?: number): Promise<Copy> {
-    const { key, name, next, iterationCount = 1, template, ...timing } = scheduler;
+    const { key, name, next, iterationCount = 1, template, jobId, ...timing } = scheduler;
     const { data = {}, opts = {} } = template ?? {};
     const job =
       (entry && (await loadJob(this.#owner, this.binding, entry))) ?? new Job(this.#owner, name, data, opts);
     const count = iterationCount + (timing.limit && maxRuns ? timing.limit - maxRuns : 0);
-    const [id, repeat] = [`repeat:${key}:${next}`, { ...timing, offset: undefined, count }];
+    const [id, repeat] = [`repeat:${key}:${next}`, { ...timing, jobId, offset: undefined, count }];
     Object.assign(job, { id, repeatJobKey: key, opts: { repeat, ...job.opts, jobId: id, prevMillis: next } });
     const fields = { name, ...timing, ic: count, data: JSON.stringify(data), opts: storedOptionsOf(opts) };
     const commands = [hashCommand(`repeat:${key}`, fields), ['ZADD', 'repeat', next, key]];

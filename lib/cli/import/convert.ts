@@ -9,8 +9,8 @@ const LONG_NAMES = new Map([
   ['de', 'deduplication'],
   ['kl', 'keepLogs'],
 ]);
-/** These have had their effect, belong to BullMQ's tracing, or mean nothing without a parent. */
-const SPENT = new Set('lifo repeat repeatJobKey prevMillis tm omc parent fpof cpof idof rdof'.split(' '));
+/** These have had their effect, or mean nothing without a parent. */
+const SPENT = new Set('lifo repeat repeatJobKey prevMillis parent fpof cpof idof rdof'.split(' '));
 
 /** The parser's own error would quote the text. */
 function parse(text: string | undefined): unknown {
@@ -22,7 +22,9 @@ function parse(text: string | undefined): unknown {
 }
 
 function optionsOf(text: string | undefined): JobsOptions {
-  const kept = Object.entries(parse(text) ?? {}).filter(([name]) => !SPENT.has(name));
+  const { tm: metadata, omc: omitContext, ...stored } = (parse(text) ?? {}) as Record<string, unknown>;
+  if (metadata !== undefined || omitContext !== undefined) stored['telemetry'] = { metadata, omitContext };
+  const kept = Object.entries(stored).filter(([name]) => !SPENT.has(name));
   const opts: JobsOptions = Object.fromEntries(
     kept.map(([name, value]) => [LONG_NAMES.get(name) ?? name, value]),
   );
@@ -31,8 +33,14 @@ function optionsOf(text: string | undefined): JobsOptions {
   return opts;
 }
 
-export function storedOptionsOf({ deduplication, keepLogs, ...rest }: JobsOptions): string {
-  return JSON.stringify({ ...rest, de: deduplication, kl: keepLogs });
+export function storedOptionsOf({ deduplication, keepLogs, telemetry, ...rest }: JobsOptions): string {
+  return JSON.stringify({
+    ...rest,
+    de: deduplication,
+    kl: keepLogs,
+    tm: telemetry?.metadata,
+    omc: telemetry?.omitContext,
+  });
 }
 
 export function sourceJobOf(job: BullJob): SourceJob {
@@ -66,9 +74,14 @@ export function sourceSchedulerOf(scheduler: BullScheduler): SourceScheduler {
   const { id, next, fields, job } = scheduler;
   // After its first run, a repeatable job looks like a scheduler without options.
   const template: Hash = isRepeatable(scheduler) ? job.fields : { opts: job.fields['opts'], ...fields };
+  if (Object.keys(fields).length === 0)
+    throw new InvalidQueueArgumentException(
+      'This repeatable job has the format of BullMQ 3, 4 or an early 5, which cannot be imported. It does not run here ' +
+        'until your application adds it again. Then remove it from BullMQ with removeRepeatableByKey().',
+    );
   if (template['name'] === undefined)
     throw new InvalidQueueArgumentException(
-      'It has ended, or has an old format. Create it again with upsertJobScheduler().',
+      'It has ended, or its next job is missing. Create it again with upsertJobScheduler().',
     );
   const ofJob = (parse(job.fields['opts']) as { repeat?: Record<string, unknown> } | null)?.repeat ?? {};
   const numbers = ['every', 'limit', 'startDate', 'endDate'].map((name) => [
@@ -77,9 +90,18 @@ export function sourceSchedulerOf(scheduler: BullScheduler): SourceScheduler {
   ]);
   const tz = fields['tz'] ?? (ofJob['utc'] ? 'UTC' : undefined);
   // The scheduler's own offset is computed. With it, the application's next upsert would look like a change.
-  const entries = [...numbers, ['offset', ofJob['offset']], ['pattern', fields['pattern']], ['tz', tz]];
+  const entries = [
+    ...numbers,
+    ['offset', ofJob['offset']],
+    ['pattern', fields['pattern']],
+    ['tz', tz],
+    ['jobId', ofJob['jobId']],
+  ];
   const repeat: RepeatOptions = Object.fromEntries(entries.filter(([, value]) => value));
   const { jobId: _id, delay: _delay, timestamp: _timestamp, ...opts } = optionsOf(template['opts']);
+  // The trace context of one run would make the application's next upsert look like a change.
+  const hasOptionsOfRun = fields['opts'] === undefined;
+  if (hasOptionsOfRun && !opts.telemetry?.omitContext) delete opts.telemetry;
   const added = Number(fields['ic'] ?? ofJob['count'] ?? 1);
   const isAhead = isOnSchedule(scheduler) && next > Date.now();
   return {

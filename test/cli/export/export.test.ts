@@ -65,6 +65,16 @@ describe.runIf(isTested('redis')).each([5, 6] as const)('to BullMQ %i', (version
     expect(idsOf(await ours.getWaiting())).toEqual(['1', '2', later]);
   });
 
+  test('a trace context survives a round trip', async () => {
+    const { ours, old, add, run, runImport } = await exportFixture({ version });
+    const contexts = [{ metadata: '{"traceparent":"00-1-2-01"}' }, { omitContext: true }];
+    for (const telemetry of contexts) await add(1, { telemetry });
+    await runImport();
+    expect((await ours.getWaiting()).map(({ opts }) => opts.telemetry)).toEqual(contexts);
+    await run();
+    expect((await old.getWaiting()).map(({ opts }) => opts.telemetry)).toEqual(contexts);
+  });
+
   test('both commands warn of a pattern that has other days in BullMQ, also in a dry run', async () => {
     const { old, run, runImport } = await exportFixture({ version });
     await old.upsertJobScheduler('weekly', { pattern: '0 3 */1 * 1' });
@@ -145,6 +155,18 @@ describe.runIf(isTested('redis'))('export bullmq', () => {
     expect(await old.getDelayed()).toMatchObject([{ data: { n: 2 } }]);
     expect(await old.removeRepeatable('report', repeat)).toBe(true);
     expect(await old.count()).toBe(0);
+  });
+
+  test('a repeatable job keeps its jobId in both directions, also after a run', async () => {
+    const { ours, old, run, runImport, work } = await exportFixture({ version: 5 });
+    await old.add('poll', {}, { jobId: 'flow-1', repeat: { pattern: '0 3 1 7 *' } });
+    for (let round = 0; round < 2; round += 1) {
+      await runImport();
+      expect(await ours.getRepeatableJobs()).toMatchObject([{ id: 'flow-1' }]);
+      await run();
+      await old.promoteJobs();
+      expect(await work()).toMatchObject([{ opts: { repeat: { jobId: 'flow-1' } } }]);
+    }
   });
 
   test('a paused schedule stays, and one that BullMQ has is not overwritten', async () => {

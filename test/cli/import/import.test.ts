@@ -126,6 +126,18 @@ describe.runIf(isTested('redis'))('import bullmq', () => {
     expect(await stored()).toMatchObject([{ name: 'report', data: { n: 1 }, opts: { attempts: 4 } }]);
   });
 
+  test('a repeatable job of BullMQ 3 stays with its next job, and is reported', async () => {
+    const { old, add, run, client } = await importFixture({ version: 5 });
+    const key = 'poll:flow-1:::0 3 1 7 *';
+    await client.zadd(old.toKey('repeat'), Date.now() + HOUR, key);
+    await add(1, { delay: HOUR, repeatJobKey: key });
+    const problems = [{ id: key, message: expect.stringContaining('removeRepeatableByKey') }];
+    expect(await run()).toMatchObject({
+      code: 1,
+      tally: { left: { rejected: 1 }, schedulers: { left: 1 }, problems },
+    });
+  });
+
   test('a job stays if another job at the destination has its id', async () => {
     const { old, add, run, stored } = await importFixture();
     await add(1, { jobId: 'same' }, { n: 1 });
