@@ -13,6 +13,12 @@ import {
   runApplication,
 } from './package/applications.mjs';
 import { checkDeclarations, checkStaticImports, checkSyntax } from './package/built-files.mjs';
+import {
+  BULLMQ_SETUPS,
+  checkJestRecipe,
+  checkShim,
+  installBullmqApplication,
+} from './package/bullmq-application.mjs';
 import { BUNDLES, checkBundle } from './package/bundles.mjs';
 import { followPage } from './package/getting-started/check.mjs';
 import { checkFiles, pack } from './package/pack.mjs';
@@ -42,6 +48,7 @@ export function checkOlderApplications() {
     await check('an unsupported Bull Board is rejected on first use', () =>
       checkOldBullBoard(join(folder, 'nest10-typeorm')),
     );
+    for (const setup of BULLMQ_SETUPS) await checkBullmqApplication(check, setup, tarball, folder);
   });
 }
 
@@ -95,6 +102,14 @@ async function checkApplications(check, source, folder, names = Object.keys(APPL
     if (await check(`it installs in ${name}`, () => install(name, source, folder)))
       await check(`${name} runs a job`, () => runApplication(name, join(folder, name)));
   }
+}
+
+async function checkBullmqApplication(check, setup, tarball, folder) {
+  const cwd = join(folder, `bullmq-${setup.manager}`);
+  const installing = () => installBullmqApplication(setup, tarball, cwd);
+  if (!(await check(`${setup.manager} installs it next to BullMQ`, installing))) return;
+  await check(`Jest ${setup.jest} runs the BullMQ classes`, () => checkJestRecipe(cwd));
+  await check(`${setup.manager} replaces bullmq with the shim`, () => checkShim(setup, cwd));
 }
 
 async function packBuilt(folder) {

@@ -27,9 +27,14 @@ export async function install(name, source, folder) {
     const allowed = `onlyBuiltDependencies:\n  - "@kinetis/nestjs-queue@${source}"\n`;
     await writeFile(join(cwd, 'pnpm-workspace.yaml'), allowed);
   }
-  const command = pnpm ? ['exec', '--yes', '--', 'pnpm@10', 'add'] : ['install'];
-  await mustRun('npm', [...command, source], { cwd, env: INSTALL_ENV });
+  await addPackages(cwd, [source], pnpm);
   return cwd;
+}
+
+/** Also installs what package.json lists. */
+export async function addPackages(cwd, args, isPnpm) {
+  const manager = isPnpm ? ['exec', '--yes', '--', 'pnpm@10'] : [];
+  await mustRun('npm', [...manager, 'install', ...args], { cwd, env: INSTALL_ENV });
 }
 
 /** Moves the files of test/package/app next to the application's own, so that they use its node_modules. */
@@ -57,12 +62,19 @@ export async function runApplication(name, cwd) {
       if (!output.includes(GREETING))
         throw new Error(`Expected "${GREETING}" on ${backend}, but got:\n${output}`);
     }
-    if (jest)
-      await mustRun(process.execPath, ['node_modules/jest/bin/jest.js', '--ci', '--runInBand'], { cwd, env });
+    if (jest) await runJest(cwd, env);
   });
 }
 
-function commandIn(cwd) {
+/** Runs the tests with the files of the testing guide, without and with Jest's support for ES modules. */
+export async function runJest(cwd, env, args = []) {
+  await cp(join(root, 'test/package/jest'), cwd, { recursive: true });
+  const jest = ['node_modules/jest/bin/jest.js', '--ci', '--runInBand', ...args];
+  for (const flags of [[], ['--experimental-vm-modules']])
+    await mustRun(process.execPath, [...flags, ...jest], { cwd, env });
+}
+
+export function commandIn(cwd) {
   return join(cwd, 'node_modules/.bin/kinetis-queue');
 }
 

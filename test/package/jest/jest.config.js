@@ -5,4 +5,5 @@ module.exports = {
   moduleNameMapper: { '^(\\.{1,2}/.*)\\.js$': '$1' },
   // Lets Jest transform the package. Works with npm and pnpm.
   transformIgnorePatterns: ['node_modules/(?!(\\.pnpm/)?@kinetis[/+])'],
+  resolver: '<rootDir>/../jest-resolver.cjs',
 };

@@ -1,0 +1,1 @@
+export * from '@kinetis/nestjs-queue/bullmq';

@@ -1,0 +1,2 @@
+overrides:
+  bullmq: link:./bullmq-shim
