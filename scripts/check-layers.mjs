@@ -48,7 +48,7 @@ const LAYERS = {
   'bull-board': [...CORE, 'module', '@bull-board/api'],
   dashboard: CORE,
   cli: [...CORE, 'module', 'dashboard', 'bullmq', 'backends/redis'],
-  bullmq: [...CORE, 'module', 'backends/redis'],
+  bullmq: [...CORE, 'module', 'backends/redis', 'cron-parser'],
   testing: [...CORE, 'module', 'backends/memory'],
   'index.ts': [...CORE, 'module', 'backends/memory', 'backends/sync'],
 };

@@ -63,12 +63,13 @@ export function newerCronSyntaxOf(pattern = ''): string | null {
 
 /** Looks for a pattern that has these days in both libraries. */
 async function adviceFor(pattern: string, fields: DayFields, days: string): Promise<string> {
+  const parts = partsOf(pattern);
   const listed = [fields.weekdays, weekdaysInBullmq5(fields)].map((values) =>
     [...new Set(values)].filter((value) => value !== 7).join(','),
   );
   for (const weekdayText of ['*', fields.weekdayText, ...listed]) {
     for (const dateText of ['*', fields.dateText]) {
-      const candidate = partsOf(pattern).with(-3, dateText).with(-1, weekdayText).join(' ');
+      const candidate = [...parts.slice(0, -3), dateText, parts.at(-2), weekdayText].join(' ');
       // Without its weekdays, a pattern for 30 February is invalid.
       const parsed = await dayFieldsOf(candidate).catch(() => null);
       const isSame = parsed && daysOf(parsed, readHere) === days && daysOf(parsed, readAsBullmq5) === days;
