@@ -23,7 +23,6 @@ export * from './permits.js';
 export * from './probes.js';
 export * from './queue-backend.js';
 export * from './queued-job.js';
-export * from './reservations.js';
 export * from './settlement.js';
 export * from './state-store.js';
 export * from './steps.js';

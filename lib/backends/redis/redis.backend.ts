@@ -32,7 +32,6 @@ import {
   type NewJob,
   type PausingBackend,
   type QueueCounts,
-  type Reservation,
   type ReservedItem,
   RetentionWarnings,
   type RetryAllResult,
@@ -69,7 +68,6 @@ import { Notifications } from './notifications.js';
 import { importIoRedis } from './open-client.js';
 import { receiptOf, RedisReceipt } from './receipt.js';
 import { type RedisOptions, type RedisSettings, redisSettings } from './redis.options.js';
-import { listReservations } from './reservations.js';
 import { Reserves } from './reserves.js';
 import { isFromReplica, translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
@@ -377,10 +375,6 @@ export class RedisBackend
 
   findByKey(queue: string, uniqueKey: string): Promise<StoredJob | null> {
     return translated('find()', findByKey(this.#keyspace, queue, uniqueKey));
-  }
-
-  listReservations(queue: string): Promise<Reservation[]> {
-    return translated('browse()', listReservations(this.#connection, this.#settings.prefix, queue));
   }
 
   countLowPriority(queue: string): Promise<number> {

@@ -33,7 +33,6 @@ import {
   placeOfCursor,
   type QueueCounts,
   type QueuedJob,
-  type Reservation,
   type ReservedItem,
   type RetryAllResult,
   type RetryOutcome,
@@ -74,7 +73,6 @@ import { migrateTables, peekAtVersion, schemaState } from './migrate.js';
 import { assertSchema, neededVersion } from './migrations.js';
 import { Notifications } from './notifications.js';
 import { rescheduleJob } from './reschedule-job.js';
-import { listReservations } from './reservations.js';
 import { translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
 import { SingleJobs } from './single-jobs.js';
@@ -381,10 +379,6 @@ export class SqlBackend
       ? this.#jobs.byKey.of(queue).add(uniqueKey)
       : findInTransaction(this.#client, this.#settings, { queue, uniqueKey }, transaction, options));
     return row && foundJobOf(row);
-  }
-
-  listReservations(queue: string): Promise<Reservation[]> {
-    return translated('browse()', listReservations(this.#client, queue));
   }
 
   removeUncommitted(transaction: unknown, job: NewJob): Promise<void> {

@@ -49,7 +49,7 @@ export class QueueExport extends QueueTransfer {
     if (!Object.values(before).some(Boolean))
       context.terminal.note(`warning: The queue "${binding.queue}" is empty. Check --queue and --prefix.`);
     await this.#copySettings();
-    if (!this.isDryRun) await requeueExpired(this.#browser, binding.queue);
+    if (!this.isDryRun) await requeueExpired(this.#browser, binding.queue, context.stop);
     if (!this.isDryRun) await binding.successors.forEach(binding.queue, (key) => addSuccessor(binding, key));
     for (const scheduler of await listSchedulers(this.#owner, binding)) {
       if (context.stop.aborted) return;
