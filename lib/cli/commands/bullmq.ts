@@ -14,6 +14,7 @@ import { command, type CommandContext } from '../command.js';
 import { QueueExport } from '../export/queue-export.js';
 import { QueueImport } from '../import/queue-import.js';
 import { Source } from '../import/source.js';
+import { isBullmqReplaced } from '../installed-bullmq.js';
 import { formatLocation } from '../locations.js';
 import { CONNECTION, queuesOption, REQUIRED, required } from '../options.js';
 import { TransferTally } from '../transfer-tally.js';
@@ -30,14 +31,19 @@ const SERVER = {
   defaultText: 'the server of --connection',
 };
 
+const REPLACED_NOTE =
+  'The installed package "bullmq" is a shim or an alias of @kinetis/nestjs-queue. The import works without BullMQ, ' +
+  'but you need the real package to run or retry any jobs that stay there.';
+
 export const BULLMQ_COMMANDS = DIRECTIONS.map(({ direction, Transfer, flag, theirs, ours }) =>
   command({
     name: `${direction} bullmq`,
     summary: `Moves waiting jobs and job schedulers ${flag} BullMQ 5 or 6.`,
     details: [
-      'Jobs keep their id, data, options, due time, attempts, priority and order. Active jobs, failed jobs and',
+      'Jobs keep their id, data, options, due time, attempts, priority and order. Locked jobs, failed jobs and',
       'unfinished flows stay where they are. Stop the workers of both libraries first. Each job is stored before',
       `it is removed from its source, so an interrupted ${direction} loses no jobs. Run it again to continue.`,
+      'The jobs of a killed worker are moved once their locks have expired.',
     ],
     options: {
       queues: { ...queuesOption(REQUIRED), ...listOf(/./, 'names of BullMQ queues') },
@@ -52,6 +58,7 @@ export const BULLMQ_COMMANDS = DIRECTIONS.map(({ direction, Transfer, flag, thei
       const { name: connection, backend } = client.queue.connection;
       const redis = await openRedis(flag, server ?? connection, context);
       context.terminal.note(`Using BullMQ: ${formatLocation(redisLocation(await redis.client(), prefix))}`);
+      if (direction === 'import' && (await isBullmqReplaced())) context.terminal.note(REPLACED_NOTE);
       const transfers = names.map((name) => {
         const binding = new QueueBinding(client, queueNameOf(name, prefix));
         const tally = new TransferTally(direction, name, binding.queue);

@@ -1,5 +1,6 @@
 import { addSuccessor } from '../../bullmq/add-jobs.js';
 import { type JobEntry, entryOfBody, findJob, findNative } from '../../bullmq/find-jobs.js';
+import { cronDifferenceOf, newerCronSyntaxOf } from '../../bullmq/cron-difference.js';
 import { Job, loadJob } from '../../bullmq/job.js';
 import type { QueueBase } from '../../bullmq/queue-base.js';
 import { countJobs } from '../../bullmq/list-jobs.js';
@@ -9,15 +10,18 @@ import { digestOf, labelOf, scheduleNameOf } from '../../bullmq/stored-job.js';
 import { reportsOf } from '../../bullmq/worker-report.js';
 import type { BrowsingBackend, StoredJob } from '../../contract/index.js';
 import { newestPlan, Scheduler } from '../../features/schedules/index.js';
+import { claimLeftMs } from '../../features/tracking/index.js';
 import { installedVersion, isInRange } from '../../internal/peer.js';
 import { jobIn } from '../../queue/index.js';
 import { CommandRefusedException } from '../command.js';
 import { storedOptionsOf } from '../import/convert.js';
+import { importBullmq, isBullmq5Installed } from '../installed-bullmq.js';
 import type { Progress } from '../progress.js';
 import { type Counts, QueueTransfer } from '../queue-transfer.js';
 import { type CopyResult, isStored } from '../transfer-tally.js';
 import { listedPages } from '../transfer.js';
-import { type Copy, Destination, hashCommand, importBullmq } from './destination.js';
+import { type Copy, Destination, hashCommand } from './destination.js';
+import { requeueExpired } from './expired-leases.js';
 
 export class QueueExport extends QueueTransfer {
   readonly #to = new Destination(this.bull, this.isDryRun);
@@ -46,9 +50,13 @@ export class QueueExport extends QueueTransfer {
     if (!Object.values(before).some(Boolean))
       context.terminal.note(`warning: The queue "${binding.queue}" is empty. Check --queue and --prefix.`);
     await this.#copySettings();
+    if (!this.isDryRun) await requeueExpired(this.#browser, binding.queue, context.stop);
     if (!this.isDryRun) await binding.successors.forEach(binding.queue, (key) => addSuccessor(binding, key));
-    for (const scheduler of await listSchedulers(this.#owner, binding))
-      if (!context.stop.aborted) await this.#exportScheduler(scheduler);
+    for (const scheduler of await listSchedulers(this.#owner, binding)) {
+      if (context.stop.aborted) return;
+      await this.#checkPattern(scheduler);
+      await this.#exportScheduler(scheduler);
+    }
     // Delayed jobs go first, so that a job that becomes due in the meantime goes with the ready ones.
     for (const state of ['delayed', 'ready'] as const) {
       for await (const page of listedPages(this.#browser, binding.queue, state)) {
@@ -100,6 +108,8 @@ export class QueueExport extends QueueTransfer {
     const entry = { ...entryOfBody(body, stored.state === 'delayed' ? 'delayed' : 'waiting') };
     if (label.scheduler && body.schedule) entry.id = `repeat:${label.scheduler.id}:${body.schedule.at}`;
     const status = entry.isTracked ? await binding.statuses.read(stored.id) : undefined;
+    // The worker's claim can outlast its lease.
+    if (status && claimLeftMs(status) > 0) return tally.leave('active');
     // A crash can leave such a job in its queue. Only its status keeps it from running.
     if (status?.value?.state === 'cancelled' || status?.value?.state === 'succeeded') {
       const isRemoved = this.isDryRun || (await this.#browser.removeJob(binding.queue, stored.id));
@@ -128,8 +138,13 @@ export class QueueExport extends QueueTransfer {
       return tally.count(entry.id, result);
     const found = await findNative(binding, entry.nativeId);
     await tally.count(entry.id, result, found ? 'changed' : 'gone', () => this.#to.withdraw(entry.id));
-    // A job whose lease has expired is listed as ready, but only a worker can take it.
+    // A job whose lease has expired during the export is listed as ready, but has not been requeued.
     if (found?.state === 'waiting' || found?.state === 'prioritized') tally.leave('active');
+  }
+
+  async #checkPattern({ key, pattern }: JobSchedulerJson): Promise<void> {
+    if (await isBullmq5Installed())
+      this.warnOfScheduler(key, newerCronSyntaxOf(pattern) ?? (await cronDifferenceOf(pattern)));
   }
 
   /** It does not overwrite a scheduler that the application or an earlier run has stored. */
@@ -144,6 +159,8 @@ export class QueueExport extends QueueTransfer {
     // A job that the timer has pushed shows its native id.
     const firedId = (state.lastRunAt ?? 0) === next ? state.jobIds.at(-1) : undefined;
     const entry = await findJob(binding, firedId ?? `repeat:${key}:${next}`);
+    if (entry?.state === 'active')
+      return tally.explain(key, 'A worker holds its next job. Run this again when that lease has expired.');
     const isNew = !(await this.bull.hasLiveScheduler(key));
     const replacesJob = entry !== null && (isNew || entry.state === 'delayed');
     if (replacesJob) this.#nextJobs.add(entry.nativeId);
@@ -166,12 +183,12 @@ export class QueueExport extends QueueTransfer {
 
   /** An upsert would skip a run that is due and restart the `limit`, so the scheduler is written with its next job. */
   async #nextRunOf(scheduler: JobSchedulerJson, entry: JobEntry | null, maxRuns?: number): Promise<Copy> {
-    const { key, name, next, iterationCount = 1, template, ...timing } = scheduler;
+    const { key, name, next, iterationCount = 1, template, jobId, ...timing } = scheduler;
     const { data = {}, opts = {} } = template ?? {};
     const job =
       (entry && (await loadJob(this.#owner, this.binding, entry))) ?? new Job(this.#owner, name, data, opts);
     const count = iterationCount + (timing.limit && maxRuns ? timing.limit - maxRuns : 0);
-    const [id, repeat] = [`repeat:${key}:${next}`, { ...timing, offset: undefined, count }];
+    const [id, repeat] = [`repeat:${key}:${next}`, { ...timing, jobId, offset: undefined, count }];
     Object.assign(job, { id, repeatJobKey: key, opts: { repeat, ...job.opts, jobId: id, prevMillis: next } });
     const fields = { name, ...timing, ic: count, data: JSON.stringify(data), opts: storedOptionsOf(opts) };
     const commands = [hashCommand(`repeat:${key}`, fields), ['ZADD', 'repeat', next, key]];
