@@ -13,7 +13,12 @@ export function rejectMembers(type: Function, alternatives: Readonly<Record<stri
       const get = (): never => {
         throw error();
       };
-      const member = name.endsWith('()') ? { value: () => Promise.reject(error()), writable: true } : { get };
+      // A subclass may have a field of this name. Compiled for ES2021, as Jest may do, a field is an assignment.
+      function set(this: object, value: unknown): void {
+        Object.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
+      }
+      const method = { value: () => Promise.reject(error()), writable: true };
+      const member = name.endsWith('()') ? method : { get, set };
       Object.defineProperty(type.prototype, name.replace('()', ''), { ...member, configurable: true });
     }
   }

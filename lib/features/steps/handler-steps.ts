@@ -171,7 +171,7 @@ export class HandlerSteps extends JobSteps {
         const endOf = (now: number): number =>
           Math.max(time?.getTime() ?? 0, now + Math.ceil(seconds * 1_000));
         const step = stored ?? (await this.#begin({ name, type: 'sleep' }, endOf));
-        return this.#await(step, () => this.#timeout(step, undefined));
+        return this.#waitOn(step, () => this.#timeout(step, undefined));
       };
     });
   }
@@ -190,7 +190,7 @@ export class HandlerSteps extends JobSteps {
           ...(stored ?? (await this.#begin({ name, type: 'signal', signals }, endOf))),
           signals,
         };
-        return this.#await(step, () => this.#takeSignal(step, sensitive) ?? this.#timeout(step, null));
+        return this.#waitOn(step, () => this.#takeSignal(step, sensitive) ?? this.#timeout(step, null));
       };
     });
   }
@@ -225,7 +225,7 @@ export class HandlerSteps extends JobSteps {
         step = await session.store({ ...step, isPushed: true });
       }
       const id = step.child as string;
-      return this.#await(step, () => {
+      return this.#waitOn(step, () => {
         const outcome = session.outcomes.get(id);
         // The next delivery resumes a suspended child.
         if (outcome === undefined || outcome.isSuspended) return undefined;
@@ -334,7 +334,7 @@ export class HandlerSteps extends JobSteps {
     );
   }
 
-  async #await(waiting: StoredStep, check: () => Arrival | undefined): Promise<StoredStep> {
+  async #waitOn(waiting: StoredStep, check: () => Arrival | undefined): Promise<StoredStep> {
     const { delivery, parts } = this.#session;
     const { telemetry } = parts.steps.tracker.connection;
     const step = await this.#session.store({ ...waiting, ...(await this.runner.wait(waiting, check)) });
