@@ -103,11 +103,17 @@ export class Calls {
   readonly #yielding = new Set<number>();
   #bytes = 0;
   #timeout: { readonly serial: number; readonly error: Error } | undefined;
+  #isEnded = false;
 
   constructor(
     readonly patience: Patience,
     private readonly closed: AbortSignal,
   ) {}
+
+  /** Call when the queue's last object has closed. No call is repeated after that, even if the connection stays open. */
+  end(): void {
+    this.#isEnded = true;
+  }
 
   get isInOutage(): boolean {
     return this.#retrying > 0;
@@ -194,7 +200,7 @@ export class Calls {
           const retryAt = now + backoffMs(failures, RETRY);
           until = extendedTo(retryAt, until, waits);
           if (until < now + EARLY_MS) this.#giveUp(error);
-          if (!(await sleep(Math.min(retryAt, until) - now, this.closed))) this.#giveUp(error);
+          if (!(await this.#pause(Math.min(retryAt, until) - now))) this.#giveUp(error);
         }
       }
     } finally {
@@ -210,9 +216,14 @@ export class Calls {
         return await write();
       } catch (error) {
         const mayRepeat = isOutage(error) && performance.now() < until;
-        if (!mayRepeat || !(await sleep(backoffMs(failures, RETRY), this.closed))) throw error;
+        if (!mayRepeat || !(await this.#pause(backoffMs(failures, RETRY)))) throw error;
       }
     }
+  }
+
+  /** Returns whether the call may be repeated. */
+  async #pause(ms: number): Promise<boolean> {
+    return (await sleep(ms, this.closed)) && !this.#isEnded;
   }
 
   #giveUp(error: Error): never {

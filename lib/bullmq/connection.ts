@@ -150,7 +150,10 @@ export function shareBinding(connection: ConnectionOptions, queue: string, lockM
   return {
     opening: binding.opening,
     release(): Promise<void> {
-      if ((binding.users -= 1) === 0) shared.bindings.delete(queue);
+      if ((binding.users -= 1) === 0) {
+        shared.bindings.delete(queue);
+        binding.opening.then(({ calls }) => calls.end()).catch(() => undefined);
+      }
       return shared.release();
     },
   };

@@ -6,6 +6,7 @@ import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
 import { type Place, READING, type Scope, WHOLE_QUEUE } from './calls.js';
 import { type QueueBaseOptions, type RedisOptions, shareBinding } from './connection.js';
+import { guardedTelemetry } from './guarded-telemetry.js';
 import { JobMeter } from './job-meter.js';
 import { unsupported } from './job-options.js';
 import { openRedisClient } from './redis-client.js';
@@ -80,7 +81,7 @@ export abstract class QueueBase<
     this.name = name;
     this.qualifiedName = `${prefix}:${name}`;
     this.nativeName = queueNameOf(name, prefix);
-    this.tracing = telemetry ? new Tracing(telemetry, name) : undefined;
+    this.tracing = telemetry ? new Tracing(guardedTelemetry(telemetry, this.emitAsError), name) : undefined;
     this.jobMeter = telemetry?.meter ? new JobMeter(telemetry.meter, this.emitAsError) : undefined;
     this.#connection = opts.connection ?? {};
     this.#shared = shareBinding(this.#connection, this.nativeName, lockMs);

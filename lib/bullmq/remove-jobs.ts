@@ -239,21 +239,23 @@ export class Retention {
   /** Returns no promise if there is nothing to do. */
   after(entry: JobEntry, state: FinishedStatus, keep: Keep, hasNotes: boolean): Promise<unknown> | undefined {
     const binding = this.#binding;
-    const operations: Promise<unknown>[] = [];
-    if (entry.label.opts.deduplication) operations.push(releaseOriginal(binding, entry, true));
+    const operations: (() => Promise<unknown>)[] = [];
+    if (entry.label.opts.deduplication) operations.push(() => releaseOriginal(binding, entry, true));
     if (keep.count === 0) {
       if (entry.isTracked || hasNotes || state === 'failed')
-        operations.push(deleteJob(binding, { ...entry, state }, hasNotes));
+        operations.push(() => deleteJob(binding, { ...entry, state }, hasNotes));
     } else {
       if (entry.label.flow)
-        operations.push(afterMember(binding, entry, state === 'completed' ? keep : undefined));
+        operations.push(() => afterMember(binding, entry, state === 'completed' ? keep : undefined));
       if (hasNotes && state === 'completed')
-        operations.push(binding.annotate(entry.nativeId, () => ({ end: { state, at: Date.now() } })));
+        operations.push(() => binding.annotate(entry.nativeId, () => ({ end: { state, at: Date.now() } })));
       const { count, ...byAge } = keep;
       const due: Keep = this.#isCountDue(state, count ?? 0) ? keep : byAge;
-      if ((due.count ?? due.age ?? null) !== null) operations.push(this.#trims.of(state).add(due));
+      if ((due.count ?? due.age ?? null) !== null) operations.push(() => this.#trims.of(state).add(due));
     }
-    return operations.length === 0 ? undefined : Promise.all(operations);
+    return operations.length === 0
+      ? undefined
+      : Promise.all(operations.map((each) => binding.calls.insist(each)));
   }
 
   /** SQL reads all the kept jobs to find the excess, so only some of the finished jobs apply a large count. */

@@ -1,6 +1,8 @@
 import { once } from 'node:events';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { SharedInterval } from '../../lib/bullmq/shared-interval.js';
+import { DEADLINE_MS } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
 import { HOUR, useSite } from './support/program.js';
 
@@ -28,4 +30,14 @@ describe.runIf(isTested('redis'))("an application's test with fake timers", () =
     });
     expect(seen).toEqual([[1, true]]);
   });
+});
+
+test('fake timers that were discarded do not stop the polls of a later object', async () => {
+  const [interval, connection] = [new SharedInterval(1), {}];
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  onTestFinished(interval.join(connection, () => undefined));
+  vi.useRealTimers();
+  const poll = vi.fn();
+  onTestFinished(interval.join(connection, poll));
+  await vi.waitFor(() => expect(poll).toHaveBeenCalled(), DEADLINE_MS);
 });

@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest';
-import { OutcomeUnknown } from '../../lib/index.js';
+import { ConnectionFailed, OutcomeUnknown } from '../../lib/index.js';
 import { sleep } from '../../lib/internal/time.js';
 import { waitFor } from '../support/eventually.js';
 import { firedBy } from '../support/feature-fixture.js';
@@ -149,4 +149,30 @@ test('a parent is released if its retried child fails again while its sibling en
     expect(await tree.job.getState()).toBe('completed');
     await worker.close();
   }
+});
+
+test('the waiting calls of a closed queue reject, although its connection stays open', async () => {
+  const process = (await openServer())((name, call) =>
+    name === 'pauseQueue' ? Promise.reject(new ConnectionFailed('Down.')) : call(),
+  );
+  process.flows();
+  const queue = process.queue();
+  let error;
+  queue.pause().catch((thrown) => (error = thrown));
+  await queue.close();
+  await sleep(1_000);
+  expect(error).toBeInstanceOf(ConnectionFailed);
+});
+
+test('a worker applies removeOnFail after a short outage', async () => {
+  let failures = 0;
+  const process = (await openServer())((name, call) =>
+    name === 'forgetFailed' && (failures += 1) < 3 ? Promise.reject(new ConnectionFailed('Down.')) : call(),
+  );
+  await process.queue().add('a', {}, { removeOnFail: true });
+  await ended(
+    process.worker(() => Promise.reject(new Error('No.'))),
+    1,
+  );
+  expect(await process.queue().getFailedCount()).toBe(0);
 });

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { expect, test } from 'vitest';
-import { useSite } from './support/program.js';
+import { ended, useSite } from './support/program.js';
 import { LEAP_DAY, traced, withBaggage } from './support/tracing-scenarios.js';
 
 const { run } = useSite('memory');
@@ -64,3 +64,32 @@ test('a rejected add and a forced close leave no span open', () =>
     await worker.close(true);
     expect(sdk.open).toEqual([]);
   }));
+
+test.for(['startSpan', 'with', 'getMetadata', 'setAttributes', 'addEvent', 'recordException', 'end'])(
+  "an error in the adapter's %s() is emitted, and affects no job",
+  (method) =>
+    run(async (p) => {
+      const working = { startSpan: () => adapter, with: (_, work) => work(), getMetadata: () => '{}' };
+      const adapter = new Proxy(
+        {},
+        { get: (_, name) => (name === method ? broken : (working[name] ?? Object)) },
+      );
+      const errors = new Set();
+      const options = { ...p.options, telemetry: { tracer: adapter, contextManager: adapter } };
+      const queue = p
+        .closeLater(new p.lib.Queue('a', options))
+        .on('error', ({ message }) => errors.add(message));
+      const job = await queue.add('a', {}, { attempts: 2 });
+      const processor = async ({ attemptsMade }) => attemptsMade || Promise.reject(new Error('No.'));
+      const worker = new p.lib.Worker('a', processor, options).on('error', ({ message }) =>
+        errors.add(message),
+      );
+      await ended(p.closeLater(worker), 2);
+      await worker.close();
+      expect([await job.getState(), ...errors]).toEqual(['completed', 'Broken.']);
+    }),
+);
+
+function broken(): never {
+  throw new Error('Broken.');
+}

@@ -28,6 +28,7 @@ class SharedPoll {
   readonly #participants = new Set<Participant>();
   readonly #ended = new AbortController();
   readonly signal: AbortSignal = this.#ended.signal;
+  readonly wakeup = new Wakeup();
 
   constructor(public oldest: Participant) {
     this.#participants.add(oldest);
@@ -72,6 +73,8 @@ function joinPoll(timers: Timers, participant: Participant): SharedPoll {
   if (running !== undefined && !running.signal.aborted) {
     running.add(participant);
     timers.expect(0);
+    // Its timer may have been a fake one, which an application's test has discarded.
+    running.wakeup.wake();
     return running;
   }
   const shared = new SharedPoll(participant);
@@ -81,14 +84,13 @@ function joinPoll(timers: Timers, participant: Participant): SharedPoll {
 }
 
 async function pollUntilAborted(timers: Timers, shared: SharedPoll) {
-  const { signal } = shared;
+  const { signal, wakeup } = shared;
   const report: Report = ({ event, error, ...fields }) =>
     shared.oldest.log.worker(
       LEVELS[event],
       event,
       error === undefined ? fields : { ...fields, ...errorFields(error) },
     );
-  const wakeup = new Wakeup();
   signal.addEventListener('abort', wakeup.wake);
   const pace = new TimerPace();
   let pollAt = 0;
