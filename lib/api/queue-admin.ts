@@ -31,6 +31,7 @@ import {
 } from '../features/monitoring/index.js';
 import { retriesWithUndos, Steps, StepsAdmin } from '../features/steps/index.js';
 import {
+  type BeforeRemoval,
   clearQueue,
   delayOf,
   jobEvents,
@@ -313,7 +314,6 @@ const CLEAR_OPTIONS = v.optional(deletionOptions({ state: v.optional(oneOf('read
  * @publicApi
  */
 export class ClearableQueue {
-  readonly #backend: ClearingBackend;
   readonly #connection: QueueConnection;
 
   /** @internal */
@@ -323,7 +323,6 @@ export class ClearableQueue {
       const message = cannot('ClearableQueue', connection, 'clear queues', backend.whyNot?.clear);
       throw new QueueNotClearableException(message);
     }
-    this.#backend = backend;
     this.#connection = connection;
   }
 
@@ -338,17 +337,27 @@ export class ClearableQueue {
       (typeof options === 'number' && options < 60) ||
       (typeof options !== 'object' && Symbol.iterator in Object(collection));
     const given = parseArgument('clear()', CLEAR_OPTIONS, isCallback ? undefined : options);
-    assertCanFilter(this.#connection, given);
-    const filter: ClearFilter = {
-      ...(given.state !== undefined && { state: given.state }),
-      ...(given.olderThanSeconds !== undefined && { pushedBefore: timeAgo(given.olderThanSeconds) }),
-    };
-    const backend = this.#backend;
-    const isFiltered = Object.keys(filter).length > 0;
-    return clearQueue(this.#connection.feature(Tracker), queue, filter, async () =>
-      isFiltered ? ((await backend.clearMatching?.(queue, filter)) ?? 0) : backend.clear(queue),
-    );
+    return clearWithOptions(this.#connection, queue, given);
   }
+}
+
+/** The connection's backend must be able to clear. */
+export function clearWithOptions(
+  connection: QueueConnection,
+  queue: string,
+  given: ClearOptions,
+  beforeRemoval?: BeforeRemoval,
+): Promise<number> {
+  assertCanFilter(connection, given);
+  const filter: ClearFilter = {
+    ...(given.state !== undefined && { state: given.state }),
+    ...(given.olderThanSeconds !== undefined && { pushedBefore: timeAgo(given.olderThanSeconds) }),
+  };
+  const backend = connection.backend as ClearingBackend;
+  const isFiltered = Object.keys(filter).length > 0;
+  const purge = async () =>
+    isFiltered ? ((await backend.clearMatching?.(queue, filter)) ?? 0) : backend.clear(queue);
+  return clearQueue(connection.feature(Tracker), queue, filter, purge, beforeRemoval);
 }
 
 /** Throws `QueueNotClearableException` if the backend cannot apply the options. */

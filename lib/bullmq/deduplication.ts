@@ -171,7 +171,9 @@ async function applyRule(binding: QueueBinding, adding: Adding, addSuccessor: Ad
     await binding.originals.update(key, (stored) =>
       stored?.id === original?.before ? original?.value : undefined,
     );
-  if (outcome?.status === 'applied' && delayed) await deleteJob(binding, delayed);
+  // A job that has started in the meantime is not replaced, and both run.
+  if (outcome?.status === 'applied' && delayed && !(await deleteJob(binding, delayed)))
+    adding.delayed = undefined;
   if (outcome?.status !== 'duplicate' || holder === undefined) return;
   if (delayed)
     await binding.client.queue

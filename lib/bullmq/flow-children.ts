@@ -2,6 +2,7 @@ import { DeferJobException, UnknownBatchException } from '../contract/index.js';
 import {
   Batches,
   placeOf,
+  readAllChildren,
   readChildren,
   readChildResults,
   type TreeChild,
@@ -78,17 +79,21 @@ export async function dependenciesOf(
   for (const child of children) {
     if (isUnprocessed(child)) found.unprocessed.push(child.name);
     else if (isIgnored(child)) found.ignored[child.name] = child.failure?.error.message ?? '';
-    else if (child.state === 'failed') found.failed.push(child.name);
+    else if (failsParent(child)) found.failed.push(child.name);
   }
   return found;
 }
 
-function isUnprocessed({ state, onFailure }: TreeChild): boolean {
+export function isUnprocessed({ state, onFailure }: TreeChild): boolean {
   return state === 'failed' ? onFailure === 'block' : state !== 'succeeded';
 }
 
 function isIgnored({ state, onFailure }: TreeChild): boolean {
   return state === 'failed' && onFailure === 'ignore';
+}
+
+export function failsParent({ state, onFailure }: TreeChild): boolean {
+  return state === 'failed' && onFailure === 'release';
 }
 
 function flowIsGone(): Error {
@@ -106,7 +111,7 @@ export async function assertNoChildFailed(
   { nativeId }: JobEntry,
   retriedAt: number | undefined,
 ): Promise<void> {
-  const children = await readChildren(connection, nativeId).catch(ignoreOutage);
+  const children = await readAllChildren(connection, nativeId).catch(ignoreOutage);
   if (children === undefined) throw new DeferJobException(1);
   if (children === null) throw flowIsGone();
   const failedAt = ({ failure }: TreeChild): number => failure?.failedAt ?? -Infinity;
@@ -131,5 +136,5 @@ export async function obstacleOf(
   const hasAwaitedAll = graph[place.index]?.after.every((child) => graph[child]?.onFailure === 'block');
   const children = hasAwaitedAll ? [] : ((await readChildren(connection, nativeId)) ?? []);
   if (children.some(isUnprocessed)) return pendingChildren(id);
-  return children.some((child) => child.state === 'failed' && !isIgnored(child)) ? failedChildren(id) : null;
+  return children.some(failsParent) ? failedChildren(id) : null;
 }

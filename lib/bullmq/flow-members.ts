@@ -113,13 +113,19 @@ export async function parentsOf(binding: QueueBinding, nativeIds: readonly strin
       states.isIgnored(child, graph)
         ? isRetried(connection.feature(Tracker), id, child)
         : states.isAwaited(child, graph);
+    const find = (index: number) => findHeld(binding, memberIdOf(id, index));
+    // Most parents are direct ones, whose lookups can share their requests.
+    const direct = states.heldParents(graph).filter(({ after }) => after.some((child) => leaving.has(child)));
+    const held = new Map(
+      await Promise.all(direct.map(async ({ index }) => [index, await find(index)] as const)),
+    );
     for (const { index, after } of graph) {
       if (!after.some((child) => leaving.has(child))) continue;
       const arePending = await Promise.all(after.map(isPending));
       const pending = after.filter((_, place) => arePending[place]);
       if (pending.length === 0 || !pending.every((child) => leaving.has(child))) continue;
-      const parent = await findHeld(binding, memberIdOf(id, index));
-      if (parent === null) continue;
+      const parent = held.has(index) ? held.get(index) : await find(index);
+      if (!parent) continue;
       leaving.add(index);
       parents.push(parent);
     }

@@ -164,7 +164,7 @@ export class Job<
   }
 
   /** Like `toJSON()`, with the data, the result and the stack traces as strings of JSON. */
-  asJSON(): Partial<Record<Field | 'stalledCounter', Untyped>> {
+  asJSON(): Partial<Record<Field | 'stalledCounter' | 'parent' | 'parentKey', Untyped>> {
     const { id = '', name, opts, progress, attemptsMade, attemptsStarted, stalledCounter, timestamp } = this;
     const { processedOn, finishedOn, repeatJobKey, deduplicationId } = this;
     const counters = {
@@ -183,6 +183,7 @@ export class Job<
       repeatJobKey,
       deduplicationId,
       ...counters,
+      ...(this.parent && { parent: this.parent, parentKey: this.parentKey }),
       data: JSON.stringify(this.data === undefined ? {} : this.data),
       failedReason: JSON.stringify(this.failedReason),
       stacktrace: JSON.stringify(this.stacktrace),
@@ -424,7 +425,8 @@ export function jobOf(
   const made = notes.attemptsMade ?? label.attemptsMade ?? 0;
   job.timestamp = label.opts.timestamp || label.timestamp || entry.pushedAt;
   job.repeatJobKey = label.scheduler?.id;
-  job.delay = state === 'delayed' ? (notes.delay ?? label.opts.delay ?? 0) : 0;
+  job.delay =
+    state === 'delayed' || state === 'waiting-children' ? (notes.delay ?? label.opts.delay ?? 0) : 0;
   job.progress = notes.progress ?? 0;
   job.stacktrace = notes.stacktrace?.slice() ?? [];
   job.failedReason = notes.failedReason as string;

@@ -4,10 +4,12 @@ import { Keys } from '../features/keys/index.js';
 import { removeReserved, Tracker } from '../features/tracking/index.js';
 import { warnOnce } from './errors.js';
 import type { JobEntry } from './find-jobs.js';
+import { failsParent, isUnprocessed } from './flow-children.js';
 import { firstJobs, jobsInStates, QUEUED } from './list-jobs.js';
 import type { QueueBase } from './queue-base.js';
 import type { QueueBinding } from './queue-binding.js';
 import { deleteRecords, drain, inParts, removeJob, removeParentsOf } from './remove-jobs.js';
+import { removeTree } from './remove-tree.js';
 import { listSchedulers, removeScheduler } from './schedulers.js';
 import { reportsOf } from './worker-report.js';
 
@@ -36,12 +38,17 @@ export async function obliterate(owner: QueueBase, binding: QueueBinding, force:
 
 /** As in BullMQ, a parent stays if it waits for a job of another queue. */
 async function removeParents(binding: QueueBinding): Promise<void> {
-  const leaving: Pick<JobEntry, 'nativeId'>[] = [];
-  await inParts(await firstJobs(binding, 'waiting-children', Infinity, true), async ({ nativeId }) => {
-    for (const { id, queue, state } of (await readChildren(binding.connection, nativeId)) ?? [])
-      if (queue === binding.queue && state !== 'held') leaving.push({ nativeId: id });
-  });
+  const leaving: string[] = [];
+  const isReleased = async ({ nativeId }: JobEntry): Promise<boolean> => {
+    const children = (await readChildren(binding.connection, nativeId)) ?? [];
+    for (const { id, queue, state } of children)
+      if (queue === binding.queue && state !== 'held') leaving.push(id);
+    return !children.some(isUnprocessed) || children.some(failsParent);
+  };
+  const released = await inParts(await firstJobs(binding, 'waiting-children', Infinity, true), isReleased);
   await removeParentsOf(binding, leaving);
+  // Another process is about to push these, so only their statuses can stop them.
+  await inParts(released, (entry) => removeTree(binding, entry, false));
 }
 
 /** Removes an active or stalled job. Its processor goes on, but the outcome is lost. */

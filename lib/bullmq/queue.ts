@@ -192,7 +192,11 @@ export class Queue<
     await this.withStore(async (binding, place) => {
       const state = stateOf(type);
       old ??= state ? await firstJobs(binding, state, limit > 0 ? limit : Infinity, true, isOld) : [];
-      await removeParentsOf(binding, old);
+      if (state !== 'active')
+        await removeParentsOf(
+          binding,
+          old.map(({ nativeId }) => nativeId),
+        );
       while (old.length > 0) {
         const removed = await inParts(old.slice(0, JOBS_IN_TURN), (entry) => removeJob(binding, entry));
         ids.push(...removed.map(({ id }) => id));

@@ -1,3 +1,4 @@
+import { clearWithOptions } from '../api/index.js';
 import { inKnownQueue, isClearing, keepsFailedJobs, stateCursorOf } from '../contract/index.js';
 import { Batches, placeOf } from '../features/batches/index.js';
 import { Keys } from '../features/keys/index.js';
@@ -171,14 +172,8 @@ export async function releaseOriginal(
 }
 
 /** As in BullMQ, draining or cleaning the last pending child removes a parent in the same queue. */
-export async function removeParentsOf(
-  binding: QueueBinding,
-  children: readonly Pick<JobEntry, 'nativeId'>[],
-): Promise<void> {
-  const parents = await parentsOf(
-    binding,
-    children.map(({ nativeId }) => nativeId),
-  );
+export async function removeParentsOf(binding: QueueBinding, childIds: readonly string[]): Promise<void> {
+  const parents = await parentsOf(binding, childIds);
   const ids = parents.map(({ id }) => id);
   await binding.calls.outlast(async () => {
     const removed = await leaveTrees(binding, ids);
@@ -199,14 +194,20 @@ export async function drain(binding: QueueBinding, includesDelayed: boolean): Pr
         ...page.filter(({ isTracked }) => isTracked).map((entry) => ({ ...entry, args: undefined })),
       );
   }
-  await removeParentsOf(binding, tracked);
-  if (binding.browser === null || !isClearing(binding.browser)) {
+  const { browser, connection, queue } = binding;
+  if (browser === null || !isClearing(browser)) {
+    await removeParentsOf(
+      binding,
+      tracked.map(({ nativeId }) => nativeId),
+    );
     await inParts(tracked, (entry) => removeJob(binding, entry));
     return [];
   }
+  // The clearing also removes children that were added after the list, and their parents must not run without them.
+  const beforeRemoval = (ids: readonly string[]) => removeParentsOf(binding, ids);
   // A second list would miss the jobs that are gone, so only these operations are repeated after an outage.
   await binding.calls.outlast(() =>
-    binding.client.clearable.clear(binding.queue, includesDelayed ? {} : { state: 'ready' }),
+    clearWithOptions(connection, queue, includesDelayed ? {} : { state: 'ready' }, beforeRemoval),
   );
   const forget = async (entry: JobEntry): Promise<void> => {
     // A worker may have taken the job since it was listed.

@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest';
 import { ConnectionFailed, OutcomeUnknown } from '../../lib/index.js';
 import { sleep } from '../../lib/internal/time.js';
-import { waitFor } from '../support/eventually.js';
+import { deferred, waitFor } from '../support/eventually.js';
 import { firedBy } from '../support/feature-fixture.js';
 import { never, slow } from '../support/site.js';
 import { useVirtualTime } from '../support/time.js';
@@ -175,4 +175,55 @@ test('a worker applies removeOnFail after a short outage', async () => {
     1,
   );
   expect(await process.queue().getFailedCount()).toBe(0);
+});
+
+test('drain() never leaves the parent of a tree that is added meanwhile without its child', async () => {
+  for (let ms = 0; ms < 100; ms += 10) {
+    const start = await openServer();
+    await start().queue().add('a', {});
+    const adding = sleep(ms).then(() =>
+      start()
+        .flows()
+        .add(job('p', [job('c')])),
+    );
+    await Promise.all([start(far(10)).queue().drain(), adding]);
+    expect(await start().queue().getJobState('p')).not.toBe('waiting');
+  }
+});
+
+test('obliterate() stops a parent that is released, but not pushed yet', async () => {
+  const [start, runs, mayPush] = [await openServer(), [] as string[], deferred()];
+  let isPushing = false;
+  await start()
+    .flows()
+    .add(job('p', [job('c')]));
+  const slowPush = start((name, call) =>
+    name === 'store' ? ((isPushing = true), mayPush.promise.then(call)) : call(),
+  );
+  const worker = slowPush.worker(async ({ name }) => runs.push(name));
+  await waitFor('the release', () => isPushing);
+  const queue = start().queue();
+  await queue.obliterate({ force: true });
+  mayPush.resolve();
+  await queue.add('last', {}, { delay: 1_000 });
+  await waitFor('the last job', () => runs.includes('last'));
+  await worker.close();
+  expect(runs).toEqual(['c', 'last']);
+});
+
+test('a job that starts while it is replaced is not reported as removed', async () => {
+  for (let delay = 20; delay < 300; delay += 20) {
+    const [start, seen] = [await openServer(), [] as string[]];
+    const events = start()
+      .events()
+      .on('removed', () => seen.push('removed'));
+    await events.waitUntilReady();
+    const deduplication = { id: 'a', replace: true };
+    await start().queue().add('first', {}, { delay, deduplication });
+    const worker = start().worker(() => (seen.push('started'), never));
+    await start(far(10)).queue().add('second', {}, { delay: 600_000, deduplication });
+    await sleep(1_000);
+    await Promise.all([events.close(), worker.close(true)]);
+    expect(seen).toHaveLength(1);
+  }
 });

@@ -293,9 +293,9 @@ export class MemoryBackend
       now,
     );
     if (list === 'reserved') return jobs;
-    const placeOf = ({ dueAt, header }: StoredJob) => dueAt?.getTime() ?? -Number(header?.priority);
+    const placeOf = ({ dueAt, header }: StoredJob) => dueAt?.getTime() ?? -Number(header?.rank);
     const own = jobs.filter((job) => (list === 'ready' ? placeOf(job) <= 0 : placeOf(job) > 0));
-    return list === 'ready' ? own : own.sort((a, b) => placeOf(a) - placeOf(b));
+    return own.sort((a, b) => placeOf(a) - placeOf(b));
   }
 
   async sliceFailed(queue: string, slice: Slice): Promise<StoredFailedJob[]> {

@@ -70,6 +70,20 @@ export function chunkOf(index: number): number {
   return Math.floor(index / CHUNK_SIZE);
 }
 
+/** A list of a tree's parents reads the same states once for each of them. */
+let lastDecoded: { readonly runs: string; readonly states: Buffer } | undefined;
+
+function decode(runs: string): Buffer {
+  if (lastDecoded?.runs !== runs) {
+    const states = Buffer.alloc(CHUNK_SIZE, absent);
+    let start = 0;
+    for (const [, length, state = absent] of runs.matchAll(/(\d*)(\D)/g))
+      states.fill(state, start, (start += Number(length || 1)));
+    lastDecoded = { runs, states };
+  }
+  return Buffer.from(lastDecoded.states);
+}
+
 /** The states of the members in one chunk. Its methods take and return a member's number in the whole batch. */
 export class MemberStates {
   readonly #first: number;
@@ -82,10 +96,7 @@ export class MemberStates {
     const [revision, runs = ''] = stored.split(':');
     this.#first = chunk * CHUNK_SIZE;
     this.#revision = Number(revision);
-    this.#states = Buffer.alloc(CHUNK_SIZE, absent);
-    let start = 0;
-    for (const [, length, state = absent] of runs.matchAll(/(\d*)(\D)/g))
-      this.#states.fill(state, start, (start += Number(length || 1)));
+    this.#states = decode(runs);
   }
 
   get hasChanged(): boolean {

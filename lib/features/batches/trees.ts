@@ -9,7 +9,7 @@ import type { BatchRecords } from './batch-records.js';
 import { Batches } from './batches.js';
 import { propertyOf, readResults } from './flow-results.js';
 import type { MemberFailure } from './member-failure.js';
-import { readLabels } from './member-labels.js';
+import { type MemberLabel, readLabels } from './member-labels.js';
 import { type Dependent, MEMBER, type MemberState, MemberStates } from './member-states.js';
 
 /** The limits of one request that pushes leaves. */
@@ -99,13 +99,22 @@ export interface TreeChild extends Pick<Dependent, 'index' | 'onFailure'> {
 
 /** Returns the children of a member without those that were removed or dropped, or null if the tree is unknown. */
 export async function readChildren(connection: QueueConnection, jobId: string): Promise<TreeChild[] | null> {
+  const isDropped = ({ onFailure, failure }: TreeChild): boolean => onFailure === 'drop' && failure !== null;
+  const all = await readAllChildren(connection, jobId);
+  return all && all.filter((child) => child.state !== 'cancelled' && !isDropped(child));
+}
+
+export async function readAllChildren(
+  connection: QueueConnection,
+  jobId: string,
+): Promise<TreeChild[] | null> {
   const [place, { records }] = [placeOf(jobId), connection.feature(Batches)];
   if (place === null) return null;
   const [view, states] = await Promise.all([records.read(place.id), records.readStates(place.id, 0)]);
   if (batchIn(view) === null) return null;
   const graph = await records.readGraph(place.id);
   const indexes = graph[place.index]?.after ?? [];
-  const labelling = readLabels(records, place.id, indexes);
+  const labelling = labelsOf(records, place.id, graph);
   const read = async (index: number): Promise<TreeChild> => {
     const [id, member, onFailure] = [memberIdOf(place.id, index), states.get(index), graph[index]?.onFailure];
     const [labels, status, stored] = await Promise.all([
@@ -130,10 +139,21 @@ export async function readChildren(connection: QueueConnection, jobId: string): 
       failure: failureIn(status) ?? stored,
     };
   };
-  const children = await Promise.all(indexes.map(read));
-  return children.filter(
-    ({ state, onFailure, failure }) => state !== 'cancelled' && !(onFailure === 'drop' && failure),
-  );
+  return Promise.all(indexes.map(read));
+}
+
+/** The labels of a tree never change, and each of its parents needs them. They are cached for as long as its graph is. */
+const cachedLabels = new WeakMap<readonly Dependent[], Promise<Map<number, MemberLabel>>>();
+
+function labelsOf(
+  records: BatchRecords,
+  id: string,
+  graph: readonly Dependent[],
+): Promise<Map<number, MemberLabel>> {
+  const labels = cachedLabels.get(graph) ?? readLabels(records, id, [...graph.keys()]);
+  cachedLabels.set(graph, labels);
+  labels.catch(() => cachedLabels.delete(graph));
+  return labels;
 }
 
 /** The states to which a status adds nothing. */

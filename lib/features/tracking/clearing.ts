@@ -17,18 +17,22 @@ import type { Tracker } from './tracker.js';
 const AT_ONCE = 100;
 const RETRY_MS = 5_000;
 
+/** Gets the ids of jobs that may have records, just before they are removed. */
+export type BeforeRemoval = (ids: readonly string[]) => Promise<void>;
+
 /** Deletes the jobs of a scope, in the queue and in the features. Returns how many. */
 export async function clearQueue(
   tracker: Tracker,
   queue: string,
   scope: ClearScope,
   purge: () => Promise<number>,
+  beforeRemoval?: BeforeRemoval,
 ): Promise<number> {
   const { features, backend, hasStateStore } = tracker.connection;
   const timer = hasStateStore && !canBrowse(backend) ? new PurgeTimer(tracker, queue, scope) : null;
   const before = await Promise.allSettled(features.map((each) => each.beforeClear?.(queue, scope)));
   await timer?.beforePurge();
-  const [purged] = await Promise.allSettled([clearJobs(tracker, queue, scope, purge)]);
+  const [purged] = await Promise.allSettled([clearJobs(tracker, queue, scope, purge, beforeRemoval)]);
   const at = timer === null ? Date.now() : await timer.afterPurge();
   const after = await Promise.allSettled(features.map((each) => each.afterClear?.(queue, scope, at)));
   const failed = [...before, ...after].find((hook) => hook.status === 'rejected');
@@ -42,10 +46,16 @@ export async function clearQueue(
  * Deletes the jobs of a scope, and returns how many. Jobs with records are removed by id, which cancels them. A cancellation can
  * push jobs that must stay, such as the callbacks of a batch. So all ids are selected first, unless the backend can skip new jobs.
  */
-async function clearJobs(tracker: Tracker, queue: string, scope: ClearScope, purge: () => Promise<number>) {
+async function clearJobs(
+  tracker: Tracker,
+  queue: string,
+  scope: ClearScope,
+  purge: () => Promise<number>,
+  beforeRemoval?: BeforeRemoval,
+) {
   const { backend, hasStateStore } = tracker.connection;
   if (!hasStateStore || !canBrowse(backend)) return purge();
-  const removeAll = removerOf(tracker, backend, queue);
+  const removeAll = removerOf(tracker, backend, queue, beforeRemoval);
   if (isBuiltIn(backend) && isClearing(backend) && backend.clearMatching) {
     const ids = new Set<string>();
     let removed = 0;
@@ -82,7 +92,7 @@ async function selectJobs(backend: BrowsingBackend, queue: string, scope: ClearS
 }
 
 /** Returns a function that removes jobs and returns how many. Concurrent removals share their requests. */
-function removerOf(tracker: Tracker, backend: BrowsingBackend, queue: string) {
+function removerOf(tracker: Tracker, backend: BrowsingBackend, queue: string, beforeRemoval?: BeforeRemoval) {
   const removal = trackingRemovals(backend, tracker);
   const errors: unknown[] = [];
   const remove = async (id: string): Promise<boolean> => {
@@ -95,6 +105,7 @@ function removerOf(tracker: Tracker, backend: BrowsingBackend, queue: string) {
     return backend.removeJob(queue, id);
   };
   return async (ids: readonly string[]): Promise<number> => {
+    await beforeRemoval?.(ids);
     let count = 0;
     for (let at = 0; at < ids.length; at += AT_ONCE)
       count += (await Promise.all(ids.slice(at, at + AT_ONCE).map(remove))).filter(Boolean).length;

@@ -172,6 +172,8 @@ export const flowScenarios: Record<string, Scenario> = {
     await waitFor('the first job', () => finish !== undefined);
     see(await p.queue.remove('p'));
     await states('pab');
+    see(await p.queue.remove('b'), await p.queue.clean(0, 0, 'active'));
+    await states('pab');
   },
 
   async 'obliterate() frees the parent of a failed job'(p) {
@@ -249,7 +251,25 @@ export const flowScenarios: Record<string, Scenario> = {
     const { children } = await flows.add(node('p', [node('c')]));
     await flows.addBulk([node('a'), node('b')]);
     await children[0].job.remove();
+    for (const isAscending of [true, false]) p.see(await p.queue.getRanges(['waiting'], 0, 1, isAscending));
     await work(3);
+  },
+
+  async 'a child fails its parent although it is retried and removed first'(p) {
+    const { flows, see, work } = open(p);
+    const { job } = await flows.add(node('p', [node('x', [], { failParentOnFailure: true })], {}, 'other'));
+    await work(1);
+    await retryOne(p.queue);
+    await p.queue.remove('x');
+    await ended(p.closeLater(new p.lib.Worker('other', async () => 1, p.options)), 1);
+    see(await job.getState());
+  },
+
+  async 'the jobs of a tree show their parent and their delay'(p) {
+    const { flows, see } = open(p);
+    await flows.add(node('p', [node('a')], { delay: HOUR }));
+    const { parent, parentKey } = (await p.queue.getJob('a')).asJSON();
+    see(parent, parentKey, (await p.queue.getJob('p')).delay);
   },
 
   async 'the trees of a bulk call keep their order'(p) {

@@ -176,16 +176,16 @@ select
   id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
   due_at, state, list, kinetis_now() as now
 from (
-  select seq, 0 as list, 0 as place from (
-    select seq from (
+  select seq, 0 as list, place from (
+    select seq, 0 as place from (
       select seq from kinetis_queue_jobs where :ready = 1 and queue = :queue and state = 0 and rank = 0
       order by seq /*if reversed: desc */ limit :reach
     ) as usual
     union all
-    select seq from kinetis_queue_jobs where :ready = 1 and queue = :queue and state = 0 and rank > 0
+    select seq, -rank from kinetis_queue_jobs where :ready = 1 and queue = :queue and state = 0 and rank > 0
     union all
-    select seq from kinetis_queue_jobs where :ready = 1 and queue = :queue and state > 0 and due_at <= kinetis_now()
-    order by seq /*if reversed: desc */ limit :limit offset :offset
+    select seq, 0 from kinetis_queue_jobs where :ready = 1 and queue = :queue and state > 0 and due_at <= kinetis_now()
+    order by place /*if reversed: desc */, seq /*if reversed: desc */ limit :limit offset :offset
   ) as ready_jobs
   union all
   select seq, 1, place from (
