@@ -62,11 +62,13 @@ const ON_QUEUE = {
   setLimits: ({ admin, concurrency }) => admin.setLimits('default', { concurrency }),
   count: ({ queue }) => queue.counts('default'),
   retryJobs: ({ bull }) => bull && bull.retryJobs(),
+  removeAll: ({ bull }) => bull && bull.obliterate({ force: true }),
+  reopen: ({ admin, cluster }) => cluster.ledger.isBroker || admin.resume('bull'),
   deploy: ({ cluster, seconds }) => cluster.deploy(seconds),
 };
 
-/** The action that ends each kind of pause. `suspend` pauses a schedule. */
-const RESUMES = { pause: 'resume', pauseGroup: 'resumeGroup', suspend: 'continue' };
+/** The action that ends each kind of pause. `suspend` pauses a schedule, and an interrupted `removeAll` leaves its queue paused. */
+const RESUMES = { pause: 'resume', pauseGroup: 'resumeGroup', suspend: 'continue', removeAll: 'reopen' };
 
 export class Actions {
   constructor(
@@ -82,7 +84,8 @@ export class Actions {
     const job = type in ON_JOB ? target : undefined;
     if (type in ON_JOB && (!job || (type.endsWith('-batch') && !job.push.batch))) return;
     if (jobs?.length === 0 || (/pause|resume/.test(type) && ledger.isBroker)) return;
-    if (type in RESUMES) runIn(HOST, (options?.seconds ?? 0) * 1_000 + 100, () => this.#resume(event, job));
+    if (type in RESUMES && type !== 'removeAll')
+      runIn(HOST, (options?.seconds ?? 0) * 1_000 + 100, () => this.#resume(event, job));
     const earlier =
       options?.removesFirst && ledger.jobs.find(({ key }) => key === `jobId ${jobs[0].options.jobId}`);
     if (earlier) this.start({ type: 'remove', by }, earlier);

@@ -312,7 +312,7 @@ class Generator extends Random {
       types.filter((each) => !(each in fits) || fits[each]),
       mayFail ? 'retry' : 'cancel',
     );
-    const type = given ?? (job.class === 'bullmq' ? this.pick(['remove', 'retryJobs']) : native);
+    const type = given ?? (job.class === 'bullmq' ? this.pick(['remove', 'removeAll', 'retryJobs']) : native);
     const isElsewhere = this.#rarely('other-connection');
     const options =
       {

@@ -318,7 +318,7 @@ export class Ledger {
   #mayChange({ type, job: target, endedAt, reply, event }: Action, job: Job) {
     if ([false, 'missing', 'duplicate'].includes(reply)) return false;
     if (type.endsWith('Group')) return event.options.group === job.plan.options.group;
-    if (['remove', 'retryJobs'].includes(type) !== job.isBullMq) return false;
+    if (['remove', 'removeAll', 'retryJobs'].includes(type) !== job.isBullMq) return false;
     const isRetryable =
       (job.hasEverFailed && job.failedAt <= endedAt) ||
       (type.startsWith('retry') &&

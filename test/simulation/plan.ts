@@ -10,7 +10,7 @@ export const VOCABULARY = {
   options: words('track delay expiry drop join replace debounce result'),
   steps: words('undo sleep wait child parallel caught added-step checkpoint'),
   groups: words('pushMany chain batch chain-member open-batch flow schedule'),
-  bullmq: words('add jobId deduplication auto-remove remove retryJobs'),
+  bullmq: words('add jobId deduplication auto-remove remove removeAll retryJobs'),
   actions: words(
     'cancel signal reschedule retry retryAll retryUndos forget forgetSteps flush clear pause count find deploy',
   ),

@@ -61,6 +61,7 @@ const IS_IGNORED: Record<string, Check> = {
   },
   clearGroup: (ledger, job, action) => !job.hasEverFailed && IS_IGNORED.clear(ledger, job, action),
   remove: (_, job, { at, endedAt }) => job.storedAt < at && runsAfter(job, endedAt),
+  removeAll: (ledger, job, action) => IS_IGNORED.remove(ledger, job, action),
   pause: (ledger, job, { at, endedAt }) =>
     job.deliveries.some((each) => each.at > endedAt && !ledger.had(job, /resume/, at, each.at)),
   retry: (ledger, job, action) => job.id === action.job.id && isStillFailed(ledger, job, action),
