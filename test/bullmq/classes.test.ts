@@ -184,9 +184,9 @@ async function failOne(queue: Queue): Promise<void> {
 test('a job that starts during drain() keeps its attempts and its deduplication id', async () => {
   const { queue } = await onSqlite();
   const { id } = await queue.add('a', {}, { attempts: 2, backoff: 60_000, deduplication: { id: 'one' } });
-  const { clearable } = await queue.withStore(({ client }) => client);
-  vi.spyOn(Object.getPrototypeOf(clearable) as typeof clearable, 'clear').mockImplementationOnce((...args) =>
-    failOne(queue).then(() => clearable.clear(...args)),
+  const { browser } = await queue.withStore((binding) => binding);
+  vi.spyOn(browser, 'clearMatching').mockImplementationOnce((...args) =>
+    failOne(queue).then(() => browser.clearMatching(...args)),
   );
   await queue.drain();
   expect(await queue.getJob(id)).toMatchObject({ attemptsMade: 1 });
