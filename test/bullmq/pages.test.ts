@@ -10,7 +10,16 @@ import { HOUR, useSite } from './support/program.js';
 const dataOf = (jobs) => jobs.map(({ data }) => data);
 const storeOf = (queue) => queue.withStore(async (store) => store);
 
-for (const site of ['memory', 'sqlite', 'redis', 'postgres', 'mariadb', 'rabbitmq'] as const) {
+for (const site of [
+  'memory',
+  'sqlite',
+  'redis',
+  'postgres',
+  'mariadb',
+  'mysql',
+  'redis-cluster',
+  'rabbitmq',
+] as const) {
   describe.runIf(isTested(site) && (site !== 'rabbitmq' || isTested('redis')))(`on ${site}`, () => {
     const { run } = useSite(site);
 

@@ -14,7 +14,7 @@ async function stall(queue): Promise<void> {
   await waitFor('the end of the lease', async () => (await queue.getWaitingCount()) === 1);
 }
 
-for (const site of ['memory', 'sqlite', 'postgres', 'mariadb', 'redis'] satisfies Site[]) {
+for (const site of ['memory', 'sqlite', 'postgres', 'mariadb', 'mysql', 'redis'] satisfies Site[]) {
   describe.runIf(isTested(site))(`removing jobs (${site})`, () => {
     const { run } = useSite(site);
 
