@@ -313,6 +313,7 @@ class Generator extends Random {
       mayFail ? 'retry' : 'cancel',
     );
     const type = given ?? (job.class === 'bullmq' ? this.pick(['remove', 'removeAll', 'retryJobs']) : native);
+    if (type === 'removeAll' && this.chance(0.5)) return this.#removalDuringAttempt(job);
     const isElsewhere = this.#rarely('other-connection');
     const options =
       {
@@ -387,6 +388,12 @@ class Generator extends Random {
       skip: this.#maybe(0.5, this.integer(1, this.pick([2, 2, 8]))),
       onlyWrites: this.#maybe(0.6, true),
     };
+  }
+
+  /** The hardest job to remove is one that is running, and is about to be retried. */
+  #removalDuringAttempt(job: JobPlan): PlannedEvent {
+    Object.assign(job, { ms: 2_000, does: ['throw'], options: { ...job.options, attempts: 2 } });
+    return { type: 'removeAll', target: job.name, when: { job: job.name, moment: 'start' }, by: 'ops' };
   }
 
   /** Aims at a moment at which a job changes, or picks any time if there is no job. */
