@@ -1,4 +1,3 @@
-import type { HealthFinding } from '../../api/index.js';
 import type { QueueMetrics } from '../../features/monitoring/index.js';
 import { outboxOf } from '../../features/outbox/index.js';
 import { formatAge, formatCount, formatJobs, UNKNOWN } from '../../internal/format.js';
@@ -16,7 +15,7 @@ import {
   siteCards,
   table,
 } from '../components.js';
-import { errorPreview } from '../errors.js';
+import { describeFinding } from '../findings.js';
 import { type Content, markup } from '../html.js';
 import type { QueueRow, Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
@@ -86,26 +85,9 @@ async function concernsOf(visit: Visit, site: Site): Promise<Concern[]> {
     const isShown =
       cause === 'unchecked' ? !outage : cause !== 'checked' && (await visit.may('view', site, queue));
     if (isShown)
-      concerns.push({ level: level === 'ok' ? 'note' : level, text: describe(visit, site, finding) });
+      concerns.push({ level: level === 'ok' ? 'note' : level, text: describeFinding(visit, site, finding) });
   }
   return concerns;
-}
-
-function describe(
-  visit: Visit,
-  site: Site,
-  { topic, message, mend, link: target, example, cause }: HealthFinding,
-): Content {
-  const sentence = (text: string): Content => [prose(text), !text.endsWith('.') && '.'];
-  const params = Object.fromEntries(new URLSearchParams(target?.query));
-  // An outbox is on another connection, which this dashboard may not show.
-  const home = cause === 'outbox' ? visit.sites.find(({ name }) => name === params['connection']) : site;
-  const subject = target && home ? link({ ...params, connection: home.name }, topic) : topic;
-  return [
-    markup`${visit.sites.length > 1 ? `On ${site.name}, the` : 'The'} ${subject}${cause === 'schedule-timing' && ':'} ${sentence(message)}`,
-    example && errorPreview(visit, site, example.id, example.error),
-    mend && markup`<div class="quiet">${sentence(mend.charAt(0).toUpperCase() + mend.slice(1))}</div>`,
-  ];
 }
 
 /** The counts that the rows have. Only a connection with parked jobs counts those. */
