@@ -1,76 +1,14 @@
 // Stages incidents in virtual time. Each must be on the overview, with a link that leads to one of its jobs.
-import { expect, test, vi } from 'vitest';
-import { Dashboard } from '../../lib/dashboard/handler.js';
-import { dashboardSettings } from '../../lib/dashboard/options.js';
-import { DeclaredSchedule, Scheduler } from '../../lib/features/schedules/index.js';
-import { ConnectionFailed, DeferJobException, defineJob } from '../../lib/index.js';
-import { memoryServers } from '../support/feature-fixture.js';
+import { expect, test } from 'vitest';
+import { ConnectionFailed, defineJob } from '../../lib/index.js';
 import { owingJob } from '../support/stuck-steps.js';
-import { passInSteps, useVirtualTime } from '../support/time.js';
+import { useVirtualTime } from '../support/time.js';
 import { range } from '../support/worker/client.js';
 import { LabelledJob } from '../support/worker/worker-fixture.js';
-import { BROKER, Order, Site } from '../features/steps/support.js';
+import { BROKER, Order } from '../features/steps/support.js';
+import { act, concernsOf, pagesOf, pass, RETRIES, stage, working } from './incident-stage.js';
 
 useVirtualTime();
-
-const RETRIES = { maxAttempts: 10, backoff: 7_200 };
-const pass = (seconds) => passInSteps(seconds, Math.max(5, seconds / 2));
-const never = () => new Promise(() => undefined);
-
-/** A job's label says what it does: it fails, defers, hangs, or runs for that many seconds. */
-function act(label) {
-  if (label === 'fail') throw new Error('connect ETIMEDOUT for s3cret');
-  if (label === 'defer') throw new DeferJobException(20);
-  return label === 'hang' ? never() : Number(label) && new Promise((end) => setTimeout(end, label * 1_000));
-}
-
-async function stage({ monitoring = true, capabilities = {} } = {}) {
-  // The history is kept by minute and hour, so most incidents here cross both.
-  vi.setSystemTime('2030-01-01T00:59:55Z');
-  const servers = await memoryServers();
-  Object.assign(servers.jobs, { capabilities: { ...servers.jobs.capabilities, ...capabilities } });
-  const site = new Site(servers, () => ({ monitoring }));
-  site.plain = act;
-  site.code = (steps, label) =>
-    label === 'wait' ? steps.waitFor('approval') : steps.run('charge', () => act(label));
-  const { queue, admin } = site.main;
-  const here = { queue: site.name };
-  return {
-    site,
-    queue,
-    admin,
-    here,
-    /** Returns the ids. */
-    push: (label, count = 1, options = {}, Job = LabelledJob) =>
-      queue.pushMany(
-        range(count).map(() => new Job(label)),
-        { ...here, ...options },
-      ),
-    /** Lets time pass with a new worker. */
-    async work(seconds, options = {}, schedule = undefined) {
-      let isDead = false;
-      const process = site.process({ intercept: (_, call) => (isDead ? never() : call()) });
-      if (schedule)
-        process.connection
-          .feature(Scheduler)
-          .declare(new DeclaredSchedule({ name: 'import', everySeconds: 2, ...here, ...schedule }));
-      const worker = process.worker({ queues: [site.name], concurrency: 2, ...options });
-      const run = worker.run();
-      await pass(seconds);
-      return { kill: () => (isDead = true), stop: () => (worker.stop(), run) };
-    },
-  };
-}
-
-/** Pushes jobs, lets a worker run, and returns their ids. */
-const working =
-  (seconds, ...jobs) =>
-  async ({ push, work }) => {
-    const ids = [];
-    for (const job of jobs) ids.push(...(await push(...job)));
-    await work(seconds);
-    return ids;
-  };
 
 const scheduled =
   (label, seconds, overlap = 'skip') =>
@@ -245,20 +183,6 @@ const HEALTHY = [
   ],
   ['a job that another worker has taken over', crash(3, 110)],
 ];
-
-const concernsOf = async ({ admin }) =>
-  (await admin.findings({ observeSeconds: 0.2 })).filter(({ level }) => level !== 'ok');
-
-function pagesOf({ queue }) {
-  const dashboard = new Dashboard([queue], dashboardSettings({ allowAnonymous: true }), { warn() {} });
-  return async (url = '') => {
-    for (;;) {
-      const { body } = await dashboard.handle({ url, headers: {} });
-      if (!body.includes('checking')) return body.replaceAll('&#38;', '&');
-      await pass(0.5);
-    }
-  };
-}
 
 test.each(INCIDENTS)('when %s, the cause is %s', async (_, causes, happen, options = undefined) => {
   const staged = await stage(options);
