@@ -120,6 +120,9 @@ export type {
 } from './features/tracking/index.js';
 export type {
   JobAttempt,
+  JobStart,
+  JobStartHistory,
+  StartOutcome,
   JobDetails,
   JobEventsOptions,
   JobLog,

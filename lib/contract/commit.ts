@@ -47,6 +47,7 @@ export interface ReserveClaim {
   readonly startedAt: number;
   readonly claimMs: number;
   readonly worker: string;
+  readonly appVersion?: string | null | undefined;
 }
 
 /** `requestedAt` is a `performance.now()` time, and `claimedAt` is the store's. */

@@ -175,6 +175,8 @@ export interface HeldDelivery {
   readonly resolved?: { readonly promise: Promise<unknown>; readonly value: unknown } | undefined;
   /** A `beforeRun` hook has returned a verdict, so neither the middleware nor the handler runs. */
   readonly isSkipped: boolean;
+  /** The job got a slot, and no `beforeRun` hook has kept it from running. */
+  readonly hasStarted: boolean;
   /** The job has committed `JobDelivery.complete()`. A commit in this delivery is known from `afterRun` on. */
   readonly isCompleted: boolean;
   /** What the features keep between their hooks. Use it through a `DeliveryData`. */
@@ -198,6 +200,8 @@ export interface HeldDelivery {
   readonly signal: AbortSignal;
   /** The signal has been read and has aborted, so the handler may have returned early. */
   readonly hasSeenAbort: boolean;
+  readonly abortReason: Error | null;
+  readonly isForcedToStop: boolean;
   /** Sets `ack` where that is possible. Call it if nothing has to be done between the outcome and the ack. */
   endWithAck(): void;
   /** Corrects the number of this attempt. Only `beforeRun` may call it. */
@@ -239,8 +243,8 @@ export type Verdict =
   | ({ readonly action: 'postpone'; readonly graceRounds: number } & Redelivery)
   /** As if the job had never been delivered. */
   | ({ readonly action: 'requeue' } & Redelivery)
-  /** The job waits in the state store, which pushes it again. It is acked, but has not ended. */
-  | ({ readonly action: 'park' } & Redelivery)
+  /** The job waits in the state store, which pushes it again. It is acked, but has not ended. With `isInterrupted`, no step asked to wait. */
+  | ({ readonly action: 'park'; readonly isInterrupted?: true } & Redelivery)
   /** The job is cancelled. It is acked, and its chain ends. */
   | { readonly action: 'discard'; readonly error: unknown }
   /** With `isRepeated`, an earlier delivery has recorded this failure but did not settle it. */

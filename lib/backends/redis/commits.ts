@@ -171,8 +171,8 @@ function addCommit(args: Argument[], base: string, change: Commit): void {
 
 function claimArguments(claim: ReserveClaim | undefined): Argument[] {
   if (claim === undefined) return ['', '', '', ''];
-  const { run, startedAt, claimMs, worker } = claim;
-  const fields = JSON.stringify({ run, startedAt, claimMs, worker }).slice(1, -1);
+  const { run, startedAt, claimMs, worker, appVersion } = claim;
+  const fields = JSON.stringify({ run, startedAt, claimMs, worker, appVersion }).slice(1, -1);
   return [claimMs, run, fields, CLAIMABLE];
 }
 

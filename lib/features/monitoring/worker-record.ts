@@ -1,6 +1,6 @@
-import { readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import * as v from 'valibot';
+import { packageVersion } from '../../internal/app-version.js';
 import { VERSION } from '../../internal/version.generated.js';
 import { type HeldDelivery, PROGRESS_AT, storable } from '../../queue/index.js';
 import type { Records, RecordType, RecordView } from '../../state/index.js';
@@ -202,13 +202,5 @@ export class Heartbeat {
       ),
       unmerged: this.recorder.report(),
     };
-  }
-}
-
-function packageVersion(): string | null {
-  try {
-    return v.parse(v.string(), JSON.parse(readFileSync('package.json', 'utf8').trim()).version);
-  } catch {
-    return null;
   }
 }

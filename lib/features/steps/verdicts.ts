@@ -170,7 +170,8 @@ export function logOwed({ parts, delivery }: Session, { name, error }: StoredSte
 function afterInterruption({ parts, delivery }: Session, error: Interruption): Verdict | Promise<Verdict> {
   if (error.cause !== undefined) return requeueAfter(parts, error);
   const { aborted, reason } = delivery.signal;
-  return aborted ? { action: 'requeue', error: reason, delaySeconds: 0 } : park(error.message);
+  if (aborted) return { action: 'requeue', error: reason, delaySeconds: 0 };
+  return { action: 'park', error: new Error(error.message), delaySeconds: 0, isInterrupted: true };
 }
 
 export function requeueAfter({ outages }: SessionParts, thrown: unknown): Verdict | Promise<Verdict> {

@@ -55,6 +55,7 @@ export function isStaleDelivery({ job, lease }: HeldDelivery): boolean {
 
 export interface ClaimOptions {
   readonly worker: string;
+  readonly appVersion: string | null;
   readonly renews: boolean;
   readonly capabilities: Capabilities;
   /** It is false if the backend cannot tell without a scan. */
@@ -142,13 +143,14 @@ export class Claim implements RecordWatcher<StatusView> {
   async take(): Promise<JobRecord | null> {
     const { job } = this.#delivery;
     if (this.#isDoubtful) await this.#update((stored) => this.#held(stored));
-    const { worker, capabilities } = this.#options;
+    const { worker, appVersion, capabilities } = this.#options;
     const claimant = {
       job,
       fresh: this.#fresh(),
       run: this.#run,
       claimMs: this.lengthMs,
       worker,
+      appVersion,
       capabilities,
     };
     const { facts, view } = await this.#records.decide(
@@ -251,11 +253,12 @@ export class Claim implements RecordWatcher<StatusView> {
    * committed `complete()`. Returns the record.
    */
   end(outcome: (running: JobRecord) => JobRecord): Awaitable<JobRecord | null> {
-    const { job, ack, isCompleted } = this.#delivery;
+    const { job, ack, isCompleted, hasStarted } = this.#delivery;
     const change = (stored: JobRecord | null) => {
       if (stored?.state === 'cancelled' && isCompleted) return outcome(cancellationOverruled(stored));
       const held = this.#held(stored);
-      return held?.state === 'cancelled' ? claimReleased(held) : held && outcome(held);
+      if (held?.state !== 'cancelled') return held && outcome(held);
+      return claimReleased(held, hasStarted ? { outcome: 'cancelled', finishedAt: Date.now() } : {});
     };
     return ack
       ? (this.#records.end(ack, job.id, change, this.#view) as StatusView).value

@@ -8,6 +8,7 @@ export * from './job-events.js';
 export * from './job-history.js';
 export * from './job-record.js';
 export * from './job-records.js';
+export { type JobStart, type JobStartHistory, lastStartOf } from './job-starts.js';
 export * from './job-status.js';
 export * from './message-kind.js';
 export type * from './neighbours.js';

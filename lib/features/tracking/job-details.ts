@@ -8,14 +8,14 @@ import {
   type JobStatus,
   statusOf,
   type StatusView,
-  type StoredAttempt,
   type StoredLog,
+  type StoredStart,
 } from './job-record.js';
+import { type JobStartHistory, STALLED, startHistoryOf } from './job-starts.js';
 
 const MAX_LINES = 200;
 const MAX_LINE_LENGTH = 1_000;
 const MAX_LOG_LENGTH = 16_384;
-const MAX_FAILURES = 10;
 const MAX_ARGS_BYTES = 256 * 1_024;
 /** The rest of a record is for its log, progress, errors and metadata. */
 const MAX_ARGS_AND_RESULT_BYTES = MAX_STATE_BYTES - 192 * 1_024;
@@ -28,7 +28,7 @@ export interface JobAttempt {
   readonly attempt: number;
   readonly worker: string | null;
   readonly startedAt: Date;
-  /** Null while the attempt runs, and if its worker crashed. */
+  /** Null while the attempt runs, and if its lease expired. */
   readonly finishedAt: Date | null;
   readonly error: JobStatus['error'];
 }
@@ -49,6 +49,8 @@ export interface JobDetails<Result = unknown> extends JobStatus<Result> {
   readonly log: JobLog;
   /** The last ten attempts that failed, and the current or successful one, oldest first. */
   readonly attemptHistory: readonly JobAttempt[];
+  /** The last 20 starts, and how each has ended. `details()` always sets it. */
+  readonly startHistory?: JobStartHistory;
   /** The stored arguments of a finished job with `track: { args: true }`, or null. They are not redacted. */
   readonly args: WireObject | null;
   /** Like `group`, it is redacted. It is empty if the job's metadata has more than 4 KiB. */
@@ -62,7 +64,7 @@ export function detailsOf<Result>(id: string, view: StatusView): JobDetails<Resu
   if (record === null || status === null) return null;
   const { log = { lines: [], dropped: 0 }, failures = [], args = null, metadata = {}, group = null } = record;
   const error = record.state === 'running' && status.state === 'waiting' ? STALLED : null;
-  const attempts: readonly StoredAttempt[] =
+  const attempts: readonly StoredStart[] =
     record.worker === undefined ? failures : [...failures, { ...record, error }];
   return {
     ...status,
@@ -77,6 +79,7 @@ export function detailsOf<Result>(id: string, view: StatusView): JobDetails<Resu
       finishedAt: each.finishedAt === undefined ? null : new Date(each.finishedAt),
       error: each.error ?? null,
     })),
+    startHistory: startHistoryOf(record, view),
     args,
     metadata,
     group,
@@ -107,19 +110,6 @@ export async function readDetails<Result>(
     return text === undefined ? [] : { at: new Date(at), attempt, text };
   });
   return { ...details, log: { ...details.log, lines: [...details.log.lines, ...noted] } };
-}
-
-/** The error of an attempt whose claim expired. */
-export const STALLED = { name: 'Stalled', message: 'The worker crashed or stopped responding.' } as const;
-
-/** Returns the failed attempts, with the one that the record describes as the last. */
-export function failuresAfter(
-  { failures = [], attempts, worker, startedAt }: JobRecord,
-  { name, message }: NonNullable<JobStatus['error']>,
-  finishedAt?: number,
-): StoredAttempt[] {
-  const error = { name, message: storable(message, MAX_LINE_LENGTH) };
-  return [...failures, { attempts, worker, startedAt, finishedAt, error }].slice(-MAX_FAILURES);
 }
 
 /** Returns the arguments that the history keeps, if any. Without `result`, it leaves room for the largest one. */

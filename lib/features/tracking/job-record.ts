@@ -104,7 +104,10 @@ export interface JobRecord
   // The remaining fields are only for display.
   /** The worker of the latest attempt, unless that attempt is in `failures`. */
   readonly worker?: string | undefined;
-  readonly failures?: readonly StoredAttempt[] | undefined;
+  /** That worker's version, or null if it has none. Version 0.4.0 leaves it out. */
+  readonly appVersion?: string | null | undefined;
+  readonly failures?: readonly StoredStart[] | undefined;
+  readonly starts?: StoredStarts | undefined;
   readonly log?: StoredLog | undefined;
   readonly metadata?: JobBody['metadata'] | undefined;
   /** They are exact, and are written when the job ends. */
@@ -132,7 +135,45 @@ export interface Leftovers {
   readonly hadUndos: boolean;
 }
 
-export type StoredAttempt = Pick<JobRecord, 'attempts' | 'worker' | 'startedAt' | 'finishedAt' | 'error'>;
+/** How a start of a tracked job has ended. */
+export type StartOutcome =
+  | 'running'
+  | 'succeeded'
+  | 'failed'
+  | 'timed-out'
+  | 'deferred'
+  /** The job waits between its steps. */
+  | 'parked'
+  /** The deployed version could not rebuild the job. */
+  | 'postponed'
+  | 'cancelled'
+  /** The worker was stopping, and requeued the job. */
+  | 'shutdown'
+  /** The worker requeued the job for another reason, which is the start's error. */
+  | 'requeued'
+  | 'lease-lost'
+  /** The worker failed the job without running it, as at the crash limit. */
+  | 'not-run'
+  /** The job was cancelled, and started only to undo its steps. Its timeline shows how the undos have ended. */
+  | 'undo'
+  | 'unknown';
+
+export interface StoredStart extends Pick<
+  JobRecord,
+  'attempts' | 'worker' | 'appVersion' | 'startedAt' | 'finishedAt' | 'error'
+> {
+  readonly outcome?: StartOutcome | undefined;
+}
+
+/** See `job-starts.ts`. */
+export interface StoredStarts {
+  /** A number is an index in `failures`. */
+  readonly ended: readonly (StoredStart | number)[];
+  readonly dropped?: number | undefined;
+  /** The status's own fields describe no further start. */
+  readonly hasLatest?: true | undefined;
+  readonly mayHaveGaps?: true | undefined;
+}
 
 export interface StoredLog {
   readonly lines: readonly (readonly [at: number, attempt: number, text: string])[];
@@ -215,7 +256,9 @@ export function waitingRecord(
     schedule: job.schedule,
     metadata: job.metadata && keptMetadata(job.metadata),
     worker: undefined,
+    appVersion: undefined,
     failures: undefined,
+    starts: undefined,
     log: undefined,
     args: undefined,
   };

@@ -42,7 +42,7 @@
 // transition returns undefined to leave the status as it is.
 import type { Capabilities, JobBody, QueuedJob, ReserveClaim, StoredResult } from '../../contract/index.js';
 import type { JobEnd, Verdict } from '../../queue/index.js';
-import { failuresAfter, keptArgs, STALLED } from './job-details.js';
+import { keptArgs } from './job-details.js';
 import {
   claimLeftMs,
   type FailedDelivery,
@@ -55,6 +55,17 @@ import {
   type StatusView,
   type TrackedJobState,
 } from './job-record.js';
+import {
+  earlierStarts,
+  failuresCleared,
+  FORGOTTEN_STARTS,
+  startAbandoned,
+  type StartEnd,
+  startEnded,
+  startedOutside,
+  startFailed,
+  undoStarted,
+} from './job-starts.js';
 import { type MessageKind, mayStart } from './message-kind.js';
 
 export type StatusStage = TrackedJobState | 'forgetting' | 'settling' | 'retryable' | 'undoing' | 'dequeuing';
@@ -97,7 +108,7 @@ export function isActive(view: StatusView): boolean {
 // A delivery
 
 /** A run that asks for a job. `fresh` is the record of that job before its first delivery. */
-export interface Claimant extends Pick<ReserveClaim, 'run' | 'claimMs' | 'worker'> {
+export interface Claimant extends Pick<ReserveClaim, 'run' | 'claimMs' | 'worker' | 'appVersion'> {
   readonly job: QueuedJob;
   readonly fresh: JobRecord;
   readonly capabilities: Pick<Capabilities, 'freeDeferral'>;
@@ -116,7 +127,7 @@ export function afterDelivery(facts: DeliveryFacts, view: StatusView, claimant: 
   const { found } = facts;
   if (!mayClaim(facts, view, claimant)) return found !== null && view.value === null ? found : undefined;
   if (found === null) return started(claimant.fresh, true, claimant, now);
-  if (isUndoing(found)) return { ...found, run: claimant.run, claimMs: claimant.claimMs };
+  if (isUndoing(found)) return claimedForUndo(found, claimant, now);
   const isRetry = found.state === 'failed';
   const isCompleted = claimant.job.body.completed !== undefined;
   if (found.isReplaced && !isRetry && !isCompleted) return cancelled(found, view, now);
@@ -133,30 +144,42 @@ function mayClaim({ found, message, isStale }: DeliveryFacts, view: StatusView, 
   return found.state !== 'failed' || !isStale;
 }
 
+function claimedForUndo(record: JobRecord, claimant: Claimant, startedAt: number): JobRecord {
+  const { job, run, claimMs, worker, appVersion } = claimant;
+  const start = { attempts: job.attempts, worker, appVersion, startedAt, outcome: 'undo' } as const;
+  return { ...record, ...undoStarted(record, start), run, claimMs };
+}
+
 /** With `isAfresh`, as after an operator's retry, only the message knows the attempts. */
 function started(before: JobRecord, isAfresh: boolean, claimant: Claimant, now: number): JobRecord {
-  const { job, fresh, run, claimMs, worker } = claimant;
+  const { job, fresh, run, claimMs, worker, appVersion } = claimant;
+  const attempt = isAfresh ? job.attempts : attemptAfter(before, claimant);
+  const recordedAttempts = isAfresh ? 0 : before.attempts;
+  const earlier = earlierStarts(before, attempt > recordedAttempts + 1);
   const running: JobRecord = {
     ...fresh,
     state: 'running',
     // A replay skips the steps that reported the progress.
     progress: job.body.steps && before.progress,
-    attempts: isAfresh ? job.attempts : attemptAfter(before, claimant),
+    attempts: attempt,
     startedAt: now,
     error: isAfresh ? undefined : before.error,
     run,
     claimMs,
     worker,
-    failures: before.state === 'running' ? failuresAfter(before, STALLED) : before.failures,
+    appVersion,
+    failures: earlier.failures,
+    starts: earlier.starts,
     log: before.log,
     ...(before.resumedAt && { resumedAt: before.resumedAt }),
     ...(before.isFailing && !isAfresh && { isFailing: true }),
   };
   if (job.body.completed === undefined) return running;
   // This run only records the end of the attempt that has committed `complete()`.
-  const { progress, failures, startedAt = now } = before;
+  const { progress, failures, starts, startedAt = now } = before;
   const attempts = job.body.completed.attempts ?? running.attempts;
-  return { ...running, progress, failures, startedAt, attempts, worker: before.worker ?? worker };
+  const ranOn = before.worker === undefined ? {} : { worker: before.worker, appVersion: before.appVersion };
+  return { ...running, progress, failures, starts, startedAt, attempts, ...ranOn };
 }
 
 /** The record also counts the attempts of a duplicate message, and crashes that the backend does not count. */
@@ -167,8 +190,8 @@ function attemptAfter(record: JobRecord, { job, capabilities }: Claimant): numbe
 
 /** What a backend has written that claims a new job in its reserve. */
 export function claimedByReserve(fresh: JobRecord, claim: ReserveClaim): JobRecord {
-  const { run, startedAt, claimMs, worker } = claim;
-  return { ...fresh, state: 'running', attempts: 1, run, startedAt, claimMs, worker };
+  const { run, startedAt, claimMs, worker, appVersion } = claim;
+  return { ...fresh, state: 'running', attempts: 1, run, startedAt, claimMs, worker, appVersion };
 }
 
 /** What a run reports while it has its claim. */
@@ -185,8 +208,8 @@ export function renewed(own: JobRecord, { progress, log = own.log, runningSteps,
 // The end of a run
 
 /** The handler of a cancelled job has ended. */
-export function claimReleased(record: JobRecord): JobRecord {
-  return { ...record, claimMs: undefined };
+export function claimReleased(record: JobRecord, end: StartEnd = {}): JobRecord {
+  return { ...record, ...startEnded(record, end), claimMs: undefined };
 }
 
 /** A cancellation cannot undo a committed `complete()`, so the outcome of the run follows. */
@@ -216,26 +239,31 @@ export function succeededUnaware(suspended: JobRecord, result: StoredResult): Jo
   return { ...suspended, ...result, state: 'succeeded', error: undefined, isSuspended: undefined };
 }
 
-export interface RunFailure extends Pick<JobRecord, 'args'> {
+export interface RunFailure extends Pick<JobRecord, 'args'>, Pick<StartEnd, 'outcome'> {
   readonly error: StoredError;
   readonly delivery: FailedDelivery;
 }
 
-export function failed(running: JobRecord, { error, delivery, args }: RunFailure, now: number): JobRecord {
+export function failed(
+  running: JobRecord,
+  { error, delivery, args, outcome }: RunFailure,
+  now: number,
+): JobRecord {
   return {
     ...finished(running, 'failed', now),
     claimMs: undefined,
     error,
     args,
     worker: undefined,
-    failures: failuresAfter(running, error, now),
+    ...startFailed(running, { outcome, error, finishedAt: now }),
     failedDelivery: { ...delivery, isUnsettled: true },
   };
 }
 
 /** The job fails without an attempt, because it was delivered too late. */
 export function expired(running: JobRecord, failure: RunFailure, now: number): JobRecord {
-  return { ...failed(running, failure, now), attempts: 0, startedAt: undefined, failures: undefined };
+  const record = failed(running, failure, now);
+  return { ...record, ...failuresCleared(record), attempts: 0, startedAt: undefined };
 }
 
 /** The job has joined the failed jobs. */
@@ -244,28 +272,32 @@ export function failureSettled(record: JobRecord | null): Next {
   return { ...record, failedDelivery: { ...record.failedDelivery, isUnsettled: undefined } };
 }
 
-export function discarded(running: JobRecord, now: number): JobRecord {
-  return { ...finished(running, 'cancelled', now), claimMs: undefined, isQueued: true };
+export function discarded(running: JobRecord, now: number, end: StartEnd = {}): JobRecord {
+  return {
+    ...claimReleased(finished(running, 'cancelled', now), { ...end, finishedAt: now }),
+    isQueued: true,
+  };
 }
 
-/** The job will be delivered again. `error` is set if that is because of a failure. */
+/** The job will be delivered again. */
 export function waitingAgain(
   running: JobRecord,
   { action, delaySeconds }: Extract<Verdict, { delaySeconds: number }>,
-  error: StoredError | undefined,
+  { outcome, error }: StartEnd,
   { freeDeferral }: Claimant['capabilities'],
   now: number,
 ): JobRecord {
   const isSpent = action === 'retry' || (action !== 'requeue' && !freeDeferral);
+  const end = { outcome, error, finishedAt: now };
   return {
     ...running,
     state: 'waiting',
     claimMs: undefined,
     delaySeconds: action === 'park' ? undefined : delaySeconds,
     worker: undefined,
-    failures: action === 'retry' && error ? failuresAfter(running, error, now) : running.failures,
+    ...(action === 'retry' ? startFailed(running, end) : startEnded(running, end)),
     attempts: action === 'park' ? 0 : running.attempts - (isSpent ? 0 : 1),
-    error: error ?? running.error,
+    error: action === 'retry' || action === 'postpone' ? error : running.error,
   };
 }
 
@@ -367,9 +399,9 @@ export function retryAnnounced(record: JobRecord | null, serial: number): Next {
 /** An operator has retried a job, whose record was `before` then. A worker may have changed it since. */
 export function retried(record: JobRecord | null, before: JobRecord | null, fresh: JobRecord): Next {
   if (!isSameEnd(record, before)) return undefined;
-  if (record === null) return fresh;
-  const { failures, log, metadata, group } = record;
-  return { ...fresh, failures, log, metadata, group };
+  if (record === null) return { ...fresh, starts: FORGOTTEN_STARTS };
+  const { log, metadata, group } = record;
+  return { ...fresh, ...startAbandoned(record), log, metadata, group };
 }
 
 /** A retried job may not run. The retry has marked it as waiting, or is about to. The new time of its end prevents that. */
@@ -387,7 +419,8 @@ export function failedAgain(
 /** A retried parent continues with its child. */
 export function resumed(record: JobRecord | null, fresh: JobRecord): JobRecord {
   const pushedAt = Math.max(fresh.pushedAt, (record?.pushedAt ?? 0) + 1);
-  return { ...fresh, failures: record?.failures, log: record?.log, pushedAt, resumedAt: pushedAt };
+  const earlier = record === null ? { starts: FORGOTTEN_STARTS } : startAbandoned(record);
+  return { ...fresh, ...earlier, log: record?.log, pushedAt, resumedAt: pushedAt };
 }
 
 /** An operator retries only the undos of a job that has ended. A failed child can still resume with its parent. */
@@ -395,6 +428,7 @@ export function undoingAgain(record: JobRecord, now: number): JobRecord {
   return {
     ...finished(record, 'cancelled', now),
     ...(record.state === 'failed' && record.parent !== undefined && { isSuspended: true }),
+    ...startAbandoned(record),
     startedAt: record.startedAt ?? record.pushedAt,
     isQueued: true,
     run: undefined,
@@ -433,7 +467,13 @@ export function endedOutside(
   if (record.state === 'cancelled' || claimLeftMs(view) > 0) return undefined;
   // A job that its backend has rejected is not among the failed jobs, so only the history can show it.
   const isTemporary = job.handle === null ? undefined : record.isTemporary;
-  return { ...finished(unclaimed, state, now), attempts: job.attempts, error, isTemporary };
+  return {
+    ...finished(unclaimed, state, now),
+    ...startedOutside(record, job.handle !== null),
+    attempts: job.attempts,
+    error,
+    isTemporary,
+  };
 }
 
 /** The journal of a failed job is about to be deleted, because nothing can retry the job. */
@@ -446,7 +486,7 @@ export function restored(
   fresh: JobRecord,
   end: Pick<JobRecord, 'state' | 'finishedAt' | 'isSuspended'>,
 ): JobRecord {
-  return { ...fresh, ...end };
+  return { ...fresh, ...end, starts: FORGOTTEN_STARTS };
 }
 
 /** What a redelivery needs of an outcome that has left the history. Only a flow or a parent reads the result. */
@@ -469,5 +509,8 @@ function finished(record: JobRecord, state: FinishedJobState, finishedAt: number
 
 /** Prepares a record for a write that must not prolong its claim. */
 function withClaimLeft(record: JobRecord, view: StatusView): JobRecord {
-  return { ...record, claimMs: claimLeftMs(view) || undefined };
+  const claimMs = claimLeftMs(view) || undefined;
+  // A job that still reads as running gets its failed attempt from the next delivery.
+  const endsStart = claimMs === undefined && record.claimMs !== undefined && record.state !== 'running';
+  return { ...record, ...(endsStart && startAbandoned(record)), claimMs };
 }

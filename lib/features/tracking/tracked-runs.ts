@@ -8,6 +8,7 @@ import {
   type ReserveClaim,
   SchemaOutdatedException,
 } from '../../contract/index.js';
+import { packageVersion } from '../../internal/app-version.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { uniqueText } from '../../internal/random.js';
@@ -46,6 +47,7 @@ import {
   waitingAgain,
   withExtra,
 } from './job-status.js';
+import { startOutcomeOf } from './start-outcome.js';
 
 /** A claim, and whether it was taken. That is still open if the worker is forced to stop in the meantime. */
 interface Run {
@@ -88,6 +90,7 @@ export class TrackedRuns implements Feature {
       : null;
     this.#claimOptions = {
       worker: worker.options.name,
+      appVersion: connection.settings.appVersion ?? packageVersion(),
       renews: worker.options.renewLeases || !capabilities.extend,
       capabilities,
       isAmongFailedJobs: async ({ id, queue }) =>
@@ -121,7 +124,8 @@ export class TrackedRuns implements Feature {
   claimOnReserve(): ReserveClaim | undefined {
     if (!this.#expectsTracked || this.#records.client.commits.backend === null) return undefined;
     const claimMs = Math.max((this.#connection.backend.leaseSeconds ?? 0) * 1_000, SHORTEST_CLAIM_MS);
-    return { startedAt: Date.now(), run: uniqueText(), claimMs, worker: this.#claimOptions.worker };
+    const { worker, appVersion } = this.#claimOptions;
+    return { startedAt: Date.now(), run: uniqueText(), claimMs, worker, appVersion };
   }
 
   beforeRun(delivery: HeldDelivery): Promise<Verdict | undefined> | undefined {
@@ -309,22 +313,24 @@ export class TrackedRuns implements Feature {
         return (running, now) => succeeded(running, { error: errorOf(error) }, args, now);
       }
     }
-    if (verdict.action === 'discard') return discarded;
+    const outcome = startOutcomeOf(delivery, verdict, this.#worker.isShuttingDown());
+    if (verdict.action === 'discard') return (running, now) => discarded(running, now, { outcome });
     if (verdict.action === 'fail') {
       const hasExpired = delivery.instance === null && verdict.error instanceof JobExpiredException;
       const failure = {
+        outcome,
         error: errorOf(verdict.error),
         delivery: failedDeliveryOf(claim.job, verdict.cause),
         args: this.#argsOf(job.body),
       };
       return (running, now) => (hasExpired ? expired(running, failure, now) : failed(running, failure, now));
     }
-    const error =
-      verdict.action === 'retry' || verdict.action === 'postpone' ? errorOf(verdict.error) : undefined;
+    const hasError = verdict.action === 'retry' || verdict.action === 'postpone' || outcome === 'requeued';
+    const end = { outcome, error: hasError ? errorOf(verdict.error) : undefined };
     return (running, now) =>
       running.isReplaced && !delivery.isCompleted
-        ? discarded(running, now)
-        : waitingAgain(running, verdict, error, this.#claimOptions.capabilities, now);
+        ? discarded(running, now, end)
+        : waitingAgain(running, verdict, end, this.#claimOptions.capabilities, now);
   }
 
   #argsOf(body: JobBody, result: Pick<JobRecord, 'result' | 'exactResult'> = {}): JobRecord['args'] {

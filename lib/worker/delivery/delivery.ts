@@ -72,6 +72,7 @@ export class Delivery implements HeldDelivery {
   resolved: HeldDelivery['resolved'];
   isCompleted: boolean;
   isSkipped = false;
+  hasStarted = false;
   isRepeating = false;
   excusedAttempts = 0;
   data: unknown[] | undefined;
@@ -145,6 +146,7 @@ export class Delivery implements HeldDelivery {
       const scopeFailure = this.#openScope(view);
       if (verdict !== undefined) return await this.#settle(verdict);
       this.#state = 'running';
+      this.hasStarted = true;
       const timeLimit = this.#startTimeLimit();
       const attempt = this.#attempt(view, scopeFailure);
       if (timeLimit !== null && (await timeLimit.endsBefore(attempt))) await this.#abandon(attempt);
