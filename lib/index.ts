@@ -163,6 +163,7 @@ export type {
   JobSearchPage,
   JobSummary,
   QueueFinding,
+  FindingAction,
   HealthFinding,
   SearchState,
   WaitReason,

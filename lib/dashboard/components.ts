@@ -66,7 +66,7 @@ export function time(at: Date | null | undefined): Content {
 export function prose(message: string): Content {
   return message
     .replaceAll(
-      /(?<!`)(npx kinetis-queue|node dist\/worker)[a-z ]*(?<! )( --[a-z]+=('[^']*'|\S*\w))*/g,
+      /(?<!`)(npx kinetis-queue|node dist\/worker)[a-z ]*(?<! )( --[a-z]+(=('[^']*'|\S*\w))?)*/g,
       '`$&`',
     )
     .split('`')

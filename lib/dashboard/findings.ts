@@ -1,16 +1,29 @@
-import type { HealthFinding } from '../api/index.js';
+import type { FindingAction, FindingActionName, HealthFinding } from '../api/index.js';
+import { button } from './actions.js';
 import { link, prose } from './components.js';
 import { errorPreview } from './errors.js';
-import { type Content, markup } from './html.js';
+import { type Content, href, type Html, markup } from './html.js';
 import type { Site } from './site.js';
 import type { Visit } from './visit.js';
 
-export function describeFinding(
-  visit: Visit,
-  site: Site,
-  { topic, message, mend, link: target, example, cause }: HealthFinding,
-): Content {
-  const sentence = (text: string): Content => [prose(text), !text.endsWith('.') && '.'];
+const LABELS: Readonly<Record<FindingActionName, string>> = {
+  'resume-queue': 'Resume',
+  'resume-group': 'Resume group',
+  'resume-schedule': 'Resume schedule',
+  'remove-schedule': 'Remove schedule',
+  'reset-limits': 'Reset limits',
+  'retry-failures': 'Retry failed jobs',
+  'retry-batch': 'Retry failed jobs',
+  'cancel-batch': 'Cancel jobs',
+  'retry-undos': 'Retry undos',
+  'show-limits': 'Show limits and groups',
+  'show-workers': 'Show workers',
+};
+
+const sentence = (text: string): Content => [prose(text), !text.endsWith('.') && '.'];
+
+export function describeFinding(visit: Visit, site: Site, finding: HealthFinding): Content {
+  const { topic, message, link: target, example, cause } = finding;
   const params = Object.fromEntries(new URLSearchParams(target?.query));
   // An outbox is on another connection, which this dashboard may not show.
   const home = cause === 'outbox' ? visit.sites.find(({ name }) => name === params['connection']) : site;
@@ -18,6 +31,47 @@ export function describeFinding(
   return [
     markup`${visit.sites.length > 1 ? `On ${site.name}, the` : 'The'} ${subject}${cause === 'schedule-timing' && ':'} ${sentence(message)}`,
     example && errorPreview(visit, site, example.id, example.error),
-    mend && markup`<div class="quiet">${sentence(mend.charAt(0).toUpperCase() + mend.slice(1))}</div>`,
+    describeFix(visit, home, finding),
   ];
+}
+
+/** A user who gets no button sees the command. */
+async function describeFix(
+  visit: Visit,
+  site: Site | undefined,
+  { mend, action, queue }: HealthFinding,
+): Promise<Content> {
+  const control = action && site && (await controlOf(visit, site, action, queue));
+  const text = control ? action.advice : mend;
+  return [
+    text && markup`<div class="quiet">${sentence(text.charAt(0).toUpperCase() + text.slice(1))}</div>`,
+    control && markup`<div class="actions">${control}</div>`,
+  ];
+}
+
+/** Returns null if the user may not use the action. The finding's queue decides that for a schedule or a job. */
+async function controlOf(
+  visit: Visit,
+  site: Site,
+  action: FindingAction,
+  queue: string | undefined,
+): Promise<Html | null> {
+  const { target } = action;
+  const name = action.name as FindingActionName;
+  const label = LABELS[name];
+  const pageButton = async (page: string): Promise<Html | null> =>
+    (await visit.may('view', site, target['queue'] ?? null))
+      ? markup`<a class="button" href="${href({ page, connection: site.name, ...target })}">${label}</a>`
+      : null;
+  switch (name) {
+    case 'show-limits':
+      return pageButton('queue');
+    case 'show-workers':
+      return pageButton('workers');
+    case 'resume-schedule':
+    case 'remove-schedule':
+      return button(visit, site, name, { queue, schedule: target['name'] }, { label });
+    default:
+      return button(visit, site, name, { queue, ...target }, { label });
+  }
 }

@@ -18,7 +18,7 @@ import { sleep } from '../../internal/time.js';
 import { describeOwed, owingJobs } from '../inspect/index.js';
 import type { Queue } from '../queue.js';
 import { QueueSchedules, type Schedule } from '../queue-schedules.js';
-import { aboutJobs, commandFor, type HealthFinding, linkTo, type Scope } from './finding.js';
+import { aboutJobs, commandFor, type HealthFinding, linkTo, type Scope, withAction } from './finding.js';
 
 /** How many schedules, owing jobs and batches of each state are read. */
 const MAX_CHECKED = 1_000;
@@ -56,14 +56,10 @@ function scheduleFindings({ connection, waitedSeconds }: Scope, schedule: Schedu
     queue: queue ?? undefined,
     link: id ? linkTo(connection, 'job', { id }) : linkTo(connection, 'schedules', { name }),
   });
-  const remove = `run ${commandFor(connection, 'schedules remove', { name })}`;
-  if (schedule.retired)
-    return [
-      about(
-        'retired',
-        ok(topic, 'is retired, because no worker declares it any more', `to remove it, ${remove}`),
-      ),
-    ];
+  if (schedule.retired) {
+    const finding = about('retired', ok(topic, 'is retired, because no worker declares it any more'));
+    return [withAction(finding, connection, 'remove-schedule', { name })];
+  }
   if (error !== null)
     return [
       {
@@ -77,7 +73,9 @@ function scheduleFindings({ connection, waitedSeconds }: Scope, schedule: Schedu
   const findings: HealthFinding[] = [];
   if (nextRunAt && secondsSince(nextRunAt) > waitedSeconds) {
     const message = `was due ${formatWhen(nextRunAt)}, and no worker has fired it`;
-    findings.push(about('overdue', warning(topic, message, `start a worker that has it, or ${remove}`)));
+    // The dashboard does not remove a schedule that may still be in use.
+    const fix = `start a worker that has it, or run ${commandFor(connection, 'schedules remove', { name })}`;
+    findings.push(about('overdue', warning(topic, message, fix)));
   }
   // A job that is only a little slower than its schedule is what `overlap` is for.
   if (blocked && secondsSince(blocked.since) >= waitedSeconds * (blocked.skipped > 2 ? 0.5 : 5)) {
@@ -143,7 +141,7 @@ function batchFinding(
   const topic = `${kind} ${name ?? id}`;
   if (reason === 'deadline' || reason === 'never-sealed') {
     const message = `passed its deadline ${formatWhen(deadlineAt)} and ${sealed ? `has ${formatJobs(pending)} pending` : 'was never sealed'}`;
-    const fix = `${sealed ? 'check that the queues of its jobs have workers' : 'call seal()'}, or run ${commandFor(connection, 'batch cancel', { id })}`;
+    const fix = sealed ? 'check that the queues of its jobs have workers' : 'call seal()';
     const finding =
       isListedAsRunning && secondsSince(deadlineAt) >= waitedSeconds
         ? problem(
@@ -151,17 +149,13 @@ function batchFinding(
             `${message}, and no worker has noticed`,
             `${START_WORKER}, which pushes its callbacks`,
           )
-        : warning(topic, message, fix);
+        : withAction(warning(topic, message, fix), connection, 'cancel-batch', { id });
     return { ...finding, cause: 'batch-overdue', link: linkTo(connection, 'batch', { id }) };
   }
   if (failed === 0 || (finishedAt && secondsSince(finishedAt) > FAILED_SECONDS)) return null;
   const message = `has ${formatJobs(failed, 'failed')}${skipped > 0 ? `, and has skipped ${formatCount(skipped)} more` : ''}`;
   return {
-    ...warning(
-      topic,
-      message,
-      `fix the cause, and then run ${commandFor(connection, 'batch retry', { id })}`,
-    ),
+    ...withAction(warning(topic, message, 'fix the cause first'), connection, 'retry-batch', { id }),
     cause: 'batch-failed',
     link: linkTo(connection, 'batch', { id, state: 'failed' }),
   };
@@ -173,10 +167,11 @@ export async function checkUndos({ connection, named }: Scope): Promise<HealthFi
   const oldest = new Map(jobs.toReversed().map((job) => [job.queue, job]));
   return [...oldest.values()].map(({ id, name, queue, undos }) => {
     const count = `${all.length < MAX_CHECKED ? '' : 'at least '}${formatJobs(jobs.filter((job) => job.queue === queue).length)}`;
-    const fix = `fix the cause, and run ${commandFor(connection, 'job undo', { id })} (it cancels a failed job). Or undo the step by hand, and use \`job forget-steps\``;
+    const fix =
+      'fix the cause first. Retrying the undos cancels a failed job. If you undo the step by hand instead, use `job forget-steps`';
     const message = `of ${count} in "${queue}" cannot be undone. ${name} owes the undo of ${describeOwed(undos)}`;
     return {
-      ...problem('steps', message, fix),
+      ...withAction(problem('steps', message, fix), connection, 'retry-undos', { id }),
       cause: 'undo-owed',
       queue,
       link: linkTo(connection, 'owing'),
@@ -244,39 +239,37 @@ export async function checkOutbox({
   if (outbox === null) return [];
   const { name, queue, backend } = outbox;
   const findings: HealthFinding[] = [];
-  const add = (level: typeof problem, message: string, fix: string, state = 'ready'): number =>
-    findings.push({
-      ...level('outbox', message, fix),
-      cause: 'outbox',
-      link: linkTo(outbox, 'queue', { queue, state }),
-    });
+  const add = (finding: Finding, state = 'ready'): number =>
+    findings.push({ ...finding, cause: 'outbox', link: linkTo(outbox, 'queue', { queue, state }) });
   await backend.connect();
   const { ready, failed, oldestReadySeconds, paused } = await outbox.counts();
   const backlog = `has ${formatJobs(ready, 'ready')}`;
   if (paused)
-    add(warning, `is paused, and ${backlog}`, `to resume it, run ${commandFor(outbox, 'resume', { queue })}`);
+    add(withAction(warning('outbox', `is paused, and ${backlog}`), outbox, 'resume-queue', { queue }));
   else if (oldestReadySeconds !== null && oldestReadySeconds >= waitedSeconds) {
     const late = `${backlog}, the oldest for ${formatAge(oldestReadySeconds)}`;
     if (await isRelayed(outbox, observeSeconds))
       add(
-        warning,
-        `${late}, because its relays are failing or behind`,
-        `look for outbox.failing in the logs of the workers of "${connection.name}"`,
+        warning(
+          'outbox',
+          `${late}, because its relays are failing or behind`,
+          `look for outbox.failing in the logs of the workers of "${connection.name}"`,
+        ),
       );
     else
       add(
-        problem,
-        `${late}, and no worker is relaying them`,
-        `start a worker that has the outbox option: node dist/worker --connection=${connection.name}`,
+        problem(
+          'outbox',
+          `${late}, and no worker is relaying them`,
+          `start a worker that has the outbox option: node dist/worker --connection=${connection.name}`,
+        ),
       );
   }
-  if (failed)
-    add(
-      warning,
-      `has ${formatJobs(failed)} that "${connection.name}" rejected`,
-      'fix the cause, and then retry them',
-      'failed',
-    );
+  if (failed) {
+    const message = `has ${formatJobs(failed)} that "${connection.name}" rejected`;
+    const finding = warning('outbox', message, 'fix the cause first');
+    add(withAction(finding, outbox, 'retry-failures', { queue }), 'failed');
+  }
   return findings.length > 0
     ? findings
     : [{ ...ok('outbox', `is on the connection "${name}", and ${backlog}`), cause: 'checked' }];

@@ -1,6 +1,7 @@
 import type { Finding, QueueCounts } from '../../contract/index.js';
 import type { Fleet, QueueMetrics } from '../../features/monitoring/index.js';
 import { shellWord } from '../../internal/format.js';
+import { REDACTED } from '../../jobs/index.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
 
 /**
@@ -15,10 +16,28 @@ export interface HealthFinding extends Finding {
   readonly queue?: string | undefined;
   /** Where the jobs are: the query of a page of the dashboard, and a command. */
   readonly link?: { readonly query: string; readonly command: string };
+  /** The command that `mend` ends with. The dashboard offers it as a button. */
+  readonly action?: FindingAction;
   /** One of the jobs, with one line of its error. */
   readonly example?: { readonly id: string; readonly error: string } | undefined;
   /** The error of a server. It may name a host or a user, so the dashboard leaves it out. */
   readonly detail?: string;
+}
+
+/**
+ * What an operator can do about a finding.
+ *
+ * @publicApi
+ */
+export interface FindingAction {
+  /** Such as `resume-queue` or `show-workers`. Later versions may add more. */
+  readonly name: string;
+  readonly connection: string;
+  /** What it applies to, such as `{ queue: 'mail' }`. */
+  readonly target: Readonly<Record<string, string>>;
+  readonly command: string;
+  /** The finding's `mend` without the sentence about the command, or null if nothing is left. */
+  readonly advice: string | null;
 }
 
 /** What the checks of one diagnosis share. Each read is made once. */
@@ -47,6 +66,23 @@ const COMMANDS = {
   workers: 'workers --jobs',
 };
 
+/** The purpose and the command of each action. */
+const ACTION_COMMANDS = {
+  'resume-queue': ['resume it', 'resume'],
+  'resume-group': ['resume the group', 'resume'],
+  'resume-schedule': ['resume it', 'schedules resume'],
+  'remove-schedule': ['remove it', 'schedules remove'],
+  'reset-limits': ['return to the configured limits', 'limits reset'],
+  'retry-failures': ['retry the failed jobs', 'failed retry --all'],
+  'retry-batch': ['retry its failed jobs', 'batch retry'],
+  'cancel-batch': ['cancel it', 'batch cancel'],
+  'retry-undos': ['retry the undos', 'job undo'],
+  'show-limits': ['see the limits and groups', 'stats'],
+  'show-workers': ['see the workers', 'workers'],
+} as const;
+
+export type FindingActionName = keyof typeof ACTION_COMMANDS;
+
 type Flags = Readonly<Record<string, string>>;
 type Named = Pick<QueueConnection, 'name'>;
 
@@ -55,6 +91,28 @@ export function commandFor({ name }: Named, command: string, flags: Flags = {}):
   return ['npx kinetis-queue', command, ...all.map(([flag, value]) => `--${flag}=${shellWord(value)}`)].join(
     ' ',
   );
+}
+
+/**
+ * Gives a finding an action, and adds a sentence with its command to `mend`. `target` has the flags of that command. For
+ * `retry-failures`, those are `queue`, and optionally `name` or `group`.
+ */
+export function withAction<Found extends Finding>(
+  finding: Found,
+  connection: Named,
+  name: FindingActionName,
+  target: Flags = {},
+): Found & { readonly action: FindingAction } {
+  const [purpose, words] = ACTION_COMMANDS[name];
+  // The CLI would take the fingerprint of a sensitive group for its name.
+  const flags = target['group']?.startsWith(REDACTED) ? { ...target, group: '<name>' } : target;
+  const command = commandFor(connection, words, flags);
+  const advice = finding.mend;
+  return {
+    ...finding,
+    mend: `${advice === null ? 'to' : `${advice}. To`} ${purpose}, run ${command}`,
+    action: { name, connection: connection.name, target, command, advice },
+  };
 }
 
 export function linkTo(

@@ -22,6 +22,7 @@ import {
 import type { HealthFinding, Scope } from './finding.js';
 import { checkBacklogs, checkStalled, checkWorkers } from './workers.js';
 
+export type { FindingAction, FindingActionName } from './finding.js';
 export { checkOutbox, type HealthFinding };
 
 type Check = (scope: Scope) => Promise<HealthFinding[]>;

@@ -16,6 +16,7 @@ import { formatAge, formatJobs } from '../../internal/format.js';
 import { type EntriesOf, finite, must, strictOptions } from '../../internal/options.js';
 import { sleep } from '../../internal/time.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
+import { type FindingAction, withAction } from '../findings/finding.js';
 import { groupLabels } from './group-names.js';
 import { knownQueues } from './known-queues.js';
 
@@ -48,6 +49,8 @@ export interface DiagnoseOptions {
 export interface QueueFinding extends Finding {
   readonly queue: string;
   readonly cause: 'paused' | 'no-worker' | 'limit' | 'workers-busy' | 'slow-fetch';
+  /** The command that `mend` ends with. */
+  readonly action?: FindingAction;
 }
 
 const SECONDS = finite('a number of seconds from 0', 0);
@@ -131,12 +134,11 @@ export async function diagnose(
   const findings: QueueFinding[] = [];
   for (const suspect of suspects) {
     const { queue } = suspect;
-    const flags = `${connection.name === DEFAULT_CONNECTION ? '' : `--connection=${connection.name} `}--queue=${queue}`;
     const workers = all && !isNamedLikeOutbox(queue) ? workersOf(queue, all.workers) : null;
     const after = suspect.before.paused ? suspect.before : await countAgain(queue);
     const isIgnored = workers !== null && (await areIgnoring(queue, workers, countAgain));
     const labelOf = suspect.limits[0]?.groups ? await groupLabels(connection, queue) : String;
-    const finding = findingOf({ ...suspect, labelOf, after, workers, isIgnored, observeSeconds }, flags);
+    const finding = findingOf({ ...suspect, labelOf, after, workers, isIgnored, observeSeconds }, connection);
     if (finding !== null) findings.push({ ...finding, queue });
   }
   return findings;
@@ -179,20 +181,18 @@ interface Observation {
   readonly workers: readonly WorkerInfo[] | null;
 }
 
-function findingOf(seen: Observation, flags: string): Omit<QueueFinding, 'queue'> | null {
+function findingOf(seen: Observation, connection: QueueConnection): Omit<QueueFinding, 'queue'> | null {
   const {
     queue,
     before: { ready, delayed, oldestReadySeconds },
     workers,
   } = seen;
   const topic = `queue ${queue}`;
+  const flags = `${connection.name === DEFAULT_CONNECTION ? '' : `--connection=${connection.name} `}--queue=${queue}`;
   if (seen.after.paused) {
     const waiting = ready + (delayed ?? 0);
-    const fix = `to resume it, run npx kinetis-queue resume ${flags}`;
-    return {
-      cause: 'paused',
-      ...(waiting === 0 ? ok : warning)(topic, `is paused, with ${formatJobs(waiting)} waiting`, fix),
-    };
+    const finding = (waiting === 0 ? ok : warning)(topic, `is paused, with ${formatJobs(waiting)} waiting`);
+    return { cause: 'paused', ...withAction(finding, connection, 'resume-queue', { queue }) };
   }
   if (seen.after.ready === 0 || (workers === null && !seen.isLate)) return null;
   const backlog = `has ${formatJobs(ready, 'ready')}${oldestReadySeconds === null ? '' : `, the oldest for ${formatAge(oldestReadySeconds)}`}`;
@@ -210,17 +210,19 @@ function findingOf(seen: Observation, flags: string): Omit<QueueFinding, 'queue'
   if (!seen.isLate) return null;
   const isIdle = free > slots / 2;
   if (limit || (isIdle && seen.limits[0]?.limits)) {
-    const fix = `${seen.limits[0]?.pausedGroups?.length ? 'resume the paused groups with `resume --group`. To' : 'to'} see the limits, run npx kinetis-queue stats ${flags}. More workers would not help.`;
-    return { cause: 'limit', ...warning(topic, `${backlog}, held back by ${limit ?? 'its limits'}`, fix) };
+    const finding = warning(
+      topic,
+      `${backlog}, held back by ${limit ?? 'its limits'}`,
+      'more workers would not help',
+    );
+    return { cause: 'limit', ...withAction(finding, connection, 'show-limits', { queue }) };
   }
   // If the backend cannot report ages, a queue that moves counts as healthy.
   if (oldestReadySeconds === null) return null;
   if (isIdle) {
-    const fix = "check the load of the server and the workers' event loops: npx kinetis-queue workers";
-    return {
-      cause: 'slow-fetch',
-      ...warning(topic, `${backlog}, although ${free} of ${slots} slots are free`, fix),
-    };
+    const fix = "check the load of the server and the workers' event loops";
+    const finding = warning(topic, `${backlog}, although ${free} of ${slots} slots are free`, fix);
+    return { cause: 'slow-fetch', ...withAction(finding, connection, 'show-workers') };
   }
   const doubt =
     seen.after.ready < ready
