@@ -239,6 +239,7 @@ export type {
   JobBody,
   JobHeader,
   JobReschedule,
+  JobRun,
   JobSpan,
   JobState,
   LimitControls,

@@ -126,6 +126,12 @@ const term = (flag: string, takes: string, summary: string) => ({
 export const FILTER_OPTIONS = {
   name: term('name', 'name', 'Select the jobs with this name.'),
   group: term('group', 'name', 'Select the jobs of this group.'),
+  worker: term('worker', 'name', 'Select the jobs whose latest run was on this worker.'),
+  appVersion: term(
+    'app-version',
+    'version',
+    'Select the jobs whose latest run was on this version of the application.',
+  ),
   metadata: {
     ...term('metadata', 'key=value', 'Select the jobs with this metadata entry. Can be repeated.'),
     parse: (text: string) => [text],
@@ -145,6 +151,8 @@ export const FILTER_OPTIONS = {
 export function filterOf({
   name,
   group,
+  worker,
+  appVersion,
   metadata,
   error,
   signature,
@@ -155,7 +163,17 @@ export function filterOf({
     entry.slice(0, entry.indexOf('=')),
     entry.slice(entry.indexOf('=') + 1),
   ]);
-  return { name, group, metadata: entries && Object.fromEntries(entries), error, signature, text, showArgs };
+  return {
+    name,
+    group,
+    worker,
+    appVersion,
+    metadata: entries && Object.fromEntries(entries),
+    error,
+    signature,
+    text,
+    showArgs,
+  };
 }
 
 export const REQUIRED = 'none (required)';

@@ -1,4 +1,5 @@
 import type { RawHeader } from './envelope.js';
+import type { JobRun } from './job-run.js';
 import type { Limiter } from './limits.js';
 import type { QueueBackend, ReservedItem } from './queue-backend.js';
 import type { Failure, Receipt } from './settlement.js';
@@ -287,6 +288,8 @@ export interface StoredFailedJob {
   readonly body: string | Uint8Array;
   readonly failure: Failure;
   readonly failedAt: Date;
+  /** The `run` of the settlement, if the backend keeps it. */
+  readonly run?: JobRun | undefined;
 }
 
 /** Selects a page of failed jobs. */

@@ -1,4 +1,5 @@
 import type { HeaderChanges } from './envelope.js';
+import type { JobRun } from './job-run.js';
 import type { NewJob } from './store.js';
 
 /** The operations on a delivery. All except `extend` end it. */
@@ -37,6 +38,8 @@ export interface FailSettlement {
   readonly operation: 'fail';
   readonly receipt: Receipt;
   readonly failure: Failure;
+  /** A backend that keeps it lets operators find failed jobs by worker and version. */
+  readonly run?: JobRun | undefined;
 }
 
 /** Makes the lease end `seconds` from now, even if that is sooner. The receipt stays valid. */

@@ -82,17 +82,18 @@ export class Visit {
 
   /** The parameters that `filter` reads. */
   get filterParams(): Params {
-    const { name, group, error, signature, text, metadata } = this.params;
-    return { name, group, error, signature, text, metadata };
+    const { name, group, worker, version, error, signature, text, metadata } = this.params;
+    return { name, group, worker, version, error, signature, text, metadata };
   }
 
   get filter(): JobFilter {
-    const { metadata, ...terms } = this.filterParams;
+    const { metadata, version, ...terms } = this.filterParams;
     const [, key, value = ''] = /^([^=]+)=(.*)$/s.exec(metadata ?? '') ?? [];
     if (metadata !== undefined && key === undefined)
       throw new Rejection(400, 'Write the metadata as key=value.');
     return {
       ...terms,
+      appVersion: version,
       ...(key !== undefined && { metadata: { [key]: value } }),
       showArgs: this.settings.showArgs,
     };

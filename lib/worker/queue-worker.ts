@@ -134,7 +134,7 @@ export class QueueWorker {
       having: byHook(features),
       telemetry: new TelemetryGuard(telemetry, connection.name, (...args) => log.observerFailed(...args)),
       reporter: new Reporter(dependencies, options.name, log),
-      sender: new SettlementSender(connection, log),
+      sender: new SettlementSender(connection, log, options.name),
       watchdog: this.#watchdog,
       slots: this.#slots,
       onAbandoned: () => this.#checkAbandoned(),

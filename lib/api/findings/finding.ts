@@ -120,9 +120,12 @@ export function linkTo(
   page: keyof typeof COMMANDS,
   params: Flags = {},
 ): NonNullable<HealthFinding['link']> {
+  // `--version` prints the version of the package.
+  const { version, ...others } = params;
+  const flags = version === undefined ? others : { ...others, 'app-version': version };
   return {
     query: `?${new URLSearchParams({ page, connection: connection.name, ...params })}`,
-    command: commandFor(connection, COMMANDS[page], page === 'schedules' ? {} : params),
+    command: commandFor(connection, COMMANDS[page], page === 'schedules' ? {} : flags),
   };
 }
 

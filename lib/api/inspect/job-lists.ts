@@ -8,13 +8,14 @@ import {
   UNSTARTED_MARK,
 } from '../../contract/index.js';
 import { DEBOUNCE, Debouncer } from '../../features/debounce/index.js';
+import { type Fleet, Monitoring } from '../../features/monitoring/index.js';
 import { outboxOf } from '../../features/outbox/index.js';
 import { runGroupOf, Steps, stepStatusOf } from '../../features/steps/index.js';
-import { type TrackedJobState, Tracker } from '../../features/tracking/index.js';
+import { stateIn, type TrackedJobState, Tracker } from '../../features/tracking/index.js';
 import { formatCount } from '../../internal/format.js';
 import { ignoreOutage, jobIn, type QueueConnection } from '../../queue/index.js';
 import type { Awaitable, Records, RecordView } from '../../state/index.js';
-import { type JobSummary, Summarizer } from './job-summary.js';
+import { type JobSummary, lastRunIn, Summarizer } from './job-summary.js';
 import { stagedJobOf } from './locate.js';
 import { failedSource, queuedSource, type Scanned, type Source } from './scan.js';
 import { whyWaiting } from './stuck-steps.js';
@@ -35,6 +36,9 @@ export const NOT_REBUILT = {
   message: 'A worker could not rebuild the job, because its class is unknown or has changed.',
 };
 
+const STATE_STORE_DOWN =
+  'The errors and workers of queued jobs were not searched, because the state store is down.';
+
 export const SAMPLE_SIZE = 50;
 
 /** Returns the first jobs of some lists. On a broker it has only tracked jobs, so that it requeues no message. */
@@ -43,7 +47,7 @@ export async function firstJobs(
   queue: string,
   states: readonly (SearchState | 'parked')[],
 ): Promise<JobSummary[]> {
-  const lists = new Lists(connection, new Summarizer(connection.registry, false, false));
+  const lists = new Lists(connection, new Summarizer(connection.registry, false, false), false);
   const pages = await Promise.all(
     states.map(async (state) => lists.sample(state, queue)?.({ limit: SAMPLE_SIZE })),
   );
@@ -54,10 +58,12 @@ export async function firstJobs(
 export class Lists {
   readonly sources = new Map<string, Source<ListedJob>>();
   readonly notes = new Set<string>();
+  #fleet: Promise<Fleet | null> | undefined;
 
   constructor(
     private readonly connection: QueueConnection,
     private readonly summarizer: Summarizer,
+    private readonly needsRuns = true,
   ) {}
 
   add(state: SearchState, queues: readonly string[], areAll: boolean, parked: boolean | undefined): void {
@@ -146,27 +152,55 @@ export class Lists {
         const job = this.summarizer.ofStored(
           (isOutbox && 'state' in stored && stagedJobOf(stored)) || stored,
         );
-        const error = job.error ?? (await this.#lastError(stored, job));
-        return { ...stored, job: error === job.error ? job : { ...job, error } };
+        return { ...stored, job: 'failure' in stored ? job : await this.#withLastRun(stored, job) };
       });
       return { jobs: await Promise.all(entries), cursor };
     };
   }
 
-  /** Only the status of a queued job has the error of its last attempt. */
-  async #lastError(stored: StoredJob | StoredFailedJob, { state }: JobSummary): Promise<JobSummary['error']> {
-    const { attempts, deferrals, graceRounds } = stored.header ?? {};
-    if (!attempts && !deferrals)
-      return state === 'waiting' && Number(graceRounds) % UNSTARTED_MARK > 0 ? NOT_REBUILT : null;
+  /** A queued job stores neither its error nor its run. Its status has them, and its worker reports a current run. */
+  async #withLastRun(stored: StoredJob, job: JobSummary): Promise<JobSummary> {
+    const { attempts, deferrals, graceRounds, serial } = stored.header ?? {};
+    const isRunning = job.state === 'running';
+    const hasEarlierRun = Boolean(attempts || deferrals);
+    if (!isRunning && !hasEarlierRun) {
+      if (Number(graceRounds) % UNSTARTED_MARK > 0) return { ...job, error: NOT_REBUILT };
+      if (!this.needsRuns || !serial) return job;
+    }
+    if (!this.connection.hasStateStore || !(hasEarlierRun || this.needsRuns)) return job;
     const body = jobIn(stored)?.body;
-    if (!body?.track || !this.connection.hasStateStore) return null;
+    if (!body?.track) return isRunning && this.needsRuns ? this.#withReportedRun(job) : job;
     const status = await this.connection.feature(Tracker).records.read(body.id).catch(ignoreOutage);
-    if (!status)
-      this.notes.add('The errors of retrying jobs were not searched, because the state store is down.');
-    const error = status?.value?.error;
-    return error
-      ? { ...error, message: this.summarizer.redactorOf(body.class, body.args)(error.message) }
-      : null;
+    if (!status) {
+      this.notes.add(STATE_STORE_DOWN);
+      return job;
+    }
+    // Until its worker has claimed a reserved job, the status describes the previous run.
+    const lastRun = isRunning && stateIn(status) === 'waiting' ? undefined : lastRunIn(status);
+    const error = hasEarlierRun ? status.value?.error : null;
+    const redact = this.summarizer.redactorOf(body.class, body.args);
+    return {
+      ...job,
+      ...(error && { error: { ...error, message: redact(error.message) } }),
+      ...(lastRun && { lastRun }),
+    };
+  }
+
+  async #withReportedRun(job: JobSummary): Promise<JobSummary> {
+    // Without monitoring, there are no reports.
+    this.#fleet ??= this.connection
+      .feature(Monitoring)
+      .fleet()
+      .catch(() => null);
+    const workers = (await this.#fleet)?.workers ?? [];
+    // The last report of a crashed worker still has the jobs that others have taken over.
+    for (const { name, appVersion, jobs } of workers.filter(({ state }) => state !== 'silent')) {
+      const reported = jobs.find(({ id, attempts }) => id === job.id && attempts >= job.attempts);
+      if (reported === undefined) continue;
+      const durationMs = Math.max(0, Date.now() - reported.startedAt.getTime());
+      return { ...job, lastRun: { worker: name, appVersion, durationMs } };
+    }
+    return job;
   }
 
   #tracked(state: TrackedJobState, queue: string): Source<ListedJob> | null {

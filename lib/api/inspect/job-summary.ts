@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import * as v from 'valibot';
 import {
   type JobBody,
+  type JobRun,
   plainObject,
   type StoredFailedJob,
   type StoredJob,
@@ -12,6 +13,7 @@ import { unwrapped } from '../../features/outbox/index.js';
 import {
   type JobRecord,
   type JobStatus,
+  lastStartOf,
   stateIn,
   type StatusView,
   type TrackedJobState,
@@ -45,6 +47,8 @@ export interface JobSummary {
   readonly finishedAt: Date | null;
   /** A search sets it for a job that is parked between its steps, and says what the job waits for. */
   readonly parkedFor?: string;
+  /** The current or latest run. It is absent if the job has not started, or if the run was not recorded. */
+  readonly lastRun?: JobRun;
 }
 
 /** Selects jobs. A job must match every field that is set. */
@@ -53,6 +57,10 @@ export interface JobFilter {
   readonly name?: string | undefined;
   readonly group?: string | undefined;
   readonly metadata?: Readonly<Record<string, string>> | undefined;
+  /** The name of the worker that runs the job, or that ran it last. */
+  readonly worker?: string | undefined;
+  /** The `appVersion` of that worker. */
+  readonly appVersion?: string | undefined;
   /** A part of the error's name and message, in any case. */
   readonly error?: string | undefined;
   /** The `signature` of a row of `failed.summary()`. */
@@ -74,6 +82,8 @@ const BULLMQ_LABEL = v.pipe(
 export const JOB_FILTER = {
   name: TERM,
   group: TERM,
+  worker: TERM,
+  appVersion: TERM,
   metadata: v.optional(
     must(
       'an object of one or more strings',
@@ -92,20 +102,43 @@ export const JOB_FILTER = {
   showArgs: v.optional(BOOLEAN),
 } satisfies EntriesOf<JobFilter>;
 
-export function hasTerms({ name, group, metadata, error, signature, text }: JobFilter): boolean {
-  return (name ?? group ?? metadata ?? error ?? signature ?? text) !== undefined;
+export function hasTerms({
+  name,
+  group,
+  worker,
+  appVersion,
+  metadata,
+  error,
+  signature,
+  text,
+}: JobFilter): boolean {
+  return [name, group, worker, appVersion, metadata, error, signature, text].some(
+    (term) => term !== undefined,
+  );
+}
+
+/** Says what a filter by worker or version cannot find. */
+export function runFilterNotes({ worker, appVersion }: JobFilter): string[] {
+  if (worker === undefined && appVersion === undefined) return [];
+  return [
+    "A filter by worker or version matches only a job's latest run. Without `track: true`, it finds only the jobs that " +
+      'failed permanently, and the running jobs that a monitored worker has reported. It misses parked jobs, and may ' +
+      'miss the jobs that ran on Kinetis Queue 0.4.0 or older.',
+  ];
 }
 
 /** For a bulk change, a short id needs its ellipsis, because an order number can also be the end of an id. */
 export function matches(
   job: JobSummary,
-  { name, group, metadata = {}, error, signature, text }: JobFilter,
+  { name, group, worker, appVersion, metadata = {}, error, signature, text }: JobFilter,
   isBulk = false,
 ): boolean {
   const failure = job.error && `${job.error.name}: ${job.error.message}`;
   return (
     (name === undefined || job.name === name) &&
     (group === undefined || job.group === group) &&
+    (worker === undefined || job.lastRun?.worker === worker) &&
+    (appVersion === undefined || job.lastRun?.appVersion === appVersion) &&
     Object.entries(metadata).every(([key, value]) => job.metadata[key] === value) &&
     (error === undefined || contains([failure, job.error && errorPatternOf(job)], error.toLowerCase())) &&
     (signature === undefined || signatureOf(job) === signature) &&
@@ -187,7 +220,13 @@ export class Summarizer {
     const summary = { ...fieldsOf(stored.id, stored.queue, job?.body), attempts: job?.attempts ?? 0 };
     if ('failure' in stored) {
       const error = { name: stored.failure.error, message: stored.failure.message };
-      return this.#redacted({ ...summary, state: 'failed', error, finishedAt: stored.failedAt });
+      return this.#redacted({
+        ...summary,
+        state: 'failed',
+        error,
+        finishedAt: stored.failedAt,
+        ...(stored.run && { lastRun: stored.run }),
+      });
     }
     if (stored.state === 'reserved') return this.#redacted({ ...summary, state: 'running' });
     return this.#redacted({ ...summary, attempts: job?.header.attempts ?? 0, runAt: stored.dueAt });
@@ -209,6 +248,7 @@ export class Summarizer {
       error = null,
       finishedAt,
     } = record;
+    const lastRun = lastRunIn(view);
     return this.#redacted({
       id,
       name,
@@ -222,6 +262,7 @@ export class Summarizer {
       pushedAt: new Date(record.pushedAt),
       runAt: null,
       finishedAt: finishedAt === undefined ? null : new Date(finishedAt),
+      ...(lastRun && { lastRun }),
     });
   }
 
@@ -245,6 +286,15 @@ export class Summarizer {
       args: this.needsArgs ? (displayed(redactArguments(definition, job.args), redact) as WireObject) : null,
     };
   }
+}
+
+export function lastRunIn(view: StatusView): JobRun | undefined {
+  const start = view.value && lastStartOf(view.value);
+  if (!start?.worker) return undefined;
+  const { worker, appVersion, startedAt, finishedAt } = start;
+  const until = stateIn(view) === 'running' ? new Date() : finishedAt;
+  const durationMs = until && Math.max(0, until.getTime() - startedAt.getTime());
+  return { worker, appVersion, durationMs };
 }
 
 /** The summary of a waiting job, before redaction. */

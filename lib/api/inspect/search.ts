@@ -14,6 +14,7 @@ import {
   type JobFilter,
   type JobSummary,
   matches,
+  runFilterNotes,
   Summarizer,
 } from './job-summary.js';
 import { knownQueues } from './known-queues.js';
@@ -110,6 +111,7 @@ export async function search(connection: QueueConnection, options: JobSearchOpti
   const summarizer = new Summarizer(connection.registry, query.showArgs);
   const lists = new Lists(connection, summarizer);
   const { notes } = lists;
+  for (const note of runFilterNotes(query)) notes.add(note);
   if (!query.queues && connection.hasStateStore && !(await connection.feature(Monitoring).isOn()))
     notes.add(
       'Without monitoring, a queue that is empty now may be left out. Name it to search its finished jobs.',

@@ -395,7 +395,7 @@ export class MemoryBackend
     switch (settlement.operation) {
       case 'fail':
         queue.remove(entry);
-        this.#retentionWarnings.deleted(entry.queue, this.#failed?.add(entry, settlement.failure, now) ?? 0);
+        this.#retentionWarnings.deleted(entry.queue, this.#failed?.add(entry, settlement, now) ?? 0);
         break;
       case 'extend':
         queue.lease(entry, now, settlement.seconds);

@@ -3,11 +3,13 @@ import {
   type FailedJobsPage,
   type FailedJobsQuery,
   type FailedJobsRetention,
+  type FailSettlement,
   type Failure,
-  type StoredFailedJob,
+  type JobRun,
   pageOf,
   placeOfCursor,
   retentionOf,
+  type StoredFailedJob,
 } from '../../contract/index.js';
 import type { MemoryEntry } from './memory-entry.js';
 
@@ -16,6 +18,7 @@ interface FailedEntry {
   readonly place: number;
   readonly entry: MemoryEntry;
   readonly failure: Failure;
+  readonly run: JobRun | undefined;
   readonly failedAt: number;
 }
 
@@ -39,13 +42,13 @@ export class MemoryFailedJobs {
   }
 
   /** Adds a job, applies the retention to its queue, and returns how many jobs that deleted. */
-  add(entry: MemoryEntry, failure: Failure, now: number): number {
+  add(entry: MemoryEntry, { failure, run }: FailSettlement, now: number): number {
     const retention = retentionOf(this.#retention, entry.queue);
     if (retention === null) return 0;
     // Two jobs share an id only when another program stored one of them.
     const id = this.#failed.has(entry.id) ? randomBytes(16).toString('hex') : entry.id;
     this.#place += 1;
-    this.#failed.set(id, { id, place: this.#place, entry, failure, failedAt: now });
+    this.#failed.set(id, { id, place: this.#place, entry, failure, run, failedAt: now });
     const count = this.count(entry.queue) + 1;
     this.#counts.set(entry.queue, count);
     this.#prune(entry.queue, retention, now);
@@ -96,7 +99,7 @@ export class MemoryFailedJobs {
   }
 }
 
-function stored({ id, entry, failure, failedAt }: FailedEntry): StoredFailedJob {
+function stored({ id, entry, failure, run, failedAt }: FailedEntry): StoredFailedJob {
   return {
     id,
     queue: entry.queue,
@@ -104,5 +107,6 @@ function stored({ id, entry, failure, failedAt }: FailedEntry): StoredFailedJob 
     body: entry.body,
     failure,
     failedAt: new Date(failedAt),
+    ...(run && { run }),
   };
 }

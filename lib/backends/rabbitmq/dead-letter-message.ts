@@ -1,12 +1,21 @@
 // The released format of a failed job's message. docs/reference/storage.md describes it.
 import { createHash } from 'node:crypto';
 import type { Message } from 'amqplib';
-import type { Failure, FailureCause, StoredFailedJob } from '../../contract/index.js';
+import { type Failure, type FailureCause, parseJobRun, type StoredFailedJob } from '../../contract/index.js';
 import { utf8Text } from '../../internal/utf8.js';
 import { type MessageHeaders, readHeader, receivedContent, returnedHeaders } from './message.js';
 import type { QueueType } from './rabbitmq.options.js';
 
-const DEATH_HEADERS = ['originalQueue', 'deathReason', 'error', 'errorMessage', 'errorStack', 'failedAt'];
+const DEATH_HEADERS = [
+  'originalQueue',
+  'deathReason',
+  'error',
+  'errorMessage',
+  'errorStack',
+  'failedAt',
+  'failedRun',
+  'failedRunAt',
+];
 
 const CAUSES: Readonly<Record<FailureCause, true>> = {
   exhausted: true,
@@ -50,7 +59,7 @@ const UNKNOWN_FAILURE = {
 export function deadHeaders(
   received: unknown,
   queueType: QueueType,
-  death: Pick<StoredFailedJob, 'id' | 'queue' | 'failure' | 'failedAt'>,
+  death: Pick<StoredFailedJob, 'id' | 'queue' | 'failure' | 'failedAt' | 'run'>,
 ): MessageHeaders {
   const { cause, error, message, stack } = death.failure;
   return {
@@ -64,6 +73,8 @@ export function deadHeaders(
     // `undefined` is not sent, and it replaces the stack of an earlier failure.
     errorStack: stack === null ? undefined : truncated(stack, 16_384),
     failedAt: death.failedAt.toISOString(),
+    failedRun: death.run && JSON.stringify(death.run),
+    failedRunAt: death.run && death.failedAt.toISOString(),
   };
 }
 
@@ -86,6 +97,9 @@ function without(names: readonly string[], headers: MessageHeaders): MessageHead
 export function failedJobIn(queue: string, workQueue: string, message: Message): StoredFailedJob {
   const { headers } = receivedContent(message);
   const { id, failure, failedAt } = readDeath(headers, workQueue);
+  // Version 0.4.0 keeps the headers that it does not know, also when it retries the job and fails it again.
+  const { failedRun, failedRunAt } = (headers ?? {}) as MessageHeaders;
+  const run = failedRunAt === failedAt?.toISOString() ? parseJobRun(failedRun) : undefined;
   return {
     id: id ?? contentHash(message),
     queue,
@@ -93,6 +107,7 @@ export function failedJobIn(queue: string, workQueue: string, message: Message):
     body: utf8Text(message.content) ?? message.content,
     failure,
     failedAt: failedAt ?? new Date(0),
+    ...(run && { run }),
   };
 }
 

@@ -196,6 +196,7 @@ function replacementsOf(
       queue,
       id,
       failure: settlement.failure,
+      run: settlement.run,
       failedAt: new Date(),
     });
     return [{ ...copy, to: 'dead', delaySeconds: 0, level: undefined, headers: dead }];

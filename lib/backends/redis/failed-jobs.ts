@@ -4,6 +4,7 @@ import {
   type FailedJobsQuery,
   type Failure,
   invalidCursor,
+  type JobRun,
   pageOf,
   type RetryAllResult,
   type RetryOutcome,
@@ -178,7 +179,10 @@ function readRecord(queue: string, id: string, record: Buffer, largeBody: unknow
   const time = Number(at);
   const start = at.length + length.length + 2;
   const end = start + Number(length);
-  const failure = JSON.parse(record.toString('utf8', start, end)) as Failure;
+  const { run, ...failure } = JSON.parse(record.toString('utf8', start, end)) as Failure & { run?: JobRun };
   const { header, body } = readMember(record.subarray(end), largeBody);
-  return { time, job: { id, queue, header, body, failure, failedAt: new Date(time / 1_000) } };
+  return {
+    time,
+    job: { id, queue, header, body, failure, failedAt: new Date(time / 1_000), ...(run && { run }) },
+  };
 }

@@ -117,7 +117,12 @@ function settleArguments(settlement: Settlement): Argument[] {
     case 'extend':
       return ['extend', token, settlement.seconds * 1_000];
     case 'fail':
-      return ['fail', token, JSON.stringify(settlement.failure), randomBytes(16).toString('hex')];
+      return [
+        'fail',
+        token,
+        JSON.stringify({ ...settlement.failure, run: settlement.run }),
+        randomBytes(16).toString('hex'),
+      ];
     default: {
       const { attempts, deferrals, graceRounds, rank } = settlement.changes;
       const changes = [attempts, deferrals, graceRounds, rank].map((change) => change ?? '');

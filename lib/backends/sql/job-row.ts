@@ -19,6 +19,7 @@ import { utf8Text } from '../../internal/utf8.js';
 import { isTrue } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { decodeGroup, encodeGroup, GROUP_READY, GROUP_TIMED, timedMs } from './groups/group-row.js';
+import { readStoredStack } from './stored-stack.js';
 
 /** Identifies a delivery by its row and the random token that the reservation wrote there. */
 export class SqlReceipt {
@@ -209,7 +210,7 @@ export function readyCountsOf(row: SqlRow = {}): ReadyCounts {
 }
 
 export function storedFailedJobOf(row: SqlRow): StoredFailedJob {
-  const stack = row['stack'];
+  const { stack, run } = readStoredStack(row['stack']);
   return {
     id: String(row['id']),
     queue: String(row['queue']),
@@ -219,9 +220,10 @@ export function storedFailedJobOf(row: SqlRow): StoredFailedJob {
       cause: String(row['cause']) as FailureCause,
       error: String(row['error']),
       message: String(row['message']),
-      stack: typeof stack === 'string' ? stack : null,
+      stack,
     },
     failedAt: new Date(Number(row['failed_at'])),
+    ...(run && { run }),
   };
 }
 

@@ -1,4 +1,4 @@
-import { type FailureSummary, type RetryGroup, retrySummary } from '../../api/index.js';
+import { type FailureSummary, type RetryGroup, retrySummary, runFilterNotes } from '../../api/index.js';
 import { formatCount, formatJobs } from '../../internal/format.js';
 import { button } from '../actions.js';
 import {
@@ -98,7 +98,8 @@ async function errors(visit: Visit, site: Site): Promise<Content> {
   const cut = notes(
     parts
       .filter((part) => !part.isComplete)
-      .map(({ scanned }) => `This covers ${formatJobs(scanned, 'failed')}, and there are more.`),
+      .map(({ scanned }) => `This covers ${formatJobs(scanned, 'failed')}, and there are more.`)
+      .concat(runFilterNotes(filter)),
   );
   if (groups.length === 0)
     return [empty('No failed jobs were found.'), cut, attempt(visit, () => retries(visit, site))];

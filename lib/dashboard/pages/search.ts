@@ -75,9 +75,10 @@ async function exactMatches({ admin }: Site, text: string, queues: readonly stri
 }
 
 export function filterForm({ params, filterParams }: Visit): Html {
-  const { text, name, group, metadata, error, signature, cursor: _, ...kept } = params;
+  const { text, name, group, worker, version, metadata, error, signature, cursor: _, ...kept } = params;
   return markup`<details data-key="filter" ${Object.values(filterParams).some(Boolean) && 'open'}><summary>Filter</summary><form class="fields" data-keeps-scroll>${hidden(kept)}${field('Text', 'text', text)}${field('Job name', 'name', name)}
     ${field('Group', 'group', group)}${field('Metadata', 'metadata', metadata, 'key=value')}${field('Error', 'error', error)}
+    ${field('Worker', 'worker', worker)}${field('Version', 'version', version)}
     ${signature && field('Error signature', 'signature', signature)}<button>Filter</button></form></details>`;
 }
 

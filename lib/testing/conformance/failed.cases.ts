@@ -36,6 +36,21 @@ async function failNote(session: Session, text: string, options: { queue?: strin
 const SKEW_MS = 60_000;
 
 export const failedCases = [
+  failedCase(
+    'the run of a failed job is kept unchanged or not at all, and leaves its failure alone',
+    async (session) => {
+      const run = { worker: 'wörker "1"', appVersion: null, durationMs: 12 };
+      for (const stack of [null, 'Error: no\n    at handle']) {
+        const { id, handle: receipt } = await session.pushAndTake('a');
+        const failure = { cause: 'fatal', error: 'Error', message: 'no', stack } as const;
+        await session.backend.settle([{ operation: 'fail', receipt, failure, run }]);
+        const stored = await storeOf(session).findFailed(id, session.queue);
+        expectSame(stored?.failure, failure, 'the failure');
+        expectSame(stored?.run ?? run, run, 'the run');
+      }
+    },
+  ),
+
   failedCase('a failed job is kept as it was, with what went wrong and when', async (session) => {
     const before = Date.now();
     await session.settler.release(

@@ -1,7 +1,10 @@
 import { setMaxListeners } from 'node:events';
 import {
   ConnectionFailed,
+  type Failure,
   InvalidQueueArgumentException,
+  JobExpiredException,
+  type JobRun,
   type QueuedJob,
   QueueServerException,
   ServerRefused,
@@ -10,6 +13,7 @@ import {
   StaleJobHandleException,
   UnserializableJobException,
 } from '../../contract/index.js';
+import { packageVersion } from '../../internal/app-version.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { secretsOf } from '../../jobs/index.js';
 import type { FollowUps, QueueConnection, Verdict } from '../../queue/index.js';
@@ -43,11 +47,13 @@ const WITHOUT_LEASE_MS = 30_000;
 export class SettlementSender {
   readonly #connection: QueueConnection;
   readonly #log: WorkerLog;
+  readonly #ranOn: Omit<JobRun, 'durationMs'>;
   readonly #stopped = new AbortController();
 
-  constructor(connection: QueueConnection, log: WorkerLog) {
+  constructor(connection: QueueConnection, log: WorkerLog, worker: string) {
     this.#connection = connection;
     this.#log = log;
+    this.#ranOn = { worker, appVersion: connection.settings.appVersion ?? packageVersion() };
     // Every slot may be waiting for its next repeat.
     setMaxListeners(0, this.#stopped.signal);
   }
@@ -73,6 +79,8 @@ export class SettlementSender {
       const secrets = verdict.action === 'fail' ? secretsOf(definition, job.args) : undefined;
       const plain = settler.settlementOf(job, 'isResent' in verdict ? SUCCEED : verdict, secrets);
       if ('losesPlace' in verdict) Object.assign(plain, { losesPlace: true });
+      if (plain.operation === 'fail')
+        Object.assign(plain, { run: { ...this.#ranOn, durationMs: failedAfterMs(delivery, plain.failure) } });
       const mayExpire =
         delivery.expiresAt !== null && plain.operation === 'release' && verdict.action !== 'retry';
       const settlement = mayExpire ? keepingExpiry(plain, delivery, backend.capabilities) : plain;
@@ -159,4 +167,10 @@ function endFollowUps(followUps: FollowUps, result: SettlementResult): SendResul
     error instanceof UnserializableJobException || error instanceof InvalidQueueArgumentException;
   followUps.end(error, isInvalid || status === 'stale' ? 'refused' : 'unknown');
   return isInvalid ? { status: 'rejected', error } : result;
+}
+
+/** Returns null for a job that was failed without a run of its handler. */
+function failedAfterMs({ durationMs }: Leased, { cause, error }: Failure): number | null {
+  const hasRun = (cause === 'exhausted' || cause === 'fatal') && error !== JobExpiredException.name;
+  return hasRun ? Math.round(durationMs) : null;
 }

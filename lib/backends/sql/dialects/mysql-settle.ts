@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import type { FailedJobsRetention, FailSettlement } from '../../../contract/index.js';
 import type { SqlSession } from '../executor/sql-executor.js';
 import { extensionMsOf, printable, returnOf } from '../job-row.js';
+import { storedStackOf } from '../stored-stack.js';
 import type { MysqlServer, Packing } from './mysql-server.js';
 import { type FencedSettlement, groupsOf } from './sql-dialect.js';
 import { all, run, type Statement } from './statement.js';
@@ -62,14 +63,16 @@ export function sortedSeqs(entries: readonly FencedSettlement[]): number[] {
 
 type FailureRow = ReturnType<typeof failureRowOf>;
 
-function failureRowOf({ settlement: { failure }, receipt }: FencedSettlement<FailSettlement>) {
+function failureRowOf({ settlement, receipt }: FencedSettlement<FailSettlement>) {
+  const { failure } = settlement;
+  const stack = storedStackOf(settlement);
   return {
     seq: receipt.seq,
     freshId: randomBytes(16).toString('hex'),
     cause: failure.cause,
     error: printable(failure.error),
     message: printable(failure.message),
-    stack: failure.stack === null ? null : printable(failure.stack),
+    stack: stack === null ? null : printable(stack),
   };
 }
 

@@ -13,6 +13,7 @@ import {
   returnOf,
 } from '../job-row.js';
 import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
+import { storedStackOf } from '../stored-stack.js';
 import type { TableNames } from '../tables.js';
 import { classifyPostgresql } from './driver-errors.js';
 import { oldSnapshotFindings, publicGrantFindings } from './findings.js';
@@ -203,11 +204,11 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     const { removals, failures, returns, extensions } = groupsOf(entries, this.retention);
     const text = (value: string | null): string | null =>
       value === null ? null : printable(value, this.asciiOnly);
-    const failureRows = failures.map(({ settlement: { failure } }) => ({
-      cause: failure.cause,
-      error: text(failure.error),
-      message: text(failure.message),
-      stack: text(failure.stack),
+    const failureRows = failures.map(({ settlement }) => ({
+      cause: settlement.failure.cause,
+      error: text(settlement.failure.error),
+      message: text(settlement.failure.message),
+      stack: text(storedStackOf(settlement)),
     }));
     const operations = (
       [

@@ -18,6 +18,7 @@ import {
   returnOf,
 } from '../job-row.js';
 import { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
+import { storedStackOf } from '../stored-stack.js';
 import type { TableNames } from '../tables.js';
 import { classifySqlite } from './driver-errors.js';
 import { probeOf } from './probe.js';
@@ -137,7 +138,12 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
       case 'fail':
         if (retentionOf(this.retention, queue) === null) return run(session, sql.remove, { seq, token });
         return session.atomically(async () => {
-          await run(session, sql.fail, { ...settlement.failure, seq, token });
+          await run(session, sql.fail, {
+            ...settlement.failure,
+            stack: storedStackOf(settlement),
+            seq,
+            token,
+          });
           return run(session, sql.remove, { seq, token });
         });
       case 'ack':
