@@ -129,6 +129,8 @@ export type {
   JobOutcomeEvent,
 } from './features/tracking/index.js';
 export type {
+  Breakdown,
+  BreakdownRow,
   MetricsOptions,
   MetricsPoint,
   ErrorSample,
@@ -136,6 +138,7 @@ export type {
   Percentiles,
   QueueMetrics,
   RunningJobInfo,
+  RunTotals,
   WorkerInfo,
 } from './features/monitoring/index.js';
 export type { FoundJob } from './features/keys/index.js';

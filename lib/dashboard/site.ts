@@ -98,10 +98,13 @@ export class Site {
     return this.cached('rows', read, { allowsStale });
   }
 
-  /** The history of one queue, or else of all. */
+  /** The history of one queue with its breakdown, or else of all. */
   histories(sinceSeconds: number, queue?: string): Promise<QueueMetrics[]> {
-    const read = async (): Promise<QueueMetrics[]> =>
-      this.connection.feature(Monitoring).histories(queue ? [queue] : await this.names(), sinceSeconds);
+    const read = async (): Promise<QueueMetrics[]> => {
+      const monitoring = this.connection.feature(Monitoring);
+      const all = await monitoring.histories(queue ? [queue] : await this.names(), sinceSeconds);
+      return queue ? Promise.all(all.map((each) => monitoring.withBreakdown(each))) : all;
+    };
     return this.cached(['history', sinceSeconds, queue], read, {
       freshMs: sinceSeconds > 3_600 ? SLOW_FRESH_MS : FRESH_MS,
     });

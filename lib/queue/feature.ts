@@ -108,7 +108,10 @@ export interface Feature {
    * the task.
    */
   periodicTask?(signal: AbortSignal): Promise<number | null>;
-  /** Called when the jobs of a stopping worker or of `processNext()` have ended, to finish what they left. It must not reject. */
+  /**
+   * Called when the jobs of a stopping worker or of `processNext()` have ended, to finish what they left. It must not reject.
+   * A forced stop may call it again, and waits for only a second.
+   */
   beforeStop?(): Awaitable<void>;
   /**
    * Called once in every worker that has connected. The signal aborts when the worker stops fetching, and a graceful stop
@@ -194,6 +197,14 @@ export interface HeldDelivery {
   readonly lease: { readonly endsAt: number } | null;
   /** The deliveries of one chunk share this object, and their slot. */
   readonly chunk?: object | null;
+  /** It has a slot, and its handler is yet to be called. */
+  readonly isStarting: boolean;
+  /** Its handler has ended, and it waits for its settlement or its listeners. */
+  readonly isEnding: boolean;
+  /** Why the worker has asked the handler to end, if that is not the job's fault. */
+  readonly interruption: 'forced-stop' | 'lease-lost' | null;
+  /** The `performance.now()` time from which `durationMs` counts. */
+  readonly startedAt: number;
   /** The time since the worker received the job. */
   readonly durationMs: number;
   /** Aborts on a timeout, a lost lease, a forced stop or `abort()`. */
@@ -231,6 +242,9 @@ export const RETRIED_STEPS = new DeliveryData<unknown[]>();
 
 /** When a delivery last reported progress, began a step or stored a checkpoint. */
 export const PROGRESS_AT = new DeliveryData<number>();
+
+/** The longest time for which the event loop was blocked during a delivery, if that put its lease at risk. */
+export const LOOP_BLOCKED_MS = new DeliveryData<number>();
 
 /** What the worker does with a delivery. `error` is the reason, usually what the job threw. */
 export type Verdict =

@@ -414,15 +414,15 @@ export class QueueWorker {
 
   async #idle(): Promise<void> {
     await this.#slots.empty(() => this.#chunks.hasReady);
-    await this.#requeuesEnded();
-    await this.#finishFeatures();
+    await this.#finish();
   }
 
   /** A job may still be waiting for a child. */
-  async #requeuesEnded(): Promise<void> {
+  async #finish(): Promise<void> {
     this.#waiting?.close('requeue');
     await this.#waiting?.requeuesEnded();
     await this.#background.ended();
+    await this.#finishFeatures();
   }
 
   async #finishFeatures(): Promise<void> {
@@ -445,7 +445,7 @@ export class QueueWorker {
       this.#slots.all().every((each) => each.state === 'abandoned' || each.hasFreedSlot)
     ) {
       this.#stopping.abort();
-      void this.#requeueArrivals(() => this.#requeuesEnded()).then(() => {
+      void this.#requeueArrivals(() => this.#finish()).then(() => {
         this.#endEarly(this.#failure ?? { exitCode: 1, reason: `all slots ${ABANDONED}` });
       });
     } else if (areAllAbandoned || queue !== undefined) {
@@ -472,7 +472,10 @@ export class QueueWorker {
     await this.#requeueArrivals(() => this.#idle());
     const left = this.#slots.all();
     const requeues = left.map((delivery) => this.#requeue(delivery, FORCED_TO_STOP));
-    await endsWithin(FORCED_STOP_WAIT_MS, Promise.all(requeues));
+    const finishing = Promise.all(requeues).then(() =>
+      left.length > 0 ? this.#finishFeatures() : undefined,
+    );
+    await endsWithin(FORCED_STOP_WAIT_MS, finishing);
     const ignored = left.length === 0 ? '' : `, and ${left.length} of its handlers ignored the abort signal`;
     this.#endEarly(this.#failure ?? { exitCode: 1, reason: `it was forced to stop${ignored}` });
   }

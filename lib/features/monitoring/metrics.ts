@@ -1,14 +1,16 @@
 // The history of a queue: its stored form, and how it is added up. Nothing here does I/O.
+import type { Breakdown, StoredBreakdown } from './breakdown.js';
 
 export const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
-export const METRICS_KEPT_MS = 7 * 24 * HOUR_MS;
+export const DAY_MS = 24 * HOUR_MS;
+export const METRICS_KEPT_MS = 7 * DAY_MS;
 /** The last ten minutes are also kept in slices of ten seconds. */
 export const RECENT_MS = 10 * MINUTE_MS;
 export const SLICE_MS = 10_000;
 
 const MAX_JOB_NAMES = 100;
-const MAX_MERGE_MARKS = 2_000;
+export const MAX_MERGE_MARKS = 2_000;
 const MAX_ERRORS = 20;
 const OTHER_JOBS = '(other jobs)';
 /** A percentile is then within 12 % of the exact value. */
@@ -72,6 +74,17 @@ export interface QueueMetrics {
   readonly jobs: readonly (Readonly<OutcomeCounts> & { readonly name: string })[];
   /** Up to 20 different errors, newest first. It is always set, and optional only for test doubles. */
   readonly errors?: readonly ErrorSample[];
+  /** It covers whole periods, of up to a day if they are old, so it can be larger than `total`. `metrics()` always sets it. */
+  readonly breakdown?: Breakdown;
+}
+
+/** A run that a forced stop has ended, or that has lost its lease. */
+export interface InterruptedRun extends Pick<ErrorSample, 'id' | 'name' | 'at'> {
+  readonly reason: 'forced-stop' | 'lease-lost';
+  readonly runMs: number;
+  readonly leaseSeconds: number | null;
+  /** Set if the event loop was blocked for a third of the lease. */
+  readonly blockedMs?: number | undefined;
 }
 
 /** Counts by bin. Empty bins are left out. */
@@ -112,7 +125,10 @@ export interface Tally {
   readonly at: number;
   readonly serial: number;
   readonly bucket: Bucket;
-  readonly jobs: Iterable<[string, OutcomeCounts]>;
+  readonly jobs: readonly [string, OutcomeCounts][];
+  /** It is absent if only the depth was measured, and in the reports of 0.4.0. */
+  readonly breakdown?: StoredBreakdown;
+  readonly interrupted?: readonly InterruptedRun[];
 }
 
 /** What one worker has yet to add to the shared records. */

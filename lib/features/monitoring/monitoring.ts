@@ -6,6 +6,8 @@ import { randomText } from '../../internal/random.js';
 import { type Feature, inParts, type QueueConnection } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import { errorFields, type WorkerContext, type WorkerFeature } from '../../worker/index.js';
+import { type Activity, activityOf, type ActivityRecord, mergedActivity, periodsSince } from './activity.js';
+import { sumOfBreakdowns } from './breakdown.js';
 import {
   type ErrorSample,
   HOUR_MS,
@@ -71,6 +73,7 @@ export class Monitoring implements WorkerFeature {
   readonly #workers: Records<WorkerRecord>;
   readonly #hours: Records<HourRecord>;
   readonly #recent: Records<RecentRecord>;
+  readonly #activity: Records<ActivityRecord>;
   /** The histories of many queues share one read of the workers. */
   #shared: { readonly fleet: Promise<Fleet>; readonly until: number } | null = null;
   /** When workers watched each queue. Backends forget empty queues, and brokers list none. */
@@ -95,6 +98,12 @@ export class Monitoring implements WorkerFeature {
       schema: v.object({ slices: v.object({}), merged: list, errors: list }),
       storage,
     });
+    this.#activity = new Records(client, {
+      kind,
+      prefix: 'activity:',
+      schema: v.object({ periods: list, merged: list, interrupted: list }),
+      storage,
+    });
     this.#queues = new Records(client, {
       kind,
       schema: v.array(v.tuple([NAME, v.number(), v.number()])),
@@ -110,7 +119,11 @@ export class Monitoring implements WorkerFeature {
     const { monitoring, appVersion } = this.#connection.settings;
     if (!monitoring) return {};
     const id = randomText(6, 'hex');
-    const recorder = new Recorder(this.#connection, this.#hours, this.#recent, id);
+    const recorder = new Recorder(
+      this.#connection,
+      { hours: this.#hours, recent: this.#recent, activity: this.#activity },
+      { id, name: worker.options.name, version: appVersion },
+    );
     const heartbeat = new Heartbeat(this.#workers, id, worker, recorder, appVersion);
     let warnedAt = -Infinity;
     const warn = (error: unknown): void => {
@@ -138,7 +151,7 @@ export class Monitoring implements WorkerFeature {
       mergeAt = performance.now() + MINUTE_MS * (0.8 + Math.random() * 0.15);
     };
     return {
-      afterRun: (delivery) => recorder.measure(delivery),
+      afterRun: (delivery, verdict) => recorder.measure(delivery, verdict),
       afterSettle: (delivery, verdict) => recorder.count(delivery, verdict),
       async periodicTask() {
         // A slow count must not delay the heartbeat.
@@ -206,19 +219,35 @@ export class Monitoring implements WorkerFeature {
       METRICS_OPTIONS,
       options,
     );
-    return (await this.#historyReader(wholeMinutes(sinceSeconds * 1_000), wholeMinutes(stepSeconds * 1_000)))(
-      queue,
+    const read = await this.#historyReader(
+      wholeMinutes(sinceSeconds * 1_000),
+      wholeMinutes(stepSeconds * 1_000),
     );
+    return this.withBreakdown(await read(queue));
+  }
+
+  async withBreakdown(metrics: QueueMetrics): Promise<QueueMetrics> {
+    const { periods } = await this.activity(metrics.queue);
+    return { ...metrics, breakdown: sumOfBreakdowns(periodsSince(periods, Number(metrics.total.from))) };
+  }
+
+  async activity(queue: string): Promise<Activity> {
+    const unmerged = await this.#unmergedOf(queue);
+    return activityOf(mergedActivity((await this.#activity.read(queue)).value, unmerged, Date.now()));
+  }
+
+  async #unmergedOf(queue: string): Promise<Unmerged[]> {
+    return (await this.#sharedFleet()).unmerged.map((each) => unmergedOf(queue, each));
   }
 
   /** Returns the `errors` of `metrics()` without reading the history. */
   async errors(queue: string, sinceSeconds: number): Promise<ErrorSample[]> {
-    const unmerged = (await this.#sharedFleet()).unmerged.map((each) => unmergedOf(queue, each));
+    const unmerged = await this.#unmergedOf(queue);
     const { errors } = mergedRecent((await this.#recent.read(queue)).value, unmerged, Date.now());
     return errors.filter(({ at }) => at >= Date.now() - sinceSeconds * 1_000);
   }
 
-  /** The history of several queues in 60 periods. */
+  /** The history of several queues in 60 periods, without their breakdowns. */
   async histories(queues: readonly string[], sinceSeconds = 3_600): Promise<QueueMetrics[]> {
     const read = await this.#historyReader(sinceSeconds * 1_000, (sinceSeconds * 1_000) / 60);
     const all: QueueMetrics[] = [];
@@ -258,7 +287,7 @@ export class Monitoring implements WorkerFeature {
     parseArgument('clearMetrics(): queue', NAME, queue);
     const { workers, unmerged } = await this.fleet();
     // Without the marks of its merges, the counts in a worker's report would look new.
-    const keepsMarks = (stored: HourRecord | RecentRecord): boolean =>
+    const keepsMarks = (stored: HourRecord | RecentRecord | ActivityRecord): boolean =>
       stored.merged.some(([id]) => unmerged.some(({ worker }) => worker === id));
     await forEachHour(Date.now() - METRICS_KEPT_MS - HOUR_MS, (hour) =>
       this.#hours.update(hourIdOf(queue, hour), (stored) =>
@@ -267,6 +296,9 @@ export class Monitoring implements WorkerFeature {
     );
     await this.#recent.update(queue, (stored) =>
       stored && keepsMarks(stored) ? { ...stored, slices: {}, errors: [] } : null,
+    );
+    await this.#activity.update(queue, (stored) =>
+      stored && keepsMarks(stored) ? { ...stored, periods: [], interrupted: [] } : null,
     );
     const isWatched = workers.some(({ queues }) => queues.some(({ name }) => name === queue));
     await this.#queues.update(QUEUES, (stored) => {

@@ -1,20 +1,26 @@
 import { countReady, DeferJobException } from '../../contract/index.js';
 import { formatErrorLine } from '../../internal/format.js';
-import { secretsOf } from '../../jobs/index.js';
+import { hasSensitiveArgs, secretsOf } from '../../jobs/index.js';
 import {
+  DeliveryData,
   type HeldDelivery,
+  LOOP_BLOCKED_MS,
   type QueueConnection,
+  redactor,
   RETRIED_STEPS,
   storable,
   summaryOf,
   type Verdict,
 } from '../../queue/index.js';
 import type { Records } from '../../state/index.js';
+import { type ActivityRecord, mergedActivity } from './activity.js';
+import { encodeBreakdown, RowCounter } from './breakdown.js';
 import {
   emptyBucket,
   type ErrorSample,
   hourOf,
   type HourRecord,
+  type InterruptedRun,
   type JobTotals,
   latestErrors,
   mergedHour,
@@ -35,8 +41,30 @@ const MAX_UNMERGED = 30_000;
 const MAX_REPORTED = 100;
 /** Redacting an error is slow, so only the first few of a job name in each slice are sampled. */
 const SAMPLES_PER_SLICE = 3;
+const INTERRUPTED_PER_SLICE = 20;
 
-type OpenTally = Tally & { readonly jobs: JobTotals };
+const SHOWN_GROUP = new DeliveryData<string>();
+
+/** The shared records of each queue. */
+export interface HistoryRecords {
+  readonly hours: Records<HourRecord>;
+  readonly recent: Records<RecentRecord>;
+  readonly activity: Records<ActivityRecord>;
+}
+
+/** The worker that counts. */
+interface Identity {
+  readonly id: string;
+  readonly name: string;
+  readonly version: string | null;
+}
+
+interface OpenTally extends Pick<Tally, 'queue' | 'at' | 'serial' | 'bucket'> {
+  readonly jobs: JobTotals;
+  readonly names: RowCounter;
+  readonly groups: RowCounter;
+  readonly interrupted: InterruptedRun[];
+}
 
 export function hourIdOf(queue: string, hour: number): string {
   return `${queue}:${hour}`;
@@ -46,7 +74,7 @@ export function hourIdOf(queue: string, hour: number): string {
 export class Recorder {
   /** A delivery has ended since the last `report()`. */
   hasNews = false;
-  /** By queue. A tally leaves this map before it is sent, and never changes after that. */
+  /** By queue. A tally moves to `#unmerged` before it is merged, and never changes after that. */
   readonly #open = new Map<string, OpenTally>();
   #unmerged: Tally[] = [];
   #errors: ErrorSample[] = [];
@@ -59,19 +87,34 @@ export class Recorder {
 
   constructor(
     private readonly connection: QueueConnection,
-    private readonly hours: Records<HourRecord>,
-    private readonly recent: Records<RecentRecord>,
-    private readonly worker: string,
+    private readonly records: HistoryRecords,
+    private readonly worker: Identity,
   ) {}
 
   /** Call it when the handler has ended. */
-  measure({ job, instance, durationMs, isRepeating }: HeldDelivery): undefined {
+  measure(delivery: HeldDelivery, verdict: Verdict): undefined {
+    const { job, instance, durationMs, isRepeating } = delivery;
     const now = Date.now();
     this.#sliceAt = now - (now % SLICE_MS);
     if (instance === null || isRepeating) return;
     const { header, body } = job;
-    const { bucket } = this.#tally(job.queue);
+    const { bucket, names, groups, interrupted } = this.#tally(job.queue);
     observe(bucket.run, durationMs);
+    addRun(names, job.class, durationMs);
+    if (body.group !== undefined) addRun(groups, shownGroup(delivery, body.group), durationMs);
+    const reason = interruptionOf(delivery, verdict, durationMs);
+    if (reason !== null && interrupted.length < INTERRUPTED_PER_SLICE) {
+      this.hasNews = true;
+      interrupted.push({
+        id: job.id,
+        name: storable(job.class, 200),
+        at: now,
+        reason,
+        runMs: Math.round(durationMs),
+        leaseSeconds: job.leaseSeconds,
+        blockedMs: LOOP_BLOCKED_MS.get(delivery),
+      });
+    }
     // An operator's retry resets the attempts, but not the serial. A lease and a new due time each count as a transition.
     if (header.attempts > 0 || header.deferrals > 0 || header.serial > (job.leaseSeconds === null ? 0 : 2))
       return;
@@ -93,14 +136,20 @@ export class Recorder {
       this.#add(delivery, null, verdict.error);
   }
 
-  #add({ job, definition }: HeldDelivery, outcome: keyof OutcomeCounts | null, thrown?: unknown): void {
-    const { bucket, jobs } = this.#tally(job.queue);
+  #add(delivery: HeldDelivery, outcome: keyof OutcomeCounts | null, thrown?: unknown): void {
+    const { job, definition } = delivery;
+    const { bucket, jobs, names, groups } = this.#tally(job.queue);
     const counts = totalsOf(jobs, job.class);
     const deferrals =
       thrown instanceof DeferJobException ? (bucket.deferred = (bucket.deferred ?? 0) + 1) : null;
     if (outcome !== null && deferrals === null) {
       bucket[outcome] += 1;
       counts[outcome] += 1;
+    }
+    const field = deferrals === null ? outcome : 'deferred';
+    if (field !== null && field !== 'cancelled') {
+      names.rowOf(job.class)[field] += 1;
+      if (job.body.group !== undefined) groups.rowOf(shownGroup(delivery, job.body.group))[field] += 1;
     }
     if (thrown === undefined || (deferrals ?? counts.failed + counts.retried) > SAMPLES_PER_SLICE) return;
     const { name, message } = summaryOf(thrown, secretsOf(definition, job.args));
@@ -119,8 +168,9 @@ export class Recorder {
   /** For the worker's record, from which readers have the counts long before the next merge. */
   report(): Unmerged {
     this.hasNews = false;
-    const tallies = this.#unmerged.slice(0, MAX_REPORTED).map((each) => ({ ...each, jobs: [...each.jobs] }));
-    return { worker: this.worker, tallies, errors: this.#errors };
+    const open = [...this.#open.values()].slice(0, MAX_REPORTED).map((each) => this.#tallyOf(each));
+    const tallies = [...this.#unmerged, ...open].slice(0, MAX_REPORTED);
+    return { worker: this.worker.id, tallies, errors: this.#errors };
   }
 
   /**
@@ -148,7 +198,7 @@ export class Recorder {
   /** Counting a long queue is slow on SQL, so its turn is taken first. Otherwise a whole fleet would count it at once. */
   async #takesTurn(queue: string, minute: number, marksTurn: boolean): Promise<boolean> {
     let isFree = false;
-    await this.hours.update(hourIdOf(queue, Math.floor(minute / 60)), (stored) => {
+    await this.records.hours.update(hourIdOf(queue, Math.floor(minute / 60)), (stored) => {
       isFree = stored?.sampled !== minute && stored?.minutes[minute % 60]?.depth === undefined;
       return isFree && marksTurn
         ? { minutes: {}, jobs: [], merged: [], ...stored, sampled: minute }
@@ -159,16 +209,19 @@ export class Recorder {
 
   /** Counts that could not be merged stay for the next call. Calls may overlap. */
   async merge(): Promise<void> {
-    this.#open.clear();
-    const all = { worker: this.worker, tallies: this.#unmerged, errors: this.#errors };
+    for (const open of this.#open.values()) this.#close(open);
+    const { records } = this;
+    const all = { worker: this.worker.id, tallies: this.#unmerged, errors: this.#errors };
     const mergeQueue = async (queue: string): Promise<void> => {
       const own = unmergedOf(queue, all);
       const hours = [...new Set(own.tallies.map(({ at }) => hourOf(at)))];
       await Promise.all([
         ...hours.map((hour) =>
-          this.hours.update(hourIdOf(queue, hour), (stored) => mergedHour(stored, hour, [own])),
+          records.hours.update(hourIdOf(queue, hour), (stored) => mergedHour(stored, hour, [own])),
         ),
-        this.recent.update(queue, (stored) => mergedRecent(stored, [own], Date.now())),
+        records.recent.update(queue, (stored) => mergedRecent(stored, [own], Date.now())),
+        own.tallies.some(({ breakdown }) => breakdown) &&
+          records.activity.update(queue, (stored) => mergedActivity(stored, [own], Date.now())),
       ]);
       const sent = new Set([...own.tallies, ...own.errors]);
       this.#unmerged = this.#unmerged.filter((each) => !sent.has(each));
@@ -180,17 +233,68 @@ export class Recorder {
   #tally(queue: string): OpenTally {
     const open = this.#open.get(queue);
     if (open?.at === this.#sliceAt) return open;
+    if (open !== undefined) this.#close(open);
     const tally: OpenTally = {
       queue,
       at: this.#sliceAt,
       serial: (this.#serial += 1),
       bucket: emptyBucket(),
       jobs: new Map(),
+      names: new RowCounter(),
+      groups: new RowCounter(),
+      interrupted: [],
     };
     this.#open.set(queue, tally);
-    if (this.#unmerged.push(tally) > MAX_UNMERGED) this.#unmerged.shift();
     return tally;
   }
+
+  #close(open: OpenTally): void {
+    this.#open.delete(open.queue);
+    if (this.#unmerged.push(this.#tallyOf(open)) > MAX_UNMERGED) this.#unmerged.shift();
+  }
+
+  #tallyOf({ jobs, names, groups, interrupted, ...counts }: OpenTally): Tally {
+    const tally = { ...counts, jobs: [...jobs] };
+    const { total } = names;
+    if (!Object.values(total).some(Boolean)) return tally;
+    const { name, version } = this.worker;
+    const breakdown = encodeBreakdown({
+      total,
+      name: names.largest(),
+      group: groups.largest(),
+      worker: [{ value: storable(name, 200), ...total }],
+      version: version === null ? [] : [{ value: storable(version, 200), ...total }],
+    });
+    return { ...tally, breakdown, ...(interrupted.length > 0 && { interrupted }) };
+  }
+}
+
+function addRun(counter: RowCounter, value: string, ms: number): void {
+  const row = counter.rowOf(value);
+  row.runs += 1;
+  row.runMs += ms;
+}
+
+/** The history outlives a job's arguments, so a reader could no longer tell a sensitive one in the group. */
+function shownGroup(delivery: HeldDelivery, group: string): string {
+  const { definition, job } = delivery;
+  if (definition !== null && !hasSensitiveArgs(definition)) return group;
+  let shown = SHOWN_GROUP.get(delivery);
+  if (shown === undefined)
+    SHOWN_GROUP.set(delivery, (shown = redactor(secretsOf(definition, job.args))(group)));
+  return shown;
+}
+
+function interruptionOf(
+  delivery: HeldDelivery,
+  { action }: Verdict,
+  runMs: number,
+): InterruptedRun['reason'] | null {
+  const { interruption, lease, startedAt, isCompleted } = delivery;
+  if (isCompleted) return null;
+  if (interruption === 'forced-stop') return action === 'requeue' ? interruption : null;
+  // A handler that has blocked the event loop ends before its worker can notice the loss.
+  return lease !== null && lease.endsAt < startedAt + runMs ? 'lease-lost' : interruption;
 }
 
 export function unmergedOf(queue: string, { worker, tallies, errors }: Unmerged): Unmerged {

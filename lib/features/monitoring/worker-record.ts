@@ -30,6 +30,8 @@ export interface RunningJobInfo {
   readonly timeoutSeconds?: number | undefined;
   /** When it last reported progress, began a step or stored a checkpoint, in milliseconds since 1970. */
   readonly progressAt?: number | undefined;
+  /** Set if its handler has not been called yet, or has ended. It then waits for a server, a middleware or a listener. */
+  readonly isOutsideHandler?: true | undefined;
 }
 
 /**
@@ -163,7 +165,7 @@ export class Heartbeat {
     const slotsOf = (all: readonly HeldDelivery[]): number =>
       new Set(all.map((each) => each.chunk ?? each)).size;
     const progressTimes = deliveries.map((each) => PROGRESS_AT.get(each));
-    const jobs = deliveries.map(({ job, durationMs, definition }, index) => ({
+    const jobs = deliveries.map(({ job, durationMs, definition, isStarting, isEnding }, index) => ({
       id: job.id,
       name: storable(job.class, 200),
       queue: job.queue,
@@ -171,6 +173,7 @@ export class Heartbeat {
       startedAt: Math.round(Date.now() - durationMs),
       timeoutSeconds: definition?.timeoutSeconds ?? undefined,
       progressAt: progressTimes[index],
+      isOutsideHandler: isStarting || isEnding || undefined,
     }));
     const names = registry.names();
     return {

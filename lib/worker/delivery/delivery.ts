@@ -265,7 +265,7 @@ export class Delivery implements HeldDelivery {
   verdictOn(error: unknown): Verdict | Promise<Verdict> {
     const { connection, options } = this.#context;
     return verdictOnError(this, error, {
-      interruption: this.timeout === null ? this.#abort.interruption : null,
+      interruption: this.interruption,
       capabilities: connection.backend.capabilities,
       schemaGraceSeconds: options.schemaGraceSeconds,
       onForcedStop: (listener) => (this.isForcedToStop ? listener() : (this.#abort.onStop = listener)),
@@ -356,10 +356,17 @@ export class Delivery implements HeldDelivery {
     return this.timeout === null && (error === this.abortReason || error === this.#completion?.refusal);
   }
 
-  /** It has a slot, and its handler is yet to be called. */
   get isStarting(): boolean {
     if (this.#state !== 'running') return this.#state === 'reserved';
     return this.instance === null || this.chunk?.isWaiting(this) === true;
+  }
+
+  get isEnding(): boolean {
+    return this.#state === 'settling' || this.#state === 'settled';
+  }
+
+  get interruption(): HeldDelivery['interruption'] {
+    return this.timeout === null ? this.#abort.interruption : null;
   }
 
   get isForcedToStop(): boolean {

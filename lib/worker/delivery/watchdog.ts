@@ -1,5 +1,6 @@
 import { inCleanContext } from '../../internal/clean-context.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
+import { LOOP_BLOCKED_MS } from '../../queue/index.js';
 import type { WorkerLog } from '../report/log.js';
 import type { Delivery } from './delivery.js';
 
@@ -19,7 +20,6 @@ const FAKED_EARLY_MS = 50;
 export class Watchdog {
   readonly #deliveries: () => readonly Delivery[];
   readonly #log: WorkerLog;
-  readonly #warnedOfLag = new WeakSet<Delivery>();
   readonly #warnedOfLongRun = new WeakSet<Delivery>();
   #timer: NodeJS.Timeout | undefined;
   #dueAt = Infinity;
@@ -38,8 +38,9 @@ export class Watchdog {
   checkLag(delivery: Delivery, lagMs = performance.now() - this.#dueAt): void {
     const { lease, job } = delivery;
     if (lease === null || lagMs <= lease.lengthMs * LAG_LIMIT) return;
-    if (delivery.state === 'abandoned' || this.#warnedOfLag.has(delivery)) return;
-    this.#warnedOfLag.add(delivery);
+    const earlierMs = LOOP_BLOCKED_MS.get(delivery);
+    LOOP_BLOCKED_MS.set(delivery, Math.max(Math.round(lagMs), earlierMs ?? 0));
+    if (delivery.state === 'abandoned' || earlierMs !== undefined) return;
     this.#log.job('warn', 'job.loop-blocked', job, delivery.durationMs, {
       lagMs: Math.round(lagMs),
       leaseSeconds: job.leaseSeconds,

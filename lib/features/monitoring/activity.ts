@@ -1,0 +1,111 @@
+// The record of a queue's breakdowns over the last week. Its periods are joined as they age, so its size is bounded.
+// It is separate from the other history, which workers of 0.4.0 rewrite. Nothing here does I/O.
+import {
+  type Breakdown,
+  decodeBreakdown,
+  encodeBreakdown,
+  type StoredBreakdown,
+  sumOfBreakdowns,
+} from './breakdown.js';
+import {
+  DAY_MS,
+  HOUR_MS,
+  type InterruptedRun,
+  MAX_MERGE_MARKS,
+  METRICS_KEPT_MS,
+  MINUTE_MS,
+  RECENT_MS,
+  type RecentRecord,
+  SLICE_MS,
+  type Unmerged,
+} from './metrics.js';
+
+/** How long a period may be once it has reached an age. That gives at most 41 periods. */
+const LENGTHS = [
+  { ageMs: DAY_MS, lengthMs: DAY_MS },
+  { ageMs: HOUR_MS, lengthMs: 6 * HOUR_MS },
+  { ageMs: RECENT_MS, lengthMs: RECENT_MS },
+  { ageMs: 2 * MINUTE_MS, lengthMs: MINUTE_MS },
+];
+const MAX_INTERRUPTED = 100;
+/** A mark must outlive the record of a killed worker, which can list counts that were merged. */
+const MARK_KEPT_MS = 2 * HOUR_MS;
+
+/** In milliseconds since 1970. */
+interface Span {
+  readonly from: number;
+  readonly to: number;
+}
+
+export type Period = Breakdown & Span;
+type StoredPeriod = StoredBreakdown & Span;
+
+/** Both lists are oldest first. There is no period for a time without runs. */
+export interface Activity {
+  readonly periods: readonly Period[];
+  readonly interrupted: readonly InterruptedRun[];
+}
+
+export interface ActivityRecord extends Pick<Activity, 'interrupted'>, Pick<RecentRecord, 'merged'> {
+  readonly periods: readonly StoredPeriod[];
+}
+
+/** Adds the tallies of one queue, unless the record has them. */
+export function mergedActivity(
+  stored: ActivityRecord | null,
+  all: readonly Unmerged[],
+  now: number,
+): ActivityRecord {
+  const periods = [...(stored?.periods ?? [])];
+  const interrupted = [...(stored?.interrupted ?? [])];
+  const marks = new Map(stored?.merged.map((mark) => [mark[0], mark]));
+  for (const { worker, tallies } of all)
+    for (const tally of tallies) {
+      if (!tally.breakdown || tally.serial <= (marks.get(worker)?.[1] ?? 0)) continue;
+      // The mark moves to the end, so that the oldest ones are dropped.
+      marks.delete(worker);
+      marks.set(worker, [worker, tally.serial, now]);
+      periods.push({ ...tally.breakdown, from: tally.at, to: tally.at + SLICE_MS });
+      interrupted.push(...(tally.interrupted ?? []));
+    }
+  return {
+    periods: joinedByAge(periodsSince(periods, now - METRICS_KEPT_MS), now),
+    interrupted: interrupted
+      .filter(({ at }) => at > now - DAY_MS)
+      .sort((a, b) => a.at - b.at)
+      .slice(-MAX_INTERRUPTED),
+    merged: [...marks.values()].filter(([, , at]) => at > now - MARK_KEPT_MS).slice(-MAX_MERGE_MARKS),
+  };
+}
+
+function joinedByAge(periods: readonly StoredPeriod[], now: number): StoredPeriod[] {
+  const sets = new Map<string, StoredPeriod[]>();
+  for (const period of periods.toSorted((a, b) => a.from - b.from)) {
+    const lengthMs = LENGTHS.find(({ ageMs }) => now - period.to >= ageMs)?.lengthMs ?? SLICE_MS;
+    const key = `${lengthMs}:${Math.floor(period.from / lengthMs)}`;
+    const set = sets.get(key) ?? [];
+    set.push(period);
+    sets.set(key, set);
+  }
+  return [...sets.values()].flatMap((set) => {
+    if (set.length === 1) return set;
+    return { ...encodeBreakdown(sumOfBreakdowns(set.map(decodeBreakdown))), ...spanOf(set) };
+  });
+}
+
+function spanOf(spans: readonly Span[]): Span {
+  return { from: Math.min(...spans.map(({ from }) => from)), to: Math.max(...spans.map(({ to }) => to)) };
+}
+
+export function activityOf({ periods, interrupted }: ActivityRecord): Activity {
+  return { periods: periods.map((each) => ({ ...each, ...decodeBreakdown(each) })), interrupted };
+}
+
+/** The first of them may begin before `time`. */
+export function periodsSince<Each extends Span>(periods: readonly Each[], time: number): Each[] {
+  return periods.filter(({ to }) => to > time);
+}
+
+export function sumOfPeriods(periods: readonly Period[]): Period {
+  return { ...sumOfBreakdowns(periods), ...spanOf(periods) };
+}
