@@ -95,6 +95,7 @@ export async function reportWorkers({ queue: { connection } }, queues, count = 2
         class: 'bench.order',
         queue: queues[slot % queues.length],
         attempts: 1,
+        body: {},
       },
       durationMs: 1_000 * slot,
     }));

@@ -1,4 +1,5 @@
 import type { FindingAction, FindingActionName, HealthFinding } from '../api/index.js';
+import { REDACTED } from '../jobs/index.js';
 import { button } from './actions.js';
 import { link, prose } from './components.js';
 import { errorPreview } from './errors.js';
@@ -23,16 +24,22 @@ const LABELS: Readonly<Record<FindingActionName, string>> = {
 const sentence = (text: string): Content => [prose(text), !text.endsWith('.') && '.'];
 
 export function describeFinding(visit: Visit, site: Site, finding: HealthFinding): Content {
-  const { topic, message, link: target, example, cause } = finding;
+  const { topic, link: target, example, cause } = finding;
   const params = Object.fromEntries(new URLSearchParams(target?.query));
   // An outbox is on another connection, which this dashboard may not show.
   const home = cause === 'outbox' ? visit.sites.find(({ name }) => name === params['connection']) : site;
   const subject = target && home ? link({ ...params, connection: home.name }, topic) : topic;
   return [
-    markup`${visit.sites.length > 1 ? `On ${site.name}, the` : 'The'} ${subject}${cause === 'schedule-timing' && ':'} ${sentence(message)}`,
+    markup`${visit.sites.length > 1 ? `On ${site.name}, the` : 'The'} ${subject}${cause === 'schedule-timing' && ':'} ${shownMessage(visit, site, finding)}`,
     example && errorPreview(visit, site, example.id, example.error),
     describeFix(visit, home, finding),
   ];
+}
+
+async function shownMessage(visit: Visit, site: Site, { message, otherQueue }: HealthFinding): Promise<Html> {
+  const isHidden = otherQueue !== undefined && !(await visit.may('view', site, otherQueue));
+  const text = isHidden ? message.replaceAll(`"${otherQueue}"`, REDACTED) : message;
+  return markup`${sentence(text)}`;
 }
 
 /** A user who gets no button sees the command. */

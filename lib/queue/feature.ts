@@ -201,8 +201,6 @@ export interface HeldDelivery {
   readonly isStarting: boolean;
   /** Its handler has ended, and it waits for its settlement or its listeners. */
   readonly isEnding: boolean;
-  /** Why the worker has asked the handler to end, if that is not the job's fault. */
-  readonly interruption: 'forced-stop' | 'lease-lost' | null;
   /** The `performance.now()` time from which `durationMs` counts. */
   readonly startedAt: number;
   /** The time since the worker received the job. */

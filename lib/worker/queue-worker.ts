@@ -417,15 +417,11 @@ export class QueueWorker {
     await this.#finish();
   }
 
-  /** A job may still be waiting for a child. */
+  /** Requeues the jobs that still wait for a child, and lets the features finish. */
   async #finish(): Promise<void> {
     this.#waiting?.close('requeue');
     await this.#waiting?.requeuesEnded();
     await this.#background.ended();
-    await this.#finishFeatures();
-  }
-
-  async #finishFeatures(): Promise<void> {
     await Promise.all(this.#context.features.map((feature) => feature.beforeStop?.()));
   }
 

@@ -43,10 +43,11 @@ export async function stage({ monitoring = true, capabilities = {} } = {}) {
         range(count).map(() => new Job(label)),
         { ...here, ...options },
       ),
-    /** Lets time pass with a new worker. */
-    async work(seconds, options = {}, schedule = undefined) {
+    /** Lets time pass with a new worker. `plain` replaces the handler in that worker only. */
+    async work(seconds, { appVersion = '1', plain = null, ...options } = {}, schedule = undefined) {
       let isDead = false;
-      const process = site.process({ intercept: (_, call) => (isDead ? never() : call()) });
+      const process = site.process({ appVersion, intercept: (_, call) => (isDead ? never() : call()) });
+      if (plain) process.handler = (_, { label }) => plain(label);
       if (schedule)
         process.connection
           .feature(Scheduler)
@@ -54,7 +55,7 @@ export async function stage({ monitoring = true, capabilities = {} } = {}) {
       const worker = process.worker({ queues: [site.name], concurrency: 2, ...options });
       const run = worker.run();
       await pass(seconds);
-      return { kill: () => (isDead = true), stop: () => (worker.stop(), run) };
+      return { worker, kill: () => (isDead = true), stop: () => (worker.stop(), run) };
     },
   };
 }
@@ -72,8 +73,10 @@ export const working =
 export const concernsOf = async ({ admin }) =>
   (await admin.findings({ observeSeconds: 0.2 })).filter(({ level }) => level !== 'ok');
 
-export function pagesOf({ queue }) {
-  const dashboard = new Dashboard([queue], dashboardSettings({ allowAnonymous: true }), { warn() {} });
+export function pagesOf({ queue }, options = {}) {
+  const dashboard = new Dashboard([queue], dashboardSettings({ allowAnonymous: true, ...options }), {
+    warn() {},
+  });
   return async (url = '') => {
     for (;;) {
       const { body } = await dashboard.handle({ url, headers: {} });

@@ -1,5 +1,5 @@
 import type { Finding, QueueCounts } from '../../contract/index.js';
-import type { Fleet, QueueMetrics } from '../../features/monitoring/index.js';
+import type { Activity, Fleet, QueueMetrics } from '../../features/monitoring/index.js';
 import { shellWord } from '../../internal/format.js';
 import { REDACTED } from '../../jobs/index.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
@@ -14,6 +14,8 @@ export interface HealthFinding extends Finding {
   readonly cause: string;
   /** It is absent if the finding concerns no single queue. */
   readonly queue?: string | undefined;
+  /** Another queue that the message names, in double quotes. The dashboard hides it from a user who may not see it. */
+  readonly otherQueue?: string;
   /** Where the jobs are: the query of a page of the dashboard, and a command. */
   readonly link?: { readonly query: string; readonly command: string };
   /** The command that `mend` ends with. The dashboard offers it as a button. */
@@ -53,6 +55,8 @@ export interface Scope {
   /** Null without monitoring. */
   fleet(): Promise<Fleet | null>;
   lastHour(): Promise<readonly QueueMetrics[]>;
+  /** By queue. It is empty without monitoring. */
+  activity(): Promise<ReadonlyMap<string, Activity>>;
 }
 
 /** The command that shows what each page shows. Its flags are named like the page's parameters. */
@@ -135,6 +139,7 @@ export function aboutJobs(
   cause: string,
   queue: string,
   state: string,
+  filter: Flags = {},
 ): Pick<HealthFinding, 'cause' | 'queue' | 'link'> {
-  return { cause, queue, link: linkTo(connection, 'queue', { queue, state }) };
+  return { cause, queue, link: linkTo(connection, 'queue', { queue, state, ...filter }) };
 }

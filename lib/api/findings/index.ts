@@ -10,6 +10,7 @@ import {
 import { Monitoring } from '../../features/monitoring/index.js';
 import { errorText, type QueueConnection, safeError } from '../../queue/index.js';
 import { DIAGNOSE_OPTIONS, type DiagnoseOptions, knownQueues, monitoredFleet } from '../inspect/index.js';
+import { checkBacklogs } from './backlogs.js';
 import { checkFailures } from './failures.js';
 import {
   checkBatches,
@@ -20,7 +21,8 @@ import {
   checkUndos,
 } from './features.js';
 import type { HealthFinding, Scope } from './finding.js';
-import { checkBacklogs, checkStalled, checkWorkers } from './workers.js';
+import { checkInterruptions } from './interruptions.js';
+import { checkStalled, checkWorkers } from './workers.js';
 
 export type { FindingAction, FindingActionName } from './finding.js';
 export { checkOutbox, type HealthFinding };
@@ -30,6 +32,7 @@ type Check = (scope: Scope) => Promise<HealthFinding[]>;
 const STATE_CHECKS = [
   checkWorkers,
   checkStalled,
+  checkInterruptions,
   checkSchedules,
   checkBatches,
   checkSteps,
@@ -44,7 +47,7 @@ export async function findingsOf(
   reads: Partial<Scope> = {},
   found: HealthFinding[] = [],
 ): Promise<HealthFinding[]> {
-  const scope = { ...scopeOf(connection, options), ...reads };
+  const scope = scopeOf(connection, options, reads);
   const run = async (check: Check): Promise<HealthFinding[]> => {
     const results = await check(scope).catch((error: unknown) => [unchecked(connection, error)]);
     // One outage fails many checks.
@@ -73,7 +76,7 @@ export async function checkWrites({
   return findings.map((each) => ({ ...each, cause: 'rejecting' }));
 }
 
-function scopeOf(connection: QueueConnection, options: DiagnoseOptions): Scope {
+function scopeOf(connection: QueueConnection, options: DiagnoseOptions, reads: Partial<Scope>): Scope {
   const { queues: named, ...seconds } = parseArgument('findings()', DIAGNOSE_OPTIONS, options);
   const counts = once(async () => {
     const all = new Map<string, QueueCounts>();
@@ -83,7 +86,13 @@ function scopeOf(connection: QueueConnection, options: DiagnoseOptions): Scope {
     return all;
   });
   const lastHour = once(async () => connection.feature(Monitoring).histories([...(await counts()).keys()]));
-  return { connection, named, ...seconds, counts, lastHour, fleet: once(() => monitoredFleet(connection)) };
+  const fleet = reads.fleet ?? once(() => monitoredFleet(connection));
+  const activity = once(async () =>
+    connection
+      .feature(Monitoring)
+      .activities((await fleet()) ? [...(await (reads.counts ?? counts)()).keys()] : []),
+  );
+  return { connection, named, ...seconds, counts, lastHour, fleet, activity, ...reads };
 }
 
 function once<Value>(load: () => Promise<Value>): () => Promise<Value> {

@@ -136,7 +136,7 @@ export async function explain(
     reasons.push({ code: 'stalled', message: 'Its worker has stopped reporting.' });
   if (job.state === 'running' && live && !isConfirmed) notes.push(doubtOf(located));
   if (isRetrying(job) && !job.isTracked) notes.push(...(await lostErrors(connection, job.queue, job.name)));
-  return { job: { ...job, ...run, batchId, reasons }, notes };
+  return { job: { ...job, ...run, group: job.group, batchId, reasons }, notes };
 }
 
 /** A member of a batch or flow for display. */

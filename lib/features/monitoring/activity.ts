@@ -105,7 +105,3 @@ export function activityOf({ periods, interrupted }: ActivityRecord): Activity {
 export function periodsSince<Each extends Span>(periods: readonly Each[], time: number): Each[] {
   return periods.filter(({ to }) => to > time);
 }
-
-export function sumOfPeriods(periods: readonly Period[]): Period {
-  return { ...sumOfBreakdowns(periods), ...spanOf(periods) };
-}

@@ -50,6 +50,10 @@ export interface ErrorSample {
   /** The job's name. */
   readonly name: string;
   readonly queue: string;
+  /** The job's redacted group, and the name and the application version of its worker. */
+  readonly group?: string | undefined;
+  readonly worker?: string;
+  readonly version?: string | null;
   readonly isTracked: boolean;
   /** One line, in which sensitive arguments are redacted. */
   readonly error: string;

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { NAME, parseArgument, QueueConfigurationException, settingOf } from '../../contract/index.js';
+import { packageVersion } from '../../internal/app-version.js';
 import { within } from '../../internal/deadline.js';
 import { type EntriesOf, positive, strictOptions } from '../../internal/options.js';
 import { randomText } from '../../internal/random.js';
@@ -116,8 +117,9 @@ export class Monitoring implements WorkerFeature {
   }
 
   inWorker(worker: WorkerContext): Feature {
-    const { monitoring, appVersion } = this.#connection.settings;
-    if (!monitoring) return {};
+    const { settings } = this.#connection;
+    if (!settings.monitoring) return {};
+    const appVersion = settings.appVersion ?? packageVersion();
     const id = randomText(6, 'hex');
     const recorder = new Recorder(
       this.#connection,
@@ -227,11 +229,18 @@ export class Monitoring implements WorkerFeature {
   }
 
   async withBreakdown(metrics: QueueMetrics): Promise<QueueMetrics> {
-    const { periods } = await this.activity(metrics.queue);
+    const { periods } = await this.#activityOf(metrics.queue);
     return { ...metrics, breakdown: sumOfBreakdowns(periodsSince(periods, Number(metrics.total.from))) };
   }
 
-  async activity(queue: string): Promise<Activity> {
+  async activities(queues: readonly string[]): Promise<Map<string, Activity>> {
+    const all = new Map<string, Activity>();
+    for (const part of inParts(queues, { maxCount: READ_SIZE }))
+      await Promise.all(part.map(async (queue) => all.set(queue, await this.#activityOf(queue))));
+    return all;
+  }
+
+  async #activityOf(queue: string): Promise<Activity> {
     const unmerged = await this.#unmergedOf(queue);
     return activityOf(mergedActivity((await this.#activity.read(queue)).value, unmerged, Date.now()));
   }

@@ -1,4 +1,4 @@
-import { countReady, DeferJobException } from '../../contract/index.js';
+import { countReady, DeferJobException, LeaseLostException } from '../../contract/index.js';
 import { formatErrorLine } from '../../internal/format.js';
 import { hasSensitiveArgs, secretsOf } from '../../jobs/index.js';
 import {
@@ -101,7 +101,8 @@ export class Recorder {
     const { bucket, names, groups, interrupted } = this.#tally(job.queue);
     observe(bucket.run, durationMs);
     addRun(names, job.class, durationMs);
-    if (body.group !== undefined) addRun(groups, shownGroup(delivery, body.group), durationMs);
+    const group = shownGroup(delivery);
+    if (group !== undefined) addRun(groups, group, durationMs);
     const reason = interruptionOf(delivery, verdict, durationMs);
     if (reason !== null && interrupted.length < INTERRUPTED_PER_SLICE) {
       this.hasNews = true;
@@ -149,7 +150,8 @@ export class Recorder {
     const field = deferrals === null ? outcome : 'deferred';
     if (field !== null && field !== 'cancelled') {
       names.rowOf(job.class)[field] += 1;
-      if (job.body.group !== undefined) groups.rowOf(shownGroup(delivery, job.body.group))[field] += 1;
+      const group = shownGroup(delivery);
+      if (group !== undefined) groups.rowOf(group)[field] += 1;
     }
     if (thrown === undefined || (deferrals ?? counts.failed + counts.retried) > SAMPLES_PER_SLICE) return;
     const { name, message } = summaryOf(thrown, secretsOf(definition, job.args));
@@ -158,6 +160,9 @@ export class Recorder {
       id: job.id,
       name: storable(job.class, 200),
       queue: job.queue,
+      group: shownGroup(delivery),
+      worker: this.worker.name,
+      version: this.worker.version,
       isTracked: job.body.track !== undefined,
       error,
       at: Date.now(),
@@ -262,8 +267,8 @@ export class Recorder {
       total,
       name: names.largest(),
       group: groups.largest(),
-      worker: [{ value: storable(name, 200), ...total }],
-      version: version === null ? [] : [{ value: storable(version, 200), ...total }],
+      worker: [{ value: name, ...total }],
+      version: version === null ? [] : [{ value: version, ...total }],
     });
     return { ...tally, breakdown, ...(interrupted.length > 0 && { interrupted }) };
   }
@@ -276,9 +281,10 @@ function addRun(counter: RowCounter, value: string, ms: number): void {
 }
 
 /** The history outlives a job's arguments, so a reader could no longer tell a sensitive one in the group. */
-function shownGroup(delivery: HeldDelivery, group: string): string {
+export function shownGroup(delivery: HeldDelivery): string | undefined {
   const { definition, job } = delivery;
-  if (definition !== null && !hasSensitiveArgs(definition)) return group;
+  const { group } = job.body;
+  if (group === undefined || (definition !== null && !hasSensitiveArgs(definition))) return group;
   let shown = SHOWN_GROUP.get(delivery);
   if (shown === undefined)
     SHOWN_GROUP.set(delivery, (shown = redactor(secretsOf(definition, job.args))(group)));
@@ -290,11 +296,12 @@ function interruptionOf(
   { action }: Verdict,
   runMs: number,
 ): InterruptedRun['reason'] | null {
-  const { interruption, lease, startedAt, isCompleted } = delivery;
+  const { isForcedToStop, abortReason, lease, startedAt, isCompleted } = delivery;
   if (isCompleted) return null;
-  if (interruption === 'forced-stop') return action === 'requeue' ? interruption : null;
+  if (isForcedToStop) return action === 'requeue' ? 'forced-stop' : null;
   // A handler that has blocked the event loop ends before its worker can notice the loss.
-  return lease !== null && lease.endsAt < startedAt + runMs ? 'lease-lost' : interruption;
+  const hasExpired = lease !== null && lease.endsAt < startedAt + runMs;
+  return hasExpired || abortReason instanceof LeaseLostException ? 'lease-lost' : null;
 }
 
 export function unmergedOf(queue: string, { worker, tallies, errors }: Unmerged): Unmerged {

@@ -1,12 +1,11 @@
 import { hostname } from 'node:os';
 import * as v from 'valibot';
-import { packageVersion } from '../../internal/app-version.js';
 import { VERSION } from '../../internal/version.generated.js';
 import { type HeldDelivery, PROGRESS_AT, storable } from '../../queue/index.js';
 import type { Records, RecordType, RecordView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { HOUR_MS, type Unmerged } from './metrics.js';
-import type { Recorder } from './recorder.js';
+import { type Recorder, shownGroup } from './recorder.js';
 
 export const WORKERS_GROUP = 'workers';
 export const TICK_MS = 1_000;
@@ -25,6 +24,8 @@ export interface RunningJobInfo {
   readonly id: string;
   readonly name: string;
   readonly queue: string;
+  /** Sensitive arguments in it are redacted. */
+  readonly group?: string | undefined;
   readonly attempts: number;
   readonly startedAt: Date;
   readonly timeoutSeconds?: number | undefined;
@@ -49,6 +50,8 @@ export interface WorkerInfo {
   readonly appVersion: string | null;
   /** A `silent` worker has missed two reports. It was killed, is blocked, or cannot reach the state store. */
   readonly state: 'running' | 'paused' | 'stopping' | 'silent';
+  /** When it was paused, in milliseconds since 1970. */
+  readonly pausedAt?: number | undefined;
   /** Each watched queue, with the most slots that it may use and the number of its running jobs. */
   readonly queues: readonly {
     readonly name: string;
@@ -116,6 +119,7 @@ export class Heartbeat {
   #written = { at: -Infinity, outline: '', hasLongJob: false };
   #tickDueAt = Infinity;
   #delayMs = 0;
+  #pausedAt: number | undefined;
   #hasEnded = false;
 
   constructor(
@@ -123,7 +127,7 @@ export class Heartbeat {
     private readonly id: string,
     private readonly worker: WorkerContext,
     private readonly recorder: Recorder,
-    private readonly appVersion: string | null = packageVersion(),
+    private readonly appVersion: string | null = null,
   ) {}
 
   /** Call it `TICK_MS` after the previous call has ended. A change of state and the first long job are written at once. */
@@ -131,6 +135,7 @@ export class Heartbeat {
     const { options, running } = this.worker;
     const now = performance.now();
     this.#delayMs = Math.max(this.#delayMs, now - this.#tickDueAt);
+    this.#pausedAt = options.isPaused ? (this.#pausedAt ?? Date.now()) : undefined;
     const hasLongJob = running().some(({ durationMs }) => durationMs > TICK_MS / 2);
     const outline = [this.#state, options.concurrency, ...options.queues].join();
     const intervalMs =
@@ -164,17 +169,7 @@ export class Heartbeat {
     const deliveries = running();
     const slotsOf = (all: readonly HeldDelivery[]): number =>
       new Set(all.map((each) => each.chunk ?? each)).size;
-    const progressTimes = deliveries.map((each) => PROGRESS_AT.get(each));
-    const jobs = deliveries.map(({ job, durationMs, definition, isStarting, isEnding }, index) => ({
-      id: job.id,
-      name: storable(job.class, 200),
-      queue: job.queue,
-      attempts: job.attempts,
-      startedAt: Math.round(Date.now() - durationMs),
-      timeoutSeconds: definition?.timeoutSeconds ?? undefined,
-      progressAt: progressTimes[index],
-      isOutsideHandler: isStarting || isEnding || undefined,
-    }));
+    const jobs = deliveries.map(reportedJobOf);
     const names = registry.names();
     return {
       name: options.name,
@@ -183,6 +178,7 @@ export class Heartbeat {
       packageVersion: VERSION,
       appVersion: this.appVersion,
       state: this.#state,
+      pausedAt: this.#pausedAt,
       queues: options.queues.map((name) => ({
         name,
         slots: Math.min(options.concurrencyByQueue?.get(name) ?? Infinity, options.concurrency),
@@ -206,4 +202,19 @@ export class Heartbeat {
       unmerged: this.recorder.report(),
     };
   }
+}
+
+function reportedJobOf(delivery: HeldDelivery): WorkerRecord['jobs'][number] {
+  const { job, durationMs, definition, isStarting, isEnding } = delivery;
+  return {
+    id: job.id,
+    name: storable(job.class, 200),
+    queue: job.queue,
+    group: shownGroup(delivery),
+    attempts: job.attempts,
+    startedAt: Math.round(Date.now() - durationMs),
+    timeoutSeconds: definition?.timeoutSeconds ?? undefined,
+    progressAt: PROGRESS_AT.get(delivery),
+    isOutsideHandler: isStarting || isEnding || undefined,
+  };
 }

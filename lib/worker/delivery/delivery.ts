@@ -265,7 +265,7 @@ export class Delivery implements HeldDelivery {
   verdictOn(error: unknown): Verdict | Promise<Verdict> {
     const { connection, options } = this.#context;
     return verdictOnError(this, error, {
-      interruption: this.interruption,
+      interruption: this.timeout === null ? this.#abort.interruption : null,
       capabilities: connection.backend.capabilities,
       schemaGraceSeconds: options.schemaGraceSeconds,
       onForcedStop: (listener) => (this.isForcedToStop ? listener() : (this.#abort.onStop = listener)),
@@ -363,10 +363,6 @@ export class Delivery implements HeldDelivery {
 
   get isEnding(): boolean {
     return this.#state === 'settling' || this.#state === 'settled';
-  }
-
-  get interruption(): HeldDelivery['interruption'] {
-    return this.timeout === null ? this.#abort.interruption : null;
   }
 
   get isForcedToStop(): boolean {

@@ -1,0 +1,243 @@
+// Finds backlogs, hung jobs and slower runs, and says what the slots of the workers are used for.
+import { ok, warning } from '../../contract/findings.js';
+import type { QueueCounts } from '../../contract/index.js';
+import {
+  type Activity,
+  type Fleet,
+  MINUTE_MS,
+  type Period,
+  periodsSince,
+  RECENT_MS,
+  type RunningJobInfo,
+  sumOfBreakdowns,
+  type WorkerInfo,
+} from '../../features/monitoring/index.js';
+import { formatAge, formatCount, formatJobs, formatWhen, secondsSince } from '../../internal/format.js';
+import { diagnose, type QueueFinding, SAMPLE_SIZE, slotsFor, workersOf } from '../inspect/index.js';
+import { narrowedTo, totalOf } from './comparison.js';
+import { describeCommon, describePlace, filterOf, sentences } from './evidence.js';
+import { aboutJobs, type HealthFinding, linkTo, type Scope } from './finding.js';
+import { type RunTimes, runTimesOf } from './run-times.js';
+
+/** A job that holds up no other may run this many times as long before it counts as hung. */
+const LONE_FACTOR = 5;
+/** From this share of the run time on, a queue, class or group is named as its main user. */
+const MOST = 0.8;
+
+const UNHANG =
+  'restart their workers, or cancel the jobs if they are tracked. To prevent this, give the job class `timeoutSeconds`';
+const OUTSIDE_HANDLER = 'check the server, and the middleware, listeners and hooks of the workers';
+const FIND_DELAY = 'find out what the slow runs wait for';
+const OWN_SLOTS = 'give the queue its own slots with --concurrency-per-queue, or its own workers';
+
+/** The workers that still report, and what they have run. */
+interface Work {
+  readonly workers: readonly WorkerInfo[];
+  readonly activity: ReadonlyMap<string, Activity>;
+}
+
+export async function checkBacklogs(scope: Scope): Promise<HealthFinding[]> {
+  const { connection, waitedSeconds, observeSeconds } = scope;
+  const counts = await scope.counts();
+  const queues = [...counts].filter(([, { ready, paused }]) => ready > 0 || paused).map(([queue]) => queue);
+  const backlogs = await diagnose(
+    connection,
+    { queues, waitedSeconds, observeSeconds },
+    scope.isCached ? undefined : counts,
+  );
+  // Another check reports an outage of the state store.
+  const fleet = await scope.fleet().catch(() => undefined);
+  const workers = fleet?.workers.filter(({ state }) => state !== 'silent') ?? [];
+  const work: Work = { workers, activity: fleet ? await scope.activity() : new Map() };
+  const isOverdue = await overdueTest(scope, workers);
+  const running = workers.flatMap(({ jobs }) => jobs);
+  const findings: HealthFinding[] = [];
+  for (const [queue, count] of counts) {
+    const backlog = backlogs.find((each) => each.queue === queue);
+    const holders = backlog?.cause === 'workers-busy' ? slotHolders(queue, workers) : [];
+    if (holders.length > 0 && holders.every((job) => isOverdue(job))) {
+      const prefix = `${formatJobs(count.ready, 'ready')}, but all its slots are held by `;
+      findings.push({ ...hung(scope, work, queue, holders, prefix), level: 'problem' });
+      continue;
+    }
+    const overdue = running.filter((job) => job.queue === queue && isOverdue(job, backlog ? 1 : LONE_FACTOR));
+    if (overdue.length > 0) findings.push(hung(scope, work, queue, overdue));
+    const times = runTimesOf(work.activity.get(queue)?.periods ?? []);
+    if (backlog)
+      findings.push({
+        ...withEvidence(backlog, work, count, times),
+        ...aboutJobs(connection, backlog.cause, queue, count.ready > 0 ? 'ready' : 'delayed'),
+      });
+    if (times?.isSevere && backlog?.cause !== 'workers-busy')
+      findings.push({
+        ...warning(`queue ${queue}`, sentences('has unusually slow runs', times.text), FIND_DELAY),
+        ...aboutJobs(connection, 'slower', queue, 'all', filterOf(times.slow)),
+      });
+  }
+  return withExtent(scope, counts, fleet, findings);
+}
+
+/** Adds what was checked, or what could not be. */
+function withExtent(
+  scope: Scope,
+  counts: ReadonlyMap<string, QueueCounts>,
+  fleet: Fleet | null | undefined,
+  findings: HealthFinding[],
+): HealthFinding[] {
+  const { connection } = scope;
+  const isSampled = [...counts.values()].some(
+    ({ delayed, parked = 0 }) => Math.max(Number(delayed), parked) > SAMPLE_SIZE,
+  );
+  const gaps = [
+    fleet === null && 'Workers, run times and failure rates were not checked, because `monitoring` is off.',
+    !connection.hasStateStore &&
+      'Neither were schedules, batches and steps, because no state store is set here.',
+    !scope.named &&
+      !connection.backend.capabilities.listQueues &&
+      'A queue that no job class or monitored worker names cannot be found on this backend.',
+    isSampled && `Only the first ${SAMPLE_SIZE} delayed and parked jobs of a queue were read.`,
+  ].filter(Boolean);
+  if (gaps.length > 0 && counts.size > 0)
+    return [
+      ...findings,
+      { ...ok('queues', `were checked in part. ${gaps.join(' ')}`), cause: 'partly-checked' },
+    ];
+  const summary = ok('queues', [`are not stuck (${counts.size} checked).`, ...gaps].join(' '));
+  return findings.length > 0 ? findings : [{ ...summary, cause: 'checked' }];
+}
+
+/** More workers are not the first remedy if other queues take the slots, or if the runs have become slower. */
+function withEvidence(
+  backlog: QueueFinding,
+  work: Work,
+  counts: QueueCounts,
+  times: RunTimes | null,
+): HealthFinding {
+  const { queue, cause, topic, message } = backlog;
+  if (cause !== 'workers-busy' && cause !== 'slow-fetch') return backlog;
+  const rival = rivalOf(queue, work);
+  // Jobs that end at once leave slots free, even while they keep a less important queue from being fetched.
+  if (rival && (cause === 'workers-busy' || rival.ownShare === 0)) {
+    const usage = `In the last minute, its workers spent ${formatShare(rival.share)} of their run time on the queue "${rival.queue}", and ${formatShare(rival.ownShare)} on this one`;
+    return { ...warning(topic, sentences(message, usage), OWN_SLOTS), cause, otherQueue: rival.queue };
+  }
+  if (cause === 'slow-fetch') return backlog;
+  const periods = work.activity.get(queue)?.periods ?? [];
+  const capacity = describeCapacity(queue, work.workers, periods, counts);
+  return {
+    ...backlog,
+    message: sentences(message, times?.text, !times?.slow && describeMainUser(periods), capacity),
+    mend: times?.slow ? `${FIND_DELAY}, before you add workers` : backlog.mend,
+  };
+}
+
+const formatShare = (share: number): string => `${Math.round(share * 100)} %`;
+
+/** Returns the queue that takes the most run time of this queue's workers, if little is left for this one. */
+function rivalOf(
+  queue: string,
+  { workers, activity }: Work,
+): { queue: string; share: number; ownShare: number } | null {
+  const watchers = workersOf(queue, workers);
+  if (watchers.every((worker) => usesAllOwnSlots(queue, worker))) return null;
+  const used = new Map<string, number>();
+  const values = watchers.map(({ name }) => name);
+  for (const name of new Set(watchers.flatMap(({ queues }) => queues.map((each) => each.name)))) {
+    const lastMinute = periodsSince(activity.get(name)?.periods ?? [], Date.now() - MINUTE_MS);
+    used.set(name, totalOf(narrowedTo(lastMinute, { dimension: 'worker', values })).runMs);
+  }
+  for (const { jobs, seenAt } of watchers)
+    for (const job of jobs) {
+      const ms = Math.min(Math.max(Number(seenAt) - Number(job.startedAt), 1), MINUTE_MS);
+      used.set(job.queue, (used.get(job.queue) ?? 0) + ms);
+    }
+  const total = [...used.values()].reduce((sum, ms) => sum + ms, 0);
+  const [name = queue, ms = 0] = [...used].sort((a, b) => b[1] - a[1])[0] ?? [];
+  const own = used.get(queue) ?? 0;
+  return ms > MOST * (ms + own) ? { queue: name, share: ms / total, ownShare: own / total } : null;
+}
+
+function describeMainUser(periods: readonly Period[]): string | null {
+  const lastMinute = sumOfBreakdowns(periodsSince(periods, Date.now() - MINUTE_MS));
+  for (const dimension of ['group', 'name'] as const) {
+    const row = lastMinute[dimension].find(({ runMs }) => runMs > MOST * lastMinute.total.runMs);
+    if (row)
+      return `Jobs ${describePlace({ dimension, values: [row.value] })} take ${formatShare(row.runMs / lastMinute.total.runMs)} of its run time`;
+  }
+  return null;
+}
+
+/** Also says how many workers it had before the backlog, if that were far more. */
+function describeCapacity(
+  queue: string,
+  workers: readonly WorkerInfo[],
+  periods: readonly Period[],
+  counts: QueueCounts,
+): string | null {
+  const watchers = workersOf(queue, workers);
+  if (watchers.length === 0) return null;
+  const { slots } = slotsFor(queue, watchers);
+  const now = `It has ${formatCount(slots)} ${slots === 1 ? 'slot' : 'slots'} on ${watchers.length} monitored ${watchers.length === 1 ? 'worker' : 'workers'}`;
+  const beforeBacklog = Date.now() - (counts.oldestReadySeconds ?? 0) * 1_000 - RECENT_MS;
+  // A deploy alone doubles the workers of a period.
+  const larger = periodsSince(periods, beforeBacklog).findLast(
+    ({ worker, from, to }) => to - from <= RECENT_MS && worker.length > 2 * watchers.length,
+  );
+  return larger
+    ? `${now}, and ${larger.worker.length} workers ran its jobs ${formatWhen(new Date(larger.from))}`
+    : now;
+}
+
+/** Returns a function that tells whether a job has run for much longer than is usual in its queue. */
+async function overdueTest(
+  scope: Scope,
+  workers: readonly WorkerInfo[],
+): Promise<(job: RunningJobInfo, factor?: number) => boolean> {
+  const histories = workers.length > 0 ? await scope.lastHour() : [];
+  const usualMs = new Map(histories.map(({ queue, total }) => [queue, total.runMs?.p99]));
+  return ({ queue, startedAt, progressAt, timeoutSeconds = 0 }, factor = 1) =>
+    secondsSince(startedAt) > timeoutSeconds &&
+    secondsSince(new Date(progressAt ?? startedAt)) >=
+      factor * Math.max(scope.waitedSeconds, (2 * (usualMs.get(queue) ?? 0)) / 1_000);
+}
+
+function hung(
+  { connection }: Scope,
+  { workers }: Work,
+  queue: string,
+  jobs: readonly RunningJobInfo[],
+  prefix = '',
+): HealthFinding {
+  const age = formatAge(Math.min(...jobs.map(({ startedAt }) => secondsSince(startedAt))));
+  const areOwn = jobs.every((job) => job.queue === queue);
+  const areOutside = jobs.every(({ isOutsideHandler }) => isOutsideHandler);
+  const workerOf = (job: RunningJobInfo): string | undefined =>
+    workers.length > 1 ? workers.find((worker) => worker.jobs.includes(job))?.name : undefined;
+  const state = areOutside
+    ? `whose handlers are not running, after ${age} or more in their slots`
+    : `that may be hung, after running for ${age} or more`;
+  const otherQueue = jobs.find((job) => job.queue !== queue)?.queue;
+  const message = sentences(
+    `has ${prefix}${formatJobs(jobs.length)} ${state}`,
+    areOwn
+      ? describeCommon(jobs.map((job) => ({ ...job, worker: workerOf(job) })))
+      : `The queue "${otherQueue}" has ${jobs.filter((job) => job.queue === otherQueue).length} of them`,
+  );
+  return {
+    ...warning(`queue ${queue}`, message, areOutside ? OUTSIDE_HANDLER : UNHANG),
+    ...aboutJobs(connection, areOutside ? 'outside-handler' : 'hung', queue, 'running'),
+    ...(!(areOwn && connection.backend.capabilities.browse) && { link: linkTo(connection, 'workers') }),
+    ...(otherQueue && { otherQueue }),
+  };
+}
+
+/** Returns the jobs whose end would free a slot for the queue. */
+function slotHolders(queue: string, workers: readonly WorkerInfo[]): RunningJobInfo[] {
+  return workersOf(queue, workers).flatMap((worker) =>
+    usesAllOwnSlots(queue, worker) ? worker.jobs.filter((job) => job.queue === queue) : worker.jobs,
+  );
+}
+
+function usesAllOwnSlots(queue: string, { queues }: WorkerInfo): boolean {
+  return queues.some(({ name, slots, running, busySlots = running }) => name === queue && busySlots >= slots);
+}

@@ -1,0 +1,103 @@
+// Says how long runs take, which ones are slow, and what they took before.
+import {
+  HOUR_MS,
+  METRICS_KEPT_MS,
+  MINUTE_MS,
+  type Period,
+  periodsSince,
+  RECENT_MS,
+  type RunTotals,
+} from '../../features/monitoring/index.js';
+import { formatMs, formatWhen } from '../../internal/format.js';
+import {
+  compare,
+  type Comparison,
+  isHigher,
+  isOfWorkers,
+  narrowedTo,
+  rateOf,
+  type Selection,
+  totalOf,
+} from './comparison.js';
+import { describeNewVersion, describePlace, sentences } from './evidence.js';
+
+/** Without a backlog, a slowdown needs attention only if it reaches all of these. */
+const SEVERE = { ms: 1_000, factor: 10, runs: 5 };
+
+export interface RunTimes {
+  readonly text: string;
+  /** The runs that are slower than before or than on other workers, if any are. */
+  readonly slow: Selection | undefined;
+  readonly isSevere: boolean;
+}
+
+interface Slowdown {
+  readonly selection: Selection;
+  readonly comparison: Comparison;
+  readonly since: number;
+  readonly now: RunTotals;
+  readonly before: RunTotals;
+}
+
+const meanOf = (totals: RunTotals): number => rateOf(totals, 'runMs');
+
+/** Returns null if no run has ended in the last hour. */
+export function runTimesOf(all: readonly Period[]): RunTimes | null {
+  const periods = all.filter(({ total }) => total.runs > 0);
+  const last = periodsSince(periods, Date.now() - HOUR_MS).at(-1);
+  if (last === undefined) return null;
+  const overall = compare(periods, 'runMs', last.to - RECENT_MS);
+  const standouts = overall.standouts.filter((each) =>
+    isHigher(latestOf(narrowedTo(periods, each)), each.rest, 'runMs'),
+  );
+  // Each class is compared with its own past, because a queue also gets slower when its mix of classes changes.
+  const [slowdown] = overall.now.name
+    .toSorted((a, b) => b.runMs - a.runMs)
+    .flatMap(({ value }) => slowdownOf(periods, { dimension: 'name', values: [value] }) ?? []);
+  const ofWorkers = standouts.find(({ dimension }) => isOfWorkers(dimension));
+  const others = standouts.filter(({ dimension }) => !slowdown || dimension !== 'name');
+  const text = sentences(
+    slowdown
+      ? `Runs ${describePlace(slowdown.selection)} take ${formatMs(meanOf(slowdown.now))} on average, and took ` +
+          `${formatMs(meanOf(slowdown.before))} until ${formatWhen(new Date(slowdown.since))}`
+      : others.length === 0 && `Runs take ${formatMs(meanOf(latestOf(periods)))} on average`,
+    ...others.map(
+      (each) =>
+        `Runs ${describePlace(each)} take ${formatMs(meanOf(each.part))}, and the others ${formatMs(meanOf(each.rest))}`,
+    ),
+    slowdown && describeNewVersion(periods, slowdown.comparison),
+  );
+  // After an hour, the new run time counts as the usual one. A slow group barely shows in the mean of its class.
+  const hasSlowedSeverely =
+    slowdown !== undefined &&
+    slowdown.since > Date.now() - HOUR_MS &&
+    [slowdown.now, ...others.map(({ part }) => part)].some((part) => isSevere(part, slowdown.before));
+  return {
+    text,
+    slow: ofWorkers ?? (slowdown && (others[0] ?? slowdown.selection)),
+    isSevere: hasSlowedSeverely || (ofWorkers !== undefined && isSevere(ofWorkers.part, ofWorkers.rest)),
+  };
+}
+
+function isSevere(slow: RunTotals, usual: RunTotals): boolean {
+  return (
+    Math.min(slow.runs, usual.runs) >= SEVERE.runs &&
+    meanOf(slow) >= Math.max(SEVERE.ms, SEVERE.factor * meanOf(usual))
+  );
+}
+
+/** The last minute in which runs have ended. */
+function latestOf(periods: readonly Period[]): RunTotals {
+  return totalOf(periodsSince(periods, (periods.at(-1)?.to ?? 0) - MINUTE_MS));
+}
+
+/** Returns null unless the runs have become slower, and still are. */
+function slowdownOf(all: readonly Period[], selection: Selection): Slowdown | null {
+  const comparison = compare(narrowedTo(all, selection), 'runMs', Date.now() - METRICS_KEPT_MS);
+  // The periods next to the change have runs of both kinds. And one slow period may have only one slow run.
+  const [first, ...later] = comparison.periods;
+  if (comparison.before.length === 0 || first === undefined) return null;
+  const before = totalOf(comparison.before.length > 1 ? comparison.before.slice(0, -1) : comparison.before);
+  if (!isHigher(latestOf(later), before, 'runMs')) return null;
+  return { selection, comparison, since: first.from, now: totalOf(later), before };
+}
