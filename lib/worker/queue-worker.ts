@@ -206,7 +206,7 @@ export class QueueWorker {
     if (item instanceof DecodingDefectException) throw item;
     if (item instanceof QueuedJob) await this.#deliver(this.#receive(item, requestedAt));
     else await this.#reportMalformed(item);
-    await this.#finishFeatures();
+    await this.#finish();
     return true;
   }
 
@@ -468,9 +468,7 @@ export class QueueWorker {
     await this.#requeueArrivals(() => this.#idle());
     const left = this.#slots.all();
     const requeues = left.map((delivery) => this.#requeue(delivery, FORCED_TO_STOP));
-    const finishing = Promise.all(requeues).then(() =>
-      left.length > 0 ? this.#finishFeatures() : undefined,
-    );
+    const finishing = Promise.all(requeues).then(() => (left.length > 0 ? this.#finish() : undefined));
     await endsWithin(FORCED_STOP_WAIT_MS, finishing);
     const ignored = left.length === 0 ? '' : `, and ${left.length} of its handlers ignored the abort signal`;
     this.#endEarly(this.#failure ?? { exitCode: 1, reason: `it was forced to stop${ignored}` });
