@@ -142,6 +142,11 @@ export class Connections {
     return [...this.#used];
   }
 
+  /** The names of all configured connections, once one has been opened. */
+  get names(): readonly string[] {
+    return Object.keys(this.#factories ?? {});
+  }
+
   get hasEnvFile(): boolean {
     return this.#options.envFile !== undefined;
   }

@@ -14,7 +14,7 @@ export async function countQueues(
 ): Promise<NamedCounts[]> {
   const rows: NamedCounts[] = [];
   // One at a time, to add little load to a busy server.
-  for (const name of names ?? (await listQueues(queue)))
+  for (const name of names ?? (await listQueues(queue, Infinity)))
     rows.push({ queue: name, ...(await queue.counts(name)) });
   return rows;
 }
@@ -29,9 +29,7 @@ export async function warnOfEmptyQueues(
   terminal: Terminal,
   { onlyIfSimilar = false } = {},
 ): Promise<void> {
-  const empty = rows.filter(
-    (row) => waitingJobs(row) === 0 && !row.reserved && !row.failed && !row.parked && !row.paused,
-  );
+  const empty = rows.filter((row) => hasNoJobs(row) && !row.paused);
   const known = empty.length === 0 ? [] : await listQueues(queue).catch(() => []);
   for (const { queue: name } of empty) {
     const meant = known.find((each) => each.toLowerCase() === name.toLowerCase()) ?? nearMiss(name, known);
@@ -53,7 +51,10 @@ export async function warnOfSimilarQueues(
   await warnOfEmptyQueues(queue, rows, terminal, { onlyIfSimilar: true });
 }
 
-export async function listQueues({ connection }: Queue): Promise<readonly string[]> {
+export async function listQueues(
+  { connection }: Queue,
+  maxFailedScanned?: number,
+): Promise<readonly string[]> {
   const { backend, name } = connection;
   if (!canListQueues(backend)) {
     throw new QueueConfigurationException(
@@ -61,7 +62,11 @@ export async function listQueues({ connection }: Queue): Promise<readonly string
     );
   }
   const known = [...(await backend.queues()), ...(await connection.parkedQueues())];
-  return [...new Set([...known, ...(await queuesWithFailures(connection, known))])].sort();
+  return [...new Set([...known, ...(await queuesWithFailures(connection, known, maxFailedScanned))])].sort();
+}
+
+export function hasNoJobs(counts: QueueCounts): boolean {
+  return waitingJobs(counts) === 0 && !counts.reserved && !counts.failed && !counts.parked;
 }
 
 export function waitingJobs({ ready, delayed }: Pick<QueueCounts, 'ready' | 'delayed'>): number {

@@ -122,6 +122,7 @@ async function run(process: CommandProcess): Promise<ExitCode> {
         err.write(`${advice}\n`);
     return exitCodeOf(error);
   } finally {
+    terminal.noteUnsearched();
     await connections.close();
   }
 }

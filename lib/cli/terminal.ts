@@ -11,6 +11,8 @@ export interface OutputStream {
 
 /** Writes a command's result to stdout, as text or as JSON, and everything else to stderr. */
 export class Terminal {
+  readonly #unsearched = new Set<string>();
+
   constructor(
     readonly out: OutputStream,
     readonly err: OutputStream,
@@ -30,8 +32,22 @@ export class Terminal {
   }
 
   /** Prints the result, but only with `--json`. */
-  printJson(value: unknown): void {
-    if (this.isJson) this.out.write(`${JSON.stringify(value)}\n`);
+  printJson(result: object): void {
+    if (!this.isJson) return;
+    const notSearched = this.#unsearched.size > 0 ? [...this.#unsearched] : undefined;
+    this.#unsearched.clear();
+    this.out.write(`${JSON.stringify({ ...result, notSearched })}\n`);
+  }
+
+  /** Adds sentences that say what the next result leaves out. They become a field of its JSON, or follow its text. */
+  addUnsearched(notes: readonly string[]): void {
+    for (const note of notes) this.#unsearched.add(note);
+  }
+
+  /** Prints the sentences that no JSON has included. */
+  noteUnsearched(): void {
+    for (const note of this.#unsearched) this.note(note);
+    this.#unsearched.clear();
   }
 
   /** Prints progress, a warning or an error. */

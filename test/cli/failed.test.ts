@@ -105,6 +105,7 @@ describe.each(STORES)('on %s', (_, open) => {
     expect(await jsonOf(['failed', 'retry', `--id=${mailJob(2).id},none`], { env })).toEqual({
       code: 1,
       json: {
+        notSearched: expect.any(Array),
         jobs: [
           { id: mailJob(2).id, outcome: 'duplicate' },
           { id: 'none', outcome: 'missing' },

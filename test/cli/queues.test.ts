@@ -68,7 +68,7 @@ test.each([['stats'], ['failed', 'list'], ['doctor']])(
     const { env, backend } = await sqliteStore();
     await backend.store([newJob()]);
     expect((await commandLine([...argv, '--queue=mial'], { env })).err).toMatch(mentions('mial', 'mail'));
-    expect((await commandLine([...argv, '--queue=reports'], { env })).err).toBe('');
+    expect((await commandLine([...argv, '--queue=reports'], { env })).err).not.toContain('warning');
   },
 );
 

@@ -14,7 +14,13 @@ import { Debouncer } from '../../features/debounce/index.js';
 import { Keys } from '../../features/keys/index.js';
 import type { Fleet, WorkerInfo } from '../../features/monitoring/index.js';
 import { Steps } from '../../features/steps/index.js';
-import { type JobAttempt, type JobLog, readDetails, Tracker } from '../../features/tracking/index.js';
+import {
+  type JobAttempt,
+  type JobLog,
+  type JobStartHistory,
+  readDetails,
+  Tracker,
+} from '../../features/tracking/index.js';
 import { formatWhen } from '../../internal/format.js';
 import { BOOLEAN, type EntriesOf, strictOptions } from '../../internal/options.js';
 import { displayed, ignoreOutage, jobIn, type QueueConnection } from '../../queue/index.js';
@@ -53,6 +59,8 @@ export interface ExplainedJob extends JobSummary {
   readonly result: WireValue;
   readonly log: JobLog | null;
   readonly attemptHistory: readonly JobAttempt[] | null;
+  /** It is set for a tracked job. */
+  readonly startHistory?: JobStartHistory | undefined;
   /** It is set while the job is among the failed jobs, from where it can be retried. */
   readonly failure: Pick<Failure, 'cause' | 'stack'> | null;
   /** It is null unless the job has durable steps. */
@@ -175,7 +183,7 @@ export function explainNodes(
 /** The job of a crashed worker looks like a running one until its lease ends. */
 function doubtOf({ stored }: Located): string {
   const time = stored && 'dueAt' in stored && stored.dueAt ? ` ${formatWhen(stored.dueAt)}` : '';
-  return `No live monitored worker has reported it. If its worker has crashed, it is redelivered${time}.`;
+  return `No live monitored worker has reported it. Unless its lease is renewed, it is redelivered${time}.`;
 }
 
 /** The record of a killed worker may still list an attempt before `attempts`. */
@@ -215,21 +223,23 @@ async function recorded(
     value: displayed(step.value, redact),
     error: step.error && { ...step.error, message: redact(step.error.message) },
   });
+  const redactError = <Run extends JobAttempt>(run: Run): Run => ({
+    ...run,
+    error: run.error && { ...run.error, message: redact(run.error.message) },
+  });
+  const history = details?.startHistory;
   return {
     isTracked: details !== null,
     startedAt: details?.startedAt ?? null,
-    worker: details?.attemptHistory.at(-1)?.worker ?? null,
+    worker: history?.starts.at(-1)?.worker ?? null,
     progress: displayed(details?.progress ?? null, redact),
     result: displayed(details?.result ?? null, redact),
     log: details && {
       ...details.log,
       lines: details.log.lines.map((line) => ({ ...line, text: redact(line.text) })),
     },
-    attemptHistory:
-      details?.attemptHistory.map(({ error, ...attempt }) => ({
-        ...attempt,
-        error: error && { ...error, message: redact(error.message) },
-      })) ?? null,
+    attemptHistory: details?.attemptHistory.map(redactError) ?? null,
+    startHistory: history && { ...history, starts: history.starts.map(redactError) },
     failure: failure && { cause: failure.cause, stack: failure.stack && redact(failure.stack) },
     timeline: timeline && {
       ...timeline,

@@ -11,3 +11,4 @@ export * from './search.js';
 export * from './stalled.js';
 export * from './stuck-steps.js';
 export * from './wait-reasons.js';
+export * from './start-history.js';

@@ -6,20 +6,30 @@ import {
 } from '../../contract/index.js';
 import { BULLMQ_QUEUES, Monitoring } from '../../features/monitoring/index.js';
 import { DEFAULT_CONNECTION, ignoreOutage, type QueueConnection } from '../../queue/index.js';
+import { failedSource, pagesOf } from './scan.js';
 
-/** Without `failedQueues()`, only the queues of this many of the newest failed jobs are known. */
 const RECENT_FAILURES = 100;
 
-/** It may leave out the `known` ones. */
+/** It may leave out the `known` ones. A backend without `failedQueues()` reads about `maxScanned` of its newest failed jobs. */
 export async function queuesWithFailures(
   { backend }: QueueConnection,
   known: readonly string[],
+  maxScanned = RECENT_FAILURES,
 ): Promise<string[]> {
   if (!keepsFailedJobs(backend) || backend.capabilities.failedJobs === 'scan') return [];
   const others = (await backend.failedQueues?.())?.filter((queue) => !known.includes(queue));
-  const queries = others?.map((queue) => ({ queue, limit: 1 })) ?? [{ limit: RECENT_FAILURES }];
-  const pages = await Promise.all(queries.map((query) => backend.listFailed(query)));
-  return pages.flatMap(({ jobs }) => jobs.map(({ queue }) => queue));
+  if (others !== undefined) {
+    const pages = await Promise.all(others.map((queue) => backend.listFailed({ queue, limit: 1 })));
+    return pages.flatMap(({ jobs }) => jobs.map(({ queue }) => queue));
+  }
+  const queues = new Set<string>();
+  let scanned = 0;
+  for await (const { jobs } of pagesOf(failedSource(backend, undefined), RECENT_FAILURES)) {
+    for (const { queue } of jobs) queues.add(queue);
+    scanned += jobs.length;
+    if (scanned >= maxScanned) break;
+  }
+  return [...queues];
 }
 
 /** See `QueueAdmin.queues()`. */

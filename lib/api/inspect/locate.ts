@@ -3,6 +3,7 @@ import {
   ID_PATTERN,
   inKnownQueue,
   keepsFailedJobs,
+  MAX_FAILED_SCAN,
   QueueNotAdministrableException,
   type StoredFailedJob,
   type StoredJob,
@@ -10,6 +11,7 @@ import {
 import { entryOf, outboxOf, unwrapped } from '../../features/outbox/index.js';
 import { Steps } from '../../features/steps/index.js';
 import { isSameEnd, type StatusView, Tracker } from '../../features/tracking/index.js';
+import { formatCount } from '../../internal/format.js';
 import { inParts, type QueueConnection } from '../../queue/index.js';
 import type { JobSummary, Summarizer } from './job-summary.js';
 import { knownQueues } from './known-queues.js';
@@ -138,6 +140,9 @@ async function findInBackend(
     const job = await backend.findFailed(id, name);
     if (job !== null) return job;
   }
+  notes.push(
+    `The ${driver} backend can read only the oldest ${formatCount(MAX_FAILED_SCAN)} failed jobs of a queue.`,
+  );
   return null;
 }
 

@@ -6,6 +6,7 @@ import { TEXT } from '../../module/configuration/option.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { CONNECTION, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
 import { formatCount, formatErrorLine, formatFields, formatJobs, formatTable, UNKNOWN } from '../terminal.js';
+import { explainEmpty } from '../unsearched.js';
 
 const COUNTS = ['total', ...MEMBER_STATES] as const;
 const MAX_ERROR_WIDTH = 80;
@@ -30,11 +31,13 @@ const listCommand = command({
     },
     ...pageOptions('batches'),
   },
-  async run({ state, ...flags }, { terminal, connections }) {
+  async run({ state, ...flags }, context) {
+    const { terminal, connections } = context;
     const queue = await connections.open('`batch`');
     const { batches } = new QueueAdmin(queue);
     const page = await batches.list({ state, ...pageQuery(flags) });
     const counts = await batches.counts();
+    if (page.batches.length === 0) explainEmpty(context, 'batches', { states: state, cursor: flags.cursor });
     terminal.printJson({ connection: queue.name, ...page, counts });
     const rows = [['id', 'name', 'kind', 'state', ...COUNTS, 'created at'], ...page.batches.map(rowOf)];
     terminal.printTable(rows, `no ${state} batches`, COUNTS);
@@ -92,6 +95,7 @@ const showCommand = command({
       state,
     });
     const { nodes = [], cursor: next = null } = page ?? {};
+    if (nodes.length === 0) explainEmpty(context, 'batches', { states: state, cursor: nodesCursor });
     terminal.printJson({
       connection,
       batch: status,
@@ -164,6 +168,10 @@ const retryCommand = command({
         `The ${status.kind} was cancelled, so it cannot be retried. Create a new one.`,
       );
     const retried = await batch.retry();
+    if (retried === 0)
+      context.terminal.addUnsearched([
+        'Only members that have failed permanently are retried. `batch show` lists the others.',
+      ]);
     context.terminal.print(`${batch.id}: retried ${formatJobs(retried)}`);
     context.terminal.printJson({ connection, id: batch.id, retried });
     return 0;
@@ -189,12 +197,14 @@ const removeCommand = command({
 export const BATCH_COMMANDS = [listCommand, showCommand, cancelCommand, retryCommand, removeCommand];
 
 /** Rejects the command if there is no such batch. */
-async function find(flag: string | undefined, { connections }: CommandContext) {
+async function find(flag: string | undefined, context: CommandContext) {
+  const { connections } = context;
   const id = required('id', flag);
   const queue = await connections.open('`batch`');
   const batch = queue.batch(id);
   const status = await batch.status();
   if (status !== null) return { connection: queue.name, queue, batch, status };
+  explainEmpty(context, 'batches');
   throw new CommandRefusedException(
     `The connection "${queue.name}" has no batch or flow with this id, or its retention has ended. Run \`batch list\` ` +
       'to see the ids.',

@@ -2,6 +2,7 @@ import { QueueAdmin } from '../../api/index.js';
 import { command } from '../command.js';
 import { CONNECTION, queuesOption } from '../options.js';
 import { formatCount, formatTable } from '../terminal.js';
+import { explainEmpty } from '../unsearched.js';
 
 const COLUMNS = ['total', 'startable', 'running', 'held'] as const;
 const MAX_NAMED = 10;
@@ -14,10 +15,12 @@ export const demandCommand = command({
     'the jobs that a pause or a limit holds back. A dash means that the backend cannot report the value.',
   ],
   options: { connection: CONNECTION, queues: queuesOption('all queues that have work') },
-  async run({ queues }, { terminal, connections }) {
+  async run({ queues }, context) {
+    const { terminal, connections } = context;
     const queue = await connections.open();
     const demand = await new QueueAdmin(queue).demand({ queues });
     const { total, background, dueSchedules } = demand;
+    if (total === 0) explainEmpty(context, 'demand', { queues });
     terminal.printJson({ connection: queue.name, ...demand });
     const rows = Object.entries(demand.queues).map(([name, row]) => [
       name,

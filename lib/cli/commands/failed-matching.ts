@@ -1,11 +1,12 @@
 import {
   type FailureSummary,
+  hasTerms,
   type JobFilter,
   type Queue,
   QueueAdmin,
   retrySummary,
 } from '../../api/index.js';
-import { MAX_FAILED_SCAN, QueueConfigurationException } from '../../contract/index.js';
+import { QueueConfigurationException } from '../../contract/index.js';
 import { COUNT, SWITCH } from '../../module/configuration/option.js';
 import { errorText } from '../../queue/index.js';
 import { assertForced, command, type CommandContext, type ExitCode } from '../command.js';
@@ -13,10 +14,13 @@ import { CONNECTION, FILTER_OPTIONS, filterOf, queuesOption } from '../options.j
 import { Progress } from '../progress.js';
 import { warnOfSimilarQueues } from '../queue-counts.js';
 import { formatAge, formatCount, formatJobs, formatTable, secondsSince, UNKNOWN } from '../terminal.js';
+import { explainEmpty, explainFilter, ONLY_OLDEST } from '../unsearched.js';
 
 export const DRY_RUN = { ...SWITCH, flag: 'dry-run', summary: 'Only count the selected jobs.' };
 
-export const ONLY_OLDEST = `The backend can read only the oldest ${formatCount(MAX_FAILED_SCAN)} failed jobs of a queue. Later ones are reached once those are retried or forgotten.`;
+export function noFailedJobs(filter: JobFilter): string {
+  return hasTerms(filter) ? 'no failed jobs match the filter' : 'no failed jobs';
+}
 
 /** Rejects a command without `--queue` if the backend can read the failed jobs of only one queue at a time. */
 export function assertQueueNamed({ connection: { backend, name } }: Queue, flag: unknown): void {
@@ -36,7 +40,8 @@ export const summaryCommand = command({
     ...FILTER_OPTIONS,
     limit: { ...COUNT, flag: 'limit', summary: 'The maximum number of rows to list.', default: 50 },
   },
-  async run({ queues, limit, ...flags }, { terminal, connections }) {
+  async run({ queues, limit, ...flags }, context) {
+    const { terminal, connections } = context;
     const queue = await connections.openJobs();
     const { failed } = new QueueAdmin(queue);
     assertQueueNamed(queue, queues);
@@ -55,6 +60,11 @@ export const summaryCommand = command({
         notes: [`The retrying jobs were not searched. ${errorText(error).message}`],
       }),
     );
+    explainFilter(context, filterOf(flags));
+    if (!isComplete)
+      terminal.addUnsearched([`This covers ${formatJobs(scanned, 'failed')}, and there are more.`]);
+    terminal.addUnsearched(retrying.notes);
+    if (groups.length === 0) explainEmpty(context, 'jobs', { queues, states: ['failed', 'retrying'] });
     terminal.printJson({ connection: queue.name, groups, omitted, scanned, isComplete, retrying });
     const rows = groups.map((each) => [
       formatCount(each.count),
@@ -65,10 +75,9 @@ export const summaryCommand = command({
       each.error,
     ]);
     const titles = ['jobs', 'signature', 'queue', 'name', 'last failure', 'error'];
-    terminal.printTable([titles, ...rows], 'no failed jobs', ['jobs']);
+    terminal.printTable([titles, ...rows], noFailedJobs(filterOf(flags)), ['jobs']);
     if (rows.length === 0) await warnOfSimilarQueues(queue, queues, terminal);
     if (omitted > 0) terminal.note(`${formatCount(omitted)} more rows are not listed. Raise --limit.`);
-    if (!isComplete) terminal.note(`This covers ${formatJobs(scanned, 'failed')}, and there are more.`);
     const retries = retrying.groups.map((each) => [
       formatCount(each.count),
       each.queue,
@@ -77,7 +86,6 @@ export const summaryCommand = command({
     ]);
     if (retries.length > 0)
       terminal.print(`\n${formatTable([['retrying', 'queue', 'name', 'error'], ...retries], ['retrying'])}`);
-    if (!terminal.isJson) for (const note of retrying.notes) terminal.note(note);
     return 0;
   },
 });
@@ -93,8 +101,9 @@ interface Selection {
 export async function changeMatching(
   action: 'retry' | 'forget',
   { queues, filter, dryRun, force = true }: Selection,
-  { terminal, connections, stop }: CommandContext,
+  context: CommandContext,
 ): Promise<ExitCode> {
+  const { terminal, connections, stop } = context;
   const queue = await connections.open();
   const { failed } = new QueueAdmin(queue);
   assertQueueNamed(queue, queues);
@@ -110,6 +119,9 @@ export async function changeMatching(
     for (const key of ['matched', 'changed', 'duplicates'] as const) total[key] += result[key];
     total.isComplete &&= result.isComplete;
   }
+  explainFilter(context, filter);
+  if (!total.isComplete && !stop.aborted) terminal.addUnsearched([ONLY_OLDEST]);
+  if (total.matched === 0) explainEmpty(context, 'failed', { queues });
   assertForced(force || dryRun, formatJobs(total.matched, 'failed'));
   terminal.printJson({ connection: queue.name, dryRun, ...total });
   const verb = action === 'retry' ? 'requeue' : 'delete';
@@ -118,7 +130,7 @@ export async function changeMatching(
   );
   if (total.duplicates > 0)
     terminal.print(`skipped ${formatJobs(total.duplicates)}, because other jobs have the same unique keys`);
-  if (!total.isComplete)
-    terminal.note(stop.aborted ? 'Interrupted by a signal. Run the command again to continue.' : ONLY_OLDEST);
+  if (!total.isComplete && stop.aborted)
+    terminal.note('Interrupted by a signal. Run the command again to continue.');
   return total.isComplete && total.duplicates === 0 ? 0 : 1;
 }

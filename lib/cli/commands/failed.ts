@@ -28,7 +28,14 @@ import {
 import { Progress } from '../progress.js';
 import { warnOfEmptyQueues, warnOfSimilarQueues } from '../queue-counts.js';
 import { formatCount, formatErrorLine, formatFields, formatJobs, UNKNOWN } from '../terminal.js';
-import { assertQueueNamed, changeMatching, DRY_RUN, ONLY_OLDEST, summaryCommand } from './failed-matching.js';
+import { explainEmpty, explainFilter, ONLY_OLDEST } from '../unsearched.js';
+import {
+  assertQueueNamed,
+  changeMatching,
+  DRY_RUN,
+  noFailedJobs,
+  summaryCommand,
+} from './failed-matching.js';
 
 const MAX_ERROR_WIDTH = 60;
 
@@ -67,7 +74,8 @@ const listCommand = command({
     ...FILTER_OPTIONS,
     ...pageOptions('jobs', ', per queue if --queue is set'),
   },
-  async run({ queues, ...flags }, { terminal, connections }) {
+  async run({ queues, ...flags }, context) {
+    const { terminal, connections } = context;
     const hasSeveralQueues = queues !== undefined && queues.length > 1;
     if (flags.cursor !== undefined && hasSeveralQueues)
       throw usageError('--cursor works with only one --queue.');
@@ -84,12 +92,18 @@ const listCommand = command({
       jobs.push(...page.jobs.map(reportOf));
       const isPartial = hasTerms(query.filter) && queue.connection.backend.capabilities.failedJobs === 'scan';
       if (isPartial && Number((await queue.counts(String(name))).failed) > MAX_FAILED_SCAN)
-        terminal.note(ONLY_OLDEST);
+        terminal.addUnsearched([ONLY_OLDEST]);
       if (!hasSeveralQueues) cursor = page.cursor;
+      else if (page.cursor !== null)
+        terminal.addUnsearched([
+          `The queue "${name}" has more failed jobs. List it alone to page through them.`,
+        ]);
     }
+    explainFilter(context, filterOf(flags));
+    if (jobs.length === 0) explainEmpty(context, 'failed', { queues, cursor: flags.cursor });
     terminal.printJson({ connection: queue.name, jobs, cursor });
     const titles = ['id', 'queue', 'class', 'attempts', 'failed at', 'cause', 'error'];
-    terminal.printTable([titles, ...jobs.map(rowOf)], 'no failed jobs', ['attempts']);
+    terminal.printTable([titles, ...jobs.map(rowOf)], noFailedJobs(filterOf(flags)), ['attempts']);
     if (jobs.length === 0) await warnOfSimilarQueues(queue, queues, terminal);
     terminal.noteNextPage(cursor);
     return 0;
@@ -112,7 +126,8 @@ const showCommand = command({
     ...BY_ID_OPTIONS,
     showArgs: { ...SWITCH, flag: 'show-args', summary: 'Show argument values, including sensitive ones.' },
   },
-  async run({ queue: name, ids, showArgs }, { terminal, connections }) {
+  async run({ queue: name, ids, showArgs }, context) {
+    const { terminal, connections } = context;
     const wanted = required('id', ids);
     const queue = await connections.openJobs();
     const { failed } = new QueueAdmin(queue);
@@ -123,6 +138,7 @@ const showCommand = command({
       if (job === null) terminal.note(`${id}: no such failed job`);
       else jobs.push({ ...reportOf(job), ...(showArgs && payloadOf(job)) });
     }
+    if (jobs.length < wanted.length) explainEmpty(context, 'failedById', { queues: name });
     terminal.printJson({ connection: queue.name, jobs });
     for (const job of jobs) terminal.print(`${formatFields(job)}\n`);
     return jobs.length === wanted.length ? 0 : 1;
@@ -196,6 +212,7 @@ const retryCommand = command({
         jobs.push({ id, outcome });
         terminal.print(`${id}: ${RETRY_OUTCOMES[outcome]}`);
       }
+      if (jobs.some(({ outcome }) => outcome === 'missing')) explainEmpty(context, 'failedById', { queues });
       terminal.printJson({ jobs });
       return jobs.every(({ outcome }) => outcome === 'retried') ? 0 : 1;
     }
@@ -207,6 +224,7 @@ const retryCommand = command({
     };
     const owing = await queuesWithOwedUndos(queue, context);
     const isComplete = await forEachQueue(queue, queues, context, retry, { owing });
+    if (total.retried + total.duplicates === 0) explainEmpty(context, 'failed', { queues });
     terminal.printJson(total);
     terminal.print(`requeued ${formatJobs(total.retried)}`);
     if (total.duplicates === 0) return isComplete ? 0 : 1;
@@ -236,6 +254,7 @@ const forgetCommand = command({
       jobs.push({ id, forgotten });
       terminal.print(`${id}: ${forgotten ? 'deleted' : 'no such failed job'}`);
     }
+    if (jobs.some(({ forgotten }) => !forgotten)) explainEmpty(context, 'failedById', { queues: name });
     terminal.printJson({ jobs });
     return jobs.every(({ forgotten }) => forgotten) ? 0 : 1;
   },
@@ -257,6 +276,7 @@ const flushCommand = command({
       flushed += await failed.flush({ queue: name, olderThanSeconds: olderThan?.seconds });
     };
     const isComplete = await forEachQueue(queue, queues, context, flush, { hasTotal: !olderThan });
+    if (flushed === 0) explainEmpty(context, 'failed', { queues, olderThan });
     terminal.printJson({ connection: queue.name, flushed });
     terminal.print(`deleted ${formatJobs(flushed)}`);
     return isComplete ? 0 : 1;

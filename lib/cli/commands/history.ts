@@ -12,6 +12,7 @@ import {
   required,
 } from '../options.js';
 import { formatJobs } from '../terminal.js';
+import { explainEmpty } from '../unsearched.js';
 
 export const historyClearCommand = command({
   name: 'history clear',
@@ -30,7 +31,8 @@ export const historyClearCommand = command({
     olderThan: olderThanOption('finished'),
     force: FORCE,
   },
-  async run({ queues, state, olderThan, force }, { terminal, connections, stop }) {
+  async run({ queues, state, olderThan, force }, context) {
+    const { terminal, connections, stop } = context;
     const names = required('queue', queues);
     const queue = await connections.open('`history clear`');
     const { history } = new QueueAdmin(queue);
@@ -50,6 +52,8 @@ export const historyClearCommand = command({
       cleared.push({ queue: name, removed });
       terminal.print(`"${name}": deleted the history of ${formatJobs(removed, state)}`);
     }
+    if (cleared.every(({ removed }) => removed === 0))
+      explainEmpty(context, 'history', { queues, states: state, olderThan });
     terminal.printJson({ connection: queue.name, cleared });
     if (cleared.length === names.length) return 0;
     terminal.noteInterrupted(names.slice(0, cleared.length));

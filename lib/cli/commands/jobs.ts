@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import {
   describeStop,
   type ExplainedJob,
+  formatStartCount,
   type JobQuery,
   LIST_NAMES,
   listOptions,
@@ -10,14 +11,16 @@ import {
   QueueAdmin,
   SEARCH_STATES,
   stalledAmong,
+  START_OUTCOMES,
+  startNotes,
   stateNameOf,
 } from '../../api/index.js';
 import { DELAY_SECONDS, NAME, UNIQUE_KEY } from '../../contract/index.js';
-import type { TrackedJob } from '../../features/tracking/index.js';
+import type { JobStartHistory, TrackedJob } from '../../features/tracking/index.js';
 import { must } from '../../internal/options.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { numeric, type Settings, SWITCH } from '../../module/configuration/option.js';
-import { command } from '../command.js';
+import { command, type CommandContext } from '../command.js';
 import {
   CONNECTION,
   FILTER_OPTIONS,
@@ -37,8 +40,10 @@ import {
   formatTable,
   UNKNOWN,
 } from '../terminal.js';
-import { storeAdvice } from '../unconfigured-store.js';
+import { explainEmpty } from '../unsearched.js';
 import { timelineFields } from './steps.js';
+
+const ONLY_TRACKED = 'A job that has succeeded is kept only if it is tracked, and until its retention ends.';
 
 const SCAN_ALL = { ...SWITCH, flag: 'scan-all', summary: 'Search to the end, however long the queues are.' };
 
@@ -73,7 +78,8 @@ interface Selected {
         status(): Promise<{ readonly state: string } | null>;
       })
     | null;
-  readonly ifUnknown: string;
+  /** Says that the job was not found, and what was not searched. */
+  reportUnknown(): void;
 }
 
 function assertSelects({ ids, keys }: Settings<typeof options>): void {
@@ -83,32 +89,41 @@ function assertSelects({ ids, keys }: Settings<typeof options>): void {
 async function* select(
   from: Queue,
   { ids = [], keys = [], queue: named }: Settings<typeof options>,
+  context: CommandContext,
 ): AsyncGenerator<Selected> {
-  const unsearched = from.connection.hasStateStore
-    ? ''
-    : ` No state store was searched. ${storeAdvice(from.connection)}`;
+  const { terminal } = context;
   for (const id of ids) {
     const admin = new QueueAdmin(from);
     const query = { id, queue: named };
     const job: Selected['job'] = {
       id,
-      status: async () => (await admin.explain(query)).job,
+      async status() {
+        const { job: found, notes } = await admin.explain(query);
+        if (found === null) terminal.addUnsearched(notes);
+        return found;
+      },
       cancel: () => admin.cancel(id, query),
       reschedule: (time) => admin.reschedule(id, time, query),
     };
-    const ifUnknown = `no such job. A job that has succeeded is kept only if it is tracked, and until its retention ends. For a short id or a BullMQ id, use \`job search --text\`.${unsearched}`;
-    yield { label: id, query, job, ifUnknown };
+    const reportUnknown = (): void => {
+      terminal.note(`${id}: no such job. For a short id or a BullMQ id, use \`job search --text\`.`);
+      terminal.addUnsearched([ONLY_TRACKED]);
+      explainEmpty(context, 'jobs', { queues: named });
+    };
+    yield { label: id, query, job, reportUnknown };
   }
   const queue = named ?? 'default';
   for (const [index, key] of keys.entries()) {
     const job = await from.find(key, { queue });
-    const ifUnknown = `no job of the queue "${queue}" has this key. For another queue, pass --queue.${unsearched}`;
-    yield {
-      label: job?.id ?? `--key${keys.length > 1 ? ` number ${index + 1}` : ''}`,
-      query: { key, queue },
-      job,
-      ifUnknown,
+    const label = job?.id ?? `--key${keys.length > 1 ? ` number ${index + 1}` : ''}`;
+    const reportUnknown = (): void => {
+      terminal.note(
+        `${label}: no job of the queue "${queue}" has this key. For another queue, pass --queue.`,
+      );
+      terminal.addUnsearched([ONLY_TRACKED]);
+      explainEmpty(context, 'jobs', { queues: queue });
     };
+    yield { label, query: { key, queue }, job, reportUnknown };
   }
 }
 
@@ -116,19 +131,22 @@ export const jobShowCommand = command({
   name: 'job show',
   summary: 'Shows jobs by id or unique key, and says why they wait.',
   details: [
-    'A tracked job also has its progress, result, attempts and log. A key finds the job that has it, or else the',
+    'A tracked job also has its progress, result, starts and log. A key finds the job that has it, or else the',
     'last tracked job that had it. The CLI cannot tell which arguments are sensitive, so it shows none by default.',
   ],
   options: { ...options, showArgs: SHOW_ARGS, scanAll: SCAN_ALL },
-  async run({ showArgs, scanAll, ...given }, { terminal, connections }) {
+  async run({ showArgs, scanAll, ...given }, context) {
+    const { terminal, connections } = context;
     assertSelects(given);
     const queue = await connections.openFor({ ids: given.ids, queues: [given.queue ?? 'default'] });
     const jobs: (ExplainedJob & { readonly notes: readonly string[] })[] = [];
     let isAnyUnknown = false;
-    for await (const { label, query, ifUnknown } of select(queue, given)) {
+    for await (const { query, reportUnknown } of select(queue, given, context)) {
       const { job, notes } = await new QueueAdmin(queue).explain({ ...query, showArgs, scanAll });
-      if (job === null) terminal.note([`${label}: ${ifUnknown}`, ...notes].join(' '));
-      else {
+      if (job === null) {
+        reportUnknown();
+        terminal.addUnsearched(notes);
+      } else {
         jobs.push({ ...job, notes });
         terminal.print(`${describeJob(job, notes)}\n`);
       }
@@ -146,23 +164,17 @@ function describeJob(job: ExplainedJob, notes: readonly string[]): string {
     queue,
     state: _,
     reasons,
-    attemptHistory,
+    attemptHistory: _attempts,
+    startHistory,
     log,
     failure,
     chain,
-    isTracked,
+    isTracked: _isTracked,
     metadata,
     timeline,
     ...rest
   } = job;
   const state = stateNameOf(job);
-  const attempts = attemptHistory?.map(({ attempt, worker, startedAt, finishedAt, error }) => [
-    String(attempt),
-    startedAt.toISOString(),
-    formatMs(finishedAt && Number(finishedAt) - Number(startedAt)),
-    worker ?? UNKNOWN,
-    error ? formatErrorLine(error.name, error.message, 100) : state,
-  ]);
   const lines = log?.lines.map(({ at, attempt, text }) => [at.toISOString(), `#${attempt}`, text]);
   const fields = {
     id,
@@ -175,9 +187,10 @@ function describeJob(job: ExplainedJob, notes: readonly string[]): string {
     ...failure,
     chain: chain.map((link) => `${link.name} (${link.id})`).join('\n'),
     ...(timeline && timelineFields(timeline)),
-    history: isTracked
-      ? formatTable(attempts ?? [])
-      : 'Attempts and logs are kept only for jobs with `track: true`.',
+    starts: startHistory ? formatStartCount(startHistory) : null,
+    history: startHistory
+      ? describeStarts(startHistory)
+      : 'Starts and logs are kept only for jobs with `track: true`.',
     log:
       (log?.dropped ? `(${formatCount(log.dropped)} earlier lines were dropped)\n` : '') +
       formatTable(lines ?? []),
@@ -185,6 +198,21 @@ function describeJob(job: ExplainedJob, notes: readonly string[]): string {
   return formatFields(
     Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null && value !== '')),
   );
+}
+
+function describeStarts(history: JobStartHistory): string {
+  const rows = history.starts.map(
+    ({ attempt, worker, appVersion, startedAt, finishedAt, outcome, error }) => [
+      `#${attempt}`,
+      startedAt.toISOString(),
+      formatMs(finishedAt && Math.max(Number(finishedAt) - Number(startedAt), 0)),
+      worker ?? UNKNOWN,
+      appVersion ?? UNKNOWN,
+      START_OUTCOMES[outcome],
+      error ? formatErrorLine(error.name, error.message, 100) : '',
+    ],
+  );
+  return [formatTable(rows), ...startNotes(history)].join('\n').trim();
 }
 
 /** Without --scan-all, a search that has found nothing yet goes on for this long. */
@@ -216,7 +244,8 @@ export const jobSearchCommand = command({
     scanAll: SCAN_ALL,
     ...pageOptions('jobs'),
   },
-  async run({ queues, states, key, scanAll, limit, cursor, ...flags }, { terminal, connections, stop }) {
+  async run({ queues, states, key, scanAll, limit, cursor, ...flags }, context) {
+    const { terminal, connections, stop } = context;
     const queue = await connections.openFor({ queues });
     const narrow = states?.find((state) => state === 'parked' || state === 'retrying');
     if (narrow && states?.length !== 1)
@@ -235,6 +264,8 @@ export const jobSearchCommand = command({
       const notes = [...new Set([...page.notes, ...next.notes])];
       page = { ...next, jobs: [...page.jobs, ...next.jobs], scanned: page.scanned + next.scanned, notes };
     }
+    terminal.addUnsearched([...page.notes, ...describeStop(page)]);
+    if (page.jobs.length === 0) explainEmpty(context, 'jobs', { queues, states, cursor });
     terminal.printJson({ connection: queue.name, ...page });
     const fleet = terminal.isJson ? null : await monitoredFleet(queue.connection).catch(() => null);
     const stalled = await stalledAmong(queue.connection, page.jobs, fleet).catch(() => null);
@@ -250,8 +281,6 @@ export const jobSearchCommand = command({
     const titles = ['id', 'queue', 'name', 'state', 'group', 'pushed at', 'error'];
     terminal.printTable([titles, ...rows], `no match among ${formatJobs(page.scanned)}`);
     if (rows.length === 0) await warnOfSimilarQueues(queue, queues, terminal);
-    if (terminal.isJson) return 0;
-    for (const note of [...page.notes, ...describeStop(page)]) terminal.note(note);
     terminal.noteNextPage(page.cursor);
     return 0;
   },
@@ -264,18 +293,17 @@ export const jobCancelCommand = command({
     'A waiting job never runs. The signal of a running tracked job aborts, and the job is not retried.',
   ],
   options,
-  async run(given, { terminal, connections }) {
+  async run(given, context) {
+    const { terminal, connections } = context;
     assertSelects(given);
     const queue = await connections.openFor({ ids: given.ids, queues: [given.queue ?? 'default'] });
     const jobs: { id: string | null; state: string | null }[] = [];
-    for await (const { label, job, ifUnknown } of select(queue, given)) {
+    for await (const { label, job, reportUnknown } of select(queue, given, context)) {
       const state = (await job?.cancel()) ? 'cancelled' : ((await job?.status())?.state ?? null);
       jobs.push({ id: job?.id ?? null, state });
       if (state === 'cancelled') terminal.print(`${label}: cancelled`);
-      else
-        terminal.note(
-          `${label}: ${state === null ? ifUnknown : `not cancelled, because ${reasonOf(state)}.`}`,
-        );
+      else if (state === null) reportUnknown();
+      else terminal.note(`${label}: not cancelled, because ${reasonOf(state)}.`);
     }
     terminal.printJson({ connection: queue.name, jobs });
     return jobs.every(({ state }) => state === 'cancelled') ? 0 : 1;
@@ -304,19 +332,21 @@ export const jobRescheduleCommand = command({
       summary: 'The new delay, counted from now.',
     },
   },
-  async run({ runAt, delaySeconds, ...given }, { terminal, connections }) {
+  async run({ runAt, delaySeconds, ...given }, context) {
+    const { terminal, connections } = context;
     assertSelects(given);
     if ((runAt === undefined) === (delaySeconds === undefined))
       throw usageError('Pass either --run-at or --delay.');
     const queue = await connections.openFor({ ids: given.ids, queues: [given.queue ?? 'default'] });
     const jobs: { id: string | null; rescheduled: boolean }[] = [];
-    for await (const { label, job, ifUnknown } of select(queue, given)) {
+    for await (const { label, job, reportUnknown } of select(queue, given, context)) {
       const rescheduled =
         (await job?.reschedule(runAt ? { runAt } : { delaySeconds: delaySeconds ?? 0 })) ?? false;
       jobs.push({ id: job?.id ?? null, rescheduled });
       const state = rescheduled ? null : (await job?.status())?.state;
       if (rescheduled) terminal.print(`${label}: rescheduled`);
-      else terminal.note(`${label}: ${state ? `not rescheduled, because ${reasonOf(state)}.` : ifUnknown}`);
+      else if (state) terminal.note(`${label}: not rescheduled, because ${reasonOf(state)}.`);
+      else reportUnknown();
     }
     terminal.printJson({ connection: queue.name, jobs });
     return jobs.every(({ rescheduled }) => rescheduled) ? 0 : 1;

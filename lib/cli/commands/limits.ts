@@ -9,6 +9,7 @@ import { type Command, command, type CommandContext } from '../command.js';
 import { formatLimits, LARGEST_GROUPS } from '../limit-report.js';
 import { CONNECTION, queuesOption, REQUIRED, required, secondsIn } from '../options.js';
 import { countQueues, listQueues, warnOfEmptyQueues } from '../queue-counts.js';
+import { explainEmpty } from '../unsearched.js';
 
 const NONE = 'none';
 
@@ -147,12 +148,14 @@ async function change(
 async function show(
   queue: Queue,
   names: readonly string[],
-  { terminal }: CommandContext,
+  context: CommandContext,
   groups: number,
 ): Promise<0> {
+  const { terminal } = context;
   const admin = new QueueAdmin(queue);
   const queues: (LimitStatus & { readonly queue: string })[] = [];
   for (const name of names) queues.push({ queue: name, ...(await admin.limits(name, { groups })) });
+  if (queues.length === 0) explainEmpty(context, 'limits');
   terminal.printJson({ connection: queue.name, queues });
   terminal.print(
     queues.map((each) => formatLimits(each.queue, each)).join('\n\n') ||

@@ -20,6 +20,7 @@ import {
   secondsSince,
   UNKNOWN,
 } from '../terminal.js';
+import { explainEmpty } from '../unsearched.js';
 
 const PERIODS = 6;
 
@@ -34,7 +35,8 @@ export const workersCommand = command({
     queues: queuesOption('all queues'),
     jobs: { ...SWITCH, flag: 'jobs', summary: 'List the running jobs, longest first.' },
   },
-  async run({ queues, jobs }, { terminal, connections }) {
+  async run({ queues, jobs }, context) {
+    const { terminal, connections } = context;
     const queue = await connections.open();
     const isWanted = (name: string): boolean => queues?.includes(name) ?? true;
     const workers = (await new QueueAdmin(queue).workers()).filter(
@@ -47,6 +49,7 @@ export const workersCommand = command({
           .map((job) => ({ ...job, worker, seenAt, state: state === 'silent' ? 'stalled' : 'running' })),
       )
       .sort((a, b) => Number(a.startedAt) - Number(b.startedAt));
+    if ((jobs ? running : workers).length === 0) explainEmpty(context, 'monitoring', { queues });
     terminal.printJson({ connection: queue.name, ...(jobs ? { jobs: running } : { workers }) });
     if (workers.length === 0) terminal.print('no monitored worker');
     else if (!jobs) terminal.print(workersTable(workers));
@@ -97,8 +100,9 @@ function workersTable(workers: readonly WorkerInfo[]): string {
 export async function printHistory(
   names: readonly string[] | undefined,
   sinceSeconds: number,
-  { terminal, connections }: CommandContext,
+  context: CommandContext,
 ): Promise<0> {
+  const { terminal, connections } = context;
   if (sinceSeconds * 1_000 > METRICS_KEPT_MS)
     throw usageError('--since must be at most 7d, because older metrics are not kept.');
   const queue = await connections.open();
@@ -107,6 +111,7 @@ export async function printHistory(
   const queues: QueueMetrics[] = [];
   for (const name of names ?? (await admin.queues()))
     queues.push(await admin.metrics(name, { sinceSeconds, stepSeconds: sinceSeconds / PERIODS }));
+  if (queues.every(({ total }) => !total.runMs)) explainEmpty(context, 'monitoring', { queues: names });
   terminal.printJson({ connection: queue.name, queues });
   terminal.print(queues.map(historyTable).join('\n\n') || 'no monitored worker has reported yet');
   return 0;

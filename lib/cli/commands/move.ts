@@ -13,6 +13,7 @@ import { Progress } from '../progress.js';
 import { countQueues, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
 import { printTallies } from '../transfer.js';
 import { quoted } from '../../module/connections.js';
+import { explainEmpty } from '../unsearched.js';
 
 const CONNECTION_NAME = { schema: NAME, takes: 'name', defaultText: REQUIRED };
 
@@ -69,6 +70,7 @@ export const moveCommand = command({
           'cancelled ones may run. Without a state store, its workers do not run tracked jobs. Give both the same stateStore.',
       );
     }
+    if (rows.every((row) => waitingJobs(row) === 0)) explainEmpty(context, 'movable', { queues });
     const tallies: MoveTally[] = [];
     try {
       for (const row of rows) {

@@ -18,6 +18,7 @@ import { Progress } from '../progress.js';
 import { countQueues, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
 import { formatJobs, type Terminal } from '../terminal.js';
 import { storeAdvice } from '../unconfigured-store.js';
+import { explainEmpty } from '../unsearched.js';
 
 const options = {
   connection: CONNECTION,
@@ -138,6 +139,8 @@ export const clearCommand = command({
       const kept = row.reserved ? `, and kept ${formatJobs(row.reserved, 'running')}` : '';
       terminal.print(`"${row.queue}": deleted ${formatJobs(removed, state)}${kept}`);
     }
+    if (cleared.every(({ removed }) => removed === 0))
+      explainEmpty(context, 'waiting', { queues, states: state, olderThan });
     terminal.printJson({ connection: queue.name, cleared });
     if (cleared.length === rows.length) return 0;
     terminal.noteInterrupted(names.slice(0, cleared.length));
@@ -152,8 +155,9 @@ async function clearGroup(
     group,
     force,
   }: { readonly names: readonly string[]; readonly group: string; readonly force: boolean },
-  { terminal, stop }: CommandContext,
+  context: CommandContext,
 ): Promise<0 | 1> {
+  const { terminal, stop } = context;
   const admin = new QueueAdmin(queue);
   const rows = await Promise.all(names.map(async (name) => ({ name, ...(await admin.group(name, group)) })));
   for (const row of rows) warnOfEmptyGroup(row.name, row, terminal);
@@ -174,6 +178,8 @@ async function clearGroup(
     const kept = running > 0 ? `, and kept ${formatJobs(running, 'running')}` : '';
     terminal.print(`${placeOf(name, group)}: deleted ${formatJobs(removed)}${kept}`);
   }
+  if (cleared.every(({ removed }) => removed === 0))
+    explainEmpty(context, 'waiting', { queues: names, group });
   terminal.printJson({ connection: queue.name, group, cleared });
   if (cleared.length === rows.length) return 0;
   terminal.noteInterrupted(names.slice(0, cleared.length));

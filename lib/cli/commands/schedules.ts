@@ -9,6 +9,7 @@ import {
 } from '../command.js';
 import { CONNECTION, FORCE, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
 import { formatErrorLine, formatFields, formatTable, UNKNOWN } from '../terminal.js';
+import { explainEmpty } from '../unsearched.js';
 
 const MAX_ERROR_WIDTH = 80;
 
@@ -26,6 +27,7 @@ const listCommand = command({
     const { terminal } = context;
     const { connection, schedules } = await open(context);
     const page = await schedules.list(pageQuery(flags));
+    if (page.schedules.length === 0) explainEmpty(context, 'schedules', { cursor: flags.cursor });
     terminal.printJson({ connection, ...page });
     const titles = [
       'name',
@@ -167,6 +169,7 @@ async function find(flag: string | undefined, context: CommandContext) {
   const { connection, schedules } = await open(context);
   const schedule = await schedules.get(name);
   if (schedule !== null) return { connection, schedules, name, schedule, source: schedule.source };
+  explainEmpty(context, 'schedules');
   throw new CommandRefusedException(
     `The connection "${connection}" has no schedule "${name}". Run \`schedules list\` to see the names.`,
   );

@@ -1,12 +1,15 @@
-import type { QueueCounts } from '../../contract/index.js';
+import type { Queue } from '../../api/index.js';
+import { isNotSetUp, type QueueCounts } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { COUNT, SECONDS, SWITCH } from '../../module/configuration/option.js';
+import { errorText } from '../../queue/index.js';
 import { command } from '../command.js';
 import { limitReport, openLimits } from '../limit-report.js';
 import { AGE, CONNECTION, queuesOption } from '../options.js';
-import { countQueues, type NamedCounts, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
+import { countQueues, hasNoJobs, type NamedCounts, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
 import { formatAge, formatCount, formatTable, type Terminal, UNKNOWN } from '../terminal.js';
+import { explainEmpty } from '../unsearched.js';
 import { printHistory } from './monitoring.js';
 
 const DEFAULT_INTERVAL_SECONDS = 2;
@@ -72,8 +75,14 @@ export const statsCommand = command({
     const source = await connections.openOutbox(queue.connection);
     const withLimits = await openLimits(queue, connections, terminal);
     await connections.tryStateStore(queue);
+    const count = async (): Promise<NamedCounts[]> => {
+      const [rows, unread] = await Promise.all([countQueues(queue, queues), unreadStore(queue)]);
+      terminal.addUnsearched(unread);
+      if (rows.every(hasNoJobs)) explainEmpty(context, 'counts', { queues });
+      return rows;
+    };
     const takeSample = async (): Promise<Sample> => ({
-      ...sampleOf(await withLimits(await countQueues(queue, queues))),
+      ...sampleOf(await withLimits(await count())),
       outbox:
         source === null
           ? undefined
@@ -90,11 +99,23 @@ export const statsCommand = command({
     for (let round = 1; ; round += 1) {
       const sample = await takeSample();
       printWithRates(terminal, queue.name, sample, previous);
+      terminal.noteUnsearched();
       previous = sample;
       if (round === rounds || !(await sleep((interval ?? DEFAULT_INTERVAL_SECONDS) * 1_000, stop))) return 0;
     }
   },
 });
+
+/** The counts do not fail with the state store, but they then lack the parked jobs. */
+async function unreadStore({ connection }: Queue): Promise<string[]> {
+  if (connection.stateStoreName === null) return [];
+  try {
+    await connection.parking?.queues();
+    return [];
+  } catch (error) {
+    return isNotSetUp(error) ? [] : [`Parked jobs were not counted. ${errorText(error).message}`];
+  }
+}
 
 function sampleOf(queues: readonly NamedCounts[]): Sample {
   const known = (key: keyof Counts): number[] => queues.flatMap((row) => row[key] ?? []);

@@ -7,6 +7,7 @@ import { TEXT } from '../../module/configuration/option.js';
 import { assertForced, command, type CommandContext } from '../command.js';
 import { CONNECTION, FORCE, IDS, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
 import { formatErrorLine, formatJobs, formatMs, formatTable } from '../terminal.js';
+import { explainEmpty } from '../unsearched.js';
 
 const QUEUE = { schema: NAME, flag: 'queue', takes: 'name', default: 'default' };
 
@@ -18,13 +19,16 @@ const waitingCommand = command({
     queue: { ...QUEUE, summary: 'The queue of the jobs.' },
     ...pageOptions('jobs'),
   },
-  async run({ queue, ...flags }, { terminal, connections }) {
+  async run({ queue, ...flags }, context) {
+    const { terminal, connections } = context;
     const opened = await connections.open('`job waiting`');
     const { steps } = new QueueAdmin(opened);
     const [page, count] = await Promise.all([
       steps.waiting({ queue, ...pageQuery(flags) }),
       steps.count(queue),
     ]);
+    if (page.jobs.length === 0)
+      explainEmpty(context, 'steps', { queues: queue, states: 'parked', cursor: flags.cursor });
     terminal.printJson({ connection: opened.name, ...page, count });
     const rows = page.jobs.map((job) => [job.id, job.name, job.since.toISOString(), whyWaiting(job)]);
     terminal.printTable([['id', 'name', 'since', 'why'], ...rows], `no parked jobs in the queue "${queue}"`);
@@ -55,13 +59,15 @@ const signalCommand = command({
       summary: 'Signals with the same key count once.',
     },
   },
-  async run({ id, key, queue, signalKey, ...flags }, { terminal, connections }) {
+  async run({ id, key, queue, signalKey, ...flags }, context) {
+    const { terminal, connections } = context;
     if ((id === undefined) === (key === undefined)) throw usageError('Pass either --id or --key.');
     const [name, data] = [required('name', flags.name), parseData(flags.data)];
     const opened = await connections.open('`job signal`');
     const job = key === undefined ? opened.job(id as string) : await opened.find(key, { queue });
     const isKnown = job !== null && (await job.status()) !== null;
     const sent = isKnown && (await job.signal(name, data, { key: signalKey }));
+    if (!isKnown) explainEmpty(context, 'steps', { queues: key === undefined ? undefined : queue });
     terminal.printJson({ connection: opened.name, id: job?.id ?? null, sent });
     if (sent) terminal.print(`${job.id}: signal sent`);
     else
@@ -76,9 +82,11 @@ const owingCommand = command({
   name: 'job owing',
   summary: 'Lists the jobs of all queues that owe a stuck undo, oldest first.',
   options: { connection: CONNECTION, ...pageOptions('jobs') },
-  async run(flags, { terminal, connections }) {
+  async run(flags, context) {
+    const { terminal, connections } = context;
     const opened = await connections.open('`job owing`');
     const page = await new QueueAdmin(opened).steps.owing(pageQuery(flags));
+    if (page.jobs.length === 0) explainEmpty(context, 'steps', { cursor: flags.cursor });
     terminal.printJson({ connection: opened.name, ...page });
     const rows = page.jobs.map(({ id, queue, name, keptUntil, undos }) => [
       id,
@@ -104,7 +112,8 @@ const undoCommand = command({
   summary: 'Retries the owed undos of jobs, and runs no other step.',
   details: ['A failed job becomes a cancelled one. To also run the job again, use `failed retry` instead.'],
   options: { connection: CONNECTION, ids: IDS },
-  async run({ ids }, { terminal, connections }) {
+  async run({ ids }, context) {
+    const { terminal, connections } = context;
     const wanted = required('id', ids);
     const opened = await connections.open('`job undo`');
     const jobs: { id: string; outcome: RetryOutcome }[] = [];
@@ -113,6 +122,7 @@ const undoCommand = command({
       jobs.push({ id, outcome });
       terminal.print(`${id}: ${UNDO_OUTCOMES[outcome]}`);
     }
+    if (jobs.some(({ outcome }) => outcome === 'missing')) explainEmpty(context, 'steps');
     terminal.printJson({ connection: opened.name, jobs });
     return jobs.every(({ outcome }) => outcome === 'retried') ? 0 : 1;
   },
@@ -123,7 +133,8 @@ const forgetCommand = command({
   summary: 'Deletes the steps and owed undos of jobs that have ended.',
   details: ['The owed undos never run, and a retry of a failed job repeats every step.'],
   options: { connection: CONNECTION, ids: IDS, force: FORCE },
-  async run({ ids, force }, { terminal, connections }) {
+  async run({ ids, force }, context) {
+    const { terminal, connections } = context;
     const wanted = required('id', ids);
     const opened = await connections.open('`job forget-steps`');
     assertForced(force, `the steps and owed undos of ${formatJobs(wanted.length)}`);
@@ -135,6 +146,7 @@ const forgetCommand = command({
         `${id}: ${forgotten ? 'steps deleted' : 'the job has no stored steps, or has not ended'}`,
       );
     }
+    if (jobs.some(({ forgotten }) => !forgotten)) explainEmpty(context, 'steps');
     terminal.printJson({ connection: opened.name, jobs });
     return jobs.every(({ forgotten }) => forgotten) ? 0 : 1;
   },
