@@ -27,9 +27,9 @@ export function usedAllowance({ maxAttempts, excusedAttempts }: HeldDelivery, at
 
 /** Fails a job whose deliveries keep ending without a settlement, and does not run it again. */
 export function crashLimit(allowance: number, capabilities: Capabilities, log: WorkerLog): Feature {
-  const otherCause = capabilities.extend
-    ? 'its lease expired, as when a handler blocks the event loop'
-    : "its channel closed, as when a handler blocks the event loop or outlasts the broker's consumer_timeout";
+  const explanation = capabilities.extend
+    ? 'Its lease expired, as when a handler blocks the event loop, the server is unreachable or the process ends'
+    : "Its channel closed, as when a handler blocks the event loop or outlasts the broker's consumer_timeout, or the process ends";
   return {
     beforeRun(delivery) {
       const { job, maxAttempts } = delivery;
@@ -39,8 +39,8 @@ export function crashLimit(allowance: number, capabilities: Capabilities, log: W
       const attemptsLeft = allowance - usedAllowance(delivery, attempt);
       if (attemptsLeft < 0) {
         const error = new MaxAttemptsExceededException(
-          `${describeJob(job)} was not run again, because its deliveries keep ending without an outcome. Either its ` +
-            `worker crashed, or ${otherCause}. This was attempt ${attempt}, and the limit is ${regularAttempts + allowance} ` +
+          `${describeJob(job)} was not run again, because its deliveries keep ending without an outcome. ` +
+            `${explanation}. This was attempt ${attempt}, and the limit is ${regularAttempts + allowance} ` +
             `(maxAttempts ${regularAttempts} plus crashAllowance ${allowance}). If the job blocks, runs out of memory ` +
             'or crashes, give it `isolated: true`. Then retry the failed job.',
         );
@@ -50,7 +50,7 @@ export function crashLimit(allowance: number, capabilities: Capabilities, log: W
       log.job('warn', 'job.reclaimed', job, null, {
         maxAttempts,
         attemptsLeft: Number.isFinite(attemptsLeft) ? attemptsLeft : null,
-        advice: `An earlier delivery was never settled. Either its worker crashed, or ${otherCause}.`,
+        advice: `An earlier delivery was never settled. ${explanation}.`,
       });
       return undefined;
     },
