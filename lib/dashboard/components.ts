@@ -62,6 +62,13 @@ export function time(at: Date | null | undefined): Content {
   return markup`<time datetime="${at.toISOString()}" title="${at.toISOString()}">${formatWhen(at)}</time>`;
 }
 
+/** For a time that a reader may look up in a log. */
+export function absoluteTime(at: Date | null | undefined): Content {
+  if (!at || Number.isNaN(at.getTime())) return UNKNOWN;
+  const [day, clock] = at.toISOString().split(/[T.]/);
+  return markup`<time class="absolute" datetime="${at.toISOString()}" title="${at.toISOString()}"><span>${day}</span> <span>${clock} UTC</span></time>`;
+}
+
 /** Shows the parts of a message that are in backticks, and its commands, as code. */
 export function prose(message: string): Content {
   return message

@@ -1,8 +1,16 @@
-import { bullMqIdOf, type ExplainedJob, stateNameOf } from '../../api/index.js';
-import type { JobAttempt } from '../../features/tracking/index.js';
+import {
+  bullMqIdOf,
+  type ExplainedJob,
+  formatStartCount,
+  START_OUTCOMES,
+  startNotes,
+  stateNameOf,
+} from '../../api/index.js';
+import type { JobStart, StartOutcome } from '../../features/tracking/index.js';
 import { formatCount, formatMs } from '../../internal/format.js';
 import { button } from '../actions.js';
 import {
+  absoluteTime,
   badge,
   bounded,
   card,
@@ -14,18 +22,28 @@ import {
   nameOf,
   notes,
   pre,
-  progress,
   queueLink,
   shortIdOf,
   time,
 } from '../components.js';
 import { HIDDEN_ERROR, hidesErrors } from '../errors.js';
 import { type Content, href, markup } from '../html.js';
+import { progressBarOf } from '../job-progress.js';
 import type { Site } from '../site.js';
 import { type Page, Rejection, type Visit } from '../visit.js';
 import { owedCard, stepsCard } from './steps.js';
 
 const MAX_CHAIN = 50;
+
+/** The state whose colour an outcome borrows. */
+const OUTCOME_STATES: Partial<Record<StartOutcome, string>> = {
+  'timed-out': 'failed',
+  'lease-lost': 'failed',
+  'not-run': 'failed',
+  shutdown: 'warning',
+  requeued: 'warning',
+  postponed: 'warning',
+};
 
 function readJob(visit: Visit) {
   const { site, params, settings } = visit;
@@ -95,10 +113,10 @@ export async function jobPage(visit: Visit): Promise<Page> {
       card('Details', details(site, job)),
       markup`<div class="columns" data-key="values">${values}</div>`,
       job.isTracked
-        ? markup`<div class="columns" data-key="runs">${card('Attempts', timeline(site, job))}${card('Log', log(job))}</div>`
+        ? markup`<div class="columns" data-key="runs">${card('Starts', startList(site, job))}${card('Log', log(job))}</div>`
         : card(
-            'Attempts and log',
-            empty('Add `track: true` to this job to keep its attempts, log, progress and result.'),
+            'Starts and log',
+            empty('Add `track: true` to this job to keep its starts, log, progress and result.'),
           ),
       chainCard(site, chain),
     ],
@@ -108,7 +126,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
 /** Throws unless the user may view the job. It hides what the job says about jobs that the user may not view. */
 async function viewableOf(visit: Visit, job: ExplainedJob): Promise<ExplainedJob> {
   const { site } = visit;
-  const { error, failure, attemptHistory, timeline: steps } = job;
+  const { error, failure, startHistory, timeline: steps } = job;
   await visit.assertMay('view', site, job.queue);
   const reasons = await Promise.all(
     job.reasons.map(async ({ code, message, queues = [] }) => {
@@ -116,7 +134,7 @@ async function viewableOf(visit: Visit, job: ExplainedJob): Promise<ExplainedJob
       return { code, message: allowed.includes(false) ? 'It waits for other jobs of its flow.' : message };
     }),
   );
-  const errors = [job, ...(attemptHistory ?? []), ...(steps?.steps ?? [])].flatMap(
+  const errors = [job, ...(startHistory?.starts ?? []), ...(steps?.steps ?? [])].flatMap(
     (each) => each.error?.name ?? [],
   );
   if (errors.length === 0 || !(await hidesErrors(visit, site, job.id, errors.join())))
@@ -127,7 +145,11 @@ async function viewableOf(visit: Visit, job: ExplainedJob): Promise<ExplainedJob
     reasons,
     error: error && hidden,
     failure: failure && { ...failure, stack: null },
-    attemptHistory: attemptHistory?.map((each) => ({ ...each, error: each.error && hidden })) ?? null,
+    attemptHistory: null,
+    startHistory: startHistory && {
+      ...startHistory,
+      starts: startHistory.starts.map((each) => ({ ...each, error: each.error && hidden })),
+    },
     timeline: steps && {
       ...steps,
       steps: steps.steps.map((step) => (step.childId && step.error ? { ...step, error: hidden } : step)),
@@ -148,22 +170,33 @@ function notFound({ params }: Visit, unknowns: readonly string[]): Page {
 }
 
 function valuesOf({ name, args, metadata, result, finishedAt, progress: reported }: ExplainedJob): Content {
-  const json = (value: unknown): Content => pre(JSON.stringify(bounded(value), null, 2));
   const whyHidden =
     name === null
       ? 'The stored job cannot be decoded. It is hidden, because it may contain secrets.'
       : `${finishedAt ? 'A finished job keeps its arguments only with `track: { args: true }`.' : 'Arguments cannot be read while a job is in RabbitMQ or SQS, or not yet in its queue.'} Those of a class that this process lacks may be sensitive, so they need \`showArgs\` or \`--show-args\`.`;
-  const isPercent = typeof reported === 'number' && reported >= 0 && reported <= 100;
   return [
     card('Arguments', args === null ? empty(whyHidden) : json(args)),
     Object.keys(metadata).length > 0 && card('Metadata', json(metadata)),
-    reported !== null &&
-      card(
-        'Progress',
-        isPercent ? markup`<p class="question">${progress('Progress', reported, 100)}</p>` : json(reported),
-      ),
+    reported !== null && card('Progress', progressOf(reported)),
     result !== null && card('Result', json(result)),
   ];
+}
+
+function json(value: unknown): Content {
+  return pre(JSON.stringify(bounded(value), null, 2));
+}
+
+function progressOf(reported: ExplainedJob['progress']): Content {
+  const bar = progressBarOf(reported);
+  if (bar === null) return json(reported);
+  return [
+    markup`<p class="question"><span class="progress"><progress aria-label="Progress" value="${bar.share}"></progress> ${bar.label}</span></p>`,
+    bar.rest && json(bar.rest),
+  ];
+}
+
+function timeAndAge(at: Date | null): Content {
+  return at && markup`${absoluteTime(at)}<div class="quiet">${time(at)}</div>`;
 }
 
 function chainCard(site: Site, chain: ExplainedJob['chain']): Content {
@@ -181,11 +214,12 @@ function details(site: Site, job: ExplainedJob): Content {
     Queue: queueLink(site, queue),
     Group: group && queueLink(site, queue, group, { group }),
     Attempts: formatCount(job.attempts),
+    Starts: job.startHistory && formatStartCount(job.startHistory),
     Cause: job.failure?.cause,
-    Pushed: time(job.pushedAt),
-    Due: job.runAt && time(job.runAt),
-    Started: job.startedAt && time(job.startedAt),
-    Finished: job.finishedAt && time(job.finishedAt),
+    Pushed: timeAndAge(job.pushedAt),
+    Due: timeAndAge(job.runAt),
+    Started: timeAndAge(job.startedAt),
+    Finished: timeAndAge(job.finishedAt),
     Worker: worker && workerLink(site, worker),
     'Batch or flow':
       batchId && link({ page: 'batch', connection: site.name, id: batchId }, `…${shortIdOf(batchId)}`),
@@ -193,24 +227,30 @@ function details(site: Site, job: ExplainedJob): Content {
   });
 }
 
-function timeline(site: Site, job: ExplainedJob): Content {
-  const { attemptHistory, attempts } = job;
-  if (!attemptHistory?.length && job.timeline && (job.startedAt || job.timeline.owed))
-    return empty('Each step has its own attempts.');
-  if (!attemptHistory?.length)
-    return empty(attempts === 0 ? 'The job has not started yet.' : 'Its worker did not record the attempts.');
-  const item = ({ attempt, worker, startedAt, finishedAt, error }: JobAttempt): Content =>
-    markup`<li><strong>Attempt ${attempt}</strong> ${badge(error ? 'failed' : stateNameOf(job))}
-      <div class="quiet">Started ${time(startedAt)}${worker && [' on ', workerLink(site, worker)]}${finishedAt && `, and took ${formatMs(Number(finishedAt) - Number(startedAt))}`}</div>
-      ${error && markup`<code>${error.name}: ${error.message}</code>`}</li>`;
-  return markup`<ol class="timeline">${attemptHistory.map(item)}</ol>`;
+function startList(site: Site, { startHistory: history }: ExplainedJob): Content {
+  if (!history || (history.starts.length === 0 && !history.mayHaveGaps))
+    return empty('No start has been recorded.');
+  const items = history.starts.map((start, index) => startItem(site, start, history.dropped + index + 1));
+  return [items.length > 0 && markup`<ol class="timeline">${items}</ol>`, notes(startNotes(history))];
+}
+
+function startItem(site: Site, start: JobStart, number: number): Content {
+  const { attempt, worker, appVersion, startedAt, finishedAt, outcome, error } = start;
+  const parts = [
+    worker && [' on ', workerLink(site, worker)],
+    appVersion && `, version ${appVersion}`,
+    finishedAt && `, took ${formatMs(Math.max(Number(finishedAt) - Number(startedAt), 0))}`,
+  ];
+  return markup`<li><strong>Start ${number}</strong> <span class="quiet">attempt ${attempt}</span> ${badge(OUTCOME_STATES[outcome] ?? outcome, START_OUTCOMES[outcome])}
+    <div class="quiet">${absoluteTime(startedAt)}${parts}</div>
+    ${error && markup`<code>${error.name}: ${error.message}</code>`}</li>`;
 }
 
 function log({ log: kept }: ExplainedJob): Content {
   if (!kept?.lines.length) return empty('Call `delivery.log(line)` in the handler to see its lines here.');
   const lines = kept.lines.map(
     ({ at, attempt, text }) =>
-      markup`<span><span class="quiet">#${attempt} ${time(at)}</span>  ${text}\n</span>`,
+      markup`<span><span class="quiet">#${attempt} ${absoluteTime(at)}</span>  ${text}\n</span>`,
   );
   return [
     pre(lines),

@@ -3,6 +3,7 @@ import type { StepStatus } from '../../contract/index.js';
 import { formatCount, formatMs } from '../../internal/format.js';
 import { button } from '../actions.js';
 import {
+  absoluteTime,
   badge,
   card,
   empty,
@@ -50,7 +51,7 @@ export function stepsCard(visit: Visit, { id, queue, state, timeline }: Explaine
       notes(remarks.filter((remark) => remark !== false)),
       takesSignals && button(visit, site, 'signal-job', { id, queue }, { fields }),
     ],
-    deadline && markup`<span class="quiet">Deadline ${time(deadline)}</span>`,
+    deadline && markup`<span class="quiet">Deadline ${absoluteTime(deadline)}</span>`,
   );
 }
 
@@ -115,7 +116,7 @@ function stepChart(visit: Visit, steps: readonly StepStatus[]): Content {
       <rect class="bars" x="${percent(Number(step.startedAt) - start)}" width="${percent(endOf(step) - Number(step.startedAt), 1)}" height="100%" rx="2"/></svg></li>`,
   );
   const ticks = [0.5, 1].map((share) => markup`<span>+${formatMs(spanMs * share)}</span>`);
-  return markup`<ol class="steps"><li><div class="x-axis quiet">${time(new Date(start))}${ticks}</div></li>${items}</ol>`;
+  return markup`<ol class="steps"><li><div class="x-axis quiet">${absoluteTime(new Date(start))}${ticks}</div></li>${items}</ol>`;
 }
 
 function stepItem({ site }: Visit, step: StepStatus): Content {
@@ -125,10 +126,10 @@ function stepItem({ site }: Visit, step: StepStatus): Content {
   const parts = [
     tookMs !== null && `, and took ${formatMs(tookMs)}`,
     state === 'waiting' &&
-      until && [type === 'signal' ? ', and times out ' : ', and continues ', time(until)],
+      until && [type === 'signal' ? ', and times out ' : ', and continues ', absoluteTime(until)],
     attempts > 1 && ` (${attempts} attempts)`,
     childId && [' · ', jobLink(site, { id: childId, queue: null, name: 'Child job' })],
   ];
   return markup`<strong>${name}</strong> <span class="quiet">${type}</span> ${badge(state)}
-    <div class="quiet">Started ${time(startedAt)}${parts}</div>${text && markup`<code>${text}</code>`}`;
+    <div class="quiet">Started ${absoluteTime(startedAt)}${parts}</div>${text && markup`<code>${text}</code>`}`;
 }

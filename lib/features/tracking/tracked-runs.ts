@@ -313,7 +313,7 @@ export class TrackedRuns implements Feature {
         return (running, now) => succeeded(running, { error: errorOf(error) }, args, now);
       }
     }
-    const outcome = startOutcomeOf(delivery, verdict, this.#worker.isShuttingDown());
+    const outcome = startOutcomeOf(delivery, verdict, this.#worker.stopping.aborted);
     if (verdict.action === 'discard') return (running, now) => discarded(running, now, { outcome });
     if (verdict.action === 'fail') {
       const hasExpired = delivery.instance === null && verdict.error instanceof JobExpiredException;
