@@ -1,5 +1,5 @@
 // An empty result must not read as "there is none". These sentences say where a command has not looked.
-import type { JobFilter } from '../api/index.js';
+import { type JobFilter, runFilterNotes } from '../api/index.js';
 import { canBrowse, MAX_FAILED_SCAN } from '../contract/index.js';
 import { quoted } from '../module/connections.js';
 import type { QueueConnection } from '../queue/index.js';
@@ -89,6 +89,7 @@ export function explainEmpty(
 
 /** Says what a filter of failed jobs cannot match. That also matters if it has matched some jobs. */
 export function explainFilter({ terminal }: CommandContext, filter: JobFilter): void {
+  terminal.addUnsearched(runFilterNotes(filter));
   if (filter.text !== undefined && !filter.showArgs) {
     terminal.addUnsearched([
       'The arguments of @Job() classes were not searched, because the CLI cannot tell which are sensitive. Add --show-args.',

@@ -18,6 +18,7 @@ import {
   type JobAttempt,
   type JobLog,
   type JobStartHistory,
+  lastStartOf,
   readDetails,
   Tracker,
 } from '../../features/tracking/index.js';
@@ -218,6 +219,7 @@ async function recorded(
       : null;
   const redact = summarizer.redactorOf(body?.class ?? record?.name ?? null, body?.args ?? record?.args);
   const failure = stored && 'failure' in stored ? stored.failure : null;
+  const failedRun = stored && 'failure' in stored ? stored.run : null;
   const redactStep = (step: StepTimeline['steps'][number]): typeof step => ({
     ...step,
     value: displayed(step.value, redact),
@@ -231,7 +233,7 @@ async function recorded(
   return {
     isTracked: details !== null,
     startedAt: details?.startedAt ?? null,
-    worker: history?.starts.at(-1)?.worker ?? null,
+    worker: (record && details ? lastStartOf(record) : failedRun)?.worker ?? null,
     progress: displayed(details?.progress ?? null, redact),
     result: displayed(details?.result ?? null, redact),
     log: details && {

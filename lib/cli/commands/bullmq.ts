@@ -71,6 +71,10 @@ export const BULLMQ_COMMANDS = DIRECTIONS.map(({ direction, Transfer, flag, thei
       } finally {
         if (!isName(server ?? connection)) await redis.close();
         const tallies = transfers.filter((each) => each.hasStarted).map((each) => each.tally);
+        if (tallies.some(({ total }) => total === 0))
+          context.terminal.addUnsearched([
+            `Only the named queues with the prefix "${prefix}" were searched, without their completed jobs.`,
+          ]);
         if (tallies.length > 0) printTallies(context, { connection, dryRun }, tallies);
       }
       if (dryRun) context.terminal.print('This was a dry run. Nothing was changed.');

@@ -221,6 +221,7 @@ function details(site: Site, job: ExplainedJob): Content {
     Started: timeAndAge(job.startedAt),
     Finished: timeAndAge(job.finishedAt),
     Worker: worker && workerLink(site, worker),
+    Version: job.lastRun?.appVersion,
     'Batch or flow':
       batchId && link({ page: 'batch', connection: site.name, id: batchId }, `…${shortIdOf(batchId)}`),
     Schedule: schedule && link({ page: 'schedules', connection: site.name, name: schedule }, schedule),

@@ -6,6 +6,7 @@ import { sleep } from '../../../lib/internal/time.js';
 import { eventually } from '../../support/eventually.js';
 import { FeatureFixture, memoryServers } from '../../support/feature-fixture.js';
 import { useVirtualTime } from '../../support/time.js';
+import { shop } from '../steps/support.js';
 
 useVirtualTime();
 
@@ -25,8 +26,8 @@ async function open(maxAttempts = 50) {
     history,
     stored: async () => (await records.read(job.id)).value,
     outcomes: async () => (await history()).starts.map(({ outcome }) => outcome),
-    run(error?: Error, options = {}) {
-      fixture.handler = () => error && Promise.reject(error);
+    run(thrown?: Error, options = {}) {
+      fixture.handler = () => thrown && Promise.reject(thrown);
       return fixture.worker({ name: 'w1', ...options }).processNext(40);
     },
     async hang(options = {}, handler = () => new Promise(() => {})) {
@@ -103,6 +104,26 @@ it.for([
   expect(await opened.outcomes()).toEqual(['lease-lost']);
   await act(opened);
   expect(await opened.outcomes()).toEqual(['lease-lost', ...later]);
+});
+
+it("lists the starts of a job with steps, across an operator's retry and up to its undos", async () => {
+  const site = await shop();
+  site.down.add('check');
+  const job = await site.begin(async (steps) => {
+    site.call('check');
+    await site.charge(steps);
+    await steps.sleep('first', 60);
+    await steps.sleep('second', 600);
+  });
+  await site.repair(job);
+  await site.pass(61);
+  await job.cancel();
+  await site.drain();
+  const { starts, mayHaveGaps } = (await job.details()).startHistory;
+  expect([starts.map(({ outcome }) => outcome), mayHaveGaps]).toEqual([
+    ['failed', 'parked', 'parked', 'undo'],
+    false,
+  ]);
 });
 
 it('reports a delivery that never reached the status', async () => {
