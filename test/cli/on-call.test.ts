@@ -50,8 +50,9 @@ test.each(STORES)('one command answers each question on %s', async (_, open) => 
   await waitFor('the slow jobs', async () => (await client.queue.size(Slow.queue)) === 0);
   await worker.stop();
   expect((await run(`stats --since=1h --queue=${Failing.queue}`)).json.queues).toMatchObject([
-    { total: { failed: 3 } },
+    { total: { failed: 3 }, breakdown: { version: [{ value: 'v7', failed: 3 }] } },
   ]);
+  expect(await text(`stats --since=1h --queue=${Failing.queue}`)).toContain('v7');
 
   const { groups } = (await run('failed summary')).json;
   expect(groups).toMatchObject([{ count: 2 }, { count: 1 }]);

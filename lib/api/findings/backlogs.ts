@@ -7,6 +7,7 @@ import {
   MINUTE_MS,
   type Period,
   periodsSince,
+  type QueueMetrics,
   RECENT_MS,
   type RunningJobInfo,
   sumOfBreakdowns,
@@ -49,11 +50,19 @@ export async function checkBacklogs(scope: Scope): Promise<HealthFinding[]> {
   const fleet = await scope.fleet().catch(() => undefined);
   const workers = fleet?.workers.filter(({ state }) => state !== 'silent') ?? [];
   const work: Work = { workers, activity: fleet ? await scope.activity() : new Map() };
-  const isOverdue = await overdueTest(scope, workers);
+  const histories = workers.length > 0 ? await scope.lastHour() : [];
+  const isOverdue = overdueTest(scope, histories);
   const running = workers.flatMap(({ jobs }) => jobs);
   const findings: HealthFinding[] = [];
   for (const [queue, count] of counts) {
-    const backlog = backlogs.find((each) => each.queue === queue);
+    const backlog =
+      backlogs.find((each) => each.queue === queue) ??
+      brokerBacklog(
+        scope,
+        histories.find((each) => each.queue === queue),
+        count,
+        workers,
+      );
     const holders = backlog?.cause === 'workers-busy' ? slotHolders(queue, workers) : [];
     if (holders.length > 0 && holders.every((job) => isOverdue(job))) {
       const prefix = `${formatJobs(count.ready, 'ready')}, but all its slots are held by `;
@@ -75,6 +84,31 @@ export async function checkBacklogs(scope: Scope): Promise<HealthFinding[]> {
       });
   }
   return withExtent(scope, counts, fleet, findings);
+}
+
+/** A broker does not report the age of its jobs, so the workers' measurements of the wait and the depth take its place. */
+function brokerBacklog(
+  { waitedSeconds }: Scope,
+  history: QueueMetrics | undefined,
+  { ready, oldestReadySeconds }: QueueCounts,
+  workers: readonly WorkerInfo[],
+): QueueFinding | undefined {
+  if (history === undefined || oldestReadySeconds !== null || ready === 0) return undefined;
+  const { queue, points } = history;
+  const { slots, free } = slotsFor(queue, workersOf(queue, workers));
+  const waitMs = points.slice(-2).findLast((point) => point.waitMs)?.waitMs?.p95 ?? 0;
+  const firstUnserved = points
+    .slice(points.findLastIndex(({ runMs }) => runMs) + 1)
+    .find(({ depth }) => depth);
+  const unservedMs = firstUnserved ? Date.now() - Number(firstUnserved.from) - MINUTE_MS : 0;
+  const seconds = Math.max(waitMs, unservedMs) / 1_000;
+  if (slots === 0 || free > slots / 2 || seconds < waitedSeconds) return undefined;
+  const message = `has ${formatJobs(ready, 'ready')}, and its jobs wait for about ${formatAge(seconds)} or more`;
+  return {
+    ...warning(`queue ${queue}`, message, 'add workers, or raise their --concurrency'),
+    cause: 'workers-busy',
+    queue,
+  };
 }
 
 /** Adds what was checked, or what could not be. */
@@ -161,7 +195,7 @@ function describeMainUser(periods: readonly Period[]): string | null {
   const lastMinute = sumOfBreakdowns(periodsSince(periods, Date.now() - MINUTE_MS));
   for (const dimension of ['group', 'name'] as const) {
     const row = lastMinute[dimension].find(({ runMs }) => runMs > MOST * lastMinute.total.runMs);
-    if (row)
+    if (row && (dimension === 'group' || lastMinute.name.length > 1))
       return `Jobs ${describePlace({ dimension, values: [row.value] })} take ${formatShare(row.runMs / lastMinute.total.runMs)} of its run time`;
   }
   return null;
@@ -189,11 +223,10 @@ function describeCapacity(
 }
 
 /** Returns a function that tells whether a job has run for much longer than is usual in its queue. */
-async function overdueTest(
+function overdueTest(
   scope: Scope,
-  workers: readonly WorkerInfo[],
-): Promise<(job: RunningJobInfo, factor?: number) => boolean> {
-  const histories = workers.length > 0 ? await scope.lastHour() : [];
+  histories: readonly QueueMetrics[],
+): (job: RunningJobInfo, factor?: number) => boolean {
   const usualMs = new Map(histories.map(({ queue, total }) => [queue, total.runMs?.p99]));
   return ({ queue, startedAt, progressAt, timeoutSeconds = 0 }, factor = 1) =>
     secondsSince(startedAt) > timeoutSeconds &&

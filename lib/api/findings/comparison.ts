@@ -46,6 +46,8 @@ export interface Comparison {
   readonly before: readonly Period[];
   /** At most one for each dimension, clearest first. */
   readonly standouts: readonly Standout[];
+  /** The group and the class that have the whole measure, but too few other runs next to them to stand out. */
+  readonly soleValues: readonly Selection[];
 }
 
 /** Compares the runs from `since` on with each other, and with the time before. */
@@ -61,7 +63,13 @@ export function compare(all: readonly Period[], measure: Measure, since: number)
   ).sort((a, b) => b.strength - a.strength);
   // A much weaker one only mirrors the first, as the version of one bad worker does.
   const standouts = found.filter(({ strength }) => strength >= (found[0]?.strength ?? 0) / 2);
-  return { periods, now, before: all.slice(0, rise ?? 0), standouts };
+  const soleValues = (['group', 'name'] as const).flatMap((dimension) => {
+    const row = now[dimension].find((each) => each[measure] === now.total[measure]);
+    return row && standouts.every((each) => each.dimension !== dimension)
+      ? { dimension, values: [row.value] }
+      : [];
+  });
+  return { periods, now, before: all.slice(0, rise ?? 0), standouts, soleValues };
 }
 
 export function isOfWorkers(dimension: Dimension): boolean {

@@ -1,15 +1,9 @@
 // Puts comparisons into words. Each sentence says what was counted, and none names a cause.
-import {
-  type Breakdown,
-  type Dimension,
-  DIMENSIONS,
-  MINUTE_MS,
-  type Period,
-} from '../../features/monitoring/index.js';
+import { type Dimension, DIMENSIONS, MINUTE_MS, type Period } from '../../features/monitoring/index.js';
 import { formatAge, formatCount, formatWhen } from '../../internal/format.js';
 import { REDACTED } from '../../jobs/index.js';
 import { truncateText } from '../../queue/truncate.js';
-import { baseOf, type Comparison, type Measure, type Selection, totalOf } from './comparison.js';
+import { baseOf, type Comparison, type Selection, totalOf } from './comparison.js';
 
 const LIST = new Intl.ListFormat('en-GB');
 const PLACES: Readonly<Record<Dimension, readonly [one: string, several: string]>> = {
@@ -66,16 +60,11 @@ export function describeCommon(
 
 /** Says where the counts are concentrated, and what has changed. */
 export function describeCounts(comparison: Comparison, measure: keyof typeof NOUNS): string {
-  const { now, before, standouts } = comparison;
+  const { now, before, standouts, soleValues } = comparison;
   const count = now.total[measure];
   const all = `${formatCount(count)} ${NOUNS[measure]}`;
   const partial = standouts.filter(({ part }) => part[measure] < count);
-  const whole = [
-    ...standouts.filter((each) => !partial.includes(each)),
-    ...soleValues(now, measure).filter(
-      ({ dimension }) => !standouts.some((each) => each.dimension === dimension),
-    ),
-  ];
+  const whole = [...standouts.filter((each) => !partial.includes(each)), ...soleValues];
   const earlier = totalOf(before);
   return sentences(
     ...partial.map((each) => `${formatCount(each.part[measure])} of the ${all} are ${describePlace(each)}`),
@@ -85,14 +74,6 @@ export function describeCounts(comparison: Comparison, measure: keyof typeof NOU
         `${formatCount(baseOf(earlier, measure))} ${measure === 'failed' ? 'jobs' : 'runs'}`,
     describeNewVersion([...before, ...comparison.periods], comparison),
   );
-}
-
-/** The only class or group with failures is worth naming, even if no other has run. */
-function soleValues(breakdown: Breakdown, measure: Measure): Selection[] {
-  return (['group', 'name'] as const).flatMap((dimension) => {
-    const row = breakdown[dimension].find((each) => each[measure] === breakdown.total[measure]);
-    return row ? { dimension, values: [row.value] } : [];
-  });
 }
 
 /** Names a version that replaced or joined another just before the rate rose. */

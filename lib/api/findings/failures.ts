@@ -11,6 +11,7 @@ import {
   periodsSince,
   RECENT_MS,
   sumOfBreakdowns,
+  withoutNumbers,
 } from '../../features/monitoring/index.js';
 import { isNamedLikeOutbox } from '../../features/outbox/index.js';
 import { Steps } from '../../features/steps/index.js';
@@ -85,12 +86,12 @@ export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
       failed: jobs.filter(({ finishedAt }) => Number(finishedAt) > Date.now() - DAY_MS),
       retrying: jobs.filter((job) => isRetrying(job) && !isPostponed(job)),
     };
-    const failures = [countedFailures(seen), storedFailures(seen)];
-    const retries = [await countedRetries(seen), storedRetries(seen)];
+    const failures = worstOf([countedFailures(seen), storedFailures(seen)]);
+    const retries = worstOf([await countedRetries(seen), storedRetries(seen)]);
+    const isOneIncident = errorKindOf(failures) === errorKindOf(retries);
     findings.push(
       unknownClass(seen, jobs.find(isPostponed)),
-      worstOf(failures),
-      worstOf(retries),
+      ...(isOneIncident ? [worstOf([failures, retries])] : [failures, retries]),
       deferrals(seen),
     );
   }
@@ -102,6 +103,7 @@ function worstOf(findings: readonly (HealthFinding | null)[]): HealthFinding | n
   return found.find(({ level }) => level !== 'ok') ?? found[0] ?? null;
 }
 
+const errorKindOf = (finding: HealthFinding | null): string => withoutNumbers(finding?.example?.error ?? '');
 const isPostponed = (job: JobSummary): boolean => isRetrying(job) && job.error?.name === NOT_REBUILT.name;
 const isDeferral = ({ error }: ErrorSample): boolean => error.startsWith('DeferJobException');
 const isOngoing = (periods: readonly Period[], measure: 'failed' | 'retried'): boolean =>
@@ -145,9 +147,9 @@ function failuresWithin(seen: Observed, ms: number): HealthFinding | null {
   const needsAttention = hasBrokenClass || (failed >= SEVERAL && (isMany || standouts.length > 0));
   if (!needsAttention && ms > HOUR_MS) return null;
   const message = sentences(
-    `had ${formatJobs(failed)} fail permanently and ${formatCount(succeeded)} succeed ${describeSpan(periods)}`,
+    `${formatJobs(failed)} failed permanently ${describeSpan(periods)}, and ${formatCount(succeeded)} succeeded`,
     describeCounts(comparison, 'failed'),
-    !isOngoing(periods, 'failed') && `None has failed since ${formatWhen(new Date(last.to))}`,
+    !isOngoing(periods, 'failed') && `The last one failed about ${formatWhen(new Date(last.to))}`,
   );
   return failing(seen, 'failed', needsAttention ? severityOf(comparison) : ok, message, standouts[0]);
 }
@@ -169,13 +171,13 @@ function storedFailures(seen: Observed): HealthFinding | null {
   const counted = totalOf(periodsSince(periods, Date.now() - DAY_MS));
   if (failed.length > counted.failed) {
     const message = sentences(
-      `has at least ${formatJobs(failed.length)} that failed permanently in the last day`,
+      `at least ${formatJobs(failed.length)} failed permanently in the last day`,
       describeCommon(failed),
     );
     return failing(seen, 'failed', failed.length - counted.failed >= SEVERAL ? warning : ok, message);
   }
   if (listsFailedJobs(seen) || counted.succeeded > 0 || Number(counts.failed) < SEVERAL) return null;
-  return failing(seen, 'failed', warning, `has ${formatJobs(Number(counts.failed), 'failed')}`);
+  return failing(seen, 'failed', warning, `${formatJobs(Number(counts.failed))} failed permanently`);
 }
 
 /** Retries need attention only where they do not succeed, or where some workers cause them. */
@@ -192,13 +194,13 @@ async function countedRetries(seen: Observed): Promise<HealthFinding | null> {
       rateOf(each.part, 'retried') >= NOTABLE_SHARE &&
       isOngoing(narrowedTo(periods, each), 'retried'),
   );
-  const parts = [periods, ...standouts.map((each) => narrowedTo(periods, each))];
+  const parts = partsOf(comparison, periods);
   const needsAttention = hasFaultyWorkers || (parts.some(isHopeless) && (await areRetriesLeft(seen)));
   const isNotable =
     isOngoing(periods, 'retried') && parts.some((part) => rateOf(totalOf(part), 'retried') >= NOTABLE_SHARE);
   if (!needsAttention && !isNotable) return null;
   const message = sentences(
-    `had ${formatCount(retried)} attempts fail that were not the last, and ${formatJobs(succeeded)} succeed ${describeSpan(periods)}`,
+    `${formatCount(retried)} attempts failed and got a retry ${describeSpan(periods)}, and ${formatJobs(succeeded)} succeeded`,
     describeCounts(comparison, 'retried'),
   );
   return failing(seen, 'retrying', needsAttention ? severityOf(comparison) : ok, message, standouts[0]);
@@ -242,7 +244,7 @@ function storedRetries(seen: Observed): HealthFinding | null {
   const jobs = needsAttention ? stuck : retrying;
   const most = Math.max(...attempts);
   const message = sentences(
-    `has at least ${formatJobs(jobs.length)} waiting for a retry${most > 1 ? `, after up to ${most} failed attempts` : ''}`,
+    `at least ${formatJobs(jobs.length)} ${jobs.length === 1 ? 'waits' : 'wait'} for a retry${most > 1 ? `, after up to ${most} failed attempts` : ''}`,
     describeCommon(jobs),
   );
   return failing({ ...seen, retrying: jobs }, 'retrying', needsAttention ? warning : ok, message);
@@ -251,17 +253,19 @@ function storedRetries(seen: Observed): HealthFinding | null {
 /** A deferral spends no attempt, so such jobs never fail. */
 function deferrals({ connection, queue, counts, periods, errors }: Observed): HealthFinding | null {
   const { ready, delayed, parked } = counts;
-  if (totalOf(periods).deferred === 0 || (delayed === 0 && !ready && !parked)) return null;
+  if (
+    totalOf(periodsSince(periods, Date.now() - RECENT_MS)).deferred === 0 ||
+    (delayed === 0 && !ready && !parked)
+  )
+    return null;
   const comparison = compare(periods, 'deferred', Date.now() - RECENT_MS);
-  const parts = [
-    comparison.periods,
-    ...comparison.standouts.map((each) => narrowedTo(comparison.periods, each)),
-  ];
-  const isStuck = parts.map(sinceSuccess).some((part) => {
-    const deferring = part.filter(({ total }) => total.deferred > 0);
-    const ms = (deferring.at(-1)?.to ?? 0) - (deferring[0]?.from ?? 0);
-    return ms >= DEFERRING.ms && totalOf(part).deferred >= DEFERRING.times;
-  });
+  const isStuck = partsOf(comparison, periods)
+    .map(sinceSuccess)
+    .some((part) => {
+      const deferring = part.filter(({ total }) => total.deferred > 0);
+      const ms = (deferring.at(-1)?.to ?? 0) - (deferring[0]?.from ?? 0);
+      return ms >= DEFERRING.ms && totalOf(part).deferred >= DEFERRING.times;
+    });
   if (!isStuck) return null;
   const message = sentences(
     `has jobs that keep deferring themselves, ${formatCount(comparison.now.total.deferred)} times ${describeSpan(comparison.periods)}`,
@@ -273,6 +277,11 @@ function deferrals({ connection, queue, counts, periods, errors }: Observed): He
     ...aboutJobs(connection, 'deferring', queue, state),
     example: errors.find(isDeferral),
   };
+}
+
+/** The periods of the whole queue, and those of each value that the comparison has found. */
+function partsOf({ standouts, soleValues }: Comparison, periods: readonly Period[]): (readonly Period[])[] {
+  return [periods, ...[...standouts, ...soleValues].map((each) => narrowedTo(periods, each))];
 }
 
 function sinceSuccess(periods: readonly Period[]): Period[] {
@@ -310,8 +319,8 @@ function failing(
   const isNote = level === ok;
   const finding = {
     ...(isNote
-      ? ok(`queue ${queue}`, message)
-      : level(`queue ${queue}`, message, where ? FIXES[where.dimension] : FIX)),
+      ? ok(`queue ${queue}`, `had some failures: ${message}`)
+      : level(`queue ${queue}`, `has failures: ${message}`, where ? FIXES[where.dimension] : FIX)),
     ...aboutJobs(connection, isNote ? 'some-failures' : 'failing', queue, state, filter),
     example: job?.error
       ? { id: job.id, error: formatErrorLine(job.error.name, job.error.message, 200) }

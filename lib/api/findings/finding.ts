@@ -90,8 +90,13 @@ export type FindingActionName = keyof typeof ACTION_COMMANDS;
 type Flags = Readonly<Record<string, string>>;
 type Named = Pick<QueueConnection, 'name'>;
 
-export function commandFor({ name }: Named, command: string, flags: Flags = {}): string {
-  const all = Object.entries({ ...(name !== DEFAULT_CONNECTION && { connection: name }), ...flags });
+export function commandFor({ name }: Named, command: string, { version, ...flags }: Flags = {}): string {
+  const all = Object.entries({
+    ...(name !== DEFAULT_CONNECTION && { connection: name }),
+    ...flags,
+    // `--version` prints the version of the package.
+    ...(version !== undefined && { 'app-version': version }),
+  });
   return ['npx kinetis-queue', command, ...all.map(([flag, value]) => `--${flag}=${shellWord(value)}`)].join(
     ' ',
   );
@@ -99,7 +104,7 @@ export function commandFor({ name }: Named, command: string, flags: Flags = {}):
 
 /**
  * Gives a finding an action, and adds a sentence with its command to `mend`. `target` has the flags of that command. For
- * `retry-failures`, those are `queue`, and optionally `name` or `group`.
+ * `retry-failures`, those are `queue`, and optionally a filter such as `group`.
  */
 export function withAction<Found extends Finding>(
   finding: Found,
@@ -124,12 +129,9 @@ export function linkTo(
   page: keyof typeof COMMANDS,
   params: Flags = {},
 ): NonNullable<HealthFinding['link']> {
-  // `--version` prints the version of the package.
-  const { version, ...others } = params;
-  const flags = version === undefined ? others : { ...others, 'app-version': version };
   return {
     query: `?${new URLSearchParams({ page, connection: connection.name, ...params })}`,
-    command: commandFor(connection, COMMANDS[page], page === 'schedules' ? {} : flags),
+    command: commandFor(connection, COMMANDS[page], page === 'schedules' ? {} : params),
   };
 }
 

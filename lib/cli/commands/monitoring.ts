@@ -1,9 +1,13 @@
 import { QueueAdmin } from '../../api/index.js';
 import {
+  type Breakdown,
+  DIMENSIONS,
   METRICS_KEPT_MS,
   type MetricsPoint,
   Monitoring,
   type QueueMetrics,
+  restOf,
+  type RunTotals,
   type WorkerInfo,
 } from '../../features/monitoring/index.js';
 import { usageError } from '../../module/configuration/flags.js';
@@ -23,6 +27,7 @@ import {
 import { explainEmpty } from '../unsearched.js';
 
 const PERIODS = 6;
+const BREAKDOWN_ROWS = 5;
 
 export const workersCommand = command({
   name: 'workers',
@@ -113,7 +118,11 @@ export async function printHistory(
     queues.push(await admin.metrics(name, { sinceSeconds, stepSeconds: sinceSeconds / PERIODS }));
   if (queues.every(({ total }) => !total.runMs)) explainEmpty(context, 'monitoring', { queues: names });
   terminal.printJson({ connection: queue.name, queues });
-  terminal.print(queues.map(historyTable).join('\n\n') || 'no monitored worker has reported yet');
+  const tables = queues.flatMap((each) => [
+    historyTable(each),
+    ...(names && each.breakdown ? breakdownTable(each.breakdown) : []),
+  ]);
+  terminal.print(tables.join('\n\n') || 'no monitored worker has reported yet');
   return 0;
 }
 
@@ -144,6 +153,22 @@ function historyTable({ queue, points, total, stepSeconds, monitoredSince }: Que
     ...(isUnknown(point) ? titles.map(() => UNKNOWN) : cells(point)),
   ]);
   return formatTable([[queue, ...titles], ...rows, ['total', ...cells(total)]], titles);
+}
+
+/** Returns no table if there were no runs. */
+function breakdownTable(breakdown: Breakdown): string[] {
+  const titles = ['succeeded', 'failed', 'retried', 'mean run'];
+  const cells = ({ succeeded, failed, retried, runs, runMs }: RunTotals): string[] => [
+    ...[succeeded, failed, retried].map(formatCount),
+    formatMs(runs === 0 ? null : runMs / runs),
+  ];
+  const rows = DIMENSIONS.flatMap((dimension) => {
+    const shown = breakdown[dimension].slice(0, BREAKDOWN_ROWS);
+    const rest = { value: '(others)', ...restOf(breakdown.total, shown) };
+    const hasRest = shown.length > 0 && rest.runs + rest.failed > 0;
+    return [...shown, ...(hasRest ? [rest] : [])].map((row) => [dimension, row.value, ...cells(row)]);
+  });
+  return rows.length === 0 ? [] : [formatTable([['by', 'value', ...titles], ...rows], titles)];
 }
 
 export const metricsClearCommand = command({

@@ -181,10 +181,14 @@ function addBucket(sum: Bucket, more: Bucket): void {
     if (more[key] !== undefined) sum[key] = Math.max(sum[key] ?? 0, more[key]);
 }
 
+/** Errors that differ only in their ids and numbers are of one kind. */
+export function withoutNumbers(error: string): string {
+  return error.replaceAll(/\w*\d\w*/g, '');
+}
+
 /** Keeps the newest sample of each job name and error. */
 export function latestErrors(errors: readonly ErrorSample[]): ErrorSample[] {
-  const keyOf = ({ queue, name, error }: ErrorSample): string =>
-    [queue, name, error.replaceAll(/\w*\d\w*/g, '')].join();
+  const keyOf = ({ queue, name, error }: ErrorSample): string => [queue, name, withoutNumbers(error)].join();
   const latest = new Map(errors.toSorted((a, b) => a.at - b.at).map((each) => [keyOf(each), each]));
   return [...latest.values()].sort((a, b) => b.at - a.at).slice(0, MAX_ERRORS);
 }

@@ -81,9 +81,15 @@ test.each(['lost', 'applied'])(
     expect(await client.queue.size(Job.queue)).toBe(0);
     isDown = false;
     await worker.stop();
-    expect((await client.admin.metrics(Job.queue)).total.succeeded).toBe(15);
+    expect(await client.admin.metrics(Job.queue)).toMatchObject({
+      total: { succeeded: 15 },
+      breakdown: { worker: [{ succeeded: 15 }] },
+    });
     await client.admin.clearMetrics(Job.queue);
-    expect((await client.admin.metrics(Job.queue)).total).toMatchObject({ succeeded: 0, runMs: null });
+    expect(await client.admin.metrics(Job.queue)).toMatchObject({
+      total: { succeeded: 0, runMs: null },
+      breakdown: { worker: [] },
+    });
   },
 );
 
