@@ -7,6 +7,7 @@ import {
   GROUP,
   isRetired,
   jobOf,
+  missedInPause,
   type MissedPolicy,
   newestPlan,
   type OverlapPolicy,
@@ -27,6 +28,7 @@ import {
   withTimesUpTo,
 } from '../features/schedules/index.js';
 import { Tracker } from '../features/tracking/index.js';
+import { formatCount } from '../internal/format.js';
 import type { InCall, PushableJob, Usage } from '../jobs/index.js';
 import { errorText, newId, type QueueConnection } from '../queue/index.js';
 import { PAGE, type StateView } from '../state/index.js';
@@ -50,6 +52,14 @@ export interface Schedule {
   readonly missed: MissedPolicy | null;
   readonly overlap: OverlapPolicy | null;
   readonly paused: boolean;
+  /** Set while the schedule is paused. */
+  readonly pause?: {
+    readonly since: Date;
+    /** How many due times have passed since then. `resume()` does not run them. */
+    readonly missed: number;
+    /** True if the count is incomplete. For a cron pattern, it stops at 20. */
+    readonly hasMissedMore: boolean;
+  };
   /** True if the schedule was deleted from the code: workers of its queue ran, and none declared it. A declaration revives it. */
   readonly retired?: boolean;
   /** Set while due times are dropped, because the previous job is unfinished or another job holds the unique key. */
@@ -87,6 +97,10 @@ export interface SchedulePage {
   readonly schedules: readonly Schedule[];
   /** Where the next page begins, or null on the last page. */
   readonly cursor: string | null;
+}
+
+export function describeMissed({ missed, hasMissedMore }: NonNullable<Schedule['pause']>): string {
+  return `${hasMissedMore ? 'more than ' : ''}${formatCount(missed)} due time${missed === 1 ? '' : 's'}`;
 }
 
 const LIST_OPTIONS = v.object(PAGE);
@@ -261,6 +275,9 @@ async function scheduleOf(name: string, view: ScheduleView): Promise<Omit<Schedu
       missed,
       overlap,
       paused: state.paused,
+      ...(state.paused && {
+        pause: { since: new Date(state.cursor), ...(await missedInPause(name, state, view.now)) },
+      }),
       ...(retired && { retired }),
       nextRunAt: next === Infinity ? null : new Date(next),
       lastRunAt: state.lastRunAt === null ? null : new Date(state.lastRunAt),

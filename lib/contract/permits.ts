@@ -1,6 +1,7 @@
 import { randomText } from '../internal/random.js';
 import { sleep } from '../internal/time.js';
 import { ServerRefused } from './exceptions.js';
+import { activePause, type Pause } from './interventions.js';
 import {
   afterRefund,
   afterStarts,
@@ -38,6 +39,8 @@ interface Permits {
   /** The state of the rate. See `startsAllowed()`. */
   readonly fullAt: number;
   readonly pausedUntil: number;
+  /** The start of the pause, while it lasts. Every write of version 0.4.0 erases it. */
+  readonly pausedAt?: number | undefined;
   readonly holders: readonly Holder[];
 }
 
@@ -108,6 +111,7 @@ function decide(
       limits: limits ? JSON.stringify(limits) : stored.limits,
       fullAt,
       pausedUntil,
+      ...(pausedUntil > now && { pausedAt: stored.pausedUntil > now ? stored.pausedAt : now }),
       holders: [...others, ...own],
     },
     acquired: { starts, permits, heldBy: most > permits ? null : reason, waitMs, now },
@@ -158,4 +162,9 @@ export function statusOfPermits(
   const stored = permitsIn(record);
   const limits = own ?? (JSON.parse(stored.limits) as LimitSettings | null);
   return { limits, heldBy: decide(stored, { ...NO_PERMITS, limits }, now).acquired.heldBy };
+}
+
+export function pauseOfPermits(record: StateRecord | null, now: number): Pause[] {
+  const { pausedAt = null, pausedUntil } = permitsIn(record);
+  return activePause(null, pausedAt, pausedUntil, now);
 }

@@ -241,6 +241,11 @@ export const COUNTING: Record<string, Scenario> = {
   'demand()': ({ admin }) => admin.demand({ maxAgeSeconds: 0 }),
   'a scrape': ({ scraper }) => scraper.collect(),
   'metrics()': ({ admin }) => admin.metrics('default'),
+  async 'the pauses and overrides that findings() names'({ queue }) {
+    const reader = queue.connection.backend.limitControls().interventions;
+    expect(await reader.queues()).toContain('tenants');
+    await reader.read('tenants');
+  },
   async 'clearGroup() of a small group'({ queue, admin }) {
     await queue.push(succeed, { queue: 'tenants', group: 'small' });
     expect(await admin.clearGroup('tenants', 'small')).toBe(1);

@@ -3,6 +3,7 @@ import { ok, problem, warning } from '../../contract/findings.js';
 import type { Finding } from '../../contract/index.js';
 import { BatchList, type BatchStatus } from '../../features/batches/index.js';
 import { DEBOUNCE, Debouncer } from '../../features/debounce/index.js';
+import { pauseAge, readQueuePause } from '../../features/limits/index.js';
 import { LONGEST_RELAY_PAUSE_MS, type Outbox, outboxOf } from '../../features/outbox/index.js';
 import { timingWarnings } from '../../features/schedules/index.js';
 import { Steps, StepsAdmin } from '../../features/steps/index.js';
@@ -17,7 +18,7 @@ import {
 import { sleep } from '../../internal/time.js';
 import { describeOwed, owingJobs } from '../inspect/index.js';
 import type { Queue } from '../queue.js';
-import { QueueSchedules, type Schedule } from '../queue-schedules.js';
+import { describeMissed, QueueSchedules, type Schedule } from '../queue-schedules.js';
 import { aboutJobs, commandFor, type HealthFinding, linkTo, type Scope, withAction } from './finding.js';
 
 /** How many schedules, owing jobs and batches of each state are read. */
@@ -41,10 +42,26 @@ export async function checkSchedules(scope: Scope): Promise<HealthFinding[]> {
   const { schedules } = await new QueueSchedules({ connection: scope.connection } as Queue).list({
     limit: MAX_CHECKED,
   });
-  const findings = schedules.flatMap((schedule) => scheduleFindings(scope, schedule));
+  const findings = schedules.flatMap((schedule) => [
+    ...schedulePause(scope, schedule),
+    ...scheduleFindings(scope, schedule),
+  ]);
   return findings.length > 0
     ? findings
-    : checked('schedules', 'no schedule is failing, blocked or overdue', schedules.length);
+    : checked('schedules', 'no schedule is paused, failing, blocked or overdue', schedules.length);
+}
+
+/** A retired schedule would not fire after a resume either. */
+function schedulePause({ connection }: Scope, { name, queue, pause, retired }: Schedule): HealthFinding[] {
+  if (pause === undefined || retired) return [];
+  const message = `has been paused ${pauseAge(pause)}, and has missed ${describeMissed(pause)}`;
+  const finding = {
+    ...(pause.missed > 0 ? warning : ok)(`schedule ${name}`, message),
+    cause: 'schedule-paused',
+    queue: queue ?? undefined,
+    link: linkTo(connection, 'schedules', { name }),
+  };
+  return [withAction(finding, connection, 'resume-schedule', { name })];
 }
 
 function scheduleFindings({ connection, waitedSeconds }: Scope, schedule: Schedule): HealthFinding[] {
@@ -244,9 +261,10 @@ export async function checkOutbox({
   await backend.connect();
   const { ready, failed, oldestReadySeconds, paused } = await outbox.counts();
   const backlog = `has ${formatJobs(ready, 'ready')}`;
-  if (paused)
-    add(withAction(warning('outbox', `is paused, and ${backlog}`), outbox, 'resume-queue', { queue }));
-  else if (oldestReadySeconds !== null && oldestReadySeconds >= waitedSeconds) {
+  if (paused) {
+    const message = `has been paused ${pauseAge(await readQueuePause(backend, queue))}, and ${backlog}`;
+    add(withAction((ready > 0 ? warning : ok)('outbox', message), outbox, 'resume-queue', { queue }));
+  } else if (oldestReadySeconds !== null && oldestReadySeconds >= waitedSeconds) {
     const late = `${backlog}, the oldest for ${formatAge(oldestReadySeconds)}`;
     if (await isRelayed(outbox, observeSeconds))
       add(

@@ -3,13 +3,15 @@ import * as v from 'valibot';
 import { ok, problem, warning } from '../../contract/findings.js';
 import {
   type Finding,
-  type LimitReason,
+  type Interventions,
   type LimitStatus,
   NAME,
+  NO_INTERVENTIONS,
   parseArgument,
+  type Pause,
   type QueueCounts,
 } from '../../contract/index.js';
-import { Limits } from '../../features/limits/index.js';
+import { Limits, pauseAge, queuePauseIn } from '../../features/limits/index.js';
 import { type Fleet, Monitoring, type WorkerInfo } from '../../features/monitoring/index.js';
 import { isNamedLikeOutbox } from '../../features/outbox/index.js';
 import { formatAge, formatJobs } from '../../internal/format.js';
@@ -19,21 +21,12 @@ import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
 import { type FindingAction, withAction } from '../findings/finding.js';
 import { groupLabels } from './group-names.js';
 import { knownQueues } from './known-queues.js';
+import { CHECKED_GROUPS, limitCause, limitHolding, QUEUE_PAUSE_KEY } from './limit-causes.js';
 
-const CHECKED_GROUPS = 100;
-/** A limit is the cause of a backlog if it holds this share of it. */
-const HELD_SHARE = 0.8;
 /** A limit is not reached in the moment between two jobs, so it is read several times. */
 const LIMIT_SAMPLES = 4;
 /** An idle worker fetches a new job within this time. */
 const FETCH_MS = 2_000;
-
-export const LIMIT_NAMES: Readonly<Record<LimitReason, string>> = {
-  concurrency: 'concurrency limit',
-  rate: 'rate limit',
-  paused: 'timed pause',
-  order: 'earlier job',
-};
 
 /** The options of `QueueAdmin.findings()` and `diagnose()`. */
 export interface DiagnoseOptions {
@@ -51,6 +44,8 @@ export interface QueueFinding extends Finding {
   readonly cause: 'paused' | 'no-worker' | 'limit' | 'workers-busy' | 'slow-fetch';
   /** The command that `mend` ends with. */
   readonly action?: FindingAction;
+  /** @internal */
+  readonly intervention?: string;
 }
 
 const SECONDS = finite('a number of seconds from 0', 0);
@@ -138,16 +133,32 @@ export async function diagnose(
     const after = suspect.before.paused ? suspect.before : await countAgain(queue);
     const isIgnored = workers !== null && (await areIgnoring(queue, workers, countAgain));
     const labelOf = suspect.limits[0]?.groups ? await groupLabels(connection, queue) : String;
-    const finding = findingOf({ ...suspect, labelOf, after, workers, isIgnored, observeSeconds }, connection);
+    const interventions = await interventionsOf(connection, suspect);
+    const finding = findingOf(
+      { ...suspect, interventions, labelOf, after, workers, isIgnored, observeSeconds },
+      connection,
+    );
     if (finding !== null) findings.push({ ...finding, queue });
   }
   return findings;
 }
 
+async function interventionsOf(
+  connection: QueueConnection,
+  { queue, before, limits }: Pick<Observation, 'queue' | 'before' | 'limits'>,
+): Promise<Interventions> {
+  const mayBeHeld = before.paused || limits.some((status) => status?.limits || status?.groups);
+  if (!mayBeHeld) return NO_INTERVENTIONS;
+  return connection
+    .feature(Limits)
+    .interventions(queue)
+    .catch(() => NO_INTERVENTIONS);
+}
+
 /** On SQL, each sample reads all grouped jobs. So sampling ends as soon as a limit is seen to hold the queue. */
 function needsSample(samples: Observation['limits'], ready: number): boolean {
   if (samples.length === 0) return true;
-  const isHeld = samples.some((status) => status && limitHolding(status, ready, String));
+  const isHeld = samples.some((status) => status && limitHolding(status, ready));
   return Boolean(samples[0]?.limits) && !isHeld;
 }
 
@@ -177,6 +188,7 @@ interface Observation {
   readonly isIgnored: boolean;
   readonly labelOf: (group: string) => string;
   readonly limits: (LimitStatus | null)[];
+  readonly interventions: Interventions;
   /** Null without monitoring. */
   readonly workers: readonly WorkerInfo[] | null;
 }
@@ -184,21 +196,18 @@ interface Observation {
 function findingOf(seen: Observation, connection: QueueConnection): Omit<QueueFinding, 'queue'> | null {
   const {
     queue,
-    before: { ready, delayed, oldestReadySeconds },
+    before: { ready, oldestReadySeconds },
     workers,
   } = seen;
   const topic = `queue ${queue}`;
   const flags = `${connection.name === DEFAULT_CONNECTION ? '' : `--connection=${connection.name} `}--queue=${queue}`;
   if (seen.after.paused) {
-    const waiting = ready + (delayed ?? 0);
-    const finding = (waiting === 0 ? ok : warning)(topic, `is paused, with ${formatJobs(waiting)} waiting`);
-    return { cause: 'paused', ...withAction(finding, connection, 'resume-queue', { queue }) };
+    const finding = queuePauseFinding(connection, queue, seen.before, queuePauseIn(seen.interventions));
+    return { cause: 'paused', intervention: QUEUE_PAUSE_KEY, ...finding };
   }
   if (seen.after.ready === 0 || (workers === null && !seen.isLate)) return null;
   const backlog = `has ${formatJobs(ready, 'ready')}${oldestReadySeconds === null ? '' : `, the oldest for ${formatAge(oldestReadySeconds)}`}`;
-  const limit = seen.limits
-    .map((status) => status && limitHolding(status, ready, seen.labelOf))
-    .find(Boolean);
+  const limit = seen.limits.map((status) => status && limitHolding(status, ready)).find(Boolean);
   const { slots, free } = slotsFor(queue, workers ?? []);
   const missing = missingWorker(seen, Boolean(limit));
   if (missing !== null) {
@@ -210,12 +219,10 @@ function findingOf(seen: Observation, connection: QueueConnection): Omit<QueueFi
   if (!seen.isLate) return null;
   const isIdle = free > slots / 2;
   if (limit || (isIdle && seen.limits[0]?.limits)) {
-    const finding = warning(
-      topic,
-      `${backlog}, held back by ${limit ?? 'its limits'}`,
-      'more workers would not help',
-    );
-    return { cause: 'limit', ...withAction(finding, connection, 'show-limits', { queue }) };
+    const limits = seen.limits.find(Boolean)?.limits ?? null;
+    const { text, action, target, ...named } = limitCause(limit ?? null, { ...seen, limits });
+    const finding = warning(topic, `${backlog}, held back by ${text}`, 'more workers would not help');
+    return { cause: 'limit', ...named, ...withAction(finding, connection, action, { queue, ...target }) };
   }
   // If the backend cannot report ages, a queue that moves counts as healthy.
   if (oldestReadySeconds === null) return null;
@@ -252,21 +259,15 @@ function missingWorker(
     : null;
 }
 
-/** Names the limit that holds back most ready jobs of a queue, if one does. Of many groups, only the largest are checked. */
-function limitHolding(
-  { heldBy, groups, largestGroups }: LimitStatus,
-  ready: number,
-  labelOf: Observation['labelOf'],
-): string | null {
-  if (heldBy !== null) return `its ${LIMIT_NAMES[heldBy]}`;
-  const held = largestGroups.filter((group) => group.heldBy !== null && group.waiting > 0);
-  const [first] = held;
-  const areAllHeld = groups > CHECKED_GROUPS && held.length === largestGroups.length;
-  if (
-    !first?.heldBy ||
-    (!areAllHeld && held.reduce((sum, { waiting }) => sum + waiting, 0) < ready * HELD_SHARE)
-  )
-    return null;
-  if (held.length > 1) return 'the limits or pauses of their groups';
-  return `the ${first.isPausedUntilResumed ? 'pause' : LIMIT_NAMES[first.heldBy]} of the group "${labelOf(first.group)}"`;
+/** Describes a pause of a whole queue. A timed pause cannot be resumed. */
+export function queuePauseFinding(
+  connection: Pick<QueueConnection, 'name'>,
+  queue: string,
+  { ready, delayed }: QueueCounts,
+  pause: Pause | undefined,
+): Finding {
+  const waiting = ready + (delayed ?? 0);
+  const message = `has been paused ${pauseAge(pause)}, with ${formatJobs(waiting)} waiting`;
+  const finding = (waiting === 0 ? ok : warning)(`queue ${queue}`, message);
+  return withAction(finding, connection, pause?.until ? 'show-limits' : 'resume-queue', { queue });
 }

@@ -1,9 +1,7 @@
 import {
   type BrowsingBackend,
   canBrowse,
-  canPause,
   hasGroups,
-  isQueuePaused,
   QueueNotAdministrableException,
   type StepTimeline,
   type StoredJob,
@@ -11,13 +9,14 @@ import {
 } from '../../contract/index.js';
 import type { BatchNode } from '../../features/batches/index.js';
 import { Debouncer } from '../../features/debounce/index.js';
-import { Limits } from '../../features/limits/index.js';
+import { limitPauseIn, Limits, pauseAge, queuePauseIn } from '../../features/limits/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
 import { describeWait, Steps } from '../../features/steps/index.js';
 import { formatCount, formatJobs, formatWhen } from '../../internal/format.js';
 import { jobIn, type QueueConnection } from '../../queue/index.js';
-import { LIMIT_NAMES, slotsFor, workersOf } from './diagnose.js';
+import { slotsFor, workersOf } from './diagnose.js';
 import type { JobSummary } from './job-summary.js';
+import { limitCause } from './limit-causes.js';
 import type { Located } from './locate.js';
 import { describeRejection } from './stuck-steps.js';
 import { pagesOf, queuedSource } from './scan.js';
@@ -60,8 +59,7 @@ export async function waitReasons(connection: QueueConnection, facts: Facts): Pr
   ];
   if (own.length === 0) own.push(...(await ownReasons(connection, facts)));
   const isReady = own.length === 0;
-  const [paused, limits, position] = await Promise.all([
-    canPause(backend) && isQueuePaused(backend, job.queue),
+  const [limits, position] = await Promise.all([
     limitReasons(connection, facts, isReady),
     isReady && stored && 'state' in stored && canBrowse(backend) ? positionOf(backend, stored) : null,
   ]);
@@ -72,13 +70,7 @@ export async function waitReasons(connection: QueueConnection, facts: Facts): Pr
           `It was sent to its queue, which has ${formatJobs((await backend.count(job.queue)).ready, 'ready')}. The ${backend.driver} backend cannot tell its position.`,
         )
       : [];
-  return [
-    ...own,
-    ...(paused ? reason('paused', `The queue "${job.queue}" is paused.`) : []),
-    ...limits,
-    ...workerReasons(facts, isReady),
-    ...(position ?? unknownPosition),
-  ];
+  return [...own, ...limits, ...workerReasons(facts, isReady), ...(position ?? unknownPosition)];
 }
 
 /** What keeps the job from being ready in its queue. */
@@ -142,21 +134,37 @@ async function limitReasons(
   const limits = connection.feature(Limits);
   // The summary's group may be redacted.
   const name = (located.stored && jobIn(located.stored)?.body.group) ?? job.group;
-  const { heldBy, largestGroups } = await limits.status(job.queue, 1);
-  let group = largestGroups.find((each) => each.group === name);
+  const [status, interventions] = await Promise.all([
+    limits.status(job.queue, 1),
+    limits.interventions(job.queue),
+  ]);
+  let group = status.largestGroups.find((each) => each.group === name);
   try {
     if (name !== null && hasGroups(connection.backend))
       group ??= await limits.controls('explain()').groupStatus(job.queue, name);
   } catch (error) {
     if (!(error instanceof QueueNotAdministrableException)) throw error;
   }
-  const reasons =
-    isReady && heldBy ? reason('limit', `The queue is held back by its ${LIMIT_NAMES[heldBy]}.`) : [];
-  if (group?.isPausedUntilResumed)
-    return [...reason('group-paused', `Its group "${job.group}" is paused.`), ...reasons];
-  if (!isReady || !group?.heldBy) return reasons;
-  const message = `Its group "${job.group}" is held back by its ${LIMIT_NAMES[group.heldBy]}, with ${formatJobs(group.running, 'running')}.`;
-  return [...reasons, ...reason('group-limit', message)];
+  const facts = { limits: status.limits, interventions, labelOf: () => String(job.group) };
+  const pause = queuePauseIn(interventions);
+  const reasons = pause
+    ? reason('paused', `The queue "${job.queue}" has been paused ${pauseAge(pause)}.`)
+    : [];
+  if (group?.isPausedUntilResumed) {
+    const age = pauseAge(limitPauseIn(interventions, group.group));
+    reasons.push(...reason('group-paused', `Its group "${job.group}" has been paused ${age}.`));
+  }
+  if (!isReady) return reasons;
+  if (status.heldBy) {
+    const { text } = limitCause({ reason: status.heldBy, groups: [] }, facts);
+    reasons.push(...reason('limit', `The queue is held back by ${text}.`));
+  }
+  if (group?.heldBy && !group.isPausedUntilResumed) {
+    const { text } = limitCause({ reason: group.heldBy, groups: [group.group] }, facts);
+    const message = `It is held back by ${text}. Its group has ${formatJobs(group.running, 'running')}.`;
+    reasons.push(...reason('group-limit', message));
+  }
+  return reasons;
 }
 
 function workerReasons({ job: { queue, name }, workers }: Facts, isReady: boolean): WaitReason[] {

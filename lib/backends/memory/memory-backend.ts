@@ -30,8 +30,8 @@ import {
   type NewJob,
   type PausingBackend,
   type QueueCounts,
-  type ReserveClaim,
   type Reservation,
+  type ReserveClaim,
   type ReservedItem,
   RetentionWarnings,
   type RetryAllResult,
@@ -199,16 +199,17 @@ export class MemoryBackend
   }
 
   async pauseQueue(queue: string): Promise<void> {
-    this.#queue(queue).paused = true;
+    this.#queue(queue).pausedAt ??= this.#clock.now();
   }
 
   async resumeQueue(queue: string): Promise<void> {
-    this.#queue(queue).paused = false;
+    this.#queue(queue).pausedAt = null;
     this.#notifier.notifyAll();
   }
 
   async pauseFor(queue: string, group: string | null, seconds: number): Promise<void> {
-    this.#queue(queue).pauseUntil(group, this.#clock.now() + Math.ceil(seconds * 1_000));
+    const now = this.#clock.now();
+    this.#queue(queue).pauseUntil(group, now + Math.ceil(seconds * 1_000), now);
   }
 
   async limitStatus(queue: string, largest: number): Promise<LimitStatus> {
@@ -221,9 +222,13 @@ export class MemoryBackend
 
   limitControls(): LimitControls {
     return {
+      interventions: {
+        read: async (queue) => this.#queue(queue).interventions(this.#clock.now()),
+        queues: async () => [...this.#queues.keys()].sort(),
+      },
       override: async (queue, override) =>
         this.#notifying(this.#queue(queue).override(override, this.#clock.now())),
-      pauseGroup: async (queue, group) => this.#queue(queue).pauseUntil(group, Infinity),
+      pauseGroup: async (queue, group) => this.#queue(queue).pauseUntil(group, Infinity, this.#clock.now()),
       resumeGroup: async (queue, group) => this.#notifying(this.#queue(queue).resumeGroup(group)),
       clearGroup: async (queue, group) => this.#notifying(this.#queue(queue).clear({ group }, 0)),
       groupStatus: async (queue, group) => this.#queue(queue).groupStatus(group, this.#clock.now()),

@@ -1,4 +1,5 @@
 import {
+  activePause,
   afterRefund,
   afterStarts,
   type ChunkTurns,
@@ -8,8 +9,10 @@ import {
   latestFullAt,
   type LimitReason,
   type LimitSettings,
+  MAX_PAUSED_GROUPS,
   nextStartAt,
   type PartialChunk,
+  type Pause,
   pauseStatus,
   type Rate,
   startsAllowed,
@@ -23,6 +26,7 @@ export class Limit {
   #rate: Rate | undefined;
   #fullAt = -Infinity;
   #pausedUntil = -Infinity;
+  #pausedAt = 0;
   running = 0;
 
   constructor(settings: Omit<LimitSettings, 'perGroup'> = {}) {
@@ -76,7 +80,12 @@ export class Limit {
       this.#fullAt = afterRefund(this.#rate, this.#fullAt, now, { count: 1, since });
   }
 
-  pauseUntil(time: number): void {
+  activePause(group: string | null, now: number): Pause[] {
+    return activePause(group, this.#pausedAt, this.#pausedUntil, now);
+  }
+
+  pauseUntil(time: number, now: number): void {
+    if (this.#pausedUntil <= now) this.#pausedAt = now;
     this.#pausedUntil = Math.max(this.#pausedUntil, time);
   }
 
@@ -213,9 +222,9 @@ export class MemoryGroups {
     this.#getInLine(group);
   }
 
-  pauseUntil(name: string, time: number): void {
+  pauseUntil(name: string, time: number, now: number): void {
     const group = this.#group(name);
-    group.limit.pauseUntil(time);
+    group.limit.pauseUntil(time, now);
     this.#getInLine(group);
   }
 
@@ -273,6 +282,12 @@ export class MemoryGroups {
       heldBy: limit.heldBy(now) ?? (holder?.state === 'delayed' ? 'order' : null),
       ...pauseStatus(limit.pausedUntil),
     };
+  }
+
+  pauses(now: number): Pause[] {
+    return [...this.#groups]
+      .flatMap(([name, { limit }]) => limit.activePause(name, now))
+      .slice(0, MAX_PAUSED_GROUPS);
   }
 
   pausedGroups(): string[] {

@@ -1,4 +1,7 @@
+import { isDeepStrictEqual } from 'node:util';
 import {
+  activeOverride,
+  activePause,
   type BrowsePage,
   type BrowseQuery,
   type ChunkRequest,
@@ -8,14 +11,15 @@ import {
   type GroupStatus,
   hasRate,
   type HeaderChanges,
+  type Interventions,
   type JobReschedule,
   type JobState,
   type LimitSettings,
   type LimitStatus,
+  mayHaveRecords,
   mergeOverride,
   type NewJob,
   type Override,
-  mayHaveRecords,
   pageOf,
   placeOfCursor,
   type QueueCounts,
@@ -39,7 +43,8 @@ export class MemoryQueue {
   #nextExpiry = Infinity;
   #size = 0;
   #override: Override | null = null;
-  paused = false;
+  #overriddenAt = 0;
+  pausedAt: number | null = null;
 
   constructor(settings?: LimitSettings) {
     this.#settings = settings;
@@ -167,9 +172,9 @@ export class MemoryQueue {
   }
 
   /** Pauses a group, or the whole queue if `group` is null and the queue has limits. */
-  pauseUntil(group: string | null, time: number): void {
-    if (group !== null) this.#ready.pauseUntil(group, time);
-    else if (this.hasLimits) this.#limit.pauseUntil(time);
+  pauseUntil(group: string | null, time: number, now: number): void {
+    if (group !== null) this.#ready.pauseUntil(group, time, now);
+    else if (this.hasLimits) this.#limit.pauseUntil(time, now);
   }
 
   resumeGroup(group: string): void {
@@ -177,7 +182,9 @@ export class MemoryQueue {
   }
 
   override(override: Override | null, now: number): void {
-    this.#override = override && mergeOverride(this.#override, override);
+    const merged = override && mergeOverride(this.#override, override);
+    if (!isDeepStrictEqual(merged, this.#override)) this.#overriddenAt = now;
+    this.#override = merged;
     const limits = withOverride(this.#settings, this.#override);
     this.#limit.change(limits, now);
     this.#ready.change(limits?.perGroup, now);
@@ -191,6 +198,21 @@ export class MemoryQueue {
     if (this.paused || this.#limit.pausedUntil > now) return true;
     if (hasRate(withOverride(this.#settings, this.#override), group)) return true;
     return group !== undefined && this.groupStatus(group, now).heldBy === 'paused';
+  }
+
+  get paused(): boolean {
+    return this.pausedAt !== null;
+  }
+
+  interventions(now: number): Interventions {
+    return {
+      pauses: [
+        ...(this.paused ? activePause(null, this.pausedAt, Infinity, now) : []),
+        ...this.#limit.activePause(null, now),
+        ...this.#ready.pauses(now),
+      ],
+      override: activeOverride(this.#override, this.#settings, this.#overriddenAt, now),
+    };
   }
 
   limitStatus(largest: number, now: number): LimitStatus {

@@ -63,6 +63,12 @@ export class Keyspace {
     return run(this.connection, SCRIPTS[name], this.#last[name].keys, args, purpose) as Promise<Reply>;
   }
 
+  /** Runs a script that may be the first to write to its queue. */
+  async registerAndRun(name: ScriptName, queue: string, args: readonly Argument[] = []): Promise<void> {
+    await this.register([queue]);
+    await this.run(name, queue, args);
+  }
+
   /** Runs a script that takes the key `pending` of each queue. A cluster rejects it. */
   runOnMany<Reply>(
     name: ScriptName,

@@ -1,5 +1,6 @@
 import { ENDLESS_PAUSE, type GroupStatus, type LimitControls, limitsOf } from '../../contract/index.js';
 import type { Argument } from './connection.js';
+import { readInterventions } from './interventions.js';
 import type { Keyspace } from './keyspace.js';
 import { readLimitStatus } from './limit-status.js';
 import type { Notifications } from './notifications.js';
@@ -15,13 +16,18 @@ export function limitControls(
 ): LimitControls {
   return {
     mayBeOverridden: (queue) => reserves.isOverridden(queue),
+    interventions: {
+      read: (queue) =>
+        translated('limitStatus()', readInterventions(keyspace, queue, limitsOf(settings.limits, queue))),
+      queues: () => translated('queues()', keyspace.queues()),
+    },
     async override(queue, override) {
       const [call, json] = override ? ['setLimits()', JSON.stringify(override)] : ['resetLimits()', ''];
-      await translated(call, keyspace.run('overrideLimits', queue, [json]));
+      await translated(call, keyspace.registerAndRun('overrideLimits', queue, [json]));
       notifications.notify(queue);
     },
     async pauseGroup(queue, group) {
-      await translated('pauseGroup()', keyspace.run('pauseGroup', queue, [group, ENDLESS_PAUSE]));
+      await translated('pauseGroup()', keyspace.registerAndRun('pauseGroup', queue, [group, ENDLESS_PAUSE]));
     },
     async resumeGroup(queue, group) {
       await translated('resumeGroup()', keyspace.run('pauseGroup', queue, [group, '']));

@@ -263,7 +263,7 @@ export class RedisBackend
   }
 
   async pauseQueue(queue: string): Promise<void> {
-    await translated('pause()', this.#keyspace.run('pause', queue));
+    await translated('pause()', this.#keyspace.registerAndRun('pause', queue));
   }
 
   async resumeQueue(queue: string): Promise<void> {

@@ -1,4 +1,5 @@
-import type { Schedule } from '../../api/index.js';
+import { describeMissed, type Schedule } from '../../api/index.js';
+import { pauseAge } from '../../features/limits/index.js';
 import { formatCount, formatWhen } from '../../internal/format.js';
 import { button } from '../actions.js';
 import {
@@ -58,9 +59,11 @@ export function schedulesPage(visit: Visit): Page {
   return { title: 'Schedules', body };
 }
 
-function nextRun(site: Site, { retired, paused, blocked, queue, nextRunAt }: Schedule): Content {
+function nextRun(site: Site, { retired, pause, blocked, queue, nextRunAt }: Schedule): Content {
   if (retired) return markup`${badge('retired')}<div class="quiet">No worker declares it.</div>`;
-  if (!blocked) return paused ? badge('paused') : time(nextRunAt);
+  if (pause)
+    return markup`${badge('paused')} ${pauseAge(pause)}<div class="quiet">It has missed ${describeMissed(pause)}.</div>`;
+  if (!blocked) return time(nextRunAt);
   const { jobId: id, skipped, since } = blocked;
   return markup`${badge('blocked')} ${id && link(jobParams(site, { id, queue }), 'by this job')}
     <div class="quiet">${formatCount(skipped)} skipped, the first ${time(since)}</div>`;

@@ -1,6 +1,9 @@
 import {
   hasGroups,
+  interventionReaderOf,
+  type Interventions,
   InvalidQueueArgumentException,
+  isQueuePaused,
   type LimitControls,
   type Limiter,
   LIMITS_OVERRIDE,
@@ -10,7 +13,9 @@ import {
   type LimitStatus,
   mergeOverride,
   parseArgument,
+  type Pause,
   POSITIVE_SECONDS,
+  type QueueBackend,
   QueueConfigurationException,
   QueueNotAdministrableException,
   settingOf,
@@ -24,6 +29,7 @@ import {
   type QueueConnection,
 } from '../../queue/index.js';
 import { errorFields, type WorkerContext, type WorkerFeature } from '../../worker/index.js';
+import { queuePauseIn } from './descriptions.js';
 import { QueuePermits } from './queue-permits.js';
 import { StoredLimits } from './stored-limits.js';
 
@@ -71,6 +77,20 @@ export class Limits implements WorkerFeature {
     if (limiter?.limitControls === undefined && !(limiter instanceof StoredLimits)) return status;
     const { configured = status.limits, override = null, pausedGroups = [] } = status;
     return { ...status, configured, override, pausedGroups };
+  }
+
+  /** Returns the pauses and the override that are in force. */
+  async interventions(queue: string): Promise<Interventions> {
+    const { backend } = this.#connection;
+    const reader = interventionReaderOf(backend);
+    if (reader) return reader.read(queue);
+    const limiter = this.#limiter;
+    const { pauses, override } =
+      limiter instanceof StoredLimits
+        ? await limiter.interventions(queue)
+        : interventionsIn(await this.status(queue, 1));
+    const own = (await isQueuePaused(backend, queue)) ? [{ group: null, since: null, until: null }] : [];
+    return { pauses: [...own, ...pauses], override };
   }
 
   async set(queue: string, given: LimitsOverride): Promise<void> {
@@ -139,6 +159,20 @@ export class Limits implements WorkerFeature {
     if (hasGroups(backend)) return backend;
     return hasStateStore ? new StoredLimits(this.#connection) : undefined;
   }
+}
+
+/** For a queue on another connection, such as an outbox. Returns nothing if the backend does not report times. */
+export async function readQueuePause(backend: QueueBackend, queue: string): Promise<Pause | undefined> {
+  const interventions = await interventionReaderOf(backend)?.read(queue);
+  return interventions && queuePauseIn(interventions);
+}
+
+/** A custom backend reports no times. */
+function interventionsIn({ override, configured = null, pausedGroups = [] }: LimitStatus): Interventions {
+  return {
+    pauses: pausedGroups.map((group) => ({ group, since: null, until: null })),
+    override: override ? { limits: override, configured, since: null } : null,
+  };
 }
 
 /**

@@ -4,7 +4,9 @@ import {
   type Acquired,
   acquirePermits,
   type AcquireRequest,
+  activeOverride,
   controlStatus,
+  type Interventions,
   type Limiter,
   LIMITS_OVERRIDE,
   type LimitSettings,
@@ -15,6 +17,7 @@ import {
   NO_PERMITS,
   type Override,
   parseLimits,
+  pauseOfPermits,
   PERMITS_UNUSED_MS,
   proposeLimits,
   QueueNotAdministrableException,
@@ -36,20 +39,29 @@ const SCHEMA = v.object({
 
 interface LimitsRecord extends VersionedLimits {
   readonly override?: Override | null;
-  /** Version 0.4.0 stores the rate with its pace here, and without it in `override`. It also reads a pace in `override`. */
-  readonly pacedRate?: Rate | undefined;
+  /**
+   * Version 0.4.0 stores the rate with its pace here, and without it in `override`. It also reads a pace in `override`.
+   * This version stores the time of the override here. Version 0.4.0 ignores that value, and replaces it with each change
+   * of the override. It would keep any other field, which would then be the time of an earlier override.
+   */
+  readonly pacedRate?: Rate | { readonly overriddenAt: number } | undefined;
 }
 
 function overrideIn(record: LimitsRecord | null): Override | null {
   const { override = null, pacedRate: rate } = record ?? {};
   // `pacedRate` is outdated if version 0.3.0 has set another rate since.
-  return rate && isDeepStrictEqual({ ...override?.rate, pace: rate.pace }, rate)
+  return rate && 'max' in rate && isDeepStrictEqual({ ...override?.rate, pace: rate.pace }, rate)
     ? { ...override, rate }
     : override;
 }
 
-function overridden(record: LimitsRecord, override: Override | null): LimitsRecord {
-  return { ...record, override, pacedRate: undefined };
+function overriddenAtIn(record: LimitsRecord | null): number | null {
+  return record?.pacedRate && 'overriddenAt' in record.pacedRate ? record.pacedRate.overriddenAt : null;
+}
+
+function overridden(record: LimitsRecord, override: Override | null, now: number): LimitsRecord {
+  if (isDeepStrictEqual(override, overrideIn(record))) return record;
+  return { ...record, override, pacedRate: override ? { overriddenAt: now } : undefined };
 }
 
 /** The queue-wide limits of a backend that cannot apply them itself. They and their permits are records of the state store (ADR 0045). */
@@ -83,10 +95,11 @@ export class StoredLimits implements Limiter {
   async override(queue: string, override: Override | null): Promise<void> {
     const { settings, description } = this.#connection;
     const isListed = limitsOf(settings.limits, queue) !== undefined;
-    const { value } = await this.records.update(queue, (stored) => {
-      if (override === null) return stored?.limits ? overridden(stored, null) : stored ? null : undefined;
+    const { value } = await this.records.update(queue, (stored, { now }) => {
+      if (override === null)
+        return stored?.limits ? overridden(stored, null, now) : stored ? null : undefined;
       if (stored === null && !isListed) return undefined;
-      return overridden(stored ?? NO_LIMITS, mergeOverride(overrideIn(stored), override));
+      return overridden(stored ?? NO_LIMITS, mergeOverride(overrideIn(stored), override), now);
     });
     if (override === null || isListed || value !== null) return;
     throw new QueueNotAdministrableException(
@@ -100,18 +113,31 @@ export class StoredLimits implements Limiter {
   }
 
   async limitStatus(queue: string): Promise<LimitStatus> {
+    const { permits, now, configured, override } = await this.#read(queue);
+    return {
+      ...statusOfPermits(permits, now, withOverride(configured, override)),
+      groups: 0,
+      largestGroups: [],
+      ...controlStatus(configured, override),
+    };
+  }
+
+  async interventions(queue: string): Promise<Interventions> {
+    const { permits, now, configured, override, overriddenAt } = await this.#read(queue);
+    return {
+      pauses: pauseOfPermits(permits, now),
+      override: activeOverride(override, configured, overriddenAt, now),
+    };
+  }
+
+  async #read(queue: string) {
     const { client, kind } = this.records;
-    const [{ record, now }, { value }] = await Promise.all([
+    const [{ record: permits, now }, { value }] = await Promise.all([
       client.read(kind, queue),
       this.records.read(queue),
     ]);
-    const limits = parseLimits(value?.limits ?? null) ?? limitsOf(this.#connection.settings.limits, queue);
-    const override = overrideIn(value);
-    return {
-      ...statusOfPermits(record, now, withOverride(limits, override)),
-      groups: 0,
-      largestGroups: [],
-      ...controlStatus(limits, override),
-    };
+    const configured =
+      parseLimits(value?.limits ?? null) ?? limitsOf(this.#connection.settings.limits, queue);
+    return { permits, now, configured, override: overrideIn(value), overriddenAt: overriddenAtIn(value) };
   }
 }

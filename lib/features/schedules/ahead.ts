@@ -30,7 +30,7 @@ export function rewound(state: ScheduleState, { id, at }: Firing): ScheduleState
     plans: [
       { ...plan, startAt: plan.startAt && Math.min(plan.startAt, at), since: Math.min(plan.since, before) },
     ],
-    cursor: Math.min(state.cursor, before),
+    cursor: state.paused ? state.cursor : Math.min(state.cursor, before),
     runs: (state.runs ?? 1) - 1,
     ahead: null,
     jobIds: [],

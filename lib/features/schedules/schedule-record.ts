@@ -28,6 +28,7 @@ const AHEAD_REST_MS = 1_000;
 
 export const GROUP = 'all';
 export const RECENT_RUNS = 10;
+const MAX_COUNTED_TIMES = 20;
 const MAX_ERROR_LENGTH = 1_000;
 
 type ErrorSummary = { readonly name: string; readonly message: string };
@@ -74,7 +75,7 @@ export interface ScheduleState {
   /** The job of a run-time schedule, or null for a schedule from code. */
   readonly template: JobTemplate | null;
   readonly paused: boolean;
-  /** Every due time up to this one has been fired or dropped. */
+  /** Every due time up to this one has been fired or dropped. A pause sets it to its own time, where it stays until the resume. */
   readonly cursor: number;
   /** The jobs that were decided on, but may not be in their queue yet. */
   readonly pending: readonly JobTemplate[];
@@ -189,6 +190,29 @@ export async function upcomingOf(
   const next = await nextTimeOf(name, plan);
   const first = next(Math.max(state.cursor, plan.since, (plan.startAt ?? 0) - 1));
   return { first: first > (plan.endAt ?? Infinity) || runsLeft(state, plan) <= 0 ? Infinity : first, next };
+}
+
+/** Counts the due times since a schedule was paused. Those of a cron pattern are costly to find, so their count stops early. */
+export async function missedInPause(
+  name: string,
+  state: ScheduleState,
+  now: number,
+): Promise<{ readonly missed: number; readonly hasMissedMore: boolean }> {
+  const plan = newestPlan(state);
+  const { first, next } = await upcomingOf(name, state);
+  const end = Math.min(now, plan.endAt ?? Infinity);
+  if (first > end) return { missed: 0, hasMissedMore: false };
+  const left = runsLeft(state, plan);
+  if (plan.everySeconds !== null) {
+    const missed = 1 + Math.floor((end - first) / (next(first) - first));
+    return { missed: Math.min(missed, left), hasMissedMore: false };
+  }
+  let missed = 0;
+  for (let time = first; time <= end && missed < left; time = next(time)) {
+    if (missed === MAX_COUNTED_TIMES) return { missed, hasMissedMore: true };
+    missed += 1;
+  }
+  return { missed, hasMissedMore: false };
 }
 
 export function runsLeft({ runs = 0 }: ScheduleState, { maxRuns = Infinity }: Rules): number {

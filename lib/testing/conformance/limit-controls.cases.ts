@@ -1,4 +1,4 @@
-import type { LimitControls, QueueLimits } from '../../contract/index.js';
+import { canPause, type LimitControls, type QueueLimits } from '../../contract/index.js';
 import { CLOCK, type ConformanceCase, type Needs, runInSession } from './conformance-case.js';
 import { at, expectSame } from './expect.js';
 import { expectStarts, groupsOf, pauseFor, pushGrouped } from './groups.cases.js';
@@ -116,6 +116,32 @@ export const limitControlCases = [
       for (const group of ['a', other]) await controls.resumeGroup(s.queue, group);
       await expectStarts(s, 'a2');
       expectSame((await statusOf(s)).pausedGroups ?? [], [], 'the paused groups');
+    },
+    CLOCK,
+  ),
+
+  controlled(
+    'the pauses and the override of a queue without jobs are listed until they end',
+    {},
+    async (s, controls) => {
+      const { backend, queue } = s;
+      const reader = controls.interventions;
+      if (reader === undefined || !canPause(backend)) return;
+      const override = { concurrency: null, perGroup: { rate: DAILY } };
+      await backend.pauseQueue(queue);
+      await controls.override(queue, override);
+      await controls.pauseGroup(queue, 'Zoë / 100%');
+      for (const group of [null, 'b']) await pauseFor(s, group);
+      expectSame((await reader.queues()).includes(queue), true, 'whether the queue is listed');
+      const found = await reader.read(queue);
+      const names = found.pauses.map(({ group, until }) => `${until ? 'timed ' : ''}${group ?? 'queue'}`);
+      expectSame(names.sort(), ['Zoë / 100%', 'queue', 'timed b', 'timed queue'], 'the pauses');
+      expectSame(found.override?.limits, override, 'the override');
+      await backend.resumeQueue(queue);
+      await controls.override(queue, null);
+      await controls.resumeGroup(queue, 'Zoë / 100%');
+      await s.passDelay();
+      expectSame(await reader.read(queue), { pauses: [], override: null }, 'what is left');
     },
     CLOCK,
   ),

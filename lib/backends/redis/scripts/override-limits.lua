@@ -4,11 +4,28 @@
 -- ARGV: the fields as JSON, or empty to remove the override.
 -- @types-first
 -- @include now, override, when-full
+local function is_same(a, b)
+  if type(a) ~= 'table' or type(b) ~= 'table' then return a == b end
+  for name in pairs(a) do if b[name] == nil then return false end end
+  for name, value in pairs(b) do if not is_same(a[name], value) then return false end end
+  return true
+end
+
+-- The time is stored as an earlier value of the first field, as in {"rate":<time>,"rate":null}. JSON parsers keep the last
+-- value. So version 0.4.0 does not see the time, and erases it with each change. It would leave any other field behind.
+local function with_time(json)
+  return (string.gsub(json, '^{("%a+":)', '{%1' .. string.format('%.0f', math.floor(now)) .. ',%1'))
+end
+
 run_when_full()
 local earlier, stored = redis.call('HGET', LIMITS, 'override'), redis.call('HGET', LIMITS, 'stored')
 local override = ARGV[1] ~= '' and cjson.encode(merge_fields(cjson.decode(earlier or '{}'), cjson.decode(ARGV[1])))
-if override == earlier then return end
-if override then redis.call('HSET', LIMITS, 'override', override) else redis.call('HDEL', LIMITS, 'override', 'changed-at') end
+if is_same(override and cjson.decode(override), earlier and cjson.decode(earlier)) then return end
+if override then
+  redis.call('HSET', LIMITS, 'override', with_time(override))
+else
+  redis.call('HDEL', LIMITS, 'override', 'changed-at')
+end
 if override or stored then redis.call('HSET', LIMITS, 'changed-at', ms(math.floor(now))) end
 if not with_override(stored or redis.call('HGET', LIMITS, 'applied'), override).rate then redis.call('ZREM', TIMERS, 'rate:') end
 -- The next reserves look at the waiting groups again; see parts/stored-limits.lua.

@@ -38,6 +38,11 @@ export interface GroupRow {
   /** The state of the rate. See `startsAllowed()`. */
   fullAt: number;
   pausedUntil: number;
+  /**
+   * The start of the pause, or null if it is unknown. It is stored in `last_turn`, which only the queue's own row needs.
+   * Version 0.4.0 sets that to 0 whenever it saves a group, so the time never applies to a later pause.
+   */
+  pausedAt: number | null;
   /** The id of the last job that started in an ordered group. It holds the group for as long as it exists. */
   heldBy: string | null;
 }
@@ -51,6 +56,7 @@ export function groupRowOf(name: string, row: SqlRow | null): GroupRow {
     turn: numberOf('turn'),
     fullAt: numberOf('full_at'),
     pausedUntil: numberOf('paused_until'),
+    pausedAt: numberOf('paused_at') || null,
     heldBy: textOrNull(row?.['held_by']),
   };
 }

@@ -1,5 +1,4 @@
 import {
-  ENDLESS_FROM,
   burstOf,
   intervalMs,
   jobNameIn,
@@ -296,6 +295,18 @@ export class GroupTable {
     return table.save([{ ...groupRowOf(queue, null), fullAt: now, limits: JSON.stringify(override) }]);
   }
 
+  /** The queue's own row has no column left for the start of its timed pause, so that has a row like the override. */
+  savePauseStart({ pausedAt, pausedUntil }: GroupRow): Promise<void> {
+    const table = new GroupTable(this.#session, this.#dialect, 'pause/');
+    return table.save([{ ...groupRowOf(this.#queue, null), pausedAt, pausedUntil }]);
+  }
+
+  /** Returns null if the stored start belongs to another pause, because version 0.4.0 has paused the queue since. */
+  async findPauseStart(own: QueueRow): Promise<number | null> {
+    const row = await new GroupTable(this.#session, this.#dialect, 'pause/').find(this.#queue);
+    return row.pausedUntil === own.pausedUntil ? row.pausedAt : null;
+  }
+
   async find(name: string): Promise<GroupRow> {
     const values = { queue: this.#queue, group: name };
     return groupRowOf(name, await first(this.#session, this.#sql.findGroup, values));
@@ -304,7 +315,16 @@ export class GroupTable {
   async save(rows: readonly (GroupRow & Partial<QueueRow>)[]): Promise<void> {
     if (rows.length === 0) return;
     const lists = rows.map((row) => {
-      const { name, dueAt, turn, fullAt, pausedUntil, holders, lastTurn = 0, limits = null } = row;
+      const {
+        name,
+        dueAt,
+        turn,
+        fullAt,
+        pausedUntil,
+        holders,
+        lastTurn = row.pausedAt ?? 0,
+        limits = null,
+      } = row;
       const heldBy = holders ? JSON.stringify(holders) : row.heldBy;
       return [name, dueAt, turn, fullAt, pausedUntil, heldBy, lastTurn, limits];
     });
@@ -316,9 +336,11 @@ export class GroupTable {
     await run(this.#session, this.#sql.drop, { queue: this.#queue, groups, given: JSON.stringify(groups) });
   }
 
-  async pausedGroups(): Promise<string[]> {
-    const values = { queue: this.#queue, time: ENDLESS_FROM, limit: MAX_PAUSED_GROUPS };
-    return namesOf(await all(this.#session, this.#sql.pausedGroups, values));
+  /** Returns the groups that are paused at least until a time. Only their names and pauses are read. */
+  async pausedGroups(time: number): Promise<GroupRow[]> {
+    const values = { queue: this.#queue, time, limit: MAX_PAUSED_GROUPS };
+    const rows = await all(this.#session, this.#sql.pausedGroups, values);
+    return rows.map((row) => groupRowOf(String(row['group_name']), row));
   }
 
   /** Returns a row like those of `largest()`. It counts up to `limit` jobs in each state. */

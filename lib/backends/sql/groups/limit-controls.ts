@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import {
   ENDLESS_PAUSE,
   type LimitControls,
@@ -7,7 +8,7 @@ import {
 } from '../../../contract/index.js';
 import type { Notifications } from '../notifications.js';
 import { translated } from '../server-errors.js';
-import { encodeGroup } from './group-row.js';
+import { bounded, encodeGroup } from './group-row.js';
 import type { GroupTable } from './group-table.js';
 import { configuredLimits } from './limit-status.js';
 import type { SqlGroups } from './sql-groups.js';
@@ -27,6 +28,10 @@ export function limitControls(
   };
   return {
     mayBeOverridden: (queue) => groups.mayBeOverridden(queue),
+    interventions: {
+      read: (queue) => translated('limitStatus()', groups.interventions(queue)),
+      queues: () => translated('queues()', groups.queuesWithInterventions()),
+    },
     override: (queue, given) =>
       change(given ? 'setLimits()' : 'resetLimits()', queue, (table) => override(table, given)),
     pauseGroup: (queue, group) =>
@@ -42,7 +47,7 @@ async function override(table: GroupTable, given: Override | null): Promise<void
   const snapshot = await table.snapshot();
   const { now, own, stored, override: earlier } = snapshot;
   const next = given && mergeOverride(earlier, given);
-  await table.saveOverride(next, now);
+  await table.saveOverride(next, isDeepStrictEqual(next, earlier) ? snapshot.overriddenAt : now);
   // Starts that were granted before this time are not refunded.
   if (stored.limits !== null) await table.saveLimits({ ...stored, changedAt: now });
   const [before, after] = [earlier, next].map((each) => withOverride(configuredLimits(snapshot), each));
@@ -50,6 +55,17 @@ async function override(table: GroupTable, given: Override | null): Promise<void
   if (after?.rate === undefined) await table.save([{ ...own, fullAt: 0 }]);
   const rate = after?.perGroup?.rate;
   if (JSON.stringify(before?.perGroup?.rate) !== JSON.stringify(rate)) await table.applyRate(rate, now);
+}
+
+export async function pause(table: GroupTable, group: string | null, seconds: number): Promise<void> {
+  const { now, own } = await table.snapshot();
+  const row = group === null ? own : await table.find(encodeGroup(group));
+  if (row.pausedUntil <= now) row.pausedAt = now;
+  else if (group === null) row.pausedAt = await table.findPauseStart(own);
+  row.pausedUntil = Math.max(row.pausedUntil, bounded(now + seconds * 1_000));
+  if (group === null) await table.savePauseStart(row);
+  else row.dueAt = Math.max(row.dueAt, row.pausedUntil);
+  await table.save([row]);
 }
 
 async function resume(table: GroupTable, name: string): Promise<void> {

@@ -1,7 +1,11 @@
 import {
+  activeOverride,
+  activePause,
   controlStatus,
+  ENDLESS_FROM,
   type GroupStatus,
   hasRate,
+  type Interventions,
   type LimitSettings,
   type LimitStatus,
   parseLimits,
@@ -34,12 +38,36 @@ export async function readLimitStatus(
   const configured = configuredLimits(snapshot, listed);
   const limits = withOverride(configured, override);
   const rows = await table.largest(Math.max(largest, 1));
+  const paused = hasGroups ? await table.pausedGroups(ENDLESS_FROM) : [];
   return {
     limits: limits ?? null,
     heldBy: limits === undefined ? null : roomOf(own, limits, running, now).heldBy,
     groups: Number(rows[0]?.['total'] ?? 0),
     largestGroups: rows.slice(0, largest).map((row) => groupOf(row, limits, now)),
-    ...controlStatus(configured, override, hasGroups ? (await table.pausedGroups()).map(decodeGroup) : []),
+    ...controlStatus(
+      configured,
+      override,
+      paused.map(({ name }) => decodeGroup(name)),
+    ),
+  };
+}
+
+/** It leaves out the pause of `pauseQueue()`, which is in another table. */
+export async function readInterventions(
+  table: GroupTable,
+  listed: LimitSettings | undefined,
+): Promise<Interventions> {
+  const snapshot = await table.snapshot();
+  const { now, own, override, overriddenAt, hasGroups } = snapshot;
+  const configured = configuredLimits(snapshot, listed);
+  const hasTimedPause = own.pausedUntil > now && withOverride(configured, override) !== undefined;
+  const groups = hasGroups ? await table.pausedGroups(now) : [];
+  return {
+    pauses: [
+      ...(hasTimedPause ? activePause(null, await table.findPauseStart(own), own.pausedUntil, now) : []),
+      ...groups.flatMap((row) => activePause(decodeGroup(row.name), row.pausedAt, row.pausedUntil, now)),
+    ],
+    override: activeOverride(override, configured, overriddenAt, now),
   };
 }
 

@@ -1,11 +1,15 @@
 import {
+  activePause,
   addRefund,
   type GroupStatus,
+  type Interventions,
   type JobBody,
   type LimitSettings,
   limitsOf,
   type LimitStatus,
   type NewJob,
+  NO_INTERVENTIONS,
+  type Pause,
   SchemaOutdatedException,
 } from '../../../contract/index.js';
 import { deleteInBatches } from '../../../internal/batcher.js';
@@ -18,10 +22,11 @@ import type { Notifications } from '../notifications.js';
 import { Blocked, failedAs, translateError } from '../server-errors.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
-import { bounded, encodeGroup, WHOLE_QUEUE } from './group-row.js';
+import { encodeGroup, WHOLE_QUEUE } from './group-row.js';
 import { GroupTable } from './group-table.js';
 import { clearGroupedJobs, hasGroupedJobs } from './grouped-jobs.js';
-import { readGroupStatus, readIsThrottled, readLimitStatus } from './limit-status.js';
+import { pause } from './limit-controls.js';
+import { readGroupStatus, readInterventions, readIsThrottled, readLimitStatus } from './limit-status.js';
 import { CONTENDED, type Proposal, Round, type RoundRequest, type RoundResult } from './round.js';
 import { WatchedQueue } from './watched-queue.js';
 
@@ -85,15 +90,20 @@ export class SqlGroups {
 
   /** Finds the rows that earlier workers left, so that they are removed even if their queue gets no grouped job again. */
   async connect(version: number): Promise<void> {
-    if (version < GROUPS_SCHEMA_VERSION) return;
+    for (const queue of await this.#queuesWithRows(version)) this.#watch(queue);
+  }
+
+  async #queuesWithRows(version: number): Promise<readonly string[]> {
+    if (version < GROUPS_SCHEMA_VERSION) return [];
     try {
       const rows = await this.#client.session((session, { groupSql }) =>
         all(session, groupSql.queuesWithRows),
       );
-      for (const queue of queuesOf(rows)) this.#watch(queue);
+      return queuesOf(rows);
     } catch (error) {
       // An application without limits need not have the tables or the permissions.
       if (this.isInUse || !failedAs(error, 'schema', 'forbidden')) throw error;
+      return [];
     }
   }
 
@@ -194,13 +204,7 @@ export class SqlGroups {
   }
 
   async pauseFor(queue: string, group: string | null, seconds: number): Promise<void> {
-    await this.change(queue, async (table) => {
-      const { now, own } = await table.snapshot();
-      const row = group === null ? own : await table.find(encodeGroup(group));
-      row.pausedUntil = Math.max(row.pausedUntil, bounded(now + seconds * 1_000));
-      if (group !== null) row.dueAt = Math.max(row.dueAt, row.pausedUntil);
-      await table.save([row]);
-    });
+    await this.change(queue, (table) => pause(table, group, seconds));
   }
 
   /** Changes the rows of a queue under its lock. */
@@ -223,14 +227,36 @@ export class SqlGroups {
     );
   }
 
+  async interventions(queue: string): Promise<Interventions> {
+    const { pauses, override } = (await this.#readLimits(queue, readInterventions)) ?? NO_INTERVENTIONS;
+    return { pauses: [...(await this.#queuePause(queue)), ...pauses], override };
+  }
+
+  async queuesWithInterventions(): Promise<string[]> {
+    const paused = await this.#client.session((session, { sql }) => all(session, sql.pausedQueues));
+    return [...new Set([...queuesOf(paused), ...(await this.#queuesWithRows(await this.#version()))])].sort();
+  }
+
+  async #queuePause(queue: string): Promise<Pause[]> {
+    try {
+      const [row] = await this.#client.session((session, { sql }) => all(session, sql.pausedAt, { queue }));
+      return row ? activePause(null, Number(row['paused_at']), Infinity, Number(row['now'])) : [];
+    } catch (error) {
+      if (!failedAs(error, 'forbidden')) throw error;
+      return (await this.#isPaused(queue)) ? [{ group: null, since: null, until: null }] : [];
+    }
+  }
+
+  async #isPaused(queue: string): Promise<boolean> {
+    const rows = await this.#client.session((session, { sql }) => all(session, sql.isPaused, { queue }));
+    return rows.length > 0;
+  }
+
   async isThrottled(queue: string, group: string | undefined): Promise<boolean> {
     const isThrottled = await this.#readLimits(queue, (table, listed) =>
       readIsThrottled(table, listed, group),
     );
-    if (isThrottled !== null) return isThrottled;
-    return (
-      (await this.#client.session((session, { sql }) => all(session, sql.isPaused, { queue }))).length > 0
-    );
+    return isThrottled ?? this.#isPaused(queue);
   }
 
   /** Returns null if the queue does not need the tables of groups, and they are missing or forbidden. */

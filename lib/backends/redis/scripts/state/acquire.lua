@@ -62,9 +62,11 @@ return each_shard(function(first)
     local own_running, own_waiting = request.running + starts, request.waiting - starts + permits
     holders[#holders + 1] = holder_text(request.holder, request.serial, own_running, own_waiting, now, now + request.leaseMs)
   end
+  local paused_at = paused_until > now and (stored.pausedUntil <= now and now or stored.pausedAt)
   local value = string.format(
-    '{"limits":%s,"fullAt":%.17g,"pausedUntil":%.0f,"holders":[%s]}',
-    cjson.encode(has_limits and limits_text or stored.limits), full_at, paused_until, table.concat(holders, ',')
+    '{"limits":%s,"fullAt":%.17g,"pausedUntil":%.0f,%s"holders":[%s]}',
+    cjson.encode(has_limits and limits_text or stored.limits), full_at, paused_until,
+    paused_at and string.format('"pausedAt":%.0f,', paused_at) or '', table.concat(holders, ',')
   )
   local expires = time_text(math.max(now, full_at, paused_until) + request.leaseMs + unused_ms)
   redis.call('ZADD', EXPIRY, expires, field)

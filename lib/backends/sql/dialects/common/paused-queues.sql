@@ -12,3 +12,11 @@ delete from kinetis_queue_paused_queues where queue = :queue;
 -- name: isPaused
 -- Returns a row if the queue is paused.
 select 1 as paused from kinetis_queue_paused_queues where queue = :queue;
+
+-- name: pausedAt
+-- Like `isPaused`, with the time. The role for monitoring may lack the permission for that column.
+select paused_at, kinetis_now() as now from kinetis_queue_paused_queues where queue = :queue;
+
+-- name: pausedQueues
+-- Returns the paused queues, without the rows of `markOverride`.
+select queue from kinetis_queue_paused_queues where queue not like '%/%';

@@ -1,0 +1,23 @@
+-- Reads the pauses and the override of a queue.
+-- KEYS: paused, limits, timers
+-- ARGV: how many paused groups are wanted.
+-- Result: now in ms; the value of `paused`, the stored limits, those that version 0.2.0 applied last and the override (each
+-- may be nil); and for each pause in `timers` its group, its start or nil, and its end.
+-- @include now, pause-times
+local answer = { ms(now), redis.call('GET', PAUSED), unpack(redis.call('HMGET', LIMITS, 'stored', 'applied', 'override')) }
+local function add(group)
+  local ends_at = pause_end(group)
+  if ends_at > now then answer[#answer + 1] = { group, pause_start(group, ends_at) or false, ms(ends_at) } end
+end
+
+add('')
+-- A group has up to three timers. Those that end last come first, so rates never hide a pause until a resume.
+local wanted = tonumber(ARGV[1])
+for _, name in ipairs(redis.call('ZREVRANGEBYSCORE', TIMERS, '+inf', ms(now), 'LIMIT', 0, 3 * wanted)) do
+  local group = string.match(name, '^pause:(.+)$')
+  if group and wanted > 0 then
+    add(group)
+    wanted = wanted - 1
+  end
+end
+return answer
