@@ -112,8 +112,8 @@ it("lists the starts of a job with steps, across an operator's retry and up to i
   const job = await site.begin(async (steps) => {
     site.call('check');
     await site.charge(steps);
-    await steps.sleep('first', 60);
-    await steps.sleep('second', 600);
+    await steps.sleep('first', { seconds: 60 });
+    await steps.sleep('second', { seconds: 600 });
   });
   await site.repair(job);
   await site.pass(61);
