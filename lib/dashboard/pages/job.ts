@@ -215,7 +215,10 @@ function details(site: Site, job: ExplainedJob): Content {
     Group: group && queueLink(site, queue, group, { group }),
     Attempts: formatCount(job.attempts),
     Starts: job.startHistory && formatStartCount(job.startHistory),
-    Cause: job.failure?.cause,
+    Cause:
+      job.failure?.cause === 'crash-limit'
+        ? 'too many deliveries without an outcome (crash-limit)'
+        : job.failure?.cause,
     Pushed: timeAndAge(job.pushedAt),
     Due: timeAndAge(job.runAt),
     Started: timeAndAge(job.startedAt),
