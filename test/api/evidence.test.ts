@@ -222,3 +222,33 @@ test.each([
   const concerns = (await concernsOf(staged)).filter(({ queue }) => queue === name);
   expect(concerns.map(({ cause, otherQueue }) => [cause, otherQueue])).toEqual([['workers-busy', other]]);
 });
+
+test('the tenant that floods a queue is named', async () => {
+  const staged = await stage();
+  await staged.push('10', 15, { group: 'small' });
+  await staged.push('10', 80, { group: 'acme' });
+  await staged.work(70);
+  expect((await theConcern(staged, 'workers-busy')).message).toContain('acme');
+});
+
+test('a silent worker is a problem only once it holds no job, because it may be blocked until then', async () => {
+  const staged = await stage();
+  await staged.push('hang', 5);
+  (await staged.work(3)).kill();
+  for (const [seconds, level] of [
+    [30, 'warning'],
+    [400, 'problem'],
+  ]) {
+    await pass(seconds);
+    expect(await staged.admin.diagnose()).toMatchObject([{ cause: 'no-worker', level }]);
+  }
+});
+
+test('a paused worker is named with its age', async () => {
+  const staged = await stage();
+  const { worker } = await staged.work(1);
+  await worker.change({ queues: [staged.site.name], concurrency: 2, isPaused: true });
+  await pass(130);
+  const { message } = (await staged.admin.findings()).find(({ cause }) => cause === 'worker-paused');
+  expect(message).toContain('2 min');
+});

@@ -14,7 +14,7 @@ import {
 import { Limits, pauseAge, queuePauseIn } from '../../features/limits/index.js';
 import { type Fleet, Monitoring, type WorkerInfo } from '../../features/monitoring/index.js';
 import { isNamedLikeOutbox } from '../../features/outbox/index.js';
-import { formatAge, formatJobs } from '../../internal/format.js';
+import { formatAge, formatCount, formatJobs, formatWhen } from '../../internal/format.js';
 import { type EntriesOf, finite, must, strictOptions } from '../../internal/options.js';
 import { sleep } from '../../internal/time.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
@@ -135,7 +135,7 @@ export async function diagnose(
     const labelOf = suspect.limits[0]?.groups ? await groupLabels(connection, queue) : String;
     const interventions = await interventionsOf(connection, suspect);
     const finding = findingOf(
-      { ...suspect, interventions, labelOf, after, workers, isIgnored, observeSeconds },
+      { ...suspect, interventions, labelOf, after, workers, fleet: all, isIgnored, observeSeconds },
       connection,
     );
     if (finding !== null) findings.push({ ...finding, queue });
@@ -189,8 +189,9 @@ interface Observation {
   readonly labelOf: (group: string) => string;
   readonly limits: (LimitStatus | null)[];
   readonly interventions: Interventions;
-  /** Null without monitoring. */
+  /** The workers that fetch from the queue. Like `fleet`, it is null without monitoring. */
   readonly workers: readonly WorkerInfo[] | null;
+  readonly fleet: Fleet | null;
 }
 
 function findingOf(seen: Observation, connection: QueueConnection): Omit<QueueFinding, 'queue'> | null {
@@ -210,6 +211,15 @@ function findingOf(seen: Observation, connection: QueueConnection): Omit<QueueFi
   const limit = seen.limits.map((status) => status && limitHolding(status, ready)).find(Boolean);
   const { slots, free } = slotsFor(queue, workers ?? []);
   const missing = missingWorker(seen, Boolean(limit));
+  const silent =
+    workers?.length === 0 ? seen.fleet?.silent.filter((each) => watches(each, queue)) : undefined;
+  // Until its leases end, a worker with a blocked event loop cannot be told from a dead one.
+  if (missing !== null && silent?.length && seen.after.reserved) {
+    const seenAt = new Date(Math.max(...silent.map((each) => Number(each.seenAt))));
+    const message = `${backlog}, and its workers last reported ${formatWhen(seenAt)}. They still hold ${formatJobs(seen.after.reserved)}`;
+    const fix = 'check whether their event loops are blocked, and restart them if they have exited';
+    return { cause: 'no-worker', ...warning(topic, message, fix) };
+  }
   if (missing !== null) {
     const fix = isNamedLikeOutbox(queue)
       ? 'start a worker for the connection whose outbox this is'
@@ -232,18 +242,21 @@ function findingOf(seen: Observation, connection: QueueConnection): Omit<QueueFi
     return { cause: 'slow-fetch', ...withAction(finding, connection, 'show-workers') };
   }
   const doubt =
-    seen.after.ready < ready
+    seen.after.ready < ready || workers?.length
       ? ''
       : 'check that its running jobs do not hang and that their workers are alive. Otherwise ';
   const fix = isNamedLikeOutbox(queue)
     ? 'run doctor for the connection whose outbox this is'
     : `${doubt}add workers for ${flags}, or raise their --concurrency`;
-  return { cause: 'workers-busy', ...warning(topic, `${backlog}, and its workers are behind`, fix) };
+  return {
+    cause: 'workers-busy',
+    ...warning(topic, `${backlog}, and its workers are behind${describeLargestGroup(seen)}`, fix),
+  };
 }
 
 /** A worker without monitoring writes no record, so a queue is down only if its jobs have also stopped moving. */
 function missingWorker(
-  { before, after, workers, limits, isIgnored, observeSeconds }: Observation,
+  { queue, before, after, workers, fleet, limits, isIgnored, observeSeconds }: Observation,
   isLimited: boolean,
 ): string | null {
   if (after.ready < before.ready || (after.oldestReadySeconds ?? 0) < (before.oldestReadySeconds ?? 0))
@@ -253,10 +266,25 @@ function missingWorker(
   // Under a steady load the counts stay the same, but the oldest job does not get older.
   const agedSeconds = (after.oldestReadySeconds ?? Infinity) - (before.oldestReadySeconds ?? 0);
   if (agedSeconds < observeSeconds * 0.9 || (after.reserved ?? 0) > (before.reserved ?? 0)) return null;
-  if (workers.length === 0) return 'no monitored worker is fetching them';
+  if (workers.length === 0)
+    return `no monitored worker is fetching them${describeOthers(queue, fleet?.workers ?? [])}`;
   return isIgnored && !isLimited && !limits[0]?.limits
-    ? 'its workers have free slots but fetch nothing, so they have probably just died'
+    ? 'its workers have free slots but fetch nothing, and have not reported since'
     : null;
+}
+
+/** Says what the workers do that are not fetching from a queue. */
+function describeOthers(queue: string, workers: readonly WorkerInfo[]): string {
+  const states = new Set(workers.filter((each) => watches(each, queue)).map(({ state }) => state));
+  if (states.size > 0) return `. Its workers are ${[...states].join(' or ')}`;
+  return workers.length > 0 ? '. The workers watch only other queues' : '';
+}
+
+/** Names the group that has most of a backlog. */
+function describeLargestGroup({ limits, before, labelOf }: Observation): string {
+  const [largest] = limits[0]?.largestGroups ?? [];
+  if (!largest || largest.waiting <= (before.ready + (before.delayed ?? 0)) / 2) return '';
+  return `. The group "${labelOf(largest.group)}" has ${formatCount(largest.waiting)}${largest.hasMoreWaiting ? ' or more' : ''} of its waiting jobs`;
 }
 
 /** Describes a pause of a whole queue. A timed pause cannot be resumed. */

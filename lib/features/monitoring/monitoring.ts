@@ -134,6 +134,7 @@ export class Monitoring implements WorkerFeature {
       worker.log.worker('warn', 'worker.monitoring-failed', errorFields(error));
     };
     let noted = '';
+    let noting: Promise<void> | undefined;
     const noteQueues = async (): Promise<void> => {
       const { queues } = worker.options;
       const outline = [hourOf(Date.now()), ...queues].join();
@@ -156,10 +157,12 @@ export class Monitoring implements WorkerFeature {
       afterRun: (delivery, verdict) => recorder.measure(delivery, verdict),
       afterSettle: (delivery, verdict) => recorder.count(delivery, verdict),
       async periodicTask() {
-        // A slow count must not delay the heartbeat.
+        // A slow request must not delay the heartbeat, which would take that for a blocked event loop.
         if (performance.now() >= mergeAt) void merge();
-        await Promise.all([noteQueues().catch(warn), heartbeat.tick().catch(warn)]);
-        return TICK_MS;
+        noting ??= noteQueues()
+          .catch(warn)
+          .finally(() => (noting = undefined));
+        return (await heartbeat.tick().catch(warn)) ?? TICK_MS;
       },
       async beforeStop() {
         const operations = [

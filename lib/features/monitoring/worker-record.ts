@@ -130,11 +130,11 @@ export class Heartbeat {
     private readonly appVersion: string | null = null,
   ) {}
 
-  /** Call it `TICK_MS` after the previous call has ended. A change of state and the first long job are written at once. */
-  async tick(): Promise<void> {
+  /** Returns the milliseconds until the next call. A change of state and the first long job are written at once. */
+  async tick(): Promise<number> {
     const { options, running } = this.worker;
     const now = performance.now();
-    this.#delayMs = Math.max(this.#delayMs, now - this.#tickDueAt);
+    this.#measureDelay();
     this.#pausedAt = options.isPaused ? (this.#pausedAt ?? Date.now()) : undefined;
     const hasLongJob = running().some(({ durationMs }) => durationMs > TICK_MS / 2);
     const outline = [this.#state, options.concurrency, ...options.queues].join();
@@ -143,14 +143,29 @@ export class Heartbeat {
         ? BUSY_INTERVAL_MS
         : IDLE_INTERVAL_MS;
     const hasChanged = outline !== this.#written.outline || (hasLongJob && !this.#written.hasLongJob);
+    if (this.#hasEnded || (!hasChanged && now - this.#written.at < intervalMs)) return TICK_MS;
+    this.#written = { at: now, outline, hasLongJob };
+    await this.#write();
+    // Between two jobs that block the event loop, there is only a moment for an overdue report.
+    return this.#delayMs >= BUSY_INTERVAL_MS ? 0 : TICK_MS;
+  }
+
+  async #write(): Promise<void> {
+    const delayMs = this.#delayMs;
+    this.#delayMs = 0;
+    const timer = setInterval(() => this.#measureDelay(), TICK_MS).unref();
     try {
-      if (this.#hasEnded || (!hasChanged && now - this.#written.at < intervalMs)) return;
-      this.#written = { at: now, outline, hasLongJob };
-      this.#view = await this.records.update(this.id, () => this.#record(), this.#view);
-      this.#delayMs = 0;
+      this.#view = await this.records.update(this.id, () => this.#record(delayMs), this.#view);
     } finally {
-      this.#tickDueAt = performance.now() + TICK_MS;
+      clearInterval(timer);
+      this.#measureDelay();
     }
+  }
+
+  #measureDelay(): void {
+    const now = performance.now();
+    this.#delayMs = Math.max(this.#delayMs, now - this.#tickDueAt);
+    this.#tickDueAt = now + TICK_MS;
   }
 
   /** The updates of one record are applied in order, so a write in flight cannot bring it back. */
@@ -164,7 +179,7 @@ export class Heartbeat {
     return this.worker.options.isPaused ? 'paused' : 'running';
   }
 
-  #record(): WorkerRecord {
+  #record(delayMs: number): WorkerRecord {
     const { options, registry, running } = this.worker;
     const deliveries = running();
     const slotsOf = (all: readonly HeldDelivery[]): number =>
@@ -193,7 +208,7 @@ export class Heartbeat {
       jobs: jobs.sort((a, b) => a.startedAt - b.startedAt).slice(0, MAX_RUNNING),
       jobNames: names === null || names.length > MAX_JOB_NAMES ? null : names,
       memoryBytes: process.memoryUsage.rss(),
-      eventLoopDelayMs: Math.round(this.#delayMs),
+      eventLoopDelayMs: Math.round(delayMs),
       startedAt: this.#startedAt,
       longestLeaseMs: running().reduce(
         (ms, { lease }) => Math.max(ms, (lease?.endsAt ?? 0) - performance.now()),
