@@ -13,6 +13,33 @@ export interface Finding {
   readonly mend: string | null;
 }
 
+/** How a read or a write of `checkServer()` went. A `message` continues "The server", and names no host or user. */
+export type ProbeResult =
+  | { readonly status: 'ok'; readonly ms: number }
+  | { readonly status: 'skipped'; readonly reason: string }
+  | { readonly status: 'timeout'; readonly mend?: string }
+  | { readonly status: 'rejecting' | 'locked'; readonly message: string; readonly mend: string };
+
+/** What a connection keeps on a server. */
+export interface ServerUse {
+  readonly holdsJobs: boolean;
+  readonly holdsState: boolean;
+  /** One of the queues that the user named. */
+  readonly queue?: string | undefined;
+}
+
+/** What `checkServer()` has observed. */
+export interface ServerReport {
+  readonly read: ProbeResult;
+  /** It may be absent after a failed read. It is `skipped` for an account that may only read. */
+  readonly write?: ProbeResult;
+  /** A lock that holds up workers, although the read and the write have passed. */
+  readonly lock?: { readonly message: string; readonly mend: string } | undefined;
+  readonly oldestTransaction?: { readonly seconds: number; readonly owner: string } | undefined;
+  /** A sentence about what this account cannot see. */
+  readonly note?: string;
+}
+
 /**
  * A backend that can check the settings, permissions and clock of its server. This is not a capability, because only
  * `doctor` uses it.
@@ -23,7 +50,9 @@ export interface DiagnosingBackend extends QueueBackend {
    * return a finding with the topic "server". Throws a `QueueServerException` if the server is unreachable.
    */
   diagnose(queues: readonly string[]): Promise<readonly Finding[]>;
-  /** Returns a problem if the server can be read, but rejects pushes. It changes nothing, and the dashboard calls it often. */
+  /** Times a read and a write, within a few seconds. It leaves nothing behind, and the dashboard calls it often. */
+  checkServer?(use: ServerUse): Promise<ServerReport>;
+  /** A simpler alternative to `checkServer()`. Returns a problem if the server can be read, but rejects pushes. */
   checkWrites?(): Promise<readonly Finding[]>;
 }
 

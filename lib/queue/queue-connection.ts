@@ -106,6 +106,8 @@ export class QueueConnection implements ObservedConnection {
   keys: KeyedWriter | null = null;
   /** Set while the features are created. */
   parking: ParkedJobs | null = null;
+  /** The backend whose server is the state store. `useStateStore()` sets it. */
+  stateBackend: QueueBackend | null = null;
   /** The queues of this connection that hold the staged jobs of others. No worker can run them. */
   readonly stagingQueues = new Set<string>();
   readonly #receiver: Receiver;
@@ -219,6 +221,7 @@ export class QueueConnection implements ObservedConnection {
     if (!hasStateStore(backend)) throw invalid('that backend cannot hold state');
     if (this.backend.capabilities.durable && !backend.capabilities.durable)
       throw invalid('it is not durable');
+    this.stateBackend = backend;
     this.#state = new StateClient(backend.stateStore(), (message) => this.warnOnce(message), this);
   }
 

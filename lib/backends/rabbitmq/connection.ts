@@ -45,7 +45,7 @@ export class Connection {
   ) {}
 
   get isBlocked(): boolean {
-    return this.#session?.isBlocked === true;
+    return typeof this.#session?.alarm === 'string';
   }
 
   /** Rejects with `NoConnection` if no host can be reached. */

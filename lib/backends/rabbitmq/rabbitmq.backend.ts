@@ -19,6 +19,7 @@ import {
   type ReservedItem,
   type RetryAllResult,
   type RetryOutcome,
+  type ServerReport,
   type Settlement,
   type SettleOutcome,
   type StoredFailedJob,
@@ -28,6 +29,7 @@ import {
 import { InFlight } from '../../internal/in-flight.js';
 import { Notifier } from '../../internal/notifier.js';
 import { hostAndPort } from './address.js';
+import { checkRabbitMq } from './check-server.js';
 import { Connection } from './connection.js';
 import { longestHoldMs, MAX_LADDER_SECONDS } from './delays.js';
 import { diagnoseRabbitMq } from './diagnose.js';
@@ -215,6 +217,10 @@ export class RabbitMqBackend
   diagnose(queues: readonly string[]): Promise<readonly Finding[]> {
     return translateErrors('diagnose()', diagnoseRabbitMq(this.#receiving, queues));
   }
+
+  checkServer(): Promise<ServerReport> {
+return translateErrors('findings()', checkRabbitMq(this.#receiving, this.#publishing));
+}
 
   async close(): Promise<void> {
     this.#notifier.close();

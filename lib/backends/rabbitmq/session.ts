@@ -22,8 +22,8 @@ export class Session {
   readonly delayed: PublishChannel;
   /** The error that ended the connection, if any. Its channels report only that they were closed. */
   error: unknown;
-  /** Whether an alarm blocks the connection. The broker reports that only after a publish. */
-  isBlocked = false;
+  /** Why the connection is blocked, such as "low on memory". The broker reports that only after a publish. */
+  alarm: string | null = null;
   readonly #socket: OpenSocket;
   readonly #timeoutMs: number;
   readonly #pollChannels = new Map<string, Promise<DeliveryChannel>>();
@@ -44,8 +44,8 @@ export class Session {
     this.declarations = new Declarations(client, settings, warn);
     this.direct = new PublishChannel(client, this.#timeoutMs);
     this.delayed = new PublishChannel(client, this.#timeoutMs);
-    client.on('blocked', () => (this.isBlocked = true));
-    client.on('unblocked', () => (this.isBlocked = false));
+    client.on('blocked', (reason: string) => (this.alarm = reason));
+    client.on('unblocked', () => (this.alarm = null));
     client.once('blocked', () =>
       warn(
         'rabbitmq(): RabbitMQ has blocked publishing (connection.blocked) because of a memory or disk alarm. Pushes ' +
@@ -97,24 +97,27 @@ export class Session {
     }
   }
 
+  /** AMQP has no ping, and opening a channel needs no permission. */
+  async ping(): Promise<void> {
+    void closeChannel(await openChannel(this.#socket.client, this.#timeoutMs), this.#timeoutMs);
+  }
+
   /**
    * Ends the session if the broker does not respond, once its publishes and its other requests have ended. A session
    * with deliveries or consumers is left to the heartbeats, because a slow broker would redeliver its jobs.
    */
   async dropIfDead(requestsEnded: () => Promise<void>): Promise<void> {
-    // AMQP has no ping, and opening a channel needs no permission.
-    const ping = openChannel(this.#socket.client, this.#timeoutMs).then(
-      (channel) => void closeChannel(channel, this.#timeoutMs),
-    );
     const idle = (): Promise<unknown> =>
       Promise.all([requestsEnded(), this.direct.published(), this.delayed.published()]);
-    if ((await responds(ping, idle)) || this.#deliveryChannels.size > 0) return;
+    if ((await responds(this.ping(), idle)) || this.#deliveryChannels.size > 0) return;
     this.#onClose();
     this.#socket.destroy();
   }
 
   /** Closes the connection after the publishes in flight have ended and all acks were sent. */
   async close(): Promise<void> {
+    // The broker does not read from a blocked connection.
+    if (this.alarm !== null) return this.#socket.destroy();
     // amqplib never settles a close if the connection is lost meanwhile.
     await endsWithin(this.#timeoutMs, Promise.race([this.#ended, this.#closeInOrder()]));
     this.#socket.destroy();

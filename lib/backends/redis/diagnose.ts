@@ -1,5 +1,8 @@
 import { certificateFindings, clockFinding, ok, problem, warning } from '../../contract/findings.js';
 import type { Finding } from '../../contract/index.js';
+import { PROBE_TIMEOUT_MS } from '../../contract/probe.js';
+import { DeadlineExceeded } from '../../internal/deadline.js';
+import { probeWrite } from './check-server.js';
 import type { RedisConnection } from './connection.js';
 import { type Keyspace, notificationChannel, registryKey } from './keyspace.js';
 import type { RedisSettings } from './redis.options.js';
@@ -28,18 +31,11 @@ export async function diagnoseRedis(
   ];
 }
 
-/** With XX, the command stores nothing. Of a cluster, it checks one node. */
+/** For a custom backend that wraps this one, and does not pass on `checkServer()`. */
 export async function checkWrites(connection: RedisConnection, prefix: string): Promise<Finding[]> {
-  try {
-    await connection.send('zadd', [`${registryKey(prefix)}:${ANY_QUEUE}`, 'XX', '0', ANY_QUEUE]);
-  } catch (error) {
-    if (!isReply(error)) throw error;
-    const code = replyCodeOf(error);
-    const fix =
-      code === 'OOM' ? 'raise `maxmemory`, or delete data' : 'check its role, its replicas and its disk';
-    if (code !== 'NOPERM') return [problem('server', `rejects pushes with ${code}`, fix)];
-  }
-  return [];
+  const result = await probeWrite(connection, prefix);
+  if (result.status === 'timeout') throw new DeadlineExceeded(PROBE_TIMEOUT_MS);
+  return result.status === 'rejecting' ? [problem('server', result.message, result.mend)] : [];
 }
 
 async function checkGrants(keyspace: Keyspace, prefix: string): Promise<Finding> {

@@ -1,11 +1,12 @@
 import { clockFinding, ok, problem, warning } from '../../contract/findings.js';
 import type { Finding } from '../../contract/index.js';
+import type { SqlFailure } from './dialects/driver-errors.js';
 import { DURABILITY } from './dialects/findings.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { first } from './dialects/statement.js';
 import { schemaState } from './migrate.js';
 import { GROUPS_SCHEMA_VERSION } from './migrations.js';
-import { type Permission, tryPermission } from './permissions.js';
+import { listPermissions, type Permission, tryPermission } from './permissions.js';
 import { failedAs } from './server-errors.js';
 import type { SqlClient } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
@@ -17,6 +18,7 @@ const ROLES: Record<string, readonly Permission[]> = {
     ['select', 'jobs'],
     ['update', 'jobs'],
     ['delete', 'jobs'],
+    ['select', 'failed_jobs'],
     ['insert', 'failed_jobs'],
     ['delete', 'failed_jobs'],
     ['select', 'paused_queues'],
@@ -55,14 +57,20 @@ export async function diagnoseSql(
   const tls = client.opened?.tlsFindings?.() ?? [];
   if (present < needed) return [problem('schema', message, 'npx kinetis-queue migrate'), ...tls];
   const { dialect } = await client.database();
-  return [
-    ok('schema', message),
+  const checkAllGrants = async (): Promise<Finding[]> => [
     await checkGrants(client, dialect),
     ...(hasStateStore ? [await checkStateGrants(client, dialect)] : []),
     ...(present < GROUPS_SCHEMA_VERSION ? [] : await checkGroupGrants(client, dialect, needed)),
-    ...tls,
-    ...(await checkServer(client)),
   ];
+  const grants = await checkAllGrants().catch(uncheckedGrants);
+  return [ok('schema', message), ...grants, ...tls, ...(await checkServer(client))];
+}
+
+/** A read-only server or a missing table says nothing about permissions. */
+function uncheckedGrants(error: unknown): Finding[] {
+  if (!failedAs(error, 'refused', 'schema', 'locked')) throw error;
+  const message = `were not checked, because the server rejected the attempt (${Object(error.cause).message})`;
+  return [(error.kind === 'refused' ? ok : warning)('grants', message)];
 }
 
 async function checkGrants(client: SqlClient, { tables }: SqlDialect): Promise<Finding> {
@@ -70,7 +78,7 @@ async function checkGrants(client: SqlClient, { tables }: SqlDialect): Promise<F
   const roles = Object.keys(ROLES).filter((role) => !ROLES[role]?.some((each) => missing.includes(each)));
   const allowed = roles.length === 0 ? 'the user cannot use the queue' : `the user may ${roles.join(', ')}`;
   if (missing.length === 0) return ok('grants', allowed);
-  const message = `${allowed}; missing permissions: ${listOf(missing, tables.prefix)}`;
+  const message = `${allowed}; missing permissions: ${listPermissions(missing, tables.prefix)}`;
   return (roles.length === 0 ? problem : warning)('grants', message, GRANT);
 }
 
@@ -79,7 +87,7 @@ async function checkGroupGrants(client: SqlClient, dialect: SqlDialect, needed: 
   const missing = await missingOf(client, GROUP_PERMISSIONS);
   const hasLimits = needed >= GROUPS_SCHEMA_VERSION;
   if (missing.length === 0) return hasLimits ? [ok('grants', 'the user may use limits and groups')] : [];
-  const message = `missing permissions for limits and groups: ${listOf(missing, dialect.tables.prefix)}`;
+  const message = `missing permissions for limits and groups: ${listPermissions(missing, dialect.tables.prefix)}`;
   if (!hasLimits) return [ok('grants', `${message}; jobs without a group do not need them`)];
   return [warning('grants', message, GRANT)];
 }
@@ -87,7 +95,7 @@ async function checkGroupGrants(client: SqlClient, dialect: SqlDialect, needed: 
 async function checkStateGrants(client: SqlClient, dialect: SqlDialect): Promise<Finding> {
   const missing = await missingOf(client, STATE_PERMISSIONS);
   if (missing.length === 0) return ok('grants', 'the user may use the state store');
-  const message = `missing permissions for the state store: ${listOf(missing, dialect.tables.prefix)}`;
+  const message = `missing permissions for the state store: ${listPermissions(missing, dialect.tables.prefix)}`;
   return (missing.some(([action]) => action === 'select') ? problem : warning)('grants', message, GRANT);
 }
 
@@ -95,25 +103,18 @@ async function missingOf(client: SqlClient, permissions: readonly Permission[]):
   const missing: Permission[] = [];
   for (const permission of permissions) {
     const tried = client.session((session, dialect) => tryPermission(session, dialect, permission));
-    if (!(await isAllowed(tried))) missing.push(permission);
+    if (!(await succeeds(tried, 'forbidden'))) missing.push(permission);
   }
 
   return missing;
 }
 
-function listOf(missing: readonly Permission[], prefix: string): string {
-  const byTable = new Map<string, string[]>();
-  for (const [action, table] of missing) byTable.set(table, [...(byTable.get(table) ?? []), action]);
-  return [...byTable].map(([table, actions]) => `${actions.join(', ')} on ${prefix}${table}`).join('; ');
-}
-
-/** A read-only SQLite file fails as `refused`. For a user who may not see the tables, they do not exist. */
-async function isAllowed(probe: Promise<unknown>): Promise<boolean> {
+async function succeeds(probe: Promise<unknown>, ...expected: SqlFailure[]): Promise<boolean> {
   try {
     await probe;
     return true;
   } catch (error) {
-    if (failedAs(error, 'forbidden', 'refused', 'schema')) return false;
+    if (failedAs(error, ...expected)) return false;
     throw error;
   }
 }
@@ -125,7 +126,7 @@ async function checkServer(client: SqlClient): Promise<readonly Finding[]> {
   ]);
   // A user who may not read the server's catalogs still gets the other findings.
   const checked = client.session(async (session, dialect) => (await dialect.hazards?.(session)) ?? []);
-  const hazards = (await isAllowed(checked)) ? await checked : [];
+  const hazards = (await succeeds(checked, 'forbidden', 'refused', 'schema')) ? await checked : [];
   const before = Date.now();
   const clock = await client.session((session, { sql }) => first(session, sql.now));
   return [...settings.flat(), ...hazards, clockFinding(Number(clock?.['now']), before, Date.now())];

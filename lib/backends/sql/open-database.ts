@@ -1,4 +1,5 @@
 import { type BackendContext, type Finding, QueueConfigurationException } from '../../contract/index.js';
+import { PROBE_TIMEOUT_MS } from '../../contract/probe.js';
 import type { Server } from './database-url.js';
 import { MysqlDialect } from './dialects/mysql.dialect.js';
 import { PostgresqlDialect } from './dialects/postgresql.dialect.js';
@@ -30,6 +31,8 @@ type OnWork = (message: string | null) => void;
 export interface SqlDatabase {
   readonly executor: SqlExecutor;
   readonly dialect: SqlDialect;
+  /** Opens one connection outside the pool, which may be full of blocked statements. The caller closes it. */
+  readonly openProbeExecutor?: () => SqlExecutor;
   /** What the TLS options left unchecked at the last login. */
   readonly tlsFindings?: () => readonly Finding[];
   /** Listens for the jobs that other processes store. It is null if the database has no notifications. */
@@ -105,7 +108,8 @@ function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Conne
     return raw;
   };
   const executor = serverExecutor(logIn, protocol, settings);
-  const database = { executor, dialect, tlsFindings: () => tlsFindings };
+  const openProbeExecutor = (): SqlExecutor => serverExecutor(logIn, protocol, { poolSize: 1, commandTimeoutMs: PROBE_TIMEOUT_MS });
+  const database = { executor, dialect, openProbeExecutor, tlsFindings: () => tlsFindings };
   const channel = dialect.notificationChannel;
   if (channel === null) return { ...database, listen: null };
   const options = { connect, executor, commandTimeoutMs, idlePollSeconds, channel };

@@ -12,7 +12,7 @@ const COLUMNS = {
     ],
     update: 'state = state',
   },
-  failed_jobs: { insert: ['id, queue, body, cause, error, message, failed_at', "'', '', '', '', '', '', 0"] },
+  failed_jobs: { select: 'id, body', insert: ['id, queue, body, cause, error, message, failed_at', "'', '', '', '', '', '', 0"] },
   paused_queues: { select: 'queue', insert: ['queue, paused_at', "'', 0"] },
   group_arrivals: { select: 'seq', insert: ['queue, group_name', "'', ''"] },
   groups: {
@@ -25,30 +25,56 @@ const COLUMNS = {
     insert: ['kind, name, version, updated_at, value', "'', '', '', 0, ''"],
     update: "value = ''",
   },
+  schema: { select: 'version' },
 } as const;
 
-type Table = keyof typeof COLUMNS;
+export type Table = keyof typeof COLUMNS;
 
 export type Permission = {
   [T in Table]: readonly [action: keyof (typeof COLUMNS)[T] | 'delete', table: T];
 }[Table];
 
-/** Runs a statement that affects no row, but fails without the table or the permission. */
-export function tryPermission(
-  session: SqlSession,
-  dialect: SqlDialect,
-  [action, table]: Permission,
-): Promise<unknown> {
-  const { select, insert, update }: { select?: string; insert: readonly string[]; update?: string } =
-    COLUMNS[table];
-  const name = withTableNames(DEFAULT_TABLE_PREFIX + table, quotedSchema(dialect.tables, dialect.name));
-  if (action === 'select') return session.all(`select ${select} from ${name} where 1 = 0`);
-  if (action === 'update') return session.run(`update ${name} set ${update} where 1 = 0`);
-  if (action === 'delete') return session.run(`delete from ${name} where 1 = 0`);
+/** An expression for a random name. With a fixed one, two probes would wait for each other. */
+const RANDOM_NAME = { postgresql: 'md5(random()::text)', mysql: 'uuid()', sqlite: 'hex(randomblob(16))' };
 
+export function tableName({ tables, name }: SqlDialect, table: Table): string {
+  return withTableNames(DEFAULT_TABLE_PREFIX + table, quotedSchema(tables, name));
+}
+
+export function tryPermission(session: SqlSession, dialect: SqlDialect, permission: Permission): Promise<unknown> {
+  const sql = statementFor(dialect, permission);
+  return permission[0] === 'select' ? session.all(sql) : session.run(sql);
+}
+
+/** Returns a statement that affects no row, but fails without the table or the permission. */
+export function statementFor(dialect: SqlDialect, [action, table]: Permission): string {
+  const { select, insert = ['', ''], update }: { select: string; insert?: readonly [string, string]; update?: string } =
+    COLUMNS[table];
+  const name = tableName(dialect, table);
+  if (action === 'select') return `select ${select} from ${name} where 1 = 0`;
+  if (action === 'update') return `update ${name} set ${update} where 1 = 0`;
+  if (action === 'delete') return `delete from ${name} where 1 = 0`;
+  return `${insertInto(dialect, table, insert[0])} select ${insert[1]} from (select 0 as never) as no_row where never = 1`;
+}
+
+/** The caller must roll it back. */
+export function insertOfOneRow(dialect: SqlDialect, table: 'jobs' | 'state_records'): string {
+  const name = RANDOM_NAME[dialect.name];
+  const values = {
+    jobs: `${name}, 'kinetis-probe', 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, '{}'`,
+    state_records: `'kinetis-probe', ${name}, '', 0, '{}'`,
+  };
+  return `${insertInto(dialect, table, COLUMNS[table].insert[0])} values (${values[table]})`;
+}
+
+function insertInto(dialect: SqlDialect, table: Table, columns: string): string {
   // MySQL reserves this word.
-  const columns = dialect.name === 'mysql' ? insert[0]?.replace('rank', '`rank`') : insert[0];
-  return session.run(
-    `insert into ${name} (${columns}) select ${insert[1]} from (select 0 as never) as no_row where never = 1`,
-  );
+  const quoted = dialect.name === 'mysql' ? columns.replace('rank', '`rank`') : columns;
+  return `insert into ${tableName(dialect, table)} (${quoted})`;
+}
+
+export function listPermissions(permissions: readonly Permission[], prefix: string): string {
+  const byTable = new Map<string, string[]>();
+  for (const [action, table] of permissions) byTable.set(table, [...(byTable.get(table) ?? []), action]);
+  return [...byTable].map(([table, actions]) => `${actions.join(', ')} on ${prefix}${table}`).join('; ');
 }

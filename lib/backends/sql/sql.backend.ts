@@ -38,6 +38,8 @@ import {
   type RetryAllResult,
   type RetryOutcome,
   type SchemaState,
+  type ServerReport,
+  type ServerUse,
   type Settlement,
   type SettleOutcome,
   type Slice,
@@ -49,6 +51,7 @@ import {
   type WaitOptions,
 } from '../../contract/index.js';
 import { randomText } from '../../internal/random.js';
+import { checkSql } from './check-server/index.js';
 import { clearMatching, clearUngrouped } from './clear-matching.js';
 import { CommitBatches } from './commit-batches.js';
 import { diagnoseSql } from './diagnose.js';
@@ -124,6 +127,7 @@ export class SqlBackend
   readonly #jobs: SingleJobs;
   #hasStateStore = false;
   #foundPlainJob = false;
+  readonly #usage = { pushes: false, works: false };
 
   constructor(client: SqlClient, settings: SqlSettings, context: BackendContext) {
     const warn = (message: string): void => context.warn(message);
@@ -171,6 +175,8 @@ export class SqlBackend
   }
 
   async store(jobs: readonly NewJob[], options: StoreOptions = {}): Promise<readonly StoreOutcome[]> {
+    // A transaction may belong to another account.
+    this.#usage.pushes ||= options.transaction === undefined;
     for (const { header } of jobs) this.#client.noteLease(header.leaseSeconds);
     if (this.#groups.mustCheckTables(jobs)) await this.#groups.checkTables();
     if (options.transaction !== undefined) {
@@ -189,6 +195,7 @@ export class SqlBackend
     options?: ClaimingOptions,
   ): Promise<ReservedItem[]> {
     if (queues.length === 0 || limit < 1) return [];
+    this.#usage.works = true;
     const request = { queues, limit, token: randomText(16, 'hex'), leaseSeconds: this.leaseSeconds };
     const plain = (part: ReserveRequest) => this.#commits.reserve(part, options?.claim);
     const settled = (): Promise<void> => this.#settlements.applied();
@@ -431,6 +438,10 @@ export class SqlBackend
     const findings = diagnoseSql(this.#client, this.#settings, this.#neededVersion, this.#hasStateStore);
     return translated('diagnose()', findings);
   }
+
+  checkServer(use: ServerUse): Promise<ServerReport> {
+return translated('findings()', checkSql(this.#client, this.#settings, { ...use, ...this.#usage }));
+}
 
   async close(): Promise<void> {
     this.#notifications.local.close();

@@ -27,6 +27,11 @@ export class SqsQueues {
     this.transport = new Transport(settings);
   }
 
+  /** A queue that this process has used, if any. */
+  get anyQueue(): string | undefined {
+return this.#urls.keys().next().value ?? this.settings.deadLetterQueue;
+}
+
   /** Returns the queue's name on SQS. Throws `InvalidQueueArgumentException` if it is too long. */
   nameOf(queue: string): string {
     const name = this.settings.queuePrefix + queue;

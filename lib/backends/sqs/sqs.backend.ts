@@ -2,19 +2,24 @@ import { ok, warning } from '../../contract/findings.js';
 import {
   BASIC_CAPABILITIES,
   type Capabilities,
+  ConnectionFailed,
   type DiagnosingBackend,
   type Finding,
   type LocatedBackend,
   type Location,
   type NewJob,
+  OutcomeUnknown,
   type QueueCounts,
   type ReservedItem,
   ServerRefused,
+  type ServerReport,
+  type ServerUse,
   type Settlement,
   type SettleOutcome,
   type StoreOutcome,
   type WaitOptions,
 } from '../../contract/index.js';
+import { timed } from '../../contract/probe.js';
 import { BATCH_ENTRIES, MAX_VISIBILITY_SECONDS } from './message.js';
 import { SqsQueues } from './queues.js';
 import { Receiver } from './receive.js';
@@ -133,6 +138,17 @@ export class SqsBackend implements DiagnosingBackend, LocatedBackend {
       if (!(error instanceof ServerRefused)) throw error;
     });
     return [ok('server', `SQS responds for the queue "${queue}"`)];
+  }
+
+  async checkServer({ queue = this.#queues.anyQueue }: ServerUse): Promise<ServerReport> {
+    const write = { status: 'skipped', reason: 'SQS cannot try one without storing a message' } as const;
+    if (queue === undefined) return { read: { status: 'skipped', reason: 'no queue was named' }, write };
+    const count = (): Promise<unknown> =>
+      this.count(queue).catch((error: unknown) => {
+        // Any other error is a response, which the check of that queue reports.
+        if (error instanceof ConnectionFailed || error instanceof OutcomeUnknown) throw error;
+      });
+    return { read: await timed(count), write };
   }
 
   close(): Promise<void> {

@@ -54,3 +54,62 @@ order by 2;
 -- Returns the indexes of the table of jobs that store `rank` in ascending order, as MariaDB does before version 10.8.
 select index_name as index_name from information_schema.statistics
 where table_schema = coalesce(:schema, database()) and table_name = :table and column_name = :column and collation = 'A';
+
+-- name: writeAccess
+-- Returns whether the server is read-only. An administrator can write nevertheless.
+select concat(@@global.read_only) not in ('0', 'OFF') as is_read_only;
+
+-- name: oldestTransaction
+-- Returns the oldest transaction, unless its connection has chosen another database. It needs the PROCESS privilege.
+select
+  id as pid, if(command = 'Sleep', 'idle in transaction', 'active') as state,
+  timestampdiff(second, trx_started, convert_tz(utc_timestamp(), '+00:00', 'SYSTEM')) as seconds
+from information_schema.innodb_trx join information_schema.processlist on id = trx_mysql_thread_id
+where id <> connection_id() and (db is null or db in (:schema, database()))
+order by trx_started
+limit 1;
+
+-- name: rowLockHolder
+-- Returns the oldest transaction for whose rows in the tables another one waits.
+select
+  blocking_pid as pid, if(blocking_query is null, 'idle in transaction', 'active') as state,
+  timestampdiff(second, blocking_trx_started, convert_tz(utc_timestamp(), '+00:00', 'SYSTEM')) as seconds,
+  substring_index(replace(locked_table, '`', ''), '.', -1) as table_name
+from sys.x$innodb_lock_waits
+where
+  substring_index(replace(locked_table, '`', ''), '.', 1) = coalesce(:schema, database())
+  and substring_index(replace(locked_table, '`', ''), '.', -1) in (:tables)
+order by blocking_trx_started
+limit 1;
+
+-- name: tableLockHolder
+-- Returns the connection with a lock on the table, or the global read lock, that does not wait itself. A lock that keeps
+-- others out comes first. MariaDB has the performance schema off by default.
+select processlist_id as pid, concat(if(processlist_command = 'Sleep', 'idle', 'active'), ' for ', processlist_time, ' s') as state
+from performance_schema.metadata_locks join performance_schema.threads on thread_id = owner_thread_id
+where
+  lock_status = 'GRANTED' and coalesce(processlist_state, '') not like 'Waiting for%lock'
+  and (
+    (object_type = 'GLOBAL' and lock_type = 'SHARED') or lock_type like '%FTWRL%'
+    or (
+      object_schema = coalesce(:schema, database()) and object_name = :table
+      and (lock_type not in ('SHARED_READ', 'SHARED_WRITE') or exists (
+        select 1 from performance_schema.metadata_locks as awaited
+        where awaited.object_schema = metadata_locks.object_schema and awaited.object_name = :table and awaited.lock_status = 'PENDING'
+      ))
+    )
+  )
+order by lock_type in ('SHARED_READ', 'SHARED_WRITE'), processlist_time desc
+limit 1;
+
+-- name: sampleJobs
+-- Returns some running jobs and some that have been ready for a while. Of the ready ones, it takes each queue's last in the
+-- sample, because a worker skips a row while the check locks it.
+select max(seq) as seq
+from (select seq, queue, state, due_at from kinetis_queue_jobs order by seq limit 200) as oldest
+where state = 2 or (state = 0 and due_at < kinetis_now() - 5000)
+group by queue, if(state = 2, seq, 0);
+
+-- name: tryRowLocks
+-- Fails if another transaction has locked one of the jobs. Outside a transaction, it keeps no lock.
+select seq from kinetis_queue_jobs force index (primary) where seq in (:seqs) for update nowait;

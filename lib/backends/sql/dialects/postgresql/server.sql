@@ -85,3 +85,58 @@ where
   )
   and (not relrowsecurity or exists (select from pg_policy where polrelid = tables.oid))
 order by 1, 2;
+
+-- name: writeAccess
+-- Returns why this session may be read-only. `source` says where default_transaction_read_only was set.
+select
+  pg_is_in_recovery() as is_replica,
+  setting = 'on' and source in ('user', 'database user', 'client', 'session') as is_own_setting,
+  coalesce(has_any_column_privilege(to_regclass(:table::text), 'insert'), false) as may_insert
+from pg_settings
+where name = 'default_transaction_read_only';
+
+-- name: oldestTransaction
+-- Returns the oldest transaction of this database, as far as this user may see. `is_partial` says that some are hidden.
+with sessions as (
+  select * from pg_stat_activity
+  where datname = current_database() and usename is not null and pid <> pg_backend_pid()
+)
+select
+  pid, application_name as application, state, extract(epoch from statement_timestamp() - xact_start)::integer as seconds,
+  exists (select from sessions where backend_start is null) as is_partial
+from sessions
+order by xact_start nulls last
+limit 1;
+
+-- name: lockHolders
+-- Returns the locks of other transactions on the tables. Those that wait for no one come first, and then the oldest. It takes
+-- no lock on the tables. A prepared transaction has no pid, and another user's has no age without pg_read_all_stats.
+with
+  locks as materialized (select * from pg_locks),
+  ours as (
+    select locks.*, relname::text as table_name
+    from locks join pg_class on pg_class.oid = relation
+    where
+      locktype = 'relation' and database = (select oid from pg_database where datname = current_database())
+      and relation in (select to_regclass(name) from unnest(:tables::text[]) as name)
+  ),
+  waiters as (
+    select pid from locks join pg_stat_activity using (pid)
+    where
+      not granted and pid in (select pid from ours) and mode <> 'ShareUpdateExclusiveLock' and locktype <> 'virtualxid'
+      and coalesce(query_start < statement_timestamp() - interval '0.5 s', true)
+    order by mode = 'AccessExclusiveLock' desc, query_start
+    limit 20
+  )
+select
+  pid, application_name as application, state, extract(epoch from statement_timestamp() - xact_start)::integer as seconds,
+  table_name, mode, virtualtransaction as transaction_id, wait_event,
+  (
+    select string_agg(transactionid::text, ',') from locks
+    where locks.virtualtransaction = ours.virtualtransaction and locks.granted
+  ) as xids,
+  coalesce(pid, 0) in (select unnest(pg_blocking_pids(waiters.pid)) from waiters) as is_blocking
+from ours left join pg_stat_activity using (pid)
+where granted
+order by coalesce(pid in (select pid from locks where not granted), false), xact_start nulls first
+limit 200;

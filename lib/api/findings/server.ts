@@ -1,0 +1,153 @@
+// Asks whether the servers of a connection work. Every other check depends on the result.
+import { ok, problem, warning } from '../../contract/findings.js';
+import {
+  canDiagnose,
+  type Finding,
+  ping,
+  type ProbeResult,
+  type QueueBackend,
+  type ServerReport,
+  type ServerUse,
+} from '../../contract/index.js';
+import { isSlow, timed } from '../../contract/probe.js';
+import { outboxOf } from '../../features/outbox/index.js';
+import { DeadlineExceeded, within } from '../../internal/deadline.js';
+import { formatAge, formatMs } from '../../internal/format.js';
+import { errorText, type QueueConnection, safeError } from '../../queue/index.js';
+import type { HealthFinding } from './finding.js';
+
+/** Each request has a shorter deadline. This one leaves time to measure a slow server. */
+const SERVER_TIMEOUT_MS = 15_000;
+const OLD_TRANSACTION_SECONDS = 300;
+const CHECK_LOAD = "check the server's load, the network, and any proxy or pooler in between";
+
+/** One server, with the part that it plays for the connection. */
+export interface CheckedServer {
+  readonly topic: 'server' | 'state store' | 'outbox database';
+  /** Null if the probe threw, as it does for an unreachable server. */
+  readonly report: ServerReport | null;
+  readonly findings: readonly HealthFinding[];
+}
+
+interface Report extends ServerReport {
+/** From a backend that has only `checkWrites()`. */
+readonly rejections?: readonly Finding[] | undefined;
+}
+
+const inFlight = new WeakMap<QueueConnection, Promise<CheckedServer[]>>();
+
+/** Never rejects. Concurrent callers share one probe. `queue` is for a server on which every request needs one. */
+export function checkServers(connection: QueueConnection, queue?: string): Promise<CheckedServer[]> {
+  const checking =
+    inFlight.get(connection) ?? probeAll(connection, queue).finally(() => inFlight.delete(connection));
+  inFlight.set(connection, checking);
+  return checking;
+}
+
+/** Whether the server keeps workers from fetching jobs, acking them or reporting. */
+export function isFaulty({ findings }: CheckedServer): boolean {
+  return findings.some(({ level, cause }) => level === 'problem' || cause === 'locked');
+}
+
+/** Whether more reads would only wait. On Redis, paused writes also hold up the scripts that read. */
+export function blocksReads({ report }: CheckedServer): boolean {
+  return report?.read.status === 'locked' || [report?.read.status, report?.write?.status].includes('timeout');
+}
+
+/** The finding for a check that threw. */
+export function unchecked(topic: string, text: string, thrown: unknown): HealthFinding {
+  const { error, message } = safeError(thrown);
+  const isTimeout = thrown instanceof DeadlineExceeded;
+  const fix = isTimeout ? CHECK_LOAD : `see ${error} in docs/reference/errors.md`;
+  return {
+    ...problem(topic, `${text}. ${message}`, fix),
+    cause: 'unchecked',
+    ...(!isTimeout && { detail: errorText(thrown).message }),
+  };
+}
+
+function probeAll(connection: QueueConnection, queue: string | undefined): Promise<CheckedServer[]> {
+  const { backend, stateBackend } = connection;
+  const outbox = outboxOf(connection);
+  const holdsState = stateBackend === backend && canDiagnose(backend) && backend.checkServer !== undefined;
+  const checks = [check('server', probe(backend, { holdsJobs: true, holdsState, queue }))];
+  if (stateBackend !== null && !holdsState) {
+    const read = () => connection.state('findings()').store.list('probe', 'probe', { limit: 1 });
+    checks.push(check('state store', probe(stateBackend, { holdsJobs: false, holdsState: true }, read)));
+  }
+  if (outbox !== null)
+    checks.push(check('outbox database', probe(outbox.backend, { holdsJobs: true, holdsState: false })));
+  return Promise.all(checks);
+}
+
+async function probe(
+  backend: QueueBackend,
+  use: ServerUse,
+  readOnce = (): Promise<unknown> => (use.queue ? backend.count(use.queue) : ping(backend)),
+): Promise<Report> {
+  const diagnosing = canDiagnose(backend) ? backend : undefined;
+  if (diagnosing?.checkServer) return diagnosing.checkServer(use);
+  const read = await timed(readOnce);
+  if (read.status !== 'ok') return { read };
+  const rejections = await diagnosing?.checkWrites?.();
+  if (rejections || !backend.capabilities.durable) return { read, rejections };
+  return { read, write: { status: 'skipped', reason: `the ${backend.driver} backend has no such check` } };
+}
+
+async function check(topic: CheckedServer['topic'], probing: Promise<Report>): Promise<CheckedServer> {
+  try {
+    const report = await within(SERVER_TIMEOUT_MS, probing);
+    return { topic, report, findings: findingsIn(topic, report) };
+  } catch (error) {
+    const report = error instanceof DeadlineExceeded ? ({ read: { status: 'timeout' } } as const) : null;
+    return { topic, report, findings: [unchecked(topic, 'could not be checked', error)] };
+  }
+}
+
+function findingsIn(topic: string, report: Report): HealthFinding[] {
+  const { read, write, lock, oldestTransaction: oldest, rejections = [] } = report;
+  const findings = [
+    ...timingOf(topic, report),
+    ...failureOf(topic, 'reads', read),
+    ...failureOf(topic, 'writes', write),
+...rejections.map((each) => ({ ...each, ...(topic !== 'server' && { topic }), cause: 'rejecting' })),
+  ];
+  if (lock) findings.push({ ...warning(topic, lock.message, lock.mend), cause: 'locked' });
+  const isLocked = findings.some(({ cause }) => cause === 'locked');
+  if (oldest && oldest.seconds >= OLD_TRANSACTION_SECONDS && !isLocked) {
+    const message = `has a transaction that has been open for ${formatAge(oldest.seconds)}, in ${oldest.owner}`;
+    const fix = 'end it if it was forgotten, because it can keep the server from removing deleted rows';
+    findings.push({ ...warning(topic, message, fix), cause: 'old-transaction' });
+  }
+  return findings;
+}
+
+function timingOf(topic: string, { read, write, oldestTransaction: oldest, note }: ServerReport): HealthFinding[] {
+  const times = Object.entries({ read, write }).flatMap(([name, result]) =>
+    result?.status === 'ok' ? `to a ${name} in ${formatMs(result.ms)}` : [],
+  );
+  if (times.length === 0) return [];
+  const sentences = [
+    `responded ${times.join(', and ')}`,
+    oldest && `Its oldest transaction is ${formatAge(oldest.seconds)} old, in ${oldest.owner}`,
+    note,
+  ];
+  const message = sentences.filter(Boolean).join('. ');
+  if (isSlow(read) || (write && isSlow(write)))
+    return [{ ...warning(topic, `is slow. It ${message}`, CHECK_LOAD), cause: 'slow-server' }];
+  return [{ ...ok(topic, message), cause: 'checked' }];
+}
+
+function failureOf(topic: string, requests: string, result: ProbeResult | undefined): HealthFinding[] {
+  switch (result?.status) {
+    case 'skipped':
+      return [{ ...ok(topic, `was not checked for ${requests}, because ${result.reason}`), cause: 'partly-checked' }];
+    case 'timeout':
+      return [{ ...problem(topic, `did not respond to ${requests} in time`, result.mend ?? CHECK_LOAD), cause: 'unchecked' }];
+    case 'rejecting':
+    case 'locked':
+      return [{ ...problem(topic, result.message, result.mend), cause: result.status }];
+    default:
+      return [];
+  }
+}

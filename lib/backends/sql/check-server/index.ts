@@ -1,0 +1,153 @@
+// Tries what a push, a fetch and an ack do with each table, and rolls it back.
+import type { ProbeResult, ServerReport, ServerUse } from '../../../contract/index.js';
+import { isSlow } from '../../../contract/probe.js';
+import { isReadOnly } from '../dialects/driver-errors.js';
+import { MysqlDialect } from '../dialects/mysql.dialect.js';
+import { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
+import type { SqlDialect } from '../dialects/sql-dialect.js';
+import { insertOfOneRow, listPermissions, type Permission, statementFor, type Table, tableName } from '../permissions.js';
+import { failedAs } from '../server-errors.js';
+import { failureOf, type SqlClient } from '../sql-client.js';
+import type { SqlSettings } from '../sql.options.js';
+import { MAKE_WRITABLE, resultOfFailure } from './failures.js';
+import type { Inspector, OnSession } from './inspector.js';
+import { MysqlInspector } from './mysql.js';
+import { PostgresqlInspector } from './postgresql.js';
+import { SqliteInspector } from './sqlite.js';
+
+const JOB_TABLES: readonly Table[] = ['jobs', 'failed_jobs', 'paused_queues'];
+/** These may be missing or forbidden, but a lock on them is reported. */
+const OTHER_TABLES: readonly Table[] = ['state_records', 'groups', 'group_arrivals', 'schema'];
+
+const PUSH: Permission = ['insert', 'jobs'];
+/** Of the documented roles, only those that run jobs have it. */
+const FAIL: Permission = ['insert', 'failed_jobs'];
+const WRITES: readonly Permission[] = [
+  PUSH,
+  ['update', 'jobs'],
+  ['delete', 'jobs'],
+  FAIL,
+  ['insert', 'state_records'],
+  ['update', 'state_records'],
+  ['delete', 'state_records'],
+  ['update', 'groups'],
+  ['insert', 'group_arrivals'],
+];
+
+/** What this process has tried shows that its account is not meant to be a viewer's. */
+interface SqlUse extends ServerUse {
+  readonly pushes: boolean;
+  readonly works: boolean;
+}
+
+export async function checkSql(client: SqlClient, { acquireTimeoutMs }: SqlSettings, use: SqlUse): Promise<ServerReport> {
+  try {
+    const { dialect, executor, openProbeExecutor } = await client.database();
+    const dedicated = openProbeExecutor?.();
+    const onSession: OnSession = (work) =>
+      (dedicated ?? executor)
+        .session({ acquireTimeoutMs }, work)
+        .catch((error: unknown) => Promise.reject(failureOf(dialect, error)));
+    const check = new ServerCheck(inspectorFor(onSession, dialect), dialect, use);
+    return await check.run().finally(() => dedicated?.close());
+  } catch (error) {
+    return { read: resultOfFailure(error, 'requests') };
+  }
+}
+
+function inspectorFor(onSession: OnSession, dialect: SqlDialect): Inspector {
+  if (dialect instanceof PostgresqlDialect) return new PostgresqlInspector(onSession, dialect);
+  if (dialect instanceof MysqlDialect) return new MysqlInspector(onSession, dialect);
+  return new SqliteInspector(onSession);
+}
+
+class ServerCheck {
+  readonly #required: Table[] = [];
+  /** A table leaves this set when it turns out to be unused. */
+  readonly #tables: Set<Table>;
+
+  constructor(
+    private readonly inspector: Inspector,
+    private readonly dialect: SqlDialect,
+    private readonly use: SqlUse,
+  ) {
+    if (use.holdsJobs) this.#required.push(...JOB_TABLES);
+    if (use.holdsState) this.#required.push('state_records');
+    this.#tables = new Set([...this.#required, ...(use.holdsJobs ? OTHER_TABLES : [])]);
+  }
+
+  async run(): Promise<ServerReport> {
+    const { inspector } = this;
+    const read = await this.#tryAll([...this.#tables].map((table) => ['select', table]));
+    if (hasFailed(read)) return { read };
+    const write = await this.#tryWrites();
+    try {
+      const lock = hasFailed(write) ? undefined : await inspector.findLock?.([...this.#tables]);
+      return { read, write, lock, ...(await inspector.transactions?.()) };
+    } catch (error) {
+      if (write.status === 'ok' && !failedAs(error, 'forbidden')) throw error;
+      return { read, write, note: 'Its row locks and transactions could not be read with this account' };
+    }
+  }
+
+  async #tryWrites(): Promise<ProbeResult> {
+    const result = await this.#tryAll(WRITES.filter(([, table]) => this.#tables.has(table)));
+    const mayBeAdministrator = result.status === 'ok' && !this.use.works;
+    if (!mayBeAdministrator || !(await this.inspector.isReadOnlyForOthers?.())) return result;
+    const message = 'is read-only (read_only = ON), so only administrators such as this account can write';
+    return { status: 'rejecting', message, mend: MAKE_WRITABLE };
+  }
+
+  /** Returns the first result that is a failure or slow, and otherwise the longest time. */
+  async #tryAll(permissions: readonly Permission[]): Promise<ProbeResult> {
+    const denied = new Map<Permission, unknown>();
+    let ms = 0;
+    for (const permission of permissions) {
+      const [, table] = permission;
+      try {
+        const result = await this.inspector.attempt(this.#statementFor(permission));
+        if (result.status !== 'ok' || isSlow(result)) return result;
+        ms = Math.max(ms, result.ms);
+      } catch (error) {
+        const isUnused = !this.#required.includes(table) && failedAs(error, 'schema', 'forbidden');
+        if (isUnused) this.#tables.delete(table);
+        else if (failedAs(error, 'forbidden')) denied.set(permission, error);
+        else return this.#explain(error, permission);
+      }
+    }
+    if (denied.size === 0) return { status: 'ok', ms };
+    const isWorker = this.use.works || (permissions.includes(FAIL) && !denied.has(FAIL));
+    for (const [permission, error] of denied)
+      if (isWorker || (permission === PUSH && this.use.pushes)) return this.#explain(error, permission);
+    const missing = listPermissions([...denied.keys()], this.dialect.tables.prefix);
+    return { status: 'skipped', reason: `this account lacks permissions that a worker needs: ${missing}` };
+  }
+
+  #statementFor(permission: Permission): string {
+    const [action, table] = permission;
+    if (action === 'select') return `select 1 from ${tableName(this.dialect, table)} where 1 = 0`;
+    // Only a real row meets a trigger, a constraint or a full disk.
+    const addsRow = action === 'insert' && (table === 'jobs' || table === 'state_records');
+    return addsRow ? insertOfOneRow(this.dialect, table) : statementFor(this.dialect, permission);
+  }
+
+  async #explain(error: unknown, [action, table]: Permission): Promise<ProbeResult> {
+    const requests = `${action === 'select' ? 'reads of' : 'writes to'} ${this.dialect.tables.prefix}${table}`;
+    if (failedAs(error, 'locked')) {
+      const { message, mend } = await this.inspector.holderOf(table).catch(() => ({
+        message: 'Its holder could not be read',
+        mend: 'look for a migration, a backup or an open transaction',
+      }));
+      return { status: 'locked', message: `has a lock that blocks ${requests}. ${message}`, mend };
+    }
+    const mustWrite = this.use.pushes || this.use.works;
+    const mayBeViewer = !mustWrite && failedAs(error, 'refused') && isReadOnly(error.cause);
+    if (mayBeViewer && (await this.inspector.isViewer?.(table)))
+      return { status: 'skipped', reason: 'it is read-only for this account' };
+    return resultOfFailure(error, requests);
+  }
+}
+
+function hasFailed({ status }: ProbeResult): boolean {
+  return status !== 'ok' && status !== 'skipped';
+}
