@@ -32,7 +32,7 @@ export function formatLocation({ server, ...parts }: Location): string {
 
 /** Reports the queue's tables in other schemas or with other prefixes, or returns null if there are none. */
 export async function checkOtherTables({ name, backend }: LocatedConnection): Promise<Finding | null> {
-  const found = (await ifPossible(() => backend.findTables?.())) ?? [];
+  const found = (await backend.findTables?.()) ?? [];
   const others = found.filter(({ isOwn }) => !isOwn);
   const hasOwnTables = others.length < found.length;
   if (others.length === 0) return null;
@@ -52,7 +52,7 @@ export async function checkOtherTables({ name, backend }: LocatedConnection): Pr
 }
 
 export async function warnOfOtherTables(connection: LocatedConnection, terminal: Terminal): Promise<void> {
-  const finding = await checkOtherTables(connection);
+  const finding = await ifPossible(() => checkOtherTables(connection));
   if (finding?.level === 'warning') terminal.note(`warning: ${finding.message}; ${finding.mend}.`);
 }
 

@@ -1,5 +1,13 @@
-import { findingsOf, type HealthFinding, monitoredFleet, type Queue, QueueAdmin } from '../api/index.js';
-import type { QueueCounts } from '../contract/index.js';
+import {
+  type CheckedServer,
+  checkServers,
+  findingsOf,
+  type HealthFinding,
+  monitoredFleet,
+  type Queue,
+  QueueAdmin,
+} from '../api/index.js';
+import { type QueueCounts, ServerRefused } from '../contract/index.js';
 import { type Fleet, Monitoring, type QueueMetrics } from '../features/monitoring/index.js';
 import { DeadlineExceeded, endsWithin } from '../internal/deadline.js';
 import type { QueueConnection } from '../queue/index.js';
@@ -32,6 +40,8 @@ export class Site {
   readonly #entries = new Map<string, CachedRead>();
   /** What the latest diagnosis has found so far. */
   #found: HealthFinding[] = [];
+  /** Whether a lock blocked the reads of the latest probe. */
+  #isLocked = false;
 
   constructor(
     readonly queue: Queue,
@@ -77,7 +87,10 @@ export class Site {
   }
 
   names(): Promise<string[]> {
-    return this.cached('names', () => this.admin.queues());
+    return this.cached(
+      'names',
+      this.#unlessLocked(() => this.admin.queues()),
+    );
   }
 
   /** It leaves most of a connection pool to the application. */
@@ -95,7 +108,7 @@ export class Site {
       await Promise.all(Array.from({ length: COUNTS_AT_ONCE }, count));
       return rows;
     };
-    return this.cached('rows', read, { allowsStale });
+    return this.cached('rows', this.#unlessLocked(read), { allowsStale });
   }
 
   /** The history of one queue with its breakdown, or else of all. */
@@ -105,14 +118,18 @@ export class Site {
       const all = await monitoring.histories(queue ? [queue] : await this.names(), sinceSeconds);
       return queue ? Promise.all(all.map((each) => monitoring.withBreakdown(each))) : all;
     };
-    return this.cached(['history', sinceSeconds, queue], read, {
+    return this.cached(['history', sinceSeconds, queue], this.#unlessLocked(read), {
       freshMs: sinceSeconds > 3_600 ? SLOW_FRESH_MS : FRESH_MS,
     });
   }
 
   /** Returns null without monitoring. */
   fleet(allowsStale = true): Promise<Fleet | null> {
-    return this.cached('fleet', () => monitoredFleet(this.connection), { allowsStale });
+    return this.cached(
+      'fleet',
+      this.#unlessLocked(() => monitoredFleet(this.connection)),
+      { allowsStale },
+    );
   }
 
   /** A diagnosis watches the queues for a moment, so a page does not wait for its end. */
@@ -123,15 +140,40 @@ export class Site {
       fleet: () => this.fleet(false),
       lastHour: () => this.histories(3_600),
     };
-    const diagnose = () => findingsOf(this.connection, { observeSeconds: 1 }, reads, (this.#found = []));
+    const diagnose = async (): Promise<HealthFinding[]> => {
+      const found: HealthFinding[] = (this.#found = []);
+      return findingsOf(
+        this.connection,
+        { observeSeconds: 1 },
+        { ...reads, servers: await this.#checkServers() },
+        found,
+      );
+    };
     const findings = this.cached('findings', diagnose, {
-      timeoutMs: MAX_AGE_MS / 2,
+      timeoutMs: MAX_AGE_MS,
       maxStaleMs: SLOW_FRESH_MS,
     });
     const { freshUntil = -Infinity } = this.#entries.get(JSON.stringify('findings'))?.settled ?? {};
     const isComplete =
       performance.now() - freshUntil < SLOW_FRESH_MS || (await endsWithin(2 * PATIENCE_MS, findings));
     return { findings: isComplete ? await findings : this.#found, isComplete };
+  }
+
+  async #checkServers(): Promise<CheckedServer[]> {
+    const servers = await checkServers(this.connection);
+    this.#isLocked = servers.some(
+      ({ topic, report }) => topic !== 'outbox database' && report?.read.status === 'locked',
+    );
+    return servers;
+  }
+
+  /** A statement keeps waiting on the server after its timeout, so a page that refreshes would pile them up behind a lock. */
+  #unlessLocked<Value>(read: () => Promise<Value>): () => Promise<Value> {
+    return async () => {
+      if (this.#isLocked) await this.#checkServers();
+      if (this.#isLocked) throw new ServerRefused("A lock blocks reads of the queue's tables.");
+      return read();
+    };
   }
 }
 

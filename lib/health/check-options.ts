@@ -56,6 +56,8 @@ export const CONNECTION_CHECK = v.object({
   timeoutMs: v.optional(positive('milliseconds', LONGEST_TIMER_MS), 1_000),
 } satisfies EntriesOf<ConnectionCheckOptions>);
 
+export const SERVER_CHECK = v.pick(CONNECTION_CHECK, ['connection']);
+
 export const LIVE_WORKERS_CHECK = v.object({
   ...CONNECTION_CHECK.entries,
   queues: v.optional(must('an array of queue names', v.array(NAME))),

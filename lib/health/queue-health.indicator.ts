@@ -1,7 +1,7 @@
 import { Inject, Injectable, Module } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import * as terminus from '@nestjs/terminus';
-import { diagnose, knownQueues, workersOf } from '../api/index.js';
+import { type CheckedServer, checkServers, diagnose, isFault, knownQueues, workersOf } from '../api/index.js';
 import {
   InvalidQueueArgumentException,
   parseArgument,
@@ -24,6 +24,7 @@ import {
   type LiveWorkersCheckOptions,
   OUTBOX_CHECK,
   type OutboxCheckOptions,
+  SERVER_CHECK,
 } from './check-options.js';
 
 const TERMINUS: Peer = {
@@ -54,7 +55,7 @@ export class QueueHealthIndicator {
     this.#moduleRef = moduleRef;
   }
 
-  /** Up when the backend responds. Use it for readiness, because pushes fail while it is down. */
+  /** Up when the backend responds to a read. Use it for readiness, because pushes fail while it is down. */
   async connectionCheck<const Key extends string>(
     key: Key,
     options: ConnectionCheckOptions = {},
@@ -67,6 +68,22 @@ export class QueueHealthIndicator {
       return down(key, { connection, ...safeError(error) });
     }
     return up(key, { connection });
+  }
+
+  /**
+   * Down when the server of the jobs, the state store or the outbox rejects a read or a write, is locked or does not respond.
+   * It opens a connection and can take seconds, so use it for alerts and not for readiness.
+   */
+  async serverCheck<const Key extends string>(
+    key: Key,
+    options: Pick<ConnectionCheckOptions, 'connection'> = {},
+  ): Promise<HealthResult<Key>> {
+    const { connection } = parseArgument('serverCheck()', SERVER_CHECK, options);
+    const servers = await checkServers(this.#connection(connection));
+    const fault = faultOf(servers);
+    if (fault !== null) return down(key, { connection, ...fault });
+    const writesChecked = servers.every(({ report }) => report?.write?.status !== 'skipped');
+    return up(key, { connection, writesChecked });
   }
 
   /**
@@ -129,6 +146,10 @@ export class QueueHealthIndicator {
       return down(key, { connection, ...safeError(error) });
     }
     if (queues.length === 0) return up(key, { connection });
+    // Live workers can neither fetch nor report while a server rejects their writes.
+    const servers = await checkServers(checked, queues[0]);
+    const fault = faultOf(servers.filter(({ topic }) => topic !== 'outbox database'));
+    if (fault !== null) return down(key, { connection, queues, ...fault });
     return down(key, {
       connection,
       queues,
@@ -208,6 +229,13 @@ function down<Key extends string>(key: Key, details: object): HealthResult<Key> 
     'HealthCheckError',
   );
   throw new HealthCheckError(`The health check "${key}" failed.`, result);
+}
+
+/** A health endpoint is often public, so this leaves out the sentences that describe other connections. */
+function faultOf(servers: readonly CheckedServer[]): { cause: string; message: string } | null {
+  const fault = servers.flatMap(({ findings }) => findings).find(isFault);
+  if (fault === undefined) return null;
+  return { cause: fault.cause, message: `The ${fault.topic} ${fault.message.split('. ')[0]}.` };
 }
 
 /** Describes the limit that the queue exceeds, or returns null. An unknown age counts as too old. */

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { clientOf, privateRedis } from '../support/redis/queue.js';
+import { clientOf, openRedis, privateRedis } from '../support/redis/queue.js';
 import { documentedPermissions } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
 import { mentions } from '../support/mentions.js';
@@ -47,6 +47,34 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
       });
     },
   );
+
+  test("takes a viewer's account for no incident, and names a replica", async () => {
+    const server = await privateRedis();
+    const client = clientOf(server);
+    await client.acl('SETUSER', 'viewer', 'on', '>hunter2', '~*', '&*', '+@all', '-@write');
+    const viewer = await findingsOn(server.url.replace('//', '//viewer:hunter2@'), 'server');
+    expect(viewer.findings.at(-1)).toMatchObject({ level: 'ok', cause: 'partly-checked' });
+    expect(viewer.code).toBe(0);
+    await findingsOn(server.url, 'server');
+    expect(await client.dbsize()).toBe(0);
+    await client.replicaof('127.0.0.1', new URL((await privateRedis()).url).port);
+    expect((await findingsOn(server.url, 'server')).findings.at(-1)?.message).toContain('READONLY');
+  });
+
+  test('reports paused writes and a busy script', { tags: ['release'] }, async () => {
+    const server = await privateRedis(['--lua-time-limit', '1']);
+    const [client, other] = [clientOf(server), clientOf(server)];
+    await other.client('PAUSE', 60_000, 'WRITE');
+    expect(await findingsOn(server.url, 'server')).toMatchObject({
+      code: 1,
+      findings: [{ level: 'ok' }, { cause: 'unchecked' }],
+    });
+    await client.client('UNPAUSE');
+    client.eval('while true do end', 0).catch(() => undefined);
+    const { read } = await (await openRedis({ url: server.url })).checkServer();
+    await other.script('KILL');
+    expect(read).toMatchObject({ status: 'rejecting', message: expect.stringContaining('BUSY') });
+  });
 
   test('reports exactly the documented permissions that a user lacks', async () => {
     const server = await privateRedis(['--appendonly', 'yes']);

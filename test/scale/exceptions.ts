@@ -37,7 +37,15 @@ export const NOT_RUN: Record<string, string[]> = {
     'publicGrants',
     'lua/refusedCommands',
   ],
-  'It checks the server for a diagnosis, and reads catalogs or a fixed number of rows.': ['writeAccess','oldestTransaction','lockHolders','rowLockHolder','tableLockHolder','sampleJobs','tryRowLocks'],
+  'It checks the server for a diagnosis, and reads catalogs or a fixed number of rows.': [
+    'writeAccess',
+    'oldestTransaction',
+    'lockHolders',
+    'rowLockHolder',
+    'tableLockHolder',
+    'sampleJobs',
+    'tryRowLocks',
+  ],
   'It lists or counts jobs for an operator, or for the getters of the BullMQ classes.': [
     'browseReady',
     'browseWaiting',

@@ -1,14 +1,14 @@
 // The one list of what needs attention, which `doctor` and the dashboard's overview both present.
-import { problem, warning } from '../../contract/findings.js';
+import { ok, warning } from '../../contract/findings.js';
 import {
-  canDiagnose,
   parseArgument,
   type QueueCounts,
   QueueNotAdministrableException,
   settingOf,
 } from '../../contract/index.js';
 import { Monitoring } from '../../features/monitoring/index.js';
-import { errorText, type QueueConnection, safeError } from '../../queue/index.js';
+import { within } from '../../internal/deadline.js';
+import { type QueueConnection, safeError } from '../../queue/index.js';
 import { DIAGNOSE_OPTIONS, type DiagnoseOptions, knownQueues, monitoredFleet } from '../inspect/index.js';
 import { checkBacklogs } from './backlogs.js';
 import { checkFailures } from './failures.js';
@@ -22,58 +22,81 @@ import {
 } from './features.js';
 import type { HealthFinding, Scope } from './finding.js';
 import { checkInterruptions } from './interruptions.js';
+import { blocksReads, type CheckedServer, checkServers, isFault, unchecked } from './server.js';
+import { blocksChecks, noteOfLeftOut, unreliableCauses } from './unreliable.js';
 import { checkStalled, checkWorkers } from './workers.js';
 
 export type { FindingAction, FindingActionName } from './finding.js';
-export { checkOutbox, type HealthFinding };
+export {
+  blocksChecks,
+  type CheckedServer,
+  checkOutbox,
+  checkServers,
+  isFault,
+  unchecked,
+  type HealthFinding,
+};
 
 type Check = (scope: Scope) => Promise<HealthFinding[]>;
 
-const STATE_CHECKS = [
-  checkWorkers,
-  checkStalled,
-  checkInterruptions,
-  checkSchedules,
-  checkBatches,
-  checkSteps,
-  checkUndos,
-  checkDebounces,
-];
+/** Each check has the words that name it if it fails. */
+const QUEUE_CHECKS: Record<string, Check> = {
+  backlogs: checkBacklogs,
+  failures: checkFailures,
+};
+const STATE_CHECKS: Record<string, Check> = {
+  'silent workers': checkWorkers,
+  'stalled jobs': checkStalled,
+  'interrupted jobs': checkInterruptions,
+  schedules: checkSchedules,
+  batches: checkBatches,
+  'parked jobs': checkSteps,
+  'owed undos': checkUndos,
+  'debounced jobs': checkDebounces,
+};
 
-/** The dashboard passes the reads that it has cached, and shows each finding as it arrives. */
+/** How long a check may take, apart from the time for which it watches the queues. */
+const CHECK_TIMEOUT_MS = 20_000;
+
+/** The dashboard and `doctor` pass the reads that they have made. The dashboard shows each finding as it arrives. */
 export async function findingsOf(
   connection: QueueConnection,
   options: DiagnoseOptions,
-  reads: Partial<Scope> = {},
+  reads: Partial<Scope> & { readonly servers?: readonly CheckedServer[] } = {},
   found: HealthFinding[] = [],
 ): Promise<HealthFinding[]> {
   const scope = scopeOf(connection, options, reads);
-  const run = async (check: Check): Promise<HealthFinding[]> => {
-    const results = await check(scope).catch((error: unknown) => [unchecked(connection, error)]);
-    // One outage fails many checks.
-    const added = results.filter(
-      ({ cause, message }) => cause !== 'unchecked' || !found.some((each) => each.message === message),
-    );
-    found.push(...added);
-    return added;
+  const servers = reads.servers ?? (await checkServers(connection, scope.named?.[0]));
+  const unreliable = unreliableCauses(connection, servers);
+  const ofServers = [...servers.flatMap(({ findings }) => findings), ...noteOfLeftOut(servers, unreliable)];
+  found.push(...ofServers);
+
+  const errors = new Map<string, unknown>();
+  const run = async ([name, check]: [string, Check]): Promise<HealthFinding[]> => {
+    try {
+      const results = await within(CHECK_TIMEOUT_MS + scope.observeSeconds * 1_000, check(scope));
+      const reliable = results.filter(({ cause }) => !unreliable.has(cause));
+      found.push(...reliable);
+      return reliable;
+    } catch (error) {
+      errors.set(name, error);
+      return [];
+    }
   };
-  const checks = [
-    checkWrites,
-    checkBacklogs,
-    checkFailures,
-    ...(connection.hasStateStore ? STATE_CHECKS : []),
-    checkOutbox,
-  ];
-  const findings = (await Promise.all(checks.map(run))).flat();
+  const results = (await Promise.all(Object.entries(checksFor(connection, servers)).map(run))).flat();
+  const findings = [...ofServers, ...results, ...failedChecks(connection, errors, servers)];
+
   const isAnyQueueNamed = findings.some(({ topic }) => topic.startsWith('queue '));
-  return findings.filter(({ topic, cause }) => topic !== 'queues' || cause !== 'checked' || !isAnyQueueNamed);
+  const areQueuesFine = !isAnyQueueNamed && unreliable.size === 0 && errors.size === 0;
+  return findings.filter(({ topic, cause }) => topic !== 'queues' || cause !== 'checked' || areQueuesFine);
 }
 
-export async function checkWrites({
-  connection: { backend },
-}: Pick<Scope, 'connection'>): Promise<HealthFinding[]> {
-  const findings = (canDiagnose(backend) && (await backend.checkWrites?.())) || [];
-  return findings.map((each) => ({ ...each, cause: 'rejecting' }));
+/** A check that would only wait is not started, because each attempt would tie up another connection. */
+function checksFor(connection: QueueConnection, servers: readonly CheckedServer[]): Record<string, Check> {
+  const isOutboxBlocked = servers.some((server) => server.topic === 'outbox database' && blocksReads(server));
+  const outboxChecks = isOutboxBlocked ? {} : { 'jobs in the outbox': checkOutbox };
+  if (blocksChecks(servers)) return outboxChecks;
+  return { ...QUEUE_CHECKS, ...(connection.hasStateStore && STATE_CHECKS), ...outboxChecks };
 }
 
 function scopeOf(connection: QueueConnection, options: DiagnoseOptions, reads: Partial<Scope>): Scope {
@@ -100,26 +123,28 @@ function once<Value>(load: () => Promise<Value>): () => Promise<Value> {
   return () => (result ??= load());
 }
 
-function unchecked({ driver, backend }: QueueConnection, thrown: unknown): HealthFinding {
-  if (thrown instanceof QueueNotAdministrableException) {
-    const message = `were not checked, because the ${driver} backend cannot list them`;
-    return {
-      ...warning(
-        'queues',
-        message,
-        `set ${settingOf(backend, 'monitoring', true)}, or name them, as in --queue=mail,default`,
-      ),
-      cause: 'unchecked',
-    };
+/** One outage fails many checks, so those with the same error share a finding. */
+function failedChecks(
+  connection: QueueConnection,
+  errors: ReadonlyMap<string, unknown>,
+  servers: readonly CheckedServer[],
+): HealthFinding[] {
+  const byCode = new Map<string, { error: unknown; names: string[] }>();
+  for (const [name, error] of errors) {
+    const code = safeError(error).error;
+    byCode.set(code, { error, names: [...(byCode.get(code)?.names ?? []), name] });
   }
-  const { error, message } = safeError(thrown);
-  return {
-    ...problem(
-      'queues',
-      `could not be checked completely. ${message}`,
-      `see ${error} in docs/reference/errors.md`,
-    ),
-    cause: 'unchecked',
-    detail: errorText(thrown).message,
-  };
+  const isOutageListed = servers.some(({ report }) => report === null);
+  return [...byCode.values()].map(({ error, names }) => {
+    if (error instanceof QueueNotAdministrableException) return unlisted(connection);
+    const text = `could not be checked for ${new Intl.ListFormat('en-GB').format(names.sort())}`;
+    if (isOutageListed) return { ...ok('queues', text), cause: 'partly-checked' };
+    return unchecked('queues', text, error);
+  });
+}
+
+function unlisted({ driver, backend }: QueueConnection): HealthFinding {
+  const message = `were not checked, because the ${driver} backend cannot list them`;
+  const fix = `set ${settingOf(backend, 'monitoring', true)}, or name them, as in --queue=mail,default`;
+  return { ...warning('queues', message, fix), cause: 'unchecked' };
 }

@@ -30,8 +30,8 @@ export interface CheckedServer {
 }
 
 interface Report extends ServerReport {
-/** From a backend that has only `checkWrites()`. */
-readonly rejections?: readonly Finding[] | undefined;
+  /** From a backend that has only `checkWrites()`. */
+  readonly rejections?: readonly Finding[] | undefined;
 }
 
 const inFlight = new WeakMap<QueueConnection, Promise<CheckedServer[]>>();
@@ -44,9 +44,9 @@ export function checkServers(connection: QueueConnection, queue?: string): Promi
   return checking;
 }
 
-/** Whether the server keeps workers from fetching jobs, acking them or reporting. */
-export function isFaulty({ findings }: CheckedServer): boolean {
-  return findings.some(({ level, cause }) => level === 'problem' || cause === 'locked');
+/** Whether a server's finding means that workers cannot fetch jobs, ack them or report. */
+export function isFault({ level, cause }: HealthFinding): boolean {
+  return level === 'problem' || cause === 'locked';
 }
 
 /** Whether more reads would only wait. On Redis, paused writes also hold up the scripts that read. */
@@ -110,7 +110,7 @@ function findingsIn(topic: string, report: Report): HealthFinding[] {
     ...timingOf(topic, report),
     ...failureOf(topic, 'reads', read),
     ...failureOf(topic, 'writes', write),
-...rejections.map((each) => ({ ...each, ...(topic !== 'server' && { topic }), cause: 'rejecting' })),
+    ...rejections.map((each) => ({ ...each, ...(topic !== 'server' && { topic }), cause: 'rejecting' })),
   ];
   if (lock) findings.push({ ...warning(topic, lock.message, lock.mend), cause: 'locked' });
   const isLocked = findings.some(({ cause }) => cause === 'locked');
@@ -122,7 +122,10 @@ function findingsIn(topic: string, report: Report): HealthFinding[] {
   return findings;
 }
 
-function timingOf(topic: string, { read, write, oldestTransaction: oldest, note }: ServerReport): HealthFinding[] {
+function timingOf(
+  topic: string,
+  { read, write, oldestTransaction: oldest, note }: ServerReport,
+): HealthFinding[] {
   const times = Object.entries({ read, write }).flatMap(([name, result]) =>
     result?.status === 'ok' ? `to a ${name} in ${formatMs(result.ms)}` : [],
   );
@@ -141,9 +144,19 @@ function timingOf(topic: string, { read, write, oldestTransaction: oldest, note 
 function failureOf(topic: string, requests: string, result: ProbeResult | undefined): HealthFinding[] {
   switch (result?.status) {
     case 'skipped':
-      return [{ ...ok(topic, `was not checked for ${requests}, because ${result.reason}`), cause: 'partly-checked' }];
+      return [
+        {
+          ...ok(topic, `was not checked for ${requests}, because ${result.reason}`),
+          cause: 'partly-checked',
+        },
+      ];
     case 'timeout':
-      return [{ ...problem(topic, `did not respond to ${requests} in time`, result.mend ?? CHECK_LOAD), cause: 'unchecked' }];
+      return [
+        {
+          ...problem(topic, `did not respond to ${requests} in time`, result.mend ?? CHECK_LOAD),
+          cause: 'unchecked',
+        },
+      ];
     case 'rejecting':
     case 'locked':
       return [{ ...problem(topic, result.message, result.mend), cause: result.status }];

@@ -2,7 +2,7 @@
 import { ok } from '../../contract/findings.js';
 import type { QueueConnection } from '../../queue/index.js';
 import type { HealthFinding } from './finding.js';
-import { blocksReads, type CheckedServer, isFaulty } from './server.js';
+import { blocksReads, type CheckedServer, isFault } from './server.js';
 
 /** Each has the causes, with the words that say what was left out. */
 const NEED_FAST_SERVER = {
@@ -30,8 +30,9 @@ export function unreliableCauses(connection: QueueConnection, servers: readonly 
 
 function unreliableWith({ backend }: QueueConnection, server: CheckedServer): Record<string, string> {
   const { topic, report, findings } = server;
-  if (topic === 'outbox database') return isFaulty(server) ? { outbox: 'the outbox' } : {};
-  if (!isFaulty(server)) return findings.some(({ cause }) => cause === 'slow-server') ? NEED_FAST_SERVER : {};
+  const isFaulty = findings.some(isFault);
+  if (topic === 'outbox database') return isFaulty ? { outbox: 'the outbox' } : {};
+  if (!isFaulty) return findings.some(({ cause }) => cause === 'slow-server') ? NEED_FAST_SERVER : {};
   // An unreachable store has no outdated reports to mislead us, and exact counts show that no worker holds a job.
   const countsSuffice = topic === 'state store' && report === null && backend.capabilities.exactCounts;
   return countsSuffice ? NEED_WORKING_SERVER : { 'no-worker': 'missing workers', ...NEED_WORKING_SERVER };

@@ -3,6 +3,7 @@ import { timed } from '../../contract/probe.js';
 import { DeadlineExceeded } from '../../internal/deadline.js';
 import type { Connection } from './connection.js';
 import { ACCESS_REFUSED, replyCodeOf } from './errors.js';
+import { publishProperties } from './message.js';
 import type { Session } from './session.js';
 
 /** No queue can have this name, because the broker reserves its prefix. So the message is dropped. */
@@ -44,7 +45,10 @@ async function publish({ direct, settings }: Session): Promise<void> {
     routingKey: NO_QUEUE,
     content: Buffer.from('probe'),
     confirmBy: Infinity,
-    properties: { messageId: NO_QUEUE },
+    properties: {
+      ...publishProperties(NO_QUEUE, { headers: {}, contentType: 'text/plain' }),
+      mandatory: false,
+    },
   });
   if (result.status === 'confirmed') return;
   throw 'cause' in result ? result.cause : new DeadlineExceeded(settings.confirmTimeoutMs);

@@ -219,8 +219,8 @@ export class RabbitMqBackend
   }
 
   checkServer(): Promise<ServerReport> {
-return translateErrors('findings()', checkRabbitMq(this.#receiving, this.#publishing));
-}
+    return translateErrors('findings()', checkRabbitMq(this.#receiving, this.#publishing));
+  }
 
   async close(): Promise<void> {
     this.#notifier.close();

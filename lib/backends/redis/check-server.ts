@@ -41,10 +41,16 @@ export async function checkRedis(settings: RedisSettings): Promise<ServerReport>
 }
 
 /** With XX, the command stores nothing. */
-export async function probeWrite(connection: RedisConnection, prefix: string, queues: readonly string[] = []): Promise<ProbeResult> {
+export async function probeWrite(
+  connection: RedisConnection,
+  prefix: string,
+  queues: readonly string[] = [],
+): Promise<ProbeResult> {
   const places = [`${registryKey(prefix)}:`, ...queues.map((queue) => queueKey(prefix, queue, ''))];
   const write = (place: string) => connection.send('zadd', [place + ABSENT, 'XX', '0', ABSENT]);
-  const result = await timed(() => Promise.all(places.map(write))).catch((error: unknown) => resultOf(error, 'writes'));
+  const result = await timed(() => Promise.all(places.map(write))).catch((error: unknown) =>
+    resultOf(error, 'writes'),
+  );
   if (result.status !== 'timeout') return result;
   return { ...result, mend: 'check whether a failover or `CLIENT PAUSE` has paused its writes' };
 }

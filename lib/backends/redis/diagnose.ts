@@ -11,6 +11,9 @@ import { isReply, replyCodeOf } from './server-errors.js';
 /** This queue need not exist. Its name only gives the check a key under the prefix. */
 const ANY_QUEUE = 'kinetis-doctor';
 
+/** An account without any of these is a viewer's. */
+const WRITES = ['SET', 'DEL', 'LPUSH', 'RPUSH', 'ZADD', 'HSET'];
+
 /** Checks the user's permissions, the server's settings, the TLS options and the server's clock. */
 export async function diagnoseRedis(
   connection: RedisConnection,
@@ -54,6 +57,12 @@ async function checkGrants(keyspace: Keyspace, prefix: string): Promise<Finding>
   }
   if (missing.length === 0) return ok(topic, 'The user has all permissions.');
   const message = `The user lacks ${missing.map((name) => `+${name.toLowerCase()}`).join(' ')}.`;
+  if (WRITES.every((name) => missing.includes(name)) && !missing.includes('ZRANGE'))
+    return warning(
+      topic,
+      `${message} It can only read.`,
+      'To push or run jobs, grant what docs/backends/redis.md lists.',
+    );
   return problem(topic, message, 'Grant the permissions that docs/backends/redis.md lists.');
 }
 

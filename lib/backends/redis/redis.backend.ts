@@ -428,8 +428,8 @@ export class RedisBackend
   }
 
   checkServer(): Promise<ServerReport> {
-return translated('findings()', checkRedis(this.#settings));
-}
+    return translated('findings()', checkRedis(this.#settings));
+  }
 
   checkWrites(): Promise<readonly Finding[]> {
     return translated('findings()', checkWrites(this.#connection, this.#settings.prefix));

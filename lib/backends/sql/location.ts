@@ -6,6 +6,7 @@ import { all, first } from './dialects/statement.js';
 import { isPgPool, mysqlPoolOf } from './executor/connectors.js';
 import { clientLibraryOf, hasMethod, type MikroOrmLike } from './executor/mikro-orm.js';
 import type { SqlSession } from './executor/sql-executor.js';
+import { translated } from './server-errors.js';
 import type { SqlClient } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
 
@@ -26,7 +27,7 @@ interface Address {
 export function locationMethods(client: SqlClient, settings: SqlSettings): Partial<LocatedBackend> {
   return {
     describeLocation: () => sqlLocation(client, settings),
-    findTables: () => client.session(findQueueTables),
+    findTables: () => translated('findTables()', client.session(findQueueTables)),
   };
 }
 

@@ -108,7 +108,8 @@ function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Conne
     return raw;
   };
   const executor = serverExecutor(logIn, protocol, settings);
-  const openProbeExecutor = (): SqlExecutor => serverExecutor(logIn, protocol, { poolSize: 1, commandTimeoutMs: PROBE_TIMEOUT_MS });
+  const openProbeExecutor = (): SqlExecutor =>
+    serverExecutor(logIn, protocol, { poolSize: 1, commandTimeoutMs: PROBE_TIMEOUT_MS });
   const database = { executor, dialect, openProbeExecutor, tlsFindings: () => tlsFindings };
   const channel = dialect.notificationChannel;
   if (channel === null) return { ...database, listen: null };

@@ -12,7 +12,10 @@ const COLUMNS = {
     ],
     update: 'state = state',
   },
-  failed_jobs: { select: 'id, body', insert: ['id, queue, body, cause, error, message, failed_at', "'', '', '', '', '', '', 0"] },
+  failed_jobs: {
+    select: 'id, body',
+    insert: ['id, queue, body, cause, error, message, failed_at', "'', '', '', '', '', '', 0"],
+  },
   paused_queues: { select: 'queue', insert: ['queue, paused_at', "'', 0"] },
   group_arrivals: { select: 'seq', insert: ['queue, group_name', "'', ''"] },
   groups: {
@@ -41,15 +44,22 @@ export function tableName({ tables, name }: SqlDialect, table: Table): string {
   return withTableNames(DEFAULT_TABLE_PREFIX + table, quotedSchema(tables, name));
 }
 
-export function tryPermission(session: SqlSession, dialect: SqlDialect, permission: Permission): Promise<unknown> {
+export function tryPermission(
+  session: SqlSession,
+  dialect: SqlDialect,
+  permission: Permission,
+): Promise<unknown> {
   const sql = statementFor(dialect, permission);
   return permission[0] === 'select' ? session.all(sql) : session.run(sql);
 }
 
 /** Returns a statement that affects no row, but fails without the table or the permission. */
 export function statementFor(dialect: SqlDialect, [action, table]: Permission): string {
-  const { select, insert = ['', ''], update }: { select: string; insert?: readonly [string, string]; update?: string } =
-    COLUMNS[table];
+  const {
+    select,
+    insert = ['', ''],
+    update,
+  }: { select: string; insert?: readonly [string, string]; update?: string } = COLUMNS[table];
   const name = tableName(dialect, table);
   if (action === 'select') return `select ${select} from ${name} where 1 = 0`;
   if (action === 'update') return `update ${name} set ${update} where 1 = 0`;

@@ -74,7 +74,7 @@ import {
   reservationOf,
 } from './job-row.js';
 import { migrateTables, peekAtVersion, schemaState } from './migrate.js';
-import { assertSchema, neededVersion } from './migrations.js';
+import { assertSchema, GROUPS_SCHEMA_VERSION, neededVersion } from './migrations.js';
 import { Notifications } from './notifications.js';
 import { translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
@@ -93,6 +93,9 @@ export const SQL_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, transa
 
 /** The most rows that one statement of `clear()` deletes. SQLite has one writer, and its statements block this process. */
 const CLEAR_BATCH_SIZE = 1_000;
+
+/** For this long after a push, an account that may not push is a problem, and not a viewer's. */
+const RECENT_PUSH_MS = 300_000;
 
 /** Stores jobs as rows of a table. The dialects contain the SQL. */
 export class SqlBackend
@@ -127,7 +130,8 @@ export class SqlBackend
   readonly #jobs: SingleJobs;
   #hasStateStore = false;
   #foundPlainJob = false;
-  readonly #usage = { pushes: false, works: false };
+  #pushedAt = -Infinity;
+  #hasReserved = false;
 
   constructor(client: SqlClient, settings: SqlSettings, context: BackendContext) {
     const warn = (message: string): void => context.warn(message);
@@ -176,7 +180,7 @@ export class SqlBackend
 
   async store(jobs: readonly NewJob[], options: StoreOptions = {}): Promise<readonly StoreOutcome[]> {
     // A transaction may belong to another account.
-    this.#usage.pushes ||= options.transaction === undefined;
+    if (options.transaction === undefined) this.#pushedAt = Date.now();
     for (const { header } of jobs) this.#client.noteLease(header.leaseSeconds);
     if (this.#groups.mustCheckTables(jobs)) await this.#groups.checkTables();
     if (options.transaction !== undefined) {
@@ -195,7 +199,7 @@ export class SqlBackend
     options?: ClaimingOptions,
   ): Promise<ReservedItem[]> {
     if (queues.length === 0 || limit < 1) return [];
-    this.#usage.works = true;
+    this.#hasReserved = true;
     const request = { queues, limit, token: randomText(16, 'hex'), leaseSeconds: this.leaseSeconds };
     const plain = (part: ReserveRequest) => this.#commits.reserve(part, options?.claim);
     const settled = (): Promise<void> => this.#settlements.applied();
@@ -245,6 +249,7 @@ export class SqlBackend
   }
 
   commit(change: Commit): Promise<CommitOutcome> {
+    if (change.store?.length) this.#pushedAt = Date.now();
     return this.#commits.commit(change);
   }
 
@@ -440,8 +445,13 @@ export class SqlBackend
   }
 
   checkServer(use: ServerUse): Promise<ServerReport> {
-return translated('findings()', checkSql(this.#client, this.#settings, { ...use, ...this.#usage }));
-}
+    const hasLimits = this.#neededVersion >= GROUPS_SCHEMA_VERSION;
+    const pushes = Date.now() - this.#pushedAt < RECENT_PUSH_MS;
+    return translated(
+      'findings()',
+      checkSql(this.#client, this.#settings, { ...use, hasLimits, pushes, works: this.#hasReserved }),
+    );
+  }
 
   async close(): Promise<void> {
     this.#notifications.local.close();

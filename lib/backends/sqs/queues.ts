@@ -29,8 +29,8 @@ export class SqsQueues {
 
   /** A queue that this process has used, if any. */
   get anyQueue(): string | undefined {
-return this.#urls.keys().next().value ?? this.settings.deadLetterQueue;
-}
+    return this.#urls.keys().next().value ?? this.settings.deadLetterQueue;
+  }
 
   /** Returns the queue's name on SQS. Throws `InvalidQueueArgumentException` if it is too long. */
   nameOf(queue: string): string {

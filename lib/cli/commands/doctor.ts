@@ -1,4 +1,12 @@
-import { checkOutbox, checkWrites, findingsOf, type HealthFinding } from '../../api/index.js';
+import {
+  blocksChecks,
+  type CheckedServer,
+  checkOutbox,
+  checkServers,
+  findingsOf,
+  type HealthFinding,
+  unchecked,
+} from '../../api/index.js';
 import { ok, problem, warning } from '../../contract/findings.js';
 import {
   canDiagnose,
@@ -7,6 +15,7 @@ import {
   QueueException,
   SchemaOutdatedException,
 } from '../../contract/index.js';
+import { DeadlineExceeded, within } from '../../internal/deadline.js';
 import { SECONDS } from '../../module/configuration/option.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
@@ -17,6 +26,8 @@ import { formatTable } from '../terminal.js';
 import { checkBullmq } from './doctor-bullmq.js';
 
 const MIGRATE = 'npx kinetis-queue migrate';
+/** How long each check of the setup may take. */
+const TIMEOUT_MS = 30_000;
 
 export const doctorCommand = command({
   name: 'doctor',
@@ -45,39 +56,47 @@ export const doctorCommand = command({
     const warnings: string[] = [];
     const warn = (message: string): void => void warnings.push(message);
     const queue = await connections.openJobs(undefined, warn);
-    const { backend, name } = queue.connection;
-    // A server that holds state needs more tables and permissions. The next check reports an invalid store.
-    await connections.linkUsersOf(queue.connection, warn).catch(() => undefined);
-    const server = await checkServer(backend, queues ?? []);
-    const store = await checkStateStore(queue.connection, connections, warn, server);
-    // An unreachable server would only time out once more.
-    const isReachable = server.exitCode !== 69 && store.exitCode !== 69;
-    const otherTables = isReachable ? await otherTablesOf(connections.used) : [];
-    // The diagnosis may repeat a warning, and then it also has a fix.
-    const isNew = (text: string): boolean => !server.findings.some(({ message }) => text.includes(message));
+    const { connection } = queue;
+    const { backend, name } = connection;
     const findings: Shown[] = [
       ok('connection', `"${name}" uses ${backend.driver}, configured by ${connections.origin()}`),
-      ...otherTables,
-      ...[...server.findings, ...store.findings].map((finding) => withCaution(finding, otherTables)),
-      ...warnings.filter(isNew).map((text) => warning('server', text)),
     ];
     const add = async (topic: string, checking: Promise<Finding[]>) =>
-      findings.push(...(await checking.catch((error: unknown) => [errorFinding(topic, error)])));
-    const { connection } = queue;
+      findings.push(...(await orFinding(topic, checking, observeSeconds)));
+    // A server that holds state needs more tables and permissions. A later check reports an invalid store.
+    await connections.linkUsersOf(connection, warn).catch(() => undefined);
+    if (connection.stateStoreName !== null)
+      await connections.openStateStore(connection, warn).catch(() => undefined);
     await add(
       'outbox',
       connections.openOutbox(connection, () => undefined).then(() => []),
     );
-    if (server.exitCode === 0) {
-      await warnOfSimilarQueues(queue, queues, terminal);
-      await add('bullmq', checkBullmq(queue, queues));
-      const found = await findingsOf(connection, { queues, waitedSeconds, observeSeconds });
+
+    const servers = await checkServers(connection, queues?.[0]);
+    const setup = skippedSetup(servers) ?? (await checkSetup(connection, connections, queues ?? [], warn));
+    // The diagnosis may repeat a warning, and then it also has a fix.
+    const isNew = (text: string): boolean => !setup.findings.some(({ message }) => text.includes(message));
+    findings.push(...setup.findings, ...warnings.filter(isNew).map((text) => warning('server', text)));
+
+    if (setup.failed.includes('server')) {
+      await add('outbox', checkOutbox({ connection, waitedSeconds, observeSeconds }));
+    } else {
+      if (!blocksChecks(servers)) {
+        await add(
+          'queues',
+          warnOfSimilarQueues(queue, queues, terminal).then(() => []),
+        );
+        await add('bullmq', checkBullmq(queue, queues));
+      }
+      const found = await findingsOf(connection, { queues, waitedSeconds, observeSeconds }, { servers });
       // An outage of the state store is listed already.
-      findings.push(...found.filter(({ detail }) => !detail || store.exitCode === 0).map(withDetail));
-    } else await add('outbox', checkOutbox({ connection, waitedSeconds, observeSeconds }));
+      const isListed = ({ topic, detail }: HealthFinding): boolean =>
+        setup.failed.includes('state store') && (topic === 'state store' || detail !== undefined);
+      findings.push(...found.filter((finding) => !isListed(finding)).map(withDetail));
+    }
     terminal.printJson({ connection: name, findings });
     terminal.print(formatTable(findings.flatMap(rowsOf)));
-    return server.exitCode || store.exitCode || (findings.some(({ level }) => level === 'problem') ? 1 : 0);
+    return setup.exitCode || (findings.some(({ level }) => level === 'problem') ? 1 : 0);
   },
 });
 
@@ -86,10 +105,53 @@ interface Check {
   readonly exitCode: ExitCode;
 }
 
+interface Setup extends Check {
+  /** The servers that could not be used at all. */
+  readonly failed: readonly CheckedServer['topic'][];
+}
+
 type Shown = Finding & Partial<HealthFinding>;
 
+/** The checks of the setup would wait for the same lock, or the same silent server, as the probe. */
+function skippedSetup(servers: readonly CheckedServer[]): Setup | null {
+  const reports = servers.flatMap(({ topic, report }) => (topic !== 'outbox database' && report) || []);
+  if (!blocksChecks(servers) && !reports.some(({ write }) => write?.status === 'locked')) return null;
+  return {
+    findings: [ok('settings', 'and permissions were not checked, because that would wait for the server')],
+    exitCode: reports.some(({ read }) => read.status === 'timeout') ? 69 : 1,
+    failed: [],
+  };
+}
+
+/** Checks the tables, the permissions and the settings. */
+async function checkSetup(
+  connection: QueueConnection,
+  connections: CommandContext['connections'],
+  queues: readonly string[],
+  warn: (message: string) => void,
+): Promise<Setup> {
+  const server = await checkServer(connection.backend, queues);
+  const store = await checkStateStore(connection, connections, warn, server);
+  // An unreachable server would only time out once more.
+  const isReachable = server.exitCode !== 69 && store.exitCode !== 69;
+  const otherTables = isReachable ? await otherTablesOf(connections.used) : [];
+  const cautioned = [...server.findings, ...store.findings].map((finding) =>
+    withCaution(finding, otherTables),
+  );
+  const failed: CheckedServer['topic'][] = [];
+  if (server.exitCode !== 0) failed.push('server');
+  if (store.exitCode !== 0) failed.push('state store');
+  return { findings: [...otherTables, ...cautioned], exitCode: server.exitCode || store.exitCode, failed };
+}
+
+function orFinding(topic: string, checking: Promise<Finding[]>, extraSeconds: number): Promise<Finding[]> {
+  return within(TIMEOUT_MS + extraSeconds * 1_000, checking).catch((error: unknown) => [
+    errorFinding(topic, error),
+  ]);
+}
+
 function withDetail({ detail, ...finding }: HealthFinding): Shown {
-  return { ...finding, message: detail ?? finding.message };
+  return { ...finding, message: detail ? `${finding.message} ${detail}` : finding.message };
 }
 
 function rowsOf({ level, topic, message, mend, example, link }: Shown): string[][] {
@@ -102,6 +164,7 @@ function rowsOf({ level, topic, message, mend, example, link }: Shown): string[]
 
 /** Turns an expected error, such as a missing permission, into a finding. Any other error is thrown. */
 function errorFinding(topic: string, error: unknown): Finding {
+  if (error instanceof DeadlineExceeded) return unchecked(topic, 'could not be checked', error);
   if (!(error instanceof QueueException)) throw error;
   if (error instanceof SchemaOutdatedException) {
     return problem('schema', error.message.replace(/ Run `?npx [^]*/, ''), MIGRATE);
@@ -109,29 +172,39 @@ function errorFinding(topic: string, error: unknown): Finding {
   return problem(topic, error.message, `see ${error.code} in docs/reference/errors.md`);
 }
 
+function exitCodeFor(error: unknown): ExitCode {
+  return error instanceof DeadlineExceeded ? 69 : exitCodeOf(error);
+}
+
 async function otherTablesOf(connections: readonly QueueConnection[]): Promise<Finding[]> {
-  const findings = await Promise.all(connections.map(checkOtherTables));
+  const failed = (error: unknown): Shown | null =>
+    // A SQLite file that does not exist has no tables.
+    error instanceof SchemaOutdatedException
+      ? null
+      : withDetail({ ...unchecked('other tables', 'could not be searched for', error), level: 'warning' });
+  const findings = await Promise.all(
+    connections.map((each) => within(TIMEOUT_MS, checkOtherTables(each)).catch(failed)),
+  );
   return findings.filter((finding) => finding !== null);
 }
 
 /** A migration in the wrong schema would make the problem look solved. */
-function withCaution(finding: Finding, otherTables: readonly Finding[]): Finding {
-  const mayBeWrongPlace = otherTables.some(({ level }) => level === 'warning');
+function withCaution(finding: Finding, otherTables: readonly Shown[]): Finding {
+  const mayBeWrongPlace = otherTables.some(
+    ({ level, cause }) => level === 'warning' && cause !== 'unchecked',
+  );
   if (!mayBeWrongPlace || !finding.mend?.startsWith(MIGRATE)) return finding;
   return { ...finding, mend: `only if the other tables are not your application's, run ${finding.mend}` };
 }
 
 async function checkServer(backend: QueueBackend, queues: readonly string[]): Promise<Check> {
   try {
-    const start = performance.now();
-    await backend.connect();
-    const responded = ok('server', `responded in ${Math.round(performance.now() - start)} ms`);
-    const diagnosis = canDiagnose(backend) ? await backend.diagnose(queues) : [];
-    const coversServer = diagnosis.some(({ topic }) => topic === 'server');
-    return { findings: coversServer ? diagnosis : [responded, ...diagnosis], exitCode: 0 };
+    await within(TIMEOUT_MS, backend.connect());
+    const diagnosis = canDiagnose(backend) ? await within(TIMEOUT_MS, backend.diagnose(queues)) : [];
+    return { findings: diagnosis, exitCode: 0 };
   } catch (error) {
     // For this command, an outdated schema is a finding and not a usage error.
-    const exitCode = error instanceof SchemaOutdatedException ? 1 : exitCodeOf(error);
+    const exitCode = error instanceof SchemaOutdatedException ? 1 : exitCodeFor(error);
     return { findings: [errorFinding('server', error)], exitCode };
   }
 }
@@ -145,17 +218,19 @@ async function checkStateStore(
 ): Promise<Check> {
   const topic = 'state store';
   try {
-    const holder = await connections.openStateStore(connection, warn);
+    const holder = await within(TIMEOUT_MS, connections.openStateStore(connection, warn));
     if (holder === null || (holder === connection && server.exitCode !== 0))
       return { findings: [], exitCode: 0 };
-    await connection.state('doctor').store.connect();
+    await within(TIMEOUT_MS, connection.state('doctor').store.connect());
     const { backend, description } = holder;
     const diagnosis =
-      holder !== connection && canDiagnose(backend)
-        ? [...(await backend.diagnose([])), ...(await checkWrites({ connection: holder }))]
-        : [];
+      holder !== connection && canDiagnose(backend) ? await within(TIMEOUT_MS, backend.diagnose([])) : [];
     const problems = diagnosis.filter(({ level }) => level !== 'ok').map((each) => ({ ...each, topic }));
-    return { findings: [ok(topic, `is ready on ${description}`), ...problems], exitCode: 0 };
+    // The probe has a line for a store on another connection.
+    return {
+      findings: holder === connection ? [ok(topic, `is ready on ${description}`)] : problems,
+      exitCode: 0,
+    };
   } catch (error) {
     const found = { ...errorFinding(topic, error), topic };
     if (error instanceof SchemaOutdatedException) {
@@ -164,6 +239,6 @@ async function checkStateStore(
         exitCode: 1,
       };
     }
-    return { findings: [found], exitCode: exitCodeOf(error) === 69 ? 69 : 1 };
+    return { findings: [found], exitCode: exitCodeFor(error) === 69 ? 69 : 1 };
   }
 }

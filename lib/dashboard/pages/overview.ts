@@ -21,6 +21,8 @@ import type { QueueRow, Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
 
 const SHOWN_CONCERNS = 6;
+/** These affect every queue, also for a viewer who may see only some. */
+const SERVER_CAUSES = ['rejecting', 'locked', 'slow-server'];
 const LEVELS = ['unavailable', 'problem', 'warning', 'checking', 'ok', 'note'] as const;
 const COUNTS = [
   ['Ready', 'ready'],
@@ -33,6 +35,8 @@ const COUNTS = [
 interface Concern {
   readonly level: (typeof LEVELS)[number];
   readonly text: Content;
+  /** It says that a check did not run. */
+  readonly isGap?: boolean;
 }
 
 export function overviewPage(visit: Visit): Page {
@@ -52,8 +56,13 @@ export function overviewPage(visit: Visit): Page {
 
 async function attention(visit: Visit): Promise<Content> {
   const concerns = (await Promise.all(visit.selectedSites.map((site) => concernsOf(visit, site)))).flat();
-  if (concerns.every(({ level }) => level === 'note'))
-    concerns.push({ level: 'ok', text: 'Nothing needs attention.' });
+  if (concerns.every(({ level }) => level === 'note')) {
+    const hasGaps = concerns.some(({ isGap }) => isGap);
+    concerns.push({
+      level: 'ok',
+      text: hasGaps ? 'The checks that ran found no problem.' : 'Nothing needs attention.',
+    });
+  }
   const items = concerns
     .sort((a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level))
     .map(({ level, text }) => markup`<li>${badge(level)}<div>${text}</div></li>`);
@@ -68,8 +77,11 @@ async function attention(visit: Visit): Promise<Content> {
 async function concernsOf(visit: Visit, site: Site): Promise<Concern[]> {
   // The counts and the workers show an outage sooner than a whole diagnosis does.
   const results = await Promise.allSettled([site.findings(), site.rows(), site.fleet()]);
-  const { findings = [], isComplete = true } = results[0].status === 'fulfilled' ? results[0].value : {};
   const outage = results.find((result) => result.status === 'rejected');
+  const early = results[0].status === 'fulfilled' ? results[0].value : null;
+  // The probe may have found the reason while the counts were timing out.
+  const latest = outage && early?.isComplete === false ? await site.findings().catch(() => early) : early;
+  const { findings = [], isComplete = true } = latest ?? {};
   const concerns: Concern[] = [];
   if (outage)
     concerns.push({
@@ -82,10 +94,21 @@ async function concernsOf(visit: Visit, site: Site): Promise<Concern[]> {
   for (const finding of findings) {
     const { cause, level, detail, queue = null } = finding;
     if (cause === 'unchecked' && detail) visit.warn(detail);
-    const isShown =
-      cause === 'unchecked' ? !outage : cause !== 'checked' && (await visit.may('view', site, queue));
-    if (isShown)
-      concerns.push({ level: level === 'ok' ? 'note' : level, text: describeFinding(visit, site, finding) });
+    const repeatsOutage = cause === 'unchecked' && outage !== undefined && finding.topic === 'queues';
+    if (cause === 'checked' || repeatsOutage) continue;
+    // Every viewer must learn that a check did not run. Such a finding names no queue.
+    const isGap = cause === 'unchecked' || cause === 'partly-checked';
+    if ((isGap && queue === null) || (await visit.may('view', site, queue)))
+      concerns.push({
+        level: level === 'ok' ? 'note' : level,
+        text: describeFinding(visit, site, finding),
+        isGap,
+      });
+    else if (level !== 'ok' && SERVER_CAUSES.includes(cause))
+      concerns.push({
+        level,
+        text: `A server of the connection ${site.name} needs attention. You may not view the details.`,
+      });
   }
   return concerns;
 }

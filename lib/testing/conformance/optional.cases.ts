@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import type {
   BrowsingBackend,
   ClearingBackend,
+  DiagnosingBackend,
   FailedJobsBackend,
   JobState,
   QueueLimits,
@@ -14,10 +15,11 @@ import { goodBody, goodHeader } from './fixtures.js';
 import { expectStarts, pushGrouped } from './groups.cases.js';
 import type { Session } from './session.js';
 
-type Backend = Required<BrowsingBackend & ClearingBackend & FailedJobsBackend>;
+type Backend = Required<BrowsingBackend & ClearingBackend & DiagnosingBackend & FailedJobsBackend>;
 type Body = (s: Session, backend: Backend, group: string | null) => Promise<void>;
 
 const NEEDS = {
+  checkServer: {},
   findByKey: { browse: true, unique: true },
   rescheduleJob: { browse: true, unique: true },
   clearMatching: { browse: true, unique: true, clear: true },
@@ -64,6 +66,12 @@ async function retryLater(s: Session, text: string): Promise<string> {
 }
 
 export const optionalCases = [
+  optional('checkServer', 'finds that the server works, and leaves no job', async (s, backend) => {
+    const { read, write } = await backend.checkServer({ holdsJobs: true, holdsState: false, queue: s.queue });
+    expectSame(read.status, 'ok', 'the status of the read');
+    assert.match(String(write?.status), /^(ok|skipped)$/);
+    await s.expectNothing('the server was checked');
+  }),
   {
     title: 'optional: a release with losesPlace keeps the job',
     needs: { delivers: true, exactCounts: true },

@@ -48,6 +48,10 @@ describe.runIf(isTested('rabbitmq'))('while the memory alarm of the broker is on
     expect(await backend.settle(acks)).toEqual([{ status: 'applied' }, { status: 'applied' }]);
     const another = await openRabbitMq(server.url, { connectionName: 'another' });
     await waitFor('the acknowledgements', async () => (await another.count('q')).ready === 0);
+    expect((await another.checkServer()).write).toMatchObject({
+      status: 'rejecting',
+      message: expect.stringContaining('memory'),
+    });
     await backend.close();
     expect(await another.reserve(['q'], 10)).toEqual([]);
     expect(warnings).toEqual([expect.stringMatching(/alarm/)]);

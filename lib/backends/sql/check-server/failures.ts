@@ -14,7 +14,8 @@ const QUOTED = /(?<!\w)'[^']*'/g;
 const DRIVER_PREFIX = /^\(conn[^)]*\) /;
 const MAX_REASON_LENGTH = 200;
 
-export const MAKE_WRITABLE = 'check for a failover, a full disk or a read-only setting, and that this is the primary';
+export const MAKE_WRITABLE =
+  'check for a failover, a full disk or a read-only setting, and that this is the primary';
 
 /** Throws the error again if the server was not reached. `requests` is such as "writes to kinetis_queue_jobs". */
 export function resultOfFailure(error: unknown, requests: string): ProbeResult {
@@ -26,19 +27,30 @@ export function resultOfFailure(error: unknown, requests: string): ProbeResult {
   const { code, message: text } = Object(cause);
   const reason = String(text).replace(DRIVER_PREFIX, '').replaceAll(QUOTED, '…').slice(0, MAX_REASON_LENGTH);
   const message = `rejects ${requests} (${code}: ${reason.trim()})`;
-  const rejecting = (mend: string, prefix = ''): ProbeResult => ({ status: 'rejecting', message: prefix + message, mend });
+  const rejecting = (mend: string, prefix = ''): ProbeResult => ({
+    status: 'rejecting',
+    message: prefix + message,
+    mend,
+  });
   if (isReadOnly(cause)) return rejecting(MAKE_WRITABLE, 'is read-only, and ');
   if (reason.includes('readonly database'))
-    return rejecting('check the permissions of the file and its folder, and how they are mounted', 'is read-only, and ');
+    return rejecting(
+      'check the permissions of the file and its folder, and how they are mounted',
+      'is read-only, and ',
+    );
   if (kind === 'forbidden') return rejecting('grant the permissions that docs/backends/sql.md lists');
-  if (kind === 'schema') return rejecting('restore the table, or run `npx kinetis-queue migrate` if it never existed');
+  if (kind === 'schema')
+    return rejecting('restore the table, or run `npx kinetis-queue migrate` if it never existed');
   return rejecting("look for that error in the server's log");
 }
 
 function resultOfLogin(error: AcquireFailed): ProbeResult {
   if (error.reason === 'timeout') return { status: 'timeout' };
   if (error.reason === 'held')
-    return { status: 'timeout', mend: "look for a transaction that holds this application's only connection" };
+    return {
+      status: 'timeout',
+      mend: "look for a transaction that holds this application's only connection",
+    };
   const isFull = hasCode(error.cause, TOO_MANY_CONNECTIONS) || error.message.includes('max_client_conn');
   if (!isFull) throw error;
   return {

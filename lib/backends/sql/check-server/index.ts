@@ -5,7 +5,14 @@ import { isReadOnly } from '../dialects/driver-errors.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
 import type { SqlDialect } from '../dialects/sql-dialect.js';
-import { insertOfOneRow, listPermissions, type Permission, statementFor, type Table, tableName } from '../permissions.js';
+import {
+  insertOfOneRow,
+  listPermissions,
+  type Permission,
+  statementFor,
+  type Table,
+  tableName,
+} from '../permissions.js';
 import { failedAs } from '../server-errors.js';
 import { failureOf, type SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
@@ -34,13 +41,18 @@ const WRITES: readonly Permission[] = [
   ['insert', 'group_arrivals'],
 ];
 
-/** What this process has tried shows that its account is not meant to be a viewer's. */
 interface SqlUse extends ServerUse {
+  readonly hasLimits: boolean;
+  /** What this process has tried shows that its account is not meant to be a viewer's. */
   readonly pushes: boolean;
   readonly works: boolean;
 }
 
-export async function checkSql(client: SqlClient, { acquireTimeoutMs }: SqlSettings, use: SqlUse): Promise<ServerReport> {
+export async function checkSql(
+  client: SqlClient,
+  { acquireTimeoutMs }: SqlSettings,
+  use: SqlUse,
+): Promise<ServerReport> {
   try {
     const { dialect, executor, openProbeExecutor } = await client.database();
     const dedicated = openProbeExecutor?.();
@@ -72,6 +84,7 @@ class ServerCheck {
     private readonly use: SqlUse,
   ) {
     if (use.holdsJobs) this.#required.push(...JOB_TABLES);
+    if (use.holdsJobs && use.hasLimits) this.#required.push('groups', 'group_arrivals');
     if (use.holdsState) this.#required.push('state_records');
     this.#tables = new Set([...this.#required, ...(use.holdsJobs ? OTHER_TABLES : [])]);
   }

@@ -56,5 +56,8 @@ export function describeConnection({ pid, application, state, seconds }: SqlRow)
 
 export function transactionOf(row: SqlRow | null): ServerReport['oldestTransaction'] {
   if (row === null || row['seconds'] === null) return undefined;
-  return { seconds: Math.max(0, Number(row['seconds'])), owner: describeConnection({ ...row, seconds: null }) };
+  return {
+    seconds: Math.max(0, Number(row['seconds'])),
+    owner: describeConnection({ ...row, seconds: null }),
+  };
 }

@@ -6,7 +6,17 @@ import { seqsOf } from '../job-row.js';
 import type { Table } from '../permissions.js';
 import { failedAs } from '../server-errors.js';
 import { retryWhileLocked } from '../waits.js';
-import { describeConnection, HELD_SECONDS, type Inspector, type Lock, LOCK_WAIT_MS, type OnSession, STATEMENT_MS, timeAndRollBack, transactionOf } from './inspector.js';
+import {
+  describeConnection,
+  HELD_SECONDS,
+  type Inspector,
+  type Lock,
+  LOCK_WAIT_MS,
+  type OnSession,
+  STATEMENT_MS,
+  timeAndRollBack,
+  transactionOf,
+} from './inspector.js';
 
 const TIMEOUTS = `set session lock_wait_timeout = ${LOCK_WAIT_MS / 1_000} /*M! , session max_statement_time = ${STATEMENT_MS / 1_000} */`;
 
@@ -53,7 +63,8 @@ export class MysqlInspector implements Inspector {
       mend,
     });
     const holder = await this.#rowLockHolder(tables);
-    if (holder && Number(holder['seconds']) >= HELD_SECONDS) return onRows(holder['table_name'], heldBy(holder));
+    if (holder && Number(holder['seconds']) >= HELD_SECONDS)
+      return onRows(holder['table_name'], heldBy(holder));
     if (!tables.includes('jobs') || !(await this.#hasLockedJobs())) return undefined;
     return onRows(`${this.dialect.tables.prefix}jobs`, await this.holderOf('jobs'));
   }
@@ -71,7 +82,9 @@ export class MysqlInspector implements Inspector {
   /** A read-only server may reject a write before it checks the permission, so this reads the account's grants. */
   async isViewer(): Promise<boolean> {
     const grants = await this.onSession((session) => session.all('show grants'));
-    return !grants.some((row) => /^GRANT .*\b(ALL PRIVILEGES|INSERT)\b.* ON /.test(Object.values(row).join()));
+    return !grants.some((row) =>
+      /^GRANT .*\b(ALL PRIVILEGES|INSERT)\b.* ON /.test(Object.values(row).join()),
+    );
   }
 
   /** Workers skip locked rows, so no one is seen waiting. */
@@ -80,7 +93,10 @@ export class MysqlInspector implements Inspector {
     const seqs = seqsOf(await this.onSession((session) => all(session, sampleJobs)));
     if (seqs.length === 0) return false;
     try {
-      await retryWhileLocked(() => this.onSession((session) => all(session, tryRowLocks, { seqs })), 2 * LOCK_WAIT_MS);
+      await retryWhileLocked(
+        () => this.onSession((session) => all(session, tryRowLocks, { seqs })),
+        2 * LOCK_WAIT_MS,
+      );
       return false;
     } catch (error) {
       if (failedAs(error, 'locked')) return true;
@@ -106,8 +122,12 @@ export class MysqlInspector implements Inspector {
 }
 
 function heldBy(holder: SqlRow): Lock {
+  // Every open transaction that has used the table has a shared lock, so that one need not be the cause.
+  const relation = isTrue(holder['is_shared'])
+    ? 'One of the locks on that table is held by'
+    : 'It is held by';
   return {
-    message: `It is held by ${describeConnection(holder)}`,
+    message: `${relation} ${describeConnection(holder)}`,
     mend: `let that connection finish, or end it with \`kill ${Number(holder['pid'])}\``,
   };
 }

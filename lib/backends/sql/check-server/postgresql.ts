@@ -5,7 +5,16 @@ import type { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
 import { all, first, isTrue } from '../dialects/statement.js';
 import type { SqlRow } from '../executor/sql-executor.js';
 import { type Table, tableName } from '../permissions.js';
-import { describeConnection, HELD_SECONDS, type Inspector, type Lock, LOCK_WAIT_MS, type OnSession, STATEMENT_MS, transactionOf } from './inspector.js';
+import {
+  describeConnection,
+  HELD_SECONDS,
+  type Inspector,
+  type Lock,
+  LOCK_WAIT_MS,
+  type OnSession,
+  STATEMENT_MS,
+  transactionOf,
+} from './inspector.js';
 
 /** They end with their transaction, because a pooler shares the session. */
 const TIMEOUTS = `set local lock_timeout = ${LOCK_WAIT_MS}; set local statement_timeout = ${STATEMENT_MS}`;
@@ -37,7 +46,8 @@ export class PostgresqlInspector implements Inspector {
     const holder =
       holders.find((row) => BLOCKS_WRITES.test(String(row['mode']))) ??
       holders.find((row) => isTrue(row['is_blocking']));
-    if (!holder) return { message: 'Its holder was not found', mend: 'if this continues, look in `pg_locks`' };
+    if (!holder)
+      return { message: 'Its holder was not found', mend: 'if this continues, look in `pg_locks`' };
     return { message: `It is held by ${describeConnection(holder)}`, mend: mendFor(holder) };
   }
 
@@ -46,7 +56,7 @@ export class PostgresqlInspector implements Inspector {
     const committing = writers.find((row) => row['wait_event'] === 'SyncRep');
     if (committing) {
       return {
-        message: `makes commits wait for a synchronous replica, as in ${describeConnection(committing)}`,
+        message: `makes commits wait for a synchronous replica. One of them is in ${describeConnection(committing)}`,
         mend: 'check the replicas that `synchronous_standby_names` lists',
       };
     }

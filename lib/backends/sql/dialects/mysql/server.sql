@@ -84,22 +84,18 @@ limit 1;
 
 -- name: tableLockHolder
 -- Returns the connection with a lock on the table, or the global read lock, that does not wait itself. A lock that keeps
--- others out comes first. MariaDB has the performance schema off by default.
-select processlist_id as pid, concat(if(processlist_command = 'Sleep', 'idle', 'active'), ' for ', processlist_time, ' s') as state
+-- others out comes first. MariaDB has the performance schema off by default, and shows `lock tables … read` as a shared lock.
+select
+  processlist_id as pid, concat(if(processlist_command = 'Sleep', 'idle', 'active'), ' for ', processlist_time, ' s') as state,
+  lock_type in ('SHARED_READ', 'SHARED_WRITE') as is_shared
 from performance_schema.metadata_locks join performance_schema.threads on thread_id = owner_thread_id
 where
   lock_status = 'GRANTED' and coalesce(processlist_state, '') not like 'Waiting for%lock'
   and (
     (object_type = 'GLOBAL' and lock_type = 'SHARED') or lock_type like '%FTWRL%'
-    or (
-      object_schema = coalesce(:schema, database()) and object_name = :table
-      and (lock_type not in ('SHARED_READ', 'SHARED_WRITE') or exists (
-        select 1 from performance_schema.metadata_locks as awaited
-        where awaited.object_schema = metadata_locks.object_schema and awaited.object_name = :table and awaited.lock_status = 'PENDING'
-      ))
-    )
+    or (object_schema = coalesce(:schema, database()) and object_name = :table)
   )
-order by lock_type in ('SHARED_READ', 'SHARED_WRITE'), processlist_time desc
+order by is_shared, processlist_time desc
 limit 1;
 
 -- name: sampleJobs
