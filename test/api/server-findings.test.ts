@@ -94,7 +94,7 @@ describe('in virtual time', () => {
   });
 
   test('a viewer of one queue sees that there is a problem, without its details', async () => {
-    const dashboard = { authorize: (_, { queue }) => queue !== null };
+    const dashboard = { allowAnonymous: true, authorize: (_request, _action, queue) => queue !== null };
     const { overview } = await stage({ jobs: reporting({ read: OK, write: LOCKED }), dashboard });
     const page = await overview();
     expect(page).toContain('>problem<');

@@ -52,7 +52,7 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
     const server = await privateRedis();
     const client = clientOf(server);
     await client.acl('SETUSER', 'viewer', 'on', '>hunter2', '~*', '&*', '+@all', '-@write');
-    const viewer = await findingsOn(server.url.replace('//', '//viewer:hunter2@'), 'server');
+    const viewer = await findingsOn(server.url.replace('//', '//viewer:hunter2@'), 'writes');
     expect(viewer.findings.at(-1)).toMatchObject({ level: 'ok', cause: 'partly-checked' });
     expect(viewer.code).toBe(0);
     await findingsOn(server.url, 'server');

@@ -115,7 +115,7 @@ describe.runIf(isTested('sqlite'))('a state store on another connection', () => 
     expect([code, about(TOPIC), about('queues')]).toMatchObject([
       69,
       [{ level: 'problem' }],
-      [{ level: 'ok' }],
+      [{ cause: 'partly-checked' }, { cause: 'partly-checked' }],
     ]);
   });
 

@@ -146,7 +146,7 @@ function failureOf(topic: string, requests: string, result: ProbeResult | undefi
     case 'skipped':
       return [
         {
-          ...ok(topic, `was not checked for ${requests}, because ${result.reason}`),
+          ...ok(requests, `on the ${topic} were not checked, because ${result.reason}`),
           cause: 'partly-checked',
         },
       ];

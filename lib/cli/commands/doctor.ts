@@ -76,7 +76,11 @@ export const doctorCommand = command({
     const setup = skippedSetup(servers) ?? (await checkSetup(connection, connections, queues ?? [], warn));
     // The diagnosis may repeat a warning, and then it also has a fix.
     const isNew = (text: string): boolean => !setup.findings.some(({ message }) => text.includes(message));
-    findings.push(...setup.findings, ...warnings.filter(isNew).map((text) => warning('server', text)));
+    findings.push(
+      ...probeFindings(servers, setup),
+      ...setup.findings,
+      ...warnings.filter(isNew).map((text) => warning('server', text)),
+    );
 
     if (setup.failed.includes('server')) {
       await add('outbox', checkOutbox({ connection, waitedSeconds, observeSeconds }));
@@ -89,9 +93,10 @@ export const doctorCommand = command({
         await add('bullmq', checkBullmq(queue, queues));
       }
       const found = await findingsOf(connection, { queues, waitedSeconds, observeSeconds }, { servers });
+      const probed = servers.flatMap((server) => server.findings);
       // An outage of the state store is listed already.
-      const isListed = ({ topic, detail }: HealthFinding): boolean =>
-        setup.failed.includes('state store') && (topic === 'state store' || detail !== undefined);
+      const isListed = (finding: HealthFinding): boolean =>
+        probed.includes(finding) || (setup.failed.includes('state store') && finding.detail !== undefined);
       findings.push(...found.filter((finding) => !isListed(finding)).map(withDetail));
     }
     terminal.printJson({ connection: name, findings });
@@ -112,6 +117,16 @@ interface Setup extends Check {
 
 type Shown = Finding & Partial<HealthFinding>;
 
+/** The setup has the whole error of a server that it could not use. A backend's own line replaces the times. */
+function probeFindings(servers: readonly CheckedServer[], { failed, findings }: Setup): Shown[] {
+  const coversServer = findings.some(({ topic }) => topic === 'server');
+  return servers
+    .filter(({ topic }) => !failed.includes(topic))
+    .flatMap((server) => server.findings)
+    .filter(({ topic, cause }) => !(coversServer && topic === 'server' && cause === 'checked'))
+    .map(withDetail);
+}
+
 /** The checks of the setup would wait for the same lock, or the same silent server, as the probe. */
 function skippedSetup(servers: readonly CheckedServer[]): Setup | null {
   const reports = servers.flatMap(({ topic, report }) => (topic !== 'outbox database' && report) || []);
@@ -130,7 +145,7 @@ async function checkSetup(
   queues: readonly string[],
   warn: (message: string) => void,
 ): Promise<Setup> {
-  const server = await checkServer(connection.backend, queues);
+  const server = await checkBackend(connection.backend, queues);
   const store = await checkStateStore(connection, connections, warn, server);
   // An unreachable server would only time out once more.
   const isReachable = server.exitCode !== 69 && store.exitCode !== 69;
@@ -197,7 +212,7 @@ function withCaution(finding: Finding, otherTables: readonly Shown[]): Finding {
   return { ...finding, mend: `only if the other tables are not your application's, run ${finding.mend}` };
 }
 
-async function checkServer(backend: QueueBackend, queues: readonly string[]): Promise<Check> {
+async function checkBackend(backend: QueueBackend, queues: readonly string[]): Promise<Check> {
   try {
     await within(TIMEOUT_MS, backend.connect());
     const diagnosis = canDiagnose(backend) ? await within(TIMEOUT_MS, backend.diagnose(queues)) : [];

@@ -53,7 +53,7 @@ export class MysqlInspector implements Inspector {
     const hint = oldest ? `. The oldest transaction is in ${describeConnection(oldest)}` : '';
     return {
       message: `The server does not show this account who holds it${hint}`,
-      mend: 'look for a migration, a backup or an open transaction in `show full processlist`. docs/backends/sql.md says how to make the holder visible',
+      mend: 'look for a migration, a backup or an open transaction in `show full processlist`. docs/operations/server-checks.md says how to make the holder visible',
     };
   }
 
