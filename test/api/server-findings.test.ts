@@ -97,7 +97,7 @@ describe('in virtual time', () => {
     const dashboard = { allowAnonymous: true, authorize: (_request, _action, queue) => queue !== null };
     const { overview } = await stage({ jobs: reporting({ read: OK, write: LOCKED }), dashboard });
     const page = await overview();
-    expect(page).toContain('>problem<');
+    expect(page).toContain('badge bad');
     expect(page).not.toContain('4711');
   });
 

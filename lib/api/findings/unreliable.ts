@@ -13,6 +13,7 @@ const NEED_FAST_SERVER = {
 const NEED_WORKING_SERVER = {
   ...NEED_FAST_SERVER,
   hung: 'hung jobs',
+  'outside-handler': 'hung jobs',
   stalled: 'stalled jobs',
   'silent-worker': 'silent workers',
   'slow-fetch': 'slow fetches',

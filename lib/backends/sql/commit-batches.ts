@@ -42,6 +42,7 @@ export class CommitBatches {
   }
 
   async commit({ writes, checks = [], remove, store = [], settle }: Commit): Promise<CommitOutcome> {
+    if (store.length > 0) this.client.usage.pushedAt = Date.now();
     const { client, state, settlements, groups, notifications } = this;
     const startedAt = store.length > 0 ? performance.now() : 0;
     if (remove && !isStorableId(remove.id)) return CONFLICT;

@@ -33,6 +33,8 @@ interface Timeouts {
  * and with `StatementFailed` if one of its statements failed.
  */
 export class SqlClient {
+  /** What this process has tried. It shows the check of the server that the account is not meant to be a viewer's. */
+  readonly usage = { pushedAt: -Infinity, hasReserved: false };
   readonly #source: DatabaseSource;
   readonly #acquireTimeoutMs: number;
   #longestLockWaitMs: number;

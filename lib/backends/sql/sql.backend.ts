@@ -38,8 +38,6 @@ import {
   type RetryAllResult,
   type RetryOutcome,
   type SchemaState,
-  type ServerReport,
-  type ServerUse,
   type Settlement,
   type SettleOutcome,
   type Slice,
@@ -51,7 +49,6 @@ import {
   type WaitOptions,
 } from '../../contract/index.js';
 import { randomText } from '../../internal/random.js';
-import { checkSql } from './check-server/index.js';
 import { clearMatching, clearUngrouped } from './clear-matching.js';
 import { CommitBatches } from './commit-batches.js';
 import { diagnoseSql } from './diagnose.js';
@@ -74,7 +71,7 @@ import {
   reservationOf,
 } from './job-row.js';
 import { migrateTables, peekAtVersion, schemaState } from './migrate.js';
-import { assertSchema, GROUPS_SCHEMA_VERSION, neededVersion } from './migrations.js';
+import { assertSchema, neededVersion } from './migrations.js';
 import { Notifications } from './notifications.js';
 import { translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
@@ -93,9 +90,6 @@ export const SQL_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, transa
 
 /** The most rows that one statement of `clear()` deletes. SQLite has one writer, and its statements block this process. */
 const CLEAR_BATCH_SIZE = 1_000;
-
-/** For this long after a push, an account that may not push is a problem, and not a viewer's. */
-const RECENT_PUSH_MS = 300_000;
 
 /** Stores jobs as rows of a table. The dialects contain the SQL. */
 export class SqlBackend
@@ -130,8 +124,6 @@ export class SqlBackend
   readonly #jobs: SingleJobs;
   #hasStateStore = false;
   #foundPlainJob = false;
-  #pushedAt = -Infinity;
-  #hasReserved = false;
 
   constructor(client: SqlClient, settings: SqlSettings, context: BackendContext) {
     const warn = (message: string): void => context.warn(message);
@@ -179,8 +171,6 @@ export class SqlBackend
   }
 
   async store(jobs: readonly NewJob[], options: StoreOptions = {}): Promise<readonly StoreOutcome[]> {
-    // A transaction may belong to another account.
-    if (options.transaction === undefined) this.#pushedAt = Date.now();
     for (const { header } of jobs) this.#client.noteLease(header.leaseSeconds);
     if (this.#groups.mustCheckTables(jobs)) await this.#groups.checkTables();
     if (options.transaction !== undefined) {
@@ -199,7 +189,6 @@ export class SqlBackend
     options?: ClaimingOptions,
   ): Promise<ReservedItem[]> {
     if (queues.length === 0 || limit < 1) return [];
-    this.#hasReserved = true;
     const request = { queues, limit, token: randomText(16, 'hex'), leaseSeconds: this.leaseSeconds };
     const plain = (part: ReserveRequest) => this.#commits.reserve(part, options?.claim);
     const settled = (): Promise<void> => this.#settlements.applied();
@@ -249,7 +238,6 @@ export class SqlBackend
   }
 
   commit(change: Commit): Promise<CommitOutcome> {
-    if (change.store?.length) this.#pushedAt = Date.now();
     return this.#commits.commit(change);
   }
 
@@ -442,15 +430,6 @@ export class SqlBackend
   diagnose(): Promise<readonly Finding[]> {
     const findings = diagnoseSql(this.#client, this.#settings, this.#neededVersion, this.#hasStateStore);
     return translated('diagnose()', findings);
-  }
-
-  checkServer(use: ServerUse): Promise<ServerReport> {
-    const hasLimits = this.#neededVersion >= GROUPS_SCHEMA_VERSION;
-    const pushes = Date.now() - this.#pushedAt < RECENT_PUSH_MS;
-    return translated(
-      'findings()',
-      checkSql(this.#client, this.#settings, { ...use, hasLimits, pushes, works: this.#hasReserved }),
-    );
   }
 
   async close(): Promise<void> {

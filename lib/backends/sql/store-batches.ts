@@ -17,10 +17,12 @@ import type { SqlSettings } from './sql.options.js';
 
 /** Batches pushes into transactions. The jobs of one push are stored together or not at all. */
 export class StoreBatches {
+  readonly #usage: SqlClient['usage'];
   readonly #batcher: SqlBatcher<readonly NewJob[], boolean[]>;
   readonly #acquireTimeoutMs: number;
 
   constructor(client: SqlClient, notifications: Notifications, settings: SqlSettings) {
+    this.#usage = client.usage;
     this.#acquireTimeoutMs = settings.acquireTimeoutMs;
     this.#batcher = new SqlBatcher({
       maxSize: MAX_STORE_WEIGHT,
@@ -48,6 +50,7 @@ export class StoreBatches {
   }
 
   async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
+    this.#usage.pushedAt = Date.now();
     if (jobs.length === 0) return [];
     try {
       const stored = await this.#batcher.add(jobs);

@@ -5,6 +5,7 @@ import { isReadOnly } from '../dialects/driver-errors.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
 import type { SqlDialect } from '../dialects/sql-dialect.js';
+import { GROUPS_SCHEMA_VERSION, neededVersion } from '../migrations.js';
 import {
   insertOfOneRow,
   listPermissions,
@@ -41,18 +42,26 @@ const WRITES: readonly Permission[] = [
   ['insert', 'group_arrivals'],
 ];
 
+/** For this long after a push, an account that may not push is a problem, and not a viewer's. */
+const RECENT_PUSH_MS = 300_000;
+
 interface SqlUse extends ServerUse {
   readonly hasLimits: boolean;
-  /** What this process has tried shows that its account is not meant to be a viewer's. */
   readonly pushes: boolean;
   readonly works: boolean;
 }
 
 export async function checkSql(
   client: SqlClient,
-  { acquireTimeoutMs }: SqlSettings,
-  use: SqlUse,
+  { acquireTimeoutMs, limits }: SqlSettings,
+  given: ServerUse,
 ): Promise<ServerReport> {
+  const use: SqlUse = {
+    ...given,
+    hasLimits: neededVersion(limits, false) >= GROUPS_SCHEMA_VERSION,
+    pushes: Date.now() - client.usage.pushedAt < RECENT_PUSH_MS,
+    works: client.usage.hasReserved,
+  };
   try {
     const { dialect, executor, openProbeExecutor } = await client.database();
     const dedicated = openProbeExecutor?.();
@@ -125,13 +134,13 @@ class ServerCheck {
         const isUnused = !this.#required.includes(table) && failedAs(error, 'schema', 'forbidden');
         if (isUnused) this.#tables.delete(table);
         else if (failedAs(error, 'forbidden')) denied.set(permission, error);
-        else return this.#explain(error, permission);
+        else return this.#explain(permission, error);
       }
     }
     if (denied.size === 0) return { status: 'ok', ms };
     const isWorker = this.use.works || (permissions.includes(FAIL) && !denied.has(FAIL));
     for (const [permission, error] of denied)
-      if (isWorker || (permission === PUSH && this.use.pushes)) return this.#explain(error, permission);
+      if (isWorker || (permission === PUSH && this.use.pushes)) return this.#explain(permission, error);
     const missing = listPermissions([...denied.keys()], this.dialect.tables.prefix);
     return { status: 'skipped', reason: `this account lacks permissions that a worker needs: ${missing}` };
   }
@@ -144,7 +153,7 @@ class ServerCheck {
     return addsRow ? insertOfOneRow(this.dialect, table) : statementFor(this.dialect, permission);
   }
 
-  async #explain(error: unknown, [action, table]: Permission): Promise<ProbeResult> {
+  async #explain([action, table]: Permission, error: unknown): Promise<ProbeResult> {
     const requests = `${action === 'select' ? 'reads of' : 'writes to'} ${this.dialect.tables.prefix}${table}`;
     if (failedAs(error, 'locked')) {
       const { message, mend } = await this.inspector.holderOf(table).catch(() => ({

@@ -128,6 +128,7 @@ export class SqlGroups {
     plain: (request: ReserveRequest) => Promise<readonly SqlRow[]>,
     settled: () => Promise<void>,
   ): Promise<readonly SqlRow[]> {
+    this.#client.usage.hasReserved = true;
     const notifications = this.#notifications;
     const queues = this.#queuesToRead(request);
     const announceEmpty = notifications.beforePoll(request.queues);
