@@ -1,4 +1,5 @@
 // What a built-in backend offers when it is its own state store (ADR 0039). It is not a public API.
+import type { MergeableLists, PlacedPage, PlacedQuery } from './newest.js';
 import type {
   FailedJobsBackend,
   JobState,
@@ -78,6 +79,7 @@ export type Slice = { readonly offset: number; readonly limit: number; readonly 
 export type JobList = JobState | 'low';
 
 export interface CommittingBackend extends QueueBackend {
+  readonly lists: MergeableLists;
   /** False if no change can be applied at once, as on a cluster. */
   readonly canCommit: boolean;
   /**
@@ -111,11 +113,17 @@ export type StateQuery =
   | { readonly kind: string; readonly name: string; readonly knownVersion?: string | undefined }
   | { readonly kind: string; readonly group: string };
 
+export type PlacedRecords = PlacedPage<{ readonly now: number; readonly record: StateRecord }>;
+
 export interface QueryingStateStore extends StateStore {
   /** Like `read()`, for any kinds. A record that has its `knownVersion` is not transferred. */
   lookUp(queries: readonly StateQuery[]): Promise<StateSnapshot<StateRecord | null | 'unchanged'>>;
   /** A store that has this method is not asked for groups in `lookUp()`. The calls of one tick share a request. */
   mayHaveAny?(kind: string, group: string): Promise<boolean>;
+  /** Like `list()` in either direction, with the place of each record. */
+  listPlaced(kind: string, group: string, query: PlacedQuery, isReversed: boolean): Promise<PlacedRecords>;
+  /** Counts up to `most` records of several groups. A store has it if its `count()` grows with the group. */
+  countGroups?(kind: string, groups: readonly string[], most: number): Promise<number>;
   /** Transfers no other records. One that has expired or moved may leave a null. */
   listSlice(kind: string, group: string, slice: Slice): Promise<StateSnapshot<StateRecord | null>>;
 }

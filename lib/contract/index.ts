@@ -18,6 +18,7 @@ export * from './interventions.js';
 export * from './job-run.js';
 export * from './limits.js';
 export * from './location.js';
+export * from './newest.js';
 export * from './pace.js';
 export * from './optional-methods.js';
 export * from './pages.js';

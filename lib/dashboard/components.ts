@@ -73,7 +73,7 @@ export function absoluteTime(at: Date | null | undefined): Content {
 export function prose(message: string): Content {
   return message
     .replaceAll(
-      /(?<!`)(npx kinetis-queue|node dist\/worker)[a-z ]*(?<! )( --[a-z]+(=('[^']*'|\S*\w))?)*/g,
+      /(?<!`)(npx kinetis-queue|node dist\/worker)[a-z ]*(?<! )( --[a-z-]+(=('[^']*'|\S*\w))?)*/g,
       '`$&`',
     )
     .split('`')
@@ -153,23 +153,35 @@ export function facts(entries: Readonly<Record<string, Content>>, style: 'facts'
 }
 
 /** Links that set one parameter of the current page. */
-export function tabs(visit: Visit, name: string, values: readonly string[], current: string): Html {
+export function tabs(
+  visit: Visit,
+  name: string,
+  values: readonly string[],
+  current: string,
+  asideOf?: (value: string) => Content,
+): Html {
   const links = values.map((value) => {
     const url = href({
       ...visit.params,
       cursor: undefined,
-      ...(name === 'state' && { signature: undefined }),
+      ...(name === 'state' && { signature: undefined, order: undefined }),
       [name]: value,
     });
-    return markup`<a href="${url}" aria-current="${String(value === current)}" data-keeps-scroll>${value}</a>`;
+    return markup`<a href="${url}" aria-current="${String(value === current)}" data-keeps-scroll>${value}${asideOf?.(value)}</a>`;
   });
   return markup`<nav class="tabs" aria-label="${name}">${links}</nav>`;
 }
 
-export function nextPage(visit: Visit, site: Site, cursor: string | null, label = 'Next page'): Content {
+export function nextPage(
+  visit: Visit,
+  site: Site,
+  cursor: string | null,
+  label = 'Next page',
+  more: Params = {},
+): Content {
   return (
     cursor !== null &&
-    markup`<p class="note">${link({ ...visit.params, connection: site.name, cursor }, `${label} →`)}</p>`
+    markup`<p class="note">${link({ ...visit.params, connection: site.name, ...more, cursor }, `${label} →`)}</p>`
   );
 }
 

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { ID_PATTERN, LIMIT, type StatePut, type StateWrite } from '../contract/index.js';
+import { ID_PATTERN, LIMIT, type StatePut, type StateRecord, type StateWrite } from '../contract/index.js';
 import { deleteInBatches } from '../internal/batcher.js';
 import { must } from '../internal/options.js';
 import { uniqueText } from '../internal/random.js';
@@ -242,11 +242,12 @@ export class Records<Value> {
       group,
       cursor === undefined ? { limit } : { limit, cursor },
     );
-    const views = page.records.map((record) => ({
-      id: record.name.slice(this.#prefix.length),
-      ...this.viewOf({ now: page.now, record }),
-    }));
+    const views = page.records.map((record) => this.listedViewOf(record, page.now));
     return { views, cursor: page.cursor };
+  }
+
+  listedViewOf(record: StateRecord, now: number): RecordView<Value> & { readonly id: string } {
+    return { id: record.name.slice(this.#prefix.length), ...this.viewOf({ now, record }) };
   }
 
   /** Counts the records of one group for each key. */

@@ -100,7 +100,7 @@ test('clicks answer the questions of an engineer on call, on accessible pages', 
   await see('Log', 'Posting order');
   await audit(page);
   await open('Jobs');
-  await open('failed');
+  await page.getByRole('link', { name: /^failed \d/ }).click();
   await page.getByLabel('Select all').check();
   await audit(page);
   await page.getByRole('button', { name: 'Delete' }).click();

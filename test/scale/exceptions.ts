@@ -49,6 +49,13 @@ export const NOT_RUN: Record<string, string[]> = {
   'It lists or counts jobs for an operator, or for the getters of the BullMQ classes.': [
     'browseReady',
     'browseWaiting',
+    'newestReady',
+    'newestWaiting',
+    'newestFailed',
+    'countQueues',
+    'state/countGroups',
+    'state/listBefore',
+    'lua/newest',
     'slice',
     'countLowPriority',
     'groups/browse',

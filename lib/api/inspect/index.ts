@@ -6,6 +6,7 @@ export * from './job-lists.js';
 export * from './job-summary.js';
 export * from './known-queues.js';
 export * from './limit-causes.js';
+export * from './list-counts.js';
 export * from './locate.js';
 export * from './scan.js';
 export * from './search.js';

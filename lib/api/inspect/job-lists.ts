@@ -1,5 +1,8 @@
 import {
+  type BrowsingBackend,
   canBrowse,
+  type FailedJobsBackend,
+  isBuiltIn,
   type JobState,
   keepsFailedJobs,
   MAX_FAILED_SCAN,
@@ -11,13 +14,14 @@ import { DEBOUNCE, Debouncer } from '../../features/debounce/index.js';
 import { type Fleet, Monitoring } from '../../features/monitoring/index.js';
 import { outboxOf } from '../../features/outbox/index.js';
 import { runGroupOf, Steps, stepStatusOf } from '../../features/steps/index.js';
-import { stateIn, type TrackedJobState, Tracker } from '../../features/tracking/index.js';
+import { isFinished, stateIn, type TrackedJobState, Tracker } from '../../features/tracking/index.js';
 import { formatCount } from '../../internal/format.js';
 import { ignoreOutage, jobIn, type QueueConnection } from '../../queue/index.js';
-import type { Awaitable, Records, RecordView } from '../../state/index.js';
 import { type JobSummary, lastRunIn, Summarizer } from './job-summary.js';
+import { type ListedJob, type ListReaders, listReaders, recordReaders } from './list-readers.js';
 import { stagedJobOf } from './locate.js';
-import { failedSource, queuedSource, type Scanned, type Source } from './scan.js';
+import type { Feed } from './newest-first.js';
+import { failedSource, queuedSource, type Source } from './scan.js';
 import { whyWaiting } from './stuck-steps.js';
 
 /** In the order of a search. A backlog can be the longest list by far, so it comes last. */
@@ -25,10 +29,6 @@ export const SEARCH_STATES = ['running', 'failed', 'succeeded', 'cancelled', 'de
 
 /** The lists that a search reads. Only tracked jobs are kept once they have succeeded or were cancelled. */
 export type SearchState = (typeof SEARCH_STATES)[number];
-
-export interface ListedJob extends Scanned {
-  readonly job: JobSummary;
-}
 
 /** The error of a job that a worker has postponed, which is not stored. */
 export const NOT_REBUILT = {
@@ -47,29 +47,43 @@ export async function firstJobs(
   queue: string,
   states: readonly (SearchState | 'parked')[],
 ): Promise<JobSummary[]> {
-  const lists = new Lists(connection, new Summarizer(connection.registry, false, false), false);
+  const lists = new Lists(connection, new Summarizer(connection.registry, false, false), {
+    skipsRuns: true,
+    sparesDeadLetters: true,
+  });
   const pages = await Promise.all(
-    states.map(async (state) => lists.sample(state, queue)?.({ limit: SAMPLE_SIZE })),
+    states.map(async (state) => lists.sample(state, queue)?.source({ limit: SAMPLE_SIZE })),
   );
   return pages.flatMap((page) => page?.jobs.map(({ job }) => job) ?? []);
+}
+
+export interface ListOptions {
+  /** Makes no request only to learn a job's `lastRun`. */
+  readonly skipsRuns?: boolean;
+  /** Reading a broker's failed jobs requeues them. With this option, their statuses are read instead. */
+  readonly sparesDeadLetters?: boolean;
 }
 
 /** Collects the lists in which a connection has its jobs. A key is a digit for the order, and then a description. */
 export class Lists {
   readonly sources = new Map<string, Source<ListedJob>>();
+  readonly feeds = new Map<string, Feed<ListedJob>>();
   readonly notes = new Set<string>();
   #fleet: Promise<Fleet | null> | undefined;
 
   constructor(
     private readonly connection: QueueConnection,
     private readonly summarizer: Summarizer,
-    private readonly needsRuns = true,
+    private readonly options: ListOptions = {},
   ) {}
 
   add(state: SearchState, queues: readonly string[], areAll: boolean, parked: boolean | undefined): void {
     const { backend, hasStateStore } = this.connection;
-    const add = (where: string, source: Source<ListedJob> | null): void => {
-      if (source !== null) this.sources.set(`${SEARCH_STATES.indexOf(state)}${state} jobs ${where}`, source);
+    const add = (where: string, readers: ListReaders | null): void => {
+      if (readers === null) return;
+      const key = `${SEARCH_STATES.indexOf(state)}${state} jobs ${where}`;
+      this.sources.set(key, readers.source);
+      this.feeds.set(key, readers.feed);
     };
     if (
       state === 'failed' &&
@@ -77,23 +91,21 @@ export class Lists {
       keepsFailedJobs(backend) &&
       backend.capabilities.failedJobs !== 'scan'
     )
-      return add('of all queues', this.#stored(failedSource(backend, undefined)));
+      return add('of all queues', this.#failed(backend, undefined));
     if (state === 'delayed' && parked !== false)
       for (const queue of queues) add(`between steps in "${queue}"`, this.#parked(queue));
     if (state === 'delayed' && parked) return;
     for (const queue of queues) add(`of "${queue}"`, this.#of(state, queue));
     const outbox = outboxOf(this.connection);
     if (outbox && (state === 'ready' || state === 'delayed'))
-      add('in the outbox', this.#stored(queuedSource(outbox.backend, outbox.queue, state), true));
+      add('in the outbox', this.#queued(outbox.backend, outbox.queue, state, 'outbox'));
     if (outbox && state === 'ready')
-      add(
-        'in the relay of the outbox',
-        this.#stored(queuedSource(outbox.backend, outbox.queue, 'reserved'), true),
-      );
+      add('in the relay of the outbox', this.#queued(outbox.backend, outbox.queue, 'reserved', 'outbox'));
     if (state !== 'delayed' || !hasStateStore) return;
-    const debounced = recordSource(
+    const debounced = recordReaders(
       this.connection.feature(Debouncer).records,
       DEBOUNCE,
+      'other',
       (_, { waiting }) =>
         waiting &&
         this.summarizer.ofBody(waiting.template.queue, waiting.template.body, new Date(waiting.dueAt)),
@@ -101,17 +113,16 @@ export class Lists {
     add('that are debounced', debounced);
   }
 
-  sample(state: SearchState | 'parked', queue: string): Source<ListedJob> | null {
-    const { browse, failedJobs } = this.connection.backend.capabilities;
+  sample(state: SearchState | 'parked', queue: string): ListReaders | null {
+    const { browse } = this.connection.backend.capabilities;
     if (state === 'parked') return this.#parked(queue);
-    if (state === 'failed' && failedJobs === 'scan') return this.#tracked(state, queue);
     return this.#of(state === 'delayed' && !browse ? 'ready' : state, queue);
   }
 
-  #parked(queue: string): Source<ListedJob> | null {
+  #parked(queue: string): ListReaders | null {
     if (!this.connection.hasStateStore) return null;
     const { records } = this.connection.feature(Steps).parking;
-    return recordSource(records, runGroupOf(queue, 'parked'), (_, { job, waits, deadlineAt }) => {
+    return recordReaders(records, runGroupOf(queue, 'parked'), 'times', (_, { job, waits, deadlineAt }) => {
       if (!job) return null;
       const waitingFor = waits?.steps.map((step) => stepStatusOf(step)) ?? [];
       const { error = null, attempts = 0 } = waitingFor.find((step) => step.error) ?? {};
@@ -125,51 +136,66 @@ export class Lists {
     });
   }
 
-  #of(state: SearchState, queue: string): Source<ListedJob> | null {
+  #of(state: SearchState, queue: string): ListReaders | null {
     const { backend, driver } = this.connection;
     if (state === 'succeeded' || state === 'cancelled') return this.#tracked(state, queue);
     if (state === 'failed') {
+      if (backend.capabilities.failedJobs === 'scan' && this.options.sparesDeadLetters) {
+        this.notes.add(
+          `Of the failed jobs, only tracked ones are listed here, because the ${driver} backend requeues the others to read them. The list of failed jobs has both.`,
+        );
+        return this.#tracked(state, queue);
+      }
       if (backend.capabilities.failedJobs === 'scan')
         this.notes.add(
           `The ${driver} backend can read only the oldest ${formatCount(MAX_FAILED_SCAN)} failed jobs of a queue.`,
         );
-      if (keepsFailedJobs(backend)) return this.#stored(failedSource(backend, queue));
+      if (keepsFailedJobs(backend)) return this.#failed(backend, queue);
       this.notes.add(`The ${driver} backend cannot list its failed jobs, so only tracked ones are found.`);
       return this.#tracked(state, queue);
     }
     const stored: JobState = state === 'running' ? 'reserved' : state;
-    if (canBrowse(backend)) return this.#stored(queuedSource(backend, queue, stored));
+    if (canBrowse(backend)) return this.#queued(backend, queue, stored, 'queued');
     this.notes.add(
       `The ${driver} backend cannot list waiting or running jobs. Only tracked ones are found, and delayed ones count as ready.`,
     );
     return state === 'delayed' ? null : this.#tracked(state === 'ready' ? 'waiting' : state, queue);
   }
 
-  #stored(source: Source<StoredJob | StoredFailedJob>, isOutbox = false): Source<ListedJob> {
-    return async (page) => {
-      const { jobs, cursor } = await source(page);
-      const entries = jobs.map(async (stored) => {
-        const job = this.summarizer.ofStored(
-          (isOutbox && 'state' in stored && stagedJobOf(stored)) || stored,
-        );
-        return { ...stored, job: 'failure' in stored ? job : await this.#withLastRun(stored, job) };
-      });
-      return { jobs: await Promise.all(entries), cursor };
-    };
+  #queued(backend: BrowsingBackend, queue: string, state: JobState, scale: 'queued' | 'outbox'): ListReaders {
+    const feed: Feed<StoredJob> | null = isBuiltIn(backend)
+      ? { scale, isReversed: true, read: (query) => backend.lists.newestJobs(queue, state, query) }
+      : null;
+    return listReaders(queuedSource(backend, queue, state), feed, async (stored) => {
+      const job = this.summarizer.ofStored((scale === 'outbox' && stagedJobOf(stored)) || stored);
+      return { ...stored, job: await this.#withLastRun(stored, job) };
+    });
+  }
+
+  #failed(backend: FailedJobsBackend, queue: string | undefined): ListReaders {
+    const feed: Feed<StoredFailedJob> | null =
+      isBuiltIn(backend) && queue !== undefined
+        ? { scale: 'failed', isReversed: true, read: (query) => backend.lists.newestFailed(queue, query) }
+        : null;
+    return listReaders(failedSource(backend, queue), feed, (stored) => ({
+      ...stored,
+      job: this.summarizer.ofStored(stored),
+    }));
   }
 
   /** A queued job stores neither its error nor its run. Its status has them, and its worker reports a current run. */
   async #withLastRun(stored: StoredJob, job: JobSummary): Promise<JobSummary> {
     const { attempts, deferrals, graceRounds, serial } = stored.header ?? {};
+    const { skipsRuns } = this.options;
     const isRunning = job.state === 'running';
     const hasEarlierRun = Boolean(attempts || deferrals);
     if (!isRunning && !hasEarlierRun) {
       if (Number(graceRounds) % UNSTARTED_MARK > 0) return { ...job, error: NOT_REBUILT };
-      if (!this.needsRuns || !serial) return job;
+      if (skipsRuns || !serial) return job;
     }
-    if (!this.connection.hasStateStore || !(hasEarlierRun || this.needsRuns)) return job;
+    if (!this.connection.hasStateStore || (skipsRuns && !hasEarlierRun)) return job;
     const body = jobIn(stored)?.body;
-    if (!body?.track) return isRunning && this.needsRuns ? this.#withReportedRun(job) : job;
+    if (!body?.track) return isRunning && !skipsRuns ? this.#withReportedRun(job) : job;
     const status = await this.connection.feature(Tracker).records.read(body.id).catch(ignoreOutage);
     if (!status) {
       this.notes.add(STATE_STORE_DOWN);
@@ -203,10 +229,11 @@ export class Lists {
     return job;
   }
 
-  #tracked(state: TrackedJobState, queue: string): Source<ListedJob> | null {
+  #tracked(state: TrackedJobState, queue: string): ListReaders | null {
     const { records } = this.connection.feature(Tracker);
+    const positions = isFinished(state) ? 'negated times' : 'times';
     if (this.connection.hasStateStore)
-      return recordSource(records, records.groupOf(queue, state), async (id, record, view) => {
+      return recordReaders(records, records.groupOf(queue, state), positions, async (id, record, view) => {
         const mayBeParked = state === 'waiting' && record.stepsSeconds !== undefined;
         const run = mayBeParked ? await this.connection.feature(Steps).parking.records.read(id) : null;
         return run?.value?.job && run.value.state !== 'queued'
@@ -218,19 +245,4 @@ export class Lists {
     );
     return null;
   }
-}
-
-function recordSource<Value>(
-  records: Records<Value>,
-  group: string,
-  jobOf: (id: string, value: Value, view: RecordView<Value>) => Awaitable<JobSummary | null>,
-): Source<ListedJob> {
-  return async (page) => {
-    const { views, cursor } = await records.list(group, page.limit, page.cursor);
-    const jobs = views.map(async (view) => {
-      const job = view.value && (await jobOf(view.id, view.value, view));
-      return job ? [{ id: job.id, body: view.record?.value ?? '', job }] : [];
-    });
-    return { jobs: (await Promise.all(jobs)).flat(), cursor };
-  };
 }

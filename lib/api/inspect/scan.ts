@@ -68,9 +68,20 @@ const PLACE = v.object({
 
 type Place = v.InferOutput<typeof PLACE>;
 
-function placeOf(cursor: string): Place {
+/** Returns a function that tells whether a scan that begins now has done enough work. */
+export function scanBudget(): (scanned: number) => boolean {
+  const endsAt = performance.now() + MAX_SCAN_MS;
+  // A slow server must not end a small search early.
+  return (scanned) => scanned >= MAX_SCANNED || (scanned > MAX_PAGE_SIZE && performance.now() > endsAt);
+}
+
+export function encodeCursor(value: object): string {
+  return Buffer.from(JSON.stringify(value)).toString('base64url');
+}
+
+export function decodeCursor<Value>(schema: v.GenericSchema<unknown, Value>, cursor: string): Value {
   try {
-    return v.parse(PLACE, JSON.parse(Buffer.from(cursor, 'base64url').toString()));
+    return v.parse(schema, JSON.parse(Buffer.from(cursor, 'base64url').toString()));
   } catch {
     throw invalidCursor();
   }
@@ -82,21 +93,17 @@ export async function scan<Item extends Scanned>(
   isMatch: (item: Item) => boolean,
   { limit, cursor }: { readonly limit: number; readonly cursor?: string | undefined },
 ) {
-  const start = cursor === undefined ? { source: '' } : placeOf(cursor);
-  const endsAt = performance.now() + MAX_SCAN_MS;
+  const start = cursor === undefined ? { source: '' } : decodeCursor(PLACE, cursor);
+  const isSpent = scanBudget();
   const found: Item[] = [];
   let scanned = 0;
   const resultAt = (place: Place | null) => ({
     found,
     scanned,
-    cursor: place && Buffer.from(JSON.stringify(place)).toString('base64url'),
+    cursor: place && encodeCursor(place),
     stoppedAt: place?.source ?? null,
   });
-  // A slow server must not end a small search early.
-  const isDone = (): boolean =>
-    found.length >= limit ||
-    scanned >= MAX_SCANNED ||
-    (scanned > MAX_PAGE_SIZE && performance.now() > endsAt);
+  const isDone = (): boolean => found.length >= limit || isSpent(scanned);
   for (const [source, read] of [...sources].sort(([a], [b]) => (a < b ? -1 : 1))) {
     if (source < start.source) continue;
     if (isDone()) return resultAt({ source });

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { canBrowse, NAME, parseArgument, UNIQUE_KEY } from '../../contract/index.js';
+import { canBrowse, canListQueues, NAME, parseArgument, UNIQUE_KEY } from '../../contract/index.js';
 import { Keys } from '../../features/keys/index.js';
 import { Monitoring } from '../../features/monitoring/index.js';
 import { formatJobs, formatWhen } from '../../internal/format.js';
@@ -7,7 +7,7 @@ import { BOOLEAN, type EntriesOf, must, oneOf, strictOptions } from '../../inter
 import type { QueueConnection } from '../../queue/index.js';
 import { PAGE } from '../../state/index.js';
 import { addToGroup, type RetryGroup } from './failed-selection.js';
-import { type ListedJob, Lists, SEARCH_STATES, type SearchState } from './job-lists.js';
+import { type ListOptions, Lists, SEARCH_STATES, type SearchState } from './job-lists.js';
 import {
   errorPatternOf,
   JOB_FILTER,
@@ -18,7 +18,9 @@ import {
   Summarizer,
 } from './job-summary.js';
 import { knownQueues } from './known-queues.js';
+import type { ListedJob } from './list-readers.js';
 import { locate, summaryOfLocated } from './locate.js';
+import { mergeNewest } from './newest-first.js';
 import { scan } from './scan.js';
 
 /** The options of `QueueAdmin.search()`. */
@@ -60,6 +62,8 @@ const OPTIONS = strictOptions({
   retrying: v.optional(BOOLEAN),
   parked: v.optional(BOOLEAN),
 } satisfies EntriesOf<JobSearchOptions>);
+
+type Query = v.InferOutput<typeof OPTIONS>;
 
 /** The lists that the dashboard's tabs and `--state` name. */
 export const LIST_NAMES = [
@@ -111,23 +115,85 @@ export async function search(connection: QueueConnection, options: JobSearchOpti
   const summarizer = new Summarizer(connection.registry, query.showArgs);
   const lists = new Lists(connection, summarizer);
   const { notes } = lists;
-  for (const note of runFilterNotes(query)) notes.add(note);
   if (!query.queues && connection.hasStateStore && !(await connection.feature(Monitoring).isOn()))
     notes.add(
       'Without monitoring, a queue that is empty now may be left out. Name it to search its finished jobs.',
     );
-  const isSelected = (job: JobSummary): boolean =>
-    matches(job, query) && isRetrying(job) === (query.retrying ?? isRetrying(job));
   if (query.key !== undefined) {
     const jobs: JobSummary[] = [];
     for (const queue of queues) {
       const holder = await connection.feature(Keys).find(queue, query.key);
       const job = holder && summaryOfLocated(await locate(connection, holder), summarizer);
-      if (job && isSelected(job) && query.states.includes(searchStateOf(job))) jobs.push(job);
+      if (job && isSelected(job, query) && query.states.includes(searchStateOf(job))) jobs.push(job);
     }
     return { jobs, scanned: jobs.length, cursor: null, stoppedAt: null, notes: [...notes] };
   }
   for (const state of query.states) lists.add(state, queues, query.queues === undefined, query.parked);
+  const { found, scanned, cursor, stoppedAt } = await readMatches(
+    connection,
+    query,
+    queues,
+    notes,
+    (isMatch) => scan(lists.sources, isMatch, query),
+  );
+  return {
+    jobs: found.map(({ job }) => job),
+    scanned,
+    cursor,
+    stoppedAt: stoppedAt?.slice(1) ?? null,
+    notes: [...notes],
+  };
+}
+
+export interface NewestJobs extends Omit<JobSearchPage, 'jobs' | 'stoppedAt'> {
+  /** `listedAt` is the time by which they are ordered. */
+  readonly jobs: readonly (JobSummary & { readonly listedAt: Date | null })[];
+  /** The lists that could be read only in part in this order, such as `delayed jobs of "mail"`. */
+  readonly withGaps: readonly string[];
+}
+
+/** Like `search()`, but newest first across the queues and states. Neither function takes a cursor of the other. */
+export async function searchNewest(
+  connection: QueueConnection,
+  options: JobSearchOptions & { readonly queues: readonly string[] },
+  how: ListOptions = {},
+): Promise<NewestJobs> {
+  const query = parseArgument('search()', OPTIONS, options);
+  const { queues } = options;
+  const lists = new Lists(connection, new Summarizer(connection.registry, query.showArgs), how);
+  const isUnfinished = (state: SearchState): boolean => ['ready', 'delayed', 'running'].includes(state);
+  // One request saves several for each empty queue.
+  const skipsEmpty =
+    queues.length > 1 && canListQueues(connection.backend) && query.states.some(isUnfinished);
+  const withJobs = skipsEmpty
+    ? (await connection.queues()).filter((queue) => queues.includes(queue))
+    : queues;
+  for (const state of query.states)
+    lists.add(state, isUnfinished(state) ? withJobs : queues, false, query.parked);
+  const { found, withGaps, ...page } = await readMatches(connection, query, queues, lists.notes, (isMatch) =>
+    mergeNewest(lists.feeds, isMatch, query),
+  );
+  return {
+    ...page,
+    jobs: found.map(({ item, at }) => ({ ...item.job, listedAt: at ? new Date(at) : null })),
+    withGaps: withGaps.map((key) => key.slice(1)),
+    notes: [...lists.notes],
+  };
+}
+
+function isSelected(job: JobSummary, query: Query): boolean {
+  return matches(job, query) && isRetrying(job) === (query.retrying ?? isRetrying(job));
+}
+
+/** Passes the filter of a query to `read`, and adds to `notes` what that filter could not look at. */
+async function readMatches<Result extends { readonly found: readonly unknown[] }>(
+  connection: QueueConnection,
+  query: Query,
+  queues: readonly string[],
+  notes: Set<string>,
+  read: (isMatch: (listed: ListedJob) => boolean) => Promise<Result>,
+): Promise<Result> {
+  for (const note of runFilterNotes(query)) notes.add(note);
   const wantsErrors = query.retrying ?? query.error ?? query.text;
   // A broker's jobs cannot be read, and a short backoff leaves no job to find.
   const mayMissJobs = !canBrowse(connection.backend) || (query.retrying && queues.length === 1);
@@ -136,21 +202,15 @@ export async function search(connection: QueueConnection, options: JobSearchOpti
     if (query.queues?.includes(job.queue) === false) return false;
     if (query.text !== undefined && job.args === null && job.name !== null) notes.add(whyNoArgs(job));
     if (wantsErrors && isRetrying(job) && !job.error) withLostErrors.add(job.queue);
-    return isSelected(job);
+    return isSelected(job, query);
   };
-  const { found, scanned, cursor, stoppedAt } = await scan(lists.sources, isMatch, query);
-  if (found.length === 0 && connection.hasStateStore && query.states.includes('succeeded'))
+  const result = await read(isMatch);
+  if (result.found.length === 0 && connection.hasStateStore && query.states.includes('succeeded'))
     notes.add('A job that has succeeded is kept only with `track: true`, and until its retention ends.');
   for (const queue of withLostErrors)
     for (const note of await lostErrors(connection, queue, query.name, query.error ?? query.text))
       notes.add(note);
-  return {
-    jobs: found.map(({ job }) => job),
-    scanned,
-    cursor,
-    stoppedAt: stoppedAt?.slice(1) ?? null,
-    notes: [...notes],
-  };
+  return result;
 }
 
 /** Groups the retrying jobs of one page of a search by job name and error, largest first. */

@@ -27,6 +27,7 @@ import {
   type LimitStatus,
   type ListingBackend,
   markBuiltIn,
+  type MergeableLists,
   type NewJob,
   type PausingBackend,
   type QueueCounts,
@@ -85,6 +86,10 @@ export class MemoryBackend
   readonly canCommit = true;
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number;
+  readonly lists: MergeableLists = {
+    newestJobs: async (queue, state, query) => this.#queue(queue).newest(state, query, this.#clock.now()),
+    newestFailed: async (queue, query) => this.#failed?.newest(queue, query) ?? { items: [], next: null },
+  };
   readonly #clock: MemoryClock;
   readonly #failed: MemoryFailedJobs | null;
   readonly #queues = new Map<string, MemoryQueue>();

@@ -8,6 +8,8 @@ export interface MemoryEntry {
   readonly body: string;
   group?: string | undefined;
   seq: number;
+  /** When the job was pushed, or retried by an operator. */
+  storedAt: number;
   /** Null when the header is unreadable, which only a test can cause. */
   header: JobHeader | null;
   /** Counts deliveries and requeues. A receipt is valid while it has the same serial. */

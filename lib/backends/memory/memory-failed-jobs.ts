@@ -7,8 +7,11 @@ import {
   type Failure,
   type JobRun,
   pageOf,
+  type PlacedPage,
+  type PlacedQuery,
   placeOfCursor,
   retentionOf,
+  sortedPage,
   type StoredFailedJob,
 } from '../../contract/index.js';
 import type { MemoryEntry } from './memory-entry.js';
@@ -61,6 +64,13 @@ export class MemoryFailedJobs {
       .filter((failed) => failed.place < before && (queue === undefined || failed.entry.queue === queue))
       .toReversed();
     return pageOf(found, limit, stored, ({ place }) => place);
+  }
+
+  newest(queue: string, query: PlacedQuery): PlacedPage<StoredFailedJob> {
+    const jobs = [...this.#failed.values()]
+      .filter(({ entry }) => entry.queue === queue)
+      .map((failed) => ({ item: stored(failed), place: [failed.place, ''] as const }));
+    return sortedPage(jobs, query, true);
   }
 
   find(id: string): StoredFailedJob | null {

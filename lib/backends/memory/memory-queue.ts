@@ -21,8 +21,11 @@ import {
   type NewJob,
   type Override,
   pageOf,
+  type PlacedPage,
+  type PlacedQuery,
   placeOfCursor,
   type QueueCounts,
+  sortedPage,
   type StoredJob,
   wasPushedBefore,
   withOverride,
@@ -91,6 +94,7 @@ export class MemoryQueue {
       body: job.body,
       group: job.group,
       seq,
+      storedAt: now,
       header: job.header,
       serial: 0,
       state: 'ready',
@@ -103,6 +107,7 @@ export class MemoryQueue {
   /** Puts a failed job back as if it had just been pushed. Its serial keeps counting. */
   restore(entry: MemoryEntry, seq: number, now: number): void {
     entry.seq = seq;
+    entry.storedAt = now;
     const priority = entry.header?.priority ?? 0;
     changeHeader(entry, { attempts: 0, deferrals: 0, graceRounds: 0, rank: priority });
     this.#enter(entry);
@@ -284,6 +289,13 @@ export class MemoryQueue {
       (entry) => storedJob(entry, now),
       ({ seq }) => seq,
     );
+  }
+
+  newest(state: JobState, query: PlacedQuery, now: number): PlacedPage<StoredJob> {
+    const jobs = this.entries()
+      .filter((entry) => stateOf(entry, now) === state)
+      .map((entry) => ({ item: storedJob(entry, now), place: [entry.seq, ''] as const, at: entry.storedAt }));
+    return sortedPage(jobs, query, true);
   }
 
   count(now: number): QueueCounts {

@@ -1,11 +1,14 @@
 import {
   compareStatePlaces,
   type DueRecords,
+  type PlacedQuery,
+  type PlacedRecords,
   placeOfStateCursor,
   type QueryingStateStore,
   type ReserveClaim,
   type Slice,
   sliceOf,
+  sortedPage,
   type StateCheck,
   stateCursorOf,
   type StateOutcome,
@@ -139,6 +142,19 @@ export class MemoryStateStore implements QueryingStateStore {
     const last = found.length > limit ? found[limit - 1] : undefined;
     const records = found.slice(0, limit).map(({ record }) => record);
     return { now, records, cursor: last === undefined ? null : stateCursorOf(placeOf(last)) };
+  }
+
+  async listPlaced(
+    kind: string,
+    group: string,
+    query: PlacedQuery,
+    isReversed: boolean,
+  ): Promise<PlacedRecords> {
+    const now = this.#now();
+    const records = this.#group(kind, group)
+      .filter(({ expiresAt }) => expiresAt > now)
+      .map((entry) => ({ item: { now, record: entry.record }, place: placeOf(entry) }));
+    return sortedPage(records, query, isReversed);
   }
 
   async listSlice(kind: string, group: string, slice: Slice): Promise<StateSnapshot<StateRecord>> {

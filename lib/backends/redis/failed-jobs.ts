@@ -6,6 +6,9 @@ import {
   invalidCursor,
   type JobRun,
   pageOf,
+  type PlacedPage,
+  placedPage,
+  type PlacedQuery,
   type RetryAllResult,
   type RetryOutcome,
   type Slice,
@@ -69,6 +72,16 @@ export class FailedJobs {
       limit,
       ({ job }) => job,
       ({ time, job }) => `${time}:${job.queue}`,
+    );
+  }
+
+  async newest(queue: string, { after, limit }: PlacedQuery): Promise<PlacedPage<StoredFailedJob>> {
+    // Two queues can have a failure in the same microsecond.
+    const bound = after === undefined ? '+inf' : `${queue < after[1] ? '' : '('}${after[0]}`;
+    const page = await this.#page(queue, bound, limit);
+    return placedPage(
+      page.map(({ time, job }) => ({ item: job, place: [time, queue] })),
+      limit,
     );
   }
 

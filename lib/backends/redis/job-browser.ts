@@ -6,6 +6,9 @@ import {
   type JobSearch,
   type JobState,
   pageOf,
+  type PlacedPage,
+  placedPage,
+  type PlacedQuery,
   placeOfCursor,
   type Reservation,
   type Slice,
@@ -74,6 +77,27 @@ export async function sliceJobs(
     const jobs = jobsIn(pages[index] ?? [], queue, list === 'low' ? 'ready' : list);
     return (isReversed ? jobs.toReversed() : jobs).flat();
   });
+}
+
+/** The result of scripts/newest.lua. */
+type Newest = [
+  mayHaveGaps: number,
+  ...jobs: [micros: number, name: Buffer, member: Buffer, dueAt: Buffer, largeBody: Buffer][],
+];
+
+export async function newestJobs(
+  keyspace: Keyspace,
+  queue: string,
+  state: JobState,
+  { after = [Number.MAX_SAFE_INTEGER, ''], limit }: PlacedQuery,
+): Promise<PlacedPage<StoredJob>> {
+  const [mayHaveGaps, ...found] = await keyspace.run<Newest>('newest', queue, [state, limit, ...after]);
+  const jobs = found.map(([micros, name, member, dueAt, largeBody]) => ({
+    item: storedJobOf(queue, state, member, dueAt, largeBody),
+    place: [Number(micros), String(name)] as const,
+    at: Math.floor(micros / 1_000),
+  }));
+  return { ...placedPage(jobs, limit), mayHaveGaps: mayHaveGaps === 1 };
 }
 
 function jobsIn(reply: readonly (Buffer | null)[], queue: string, state: JobState): StoredJob[][] {

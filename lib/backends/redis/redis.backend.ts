@@ -29,6 +29,7 @@ import {
   type LocatedBackend,
   type Location,
   markBuiltIn,
+  type MergeableLists,
   type NewJob,
   type PausingBackend,
   type QueueCounts,
@@ -61,6 +62,7 @@ import {
   findReservation,
   listJobs,
   locateJob,
+  newestJobs,
   QUICK,
   runOnJob,
   SingleJobs,
@@ -110,6 +112,10 @@ export class RedisBackend
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number;
   readonly idlePollSeconds: number;
+  readonly lists: MergeableLists = {
+    newestJobs: (...args) => translated('browse()', newestJobs(this.#keyspace, ...args)),
+    newestFailed: (...args) => translated('failed jobs', this.#failed.newest(...args)),
+  };
   readonly #settings: RedisSettings;
   readonly #warn: (message: string) => void;
   readonly #connection: RedisConnection;

@@ -28,9 +28,7 @@ import {
   markBuiltIn,
   type MigratingBackend,
   type NewJob,
-  pageOf,
   type PausingBackend,
-  placeOfCursor,
   type QueueCounts,
   type QueuedJob,
   type Reservation,
@@ -56,7 +54,7 @@ import type { CommonName, ReserveRequest } from './dialects/sql-dialect.js';
 import { all, run, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FailedJobsPruner } from './failed-jobs-pruner.js';
-import { countJobs, hasGroupedJobs, listJobs, sliceJobs } from './groups/grouped-jobs.js';
+import { countJobs, hasGroupedJobs, sliceJobs } from './groups/grouped-jobs.js';
 import { limitControls } from './groups/limit-controls.js';
 import { SqlGroups } from './groups/sql-groups.js';
 import {
@@ -66,9 +64,8 @@ import {
   queuesOf,
   readyCountsOf,
   readyQueuesOf,
-  reservedItemOf,
-  storedJobOf,
   reservationOf,
+  reservedItemOf,
 } from './job-row.js';
 import { migrateTables, peekAtVersion, schemaState } from './migrate.js';
 import { assertSchema, neededVersion } from './migrations.js';
@@ -78,6 +75,7 @@ import { SettleBatches } from './settle-batches.js';
 import { SingleJobs } from './single-jobs.js';
 import type { SqlClient, Work } from './sql-client.js';
 import { SqlFailedJobs } from './sql-failed-jobs.js';
+import { SqlJobLists } from './sql-job-lists.js';
 import type { SqlSettings } from './sql.options.js';
 import { SqlStateStore } from './state/sql-state-store.js';
 import { StoreBatches } from './store-batches.js';
@@ -111,6 +109,7 @@ export class SqlBackend
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number;
   readonly settlesBeforeReserveOfAnyQueue = true;
+  readonly lists: SqlJobLists;
   readonly #settings: SqlSettings;
   readonly #client: SqlClient;
   readonly #context: BackendContext;
@@ -140,6 +139,7 @@ export class SqlBackend
     const state = markBuiltIn(new SqlStateStore(client, settings, context.connection));
     this.#commits = new CommitBatches(client, state, this.#settlements, this.#groups, this.#notifications);
     this.#jobs = new SingleJobs(client);
+    this.lists = new SqlJobLists(client, failedJobs !== null);
     this.#failed = new SqlFailedJobs(client, this.#notifications);
     this.#pruner = failedJobs === null ? null : new FailedJobsPruner(client, failedJobs, warn);
   }
@@ -356,10 +356,8 @@ export class SqlBackend
     return this.#failed.flushBefore(time, queue);
   }
 
-  async listJobs({ queue, state, limit, cursor }: BrowseQuery): Promise<BrowsePage> {
-    const position = { queue, state, seq: placeOfCursor(cursor, 0), limit: limit + 1 };
-    const rows = await this.#run('browse()', (session, dialect) => listJobs(session, dialect, position));
-    return pageOf(rows, limit, storedJobOf, (row) => row['seq']);
+  listJobs(query: BrowseQuery): Promise<BrowsePage> {
+    return this.lists.oldestJobs(query);
   }
 
   sliceJobs(queue: string, lists: readonly JobList[], slice: Slice): Promise<StoredJob[][] | null> {

@@ -56,7 +56,7 @@ async function update() {
   const focused = document.activeElement;
   patch(main, fresh);
   if (focused !== document.activeElement) focused?.focus({ preventScroll: true });
-  return 'Live';
+  return main.dataset.live === 'true' ? 'Live' : 'Refresh';
 }
 
 async function keepUpdating() {

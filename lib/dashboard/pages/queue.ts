@@ -29,8 +29,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
   const { backend } = site.connection;
   const queue = visit.required('queue');
   await visit.assertMay('view', site, queue);
-  const state = stateOf(visit, site.scansFailedJobs ? 'ready' : 'all');
-  visit.isLive = !(site.scansFailedJobs && ['failed', 'all'].includes(state));
+  const state = stateOf(visit, 'all');
   const status = () =>
     visit.read(site, ['limits', queue], () => site.admin.limits(queue, { groups: LARGEST_GROUPS }));
   const controls = markup`<div class="columns" data-key="controls">${card(
@@ -46,16 +45,19 @@ export async function queuePage(visit: Visit): Promise<Page> {
       )
     }</div>`;
   const isPreview = !params['state'] && !params['cursor'] && !Object.values(visit.filterParams).some(Boolean);
+  // The count comes first, because a broker does not count the failed jobs that are being read.
+  const counts = await visit.read(site, ['counts', queue], () => site.queue.counts(queue));
   const list = attempt(visit, () =>
     jobList(visit, site, state, { queues: [queue], ...(isPreview && { limit: PREVIEWED_JOBS }) }),
   );
-  const counts = await visit.read(site, ['counts', queue], () => site.queue.counts(queue));
   const { failed, oldestReadySeconds, paused } = counts;
   const isKnown =
     Object.values(counts).some(Boolean) || (await site.names().catch((): string[] => [])).includes(queue);
   const bulk =
     state === 'failed' && keepsFailedJobs(backend) && failed !== 0 && bulkButtons(visit, site, [queue]);
-  const jobs = card('Jobs', [filterForm(visit), list, bulk], stateTabs(visit, state));
+  const history = historyCard(visit, queue, (histories) => charts(histories, counts.ready));
+  const tabs = stateTabs(visit, state, [site], () => [queue]);
+  const jobs = card('Jobs', [filterForm(visit), await list, bulk], tabs);
   const tiles = countTiles([{ queue, ...counts }], (name, text) =>
     queueLink(site, queue, text, { state: name }),
   );
@@ -74,7 +76,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
     body: [
       facts({ ...tiles, 'Oldest wait': formatAge(oldestReadySeconds) }, 'tiles'),
       jobs,
-      historyCard(visit, queue, (histories) => charts(histories, counts.ready)),
+      history,
       controls,
     ],
   };

@@ -1,26 +1,26 @@
 import {
-  bullMqIdOf,
-  describeStop,
+  countLists,
   hasTerms,
-  type JobSearchOptions,
-  type JobSummary,
   LIST_NAMES,
+  type ListCounts,
   listOptions,
   stalledAmong,
-  stateNameOf,
+  sumOfCounts,
+  UNCOUNTED,
 } from '../../api/index.js';
-import { ID_PATTERN } from '../../contract/index.js';
-import { formatErrorLine, formatJobs, UNKNOWN } from '../../internal/format.js';
-import { truncate } from '../../queue/truncate.js';
+import { ID_PATTERN, type QueueCounts } from '../../contract/index.js';
+import { DeadlineExceeded } from '../../internal/deadline.js';
+import { formatCount, formatJobs, formatMs, UNKNOWN } from '../../internal/format.js';
 import { selectionForm } from '../actions.js';
 import {
+  attempt,
   badge,
   type Column,
   empty,
   field,
   hidden,
   jobLink,
-  nameOf,
+  link,
   nextPage,
   notes,
   queueLink,
@@ -31,30 +31,51 @@ import {
 } from '../components.js';
 import { HIDDEN_ERROR, shownError } from '../errors.js';
 import { type Content, type Html, markup } from '../html.js';
+import {
+  isCut,
+  isFiltered,
+  type JobQuery,
+  type JobRow,
+  type JobRows,
+  newestRows,
+  rowOf,
+  storedRows,
+} from '../job-rows.js';
 import type { Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
 
 const LISTS = ['all', ...LIST_NAMES];
+/** Their oldest jobs matter too, such as one that hangs. */
+const QUEUED_LISTS = new Set(['ready', 'running', 'delayed']);
 const PAGE_SIZE = 25;
-const PREVIEW_LENGTH = 110;
 
-export function searchPage(visit: Visit): Page {
-  // A search of every list is too costly to repeat.
-  visit.isLive = false;
+export async function searchPage(visit: Visit): Promise<Page> {
   const state = stateOf(visit, 'all');
-  const results = siteCards(visit, 'Jobs', async (site) => {
-    const { text, cursor } = visit.params;
-    const queues = await visit.visible(site, await visit.read(site, 'names', () => site.admin.queues()));
-    const exact =
-      text && !cursor && state === 'all'
-        ? await visit.read(site, ['exact', text, queues], () => exactMatches(site, text.trim(), queues))
-        : [];
+  const { text, cursor } = visit.params;
+  const looksUp = text !== undefined && !cursor && state === 'all';
+  // The look-up of an id or a key can search every queue.
+  if (looksUp) visit.isLive = false;
+  const queuesOf = async (site: Site): Promise<string[]> =>
+    visit.visible(site, await site.cached('names', () => site.admin.queues(), { allowsStale: false }));
+  const actions = stateTabs(visit, state, visit.selectedSites, queuesOf);
+  const listOf = async (site: Site): Promise<Html> => {
+    // A broker does not count the failed jobs that are being read.
+    if (site.scansFailedJobs) await actions;
+    const queues = await queuesOf(site);
+    const exact = looksUp
+      ? await visit.read(site, ['exact', text, queues], () => exactMatches(site, text.trim(), queues))
+      : [];
     return jobList(visit, site, state, { queues }, await visit.visible(site, exact));
-  });
+  };
+  const lists = new Map(visit.selectedSites.map((site) => [site, attempt(visit, () => listOf(site))]));
+  await Promise.all(lists.values());
   return {
     title: 'Jobs',
-    actions: stateTabs(visit, state),
-    body: [markup`<div class="card">${filterForm(visit)}</div>`, results],
+    actions,
+    body: [
+      markup`<div class="card">${filterForm(visit)}</div>`,
+      siteCards(visit, 'Jobs', async (site) => lists.get(site)),
+    ],
   };
 }
 
@@ -62,8 +83,26 @@ export function stateOf({ params }: Visit, otherwise: string): string {
   return LISTS.find((each) => each === params['state']) ?? otherwise;
 }
 
-export function stateTabs(visit: Visit, current: string): Html {
-  return tabs(visit, 'state', LISTS, current);
+/** Never rejects. The tabs have no counts while a filter is set, because those would not be the numbers of its matches. */
+export async function stateTabs(
+  visit: Visit,
+  current: string,
+  sites: readonly Site[],
+  queuesOf: (site: Site) => Promise<string[]> | string[],
+): Promise<Html> {
+  if (Object.values(visit.filterParams).some(Boolean)) return tabs(visit, 'state', LISTS, current);
+  const read = async (site: Site): Promise<ListCounts> => {
+    const queues = await queuesOf(site);
+    const countsOf = (queue: string): Promise<QueueCounts> =>
+      site.cached(['counts', queue], () => site.queue.counts(queue), { allowsStale: false });
+    return visit.read(site, ['tabs', queues], () => countLists(site.connection, queues, countsOf));
+  };
+  const all = await Promise.all(sites.map((site) => read(site).catch((): ListCounts => ({}))));
+  return tabs(visit, 'state', LISTS, current, (list) => {
+    const { count, isExact } = sumOfCounts(all.map((counts) => counts[list] ?? UNCOUNTED));
+    if (count === 0 && !isExact) return markup` <span class="count" title="Not counted">${UNKNOWN}</span>`;
+    return markup` <span class="count">${formatCount(count)}${!isExact && '+'}</span>`;
+  });
 }
 
 /** An id or a unique key needs no scan. A connection may have no keys, and an outage shows in the scan that follows. */
@@ -75,44 +114,33 @@ async function exactMatches({ admin }: Site, text: string, queues: readonly stri
 }
 
 export function filterForm({ params, filterParams }: Visit): Html {
-  const { text, name, group, worker, version, metadata, error, signature, cursor: _, ...kept } = params;
+  const {
+    text,
+    name,
+    group,
+    worker,
+    version,
+    metadata,
+    error,
+    signature,
+    cursor: _,
+    order: __,
+    ...kept
+  } = params;
   return markup`<details data-key="filter" ${Object.values(filterParams).some(Boolean) && 'open'}><summary>Filter</summary><form class="fields" data-keeps-scroll>${hidden(kept)}${field('Text', 'text', text)}${field('Job name', 'name', name)}
     ${field('Group', 'group', group)}${field('Metadata', 'metadata', metadata, 'key=value')}${field('Error', 'error', error)}
     ${field('Worker', 'worker', worker)}${field('Version', 'version', version)}
     ${signature && field('Error signature', 'signature', signature)}<button>Filter</button></form></details>`;
 }
 
-type JobRow = ReturnType<typeof rowOf>;
-
-/** The cache keeps only this much of a job, which may have megabytes. */
-function rowOf(job: JobSummary) {
-  const { id, queue, group, attempts, error, args, metadata } = job;
-  const data = JSON.stringify(truncate(args ?? metadata, PREVIEW_LENGTH)).slice(1, -1);
-  const preview = error
-    ? formatErrorLine(error.name, error.message, PREVIEW_LENGTH)
-    : (job.parkedFor ?? data.slice(0, PREVIEW_LENGTH) + (data.length > PREVIEW_LENGTH ? '…' : ''));
-  return {
-    id,
-    ownId: bullMqIdOf(job),
-    queue,
-    name: nameOf(job),
-    group,
-    attempts,
-    state: stateNameOf(job),
-    hasError: error !== null,
-    at: job.finishedAt ?? job.runAt ?? job.pushedAt,
-    event: job.finishedAt ? 'ended ' : job.runAt ? 'due ' : 'pushed ',
-    preview,
-  };
-}
-
+/** It decides whether the page is live, so the page must wait for it. */
 export async function jobList(
   visit: Visit,
   site: Site,
   state: string,
-  scope: JobSearchOptions,
+  scope: { readonly queues: readonly string[]; readonly limit?: number },
   first: readonly JobRow[] = [],
-): Promise<Content> {
+): Promise<Html> {
   const query = {
     ...visit.filter,
     ...listOptions(state),
@@ -120,21 +148,39 @@ export async function jobList(
     ...scope,
     cursor: visit.params['cursor'],
   };
-  const page = await visit.read(site, ['jobs', query], async () => {
-    const found = await site.admin.search(query);
-    return { ...found, jobs: found.jobs.map(rowOf) };
-  });
+  const page = await readRows(visit, site, state, query);
   const rows = await shownRows(visit, site, [
     ...first,
     ...page.jobs.filter(({ id }) => !first.some((each) => each.id === id)),
   ]);
   const formId = `selection-${visit.sites.indexOf(site)}`;
   const selection = await selectionForm(visit, site, formId, rows);
+  const list = jobTable(visit, site, rows, selection ? formId : null);
+  const offersStoredOrder =
+    page.hasGaps || (page.order === 'newest' && page.cursor !== null && QUEUED_LISTS.has(state));
+  const storedOrder = { ...visit.params, connection: site.name, order: 'stored', cursor: undefined };
+  const nothing = hasTerms(query)
+    ? `Nothing matches among ${formatJobs(page.scanned)}.${state === 'all' ? '' : ` Only ${state} jobs were searched.`}`
+    : 'No jobs were found.';
+  const parts: Content = [
+    rows.length === 0 ? empty(nothing) : [list, selection],
+    notes(page.notes),
+    offersStoredOrder &&
+      markup`<p class="note">${link(storedOrder, 'List every job, from the front of each queue →')}</p>`,
+    nextPage(visit, site, page.cursor, isCut(page, query) ? 'Search further' : 'Next page', {
+      order: page.order,
+    }),
+  ];
+  return markup`${parts}`;
+}
+
+/** With `formId`, each row has a checkbox of that form. */
+function jobTable(visit: Visit, site: Site, rows: readonly JobRow[], formId: string | null): Html {
   const checkbox = ({ id, queue, name }: JobRow): Content =>
-    selection &&
+    formId &&
     markup`<input type="checkbox" form="${formId}" name="job:${id}" value="${queue}" aria-label="Select ${name} ${id}">`;
   const queueColumn: Column<JobRow> = ['Queue', ({ queue }) => queueLink(site, queue)];
-  const list = table(rows, ({ id }) => id, [
+  return table(rows, ({ id }) => id, [
     [
       'Job',
       (job) => [
@@ -148,17 +194,41 @@ export async function jobList(
     ['State', (job) => badge(job.state)],
     ['Group', ({ group }) => group ?? UNKNOWN],
     ['Attempts', ({ attempts }) => attempts, 'number'],
-    ['When', ({ at, event }) => [event, time(at)], 'number'],
+    ['Duration', durationOf, 'number'],
+    [
+      'When',
+      ({ at, event, runAt }) => [
+        event,
+        time(at),
+        runAt && markup`<div class="quiet">due ${time(runAt)}</div>`,
+      ],
+      'number',
+    ],
   ]);
-  const isCut = page.stoppedAt !== null && page.jobs.length < Number(query.limit);
-  const nothing = hasTerms(query)
-    ? `Nothing matches among ${formatJobs(page.scanned)}.${state === 'all' ? '' : ` Only ${state} jobs were searched.`}`
-    : 'No jobs were found.';
-  return [
-    rows.length === 0 ? empty(nothing) : [list, selection],
-    notes([...page.notes, ...(isCut ? describeStop(page) : [])]),
-    nextPage(visit, site, page.cursor, isCut ? 'Search further' : 'Next page'),
-  ];
+}
+
+async function readRows(visit: Visit, site: Site, state: string, query: JobQuery): Promise<JobRows> {
+  const isStored = visit.params['order'] === 'stored';
+  const sparesDeadLetters = state === 'all' && !isStored && !isFiltered(query);
+  if (site.scansFailedJobs && query.states?.includes('failed') && !sparesDeadLetters) visit.isLive = false;
+  const load = (): Promise<JobRows> =>
+    isStored ? storedRows(site, query) : newestRows(site, query, { sparesDeadLetters });
+  try {
+    const page = await site.cached(['jobs', isStored, query], load, {
+      allowsStale: visit.isLive && !isFiltered(query),
+    });
+    if (page.isCostly) visit.isLive = false;
+    return page;
+  } catch (error) {
+    if (isFiltered(query) && error instanceof DeadlineExceeded) visit.isLive = false;
+    throw error;
+  }
+}
+
+function durationOf({ state, durationMs = null }: JobRow): string {
+  // Nobody knows when a stalled job stopped.
+  if (durationMs === null || state === 'stalled') return UNKNOWN;
+  return state === 'running' ? `${formatMs(durationMs)} so far` : formatMs(durationMs);
 }
 
 /** A job whose error is hidden must not be found by that error. */

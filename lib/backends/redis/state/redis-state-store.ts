@@ -5,6 +5,8 @@ import {
   failedWrite,
   PERMITS_UNUSED_MS,
   PERMITS_WAITING_MS,
+  type PlacedQuery,
+  type PlacedRecords,
   placeOfStateCursor,
   type QueryingStateStore,
   ServerRefused,
@@ -212,6 +214,24 @@ export class RedisStateStore implements QueryingStateStore {
     };
   }
 
+  async listPlaced(
+    kind: string,
+    group: string,
+    { after, limit }: PlacedQuery,
+    isReversed: boolean,
+  ): Promise<PlacedRecords> {
+    const { members } = await this.#startOf(kind, group, limit, after && placeText(after), isReversed);
+    const page = members.slice(0, limit);
+    if (page.length === 0) return { items: [], next: null };
+    const { now, records } = await this.read(kind, page.map(nameIn), page.map(storedPlaceIn));
+    const places = page.map(placeIn);
+    const items = places.flatMap((place, index) => {
+      const record = records[index];
+      return record ? [{ item: { now, record }, place }] : [];
+    });
+    return { items, next: places[limit - 1] ?? null };
+  }
+
   /** No shard knows where the slice begins, so the index is read up to its end. */
   async listSlice(kind: string, group: string, slice: Slice): Promise<StateSnapshot<StateRecord | null>> {
     const reach = slice.offset + slice.limit;
@@ -270,9 +290,11 @@ export class RedisStateStore implements QueryingStateStore {
     return { starts, permits, heldBy: (String(reason) || null) as Acquired['heldBy'], waitMs, now };
   }
 
-  async #startOf(kind: string, group: string, limit: number, after = '') {
-    const replies = await this.#shards.onAll<Buffer[]>('list', [fieldOf(kind, group), after, limit]);
-    return { replies, members: replies.flatMap(({ reply }) => reply.map(String)).sort() };
+  async #startOf(kind: string, group: string, limit: number, after = '', isReversed = false) {
+    const args = [fieldOf(kind, group), after, limit, Number(isReversed)];
+    const replies = await this.#shards.onAll<Buffer[]>('list', args);
+    const members = replies.flatMap(({ reply }) => reply.map(String)).sort();
+    return { replies, members: isReversed ? members.toReversed() : members };
   }
 
   /** Counts a group, and returns at least its last `limit` members, last first. */

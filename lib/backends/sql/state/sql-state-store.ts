@@ -2,6 +2,9 @@ import {
   type DueRecords,
   failedWrite,
   type JoiningStateStore,
+  placedPage,
+  type PlacedQuery,
+  type PlacedRecords,
   placeOfStateCursor,
   type QueryingStateStore,
   SchemaOutdatedException,
@@ -225,6 +228,30 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
         rows: rows.filter((row) => String(row['list_group']) === group),
       }));
     });
+  }
+
+  async listPlaced(
+    kind: string,
+    group: string,
+    { after, limit }: PlacedQuery,
+    isReversed: boolean,
+  ): Promise<PlacedRecords> {
+    const [position, name] = after ?? (isReversed ? [Number.MAX_SAFE_INTEGER, ''] : START);
+    const values = { kind, group, position, name, limit };
+    const rows = await this.#run((session, { sql }) =>
+      all(session, isReversed ? sql.listBefore : sql.list, values),
+    );
+    const records = rows.map((row) => ({
+      item: { now: Number(row['now']), record: recordOf(row) },
+      place: placeOf(row),
+    }));
+    return placedPage(records, limit);
+  }
+
+  async countGroups(kind: string, groups: readonly string[], limit: number): Promise<number> {
+    const values = { kind, limit, ...textList(groups) };
+    const row = await this.#run((session, { sql }) => first(session, sql.countGroups, values));
+    return Number(row?.['records']);
   }
 
   listSlice(kind: string, group: string, { isReversed, ...part }: Slice) {

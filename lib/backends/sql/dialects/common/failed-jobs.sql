@@ -30,6 +30,16 @@ where /*if of queue: queue = :queue and */ seq < :seq
 order by /*if reversed: seq, */ seq desc
 limit kinetis_limit() /*if sliced: offset :offset */;
 
+-- name: newestFailed
+-- Returns a page of a queue's failed jobs, newest first. It never reads those of other queues, as `failedEnds` explains.
+select
+  seq, id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body, cause, error,
+  message, stack, failed_at
+from kinetis_queue_failed_jobs /*if mysql: force index (kinetis_queue_failed_jobs_queue) */
+where /*if postgresql: queue >= :queue and (queue, seq) < (:queue, :seq) */ /*if sqlite mysql: queue = :queue and seq < :seq */
+order by /*if postgresql: queue desc, */ seq desc
+limit kinetis_limit();
+
 -- name: lastFailed
 -- Returns the position of the newest failed job, or null.
 select max(seq) as seq from kinetis_queue_failed_jobs;

@@ -88,6 +88,34 @@ from (
   ) as in_groups
 ) as counted;
 
+-- name: countQueues
+-- Adds up the jobs of several queues, but only up to `limit` each of the failed jobs and of those whose stored state is ready.
+-- It tells the state of a grouped job as standingOf() does. The orders make the planner use the indexes.
+select
+  count(case when state = 0 then 1 end) as ready_jobs,
+  count(case when state = 1 then 1 end) as delayed_jobs,
+  count(case when state = 2 then 1 end) as reserved_jobs,
+  count(case when state = 3 then 1 end) as failed_jobs
+from (
+  select 0 as state from (
+    select 1 as one from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
+    where kinetis_is_given(queue) and state = 0 /*if postgresql: order by queue */ limit kinetis_limit()
+  ) as ready
+  union all
+  select 3 from (
+    select 1 as one from kinetis_queue_failed_jobs
+    where kinetis_is_given(queue) /*if postgresql: order by queue */ limit kinetis_limit()
+  ) as failed
+  union all
+  select case when due_at <= kinetis_now() or (state = 2 and due_at >= kinetis_group_ready()) then 0 else state end
+  from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
+  where kinetis_is_given(queue) and state > 0 /*if mysql: and state in (1, 2) */ and due_at <= kinetis_group_timed() + kinetis_now()
+  union all
+  select case when token is null then 1 else 2 end
+  from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
+  where kinetis_is_given(queue) and state > 0 /*if mysql: and state in (1, 2) */ and due_at > kinetis_group_timed() + kinetis_now()
+) as jobs;
+
 -- name: ping
 -- Reads no row, but needs the same tables, columns and permissions as `count`.
 select jobs.queue, jobs.state, jobs.due_at
@@ -167,6 +195,63 @@ where seq in (
   limit /*if sqlite: + */ :limit
 )
 order by seq;
+
+-- name: newestReady
+-- Returns a page of a queue's ready jobs, newest first, also of grouped ones. It needs no column of version 3.
+-- Only a page of the usual rank is read. No index has the other jobs in this order, so they cost as much as a count.
+select
+  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
+  jobs.seq, due_at, state, token, stored_at, kinetis_now() as now
+from (
+  select seq from (
+    select seq from (
+      select seq from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_ready) */
+      where queue = :queue and state = 0 and seq < :seq
+        /*if postgresql: and rank between 0 and 0 order by rank, seq desc */
+        /*if sqlite mysql: and rank = 0 order by seq desc */
+      limit kinetis_limit()
+    ) as usual
+    union all
+    select seq from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_ready) */
+    where queue = :queue and state = 0 and rank > 0
+    union all
+    select seq from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_ready) */
+    where queue = :queue and state = 0 and rank < 0
+    union all
+    select seq from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
+    where queue = :queue and state > 0 /*if mysql: and state in (1, 2) */ and due_at <= kinetis_now()
+    union all
+    select seq from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
+    where queue = :queue and state > 0 and state = 2 and due_at between kinetis_group_ready() and kinetis_group_timed() + kinetis_now()
+  ) as ready
+  where seq + 0 < :seq
+  order by seq + 0 desc
+  limit :limit
+) as page
+join kinetis_queue_jobs jobs on jobs.seq = page.seq
+order by page.seq desc;
+
+-- name: newestWaiting
+-- Like `newestReady`, for the jobs that are not due yet. state: 1 (delayed) or 2 (reserved).
+select
+  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
+  jobs.seq, due_at, state, token, stored_at, kinetis_now() as now
+from (
+  select seq from (
+    select seq from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
+    where queue = :queue and state > 0 and state = :state and due_at > kinetis_now()
+      and due_at < case when :state = 1 then 9223372036854775807 else kinetis_group_ready() end
+    union all
+    select seq from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
+    where queue = :queue and state > 0 and state = 2 and due_at > kinetis_group_timed() + kinetis_now()
+      and :state = case when token is null then 1 else 2 end
+  ) as waiting
+  where seq + 0 < :seq
+  order by seq + 0 desc
+  limit :limit
+) as page
+join kinetis_queue_jobs jobs on jobs.seq = page.seq
+order by page.seq desc;
 
 -- name: slice
 -- Returns the same slice of several lists of a queue without grouped jobs. reach: the offset plus the limit.

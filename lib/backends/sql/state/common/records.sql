@@ -10,6 +10,19 @@ where
 order by list_position /*if reversed: desc */, name /*if reversed: desc */
 limit :limit /*if sliced: offset :offset */;
 
+-- name: listBefore
+-- Like `list`, for the records that precede a position and a name, last first.
+select name, version, value, updated_at, kinetis_now() as now, list_position
+from kinetis_queue_state_records /*if mysql: force index (kinetis_queue_state_records_list) */
+where
+  kind = :kind and list_group = :group
+  /*if sqlite postgresql: and (list_position, name) < (:position, :name) */
+  /*if mysql: and (list_position < :position or (list_position = :position and name < :name)) */
+  /*if postgresql: and list_group between :group and :group and kind between :kind and :kind */
+  and (expires_at is null or expires_at > kinetis_now())
+order by list_position desc, name desc
+limit :limit;
+
 -- name: listGroups
 -- Returns the records of several groups, those of each group in order.
 select list_group, name, version, value, updated_at, kinetis_now() as now
@@ -28,6 +41,18 @@ where kind = :kind and kinetis_is_given(name) /*if postgresql: and xmax = 0 */;
 -- name: count
 -- Counts the records of a group, including expired ones.
 select count(*) as records from kinetis_queue_state_records where kind = :kind and list_group = :group;
+
+-- name: countGroups
+-- Counts up to `limit` records of several groups. PostgreSQL would sort all of them if it compared with the whole list at once.
+select count(*) as records from (
+  select 1 as one from /*if postgresql: unnest(:texts::text[]) as given (wanted), lateral (select 1 from */
+    kinetis_queue_state_records
+    /*if sqlite: indexed by kinetis_queue_state_records_list */ /*if mysql: force index (kinetis_queue_state_records_list) */
+  where kind = :kind and (expires_at is null or expires_at > kinetis_now())
+    /*if sqlite mysql: and kinetis_is_given(list_group) */
+    /*if postgresql: and list_group = wanted order by list_position limit kinetis_limit()) as of_group */
+  limit kinetis_limit()
+) as counted;
 
 -- name: nextDue
 -- Returns the clock and the earliest due time of a kind, without a lock. Result: now, due_at.
