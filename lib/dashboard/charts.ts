@@ -6,7 +6,7 @@ import { type Content, href, type Html, markup } from './html.js';
 import type { Site } from './site.js';
 import type { Visit } from './visit.js';
 
-const RANGES = { minutes: RECENT_MS / 1_000, hour: 3_600, day: 86_400, week: 604_800 };
+export const RANGES = { minutes: RECENT_MS / 1_000, hour: 3_600, day: 86_400, week: 604_800 };
 /** With fewer periods, the first one would fill the chart. */
 const MIN_POINTS = 19;
 
@@ -27,13 +27,8 @@ export async function historyCard(
   };
   const hour = await read(RANGES.hour).catch(() => []);
   if (!queue && hour.length === 0) return null;
-  const hasOlder = hour.some(({ points }) =>
-    points.slice(0, -RANGES.minutes / 60).some(({ runMs }) => runMs),
-  );
   const ranges = Object.entries(RANGES).slice(0, queue ? undefined : 2);
-  const [range, seconds] =
-    ranges.find(([name]) => name === visit.params['range']) ??
-    (hasOlder ? ['hour', RANGES.hour] : ['minutes', RANGES.minutes]);
+  const [range, seconds] = chosenRange(visit, hour, ranges);
   const body = attempt(visit, async () => {
     const histories = await read(seconds);
     return histories.some(({ monitoredSince, total }) => monitoredSince ?? total.runMs)
@@ -188,4 +183,19 @@ export function flowGraph(site: Site, nodes: readonly ExplainedNode[]): Html {
   });
   return markup`<div class="graph" tabindex="0" role="group" aria-label="The graph of the flow">
     <svg width="${(sizes.length - 1) * NODE.pitchX + NODE.width + 4}" height="${rows * NODE.pitchY}">${edges}${boxes}</svg></div>`;
+}
+
+/** Returns the range that the URL names. The default is the last hour, unless only its last minutes have runs. */
+export function chosenRange(
+  visit: Visit,
+  hour: readonly QueueMetrics[],
+  ranges = Object.entries(RANGES),
+): [name: string, seconds: number] {
+  const hasOlder = hour.some(({ points }) =>
+    points.slice(0, -RANGES.minutes / 60).some(({ runMs }) => runMs),
+  );
+  return (
+    ranges.find(([name]) => name === visit.params['range']) ??
+    (hasOlder ? ['hour', RANGES.hour] : ['minutes', RANGES.minutes])
+  );
 }

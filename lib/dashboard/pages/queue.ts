@@ -16,6 +16,7 @@ import { chart, historyCard, outcomeChart } from '../charts.js';
 import { attempt, badge, card, empty, facts, field, notes, queueLink, table } from '../components.js';
 import { type Content, markup } from '../html.js';
 import type { Page, Visit } from '../visit.js';
+import { breakdownCard } from './breakdown.js';
 import { bulkButtons } from './failures.js';
 import { countTiles } from './overview.js';
 import { filterForm, jobList, stateOf, stateTabs } from './search.js';
@@ -56,6 +57,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
   const bulk =
     state === 'failed' && keepsFailedJobs(backend) && failed !== 0 && bulkButtons(visit, site, [queue]);
   const history = historyCard(visit, queue, (histories) => charts(histories, counts.ready));
+  const breakdown = breakdownCard(visit, queue);
   const tabs = stateTabs(visit, state, [site], () => [queue]);
   const jobs = card('Jobs', [filterForm(visit), await list, bulk], tabs);
   const tiles = countTiles([{ queue, ...counts }], (name, text) =>
@@ -77,6 +79,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
       facts({ ...tiles, 'Oldest wait': formatAge(oldestReadySeconds) }, 'tiles'),
       jobs,
       history,
+      breakdown,
       controls,
     ],
   };
