@@ -3,11 +3,11 @@ import {
   type GroupLimits,
   type GroupStatus,
   hasGroups,
-  type LimitsOverride,
+  type Interventions,
   type LimitStatus,
-  type RateLimit,
+  NO_INTERVENTIONS,
 } from '../contract/index.js';
-import { Limits } from '../features/limits/index.js';
+import { Limits, overriddenLimits, overrideAge, pauseAge } from '../features/limits/index.js';
 import { errorText } from '../queue/index.js';
 import type { Connections } from './connections.js';
 import type { NamedCounts } from './queue-counts.js';
@@ -16,8 +16,11 @@ import { formatCount, formatTable, type Terminal } from './terminal.js';
 export const LARGEST_GROUPS = 5;
 const NAMED_PAUSED_GROUPS = 20;
 
-/** The status is absent for a queue that has neither limits nor groups. */
-export type LimitedCounts = NamedCounts & { readonly limitStatus?: LimitStatus };
+/** The status is absent for a queue that has neither limits nor groups. Its interventions are too, unless it is paused. */
+export type LimitedCounts = NamedCounts & {
+  readonly limitStatus?: LimitStatus;
+  readonly interventions?: Interventions;
+};
 
 /** Returns a function that adds the limits to counts. A broker's counts are shown even if its state store fails. */
 export async function openLimits(
@@ -43,7 +46,14 @@ async function withLimits({ connection }: Queue, rows: readonly NamedCounts[]): 
     // A limit holds nothing back while no job is ready.
     const heldBy = row.ready > 0 || status.heldBy === 'paused' ? status.heldBy : null;
     const isPlain = status.limits === null && status.groups === 0 && !status.pausedGroups?.length;
-    result.push(isPlain ? row : { ...row, limitStatus: { ...status, heldBy } });
+    const mayHaveInterventions = row.paused || !isPlain;
+    result.push({
+      ...row,
+      ...(!isPlain && { limitStatus: { ...status, heldBy } }),
+      ...(mayHaveInterventions && {
+        interventions: await connection.feature(Limits).interventions(row.queue),
+      }),
+    });
   }
   return result;
 }
@@ -51,18 +61,26 @@ async function withLimits({ connection }: Queue, rows: readonly NamedCounts[]): 
 /** Returns a paragraph for each queue with limits or groups, to follow the table of counts. */
 export function limitReport(rows: readonly LimitedCounts[]): string {
   return rows
-    .map(({ queue, limitStatus }) => (limitStatus ? `\n\n${formatLimits(queue, limitStatus)}` : ''))
+    .map(({ queue, limitStatus, interventions }) =>
+      limitStatus ? `\n\n${formatLimits(queue, limitStatus, interventions)}` : '',
+    )
     .join('');
 }
 
-export function formatLimits(queue: string, status: LimitStatus): string {
-  const { limits, configured, override, heldBy, groups, largestGroups, pausedGroups = [] } = status;
+export function formatLimits(
+  queue: string,
+  status: LimitStatus,
+  interventions: Interventions = NO_INTERVENTIONS,
+): string {
+  const { override, pauses } = interventions;
+  const { limits, heldBy, groups, largestGroups } = status;
   const perGroup = describe(limits?.perGroup).map((limit) => `${limit} per group`);
   const lines = [`${queue}: ${[...describe(limits ?? undefined), ...perGroup].join(', ') || 'no limits'}`];
-  lines.push(
-    ...overrideLines(override, configured, ''),
-    ...overrideLines(override?.perGroup, configured?.perGroup, ' per group'),
-  );
+  if (override)
+    lines.push(
+      ...overriddenLimits(override).map((limit) => `override of ${limit}, ${overrideAge(override)}`),
+    );
+  for (const pause of pauses) if (pause.group === null) lines.push(`paused ${pauseAge(pause)}`);
   if (heldBy !== null) lines.push(`held back by its ${LIMIT_NAMES[heldBy]}`);
   if (groups > 0) {
     const rows = largestGroups.map((each) => [
@@ -78,6 +96,10 @@ export function formatLimits(queue: string, status: LimitStatus): string {
     lines.push(...table.split('\n'));
     if (groups > rows.length) lines.push(`and ${formatCount(groups - rows.length)} more`);
   }
+  const pausedGroups = pauses
+    .filter(({ group }) => group !== null)
+    .map((pause) => `${pause.group} ${pauseAge(pause)}`)
+    .sort();
   if (pausedGroups.length > 0) {
     const more = pausedGroups.length > NAMED_PAUSED_GROUPS ? ' and more (see --json)' : '';
     lines.push(`paused groups: ${pausedGroups.slice(0, NAMED_PAUSED_GROUPS).join(', ')}${more}`);
@@ -88,26 +110,6 @@ export function formatLimits(queue: string, status: LimitStatus): string {
 function reasonOf({ heldBy, waiting, isPausedUntilResumed }: GroupStatus): string {
   if (isPausedUntilResumed) return 'pause';
   return heldBy === null || waiting === 0 ? '' : LIMIT_NAMES[heldBy];
-}
-
-function overrideLines(
-  override: LimitsOverride | null | undefined,
-  configured: GroupLimits | null | undefined,
-  scope: string,
-): string[] {
-  return (['concurrency', 'rate'] as const)
-    .filter((name) => override?.[name] !== undefined)
-    .map(
-      (name) =>
-        `override of ${name}${scope}: ${formatLimit(override?.[name])} (configured: ${formatLimit(configured?.[name])})`,
-    );
-}
-
-function formatLimit(limit: RateLimit | number | null | undefined): string {
-  if (typeof limit === 'number') return formatCount(limit);
-  if (!limit) return 'none';
-  const burst = limit.burst === undefined || 'pace' in limit ? '' : `, burst ${formatCount(limit.burst)}`;
-  return `${formatCount(limit.max)} every ${limit.perSeconds} s${burst}`;
 }
 
 function describe({ concurrency, rate, ordered }: GroupLimits = {}): string[] {

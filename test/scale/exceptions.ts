@@ -7,6 +7,7 @@ export const COUNTS = [
   'groups/count',
   'groups/largest',
   'groups/pausedGroups',
+  'lua/interventions',
   'state/count',
 ];
 

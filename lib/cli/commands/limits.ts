@@ -1,6 +1,12 @@
 import * as v from 'valibot';
 import { type Queue, QueueAdmin } from '../../api/index.js';
-import { canListQueues, hasGroups, type LimitStatus, type RateLimit } from '../../contract/index.js';
+import {
+  canListQueues,
+  hasGroups,
+  type Interventions,
+  type LimitStatus,
+  type RateLimit,
+} from '../../contract/index.js';
 import { Limits } from '../../features/limits/index.js';
 import { integer, must } from '../../internal/options.js';
 import { usageError } from '../../module/configuration/flags.js';
@@ -153,12 +159,15 @@ async function show(
 ): Promise<0> {
   const { terminal } = context;
   const admin = new QueueAdmin(queue);
-  const queues: (LimitStatus & { readonly queue: string })[] = [];
-  for (const name of names) queues.push({ queue: name, ...(await admin.limits(name, { groups })) });
+  const queues: (LimitStatus & { readonly queue: string; readonly interventions: Interventions })[] = [];
+  for (const name of names) {
+    const interventions = await queue.connection.feature(Limits).interventions(name);
+    queues.push({ queue: name, ...(await admin.limits(name, { groups })), interventions });
+  }
   if (queues.length === 0) explainEmpty(context, 'limits');
   terminal.printJson({ connection: queue.name, queues });
   terminal.print(
-    queues.map((each) => formatLimits(each.queue, each)).join('\n\n') ||
+    queues.map((each) => formatLimits(each.queue, each, each.interventions)).join('\n\n') ||
       'No queue has jobs. Name a queue with --queue.',
   );
   return 0;

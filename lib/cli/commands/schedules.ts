@@ -1,4 +1,5 @@
-import { QueueSchedules, type Schedule } from '../../api/index.js';
+import { describeMissed, QueueSchedules, type Schedule } from '../../api/index.js';
+import { pauseAge } from '../../features/limits/index.js';
 import { TEXT } from '../../module/configuration/option.js';
 import {
   assertForced,
@@ -50,11 +51,12 @@ const listCommand = command({
 });
 
 function rowOf(schedule: Schedule): string[] {
-  const { name, job, queue, cron, timeZone, everySeconds, source, paused, nextRunAt, lastRunAt } = schedule;
+  const { name, job, queue, cron, timeZone, everySeconds, source, pause, nextRunAt, lastRunAt } = schedule;
   const timing = cron === null ? everySeconds && `every ${everySeconds} s` : `${cron} (${timeZone})`;
   const { retired, blocked } = schedule;
   const due = blocked ? `blocked (${blocked.skipped} skipped)` : nextRunAt?.toISOString();
-  const next = retired ? 'retired' : paused ? 'paused' : due;
+  const paused = pause && `paused ${pauseAge(pause)} (missed ${describeMissed(pause)})`;
+  const next = retired ? 'retired' : (paused ?? due);
   const states = (schedule.recentRuns ?? []).map(({ state }) => state);
   const counts = [...new Set(states)].map(
     (state) => `${states.filter((each) => each === state).length} ${state}`,

@@ -1,11 +1,13 @@
 import type { Queue } from '../../api/index.js';
-import { isNotSetUp, type QueueCounts } from '../../contract/index.js';
+import { isNotSetUp, type Pause, type QueueCounts } from '../../contract/index.js';
+import { pauseAge, queuePauseIn, readQueuePause } from '../../features/limits/index.js';
+import type { Outbox } from '../../features/outbox/index.js';
 import { sleep } from '../../internal/time.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { COUNT, SECONDS, SWITCH } from '../../module/configuration/option.js';
 import { errorText } from '../../queue/index.js';
 import { command } from '../command.js';
-import { limitReport, openLimits } from '../limit-report.js';
+import { type LimitedCounts, limitReport, openLimits } from '../limit-report.js';
 import { AGE, CONNECTION, queuesOption } from '../options.js';
 import { countQueues, hasNoJobs, type NamedCounts, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
 import { formatAge, formatCount, formatTable, type Terminal, UNKNOWN } from '../terminal.js';
@@ -27,7 +29,9 @@ interface Sample {
   readonly atMs: number;
   readonly queues: readonly NamedCounts[];
   readonly total: Counts;
-  readonly outbox?: (NamedCounts & { readonly connection: string }) | undefined;
+  readonly outbox?:
+    | (NamedCounts & { readonly connection: string; readonly pause: Pause | undefined })
+    | undefined;
 }
 
 export const statsCommand = command({
@@ -83,10 +87,7 @@ export const statsCommand = command({
     };
     const takeSample = async (): Promise<Sample> => ({
       ...sampleOf(await withLimits(await count())),
-      outbox:
-        source === null
-          ? undefined
-          : { connection: source.name, queue: source.queue, ...(await source.counts()) },
+      outbox: source === null ? undefined : await countOutbox(source),
     });
     if (!watch) {
       const { queues: rows, total, outbox } = await takeSample();
@@ -115,6 +116,17 @@ async function unreadStore({ connection }: Queue): Promise<string[]> {
   } catch (error) {
     return isNotSetUp(error) ? [] : [`Parked jobs were not counted. ${errorText(error).message}`];
   }
+}
+
+async function countOutbox(outbox: Outbox): Promise<Sample['outbox']> {
+  const { name: connection, backend, queue } = outbox;
+  const counts = await outbox.counts();
+  return {
+    connection,
+    queue,
+    ...counts,
+    pause: counts.paused ? await readQueuePause(backend, queue) : undefined,
+  };
 }
 
 function sampleOf(queues: readonly NamedCounts[]): Sample {
@@ -163,7 +175,7 @@ function printWithRates(
   terminal.print(`${connection}, ${time}\n\n${statsTable(queues, total)}${outboxLine(sample.outbox)}\n`);
 }
 
-function statsTable(queues: readonly NamedCounts[], total: Counts): string {
+function statsTable(queues: readonly LimitedCounts[], total: Counts): string {
   const titles = [
     'ready',
     'delayed',
@@ -173,11 +185,15 @@ function statsTable(queues: readonly NamedCounts[], total: Counts): string {
     'oldest ready',
   ];
   if (hasRates(total)) titles.push('waiting/s', 'failed/s');
-  const rows = queues.map((row) => [row.queue, ...cellsOf(row, total), row.paused ? 'paused' : '']);
+  const rows = queues.map((row) => [row.queue, ...cellsOf(row, total), pauseCell(row)]);
   return (
     formatTable([['queue', ...titles, ''], ...rows, ['total', ...cellsOf(total, total)]], titles) +
     limitReport(queues)
   );
+}
+
+function pauseCell({ paused, interventions }: LimitedCounts): string {
+  return paused ? `paused ${pauseAge(interventions && queuePauseIn(interventions))}` : '';
 }
 
 function outboxLine(outbox: Sample['outbox']): string {
@@ -186,7 +202,7 @@ function outboxLine(outbox: Sample['outbox']): string {
   const oldest = oldestReadySeconds === null ? '' : ` (the oldest for ${formatAge(oldestReadySeconds)})`;
   return (
     `\n\noutbox on "${connection}": ${formatCount(ready)} ready${oldest}, ${formatCount(delayed)} delayed, ` +
-    `${formatCount(failed)} failed${paused ? ', paused' : ''}`
+    `${formatCount(failed)} failed${paused ? `, paused ${pauseAge(outbox.pause)}` : ''}`
   );
 }
 

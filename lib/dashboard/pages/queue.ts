@@ -3,12 +3,14 @@ import {
   canPause,
   type GroupStatus,
   hasGroups,
+  type Interventions,
   isClearing,
   keepsFailedJobs,
   type LimitsOverride,
   type LimitStatus,
   type RateLimit,
 } from '../../contract/index.js';
+import { limitPauseIn, Limits, overrideAge, pauseAge, queuePauseIn } from '../../features/limits/index.js';
 import type { QueueMetrics } from '../../features/monitoring/index.js';
 import { formatAge, formatCount } from '../../internal/format.js';
 import { button } from '../actions.js';
@@ -66,7 +68,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
   return {
     title: queue,
     lead: isKnown
-      ? [paused && badge('paused'), ` A queue of the connection ${site.name}, on ${backend.driver}`]
+      ? [paused && queuePause(visit, queue), ` A queue of the connection ${site.name}, on ${backend.driver}`]
       : [
           badge('warning', 'unknown'),
           ` No queued job, job class or monitored worker of the connection ${site.name} uses this name.`,
@@ -110,6 +112,19 @@ function charts(histories: readonly QueueMetrics[], ready: number): Content {
   ]);
 }
 
+function interventionsOf(visit: Visit, queue: string): Promise<Interventions> {
+  const { site } = visit;
+  return visit.read(site, ['interventions', queue], () =>
+    site.connection.feature(Limits).interventions(queue),
+  );
+}
+
+async function queuePause(visit: Visit, queue: string): Promise<Content> {
+  // The card of the limits shows the error.
+  const pause = await interventionsOf(visit, queue).then(queuePauseIn, () => undefined);
+  return markup`${badge('paused')} ${pauseAge(pause)}.`;
+}
+
 type Limit = RateLimit | number | null | undefined;
 
 const LIMITS: readonly (readonly [
@@ -147,11 +162,15 @@ async function limits(visit: Visit, queue: string, status: LimitStatus): Promise
   const help = notes([
     'An empty field stays as it is, and `none` lifts a limit. A change outlasts deploys, until you reset it.',
   ]);
+  const interventions = await interventionsOf(visit, queue);
+  const pause = limitPauseIn(interventions, null);
   return [
     facts(Object.fromEntries(values)),
-    status.heldBy && notes([`The queue has reached its ${LIMIT_NAMES[status.heldBy]}.`]),
-    status.override &&
-      markup`<div class="note actions">An override applies. ${button(visit, site, 'reset-limits', { queue })}</div>`,
+    pause
+      ? notes([`The queue has been paused ${pauseAge(pause)}.`])
+      : status.heldBy && notes([`The queue has reached its ${LIMIT_NAMES[status.heldBy]}.`]),
+    interventions.override &&
+      markup`<div class="note actions">An override applies, ${overrideAge(interventions.override)}. ${button(visit, site, 'reset-limits', { queue })}</div>`,
     form && markup`<details data-key="edit"><summary>Change the limits</summary>${form}${help}</details>`,
   ];
 }
@@ -177,8 +196,12 @@ async function groups(visit: Visit, queue: string, status: LimitStatus): Promise
   );
   const nameOf = (group: string): Content =>
     labelOf(group) === group ? queueLink(site, queue, group, { group, state: 'ready' }) : labelOf(group);
+  const interventions = await interventionsOf(visit, queue);
+  const ageOf = ({ group, heldBy }: GroupStatus): Content =>
+    heldBy === 'paused' &&
+    markup`<div class="quiet">Paused ${pauseAge(limitPauseIn(interventions, group))}</div>`;
   const list = table(rows, ({ group }) => labelOf(group), [
-    ['Group', (row) => [nameOf(row.group), ' ', badgeOf(row)]],
+    ['Group', (row) => [nameOf(row.group), ' ', badgeOf(row), ageOf(row)]],
     ['Waiting', ({ waiting, hasMoreWaiting }) => [formatCount(waiting), hasMoreWaiting && '+'], 'number'],
     ['Running', ({ running }) => formatCount(running), 'number'],
     [
