@@ -22,6 +22,7 @@ import {
 } from './features.js';
 import type { HealthFinding, Scope } from './finding.js';
 import { checkInterruptions } from './interruptions.js';
+import { checkInterventions, isRepeat, withoutRepeats } from './interventions.js';
 import { blocksReads, type CheckedServer, checkServers, isFault, unchecked } from './server.js';
 import { blocksChecks, noteOfLeftOut, unreliableCauses } from './unreliable.js';
 import { checkStalled, checkWorkers } from './workers.js';
@@ -42,6 +43,8 @@ type Check = (scope: Scope) => Promise<HealthFinding[]>;
 /** Each check has the words that name it if it fails. */
 const QUEUE_CHECKS: Record<string, Check> = {
   backlogs: checkBacklogs,
+  // It comes second, because a backlog's finding says more about the same pause or override.
+  'pauses and overrides': checkInterventions,
   failures: checkFailures,
 };
 const STATE_CHECKS: Record<string, Check> = {
@@ -76,7 +79,7 @@ export async function findingsOf(
     try {
       const results = await within(CHECK_TIMEOUT_MS + scope.observeSeconds * 1_000, check(scope));
       const reliable = results.filter(({ cause }) => !unreliable.has(cause));
-      found.push(...reliable);
+      found.push(...reliable.filter((finding) => !isRepeat(finding, found)));
       return reliable;
     } catch (error) {
       errors.set(name, error);
@@ -84,7 +87,7 @@ export async function findingsOf(
     }
   };
   const results = (await Promise.all(Object.entries(checksFor(connection, servers)).map(run))).flat();
-  const findings = [...ofServers, ...results, ...failedChecks(connection, errors, servers)];
+  const findings = [...ofServers, ...withoutRepeats(results), ...failedChecks(connection, errors, servers)];
 
   const isAnyQueueNamed = findings.some(({ topic }) => topic.startsWith('queue '));
   const areQueuesFine = !isAnyQueueNamed && unreliable.size === 0 && errors.size === 0;

@@ -43,15 +43,19 @@ export async function checkInterventions(scope: Scope): Promise<HealthFinding[]>
   return findings;
 }
 
-/** A backlog's finding may name the same pause or override as one of this file. Only the first is kept. */
+/** A backlog's finding may name the same pause or override as one of this file. */
+export function isRepeat(finding: HealthFinding, all: readonly HealthFinding[]): boolean {
+  const { queue, intervention } = finding;
+  if (intervention === undefined) return false;
+  const first = all.find((each) => each.queue === queue && each.intervention === intervention);
+  return first !== undefined && first !== finding;
+}
+
+/** It also removes the keys, which are not public. */
 export function withoutRepeats(findings: readonly HealthFinding[]): HealthFinding[] {
-  const named = new Set<string>();
-  return findings.flatMap(({ intervention, ...finding }) => {
-    const key = `${finding.queue} ${intervention}`;
-    if (named.has(key)) return [];
-    if (intervention !== undefined) named.add(key);
-    return finding;
-  });
+  return findings
+    .filter((finding) => !isRepeat(finding, findings))
+    .map(({ intervention: _, ...finding }) => finding);
 }
 
 async function queuesToRead({
