@@ -116,7 +116,7 @@ function stepChart(visit: Visit, steps: readonly StepStatus[]): Content {
       <rect class="bars" x="${percent(Number(step.startedAt) - start)}" width="${percent(endOf(step) - Number(step.startedAt), 1)}" height="100%" rx="2"/></svg></li>`,
   );
   const ticks = [0.5, 1].map((share) => markup`<span>+${formatMs(spanMs * share)}</span>`);
-  return markup`<ol class="steps"><li><div class="x-axis quiet">${absoluteTime(new Date(start))}${ticks}</div></li>${items}</ol>`;
+  return markup`<ol class="steps"><li><div class="x-axis quiet">${time(new Date(start))}${ticks}</div></li>${items}</ol>`;
 }
 
 function stepItem({ site }: Visit, step: StepStatus): Content {
