@@ -96,7 +96,7 @@ test('clicks answer the questions of an engineer on call, on accessible pages', 
   await open('Failures');
   await row('503').getByRole('link').first().click();
   await open('DeliverWebhook');
-  await see('Attempts', /Attempt 3/);
+  await see('Starts', /attempt 3/);
   await see('Log', 'Posting order');
   await audit(page);
   await open('Jobs');

@@ -23,7 +23,8 @@ type Backend = CommittingBackend & BrowsingBackend & { stateStore(): QueryingSta
 
 const KEY = 'a'.repeat(64);
 const OTHER_KEY = 'b'.repeat(64);
-const CLAIM = { run: 'run-1', startedAt: 1_700_000_000_000, claimMs: 60_000, worker: `o'hara "é" \\ %1` };
+const worker = `o'hara "é" \\ %1`;
+const CLAIM = { run: 'run-1', startedAt: 1_700_000_000_000, claimMs: 60_000, worker, appVersion: 'v7' };
 
 /** Eight connections to one server. `backend` is the first of them. */
 let connections: Backend[];

@@ -152,7 +152,7 @@ describe('the status', () => {
   });
 
   const again = (action: 'retry' | 'defer' | 'park', freeDeferral = true) =>
-    status.waitingAgain(running, { action, error, delaySeconds: 1 }, error, { freeDeferral }, NOW);
+    status.waitingAgain(running, { action, error, delaySeconds: 1 }, { error }, { freeDeferral }, NOW);
   const withSteps = { ...running, stepsSeconds: 60 };
   it.for<[string, JobRecord | undefined, status.Stage, object]>([
     ['a success', status.succeeded(running, { result: 1 }, undefined, NOW), 'succeeded', { finishedAt: NOW }],
