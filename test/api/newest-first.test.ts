@@ -10,10 +10,11 @@ class Tracked extends defineJob<{ fails?: boolean }>('tracked', { track: true })
 
 const queues = ['a', 'b'];
 const many = (length: number) => Array.from({ length }, () => new Work({}));
+const later = (undo) => onTestFinished(async () => void (await undo()));
 const idsOf = ({ jobs }) => jobs.map(({ id }) => id);
 
 async function open(name: keyof typeof BACKENDS) {
-  const factory = await BACKENDS[name]((undo) => onTestFinished(async () => void (await undo())));
+  const factory = await BACKENDS[name](later);
   const client = await connectQueue(
     async (context) => Object.assign(await factory(context), { featureOptions: { stateStore: true } }),
     { logger: false },
@@ -135,3 +136,24 @@ it.runIf(isTested('redis'))('Redis reports that it cannot sort a long list of de
   const found = await page({ limit: 1 });
   expect([idsOf(found), found.withGaps.length]).toEqual([[id], 1]);
 });
+
+it.each((['rabbitmq', 'sqs'] as const).filter(isTested))(
+  '%s lists its tracked jobs newest first',
+  async (name) => {
+    const factory = await BACKENDS[name](later);
+    const broker = async (context) =>
+      Object.assign(await factory(context), { featureOptions: { stateStore: 'state' } });
+    const client = await connectQueue(
+      { default: broker, state: await BACKENDS.sqlite(later) },
+      { logger: false },
+    );
+    onTestFinished(() => client.close());
+    const older = await client.queue.push(new Tracked({}));
+    await laterMillisecond();
+    const newer = await client.queue.push(new Tracked({}));
+    const query = { queues: ['default'], limit: 1 };
+    const first = await searchNewest(client.queue.connection, query);
+    const second = await searchNewest(client.queue.connection, { ...query, cursor: first.cursor });
+    expect([idsOf(first), idsOf(second), second.cursor]).toEqual([[newer], [older], null]);
+  },
+);

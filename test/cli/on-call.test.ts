@@ -42,6 +42,8 @@ test.each(STORES)('one command answers each question on %s', async (_, open) => 
     { args: null, reasons: [{ code: 'workers-busy' }, { code: 'next' }] },
   ]);
   expect(await text(`job show --id=${failed}`)).toContain('calling the bank');
+  for (const flag of ['worker', 'app-version'])
+    expect((await run(`job search --${flag}=other`)).json.jobs).toEqual([]);
   expect((await run('job search --metadata=order=4711')).json.jobs).toMatchObject([
     { id: running },
     { id: waiting },

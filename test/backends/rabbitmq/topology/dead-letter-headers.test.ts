@@ -3,6 +3,7 @@ import { expect, it } from 'vitest';
 import type { Failure, FailureCause } from '../../../../lib/contract/index.js';
 import {
   deadHeaders,
+  failedJobIn,
   readDeath,
   retriedHeaders,
 } from '../../../../lib/backends/rabbitmq/dead-letter-message.js';
@@ -109,4 +110,13 @@ it('a publish is persistent, mandatory and has an id, and has a priority only wi
     mandatory: true,
     priority: 0,
   });
+});
+
+it('the run of a dead letter is ignored after an older worker has failed the job again', () => {
+  const run = { worker: 'w1', appVersion: '2.0', durationMs: 5 };
+  const dead = deadHeaders({}, 'classic', { queue: 'mail', id, failure, failedAt, run });
+  const runIn = (headers: object) =>
+    failedJobIn('mail', 'mail', { properties: { headers }, content: Buffer.from('{}') }).run;
+  expect(runIn(dead)).toEqual(run);
+  expect(runIn({ ...dead, failedAt: '2026-03-02T00:00:00.000Z' })).toBeUndefined();
 });
