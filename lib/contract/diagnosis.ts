@@ -35,6 +35,8 @@ export interface ServerReport {
   readonly write?: ProbeResult;
   /** A lock that holds up workers, although the read and the write have passed. */
   readonly lock?: { readonly message: string; readonly mend: string } | undefined;
+  /** The search for such a lock failed. */
+  readonly areLocksUnchecked?: boolean;
   readonly oldestTransaction?: { readonly seconds: number; readonly owner: string } | undefined;
   /** A sentence about what this account cannot see. */
   readonly note?: string;

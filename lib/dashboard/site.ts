@@ -3,6 +3,7 @@ import {
   checkServers,
   findingsOf,
   type HealthFinding,
+  isFault,
   monitoredFleet,
   type Queue,
   QueueAdmin,
@@ -156,7 +157,11 @@ export class Site {
     const { freshUntil = -Infinity } = this.#entries.get(JSON.stringify('findings'))?.settled ?? {};
     const isComplete =
       performance.now() - freshUntil < SLOW_FRESH_MS || (await endsWithin(2 * PATIENCE_MS, findings));
-    return { findings: isComplete ? await findings : this.#found, isComplete };
+    if (!isComplete) return { findings: this.#found, isComplete };
+    const previous = await findings;
+    // The previous diagnosis must not call all well while the next one has found a problem already.
+    const isOutdated = this.#found.some(isFault) && !previous.some(isFault);
+    return { findings: isOutdated ? this.#found : previous, isComplete: !isOutdated };
   }
 
   async #checkServers(): Promise<CheckedServer[]> {

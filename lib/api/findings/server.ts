@@ -112,6 +112,11 @@ function findingsIn(topic: string, report: Report): HealthFinding[] {
     ...failureOf(topic, 'writes', write),
     ...rejections.map((each) => ({ ...each, ...(topic !== 'server' && { topic }), cause: 'rejecting' })),
   ];
+  if (report.areLocksUnchecked)
+    findings.push({
+      ...ok('row locks', `and transactions on the ${topic} could not be read`),
+      cause: 'partly-checked',
+    });
   if (lock) findings.push({ ...warning(topic, lock.message, lock.mend), cause: 'locked' });
   const isLocked = findings.some(({ cause }) => cause === 'locked');
   if (oldest && oldest.seconds >= OLD_TRANSACTION_SECONDS && !isLocked) {

@@ -73,7 +73,8 @@ export const doctorCommand = command({
     );
 
     const servers = await checkServers(connection, queues?.[0]);
-    const setup = skippedSetup(servers) ?? (await checkSetup(connection, connections, queues ?? [], warn));
+    const skipped = skippedSetup(servers);
+    const setup = skipped ?? (await checkSetup(connection, connections, queues ?? [], warn));
     // The diagnosis may repeat a warning, and then it also has a fix.
     const isNew = (text: string): boolean => !setup.findings.some(({ message }) => text.includes(message));
     findings.push(
@@ -86,6 +87,12 @@ export const doctorCommand = command({
       await add('outbox', checkOutbox({ connection, waitedSeconds, observeSeconds }));
     } else {
       if (!blocksChecks(servers)) {
+        // The setup would have looked for a state store that is not configured.
+        if (skipped)
+          await add(
+            'state store',
+            connections.tryStateStore(queue).then(() => []),
+          );
         await add(
           'queues',
           warnOfSimilarQueues(queue, queues, terminal).then(() => []),
@@ -121,8 +128,9 @@ type Shown = Finding & Partial<HealthFinding>;
 function probeFindings(servers: readonly CheckedServer[], { failed, findings }: Setup): Shown[] {
   const coversServer = findings.some(({ topic }) => topic === 'server');
   return servers
-    .filter(({ topic }) => !failed.includes(topic))
-    .flatMap((server) => server.findings)
+    .flatMap((server) =>
+      server.findings.filter(({ cause }) => cause === 'slow-server' || !failed.includes(server.topic)),
+    )
     .filter(({ topic, cause }) => !(coversServer && topic === 'server' && cause === 'checked'))
     .map(withDetail);
 }

@@ -64,6 +64,7 @@ describeOnEachServer('the check of the server', (driver) => {
     const connection = await newQueueDatabase(driver);
     const backend = await openBackend({ connection });
     expect(await backend.checkServer(USE)).toMatchObject({ read: { status: 'ok' }, write: { status: 'ok' } });
+    expect(await backend.checkServer(USE)).not.toHaveProperty('areLocksUnchecked');
     // These fail if a row is left.
     await hold(
       driver,
@@ -86,7 +87,9 @@ describeOnEachServer('the check of the server', (driver) => {
     const pid = await hold(driver, connection, ...lock('jobs', 'write'));
     backend.count('default').catch(() => undefined);
     const [concerns, { code, about }] = await Promise.all([concernsOf(backend), doctor(driver, connection)]);
-    expect(concerns).toMatchObject([{ cause: 'locked', ...(isPostgresql && { message: naming(pid) }) }]);
+    expect(concerns).toMatchObject([
+      { cause: 'locked', ...(driver.server !== 'mariadb' && { message: naming(pid) }) },
+    ]);
     expect([code, about('server'), about('grants')]).toMatchObject([1, [{ cause: 'locked' }], []]);
   });
 
@@ -126,6 +129,22 @@ describeOnEachServer('the check of the server', (driver) => {
     const concerns = await concernsOf(backend);
     expect(concerns).toMatchObject([{ cause: 'locked', message: naming(id) }]);
     expect(JSON.stringify(concerns)).not.toContain('s3cret');
+  });
+
+  it('names the holder of a record for which another connection waits', RELEASE, async () => {
+    const connection = await newQueueDatabase(driver);
+    const backend = await openBackend({ connection });
+    const insert =
+      "insert into kinetis_queue_state_records (kind, name, version, updated_at, value) values ('a', 'b', '', 0, '')";
+    const orm = await openServerOrm(driver, connection.database);
+    const pid = await hold(driver, connection, 'begin', insert);
+    orm.em
+      .getConnection()
+      .execute(insert)
+      .catch(() => undefined);
+    await expect
+      .poll(() => concernsOf(backend), { interval: 1_000, timeout: 25_000 })
+      .toMatchObject([{ cause: 'locked', message: naming(pid) }]);
   });
 
   it("tells a viewer's account from a revoked grant", RELEASE, async () => {

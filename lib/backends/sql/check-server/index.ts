@@ -106,9 +106,9 @@ class ServerCheck {
     try {
       const lock = hasFailed(write) ? undefined : await inspector.findLock?.([...this.#tables]);
       return { read, write, lock, ...(await inspector.transactions?.()) };
-    } catch (error) {
-      if (write.status === 'ok' && !failedAs(error, 'forbidden')) throw error;
-      return { read, write, note: 'Its row locks and transactions could not be read with this account' };
+    } catch {
+      // An error of a catalog says nothing about pushes.
+      return { read, write, areLocksUnchecked: true };
     }
   }
 

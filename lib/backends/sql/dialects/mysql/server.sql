@@ -60,25 +60,28 @@ where table_schema = coalesce(:schema, database()) and table_name = :table and c
 select concat(@@global.read_only) not in ('0', 'OFF') as is_read_only;
 
 -- name: oldestTransaction
--- Returns the oldest transaction, unless its connection has chosen another database. It needs the PROCESS privilege.
+-- Returns the oldest transaction that waits for no lock, unless its connection has chosen another database.
+-- It needs the PROCESS privilege.
 select
   id as pid, if(command = 'Sleep', 'idle in transaction', 'active') as state,
   timestampdiff(second, trx_started, convert_tz(utc_timestamp(), '+00:00', 'SYSTEM')) as seconds
 from information_schema.innodb_trx join information_schema.processlist on id = trx_mysql_thread_id
-where id <> connection_id() and (db is null or db in (:schema, database()))
+where
+  id <> connection_id() and (db is null or db in (:schema, database()))
+  and trx_state <> 'LOCK WAIT' and coalesce(processlist.state, '') not like 'Waiting for%lock'
 order by trx_started
 limit 1;
 
 -- name: rowLockHolder
--- Returns the oldest transaction for whose rows in the tables another one waits.
+-- Returns the oldest transaction for whose rows in the tables another one waits. The view has a collation of its own.
 select
   blocking_pid as pid, if(blocking_query is null, 'idle in transaction', 'active') as state,
   timestampdiff(second, blocking_trx_started, convert_tz(utc_timestamp(), '+00:00', 'SYSTEM')) as seconds,
   substring_index(replace(locked_table, '`', ''), '.', -1) as table_name
 from sys.x$innodb_lock_waits
 where
-  substring_index(replace(locked_table, '`', ''), '.', 1) = coalesce(:schema, database())
-  and substring_index(replace(locked_table, '`', ''), '.', -1) in (:tables)
+  cast(substring_index(replace(locked_table, '`', ''), '.', 1) as binary) = coalesce(:schema, database())
+  and cast(substring_index(replace(locked_table, '`', ''), '.', -1) as binary) in (:tables)
 order by blocking_trx_started
 limit 1;
 
