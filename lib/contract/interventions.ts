@@ -1,5 +1,5 @@
 // An intervention is a pause, or an override of limits. Backends report its times on the clock of this process.
-import { ENDLESS_FROM, type LimitsOverride, type QueueLimits } from './limits.js';
+import { ENDLESS_FROM, type LimitControls, type LimitsOverride, type QueueLimits } from './limits.js';
 import { hasGroups } from './optional-methods.js';
 import type { QueueBackend } from './queue-backend.js';
 
@@ -35,8 +35,16 @@ export interface InterventionReader {
   queues(): Promise<readonly string[]>;
 }
 
+/** Those of the built-in backends. On a custom backend, the ages of pauses and overrides are unknown. */
+export interface BuiltInLimitControls extends LimitControls {
+  readonly interventions: InterventionReader;
+}
+
 export function interventionReaderOf(backend: QueueBackend): InterventionReader | undefined {
-  return hasGroups(backend) ? backend.limitControls?.().interventions : undefined;
+  const controls: Partial<BuiltInLimitControls> | undefined = hasGroups(backend)
+    ? backend.limitControls?.()
+    : undefined;
+  return controls?.interventions;
 }
 
 /** Converts a time of a server whose clock shows `now`. */

@@ -1,7 +1,6 @@
 import * as v from 'valibot';
 import { BOOLEAN, type EntriesOf, integer, must, type Schema, strictOptions } from '../internal/options.js';
 import { byQueue, plainObject, POSITIVE_SECONDS } from './checks.js';
-import type { InterventionReader } from './interventions.js';
 import { legacyBurst, type Pace, paceOf } from './pace.js';
 import type { Receipt } from './settlement.js';
 
@@ -381,12 +380,6 @@ export interface LimitControls {
    * @internal
    */
   mayBeOverridden?(queue: string): boolean;
-  /**
-   * Without it, the ages of pauses and overrides are unknown.
-   *
-   * @internal
-   */
-  readonly interventions?: InterventionReader;
   /** Atomically merges the fields into the queue's override, or removes the override if it gets null. */
   override(queue: string, override: Override | null): Promise<void>;
   /** Reserves nothing from the group until `resumeGroup()`, even if the group is empty in between. */

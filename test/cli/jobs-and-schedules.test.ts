@@ -182,7 +182,7 @@ test('doctor warns of a schedule that no worker fires, unless it is paused', asy
   onTestFinished(() => void vi.useRealTimers());
   expect((await findingsOf(env)).about('schedule digest')).toMatchObject([{ level: 'warning' }]);
   await schedules.pause('digest');
-  expect((await findingsOf(env)).about('schedule digest')).toEqual([]);
+  expect((await findingsOf(env)).about('schedule digest')).toMatchObject([{ cause: 'schedule-paused' }]);
 });
 
 test('doctor warns of a timing that does not mean what it seems to', async () => {

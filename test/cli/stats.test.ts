@@ -29,7 +29,14 @@ test.each(STORES)('stats --json is one object, on %s', async (_, open) => {
     connection: 'default',
     queues: [
       { ...none, queue: 'mail', ready: 3, delayed: 1, reserved: 1, oldestReadySeconds: age },
-      { ...none, queue: 'imports', ready: 1, oldestReadySeconds: age, paused: true },
+      {
+        ...none,
+        queue: 'imports',
+        ready: 1,
+        oldestReadySeconds: age,
+        paused: true,
+        interventions: { pauses: [{ group: null, since: expect.any(String), until: null }], override: null },
+      },
       { ...none, queue: 'empty' },
     ],
     total: { ready: 4, delayed: 1, reserved: 1, failed: 0, oldestReadySeconds: age },

@@ -2,6 +2,7 @@ import {
   type BrowsePage,
   type BrowseQuery,
   type BrowsingBackend,
+  type BuiltInLimitControls,
   type Capabilities,
   CLAIMABLE_FEATURES,
   type ClaimedItem,
@@ -226,7 +227,7 @@ export class MemoryBackend
   }
 
   limitControls(): LimitControls {
-    return {
+    const controls: BuiltInLimitControls = {
       interventions: {
         read: async (queue) => this.#queue(queue).interventions(this.#clock.now()),
         queues: async () => [...this.#queues.keys()].sort(),
@@ -238,6 +239,7 @@ export class MemoryBackend
       clearGroup: async (queue, group) => this.#notifying(this.#queue(queue).clear({ group }, 0)),
       groupStatus: async (queue, group) => this.#queue(queue).groupStatus(group, this.#clock.now()),
     };
+    return controls;
   }
 
   refundStart(receipt: MemoryReceipt): void {

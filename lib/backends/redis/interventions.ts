@@ -11,7 +11,8 @@ import type { Keyspace } from './keyspace.js';
 
 type Reply = [
   now: Buffer,
-  paused: Buffer | null,
+  paused: number,
+  pausedAt: Buffer | null,
   stored: Buffer | null,
   applied: Buffer | null,
   override: Buffer | null,
@@ -27,17 +28,15 @@ export async function readInterventions(
   own: LimitSettings | undefined,
 ): Promise<Interventions> {
   const reply = await keyspace.run<Reply>('interventions', queue, [MAX_PAUSED_GROUPS]);
-  const [time, paused, stored, applied, overridden, ...timers] = reply;
+  const [time, paused, pausedAt, stored, applied, overridden, ...timers] = reply;
   const now = Number(time);
   const configured = parseLimits(stored && String(stored)) ?? own ?? parseLimits(applied && String(applied));
   const override = parseOverride(overridden && String(overridden));
   const overriddenAt = OVERRIDE_TIME.exec(String(overridden))?.[2];
   const hasLimits = configured !== undefined || override !== null;
-  // Version 0.4.0 stores 1 instead of the time.
-  const pausedAt = Number(paused) > 1 ? Number(paused) : null;
   return {
     pauses: [
-      ...(paused ? activePause(null, pausedAt, Infinity, now) : []),
+      ...(paused > 0 ? activePause(null, pausedAt && Number(pausedAt), Infinity, now) : []),
       ...timers
         .flatMap(([group, since, until]) =>
           activePause(String(group) || null, since && Number(since), Number(until), now),

@@ -1,4 +1,9 @@
-import { ENDLESS_PAUSE, type GroupStatus, type LimitControls, limitsOf } from '../../contract/index.js';
+import {
+  type BuiltInLimitControls,
+  ENDLESS_PAUSE,
+  type GroupStatus,
+  limitsOf,
+} from '../../contract/index.js';
 import type { Argument } from './connection.js';
 import { readInterventions } from './interventions.js';
 import type { Keyspace } from './keyspace.js';
@@ -13,7 +18,7 @@ export function limitControls(
   settings: RedisSettings,
   notifications: Notifications,
   reserves: Reserves,
-): LimitControls {
+): BuiltInLimitControls {
   return {
     mayBeOverridden: (queue) => reserves.isOverridden(queue),
     interventions: {

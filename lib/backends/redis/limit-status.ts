@@ -2,6 +2,7 @@ import {
   controlStatus,
   ENDLESS_FROM,
   type GroupStatus,
+  hasRate,
   type LimitSettings,
   type LimitStatus,
   MAX_PAUSED_GROUPS,
@@ -11,7 +12,7 @@ import {
   roomOf,
   withOverride,
 } from '../../contract/index.js';
-import type { Keyspace } from './keyspace.js';
+import { type Keyspace, queueKey } from './keyspace.js';
 
 /** The state of the queue or of one group in the reply of scripts/limit-status.lua. */
 type Row = [name: Buffer, jobs: Buffer, running: number, holds: number, fullAt: Buffer, pausedUntil: Buffer];
@@ -61,6 +62,20 @@ export async function readLimitStatus(
     largestGroups: statuses.sort((a, b) => b.waiting - a.waiting).slice(0, largest),
     ...controlStatus(configured, override, pausedGroups),
   };
+}
+
+export async function readIsThrottled(
+  keyspace: Keyspace,
+  queue: string,
+  own: LimitSettings | undefined,
+  group: string | undefined,
+): Promise<boolean> {
+  const [status, pauseLength] = await Promise.all([
+    readLimitStatus(keyspace, queue, own, group === undefined ? 0 : 1, group),
+    keyspace.connection.send('strlen', [queueKey(keyspace.prefix, queue, 'paused')]),
+  ]);
+  if (Number(pauseLength) > 0 || hasRate(status.limits, group)) return true;
+  return status.heldBy === 'paused' || status.largestGroups[0]?.heldBy === 'paused';
 }
 
 function heldBy(

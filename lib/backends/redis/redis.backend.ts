@@ -18,7 +18,6 @@ import {
   type FailedJobsQuery,
   type Finding,
   type GroupingBackend,
-  hasRate,
   type JobList,
   type JobReschedule,
   type JobSearch,
@@ -70,7 +69,7 @@ import {
 } from './job-browser.js';
 import { Keyspace, notificationChannel, queueKey } from './keyspace.js';
 import { limitControls } from './limit-controls.js';
-import { readLimitStatus } from './limit-status.js';
+import { readIsThrottled, readLimitStatus } from './limit-status.js';
 import { redisLocation } from './location.js';
 import { refOf } from './member.js';
 import { Notifications } from './notifications.js';
@@ -275,10 +274,10 @@ export class RedisBackend
   }
 
   async resumeQueue(queue: string): Promise<void> {
-    await translated(
-      'resume()',
-      this.#connection.send('del', [queueKey(this.#settings.prefix, queue, 'paused')]),
+    const keys = (['paused', 'pause-time'] as const).map((key) =>
+      queueKey(this.#settings.prefix, queue, key),
     );
+    await translated('resume()', this.#connection.send('del', keys));
     this.#notifications.notify(queue);
   }
 
@@ -302,15 +301,9 @@ export class RedisBackend
     return translated('limitStatus()', readLimitStatus(this.#keyspace, queue, limits, largest));
   }
 
-  async isThrottled(queue: string, group: string | undefined): Promise<boolean> {
-    const { limits, prefix } = this.#settings;
-    const reads = Promise.all([
-      readLimitStatus(this.#keyspace, queue, limitsOf(limits, queue), group === undefined ? 0 : 1, group),
-      this.#connection.send('strlen', [queueKey(prefix, queue, 'paused')]),
-    ]);
-    const [status, pauseLength] = await translated('isThrottled()', reads);
-    if (Number(pauseLength) > 0 || hasRate(status.limits, group)) return true;
-    return status.heldBy === 'paused' || status.largestGroups[0]?.heldBy === 'paused';
+  isThrottled(queue: string, group: string | undefined): Promise<boolean> {
+    const limits = limitsOf(this.#settings.limits, queue);
+    return translated('isThrottled()', readIsThrottled(this.#keyspace, queue, limits, group));
   }
 
   limitControls(): LimitControls {

@@ -1,4 +1,9 @@
-import { canPause, type LimitControls, type QueueLimits } from '../../contract/index.js';
+import {
+  canPause,
+  interventionReaderOf,
+  type LimitControls,
+  type QueueLimits,
+} from '../../contract/index.js';
 import { CLOCK, type ConformanceCase, type Needs, runInSession } from './conformance-case.js';
 import { at, expectSame } from './expect.js';
 import { expectStarts, groupsOf, pauseFor, pushGrouped } from './groups.cases.js';
@@ -125,7 +130,7 @@ export const limitControlCases = [
     {},
     async (s, controls) => {
       const { backend, queue } = s;
-      const reader = controls.interventions;
+      const reader = interventionReaderOf(backend);
       if (reader === undefined || !canPause(backend)) return;
       const override = { concurrency: null, perGroup: { rate: DAILY } };
       await backend.pauseQueue(queue);

@@ -33,6 +33,9 @@ describe.runIf(isTested('redis'))('a user with the permissions that docs/backend
     expect((await backend.listFailed({ limit: 10 })).jobs.map(({ id }) => id)).toEqual([large.id]);
     expect(await backend.retryAllFailed()).toEqual({ retried: 1, duplicates: 0 });
     await backend.pauseQueue('mail');
+    await backend.pauseFor('mail', 'acme', 60);
+    const { pauses } = await backend.limitControls().interventions.read('mail');
+    expect(pauses).toMatchObject([{ since: expect.any(Date) }, { since: expect.any(Date) }]);
     await backend.resumeQueue('mail');
     expect(await backend.queues()).toEqual(['mail']);
     expect((await backend.listJobs({ queue: 'mail', state: 'ready', limit: 10 })).jobs).toHaveLength(2);

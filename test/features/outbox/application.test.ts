@@ -173,6 +173,22 @@ describe('the CLI', () => {
     expect((await findingsOf(env)).about('outbox')).toMatchObject([{ level: 'ok' }]);
   });
 
+  it('names a paused outbox with its age, and warns only while it holds a job', async () => {
+    const { env, fixture } = await openCli();
+    const { backend } = fixture.outbox;
+    await backend.pauseQueue(OUTBOX);
+    const named = {
+      message: expect.stringMatching(/\d+ s/),
+      action: { name: 'resume-queue', connection: 'db' },
+    };
+    expect((await findingsOf(env)).about('outbox')).toMatchObject([{ ...named, level: 'warning' }]);
+    expect((await jsonOf(['stats'], { env })).json).toMatchObject({
+      outbox: { pause: { since: expect.any(String) } },
+    });
+    await backend.clear(OUTBOX);
+    expect((await findingsOf(env)).about('outbox')).toMatchObject([{ ...named, level: 'ok' }]);
+  });
+
   it('lists and retries a job that failed in the outbox', async () => {
     const { env, fixture, id } = await openCli();
     const { backend } = fixture.outbox;

@@ -1,10 +1,15 @@
 -- Reads the pauses and the override of a queue.
--- KEYS: paused, limits, timers
+-- KEYS: paused, pause-time, limits, timers
 -- ARGV: how many paused groups are wanted.
--- Result: now in ms; the value of `paused`, the stored limits, those that version 0.2.0 applied last and the override (each
--- may be nil); and for each pause in `timers` its group, its start or nil, and its end.
+-- Result: now in ms; a number above 0 if the queue is paused; the start of that pause (see pause.lua), the stored limits,
+-- those that version 0.2.0 applied last and the override (each may be nil); and for each pause in `timers` its group, its
+-- start or nil, and its end.
 -- @include now, pause-times
-local answer = { ms(now), redis.call('GET', PAUSED), unpack(redis.call('HMGET', LIMITS, 'stored', 'applied', 'override')) }
+local mark_length = redis.call('STRLEN', PAUSED)
+local answer = {
+  ms(now), mark_length, mark_length > 1 and redis.call('HGET', PAUSE_TIME, 'since'),
+  redis.call('HGET', LIMITS, 'stored'), redis.call('HGET', LIMITS, 'applied'), redis.call('HGET', LIMITS, 'override'),
+}
 local function add(group)
   local ends_at = pause_end(group)
   if ends_at > now then answer[#answer + 1] = { group, pause_start(group, ends_at) or false, ms(ends_at) } end

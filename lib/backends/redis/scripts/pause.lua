@@ -1,8 +1,11 @@
--- Pauses a queue, and stores the time of its first pause.
--- The removal comes first so that the script also runs on a full server; see parts/when-full.lua.
--- KEYS: paused
+-- Pauses a queue, unless it is paused. The removal comes first so that the script also runs on a full server; see
+-- parts/when-full.lua.
+-- The time has its own key, because the documented ACL does not allow GET. It counts only while `paused` is longer than
+-- the 1 that version 0.4.0 writes, because a resume by that version leaves the time behind.
+-- KEYS: paused, pause-time
 -- ARGV: none.
 -- @include now
-local since = tonumber(redis.pcall('GET', PAUSED)) or math.floor(now)
-redis.call('DEL', PAUSED)
-redis.call('SET', PAUSED, string.format('%.0f', since))
+if (tonumber(redis.pcall('STRLEN', PAUSED)) or 0) > 0 then return end
+redis.call('DEL', PAUSED, PAUSE_TIME)
+redis.call('SET', PAUSED, 'dated')
+redis.call('HSET', PAUSE_TIME, 'since', ms(math.floor(now)))

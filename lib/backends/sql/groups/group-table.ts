@@ -295,8 +295,19 @@ export class GroupTable {
     return table.save([{ ...groupRowOf(queue, null), fullAt: now, limits: JSON.stringify(override) }]);
   }
 
+  async pauseFor(name: string, seconds: number): Promise<void> {
+    const { now, own } = await this.snapshot();
+    const row = name === WHOLE_QUEUE ? own : await this.find(name);
+    if (row.pausedUntil <= now) row.pausedAt = now;
+    else if (row === own) row.pausedAt = await this.findPauseStart(own);
+    row.pausedUntil = Math.max(row.pausedUntil, bounded(now + seconds * 1_000));
+    if (row === own) await this.#savePauseStart(own);
+    else row.dueAt = Math.max(row.dueAt, row.pausedUntil);
+    await this.save([row]);
+  }
+
   /** The queue's own row has no column left for the start of its timed pause, so that has a row like the override. */
-  savePauseStart({ pausedAt, pausedUntil }: GroupRow): Promise<void> {
+  #savePauseStart({ pausedAt, pausedUntil }: GroupRow): Promise<void> {
     const table = new GroupTable(this.#session, this.#dialect, 'pause/');
     return table.save([{ ...groupRowOf(this.#queue, null), pausedAt, pausedUntil }]);
   }

@@ -1,14 +1,14 @@
 import { isDeepStrictEqual } from 'node:util';
 import {
+  type BuiltInLimitControls,
   ENDLESS_PAUSE,
-  type LimitControls,
   mergeOverride,
   type Override,
   withOverride,
 } from '../../../contract/index.js';
 import type { Notifications } from '../notifications.js';
 import { translated } from '../server-errors.js';
-import { bounded, encodeGroup } from './group-row.js';
+import { encodeGroup } from './group-row.js';
 import type { GroupTable } from './group-table.js';
 import { configuredLimits } from './limit-status.js';
 import type { SqlGroups } from './sql-groups.js';
@@ -17,7 +17,7 @@ export function limitControls(
   groups: SqlGroups,
   notifications: Notifications,
   batchSize: number,
-): LimitControls {
+): BuiltInLimitControls {
   const change = async (
     call: string,
     queue: string,
@@ -55,17 +55,6 @@ async function override(table: GroupTable, given: Override | null): Promise<void
   if (after?.rate === undefined) await table.save([{ ...own, fullAt: 0 }]);
   const rate = after?.perGroup?.rate;
   if (JSON.stringify(before?.perGroup?.rate) !== JSON.stringify(rate)) await table.applyRate(rate, now);
-}
-
-export async function pause(table: GroupTable, group: string | null, seconds: number): Promise<void> {
-  const { now, own } = await table.snapshot();
-  const row = group === null ? own : await table.find(encodeGroup(group));
-  if (row.pausedUntil <= now) row.pausedAt = now;
-  else if (group === null) row.pausedAt = await table.findPauseStart(own);
-  row.pausedUntil = Math.max(row.pausedUntil, bounded(now + seconds * 1_000));
-  if (group === null) await table.savePauseStart(row);
-  else row.dueAt = Math.max(row.dueAt, row.pausedUntil);
-  await table.save([row]);
 }
 
 async function resume(table: GroupTable, name: string): Promise<void> {

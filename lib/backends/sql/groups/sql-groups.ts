@@ -25,7 +25,6 @@ import type { SqlSettings } from '../sql.options.js';
 import { encodeGroup, WHOLE_QUEUE } from './group-row.js';
 import { GroupTable } from './group-table.js';
 import { clearGroupedJobs, hasGroupedJobs } from './grouped-jobs.js';
-import { pause } from './limit-controls.js';
 import { readGroupStatus, readInterventions, readIsThrottled, readLimitStatus } from './limit-status.js';
 import { CONTENDED, type Proposal, Round, type RoundRequest, type RoundResult } from './round.js';
 import { WatchedQueue } from './watched-queue.js';
@@ -205,7 +204,9 @@ export class SqlGroups {
   }
 
   async pauseFor(queue: string, group: string | null, seconds: number): Promise<void> {
-    await this.change(queue, (table) => pause(table, group, seconds));
+    await this.change(queue, (table) =>
+      table.pauseFor(group === null ? WHOLE_QUEUE : encodeGroup(group), seconds),
+    );
   }
 
   /** Changes the rows of a queue under its lock. */
