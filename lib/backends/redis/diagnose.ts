@@ -1,8 +1,5 @@
 import { certificateFindings, clockFinding, ok, problem, warning } from '../../contract/findings.js';
 import type { Finding } from '../../contract/index.js';
-import { PROBE_TIMEOUT_MS } from '../../contract/probe.js';
-import { DeadlineExceeded } from '../../internal/deadline.js';
-import { probeWrite } from './check-server.js';
 import type { RedisConnection } from './connection.js';
 import { type Keyspace, notificationChannel, registryKey } from './keyspace.js';
 import type { RedisSettings } from './redis.options.js';
@@ -32,13 +29,6 @@ export async function diagnoseRedis(
     ...certificateFindings(tls),
     clockFinding(seconds * 1_000 + microseconds / 1_000, before, Date.now()),
   ];
-}
-
-/** For a custom backend that wraps this one, and does not pass on `checkServer()`. */
-export async function checkWrites(connection: RedisConnection, prefix: string): Promise<Finding[]> {
-  const result = await probeWrite(connection, prefix);
-  if (result.status === 'timeout') throw new DeadlineExceeded(PROBE_TIMEOUT_MS);
-  return result.status === 'rejecting' ? [problem('server', result.message, result.mend)] : [];
 }
 
 async function checkGrants(keyspace: Keyspace, prefix: string): Promise<Finding> {

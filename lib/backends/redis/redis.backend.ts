@@ -37,7 +37,6 @@ import {
   RetentionWarnings,
   type RetryAllResult,
   type RetryOutcome,
-  type ServerReport,
   type Settlement,
   type SettleOutcome,
   type Slice,
@@ -53,8 +52,7 @@ import { deleteInBatches } from '../../internal/batcher.js';
 import { clearMatching } from './clear-matching.js';
 import { Commits } from './commits.js';
 import { RedisConnection } from './connection.js';
-import { checkRedis } from './check-server.js';
-import { checkWrites, diagnoseRedis, durabilityWarnings } from './diagnose.js';
+import { diagnoseRedis, durabilityWarnings } from './diagnose.js';
 import { FailedJobs } from './failed-jobs.js';
 import {
   findByKey,
@@ -424,14 +422,6 @@ export class RedisBackend
 
   diagnose(): Promise<readonly Finding[]> {
     return translated('diagnose()', diagnoseRedis(this.#connection, this.#keyspace, this.#settings));
-  }
-
-  checkServer(): Promise<ServerReport> {
-    return translated('findings()', checkRedis(this.#settings));
-  }
-
-  checkWrites(): Promise<readonly Finding[]> {
-    return translated('findings()', checkWrites(this.#connection, this.#settings.prefix));
   }
 
   async close(): Promise<void> {
