@@ -47,7 +47,7 @@ import {
 } from '../features/tracking/index.js';
 import { oneOf } from '../internal/options.js';
 import { deletionOptions, type QueueConnection, timeAgo } from '../queue/index.js';
-import { findingsOf, type HealthFinding } from './findings/index.js';
+import { checkedBacklogs, checkedExplanation, findingsOf, type HealthFinding } from './findings/index.js';
 import {
   diagnose,
   type DiagnoseOptions,
@@ -91,8 +91,8 @@ export class QueueAdmin {
   }
 
   /** Finds a job by its id or unique key, tracked or not, and says why it is not running. */
-  explain(job: string | JobQuery): Promise<JobExplanation> {
-    return explain(this.#connection, job);
+  async explain(job: string | JobQuery): Promise<JobExplanation> {
+    return checkedExplanation(this.#connection, await explain(this.#connection, job));
   }
 
   /** Returns a page of the jobs that match, in any state. It never matches the value of a sensitive argument. */
@@ -106,8 +106,8 @@ export class QueueAdmin {
   }
 
   /** Returns only the queues that are paused, have no worker or have a backlog. `findings()` checks much more. */
-  diagnose(options: DiagnoseOptions = {}): Promise<QueueFinding[]> {
-    return diagnose(this.#connection, options);
+  async diagnose(options: DiagnoseOptions = {}): Promise<QueueFinding[]> {
+    return checkedBacklogs(this.#connection, await diagnose(this.#connection, options));
   }
 
   /** Cancels a tracked job, or removes any other that is waiting. Returns false if it could not. `queue` shortens the search. */

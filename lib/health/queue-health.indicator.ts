@@ -1,7 +1,16 @@
 import { Inject, Injectable, Module } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import * as terminus from '@nestjs/terminus';
-import { type CheckedServer, checkServers, diagnose, isFault, knownQueues, workersOf } from '../api/index.js';
+import {
+  checkServers,
+  describeFault,
+  diagnose,
+  faultBehindWorkers,
+  type HealthFinding,
+  isFault,
+  knownQueues,
+  workersOf,
+} from '../api/index.js';
 import {
   InvalidQueueArgumentException,
   parseArgument,
@@ -80,8 +89,8 @@ export class QueueHealthIndicator {
   ): Promise<HealthResult<Key>> {
     const { connection } = parseArgument('serverCheck()', SERVER_CHECK, options);
     const servers = await checkServers(this.#connection(connection));
-    const fault = faultOf(servers);
-    if (fault !== null) return down(key, { connection, ...fault });
+    const fault = servers.flatMap(({ findings }) => findings).find(isFault);
+    if (fault) return down(key, { connection, ...detailsOfFault(fault) });
     const writesChecked = servers.every(({ report }) => report?.write?.status !== 'skipped');
     return up(key, { connection, writesChecked });
   }
@@ -146,10 +155,8 @@ export class QueueHealthIndicator {
       return down(key, { connection, ...safeError(error) });
     }
     if (queues.length === 0) return up(key, { connection });
-    // Live workers can neither fetch nor report while a server rejects their writes.
-    const servers = await checkServers(checked, queues[0]);
-    const fault = faultOf(servers.filter(({ topic }) => topic !== 'outbox database'));
-    if (fault !== null) return down(key, { connection, queues, ...fault });
+    const fault = await faultBehindWorkers(checked, queues[0]);
+    if (fault) return down(key, { connection, queues, ...detailsOfFault(fault) });
     return down(key, {
       connection,
       queues,
@@ -231,11 +238,8 @@ function down<Key extends string>(key: Key, details: object): HealthResult<Key> 
   throw new HealthCheckError(`The health check "${key}" failed.`, result);
 }
 
-/** A health endpoint is often public, so this leaves out the sentences that describe other connections. */
-function faultOf(servers: readonly CheckedServer[]): { cause: string; message: string } | null {
-  const fault = servers.flatMap(({ findings }) => findings).find(isFault);
-  if (fault === undefined) return null;
-  return { cause: fault.cause, message: `The ${fault.topic} ${fault.message.split('. ')[0]}.` };
+function detailsOfFault(fault: HealthFinding): { cause: string; message: string } {
+  return { cause: fault.cause, message: `${describeFault(fault)}.` };
 }
 
 /** Describes the limit that the queue exceeds, or returns null. An unknown age counts as too old. */

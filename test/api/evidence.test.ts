@@ -252,3 +252,16 @@ test('a paused worker is named with its age', async () => {
   const { message } = (await staged.admin.findings()).find(({ cause }) => cause === 'worker-paused');
   expect(message).toContain('2 min');
 });
+
+test('while the server rejects writes, a job, a backlog and the page of the workers give its reason', async () => {
+  const staged = await stage();
+  const [id] = await staged.push('0');
+  Object.assign(staged.site.servers.jobs, {
+    diagnose: async () => [],
+    checkWrites: async () => [{ topic: 'server', level: 'problem', message: 'is full', mend: 'add a disk' }],
+  });
+  const { reasons } = (await staged.admin.explain(id)).job;
+  expect(reasons.map(({ code }) => code)).toEqual(['server', 'next']);
+  expect(await staged.admin.diagnose()).toMatchObject([{ mend: 'add a disk' }]);
+  expect(await pagesOf(staged)('?page=workers')).toContain('is full');
+});

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { timed } from '../../lib/contract/probe.js';
+import { timed } from '../../lib/contract/request-timing.js';
 import { Dashboard } from '../../lib/dashboard/handler.js';
 import { dashboardSettings } from '../../lib/dashboard/options.js';
 import { QueueHealthIndicator } from '../../lib/health/queue-health.indicator.js';

@@ -28,6 +28,7 @@ import { blocksChecks, noteOfLeftOut, unreliableCauses } from './unreliable.js';
 import { checkStalled, checkWorkers } from './workers.js';
 
 export type { FindingAction, FindingActionName } from './finding.js';
+export { checkedBacklogs, checkedExplanation, describeFault, faultBehindWorkers } from './unreliable.js';
 export {
   blocksChecks,
   type CheckedServer,

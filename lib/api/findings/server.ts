@@ -9,7 +9,7 @@ import {
   type ServerReport,
   type ServerUse,
 } from '../../contract/index.js';
-import { isSlow, timed } from '../../contract/probe.js';
+import { isSlow, timed } from '../../contract/request-timing.js';
 import { outboxOf } from '../../features/outbox/index.js';
 import { DeadlineExceeded, within } from '../../internal/deadline.js';
 import { formatAge, formatMs } from '../../internal/format.js';

@@ -1,8 +1,9 @@
 // A server that does not work makes healthy workers look dead, hung or slow. Such findings are left out.
 import { ok } from '../../contract/findings.js';
 import type { QueueConnection } from '../../queue/index.js';
+import type { JobExplanation, QueueFinding } from '../inspect/index.js';
 import type { HealthFinding } from './finding.js';
-import { blocksReads, type CheckedServer, isFault } from './server.js';
+import { blocksReads, type CheckedServer, checkServers, isFault } from './server.js';
 
 /** Each has the causes, with the words that say what was left out. */
 const NEED_FAST_SERVER = {
@@ -51,4 +52,51 @@ export function noteOfLeftOut(servers: readonly CheckedServer[], unreliable: Unr
     ? 'and their workers were not checked, because each check would wait for the server'
     : `were checked in part. The server's condition would distort findings about ${subjects}, so those are left out`;
   return [{ ...ok('queues', message), cause: 'partly-checked' }];
+}
+
+/** Returns the fault of a server that keeps live workers from fetching or reporting, if there is one. */
+export async function faultBehindWorkers(
+  connection: QueueConnection,
+  queue?: string,
+): Promise<HealthFinding | undefined> {
+  const servers = await checkServers(connection, queue);
+  return servers
+    .flatMap(({ topic, findings }) => (topic === 'outbox database' ? [] : findings))
+    .find(isFault);
+}
+
+/** It leaves out the sentences that describe other connections, which not every reader may see. */
+export function describeFault({ topic, message }: HealthFinding): string {
+  return `The ${topic} ${message.split('. ')[0]}`;
+}
+
+/** Replaces the reasons that blame a missing worker, if a server is at fault. */
+export async function checkedExplanation(
+  connection: QueueConnection,
+  found: JobExplanation,
+): Promise<JobExplanation> {
+  const { job } = found;
+  const others = job?.reasons.filter(({ code }) => code !== 'no-worker' && code !== 'stalled') ?? [];
+  if (job === null || others.length === job.reasons.length) return found;
+  const fault = await faultBehindWorkers(connection, job.queue);
+  if (fault === undefined) return found;
+  return {
+    ...found,
+    job: { ...job, reasons: [{ code: 'server', message: `${describeFault(fault)}.` }, ...others] },
+  };
+}
+
+/** The causes of `diagnose()` are a released union, so a server's fault can only change the texts. */
+export async function checkedBacklogs(
+  connection: QueueConnection,
+  backlogs: QueueFinding[],
+): Promise<QueueFinding[]> {
+  const blamesWorkers = ({ cause }: QueueFinding): boolean => cause !== 'paused' && cause !== 'limit';
+  const fault = backlogs.some(blamesWorkers) && (await faultBehindWorkers(connection, backlogs[0]?.queue));
+  if (!fault) return backlogs;
+  return backlogs.map((backlog) => {
+    const { action: _, ...finding } = backlog;
+    const message = `has ready jobs that wait. ${describeFault(fault)}`;
+    return blamesWorkers(backlog) ? { ...finding, message, mend: fault.mend } : backlog;
+  });
 }

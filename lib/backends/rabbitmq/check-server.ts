@@ -1,5 +1,5 @@
 import type { ProbeResult, ServerReport } from '../../contract/index.js';
-import { timed } from '../../contract/probe.js';
+import { timed } from '../../contract/request-timing.js';
 import { DeadlineExceeded } from '../../internal/deadline.js';
 import type { Connection } from './connection.js';
 import { ACCESS_REFUSED, replyCodeOf } from './errors.js';

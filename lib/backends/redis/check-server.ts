@@ -1,6 +1,6 @@
 import { problem } from '../../contract/findings.js';
 import type { DiagnosingBackend, Finding, ProbeResult, ServerReport } from '../../contract/index.js';
-import { PROBE_TIMEOUT_MS, timed } from '../../contract/probe.js';
+import { PROBE_TIMEOUT_MS, timed } from '../../contract/request-timing.js';
 import { DeadlineExceeded } from '../../internal/deadline.js';
 import { RedisConnection } from './connection.js';
 import { queueKey, registryKey } from './keyspace.js';

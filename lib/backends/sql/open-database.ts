@@ -1,5 +1,5 @@
 import { type BackendContext, type Finding, QueueConfigurationException } from '../../contract/index.js';
-import { PROBE_TIMEOUT_MS } from '../../contract/probe.js';
+import { PROBE_TIMEOUT_MS } from '../../contract/request-timing.js';
 import type { Server } from './database-url.js';
 import { MysqlDialect } from './dialects/mysql.dialect.js';
 import { PostgresqlDialect } from './dialects/postgresql.dialect.js';

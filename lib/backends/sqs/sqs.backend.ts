@@ -19,7 +19,7 @@ import {
   type StoreOutcome,
   type WaitOptions,
 } from '../../contract/index.js';
-import { timed } from '../../contract/probe.js';
+import { timed } from '../../contract/request-timing.js';
 import { BATCH_ENTRIES, MAX_VISIBILITY_SECONDS } from './message.js';
 import { SqsQueues } from './queues.js';
 import { Receiver } from './receive.js';

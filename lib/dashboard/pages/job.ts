@@ -169,7 +169,15 @@ function notFound({ params }: Visit, unknowns: readonly string[]): Page {
   };
 }
 
-function valuesOf({ name, args, metadata, result, finishedAt, progress: reported }: ExplainedJob): Content {
+function valuesOf({
+  name,
+  state,
+  args,
+  metadata,
+  result,
+  finishedAt,
+  progress: reported,
+}: ExplainedJob): Content {
   const whyHidden =
     name === null
       ? 'The stored job cannot be decoded. It is hidden, because it may contain secrets.'
@@ -177,7 +185,8 @@ function valuesOf({ name, args, metadata, result, finishedAt, progress: reported
   return [
     card('Arguments', args === null ? empty(whyHidden) : json(args)),
     Object.keys(metadata).length > 0 && card('Metadata', json(metadata)),
-    reported !== null && card('Progress', progressOf(reported)),
+    reported !== null &&
+      card('Progress', progressOf(reported === 1 && state === 'succeeded' ? 100 : reported)),
     result !== null && card('Result', json(result)),
   ];
 }

@@ -1,3 +1,4 @@
+import { describeFault, faultBehindWorkers } from '../../api/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
 import { formatCount, formatJobs, formatMs, UNKNOWN } from '../../internal/format.js';
 import { truncateText } from '../../queue/truncate.js';
@@ -49,6 +50,10 @@ async function read(
 
 async function workerTable(visit: Visit, site: Site): Promise<Content> {
   const { workers, queues } = await read(visit, site);
+  const fault =
+    workers.every(({ state }) => state === 'silent') &&
+    (await site.cached('fault', () => faultBehindWorkers(site.connection)));
+  if (fault) return empty(`${describeFault(fault)}. Workers may be unable to report until that is fixed.`);
   if (workers.length === 0)
     return empty(
       visit.params['name']

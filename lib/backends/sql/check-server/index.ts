@@ -1,6 +1,6 @@
 // Tries what a push, a fetch and an ack do with each table, and rolls it back.
 import type { ProbeResult, ServerReport, ServerUse } from '../../../contract/index.js';
-import { isSlow } from '../../../contract/probe.js';
+import { isSlow } from '../../../contract/request-timing.js';
 import { isReadOnly } from '../dialects/driver-errors.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import { PostgresqlDialect } from '../dialects/postgresql.dialect.js';

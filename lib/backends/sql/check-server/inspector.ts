@@ -1,5 +1,5 @@
 import type { ProbeResult, ServerReport } from '../../../contract/index.js';
-import { timed } from '../../../contract/probe.js';
+import { timed } from '../../../contract/request-timing.js';
 import { formatAge } from '../../../internal/format.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import type { Table } from '../permissions.js';

@@ -1,5 +1,5 @@
 import type { ProbeResult, ServerReport } from '../../../contract/index.js';
-import { timed } from '../../../contract/probe.js';
+import { timed } from '../../../contract/request-timing.js';
 import { sleep } from '../../../internal/time.js';
 import type { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
 import { all, first, isTrue } from '../dialects/statement.js';
