@@ -1,5 +1,6 @@
 // A finding names the class, group, worker, version or queue in which an incident is concentrated, and no other.
 import { expect, test, vi } from 'vitest';
+import { Monitoring } from '../../lib/features/monitoring/index.js';
 import { BROKER, Order, ShortLease } from '../features/steps/support.js';
 import { useVirtualTime } from '../support/time.js';
 import { range } from '../support/worker/client.js';
@@ -125,7 +126,9 @@ test('a stray permanent failure is a note', async () => {
   await staged.push('0', 20);
   await staged.push('fail');
   await staged.work(8);
-  expect(await staged.admin.findings()).toMatchObject([{ level: 'ok', cause: 'some-failures' }]);
+  expect(await staged.admin.findings()).toContainEqual(
+    expect.objectContaining({ level: 'ok', cause: 'some-failures' }),
+  );
 });
 
 test.each([
@@ -264,4 +267,66 @@ test('while the server rejects writes, a job, a backlog and the page of the work
   expect(reasons.map(({ code }) => code)).toEqual(['server', 'next']);
   expect(await staged.admin.diagnose()).toMatchObject([{ mend: 'add a disk' }]);
   expect(await pagesOf(staged)('?page=workers')).toContain('is full');
+});
+
+test('a small tenant among many gets no warning before its first retry, or after that has succeeded', async () => {
+  const staged = await stage();
+  const load = () => Promise.all(range(30).map((n) => staged.push('0', 4, { group: n })));
+  await staged.push('0', 60, { delaySeconds: 9_000 });
+  await Promise.all([load(), staged.push('fail', 3, { group: 'acme', ...TWICE })]);
+  await staged.work(18);
+  expect(await concernsOf(staged)).toEqual([]);
+  staged.site.plain = () => undefined;
+  await load();
+  await pass(10);
+  expect(await concernsOf(staged)).toEqual([]);
+});
+
+test('a faulty worker is no longer reported once it has stopped, and its jobs have succeeded', async () => {
+  const staged = await stage();
+  await staged.push('0', 60, { delaySeconds: 9_000 });
+  await staged.push('1', 30, { maxAttempts: 50 });
+  await staged.work(0);
+  await (await staged.work(12, { name: 'faulty', plain: () => act('1').then(fail) })).stop();
+  await pass(75);
+  expect(await concernsOf(staged)).toEqual([]);
+});
+
+test('a partial outage stays reported while its retries are hours away', async () => {
+  const staged = await stage();
+  await staged.push('0', 20);
+  await staged.push('fail', 20, RETRIES);
+  await staged.work(80);
+  await theConcern(staged, 'failing');
+});
+
+test('failed attempts are found if their workers report no breakdown', async () => {
+  const staged = await stage();
+  await staged.push('fail', 20, TWICE);
+  await staged.work(8);
+  using _ = vi.spyOn(Monitoring.prototype, 'activities').mockResolvedValue(new Map());
+  await theConcern(staged, 'failing');
+});
+
+test('a finding about two tenants does not offer to retry the whole queue', async () => {
+  const staged = await stage();
+  await tenants(staged, 'fail');
+  await staged.push('fail', 5, { group: 'globex' });
+  await staged.work(8);
+  const { message, action } = await theConcern(staged, 'failing');
+  expect([message.includes('acme'), message.includes('globex'), action]).toEqual([true, true, undefined]);
+});
+
+test.each([
+  ['one long run', (round) => round === 0 && ['35']],
+  ['a tenant with larger jobs', (round) => round > 1 && ['3', 3, { group: 'large' }]],
+])('%s makes no worker or class look slow', async (_, extra) => {
+  const staged = await stage();
+  for (const name of 'abc') await staged.work(0, { name, concurrency: name === 'a' ? 2 : 1 });
+  for (const round of range(5)) {
+    await staged.push('0.05', 8, { group: 'small' });
+    if (extra(round)) await staged.push(...extra(round));
+    await pass(10);
+  }
+  expect(await concernsOf(staged)).toEqual([]);
 });

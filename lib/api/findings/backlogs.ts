@@ -15,7 +15,7 @@ import {
 } from '../../features/monitoring/index.js';
 import { formatAge, formatCount, formatJobs, formatWhen, secondsSince } from '../../internal/format.js';
 import { diagnose, type QueueFinding, SAMPLE_SIZE, slotsFor, workersOf } from '../inspect/index.js';
-import { narrowedTo, totalOf } from './comparison.js';
+import { mainUserOf, narrowedTo, totalOf } from './comparison.js';
 import { describeCommon, describePlace, filterOf, sentences } from './evidence.js';
 import { aboutJobs, type HealthFinding, linkTo, type Scope } from './finding.js';
 import { type RunTimes, runTimesOf } from './run-times.js';
@@ -173,7 +173,9 @@ function rivalOf(
   { workers, activity }: Work,
 ): { queue: string; share: number; ownShare: number } | null {
   const watchers = workersOf(queue, workers);
-  if (watchers.every((worker) => usesAllOwnSlots(queue, worker))) return null;
+  const { slots, busy } = slotsFor(queue, watchers);
+  // The run time alone would mislead, because each job of a chunk counts the whole chunk's time.
+  if (busy >= slots / 3) return null;
   const used = new Map<string, number>();
   const values = watchers.map(({ name }) => name);
   for (const name of new Set(watchers.flatMap(({ queues }) => queues.map((each) => each.name)))) {
@@ -194,7 +196,7 @@ function rivalOf(
 function describeMainUser(periods: readonly Period[]): string | null {
   const lastMinute = sumOfBreakdowns(periodsSince(periods, Date.now() - MINUTE_MS));
   for (const dimension of ['group', 'name'] as const) {
-    const row = lastMinute[dimension].find(({ runMs }) => runMs > MOST * lastMinute.total.runMs);
+    const row = mainUserOf(lastMinute, dimension, MOST);
     if (row && (dimension === 'group' || lastMinute.name.length > 1))
       return `Jobs ${describePlace({ dimension, values: [row.value] })} take ${formatShare(row.runMs / lastMinute.total.runMs)} of its run time`;
   }

@@ -12,6 +12,7 @@ import {
   sumOfBreakdowns,
   sumOfTotals,
 } from '../../features/monitoring/index.js';
+import { REDACTED } from '../../jobs/index.js';
 
 /** A part stands out only if its rate is this many times that of the rest. */
 const MIN_RATIO = 4;
@@ -64,12 +65,28 @@ export function compare(all: readonly Period[], measure: Measure, since: number)
   // A much weaker one only mirrors the first, as the version of one bad worker does.
   const standouts = found.filter(({ strength }) => strength >= (found[0]?.strength ?? 0) / 2);
   const soleValues = (['group', 'name'] as const).flatMap((dimension) => {
-    const row = now[dimension].find((each) => each[measure] === now.total[measure]);
+    const row = now[dimension].find((each) => isNamed(each.value) && each[measure] === now.total[measure]);
     return row && standouts.every((each) => each.dimension !== dimension)
       ? { dimension, values: [row.value] }
       : [];
   });
   return { periods, now, before: all.slice(0, rise ?? 0), standouts, soleValues };
+}
+
+/** A redacted name can stand for many groups. */
+export function isNamed(value: string): boolean {
+  return !value.includes(REDACTED);
+}
+
+/** Returns the value that has more than a share of the run time, if one has. */
+export function mainUserOf(
+  breakdown: Breakdown,
+  dimension: Dimension,
+  share: number,
+): BreakdownRow | undefined {
+  return breakdown[dimension].find(
+    ({ value, runMs }) => isNamed(value) && runMs > share * breakdown.total.runMs,
+  );
 }
 
 export function isOfWorkers(dimension: Dimension): boolean {
@@ -116,7 +133,9 @@ function riseIn(periods: readonly Period[], measure: Measure, first: number): nu
 function standoutIn(breakdown: Breakdown, dimension: Dimension, measure: Measure): Standout | null {
   const { total } = breakdown;
   const isCandidate = (row: BreakdownRow): boolean =>
-    row[measure] > total[measure] * MIN_SHARE && (measure !== 'runMs' || row.runs >= MIN_RUNS);
+    isNamed(row.value) &&
+    row[measure] > total[measure] * MIN_SHARE &&
+    (measure !== 'runMs' || row.runs >= MIN_RUNS);
   const rows = breakdown[dimension]
     .filter(isCandidate)
     .sort((a, b) => excessOf(b, total, measure) - excessOf(a, total, measure));

@@ -1,9 +1,8 @@
 // Puts comparisons into words. Each sentence says what was counted, and none names a cause.
 import { type Dimension, DIMENSIONS, MINUTE_MS, type Period } from '../../features/monitoring/index.js';
 import { formatAge, formatCount, formatWhen } from '../../internal/format.js';
-import { REDACTED } from '../../jobs/index.js';
 import { truncateText } from '../../queue/truncate.js';
-import { baseOf, type Comparison, type Selection, totalOf } from './comparison.js';
+import { baseOf, type Comparison, isNamed, type Selection, totalOf } from './comparison.js';
 
 const LIST = new Intl.ListFormat('en-GB');
 const PLACES: Readonly<Record<Dimension, readonly [one: string, several: string]>> = {
@@ -37,7 +36,7 @@ export function describePlace(...selections: readonly Selection[]): string {
 /** The filter that leads to the jobs of a selection, if there is one. */
 export function filterOf(selection: Selection | undefined): Record<string, string> {
   const [value, ...others] = selection?.values ?? [];
-  if (!selection || value === undefined || others.length > 0 || value.includes(REDACTED)) return {};
+  if (!selection || value === undefined || others.length > 0) return {};
   return { [selection.dimension]: value };
 }
 
@@ -51,7 +50,9 @@ export function describeCommon(
 ): string | null {
   const common = DIMENSIONS.flatMap((dimension) => {
     const value = jobs[0]?.[dimension];
-    return value && jobs.every((job) => job[dimension] === value) ? { dimension, values: [value] } : [];
+    return value && isNamed(value) && jobs.every((job) => job[dimension] === value)
+      ? { dimension, values: [value] }
+      : [];
   });
   return common.length === 0
     ? null

@@ -11,7 +11,7 @@ import { within } from '../../internal/deadline.js';
 import { type QueueConnection, safeError } from '../../queue/index.js';
 import { DIAGNOSE_OPTIONS, type DiagnoseOptions, knownQueues, monitoredFleet } from '../inspect/index.js';
 import { checkBacklogs } from './backlogs.js';
-import { checkFailures } from './failures.js';
+import { checkFailures } from './failures/index.js';
 import {
   checkBatches,
   checkDebounces,

@@ -25,6 +25,7 @@ import { aboutJobs, type HealthFinding, linkTo, type Scope, withAction } from '.
 
 /** The other paused groups of a queue share one finding. */
 const NAMED_GROUPS = 10;
+const BRIEF_MS = 60_000;
 
 interface QueueFacts extends LimitFacts {
   readonly connection: QueueConnection;
@@ -81,6 +82,7 @@ async function findingsOfQueue(scope: Scope, queue: string): Promise<HealthFindi
     .map((pause): HealthFinding => ({
       ...queuePauseFinding(connection, queue, counts, pause),
       ...aboutJobs(connection, pause.until ? 'timed-pause' : 'paused', queue, state),
+      ...(isBrief(pause) && { level: 'ok' }),
       intervention: pauseKey(pause, String),
     }));
   const ofGroups = pauses.filter((pause): pause is GroupPause => pause.group !== null);
@@ -98,6 +100,11 @@ async function findingsOfQueue(scope: Scope, queue: string): Promise<HealthFindi
   for (const finding of await groupFindings(facts, ofGroups))
     findings.push({ ...aboutJobs(connection, 'group-paused', queue, state), ...finding });
   return findings;
+}
+
+/** Handlers routinely pause for a moment when a service asks them to slow down. */
+function isBrief({ since, until }: Pause): boolean {
+  return until !== null && Number(until) - Number(since ?? Date.now()) <= BRIEF_MS;
 }
 
 function overrideFinding(facts: QueueFacts, override: ActiveOverride): Finding {
@@ -139,7 +146,7 @@ async function groupFindings(facts: QueueFacts, pauses: readonly GroupPause[]): 
     const group = labelOf(pause.group);
     const message = `has a group "${group}" that has been paused ${pauseAge(pause)}, with ${formatJobs(waiting)} waiting`;
     const finding = {
-      ...(waiting > 0 ? warning : ok)(topic, message),
+      ...(waiting > 0 && !isBrief(pause) ? warning : ok)(topic, message),
       ...(group === pause.group && { link: linkTo(connection, 'queue', { queue, group }) }),
       intervention: pauseKey(pause, labelOf),
     };
@@ -150,7 +157,7 @@ async function groupFindings(facts: QueueFacts, pauses: readonly GroupPause[]): 
     );
   }
   if (others.length === 0) return findings;
-  const level = others.some((pause) => sizeOf(pause) > 0) ? warning : ok;
+  const level = others.some((pause) => sizeOf(pause) > 0 && !isBrief(pause)) ? warning : ok;
   const rest = level(topic, `has more paused groups (at least ${formatCount(others.length)})`);
   return [...findings, withAction(rest, connection, 'show-limits', { queue })];
 }

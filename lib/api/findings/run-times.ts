@@ -7,6 +7,7 @@ import {
   periodsSince,
   RECENT_MS,
   type RunTotals,
+  sumOfBreakdowns,
 } from '../../features/monitoring/index.js';
 import { formatMs, formatWhen } from '../../internal/format.js';
 import {
@@ -14,6 +15,7 @@ import {
   type Comparison,
   isHigher,
   isOfWorkers,
+  mainUserOf,
   narrowedTo,
   rateOf,
   type Selection,
@@ -48,13 +50,16 @@ export function runTimesOf(all: readonly Period[]): RunTimes | null {
   if (last === undefined) return null;
   const overall = compare(periods, 'runMs', last.to - RECENT_MS);
   const standouts = overall.standouts.filter((each) =>
-    isHigher(latestOf(narrowedTo(periods, each)), each.rest, 'runMs'),
+    staysSlower(narrowedTo(overall.periods, each), each.rest),
   );
   // Each class is compared with its own past, because a queue also gets slower when its mix of classes changes.
   const [slowdown] = overall.now.name
     .toSorted((a, b) => b.runMs - a.runMs)
     .flatMap(({ value }) => slowdownOf(periods, { dimension: 'name', values: [value] }) ?? []);
-  const ofWorkers = standouts.find(({ dimension }) => isOfWorkers(dimension));
+  const lately = periodsSince(periods, Date.now() - 2 * MINUTE_MS);
+  const ofWorkers = standouts.find(
+    (each) => isOfWorkers(each.dimension) && narrowedTo(lately, each).length > 0,
+  );
   const others = standouts.filter(({ dimension }) => !slowdown || dimension !== 'name');
   const text = sentences(
     slowdown
@@ -86,6 +91,12 @@ function isSevere(slow: RunTotals, usual: RunTotals): boolean {
   );
 }
 
+/** One long run raises a mean, so most periods must be slow, and also the last minute. */
+function staysSlower(periods: readonly Period[], usual: RunTotals): boolean {
+  const slow = periods.filter(({ total }) => isHigher(total, usual, 'runMs'));
+  return slow.length > Math.max(1, periods.length / 2) && isHigher(latestOf(periods), usual, 'runMs');
+}
+
 /** The last minute in which runs have ended. */
 function latestOf(periods: readonly Period[]): RunTotals {
   return totalOf(periodsSince(periods, (periods.at(-1)?.to ?? 0) - MINUTE_MS));
@@ -94,10 +105,21 @@ function latestOf(periods: readonly Period[]): RunTotals {
 /** Returns null unless the runs have become slower, and still are. */
 function slowdownOf(all: readonly Period[], selection: Selection): Slowdown | null {
   const comparison = compare(narrowedTo(all, selection), 'runMs', Date.now() - METRICS_KEPT_MS);
-  // The periods next to the change have runs of both kinds. And one slow period may have only one slow run.
+  // The periods next to the change have runs of both kinds.
   const [first, ...later] = comparison.periods;
   if (comparison.before.length === 0 || first === undefined) return null;
   const before = totalOf(comparison.before.length > 1 ? comparison.before.slice(0, -1) : comparison.before);
-  if (!isHigher(latestOf(later), before, 'runMs')) return null;
+  if (!staysSlower(comparison.periods, before)) return null;
+  // A tenant with larger jobs also raises the mean, so its own runs must have become slower.
+  const tenant = mainUserOf(sumOfBreakdowns(periodsSince(all, first.from)), 'group', 0.5);
+  if (tenant) {
+    const past = totalOf(
+      narrowedTo(
+        all.filter(({ to }) => to <= first.from),
+        { dimension: 'group', values: [tenant.value] },
+      ),
+    );
+    if (past.runs === 0 || !isHigher(tenant, past, 'runMs')) return null;
+  }
   return { selection, comparison, since: first.from, now: totalOf(later), before };
 }

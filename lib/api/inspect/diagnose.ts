@@ -70,8 +70,11 @@ export function watches({ queues }: WorkerInfo, queue: string): boolean {
   return queues.some(({ name }) => name === queue);
 }
 
-export function slotsFor(queue: string, workers: readonly WorkerInfo[]): { slots: number; free: number } {
-  const sum = { slots: 0, free: 0 };
+export function slotsFor(
+  queue: string,
+  workers: readonly WorkerInfo[],
+): Record<'slots' | 'busy' | 'free', number> {
+  const sum = { slots: 0, busy: 0, free: 0 };
   for (const worker of workers) {
     const {
       slots = 0,
@@ -79,6 +82,7 @@ export function slotsFor(queue: string, workers: readonly WorkerInfo[]): { slots
       busySlots = running,
     } = worker.queues.find(({ name }) => name === queue) ?? {};
     sum.slots += slots;
+    sum.busy += busySlots;
     sum.free += Math.max(0, Math.min(slots - busySlots, worker.slots - (worker.busySlots ?? worker.running)));
   }
   return sum;

@@ -1,0 +1,98 @@
+// Finds failing jobs. The breakdowns say where they are concentrated and since when, and the stored jobs whether it still matters.
+import { problem } from '../../../contract/findings.js';
+import {
+  byDimension,
+  DAY_MS,
+  HOUR_MS,
+  MINUTE_MS,
+  type Period,
+  periodsSince,
+  type QueueMetrics,
+  withoutNumbers,
+} from '../../../features/monitoring/index.js';
+import { isNamedLikeOutbox } from '../../../features/outbox/index.js';
+import { truncateText } from '../../../queue/truncate.js';
+import { firstJobs, isRetrying, type JobSummary, NOT_REBUILT } from '../../inspect/index.js';
+import { totalOf } from '../comparison.js';
+import { aboutJobs, type HealthFinding, type Scope } from '../finding.js';
+import { type Observed, ONGOING_MS, worstOf } from './observed.js';
+import { countedFailures, storedFailures } from './permanent.js';
+import { countedRetries, deferrals, storedRetries } from './retries.js';
+
+const DEPLOY = 'deploy workers that have the class, or give the renamed class its old name in `aliases`';
+
+export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
+  const { connection } = scope;
+  const histories = (await scope.fleet()) ? await scope.lastHour() : [];
+  const activity = await scope.activity();
+  const findings: (HealthFinding | null)[] = [];
+  for (const [queue, counts] of await scope.counts()) {
+    if (isNamedLikeOutbox(queue)) continue;
+    // A null is a count that the backend does not know.
+    const states = (['failed', 'delayed', 'parked'] as const).filter(
+      (state) => counts[state] === null || counts[state],
+    );
+    const jobs = await firstJobs(connection, queue, states);
+    const history = histories.find((each) => each.queue === queue);
+    const seen: Observed = {
+      connection,
+      queue,
+      counts,
+      periods: fullerPeriods(activity.get(queue)?.periods ?? [], history),
+      errors: history?.errors ?? [],
+      failed: jobs.filter(({ finishedAt }) => Number(finishedAt) > Date.now() - DAY_MS),
+      retrying: jobs.filter((job) => isRetrying(job) && !isPostponed(job)),
+    };
+    const failures = worstOf([countedFailures(seen), storedFailures(seen)]);
+    const retries = worstOf([await countedRetries(seen), storedRetries(seen)]);
+    const isOneIncident = errorKindOf(failures) === errorKindOf(retries);
+    findings.push(
+      unknownClass(seen, jobs.find(isPostponed)),
+      ...(isOneIncident ? [worstOf([failures, retries])] : [failures, retries]),
+      deferrals(seen),
+    );
+  }
+  return findings.filter((finding) => finding !== null);
+}
+
+/** Workers of 0.4.0 report no breakdown. If they had most of the failed attempts, the plain history is used instead. */
+function fullerPeriods(periods: readonly Period[], history: QueueMetrics | undefined): readonly Period[] {
+  const plain = (history?.points ?? []).flatMap(({ from, succeeded, failed, retried, deferred = 0 }) => {
+    const total = {
+      runs: succeeded + failed + retried + deferred,
+      runMs: 0,
+      succeeded,
+      failed,
+      retried,
+      deferred,
+    };
+    return total.runs === 0
+      ? []
+      : { ...byDimension(() => []), total, from: Number(from), to: Number(from) + MINUTE_MS };
+  });
+  const errorsIn = (all: readonly Period[]): number => {
+    const { failed, retried, deferred } = totalOf(periodsSince(all, Date.now() - HOUR_MS));
+    return failed + retried + deferred;
+  };
+  return errorsIn(plain) > 2 * errorsIn(periods) ? plain : periods;
+}
+
+const errorKindOf = (finding: HealthFinding | null): string => withoutNumbers(finding?.example?.error ?? '');
+const isPostponed = (job: JobSummary): boolean => isRetrying(job) && job.error?.name === NOT_REBUILT.name;
+
+function unknownClass(
+  { connection, queue, counts, errors }: Observed,
+  stored: JobSummary | undefined,
+): HealthFinding | null {
+  const reported = errors.find(
+    ({ error, at }) =>
+      counts.delayed !== 0 && error.startsWith(NOT_REBUILT.name) && Date.now() - at < ONGOING_MS,
+  );
+  const job = stored ?? reported;
+  if (!job) return null;
+  const message = `has jobs named ${truncateText(job.name ?? '(malformed)', 120)}, whose class its workers lack or cannot rebuild`;
+  return {
+    ...problem(`queue ${queue}`, message, DEPLOY),
+    ...aboutJobs(connection, 'unknown-class', queue, 'retrying'),
+  };
+}
