@@ -1,10 +1,11 @@
-// When a calm run is at rest, the lists, counts and results of the public API must match the ledger.
+// When a run is at rest, the lists, counts and results of the public API must match the ledger.
 import type { QueueClient } from '../../lib/index.js';
 import { isOpen } from './checks/jobs.js';
 import { clock } from './clock.js';
 import { broken, type Ledger } from './ledger.js';
 import { isTracked } from './plan.js';
 
+/** These hold only without faults. */
 export async function audit(ledger: Ledger, client: QueueClient) {
   for (const check of [auditRetention, auditBatches, auditSteps, auditSchedules]) await check(ledger, client);
 }
@@ -40,6 +41,20 @@ export async function auditRetention(ledger: Ledger, { queue, admin }: QueueClie
     // The retention of a cancelled job starts when it leaves its queue.
     if (leftMs < -10_000 && isKnown)
       ledger.report(broken`kept-too-long: The status of ${job} outlives its retention.`);
+  }
+}
+
+/** A start may end before its handler is called, so a history can have more starts than the ledger has runs. */
+export async function auditStarts(ledger: Ledger, { queue }: QueueClient) {
+  for (const job of ledger.jobs.filter(
+    ({ hasStatus, runs, state }) => hasStatus && runs.length > 0 && !isOpen(state),
+  )) {
+    const history = (await queue.job(job.id).details())?.startHistory;
+    if (history === undefined || history.mayHaveGaps) continue;
+    const count = history.starts.length + history.dropped;
+    const calls = job.runs.filter(({ step }) => !step).length;
+    if (count < calls)
+      ledger.report(broken`wrong-status: ${job} ran ${calls} times, but its history has ${count} starts.`);
   }
 }
 

@@ -1,7 +1,7 @@
 // One run: faults, recovery, the operator's repair, and retention.
 import { connectQueue } from '../../lib/index.js';
 import { Actions } from './actions.js';
-import { audit, auditRetention } from './audit.js';
+import { audit, auditRetention, auditStarts } from './audit.js';
 import { checkAll, isUnfinished } from './checks/index.js';
 import { isOpen } from './checks/jobs.js';
 import { namesOf, unreadSignals } from './checks/signals.js';
@@ -76,6 +76,7 @@ class Simulation {
     if (!ledger.isCalm) this.#actions.resumeAll();
     if (!(await this.#recover())) return;
     if (ledger.isCalm) await audit(ledger, this.#observer.client);
+    await auditStarts(ledger, this.#observer.client);
     await this.#repair();
     if (ledger.violations.length === 0) await this.#expire();
   }
