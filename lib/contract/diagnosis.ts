@@ -18,7 +18,13 @@ export type ProbeResult =
   | { readonly status: 'ok'; readonly ms: number }
   | { readonly status: 'skipped'; readonly reason: string }
   | { readonly status: 'timeout'; readonly mend?: string }
-  | { readonly status: 'rejecting' | 'locked'; readonly message: string; readonly mend: string };
+  | {
+      readonly status: 'rejecting' | 'locked';
+      readonly message: string;
+      readonly mend: string;
+      /** Set if the rejection may concern the probe alone. */
+      readonly only?: 'new-connections' | 'test-row' | undefined;
+    };
 
 /** What a connection keeps on a server. */
 export interface ServerUse {
@@ -33,8 +39,10 @@ export interface ServerReport {
   readonly read: ProbeResult;
   /** It may be absent after a failed read. It is `skipped` for an account that may only read. */
   readonly write?: ProbeResult;
-  /** A lock that holds up workers, although the read and the write have passed. */
-  readonly lock?: { readonly message: string; readonly mend: string } | undefined;
+  /** A lock that may hold up some work, although the read and the write have passed. */
+  readonly lock?:
+    | { readonly message: string; readonly mend: string; readonly isOnTable?: boolean }
+    | undefined;
   /** The search for such a lock failed. */
   readonly areLocksUnchecked?: boolean;
   readonly oldestTransaction?: { readonly seconds: number; readonly owner: string } | undefined;
@@ -54,7 +62,7 @@ export interface DiagnosingBackend extends QueueBackend {
   diagnose(queues: readonly string[]): Promise<readonly Finding[]>;
   /** Times a read and a write, within a few seconds. It leaves nothing behind, and the dashboard calls it often. */
   checkServer?(use: ServerUse): Promise<ServerReport>;
-  /** A simpler alternative to `checkServer()`. Returns a problem if the server can be read, but rejects pushes. */
+  /** A simpler alternative or an addition to `checkServer()`. Returns a problem if the server can be read, but rejects pushes. */
   checkWrites?(): Promise<readonly Finding[]>;
 }
 

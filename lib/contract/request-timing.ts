@@ -11,6 +11,12 @@ export function isSlow(result: ProbeResult): boolean {
   return result.status === 'ok' && result.ms >= SLOW_MS;
 }
 
+/** A rejection that may concern the probe alone is not a failure. */
+export function hasFailed(result: ProbeResult): boolean {
+  if (result.status === 'rejecting') return result.only === undefined;
+  return result.status === 'timeout' || result.status === 'locked';
+}
+
 /** Times a request, or throws its error. A slow one is repeated, because one delay does not make a slow server. */
 export async function timed(request: () => Promise<unknown>): Promise<ProbeResult> {
   try {

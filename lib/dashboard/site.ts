@@ -3,7 +3,6 @@ import {
   checkServers,
   findingsOf,
   type HealthFinding,
-  isFault,
   monitoredFleet,
   type Queue,
   QueueAdmin,
@@ -160,7 +159,8 @@ export class Site {
     if (!isComplete) return { findings: this.#found, isComplete };
     const previous = await findings;
     // The previous diagnosis must not call all well while the next one has found a problem already.
-    const isOutdated = this.#found.some(isFault) && !previous.some(isFault);
+    const isUrgent = ({ level, cause }: HealthFinding): boolean => level === 'problem' || cause === 'locked';
+    const isOutdated = this.#found.some(isUrgent) && !previous.some(isUrgent);
     return { findings: isOutdated ? this.#found : previous, isComplete: !isOutdated };
   }
 

@@ -91,7 +91,7 @@ export class QueueHealthIndicator {
     const servers = await checkServers(this.#connection(connection));
     const fault = servers.flatMap(({ findings }) => findings).find(isFault);
     if (fault) return down(key, { connection, ...detailsOfFault(fault) });
-    const writesChecked = servers.every(({ report }) => report?.write?.status !== 'skipped');
+    const writesChecked = servers.every(({ report }) => !report?.write || report.write.status === 'ok');
     return up(key, { connection, writesChecked });
   }
 
@@ -155,7 +155,13 @@ export class QueueHealthIndicator {
       return down(key, { connection, ...safeError(error) });
     }
     if (queues.length === 0) return up(key, { connection });
-    const fault = await faultBehindWorkers(checked, queues[0]);
+    let fault: HealthFinding | undefined;
+    try {
+      fault = await within(timeoutMs, faultBehindWorkers(checked, queues[0]));
+    } catch {
+      const message = `The jobs of ${queues.join(', ')} wait, and no monitored worker reports. The check of the server did not finish within ${timeoutMs} ms.`;
+      return down(key, { connection, queues, cause: 'unchecked', message });
+    }
     if (fault) return down(key, { connection, queues, ...detailsOfFault(fault) });
     return down(key, {
       connection,

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { checkedBacklogs } from '../../lib/api/findings/index.js';
 import { timed } from '../../lib/contract/request-timing.js';
 import { Dashboard } from '../../lib/dashboard/handler.js';
 import { dashboardSettings } from '../../lib/dashboard/options.js';
@@ -10,6 +11,8 @@ import { LabelledJob } from '../support/worker/worker-fixture.js';
 
 const OK = { status: 'ok', ms: 1 };
 const LOCKED = { status: 'locked', message: 'has a lock. It is held by pid 4711', mend: 'end it' };
+const FULL = { status: 'rejecting', only: 'new-connections', message: 'is full', mend: 'raise it' };
+const ROW_LOCK = { read: OK, write: OK, lock: LOCKED };
 const never = () => new Promise(() => undefined);
 const reporting = (report) => ({ diagnose: async () => [], checkServer: async () => report });
 
@@ -28,6 +31,8 @@ async function stage({ jobs = {}, state = {}, intercept = undefined, dashboard =
   const { admin, queue, connection } = new FeatureFixture(servers, { monitoring: true, intercept });
   const pages = new Dashboard([queue], dashboardSettings(dashboard), { warn() {} });
   return {
+    admin,
+    connection,
     health: new QueueHealthIndicator({ get: () => ({ get: () => connection }) }),
     overview: async () => (await after(3, pages.handle({ url: '', headers: {} }))).body,
     causes: async () =>
@@ -73,8 +78,63 @@ describe('in virtual time', () => {
       { jobs: { diagnose: never, checkWrites: async () => [{ level: 'problem', topic: 'server' }] } },
       ['rejecting', 'partly-checked'],
     ],
+    [
+      'a wrapper adds checkWrites()',
+      {
+        jobs: {
+          ...reporting({ read: OK, write: OK }),
+          checkWrites: async () => [{ level: 'problem', topic: 'server' }],
+        },
+      },
+      ['rejecting', 'partly-checked'],
+    ],
+    ['a row is locked', { jobs: reporting(ROW_LOCK) }, ['locked', 'partly-checked', 'no-worker']],
+    ['only the probe gets no connection', { jobs: reporting({ read: FULL }) }, ['rejecting', 'no-worker']],
   ])('the findings when %s', async (_, options, expected) => {
     expect(await (await stage(options)).causes()).toEqual(expected);
+  });
+
+  test.each([
+    ['up', 'a locked row', { jobs: reporting(ROW_LOCK) }],
+    ['up', 'a full server and a working pool', { jobs: reporting({ read: FULL }) }],
+    [
+      'down',
+      'a full server and no pool',
+      {
+        jobs: reporting({ read: FULL }),
+        intercept: (name, call) => (name === 'checkServer' || name.startsWith('state.') ? call() : never()),
+      },
+    ],
+  ])('serverCheck() is %s with %s', async (status, _, options) => {
+    const { health } = await stage(options);
+    expect(await after(5, health.serverCheck('q'))).toMatchObject({ q: { status } });
+  });
+
+  test('locked rows replace the advice about live workers, but not about missing ones', async () => {
+    const { connection } = await stage({ jobs: reporting(ROW_LOCK) });
+    const backlogs = ['slow-fetch', 'workers-busy', 'no-worker'].map((cause) => ({ cause, mend: 'own' }));
+    expect(await after(1, checkedBacklogs(connection, backlogs))).toMatchObject([
+      { mend: LOCKED.mend },
+      { mend: LOCKED.mend },
+      { mend: expect.stringContaining('own') },
+    ]);
+  });
+
+  test('liveWorkersCheck() does not wait for a slow probe', async () => {
+    const { health } = await stage({ jobs: reporting(never()) });
+    const result = Promise.race([health.liveWorkersCheck('q', { timeoutMs: 200 }), sleep(2_000)]);
+    expect(await after(3, result)).toMatchObject({ q: { status: 'down', cause: 'unchecked' } });
+  });
+
+  test('diagnose() reuses a probe for a few seconds', async () => {
+    const report = { read: OK, write: LOCKED };
+    const { admin } = await stage({ jobs: reporting(report) });
+    const mend = async () => (await after(1, admin.diagnose({ observeSeconds: 0.1 })))[0].mend;
+    await mend();
+    report.write = OK;
+    expect(await mend()).toBe(LOCKED.mend);
+    await passInSteps(5, 1_000);
+    expect(await mend()).not.toBe(LOCKED.mend);
   });
 
   test('the overview sends no more reads behind a lock, and recovers', async () => {

@@ -45,7 +45,8 @@ export const NOT_RUN: Record<string, string[]> = {
     'rowLockHolder',
     'tableLockHolder',
     'sampleJobs',
-    'tryRowLocks',
+    'unlockedJobs',
+    'jobVersions',
   ],
   'It lists or counts jobs for an operator, or for the getters of the BullMQ classes.': [
     'browseReady',

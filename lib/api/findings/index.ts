@@ -24,7 +24,7 @@ import type { HealthFinding, Scope } from './finding.js';
 import { checkInterruptions } from './interruptions.js';
 import { checkInterventions, isRepeat, withoutRepeats } from './interventions.js';
 import { blocksReads, type CheckedServer, checkServers, isFault, unchecked } from './server.js';
-import { blocksChecks, noteOfLeftOut, unreliableCauses } from './unreliable.js';
+import { blocksChecks, noteOfLeftOut, unreliableCauses, withLockHint } from './unreliable.js';
 import { checkStalled, checkWorkers } from './workers.js';
 
 export type { FindingAction, FindingActionName } from './finding.js';
@@ -75,11 +75,14 @@ export async function findingsOf(
   const ofServers = [...servers.flatMap(({ findings }) => findings), ...noteOfLeftOut(servers, unreliable)];
   found.push(...ofServers);
 
+  const hasLock = servers.some(({ topic, report }) => topic !== 'outbox database' && report?.lock);
   const errors = new Map<string, unknown>();
   const run = async ([name, check]: [string, Check]): Promise<HealthFinding[]> => {
     try {
       const results = await within(CHECK_TIMEOUT_MS + scope.observeSeconds * 1_000, check(scope));
-      const reliable = results.filter(({ cause }) => !unreliable.has(cause));
+      const reliable = results
+        .filter(({ cause }) => !unreliable.has(cause))
+        .map((finding) => (hasLock ? withLockHint(finding) : finding));
       found.push(...reliable.filter((finding) => !isRepeat(finding, found)));
       return reliable;
     } catch (error) {

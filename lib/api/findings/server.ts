@@ -9,7 +9,7 @@ import {
   type ServerReport,
   type ServerUse,
 } from '../../contract/index.js';
-import { isSlow, timed } from '../../contract/request-timing.js';
+import { hasFailed, isSlow, timed } from '../../contract/request-timing.js';
 import { outboxOf } from '../../features/outbox/index.js';
 import { DeadlineExceeded, within } from '../../internal/deadline.js';
 import { formatAge, formatMs } from '../../internal/format.js';
@@ -30,7 +30,7 @@ export interface CheckedServer {
 }
 
 interface Report extends ServerReport {
-  /** From a backend that has only `checkWrites()`. */
+  /** From a backend that has `checkWrites()`. */
   readonly rejections?: readonly Finding[] | undefined;
 }
 
@@ -45,8 +45,8 @@ export function checkServers(connection: QueueConnection, queue?: string): Promi
 }
 
 /** Whether a server's finding means that workers cannot fetch jobs, ack them or report. */
-export function isFault({ level, cause }: HealthFinding): boolean {
-  return level === 'problem' || cause === 'locked';
+export function isFault({ level }: HealthFinding): boolean {
+  return level === 'problem';
 }
 
 /** Whether more reads would only wait. On Redis, paused writes also hold up the scripts that read. */
@@ -86,12 +86,19 @@ async function probe(
   readOnce = (): Promise<unknown> => (use.queue ? backend.count(use.queue) : ping(backend)),
 ): Promise<Report> {
   const diagnosing = canDiagnose(backend) ? backend : undefined;
-  if (diagnosing?.checkServer) return diagnosing.checkServer(use);
-  const read = await timed(readOnce);
-  if (read.status !== 'ok') return { read };
+  const report: ServerReport = (await diagnosing?.checkServer?.(use)) ?? { read: await timed(readOnce) };
+  const { read, write } = report;
+  if (read.status === 'rejecting' && read.only === 'new-connections') {
+    const pooled = await timed(readOnce).catch(() => null);
+    return pooled?.status === 'ok' ? { read: pooled, write: read } : { read: { ...read, only: undefined } };
+  }
+  if (hasFailed(read) || (write && hasFailed(write))) return report;
   const rejections = await diagnosing?.checkWrites?.();
-  if (rejections || !backend.capabilities.durable) return { read, rejections };
-  return { read, write: { status: 'skipped', reason: `the ${backend.driver} backend has no such check` } };
+  if (write || rejections || !backend.capabilities.durable) return { ...report, rejections };
+  return {
+    ...report,
+    write: { status: 'skipped', reason: `the ${backend.driver} backend has no such check` },
+  };
 }
 
 async function check(topic: CheckedServer['topic'], probing: Promise<Report>): Promise<CheckedServer> {
@@ -114,7 +121,7 @@ function findingsIn(topic: string, report: Report): HealthFinding[] {
   ];
   if (report.areLocksUnchecked)
     findings.push({
-      ...ok('row locks', `and transactions on the ${topic} could not be read`),
+      ...ok('row locks', `on the ${topic} could not be read`),
       cause: 'partly-checked',
     });
   if (lock) findings.push({ ...warning(topic, lock.message, lock.mend), cause: 'locked' });
@@ -164,7 +171,9 @@ function failureOf(topic: string, requests: string, result: ProbeResult | undefi
       ];
     case 'rejecting':
     case 'locked':
-      return [{ ...problem(topic, result.message, result.mend), cause: result.status }];
+      return [
+        { ...(result.only ? warning : problem)(topic, result.message, result.mend), cause: result.status },
+      ];
     default:
       return [];
   }

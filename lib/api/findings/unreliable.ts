@@ -11,18 +11,28 @@ const NEED_FAST_SERVER = {
   slower: 'run times',
   'lease-lost': 'lost leases',
 };
-const NEED_WORKING_SERVER = {
+const NEED_UNLOCKED_ROWS = {
   ...NEED_FAST_SERVER,
   hung: 'hung jobs',
   'outside-handler': 'hung jobs',
+  'slow-fetch': 'slow fetches',
+};
+const NEED_WORKING_SERVER = {
+  ...NEED_UNLOCKED_ROWS,
   stalled: 'stalled jobs',
   'silent-worker': 'silent workers',
-  'slow-fetch': 'slow fetches',
   limit: 'limits',
   'schedule-overdue': 'late schedules',
   'schedule-blocked': 'late schedules',
   'batch-overdue': 'late batches',
 };
+
+/** A lock on some rows must not hide these, although it can be their cause. */
+const DEAD_WORKERS = ['no-worker', 'silent-worker', 'stalled'];
+
+/** For this long, a loop of `explain()` calls or health checks shares one probe. */
+const REUSE_MS = 5_000;
+const recent = new WeakMap<QueueConnection, { findings: HealthFinding[]; until: number }>();
 
 type Unreliable = ReadonlyMap<string, string>;
 
@@ -33,11 +43,20 @@ export function unreliableCauses(connection: QueueConnection, servers: readonly 
 function unreliableWith({ backend }: QueueConnection, server: CheckedServer): Record<string, string> {
   const { topic, report, findings } = server;
   const isFaulty = findings.some(isFault);
-  if (topic === 'outbox database') return isFaulty ? { outbox: 'the outbox' } : {};
+  if (topic === 'outbox database') return isFaulty || report?.lock ? { outbox: 'the outbox' } : {};
+  if (!isFaulty && report?.lock) return NEED_UNLOCKED_ROWS;
   if (!isFaulty) return findings.some(({ cause }) => cause === 'slow-server') ? NEED_FAST_SERVER : {};
   // An unreachable store has no outdated reports to mislead us, and exact counts show that no worker holds a job.
   const countsSuffice = topic === 'state store' && report === null && backend.capabilities.exactCounts;
   return countsSuffice ? NEED_WORKING_SERVER : { 'no-worker': 'missing workers', ...NEED_WORKING_SERVER };
+}
+
+export function withLockHint<Found extends HealthFinding>(finding: Found): Found {
+  if (!DEAD_WORKERS.includes(finding.cause)) return finding;
+  return {
+    ...finding,
+    mend: `first check the lock in the database, which can have the same effect. Otherwise, ${finding.mend}`,
+  };
 }
 
 /** Whether the checks of queues and workers would only wait for a server. */
@@ -59,10 +78,16 @@ export async function faultBehindWorkers(
   connection: QueueConnection,
   queue?: string,
 ): Promise<HealthFinding | undefined> {
+  return (await recentFindings(connection, queue)).find(isFault);
+}
+
+async function recentFindings(connection: QueueConnection, queue?: string): Promise<HealthFinding[]> {
+  const last = recent.get(connection);
+  if (last && performance.now() < last.until) return last.findings;
   const servers = await checkServers(connection, queue);
-  return servers
-    .flatMap(({ topic, findings }) => (topic === 'outbox database' ? [] : findings))
-    .find(isFault);
+  const findings = servers.flatMap((server) => (server.topic === 'outbox database' ? [] : server.findings));
+  recent.set(connection, { findings, until: performance.now() + REUSE_MS });
+  return findings;
 }
 
 /** It leaves out the sentences that describe other connections, which not every reader may see. */
@@ -92,9 +117,12 @@ export async function checkedBacklogs(
   backlogs: QueueFinding[],
 ): Promise<QueueFinding[]> {
   const blamesWorkers = ({ cause }: QueueFinding): boolean => cause !== 'paused' && cause !== 'limit';
-  const fault = backlogs.some(blamesWorkers) && (await faultBehindWorkers(connection, backlogs[0]?.queue));
+  if (!backlogs.some(blamesWorkers)) return backlogs;
+  const findings = await recentFindings(connection, backlogs[0]?.queue);
+  const fault = findings.find(isFault) ?? findings.find(({ cause }) => cause === 'locked');
   if (!fault) return backlogs;
   return backlogs.map((backlog) => {
+    if (!isFault(fault) && !(backlog.cause in NEED_UNLOCKED_ROWS)) return withLockHint(backlog);
     const { action: _, ...finding } = backlog;
     const message = `has ready jobs that wait. ${describeFault(fault)}`;
     return blamesWorkers(backlog) ? { ...finding, message, mend: fault.mend } : backlog;

@@ -102,19 +102,9 @@ export const JOB_FILTER = {
   showArgs: v.optional(BOOLEAN),
 } satisfies EntriesOf<JobFilter>;
 
-export function hasTerms({
-  name,
-  group,
-  worker,
-  appVersion,
-  metadata,
-  error,
-  signature,
-  text,
-}: JobFilter): boolean {
-  return [name, group, worker, appVersion, metadata, error, signature, text].some(
-    (term) => term !== undefined,
-  );
+export function hasTerms(filter: JobFilter): boolean {
+  const keys = Object.keys(JOB_FILTER) as (keyof JobFilter)[];
+  return keys.some((key) => key !== 'showArgs' && filter[key] !== undefined);
 }
 
 /** Says what a filter by worker or version cannot find. */

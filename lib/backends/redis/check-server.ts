@@ -3,11 +3,10 @@ import type { DiagnosingBackend, Finding, ProbeResult, ServerReport } from '../.
 import { PROBE_TIMEOUT_MS, timed } from '../../contract/request-timing.js';
 import { DeadlineExceeded } from '../../internal/deadline.js';
 import { RedisConnection } from './connection.js';
-import { queueKey, registryKey } from './keyspace.js';
+import { ANY_QUEUE, queueKey, registryKey } from './keyspace.js';
 import type { RedisSettings } from './redis.options.js';
 import { isReply, isTimeout, NoResponse, replyCodeOf, translated } from './server-errors.js';
 
-const ABSENT = 'kinetis-doctor';
 /** A cluster is checked on the nodes of this many queues. */
 const MAX_QUEUES = 50;
 
@@ -63,7 +62,7 @@ async function probeWrite(
   queues: readonly string[] = [],
 ): Promise<ProbeResult> {
   const places = [`${registryKey(prefix)}:`, ...queues.map((queue) => queueKey(prefix, queue, ''))];
-  const write = (place: string) => connection.send('zadd', [place + ABSENT, 'XX', '0', ABSENT]);
+  const write = (place: string) => connection.send('zadd', [place + ANY_QUEUE, 'XX', '0', ANY_QUEUE]);
   const result = await timed(() => Promise.all(places.map(write))).catch((error: unknown) =>
     resultOf(error, 'writes'),
   );
@@ -77,7 +76,12 @@ function resultOf(thrown: unknown, requests: string): ProbeResult {
   if (!isReply(error)) throw thrown;
   if (error.message.includes('max number of clients')) {
     const message = 'rejects new connections, because it has too many clients';
-    return { status: 'rejecting', message, mend: 'close idle clients, or raise `maxclients`' };
+    return {
+      status: 'rejecting',
+      only: 'new-connections',
+      message,
+      mend: 'close idle clients, or raise `maxclients`',
+    };
   }
   const code = replyCodeOf(error) ?? 'an error';
   if (code === 'NOPERM') return { status: 'skipped', reason: 'this account lacks the permission (NOPERM)' };

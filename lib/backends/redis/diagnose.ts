@@ -1,12 +1,9 @@
 import { certificateFindings, clockFinding, ok, problem, warning } from '../../contract/findings.js';
 import type { Finding } from '../../contract/index.js';
 import type { RedisConnection } from './connection.js';
-import { type Keyspace, notificationChannel, registryKey } from './keyspace.js';
+import { ANY_QUEUE, type Keyspace, notificationChannel, registryKey } from './keyspace.js';
 import type { RedisSettings } from './redis.options.js';
 import { isReply, replyCodeOf } from './server-errors.js';
-
-/** This queue need not exist. Its name only gives the check a key under the prefix. */
-const ANY_QUEUE = 'kinetis-doctor';
 
 /** An account without any of these is a viewer's. */
 const WRITES = ['SET', 'DEL', 'LPUSH', 'RPUSH', 'ZADD', 'HSET'];

@@ -23,6 +23,9 @@ export function queueKey(prefix: string, queue: string, key: QueueKey | ''): str
   return `${prefix}:{${queue}}:${key}`;
 }
 
+/** This queue need not exist. Its name only gives a check a key under the prefix. */
+export const ANY_QUEUE = 'kinetis-doctor';
+
 /** The set of all queues that were ever pushed to. */
 export function registryKey(prefix: string): string {
   return `${prefix}:queues`;

@@ -63,7 +63,7 @@ export async function diagnoseSql(
     ...(present < GROUPS_SCHEMA_VERSION ? [] : await checkGroupGrants(client, dialect, needed)),
   ];
   const grants = await checkAllGrants().catch(uncheckedGrants);
-  return [ok('schema', message), ...grants, ...tls, ...(await checkServer(client))];
+  return [ok('schema', message), ...grants, ...tls, ...(await checkSettingsAndClock(client))];
 }
 
 /** A read-only server or a missing table says nothing about permissions. */
@@ -119,7 +119,7 @@ async function succeeds(probe: Promise<unknown>, ...expected: SqlFailure[]): Pro
   }
 }
 
-async function checkServer(client: SqlClient): Promise<readonly Finding[]> {
+async function checkSettingsAndClock(client: SqlClient): Promise<readonly Finding[]> {
   const settings = await client.session(async (session, dialect) => [
     (await dialect.checkSettings?.(session)) ?? [],
     DURABILITY[dialect.name]((await first(session, dialect.sql.durability)) ?? {}),

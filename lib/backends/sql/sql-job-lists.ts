@@ -41,7 +41,7 @@ export class SqlJobLists implements MergeableLists {
     const values = { queue, state: JOB_STATES.indexOf(state), ...valuesOf(query) };
     const rows = await this.#read('browse()', state === 'ready' ? 'newestReady' : 'newestWaiting', values);
     const jobs = rows.map((row) => {
-      // `complete()` replaces the time with a negative mark.
+      // The statement `preventCompletion` replaces the time with a negative mark.
       const storedAt = Number(row['stored_at']);
       return { ...placed(row, foundJobOf), at: storedAt > 0 ? storedAt : undefined };
     });

@@ -87,8 +87,8 @@ export const doctorCommand = command({
       await add('outbox', checkOutbox({ connection, waitedSeconds, observeSeconds }));
     } else {
       if (!blocksChecks(servers)) {
-        // The setup would have looked for a state store that is not configured.
-        if (skipped)
+        // The setup would have looked for a state store that is not configured. Its table may be the locked one.
+        if (skipped && !servers.some(({ report }) => report?.lock?.isOnTable))
           await add(
             'state store',
             connections.tryStateStore(queue).then(() => []),
@@ -138,10 +138,11 @@ function probeFindings(servers: readonly CheckedServer[], { failed, findings }: 
 /** The checks of the setup would wait for the same lock, or the same silent server, as the probe. */
 function skippedSetup(servers: readonly CheckedServer[]): Setup | null {
   const reports = servers.flatMap(({ topic, report }) => (topic !== 'outbox database' && report) || []);
-  if (!blocksChecks(servers) && !reports.some(({ write }) => write?.status === 'locked')) return null;
+  const isTableLocked = reports.some(({ write, lock }) => write?.status === 'locked' || lock?.isOnTable);
+  if (!blocksChecks(servers) && !isTableLocked) return null;
   return {
     findings: [ok('settings', 'and permissions were not checked, because that would wait for the server')],
-    exitCode: reports.some(({ read }) => read.status === 'timeout') ? 69 : 1,
+    exitCode: reports.some(({ read }) => read.status === 'timeout') ? 69 : 0,
     failed: [],
   };
 }

@@ -1,5 +1,7 @@
 import Database from 'better-sqlite3';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { resultOfFailure } from '../../../lib/backends/sql/check-server/failures.js';
+import { StatementFailed } from '../../../lib/backends/sql/server-errors.js';
 import { QueueAdmin } from '../../../lib/index.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
 import { findingsOf } from '../../cli/support/findings.js';
@@ -72,7 +74,9 @@ describeOnEachServer('the check of the server', (driver) => {
       'alter table kinetis_queue_jobs add constraint no_jobs check (attempts < 0)',
       'alter table kinetis_queue_state_records add check (updated_at < 0)',
     );
-    expect(await concernsOf(backend)).toMatchObject([{ cause: 'rejecting' }]);
+    expect(await concernsOf(backend)).toMatchObject([
+      { cause: 'rejecting', level: 'warning', message: expect.stringContaining('no_jobs') },
+    ]);
     await hold(driver, connection, 'drop table kinetis_queue_failed_jobs');
     expect((await backend.checkServer(USE)).read).toMatchObject({
       status: 'rejecting',
@@ -93,19 +97,15 @@ describeOnEachServer('the check of the server', (driver) => {
     expect([code, about('server'), about('grants')]).toMatchObject([1, [{ cause: 'locked' }], []]);
   });
 
-  it.each(['jobs', 'failed_jobs', 'state_records'])(
-    'reports a lock that lets %s be read',
-    RELEASE,
-    async (table) => {
-      const connection = await newQueueDatabase(driver);
-      const backend = await openBackend({ connection });
-      await backend.store([newJob()]);
-      await hold(driver, connection, ...lock(table, 'read'));
-      expect(await concernsOf(backend)).toMatchObject([
-        { cause: 'locked', message: expect.stringContaining(table) },
-      ]);
-    },
-  );
+  it.each(['jobs', 'failed_jobs'])('reports a lock that lets %s be read', RELEASE, async (table) => {
+    const connection = await newQueueDatabase(driver);
+    const backend = await openBackend({ connection });
+    await backend.store([newJob()]);
+    await hold(driver, connection, ...lock(table, 'read'));
+    expect(await concernsOf(backend)).toMatchObject([
+      { cause: 'locked', message: expect.stringContaining(table) },
+    ]);
+  });
 
   it('reports locked jobs, but not an open transaction that has only added a row', RELEASE, async () => {
     const connection = await newQueueDatabase(driver);
@@ -127,8 +127,74 @@ describeOnEachServer('the check of the server', (driver) => {
     const [{ id }] = await em.execute(driver.ownId);
     await em.execute("update kinetis_queue_jobs set priority = 1 where body <> 's3cret'");
     const concerns = await concernsOf(backend);
-    expect(concerns).toMatchObject([{ cause: 'locked', message: naming(id) }]);
+    expect(concerns).toMatchObject([{ cause: 'locked', message: naming(id) }, { cause: 'no-worker' }]);
     expect(JSON.stringify(concerns)).not.toContain('s3cret');
+  });
+
+  it.each([
+    ['state_records', 'write'],
+    ['groups', 'read'],
+  ])('checks the queues behind a lock on the unused table %s', RELEASE, async (table, mode) => {
+    const connection = await newQueueDatabase(driver);
+    const backend = await openBackend({ connection });
+    await backend.store([newJob()]);
+    await hold(driver, connection, ...lock(table, mode));
+    const [concerns, { about }] = await Promise.all([concernsOf(backend), doctor(driver, connection)]);
+    const locked = { cause: 'locked', level: 'warning', message: expect.stringContaining(table) };
+    expect(concerns).toMatchObject([locked, { cause: 'no-worker' }]);
+    expect(about('server').at(-1)).toMatchObject({ cause: 'locked' });
+  });
+
+  it('starts no check that would wait to read the overrides', RELEASE, async () => {
+    const connection = await newQueueDatabase(driver);
+    const backend = await openBackend({ connection });
+    await hold(driver, connection, ...lock('groups', 'write'));
+    expect(await concernsOf(backend)).toMatchObject([{ cause: 'locked', level: 'problem' }]);
+  });
+
+  it("reports neither brief locks nor a running job's own row", RELEASE, async () => {
+    const connection = await newQueueDatabase(driver);
+    const backend = await openBackend({ connection });
+    await backend.store([newJob(), newJob()]);
+    const change = (seq, values = 'serial = serial + 1') =>
+      `update kinetis_queue_jobs set ${values} where seq = ${seq}`;
+    const work = (seconds) => `select ${isPostgresql ? 'pg_sleep' : 'sleep'}(${seconds})`;
+    await hold(driver, connection, change(1, "state = 2, token = 'a'"), change(2, 'due_at = 0'));
+    const pid = await hold(driver, connection, 'begin', change(1));
+    const brief = [change(2), work(0.5), 'commit', 'begin'];
+    let isDone = false;
+    const changing = hold(
+      driver,
+      connection,
+      'begin',
+      work(5),
+      ...Array.from({ length: 6 }, () => brief).flat(),
+    ).finally(() => (isDone = true));
+    const locks = new Set();
+    await expect
+      .poll(async () => (locks.add((await backend.checkServer(USE)).lock), isDone), { timeout: 25_000 })
+      .toBe(true);
+    await changing;
+    expect([...locks]).toEqual([undefined]);
+
+    const orm = await openServerOrm(driver, connection.database);
+    orm.em
+      .getConnection()
+      .execute(change(1, 'due_at = 1'))
+      .catch(() => undefined);
+    onTestFinished(() =>
+      administer(driver, isPostgresql ? `select pg_terminate_backend(${pid})` : `kill ${pid}`),
+    );
+    await expect
+      .poll(async () => (await backend.checkServer(USE)).lock?.mend, { timeout: 15_000 })
+      .toContain('complete()');
+  });
+
+  it.runIf(!isPostgresql)('shows a monitor the oldest transaction', RELEASE, async () => {
+    const { backendOf, connectionOf } = await granted(driver);
+    await administer(driver, `grant process on *.* to ${connectionOf('monitor').user}`);
+    const monitor = await backendOf('monitor');
+    expect(await monitor.checkServer({ ...USE, holdsState: false })).toHaveProperty('oldestTransaction');
   });
 
   it('names the holder of a record for which another connection waits', RELEASE, async () => {
@@ -170,7 +236,10 @@ describeOnEachServer('the check of the server', (driver) => {
         : `alter user ${user} with max_user_connections 1`,
     );
     if (!isPostgresql) await hold(driver, connectionOf('worker')).catch(() => undefined);
-    expect((await worker.checkServer(jobs)).read.status).toBe('rejecting');
+    expect((await worker.checkServer(jobs)).read).toMatchObject({
+      status: 'rejecting',
+      only: 'new-connections',
+    });
 
     await hold(driver, { driver: driver.name, ...driver.address, database }, ...lock('jobs', 'write'));
     expect(await concernsOf(await backendOf('reader'))).toMatchObject([{ cause: 'locked' }]);
@@ -195,6 +264,21 @@ describe.runIf(isTested('postgres'))('on PostgreSQL', () => {
     expect(await concernsOf(backend)).toEqual([]);
     await backend.store([newJob()]);
     expect(await concernsOf(backend)).toMatchObject([{ cause: 'rejecting' }]);
+  });
+
+  it('only warns of row-level security and of a limit that the pool has reached', RELEASE, async () => {
+    const { connectionOf } = await granted(driver);
+    const connection = connectionOf('worker');
+    const backend = await openBackend({ connection, poolSize: 1 });
+    const warned = (code) => [{ level: 'warning', message: expect.stringContaining(code) }];
+    await administer(driver, 'alter table kinetis_queue_jobs enable row level security', connection.database);
+    expect(await concernsOf(backend)).toMatchObject(warned('42501'));
+    await administer(driver, `alter role ${connection.user} connection limit 1`);
+    expect(await concernsOf(backend)).toMatchObject(warned('53300'));
+    expect((await concernsOf(await openBackend({ connection })))[0]).toMatchObject({
+      level: 'problem',
+      cause: 'rejecting',
+    });
   });
 
   it('names the reader for which a migration waits, through PgBouncer', RELEASE, async () => {
@@ -241,6 +325,12 @@ it.runIf(isTested('mariadb'))(
     expect(await concernsOf(await backendOf('reader'))).toEqual([]);
   },
 );
+
+it("an error of JavaScript is not the server's rejection", () => {
+  expect(() => resultOfFailure(new StatementFailed('invalid', new TypeError('bug')), 'reads')).toThrow(
+    TypeError,
+  );
+});
 
 it.runIf(isTested('sqlite'))('a SQLite file is found locked or read-only', async () => {
   const file = await temporaryFile();

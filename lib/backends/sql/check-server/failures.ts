@@ -2,7 +2,7 @@
 import type { ProbeResult } from '../../../contract/index.js';
 import { isReadOnly } from '../dialects/driver-errors.js';
 import { AcquireFailed } from '../executor/sql-executor.js';
-import { StatementFailed } from '../server-errors.js';
+import { failedAs, StatementFailed } from '../server-errors.js';
 
 /** The codes of PostgreSQL and the error numbers of MySQL. */
 const TOO_MANY_CONNECTIONS: readonly unknown[] = ['53300', 1040, 1203, 1226];
@@ -18,15 +18,21 @@ export const MAKE_WRITABLE =
   'check for a failover, a full disk or a read-only setting, and that this is the primary';
 
 /** Throws the error again if the server was not reached. `requests` is such as "writes to kinetis_queue_jobs". */
-export function resultOfFailure(error: unknown, requests: string): ProbeResult {
+export function resultOfFailure(error: unknown, requests: string, only?: 'test-row'): ProbeResult {
   if (error instanceof AcquireFailed) return resultOfLogin(error);
   if (!(error instanceof StatementFailed)) throw error;
   const { kind, cause } = error;
   if (hasCode(cause, TIMEOUTS)) return { status: 'timeout' };
   if (kind === 'unknown' || kind === 'unreachable') throw error;
-  const { code, message: text } = Object(cause);
+  const { errno, code = errno, message: text } = Object(cause);
+  if (code === undefined) throw cause;
   const reason = String(text).replace(DRIVER_PREFIX, '').replaceAll(QUOTED, '…').slice(0, MAX_REASON_LENGTH);
   const message = `rejects ${requests} (${code}: ${reason.trim()})`;
+  if (only) {
+    const mend =
+      'check whether that rule also rejects real rows. If not, let it accept "kinetis-probe", as docs/operations/server-checks.md describes';
+    return { status: 'rejecting', only, message, mend };
+  }
   const rejecting = (mend: string, prefix = ''): ProbeResult => ({
     status: 'rejecting',
     message: prefix + message,
@@ -44,6 +50,12 @@ export function resultOfFailure(error: unknown, requests: string): ProbeResult {
   return rejecting("look for that error in the server's log");
 }
 
+/** Whether a constraint, a trigger or PostgreSQL's row-level security has rejected the values of a row. */
+export function rejectsRow(error: unknown): boolean {
+  const isPolicy = failedAs(error, 'forbidden') && Object(error.cause).routine === 'ExecWithCheckOptions';
+  return isPolicy || failedAs(error, 'invalid');
+}
+
 function resultOfLogin(error: AcquireFailed): ProbeResult {
   if (error.reason === 'timeout') return { status: 'timeout' };
   if (error.reason === 'held')
@@ -55,6 +67,7 @@ function resultOfLogin(error: AcquireFailed): ProbeResult {
   if (!isFull) throw error;
   return {
     status: 'rejecting',
+    only: 'new-connections',
     message: `rejects new connections, because it or this account has too many (${Object(error.cause).code})`,
     mend: 'close idle connections, lower `poolSize`, or raise the limit',
   };

@@ -1,6 +1,6 @@
 // Tries what a push, a fetch and an ack do with each table, and rolls it back.
 import type { ProbeResult, ServerReport, ServerUse } from '../../../contract/index.js';
-import { isSlow } from '../../../contract/request-timing.js';
+import { hasFailed, isSlow } from '../../../contract/request-timing.js';
 import { isReadOnly } from '../dialects/driver-errors.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
@@ -17,8 +17,8 @@ import {
 import { failedAs } from '../server-errors.js';
 import { failureOf, type SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
-import { MAKE_WRITABLE, resultOfFailure } from './failures.js';
-import type { Inspector, OnSession } from './inspector.js';
+import { MAKE_WRITABLE, rejectsRow, resultOfFailure } from './failures.js';
+import type { Inspector, Lock, OnSession } from './inspector.js';
 import { MysqlInspector } from './mysql.js';
 import { PostgresqlInspector } from './postgresql.js';
 import { SqliteInspector } from './sqlite.js';
@@ -86,6 +86,7 @@ class ServerCheck {
   readonly #required: Table[] = [];
   /** A table leaves this set when it turns out to be unused. */
   readonly #tables: Set<Table>;
+  #lockOnOtherTable: Lock | undefined;
 
   constructor(
     private readonly inspector: Inspector,
@@ -101,14 +102,18 @@ class ServerCheck {
   async run(): Promise<ServerReport> {
     const { inspector } = this;
     const read = await this.#tryAll([...this.#tables].map((table) => ['select', table]));
-    if (hasFailed(read)) return { read };
+    if (read.status === 'rejecting' || hasFailed(read)) return { read };
     const write = await this.#tryWrites();
+    // An error of a catalog says nothing about pushes.
+    const transactions = await inspector
+      .transactions?.()
+      .catch(() => ({ note: 'Its transactions could not be read' }));
+    const report: ServerReport = { read, write, lock: this.#lockOnOtherTable, ...transactions };
     try {
-      const lock = hasFailed(write) ? undefined : await inspector.findLock?.([...this.#tables]);
-      return { read, write, lock, ...(await inspector.transactions?.()) };
+      if (hasFailed(write) || report.lock) return report;
+      return { ...report, ...(await inspector.findLock?.([...this.#tables])) };
     } catch {
-      // An error of a catalog says nothing about pushes.
-      return { read, write, areLocksUnchecked: true };
+      return { ...report, areLocksUnchecked: true };
     }
   }
 
@@ -124,21 +129,45 @@ class ServerCheck {
   async #tryAll(permissions: readonly Permission[]): Promise<ProbeResult> {
     const denied = new Map<Permission, unknown>();
     let ms = 0;
+    let rejectedRow: ProbeResult | undefined;
     for (const permission of permissions) {
       const [, table] = permission;
+      if (!this.#tables.has(table)) continue;
       try {
         const result = await this.inspector.attempt(this.#statementFor(permission));
         if (result.status !== 'ok' || isSlow(result)) return result;
         ms = Math.max(ms, result.ms);
       } catch (error) {
-        const isUnused = !this.#required.includes(table) && failedAs(error, 'schema', 'forbidden');
-        if (isUnused) this.#tables.delete(table);
+        if (await this.#canDoWithout(permission, error)) this.#tables.delete(table);
+        else if (addsRow(permission) && rejectsRow(error))
+          rejectedRow ??= resultOfFailure(
+            error,
+            `a test row in ${this.dialect.tables.prefix}${table}`,
+            'test-row',
+          );
         else if (failedAs(error, 'forbidden')) denied.set(permission, error);
         else return this.#explain(permission, error);
       }
     }
-    if (denied.size === 0) return { status: 'ok', ms };
-    const isWorker = this.use.works || (permissions.includes(FAIL) && !denied.has(FAIL));
+    return denied.size > 0 ? this.#explainDenied(denied, permissions) : (rejectedRow ?? { status: 'ok', ms });
+  }
+
+  /** Whether the check can continue without the table. A lock on it is then kept for a warning. */
+  async #canDoWithout(permission: Permission, error: unknown): Promise<boolean> {
+    const [action, table] = permission;
+    if (this.#required.includes(table)) return false;
+    if (!failedAs(error, 'locked')) return failedAs(error, 'schema', 'forbidden', 'invalid');
+    // Any queue may have an override, so its checks read the schema's version and the tables of groups.
+    if (action === 'select' && table !== 'state_records') return false;
+    this.#lockOnOtherTable ??= { ...(await this.#lockOn(permission)), isOnTable: true };
+    return true;
+  }
+
+  async #explainDenied(
+    denied: ReadonlyMap<Permission, unknown>,
+    tried: readonly Permission[],
+  ): Promise<ProbeResult> {
+    const isWorker = this.use.works || (tried.includes(FAIL) && !denied.has(FAIL));
     for (const [permission, error] of denied)
       if (isWorker || (permission === PUSH && this.use.pushes)) return this.#explain(permission, error);
     const missing = listPermissions([...denied.keys()], this.dialect.tables.prefix);
@@ -148,28 +177,37 @@ class ServerCheck {
   #statementFor(permission: Permission): string {
     const [action, table] = permission;
     if (action === 'select') return `select 1 from ${tableName(this.dialect, table)} where 1 = 0`;
-    // Only a real row meets a trigger, a constraint or a full disk.
-    const addsRow = action === 'insert' && (table === 'jobs' || table === 'state_records');
-    return addsRow ? insertOfOneRow(this.dialect, table) : statementFor(this.dialect, permission);
+    return addsRow(permission)
+      ? insertOfOneRow(this.dialect, permission[1])
+      : statementFor(this.dialect, permission);
   }
 
-  async #explain([action, table]: Permission, error: unknown): Promise<ProbeResult> {
-    const requests = `${action === 'select' ? 'reads of' : 'writes to'} ${this.dialect.tables.prefix}${table}`;
-    if (failedAs(error, 'locked')) {
-      const { message, mend } = await this.inspector.holderOf(table).catch(() => ({
-        message: 'Its holder could not be read',
-        mend: 'look for a migration, a backup or an open transaction',
-      }));
-      return { status: 'locked', message: `has a lock that blocks ${requests}. ${message}`, mend };
-    }
+  #requestsOf([action, table]: Permission): string {
+    return `${action === 'select' ? 'reads of' : 'writes to'} ${this.dialect.tables.prefix}${table}`;
+  }
+
+  async #lockOn(permission: Permission): Promise<Lock> {
+    const [, table] = permission;
+    const { message, mend } = await this.inspector.holderOf(table).catch(() => ({
+      message: 'Its holder could not be read',
+      mend: 'look for a migration, a backup or an open transaction',
+    }));
+    return { message: `has a lock that blocks ${this.#requestsOf(permission)}. ${message}`, mend };
+  }
+
+  async #explain(permission: Permission, error: unknown): Promise<ProbeResult> {
+    if (failedAs(error, 'locked')) return { status: 'locked', ...(await this.#lockOn(permission)) };
+    const [, table] = permission;
     const mustWrite = this.use.pushes || this.use.works;
     const mayBeViewer = !mustWrite && failedAs(error, 'refused') && isReadOnly(error.cause);
     if (mayBeViewer && (await this.inspector.isViewer?.(table)))
       return { status: 'skipped', reason: 'it is read-only for this account' };
-    return resultOfFailure(error, requests);
+    return resultOfFailure(error, this.#requestsOf(permission));
   }
 }
 
-function hasFailed({ status }: ProbeResult): boolean {
-  return status !== 'ok' && status !== 'skipped';
+/** Only a real row meets a trigger, a constraint or a full disk. */
+function addsRow(permission: Permission): permission is readonly ['insert', 'jobs' | 'state_records'] {
+  const [action, table] = permission;
+  return action === 'insert' && (table === 'jobs' || table === 'state_records');
 }

@@ -11,7 +11,12 @@ export const STATEMENT_MS = 2_500;
 /** A younger transaction may hold row locks without being reported. */
 export const HELD_SECONDS = 5;
 
+export const MAY_BE_HANDLER =
+  "a handler that has called complete() locks its job's row until it commits, so check whose transaction this is";
+
 export type Lock = NonNullable<ServerReport['lock']>;
+/** It replaces `write` if no write can commit. */
+export type FoundLock = Pick<ServerReport, 'lock' | 'write'>;
 
 /** Runs work on the probe's connection. Rejects like `SqlClient.session()`. */
 export type OnSession = <T>(work: (session: SqlSession) => Promise<T>) => Promise<T>;
@@ -23,7 +28,7 @@ export interface Inspector {
   /** Says who holds the lock that a statement on this table has met. */
   holderOf(table: Table): Promise<Lock>;
   /** Finds a lock that holds up workers, although the probe's own statements have passed. */
-  findLock?(tables: readonly Table[]): Promise<Lock | undefined>;
+  findLock?(tables: readonly Table[]): Promise<FoundLock>;
   transactions?(): Promise<Pick<ServerReport, 'oldestTransaction' | 'note'>>;
   /** Whether a write was rejected as read-only because of the account, and not because of the server. */
   isViewer?(table: Table): Promise<boolean>;

@@ -1,17 +1,19 @@
 import type { ProbeResult, ServerReport } from '../../../contract/index.js';
+import { sleep } from '../../../internal/time.js';
 import type { MysqlDialect } from '../dialects/mysql.dialect.js';
 import { all, first, isTrue, type Statement, type Values } from '../dialects/statement.js';
 import type { SqlRow } from '../executor/sql-executor.js';
 import { seqsOf } from '../job-row.js';
 import type { Table } from '../permissions.js';
 import { failedAs } from '../server-errors.js';
-import { retryWhileLocked } from '../waits.js';
 import {
   describeConnection,
+  type FoundLock,
   HELD_SECONDS,
   type Inspector,
   type Lock,
   LOCK_WAIT_MS,
+  MAY_BE_HANDLER,
   type OnSession,
   STATEMENT_MS,
   timeAndRollBack,
@@ -19,6 +21,8 @@ import {
 } from './inspector.js';
 
 const TIMEOUTS = `set session lock_wait_timeout = ${LOCK_WAIT_MS / 1_000} /*M! , session max_statement_time = ${STATEMENT_MS / 1_000} */`;
+/** A job's row must be locked and unchanged in this many samples, a second apart. */
+const SAMPLES = 3;
 
 export class MysqlInspector implements Inspector {
   private readonly onSession: OnSession;
@@ -57,16 +61,18 @@ export class MysqlInspector implements Inspector {
     };
   }
 
-  async findLock(tables: readonly Table[]): Promise<Lock | undefined> {
-    const onRows = (table: unknown, { message, mend }: Lock): Lock => ({
-      message: `has a lock on rows of ${String(table)}. ${message}`,
-      mend,
+  async findLock(tables: readonly Table[]): Promise<FoundLock> {
+    const jobsTable = `${this.dialect.tables.prefix}jobs`;
+    const onRows = (table: unknown, { message, mend }: Lock): FoundLock => ({
+      lock: { message: `has a lock on rows of ${String(table)}. ${message}`, mend },
     });
-    const holder = await this.#rowLockHolder(tables);
-    if (holder && Number(holder['seconds']) >= HELD_SECONDS)
-      return onRows(holder['table_name'], heldBy(holder));
-    if (!tables.includes('jobs') || !(await this.#hasLockedJobs())) return undefined;
-    return onRows(`${this.dialect.tables.prefix}jobs`, await this.holderOf('jobs'));
+    const holder = await this.#lastingHolder(tables);
+    if (holder && holder['table_name'] !== jobsTable) return onRows(holder['table_name'], heldBy(holder));
+    const jobs = tables.includes('jobs') ? await this.#lockedJobs() : [];
+    const mayBeHandler = jobs.every((job) => isTrue(job['is_running']));
+    if (mayBeHandler && !holder && jobs.length <= 1) return {};
+    const lock = holder ? heldBy(holder) : await this.holderOf('jobs');
+    return onRows(jobsTable, mayBeHandler ? { ...lock, mend: MAY_BE_HANDLER } : lock);
   }
 
   async transactions(): Promise<Pick<ServerReport, 'oldestTransaction' | 'note'>> {
@@ -88,20 +94,27 @@ export class MysqlInspector implements Inspector {
   }
 
   /** Workers skip locked rows, so no one is seen waiting. */
-  async #hasLockedJobs(): Promise<boolean> {
-    const { sampleJobs, tryRowLocks } = this.dialect.sql;
-    const seqs = seqsOf(await this.onSession((session) => all(session, sampleJobs)));
-    if (seqs.length === 0) return false;
-    try {
-      await retryWhileLocked(
-        () => this.onSession((session) => all(session, tryRowLocks, { seqs })),
-        2 * LOCK_WAIT_MS,
-      );
-      return false;
-    } catch (error) {
-      if (failedAs(error, 'locked')) return true;
-      throw error;
+  async #lockedJobs(): Promise<readonly SqlRow[]> {
+    const { sampleJobs, unlockedJobs, jobVersions } = this.dialect.sql;
+    const read = async (statement: Statement, rows: readonly SqlRow[]): Promise<readonly SqlRow[]> =>
+      rows.length === 0 ? [] : this.onSession((session) => all(session, statement, { seqs: seqsOf(rows) }));
+    let jobs = await read(jobVersions, await this.onSession((session) => all(session, sampleJobs)));
+    const versions = new Set(jobs.map(({ version }) => String(version)));
+    for (let sample = 0; sample < SAMPLES && jobs.length > 0; sample++) {
+      if (sample > 0) await sleep(LOCK_WAIT_MS);
+      const free = new Set((await read(unlockedJobs, jobs)).map(({ seq }) => String(seq)));
+      const skipped = jobs.filter(({ seq }) => !free.has(String(seq)));
+      jobs = (await read(jobVersions, skipped)).filter(({ version }) => versions.has(String(version)));
     }
+    return jobs;
+  }
+
+  /** An old transaction may have taken its lock just now, so a second sample must confirm it. */
+  async #lastingHolder(tables: readonly Table[]): Promise<SqlRow | undefined> {
+    const holder = await this.#rowLockHolder(tables);
+    if (!holder || Number(holder['seconds']) < HELD_SECONDS) return undefined;
+    await sleep(LOCK_WAIT_MS);
+    return (await this.#rowLockHolder(tables))?.['pid'] === holder['pid'] ? holder : undefined;
   }
 
   #rowLockHolder(tables: readonly Table[]): Promise<SqlRow | null | undefined> {

@@ -7,10 +7,12 @@ import type { SqlRow } from '../executor/sql-executor.js';
 import { type Table, tableName } from '../permissions.js';
 import {
   describeConnection,
+  type FoundLock,
   HELD_SECONDS,
   type Inspector,
   type Lock,
   LOCK_WAIT_MS,
+  MAY_BE_HANDLER,
   type OnSession,
   STATEMENT_MS,
   transactionOf,
@@ -23,6 +25,12 @@ const MAY_LOCK_ROWS = /^Row(Share|Exclusive)Lock$/;
 /** The tables whose rows workers change, and how many rows of each are searched for a lock. */
 const CHANGED_TABLES: readonly Table[] = ['jobs', 'state_records', 'groups'];
 const SAMPLED_ROWS = 10_000;
+
+/** A transaction that holds up work in one sample. */
+interface Suspect {
+  readonly row: SqlRow;
+  readonly kind: 'commit' | 'rows' | 'running-jobs';
+}
 
 export class PostgresqlInspector implements Inspector {
   constructor(
@@ -51,19 +59,23 @@ export class PostgresqlInspector implements Inspector {
     return { message: `It is held by ${describeConnection(holder)}`, mend: mendFor(holder) };
   }
 
-  async findLock(tables: readonly Table[]): Promise<Lock | undefined> {
-    const writers = await this.#lastingWriters(tables);
-    const committing = writers.find((row) => row['wait_event'] === 'SyncRep');
-    if (committing) {
-      return {
-        message: `makes commits wait for a synchronous replica. One of them is in ${describeConnection(committing)}`,
-        mend: 'check the replicas that `synchronous_standby_names` lists',
-      };
+  /** The server does not say how old a lock is, so only one that is in two samples counts. */
+  async findLock(tables: readonly Table[]): Promise<FoundLock> {
+    const keyOf = ({ row, kind }: Suspect): string => [row['transaction_id'], row['table_name'], kind].join();
+    const earlier = new Set((await this.#suspects(tables)).map(keyOf));
+    if (earlier.size === 0) return {};
+    await sleep(LOCK_WAIT_MS);
+    const lasting = (await this.#suspects(tables)).filter((suspect) => earlier.has(keyOf(suspect)));
+    const suspect = lasting.find(({ kind }) => kind !== 'running-jobs') ?? lasting[0];
+    if (!suspect) return {};
+    const { row, kind } = suspect;
+    if (kind === 'commit') {
+      const message = `makes commits wait for a synchronous replica. One of them is in ${describeConnection(row)}`;
+      const mend = 'check the replicas that `synchronous_standby_names` lists';
+      return { write: { status: 'locked', message, mend } };
     }
-    const holder = (await this.#rowLockHolder(writers)) ?? writers.find((row) => isTrue(row['is_blocking']));
-    if (!holder) return undefined;
-    const message = `has locks that hold up work on ${String(holder['table_name'])}. They are held by ${describeConnection(holder)}`;
-    return { message, mend: mendFor(holder) };
+    const message = `has locks that hold up work on ${String(row['table_name'])}. They are held by ${describeConnection(row)}`;
+    return { lock: { message, mend: kind === 'rows' ? mendFor(row) : MAY_BE_HANDLER } };
   }
 
   async transactions(): Promise<Pick<ServerReport, 'oldestTransaction' | 'note'>> {
@@ -84,31 +96,49 @@ export class PostgresqlInspector implements Inspector {
     return this.onSession((session) => all(session, this.dialect.sql.lockHolders, values));
   }
 
-  /** A transaction whose age is hidden counts if it is still there a moment later. */
-  async #lastingWriters(tables: readonly Table[]): Promise<readonly SqlRow[]> {
+  async #suspects(tables: readonly Table[]): Promise<Suspect[]> {
+    // A transaction whose age is hidden may be old.
     const writers = (await this.#holders(tables)).filter(
       ({ mode, seconds }) => MAY_LOCK_ROWS.test(String(mode)) && Number(seconds ?? Infinity) >= HELD_SECONDS,
     );
-    if (writers.every(({ seconds }) => seconds !== null)) return writers;
-    await sleep(LOCK_WAIT_MS);
-    const remaining = new Set((await this.#holders(tables)).map((row) => row['transaction_id']));
-    return writers.filter((row) => remaining.has(row['transaction_id']));
+    const locked = await this.#lockedRows(writers);
+    return writers.flatMap((row): Suspect[] => {
+      if (row['wait_event'] === 'SyncRep') return [{ row, kind: 'commit' }];
+      const own = locked.filter(({ xid }) => xidsOf(row).includes(Number(xid)));
+      const sumOf = (column: string): number => own.reduce((sum, each) => sum + Number(each[column]), 0);
+      const isBlocking = isTrue(row['is_blocking']);
+      if (own.length === 0) return isBlocking ? [{ row, kind: 'rows' }] : [];
+      if (!own.some((each) => each['table_name'] === row['table_name'])) return [];
+      const mayBeHandler = sumOf('running') > 0 && sumOf('waiting') === 0;
+      if (!mayBeHandler) return [{ row, kind: 'rows' }];
+      return isBlocking || sumOf('running') > 1 ? [{ row, kind: 'running-jobs' }] : [];
+    });
   }
 
-  /** Workers skip locked rows, so no one is seen waiting. A row's `xmax` names the transaction that has locked it. */
-  async #rowLockHolder(writers: readonly SqlRow[]): Promise<SqlRow | undefined> {
-    const xidsOf = ({ xids }: SqlRow): number[] => (xids ? String(xids).split(',').map(Number) : []);
+  /**
+   * Workers skip locked rows, so no one is seen waiting. A row's `xmax` names the transaction that has locked it.
+   * Returns one row for each table and transaction, with the numbers of running and waiting jobs.
+   */
+  async #lockedRows(writers: readonly SqlRow[]): Promise<SqlRow[]> {
+    const locked: SqlRow[] = [];
     for (const table of CHANGED_TABLES) {
       const name = (this.dialect.tables.prefix + table).toLowerCase();
-      const suspects = writers.filter((row) => row['table_name'] === name && row['xids'] !== null);
-      if (suspects.length === 0) continue;
-      const sample = `select xmax::text::bigint as xid from ${tableName(this.dialect, table)} limit ${SAMPLED_ROWS}`;
-      const sql = `select xid from (${sample}) as sample where xid in (${suspects.flatMap(xidsOf).join()}) limit 1`;
-      const [locked] = await this.onSession((session) => session.all(`${TIMEOUTS}; ${sql}`));
-      if (locked) return suspects.find((row) => xidsOf(row).includes(Number(locked['xid'])));
+      const xids = writers.filter((row) => row['table_name'] === name).flatMap(xidsOf);
+      if (xids.length === 0) continue;
+      const isRunning = table === 'jobs' ? 'token is not null' : 'null::boolean';
+      const sample = `select xmax::text::bigint as xid, ${isRunning} as is_running from ${tableName(this.dialect, table)} limit ${SAMPLED_ROWS}`;
+      const counts =
+        'count(*) filter (where is_running) as running, count(*) filter (where not is_running) as waiting';
+      const sql = `select xid, ${counts} from (${sample}) as sample where xid in (${xids.join()}) group by xid`;
+      const rows = await this.onSession((session) => session.all(`${TIMEOUTS}; ${sql}`));
+      locked.push(...rows.map((row) => ({ ...row, table_name: name })));
     }
-    return undefined;
+    return locked;
   }
+}
+
+function xidsOf({ xids }: SqlRow): number[] {
+  return xids ? String(xids).split(',').map(Number) : [];
 }
 
 function mendFor({ pid }: SqlRow): string {

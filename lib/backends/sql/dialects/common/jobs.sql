@@ -20,7 +20,7 @@ set body = :body, v = :v, serial = serial + 1
 where seq = :seq and coalesce(token, '') = :token and serial = :serial and stored_at <> -serial;
 
 -- name: preventCompletion
--- Keeps the current delivery of a job from marking it. Nothing else reads stored_at, and the next delivery has another serial.
+-- Keeps the current delivery of a job from marking it. Lists treat a negative stored_at as unknown, and the next delivery has another serial.
 update kinetis_queue_jobs set stored_at = -serial where seq = :seq and token = :token;
 
 -- name: leasedSerial

@@ -109,6 +109,11 @@ from (select seq, queue, state, due_at from kinetis_queue_jobs order by seq limi
 where state = 2 or (state = 0 and due_at < kinetis_now() - 5000)
 group by queue, if(state = 2, seq, 0);
 
--- name: tryRowLocks
--- Fails if another transaction has locked one of the jobs. Outside a transaction, it keeps no lock.
-select seq from kinetis_queue_jobs force index (primary) where seq in (:seqs) for update nowait;
+-- name: unlockedJobs
+-- Returns those of the jobs that no other transaction has locked. Outside a transaction, it keeps no lock.
+select seq from kinetis_queue_jobs force index (primary) where seq in (:seqs) for update skip locked;
+
+-- name: jobVersions
+-- Returns those of the jobs that still exist. A new version shows that a lock on the row has ended in the meantime.
+select seq, state = 2 as is_running, concat_ws(':', seq, state, serial, due_at) as version
+from kinetis_queue_jobs force index (primary) where seq in (:seqs);
