@@ -45,7 +45,10 @@ export interface ServerReport {
     | undefined;
   /** The search for such a lock failed. */
   readonly areLocksUnchecked?: boolean;
-  readonly oldestTransaction?: { readonly seconds: number; readonly owner: string } | undefined;
+  /** If it blocks another connection, `waiters` is the number of those that wait for any lock. */
+  readonly oldestTransaction?:
+    | { readonly seconds: number; readonly owner: string; readonly waiters?: number }
+    | undefined;
   /** A sentence about what this account cannot see. */
   readonly note?: string;
 }

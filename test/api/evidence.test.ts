@@ -330,3 +330,31 @@ test.each([
   }
   expect(await concernsOf(staged)).toEqual([]);
 });
+
+test('a worker with a slow way to the server is named, although this process has a fast one', async () => {
+  const staged = await stage();
+  const intercept = (name, call) => (name === 'state.write' ? act('4').then(call) : call());
+  staged.site.start(staged.site.process({ intercept }), { name: 'far-away' });
+  await staged.work(70);
+  expect((await theConcern(staged, 'slow-connection')).topic).toContain('far-away');
+});
+
+test('a tenant whose jobs hang in most slots is named before there is a backlog', async () => {
+  const staged = await stage();
+  await staged.push('0', 5);
+  await staged.push('hang', 3, { group: 'acme' });
+  await staged.work(70, { concurrency: 4 });
+  expect((await theConcern(staged, 'hung')).message).toContain('acme');
+});
+
+test.each([
+  ['steady work', '2', true],
+  ['one burst', '0', false],
+])('only the end of steady work gets a note, with the delayed jobs: %s', async (_, label, isNoted) => {
+  const staged = await stage();
+  await staged.push(label, 30);
+  await staged.push('0', 5, { delaySeconds: 30_000 });
+  await staged.work(110);
+  const notes = (await staged.admin.findings()).filter(({ cause }) => cause === 'idle');
+  expect(notes).toMatchObject(isNoted ? [{ level: 'ok', message: expect.stringContaining('8 h') }] : []);
+});

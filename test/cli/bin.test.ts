@@ -34,7 +34,7 @@ describe.runIf(isTested('sqlite'))('the process', () => {
       export default { default: sql({ connection: { driver: 'sqlite', file: process.env.QUEUE_FILE } }) };`,
     });
     const { env } = await sqliteStore();
-    const { code, err } = await kinetisQueue(['stats', '--config=config.mjs'], {
+    const { code, err } = await kinetisQueue(['stats', '--json', '--config=config.mjs'], {
       env: { QUEUE_FILE: env['DB_DATABASE'] ?? '' },
       folder,
     });

@@ -13,7 +13,14 @@ import {
   sumOfBreakdowns,
   type WorkerInfo,
 } from '../../features/monitoring/index.js';
-import { formatAge, formatCount, formatJobs, formatWhen, secondsSince } from '../../internal/format.js';
+import {
+  formatAge,
+  formatCount,
+  formatJobs,
+  formatMs,
+  formatWhen,
+  secondsSince,
+} from '../../internal/format.js';
 import { diagnose, type QueueFinding, SAMPLE_SIZE, slotsFor, workersOf } from '../inspect/index.js';
 import { mainUserOf, narrowedTo, totalOf } from './comparison.js';
 import { describeCommon, describePlace, filterOf, sentences } from './evidence.js';
@@ -24,6 +31,7 @@ import { type RunTimes, runTimesOf } from './run-times.js';
 const LONE_FACTOR = 5;
 /** From this share of the run time on, a queue, class or group is named as its main user. */
 const MOST = 0.8;
+const NOTABLE_DELAY_MS = 50;
 
 const UNHANG =
   'restart their workers, or cancel the jobs if they are tracked. To prevent this, give the job class `timeoutSeconds`';
@@ -55,21 +63,19 @@ export async function checkBacklogs(scope: Scope): Promise<HealthFinding[]> {
   const running = workers.flatMap(({ jobs }) => jobs);
   const findings: HealthFinding[] = [];
   for (const [queue, count] of counts) {
+    const history = histories.find((each) => each.queue === queue);
     const backlog =
-      backlogs.find((each) => each.queue === queue) ??
-      brokerBacklog(
-        scope,
-        histories.find((each) => each.queue === queue),
-        count,
-        workers,
-      );
+      backlogs.find((each) => each.queue === queue) ?? brokerBacklog(scope, history, count, workers);
     const holders = backlog?.cause === 'workers-busy' ? slotHolders(queue, workers) : [];
     if (holders.length > 0 && holders.every((job) => isOverdue(job))) {
       const prefix = `${formatJobs(count.ready, 'ready')}, but all its slots are held by `;
       findings.push({ ...hung(scope, work, queue, holders, prefix), level: 'problem' });
       continue;
     }
-    const overdue = running.filter((job) => job.queue === queue && isOverdue(job, backlog ? 1 : LONE_FACTOR));
+    const late = running.filter((job) => job.queue === queue && isOverdue(job));
+    // Without earlier runs, a minute may be usual for these jobs.
+    const fillSlots = history?.total.runMs && late.length > Math.max(1, slotsFor(queue, workers).slots / 2);
+    const overdue = backlog || fillSlots ? late : late.filter((job) => isOverdue(job, LONE_FACTOR));
     if (overdue.length > 0) findings.push(hung(scope, work, queue, overdue));
     const times = runTimesOf(work.activity.get(queue)?.periods ?? []);
     if (backlog)
@@ -155,9 +161,9 @@ function withEvidence(
     const usage = `In the last minute, its workers spent ${formatShare(rival.share)} of their run time on the queue "${rival.queue}", and ${formatShare(rival.ownShare)} on this one`;
     return { ...warning(topic, sentences(message, usage), OWN_SLOTS), cause, otherQueue: rival.queue };
   }
-  if (cause === 'slow-fetch') return backlog;
   const periods = work.activity.get(queue)?.periods ?? [];
   const capacity = describeCapacity(queue, work.workers, periods, counts);
+  if (cause === 'slow-fetch') return { ...backlog, message: sentences(message, capacity) };
   return {
     ...backlog,
     message: sentences(message, times?.text, !times?.slow && describeMainUser(periods), capacity),
@@ -213,7 +219,12 @@ function describeCapacity(
   const watchers = workersOf(queue, workers);
   if (watchers.length === 0) return null;
   const { slots } = slotsFor(queue, watchers);
-  const now = `It has ${formatCount(slots)} ${slots === 1 ? 'slot' : 'slots'} on ${watchers.length} monitored ${watchers.length === 1 ? 'worker' : 'workers'}`;
+  const storeDelayMs = Math.min(...watchers.map((worker) => worker.storeDelayMs ?? 0));
+  const now = sentences(
+    storeDelayMs >= NOTABLE_DELAY_MS &&
+      `Its workers wait ${formatMs(storeDelayMs)} for a write to the state store`,
+    `It has ${formatCount(slots)} ${slots === 1 ? 'slot' : 'slots'} on ${watchers.length} monitored ${watchers.length === 1 ? 'worker' : 'workers'}`,
+  );
   const beforeBacklog = Date.now() - (counts.oldestReadySeconds ?? 0) * 1_000 - RECENT_MS;
   // A deploy alone doubles the workers of a period.
   const larger = periodsSince(periods, beforeBacklog).findLast(

@@ -24,6 +24,7 @@ import type { HealthFinding, Scope } from './finding.js';
 import { checkInterruptions } from './interruptions.js';
 import { checkInterventions, isRepeat, withoutRepeats } from './interventions.js';
 import { blocksReads, type CheckedServer, checkServers, isFault, unchecked } from './server.js';
+import { checkStoppedWork } from './stopped-work.js';
 import { blocksChecks, noteOfLeftOut, unreliableCauses, withLockHint } from './unreliable.js';
 import { checkStalled, checkWorkers } from './workers.js';
 
@@ -52,6 +53,7 @@ const STATE_CHECKS: Record<string, Check> = {
   'silent workers': checkWorkers,
   'stalled jobs': checkStalled,
   'interrupted jobs': checkInterruptions,
+  'stopped work': checkStoppedWork,
   schedules: checkSchedules,
   batches: checkBatches,
   'parked jobs': checkSteps,

@@ -126,9 +126,12 @@ function findingsIn(topic: string, report: Report): HealthFinding[] {
     });
   if (lock) findings.push({ ...warning(topic, lock.message, lock.mend), cause: 'locked' });
   const isLocked = findings.some(({ cause }) => cause === 'locked');
-  if (oldest && oldest.seconds >= OLD_TRANSACTION_SECONDS && !isLocked) {
-    const message = `has a transaction that has been open for ${formatAge(oldest.seconds)}, in ${oldest.owner}`;
-    const fix = 'end it if it was forgotten, because it can keep the server from removing deleted rows';
+  if (oldest && (oldest.seconds >= OLD_TRANSACTION_SECONDS || oldest.waiters) && !isLocked) {
+    const blocking = oldest.waiters
+      ? `. It blocks other connections, of which ${oldest.waiters} ${oldest.waiters === 1 ? 'is' : 'are'} waiting for a lock`
+      : '';
+    const message = `has a transaction that has been open for ${formatAge(oldest.seconds)}, in ${oldest.owner}${blocking}`;
+    const fix = `end it if it was forgotten${blocking ? '' : ', because it can keep the server from removing deleted rows'}`;
     findings.push({ ...warning(topic, message, fix), cause: 'old-transaction' });
   }
   return findings;

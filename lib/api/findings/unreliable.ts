@@ -8,6 +8,7 @@ import { blocksReads, type CheckedServer, checkServers, isFault } from './server
 /** Each has the causes, with the words that say what was left out. */
 const NEED_FAST_SERVER = {
   'workers-busy': 'busy workers',
+  'slow-connection': 'slow connections',
   slower: 'run times',
   'lease-lost': 'lost leases',
 };
@@ -21,6 +22,7 @@ const NEED_WORKING_SERVER = {
   ...NEED_UNLOCKED_ROWS,
   stalled: 'stalled jobs',
   'silent-worker': 'silent workers',
+  idle: 'stopped work',
   limit: 'limits',
   'schedule-overdue': 'late schedules',
   'schedule-blocked': 'late schedules',

@@ -1,5 +1,6 @@
 // Finds the workers that are paused or have stopped reporting, and their stalled jobs.
 import { ok, problem, warning } from '../../contract/findings.js';
+import { SLOW_MS } from '../../contract/request-timing.js';
 import type { Fleet, WorkerInfo } from '../../features/monitoring/index.js';
 import { formatCount, formatJobs, formatMs, formatWhen } from '../../internal/format.js';
 import { firstJobs, stalledAmong, watches } from '../inspect/index.js';
@@ -16,7 +17,11 @@ export async function checkWorkers(scope: Scope): Promise<HealthFinding[]> {
   const isWanted = (worker: WorkerInfo): boolean =>
     scope.named?.some((queue) => watches(worker, queue)) ?? true;
   const paused = workers.filter((worker) => worker.state === 'paused' && isWanted(worker));
-  const findings = [...silentWorkers(silent.filter(isWanted), workers), ...pausedWorkers(paused)];
+  const findings = [
+    ...silentWorkers(silent.filter(isWanted), workers),
+    ...slowConnections(workers.filter(isWanted)),
+    ...pausedWorkers(paused),
+  ];
   return findings.map((finding) => ({ ...finding, link: linkTo(scope.connection, 'workers') }));
 }
 
@@ -39,6 +44,20 @@ function silentWorkers(silent: readonly WorkerInfo[], listed: readonly WorkerInf
   );
   const finding = (isLoop ? problem : warning)(`worker ${name}`, message, isLoop ? END_LOOP : REVIVE);
   return [{ ...finding, cause: 'silent-worker' }];
+}
+
+/** The server check measures only the way from this process. */
+function slowConnections(workers: readonly WorkerInfo[]): HealthFinding[] {
+  const [first, ...others] = workers.filter(
+    ({ state, storeDelayMs = 0 }) => state !== 'silent' && storeDelayMs >= SLOW_MS,
+  );
+  if (first === undefined) return [];
+  const message = sentences(
+    `waits ${formatMs(first.storeDelayMs)} or more for each of its reports to the state store`,
+    workers.length > 1 && `That is slow for ${others.length + 1} of ${workers.length} workers`,
+  );
+  const fix = "check its network, its connection pool and the server's disk";
+  return [{ ...warning(`worker ${first.name}`, message, fix), cause: 'slow-connection' }];
 }
 
 function pausedWorkers([first, ...others]: readonly WorkerInfo[]): HealthFinding[] {

@@ -215,15 +215,8 @@ function findingOf(seen: Observation, connection: QueueConnection): Omit<QueueFi
   const limit = seen.limits.map((status) => status && limitHolding(status, ready)).find(Boolean);
   const { slots, free } = slotsFor(queue, workers ?? []);
   const missing = missingWorker(seen, Boolean(limit));
-  const silent =
-    workers?.length === 0 ? seen.fleet?.silent.filter((each) => watches(each, queue)) : undefined;
-  // Until its leases end, a worker with a blocked event loop cannot be told from a dead one.
-  if (missing !== null && silent?.length && seen.after.reserved) {
-    const seenAt = new Date(Math.max(...silent.map((each) => Number(each.seenAt))));
-    const message = `${backlog}, and its workers last reported ${formatWhen(seenAt)}. They still hold ${formatJobs(seen.after.reserved)}`;
-    const fix = 'check whether their event loops are blocked, and restart them if they have exited';
-    return { cause: 'no-worker', ...warning(topic, message, fix) };
-  }
+  const silence = missing === null ? null : silenceOf(seen, backlog);
+  if (silence !== null) return { cause: 'no-worker', ...silence };
   if (missing !== null) {
     const fix = isNamedLikeOutbox(queue)
       ? 'start a worker for the connection whose outbox this is'
@@ -231,7 +224,9 @@ function findingOf(seen: Observation, connection: QueueConnection): Omit<QueueFi
     return { cause: 'no-worker', ...problem(topic, `${backlog}, and ${missing}`, fix) };
   }
   if (!seen.isLate) return null;
-  const isIdle = free > slots / 2;
+  // A worker may have reported in the moment between two jobs.
+  const held = Math.max(seen.before.reserved ?? 0, seen.after.reserved ?? 0);
+  const isIdle = Math.min(free, slots - held) > slots / 2;
   if (limit || (isIdle && seen.limits[0]?.limits)) {
     const limits = seen.limits.find(Boolean)?.limits ?? null;
     const { text, action, target, ...named } = limitCause(limit ?? null, { ...seen, limits });
@@ -240,7 +235,7 @@ function findingOf(seen: Observation, connection: QueueConnection): Omit<QueueFi
   }
   // If the backend cannot report ages, a queue that moves counts as healthy.
   if (oldestReadySeconds === null) return null;
-  if (isIdle) {
+  if (isIdle && ready - seen.after.ready < slots) {
     const fix = "check the load of the server and the workers' event loops";
     const finding = warning(topic, `${backlog}, although ${free} of ${slots} slots are free`, fix);
     return { cause: 'slow-fetch', ...withAction(finding, connection, 'show-workers') };
@@ -256,6 +251,24 @@ function findingOf(seen: Observation, connection: QueueConnection): Omit<QueueFi
     cause: 'workers-busy',
     ...warning(topic, `${backlog}, and its workers are behind${describeLargestGroup(seen)}`, fix),
   };
+}
+
+/** A new worker may fail in the same way as those that have stopped reporting, so their logs come first. */
+function silenceOf(
+  { queue, workers, fleet, after: { reserved } }: Observation,
+  backlog: string,
+): Finding | null {
+  const silent = fleet?.silent.filter((each) => watches(each, queue)) ?? [];
+  if (workers?.length !== 0 || silent.length === 0) return null;
+  const when = formatWhen(new Date(Math.max(...silent.map(({ seenAt }) => Number(seenAt)))));
+  const who = silent.length === 1 ? 'its worker' : `the last of its ${silent.length} workers`;
+  const message = `${backlog}, and ${who} stopped reporting ${when}, without a shutdown`;
+  const fix =
+    'read the logs of the workers. They may have exited, be blocked, or be unable to reach the server or to log in';
+  // Until its leases end, a worker with a blocked event loop cannot be told from a dead one.
+  if (reserved)
+    return warning(`queue ${queue}`, `${message}. It still has ${formatJobs(reserved, 'running')}`, fix);
+  return problem(`queue ${queue}`, message, fix);
 }
 
 /** A worker without monitoring writes no record, so a queue is down only if its jobs have also stopped moving. */

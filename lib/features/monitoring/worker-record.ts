@@ -1,5 +1,6 @@
 import { hostname } from 'node:os';
 import * as v from 'valibot';
+import { waitedMs } from '../../contract/request-timing.js';
 import { VERSION } from '../../internal/version.generated.js';
 import { type HeldDelivery, PROGRESS_AT, storable } from '../../queue/index.js';
 import type { Records, RecordType, RecordView } from '../../state/index.js';
@@ -71,6 +72,8 @@ export interface WorkerInfo {
   readonly memoryBytes: number;
   /** The longest delay of a one-second timer since the previous report. */
   readonly eventLoopDelayMs: number;
+  /** How long it waited for the state store in the fastest of its previous three reports. */
+  readonly storeDelayMs?: number;
   readonly startedAt: Date;
   readonly seenAt: Date;
 }
@@ -119,6 +122,7 @@ export class Heartbeat {
   #written = { at: -Infinity, outline: '', hasLongJob: false };
   #tickDueAt = Infinity;
   #delayMs = 0;
+  #storeDelays = [0, 0, 0];
   #pausedAt: number | undefined;
   #hasEnded = false;
 
@@ -155,7 +159,10 @@ export class Heartbeat {
     this.#delayMs = 0;
     const timer = setInterval(() => this.#measureDelay(), TICK_MS).unref();
     try {
-      this.#view = await this.records.update(this.id, () => this.#record(delayMs), this.#view);
+      const ms = await waitedMs(async () => {
+        this.#view = await this.records.update(this.id, () => this.#record(delayMs), this.#view);
+      });
+      this.#storeDelays = [...this.#storeDelays.slice(1), Math.round(ms)];
     } finally {
       clearInterval(timer);
       this.#measureDelay();
@@ -209,6 +216,7 @@ export class Heartbeat {
       jobNames: names === null || names.length > MAX_JOB_NAMES ? null : names,
       memoryBytes: process.memoryUsage.rss(),
       eventLoopDelayMs: Math.round(delayMs),
+      storeDelayMs: Math.min(...this.#storeDelays),
       startedAt: this.#startedAt,
       longestLeaseMs: running().reduce(
         (ms, { lease }) => Math.max(ms, (lease?.endsAt ?? 0) - performance.now()),

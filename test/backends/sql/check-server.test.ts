@@ -62,6 +62,28 @@ describeOnEachServer('the check of the server', (driver) => {
         ]
       : [`lock tables kinetis_queue_${table} ${mode}`];
 
+  it.runIf(isPostgresql)(
+    "names a transaction that blocks others on the application's table",
+    RELEASE,
+    async () => {
+      const connection = await newQueueDatabase(driver);
+      const backend = await openBackend({ connection });
+      const pid = await hold(
+        driver,
+        connection,
+        'create table orders (id int)',
+        'begin',
+        'lock table orders',
+      );
+      const waiting = hold(driver, connection, "set lock_timeout = '9s'", 'select from orders').catch(
+        () => undefined,
+      );
+      const concern = await waitFor('the finding', async () => (await concernsOf(backend))[0]);
+      expect(concern).toMatchObject({ cause: 'old-transaction', message: naming(pid) });
+      await waiting;
+    },
+  );
+
   it('leaves no row, and reports what rejects a real row or lacks a table', async () => {
     const connection = await newQueueDatabase(driver);
     const backend = await openBackend({ connection });

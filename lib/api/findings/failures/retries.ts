@@ -138,12 +138,14 @@ export function deferrals({ connection, queue, counts, periods, errors }: Observ
   )
     return null;
   const comparison = compare(periods, 'deferred', Date.now() - RECENT_MS);
+  // Jobs that poll have always deferred themselves, so they get more time than those that have just begun to.
+  const patienceMs = comparison.before.length > 0 ? MINUTE_MS : DEFERRING.ms;
   const isStuck = partsOf(comparison, periods)
     .map((part) => sinceSuccess(part.periods))
     .some((part) => {
       const deferring = part.filter(({ total }) => total.deferred > 0);
       const ms = (deferring.at(-1)?.to ?? 0) - (deferring[0]?.from ?? 0);
-      return ms >= DEFERRING.ms && totalOf(part).deferred >= DEFERRING.times;
+      return ms >= patienceMs && totalOf(part).deferred >= DEFERRING.times;
     });
   if (!isStuck) return null;
   const message = sentences(

@@ -10,6 +10,8 @@ export const LOCK_WAIT_MS = 1_000;
 export const STATEMENT_MS = 2_500;
 /** A younger transaction may hold row locks without being reported. */
 export const HELD_SECONDS = 5;
+/** Over a slow network, a worker's own fetch from a queue with groups can take this long. */
+export const FETCH_SECONDS = 20;
 
 export const MAY_BE_HANDLER =
   "a handler that has called complete() locks its job's row until it commits, so check whose transaction this is";
@@ -64,5 +66,6 @@ export function transactionOf(row: SqlRow | null): ServerReport['oldestTransacti
   return {
     seconds: Math.max(0, Number(row['seconds'])),
     owner: describeConnection({ ...row, seconds: null }),
+    ...(Boolean(row['waiters']) && { waiters: Number(row['waiters']) }),
   };
 }

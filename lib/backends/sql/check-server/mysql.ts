@@ -8,6 +8,7 @@ import type { Table } from '../permissions.js';
 import { failedAs } from '../server-errors.js';
 import {
   describeConnection,
+  FETCH_SECONDS,
   type FoundLock,
   HELD_SECONDS,
   type Inspector,
@@ -112,7 +113,8 @@ export class MysqlInspector implements Inspector {
   /** An old transaction may have taken its lock just now, so a second sample must confirm it. */
   async #lastingHolder(tables: readonly Table[]): Promise<SqlRow | undefined> {
     const holder = await this.#rowLockHolder(tables);
-    if (!holder || Number(holder['seconds']) < HELD_SECONDS) return undefined;
+    const mayBeFetch = holder?.['table_name'] === `${this.dialect.tables.prefix}groups`;
+    if (!holder || Number(holder['seconds']) < (mayBeFetch ? FETCH_SECONDS : HELD_SECONDS)) return undefined;
     await sleep(LOCK_WAIT_MS);
     return (await this.#rowLockHolder(tables))?.['pid'] === holder['pid'] ? holder : undefined;
   }

@@ -7,6 +7,7 @@ import type { SqlRow } from '../executor/sql-executor.js';
 import { type Table, tableName } from '../permissions.js';
 import {
   describeConnection,
+  FETCH_SECONDS,
   type FoundLock,
   HELD_SECONDS,
   type Inspector,
@@ -61,7 +62,11 @@ export class PostgresqlInspector implements Inspector {
 
   /** The server does not say how old a lock is, so only one that is in two samples counts. */
   async findLock(tables: readonly Table[]): Promise<FoundLock> {
-    const keyOf = ({ row, kind }: Suspect): string => [row['transaction_id'], row['table_name'], kind].join();
+    const keyOf = ({ row, kind }: Suspect): string => {
+      // A young transaction that has gone on to another statement is not stuck.
+      const statement = Number(row['seconds']) < FETCH_SECONDS ? row['query_start'] : null;
+      return [row['transaction_id'], row['table_name'], kind, statement].join();
+    };
     const earlier = new Set((await this.#suspects(tables)).map(keyOf));
     if (earlier.size === 0) return {};
     await sleep(LOCK_WAIT_MS);

@@ -43,6 +43,7 @@ select
 -- name: oldSnapshots
 -- Returns what keeps vacuum from removing the dead rows of this database, oldest first. `transactions` counts those begun
 -- since. `seconds` is null for a slot, and for another user's session unless this user has pg_read_all_stats.
+-- A session that waits for another one is left out, because ending it would not help.
 select * from (
   select
     case when datname is null then 'standby' else 'session' end as kind,
@@ -53,6 +54,7 @@ select * from (
   where
     (datname = current_database() or datname is null) and usename is not null and pid <> pg_backend_pid()
     and pid not in (select pid from pg_stat_progress_vacuum)
+    and wait_event_type is distinct from 'Lock' and wait_event is distinct from 'SyncRep'
   union all
   select 'prepared', gid, age(transaction), extract(epoch from statement_timestamp() - prepared)::integer
   from pg_prepared_xacts
@@ -62,7 +64,7 @@ select * from (
   from pg_replication_slots
 ) as holders
 where transactions >= 10000 or (transactions >= 1000 and seconds >= 10) or (transactions >= 0 and seconds >= 60)
-order by transactions desc
+order by transactions desc, seconds desc
 limit 5;
 
 -- name: publicGrants
@@ -97,12 +99,20 @@ where name = 'default_transaction_read_only';
 
 -- name: oldestTransaction
 -- Returns the oldest transaction of this database, as far as this user may see. `is_partial` says that some are hidden.
-with sessions as (
-  select * from pg_stat_activity
-  where datname = current_database() and usename is not null and pid <> pg_backend_pid()
-)
+-- `waiters` counts the sessions that have waited five seconds for a lock on any table, if that transaction blocks some of them.
+with
+  sessions as (
+    select * from pg_stat_activity
+    where datname = current_database() and usename is not null and pid <> pg_backend_pid()
+  ),
+  waiting as (
+    select pid, query_start from sessions
+    where wait_event_type = 'Lock' and query_start < statement_timestamp() - interval '5 s'
+  ),
+  blockers as (select unnest(pg_blocking_pids(pid)) as pid from (select pid from waiting order by query_start limit 20) as longest)
 select
   pid, application_name as application, state, extract(epoch from statement_timestamp() - xact_start)::integer as seconds,
+  case when pid in (select pid from blockers except select pid from waiting) then (select count(*) from waiting) end as waiters,
   exists (select from sessions where backend_start is null) as is_partial
 from sessions
 order by xact_start nulls last
@@ -130,7 +140,7 @@ with
   )
 select
   pid, application_name as application, state, extract(epoch from statement_timestamp() - xact_start)::integer as seconds,
-  table_name, mode, virtualtransaction as transaction_id, wait_event,
+  table_name, mode, virtualtransaction as transaction_id, wait_event, query_start::text,
   (
     select string_agg(transactionid::text, ',') from locks
     where locks.virtualtransaction = ours.virtualtransaction and locks.granted
