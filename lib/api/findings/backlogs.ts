@@ -1,6 +1,7 @@
 // Finds backlogs, hung jobs and slower runs, and says what the slots of the workers are used for.
 import { ok, warning } from '../../contract/findings.js';
 import type { QueueCounts } from '../../contract/index.js';
+import { SLOW_MS } from '../../contract/request-timing.js';
 import {
   type Activity,
   type Fleet,
@@ -164,10 +165,11 @@ function withEvidence(
   const periods = work.activity.get(queue)?.periods ?? [];
   const capacity = describeCapacity(queue, work.workers, periods, counts);
   if (cause === 'slow-fetch') return { ...backlog, message: sentences(message, capacity) };
+  const isFar = workersOf(queue, work.workers).some(({ storeDelayMs = 0 }) => storeDelayMs >= SLOW_MS);
   return {
     ...backlog,
     message: sentences(message, times?.text, !times?.slow && describeMainUser(periods), capacity),
-    mend: times?.slow ? `${FIND_DELAY}, before you add workers` : backlog.mend,
+    mend: times?.slow || isFar ? `${FIND_DELAY}, before you add workers` : backlog.mend,
   };
 }
 
