@@ -36,6 +36,9 @@ async function drain(servers: Servers, fixture: FeatureFixture): Promise<void> {
 }
 
 describe.for([true, false])('a crash between any two calls (atomic follow-ups: %s)', (isAtomic) => {
+  // Separate follow-ups have more points at which to crash, so they stay in the fast tier.
+  const tier = { tags: isAtomic ? ['release'] : [] };
+
   /** Returns the statuses of a chain after its worker crashed and another one finished it. */
   const survive = (handler: (fixture: FeatureFixture) => Handler, check: (statuses: unknown) => void) =>
     forEachCrashPoint(async ({ intercept, run }) => {
@@ -54,7 +57,7 @@ describe.for([true, false])('a crash between any two calls (atomic follow-ups: %
       await Promise.all([fixture.stop(), doomed.stop()]);
     });
 
-  it('of a worker leaves a chain that succeeds, with its results and progress', async () => {
+  it('of a worker leaves a chain that succeeds, with its results and progress', tier, async () => {
     const handler: Handler = async (delivery, { label }) => {
       await delivery.progress(1);
       await delivery.progress(2);
@@ -69,14 +72,14 @@ describe.for([true, false])('a crash between any two calls (atomic follow-ups: %
     expect(crashes).toBeGreaterThan(20);
   });
 
-  it('of a worker leaves a failure recorded', async () => {
+  it('of a worker leaves a failure recorded', tier, async () => {
     await survive(
       () => () => Promise.reject(new FailJobException('No.')),
       (statuses) => expect(statuses).toMatchObject([{ state: 'failed' }, { state: 'waiting' }]),
     );
   });
 
-  it('of a worker ends the chain of a job that is cancelled while it runs', async () => {
+  it('of a worker ends the chain of a job that is cancelled while it runs', tier, async () => {
     await survive(
       (fixture) => (delivery) => fixture.queue.job(delivery.id).cancel(),
       (statuses) => expect(statuses).toMatchObject([{ state: 'cancelled' }, { state: 'cancelled' }]),
