@@ -1,4 +1,4 @@
-// Finds backlogs, hung jobs and slower runs, and says what the slots of the workers are used for.
+// Finds backlogs and slower runs, and says what the slots of the workers are used for.
 import { ok, warning } from '../../contract/findings.js';
 import type { QueueCounts } from '../../contract/index.js';
 import { SLOW_MS } from '../../contract/request-timing.js';
@@ -10,39 +10,27 @@ import {
   periodsSince,
   type QueueMetrics,
   RECENT_MS,
-  type RunningJobInfo,
   sumOfBreakdowns,
   type WorkerInfo,
 } from '../../features/monitoring/index.js';
-import {
-  formatAge,
-  formatCount,
-  formatJobs,
-  formatMs,
-  formatWhen,
-  secondsSince,
-} from '../../internal/format.js';
+import { formatAge, formatCount, formatJobs, formatMs, formatWhen } from '../../internal/format.js';
 import { diagnose, type QueueFinding, SAMPLE_SIZE, slotsFor, workersOf } from '../inspect/index.js';
 import { mainUserOf, narrowedTo, totalOf } from './comparison.js';
-import { describeCommon, describePlace, filterOf, sentences } from './evidence.js';
-import { aboutJobs, type HealthFinding, linkTo, type Scope } from './finding.js';
+import { describePlace, filterOf, sentences } from './evidence.js';
+import { aboutJobs, type HealthFinding, type Scope } from './finding.js';
+import { hungJobs, hungSlots, type Running } from './hung-jobs.js';
 import { type RunTimes, runTimesOf } from './run-times.js';
 
-/** A job that holds up no other may run this many times as long before it counts as hung. */
-const LONE_FACTOR = 5;
 /** From this share of the run time on, a queue, class or group is named as its main user. */
 const MOST = 0.8;
 const NOTABLE_DELAY_MS = 50;
 
-const UNHANG =
-  'restart their workers, or cancel the jobs if they are tracked. To prevent this, give the job class `timeoutSeconds`';
-const OUTSIDE_HANDLER = 'check the server, and the middleware, listeners and hooks of the workers';
 const FIND_DELAY = 'find out what the slow runs wait for';
 const OWN_SLOTS = 'give the queue its own slots with --concurrency-per-queue, or its own workers';
 
 /** The workers that still report, and what they have run. */
-interface Work {
-  readonly workers: readonly WorkerInfo[];
+interface Work extends Running {
+  readonly counts: ReadonlyMap<string, QueueCounts>;
   readonly activity: ReadonlyMap<string, Activity>;
 }
 
@@ -58,26 +46,20 @@ export async function checkBacklogs(scope: Scope): Promise<HealthFinding[]> {
   // Another check reports an outage of the state store.
   const fleet = await scope.fleet().catch(() => undefined);
   const workers = fleet?.workers.filter(({ state }) => state !== 'silent') ?? [];
-  const work: Work = { workers, activity: fleet ? await scope.activity() : new Map() };
-  const histories = workers.length > 0 ? await scope.lastHour() : [];
-  const isOverdue = overdueTest(scope, histories);
-  const running = workers.flatMap(({ jobs }) => jobs);
+  const lastHour = workers.length > 0 ? await scope.lastHour() : [];
+  const histories = new Map(lastHour.map((each) => [each.queue, each]));
+  const work: Work = { workers, histories, counts, activity: fleet ? await scope.activity() : new Map() };
   const findings: HealthFinding[] = [];
   for (const [queue, count] of counts) {
-    const history = histories.find((each) => each.queue === queue);
     const backlog =
-      backlogs.find((each) => each.queue === queue) ?? brokerBacklog(scope, history, count, workers);
-    const holders = backlog?.cause === 'workers-busy' ? slotHolders(queue, workers) : [];
-    if (holders.length > 0 && holders.every((job) => isOverdue(job))) {
-      const prefix = `${formatJobs(count.ready, 'ready')}, but all its slots are held by `;
-      findings.push({ ...hung(scope, work, queue, holders, prefix), level: 'problem' });
+      backlogs.find((each) => each.queue === queue) ??
+      brokerBacklog(scope, histories.get(queue), count, workers);
+    const blockage = backlog && hungSlots(scope, work, backlog, count.ready);
+    if (blockage) {
+      findings.push(blockage);
       continue;
     }
-    const late = running.filter((job) => job.queue === queue && isOverdue(job));
-    // Without earlier runs, a minute may be usual for these jobs.
-    const fillSlots = history?.total.runMs && late.length > Math.max(1, slotsFor(queue, workers).slots / 2);
-    const overdue = backlog || fillSlots ? late : late.filter((job) => isOverdue(job, LONE_FACTOR));
-    if (overdue.length > 0) findings.push(hung(scope, work, queue, overdue));
+    findings.push(...hungJobs(scope, work, queue, backlog !== undefined));
     const times = runTimesOf(work.activity.get(queue)?.periods ?? []);
     if (backlog)
       findings.push({
@@ -158,7 +140,8 @@ function withEvidence(
   if (cause !== 'workers-busy' && cause !== 'slow-fetch') return backlog;
   const rival = rivalOf(queue, work);
   // Jobs that end at once leave slots free, even while they keep a less important queue from being fetched.
-  if (rival && (cause === 'workers-busy' || rival.ownShare === 0)) {
+  const isShutOut = rival?.ownShare === 0 && Number(work.counts.get(rival.queue)?.ready) > 0;
+  if (rival && (cause === 'workers-busy' || isShutOut)) {
     const usage = `In the last minute, its workers spent ${formatShare(rival.share)} of their run time on the queue "${rival.queue}", and ${formatShare(rival.ownShare)} on this one`;
     return { ...warning(topic, sentences(message, usage), OWN_SLOTS), cause, otherQueue: rival.queue };
   }
@@ -235,57 +218,4 @@ function describeCapacity(
   return larger
     ? `${now}, and ${larger.worker.length} workers ran its jobs ${formatWhen(new Date(larger.from))}`
     : now;
-}
-
-/** Returns a function that tells whether a job has run for much longer than is usual in its queue. */
-function overdueTest(
-  scope: Scope,
-  histories: readonly QueueMetrics[],
-): (job: RunningJobInfo, factor?: number) => boolean {
-  const usualMs = new Map(histories.map(({ queue, total }) => [queue, total.runMs?.p99]));
-  return ({ queue, startedAt, progressAt, timeoutSeconds = 0 }, factor = 1) =>
-    secondsSince(startedAt) > timeoutSeconds &&
-    secondsSince(new Date(progressAt ?? startedAt)) >=
-      factor * Math.max(scope.waitedSeconds, (2 * (usualMs.get(queue) ?? 0)) / 1_000);
-}
-
-function hung(
-  { connection }: Scope,
-  { workers }: Work,
-  queue: string,
-  jobs: readonly RunningJobInfo[],
-  prefix = '',
-): HealthFinding {
-  const age = formatAge(Math.min(...jobs.map(({ startedAt }) => secondsSince(startedAt))));
-  const areOwn = jobs.every((job) => job.queue === queue);
-  const areOutside = jobs.every(({ isOutsideHandler }) => isOutsideHandler);
-  const workerOf = (job: RunningJobInfo): string | undefined =>
-    workers.length > 1 ? workers.find((worker) => worker.jobs.includes(job))?.name : undefined;
-  const state = areOutside
-    ? `whose handlers are not running, after ${age} or more in their slots`
-    : `that may be hung, after running for ${age} or more`;
-  const otherQueue = jobs.find((job) => job.queue !== queue)?.queue;
-  const message = sentences(
-    `has ${prefix}${formatJobs(jobs.length)} ${state}`,
-    areOwn
-      ? describeCommon(jobs.map((job) => ({ ...job, worker: workerOf(job) })))
-      : `The queue "${otherQueue}" has ${jobs.filter((job) => job.queue === otherQueue).length} of them`,
-  );
-  return {
-    ...warning(`queue ${queue}`, message, areOutside ? OUTSIDE_HANDLER : UNHANG),
-    ...aboutJobs(connection, areOutside ? 'outside-handler' : 'hung', queue, 'running'),
-    ...(!(areOwn && connection.backend.capabilities.browse) && { link: linkTo(connection, 'workers') }),
-    ...(otherQueue && { otherQueue }),
-  };
-}
-
-/** Returns the jobs whose end would free a slot for the queue. */
-function slotHolders(queue: string, workers: readonly WorkerInfo[]): RunningJobInfo[] {
-  return workersOf(queue, workers).flatMap((worker) =>
-    usesAllOwnSlots(queue, worker) ? worker.jobs.filter((job) => job.queue === queue) : worker.jobs,
-  );
-}
-
-function usesAllOwnSlots(queue: string, { queues }: WorkerInfo): boolean {
-  return queues.some(({ name, slots, running, busySlots = running }) => name === queue && busySlots >= slots);
 }

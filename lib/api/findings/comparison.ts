@@ -122,10 +122,11 @@ export function narrowedTo(periods: readonly Period[], { dimension, values }: Se
 function riseIn(periods: readonly Period[], measure: Measure, first: number): number | null {
   const whole = totalOf(periods);
   let best = { index: 0, strength: 0 };
-  for (let index = first; index < periods.length; index += 1) {
-    const part = totalOf(periods.slice(index));
+  let part = totalOf(periods.slice(first));
+  for (const [offset, { total }] of periods.slice(first).entries()) {
     const strength = strengthOf(part, restOf(whole, [part]), measure, periods.length);
-    if (strength > best.strength) best = { index, strength };
+    if (strength > best.strength) best = { index: first + offset, strength };
+    part = restOf(part, [total]);
   }
   return best.strength > 0 ? best.index : null;
 }

@@ -1,8 +1,7 @@
 import { countReady, DeferJobException, LeaseLostException } from '../../contract/index.js';
 import { formatErrorLine } from '../../internal/format.js';
-import { hasSensitiveArgs, secretsOf } from '../../jobs/index.js';
+import { hasSensitiveArgs, type JobDefinition, secretsOf } from '../../jobs/index.js';
 import {
-  DeliveryData,
   type HeldDelivery,
   LOOP_BLOCKED_MS,
   type QueueConnection,
@@ -43,7 +42,9 @@ const MAX_REPORTED = 100;
 const SAMPLES_PER_SLICE = 3;
 const INTERRUPTED_PER_SLICE = 20;
 
-const SHOWN_GROUP = new DeliveryData<string>();
+/** Redacting is slow, and a group that one job of a class has shown is no secret any more. */
+const harmlessGroups = new WeakMap<JobDefinition, Set<string>>();
+const MAX_HARMLESS_GROUPS = 10_000;
 
 /** The shared records of each queue. */
 export interface HistoryRecords {
@@ -281,13 +282,14 @@ function addRun(counter: RowCounter, value: string, ms: number): void {
 }
 
 /** The history outlives a job's arguments, so a reader could no longer tell a sensitive one in the group. */
-export function shownGroup(delivery: HeldDelivery): string | undefined {
-  const { definition, job } = delivery;
+export function shownGroup({ definition, job }: HeldDelivery): string | undefined {
   const { group } = job.body;
   if (group === undefined || (definition !== null && !hasSensitiveArgs(definition))) return group;
-  let shown = SHOWN_GROUP.get(delivery);
-  if (shown === undefined)
-    SHOWN_GROUP.set(delivery, (shown = redactor(secretsOf(definition, job.args))(group)));
+  const harmless = (definition && harmlessGroups.get(definition)) ?? new Set<string>();
+  if (harmless.has(group)) return group;
+  const shown = redactor(secretsOf(definition, job.args))(group);
+  if (harmless.size >= MAX_HARMLESS_GROUPS) harmless.clear();
+  if (definition !== null && shown === group) harmlessGroups.set(definition, harmless.add(group));
   return shown;
 }
 
