@@ -8,8 +8,8 @@ import { failedAs, StatementFailed } from '../server-errors.js';
 const TOO_MANY_CONNECTIONS: readonly unknown[] = ['53300', 1040, 1203, 1226];
 const TIMEOUTS: readonly unknown[] = ['ETIMEDOUT', '57014', 1969, 3024];
 
-/** MySQL puts users and hosts in single quotes. */
-const QUOTED = /(?<!\w)'[^']*'/g;
+/** MySQL puts users and hosts in single quotes. The name of a constraint may stay. */
+const QUOTED = /(?<!\w|constraint )'[^']*'/g;
 /** The mariadb driver begins a message with this. */
 const DRIVER_PREFIX = /^\(conn[^)]*\) /;
 const MAX_REASON_LENGTH = 200;
