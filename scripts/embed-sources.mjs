@@ -331,5 +331,6 @@ embedDashboardAssets();
 embedMigrations();
 embedFeatureStatements('state', 'STATE_STATEMENTS');
 embedFeatureStatements('groups', 'GROUP_STATEMENTS');
+embedFeatureStatements('inbox', 'INBOX_STATEMENTS');
 embedLua();
 for (const dialect of DIALECTS) embedStatements(dialect);

@@ -14,6 +14,7 @@ export * from './expiry.js';
 export * from './failed-jobs-retention.js';
 export * from './failed-outcomes.js';
 export * from './feature-options.js';
+export * from './inbox.js';
 export * from './interventions.js';
 export * from './job-run.js';
 export * from './limits.js';

@@ -133,6 +133,7 @@ export function defineJob(name: string, options: object = {}): DefinedJobClass<u
       target,
       name,
       explicitName: true,
+      origin: 'defineJob',
       args: [plan],
       ...ownMethodsOf(target, settings.inject),
     });

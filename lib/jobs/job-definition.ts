@@ -93,6 +93,8 @@ export interface JobDefinition {
   readonly name: string;
   /** False if the name is the class name, which a minifier may have shortened. */
   readonly explicitName?: boolean;
+  /** What has generated the class. It is undefined for a class with `@Job()`. */
+  readonly origin?: 'defineJob' | 'listener';
   readonly aliases: readonly string[];
   readonly queue: string;
   readonly connection: string | null;

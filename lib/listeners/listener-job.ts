@@ -157,7 +157,16 @@ export function defineListenerJob(
   const group = settings.group && ((job: unknown) => settings.group?.(...valuesOf(job as object)));
   return storeDefinition(
     { ...settings, group },
-    { target, name: id, explicitName: true, args, hasHandle: true, inject: null, failedMethod: null },
+    {
+      target,
+      name: id,
+      explicitName: true,
+      origin: 'listener',
+      args,
+      hasHandle: true,
+      inject: null,
+      failedMethod: null,
+    },
   );
 }
 

@@ -1,6 +1,7 @@
 import { admitMembers, Batches, recordMembers } from '../features/batches/index.js';
 import { Debouncer } from '../features/debounce/index.js';
 import { DemandMeter } from '../features/demand/index.js';
+import { Inbox } from '../features/inbox/index.js';
 import { Keys } from '../features/keys/index.js';
 import { Limits } from '../features/limits/index.js';
 import { Monitoring } from '../features/monitoring/index.js';
@@ -42,6 +43,7 @@ export function allFeatures(connection: QueueConnection): WorkerFeature[] {
     { observe: new Scheduler(connection) },
     { observe: new DemandMeter(connection) },
     { observe: relayOutbox(connection) },
+    { observe: new Inbox(connection) },
   ]);
 }
 
@@ -54,6 +56,7 @@ export function linkConnections(directory: ConnectionDirectory): void {
   for (const connection of directory.all()) {
     directory.linkStateStore(connection);
     linkOutbox(directory, connection);
+    connection.feature(Inbox).connections = directory.all();
     connection.feature(Steps).neighbours = directory
       .all()
       .filter((other) => other !== connection && other.stateStoreName === connection.stateStoreName)

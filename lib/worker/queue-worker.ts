@@ -115,10 +115,12 @@ export class QueueWorker {
       unstarted,
       fetching: () => this.#fetchLoop,
     });
+    const reporter = new Reporter(dependencies, options.name, log);
     const worker: WorkerContext = {
       options,
       registry,
       log,
+      reporter,
       stopping: this.#stopping.signal,
       stopped: this.#stopped.signal,
       isShuttingDown: () => this.#shutdownTimer !== undefined,
@@ -133,7 +135,7 @@ export class QueueWorker {
       features,
       having: byHook(features),
       telemetry: new TelemetryGuard(telemetry, connection.name, (...args) => log.observerFailed(...args)),
-      reporter: new Reporter(dependencies, options.name, log),
+      reporter,
       sender: new SettlementSender(connection, log, options.name),
       watchdog: this.#watchdog,
       slots: this.#slots,

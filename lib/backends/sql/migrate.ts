@@ -9,6 +9,7 @@ import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
 import {
   GROUPS_SCHEMA_VERSION,
   guardedMigrations,
+  INBOX_SCHEMA_VERSION,
   JOBS_SCHEMA_VERSION,
   pendingMigrations,
   SCHEMA_VERSION,
@@ -48,8 +49,8 @@ const MIGRATION_SETTINGS = {
  * Creates the queue's tables or brings them up to date, and returns their version. It is safe to call at every start, and
  * from several processes at once. `database` is `{ url }`, `{ pool }`, a MikroORM, or the `connection` option of `sql()`.
  *
- * Only the state store needs version 2, and only limits and groups need version 3. If the tables exist and the user may not
- * change them, it emits a warning and returns their version.
+ * Only the state store needs version 2, only limits and groups need version 3, and only the inbox needs version 4. If the tables
+ * exist and the user may not change them, it emits a warning and returns their version.
  *
  * Rejects with a `QueueServerException` if the database cannot be reached or stays locked, and with a
  * `QueueConfigurationException` if the schema does not exist.
@@ -112,8 +113,8 @@ export async function migrateTables(
           ? 'another transaction keeps them locked'
           : 'this database user may not create tables';
       context.warn(
-        `The queue's tables stay at version ${present}, because ${reason}. Only the state store, limits and groups need ` +
-          `version ${SCHEMA_VERSION}. To get it, run \`npx kinetis-queue migrate\` as the owner of the tables.`,
+        `The queue's tables stay at version ${present}, because ${reason}. Only optional features need a later one. ` +
+          `To get version ${SCHEMA_VERSION}, run \`npx kinetis-queue migrate\` as the owner of the tables.`,
       );
       return present;
     }
@@ -147,6 +148,7 @@ async function findTables(client: SqlClient): Promise<{ present: number; wasDrop
     [STATE_SCHEMA_VERSION, 'state_records'],
     [GROUPS_SCHEMA_VERSION, 'groups'],
     [GROUPS_SCHEMA_VERSION, 'group_arrivals'],
+    [INBOX_SCHEMA_VERSION, 'inbox'],
   ] as const;
   for (const [version, table] of probes) {
     try {

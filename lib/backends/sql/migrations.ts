@@ -15,19 +15,25 @@ export interface SqlMigration {
   readonly statements: readonly string[];
 }
 
-/** The versions of the tables that jobs need, that the state store needs, and that limits and groups need. */
+/** The versions of the tables that are needed for jobs, the state store, limits and groups, and the inbox. */
 export const JOBS_SCHEMA_VERSION = 1;
 export const STATE_SCHEMA_VERSION = 2;
 export const GROUPS_SCHEMA_VERSION = 3;
+export const INBOX_SCHEMA_VERSION = 4;
 
 const REASONS: Readonly<Record<number, string>> = {
   [STATE_SCHEMA_VERSION]: ' for the state store',
   [GROUPS_SCHEMA_VERSION]: ' for limits and groups',
+  [INBOX_SCHEMA_VERSION]: ' for the inbox',
 };
 
 export const SCHEMA_VERSION = Math.max(...MIGRATIONS.sqlite.map(({ version }) => version));
 
-export function neededVersion(limits: object, hasStateStore: boolean): number {
+export function neededVersion(
+  { limits, inbox }: { readonly limits: object; readonly inbox?: boolean },
+  hasStateStore: boolean,
+): number {
+  if (inbox) return INBOX_SCHEMA_VERSION;
   if (Object.keys(limits).length > 0) return GROUPS_SCHEMA_VERSION;
   return hasStateStore ? STATE_SCHEMA_VERSION : JOBS_SCHEMA_VERSION;
 }

@@ -109,3 +109,14 @@ from kinetis_queue_jobs
 /*if postgresql: where seq between (select :after::bigint + 1) and (select 9007199254740991) */
 order by seq
 limit kinetis_limit()
+
+-- name: isUnknownInboxRow
+-- A row of the inbox that has none of the names, and whose grace is over or has not begun. If a worker that has its class has
+-- postponed it, that worker gets a minute to try it again.
+grace_from <= kinetis_now() - :graceMs and retry_at <= kinetis_now() - 60000
+and /*if postgresql: name <> all ((select :names::text[])::text[]) */ /*if mysql: (name in (:names)) is not true */
+/*if sqlite: name not in (select value from json_each(:givenNames) as given) */
+
+-- name: isFailedInboxRow
+-- A failed job that holds a row of the inbox. lib/backends/sql/inbox/failed-rows.ts writes its body.
+(substr(body, 1, 11) = '{"inboxRow"' and coalesce(v, 0) = 1)

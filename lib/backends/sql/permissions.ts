@@ -28,6 +28,7 @@ const COLUMNS = {
     insert: ['kind, name, version, updated_at, value', "'', '', '', 0, ''"],
     update: "value = ''",
   },
+  inbox: { select: 'id, args', insert: ['name', "''"], update: 'retry_at = retry_at' },
   schema: { select: 'version' },
 } as const;
 

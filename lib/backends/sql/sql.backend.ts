@@ -57,6 +57,7 @@ import { FailedJobsPruner } from './failed-jobs-pruner.js';
 import { countJobs, hasGroupedJobs, sliceJobs } from './groups/grouped-jobs.js';
 import { limitControls } from './groups/limit-controls.js';
 import { SqlGroups } from './groups/sql-groups.js';
+import { SqlInbox } from './inbox/sql-inbox.js';
 import {
   asSqlReceipt,
   countsOf,
@@ -82,6 +83,7 @@ import { StoreBatches } from './store-batches.js';
 import { completeInTransaction, completionState, preventCompletion } from './transactions/complete-job.js';
 import { findInTransaction } from './transactions/find-in-transaction.js';
 import { storeInTransaction } from './transactions/join-transaction.js';
+import { readsInside } from './transactions/own-transaction.js';
 import { removeInTransaction } from './transactions/remove-in-transaction.js';
 
 export const SQL_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, transactionalPush: true };
@@ -110,6 +112,7 @@ export class SqlBackend
   readonly leaseSeconds: number;
   readonly settlesBeforeReserveOfAnyQueue = true;
   readonly lists: SqlJobLists;
+  readonly inboxTable: SqlInbox;
   readonly #settings: SqlSettings;
   readonly #client: SqlClient;
   readonly #context: BackendContext;
@@ -142,6 +145,7 @@ export class SqlBackend
     this.lists = new SqlJobLists(client, failedJobs !== null);
     this.#failed = new SqlFailedJobs(client, this.#notifications);
     this.#pruner = failedJobs === null ? null : new FailedJobsPruner(client, failedJobs, warn);
+    this.inboxTable = new SqlInbox(client, settings, this.#notifications, this.#pruner);
   }
 
   /** False until the database has been opened. */
@@ -377,8 +381,7 @@ export class SqlBackend
   }
 
   async findByKey(queue: string, uniqueKey: string, options: FindOptions = {}): Promise<StoredJob | null> {
-    const { transaction = this.#client.opened?.dialect.name === 'sqlite' ? options.during : undefined } =
-      options;
+    const { transaction = readsInside(this.#client, options.during) ? options.during : undefined } = options;
     const row = await (transaction === undefined
       ? this.#jobs.byKey.of(queue).add(uniqueKey)
       : findInTransaction(this.#client, this.#settings, { queue, uniqueKey }, transaction, options));
@@ -442,7 +445,7 @@ export class SqlBackend
 
   /** The store is requested at boot by each connection that uses it, which need not be this one. */
   get #neededVersion(): number {
-    return neededVersion(this.#settings.limits, this.#hasStateStore);
+    return neededVersion(this.#settings, this.#hasStateStore);
   }
 
   /** A removal can let a job start too, if the removed job held an ordered group. */

@@ -133,6 +133,11 @@ export interface SqlOptions<Password extends PasswordFunction = never> extends F
    * or to false if the URL has `pgbouncer=true`.
    */
   readonly prepareStatements?: boolean;
+  /**
+   * Lets triggers and programs in any language push jobs, by inserting rows into the table `kinetis_queue_inbox`. Whoever
+   * can insert there can run any registered job. Defaults to false.
+   */
+  readonly inbox?: boolean;
 }
 
 const text = (expected: string, secret = false) =>
@@ -195,6 +200,7 @@ const OPTIONS = v.object({
   notify: v.nullish(BOOLEAN, true),
   idlePollSeconds: v.nullish(positive('seconds', 3_600)),
   prepareStatements: v.nullish(BOOLEAN),
+  inbox: v.nullish(BOOLEAN, false),
   ...FEATURE_OPTIONS,
 } satisfies EntriesOf<SqlOptions>);
 
@@ -213,7 +219,12 @@ export type SqlSettings = ReturnType<typeof sqlSettings>;
 /** Validates the options and applies their defaults. `owner` begins each message, such as "sql()". */
 export function sqlSettings(options: SqlOptions<PasswordFunction>, owner = 'sql()') {
   const parsed = parseOptions(owner, OPTIONS, options, QueueConfigurationException);
-  const { leaseSeconds, failedJobs, poolSize, notify } = parsed;
+  const { leaseSeconds, failedJobs, poolSize, notify, inbox } = parsed;
+  if (inbox && parsed.outbox !== undefined) {
+    throw new QueueConfigurationException(
+      `${owner}: a connection cannot have both inbox and outbox. Set inbox on the connection "${parsed.outbox}" instead.`,
+    );
+  }
   const warnings = unknownSqlOptions(owner, options);
   const source = sourceOf(parsed, owner, (warning) => warnings.push(warning));
   const isBehindPgbouncer = source.kind === 'server' && source.server.isBehindPgbouncer === true;
@@ -226,6 +237,7 @@ export function sqlSettings(options: SqlOptions<PasswordFunction>, owner = 'sql(
     failedJobs,
     poolSize,
     notify,
+    inbox,
     idlePollSeconds: parsed.idlePollSeconds ?? undefined,
     limits: parsed.limits,
     acquireTimeoutMs: Math.min(parsed.acquireTimeoutMs, longestWaitMs(leaseSeconds)),

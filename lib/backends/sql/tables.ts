@@ -16,6 +16,7 @@ export const TABLES = [
   'state_records',
   'groups',
   'group_arrivals',
+  'inbox',
 ];
 
 /** Matches the names in the SQL sources. An index name continues after its table's name, and takes no schema. */

@@ -15,7 +15,7 @@ import {
 
 export const BUFFER_TAG = '$buffer';
 
-const SCALARS = [
+export const SCALARS = [
   { tag: '$date', declaration: 'Date', codec: dateCodec },
   { tag: '$bigint', declaration: 'BigInt', codec: bigintCodec },
   { tag: BUFFER_TAG, declaration: 'Buffer', codec: bufferCodec },

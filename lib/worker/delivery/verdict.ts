@@ -13,7 +13,7 @@ import { type AsyncBackoff, type Backoff, type JobDefinition, rebuildJob } from 
 import type { HeldDelivery, Verdict } from '../../queue/index.js';
 
 /** How long a job that cannot be rebuilt waits before another worker, perhaps one with newer code, gets it. */
-const GRACE_ROUND_SECONDS = 30;
+export const GRACE_ROUND_SECONDS = 30;
 /** How long a worker waits for an async backoff function. */
 const BACKOFF_WAIT_SECONDS = 10;
 

@@ -43,6 +43,9 @@ const JOB_MESSAGES = {
 
 const WORKER_MESSAGES = {
   'job.malformed': 'A message could not be decoded',
+  'inbox.failing': 'Rows cannot be turned into jobs, so they stay in the inbox',
+  'inbox.restored': 'Rows of the inbox are turned into jobs again',
+  'inbox.postponed': 'A row cannot be turned into a job yet, so it stays in the inbox',
   'outbox.failing': 'Jobs cannot be relayed, so they stay in the outbox',
   'outbox.restored': 'Jobs are relayed from the outbox again',
   'outbox.rejected': 'A job could not be relayed and failed permanently',
@@ -93,6 +96,7 @@ const MAX_DETAIL_LENGTH = 200;
 
 type Level = 'debug' | 'log' | 'warn' | 'error';
 type JobLogEvent = keyof typeof JOB_MESSAGES;
+export type LoggedJob = Pick<QueuedJob, 'id' | 'class' | 'queue' | 'attempts'>;
 type Fields = Readonly<Record<string, unknown>>;
 
 /** The part of Nest's `LoggerService` that a worker uses. Its entries are objects. */
@@ -119,7 +123,7 @@ export class WorkerLog {
   }
 
   /** Logs about one delivery. `durationMs` is null if the job did not run. */
-  job(level: Level, event: JobLogEvent, job: QueuedJob, durationMs: number | null, fields?: Fields): void {
+  job(level: Level, event: JobLogEvent, job: LoggedJob, durationMs: number | null, fields?: Fields): void {
     if (level === 'debug' && this.#logger.hidesDebug === true) return;
     this.#write(level, {
       event,

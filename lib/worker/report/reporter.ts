@@ -1,4 +1,9 @@
-import type { DeliveryOutcome, JobSpan, MalformedJobSettledException } from '../../contract/index.js';
+import type {
+  DeliveryOutcome,
+  FailureCause,
+  JobSpan,
+  MalformedJobSettledException,
+} from '../../contract/index.js';
 import {
   type AnyJobEvent,
   JobDeferred,
@@ -29,7 +34,7 @@ import {
 } from '../../queue/index.js';
 import type { SettlementResult } from '../delivery/settlement.js';
 import type { JobEventListener, WorkerDependencies } from '../options.js';
-import { errorFields, type WorkerLog } from './log.js';
+import { errorFields, type LoggedJob, type WorkerLog } from './log.js';
 
 /**
  * The public names of each verdict: its `operation` in events and logs, and what it `became` for telemetry. Its log events
@@ -126,6 +131,17 @@ export class Reporter {
     await this.#emit(new JobMalformed(queue, this.#connection, this.#worker, error), null);
   }
 
+  /** Reports a job that has failed permanently before it reached its queue. */
+  async failedUndelivered(
+    given: Omit<LoggedJob, 'attempts'>,
+    error: Error,
+    cause: FailureCause,
+  ): Promise<void> {
+    const job = { ...given, attempts: 1 };
+    this.#log.job('error', 'job.failed', job, null, { cause, error: errorFields(error).error, args: {} });
+    await this.#emit(new JobFailedPermanently(this.#fieldsOf({ job }), error, cause, {}, 0), null);
+  }
+
   #succeeded(delivery: HeldDelivery): Promise<void> | undefined {
     const { job, durationMs, handling, resolved } = delivery;
     this.#log.job('log', 'job.succeeded', job, durationMs);
@@ -181,7 +197,7 @@ export class Reporter {
     }
   }
 
-  #fieldsOf({ job }: HeldDelivery): JobEventFields {
+  #fieldsOf({ job }: { readonly job: LoggedJob }): JobEventFields {
     const { id, queue, attempts } = job;
     return { id, class: job.class, queue, connection: this.#connection, attempts, worker: this.#worker };
   }

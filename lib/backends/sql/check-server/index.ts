@@ -58,7 +58,7 @@ export async function checkSql(
 ): Promise<ServerReport> {
   const use: SqlUse = {
     ...given,
-    hasLimits: neededVersion(limits, false) >= GROUPS_SCHEMA_VERSION,
+    hasLimits: neededVersion({ limits }, false) >= GROUPS_SCHEMA_VERSION,
     pushes: Date.now() - client.usage.pushedAt < RECENT_PUSH_MS,
     works: client.usage.hasReserved,
   };

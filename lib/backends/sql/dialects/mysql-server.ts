@@ -52,6 +52,12 @@ export class MysqlServer {
     return (this.#known ?? (await this.#read(session))).isMariadb;
   }
 
+  /** Whether a statement has room for this text. */
+  async fits(session: SqlSession, text: string): Promise<boolean> {
+    const bytes = STATEMENT_TEXT_BYTES + escapedBytesOf(text);
+    return bytes <= ALWAYS_FITS_BYTES || bytes <= (await this.#read(session)).packetBytes;
+  }
+
   /** Splits entries, in order, into lists that each fit into one statement. */
   async split<Entry>(
     session: SqlSession,

@@ -4,6 +4,7 @@ import type { GROUP_STATEMENTS } from '../groups/statements.generated.js';
 import { queuesOf, seqsOf } from '../job-row.js';
 import { MYSQL_STATEMENTS } from '../mysql-statements.generated.js';
 import { tryPermission } from '../permissions.js';
+import type { INBOX_STATEMENTS } from '../inbox/statements.generated.js';
 import { type TableNames, TABLES } from '../tables.js';
 import { classifyMysql, isDuplicateKey } from './driver-errors.js';
 import { ascendingIndexFinding, publicGrantFindings } from './findings.js';
@@ -46,6 +47,8 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   override readonly shortlists = new Shortlists(this.sql, SLOW_PROBES_FOR_SHORTLISTS);
   readonly #inserter = new MysqlInserter(this.server);
   readonly #probes = new RecentProbes();
+
+  declare readonly inboxSql: NamedStatements<keyof typeof INBOX_STATEMENTS.mysql>;
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
     super('mysql', MYSQL_STATEMENTS, tables, retention);

@@ -11,6 +11,8 @@ import {
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { encodeGroup } from '../groups/group-row.js';
 import { GROUP_STATEMENTS } from '../groups/statements.generated.js';
+import { type InboxStatements, isInboxRow, returnToInbox } from '../inbox/failed-rows.js';
+import { INBOX_STATEMENTS } from '../inbox/statements.generated.js';
 import { hasGroup, queuesOf, seqsOf, type SqlReceipt } from '../job-row.js';
 import type { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import { quotedSchema, type TableNames, withTableNames } from '../tables.js';
@@ -110,6 +112,7 @@ export interface InsertOptions {
 export abstract class SqlDialect<Name extends string = never> {
   readonly sql: NamedStatements<CommonName | Name>;
   readonly groupSql: GroupStatements;
+  readonly inboxSql: InboxStatements;
   abstract readonly classify: (error: unknown) => SqlFailure;
   /** Null if the database has no notifications. */
   readonly notificationChannel: string | null = null;
@@ -128,6 +131,7 @@ export abstract class SqlDialect<Name extends string = never> {
   ) {
     this.sql = this.onTables(statements);
     this.groupSql = this.onTables<keyof GroupStatements>(GROUP_STATEMENTS[name]);
+    this.inboxSql = this.onTables<keyof InboxStatements>(INBOX_STATEMENTS[name]);
   }
 
   /** Returns statements with the application's table prefix and schema. */
@@ -245,7 +249,10 @@ export abstract class SqlDialect<Name extends string = never> {
   retryFailed(session: SqlSession, seqs: readonly number[], isWanted = (_row: SqlRow) => true) {
     return session.atomically(async () => {
       const failed = (await all(session, this.sql.lockFailed, seqList(seqs))).filter(isWanted);
-      const retried = await this.requeue(session, oldestOfEachKey(failed));
+      const candidates = oldestOfEachKey(failed);
+      const [rows, jobs] = [candidates.filter(isInboxRow), candidates.filter((row) => !isInboxRow(row))];
+      await returnToInbox(session, this.inboxSql, seqsOf(rows));
+      const retried = [...rows, ...(await this.requeue(session, jobs))];
       await run(session, this.sql.removeFailed, seqList(seqsOf(retried)));
       const ids = retried.map((row) => String(row['id']));
       return { ids, queues: queuesOf(retried), duplicates: failed.length - retried.length };

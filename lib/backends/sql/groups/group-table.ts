@@ -9,7 +9,6 @@ import {
   type Rate,
   type VersionedLimits,
 } from '../../../contract/index.js';
-import { isNameMismatch } from '../dialects/driver-errors.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import type { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
 import {
@@ -19,7 +18,7 @@ import {
   type SqlDialect,
 } from '../dialects/sql-dialect.js';
 import { all, first, isTrue, run, seqList } from '../dialects/statement.js';
-import { preparingInTransactions } from '../executor/pg.driver.js';
+import { inLockingTransaction } from '../transactions/own-transaction.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { seqsOf } from '../job-row.js';
 import { bounded, type GroupRow, groupRowOf, numberOrNull, textOrNull, WHOLE_QUEUE } from './group-row.js';
@@ -121,24 +120,10 @@ export class GroupTable {
     return inOrder(await all(session, sql.justLeased, { queue, token, limit: changed - 1 }), [queue]);
   }
 
-  async #inTransaction<T>(idleMs: number, work: (table: GroupTable) => Promise<T>): Promise<T> {
-    const [session, dialect] = [this.#session, this.#dialect];
-    // MariaDB has a timeout for idle transactions on every connection. MySQL has only one for idle connections.
-    const setsTimeout = dialect instanceof MysqlDialect && !(await dialect.server.isMariadb(session));
-    if (setsTimeout) await session.run(`set session wait_timeout = ${Math.ceil(idleMs / 1_000)}`);
-    const inside = dialect.name === 'postgresql' ? preparingInTransactions(session) : session;
-    const attempt = (): Promise<T> =>
-      session.atomically(() => work(new GroupTable(inside, dialect, this.#queue)));
-    try {
-      return await attempt();
-    } catch (error) {
-      // A pooler shares its sessions. The transaction was rolled back, and no statement gets a name from now on.
-      if (isNameMismatch(error)) return await attempt();
-      throw error;
-    } finally {
-      // A failure here has ended the connection, and must not hide the jobs that were leased.
-      if (setsTimeout) await session.run('set session wait_timeout = default').catch(() => undefined);
-    }
+  #inTransaction<T>(idleMs: number, work: (table: GroupTable) => Promise<T>): Promise<T> {
+    return inLockingTransaction(this.#session, this.#dialect, idleMs, (inside) =>
+      work(new GroupTable(inside, this.#dialect, this.#queue)),
+    );
   }
 
   /** `running` is 0 unless `countsRunning`. `isLocked` is false unless `probesLock`, and except on MySQL. */

@@ -32,6 +32,7 @@ import { SqlBatcher } from '../sql-batcher.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { adaptTransaction } from '../transactions/orm-adapters.js';
+import { isOwnTransaction, readsInside } from '../transactions/own-transaction.js';
 import { asConflict, inTransactionOfPush, joinTransaction } from '../transactions/join-transaction.js';
 import { eventLoopTurn } from '../waits.js';
 import { MysqlState } from './mysql-state.js';
@@ -125,7 +126,7 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
 
   async findUncommitted(given: unknown, kind: string, names: readonly string[]): Promise<string[]> {
     const { sql, queue } = await this.#open();
-    if (queue.name === 'sqlite') return [];
+    if (readsInside(this.#client, given)) return [];
     const find = async (session: SqlSession, wanted: readonly string[]) =>
       (await all(session, sql.findNames, { kind, ...textList(wanted) })).map((row) => String(row['name']));
     const { records } = await this.read(kind, names);
@@ -141,15 +142,19 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
     return inTransactionOfPush(this.#client, this.settings, given, (session) => find(session, candidates));
   }
 
-  /** On SQLite, the transaction may hold the only connection. It has the write lock, so it sees the latest records. */
   async #runDuring<T>(given: unknown, read: StateWork<T>): Promise<T> {
     const dialect = await this.#open();
-    if (dialect.queue.name !== 'sqlite') return this.#run(read);
+    if (!readsInside(this.#client, given)) return this.#run(read);
     const transaction = await adaptTransaction(given);
-    // The transaction may be on another database.
-    return joinTransaction(this.#client, this.settings, transaction, (session) =>
-      read(session, dialect),
-    ).catch(() => this.#run(read));
+    try {
+      return await joinTransaction(this.#client, this.settings, transaction, (session) =>
+        read(session, dialect),
+      );
+    } catch (error) {
+      if (isOwnTransaction(this.#client, given)) throw await this.translate(error);
+      // The transaction may be on another database.
+      return this.#run(read);
+    }
   }
 
   async write(
@@ -351,7 +356,7 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
     try {
       const dialect = await this.#open();
       const now = await joinTransaction(this.#client, this.settings, transaction, (session, _, caller) => {
-        const columns = writes.map((write) => columnsOf(write, caller.asciiOnly));
+        const columns = writes.map((write) => columnsOf(write, (caller ?? dialect.queue).asciiOnly));
         return dialect.insert(session, columns, caller);
       });
       return writes.map(() => ({ status: 'applied', now }));

@@ -93,7 +93,7 @@ export abstract class StateDialect<Name extends string = never> {
   abstract insert(
     session: SqlSession,
     writes: readonly WriteColumns[],
-    caller: CallersTransaction,
+    caller?: CallersTransaction,
   ): Promise<number>;
 
   /** Deletes records from the end of a group, and returns their number. */

@@ -31,14 +31,16 @@ export async function completeInTransaction(
   given: unknown,
 ): Promise<boolean | 'contested'> {
   const own = rowOf(job);
-  async function markAll(session: SqlSession, dialect: SqlDialect, caller: CallersTransaction) {
+  async function markAll(session: SqlSession, dialect: SqlDialect, caller?: CallersTransaction) {
     const stored = encodeStoredBody(body, caller);
     const isSqlite = dialect.name === 'sqlite';
     // After a read, SQLite would fail the write instead of waiting for its lock.
     if (isSqlite && !(await mark(session, dialect, own, stored))) return false;
     const read = (through: SqlSession): Promise<Copy[]> => copiesOf(through, dialect, job.id, own.seq);
     // The caller's snapshot may be old, and under serializable its read would conflict with unrelated jobs.
-    const copies = await (isSqlite ? read(session) : caller.outside(read).catch(() => read(session)));
+    const copies = await (isSqlite || !caller
+      ? read(session)
+      : caller.outside(read).catch(() => read(session)));
     if (copies.some((copy) => hasCompletionMark(copy.body))) return 'contested';
     // Every copy locks the rows in the same order, so the first one wins and there is no deadlock.
     for (const row of isSqlite ? copies : [own, ...copies].sort((a, b) => a.seq - b.seq)) {

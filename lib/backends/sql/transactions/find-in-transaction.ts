@@ -37,7 +37,8 @@ function findAll(
   given: unknown,
 ): Promise<readonly SqlRow[]> {
   return inTransactionOfPush(client, settings, given, async (session, dialect, caller) => {
-    if (dialect instanceof MysqlDialect) return findOnMysql(session, dialect, caller, queue, keys);
+    if (dialect instanceof MysqlDialect && caller !== undefined)
+      return findOnMysql(session, dialect, caller, queue, keys);
     // An old snapshot of PostgreSQL shows a finished job next to the one that this transaction has pushed since.
     const rows = await all(session, dialect.sql.findByKeys, { queue, ...textList(keys) });
     return rows.toSorted((a, b) => Number(b['seq']) - Number(a['seq']));

@@ -15,6 +15,7 @@ import { TABLES } from '../tables.js';
 import { type AdaptedTransaction, has, notInTransaction } from './client-adapters.js';
 import { checkMysql, hasRolledBack, MYSQL_FACTS } from './mysql-session.js';
 import { adaptTransaction } from './orm-adapters.js';
+import { isOwnTransaction } from './own-transaction.js';
 import { type CheckedSession, otherDatabase, portableStatements } from './portable-session.js';
 import { checkPostgresql, hasAborted, POSTGRESQL_FACTS } from './postgresql-session.js';
 import { checkSqlite, SQLITE_FACTS } from './sqlite-session.js';
@@ -44,7 +45,8 @@ interface Location {
   readonly schema: string | null;
 }
 
-type JoinedWork<T> = (session: SqlSession, dialect: SqlDialect, caller: CallersTransaction) => Promise<T>;
+/** `caller` is absent in a transaction of the queue itself. */
+type JoinedWork<T> = (session: SqlSession, dialect: SqlDialect, caller?: CallersTransaction) => Promise<T>;
 
 const locations = new WeakMap<SqlDialect, Location>();
 
@@ -60,13 +62,11 @@ export async function storeInTransaction(
   onCommit: () => void,
 ): Promise<readonly StoreOutcome[]> {
   const transaction = await adaptTransaction(given);
-  const options = {
-    notify: settings.notify ? readyQueuesOf(jobs) : [],
-    lockWaitMs: Math.ceil(settings.commandTimeoutMs),
-  };
+  const notify = settings.notify ? readyQueuesOf(jobs) : [];
+  const lockWaitMs = Math.ceil(settings.commandTimeoutMs);
   try {
     const stored = await joinTransaction(client, settings, transaction, (session, dialect, caller) =>
-      dialect.insert(session, jobs, { ...options, caller }),
+      dialect.insert(session, jobs, caller === undefined ? { notify } : { notify, lockWaitMs, caller }),
     );
     transaction.onCommit?.(onCommit);
     return stored.map((applied) => ({ status: applied ? 'applied' : 'duplicate' }));
@@ -140,6 +140,7 @@ async function runJoined<T>(
   const isOwnOrm =
     executor.ormConnection !== undefined && executor.ormConnection === transaction.ormConnection;
   try {
+    if (isOwnTransaction(client, transaction)) return await work(transaction.statements, dialect);
     const checked = await check(transaction, dialect);
     if (!isOwnOrm) await checked.assertOpen?.();
     const schema = isOwnOrm ? null : (await locate(client, dialect, checked.id)).schema;

@@ -8,12 +8,14 @@ import {
   invalidTransaction,
   notInTransaction,
 } from './client-adapters.js';
+import { OwnTransaction } from './own-transaction.js';
 
 /**
  * Adapts the `transaction` option of a push. Wherever a library exposes the driver's connection, statements go straight
  * to it, so that payloads reach neither the library's logger nor its errors (ADR 0033).
  */
 export async function adaptTransaction(value: unknown): Promise<AdaptedTransaction> {
+  if (value instanceof OwnTransaction) return value;
   if (has<Prisma>(value, '$queryRawUnsafe')) return adaptPrisma(value);
   if (has<EntityManagerLike>(value, 'getConnection', 'getTransactionContext')) return adaptMikroOrm(value);
   if (has<TransactionHost>(value, 'isTransactionActive', 'withTransaction')) return adaptHost(value);

@@ -36,10 +36,12 @@ returning queue;
 
 -- name: retryOneFailed
 -- Does the work of lockFailed, retryFailed and removeFailed for one job. A null serial matches any.
+-- It only reports a failed row of the inbox, as is_inbox_row.
 -- Result: queue and is_retried, which is false if the job's unique key is held. There is no row if the job is missing.
 with
   failed as materialized (
-    select seq, id, queue, v, serial, lease_seconds, priority, unique_key, body from kinetis_queue_failed_jobs
+    select seq, id, queue, v, serial, lease_seconds, priority, unique_key, body, @include isFailedInboxRow as is_inbox_row
+    from kinetis_queue_failed_jobs
     where id = :id and (:serial::bigint is null or serial = :serial::bigint) for update
   ),
   stored as (
@@ -51,11 +53,11 @@ with
       id, queue, 0, kinetis_now(), priority, v, kinetis_next_serial(), 0, 0, 0, lease_seconds, priority, unique_key,
       kinetis_now(), body
     from failed
-    where (select set_config('lock_timeout', '25ms', true)) is not null
+    where not is_inbox_row and (select set_config('lock_timeout', '25ms', true)) is not null
     on conflict (queue, unique_key) where unique_key is not null do nothing
     returning queue
   ),
   gone as (
     delete from kinetis_queue_failed_jobs where seq = (select seq from failed) and exists (select 1 from stored)
   )
-select queue, exists (select 1 from stored) as is_retried from failed;
+select queue, is_inbox_row, exists (select 1 from stored) as is_retried from failed;

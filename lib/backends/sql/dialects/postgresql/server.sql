@@ -78,7 +78,7 @@ where
   tables.oid in (
     'kinetis_queue_jobs'::regclass, 'kinetis_queue_failed_jobs'::regclass, 'kinetis_queue_paused_queues'::regclass,
     'kinetis_queue_schema'::regclass, to_regclass('kinetis_queue_state_records'),
-    to_regclass('kinetis_queue_groups'), to_regclass('kinetis_queue_group_arrivals')
+    to_regclass('kinetis_queue_groups'), to_regclass('kinetis_queue_group_arrivals'), to_regclass('kinetis_queue_inbox')
   )
   and has_schema_privilege(grantee, relnamespace, 'usage')
   and (

@@ -1,0 +1,43 @@
+-- name: countInbox
+-- Counts the rows by queue. A row is postponed until its retry_at.
+select
+  queue,
+  sum(case when retry_at <= kinetis_now() then 1 else 0 end) as ready,
+  sum(case when retry_at <= kinetis_now() then 0 else 1 end) as postponed,
+  kinetis_now() - /*if mysql: 1000 * unix_timestamp */ (min(inserted_at)) as oldest_ms
+from kinetis_queue_inbox
+group by queue;
+
+-- name: removeRows
+-- Deletes rows that this transaction has locked.
+delete from kinetis_queue_inbox
+where id /*if postgresql: = any ((select :ids::bigint[])::bigint[]) */ /*if sqlite: in (select value from json_each(:given)) */;
+
+-- name: postponeRows
+-- Sets the two times of rows. A null leaves that time as it is.
+update kinetis_queue_inbox
+set grace_from = coalesce(:graceFrom, grace_from), retry_at = coalesce(kinetis_now() + :retryInMs, retry_at)
+where id /*if postgresql: = any ((select :ids::bigint[])::bigint[]) */ /*if sqlite: in (select value from json_each(:given)) */;
+
+-- name: failRow
+-- Stores the failed job of a row that this transaction has locked. Without a body, it gets the row's arguments.
+insert into kinetis_queue_failed_jobs (
+  id, queue, v, serial, attempts, deferrals, grace_rounds, priority, body, cause, error, message, failed_at
+)
+select
+  :jobId, :queue, :v, 0, 0, 0, 0, 0, coalesce(:body, substr(args, 1, :maxLength), ''), :cause, :error, :message,
+  kinetis_now()
+from kinetis_queue_inbox where id = /*if postgresql sqlite: :id */ /*if mysql: cast(:id as signed) */;
+
+-- name: readFailedRow
+-- Returns the body of a failed job that this transaction has locked.
+select body from kinetis_queue_failed_jobs where seq = :seq;
+
+-- name: insertRow
+-- Puts a failed row back. runAt: seconds since 1970.
+insert into kinetis_queue_inbox (name, args, queue, priority, unique_key, metadata, run_at)
+values (
+  :name, :args, :queue, :priority, :uniqueKey, :metadata,
+  /*if postgresql: to_timestamp(:runAt) */ /*if mysql: from_unixtime(:runAt) */
+  /*if sqlite: datetime(:runAt, 'unixepoch', 'subsec') */
+);

@@ -1,0 +1,41 @@
+// How a row of the inbox is stored as a failed job, and how a retry puts it back.
+import type { InboxColumns, InboxRow, JobBody, RowFailure } from '../../../contract/index.js';
+import { first, isTrue, type NamedStatements, run } from '../dialects/statement.js';
+import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import type { INBOX_STATEMENTS } from './statements.generated.js';
+
+export type InboxStatements = NamedStatements<keyof typeof INBOX_STATEMENTS.sqlite>;
+
+/** No class has an argument of this name. So every version redacts the row in its displays, and none can run it as a job. */
+const ARGUMENT = 'inbox row';
+
+export function bodyOfFailedRow({ id, columns }: InboxRow, job: RowFailure['job']): string {
+  const body: JobBody = {
+    id: job.id,
+    pushedAt: new Date().toISOString(),
+    class: job.class,
+    args: { [ARGUMENT]: { ...columns } },
+    maxAttempts: null,
+    metadata: {},
+    chain: [],
+  };
+  // `isFailedInboxRow` in parts.sql relies on this field coming first.
+  return JSON.stringify({ inboxRow: id, ...body });
+}
+
+export function isInboxRow(failed: SqlRow): boolean {
+  return isTrue(failed['is_inbox_row']);
+}
+
+/** Copies failed rows to the inbox. The caller has locked them, and deletes them. */
+export async function returnToInbox(
+  session: SqlSession,
+  sql: InboxStatements,
+  seqs: readonly number[],
+): Promise<void> {
+  for (const seq of seqs) {
+    const failed = await first(session, sql.readFailedRow, { seq });
+    const { args } = JSON.parse(String(failed?.['body'])) as { args: { [ARGUMENT]: InboxColumns } };
+    await run(session, sql.insertRow, { ...args[ARGUMENT] });
+  }
+}

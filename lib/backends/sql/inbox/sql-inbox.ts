@@ -1,0 +1,244 @@
+import {
+  type DueRowsQuery,
+  ENVELOPE_VERSION,
+  type InboxCounts,
+  type InboxPage,
+  type InboxRow,
+  type InboxTable,
+  type ListedRow,
+  MAX_BODY_BYTES,
+  retentionOf,
+  type RowFailure,
+  type RowOutcome,
+} from '../../../contract/index.js';
+import { within } from '../../../internal/deadline.js';
+import { MysqlDialect } from '../dialects/mysql.dialect.js';
+import type { SqlDialect } from '../dialects/sql-dialect.js';
+import { all, first, run, type Values } from '../dialects/statement.js';
+import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import type { FailedJobsPruner } from '../failed-jobs-pruner.js';
+import { printable } from '../job-row.js';
+import type { Notifications } from '../notifications.js';
+import { translated } from '../server-errors.js';
+import { LONGEST_LOCK_WAIT_MS, type SqlClient, type Work } from '../sql-client.js';
+import type { SqlSettings } from '../sql.options.js';
+import { inLockingTransaction, OwnTransaction } from '../transactions/own-transaction.js';
+import { bodyOfFailedRow } from './failed-rows.js';
+
+/** What the trigger of migration 4 notifies. No queue can have this name. */
+const TOPIC = ':inbox';
+const ACTION = 'inbox';
+
+/** How much is read of each column except `args`. Any valid value is much shorter. */
+const MAX_COLUMN_LENGTH = 65_536;
+/** How much is kept of oversized arguments. Tools read a failed job whole, and a much longer string would crash them. */
+const MAX_KEPT_LENGTH = 100_000_000;
+const NOT_RETRIABLE =
+  ' The row is too large to be retried. Its args are in the column body of the table of failed jobs.';
+
+export class SqlInbox implements InboxTable {
+  readonly isEnabled: boolean;
+  readonly #client: SqlClient;
+  readonly #settings: SqlSettings;
+  readonly #notifications: Notifications;
+  readonly #pruner: FailedJobsPruner | null;
+  #announceEmpty: (() => void) | undefined;
+
+  constructor(
+    client: SqlClient,
+    settings: SqlSettings,
+    notifications: Notifications,
+    pruner: FailedJobsPruner | null,
+  ) {
+    this.isEnabled = settings.inbox;
+    this.#client = client;
+    this.#settings = settings;
+    this.#notifications = notifications;
+    this.#pruner = pruner;
+  }
+
+  listNew(names: readonly string[], limit: number): Promise<InboxPage> {
+    this.#announceEmpty = this.#notifications.beforePoll([TOPIC]);
+    const values = { ...nameList(names), limit };
+    const isWanted = (row: SqlRow): boolean =>
+      Number(row['retry_at']) === 0 && names.includes(String(row['name']));
+    return this.#run(async (session, dialect) => {
+      const rows = await (dialect instanceof MysqlDialect
+        ? listNewOnMysql(session, dialect, values)
+        : all(session, dialect.inboxSql.listNewRows, values));
+      return { rows: rows.filter(isWanted).map(listedRowOf), hasMore: rows.length === limit };
+    });
+  }
+
+  async listDue({ names, queues, graceMs, limit }: DueRowsQuery): Promise<InboxPage> {
+    const givenQueues = JSON.stringify(queues.includes('default') ? [...queues, null] : queues);
+    const values = {
+      ...nameList(names),
+      queues: queues.length > 0 ? queues : [null],
+      givenQueues,
+      graceMs,
+      limit,
+    };
+    const rows = await this.#run((session, { inboxSql }) => all(session, inboxSql.listDueRows, values));
+    return {
+      rows: rows.map(listedRowOf).toSorted((a, b) => Number(a.id) - Number(b.id)),
+      hasMore: rows.length === limit,
+    };
+  }
+
+  async take<Outcome extends RowOutcome>(
+    listed: readonly ListedRow[],
+    decide: (rows: readonly InboxRow[], transaction: unknown) => Promise<readonly Outcome[]>,
+  ): Promise<readonly Outcome[]> {
+    const { commandTimeoutMs } = this.#settings;
+    const taking = this.#client.sessionUnlessBlocked((outside, dialect) =>
+      inLockingTransaction(outside, dialect, commandTimeoutMs, async (session) => {
+        const rows = await lockPrefix(session, dialect, listed);
+        const transaction = new OwnTransaction(this.#client, session);
+        // A push may wait for a state store on another connection. On SQLite, every writer waits with it.
+        const longestMs = dialect.name === 'sqlite' ? LONGEST_LOCK_WAIT_MS : commandTimeoutMs;
+        const outcomes = await within(longestMs, decide(rows, transaction)).finally(() => transaction.end());
+        await this.#apply(session, dialect, outcomes);
+        return { outcomes, transaction };
+      }),
+    );
+    const { outcomes, transaction } = await translated(ACTION, taking);
+    for (const callback of transaction.afterCommit) callback();
+    if (outcomes.length > 0) this.#notifications.foundWork(TOPIC);
+    const failedIn = outcomes.flatMap((each: RowOutcome) => (each.action === 'fail' ? each.job.queue : []));
+    if (failedIn.length > 0) await this.#pruner?.prune(failedIn);
+    return outcomes;
+  }
+
+  async postpone(row: ListedRow, retryInMs: number): Promise<void> {
+    const values = { ...idList([row]), graceFrom: null, retryInMs };
+    await this.#run((session, { inboxSql }) => run(session, inboxSql.postponeRows, values));
+  }
+
+  waitForRows(hasEmptied: boolean, signal: AbortSignal): Promise<void> {
+    const notifications = this.#notifications;
+    if (hasEmptied) this.#announceEmpty?.();
+    notifications.listen();
+    return notifications.local.wait([TOPIC], notifications.nextPollInMs([TOPIC]), signal);
+  }
+
+  async count(): Promise<InboxCounts[]> {
+    const rows = await this.#run((session, { inboxSql }) => all(session, inboxSql.countInbox));
+    return rows.map((row) => ({
+      queue: textOf(row['queue']),
+      ready: Number(row['ready']),
+      postponed: Number(row['postponed']),
+      oldestSeconds: Math.max(0, Number(row['oldest_ms'])) / 1_000,
+    }));
+  }
+
+  async #apply(session: SqlSession, dialect: SqlDialect, outcomes: readonly RowOutcome[]): Promise<void> {
+    const removed: InboxRow[] = [];
+    const postponed = new Map<string, { readonly times: Values; readonly rows: InboxRow[] }>();
+    for (const outcome of outcomes) {
+      if (outcome.action === 'postpone') {
+        const times = { graceFrom: outcome.graceFrom, retryInMs: outcome.retryInMs };
+        const alike = postponed.get(JSON.stringify(times)) ?? { times, rows: [] as InboxRow[] };
+        alike.rows.push(outcome.row);
+        postponed.set(JSON.stringify(times), alike);
+        continue;
+      }
+      if (outcome.action === 'fail' && retentionOf(this.#settings.failedJobs, outcome.job.queue) !== null)
+        await storeFailure(session, dialect, outcome.row, outcome);
+      removed.push(outcome.row);
+    }
+    for (const { times, rows } of postponed.values())
+      await run(session, dialect.inboxSql.postponeRows, { ...idList(rows), ...times });
+    if (removed.length > 0) await run(session, dialect.inboxSql.removeRows, idList(removed));
+  }
+
+  #run<T>(work: Work<T>): Promise<T> {
+    return translated(ACTION, this.#client.session(work));
+  }
+}
+
+async function listNewOnMysql(
+  session: SqlSession,
+  { inboxSql }: MysqlDialect,
+  values: Values,
+): Promise<readonly SqlRow[]> {
+  const id = textOf((await first(session, inboxSql.firstNewRow, values))?.['id']);
+  return id === null ? [] : all(session, inboxSql.listNewRows, { ...values, first: id });
+}
+
+async function lockPrefix(
+  session: SqlSession,
+  { inboxSql }: SqlDialect,
+  listed: readonly ListedRow[],
+): Promise<InboxRow[]> {
+  const values = { ...idList(listed), maxBytes: MAX_BODY_BYTES, maxLength: MAX_COLUMN_LENGTH };
+  const locked = new Map(
+    (await all(session, inboxSql.lockRows, values)).map((row) => [String(row['id']), row]),
+  );
+  const rows: InboxRow[] = [];
+  for (const { id } of listed) {
+    const row = locked.get(id);
+    if (row === undefined) break;
+    rows.push(inboxRowOf(row));
+  }
+  return rows;
+}
+
+/** The server copies the arguments of a row that fits into no envelope. Version 0 keeps them from being decoded as one. */
+async function storeFailure(
+  session: SqlSession,
+  dialect: SqlDialect,
+  row: InboxRow,
+  { job, failure }: RowFailure,
+): Promise<void> {
+  const body = bodyOfFailedRow(row, job);
+  const fits =
+    Math.max(row.bytes, Buffer.byteLength(body)) <= MAX_BODY_BYTES &&
+    (!(dialect instanceof MysqlDialect) || (await dialect.server.fits(session, body + failure.message)));
+  await run(session, dialect.inboxSql.failRow, {
+    ...failure,
+    ...(fits ? { body, v: ENVELOPE_VERSION } : { body: null, v: 0 }),
+    message: printable(failure.message + (fits ? '' : NOT_RETRIABLE), dialect.asciiOnly),
+    id: row.id,
+    jobId: job.id,
+    queue: job.queue,
+    maxLength: MAX_KEPT_LENGTH,
+  });
+}
+
+function nameList(names: readonly string[]): Values {
+  return { names, givenNames: JSON.stringify(names) };
+}
+
+/** Ids are strings, because a producer can choose one that a number cannot hold. */
+function idList(rows: readonly ListedRow[]): Values {
+  const ids = rows.map(({ id }) => id);
+  return { ids, given: `[${ids.join()}]` };
+}
+
+function textOf(value: unknown): string | null {
+  return value === null || value === undefined ? null : String(value);
+}
+
+function listedRowOf(row: SqlRow): ListedRow {
+  return { id: String(row['id']), bytes: Number(row['bytes']) };
+}
+
+function inboxRowOf(row: SqlRow): InboxRow {
+  return {
+    id: String(row['id']),
+    bytes: Number(row['bytes']),
+    now: Number(row['now']),
+    insertedAt: Number(row['inserted_at']),
+    graceFrom: Number(row['grace_from']) || null,
+    columns: {
+      name: String(row['name']),
+      args: textOf(row['args']),
+      queue: textOf(row['queue']),
+      runAt: row['run_at'] === null ? null : Number(row['run_at']),
+      priority: textOf(row['priority']),
+      uniqueKey: textOf(row['unique_key']),
+      metadata: textOf(row['metadata']),
+    },
+  };
+}

@@ -1,0 +1,36 @@
+-- name: listNewRows
+-- Returns rows in the order of their ids, from the first new row that has one of the names. It takes one index lookup for each
+-- name, so the rows of other services cost nothing while they wait. The caller picks the rows that are its own.
+select cast(id as text) as id, name, retry_at, length(cast(args as blob)) as bytes from kinetis_queue_inbox as inbox
+where inbox.id >= (
+  select min((
+    select id from kinetis_queue_inbox indexed by kinetis_queue_inbox_name
+    where name = given.value and retry_at = 0 order by id limit 1
+  ))
+  from json_each(:givenNames) as given
+)
+order by inbox.id
+limit kinetis_limit();
+
+-- name: listDueRows
+-- Returns the postponed rows with one of the names that are due. It adds the rows of the queues that have another name, if their
+-- grace is over or has not begun. `default` includes the rows without a queue.
+select cast(id as text) as id, length(cast(args as blob)) as bytes from (
+  select id, args from kinetis_queue_inbox indexed by kinetis_queue_inbox_name
+  where name in (select value from json_each(:givenNames) as given) and retry_at between 1 and kinetis_now()
+  union all
+  select inbox.id, args
+  from json_each(:givenQueues) as given cross join kinetis_queue_inbox as inbox indexed by kinetis_queue_inbox_queue
+  where queue is given.value and @include isUnknownInboxRow
+)
+limit kinetis_limit();
+
+-- name: lockRows
+-- Returns rows. The transaction already has the only write lock. Oversized texts are cut or left out, and bytes are read as text.
+select
+  cast(id as text) as id, inserted_at, grace_from, kinetis_now() as now, length(cast(args as blob)) as bytes,
+  substr(cast(name as text), 1, :maxLength) as name, substr(cast(queue as text), 1, :maxLength) as queue,
+  iif(length(cast(args as blob)) <= :maxBytes, cast(args as text), null) as args, unixepoch(run_at, 'subsec') as run_at,
+  substr(cast(priority as text), 1, :maxLength) as priority,
+  substr(cast(unique_key as text), 1, :maxLength) as unique_key, substr(cast(metadata as text), 1, :maxLength) as metadata
+from kinetis_queue_inbox as inbox where inbox.id in (select value from json_each(:given));

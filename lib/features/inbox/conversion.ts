@@ -1,0 +1,189 @@
+// Decides what becomes of one row. It does no I/O.
+//
+// | The row                                  | During its grace                        | Afterwards |
+// | ---------------------------------------- | --------------------------------------- | ---------- |
+// | is valid                                 | push                                    | push       |
+// | has a name that this worker lacks        | stays free for a worker with the class  | fail       |
+// | has arguments that do not fit the class  | postpone                                | fail       |
+// | is wrong in any other way                | fail                                    | fail       |
+import {
+  type FailureCause,
+  type InboxRow,
+  InvalidQueueArgumentException,
+  isName,
+  JobReconstructionException,
+  MAX_BODY_BYTES,
+  MAX_DELAY_SECONDS,
+  MAX_PRIORITY,
+  METADATA,
+  MIN_PRIORITY,
+  type NewJob,
+  parseArgument,
+  QueueException,
+  type RowFailure,
+  type RowPostponement,
+  UNIQUE_KEY,
+} from '../../contract/index.js';
+import { didYouMean } from '../../internal/near-miss.js';
+import { errorName } from '../../jobs/arguments/custom-codecs.js';
+import type { JobDefinition, JobRegistry } from '../../jobs/index.js';
+import {
+  type CheckedPush,
+  checkPush,
+  encodePush,
+  failureOf,
+  newId,
+  type PushOptions,
+  type QueueConnection,
+} from '../../queue/index.js';
+import { GRACE_ROUND_SECONDS } from '../../worker/delivery/verdict.js';
+import { jobOfArgs, parseColumn } from './row-arguments.js';
+
+const MAX_NAME_LENGTH = 255;
+
+export interface RowPush {
+  readonly action: 'push';
+  readonly connection: QueueConnection;
+  readonly push: CheckedPush;
+  readonly job: NewJob;
+}
+
+export type Conversion = { readonly row: InboxRow } & (
+  | RowPush
+  | ({ readonly action: 'postpone'; readonly error: Error } & RowPostponement)
+  | ({ readonly action: 'fail'; readonly error: Error } & RowFailure)
+);
+
+export interface ConversionRules {
+  readonly registry: JobRegistry;
+  readonly graceMs: number;
+  /** Throws if the inbox cannot reach the job's connection. */
+  connectionOf(definition: JobDefinition): QueueConnection;
+}
+
+export function convertRow(row: InboxRow, transaction: unknown, rules: ConversionRules): Conversion {
+  const definition = rules.registry.find(row.columns.name);
+  const graceFrom = row.graceFrom ?? row.now;
+  const graceLeftMs = graceFrom + rules.graceMs - row.now;
+  if (definition === null) {
+    const error = unknownName(row, rules.registry);
+    if (graceLeftMs <= 0) return failedRow(row, null, error, 'unknown-class');
+    return { row, action: 'postpone', error, graceFrom, retryInMs: null };
+  }
+  try {
+    const connection = rules.connectionOf(definition);
+    const push = pushOf(row, definition, connection, transaction);
+    return { row, action: 'push', connection, push, job: encodePush(push, null) };
+  } catch (thrown) {
+    const error = thrown instanceof QueueException ? thrown : thrownByJob(thrown);
+    if (!(error instanceof JobReconstructionException) || graceLeftMs <= 0)
+      return failedRow(row, definition, error);
+    return {
+      row,
+      action: 'postpone',
+      error,
+      graceFrom,
+      retryInMs: Math.min(graceLeftMs, GRACE_ROUND_SECONDS * 1_000),
+    };
+  }
+}
+
+export function failedRow(
+  row: InboxRow,
+  definition: JobDefinition | null,
+  reason: Error,
+  cause: FailureCause = 'fatal',
+): Conversion {
+  const { queue } = row.columns;
+  const name = definition?.name ?? shownNameOf(row);
+  const job = { id: newId(), class: name, queue: isName(queue) ? queue : (definition?.queue ?? 'default') };
+  const message = `The inbox row of ${name} could not be pushed: ${reason.message}`;
+  const error =
+    reason instanceof JobReconstructionException
+      ? new JobReconstructionException(reason.reason, message)
+      : new InvalidQueueArgumentException(message);
+  return { row, action: 'fail', job, error, failure: failureOf(error, cause) };
+}
+
+/** A producer that swaps two columns puts its arguments into the name. */
+export function shownNameOf({ columns: { name } }: InboxRow): string {
+  return name.length <= MAX_NAME_LENGTH && /^[^"{[\p{C}]+$/u.test(name) ? name : '(invalid name)';
+}
+
+function pushOf(
+  row: InboxRow,
+  definition: JobDefinition,
+  connection: QueueConnection,
+  transaction: unknown,
+): CheckedPush {
+  if (definition.origin === 'listener')
+    throw invalid('name belongs to a queued event listener. Push a job that emits the event instead.');
+  if (row.bytes > MAX_BODY_BYTES)
+    throw invalid(
+      `args has ${row.bytes} bytes, but the limit is ${MAX_BODY_BYTES}. Pass a reference to large data.`,
+    );
+  const options = optionsOf(row, transaction);
+  const job = jobOfArgs(definition, row.columns.args);
+  return asOfInsert(row, checkPush({ job, definition, options, call: 'push()' }, connection));
+}
+
+/** The wait in the inbox counts towards the job's age and expiry, as a wait in its queue would. */
+function asOfInsert({ now, insertedAt, columns: { runAt } }: InboxRow, push: CheckedPush): CheckedPush {
+  const ageMs = insertedAt > 0 ? Math.max(0, now - insertedAt) : 0;
+  const overdueMs = runAt === null ? ageMs : Math.min(ageMs, Math.max(0, now - runAt * 1_000));
+  return {
+    ...push,
+    pushedAt: new Date(Date.now() - ageMs).toISOString(),
+    dueAt: push.dueAt === undefined ? undefined : Math.max(0, Math.ceil(push.dueAt - overdueMs)),
+  };
+}
+
+function optionsOf({ columns, now }: InboxRow, transaction: unknown): PushOptions {
+  const { queue, runAt, priority, uniqueKey, metadata } = columns;
+  const options: { -readonly [Name in keyof PushOptions]: PushOptions[Name] } = { transaction };
+  if (queue !== null) options.queue = queueOf(queue);
+  if (runAt !== null) options.delaySeconds = Math.min(Math.max(0, runAt - now / 1_000), MAX_DELAY_SECONDS);
+  if (priority !== null) options.priority = priorityOf(priority);
+  if (uniqueKey !== null) options.uniqueKey = parseArgument('unique_key', UNIQUE_KEY, uniqueKey);
+  if (metadata !== null) options.metadata = metadataOf(metadata);
+  return options;
+}
+
+/** The errors of the push options would quote the value, both here and for the priority. */
+function queueOf(text: string): string {
+  if (isName(text)) return text;
+  throw invalid('queue must be null, or a name of 1 to 80 letters, digits, "_" or "-".');
+}
+
+function priorityOf(text: string): number {
+  const priority = Number(text);
+  if (/^-?\d+$/.test(text) && priority >= MIN_PRIORITY && priority <= MAX_PRIORITY) return priority;
+  throw invalid(`priority must be null, or an integer from ${MIN_PRIORITY} to ${MAX_PRIORITY}.`);
+}
+
+function metadataOf(text: string): Readonly<Record<string, string>> {
+  const metadata = parseArgument('metadata', METADATA, parseColumn('metadata', text) ?? {});
+  if (Object.hasOwn(metadata, 'bullmq'))
+    throw invalid('metadata.bullmq is reserved for the BullMQ classes. Use another key.');
+  return metadata;
+}
+
+function invalid(message: string): Error {
+  return new InvalidQueueArgumentException(message);
+}
+
+function unknownName(row: InboxRow, registry: JobRegistry): Error {
+  return new JobReconstructionException(
+    'unknown-class',
+    `name matches no job that this worker registers.${didYouMean(shownNameOf(row), registry.names() ?? [])} Correct the ` +
+      "name, or add the class to provideJobs(…) or @JobHandler(…). If another service runs the job, set the row's queue.",
+  );
+}
+
+/** The application's error is neither quoted nor kept as a cause, because it may contain a value. */
+function thrownByJob(thrown: unknown): Error {
+  return new JobReconstructionException(
+    'constructor-threw',
+    `args made the job's constructor, group function or uniqueKey() throw ${errorName(thrown)}. Check the fields that they read.`,
+  );
+}

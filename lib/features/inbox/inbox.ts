@@ -1,0 +1,64 @@
+import {
+  type InboxTable,
+  inboxTableOf,
+  InvalidQueueArgumentException,
+  settingOf,
+} from '../../contract/index.js';
+import type { JobDefinition } from '../../jobs/index.js';
+import { DEFAULT_CONNECTION, type Feature, type QueueConnection } from '../../queue/index.js';
+import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
+import { outboxOf } from '../outbox/index.js';
+import { Converter } from './converter.js';
+
+/** Makes each worker of a connection convert the rows of its inbox, or of the inbox next to its outbox. */
+export class Inbox implements WorkerFeature {
+  /** All connections of the application. They are set before a worker starts. */
+  connections: readonly QueueConnection[];
+  readonly #connection: QueueConnection;
+
+  constructor(connection: QueueConnection) {
+    this.#connection = connection;
+    this.connections = [connection];
+  }
+
+  /** Null unless the option `inbox` is set. */
+  get table(): InboxTable | null {
+    const table = inboxTableOf((outboxOf(this.#connection) ?? this.#connection).backend);
+    return table?.isEnabled ? table : null;
+  }
+
+  inWorker(worker: WorkerContext): Feature {
+    const converter = this.converterFor(worker);
+    return converter === null ? {} : { whileFetching: (signal) => converter.run(signal) };
+  }
+
+  converterFor(worker: WorkerContext): Converter | null {
+    const { table } = this;
+    const rules = {
+      registry: worker.registry,
+      graceMs: Math.ceil(worker.options.schemaGraceSeconds * 1_000),
+      connectionOf: (definition: JobDefinition) => this.#connectionOf(definition),
+    };
+    return table && new Converter(table, rules, worker);
+  }
+
+  /** A job that names no connection goes to the default one if the inbox reaches that, and otherwise stays in its database. */
+  #connectionOf({ connection: declared }: JobDefinition): QueueConnection {
+    const holder = databaseOf(this.#connection);
+    const reachable = (name: string): QueueConnection | undefined =>
+      this.connections.find((each) => each.name === name && databaseOf(each) === holder);
+    const found =
+      declared === null ? (reachable(DEFAULT_CONNECTION) ?? reachable(holder)) : reachable(declared);
+    if (found !== undefined) return found;
+    const { backend } = this.connections.find(({ name }) => name === declared) ?? this.#connection;
+    throw new InvalidQueueArgumentException(
+      `name belongs to a job of the connection "${declared}", which this inbox cannot reach. For that connection, set ` +
+        `${settingOf(backend, 'outbox', holder)}.`,
+    );
+  }
+}
+
+/** Returns the name of the connection whose transactions a push to this one can join. */
+function databaseOf({ settings, name }: QueueConnection): string {
+  return settings.outbox ?? name;
+}

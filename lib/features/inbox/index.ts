@@ -1,0 +1,2 @@
+export * from './converter.js';
+export * from './inbox.js';
