@@ -63,7 +63,15 @@ describeOnEachServer('the SQL for migration tools', (driver) => {
 
   it('neither waits for writers nor blocks them when the tables are current', async () => {
     const { connect, query, backend } = await tablesAt(latest);
-    const tables = ['jobs', 'failed_jobs', 'paused_queues', 'state_records', 'groups', 'group_arrivals'];
+    const tables = [
+      'jobs',
+      'failed_jobs',
+      'paused_queues',
+      'state_records',
+      'groups',
+      'group_arrivals',
+      'inbox',
+    ];
     const writer = await connect();
     await runAll(writer, ['begin', ...tables.map((table) => `delete from kinetis_queue_${table}`)]);
     await runAll(query, ['begin', ...all]);

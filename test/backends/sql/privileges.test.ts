@@ -171,7 +171,7 @@ describeOnEachServer('the grants of docs/backends/sql.md', (driver) => {
 
   it('let a worker that migrates at every start stay on version 1, until it needs the state store', async () => {
     const { backendOf, connectionOf, undoMigration } = await granted(driver);
-    expect(await migrateSqlQueue(connectionOf('worker'))).toBe(3);
+    expect(await migrateSqlQueue(connectionOf('worker'))).toBe(4);
     await undoMigration();
     expect(await migrateSqlQueue(connectionOf('worker'))).toBe(1);
     const backend = await backendOf('worker');

@@ -58,7 +58,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
 
   it('make this schema', async () => {
     const orm = await openServerOrm(driver, await newDatabase(driver));
-    expect(await migrateSqlQueue(orm)).toBe(3);
+    expect(await migrateSqlQueue(orm)).toBe(4);
     expect(await schemaLines(orm, dialect)).toMatchSnapshot();
   });
 
@@ -66,7 +66,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
     const database = await newDatabase(driver);
     const orms = await Promise.all([1, 2, 3].map(() => openServerOrm(driver, database)));
     const versions = await Promise.all(orms.map((orm) => migrateSqlQueue(orm)));
-    expect(versions).toEqual([3, 3, 3]);
+    expect(versions).toEqual([4, 4, 4]);
     const orm = await openServerOrm(driver, database);
     expect(await schemaLines(orm, dialect)).toEqual(await schemaLines(await migratedOrm(), dialect));
   });
@@ -87,7 +87,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
     });
     await orm.getMigrator().up();
     expect(await schemaLines(orm, dialect)).toEqual(await schemaLines(plain, dialect));
-    expect(await migrateSqlQueue(orm)).toBe(3);
+    expect(await migrateSqlQueue(orm)).toBe(4);
     expect(await orm.getMigrator().getPendingMigrations()).toEqual([]);
     expect(await schemaLines(orm, dialect)).toEqual(await schemaLines(plain, dialect));
   });
@@ -118,7 +118,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
     for (const { statements } of kinetisQueueSql(dialect)) {
       for (const statement of statements) await orm.em.getConnection().execute(statement);
     }
-    expect(await migrateSqlQueue(orm)).toBe(3);
+    expect(await migrateSqlQueue(orm)).toBe(4);
     expect((await backend.count('mail')).ready).toBe(1);
     expect(await schemaLines(orm, dialect)).toEqual(before);
   });

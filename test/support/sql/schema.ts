@@ -22,6 +22,8 @@ const QUERIES = {
       where c.relnamespace = current_schema()::regnamespace and c.relkind = 'r' and a.attnum > 0 and not a.attisdropped
       union all
       select 'index ' || replace(indexdef, ' ' || schemaname || '.', ' ') from pg_indexes where schemaname = current_schema()
+      union all
+      select 'trigger ' || pg_get_triggerdef(oid, true) from pg_trigger
     ) as lines
     where line like '%queue%'
     order by line collate "C"`,
