@@ -39,7 +39,7 @@ import {
   queueAndHashOf,
   type SentJob,
 } from './key-record.js';
-import { type Contenders, type Holder, standingOf } from './ownership.js';
+import { type Contenders, type Holder, isBeingRetried, standingOf } from './ownership.js';
 
 /** Reads a record, perhaps during a transaction or from a cache. */
 export type Read = <Value>(records: Records<Value>, id: string) => Promise<RecordView<Value>>;
@@ -132,7 +132,8 @@ export class Holders {
     const { records } = this.#tracker;
     const active = async (job: SentJob): Promise<Holder[]> => {
       const status = await read(records, job.id);
-      if (!isActive(status)) return [];
+      if (!isActive(status))
+        return isBeingRetried(job, status) ? [{ ...this.#holderOf(job, status), isBeingRetried: true }] : [];
       return [
         {
           ...this.#holderOf(job, status),
@@ -225,7 +226,7 @@ export class Holders {
   /** Cancels and removes a holder unless it is running. Returns whether it has let go of its key. */
   async evict(holder: Holder): Promise<boolean> {
     const { id, status, stored } = holder;
-    if (!(await this.#preventCompletion(holder))) return false;
+    if (holder.isBeingRetried || !(await this.#preventCompletion(holder))) return false;
     const view = status && (await cancelUnlessRunning(this.#tracker, id, this.#searchFor(holder)));
     if (view !== null && claimLeftMs(view) > 0) {
       await this.#tracker.records.update(id, replaced, view);

@@ -12,8 +12,8 @@
 // | last        | last                         | `find()` falls back to it.        | withLast, heldForLater          |
 // | ended       | last, with `end`             | The record expires with it.       | withEnd, nextCancelled          |
 //
-// A job leaves `next` by handedOver or arrived, `replaced` by advanced, `sent` by withEnd or keepingSent, and `last` by
-// lastForgotten. A job whose key is in the backend is not in `sent`, unless it has steps.
+// A job leaves `next` by handedOver or arrived, `replaced` by advanced, `sent` by withEnd, keepingSent or retryWithdrawn, and
+// `last` by lastForgotten. A job whose key is in the backend is not in `sent`, unless it has steps.
 //
 // A replacement in an ordered group is placed: its push stores it without the backend's key, so that no later job overtakes it.
 // It is holding once the jobs that it replaces are gone. Until then it is read as `next`: see `storedFormOf()`.
@@ -37,7 +37,7 @@ import { type FinishedJobState, hasMovedBefore, keptFor, UNFINISHED_SECONDS } fr
 
 export const KEY_PREFIX = timerPrefix('key');
 
-/** How long a producer that crashed between separate requests holds up the other pushes with its rule. */
+/** How long a producer that crashed between separate requests holds up the other pushes with its rule. The same goes for a retry. */
 export const RESERVED_MS = 10_000;
 /** How often a job that waits for a running holder checks on it. The holder's worker usually pushes it sooner. */
 const BLOCKED_CHECK_MS = 1_000;
@@ -484,6 +484,13 @@ function arrivesAsLast({ next, sent, last }: KeyRecord, body: JobBody): boolean 
 export function retried(stored: KeyRecord | null, body: JobBody, now: number): KeyRecord {
   const state = withLast(stored ?? UNUSED_KEY, body);
   return { ...state, sent: [...state.sent.filter(({ id }) => id !== body.id), { id: body.id, dueAt: now }] };
+}
+
+/** Undoes `retried()`, which was applied to the view `before`, unless a later retry has listed the job again. */
+export function retryWithdrawn(state: KeyRecord | null, id: string, before: KeyView): KeyRecord | undefined {
+  if (!state?.sent.some((job) => job.id === id && job.dueAt === before.now)) return undefined;
+  const last = state.last?.id === id ? before.value?.last : state.last;
+  return { ...state, last, sent: state.sent.filter((job) => job.id !== id) };
 }
 
 export function memberBatchIdOf(job: Pick<JobBody, 'batch'> | null | undefined): string | undefined {

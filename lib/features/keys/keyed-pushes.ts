@@ -43,7 +43,15 @@ import {
 } from './key-record.js';
 import { KeyTransaction, type KeyWithIntents } from './key-transaction.js';
 import type { KeyOutcome } from './next-jobs.js';
-import { type Contenders, type Holder, isContested, type KeyRule, ownerOf, standingOf } from './ownership.js';
+import {
+  awaitsRetry,
+  type Contenders,
+  type Holder,
+  isContested,
+  type KeyRule,
+  ownerOf,
+  standingOf,
+} from './ownership.js';
 import { canPlaceBehind, conditionsOfPlace, contendersOfOrdered } from './placing-behind.js';
 
 const LOOKUPS_AT_ONCE = 100;
@@ -287,6 +295,8 @@ export class KeyedPush {
     const holder = ownerOf(found, entry.onDuplicate) ?? (connection.hasStateStore ? null : found.queued);
     const canWait = sizeProblemOf([entry.job]) === null && (!this.#isInTransaction || intents.arePossible);
     if (holder) entry.outcome = { status: 'duplicate', holder };
+    // A transaction may block the retry, so its job waits as an intent.
+    else if (!this.#isInTransaction && awaitsRetry(found, entry.onDuplicate)) entry.conditions = null;
     else if (canWait) await this.#letWait(entry, found, view);
     else {
       entry.conditions = null;
@@ -370,7 +380,8 @@ export class KeyedPush {
       async (jobs) => {
         const keys = new Set(jobs.map(keyRecordIdOf));
         await store(entries.filter(({ key }) => keys.has(key)));
-        return jobs.map((job) => firstOf(job)?.outcome as KeyOutcome);
+        // An entry that is left to the next try releases its holds, as a duplicate does.
+        return jobs.map((job) => firstOf(job)?.outcome ?? DUPLICATE);
       },
     );
   }

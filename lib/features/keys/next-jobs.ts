@@ -49,6 +49,7 @@ import {
   withNext,
 } from './key-record.js';
 import {
+  awaitsRetry,
   type Holder,
   ownerOf,
   pushTimeOf,
@@ -129,7 +130,7 @@ export class NextJobs {
   async #write(
     offer: Offer,
     { read, isKept, creates, known }: OfferOptions,
-  ): Promise<{ holder: Holder } | { view: KeyView | null }> {
+  ): Promise<{ holder: Holder } | { view: KeyView | null } | 'busy'> {
     const { key, template, onDuplicate } = offer;
     const { id } = template.body;
     const pushedMs = producerMs();
@@ -148,6 +149,7 @@ export class NextJobs {
         ownerOf(found, onDuplicate) ??
         (last && (await isKept?.(last.id)) && { ...holderOf(template.body), id: last.id });
       if (holder) return { holder };
+      if (awaitsRetry(found, onDuplicate)) return 'busy';
       const needed = (found.sent ?? []).filter(({ hasExpired }) => onDuplicate === 'replace' || !hasExpired);
       this.#unwritten.add(id);
       const isNextUnwritten = next !== null && this.#unwritten.delete(next.template.body.id);
@@ -171,6 +173,7 @@ export class NextJobs {
     const { facts, view } = await this.records
       .decide(key, gather, decide, known)
       .finally(() => (isWritten = this.#unwritten.delete(id)));
+    if (facts === 'busy') return facts;
     if (typeof facts !== 'string' && facts.holder) return { holder: facts.holder };
     if (hasNext(view.value, id)) return { view };
     // A later push replaced this job in the same write.
@@ -186,9 +189,13 @@ export class NextJobs {
     return removal && { ...removal, store: [newJobOf(next.template)], value: handedOver(state) };
   }
 
-  /** Writes a job into its key's record, and pushes it if it can. Once it is written, a worker completes what fails here. */
-  async push(offer: Offer, options: OfferOptions): Promise<KeyOutcome> {
+  /**
+   * Writes a job into its key's record, and pushes it if it can. Once it is written, a worker completes what fails here.
+   * Returns undefined if the push must be repeated.
+   */
+  async push(offer: Offer, options: OfferOptions): Promise<KeyOutcome | undefined> {
     const written = await this.#write(offer, options);
+    if (written === 'busy') return undefined;
     if ('holder' in written) return { status: 'duplicate', holder: written.holder };
     const report: Report = ({ error }) => {
       if (error instanceof QueueServerException) this.#warnOfDelay(error);

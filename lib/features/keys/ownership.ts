@@ -7,10 +7,11 @@ import {
   hasBegunSteps,
   isUndoing,
   type JobRecord,
+  stageOfStatus,
   stateIn,
   type StatusView,
 } from '../tracking/index.js';
-import type { NextJob } from './key-record.js';
+import { type NextJob, RESERVED_MS, type SentJob } from './key-record.js';
 
 /** A job that waits for a unique key, has it, or had it. */
 export interface Holder {
@@ -30,6 +31,8 @@ export interface Holder {
   readonly isBatchCancelled?: boolean;
   /** Its `expiresInSeconds` have passed. */
   readonly isTooLate?: boolean;
+  /** See `isBeingRetried()`. */
+  readonly isBeingRetried?: boolean;
 }
 
 /** The jobs that may have a key. One job can be in several places. */
@@ -43,12 +46,28 @@ export interface Contenders {
 }
 
 /**
+ * Whether a job of the list `sent`, whose status is not active, is on its way back to its queue. A job leaves that list when it
+ * ends. A retry lists it again, then moves its message, and only then changes its status. The retry may crash in between, so
+ * this state has a time limit.
+ */
+export function isBeingRetried({ dueAt }: SentJob, { value, record, now }: StatusView): boolean {
+  if (Math.abs(now - dueAt) >= RESERVED_MS) return false;
+  const stage = stageOfStatus(value);
+  if (stage === undefined || stage === 'failed' || stage === 'retryable') return true;
+  // In these stages, the job may still be listed from its last run. A cancelled job can retry its undos.
+  const canBeRetried = stage === 'settling' || (value?.state === 'cancelled' && hasBegunSteps(value));
+  return canBeRetried && (record?.updatedAt ?? 0) < dueAt;
+}
+
+/**
  * - `live`: it may still succeed.
+ * - `retrying`: it has ended, and is live again if a retry in flight succeeds.
  * - `stopping`: it is cancelled or failing, but its handler or its undos have not ended.
  * - `removable`: it is cancelled, and may only be left in its queue.
  * - `finished`: it has succeeded, failed or expired, and may only wait for its settlement.
  */
-export function standingOf(holder: Holder): 'live' | 'stopping' | 'removable' | 'finished' {
+export function standingOf(holder: Holder): 'live' | 'retrying' | 'stopping' | 'removable' | 'finished' {
+  if (holder.isBeingRetried) return 'retrying';
   const { status, isBatchCancelled } = holder;
   const state = status && stateIn(status);
   const record = status && status.value;
@@ -88,11 +107,19 @@ export function ownerOf({ next, queued, sent = [] }: Contenders, policy: OnDupli
   return first('live') ?? (policy === 'drop' ? first('stopping') : null);
 }
 
+/**
+ * Whether a push must ask again, because a retry is taking the key. If the push were accepted, the key would have two owners. If
+ * it were dropped and the retry failed, neither job would run. A replacement waits in the record instead.
+ */
+export function awaitsRetry({ sent = [] }: Contenders, policy: OnDuplicate): boolean {
+  return policy !== 'replace' && sent.some((each) => each.isBeingRetried);
+}
+
 /** Returns the job for `find()`. If the next job waits for a live holder, signals must still reach that holder. */
 export function jobToFind(found: Required<Contenders>, next: NextJob | null | undefined): Holder | null {
   const awaited = next?.replaces === false ? ownerOf({ ...found, next: null }, 'join') : null;
   const candidates = [awaited, ownerOf(found, 'drop'), found.queued, ...found.sent.toReversed()];
-  return candidates.find((each) => each && !each.hasExpired) ?? null;
+  return candidates.find((each) => each && !each.hasExpired && !each.isBeingRetried) ?? null;
 }
 
 /** By the producer's clock. */

@@ -6,6 +6,7 @@ import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import { FeatureFixture } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
 import { job } from '../../support/site.js';
+import { Site, throwing } from '../steps/support.js';
 
 describeOnEachSite('unique keys', (servers, backend) => {
   const fixtures: FeatureFixture[] = [];
@@ -102,6 +103,37 @@ describeOnEachSite('unique keys', (servers, backend) => {
     await main.queue.job(await push('c', { track: true })).result();
     expect(main.begun).toEqual(['c']);
   });
+
+  it.runIf(backend !== 'sqs')(
+    'drops a push that reads the status of a retried job before it changes',
+    async () => {
+      const site = new Site(servers);
+      const options = { queue: site.name, uniqueKey: 'k' };
+      const worker = site.main.worker({ queues: [site.name] });
+      site.code = (steps) => steps.waitFor('go').then(throwing(new Error('No.')));
+      const old = await site.push(options);
+      await worker.processNext(20);
+      await old.signal('go');
+      await worker.processNext(20);
+
+      const statusRead = deferred();
+      const producer = site.process({
+        intercept: (_, call, args) =>
+          call().finally(() => JSON.stringify(args).includes(old.id) && statusRead.resolve()),
+      });
+      let pushing;
+      const operator = site.process({
+        async intercept(name, call) {
+          const reply = await call();
+          if (name !== 'retryFailed') return reply;
+          pushing = producer.queue.push(job('new'), options);
+          return statusRead.promise.then(() => reply);
+        },
+      });
+      expect(await operator.admin.failed.retry(old.id, { queue: site.name })).toBe('retried');
+      expect(await pushing).toBeNull();
+    },
+  );
 
   it.runIf(backend !== 'sqs')('frees the key of a failed job and of a cleared one', async () => {
     main.handler = () => Promise.reject(new Error('No.'));
