@@ -6,7 +6,7 @@ import {
   QueueException,
   QueueServerException,
   SchemaOutdatedException,
-  type StoreOutcome,
+  UnserializableJobException,
 } from '../../contract/index.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { inParts, MAX_REQUEST_LENGTH } from '../../queue/index.js';
@@ -37,16 +37,21 @@ const LOG_INTERVAL_MS = 60_000;
 /** `contended` means that another worker has taken or locked some of the rows. */
 type Progress = 'idle' | 'emptied' | 'more' | 'contended';
 
+/** What a converter needs of its worker. */
+export interface ConvertingWorker extends Pick<WorkerContext, 'registry' | 'log' | 'reporter' | 'stopping'> {
+  readonly options: Pick<WorkerContext['options'], 'queues' | 'schemaGraceSeconds'>;
+}
+
 /** Turns the rows of an inbox into jobs, for one worker (ADR 0080). */
 export class Converter {
   readonly #table: InboxTable;
   readonly #rules: ConversionRules;
-  readonly #worker: WorkerContext;
+  readonly #worker: ConvertingWorker;
   readonly #loggedAt = new Map<string, number>();
   #pageSize = PAGE_SIZE.first;
   #nextDueCheckAt = 0;
 
-  constructor(table: InboxTable, rules: ConversionRules, worker: WorkerContext) {
+  constructor(table: InboxTable, rules: ConversionRules, worker: ConvertingWorker) {
     this.#table = table;
     this.#rules = rules;
     this.#worker = worker;
@@ -181,12 +186,17 @@ async function store(all: readonly RowPush[]): Promise<() => void> {
   for (const connection of new Set(all.map((each) => each.connection))) {
     const own = all.filter((each) => each.connection === connection);
     const pushes = own.map(({ push }) => push);
-    const outcomes: readonly StoreOutcome[] = await connection.pusher.storeEncoded(
+    const outcomes = await connection.pusher.storeEncoded(
       pushes,
       own.map(({ job }) => job),
       null,
     );
-    for (const outcome of outcomes) if ('error' in outcome) throw outcome.error;
+    for (const outcome of outcomes) {
+      if (!('error' in outcome)) continue;
+      // A custom backend may reject a job with any error.
+      const { error } = outcome;
+      throw error instanceof QueueException ? error : new UnserializableJobException(error.message);
+    }
     reports.push(() => connection.telemetry.startPushMany(pushes).end(undefined, outcomes));
   }
   return () => reports.forEach((report) => report());

@@ -8,7 +8,7 @@ import type { JobDefinition } from '../../jobs/index.js';
 import { DEFAULT_CONNECTION, type Feature, type QueueConnection } from '../../queue/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import { outboxOf } from '../outbox/index.js';
-import { Converter } from './converter.js';
+import { Converter, type ConvertingWorker } from './converter.js';
 
 /** Makes each worker of a connection convert the rows of its inbox, or of the inbox next to its outbox. */
 export class Inbox implements WorkerFeature {
@@ -32,7 +32,7 @@ export class Inbox implements WorkerFeature {
     return converter === null ? {} : { whileFetching: (signal) => converter.run(signal) };
   }
 
-  converterFor(worker: WorkerContext): Converter | null {
+  converterFor(worker: ConvertingWorker): Converter | null {
     const { table } = this;
     const rules = {
       registry: worker.registry,

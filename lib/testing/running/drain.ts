@@ -97,6 +97,7 @@ function connectionsOf(
 async function runNext(workers: readonly ObservedWorker[]): Promise<JobOutcome | null> {
   for (const worker of workers) {
     const { connection } = worker;
+    await worker.convertInbox();
     await relayOutbox(connection);
     for await (const queue of readyQueues(connection)) {
       const outcome = heldMs(connection, queue) > 0 ? null : await worker.next(queue);

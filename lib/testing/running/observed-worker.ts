@@ -11,14 +11,15 @@ import {
   JobSettlementUnknown,
   JobSucceeded,
 } from '../../events/index.js';
+import { Inbox } from '../../features/inbox/index.js';
 import { detailsOf, type JobLog, type JobStatus, Tracker } from '../../features/tracking/index.js';
 import { statusOf } from '../../features/tracking/job-record.js';
-import type { DeliveryScope, DeliveryScopes, ProviderRef } from '../../jobs/index.js';
+import type { DeliveryScope, DeliveryScopes, JobRegistry, ProviderRef } from '../../jobs/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { planWorkers, type WorkerPlan } from '../../module/worker/build-worker.js';
 import type { Feature, HeldDelivery, QueueConnection, Verdict } from '../../queue/index.js';
 import { exactResultOf } from '../../queue/reported-value.js';
-import { type JobEventListener, QueueWorker } from '../../worker/index.js';
+import { type JobEventListener, QueueWorker, WorkerLog } from '../../worker/index.js';
 
 /** A Nest application or testing module. */
 export interface ApplicationUnderTest {
@@ -79,6 +80,7 @@ const POLL_SECONDS = 1;
 export class ObservedWorker {
   readonly connection: QueueConnection;
   readonly #worker: QueueWorker;
+  readonly #registry: JobRegistry;
   readonly #watch = new OutcomeWatch();
 
   constructor(application: QueueApplication, connection: QueueConnection, maxAttempts?: number) {
@@ -91,6 +93,7 @@ export class ObservedWorker {
       ...(maxAttempts === undefined ? {} : { maxAttempts }),
     }) as [WorkerPlan];
     this.connection = connection;
+    this.#registry = application.jobs.registry;
     // A test may keep a transaction open on the global EntityManager, to roll it back afterwards.
     const dependencies = application.workerDependencies({ joinsTransaction: true });
     this.#worker = new QueueWorker(
@@ -104,6 +107,23 @@ export class ObservedWorker {
       },
       options,
     );
+  }
+
+  /** Turns the waiting rows of the inbox into jobs, and throws the error of the first row that fails. */
+  async convertInbox(): Promise<void> {
+    const inbox = this.connection.feature(Inbox);
+    const waiting = (await inbox.table?.count()) ?? [];
+    if (waiting.length === 0) return;
+    const errors: Error[] = [];
+    const converter = inbox.converterFor({
+      options: { queues: waiting.map(({ queue }) => queue ?? 'default'), schemaGraceSeconds: 0 },
+      registry: this.#registry,
+      log: new WorkerLog(new Logger('QueueWorker'), this.connection.name, 'test'),
+      reporter: { failedUndelivered: async (_, error) => void errors.push(error) },
+      stopping: new AbortController().signal,
+    });
+    await converter?.drain();
+    if (errors.length > 0) throw errors[0];
   }
 
   /** Runs the next job of a queue, or returns null if there is none. */

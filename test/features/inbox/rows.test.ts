@@ -1,0 +1,275 @@
+import { Injectable } from '@nestjs/common';
+import { EventEmitterModule } from '@nestjs/event-emitter';
+import { Test } from '@nestjs/testing';
+import * as v from 'valibot';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { KinetisQueueListenersModule, OnQueuedEvent } from '../../../lib/event-emitter.js';
+import {
+  Arg,
+  defineJob,
+  Job,
+  JobFailedPermanently,
+  KinetisQueueModule,
+  memory,
+  OnJobEvent,
+  provideJobs,
+} from '../../../lib/index.js';
+import { sql } from '../../../lib/sql.js';
+import { drain } from '../../../lib/testing.js';
+import { waitFor } from '../../support/eventually.js';
+import { openInbox } from './inbox-fixture.js';
+
+const SECRET = 'hunter2';
+
+class Address {
+  city: string;
+}
+
+@Job({
+  aliases: ['Bill'],
+  queue: 'billing',
+  priority: 5,
+  maxAttempts: 4,
+  backoff: 9,
+  group: (job) => job.orderId,
+})
+class Invoice {
+  constructor(
+    readonly orderId: number,
+    readonly currency: string = 'EUR',
+  ) {}
+
+  uniqueKey(): string {
+    if (this.currency === SECRET) throw new Error(`Unknown currency ${this.currency}`);
+    return `order-${this.orderId}`;
+  }
+
+  handle(): void {}
+}
+
+@Job()
+class Shipment {
+  constructor(
+    @Arg(Date) readonly at: Date = null,
+    @Arg(BigInt) readonly cents: bigint = null,
+    @Arg(Buffer) readonly label: Buffer = null,
+    @Arg(Address) readonly to: Address = null,
+  ) {}
+}
+
+const Charge = defineJob('Charge', {
+  schema: v.object({
+    amount: v.pipe(
+      v.number(),
+      v.transform((euros) => euros * 100),
+    ),
+  }),
+});
+const Note = defineJob('Note');
+const JOBS = [Invoice, Shipment, Charge, Note];
+const NOON = new Date('2027-03-01T12:00:00.500Z');
+const LAST = { name: 'Note', args: '"last"' };
+
+describe('a row is stored exactly as the push of its job', () => {
+  it.for([
+    ['defaults, a group and a key', { orderId: 1 }, new Invoice(1)],
+    ['a byte order mark', '\uFEFF{"orderId": 1, "currency": "CHF"}\r\n', new Invoice(1, 'CHF')],
+    ['bytes instead of text', Buffer.from('{"orderId": 1}'), new Invoice(1)],
+    ['no arguments', null, new Shipment()],
+    ['a time in UTC', { at: NOON }, new Shipment(NOON)],
+    ['a time with an offset', { at: '2027-03-01T17:30:00.500000+05:30' }, new Shipment(NOON)],
+    ['a time as PostgreSQL prints it', { at: '2027-03-01 04:00:00.5-08' }, new Shipment(NOON)],
+    ['a bigint as a number', { cents: 5 }, new Shipment(null, 5n)],
+    ['a bigint as a string', { cents: '9007199254740993' }, new Shipment(null, 9_007_199_254_740_993n)],
+    ['base64 in lines', { label: 'YWJj\nZA==' }, new Shipment(null, null, Buffer.from('abcd'))],
+    [
+      'a DTO',
+      { to: { $instance: { city: 'Bern' } } },
+      new Shipment(null, null, null, Object.assign(new Address(), { city: 'Bern' })),
+    ],
+    ['the input of a schema', { amount: 3 }, new Charge({ amount: 3 })],
+    ['no data', null, new Note()],
+    ['nested tags', '[{"$date": "2027-03-01T13:00:00.5+01:00"}, {"$bigint": 2}]', new Note([NOON, 2n])],
+    ['data that looks like a tag', { $object: { $date: 'soon' } }, new Note({ $date: 'soon' })],
+    [
+      'data that looks like an envelope',
+      { completed: {}, chain: [] },
+      new Note({ completed: {}, chain: [] }),
+    ],
+  ])('with %s', async ([, args, job]) => {
+    const inbox = await openInbox();
+    await inbox.insert({ name: job instanceof Invoice ? 'Bill' : job.constructor.name, args });
+    const { queue } = await inbox.work(JOBS, { queues: ['other'] });
+    const takeStored = () =>
+      inbox.query(`delete from kinetis_queue_jobs
+        returning queue, state, v, priority, unique_key, json_remove(body, '$.id', '$.pushedAt')`);
+    await inbox.emptied();
+    const converted = await takeStored();
+    await queue.push(job);
+    expect(converted).toEqual(await takeStored());
+  });
+});
+
+async function failureOf(row, worker = {}) {
+  const inbox = await openInbox();
+  await inbox.insert(row, LAST);
+  const app = await inbox.work(JOBS, worker);
+  const [failure] = await inbox.failed(app);
+  await inbox.logged('job.failed');
+  expect(await inbox.ran(1)).toEqual([new Note('last')]);
+  expect(JSON.stringify([failure, inbox.logs])).not.toContain(SECRET);
+  return failure;
+}
+
+describe('a bad row fails with the name of its field and no value', () => {
+  it.for([
+    ['invalid JSON', 'args', { args: `{${SECRET}` }],
+    ['empty text', 'args', { args: '' }],
+    ['JSON that is nested too deeply', 'args', { args: '['.repeat(9_000) + ']'.repeat(9_000) }],
+    ['a list of arguments', 'args', { name: 'Invoice', args: `["${SECRET}"]` }],
+    ['data that is not the object of its schema', 'args', { name: 'Charge', args: `"${SECRET}"` }],
+    [
+      'an integer that would be rounded',
+      'orderId',
+      { name: 'Invoice', args: '{"orderId":9007199254740993}' },
+    ],
+    ['an invalid queue', 'queue', { queue: `${SECRET}!` }],
+    ['a priority out of range', 'priority', { priority: 101 }],
+    ['a priority that is not a number', 'priority', { priority: SECRET }],
+    ['a long key', 'unique_key', { unique_key: SECRET.repeat(50) }],
+    ['metadata that is not an object', 'metadata', { metadata: `"${SECRET}"` }],
+    ['metadata that is not text', 'metadata', { metadata: { tenant: [SECRET] } }],
+    ['internal metadata', 'metadata', { metadata: { bullmq: SECRET } }],
+  ])('at once for %s', async ([, field, row]) => {
+    expect(await failureOf({ name: 'Note', ...row })).toMatchObject({
+      cause: 'fatal',
+      message: expect.stringContaining(field),
+    });
+  });
+
+  it.for([
+    ['a wrong type', 'orderId', 'Invoice', { orderId: SECRET }],
+    ['a missing field', 'orderId', 'Invoice', {}],
+    ['an extra field', 'order_id', 'Invoice', { order_id: SECRET }],
+    ['a key function that throws', 'uniqueKey', 'Invoice', { orderId: 1, currency: SECRET }],
+    ['a time without a zone', 'args.at', 'Shipment', { at: '2027-03-01T12:00:00' }],
+    ['a day that does not exist', 'args.at', 'Shipment', { at: '2027-02-30T12:00:00+01:00' }],
+    ['data that its schema rejects', 'amount', 'Charge', { amount: SECRET }],
+    ['arguments in the place of the name', 'name', { token: SECRET }, 'Invoice'],
+  ])('after the grace for %s', async ([, field, name, args]) => {
+    expect((await failureOf({ name, args }, { schemaGraceSeconds: 0 })).message).toContain(field);
+  });
+});
+
+it('runs the steps of a job, whose key then drops a later row', async () => {
+  const inbox = await openInbox('sqlite', { stateStore: true });
+  const Trial = defineJob('Trial', { steps: true });
+  const app = await inbox.connect();
+  app.handle(Trial, async (_, { steps }) => (await steps.waitFor('plan', { timeoutSeconds: 600 })).data);
+  await app.workers.start();
+  await inbox.insert({ name: 'Trial', unique_key: 'user-1' });
+  const { id } = await inbox.logged('job.parked');
+  await inbox.insert({ name: 'Trial', unique_key: 'user-1' });
+  await inbox.emptied();
+  expect(await app.queue.counts()).toMatchObject({ ready: 0, reserved: 0, parked: 1 });
+  await app.queue.job(id).signal('plan', 'pro');
+  expect(await app.queue.job(id).result()).toBe('pro');
+});
+
+it('counts the time in the inbox towards the expiry of a job', async () => {
+  const inbox = await openInbox();
+  await inbox.insert({ name: 'LoginCode' }, { name: 'LoginCode', run_at: new Date().toISOString() });
+  await inbox.query('update kinetis_queue_inbox set inserted_at = inserted_at - 3600000');
+  const app = await inbox.work([defineJob('LoginCode', { expiresInSeconds: 600 })]);
+  expect(await inbox.failed(app)).toMatchObject([{ error: 'JobExpiredException' }]);
+  expect(await inbox.ran(1)).toHaveLength(1);
+});
+
+it('keeps its rows through an outage', async () => {
+  const inbox = await openInbox();
+  await inbox.insert(LAST);
+  await inbox.query('alter table kinetis_queue_inbox rename to elsewhere');
+  await inbox.work([Note]);
+  await inbox.logged('inbox.failing');
+  await inbox.query('alter table elsewhere rename to kinetis_queue_inbox');
+  await inbox.logged('inbox.restored');
+  expect(await inbox.ran(1)).toHaveLength(1);
+});
+
+describe('with several connections', () => {
+  it('the workers of a broker convert rows, which reach it through its outbox', async () => {
+    const inbox = await openInbox();
+    const Local = defineJob('Local', { connection: 'db' });
+    const Remote = defineJob('Remote', { connection: 'other' });
+    const connections = { default: memory({ outbox: 'db' }), db: inbox.backend(), other: memory() };
+    await inbox.insert({ name: 'Local' }, { name: 'Remote' }, LAST);
+    await inbox.work([Note, Local, Remote], {}, connections);
+    await inbox.ran(1);
+    expect(inbox.runs[0].delivery.connection).toBe('default');
+    const db = await inbox.connect();
+    expect(await db.queue.size()).toBe(1);
+    expect(await inbox.failed(db)).toMatchObject([{ class: 'Remote' }]);
+  });
+
+  it('a row that its broker rejects fails alone', async () => {
+    const inbox = await openInbox();
+    const checkJobs = (jobs) =>
+      jobs.some(({ body }) => body.length > 1_000) ? new Error('Too large.') : null;
+    const small = async (context) => Object.assign(await memory({ outbox: 'db' })(context), { checkJobs });
+    await inbox.insert(LAST, { name: 'Note', args: { text: 'x'.repeat(1_000) } }, LAST);
+    await inbox.work([Note], {}, { default: small, db: inbox.backend() });
+    expect(await inbox.failed(await inbox.connect())).toHaveLength(1);
+    expect(await inbox.ran(2)).toEqual([new Note('last'), new Note('last')]);
+  });
+
+  it('a connection with an outbox cannot have an inbox', () => {
+    expect(() => sql({ url: 'sqlite:queue.sqlite', inbox: true, outbox: 'db' })).toThrow(
+      expect.objectContaining({ code: 'QUEUE_CONFIGURATION' }),
+    );
+  });
+});
+
+describe('in a Nest application', () => {
+  @Injectable()
+  class Listeners {
+    readonly failures = [];
+
+    @OnQueuedEvent('order.paid', { id: 'on-paid' })
+    onPaid(): void {}
+
+    @OnJobEvent(JobFailedPermanently)
+    onFailed(event: JobFailedPermanently): void {
+      this.failures.push(event);
+    }
+  }
+
+  async function boot(options = {}) {
+    const inbox = await openInbox();
+    const app = await Test.createTestingModule({
+      imports: [
+        KinetisQueueModule.forRoot({ connections: { default: inbox.backend() }, ...options }),
+        EventEmitterModule.forRoot(),
+        KinetisQueueListenersModule,
+      ],
+      providers: [Listeners, ...provideJobs(Invoice)],
+    }).compile();
+    app.useLogger(false);
+    onTestFinished(() => app.close());
+    return { inbox, app: await app.init() };
+  }
+
+  it('a row cannot name the job of a queued listener, and its failure is an event', async () => {
+    const { inbox, app } = await boot({ worker: true });
+    await inbox.insert({ name: 'on-paid', args: { event: 'order.paid' } });
+    const failure = await waitFor('the event', () => app.get(Listeners).failures[0]);
+    expect(failure).toMatchObject({ class: 'on-paid', cause: 'fatal' });
+  });
+
+  it('drain() runs the rows, and throws for a bad one', async () => {
+    const { inbox, app } = await boot();
+    await inbox.insert({ name: 'Invoice', args: { orderId: 1 } });
+    expect(await drain(app)).toMatchObject([{ job: 'Invoice', outcome: 'acked' }]);
+    await inbox.insert({ name: 'Typo', queue: 'mail' });
+    await expect(drain(app)).rejects.toMatchObject({ reason: 'unknown-class' });
+  });
+});
