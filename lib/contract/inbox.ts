@@ -37,7 +37,7 @@ export interface InboxPage {
 }
 
 /** A null leaves that time as it is. */
-export interface RowPostponement {
+interface RowPostponement {
   readonly graceFrom: number | null;
   /** For this long, no worker takes the row. */
   readonly retryInMs: number | null;
@@ -89,10 +89,10 @@ export interface InboxTable {
     rows: readonly ListedRow[],
     decide: (rows: readonly InboxRow[], transaction: unknown) => Promise<readonly Outcome[]>,
   ): Promise<readonly Outcome[]>;
-  /** Postpones a row without reading it. */
-  postpone(row: ListedRow, ms: number): Promise<void>;
-  /** Waits until there may be rows that the last `listNew()` missed. `hasEmptied` tells other idle workers not to poll. */
-  waitForRows(hasEmptied: boolean, signal: AbortSignal): Promise<void>;
+  /** Postpones rows without reading them. */
+  postpone(rows: readonly ListedRow[], ms: number): Promise<void>;
+  /** Call when the rows of the last `listNew()` are done. It waits until there may be new ones. */
+  waitForRows(signal: AbortSignal): Promise<void>;
   /** Reads all waiting rows. */
   count(): Promise<readonly InboxCounts[]>;
 }

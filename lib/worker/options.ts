@@ -1,9 +1,9 @@
 import type { FailureCause, QueueTelemetry } from '../contract/index.js';
-import type { MarkedListener } from '../events/index.js';
+import type { JobEventFields, MarkedListener } from '../events/index.js';
 import type { DeliveryScopes, JobDefinition, JobRegistry, ProviderRef } from '../jobs/index.js';
 import { DEFAULT_CONNECTION, type Feature, type HeldDelivery, type QueueConnection } from '../queue/index.js';
 import type { ChildPool } from './isolation/child-pool.js';
-import type { LoggedJob, WorkerLog, WorkerLogger } from './report/log.js';
+import type { WorkerLog, WorkerLogger } from './report/log.js';
 
 /** The options that can change while a worker runs. Read them when they are needed, and keep no copy. */
 export interface LiveOptions {
@@ -48,7 +48,7 @@ export interface WorkerContext {
   readonly registry: JobRegistry;
   readonly log: WorkerLog;
   readonly reporter: {
-    failedUndelivered(job: Omit<LoggedJob, 'attempts'>, error: Error, cause: FailureCause): Promise<void>;
+    failedUndelivered(job: UndeliveredJob, error: Error, cause: FailureCause): Promise<void>;
   };
   /** Aborts when the worker stops fetching. */
   readonly stopping: AbortSignal;
@@ -59,6 +59,8 @@ export interface WorkerContext {
   /** The deliveries that have a slot. */
   running(): readonly HeldDelivery[];
 }
+
+export type UndeliveredJob = Omit<JobEventFields, 'attempts' | 'worker'>;
 
 /** A feature that keeps something for each worker. */
 export interface WorkerFeature extends Feature {

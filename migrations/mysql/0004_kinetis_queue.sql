@@ -14,7 +14,7 @@ create table if not exists kinetis_queue_inbox (
   -- The queue fills in the rest. The two numbers are milliseconds since 1970.
   inserted_at timestamp(3) not null default current_timestamp(3),
   grace_from bigint not null default 0,   -- when a worker first lacked the code for the row
-  retry_at bigint not null default 0,     -- when a postponed row is tried again
+  retry_at bigint not null default 0 check (retry_at >= 0), -- when a postponed row is tried again
   key kinetis_queue_inbox_name (name, retry_at, id),
   key kinetis_queue_inbox_queue (queue, grace_from)
 ) engine = InnoDB row_format = dynamic character set utf8mb4 collate utf8mb4_bin;

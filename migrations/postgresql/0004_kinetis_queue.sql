@@ -17,7 +17,7 @@ create table if not exists kinetis_queue_inbox (
   -- The queue fills in the rest. These times are milliseconds since 1970.
   inserted_at bigint not null default (extract(epoch from statement_timestamp()) * 1000)::bigint,
   grace_from bigint not null default 0,   -- when a worker first lacked the code for the row
-  retry_at bigint not null default 0      -- when a postponed row is tried again
+  retry_at bigint not null default 0 check (retry_at >= 0) -- when a postponed row is tried again
 ) with (
   autovacuum_vacuum_scale_factor = 0.01,
   autovacuum_vacuum_threshold = 1000

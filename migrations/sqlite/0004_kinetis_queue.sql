@@ -11,12 +11,13 @@ create table if not exists kinetis_queue_inbox (
   run_at text constraint run_at_must_be_an_iso_8601_time
     check (run_at is null or (run_at like '____-__-__%' and julianday(run_at) is not null)),
   priority integer,
-  unique_key text,
+  unique_key text constraint unique_key_must_be_text -- different bytes could be read as the same key
+    check (typeof(unique_key) <> 'blob' and instr(unique_key, char(0)) = 0),
   metadata text,                          -- a JSON object of strings
   -- The queue fills in the rest. These times are milliseconds since 1970.
   inserted_at integer not null default (cast(round((julianday('now') - 2440587.5) * 86400000) as integer)),
   grace_from integer not null default 0,  -- when a worker first lacked the code for the row
-  retry_at integer not null default 0     -- when a postponed row is tried again
+  retry_at integer not null default 0 check (retry_at >= 0) -- when a postponed row is tried again
 );
 
 create index if not exists kinetis_queue_inbox_name

@@ -44,6 +44,8 @@ export class Notifications {
   readonly local = new Notifier();
   /** PostgreSQL commits only one transaction with a NOTIFY at a time. */
   readonly #throttle = new NotificationThrottle((queue) => this.#send(queue), 10);
+  /** The topics of this process for the messages that do not name a queue. */
+  readonly topics = new Map<string, string>();
   readonly #client: SqlClient;
   readonly #warn: (message: string) => void;
   readonly #idlePollSeconds: number | undefined;
@@ -202,7 +204,7 @@ export class Notifications {
     try {
       const { listen } = await this.#client.database();
       return listen?.(
-        (message) => this.#receive(message),
+        (message) => this.#receive(message && (this.topics.get(message) ?? message)),
         () => this.#warn(UNDELIVERABLE),
       );
     } catch {

@@ -118,5 +118,6 @@ and /*if postgresql: name <> all ((select :names::text[])::text[]) */ /*if mysql
 /*if sqlite: name not in (select value from json_each(:givenNames) as given) */
 
 -- name: isFailedInboxRow
--- A failed job that holds a row of the inbox. lib/backends/sql/inbox/failed-rows.ts writes its body.
-(substr(body, 1, 11) = '{"inboxRow"' and coalesce(v, 0) = 1)
+-- A failed job that holds a row of the inbox. lib/backends/sql/inbox/failed-rows.ts writes its body. An oversized row has
+-- version 0, with which any other job would have failed as undecodable.
+(case when v = 0 then cause <> 'undecodable' else substr(body, 1, 11) = '{"inboxRow"' end)

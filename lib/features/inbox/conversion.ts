@@ -20,8 +20,7 @@ import {
   type NewJob,
   parseArgument,
   QueueException,
-  type RowFailure,
-  type RowPostponement,
+  type RowOutcome,
   UNIQUE_KEY,
 } from '../../contract/index.js';
 import { didYouMean } from '../../internal/near-miss.js';
@@ -42,19 +41,18 @@ import { jobOfArgs, parseColumn } from './row-arguments.js';
 const MAX_NAME_LENGTH = 255;
 
 export interface RowPush {
+  readonly row: InboxRow;
   readonly action: 'push';
   readonly connection: QueueConnection;
   readonly push: CheckedPush;
   readonly job: NewJob;
 }
 
-export type Conversion = { readonly row: InboxRow } & (
-  | RowPush
-  | ({ readonly action: 'postpone'; readonly error: Error } & RowPostponement)
-  | ({ readonly action: 'fail'; readonly error: Error } & RowFailure)
-);
+export type Conversion = RowPush | (Exclude<RowOutcome, { action: 'push' }> & { readonly error: Error });
 
 export interface ConversionRules {
+  /** The name of the connection that has the inbox, and so the failed rows. */
+  readonly holder: string;
   readonly registry: JobRegistry;
   readonly graceMs: number;
   /** Throws if the inbox cannot reach the job's connection. */
@@ -123,6 +121,8 @@ function pushOf(
       `args has ${row.bytes} bytes, but the limit is ${MAX_BODY_BYTES}. Pass a reference to large data.`,
     );
   const options = optionsOf(row, transaction);
+  if (options.queue !== undefined && connection.stagingQueues.has(options.queue))
+    throw invalid('queue is the name of an outbox. Name the queue in which the job should run.');
   const job = jobOfArgs(definition, row.columns.args);
   return asOfInsert(row, checkPush({ job, definition, options, call: 'push()' }, connection));
 }

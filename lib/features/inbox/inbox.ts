@@ -34,12 +34,15 @@ export class Inbox implements WorkerFeature {
 
   converterFor(worker: ConvertingWorker): Converter | null {
     const { table } = this;
+    // A worker of the BullMQ classes takes any name, so it has no job classes.
+    if (table === null || worker.registry.names() === null) return null;
     const rules = {
+      holder: databaseOf(this.#connection),
       registry: worker.registry,
       graceMs: Math.ceil(worker.options.schemaGraceSeconds * 1_000),
       connectionOf: (definition: JobDefinition) => this.#connectionOf(definition),
     };
-    return table && new Converter(table, rules, worker);
+    return new Converter(table, rules, worker);
   }
 
   /** A job that names no connection goes to the default one if the inbox reaches that, and otherwise stays in its database. */

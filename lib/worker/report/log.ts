@@ -96,7 +96,7 @@ const MAX_DETAIL_LENGTH = 200;
 
 type Level = 'debug' | 'log' | 'warn' | 'error';
 type JobLogEvent = keyof typeof JOB_MESSAGES;
-export type LoggedJob = Pick<QueuedJob, 'id' | 'class' | 'queue' | 'attempts'>;
+type LoggedJob = Pick<QueuedJob, 'id' | 'class' | 'queue' | 'attempts'>;
 type Fields = Readonly<Record<string, unknown>>;
 
 /** The part of Nest's `LoggerService` that a worker uses. Its entries are objects. */

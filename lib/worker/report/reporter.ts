@@ -33,8 +33,8 @@ import {
   type Verdict,
 } from '../../queue/index.js';
 import type { SettlementResult } from '../delivery/settlement.js';
-import type { JobEventListener, WorkerDependencies } from '../options.js';
-import { errorFields, type LoggedJob, type WorkerLog } from './log.js';
+import type { JobEventListener, UndeliveredJob, WorkerDependencies } from '../options.js';
+import { errorFields, type WorkerLog } from './log.js';
 
 /**
  * The public names of each verdict: its `operation` in events and logs, and what it `became` for telemetry. Its log events
@@ -132,14 +132,15 @@ export class Reporter {
   }
 
   /** Reports a job that has failed permanently before it reached its queue. */
-  async failedUndelivered(
-    given: Omit<LoggedJob, 'attempts'>,
-    error: Error,
-    cause: FailureCause,
-  ): Promise<void> {
+  async failedUndelivered(given: UndeliveredJob, error: Error, cause: FailureCause): Promise<void> {
     const job = { ...given, attempts: 1 };
-    this.#log.job('error', 'job.failed', job, null, { cause, error: errorFields(error).error, args: {} });
-    await this.#emit(new JobFailedPermanently(this.#fieldsOf({ job }), error, cause, {}, 0), null);
+    this.#log.job('error', 'job.failed', job, null, {
+      connection: job.connection,
+      cause,
+      error: errorFields(error).error,
+      args: {},
+    });
+    await this.#emit(new JobFailedPermanently({ ...job, worker: this.#worker }, error, cause, {}, 0), null);
   }
 
   #succeeded(delivery: HeldDelivery): Promise<void> | undefined {
@@ -197,7 +198,7 @@ export class Reporter {
     }
   }
 
-  #fieldsOf({ job }: { readonly job: LoggedJob }): JobEventFields {
+  #fieldsOf({ job }: HeldDelivery): JobEventFields {
     const { id, queue, attempts } = job;
     return { id, class: job.class, queue, connection: this.#connection, attempts, worker: this.#worker };
   }

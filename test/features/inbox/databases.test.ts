@@ -133,7 +133,10 @@ describe.for(DATABASES)('the inbox on %s', (database) => {
     await inbox.insert(invoice(1));
     const app = await inbox.work([LenientInvoice]);
     expect(orderIds(await inbox.ran(1))).toEqual([1]);
-    expect(JSON.stringify(await inbox.failed(app))).not.toContain('0'.repeat(20));
+    const failed = await inbox.failed(app);
+    expect(JSON.stringify(failed)).not.toContain('0'.repeat(20));
+    await app.admin.failed.retry(failed[0].id);
+    expect(await inbox.failed(app)).toEqual(failed);
     const [kept] = await inbox.query('select length(body) as length from kinetis_queue_failed_jobs');
     expect(kept.length).toBe(length + 2);
   });
@@ -167,16 +170,17 @@ describe.for(SERVERS)('next to open transactions on %s', (database) => {
 });
 
 describe.for(SERVERS.filter((name) => name === 'postgres'))('notifications on %s', (database) => {
-  it('wake an idle worker, also with a schema and a prefix', async () => {
+  it('wake an idle worker of each service, also with a schema and a prefix', async () => {
     const tables = { schema: 'Queue', tablePrefix: 'My_' };
     const inbox = await openInbox(database, { ...tables, idlePollSeconds: 3_600 });
     await inbox.query('create schema "Queue"');
     await migrateSqlQueue(inbox.connection, tables);
     const producer = await openProducer(inbox.connection, '"Queue".my_inbox');
     await inbox.work([Invoice]);
-    for (const orderId of numbers(4)) {
-      await producer.insert(invoice(orderId));
-      expect(orderIds(await inbox.ran(orderId + 1))).toContain(orderId);
+    await inbox.work([Report]);
+    for (const orderId of numbers(5)) {
+      await producer.insert(invoice(orderId), { name: 'Report', args: {}, queue: 'reports' });
+      expect(orderIds(await inbox.ran(2 * orderId + 2))).toContain(orderId);
     }
   });
 });

@@ -16,7 +16,7 @@ import {
 } from '../../../lib/index.js';
 import { sql } from '../../../lib/sql.js';
 import { drain } from '../../../lib/testing.js';
-import { waitFor } from '../../support/eventually.js';
+import { deferred, waitFor } from '../../support/eventually.js';
 import { openInbox } from './inbox-fixture.js';
 
 const SECRET = 'hunter2';
@@ -185,6 +185,19 @@ it('counts the time in the inbox towards the expiry of a job', async () => {
   expect(await inbox.ran(1)).toHaveLength(1);
 });
 
+it.for([
+  { unique_key: Buffer.of(255) },
+  { unique_key: 'a\0b' },
+  { run_at: 'soon' },
+  { run_at: 60 },
+  { retry_at: -1 },
+])('SQLite rejects a value that a worker would misread: %j', async (columns) => {
+  const inbox = await openInbox();
+  await expect(inbox.insert({ ...LAST, ...columns })).rejects.toMatchObject({
+    code: 'SQLITE_CONSTRAINT_CHECK',
+  });
+});
+
 it('keeps its rows through an outage', async () => {
   const inbox = await openInbox();
   await inbox.insert(LAST);
@@ -202,13 +215,19 @@ describe('with several connections', () => {
     const Local = defineJob('Local', { connection: 'db' });
     const Remote = defineJob('Remote', { connection: 'other' });
     const connections = { default: memory({ outbox: 'db' }), db: inbox.backend(), other: memory() };
-    await inbox.insert({ name: 'Local' }, { name: 'Remote' }, LAST);
+    await inbox.insert(
+      { name: 'Local' },
+      { name: 'Remote' },
+      { name: 'Local', queue: 'kinetis-outbox-default' },
+      LAST,
+    );
     await inbox.work([Note, Local, Remote], {}, connections);
     await inbox.ran(1);
     expect(inbox.runs[0].delivery.connection).toBe('default');
     const db = await inbox.connect();
     expect(await db.queue.size()).toBe(1);
-    expect(await inbox.failed(db)).toMatchObject([{ class: 'Remote' }]);
+    expect(await inbox.failed(db, 2)).toMatchObject([{ class: 'Remote' }, { class: 'Local' }]);
+    expect(await inbox.logged('job.failed')).toMatchObject({ connection: 'db' });
   });
 
   it('a row that its broker rejects fails alone', async () => {
@@ -222,6 +241,29 @@ describe('with several connections', () => {
     expect(await inbox.ran(2)).toEqual([new Note('last'), new Note('last')]);
   });
 
+  it(
+    'a state store that does not respond holds up only the rows with a key',
+    { tags: ['release'] },
+    async () => {
+      const inbox = await openInbox();
+      const recovery = deferred();
+      async function state(context) {
+        const backend = await (await openInbox()).backend({ inbox: false })(context);
+        const store = backend.stateStore();
+        store.readDuring = (_, kind, names) => recovery.promise.then(() => store.read(kind, names));
+        return backend;
+      }
+      await inbox.insert(
+        ...Array.from({ length: 40 }, (_, key) => ({ name: 'Note', unique_key: `k${key}` })),
+        LAST,
+      );
+      await inbox.work([Note], {}, { default: inbox.backend({ stateStore: 'state' }), state });
+      expect(await inbox.ran(1)).toEqual([new Note('last')]);
+      recovery.resolve();
+      expect(await inbox.ran(41)).toHaveLength(41);
+    },
+  );
+
   it('a connection with an outbox cannot have an inbox', () => {
     expect(() => sql({ url: 'sqlite:queue.sqlite', inbox: true, outbox: 'db' })).toThrow(
       expect.objectContaining({ code: 'QUEUE_CONFIGURATION' }),
@@ -233,13 +275,15 @@ describe('in a Nest application', () => {
   @Injectable()
   class Listeners {
     readonly failures = [];
+    readonly alert = deferred();
 
     @OnQueuedEvent('order.paid', { id: 'on-paid' })
     onPaid(): void {}
 
     @OnJobEvent(JobFailedPermanently)
-    onFailed(event: JobFailedPermanently): void {
+    onFailed(event: JobFailedPermanently): Promise<void> {
       this.failures.push(event);
+      return this.alert.promise;
     }
   }
 
@@ -258,11 +302,14 @@ describe('in a Nest application', () => {
     return { inbox, app: await app.init() };
   }
 
-  it('a row cannot name the job of a queued listener, and its failure is an event', async () => {
+  it('a row cannot name the job of a queued listener, and its failure is an event that no row waits for', async () => {
     const { inbox, app } = await boot({ worker: true });
     await inbox.insert({ name: 'on-paid', args: { event: 'order.paid' } });
     const failure = await waitFor('the event', () => app.get(Listeners).failures[0]);
     expect(failure).toMatchObject({ class: 'on-paid', cause: 'fatal' });
+    await inbox.insert({ name: 'Invoice', args: { orderId: 1 } });
+    await inbox.emptied();
+    app.get(Listeners).alert.resolve();
   });
 
   it('drain() runs the rows, and throws for a bad one', async () => {

@@ -251,9 +251,10 @@ export abstract class SqlDialect<Name extends string = never> {
       const failed = (await all(session, this.sql.lockFailed, seqList(seqs))).filter(isWanted);
       const candidates = oldestOfEachKey(failed);
       const [rows, jobs] = [candidates.filter(isInboxRow), candidates.filter((row) => !isInboxRow(row))];
-      await returnToInbox(session, this.inboxSql, seqsOf(rows));
-      const retried = [...rows, ...(await this.requeue(session, jobs))];
-      await run(session, this.sql.removeFailed, seqList(seqsOf(retried)));
+      const returned = await returnToInbox(session, this.inboxSql, rows);
+      const requeued = await this.requeue(session, jobs);
+      await run(session, this.sql.removeFailed, seqList(seqsOf([...returned, ...requeued])));
+      const retried = [...rows, ...requeued];
       const ids = retried.map((row) => String(row['id']));
       return { ids, queues: queuesOf(retried), duplicates: failed.length - retried.length };
     });

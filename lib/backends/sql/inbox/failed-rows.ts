@@ -27,15 +27,22 @@ export function isInboxRow(failed: SqlRow): boolean {
   return isTrue(failed['is_inbox_row']);
 }
 
-/** Copies failed rows to the inbox. The caller has locked them, and deletes them. */
+/**
+ * Copies locked failed rows to the inbox, and returns those that it copied. An oversized row would only fail again, so it stays as
+ * it is.
+ */
 export async function returnToInbox(
   session: SqlSession,
   sql: InboxStatements,
-  seqs: readonly number[],
-): Promise<void> {
-  for (const seq of seqs) {
-    const failed = await first(session, sql.readFailedRow, { seq });
-    const { args } = JSON.parse(String(failed?.['body'])) as { args: { [ARGUMENT]: InboxColumns } };
+  failed: readonly SqlRow[],
+): Promise<SqlRow[]> {
+  const copied: SqlRow[] = [];
+  for (const row of failed) {
+    const found = await first(session, sql.readFailedRow, { seq: Number(row['seq']) });
+    if (found === null) continue;
+    const { args } = JSON.parse(String(found['body'])) as { args: { [ARGUMENT]: InboxColumns } };
     await run(session, sql.insertRow, { ...args[ARGUMENT] });
+    copied.push(row);
   }
+  return copied;
 }

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import {
   type DueRowsQuery,
   ENVELOPE_VERSION,
@@ -20,13 +21,13 @@ import type { FailedJobsPruner } from '../failed-jobs-pruner.js';
 import { printable } from '../job-row.js';
 import type { Notifications } from '../notifications.js';
 import { translated } from '../server-errors.js';
-import { LONGEST_LOCK_WAIT_MS, type SqlClient, type Work } from '../sql-client.js';
+import { type SqlClient, type Work } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { inLockingTransaction, OwnTransaction } from '../transactions/own-transaction.js';
 import { bodyOfFailedRow } from './failed-rows.js';
 
 /** What the trigger of migration 4 notifies. No queue can have this name. */
-const TOPIC = ':inbox';
+const NOTIFICATION = ':inbox';
 const ACTION = 'inbox';
 
 /** How much is read of each column except `args`. Any valid value is much shorter. */
@@ -34,7 +35,7 @@ const MAX_COLUMN_LENGTH = 65_536;
 /** How much is kept of oversized arguments. Tools read a failed job whole, and a much longer string would crash them. */
 const MAX_KEPT_LENGTH = 100_000_000;
 const NOT_RETRIABLE =
-  ' The row is too large to be retried. Its args are in the column body of the table of failed jobs.';
+  ' The row is too large for a retry to help. Its args are in the column body of the table of failed jobs.';
 
 export class SqlInbox implements InboxTable {
   readonly isEnabled: boolean;
@@ -42,6 +43,7 @@ export class SqlInbox implements InboxTable {
   readonly #settings: SqlSettings;
   readonly #notifications: Notifications;
   readonly #pruner: FailedJobsPruner | null;
+  #topic = NOTIFICATION;
   #announceEmpty: (() => void) | undefined;
 
   constructor(
@@ -58,7 +60,10 @@ export class SqlInbox implements InboxTable {
   }
 
   listNew(names: readonly string[], limit: number): Promise<InboxPage> {
-    this.#announceEmpty = this.#notifications.beforePoll([TOPIC]);
+    // A worker may spare another its poll only if both have the same jobs.
+    this.#topic = `${NOTIFICATION}:${createHash('sha256').update(names.join()).digest('base64url')}`;
+    this.#notifications.topics.set(NOTIFICATION, this.#topic);
+    this.#announceEmpty = this.#notifications.beforePoll([this.#topic]);
     const values = { ...nameList(names), limit };
     const isWanted = (row: SqlRow): boolean =>
       Number(row['retry_at']) === 0 && names.includes(String(row['name']));
@@ -95,31 +100,32 @@ export class SqlInbox implements InboxTable {
       inLockingTransaction(outside, dialect, commandTimeoutMs, async (session) => {
         const rows = await lockPrefix(session, dialect, listed);
         const transaction = new OwnTransaction(this.#client, session);
-        // A push may wait for a state store on another connection. On SQLite, every writer waits with it.
-        const longestMs = dialect.name === 'sqlite' ? LONGEST_LOCK_WAIT_MS : commandTimeoutMs;
-        const outcomes = await within(longestMs, decide(rows, transaction)).finally(() => transaction.end());
+        // SQLite has no timeout for an idle transaction.
+        const outcomes = await within(commandTimeoutMs, decide(rows, transaction)).finally(() =>
+          transaction.end(),
+        );
         await this.#apply(session, dialect, outcomes);
         return { outcomes, transaction };
       }),
     );
     const { outcomes, transaction } = await translated(ACTION, taking);
     for (const callback of transaction.afterCommit) callback();
-    if (outcomes.length > 0) this.#notifications.foundWork(TOPIC);
+    if (outcomes.length > 0) this.#notifications.foundWork(this.#topic);
     const failedIn = outcomes.flatMap((each: RowOutcome) => (each.action === 'fail' ? each.job.queue : []));
     if (failedIn.length > 0) await this.#pruner?.prune(failedIn);
     return outcomes;
   }
 
-  async postpone(row: ListedRow, retryInMs: number): Promise<void> {
-    const values = { ...idList([row]), graceFrom: null, retryInMs };
+  async postpone(rows: readonly ListedRow[], retryInMs: number): Promise<void> {
+    const values = { ...idList(rows), graceFrom: null, retryInMs };
     await this.#run((session, { inboxSql }) => run(session, inboxSql.postponeRows, values));
   }
 
-  waitForRows(hasEmptied: boolean, signal: AbortSignal): Promise<void> {
+  waitForRows(signal: AbortSignal): Promise<void> {
     const notifications = this.#notifications;
-    if (hasEmptied) this.#announceEmpty?.();
+    this.#announceEmpty?.();
     notifications.listen();
-    return notifications.local.wait([TOPIC], notifications.nextPollInMs([TOPIC]), signal);
+    return notifications.local.wait([this.#topic], notifications.nextPollInMs([this.#topic]), signal);
   }
 
   async count(): Promise<InboxCounts[]> {

@@ -30,8 +30,8 @@ select
 from kinetis_queue_inbox where id = /*if postgresql sqlite: :id */ /*if mysql: cast(:id as signed) */;
 
 -- name: readFailedRow
--- Returns the body of a failed job that this transaction has locked.
-select body from kinetis_queue_failed_jobs where seq = :seq;
+-- Returns the body of a failed job that this transaction has locked, unless its row is oversized.
+select body from kinetis_queue_failed_jobs where seq = :seq and v > 0;
 
 -- name: insertRow
 -- Puts a failed row back. runAt: seconds since 1970.
