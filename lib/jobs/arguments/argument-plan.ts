@@ -16,6 +16,8 @@ export interface ArgumentPlan {
   /** Its entry in `undefinedArgs`: the property, or `payload.property` for an argument of an event's constructor. */
   readonly parameter: string;
   readonly codec: Codec;
+  /** The type that the compiler emitted for a constructor's parameter. */
+  readonly type?: unknown;
   readonly sensitive: boolean;
   /** The fields of the value that are sensitive, if only some are. */
   readonly sensitiveFields?: readonly string[] | undefined;

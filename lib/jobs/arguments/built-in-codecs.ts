@@ -18,7 +18,13 @@ export interface Codec {
   /** It runs a schema or a codec of the application, so the handler may get other data than is stored. */
   readonly isCustom?: boolean;
   /** Set only by `schemaCodec()`. `input` stores the value before the schema has seen it. */
-  readonly schema?: { readonly input: Codec; readonly parse: Parse; readonly stability: StabilityCheck };
+  readonly schema?: {
+    readonly input: Codec;
+    readonly parse: Parse;
+    /** Like `parse`, but its error always names the fields that the schema declares. */
+    readonly check: Parse;
+    readonly stability: StabilityCheck;
+  };
 }
 
 /** For a parameter whose type is unknown at run time. It accepts any JSON value. */
@@ -43,7 +49,7 @@ const FROM_REQUEST = 'Route and query parameters are strings unless they go thro
 
 export const stringCodec = primitiveCodec('string', 'Convert it to a string before you push the job.');
 const numberCodec = primitiveCodec('number', `Convert it with Number(). ${FROM_REQUEST} ParseIntPipe.`);
-const booleanCodec = primitiveCodec('boolean', `Pass true or false. ${FROM_REQUEST} ParseBoolPipe.`);
+export const booleanCodec = primitiveCodec('boolean', `Pass true or false. ${FROM_REQUEST} ParseBoolPipe.`);
 
 /** A type that is stored as a string. */
 interface TextFormat<T> {

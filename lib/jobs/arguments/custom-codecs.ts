@@ -91,7 +91,7 @@ export function schemaCodec(schema: StandardSchema, input: Codec, isWholeJob = f
   };
   return {
     isCustom: true,
-    schema: { input, parse, stability },
+    schema: { input, parse, check: (value) => validate(schema, value, true), stability },
     encode(value, budget, undefinedArgs) {
       const encoded = input.encode(value, budget, undefinedArgs);
       if (!budget.onlyMeasures) check(value, encoded);

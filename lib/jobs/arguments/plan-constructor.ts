@@ -124,6 +124,7 @@ function planParameter(
     property,
     parameter: subject.prefix + property,
     codec: codec ?? plainCodec,
+    type,
     sensitive: marks.some((mark) => mark?.sensitive),
     sensitiveFields: marks.find((mark) => mark?.sensitiveFields)?.sensitiveFields,
     optional:

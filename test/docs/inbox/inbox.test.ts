@@ -70,26 +70,22 @@ describe.each(DATABASES)('on %s', (database) => {
     expect(await inbox.waiting()).toBe(0);
   });
 
-  test.skipIf(database === 'postgres')(
-    'the expression for a boolean column fits a boolean parameter',
-    async () => {
-      @Job()
-      class PackOrder {
-        constructor(readonly isGift: boolean) {}
-      }
-      const [onSqlite, onMysql] = matches(page, /`([^`\n]*is_gift[^`\n]*)`/g);
-      const inbox = await openInbox(database);
-      await inbox.query('create table orders (is_gift boolean)');
-      await inbox.query('insert into orders values (true), (false)');
-      await inbox.query(`
+  test('a boolean column fits a boolean parameter', async () => {
+    @Job()
+    class PackOrder {
+      constructor(readonly isGift: boolean) {}
+    }
+    const inbox = await openInbox(database);
+    await inbox.query('create table orders (is_gift boolean)');
+    await inbox.query('insert into orders values (true), (false)');
+    await inbox.query(`
       insert into kinetis_queue_inbox (name, args)
-      select 'PackOrder', json_object('isGift', ${database === 'sqlite' ? onSqlite : onMysql}) from orders`);
+      select 'PackOrder', ${database === 'postgres' ? 'json_build_object' : 'json_object'}('isGift', is_gift) from orders`);
 
-      await inbox.work([PackOrder]);
+    await inbox.work([PackOrder]);
 
-      expect(await inbox.ran(2)).toStrictEqual([new PackOrder(true), new PackOrder(false)]);
-    },
-  );
+    expect(await inbox.ran(2)).toStrictEqual([new PackOrder(true), new PackOrder(false)]);
+  });
 });
 
 describe.runIf(isTested('sqlite'))('the guide', () => {

@@ -54,6 +54,7 @@ class Shipment {
     @Arg(BigInt) readonly cents: bigint = null,
     @Arg(Buffer) readonly label: Buffer = null,
     @Arg(Address) readonly to: Address = null,
+    @Arg(v.object({ kilos: v.number() })) readonly parcel: object = { kilos: 1 },
   ) {}
 }
 
@@ -79,6 +80,7 @@ describe('a row is stored exactly as the push of its job', () => {
     ['a time in UTC', { at: NOON }, new Shipment(NOON)],
     ['a time with an offset', { at: '2027-03-01T17:30:00.500000+05:30' }, new Shipment(NOON)],
     ['a time as PostgreSQL prints it', { at: '2027-03-01 04:00:00.5-08' }, new Shipment(NOON)],
+    ['a tagged time without seconds', { at: { $date: '1970-01-01T00:01Z' } }, new Shipment(new Date(60_000))],
     ['a bigint as a number', { cents: 5 }, new Shipment(null, 5n)],
     ['a bigint as a string', { cents: '9007199254740993' }, new Shipment(null, 9_007_199_254_740_993n)],
     ['base64 in lines', { label: 'YWJj\nZA==' }, new Shipment(null, null, Buffer.from('abcd'))],
@@ -128,11 +130,6 @@ describe('a bad row fails with the name of its field and no value', () => {
     ['JSON that is nested too deeply', 'args', { args: '['.repeat(9_000) + ']'.repeat(9_000) }],
     ['a list of arguments', 'args', { name: 'Invoice', args: `["${SECRET}"]` }],
     ['data that is not the object of its schema', 'args', { name: 'Charge', args: `"${SECRET}"` }],
-    [
-      'an integer that would be rounded',
-      'orderId',
-      { name: 'Invoice', args: '{"orderId":9007199254740993}' },
-    ],
     ['an invalid queue', 'queue', { queue: `${SECRET}!` }],
     ['a priority out of range', 'priority', { priority: 101 }],
     ['a priority that is not a number', 'priority', { priority: SECRET }],
@@ -149,6 +146,11 @@ describe('a bad row fails with the name of its field and no value', () => {
 
   it.for([
     ['a wrong type', 'orderId', 'Invoice', { orderId: SECRET }],
+    ['an integer that would be rounded', 'orderId', 'Invoice', '{"orderId":9007199254740993}'],
+    ['a bad nested value', 'args.lines[0].file', 'Note', { lines: [{ file: { $buffer: SECRET } }] }],
+    ['a bad value under a key that is data', 'args.{0}', 'Note', { [`${SECRET}@a.example`]: { $date: '' } }],
+    ['a DTO that is not an object', 'args.to', 'Shipment', { to: SECRET }],
+    ['an argument that its schema rejects', 'args.parcel.kilos', 'Shipment', { parcel: {} }],
     ['a missing field', 'orderId', 'Invoice', {}],
     ['an extra field', 'order_id', 'Invoice', { order_id: SECRET }],
     ['a key function that throws', 'uniqueKey', 'Invoice', { orderId: 1, currency: SECRET }],
