@@ -1,5 +1,6 @@
 import { Queue } from '../api/index.js';
 import { type BackendContext, GIVEN_FEATURES, QueueConfigurationException } from '../contract/index.js';
+import { countInboxWithoutOption } from '../features/inbox/index.js';
 import { linkOutbox, type Outbox } from '../features/outbox/index.js';
 import { inspectEnvironment } from '../module/configuration/inspect-environment.js';
 import { type Environment, Variables } from '../module/configuration/variables.js';
@@ -197,6 +198,7 @@ export class Connections {
     }
     const backend: unknown = await factory(backendContext(name, warn));
     assertBackend(name, backend);
+    countInboxWithoutOption(backend);
     const connection = createConnection({ name, backend, reporter: { warn, error: warn } });
     this.#directory.add(connection);
     if (name === DEFAULT_CONNECTION && config === undefined && server === undefined)

@@ -1,6 +1,7 @@
 // An empty result must not read as "there is none". These sentences say where a command has not looked.
 import { type JobFilter, runFilterNotes } from '../api/index.js';
 import { canBrowse, MAX_FAILED_SCAN } from '../contract/index.js';
+import { Inbox } from '../features/inbox/index.js';
 import { quoted } from '../module/connections.js';
 import type { QueueConnection } from '../queue/index.js';
 import type { CommandContext } from './command.js';
@@ -23,14 +24,17 @@ const BLIND_SPOTS = {
   demand: (connection) => [
     'The total leaves out failed jobs, jobs that are not due yet, and jobs that a pause or a limit holds back. See `stats`.',
     ...brokerCounts(connection),
+    inboxRows(connection, 'Postponed rows'),
     missingStore(connection, 'due schedules, debounced jobs and parked jobs'),
   ],
   waiting: (connection) => [
     'Running, failed and finished jobs were left out. Use `job search` to find them.',
     missingStore(connection, 'debounced and parked jobs'),
+    inboxRows(connection),
   ],
-  movable: () => [
+  movable: (connection) => [
     'Only the ready and delayed jobs in a queue are moved. Use `job search` to find the others.',
+    inboxRows(connection),
   ],
   failed: () => [
     'A job that will be retried is not among the failed jobs. Use `job search --state=retrying` to find it.',
@@ -39,7 +43,10 @@ const BLIND_SPOTS = {
     'Only the failed jobs were searched. Use `job show` for a job in another state.',
     backend.capabilities.failedJobs === 'scan' && ONLY_OLDEST,
   ],
-  jobs: (connection) => [missingStore(connection, 'finished, debounced and parked jobs')],
+  jobs: (connection) => [
+    missingStore(connection, 'finished, debounced and parked jobs'),
+    inboxRows(connection),
+  ],
   history: () => ['The history has only finished jobs with `track: true`, until their retention ends.'],
   steps: (connection) => [
     'Only jobs with steps were searched. Use `job search` for the others.',
@@ -110,6 +117,12 @@ function missingStore(connection: QueueConnection, missed: string): Note {
   return (
     mayMissStore(connection) &&
     `No state store was searched, so any ${missed} are missing. ${storeAdvice(connection)}`
+  );
+}
+
+function inboxRows(connection: QueueConnection, rows = 'Rows'): Note {
+  return (
+    connection.feature(Inbox).table !== null && `${rows} in the inbox were left out. \`stats\` counts them.`
   );
 }
 

@@ -1,6 +1,18 @@
 // Advice must name what the user can change: an option for a connection in code, and otherwise its variable.
 
-const VARIABLES = { stateStore: 'STATE_STORE', outbox: 'OUTBOX', monitoring: 'MONITORING', limits: 'LIMITS' };
+const VARIABLES = {
+  stateStore: 'STATE_STORE',
+  outbox: 'OUTBOX',
+  inbox: 'INBOX',
+  monitoring: 'MONITORING',
+  limits: 'LIMITS',
+};
+
+/** The advice for another backend that gets one of these options. */
+export const SQL_ONLY = {
+  inbox:
+    'Only a SQL connection has an inbox. Turn it on there, and make that connection the outbox of this one.',
+};
 
 /** The backends that environment variables configure. `prefix` begins their names, as in QUEUE_LEDGER_. */
 export const FROM_ENVIRONMENT = new WeakMap<

@@ -77,6 +77,7 @@ export function unknownOptions(
   owner: string,
   schema: v.GenericSchema,
   options: unknown,
+  adviceByPath: Readonly<Record<string, string>> = {},
   path = '',
 ): string[] {
   if (typeof options !== 'object' || options === null || Array.isArray(options)) return [];
@@ -85,11 +86,11 @@ export function unknownOptions(
   return Object.entries(options).flatMap(([key, value]) => {
     const nested = Object.hasOwn(entries, key) ? entries[key] : undefined;
     if (value === undefined) return [];
-    if (nested !== undefined) return unknownOptions(owner, nested, value, `${path}${key}.`);
+    if (nested !== undefined) return unknownOptions(owner, nested, value, adviceByPath, `${path}${key}.`);
     const names = Object.keys(entries);
     const meant = nearestKey(key, names);
-    const advice =
-      meant === null ? `The options are ${names.join(', ')}.` : `Did you mean "${path}${meant}"?`;
+    const usual = meant === null ? `The options are ${names.join(', ')}.` : `Did you mean "${path}${meant}"?`;
+    const advice = Object.hasOwn(adviceByPath, path + key) ? adviceByPath[path + key] : usual;
     return `${owner}: the option "${path}${key}" is unknown and is ignored. ${advice}`;
   });
 }

@@ -8,6 +8,7 @@ import {
   FROM_ENVIRONMENT,
   QueueConfigurationException,
   QueueException,
+  SQL_ONLY,
 } from '../contract/index.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { RABBITMQ_OPTIONS, SQS_LEASE, SQS_OPTIONS } from './configuration/broker-variables.js';
@@ -196,6 +197,7 @@ export function readConnection(
   const prefix = readInherited(variables, CONNECTION_OPTIONS.prefix);
   const queuePrefix = prefix === undefined ? {} : { queuePrefix: prefix };
   const features = readFeatures(variables);
+  const inbox = readInbox(variables, backend, warn);
   const common = { ...features, ...(leaseSeconds !== undefined && { leaseSeconds }) };
   // The connection's own URL keeps the variables that complete it, such as REDIS_DB.
   const ownUrl = variables.text(backend === 'sql' ? SQL_OPTIONS.url : REDIS_OPTIONS.url);
@@ -213,7 +215,7 @@ export function readConnection(
       if (!hasDatabase) reportMissingDatabase(variables, reader, warn);
       return {
         backend,
-        options: { ...common, ...database, ...(prefix !== undefined && { tablePrefix: prefix }) },
+        options: { ...common, ...database, ...inbox, ...(prefix !== undefined && { tablePrefix: prefix }) },
       };
     }
     case 'redis':
@@ -264,6 +266,18 @@ function readFeatures(variables: Variables): FeatureOptions {
     }),
     ...(Object.keys(history).length > 0 && { history }),
   };
+}
+
+/** It only warns, because a released program may use this variable for something else, such as the name of a queue. */
+function readInbox(variables: Variables, backend: string, warn: Warn): { inbox?: boolean } {
+  const option = CONNECTION_OPTIONS.inbox;
+  const text = variables.text(option);
+  if (text === undefined) return {};
+  const inbox = option.parse(text);
+  if (typeof inbox !== 'boolean') warn(`${variables.name(option)} is ignored. Set it to true or false.`);
+  else if (backend === 'sql') return { inbox };
+  else if (inbox) warn(`${variables.name(option)} is ignored. ${SQL_ONLY.inbox}`);
+  return {};
 }
 
 /** Reads a variable that a named connection inherits from the default one, unless it has its own. */

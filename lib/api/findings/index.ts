@@ -21,6 +21,7 @@ import {
   checkUndos,
 } from './features.js';
 import type { HealthFinding, Scope } from './finding.js';
+import { checkInbox } from './inbox.js';
 import { checkInterruptions } from './interruptions.js';
 import { checkInterventions, isRepeat, withoutRepeats } from './interventions.js';
 import { blocksReads, type CheckedServer, checkServers, isFault, unchecked } from './server.js';
@@ -33,6 +34,7 @@ export { checkedBacklogs, checkedExplanation, describeFault, faultBehindWorkers 
 export {
   blocksChecks,
   type CheckedServer,
+  checkInbox,
   checkOutbox,
   checkServers,
   isFault,
@@ -104,8 +106,10 @@ export async function findingsOf(
 function checksFor(connection: QueueConnection, servers: readonly CheckedServer[]): Record<string, Check> {
   const isOutboxBlocked = servers.some((server) => server.topic === 'outbox database' && blocksReads(server));
   const outboxChecks = isOutboxBlocked ? {} : { 'jobs in the outbox': checkOutbox };
-  if (blocksChecks(servers)) return outboxChecks;
-  return { ...QUEUE_CHECKS, ...(connection.hasStateStore && STATE_CHECKS), ...outboxChecks };
+  const isInboxBlocked = connection.settings.outbox === undefined ? blocksChecks(servers) : isOutboxBlocked;
+  const inboxChecks = isInboxBlocked ? {} : { 'rows in the inbox': checkInbox };
+  if (blocksChecks(servers)) return { ...outboxChecks, ...inboxChecks };
+  return { ...QUEUE_CHECKS, ...(connection.hasStateStore && STATE_CHECKS), ...outboxChecks, ...inboxChecks };
 }
 
 function scopeOf(connection: QueueConnection, options: DiagnoseOptions, reads: Partial<Scope>): Scope {

@@ -7,6 +7,7 @@ import {
   type FeatureOptions,
   markBuiltIn,
   QueueConfigurationException,
+  SQL_ONLY,
   withFeatures,
   withIdentity,
 } from '../../contract/index.js';
@@ -47,7 +48,7 @@ export function memory(options: MemoryOptions = {}): BackendFactory {
     QueueConfigurationException,
   );
   return withIdentity((context) => {
-    for (const warning of unknownOptions('memory()', OPTIONS, options)) context.warn(warning);
+    for (const warning of unknownOptions('memory()', OPTIONS, options, SQL_ONLY)) context.warn(warning);
     const backend = new MemoryBackend(
       leaseSeconds,
       clock,

@@ -7,6 +7,7 @@ import {
   FEATURE_OPTIONS,
   type FeatureOptions,
   QueueConfigurationException,
+  SQL_ONLY,
 } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import {
@@ -217,5 +218,5 @@ export function rabbitMqWarnings(options: RabbitMqOptions, settings: RabbitMqSet
         "it or load .env first. To use localhost, pass url: 'amqp://127.0.0.1:5672'.",
     );
   }
-  return [...unknownOptions('rabbitmq()', RABBITMQ_OPTIONS, options), ...warnings];
+  return [...unknownOptions('rabbitmq()', RABBITMQ_OPTIONS, options, SQL_ONLY), ...warnings];
 }

@@ -7,6 +7,7 @@ import {
   FEATURE_OPTIONS,
   type FeatureOptions,
   QueueConfigurationException,
+  SQL_ONLY,
 } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import {
@@ -183,7 +184,7 @@ const SOURCES = ['url', 'cluster', 'client'] as const;
 
 /** Throws `QueueConfigurationException` for an invalid option. `warnings` name the settings that have no effect. */
 export function redisSettings(given: GivenOptions, impatience: Impatience = {}) {
-  const warnings = unknownOptions('redis()', OPTIONS, given);
+  const warnings = unknownOptions('redis()', OPTIONS, given, SQL_ONLY);
   // Each key is read from the object itself, which may be a configuration class with getters.
   const input = Object.fromEntries(Object.keys(OPTIONS.entries).map((key) => [key, Reflect.get(given, key)]));
   for (const key of SERVER_KEYS) if (!isUsed(given, key, warnings)) input[key] = undefined;

@@ -41,6 +41,9 @@ const GROUP_PERMISSIONS: readonly Permission[] = [
 
 const STATE_PERMISSIONS = ACTIONS.map((action) => [action, 'state_records'] as const);
 
+/** A worker needs all but the insert, which is for the retry of a failed row. */
+const INBOX_PERMISSIONS = ACTIONS.map((action) => [action, 'inbox'] as const);
+
 const GRANT =
   "grant the permissions that docs/backends/sql.md lists for the user's role, unless the user is meant to be limited";
 
@@ -60,7 +63,8 @@ export async function diagnoseSql(
   const checkAllGrants = async (): Promise<Finding[]> => [
     await checkGrants(client, dialect),
     ...(hasStateStore ? [await checkStateGrants(client, dialect)] : []),
-    ...(present < GROUPS_SCHEMA_VERSION ? [] : await checkGroupGrants(client, dialect, needed)),
+    ...(present < GROUPS_SCHEMA_VERSION ? [] : await checkGroupGrants(client, dialect, settings)),
+    ...(settings.inbox ? [await checkInboxGrants(client, dialect)] : []),
   ];
   const grants = await checkAllGrants().catch(uncheckedGrants);
   return [ok('schema', message), ...grants, ...tls, ...(await checkSettingsAndClock(client))];
@@ -83,9 +87,13 @@ async function checkGrants(client: SqlClient, { tables }: SqlDialect): Promise<F
 }
 
 /** Groups need no option, so an application without limits may use them or not. Only what it lacks is reported. */
-async function checkGroupGrants(client: SqlClient, dialect: SqlDialect, needed: number): Promise<Finding[]> {
+async function checkGroupGrants(
+  client: SqlClient,
+  dialect: SqlDialect,
+  { limits }: SqlSettings,
+): Promise<Finding[]> {
   const missing = await missingOf(client, GROUP_PERMISSIONS);
-  const hasLimits = needed >= GROUPS_SCHEMA_VERSION;
+  const hasLimits = Object.keys(limits).length > 0;
   if (missing.length === 0) return hasLimits ? [ok('grants', 'the user may use limits and groups')] : [];
   const message = `missing permissions for limits and groups: ${listPermissions(missing, dialect.tables.prefix)}`;
   if (!hasLimits) return [ok('grants', `${message}; jobs without a group do not need them`)];
@@ -97,6 +105,17 @@ async function checkStateGrants(client: SqlClient, dialect: SqlDialect): Promise
   if (missing.length === 0) return ok('grants', 'the user may use the state store');
   const message = `missing permissions for the state store: ${listPermissions(missing, dialect.tables.prefix)}`;
   return (missing.some(([action]) => action === 'select') ? problem : warning)('grants', message, GRANT);
+}
+
+async function checkInboxGrants(client: SqlClient, dialect: SqlDialect): Promise<Finding> {
+  const missing = await missingOf(client, INBOX_PERMISSIONS);
+  if (missing.length === 0) return ok('grants', 'the user may use the inbox');
+  const purpose = missing.every(([action]) => action === 'insert') ? 'retrying failed rows' : 'the inbox';
+  return warning(
+    'grants',
+    `missing permissions for ${purpose}: ${listPermissions(missing, dialect.tables.prefix)}`,
+    GRANT,
+  );
 }
 
 async function missingOf(client: SqlClient, permissions: readonly Permission[]): Promise<Permission[]> {

@@ -1,4 +1,4 @@
-import { type BackendFactory, withFeatures, withIdentity } from '../../contract/index.js';
+import { type BackendFactory, SQL_ONLY, withFeatures, withIdentity } from '../../contract/index.js';
 import { bindMembers } from '../../internal/bind-members.js';
 import { unknownOptions } from '../../internal/options.js';
 import { SqsBackend } from './sqs.backend.js';
@@ -17,7 +17,7 @@ import { importSqs } from './transport.js';
 export function sqs(options: SqsOptions = {}): BackendFactory {
   const settings = sqsSettings(options);
   const factory: BackendFactory = async (context) => {
-    for (const warning of unknownOptions('sqs()', SQS_OPTIONS, options)) context.warn(warning);
+    for (const warning of unknownOptions('sqs()', SQS_OPTIONS, options, SQL_ONLY)) context.warn(warning);
     await importSqs();
     const backend = bindMembers(new SqsBackend(settings, (message) => context.warn(message)));
     return withFeatures(backend, options);

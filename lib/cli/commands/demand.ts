@@ -11,8 +11,9 @@ export const demandCommand = command({
   name: 'demand',
   summary: 'Shows the work that could start now, plus running jobs.',
   details: [
-    'This is the figure for an autoscaler. It includes due schedules, debounced jobs and outbox rows, but not',
-    'the jobs that a pause or a limit holds back. A dash means that the backend cannot report the value.',
+    'This is the figure for an autoscaler. It includes due schedules, debounced jobs, and outbox and inbox',
+    'rows, but not the jobs that a pause or a limit holds back. A dash means that the backend cannot report',
+    'the value.',
   ],
   options: { connection: CONNECTION, queues: queuesOption('all queues that have work') },
   async run({ queues }, context) {

@@ -1,6 +1,7 @@
 import {
   blocksChecks,
   type CheckedServer,
+  checkInbox,
   checkOutbox,
   checkServers,
   findingsOf,
@@ -85,6 +86,8 @@ export const doctorCommand = command({
 
     if (setup.failed.includes('server')) {
       await add('outbox', checkOutbox({ connection, waitedSeconds, observeSeconds }));
+      if (connection.settings.outbox !== undefined)
+        await add('inbox', checkInbox({ connection, named: queues, waitedSeconds }));
     } else {
       if (!blocksChecks(servers)) {
         // The setup would have looked for a state store that is not configured. Its table may be the locked one.

@@ -1,5 +1,6 @@
 import type { Queue } from '../../api/index.js';
 import { isNotSetUp, type Pause, type QueueCounts } from '../../contract/index.js';
+import { countInbox, describeRows, type InboxStatus } from '../../features/inbox/index.js';
 import { pauseAge, queuePauseIn, readQueuePause } from '../../features/limits/index.js';
 import type { Outbox } from '../../features/outbox/index.js';
 import { sleep } from '../../internal/time.js';
@@ -29,6 +30,7 @@ interface Sample {
   readonly atMs: number;
   readonly queues: readonly NamedCounts[];
   readonly total: Counts;
+  readonly inbox?: InboxStatus | undefined;
   readonly outbox?:
     | (NamedCounts & { readonly connection: string; readonly pause: Pause | undefined })
     | undefined;
@@ -86,13 +88,15 @@ export const statsCommand = command({
       return rows;
     };
     const takeSample = async (): Promise<Sample> => ({
+      // It is read first, so that a row that becomes a job in between is not missed.
+      inbox: (await countInbox(queue.connection, queues)) ?? undefined,
       ...sampleOf(await withLimits(await count())),
       outbox: source === null ? undefined : await countOutbox(source),
     });
     if (!watch) {
-      const { queues: rows, total, outbox } = await takeSample();
-      terminal.printJson({ connection: queue.name, queues: rows, total, outbox });
-      terminal.print(statsTable(rows, total) + outboxLine(outbox));
+      const { queues: rows, total, outbox, inbox } = await takeSample();
+      terminal.printJson({ connection: queue.name, queues: rows, total, outbox, inbox });
+      terminal.print(statsTable(rows, total) + outboxLine(outbox) + inboxLine(inbox));
       await warnOfEmptyQueues(queue, rows, terminal, { onlyIfSimilar: true });
       return 0;
     }
@@ -170,9 +174,11 @@ function printWithRates(
   const queues = sample.queues.map((row) => ({ ...row, ...rates(row, earlier.get(row.queue)) }));
   const total = { ...sample.total, ...rates(sample.total, previous?.total) };
   const time = new Date().toISOString();
-  terminal.printJson({ time, connection, queues, total, outbox: sample.outbox });
+  terminal.printJson({ time, connection, queues, total, outbox: sample.outbox, inbox: sample.inbox });
   if (terminal.out.isTTY === true && !terminal.isJson) terminal.out.write(CLEAR_SCREEN);
-  terminal.print(`${connection}, ${time}\n\n${statsTable(queues, total)}${outboxLine(sample.outbox)}\n`);
+  terminal.print(
+    `${connection}, ${time}\n\n${statsTable(queues, total)}${outboxLine(sample.outbox)}${inboxLine(sample.inbox)}\n`,
+  );
 }
 
 function statsTable(queues: readonly LimitedCounts[], total: Counts): string {
@@ -204,6 +210,12 @@ function outboxLine(outbox: Sample['outbox']): string {
     `\n\noutbox on "${connection}": ${formatCount(ready)} ready${oldest}, ${formatCount(delayed)} delayed, ` +
     `${formatCount(failed)} failed${paused ? `, paused ${pauseAge(outbox.pause)}` : ''}`
   );
+}
+
+function inboxLine(inbox: InboxStatus | undefined): string {
+  if (inbox === undefined) return '';
+  const note = inbox.option === 'off' ? ', but the option inbox is off' : '';
+  return `\n\ninbox on "${inbox.connection}": ${describeRows(inbox)}${note}`;
 }
 
 function cellsOf(row: Counts, total: Counts): string[] {

@@ -1,3 +1,4 @@
+import { countInbox, describeRows, Inbox } from '../../features/inbox/index.js';
 import type { QueueMetrics } from '../../features/monitoring/index.js';
 import { outboxOf } from '../../features/outbox/index.js';
 import { formatAge, formatCount, formatJobs, UNKNOWN } from '../../internal/format.js';
@@ -50,6 +51,7 @@ export function overviewPage(visit: Visit): Page {
     historyCard(visit, undefined, outcomeChart),
     siteCards(visit, 'Queues', (site) => queues(visit, site)),
     sites.map((site) => outboxCard(visit, site)),
+    sites.map((site) => inboxCard(visit, site)),
   ];
   return { title: 'Overview', body };
 }
@@ -171,6 +173,19 @@ async function outboxCard(visit: Visit, site: Site): Promise<Content> {
     return markup`<p class="note">The ${subject} has ${formatJobs(ready)} to relay now, and ${formatCount(delayed)} for later.</p>`;
   });
   return card(`Outbox of ${site.name}`, body);
+}
+
+async function inboxCard(visit: Visit, site: Site): Promise<Content> {
+  if (!(await visit.may('view', site, null))) return null;
+  const count = () => site.cached('inbox', () => countInbox(site.connection));
+  // Without the option, only the CLI finds rows.
+  const isShown = site.connection.feature(Inbox).table !== null || (await count().catch(() => null)) !== null;
+  if (!isShown) return null;
+  const body = attempt(visit, async () => {
+    const inbox = await count();
+    return inbox && markup`<p class="note">The inbox has ${describeRows(inbox)}.</p>`;
+  });
+  return card(`Inbox of ${site.name}`, body);
 }
 
 async function queues(visit: Visit, site: Site): Promise<Content> {

@@ -11,7 +11,7 @@ import { Limits } from '../limits/index.js';
 import { hasOutboxRows } from '../outbox/index.js';
 import { DueSchedules, Scheduler } from '../schedules/index.js';
 import { readyInBlockedGroups } from './blocked-groups.js';
-import { dueOutboxRows, dueTimers } from './due-work.js';
+import { dueInboxRows, dueOutboxRows, dueTimers, type DueWork } from './due-work.js';
 import { startable } from './startable.js';
 
 /** The jobs of smaller groups count as if they had no limit. */
@@ -32,7 +32,7 @@ export interface DemandOptions {
 export interface QueueDemand {
   /** `startable` plus `running`. */
   readonly total: number;
-  /** The jobs that could start now. They include due schedules, debounced jobs and outbox rows. */
+  /** The jobs that could start now. They include due schedules, debounced jobs, and outbox and inbox rows. */
   readonly startable: number;
   /** Null if the backend cannot count them, as on RabbitMQ. */
   readonly running: number | null;
@@ -49,7 +49,7 @@ export interface Demand {
   /** The figure to scale on: the totals of the queues, plus `background`. */
   readonly total: number;
   readonly queues: Readonly<Record<string, QueueDemand>>;
-  /** The due tasks that any worker can do, such as handling the deadline of a batch. */
+  /** The due tasks that any worker can do, such as handling the deadline of a batch, and inbox rows without a queue. */
   readonly background: number;
   /** The names of the schedules that wait for a worker. */
   readonly dueSchedules: readonly string[];
@@ -93,7 +93,8 @@ export class DemandMeter implements Feature {
     if (cached && maxAgeSeconds > 0 && performance.now() - cached.atMs < maxAgeSeconds * 1_000)
       return cached.demand;
     if (this.#cache.size >= MAX_CACHED) this.#cache.clear();
-    const entry = { atMs: Infinity, demand: this.#measure(queues) };
+    const inbox = dueInboxRows(this.#connection, queues, this.registeredQueues());
+    const entry = { atMs: Infinity, demand: inbox.then((rows) => this.#measure(queues, rows)) };
     this.#cache.set(key, entry);
     entry.demand.then(
       () => (entry.atMs = performance.now()),
@@ -102,16 +103,23 @@ export class DemandMeter implements Feature {
     return entry.demand;
   }
 
+  /** For a single worker, which may lack the classes of the inbox's rows. */
+  readWithoutInbox(queues: readonly string[]): Promise<Demand> {
+    return this.#measure(queues, []);
+  }
+
   /** Due work is read before the queues, so that a job that moves in between is not missed. */
-  async #measure(given: readonly string[] | undefined): Promise<Demand> {
+  async #measure(given: readonly string[] | undefined, inboxRows: readonly DueWork[]): Promise<Demand> {
     const connection = this.#connection;
     const measuredAt = new Date().toISOString();
     this.#schedules ??= new DueSchedules(connection.feature(Scheduler));
     const due = [
+      ...inboxRows,
       ...(await dueTimers(connection, this.#schedules)),
       ...(await dueOutboxRows(connection)),
     ].filter(({ queue }) => queue === null || (given?.includes(queue) ?? true));
-    const dueIn = (name: string | null): number => due.filter(({ queue }) => queue === name).length;
+    const dueIn = (name: string | null): number =>
+      due.filter(({ queue }) => queue === name).reduce((sum, { count = 1 }) => sum + count, 0);
     const names = [
       ...new Set([...(given ?? (await this.#knownQueues())), ...due.flatMap(({ queue }) => queue ?? [])]),
     ].sort();

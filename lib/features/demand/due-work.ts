@@ -1,6 +1,8 @@
+import { canListQueues } from '../../contract/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { type StateView, TIMER_PREFIX, timerPrefix } from '../../state/index.js';
 import { DEBOUNCE, Debouncer } from '../debounce/index.js';
+import { countInbox } from '../inbox/index.js';
 import { KEY_PREFIX, queueAndHashOf } from '../keys/key-record.js';
 import { entryOf, outboxOf } from '../outbox/index.js';
 import type { DueSchedules } from '../schedules/index.js';
@@ -8,12 +10,16 @@ import { Steps, STOPPED_PREFIX } from '../steps/index.js';
 
 /** How many due timers and outbox rows are read. One worker moves all of them to their queues, where they count in full. */
 const MAX_READ = 500;
+/** A producer can write any number of queues into the inbox, and each costs requests. */
+const MAX_INBOX_QUEUES = 100;
 
 /** Work that is due, but in no queue until a worker puts it there. */
 export interface DueWork {
   /** Null if it has no queue, or if that is not known. */
   readonly queue: string | null;
   readonly schedule?: string;
+  /** Defaults to 1. */
+  readonly count?: number;
 }
 
 /** Stands for whatever was not read. */
@@ -47,6 +53,21 @@ function queueOf(connection: QueueConnection, timer: string, view: StateView): s
   if (!timer.startsWith(timerPrefix(DEBOUNCE))) return null;
   const { value } = connection.feature(Debouncer).records.viewOf(view);
   return (value?.pending ?? value?.waiting)?.template.queue ?? null;
+}
+
+/** A broker fails to count a queue that it lacks. So a row's queue is used there only if it is given or registered. */
+export async function dueInboxRows(
+  connection: QueueConnection,
+  given: readonly string[] | undefined,
+  registered: readonly string[],
+): Promise<DueWork[]> {
+  const inbox = await countInbox(connection, given);
+  const due = inbox?.queues.filter(({ ready }) => ready > 0) ?? [];
+  return due.map(({ queue, ready }, index) => {
+    const isKnown = queue !== null && (given ?? registered).includes(queue);
+    const isCountable = canListQueues(connection.backend) && index < MAX_INBOX_QUEUES;
+    return { queue: isKnown || isCountable ? queue : null, count: ready };
+  });
 }
 
 export async function dueOutboxRows(connection: QueueConnection): Promise<DueWork[]> {

@@ -1,2 +1,3 @@
 export * from './converter.js';
+export * from './counts.js';
 export * from './inbox.js';

@@ -61,6 +61,13 @@ export const CONNECTION_OPTIONS = {
     summary: 'The name of a SQL connection that holds jobs pushed in a transaction or with a long delay.',
     defaultText: 'none',
   },
+  inbox: {
+    ...TRUE_OR_FALSE,
+    variable: 'QUEUE_<NAME>_INBOX',
+    summary:
+      'Turn the rows that other programs insert into the inbox table into jobs. It needs a SQL connection.',
+    defaultText: 'false',
+  },
   track: {
     parse: (text: string) => (text.toLowerCase() === 'args' ? { args: true } : TRUE_OR_FALSE.parse(text)),
     schema: must('true, false or args', v.union([v.boolean(), v.object({ args: v.boolean() })])),

@@ -1,5 +1,6 @@
 import { QueueServerException } from '../../contract/index.js';
 import { DemandMeter } from '../../features/demand/index.js';
+import { Inbox } from '../../features/inbox/index.js';
 import { backoffMs, sleep, unlessAborted } from '../../internal/time.js';
 import type { QueueConnection } from '../../queue/index.js';
 import type { QueueWorker, WorkerLog } from '../../worker/index.js';
@@ -73,14 +74,23 @@ async function staysEmpty(group: WorkerGroup, signal: AbortSignal): Promise<bool
 
 /** Returns the size of the first backlog from which work could start, or 0 if there is none. */
 async function findBacklog(workers: readonly WatchedWorker[]): Promise<number> {
-  for (const { connection, queues, isPaused } of workers) {
+  for (const { worker, connection, queues, isPaused } of workers) {
     if (isPaused || queues.length === 0) continue;
-    const demand = await connection.feature(DemandMeter).read({ queues, maxAgeSeconds: 0 });
+    if (await hasInboxRows(connection, worker.jobNames)) return 1;
+    const demand = await connection.feature(DemandMeter).readWithoutInbox(queues);
     const moving = Object.values(demand.queues).find(({ startable }) => startable > 0);
     if (moving !== undefined) return moving.startable + moving.held;
     if (demand.background > 0) return demand.background;
   }
   return 0;
+}
+
+/** Whether a row with one of the names could be converted now. */
+async function hasInboxRows(connection: QueueConnection, names: readonly string[]): Promise<boolean> {
+  const { table } = connection.feature(Inbox);
+  if (table === null || names.length === 0) return false;
+  if ((await table.listNew(names, 1)).rows.length > 0) return true;
+  return (await table.listDue({ names, queues: [], graceMs: 0, limit: 1 })).rows.length > 0;
 }
 
 function workersOf(group: WorkerGroup): (WatchedWorker | null)[] {

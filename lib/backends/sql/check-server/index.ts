@@ -5,7 +5,6 @@ import { isReadOnly } from '../dialects/driver-errors.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
 import type { SqlDialect } from '../dialects/sql-dialect.js';
-import { GROUPS_SCHEMA_VERSION, neededVersion } from '../migrations.js';
 import {
   insertOfOneRow,
   listPermissions,
@@ -40,6 +39,8 @@ const WRITES: readonly Permission[] = [
   ['delete', 'state_records'],
   ['update', 'groups'],
   ['insert', 'group_arrivals'],
+  ['update', 'inbox'],
+  ['delete', 'inbox'],
 ];
 
 /** For this long after a push, an account that may not push is a problem, and not a viewer's. */
@@ -47,18 +48,20 @@ const RECENT_PUSH_MS = 300_000;
 
 interface SqlUse extends ServerUse {
   readonly hasLimits: boolean;
+  readonly hasInbox: boolean;
   readonly pushes: boolean;
   readonly works: boolean;
 }
 
 export async function checkSql(
   client: SqlClient,
-  { acquireTimeoutMs, limits }: SqlSettings,
+  { acquireTimeoutMs, limits, inbox }: SqlSettings,
   given: ServerUse,
 ): Promise<ServerReport> {
   const use: SqlUse = {
     ...given,
-    hasLimits: neededVersion({ limits }, false) >= GROUPS_SCHEMA_VERSION,
+    hasLimits: Object.keys(limits).length > 0,
+    hasInbox: inbox,
     pushes: Date.now() - client.usage.pushedAt < RECENT_PUSH_MS,
     works: client.usage.hasReserved,
   };
@@ -95,6 +98,7 @@ class ServerCheck {
   ) {
     if (use.holdsJobs) this.#required.push(...JOB_TABLES);
     if (use.holdsJobs && use.hasLimits) this.#required.push('groups', 'group_arrivals');
+    if (use.holdsJobs && use.hasInbox) this.#required.push('inbox');
     if (use.holdsState) this.#required.push('state_records');
     this.#tables = new Set([...this.#required, ...(use.holdsJobs ? OTHER_TABLES : [])]);
   }

@@ -1,0 +1,77 @@
+// What the operator's tools know about the rows that wait in an inbox.
+import {
+  FROM_ENVIRONMENT,
+  GIVEN_FEATURES,
+  type InboxCounts,
+  type InboxTable,
+  inboxTableOf,
+  isName,
+  isNotSetUp,
+  type QueueBackend,
+} from '../../contract/index.js';
+import { formatAge, formatCount } from '../../internal/format.js';
+import type { QueueConnection } from '../../queue/index.js';
+import { outboxOf } from '../outbox/index.js';
+
+type RowCounts = Omit<InboxCounts, 'queue' | 'oldestSeconds'> & { readonly oldestSeconds: number | null };
+
+export interface InboxStatus extends RowCounts {
+  /** The name of the connection that has the table. */
+  readonly connection: string;
+  readonly option: 'on' | 'off' | 'unknown';
+  /** The oldest first. Null stands for no queue and for invalid names, which may be misplaced arguments. */
+  readonly queues: readonly InboxCounts[];
+}
+
+const withoutOption = new WeakMap<InboxTable, 'off' | 'unknown'>();
+
+/** For the CLI, which may lack a variable that the application has. */
+export function countInboxWithoutOption(backend: QueueBackend): void {
+  const table = inboxTableOf(backend);
+  const isKnown = !FROM_ENVIRONMENT.has(backend) || 'inbox' in (GIVEN_FEATURES.get(backend) ?? {});
+  if (table !== null) withoutOption.set(table, isKnown ? 'off' : 'unknown');
+}
+
+/**
+ * Counts the rows that have one of the named queues, or no queue. Without the option `inbox`, it returns null, unless the CLI
+ * finds rows.
+ */
+export async function countInbox(
+  connection: QueueConnection,
+  named?: readonly string[],
+): Promise<InboxStatus | null> {
+  const { name, backend } = outboxOf(connection) ?? connection;
+  const table = inboxTableOf(backend);
+  if (table === null) return null;
+  const option = table.isEnabled ? 'on' : withoutOption.get(table);
+  if (option === undefined) return null;
+  const all = await table.count().catch((error: unknown) => {
+    if (option === 'on' || !isNotSetUp(error)) throw error;
+    return [];
+  });
+  const queues = all.filter(({ queue }) => isName(queue) && (named?.includes(queue) ?? true));
+  const unnamed = all.filter(({ queue }) => !isName(queue));
+  if (unnamed.length > 0) queues.push({ queue: null, ...sumOfRows(unnamed) });
+  if (option !== 'on' && queues.length === 0) return null;
+  queues.sort((a, b) => b.oldestSeconds - a.oldestSeconds);
+  return {
+    connection: name,
+    option,
+    ...sumOfRows(queues),
+    oldestSeconds: queues[0]?.oldestSeconds ?? null,
+    queues,
+  };
+}
+
+export function sumOfRows(counts: readonly InboxCounts[]): Omit<InboxCounts, 'queue'> {
+  return {
+    ready: counts.reduce((sum, { ready }) => sum + ready, 0),
+    postponed: counts.reduce((sum, { postponed }) => sum + postponed, 0),
+    oldestSeconds: counts.reduce((max, { oldestSeconds }) => Math.max(max, oldestSeconds), 0),
+  };
+}
+
+export function describeRows({ ready, postponed, oldestSeconds }: RowCounts): string {
+  const age = oldestSeconds === null ? '' : ` (the oldest for ${formatAge(oldestSeconds)})`;
+  return `${formatCount(ready)} ${ready === 1 ? 'row' : 'rows'} waiting and ${formatCount(postponed)} postponed${age}`;
+}
