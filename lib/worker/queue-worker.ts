@@ -181,15 +181,6 @@ export class QueueWorker {
     return !hasWork && this.status.reached;
   }
 
-  /**
-   * The names of the registered jobs.
-   *
-   * @internal
-   */
-  get jobNames(): readonly string[] {
-    return this.#context.registry.names() ?? [];
-  }
-
   /** Whether the worker has stopped fetching jobs. */
   get stopping(): boolean {
     return this.#stopping.signal.aborted;

@@ -16,6 +16,8 @@ interface WatchedWorker {
   readonly connection: QueueConnection;
   readonly queues: readonly string[];
   readonly isPaused: boolean;
+  /** The names whose inbox rows it converts. A worker of the BullMQ classes has none. */
+  readonly jobNames?: readonly string[];
 }
 
 /** The running workers of the BullMQ classes, which belong to no application. A function returns null while its worker connects. */
@@ -74,9 +76,9 @@ async function staysEmpty(group: WorkerGroup, signal: AbortSignal): Promise<bool
 
 /** Returns the size of the first backlog from which work could start, or 0 if there is none. */
 async function findBacklog(workers: readonly WatchedWorker[]): Promise<number> {
-  for (const { worker, connection, queues, isPaused } of workers) {
+  for (const { connection, queues, isPaused, jobNames = [] } of workers) {
     if (isPaused || queues.length === 0) continue;
-    if (await hasInboxRows(connection, worker.jobNames)) return 1;
+    if (await hasInboxRows(connection, jobNames)) return 1;
     const demand = await connection.feature(DemandMeter).readWithoutInbox(queues);
     const moving = Object.values(demand.queues).find(({ startable }) => startable > 0);
     if (moving !== undefined) return moving.startable + moving.held;
@@ -102,6 +104,7 @@ function workersOf(group: WorkerGroup): (WatchedWorker | null)[] {
       connection: group.host.connections.get(connection),
       queues,
       isPaused,
+      jobNames: group.host.jobs.registry.names() ?? [],
     }));
   return [...managed, ...[...unmanagedWorkers.values()].map((read) => read())];
 }
