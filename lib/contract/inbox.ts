@@ -91,8 +91,8 @@ export interface InboxTable {
   ): Promise<readonly Outcome[]>;
   /** Postpones rows without reading them. */
   postpone(rows: readonly ListedRow[], ms: number): Promise<void>;
-  /** Call when the rows of the last `listNew()` are done. It waits until there may be new ones. */
-  waitForRows(signal: AbortSignal): Promise<void>;
+  /** Call the returned function if the poll leaves no row with these names. It waits until there may be new ones. */
+  beforePoll(names: readonly string[]): (signal: AbortSignal) => Promise<void>;
   /** Reads all waiting rows. */
   count(): Promise<readonly InboxCounts[]>;
 }

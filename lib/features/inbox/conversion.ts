@@ -95,7 +95,7 @@ export function failedRow(
   const { queue } = row.columns;
   const name = definition?.name ?? shownNameOf(row);
   const job = { id: newId(), class: name, queue: isName(queue) ? queue : (definition?.queue ?? 'default') };
-  const message = `The inbox row of ${name} could not be pushed: ${reason.message}`;
+  const message = `${reason.message} This was a row of ${name} in the inbox.`;
   const error =
     reason instanceof JobReconstructionException
       ? new JobReconstructionException(reason.reason, message)

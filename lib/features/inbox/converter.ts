@@ -46,12 +46,13 @@ export class Converter {
     let [conflicts, failures] = [0, 0];
     while (!stop.aborted) {
       try {
+        const waitForRows = this.#table.beforePoll(this.#names);
         const progress = await this.#convertNext();
         if (this.#loggedAt.delete('outage')) this.#worker.log.worker('log', 'inbox.restored');
         failures = 0;
         conflicts = progress === 'contended' ? conflicts + 1 : 0;
         if (progress === 'contended') await sleep(backoffMs(conflicts, CONTENTION_BACKOFF), stop);
-        else if (progress === 'idle') await this.#table.waitForRows(stop);
+        else if (progress === 'idle') await waitForRows(stop);
       } catch (error) {
         if (this.#mayLog('outage')) this.#worker.log.worker('error', 'inbox.failing', errorFields(error));
         await sleep(backoffMs((failures += 1), OUTAGE_BACKOFF), stop);
@@ -66,9 +67,14 @@ export class Converter {
     while ((await this.#convertNext()) === 'more');
   }
 
+  /** `connectQueue()` can register jobs while its workers run. */
+  get #names(): readonly string[] {
+    return this.#rules.registry.names() ?? [];
+  }
+
   async #convertNext(): Promise<Progress> {
-    const { registry, graceMs } = this.#rules;
-    const names = registry.names() ?? [];
+    const { graceMs } = this.#rules;
+    const names = this.#names;
     if (names.length === 0) return 'idle';
     const progress = await this.#convertPage(await this.#table.listNew(names, this.#pageSize));
     if (progress === 'contended' || performance.now() < this.#nextDueCheckAt) return progress;

@@ -27,6 +27,14 @@ export class Inbox implements WorkerFeature {
     return table?.isEnabled ? table : null;
   }
 
+  /** Whether a row with one of the names could be converted now. */
+  async hasRowsFor(names: readonly string[]): Promise<boolean> {
+    const { table } = this;
+    if (table === null || names.length === 0) return false;
+    if ((await table.listNew(names, 1)).rows.length > 0) return true;
+    return (await table.listDue({ names, queues: [], graceMs: 0, limit: 1 })).rows.length > 0;
+  }
+
   inWorker(worker: WorkerContext): Feature {
     const converter = this.converterFor(worker);
     return converter === null ? {} : { whileFetching: (signal) => converter.run(signal) };

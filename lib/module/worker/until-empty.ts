@@ -78,21 +78,13 @@ async function staysEmpty(group: WorkerGroup, signal: AbortSignal): Promise<bool
 async function findBacklog(workers: readonly WatchedWorker[]): Promise<number> {
   for (const { connection, queues, isPaused, jobNames = [] } of workers) {
     if (isPaused || queues.length === 0) continue;
-    if (await hasInboxRows(connection, jobNames)) return 1;
+    if (await connection.feature(Inbox).hasRowsFor(jobNames)) return 1;
     const demand = await connection.feature(DemandMeter).readWithoutInbox(queues);
     const moving = Object.values(demand.queues).find(({ startable }) => startable > 0);
     if (moving !== undefined) return moving.startable + moving.held;
     if (demand.background > 0) return demand.background;
   }
   return 0;
-}
-
-/** Whether a row with one of the names could be converted now. */
-async function hasInboxRows(connection: QueueConnection, names: readonly string[]): Promise<boolean> {
-  const { table } = connection.feature(Inbox);
-  if (table === null || names.length === 0) return false;
-  if ((await table.listNew(names, 1)).rows.length > 0) return true;
-  return (await table.listDue({ names, queues: [], graceMs: 0, limit: 1 })).rows.length > 0;
 }
 
 function workersOf(group: WorkerGroup): (WatchedWorker | null)[] {

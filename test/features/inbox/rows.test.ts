@@ -1,8 +1,9 @@
 import { Injectable } from '@nestjs/common';
 import { EventEmitterModule } from '@nestjs/event-emitter';
 import { Test } from '@nestjs/testing';
+import Sqlite from 'better-sqlite3';
 import * as v from 'valibot';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { KinetisQueueListenersModule, OnQueuedEvent } from '../../../lib/event-emitter.js';
 import {
   Arg,
@@ -198,6 +199,17 @@ it.for([
   await expect(inbox.insert({ ...LAST, ...columns })).rejects.toMatchObject({
     code: 'SQLITE_CONSTRAINT_CHECK',
   });
+});
+
+it.for([true, false])('a worker reads the table only with the option: %s', async (isOn) => {
+  const inbox = await openInbox('sqlite', { inbox: isOn });
+  const prepare = vi.spyOn(Sqlite.prototype, 'prepare');
+  onTestFinished(() => prepare.mockRestore());
+  const app = await inbox.work([Note]);
+  await app.queue.push(new Note());
+  await inbox.ran(1);
+  await app.close();
+  expect(prepare.mock.calls.some(([statement]) => statement.includes('kinetis_queue_inbox'))).toBe(isOn);
 });
 
 it('keeps its rows through an outage', async () => {

@@ -21,7 +21,7 @@ import type { FailedJobsPruner } from '../failed-jobs-pruner.js';
 import { printable } from '../job-row.js';
 import type { Notifications } from '../notifications.js';
 import { translated } from '../server-errors.js';
-import { type SqlClient, type Work } from '../sql-client.js';
+import type { SqlClient, Work } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { inLockingTransaction, OwnTransaction } from '../transactions/own-transaction.js';
 import { bodyOfFailedRow } from './failed-rows.js';
@@ -43,8 +43,6 @@ export class SqlInbox implements InboxTable {
   readonly #settings: SqlSettings;
   readonly #notifications: Notifications;
   readonly #pruner: FailedJobsPruner | null;
-  #topic = NOTIFICATION;
-  #announceEmpty: (() => void) | undefined;
 
   constructor(
     client: SqlClient,
@@ -60,10 +58,6 @@ export class SqlInbox implements InboxTable {
   }
 
   listNew(names: readonly string[], limit: number): Promise<InboxPage> {
-    // A worker may spare another its poll only if both have the same jobs.
-    this.#topic = `${NOTIFICATION}:${createHash('sha256').update(names.join()).digest('base64url')}`;
-    this.#notifications.topics.set(NOTIFICATION, this.#topic);
-    this.#announceEmpty = this.#notifications.beforePoll([this.#topic]);
     const values = { ...nameList(names), limit };
     const isWanted = (row: SqlRow): boolean =>
       Number(row['retry_at']) === 0 && names.includes(String(row['name']));
@@ -110,7 +104,7 @@ export class SqlInbox implements InboxTable {
     );
     const { outcomes, transaction } = await translated(ACTION, taking);
     for (const callback of transaction.afterCommit) callback();
-    if (outcomes.length > 0) this.#notifications.foundWork(this.#topic);
+    if (outcomes.length > 0) this.#notifications.foundWork(NOTIFICATION);
     const failedIn = outcomes.flatMap((each: RowOutcome) => (each.action === 'fail' ? each.job.queue : []));
     if (failedIn.length > 0) await this.#pruner?.prune(failedIn);
     return outcomes;
@@ -121,11 +115,17 @@ export class SqlInbox implements InboxTable {
     await this.#run((session, { inboxSql }) => run(session, inboxSql.postponeRows, values));
   }
 
-  waitForRows(signal: AbortSignal): Promise<void> {
+  beforePoll(names: readonly string[]): (signal: AbortSignal) => Promise<void> {
     const notifications = this.#notifications;
-    this.#announceEmpty?.();
-    notifications.listen();
-    return notifications.local.wait([this.#topic], notifications.nextPollInMs([this.#topic]), signal);
+    // A worker may spare another its poll only if both have the same jobs.
+    const topic = `${NOTIFICATION}:${createHash('sha256').update(names.join()).digest('base64url')}`;
+    notifications.topics.set(NOTIFICATION, topic);
+    const announceEmpty = notifications.beforePoll([topic]);
+    return (signal) => {
+      announceEmpty();
+      notifications.listen();
+      return notifications.local.wait([topic], notifications.nextPollInMs([NOTIFICATION]), signal);
+    };
   }
 
   async count(): Promise<InboxCounts[]> {
