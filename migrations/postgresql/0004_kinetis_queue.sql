@@ -23,8 +23,9 @@ create table if not exists kinetis_queue_inbox (
   autovacuum_vacuum_threshold = 1000
 );
 
+-- Every row meets the condition. It keeps a planner that expects an empty table from reading this whole index to find an id.
 create index if not exists kinetis_queue_inbox_name
-  on kinetis_queue_inbox (name, retry_at, id);
+  on kinetis_queue_inbox (name, retry_at, id) where retry_at >= 0;
 
 create index if not exists kinetis_queue_inbox_queue
   on kinetis_queue_inbox (queue, grace_from);

@@ -26,6 +26,10 @@ create index if not exists kinetis_queue_inbox_name
 create index if not exists kinetis_queue_inbox_queue
   on kinetis_queue_inbox (queue, grace_from);
 
+-- After an `analyze` of a few rows, SQLite would scan any later backlog. A statement can force an index, but not the rowid.
+create unique index if not exists kinetis_queue_inbox_id
+  on kinetis_queue_inbox (id);
+
 insert into kinetis_queue_schema (version, applied_at)
 values (4, cast(round(unixepoch('subsec') * 1000) as integer))
 on conflict (version) do nothing;

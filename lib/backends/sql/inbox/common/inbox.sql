@@ -10,12 +10,12 @@ group by queue;
 
 -- name: removeRows
 -- Deletes rows that this transaction has locked.
-delete from kinetis_queue_inbox
+delete from kinetis_queue_inbox /*if sqlite: indexed by kinetis_queue_inbox_id */
 where id /*if postgresql: = any ((select :ids::bigint[])::bigint[]) */ /*if sqlite: in (select value from json_each(:given)) */;
 
 -- name: postponeRows
 -- Sets the two times of rows. A null leaves that time as it is.
-update kinetis_queue_inbox
+update kinetis_queue_inbox /*if sqlite: indexed by kinetis_queue_inbox_id */
 set grace_from = coalesce(:graceFrom, grace_from), retry_at = coalesce(kinetis_now() + :retryInMs, retry_at)
 where id /*if postgresql: = any ((select :ids::bigint[])::bigint[]) */ /*if sqlite: in (select value from json_each(:given)) */;
 

@@ -2,7 +2,7 @@
 -- Returns the first new row that has one of the names, with one index lookup for each name.
 select cast(min((
   select id from kinetis_queue_inbox force index (kinetis_queue_inbox_name)
-  where name = given.wanted and retry_at = 0 limit 1
+  where name = given.wanted and retry_at = 0 order by name, retry_at, id limit 1
 )) as char) as id
 from json_table(
   :givenNames, '$[*]' columns (wanted varchar(255) character set utf8mb4 collate utf8mb4_bin path '$')
@@ -24,6 +24,7 @@ limit :limit;
 -- name: listDueRows
 -- Returns the postponed rows with one of the names that are due. It adds the rows of the queues that have another name, if their
 -- grace is over or has not begun. `default` includes the rows without a queue.
+-- MariaDB runs the second part even if the first has filled the page. Without the subquery, it would read all due rows.
 (
   select cast(id as char) as id, length(args) as bytes from kinetis_queue_inbox force index (kinetis_queue_inbox_name)
   where name in (:names) and retry_at between 1 and kinetis_now()
@@ -31,6 +32,10 @@ limit :limit;
 ) union all (
   select cast(id as char), length(args) from kinetis_queue_inbox force index (kinetis_queue_inbox_queue)
   where (queue in (:queues) or (queue is null and 'default' in (:queues))) and @include isUnknownInboxRow
+    and (
+      select 1 from kinetis_queue_inbox due force index (kinetis_queue_inbox_name)
+      where due.name in (:names) and due.retry_at between 1 and kinetis_now() limit 1 offset :limit
+    ) is null
   limit :limit
 )
 limit :limit;

@@ -1,7 +1,8 @@
 -- name: listNewRows
 -- Returns rows in the order of their ids, from the first new row that has one of the names. It takes one index lookup for each
 -- name, so the rows of other services cost nothing while they wait. The caller picks the rows that are its own.
-select cast(id as text) as id, name, retry_at, length(cast(args as blob)) as bytes from kinetis_queue_inbox as inbox
+select cast(id as text) as id, name, retry_at, length(cast(args as blob)) as bytes
+from kinetis_queue_inbox as inbox indexed by kinetis_queue_inbox_id
 where inbox.id >= (
   select min((
     select id from kinetis_queue_inbox indexed by kinetis_queue_inbox_name
@@ -33,4 +34,4 @@ select
   iif(length(cast(args as blob)) <= :maxBytes, cast(args as text), null) as args, unixepoch(run_at, 'subsec') as run_at,
   substr(cast(priority as text), 1, :maxLength) as priority,
   substr(cast(unique_key as text), 1, :maxLength) as unique_key, substr(cast(metadata as text), 1, :maxLength) as metadata
-from kinetis_queue_inbox as inbox where inbox.id in (select value from json_each(:given));
+from kinetis_queue_inbox as inbox indexed by kinetis_queue_inbox_id where inbox.id in (select value from json_each(:given));
