@@ -7,6 +7,7 @@ export const COUNTS = [
   'groups/count',
   'groups/largest',
   'groups/pausedGroups',
+  'inbox/countInbox',
   'lua/interventions',
   'state/count',
 ];
@@ -35,6 +36,7 @@ export const NOT_RUN: Record<string, string[]> = {
     'lockMigration',
     'unlockMigration',
     'oldSnapshots',
+    'plpgsqlUsage',
     'publicGrants',
     'lua/refusedCommands',
   ],

@@ -45,6 +45,10 @@ const MIGRATION_SETTINGS = {
   prepareStatements: false,
 };
 
+const NO_TRIGGER =
+  'The inbox table has no trigger, because this database user may not use the language plpgsql. With `inbox: true`, workers ' +
+  'find new rows at their next poll. To add the trigger, run the SQL of migration 4 as a user who may.';
+
 /**
  * Creates the queue's tables or brings them up to date, and returns their version. It is safe to call at every start, and
  * from several processes at once. `database` is `{ url }`, `{ pool }`, a MikroORM, or the `connection` option of `sql()`.
@@ -98,7 +102,8 @@ export async function migrateTables(
       dialect.exclusively(session, async () => {
         present = found.wasDropped ? found.present : await dialect.presentVersion(session);
         for (const sql of statementsOf(pendingMigrations(dialect.name, dialect.tables, present))) {
-          await session.run(sql).catch(unlessColumnExists);
+          if (await dialect.lacksLanguageFor?.(session, sql)) context.warn(NO_TRIGGER);
+          else await session.run(sql).catch(unlessColumnExists);
         }
         await dialect.addGroupColumns?.(session);
         if (found.wasDropped) await run(session, dialect.groupSql.announceAll);

@@ -25,9 +25,10 @@ async function newDatabase(kind: Kind): Promise<Database> {
 
 /** Checks that the tables are current, stores a job, and returns the number of jobs. */
 async function storeJob(url: string): Promise<number> {
-  const backend = await openBackend({ url });
+  const backend = await openBackend({ url, inbox: true });
   await backend.connect();
   await backend.stateStore().connect();
+  expect(await backend.inboxTable.count()).toEqual([]);
   await backend.store([newJob()]);
   return (await backend.count('mail')).ready;
 }

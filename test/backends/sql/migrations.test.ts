@@ -58,7 +58,7 @@ describe('migrations of the sql backend', () => {
     for (const file of readdirSync(folder)) {
       await orm.em.getConnection().loadFile(new URL(file, folder).pathname);
     }
-    await (await openBackend({ orm })).connect();
+    await (await openBackend({ orm, inbox: true })).connect();
   });
 
   it('may run again and change nothing', async () => {

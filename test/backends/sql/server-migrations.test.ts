@@ -23,7 +23,20 @@ const servers = {
   postgres: {
     dialect: 'postgresql',
     shell: ({ host, port, user, password }: ServerAddress, database: string) => ({
-      command: ['psql', '-1', '-q', '-h', host, '-p', String(port), '-U', user, '-d', database],
+      command: [
+        'psql',
+        '-1',
+        '-q',
+        '-vON_ERROR_STOP=1',
+        '-h',
+        host,
+        '-p',
+        String(port),
+        '-U',
+        user,
+        '-d',
+        database,
+      ],
       env: { PGPASSWORD: password },
     }),
     async newSchema(orm: ServerOrm) {

@@ -8,7 +8,7 @@ import { waitFor } from '../../support/eventually.js';
 import { isTested } from '../../support/servers.js';
 import { temporaryFile } from '../../support/sql/files.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
-import { driverNamed } from '../../support/sql/servers.js';
+import { testedDrivers } from '../../support/sql/servers.js';
 
 export const SERVERS = ['postgres', 'mariadb', 'mysql'].filter((name) => isTested(name));
 export const DATABASES = [...(isTested('sqlite') ? ['sqlite'] : []), ...SERVERS];
@@ -64,9 +64,14 @@ export async function openInbox(database = 'sqlite', options = {}) {
   const connection =
     database === 'sqlite'
       ? { driver: 'sqlite', file: await temporaryFile() }
-      : await newQueueDatabase(driverNamed(database === 'postgres' ? 'postgresql' : database));
+      : await newQueueDatabase(testedDrivers().find(({ server }) => server === database));
   if (database === 'sqlite') await migrateSqlQueue(connection);
-  const producer = await openProducer(connection);
+  return inboxAt(connection, options);
+}
+
+/** The same for a database that exists. */
+export async function inboxAt(connection: SqlConnectionOptions, options = {}, table?: string) {
+  const producer = await openProducer(connection, table);
   const runs = [];
   const logs = [];
   const log = (entry) => logs.push(entry);

@@ -259,6 +259,10 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     });
   }
 
+  override async lacksLanguageFor(session: SqlSession, statement: string): Promise<boolean> {
+    return statement.startsWith('do ') && (await first(session, this.sql.plpgsqlUsage)) === null;
+  }
+
   override async schemaOfTables(session: SqlSession): Promise<string | null> {
     const found = await this.findSchemaTable(session);
     return found === null ? null : String(found['name']);

@@ -212,6 +212,9 @@ export abstract class SqlDialect<Name extends string = never> {
   /** Returns what must run once before any other statement. `owned` is false for the application's connection. */
   preparation?(owned: boolean): ((session: SqlSession) => Promise<void>) | null;
 
+  /** Whether a statement of a migration needs PL/pgSQL, which this user may not use. Only the inbox's trigger needs it. */
+  lacksLanguageFor?(session: SqlSession, statement: string): Promise<boolean>;
+
   /** Adds the columns of version 3 if they are missing, where a migration could not do that and stay repeatable. */
   addGroupColumns?(session: SqlSession): Promise<void>;
 

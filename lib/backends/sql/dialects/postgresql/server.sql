@@ -33,6 +33,10 @@ order by 1, 2;
 -- Waits until no other process is migrating. The lock lasts until the transaction ends.
 select pg_advisory_xact_lock(hashtext('kinetis_queue_schema'));
 
+-- name: plpgsqlUsage
+-- Returns a row if PL/pgSQL is installed, and this user may use it.
+select 1 from pg_language where lanname = 'plpgsql' and has_language_privilege(oid, 'usage');
+
 -- name: durability
 -- Returns the settings that decide whether a commit survives a crash.
 select

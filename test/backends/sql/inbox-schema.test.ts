@@ -1,0 +1,172 @@
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import * as v from 'valibot';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { defineJob } from '../../../lib/index.js';
+import { kinetisQueueSql, migrateSqlQueue } from '../../../lib/sql.js';
+import { inboxAt, openProducer } from '../../features/inbox/inbox-fixture.js';
+import { isTested } from '../../support/servers.js';
+import { openBackend, openDatabase } from '../../support/sql/files.js';
+import { granted } from '../../support/sql/grants.js';
+import { startPgbouncer } from '../../support/sql/private-pgbouncer.js';
+import { newQueueDatabase } from '../../support/sql/server-queue.js';
+import {
+  administer,
+  connectionTo,
+  describeOnEachServer,
+  describeWithEachDriver,
+  driverNamed,
+} from '../../support/sql/servers.js';
+import { databaseAt, describeOnEachDatabase } from '../../support/sql/state.js';
+
+const Note = defineJob('Note', { schema: v.object({ text: v.string() }) });
+const Later = defineJob('Later');
+const note = (text: unknown) => ({ name: 'Note', args: { text } });
+const postgresql = driverNamed('postgresql');
+
+async function expectConversion(inbox): Promise<void> {
+  await inbox.insert(note('a'));
+  await inbox.work([Note]);
+  expect(await inbox.ran(1)).toMatchObject([{ data: { text: 'a' } }]);
+}
+
+/** Takes rows through a push, a postponement, a failure and a retry. The escapes fit into any encoding. */
+async function expectEveryOutcome(inbox): Promise<void> {
+  const columns = { args: String.raw`{"text": "é\ud83d\ude42"}`, metadata: '{"by": "ü"}' };
+  await inbox.insert({ name: 'Note', unique_key: 'ß', ...columns }, { name: 'Later', ...columns });
+  const old = await inbox.work([Note], { schemaGraceSeconds: 0.01 });
+  const [{ id }] = await inbox.failed(old);
+  await inbox.ran(1);
+  await old.close();
+  expect(await (await inbox.connect()).admin.failed.retry(id)).toBe('retried');
+  await inbox.work([Later]);
+  await inbox.ran(2);
+  const run = { job: { data: { text: 'é🙂' } }, delivery: { metadata: { by: 'ü' } } };
+  expect(inbox.runs).toMatchObject([run, run]);
+}
+
+async function expectNotification({ client, query, insert }, channel: string): Promise<void> {
+  await query(`listen "${channel}"`);
+  await Promise.all([once(client, 'notification'), insert({ name: 'Other', queue: 'other' })]);
+}
+
+describeOnEachDatabase('the migration of the inbox', (driver) => {
+  it('is needed only with the option', async () => {
+    const { connection } = await databaseAt(3, driver);
+    const inbox = await inboxAt(connection);
+    const { ended } = await (await inbox.connect([Note])).workers.start();
+    expect(await ended).toMatchObject({
+      exitCode: 64,
+      error: { code: 'SCHEMA_OUTDATED', message: expect.stringMatching(/inbox.*kinetis-queue migrate/) },
+    });
+
+    const app = await inbox.work(
+      [Note],
+      {},
+      inbox.backend({ inbox: undefined, stateStore: true, track: true }),
+    );
+    await app.queue.push(new Note({ text: 'a' }), { group: 'a' });
+    await inbox.ran(1);
+    const findings = await app.queue.connection.backend.diagnose();
+    expect(findings.filter(({ level }) => level === 'problem')).toEqual([]);
+  });
+
+  it('is pending again after a schema diff has dropped its table', async () => {
+    const { connection, execute } = await databaseAt(4, driver);
+    await execute('drop table kinetis_queue_inbox');
+    const backend = await openBackend({ connection, inbox: true });
+    expect(await backend.schemaState()).toMatchObject({ present: 3, needed: 4 });
+    expect(await Promise.all([migrateSqlQueue(connection), migrateSqlQueue(connection)])).toEqual([4, 4]);
+    const inbox = await inboxAt(connection);
+    await expectConversion(inbox);
+    if (driver === postgresql) await expectNotification(inbox, 'kinetis_queue_work');
+  });
+
+  it('comes through kinetisQueueSql() with a prefix, and keeps its rows when it runs again', async () => {
+    const { connection, database, execute } = await databaseAt(0, driver);
+    const tablePrefix = 'p'.repeat(32);
+    const migrations = kinetisQueueSql(database.dialect.name, tablePrefix);
+    for (const statement of migrations.flatMap(({ statements }) => statements)) await execute(statement);
+    const inbox = await inboxAt(connection, { tablePrefix }, `${tablePrefix}inbox`);
+    await inbox.insert(note('a'));
+    for (const statement of migrations[3].statements) await execute(statement);
+    await inbox.work([Note]);
+    await inbox.ran(1);
+    if (driver === postgresql) await expectNotification(inbox, `${tablePrefix}work`);
+  });
+});
+
+describe.runIf(isTested('postgres'))('the trigger of the inbox', () => {
+  it('is left out, with a warning, if the owner may not use PL/pgSQL', async () => {
+    const user = `kinetis_test_${randomBytes(4).toString('hex')}`;
+    onTestFinished(() => administer(postgresql, `drop role if exists ${user}`));
+    const { connection, execute } = await databaseAt(0, postgresql);
+    await execute(`create role ${user} login password 'secret'`);
+    await execute(`grant create on schema public to ${user}`);
+    await execute('revoke usage on language plpgsql from public');
+    const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+    onTestFinished(() => warn.mockRestore());
+    const owner = { ...connection, user, password: 'secret' };
+    expect(await migrateSqlQueue(owner)).toBe(4);
+    expect(warn.mock.calls).toEqual([[expect.stringContaining('plpgsql')]]);
+    await expectConversion(await inboxAt(owner));
+  });
+
+  it('notifies the channel of the workers in a schema whose name needs quotes', async () => {
+    const { connection, execute } = await databaseAt(0, postgresql);
+    const place = { schema: 'Shop', tablePrefix: 'shop_' };
+    await execute('create schema "Shop"');
+    await migrateSqlQueue(connection, place);
+    const { dialect } = await openDatabase({ connection, ...place });
+    await expectNotification(
+      await openProducer(connection, '"Shop".shop_inbox'),
+      dialect.notificationChannel,
+    );
+  });
+});
+
+describeOnEachServer('the grants of the inbox', (driver) => {
+  it('let a producer that may only insert push, and a worker convert, postpone and fail rows', async () => {
+    const { connectionOf, grant } = await granted(driver);
+    const { query } = await openProducer(connectionTo(driver, connectionOf('worker').database));
+    await grant('inbox');
+    for (const [role, permission] of [
+      ['pusher', 'insert'],
+      ['reader', 'insert (name, args)'],
+    ] as const) {
+      const { user } = connectionOf(role);
+      await query(
+        driver === postgresql
+          ? `revoke all on all tables in schema public from ${user}; revoke all on all functions in schema public from public`
+          : `revoke all, grant option from ${user}`,
+      );
+      await query(`grant ${permission} on kinetis_queue_inbox to ${user}`);
+      const producer = await openProducer(connectionOf(role));
+      await producer.insert(note(role), { name: 'Note', args: '{' }, { name: 'Later' });
+      await expect(producer.waiting()).rejects.toThrow(/denied/);
+    }
+    const inbox = await inboxAt(connectionOf('worker'));
+    const app = await inbox.work([Note], { schemaGraceSeconds: 0.01 });
+    expect(await inbox.ran(2)).toMatchObject([{ data: { text: 'pusher' } }, { data: { text: 'reader' } }]);
+    const causes = (await inbox.failed(app, 4)).map(({ cause }) => cause);
+    expect(causes).toEqual(['fatal', 'fatal', 'unknown-class', 'unknown-class']);
+    expect(await inbox.waiting()).toBe(0);
+  });
+});
+
+describeWithEachDriver('the statements of the inbox', (driver) => {
+  it('work in a LATIN1 database', async () => {
+    const how =
+      driver === postgresql ? "encoding 'LATIN1' locale 'C' template template0" : 'character set latin1';
+    const { connection } = await databaseAt(0, driver, how);
+    await migrateSqlQueue(connection);
+    await expectEveryOutcome(await inboxAt(connection));
+  });
+});
+
+it.runIf(isTested('pgbouncer'))('the inbox works behind PgBouncer in transaction mode', async () => {
+  const direct = await newQueueDatabase(postgresql);
+  const pooler = await startPgbouncer();
+  onTestFinished(() => pooler.remove());
+  await expectEveryOutcome(await inboxAt({ ...direct, ...pooler.address }));
+});
