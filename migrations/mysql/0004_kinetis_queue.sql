@@ -2,6 +2,7 @@
 -- existing table. Every statement may be run again, and each is atomic: a second run, or two at once, change nothing.
 
 -- Other programs insert a row here to push a job. A worker deletes the row when it stores the job.
+-- The table has no check constraint, because one makes `drizzle-kit push` fail on MariaDB.
 create table if not exists kinetis_queue_inbox (
   id bigint not null auto_increment primary key,
   name varchar(255) not null,
@@ -14,7 +15,7 @@ create table if not exists kinetis_queue_inbox (
   -- The queue fills in the rest. The two numbers are milliseconds since 1970.
   inserted_at timestamp(3) not null default current_timestamp(3),
   grace_from bigint not null default 0,   -- when a worker first lacked the code for the row
-  retry_at bigint not null default 0 check (retry_at >= 0), -- when a postponed row is tried again
+  retry_at bigint unsigned not null default 0, -- when a postponed row is tried again
   key kinetis_queue_inbox_name (name, retry_at, id),
   key kinetis_queue_inbox_queue (queue, grace_from)
 ) engine = InnoDB row_format = dynamic character set utf8mb4 collate utf8mb4_bin;
