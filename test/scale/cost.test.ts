@@ -7,7 +7,15 @@ import { type Allowance, growth, MAX_GROWTH, type Measure, total } from './costs
 import { COUNTS, HOUSEKEEPING, NOT_RUN, RARE_SCANS } from './exceptions.js';
 import { kinetis, RELEASE } from './library.js';
 import { METERS, type Request } from './meters.js';
-import { COUNTING, fail, FLEET_JOBS, SAME_WORK, SAME_WORK_ON_SQL, type Scenario } from './scenarios.js';
+import {
+  COUNTING,
+  fail,
+  FLEET_JOBS,
+  SAME_WORK,
+  SAME_WORK_IN_INBOX,
+  SAME_WORK_ON_SQL,
+  type Scenario,
+} from './scenarios.js';
 import { type Application, BACKLOGS, DAY, PATIENCE_MS, Site, Task, times } from './site.js';
 
 const SIZE = Number(process.env['KINETIS_SCALE_SIZE'] ?? 500);
@@ -20,6 +28,9 @@ const REPORTS = { requests: 200, read: 2_000, locked: 200 };
 /** A short measurement can contain a few of the scans that many jobs pay for. */
 const housekeeping = (name: string, what: Measure): number =>
   what === 'read' ? (RARE_SCANS[name] ?? 0) * 10 * SIZE : 0;
+
+const counts: Allowance = (name, what) =>
+  what === 'read' && COUNTS.includes(name) ? Infinity : housekeeping(name, what);
 
 for (const [backend, openMeter] of Object.entries(METERS)) {
   describe.runIf(isTested(backend))(`cost on ${backend}`, { timeout: 2 * PATIENCE_MS }, () => {
@@ -110,6 +121,42 @@ for (const [backend, openMeter] of Object.entries(METERS)) {
       });
     });
 
+    describe.runIf(isSql && !RELEASE)('with ten times the inbox', () => {
+      beforeAll(async () => {
+        for (const site of sites) await site.fillInbox().then(() => site.meter.begin());
+        const workers = [{ concurrency: 100, schemaGraceSeconds: DAY }];
+        applications = await Promise.all(sites.map((site) => site.boot(workers, { hasInbox: true })));
+        await waitForStart(housekeeping);
+      }, PATIENCE_MS);
+
+      afterAll(() => Promise.all(applications.map(({ app }) => app.close())), PATIENCE_MS);
+
+      it.each(Object.entries(SAME_WORK_IN_INBOX))('does not grow: %s', async (_, scenario) => {
+        expect(growth(await measure(scenario), housekeeping)).toEqual([]);
+      });
+
+      it('grows only by counting: demand()', async () => {
+        const requests = await measure(({ admin }) => admin.demand({ queues: ['default'] }));
+        expect(growth(requests, counts)).toEqual([]);
+      });
+
+      it.each([
+        ['new', {}],
+        ['due', { grace_from: 1, retry_at: 1 }],
+      ])('reads a page at a time of a backlog of %s rows', async (_, columns) => {
+        const [, large] = await measure(async ({ site, queue }) => {
+          const { name, ran } = site.handler();
+          const row = { name: 'task', args: `"${name}"`, ...columns };
+          await site.addToInbox(site.size, { ...row, queue: 'converted' });
+          await site.addToInbox(1, row);
+          await ran(1);
+          await new kinetis.ClearableQueue(queue).clear('converted');
+        });
+        // A page has up to 1,000 rows, and MariaDB reports each row up to four times.
+        expect(large.filter(({ name, read }) => name.startsWith('inbox/') && read > 4_100)).toEqual([]);
+      });
+    });
+
     describe('with ten times the store', () => {
       let started: { at: number; requests: number[] };
 
@@ -142,8 +189,6 @@ for (const [backend, openMeter] of Object.entries(METERS)) {
       it.each(Object.entries(COUNTING))('grows only by counting: %s', async (title, scenario) => {
         // demand() reads all schedules, and then keeps the result for longer the more there are.
         if (title === 'demand()') await measure(scenario);
-        const counts: Allowance = (name, what) =>
-          what === 'read' && COUNTS.includes(name) ? Infinity : housekeeping(name, what);
         expect(growth(await measure(scenario), counts)).toEqual([]);
       });
 

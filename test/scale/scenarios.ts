@@ -1,4 +1,4 @@
-// What the test does on both sites. It uses only the public API of release 0.4.0.
+// What the test does on both sites. Except for the inbox, it uses only the public API of release 0.4.0.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
 import type { PushOptions } from '../../lib/index.js';
@@ -231,6 +231,27 @@ export const SAME_WORK_ON_SQL: Record<string, Scenario> = {
     await ran(1);
     await health.outboxCheck('outbox', { connection: 'broker', ...PATIENT });
   },
+};
+
+export const SAME_WORK_IN_INBOX: Record<string, Scenario> = {
+  async 'new rows'({ site }) {
+    const { name, ran } = site.handler();
+    for (let round = 1; round <= 3; round += 1) {
+      await site.addToInbox(20, { name: 'task', args: `"${name}"` });
+      await ran(20 * round);
+    }
+  },
+
+  async 'an unknown row, a failed row and its retry'({ site, admin }) {
+    const failed = async () => (await sleep(200).then(() => admin.failed.list({ queue: 'invalid' }))).jobs[0];
+    await site.addToInbox(1, { name: 'unknown' });
+    await site.addToInbox(1, { name: 'task', args: '{', queue: 'invalid' });
+    await site.until('the failure', async () => (await failed()) !== undefined);
+    expect(await admin.failed.retry((await failed()).id)).toBe('retried');
+    await site.until('the next failure', async () => (await failed()) !== undefined);
+  },
+
+  'an idle worker': () => sleep(3_000),
 };
 
 /** These count or search, so the statements in `COUNTS` may read the backlog. Their other statements may not. */

@@ -67,7 +67,7 @@ export class Site {
   ) {}
 
   /** Starts an application, which has its own connections, like a process. */
-  async boot(worker: InAppWorkerOptions[], { hasOutbox = false, isPlain = false } = {}) {
+  async boot(worker: InAppWorkerOptions[], { hasOutbox = false, isPlain = false, hasInbox = false } = {}) {
     const handle = (name: string, delivery: JobDelivery): unknown => {
       this.attempts += 1;
       return this.handlers.get(name)?.(delivery);
@@ -99,7 +99,7 @@ export class Site {
     const meterProvider = new MeterProvider({ readers: [scraper] });
     const queues = kinetis.KinetisQueueModule.forRoot({
       connections: {
-        default: this.#backend(isPlain),
+        default: this.#backend(isPlain, hasInbox),
         ...(hasOutbox && { broker: kinetis.memory({ outbox: 'default' }) }),
       },
       telemetry: openTelemetry({ meterProvider, measureWatchedQueues: true }),
@@ -119,7 +119,7 @@ export class Site {
     return { app, queue, admin, scraper, health: app.get(QueueHealthIndicator), site: this };
   }
 
-  #backend(isPlain: boolean) {
+  #backend(isPlain: boolean, hasInbox: boolean) {
     const options = {
       url: this.meter.url,
       ...(isPlain ? { stateStore: false } : { track: true, monitoring: true, limits: LIMITS }),
@@ -129,7 +129,7 @@ export class Site {
       commandTimeoutMs: 60_000,
     };
     return this.meter.client
-      ? sql({ ...options, acquireTimeoutMs: 60_000, idlePollSeconds: 1 })
+      ? sql({ ...options, acquireTimeoutMs: 60_000, idlePollSeconds: 1, ...(hasInbox && { inbox: true }) })
       : redis(options);
   }
 
@@ -173,6 +173,22 @@ export class Site {
     for (let first = 0; first < this.size; first += 100)
       await Promise.all(times(100, (n) => admin.schedules.upsert(`rare-${first + n}`, schedule)));
     await app.close();
+  }
+
+  /** Inserts equal rows, as another program would. */
+  async addToInbox(count: number, row: Record<string, string | number>): Promise<void> {
+    const values = `('${Object.values(row).join("', '")}')`;
+    await this.meter.client.query(
+      `insert into kinetis_queue_inbox (${Object.keys(row).join()}) values ${times(count, () => values).join()}`,
+    );
+  }
+
+  /** Adds the rows that stay in the inbox: another service's, unknown ones in their grace, and postponed ones. */
+  async fillInbox(): Promise<void> {
+    const now = Date.now();
+    await this.addToInbox(this.size, { name: 'foreign', queue: 'foreign' });
+    await this.addToInbox(this.size, { name: 'foreign', grace_from: now });
+    await this.addToInbox(this.size, { name: 'task', grace_from: now, retry_at: now + 1_000 * DAY });
   }
 
   until(what: string, holds: () => boolean | Promise<boolean>): Promise<boolean> {
