@@ -1,6 +1,6 @@
 import { ok, warning } from '../../contract/findings.js';
 import { settingOf } from '../../contract/index.js';
-import { countInbox, describeRows, sumOfRows } from '../../features/inbox/index.js';
+import { countInbox, describeRows, failedRowsNote, sumOfRows } from '../../features/inbox/index.js';
 import { outboxOf } from '../../features/outbox/index.js';
 import type { HealthFinding, Scope } from './finding.js';
 
@@ -26,7 +26,8 @@ export async function checkInbox({
     return [{ ...warning('inbox', message, fix), cause: 'inbox' }];
   }
   const late = inbox.queues.filter(({ oldestSeconds }) => oldestSeconds >= waitedSeconds);
-  if (late.length === 0) return [{ ...ok('inbox', total), cause: 'checked' }];
+  if (late.length === 0)
+    return [{ ...ok('inbox', total + failedRowsNote(inbox, connection.name)), cause: 'checked' }];
   const unlisted = late.splice(MAX_LISTED_QUEUES);
   const findings = late.map(({ queue, ...rows }): HealthFinding => {
     const where = queue === null ? 'with no queue or an invalid one' : `for the queue "${queue}"`;

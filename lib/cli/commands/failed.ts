@@ -184,7 +184,10 @@ const RETRY_OUTCOMES: Readonly<Record<RetryOutcome, string>> = {
 const retryCommand = command({
   name: 'failed retry',
   summary: 'Requeues failed jobs and resets their attempts.',
-  details: ['--id and --all also retry the owed undos of cancelled and flushed jobs.'],
+  details: [
+    '--id and --all also retry the owed undos of cancelled and flushed jobs.',
+    'A failed row of the inbox goes back to the inbox, and its job gets a new id.',
+  ],
   options: {
     ...OPTIONS,
     ids: IDS,

@@ -1,6 +1,6 @@
 import type { Queue } from '../../api/index.js';
 import { isNotSetUp, type Pause, type QueueCounts } from '../../contract/index.js';
-import { countInbox, describeRows, type InboxStatus } from '../../features/inbox/index.js';
+import { countInbox, describeRows, failedRowsNote, type InboxStatus } from '../../features/inbox/index.js';
 import { pauseAge, queuePauseIn, readQueuePause } from '../../features/limits/index.js';
 import type { Outbox } from '../../features/outbox/index.js';
 import { sleep } from '../../internal/time.js';
@@ -96,7 +96,7 @@ export const statsCommand = command({
     if (!watch) {
       const { queues: rows, total, outbox, inbox } = await takeSample();
       terminal.printJson({ connection: queue.name, queues: rows, total, outbox, inbox });
-      terminal.print(statsTable(rows, total) + outboxLine(outbox) + inboxLine(inbox));
+      terminal.print(statsTable(rows, total) + outboxLine(outbox) + inboxLine(inbox, queue.name));
       await warnOfEmptyQueues(queue, rows, terminal, { onlyIfSimilar: true });
       return 0;
     }
@@ -177,7 +177,7 @@ function printWithRates(
   terminal.printJson({ time, connection, queues, total, outbox: sample.outbox, inbox: sample.inbox });
   if (terminal.out.isTTY === true && !terminal.isJson) terminal.out.write(CLEAR_SCREEN);
   terminal.print(
-    `${connection}, ${time}\n\n${statsTable(queues, total)}${outboxLine(sample.outbox)}${inboxLine(sample.inbox)}\n`,
+    `${connection}, ${time}\n\n${statsTable(queues, total)}${outboxLine(sample.outbox)}${inboxLine(sample.inbox, connection)}\n`,
   );
 }
 
@@ -212,9 +212,9 @@ function outboxLine(outbox: Sample['outbox']): string {
   );
 }
 
-function inboxLine(inbox: InboxStatus | undefined): string {
+function inboxLine(inbox: InboxStatus | undefined, connection: string): string {
   if (inbox === undefined) return '';
-  const note = inbox.option === 'off' ? ', but the option inbox is off' : '';
+  const note = inbox.option === 'off' ? ', but the option inbox is off' : failedRowsNote(inbox, connection);
   return `\n\ninbox on "${inbox.connection}": ${describeRows(inbox)}${note}`;
 }
 

@@ -95,7 +95,7 @@ export function failedRow(
   const { queue } = row.columns;
   const name = definition?.name ?? shownNameOf(row);
   const job = { id: newId(), class: name, queue: isName(queue) ? queue : (definition?.queue ?? 'default') };
-  const message = `${reason.message} This was a row of ${name} in the inbox.`;
+  const message = `${reason.message} This was row ${row.id} of the inbox, for ${name}.`;
   const error =
     reason instanceof JobReconstructionException
       ? new JobReconstructionException(reason.reason, message)

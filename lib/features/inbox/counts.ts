@@ -75,3 +75,10 @@ export function describeRows({ ready, postponed, oldestSeconds }: RowCounts): st
   const age = oldestSeconds === null ? '' : ` (the oldest for ${formatAge(oldestSeconds)})`;
   return `${formatCount(ready)} ${ready === 1 ? 'row' : 'rows'} waiting and ${formatCount(postponed)} postponed${age}`;
 }
+
+/** Ends a sentence about the inbox. The failed jobs of a broker do not include the failed rows. */
+export function failedRowsNote({ connection }: InboxStatus, shownConnection: string): string {
+  return connection === shownConnection
+    ? ''
+    : `; for failed rows, see the failed jobs of --connection=${connection}`;
+}

@@ -36,6 +36,7 @@ export class Inbox implements WorkerFeature {
   }
 
   inWorker(worker: WorkerContext): Feature {
+    this.#warnOfUnreachedInbox(worker.registry.definitions());
     const converter = this.converterFor(worker);
     return converter === null ? {} : { whileFetching: (signal) => converter.run(signal) };
   }
@@ -51,6 +52,20 @@ export class Inbox implements WorkerFeature {
       connectionOf: (definition: JobDefinition) => this.#connectionOf(definition),
     };
     return new Converter(table, rules, worker);
+  }
+
+  /** If no job belongs to a connection that an inbox reaches, no worker is likely to read that inbox. */
+  #warnOfUnreachedInbox(jobs: readonly JobDefinition[]): void {
+    const own = this.#connection;
+    const used = new Set([own.name, ...jobs.map(({ connection }) => connection ?? DEFAULT_CONNECTION)]);
+    const reached = this.connections.filter(({ name }) => used.has(name)).map(databaseOf);
+    for (const { name, backend } of this.connections) {
+      if (!inboxTableOf(backend)?.isEnabled || reached.includes(name)) continue;
+      own.warnOnce(
+        `The workers of ${own.description} do not read the inbox of "${name}". If its rows are meant for them, set ` +
+          `${settingOf(own.backend, 'outbox', name)}.`,
+      );
+    }
   }
 
   /** A job that names no connection goes to the default one if the inbox reaches that, and otherwise stays in its database. */

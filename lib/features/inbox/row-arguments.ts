@@ -95,7 +95,7 @@ function decode(
     const problem = sensitive && !(error instanceof CodecFailure) ? 'invalid' : error.problem;
     throw new JobReconstructionException(
       error.reason,
-      `${field}${error.path} is ${problem}. docs/guides/inbox.md shows how to write each type.`,
+      `${field}${error.path} is ${problem}. docs/guides/inbox.md shows how to write each type, and where a date needs the tag $date.`,
     );
   }
 }

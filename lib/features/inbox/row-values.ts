@@ -29,7 +29,9 @@ export function storedFormOf(plan: ArgumentPlan, value: WireValue): WireValue {
 /** `JSON.parse()` rounds a 64-bit id silently, and the job would then act on another record. Throws `InvalidValue`. */
 export function withExactNumbers(plan: ArgumentPlan, value: WireValue): WireValue {
   if (Number.isInteger(value) && !Number.isSafeInteger(value))
-    throw new InvalidValue('an integer beyond 2^53, which JavaScript would round. Write it as a string');
+    throw new InvalidValue(
+      'an integer beyond 2^53, which JavaScript would round. Write it as a string, and declare it as a string or a bigint',
+    );
   return mapFields(plan, value, withExactNumbers);
 }
 

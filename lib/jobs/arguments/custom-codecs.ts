@@ -128,15 +128,22 @@ function pathOf(issue: SchemaIssue | undefined, value: unknown, schema: unknown)
   let current = value;
   for (const segment of issue?.path ?? []) {
     const key = typeof segment === 'object' ? segment.key : segment;
-    const { shape, entries = shape } = Object(schema) as { shape?: unknown; entries?: unknown };
-    schema = Object.hasOwn(Object(entries), key) ? Reflect.get(Object(entries), key) : undefined;
-    if (schema !== undefined) path += `.${String(key)}`;
+    const { shape, entries = shape, element, item = element } = withoutWrappers(schema);
+    const isDeclared = Object.hasOwn(Object(entries), key);
+    schema = isDeclared ? Reflect.get(Object(entries), key) : item;
+    if (isDeclared) path += `.${String(key)}`;
     else if (typeof current !== 'object' || current === null || !Object.hasOwn(current, key)) break;
     else
       path += Array.isArray(current) ? `[${String(key)}]` : `.{${Object.keys(current).indexOf(String(key))}}`;
     current = Reflect.get(Object(current), key);
   }
   return path;
+}
+
+/** Returns the schema inside `optional()`, `nullable()` or a default. */
+function withoutWrappers(schema: unknown): Readonly<Record<string, unknown>> {
+  const { _def: definition, wrapped = definition?.innerType } = Object(schema);
+  return wrapped === undefined ? Object(schema) : withoutWrappers(wrapped);
 }
 
 /** The application's error is neither quoted nor kept as a cause, because it may contain the value. */

@@ -122,24 +122,28 @@ describe.for(DATABASES)('the inbox on %s', (database) => {
     expect(await inbox.waiting()).toBe(2);
   });
 
-  it('fails an oversized row, keeps its arguments, and continues', async () => {
-    const inbox = await openInbox(database);
-    // MariaDB accepts no more than 16 MiB, which leaves no room for the envelope.
-    const length = 2 ** 24 + (database === 'mariadb' ? -10 : 10);
-    const text = database === 'sqlite' ? `hex(zeroblob(${length / 2}))` : `repeat('0', ${length})`;
-    await inbox.query(
-      `insert into kinetis_queue_inbox (name, args) values ('Invoice', concat('"', ${text}, '"'))`,
-    );
-    await inbox.insert(invoice(1));
-    const app = await inbox.work([LenientInvoice]);
-    expect(orderIds(await inbox.ran(1))).toEqual([1]);
-    const failed = await inbox.failed(app);
-    expect(JSON.stringify(failed)).not.toContain('0'.repeat(20));
-    await app.admin.failed.retry(failed[0].id);
-    expect(await inbox.failed(app)).toEqual(failed);
-    const [kept] = await inbox.query('select length(body) as length from kinetis_queue_failed_jobs');
-    expect(kept.length).toBe(length + 2);
-  });
+  it(
+    'fails an oversized row, keeps its arguments, and continues',
+    { tags: database === 'sqlite' ? [] : ['release'] },
+    async () => {
+      const inbox = await openInbox(database);
+      // MariaDB accepts no more than 16 MiB, which leaves no room for the envelope.
+      const length = 2 ** 24 + (database === 'mariadb' ? -10 : 10);
+      const text = database === 'sqlite' ? `hex(zeroblob(${length / 2}))` : `repeat('0', ${length})`;
+      await inbox.query(
+        `insert into kinetis_queue_inbox (name, args) values ('Invoice', concat('"', ${text}, '"'))`,
+      );
+      await inbox.insert(invoice(1));
+      const app = await inbox.work([LenientInvoice]);
+      expect(orderIds(await inbox.ran(1))).toEqual([1]);
+      const failed = await inbox.failed(app);
+      expect(JSON.stringify(failed)).not.toContain('0'.repeat(20));
+      await app.admin.failed.retry(failed[0].id);
+      expect(await inbox.failed(app)).toEqual(failed);
+      const [kept] = await inbox.query('select length(body) as length from kinetis_queue_failed_jobs');
+      expect(kept.length).toBe(length + 2);
+    },
+  );
 });
 
 describe.for(SERVERS)('next to open transactions on %s', (database) => {

@@ -61,6 +61,7 @@ class Shipment {
 
 const Charge = defineJob('Charge', {
   schema: v.object({
+    lines: v.optional(v.array(v.object({ cents: v.number() }))),
     amount: v.pipe(
       v.number(),
       v.transform((euros) => euros * 100),
@@ -157,6 +158,7 @@ describe('a bad row fails with the name of its field and no value', () => {
     ['a key function that throws', 'uniqueKey', 'Invoice', { orderId: 1, currency: SECRET }],
     ['a time without a zone', 'args.at', 'Shipment', { at: '2027-03-01T12:00:00' }],
     ['a day that does not exist', 'args.at', 'Shipment', { at: '2027-02-30T12:00:00+01:00' }],
+    ['a nested field that its schema rejects', 'args.lines[0].cents', 'Charge', { amount: 1, lines: [{}] }],
     ['data that its schema rejects', 'amount', 'Charge', { amount: SECRET }],
     ['arguments in the place of the name', 'name', { token: SECRET }, 'Invoice'],
   ])('after the grace for %s', async ([, field, name, args]) => {
@@ -275,6 +277,15 @@ describe('with several connections', () => {
       expect(await inbox.ran(1)).toEqual([new Note('last')]);
       recovery.resolve();
       expect(await inbox.ran(41)).toHaveLength(41);
+    },
+  );
+
+  it.for(['db', undefined])(
+    'the workers of a broker warn only if they have no outbox: %s',
+    async (outbox) => {
+      const inbox = await openInbox();
+      await inbox.work([Note], {}, { default: memory({ outbox }), db: inbox.backend() });
+      expect(JSON.stringify(inbox.logs).includes('outbox')).toBe(outbox === undefined);
     },
   );
 
