@@ -130,6 +130,9 @@ describeOnEachDatabase('a limited queue in a fleet', (driver) => {
       const workers = [producer, worker, await open(), await open()];
       await Promise.all(workers.map((each) => each.renewLimits('mail')));
       const items = (await Promise.all(workers.map((each) => each.reserve(['mail'], 3)))).flat();
+      // A worker that reads the clock just before the first start is charged finds the burst one job short.
+      expect(items.length).toBeGreaterThanOrEqual('rate' in limits ? 6 : 7);
+      items.push(...(await worker.reserve(['mail'], 3)));
       expect(items.map(({ body }) => body).sort()).toEqual(jobs.slice(0, 7).map(({ body }) => body));
     },
   );
