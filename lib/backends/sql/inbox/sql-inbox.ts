@@ -18,6 +18,7 @@ import type { SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first, run, type Values } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import type { FailedJobsPruner } from '../failed-jobs-pruner.js';
+import { numberOrNull, textOrNull } from '../groups/group-row.js';
 import { printable } from '../job-row.js';
 import type { Notifications } from '../notifications.js';
 import { translated } from '../server-errors.js';
@@ -131,7 +132,7 @@ export class SqlInbox implements InboxTable {
   async count(): Promise<InboxCounts[]> {
     const rows = await this.#run((session, { inboxSql }) => all(session, inboxSql.countInbox));
     return rows.map((row) => ({
-      queue: textOf(row['queue']),
+      queue: textOrNull(row['queue']),
       ready: Number(row['ready']),
       postponed: Number(row['postponed']),
       oldestSeconds: Math.max(0, Number(row['oldest_ms'])) / 1_000,
@@ -168,7 +169,7 @@ async function listNewOnMysql(
   { inboxSql }: MysqlDialect,
   values: Values,
 ): Promise<readonly SqlRow[]> {
-  const id = textOf((await first(session, inboxSql.firstNewRow, values))?.['id']);
+  const id = textOrNull((await first(session, inboxSql.firstNewRow, values))?.['id']);
   return id === null ? [] : all(session, inboxSql.listNewRows, { ...values, first: id });
 }
 
@@ -222,10 +223,6 @@ function idList(rows: readonly ListedRow[]): Values {
   return { ids, given: `[${ids.join()}]` };
 }
 
-function textOf(value: unknown): string | null {
-  return value === null || value === undefined ? null : String(value);
-}
-
 function listedRowOf(row: SqlRow): ListedRow {
   return { id: String(row['id']), bytes: Number(row['bytes']) };
 }
@@ -239,12 +236,12 @@ function inboxRowOf(row: SqlRow): InboxRow {
     graceFrom: Number(row['grace_from']) || null,
     columns: {
       name: String(row['name']),
-      args: textOf(row['args']),
-      queue: textOf(row['queue']),
-      runAt: row['run_at'] === null ? null : Number(row['run_at']),
-      priority: textOf(row['priority']),
-      uniqueKey: textOf(row['unique_key']),
-      metadata: textOf(row['metadata']),
+      args: textOrNull(row['args']),
+      queue: textOrNull(row['queue']),
+      runAt: numberOrNull(row['run_at']),
+      priority: textOrNull(row['priority']),
+      uniqueKey: textOrNull(row['unique_key']),
+      metadata: textOrNull(row['metadata']),
     },
   };
 }
