@@ -1,6 +1,8 @@
 FROM node:24-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
+# npm ci installs the queue from the tarball in this folder.
+COPY vendor ./vendor
 RUN npm ci
 COPY . .
 RUN npm run build && npm prune --omit=dev
@@ -8,9 +10,10 @@ RUN npm run build && npm prune --omit=dev
 FROM node:24-slim
 ENV NODE_ENV=production
 WORKDIR /app
+# The CLI finds its configuration in package.json.
 COPY --from=build /app/package.json ./
 COPY --from=build /app/node_modules ./node_modules
 COPY --from=build /app/dist ./dist
 USER node
 EXPOSE 3000 8080
-CMD ["node", "dist/worker", "--health-port=8080"]
+CMD ["node", "dist/worker", "--concurrency=10", "--health-port=8080"]

@@ -13,7 +13,7 @@ spec:
     - type: metrics-api
       metadata:
         # The Service of web.yaml. Replace "default" with your namespace.
-        url: http://shop-web.default.svc:3000/internal/queue-demand
+        url: http://shop-web.default.svc:3000/health/demand
         valueLocation: total
         # The concurrency of one worker.
         targetValue: '10'

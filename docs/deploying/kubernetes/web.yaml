@@ -24,7 +24,7 @@ spec:
               containerPort: 3000
           readinessProbe:
             httpGet:
-              path: /health/ready
+              path: /health
               port: http
             timeoutSeconds: 5
 ---

@@ -22,7 +22,7 @@ spec:
         - name: worker
           image: registry.example.com/shop:1.8.0
           command: ['node', 'dist/worker']
-          args: ['--queue=mail,default', '--concurrency=10', '--health-port=8080']
+          args: ['--concurrency=10', '--health-port=8080']
           envFrom:
             - secretRef:
                 name: shop-queue

@@ -1,42 +1,38 @@
-import { cp, mkdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { root } from '../../run.mjs';
 
-const compiled = 'node_modules/better-sqlite3';
+/** Makes the changes that the tutorial lists for Nest 11. */
+const forCommonJs = (text) =>
+  text
+    .replace(/( from '\.[^']+)\.js';/g, "$1';")
+    .replace(/^import .* from 'vitest';\n/m, '')
+    .replaceAll('vi.spyOn', 'jest.spyOn');
 
-/** Writes a file from the guide into the project. For CommonJS, it removes ".js" from imports, as the guide says. */
-export async function writePageFile(project, { name, text }, commonJs) {
+/** Writes a file from a page into the project. */
+export async function writePageFile(project, { name, text }, commonJs = false) {
   const path = join(project, name);
-  const content = commonJs ? text.replace(/( from '\.[^']+)\.js';/g, "$1';") : text;
   await mkdir(dirname(path), { recursive: true });
-  await writeFile(path, `${content}\n`);
+  await writeFile(path, `${commonJs ? forCommonJs(text) : text}\n`);
 }
 
-/** Adds members, written as on the page, to a JSON file of the project. */
+/** Adds members, written as on the page, to JSON files of the project. `a.json#b` is the object `b` of that file. */
 export async function addMembers(project, { name, text }) {
-  const path = join(project, name);
-  const members = JSON.parse(`{${text}}`);
-  const before = JSON.parse(await readFile(path, 'utf8'));
-  await writeFile(path, JSON.stringify({ ...before, ...members }, null, 2));
-}
-
-/** The keys of a .env file. */
-export const keysOf = (text) => text.split('\n').map((line) => line.slice(0, line.indexOf('=')));
-
-/** Whether a command would compile better-sqlite3. That takes minutes, so this repository's build is copied instead. */
-export const compiles = (command) => command.includes('better-sqlite');
-
-/** Gives the project the better-sqlite3 that this repository compiled. */
-export async function copyBetterSqlite(project) {
-  const [theirs, ours] = await Promise.all(
-    [project, root].map(async (place) =>
-      JSON.parse(await readFile(join(place, compiled, 'package.json'), 'utf8')),
-    ),
-  );
-  if (theirs.version !== ours.version) {
-    throw new Error(
-      `The guide installs better-sqlite3 ${theirs.version}, but this repository has ${ours.version}.`,
-    );
+  for (const target of name.split(' ')) {
+    const [file, key] = target.split('#');
+    const path = join(project, file);
+    const json = JSON.parse(await readFile(path, 'utf8'));
+    Object.assign(key === undefined ? json : json[key], JSON.parse(`{${text}}`));
+    await writeFile(path, JSON.stringify(json, null, 2));
   }
-  await cp(join(root, compiled, 'build'), join(project, compiled, 'build'), { recursive: true });
 }
+
+/** Replaces values in the text of an env file. It adds no variable, so a page that lacks one fails. */
+export const withValues = (text, values) =>
+  text.replace(/^(\w+)=(.*)$/gm, (_, key, value) => `${key}=${values[key] ?? value}`);
+
+/** The variables that npm sets, and those that would override the project's own configuration. */
+const FOREIGN = /^(npm_(?!config_)|npm_config_local_prefix$|INIT_CWD$|(QUEUE|DB|DATABASE|DASHBOARD|REDIS)_)/;
+
+/** The environment of a reader's terminal. */
+export const readerEnvironment = () =>
+  Object.fromEntries(Object.entries(process.env).filter(([key]) => !FOREIGN.test(key)));

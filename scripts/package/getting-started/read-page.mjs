@@ -3,24 +3,19 @@
 //   <!-- start: worker -->         a command that keeps running, in a terminal with this name
 //   <!-- stop: worker -->          Ctrl-C there; no block
 //   <!-- prints -->                what the commands before it print, or <!-- prints: worker --> that terminal
-//   <!-- file: test/docs/getting-started/<stage>/a.ts -->   an example, which becomes src/a.ts of the new project
+//   <!-- file: test/docs/getting-started/shop/a.ts -->   an example, which becomes src/a.ts of the new project
 //   <!-- write: .env -->           any other whole file of the new project
-//   <!-- adds to: a.json -->       members of an existing JSON file
-// With ", on nest 11" or ", on postgres and node 20" the step runs only under those conditions.
-import { readdir, readFile } from 'node:fs/promises';
+//   <!-- adds to: a.json b.json#key -->   members of existing JSON files
+// With ", on nest 11" the step runs only under that condition.
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { root } from '../../run.mjs';
 
-const examples = 'test/docs/getting-started/';
-const comment = /^<!-- (run|start|stop|prints|file|write|adds to)(?:: (\S+?))?(?:, on (.+))? -->$/;
+const examples = 'test/docs/getting-started/shop/';
+const comment = /^<!-- (run|start|stop|prints|file|write|adds to)(?:: ([^,]+))?(?:, on (.+))? -->$/;
 /** Markers of the checks in test/docs. */
 const otherComment = /^<!-- (\/?generated|external names|not compiled|prettier-ignore)/;
 const fence = /^```\w*$/;
-
-/** Returns the path that an example file gets in the new project. */
-function placeOf(file) {
-  return file.slice(examples.length).replace(/^[^/]+\//, 'src/');
-}
 
 /** Returns the text of the first code block after a line. */
 function blockAfter(lines, index) {
@@ -46,7 +41,7 @@ export function readPage(page) {
     if (verb === 'file' && !name.startsWith(examples)) continue;
     steps.push({
       verb,
-      name: verb === 'file' ? placeOf(name) : name,
+      name: verb === 'file' ? name.replace(examples, 'src/') : name,
       conditions: on?.split(' and ') ?? [],
       text: verb === 'stop' ? '' : blockAfter(lines, index),
       section,
@@ -55,13 +50,8 @@ export function readPage(page) {
   return steps;
 }
 
-/** The steps of the walkthrough: the one page below docs/ that has `run` steps. */
+export const TUTORIAL = 'docs/guides/getting-started.md';
+
 export async function readWalkthrough() {
-  const docs = join(root, 'docs');
-  const files = (await readdir(docs, { recursive: true })).filter((file) => file.endsWith('.md'));
-  const pages = await Promise.all(files.map((file) => readFile(join(docs, file), 'utf8')));
-  const found = pages.filter((page) => /^<!-- run\b/m.test(page));
-  if (found.length !== 1)
-    throw new Error(`Expected one page with <!-- run --> steps, but got ${found.length}`);
-  return readPage(found[0]);
+  return readPage(await readFile(join(root, TUTORIAL), 'utf8'));
 }

@@ -1,11 +1,8 @@
 import { join } from 'node:path';
 import { freePort } from '../../../test/support/network/free-port.mjs';
 import { missingLine } from './printed.mjs';
-import { addMembers, compiles, keysOf, copyBetterSqlite, writePageFile } from './project.mjs';
+import { addMembers, readerEnvironment, withValues, writePageFile } from './project.mjs';
 import { Terminal } from './terminal.mjs';
-
-/** Variables that are not passed on: those that npm sets, and those that would override the guide's .env. */
-const foreign = /^(npm_(?!config_)|npm_config_local_prefix$|INIT_CWD$|(QUEUE|DB|REDIS)_)/;
 
 /** Runs the steps of the guide, and compares their output with what the guide shows. */
 export class Walk {
@@ -16,7 +13,6 @@ export class Walk {
   #port;
   /** Overrides for values in the guide's .env. */
   #overrides = {};
-  #dotEnv = '';
   #terminals = new Map();
   #lastOutput = '';
 
@@ -72,7 +68,6 @@ export class Walk {
       const code = await terminal.end();
       this.commands.at(-1).seconds = (performance.now() - start) / 1_000;
       if (code !== 0) throw new Error(`${command} exited with ${code}:\n${terminal.output.slice(-4_000)}`);
-      if (compiles(command)) await copyBetterSqlite(this.#folder);
       this.#lastOutput += terminal.output;
     }
   }
@@ -98,31 +93,18 @@ export class Walk {
     }
   }
 
-  async #write(step) {
-    await writePageFile(this.#folder, step, this.#commonJs);
-    if (step.name === '.env') this.#dotEnv = step.text;
+  #write({ name, text }) {
+    const content = name === '.env' ? withValues(text, this.#overrides) : text;
+    return writePageFile(this.#folder, { name, text: content }, this.#commonJs);
   }
 
   /** Starts a command. Returns null for `cd`, which only changes the folder. */
   #open(typed) {
     const command = typed.replace('localhost:3000', `localhost:${this.#port}`);
-    const terminal = command.startsWith('cd ') ? null : new Terminal(command, this.#place(command));
+    const env = { ...readerEnvironment(), PORT: this.#port, npm_config_yes: 'true' };
+    const terminal = command.startsWith('cd ') ? null : new Terminal(command, { cwd: this.#folder, env });
     if (terminal === null) this.#folder = join(this.#folder, command.slice(3));
     this.commands.push({ command: typed.replace(/^exec /, ''), output: () => terminal?.output ?? '' });
     return terminal;
-  }
-
-  #place(command) {
-    const own = Object.entries(process.env).filter(([key]) => !foreign.test(key));
-    const overrides = Object.entries(this.#overrides).filter(([key]) => keysOf(this.#dotEnv).includes(key));
-    return {
-      cwd: this.#folder,
-      env: {
-        ...Object.fromEntries([...own, ...overrides]),
-        PORT: this.#port,
-        npm_config_yes: 'true',
-        ...(compiles(command) ? { npm_config_ignore_scripts: 'true' } : {}),
-      },
-    };
   }
 }

@@ -50,20 +50,16 @@ test('a worker that Ctrl-C does not end in order fails the walk', async () => {
 
 test('a file is written whole, in a CommonJS project without ".js"', async () => {
   const line = "import { a } from './a.js';";
-  const page = step('file: test/docs/getting-started/in-memory/mail/a.ts', line);
+  const page = step('file: test/docs/getting-started/shop/mail/a.ts', line);
   const read = async (commonJs: boolean) =>
     readFile(join((await follow(page, { commonJs })).folder, 'src/mail/a.ts'), 'utf8');
   expect(await read(false)).toBe(`${line}\n`);
   expect(await read(true)).toBe("import { a } from './a';\n");
 });
 
-test("what stands instead of the page's .env is set only where the page's .env has it", async () => {
-  const page = [
-    step('write: .env', 'REDIS_URL=x'),
-    step('run', 'echo "$REDIS_URL $DB_URL."'),
-    step('prints', 'y .'),
-  ];
-  await follow(page.join('\n'), { instead: { REDIS_URL: 'y', DB_URL: 'z' } });
+test("an override replaces a value of the page's .env, and adds no variable", async () => {
+  const { folder } = await follow(step('write: .env', 'A=x\nB=x'), { instead: { A: 'y', C: 'z' } });
+  expect(await readFile(join(folder, '.env'), 'utf8')).toBe('A=y\nB=x\n');
 });
 
 test('a misspelled step, or one without a block, is rejected', () => {

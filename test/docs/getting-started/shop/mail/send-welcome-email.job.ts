@@ -6,7 +6,7 @@ export class SendWelcomeEmail {
   constructor(readonly email: string) {}
 
   @Handle()
-  handle(mailer: Mailer): void {
-    mailer.send(this.email);
+  async handle(mailer: Mailer): Promise<void> {
+    await mailer.send(this.email, 'Welcome to the shop');
   }
 }

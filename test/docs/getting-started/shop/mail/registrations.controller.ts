@@ -7,8 +7,8 @@ export class RegistrationsController {
   constructor(private readonly queue: Queue) {}
 
   @Post()
-  async register(@Body('email') email: string): Promise<string> {
-    const id = await this.queue.push(new SendWelcomeEmail(email));
-    return `pushed ${id}\n`;
+  async register(@Body('email') email: string) {
+    const jobId = await this.queue.push(new SendWelcomeEmail(email));
+    return { jobId };
   }
 }

@@ -1,5 +1,6 @@
 import { Controller, Get } from '@nestjs/common';
 import { HealthCheckService } from '@nestjs/terminus';
+import { QueueAdmin } from '@kinetis/nestjs-queue';
 import { QueueHealthIndicator } from '@kinetis/nestjs-queue/health';
 
 @Controller('health')
@@ -7,10 +8,16 @@ export class HealthController {
   constructor(
     private readonly health: HealthCheckService,
     private readonly queues: QueueHealthIndicator,
+    private readonly admin: QueueAdmin,
   ) {}
 
   @Get()
   check() {
     return this.health.check([() => this.queues.connectionCheck('queue')]);
+  }
+
+  @Get('demand')
+  demand() {
+    return this.admin.demand();
   }
 }

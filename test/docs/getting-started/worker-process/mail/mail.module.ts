@@ -1,1 +1,0 @@
-export * from '../../in-memory/mail/mail.module.js';
