@@ -168,7 +168,7 @@ export class FailedJobs {
       const problem = cursor === undefined ? `limit must be at most ${MAX_FAILED_SCAN}` : 'omit cursor';
       throw new InvalidQueueArgumentException(
         `failed.list(): ${problem}. The backend "${this.#backend.driver}" can read only the oldest failed jobs. ` +
-          'Retry or forget those to see the next ones.',
+          'Retry or delete those to see the next ones.',
       );
     }
     const page = await this.#backend.listFailed({

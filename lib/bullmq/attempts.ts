@@ -152,7 +152,7 @@ export class Attempts implements Feature, DeliveryScopes {
       if (attempt.notes.stacktrace) attempt.retriedAt = notes?.record?.updatedAt;
       if (waitMs === 0) return undefined;
       this.options.hold(waitMs);
-      return requeue(new Error('The limiter has no start left.'));
+      return requeue(new Error('The rate limit has been reached.'));
     } catch (error) {
       this.owner.emitAsError(error);
       this.options.hold(OUTAGE_WAIT_MS);

@@ -191,7 +191,7 @@ export class Calls {
           if ((failures += 1) === 1 && (this.#retrying += 1) === 1)
             this.report(
               new ConnectionFailed(
-                "The queue's server is unreachable. Calls wait for it, and reject if it stays away.",
+                "The queue's server is unreachable. Calls wait for it, and reject if it stays unreachable.",
                 { cause: error },
               ),
             );

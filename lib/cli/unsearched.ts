@@ -9,7 +9,7 @@ import { mayMissStore } from './connections.js';
 import { formatCount } from './terminal.js';
 import { storeAdvice } from './unconfigured-store.js';
 
-export const ONLY_OLDEST = `The backend can read only the oldest ${formatCount(MAX_FAILED_SCAN)} failed jobs of a queue. Later ones are reached once those are retried or forgotten.`;
+export const ONLY_OLDEST = `The backend can read only the oldest ${formatCount(MAX_FAILED_SCAN)} failed jobs of a queue. Later ones are reached once those are retried or deleted.`;
 
 /** False if it does not apply. */
 type Note = string | false;
@@ -19,17 +19,17 @@ const BLIND_SPOTS = {
   counts: (connection) => [
     'Jobs that are debounced, or that wait for another job of their chain or flow, are not counted.',
     ...brokerCounts(connection),
-    missingStore(connection, 'parked jobs'),
+    missingStore(connection, 'jobs between steps'),
   ],
   demand: (connection) => [
     'The total leaves out failed jobs, jobs that are not due yet, and jobs that a pause or a limit holds back. See `stats`.',
     ...brokerCounts(connection),
     inboxRows(connection, 'Postponed rows'),
-    missingStore(connection, 'due schedules, debounced jobs and parked jobs'),
+    missingStore(connection, 'due schedules, debounced jobs and jobs between steps'),
   ],
   waiting: (connection) => [
     'Running, failed and finished jobs were left out. Use `job search` to find them.',
-    missingStore(connection, 'debounced and parked jobs'),
+    missingStore(connection, 'debounced jobs and jobs between steps'),
     inboxRows(connection),
   ],
   movable: (connection) => [
@@ -37,14 +37,14 @@ const BLIND_SPOTS = {
     inboxRows(connection),
   ],
   failed: () => [
-    'A job that will be retried is not among the failed jobs. Use `job search --state=retrying` to find it.',
+    'A job that will be retried does not count as failed. Use `job search --state=retrying` to find it.',
   ],
   failedById: ({ backend }) => [
     'Only the failed jobs were searched. Use `job show` for a job in another state.',
     backend.capabilities.failedJobs === 'scan' && ONLY_OLDEST,
   ],
   jobs: (connection) => [
-    missingStore(connection, 'finished, debounced and parked jobs'),
+    missingStore(connection, 'finished jobs, debounced jobs and jobs between steps'),
     inboxRows(connection),
   ],
   history: () => ['The history has only finished jobs with `track: true`, until their retention ends.'],

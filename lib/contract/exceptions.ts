@@ -350,7 +350,7 @@ export class StaleJobHandleException extends QueueException {
   ) {
     super(
       `${operation}() changed nothing, because this delivery of job ${jobId ?? '(undecodable)'} on queue "${queue}" has ` +
-        'ended. The job was already settled, its lease expired or its channel was closed, and another worker may hold ' +
+        'ended. The outcome of the job was already stored, its lease expired or its channel was closed, and another worker may hold ' +
         'it. Do not repeat the call. Avoid blocking the event loop, and raise leaseSeconds if leases expire.',
     );
   }
@@ -387,7 +387,7 @@ export class MalformedJobSettledException extends QueueException {
     readonly settlementError: Error | null = null,
   ) {
     const what = {
-      'failed-store': 'It was moved to the failed jobs',
+      'failed-store': 'It is kept as a failed job',
       'dead-letter': 'It was moved to the dead-letter queue, which you can read with the tools of the server',
       removed: 'It was deleted, because this connection does not keep failed jobs',
       stale: 'Another process took it before it could be removed',

@@ -291,7 +291,7 @@ export interface SafeError {
 }
 
 const MESSAGES: Readonly<Record<string, string>> = {
-  QUEUE_CONNECTION_FAILED: 'The backend could not be reached.',
+  QUEUE_CONNECTION_FAILED: 'The backend could not be reached, or it rejected the login.',
   QUEUE_OUTCOME_UNKNOWN: 'The connection to the backend was lost before it responded.',
   QUEUE_SERVER_REFUSED: 'The backend is temporarily rejecting requests.',
   SCHEMA_OUTDATED: 'The queue tables are missing or out of date. Run the migrations.',

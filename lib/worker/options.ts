@@ -124,3 +124,6 @@ export function watchedQueues(registry: JobRegistry, connectionName: string, def
   const hasDefault = queues.delete('default');
   return [...[...queues].sort(), ...(hasDefault ? ['default'] : [])];
 }
+
+/** The abort reason with which `--stop-when-empty` stops the workers. */
+export const QUEUES_EMPTY: Error = new DOMException('its queues are empty (stopWhenEmpty)', 'AbortError');

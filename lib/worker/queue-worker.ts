@@ -140,7 +140,7 @@ export class QueueWorker {
       watchdog: this.#watchdog,
       slots: this.#slots,
       onAbandoned: () => this.#checkAbandoned(),
-      onInternalError: (error) => this.#fail('a settlement had an internal error', error),
+      onInternalError: (error) => this.#fail('storing the outcome of a job caused an internal error', error),
     };
     this.#setPrefetch();
     warnOfChunksUnderRates(dependencies, options.queues, log);

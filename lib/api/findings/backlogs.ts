@@ -114,11 +114,12 @@ function withExtent(
   const gaps = [
     fleet === null && 'Workers, run times and failure rates were not checked, because `monitoring` is off.',
     !connection.hasStateStore &&
-      'Neither were schedules, batches and steps, because no state store is set here.',
+      'Schedules, batches and steps were not checked, because this configuration has no state store.',
     !scope.named &&
       !connection.backend.capabilities.listQueues &&
-      'A queue that no job class or monitored worker names cannot be found on this backend.',
-    isSampled && `Only the first ${SAMPLE_SIZE} delayed and parked jobs of a queue were read.`,
+      'This backend cannot list its queues, so only the queues of job classes and monitored workers were checked.',
+    isSampled &&
+      `Only the first ${SAMPLE_SIZE} delayed jobs of a queue were read, and as many jobs between steps.`,
   ].filter(Boolean);
   if (gaps.length > 0 && counts.size > 0)
     return [

@@ -82,7 +82,11 @@ function scheduleFindings({ connection, waitedSeconds }: Scope, schedule: Schedu
       {
         ...about(
           'error',
-          problem(topic, 'could not push its job.', 'see Failures in docs/guides/schedules.md'),
+          problem(
+            topic,
+            'could not push its job.',
+            'fix the cause of the error, which `schedules list` shows',
+          ),
         ),
         detail: error,
       },
@@ -91,7 +95,7 @@ function scheduleFindings({ connection, waitedSeconds }: Scope, schedule: Schedu
   if (nextRunAt && secondsSince(nextRunAt) > waitedSeconds) {
     const message = `was due ${formatWhen(nextRunAt)}, and no worker has fired it`;
     // The dashboard does not remove a schedule that may still be in use.
-    const fix = `start a worker that has it, or run ${commandFor(connection, 'schedules remove', { name })}`;
+    const fix = `start a worker that declares the schedule, or run ${commandFor(connection, 'schedules remove', { name })}`;
     findings.push(about('overdue', warning(topic, message, fix)));
   }
   // A job that is only a little slower than its schedule is what `overlap` is for.
@@ -185,8 +189,8 @@ export async function checkUndos({ connection, named }: Scope): Promise<HealthFi
   return [...oldest.values()].map(({ id, name, queue, undos }) => {
     const count = `${all.length < MAX_CHECKED ? '' : 'at least '}${formatJobs(jobs.filter((job) => job.queue === queue).length)}`;
     const fix =
-      'fix the cause first. Retrying the undos cancels a failed job. If you undo the step by hand instead, use `job forget-steps`';
-    const message = `of ${count} in "${queue}" cannot be undone. ${name} owes the undo of ${describeOwed(undos)}`;
+      'fix the cause, and then retry the undos, which changes a failed job to cancelled. Or undo the step by hand, and delete the stored steps with `job forget-steps`';
+    const message = `of ${count} in "${queue}" cannot be undone. ${name} has a pending undo of ${describeOwed(undos)}`;
     return {
       ...withAction(problem('steps', message, fix), connection, 'retry-undos', { id }),
       cause: 'undo-owed',

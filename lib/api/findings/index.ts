@@ -58,8 +58,8 @@ const STATE_CHECKS: Record<string, Check> = {
   'stopped work': checkStoppedWork,
   schedules: checkSchedules,
   batches: checkBatches,
-  'parked jobs': checkSteps,
-  'owed undos': checkUndos,
+  'jobs between steps': checkSteps,
+  'pending undos': checkUndos,
   'debounced jobs': checkDebounces,
 };
 

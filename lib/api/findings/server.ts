@@ -6,6 +6,7 @@ import {
   ping,
   type ProbeResult,
   type QueueBackend,
+  QueueException,
   type ServerReport,
   type ServerUse,
 } from '../../contract/index.js';
@@ -58,7 +59,12 @@ export function blocksReads({ report }: CheckedServer): boolean {
 export function unchecked(topic: string, text: string, thrown: unknown): HealthFinding {
   const { error, message } = safeError(thrown);
   const isTimeout = thrown instanceof DeadlineExceeded;
-  const fix = isTimeout ? CHECK_LOAD : `see ${error} in docs/reference/errors.md`;
+  // Only the codes of this package have an entry in the reference.
+  const lookUp =
+    thrown instanceof QueueException
+      ? `see ${error} in docs/reference/errors.md`
+      : `fix the cause of the error (${error})`;
+  const fix = isTimeout ? CHECK_LOAD : lookUp;
   return {
     ...problem(topic, `${text}. ${message}`, fix),
     cause: 'unchecked',
@@ -131,7 +137,7 @@ function findingsIn(topic: string, report: Report): HealthFinding[] {
       ? `. It blocks other connections, of which ${oldest.waiters} ${oldest.waiters === 1 ? 'is' : 'are'} waiting for a lock`
       : '';
     const message = `has a transaction that has been open for ${formatAge(oldest.seconds)}, in ${oldest.owner}${blocking}`;
-    const fix = `end it if it was forgotten${blocking ? '' : ', because it can keep the server from removing deleted rows'}`;
+    const fix = `end it if it was left open by mistake${blocking ? '' : ', because it can keep the server from removing deleted rows'}`;
     findings.push({ ...warning(topic, message, fix), cause: 'old-transaction' });
   }
   return findings;

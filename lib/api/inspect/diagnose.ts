@@ -286,7 +286,7 @@ function missingWorker(
   if (workers.length === 0)
     return `no monitored worker is fetching them${describeOthers(queue, fleet?.workers ?? [])}`;
   return isIgnored && !isLimited && !limits[0]?.limits
-    ? 'its workers have free slots but fetch nothing, and have not reported since'
+    ? 'its workers have free slots but fetch nothing, and did not report during this check'
     : null;
 }
 

@@ -35,7 +35,7 @@ export function startNotes({ starts, dropped, mayHaveGaps }: JobStartHistory): s
         'history, or if Kinetis Queue 0.4.0 or older ran or retried it.',
     starts.some(({ outcome }) => outcome === 'lease-lost') &&
       'A lease is lost when its worker does not renew it, for example because its event loop is blocked, it cannot ' +
-        "reach the server, or its process has ended. The handler may have run to its end all the same. That worker's " +
+        "reach the server, or its process has ended. The handler may still have finished. That worker's " +
         'log has `job.loop-blocked` if its event loop was blocked and has recovered.',
   ].filter((note) => note !== false);
 }

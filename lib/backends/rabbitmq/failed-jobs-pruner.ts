@@ -119,7 +119,7 @@ export class FailedJobsPruner {
     if (this.#hasWarned) return;
     this.#hasWarned = true;
     this.#connection.warn(
-      `rabbitmq(): could not delete old failed jobs (${String(error)}). The next failure tries again.`,
+      `rabbitmq(): could not delete old failed jobs (${String(error)}). The cleanup runs again when the next job fails.`,
     );
   }
 }

@@ -55,10 +55,14 @@ export async function diagnoseSql(
   hasStateStore: boolean,
 ): Promise<readonly Finding[]> {
   const { present } = await schemaState(client, settings, needed);
-  const found = present === 0 ? 'the tables do not exist' : `the tables have version ${present}`;
-  const message = `${found}; this package needs version ${needed}`;
   const tls = client.opened?.tlsFindings?.() ?? [];
-  if (present < needed) return [problem('schema', message, 'npx kinetis-queue migrate'), ...tls];
+  if (present < needed) {
+    const outdated = `the tables have version ${present}, but this connection needs version ${needed}`;
+    return [
+      problem('schema', present === 0 ? 'the tables do not exist' : outdated, 'npx kinetis-queue migrate'),
+      ...tls,
+    ];
+  }
   const { dialect } = await client.database();
   const checkAllGrants = async (): Promise<Finding[]> => [
     await checkGrants(client, dialect),
@@ -67,6 +71,7 @@ export async function diagnoseSql(
     ...(settings.inbox ? [await checkInboxGrants(client, dialect)] : []),
   ];
   const grants = await checkAllGrants().catch(uncheckedGrants);
+  const message = `the tables are ready for this connection (version ${present})`;
   return [ok('schema', message), ...grants, ...tls, ...(await checkSettingsAndClock(client))];
 }
 

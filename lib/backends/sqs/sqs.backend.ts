@@ -141,7 +141,7 @@ export class SqsBackend implements DiagnosingBackend, LocatedBackend {
   }
 
   async checkServer({ queue = this.#queues.anyQueue }: ServerUse): Promise<ServerReport> {
-    const write = { status: 'skipped', reason: 'SQS cannot try one without storing a message' } as const;
+    const write = { status: 'skipped', reason: 'SQS cannot test a write without storing a message' } as const;
     if (queue === undefined) return { read: { status: 'skipped', reason: 'no queue was named' }, write };
     const count = (): Promise<unknown> =>
       this.count(queue).catch((error: unknown) => {

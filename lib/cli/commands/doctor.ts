@@ -208,7 +208,7 @@ async function otherTablesOf(connections: readonly QueueConnection[]): Promise<F
     // A SQLite file that does not exist has no tables.
     error instanceof SchemaOutdatedException
       ? null
-      : withDetail({ ...unchecked('other tables', 'could not be searched for', error), level: 'warning' });
+      : withDetail({ ...unchecked('other tables', 'could not be checked', error), level: 'warning' });
   const findings = await Promise.all(
     connections.map((each) => within(TIMEOUT_MS, checkOtherTables(each)).catch(failed)),
   );
@@ -221,7 +221,10 @@ function withCaution(finding: Finding, otherTables: readonly Shown[]): Finding {
     ({ level, cause }) => level === 'warning' && cause !== 'unchecked',
   );
   if (!mayBeWrongPlace || !finding.mend?.startsWith(MIGRATE)) return finding;
-  return { ...finding, mend: `only if the other tables are not your application's, run ${finding.mend}` };
+  return {
+    ...finding,
+    mend: `first check whether the other tables belong to your application. If they do not, run ${finding.mend}`,
+  };
 }
 
 async function checkBackend(backend: QueueBackend, queues: readonly string[]): Promise<Check> {

@@ -232,7 +232,7 @@ export const jobSearchCommand = command({
       schema: must(`a list of ${LIST_NAMES.join(', ')}`, v.array(v.picklist(LIST_NAMES))),
       flag: 'state',
       takes: 'states',
-      summary: `Comma-separated states: ${SEARCH_STATES.join(', ')}. Or one of parked and retrying.`,
+      summary: `Comma-separated states: ${SEARCH_STATES.join(', ')}. Or only retrying, or only parked (waiting between steps).`,
       defaultText: 'all',
     },
     key: {

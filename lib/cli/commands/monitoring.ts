@@ -33,7 +33,7 @@ export const workersCommand = command({
   name: 'workers',
   summary: 'Lists the live workers, or the jobs that they are running.',
   details: [
-    'It needs `monitoring`. Each worker reports every 5 to 10 seconds, and a killed one leaves within a minute.',
+    'It needs `monitoring`. Each worker reports every 5 to 10 seconds, and a killed worker disappears from the list within a minute.',
   ],
   options: {
     connection: CONNECTION,

@@ -43,7 +43,7 @@ export const statsCommand = command({
     'Delayed jobs that are due and jobs with an expired lease count as ready. A dash means that the backend',
     'cannot report the value. With --watch, waiting/s is the change per second in ready and delayed jobs,',
     'and failed/s is the change per second in failed jobs. A queue with limits or groups also shows what',
-    'holds it back, and its largest groups. Jobs that wait between their steps count as parked, and in no group.',
+    'holds it back, and its largest groups. Jobs that wait between their steps are in the column "parked", and are not counted for any group.',
   ],
   options: {
     connection: CONNECTION,
@@ -118,7 +118,7 @@ async function unreadStore({ connection }: Queue): Promise<string[]> {
     await connection.parking?.queues();
     return [];
   } catch (error) {
-    return isNotSetUp(error) ? [] : [`Parked jobs were not counted. ${errorText(error).message}`];
+    return isNotSetUp(error) ? [] : [`Jobs between steps were not counted. ${errorText(error).message}`];
   }
 }
 

@@ -13,7 +13,7 @@ const QUEUE = { schema: NAME, flag: 'queue', takes: 'name', default: 'default' }
 
 const waitingCommand = command({
   name: 'job waiting',
-  summary: 'Lists the jobs that are parked between their steps, with the longest wait first.',
+  summary: 'Lists the jobs that wait between their steps, with the longest wait first.',
   options: {
     connection: CONNECTION,
     queue: { ...QUEUE, summary: 'The queue of the jobs.' },
@@ -31,7 +31,10 @@ const waitingCommand = command({
       explainEmpty(context, 'steps', { queues: queue, states: 'parked', cursor: flags.cursor });
     terminal.printJson({ connection: opened.name, ...page, count });
     const rows = page.jobs.map((job) => [job.id, job.name, job.since.toISOString(), whyWaiting(job)]);
-    terminal.printTable([['id', 'name', 'since', 'why'], ...rows], `no parked jobs in the queue "${queue}"`);
+    terminal.printTable(
+      [['id', 'name', 'since', 'why'], ...rows],
+      `no job waits between its steps in the queue "${queue}"`,
+    );
     if (!terminal.isJson) terminal.noteNextPage(page.cursor);
     return 0;
   },
@@ -80,7 +83,7 @@ const signalCommand = command({
 
 const owingCommand = command({
   name: 'job owing',
-  summary: 'Lists the jobs of all queues that owe a stuck undo, oldest first.',
+  summary: 'Lists the jobs of all queues that have a pending undo, oldest first.',
   options: { connection: CONNECTION, ...pageOptions('jobs') },
   async run(flags, context) {
     const { terminal, connections } = context;
@@ -95,7 +98,10 @@ const owingCommand = command({
       keptUntil.toISOString(),
       describeOwed(undos),
     ]);
-    terminal.printTable([['id', 'queue', 'name', 'kept until', 'step'], ...rows], 'no job owes an undo');
+    terminal.printTable(
+      [['id', 'queue', 'name', 'kept until', 'step'], ...rows],
+      'no job has a pending undo',
+    );
     terminal.noteNextPage(page.cursor);
     return 0;
   },
@@ -103,13 +109,13 @@ const owingCommand = command({
 
 const UNDO_OUTCOMES: Readonly<Record<RetryOutcome, string>> = {
   retried: 'undos requeued',
-  missing: 'no undo can be run now. `job show` says what the job owes.',
+  missing: 'no undo can be run now. `job show` lists the pending undos of the job.',
   duplicate: 'undos not requeued, because another job has its unique key',
 };
 
 const undoCommand = command({
   name: 'job undo',
-  summary: 'Retries the owed undos of jobs, and runs no other step.',
+  summary: 'Retries the pending undos of jobs, and runs no other step.',
   details: ['A failed job becomes a cancelled one. To also run the job again, use `failed retry` instead.'],
   options: { connection: CONNECTION, ids: IDS },
   async run({ ids }, context) {
@@ -130,14 +136,14 @@ const undoCommand = command({
 
 const forgetCommand = command({
   name: 'job forget-steps',
-  summary: 'Deletes the steps and owed undos of jobs that have ended.',
-  details: ['The owed undos never run, and a retry of a failed job repeats every step.'],
+  summary: 'Deletes the steps and pending undos of jobs that have ended.',
+  details: ['The pending undos never run, and a retry of a failed job repeats every step.'],
   options: { connection: CONNECTION, ids: IDS, force: FORCE },
   async run({ ids, force }, context) {
     const { terminal, connections } = context;
     const wanted = required('id', ids);
     const opened = await connections.open('`job forget-steps`');
-    assertForced(force, `the steps and owed undos of ${formatJobs(wanted.length)}`);
+    assertForced(force, `the steps and pending undos of ${formatJobs(wanted.length)}`);
     const jobs: { id: string; forgotten: boolean }[] = [];
     for (const id of wanted) {
       const forgotten = await new QueueAdmin(opened).steps.forget(id);
@@ -193,7 +199,7 @@ export async function noteWaitingJobs(
   for (const queue of await find().catch(() => [])) {
     if (named?.includes(queue) === false) continue;
     terminal.note(
-      `Jobs of "${queue}" are parked between their steps, and are not moved. Keep a worker for "${connection.name}" until ` +
+      `Jobs of "${queue}" wait between their steps, and are not moved. Keep a worker for "${connection.name}" until ` +
         `\`job waiting --queue=${queue}\` lists none.`,
     );
   }

@@ -181,7 +181,7 @@ function valuesOf({
   const whyHidden =
     name === null
       ? 'The stored job cannot be decoded. It is hidden, because it may contain secrets.'
-      : `${finishedAt ? 'A finished job keeps its arguments only with `track: { args: true }`.' : 'Arguments cannot be read while a job is in RabbitMQ or SQS, or not yet in its queue.'} Those of a class that this process lacks may be sensitive, so they need \`showArgs\` or \`--show-args\`.`;
+      : `${finishedAt ? 'A finished job keeps its arguments only with `track: { args: true }`.' : 'Arguments cannot be read while a job is in RabbitMQ or SQS, or not yet in its queue.'} If this process does not know the job class, it hides all arguments unless you set \`showArgs\` or \`--show-args\`.`;
   return [
     card('Arguments', args === null ? empty(whyHidden) : json(args)),
     Object.keys(metadata).length > 0 && card('Metadata', json(metadata)),

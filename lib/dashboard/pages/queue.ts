@@ -44,7 +44,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
       card(
         'Groups',
         attempt(visit, async () => groups(visit, queue, await status())),
-        site.connection.hasStateStore && markup`<span class="quiet">Without parked jobs</span>`,
+        site.connection.hasStateStore && markup`<span class="quiet">Without jobs between steps</span>`,
       )
     }</div>`;
   const isPreview = !params['state'] && !params['cursor'] && !Object.values(visit.filterParams).some(Boolean);

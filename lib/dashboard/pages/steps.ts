@@ -37,10 +37,10 @@ export function stepsCard(visit: Visit, { id, queue, state, timeline }: Explaine
     steps.length > MAX_STEPS &&
       `${formatCount(steps.length - MAX_STEPS)} earlier steps are left out. \`job show\` lists them.`,
     signals.length > 0 &&
-      `No wait has taken these signals yet: ${signals.map(({ name }) => name).join(', ')}.`,
+      `These signals have arrived, but the job has not waited for them yet: ${signals.map(({ name }) => name).join(', ')}.`,
     state === 'failed' &&
       (steps.some(({ type }) => type === 'undo')
-        ? 'A retry first runs any owed undos, and then starts afresh.'
+        ? 'A retry first runs any pending undos, and then restarts the job from its first step.'
         : 'A retry does not repeat the steps that have succeeded.'),
   ];
   const takesSignals = (state === 'waiting' || state === 'running') && !isUndoing;
@@ -70,26 +70,28 @@ export function owedCard(visit: Visit, { id, queue, failure, timeline }: Explain
     !timeline.isUndoing && button(visit, site, 'forget-steps', { id, queue, back: href(list) }),
   ]);
   return card(
-    'Owed undos',
+    'Pending undos',
     [
       undos,
       failure &&
-        notes(['"Retry undos" runs no other step and cancels the job, so it leaves the failed jobs.']),
+        notes([
+          '"Retry undos" runs only the undos. It changes the job from failed to cancelled, so the job is no longer listed as failed.',
+        ]),
       buttons.then((forms) => forms.some(Boolean) && markup`<div class="fields">${forms}</div>`),
     ],
-    link(list, 'All owed undos'),
+    link(list, 'All pending undos'),
   );
 }
 
 export function owingPage(visit: Visit): Page {
-  return { title: 'Owed undos', body: siteCards(visit, 'Jobs', (site) => owingList(visit, site)) };
+  return { title: 'Pending undos', body: siteCards(visit, 'Jobs', (site) => owingList(visit, site)) };
 }
 
 async function owingList(visit: Visit, site: Site): Promise<Content> {
   const query = { limit: PAGE_SIZE, cursor: visit.params['cursor'] };
   const page = await site.cached(['owing', query], () => site.admin.steps.owing(query));
   const jobs = await visit.visible(site, page.jobs);
-  if (jobs.length === 0 && page.cursor === null) return empty('No job owes an undo.');
+  if (jobs.length === 0 && page.cursor === null) return empty('No job has a pending undo.');
   const list = table(jobs, ({ id }) => id, [
     ['Job', (job) => jobLink(site, job)],
     ['Queue', ({ queue }) => queueLink(site, queue)],

@@ -102,7 +102,7 @@ export function problemOf(
   const isStaged = connection.staging?.takes(holders.areInStateStore ? [] : entries.map(jobOf), transaction);
   if (has('join') && isStaged) {
     return new InvalidQueueArgumentException(
-      "onDuplicate: 'join' cannot go through the outbox, which does not know who has the key. Nothing was stored. " +
+      "onDuplicate: 'join' cannot go through the outbox, which cannot look up the job that has the key. Nothing was stored. " +
         'Push the job after the commit.',
     );
   }

@@ -179,7 +179,7 @@ export class KeyRuns implements Feature {
     if (hasNext(view.value, job.id)) {
       await nextJobs.advance(key, view);
       if ((await nextJobs.records.read(key)).value?.next)
-        return this.#outages.requeue(new Error('The job that this one replaces has not ended.'), 1);
+        return this.#outages.requeue(new Error('This job replaces another job, which has not ended yet.'), 1);
     }
     return (await holders.readStatus(job.id)).value?.isReplaced ? discardAsReplaced(job) : undefined;
   }

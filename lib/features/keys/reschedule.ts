@@ -62,7 +62,7 @@ async function postpone(parts: KeyParts, key: string, sent: SentJob, delaySecond
   const dueAt = status.now + Math.ceil(delaySeconds * 1_000);
   const { maxReleaseDelaySeconds } = connection.backend.capabilities;
   const problems = [
-    [dueAt < redeliveryTime(status), 'cannot deliver it before its delay there has ended'],
+    [dueAt < redeliveryTime(status), 'cannot shorten the delay of a job'],
     [delaySeconds > maxReleaseDelaySeconds, `can delay it by at most ${maxReleaseDelaySeconds} seconds`],
     [delaySeconds > 0 && sent.expires, 'cannot move its expiry'],
   ] as const;

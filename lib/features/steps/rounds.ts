@@ -18,7 +18,7 @@ import type { Steps } from './steps.js';
 import { failureFrom, type StoredStep } from './stored-step.js';
 import { logOwed, park, UNDO_NEXT } from './verdicts.js';
 
-const UNPAID = 'The job cannot start afresh, because an undo has failed.';
+const UNPAID = 'The job cannot restart, because an undo has failed.';
 
 /** Reads the journal of a delivery, after deleting what is left of a forgotten one. */
 export async function currentJournal(
@@ -73,7 +73,7 @@ export async function takeUpRetry(session: Session): Promise<void> {
   const deadlineAt = (session.deadlineAt = session.newDeadline());
   await session.updateRun((run, now) => {
     const next = retryBegun(run, seen, delivery.job, deadlineAt, now);
-    if (next === undefined) throw new Interruption('The steps of the job have just been forgotten.');
+    if (next === undefined) throw new Interruption('The steps of the job have just been deleted.');
     return next;
   });
   await session.request(() => journal.keepThrough(deadlineAt));
@@ -170,8 +170,8 @@ export async function startRound(session: Session): Promise<Verdict | undefined>
   if (debtor) {
     const undo = debtor.journal?.owed[0] as StoredStep;
     const error = new Error(
-      `The job cannot start afresh while its descendant ${debtor.id} owes the undo of "${undo.name}". Retry that undo, ` +
-        "or do it by hand and forget that job's steps.",
+      `The job cannot restart while its descendant ${debtor.id} has a pending undo of "${undo.name}". Retry that undo, ` +
+        "or do it by hand and delete that job's steps with `job forget-steps`.",
     );
     logOwed(session, { ...undo, error });
     return { action: 'fail', cause: 'fatal', error };

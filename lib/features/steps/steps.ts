@@ -101,7 +101,7 @@ export class Steps implements Feature, StepHooks {
       if (!acceptsSignal(run, hash)) return undefined;
       if (run.signals.length >= MAX_SIGNALS) {
         throw new InvalidQueueArgumentException(
-          `signal(): job ${status.name} (${id}) already has ${MAX_SIGNALS} signals that no wait has taken. Check the ` +
+          `signal(): job ${status.name} (${id}) already has ${MAX_SIGNALS} signals that it has not waited for. Check the ` +
             "signal's name, or send it later.",
         );
       }

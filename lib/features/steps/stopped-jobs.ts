@@ -202,7 +202,7 @@ export class StoppedJobs {
     const { tracker, children } = this.#parts;
     for (const { name } of journal.owed)
       tracker.connection.reporter.warn(
-        `Job ${id} was forgotten, so its step "${name}" will never be undone.`,
+        `The stored steps of job ${id} were deleted, so its step "${name}" will never be undone.`,
       );
     // A resumed child would begin with the idempotency keys of its first round.
     if ((journal.hasUndone || journal.round > 0) && (await children.outcomes.read(id)).value)

@@ -349,9 +349,10 @@ export class TrackedRuns implements Feature {
     if (message === 'outdated')
       return { action: 'park', error: new Error('Its parent has pushed the job again.'), delaySeconds: 0 };
     // Its redelivery finds out whether a message with the steps has replaced it.
-    if (message === 'lacksSteps') return this.#outages.requeue(new Error('The job has gained steps.'), 1);
+    if (message === 'lacksSteps')
+      return this.#outages.requeue(new Error('The deployed version has added steps to the job.'), 1);
     if (message === 'undecided')
-      return { action: 'requeue', error: new Error('Its failure is still being settled.'), delaySeconds: 5 };
+      return { action: 'requeue', error: new Error('Its failure is still being recorded.'), delaySeconds: 5 };
     if (message === 'stillFailed' && record !== null) return failAgain(record);
     // The earlier delivery may have ended before it stored the next job of the chain.
     if (record?.state === 'succeeded') return { action: 'succeed' };

@@ -140,7 +140,8 @@ export const WORKER_OPTIONS = {
     flag: 'no-renew',
     variable: 'QUEUE_RENEW_LEASES',
     inModule: true,
-    summary: 'The flag, or false, turns off lease renewal. A job that outlasts its lease can then run twice.',
+    summary:
+      'Pass the flag, or set the option to false, to turn off lease renewal. A job that outlasts its lease can then run twice.',
     default: true,
     defaultText: 'leases are renewed',
   },

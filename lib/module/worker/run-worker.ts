@@ -16,6 +16,7 @@ import { errorText, type QueueConnection } from '../../queue/index.js';
 import {
   errorFields,
   isIsolatedProcess,
+  QUEUES_EMPTY,
   type WorkerExitCode,
   WorkerHealthServer,
   WorkerLog,
@@ -225,6 +226,7 @@ class WorkerProcess {
     try {
       await untilEmpty(workers, { signal, log: this.#log, maxConnectionFailures, endsAt });
       if (!signal.aborted) this.#log.worker('log', 'worker.empty');
+      this.#stopping.abort(QUEUES_EMPTY);
       return 0;
     } catch (error) {
       this.#log.worker('error', 'worker.demand-failed', errorFields(error));

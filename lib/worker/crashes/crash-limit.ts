@@ -50,7 +50,7 @@ export function crashLimit(allowance: number, capabilities: Capabilities, log: W
       log.job('warn', 'job.reclaimed', job, null, {
         maxAttempts,
         attemptsLeft: Number.isFinite(attemptsLeft) ? attemptsLeft : null,
-        advice: `An earlier delivery was never settled. ${explanation}.`,
+        advice: `An earlier delivery ended without an outcome. ${explanation}.`,
       });
       return undefined;
     },

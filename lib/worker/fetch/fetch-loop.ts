@@ -1,4 +1,5 @@
 import {
+  ConnectionFailed,
   QueueConfigurationException,
   QueueServerException,
   QueueUnavailableException,
@@ -6,7 +7,7 @@ import {
   ServerRefused,
 } from '../../contract/index.js';
 import { backoffMs, sleep, unlessAborted } from '../../internal/time.js';
-import type { WorkerResult } from '../options.js';
+import { QUEUES_EMPTY, type WorkerResult } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { Consumers } from './consumers.js';
 import { Poller } from './poller.js';
@@ -183,12 +184,15 @@ export class FetchLoop {
         if (!(error instanceof QueueServerException)) return resultOfError(error);
         const retries = performance.now() < giveUpAt && (await this.#backOff(error));
         if (!retries) {
-          const reason = `the server could not be reached (consecutive failures: ${this.#failures})`;
+          const reason = `the server was unavailable (consecutive failures: ${this.#failures})`;
           return { exitCode: 69, reason, error };
         }
       }
     }
-    return { exitCode: 0, reason: 'it was asked to stop' };
+    return {
+      exitCode: 0,
+      reason: signal.reason === QUEUES_EMPTY ? QUEUES_EMPTY.message : 'it was asked to stop',
+    };
   }
 
   /** A stop does not wait for a server that never responds. Nothing is reserved yet, so that is safe. */
@@ -237,8 +241,7 @@ export class FetchLoop {
     const { options, signal } = this.#context;
     if (this.#failures === 0) {
       this.#failingSince = performance.now();
-      // A locked database does respond, and the operator should not look for a network problem.
-      const reason = `the server ${error instanceof ServerRefused ? 'rejects requests' : 'does not respond'}`;
+      const reason = describeOutage(error);
       this.#log.worker('error', 'worker.connection-lost', { reason, ...errorFields(error) });
     }
     this.#failures += 1;
@@ -254,6 +257,14 @@ export class FetchLoop {
     this.#log.worker('log', 'worker.connection-restored', { failures: this.#failures, outageMs });
     this.#failures = 0;
   }
+}
+
+/** A locked database does respond, and so does one that rejects a password. Neither is a network problem. */
+function describeOutage(error: QueueServerException): string {
+  if (error instanceof ServerRefused) return 'the server rejects requests';
+  return error instanceof ConnectionFailed
+    ? 'the worker could not connect or log in'
+    : 'the server does not respond';
 }
 
 /** Returns the result for an error that is not transient. An operator can fix tables, options and missing packages. */

@@ -42,7 +42,7 @@ function failuresWithin(seen: Observed, ms: number): HealthFinding | null {
     describeCounts(comparison, 'failed'),
     !isOngoing(periods, 'failed') && `The last one failed about ${formatWhen(new Date(last.to))}`,
     Number(seen.counts.failed) > 2 * failed &&
-      `With older ones, it has ${formatJobs(Number(seen.counts.failed), 'failed')}`,
+      `Including older failures, the queue has ${formatJobs(Number(seen.counts.failed), 'failed')}`,
   );
   return failing(seen, 'failed', needsAttention ? severityOf(comparison) : ok, message, standouts[0]);
 }

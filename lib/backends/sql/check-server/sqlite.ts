@@ -24,7 +24,7 @@ export class SqliteInspector implements Inspector {
 
   async holderOf(): Promise<Lock> {
     return {
-      message: 'SQLite locks the whole file, and does not say for whom',
+      message: 'SQLite locks the whole file, and does not report which process holds the lock',
       mend: 'look for an open transaction, a backup or a shell among the processes that have the file open',
     };
   }
