@@ -209,7 +209,7 @@ export function readConnection(
       return { backend, options: common };
     case 'sql': {
       const database = url
-        ? readWithUrl(variables, url.url)
+        ? readWithUrl(variables, url.url, warn)
         : readDatabase(variables, reader.hasMikroOrm, warn);
       const hasDatabase = 'url' in database || 'connection' in database || reader.hasMikroOrm;
       if (!hasDatabase) reportMissingDatabase(variables, reader, warn);

@@ -40,6 +40,17 @@ test.each([
 });
 
 test.each([
+  ['postgres://db/shop', { DB_SCHEMA: 'a' }, true],
+  ['postgres://db/shop?schema=a', { DB_SCHEMA: 'a' }, false],
+  ['postgres://owner@db/shop', SQL, false],
+  ['sqlite:other', { DB_SCHEMA: 'a' }, false],
+])('--url=%s warns only if it leaves the schema of DB_SCHEMA for the default one', (url, env, warns) => {
+  const warnings: string[] = [];
+  readConnection(new Variables(env), { isCli: true }, (text) => warnings.push(text), readUrlFlag(url, env));
+  expect(warnings).toEqual(warns ? [expect.stringContaining('DB_SCHEMA')] : []);
+});
+
+test.each([
   ['the environment', null, []],
   ['a .env file that was not loaded', '.env', []],
   ['the file of --env-file', 'live.env', ['--env-file=live.env']],

@@ -171,12 +171,19 @@ export function readDatabase(
 }
 
 /** Returns the options for the CLI's `--url`. If the variables configure a database, its schema and TLS are the defaults. */
-export function readWithUrl(variables: Variables, url: string): SqlOptions {
+export function readWithUrl(variables: Variables, url: string, warn: (message: string) => void): SqlOptions {
   const options = { ...variables.readAll(SWITCHES), url };
   const parsed = readUrl(url, { owner: '--url', ssl: true, warn() {} });
   const hasDatabase = selectingVariables(variables).some((name) => textOf(variables.environment, name));
-  if (parsed.driver === 'sqlite' || !hasDatabase || !variables.has(CONNECTION_OPTIONS.backend))
+  if (parsed.driver === 'sqlite') return options;
+  if (!hasDatabase || !variables.has(CONNECTION_OPTIONS.backend)) {
+    // The variable may belong to the application's own tables, so it is not applied.
+    if (parsed.schema === undefined && variables.has(DATABASE.schema))
+      warn(
+        `${variables.name(DATABASE.schema)} does not apply to --url. If the queue's tables are in that schema, add the parameter schema=<name> to the URL.`,
+      );
     return options;
+  }
   const schema = parsed.schema === undefined && variables.read(DATABASE.schema);
   return { ...options, ...(schema && { schema }), ...(variables.read(DATABASE.ssl) && { ssl: true }) };
 }
