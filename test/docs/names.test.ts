@@ -6,7 +6,7 @@ import * as events from '../../lib/events/index.js';
 import { QUEUED_EVENT_OPTIONS } from '../../lib/listeners/queued-event-options.js';
 import { VARIABLE_OPTIONS } from '../../lib/module/configuration/inspect-environment.js';
 import type { Option } from '../../lib/module/configuration/option.js';
-import { variableOf } from '../../lib/module/configuration/variables.js';
+import { variablesOf } from '../../lib/module/configuration/variables.js';
 import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
 import { librarySources, matches, pages, withoutCodeBlocks } from './pages.js';
 
@@ -26,7 +26,7 @@ const options: readonly Option<unknown>[] = [
   ...COMMANDS.flatMap((command) => Object.values<Option<unknown>>(command.options)),
 ];
 const errorCodes = inLibrary(/readonly code(?:: string)? = '([A-Z]+_[A-Z_]+)'/g);
-const variables = VARIABLE_OPTIONS.map((option) => variableOf(option));
+const variables = VARIABLE_OPTIONS.flatMap((option) => variablesOf(option));
 const flags = options.flatMap(({ flag }) => (flag === undefined ? [] : `--${flag}`));
 const commands = COMMANDS.map(({ name }) => name);
 const logEvents = inLibrary(/'((?:job|worker)\.[a-z]+(?:-[a-z]+)*)'/g);

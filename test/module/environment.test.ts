@@ -94,6 +94,16 @@ describe('connections from the environment', () => {
     );
   });
 
+  test.each([
+    [{ QUEUE_LEASE_SECONDS: '20' }, 20],
+    [{ QUEUE_LEASE_SECONDS: '20', QUEUE_VISIBILITY_TIMEOUT_SECONDS: '30' }, 20],
+    [{ QUEUE_LEASE_SECONDS: '20', QUEUE_LEDGER_VISIBILITY_TIMEOUT_SECONDS: '30' }, 30],
+    [{ QUEUE_LEDGER_LEASE_SECONDS: '20', QUEUE_VISIBILITY_TIMEOUT_SECONDS: '30' }, 20],
+  ])('the lease is read under both of its names: %o', (variables, leaseSeconds) => {
+    const environment = { QUEUE_LEDGER_CONNECTION: 'memory', ...variables };
+    expect(connectionOf(environment, 'ledger').options).toEqual({ leaseSeconds });
+  });
+
   test('each connection reads its own variables, and shares lease and prefix', () => {
     const environment = {
       QUEUE_CONNECTIONS: 'default,ledger,other',

@@ -36,8 +36,10 @@ export const CONNECTION_OPTIONS = {
   },
   leaseSeconds: {
     ...SECONDS,
-    variable: 'QUEUE_<NAME>_VISIBILITY_TIMEOUT_SECONDS',
-    summary: 'The lease duration. The jobs of a crashed worker are redelivered when it expires.',
+    variable: 'QUEUE_<NAME>_LEASE_SECONDS',
+    alias: 'QUEUE_<NAME>_VISIBILITY_TIMEOUT_SECONDS',
+    summary:
+      'The lease duration. The jobs of a crashed worker are redelivered when it expires. `QUEUE_VISIBILITY_TIMEOUT_SECONDS` is an alias.',
     defaultText: '90',
   },
   prefix: {

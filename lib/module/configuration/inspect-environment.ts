@@ -9,8 +9,8 @@ import {
   intendedName,
   isPlatformVariable,
   textOf,
-  variableOf,
   Variables,
+  variablesOf,
 } from './variables.js';
 import { WORKER_OPTIONS } from './worker-options.js';
 
@@ -77,8 +77,8 @@ export function serverOptionsInUse(variables: Variables, hasMikroOrm: boolean): 
 export function knownVariables(connections: readonly string[]): Set<string> {
   return new Set(
     VARIABLE_OPTIONS.flatMap((option) => [
-      variableOf(option),
-      ...connections.map((name) => variableOf(option, name)),
+      ...variablesOf(option),
+      ...connections.flatMap((name) => variablesOf(option, name)),
     ]),
   );
 }

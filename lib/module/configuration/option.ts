@@ -17,6 +17,8 @@ export interface Option<Value = unknown> {
   readonly flag?: string;
   /** The environment variable. If each connection has its own, `<NAME>` marks the place of the connection's name. */
   readonly variable?: string;
+  /** Another name of the variable, which is read if `variable` is not set. */
+  readonly alias?: string;
   /** The module's `worker` option accepts it too, under its key in the table. */
   readonly inModule?: boolean;
   /** The placeholder for the value in `--help`. A flag without one is a switch, which inverts the default. */

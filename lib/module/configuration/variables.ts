@@ -43,6 +43,12 @@ export function variableOf({ variable = '' }: Option, connection = DEFAULT_CONNE
   return variable.replace('<NAME>_', connection === DEFAULT_CONNECTION ? '' : `${variableWord(connection)}_`);
 }
 
+/** Returns the variable of an option, followed by its alias if it has one. */
+export function variablesOf(option: Option, connection = DEFAULT_CONNECTION): string[] {
+  const aliases = option.alias === undefined ? [] : [{ ...option, variable: option.alias }];
+  return [option, ...aliases].map((each) => variableOf(each, connection));
+}
+
 /** Reads the variables of one connection. */
 export class Variables {
   constructor(
@@ -50,8 +56,10 @@ export class Variables {
     readonly connection = DEFAULT_CONNECTION,
   ) {}
 
+  /** Returns the name that the user has set, or else the main name. */
   name(option: Option): string {
-    return variableOf(option, this.connection);
+    const isSet = (variable: string): boolean => textOf(this.environment, variable) !== undefined;
+    return variablesOf(option, this.connection).find(isSet) ?? variableOf(option, this.connection);
   }
 
   text(option: Option): string | undefined {
