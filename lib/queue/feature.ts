@@ -278,6 +278,8 @@ interface Redelivery {
   readonly isResent?: true;
   /** The job has not run and cannot loop quickly, so it does not count towards a rate. */
   readonly refundsStart?: true;
+  /** The requeue is part of normal operation, so it is logged at the debug level. */
+  readonly isRoutine?: boolean;
 }
 
 /** Jobs that an ack stores. */

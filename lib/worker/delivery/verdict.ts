@@ -39,7 +39,7 @@ interface FailedAttempt {
 
 type Requeue = Extract<Verdict, { action: 'requeue' }>;
 
-export type RequeueOptions = Pick<Requeue, 'delaySeconds' | 'isResent' | 'refundsStart'>;
+export type RequeueOptions = Pick<Requeue, 'delaySeconds' | 'isResent' | 'refundsStart' | 'isRoutine'>;
 
 export const SUCCEED: Verdict = { action: 'succeed' };
 

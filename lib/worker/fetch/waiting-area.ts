@@ -21,7 +21,7 @@ const SLICE_MS = 10;
 
 const STOPPED = 'The worker stopped before the job started.';
 const WAITED_TOO_LONG = 'The job waited too long for a slot, and another worker may be idle.';
-const NO_CHILD = 'No process for isolated jobs could take the job, and another worker may have one.';
+const NO_CHILD = 'This worker has no idle process for the isolated job yet, so another worker may take it.';
 const REDELIVERED = 'The job was prefetched with other redelivered jobs, one of which may crash the worker.';
 
 interface Actions {

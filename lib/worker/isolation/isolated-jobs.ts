@@ -114,7 +114,10 @@ export class IsolatedJobs implements PoolUser {
 
   /** While no child can boot, a delay lets the other jobs of the queue pass. It is undefined if the job is not isolated. */
   requeueOptionsOf(delivery: Delivery): RequeueOptions | undefined {
-    return isIsolated(delivery) ? { delaySeconds: this.pool.outageSeconds, refundsStart: true } : undefined;
+    if (!isIsolated(delivery)) return undefined;
+    // Without a lease, a job is requeued every second while its child boots.
+    const isRoutine = delivery.lease === null && this.pool.booting > 0;
+    return { delaySeconds: this.pool.outageSeconds, refundsStart: true, isRoutine };
   }
 
   get hasJustStartedJobs(): boolean {

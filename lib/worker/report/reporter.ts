@@ -188,7 +188,8 @@ export class Reporter {
       case 'requeue': {
         const event = verdict.action === 'requeue' ? 'job.given-back' : 'job.deferred';
         const { error } = errorFields(verdict.error, secretsOf(definition, job.args));
-        this.#log.job('log', event, job, durationMs, { delaySeconds: verdict.delaySeconds, error });
+        const level = verdict.isRoutine ? 'debug' : 'log';
+        this.#log.job(level, event, job, durationMs, { delaySeconds: verdict.delaySeconds, error });
         return new JobDeferred(fields, verdict.error, verdict.delaySeconds);
       }
       case 'fail': {
