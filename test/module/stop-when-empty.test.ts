@@ -68,6 +68,13 @@ describe('a worker with --stop-when-empty', () => {
     return { servers, Job: newJob(options), ...(await openClient(servers)) };
   }
 
+  test('names the option as its reason to stop', async () => {
+    const { servers, Job } = await setUp();
+    const { ended, log } = startWorker(servers, Job);
+    await ended;
+    expect(log.event('worker.stopped')).toMatchObject([{ reason: expect.stringContaining('stopWhenEmpty') }]);
+  });
+
   test('waits for a long job, and for the job that it pushes', async () => {
     const { servers, Job, push } = await setUp();
     await push(Job, [1]);

@@ -6,7 +6,7 @@ import type { HealthFinding, Scope } from './finding.js';
 
 const MAX_LISTED_QUEUES = 10;
 const FIX =
-  "check that a worker with `inbox: true` runs and has the job's class. An unknown name fails only if such a worker " +
+  "check that a worker with `inbox: true` runs and has the job's class. A row with an unknown job name stays until such a worker " +
   'watches the row\'s queue, or "default" if it has none. A lock can also hold rows back. Look for inbox.postponed and ' +
   "inbox.failing in the workers' logs";
 

@@ -26,7 +26,7 @@ const MAX_STEPS = 10;
 
 /** One reason why a job is not running. */
 export interface WaitReason {
-  /** Such as `delayed`, `paused` or `no-worker`. docs/operations/monitoring.md lists them, and later versions may add more. */
+  /** Such as `delayed`, `paused` or `no-worker`. docs/operations/troubleshooting.md lists them, and later versions may add more. */
   readonly code: string;
   readonly message: string;
   /** The queues of the other jobs that the message names. */
