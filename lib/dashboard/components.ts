@@ -1,7 +1,7 @@
 import { placeOf } from '../features/batches/index.js';
 import { formatCount, formatWhen, UNKNOWN } from '../internal/format.js';
 import { truncate, truncateText } from '../queue/truncate.js';
-import { type Content, href, type Html, markup, type Params } from './html.js';
+import { type Content, href, type Html, markup, type Params, type ResolvedContent } from './html.js';
 import type { Site } from './site.js';
 import type { Visit } from './visit.js';
 
@@ -102,7 +102,7 @@ export function card(title: string, body: Content, aside?: Content): Html {
 }
 
 /** Shows an error in place of one part of a page, so that the other parts still show. */
-export function attempt(visit: Visit, load: () => Promise<Content>): Promise<Html> {
+export function attempt(visit: Visit, load: () => Promise<ResolvedContent>): Promise<Html> {
   const explain = (error: unknown): Html => {
     const { status, message } = visit.rejectionOf(error);
     return status < 500 ? empty(message) : markup`<p class="empty">${badge('unavailable')} ${message}</p>`;
@@ -111,7 +111,11 @@ export function attempt(visit: Visit, load: () => Promise<Content>): Promise<Htm
 }
 
 /** One card for each connection. */
-export function siteCards(visit: Visit, title: string, load: (site: Site) => Promise<Content>): Content {
+export function siteCards(
+  visit: Visit,
+  title: string,
+  load: (site: Site) => Promise<ResolvedContent>,
+): Content {
   return visit.selectedSites.map((site) =>
     card(
       visit.sites.length > 1 ? `${title} of ${site.name}` : title,

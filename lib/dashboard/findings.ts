@@ -3,7 +3,7 @@ import { REDACTED } from '../jobs/index.js';
 import { button } from './actions.js';
 import { link, prose } from './components.js';
 import { errorPreview } from './errors.js';
-import { type Content, href, type Html, markup } from './html.js';
+import { type Content, href, type Html, markup, type ResolvedContent } from './html.js';
 import type { Site } from './site.js';
 import type { Visit } from './visit.js';
 
@@ -47,7 +47,7 @@ async function describeFix(
   visit: Visit,
   site: Site | undefined,
   { mend, action, queue }: HealthFinding,
-): Promise<Content> {
+): Promise<ResolvedContent> {
   const control = action && site && (await controlOf(visit, site, action, queue));
   const text = control ? action.advice : mend;
   return [

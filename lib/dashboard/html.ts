@@ -1,13 +1,8 @@
 /** What a template accepts. Everything but `Html` is escaped, and promises are awaited when the page is rendered. */
-export type Content =
-  | Html
-  | string
-  | number
-  | null
-  | undefined
-  | false
-  | readonly Content[]
-  | Promise<Content>;
+export type Content = ResolvedContent | Promise<ResolvedContent>;
+
+/** What an async function returns for a template. */
+export type ResolvedContent = Html | string | number | null | undefined | false | readonly Content[];
 
 export class Html {
   constructor(

@@ -14,7 +14,7 @@ import {
   time,
 } from '../components.js';
 import { errorPreview, searchable } from '../errors.js';
-import { type Content, markup } from '../html.js';
+import { type Content, markup, type ResolvedContent } from '../html.js';
 import type { Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
 import { filterForm } from './search.js';
@@ -50,7 +50,7 @@ function columnsOf(visit: Visit, site: Site, state: 'failed' | 'retrying'): Colu
   ];
 }
 
-async function retries(visit: Visit, site: Site): Promise<Content> {
+async function retries(visit: Visit, site: Site): Promise<ResolvedContent> {
   const named = visit.params['queue'];
   const query = { ...visit.filter, queues: await visit.visible(site, named ? [named] : await site.names()) };
   const summary = await visit.read(site, ['retries', query], () => retrySummary(site.connection, query));
@@ -80,7 +80,7 @@ export function bulkButtons(visit: Visit, site: Site, queues: readonly string[])
   return markup`<div class="note actions" data-key="bulk">${buttons}</div>`;
 }
 
-async function errors(visit: Visit, site: Site): Promise<Content> {
+async function errors(visit: Visit, site: Site): Promise<ResolvedContent> {
   const { filter, filterParams } = visit;
   const named = visit.params['queue'];
   if (named !== undefined) await visit.assertMay('view', site, named);

@@ -17,7 +17,7 @@ import {
   table,
 } from '../components.js';
 import { describeFinding } from '../findings.js';
-import { type Content, markup } from '../html.js';
+import { type Content, markup, type ResolvedContent } from '../html.js';
 import type { QueueRow, Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
 
@@ -56,7 +56,7 @@ export function overviewPage(visit: Visit): Page {
   return { title: 'Overview', body };
 }
 
-async function attention(visit: Visit): Promise<Content> {
+async function attention(visit: Visit): Promise<ResolvedContent> {
   const concerns = (await Promise.all(visit.selectedSites.map((site) => concernsOf(visit, site)))).flat();
   if (concerns.every(({ level }) => level === 'note')) {
     const hasGaps = concerns.some(({ isGap }) => isGap);
@@ -141,7 +141,7 @@ export function countTiles(
   return Object.fromEntries(tiles);
 }
 
-async function totals(visit: Visit): Promise<Content> {
+async function totals(visit: Visit): Promise<ResolvedContent> {
   const { connection } = visit.params;
   const ofSites = <Value>(read: (site: Site) => Promise<Value>) =>
     Promise.all(visit.selectedSites.map((site) => read(site).catch(() => null)));
@@ -160,7 +160,7 @@ async function totals(visit: Visit): Promise<Content> {
 }
 
 /** No queue counts these jobs, and their number matters most while the broker is down. */
-async function outboxCard(visit: Visit, site: Site): Promise<Content> {
+async function outboxCard(visit: Visit, site: Site): Promise<ResolvedContent> {
   const outbox = outboxOf(site.connection);
   if (outbox === null || !(await visit.may('view', site, null))) return null;
   const home = visit.sites.find(({ name }) => name === outbox.name);
@@ -175,7 +175,7 @@ async function outboxCard(visit: Visit, site: Site): Promise<Content> {
   return card(`Outbox of ${site.name}`, body);
 }
 
-async function inboxCard(visit: Visit, site: Site): Promise<Content> {
+async function inboxCard(visit: Visit, site: Site): Promise<ResolvedContent> {
   if (!(await visit.may('view', site, null))) return null;
   const count = () => site.cached('inbox', () => countInbox(site.connection));
   // Without the option, only the CLI finds rows.
@@ -188,7 +188,7 @@ async function inboxCard(visit: Visit, site: Site): Promise<Content> {
   return card(`Inbox of ${site.name}`, body);
 }
 
-async function queues(visit: Visit, site: Site): Promise<Content> {
+async function queues(visit: Visit, site: Site): Promise<ResolvedContent> {
   const history = new Map<string, QueueMetrics>();
   const readHistory = async (): Promise<undefined> => {
     for (const metrics of await site.histories(3_600)) history.set(metrics.queue, metrics);

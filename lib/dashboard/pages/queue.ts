@@ -16,7 +16,7 @@ import { formatAge, formatCount } from '../../internal/format.js';
 import { button } from '../actions.js';
 import { chart, historyCard, outcomeChart } from '../charts.js';
 import { attempt, badge, card, empty, facts, field, notes, queueLink, table } from '../components.js';
-import { type Content, markup } from '../html.js';
+import { type Content, markup, type ResolvedContent } from '../html.js';
 import type { Page, Visit } from '../visit.js';
 import { breakdownCard } from './breakdown.js';
 import { bulkButtons } from './failures.js';
@@ -119,7 +119,7 @@ function interventionsOf(visit: Visit, queue: string): Promise<Interventions> {
   );
 }
 
-async function queuePause(visit: Visit, queue: string): Promise<Content> {
+async function queuePause(visit: Visit, queue: string): Promise<ResolvedContent> {
   // The card of the limits shows the error.
   const pause = await interventionsOf(visit, queue).then(queuePauseIn, () => undefined);
   return markup`${badge('paused')} ${pauseAge(pause)}.`;
@@ -144,7 +144,7 @@ function formatLimit(limit: Limit): string {
     : String(limit ?? 'none');
 }
 
-async function limits(visit: Visit, queue: string, status: LimitStatus): Promise<Content> {
+async function limits(visit: Visit, queue: string, status: LimitStatus): Promise<ResolvedContent> {
   const { site } = visit;
   const kinds = hasGroups(site.connection.backend) ? LIMITS : LIMITS.slice(0, 2);
   const values = kinds.map(([label, , read]) => [
@@ -175,7 +175,7 @@ async function limits(visit: Visit, queue: string, status: LimitStatus): Promise
   ];
 }
 
-async function groups(visit: Visit, queue: string, status: LimitStatus): Promise<Content> {
+async function groups(visit: Visit, queue: string, status: LimitStatus): Promise<ResolvedContent> {
   const { site } = visit;
   const { largestGroups, pausedGroups = [] } = status;
   const others = [...new Set([visit.params['group'] ?? [], pausedGroups].flat())].filter(

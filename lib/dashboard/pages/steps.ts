@@ -18,7 +18,7 @@ import {
   time,
   toneOf,
 } from '../components.js';
-import { type Content, href, markup } from '../html.js';
+import { type Content, href, markup, type ResolvedContent } from '../html.js';
 import type { Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
 
@@ -87,7 +87,7 @@ export function owingPage(visit: Visit): Page {
   return { title: 'Pending undos', body: siteCards(visit, 'Jobs', (site) => owingList(visit, site)) };
 }
 
-async function owingList(visit: Visit, site: Site): Promise<Content> {
+async function owingList(visit: Visit, site: Site): Promise<ResolvedContent> {
   const query = { limit: PAGE_SIZE, cursor: visit.params['cursor'] };
   const page = await site.cached(['owing', query], () => site.admin.steps.owing(query));
   const jobs = await visit.visible(site, page.jobs);

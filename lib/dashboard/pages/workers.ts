@@ -14,7 +14,7 @@ import {
   table,
   time,
 } from '../components.js';
-import { type Content, markup } from '../html.js';
+import { markup, type ResolvedContent } from '../html.js';
 import type { Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
 
@@ -48,7 +48,7 @@ async function read(
   return { workers, queues: new Set(await visit.visible(site, [...names])) };
 }
 
-async function workerTable(visit: Visit, site: Site): Promise<Content> {
+async function workerTable(visit: Visit, site: Site): Promise<ResolvedContent> {
   const { workers, queues } = await read(visit, site);
   const fault =
     workers.every(({ state }) => state === 'silent') &&
@@ -92,7 +92,7 @@ async function workerTable(visit: Visit, site: Site): Promise<Content> {
   ]);
 }
 
-async function jobTable(visit: Visit, site: Site): Promise<Content> {
+async function jobTable(visit: Visit, site: Site): Promise<ResolvedContent> {
   const { workers, queues } = await read(visit, site);
   const rows = workers.flatMap(({ name: worker, jobs, state }) =>
     jobs

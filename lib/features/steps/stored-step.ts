@@ -128,7 +128,7 @@ export function storedError(thrown: unknown, secrets: readonly string[]): Stored
     Number.isFinite(value) ||
     (typeof value === 'string' && value.length <= 1_000);
   const hasFields = thrown instanceof Error || isPlainObject(thrown);
-  const fields = Object.entries(hasFields ? Object.getOwnPropertyDescriptors(thrown) : {})
+  const fields = Object.entries<PropertyDescriptor>(hasFields ? Object.getOwnPropertyDescriptors(thrown) : {})
     .filter(([key, { value, enumerable }]) => enumerable && key.length <= 100 && isSimple(value))
     .slice(0, MAX_ERROR_FIELDS)
     .map(([key, { value }]) => [key, value as WireValue] as const);
