@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { binOf, finishAll, mustRun, root } from './run.mjs';
+import { binOf, finishAll, mustRun, nativeTsc, root } from './run.mjs';
 
 const LIB = ['lib', 'migrations', 'scripts/embed-sources.mjs', 'scripts/bundle-lib.mjs', 'tsconfig.lib.json'];
 const COMMON = ['tsconfig.base.json', 'package-lock.json'];
@@ -37,7 +37,7 @@ function node(...args) {
 }
 
 function tsc(project, ...args) {
-  return node(binOf('typescript', 'tsc'), '-p', project, ...args);
+  return node(nativeTsc(), '-p', project, ...args);
 }
 
 /** Compiles into a new folder, so that removed files do not stay in the package and an error keeps the last build. */

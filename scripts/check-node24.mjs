@@ -6,7 +6,7 @@ import { ensureBuilt } from './build.mjs';
 import { sum } from './count-results.mjs';
 import { inCommonVersion } from './common-version.mjs';
 import { pack } from './package/pack.mjs';
-import { binOf, mustRun, root, run } from './run.mjs';
+import { mustRun, nativeTsc, root, run } from './run.mjs';
 
 /** Node comes from the npm registry and is called by its path, so that only these tests run on it. */
 const NODE = 'node@24';
@@ -102,7 +102,7 @@ export async function checkNode24(backends) {
   try {
     const installed = await timed('pack and install', () => install(folder));
     console.log(`Node ${installed.version}`);
-    await timed('tsc', () => mustRun(process.execPath, [binOf('typescript', 'tsc'), '-p', installed.place]));
+    await timed('tsc', () => mustRun(process.execPath, [nativeTsc(), '-p', installed.place]));
     const lowest = await checkParts(chosen, installed);
     await timed('upgrade', () => upgrade(installed));
     const conformance = chosen.filter(({ file }) => file === 'conformance');

@@ -17,6 +17,11 @@ export function binOf(packageName, bin = packageName) {
   return join(dirname(manifestPath), typeof bins === 'string' ? bins : bins[bin]);
 }
 
+/** Returns the path of TypeScript 7's compiler. The slower package `typescript` is for tools that need the API of version 6. */
+export function nativeTsc() {
+  return binOf('typescript-7', 'tsc');
+}
+
 export function runNode(args, options) {
   return run(process.execPath, args, options);
 }

@@ -12,7 +12,7 @@ import {
 } from 'node:fs';
 import { basename, join } from 'node:path';
 import ts from 'typescript';
-import { binOf, mustRun, root, run } from '../../scripts/run.mjs';
+import { mustRun, nativeTsc, root, run } from '../../scripts/run.mjs';
 
 /** Extracts `commit` from git into `folder` and builds its library, unless the folder exists. Returns the folder. */
 export async function buildRelease(commit, folder) {
@@ -30,7 +30,7 @@ export async function buildRelease(commit, folder) {
     await mustRun('git', ['archive', `--output=${join(fresh, 'source.tar')}`, commit]);
     await mustRun('tar', ['-xf', 'source.tar'], { cwd: fresh });
     await mustRun(process.execPath, ['scripts/embed-sources.mjs'], { cwd: fresh });
-    await mustRun(process.execPath, [binOf('typescript', 'tsc'), '-p', 'tsconfig.lib.json', '--noCheck'], {
+    await mustRun(process.execPath, [nativeTsc(), '-p', 'tsconfig.lib.json', '--noCheck'], {
       cwd: fresh,
     });
     // Since 0.3.0, the published modules are joined into a few files.

@@ -82,7 +82,7 @@ async function compile(): Promise<void> {
     exclude: ['**/guide/readme.test.ts', '**/node_modules', ...WITH_QUEUE_TYPES],
   };
   writeFileSync(join(current.folder, 'tsconfig.json'), JSON.stringify(tsconfig));
-  await current.node([tool('typescript/bin/tsc')]);
+  await current.node([tool('typescript-7/bin/tsc')]);
   for (const { name } of releases.filter((release) => release.isAtLeast('0.2.0'))) {
     const modules = join(name, 'extra/node_modules');
     symlinkSync(join(current.folder, modules), join(current.folder, 'out', modules));
@@ -142,7 +142,7 @@ describe('released programs compile against the current package', () => {
       for (const program of ['sample', `${foldersOf(release).types}/strict-jobs`]) {
         const tsconfig = { extends: './tsconfig.json', include: [`${release.name}/${program}`], exclude: [] };
         writeFileSync(join(current.folder, 'tsconfig.alone.json'), JSON.stringify(tsconfig));
-        await current.node([tool('typescript/bin/tsc'), '--project', 'tsconfig.alone.json', '--noEmit']);
+        await current.node([tool('typescript-7/bin/tsc'), '--project', 'tsconfig.alone.json', '--noEmit']);
       }
     },
   );
