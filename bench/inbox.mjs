@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Client } from 'pg';
 import { connectQueue, defineJob } from '../dist/lib/index.js';
+import { migrateSqlQueue } from '../dist/lib/sql.js';
 import { figureOf, median, numberText, ratioOf, spreadText } from './compare/figures.mjs';
 import { monotonicMs } from './compare/monotonic-ms.mjs';
 import { backendOf, withTestbed } from './compare/testbed.mjs';
@@ -31,6 +32,7 @@ async function work({ ours, kind, concurrency, count }) {
 async function compare(testbed, { jobs, rounds: length, samples, concurrency }, signal) {
   async function withStore(kind, use) {
     const { url, ours } = await testbed.fresh({ kind: 'ours' });
+    await migrateSqlQueue({ url }, { inbox: true });
     const app = await connectQueue(await backendOf(ours), { logger: false });
     const client = new Client(url);
     await client.connect();

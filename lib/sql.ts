@@ -13,6 +13,7 @@ export type {
   QueueMigration,
   SqlDialectName,
   SqlMigration,
+  SqlMigrationOptions,
 } from './backends/sql/migrations.js';
 export { migrateSqlQueue } from './backends/sql/migrate.js';
 export type { MigrateSqlQueueOptions } from './backends/sql/migrate.js';

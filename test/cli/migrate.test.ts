@@ -60,13 +60,13 @@ test.each(DATABASES)('migrate makes the tables, once, on %s', async (_, __, open
   expect(refused.err).toContain('kinetis-queue migrate');
   expect(await commandLine(['migrate'], { env })).toMatchObject({
     code: 0,
-    out: expect.stringMatching(mentions('default', 4)),
+    out: expect.stringMatching(mentions('default', 3)),
     err: '',
   });
-  expect(await jsonOf(['migrate'], { env })).toMatchObject({ code: 0, json: { before: 4, version: 4 } });
+  expect(await jsonOf(['migrate'], { env })).toMatchObject({ code: 0, json: { before: 3, version: 3 } });
   expect(await commandLine(['migrate', '--check'], { env })).toMatchObject({
     code: 0,
-    out: expect.stringMatching(mentions('default', 4)),
+    out: expect.stringMatching(mentions('default', 3)),
     err: '',
   });
   expect((await commandLine(['stats'], { env })).code).toBe(0);
@@ -104,7 +104,7 @@ test('the prefix of the environment names the tables', async () => {
     'create table if not exists shop_jobs',
   );
   const { out } = await commandLine(['migrate', '--json'], { env });
-  expect(JSON.parse(out)).toEqual({ connection: 'default', before: 0, version: 4 });
+  expect(JSON.parse(out)).toEqual({ connection: 'default', before: 0, version: 3 });
   const backend = await sql({
     connection: { driver: 'sqlite', file: env['DB_DATABASE'] ?? '' },
     tablePrefix: 'shop_',

@@ -173,7 +173,7 @@ async function runNextToInbox(backend: Backend): Promise<void> {
   await oldClient.call('push', 'shared', 'pushed');
   await oldWorker.until(() => oldWorker.messages.length === 1);
 
-  await migrate(current, env);
+  await migrate(current, { ...env, QUEUE_INBOX: 'true' });
   const { DB_HOST: host, DB_PORT: port, DB_USER: user, DB_PASSWORD: password, DB_DATABASE: database } = env;
   const producer = new Client({ host, port: Number(port), user, password, database });
   await producer.connect();

@@ -92,7 +92,7 @@ async function meterPostgres(defer: Defer): Promise<Meter> {
   defer(() => server.remove());
   await log.readUntil('ready to accept connections');
   const url = `postgres://postgres@127.0.0.1:${server.port}/postgres`;
-  await migrateSqlQueue({ driver: 'postgresql', url });
+  await migrateSqlQueue({ driver: 'postgresql', url }, { inbox: true });
   const client = new Client(url);
   await client.connect();
   defer(() => client.end());
@@ -144,7 +144,7 @@ async function meterMariadb(defer: Defer): Promise<Meter> {
   await client.query('create database scale');
   await client.query('use scale');
   const url = `mysql://root@127.0.0.1:${server.port}/scale`;
-  await migrateSqlQueue({ driver: 'mariadb', url });
+  await migrateSqlQueue({ driver: 'mariadb', url }, { inbox: true });
   const catalog = await sqlCatalog('mysql');
   return {
     url,

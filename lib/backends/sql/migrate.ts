@@ -12,9 +12,9 @@ import {
   INBOX_SCHEMA_VERSION,
   JOBS_SCHEMA_VERSION,
   pendingMigrations,
-  SCHEMA_VERSION,
   type SqlMigration,
   STATE_SCHEMA_VERSION,
+  targetVersion,
 } from './migrations.js';
 import { databaseSource, type SourceContext } from './open-database.js';
 import { tryPermission } from './permissions.js';
@@ -29,11 +29,11 @@ import {
 } from './sql.options.js';
 
 /**
- * Where the tables go. Pass the same values as to `sql()`.
+ * Where the tables go, and whether they include the inbox. Pass the same values as to `sql()`.
  *
  * @publicApi
  */
-export type MigrateSqlQueueOptions = Pick<SqlOptions, 'tablePrefix' | 'schema'>;
+export type MigrateSqlQueueOptions = Pick<SqlOptions, 'tablePrefix' | 'schema' | 'inbox'>;
 
 /** These override the settings of the backend. A migration may wait for another process, or index many rows. */
 const MIGRATION_SETTINGS = {
@@ -53,8 +53,8 @@ const NO_TRIGGER =
  * Creates the queue's tables or brings them up to date, and returns their version. It is safe to call at every start, and
  * from several processes at once. `database` is `{ url }`, `{ pool }`, a MikroORM, or the `connection` option of `sql()`.
  *
- * Only the state store needs version 2, only limits and groups need version 3, and only the inbox needs version 4. If the tables
- * exist and the user may not change them, it emits a warning and returns their version.
+ * Only the state store needs version 2, and only limits and groups need version 3. Version 4 is applied only with `inbox: true`.
+ * If the user may not apply version 2 or 3 and no inbox is asked for, it emits a warning and returns their version.
  *
  * Rejects with a `QueueServerException` if the database cannot be reached or stays locked, and with a
  * `QueueConfigurationException` if the schema does not exist.
@@ -71,14 +71,14 @@ export async function migrateSqlQueue(
 ): Promise<number> {
   const owner = 'migrateSqlQueue()';
   // A program may pass all its options of sql(). Their `ssl` can turn TLS on, but not off.
-  const { tablePrefix, schema, ssl, password } = options as SqlOptions;
+  const { tablePrefix, schema, inbox, ssl, password } = options as SqlOptions;
   const source = sourceOptions(database);
   const login = { password: source.password ?? password, ...(ssl && !source.ssl && { ssl }) };
-  const settings = sqlSettings({ tablePrefix, schema, ...source, ...login } as SqlOptions, owner);
+  const settings = sqlSettings({ tablePrefix, schema, inbox, ...source, ...login } as SqlOptions, owner);
   // No application is running here, so there is no logger and no provider.
   const context = { warn: (message: string) => process.emitWarning(message) } as SourceContext;
   for (const warning of [...settings.warnings, ...unknownSqlOptions(owner, options)]) context.warn(warning);
-  return migrateTables(settings, context, JOBS_SCHEMA_VERSION);
+  return migrateTables(settings, context, settings.inbox ? INBOX_SCHEMA_VERSION : JOBS_SCHEMA_VERSION);
 }
 
 function sourceOptions(database: Parameters<typeof migrateSqlQueue>[0]): SqlOptions {
@@ -95,19 +95,20 @@ export async function migrateTables(
 ): Promise<number> {
   const source = await databaseSource({ ...settings, ...MIGRATION_SETTINGS }, context, true);
   const client = new SqlClient(source, MIGRATION_SETTINGS);
+  const target = targetVersion(settings);
   let present = 0;
   try {
-    const found = await findTables(client);
+    const found = await findTables(client, target);
     return await client.session((session, dialect) =>
       dialect.exclusively(session, async () => {
         present = found.wasDropped ? found.present : await dialect.presentVersion(session);
-        for (const sql of statementsOf(pendingMigrations(dialect.name, dialect.tables, present))) {
+        for (const sql of statementsOf(pendingMigrations(dialect.name, dialect.tables, present, target))) {
           if (await dialect.lacksLanguageFor?.(session, sql)) context.warn(NO_TRIGGER);
           else await session.run(sql).catch(unlessColumnExists);
         }
         await dialect.addGroupColumns?.(session);
         if (found.wasDropped) await run(session, dialect.groupSql.announceAll);
-        return Math.max(present, SCHEMA_VERSION);
+        return Math.max(present, target);
       }),
     );
   } catch (error) {
@@ -119,7 +120,7 @@ export async function migrateTables(
           : 'this database user may not create tables';
       context.warn(
         `The queue's tables stay at version ${present}, because ${reason}. Only optional features need a later one. ` +
-          `To get version ${SCHEMA_VERSION}, run \`npx kinetis-queue migrate\` as the owner of the tables.`,
+          `To get version ${target}, run \`npx kinetis-queue migrate\` as the owner of the tables.`,
       );
       return present;
     }
@@ -146,7 +147,10 @@ function unlessColumnExists(error: unknown): void {
 }
 
 /** An ORM's schema diff may have dropped the tables of a later version. Its migration is then pending again. */
-async function findTables(client: SqlClient): Promise<{ present: number; wasDropped: boolean }> {
+async function findTables(
+  client: SqlClient,
+  target: number,
+): Promise<{ present: number; wasDropped: boolean }> {
   const { dialect } = await client.database();
   const present = await client.session((session) => dialect.presentVersion(session));
   const probes = [
@@ -157,7 +161,7 @@ async function findTables(client: SqlClient): Promise<{ present: number; wasDrop
   ] as const;
   for (const [version, table] of probes) {
     try {
-      if (present >= version)
+      if (version <= Math.min(present, target))
         await client.session((session) => tryPermission(session, dialect, ['select', table]));
     } catch (error) {
       if (failedAs(error, 'schema')) return { present: version - 1, wasDropped: true };
@@ -173,18 +177,23 @@ export async function schemaState(
   settings: SqlSettings,
   needed: number,
 ): Promise<SchemaState> {
+  const target = targetVersion(settings);
   try {
     const { dialect } = await client.database();
-    const { present } = await findTables(client);
+    const { present } = await findTables(client, target);
     return {
       present,
       needed,
-      statements: statementsOf(guardedMigrations(dialect.name, dialect.tables, present)),
+      statements: statementsOf(guardedMigrations(dialect.name, dialect.tables, present, target)),
     };
   } catch (error) {
     if (!(error instanceof SchemaOutdatedException)) throw translateError(error, 'schemaState()');
     // The SQLite file does not exist yet.
-    return { present: 0, needed, statements: statementsOf(guardedMigrations('sqlite', settings.tables, 0)) };
+    return {
+      present: 0,
+      needed,
+      statements: statementsOf(guardedMigrations('sqlite', settings.tables, 0, target)),
+    };
   }
 }
 

@@ -15,6 +15,18 @@ export interface SqlMigration {
   readonly statements: readonly string[];
 }
 
+/**
+ * Which tables the migrations create. Pass the same values as to `sql()`.
+ *
+ * @publicApi
+ */
+export interface SqlMigrationOptions {
+  /** Defaults to `kinetis_queue_`. */
+  readonly tablePrefix?: string;
+  /** Adds migration 4, which creates the table of the inbox. Defaults to false. */
+  readonly inbox?: boolean;
+}
+
 /** The versions of the tables that are needed for jobs, the state store, limits and groups, and the inbox. */
 export const JOBS_SCHEMA_VERSION = 1;
 export const STATE_SCHEMA_VERSION = 2;
@@ -27,7 +39,13 @@ const REASONS: Readonly<Record<number, string>> = {
   [INBOX_SCHEMA_VERSION]: ' for the inbox',
 };
 
-export const SCHEMA_VERSION = Math.max(...MIGRATIONS.sqlite.map(({ version }) => version));
+const INBOX_HINT =
+  " A migration creates the inbox's table only if it also gets `inbox: true`. See docs/guides/inbox.md.";
+
+/** The version to migrate to. The inbox is created only on request, because an ORM reports an unknown table as drift. */
+export function targetVersion({ inbox }: { readonly inbox?: boolean }): number {
+  return inbox ? INBOX_SCHEMA_VERSION : GROUPS_SCHEMA_VERSION;
+}
 
 export function neededVersion(
   { limits, inbox }: { readonly limits: object; readonly inbox?: boolean },
@@ -45,7 +63,8 @@ export function assertSchema(version: number, needed: number, connection: string
     version === 0
       ? 'are missing'
       : `have version ${version}, but version ${needed} is needed${REASONS[needed] ?? ''}`;
-  throw new SchemaOutdatedException(`The queue's tables ${problem}. ${migrateHintFor(connection)}`);
+  const hint = migrateHintFor(connection) + (needed === INBOX_SCHEMA_VERSION ? INBOX_HINT : '');
+  throw new SchemaOutdatedException(`The queue's tables ${problem}. ${hint}`);
 }
 
 /**
@@ -56,22 +75,29 @@ export function assertSchema(version: number, needed: number, connection: string
  */
 export function kinetisQueueSql(
   dialect: SqlDialectName,
-  tablePrefix: string = DEFAULT_TABLE_PREFIX,
+  prefixOrOptions: string | SqlMigrationOptions = {},
 ): readonly SqlMigration[] {
-  return guardedMigrations(dialect, { prefix: tablePrefix, schema: null }, 0);
+  const options = migrationOptions(prefixOrOptions);
+  return guardedMigrations(dialect, { prefix: options.tablePrefix, schema: null }, 0, targetVersion(options));
 }
 
-/** Returns the migrations after the `present` version as they are in the files. The caller must limit their lock waits. */
+function migrationOptions(given: string | SqlMigrationOptions): Required<SqlMigrationOptions> {
+  if (typeof given === 'string') return { tablePrefix: given, inbox: false };
+  return { tablePrefix: given.tablePrefix ?? DEFAULT_TABLE_PREFIX, inbox: given.inbox ?? false };
+}
+
+/** Returns the migrations after `present` and up to `target`, as they are in the files. The caller must limit their lock waits. */
 export function pendingMigrations(
   dialect: SqlDialectName,
   tables: TableNames,
   present: number,
+  target: number,
 ): SqlMigration[] {
   // A plain name stays unquoted, because it is also a part of the migration's lock name.
   const isPlain = /^[a-z_][a-z0-9_]*$/.test(tables.schema ?? '');
   const names = isPlain ? tables : quotedSchema(tables, dialect);
   return MIGRATIONS[dialect]
-    .filter(({ version }) => version > present)
+    .filter(({ version }) => version > present && version <= target)
     .map(({ version, name, statements }) => ({
       version,
       name,
@@ -84,8 +110,9 @@ export function guardedMigrations(
   dialect: SqlDialectName,
   tables: TableNames,
   present: number,
+  target: number,
 ): SqlMigration[] {
-  const migrations = pendingMigrations(dialect, tables, present);
+  const migrations = pendingMigrations(dialect, tables, present, target);
   if (dialect === 'sqlite') return migrations;
   const guard = dialect === 'mysql' ? guardMysqlMigration : guardPostgresqlMigration;
   return migrations.map((migration) => ({ ...migration, statements: guard(migration.statements, tables) }));
@@ -119,11 +146,12 @@ export interface QueueMigration<Base extends MigrationBase> {
 export function kinetisQueueMigrations<Base extends MigrationBase>(
   dialect: SqlDialectName,
   base: Base,
-  tablePrefix: string = DEFAULT_TABLE_PREFIX,
+  prefixOrOptions: string | SqlMigrationOptions = {},
 ): QueueMigration<Base>[] {
+  const { tablePrefix } = migrationOptions(prefixOrOptions);
   const suffix = tablePrefix === DEFAULT_TABLE_PREFIX ? '' : `_${tablePrefix}`;
   const Migration = base as MigrationBase as new (...values: unknown[]) => MigrationLike;
-  return kinetisQueueSql(dialect, tablePrefix).map(({ name, statements }) => {
+  return kinetisQueueSql(dialect, prefixOrOptions).map(({ name, statements }) => {
     class KinetisQueueMigration extends Migration {
       up(): void {
         for (const statement of statements) this.addSql(`${statement};`);

@@ -15,7 +15,8 @@ import { openKnex, openKysely, typeOrmOptions } from './libraries.js';
 
 // These tests follow the advice of docs/backends/orms.md.
 
-const statementsFor = (kind: Kind): string[] => kinetisQueueSql(kind).flatMap(({ statements }) => statements);
+const statementsFor = (kind: Kind): string[] =>
+  kinetisQueueSql(kind, { inbox: true }).flatMap(({ statements }) => statements);
 
 async function newDatabase(kind: Kind): Promise<Database> {
   const database = await createDatabase(kind);

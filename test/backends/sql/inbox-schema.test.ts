@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import * as v from 'valibot';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { defineJob } from '../../../lib/index.js';
-import { kinetisQueueSql, migrateSqlQueue } from '../../../lib/sql.js';
+import { kinetisQueueMigrations, kinetisQueueSql, migrateSqlQueue } from '../../../lib/sql.js';
 import { inboxAt, openProducer } from '../../features/inbox/inbox-fixture.js';
 import { isTested } from '../../support/servers.js';
 import { openBackend, openDatabase } from '../../support/sql/files.js';
@@ -50,7 +50,32 @@ async function expectNotification({ client, query, insert }, channel: string): P
   await Promise.all([once(client, 'notification'), insert({ name: 'Other', queue: 'other' })]);
 }
 
+it("the migrations for an application's own tool include the inbox only on request", () => {
+  class Migration {
+    addSql(): void {}
+  }
+  expect(kinetisQueueSql('postgresql').map(({ version }) => version)).toEqual([1, 2, 3]);
+  const names = (options) => kinetisQueueMigrations('postgresql', Migration, options).map(({ name }) => name);
+  expect(names('shop_')).toHaveLength(3);
+  expect(names({ tablePrefix: 'shop_', inbox: true })).toEqual([...names('shop_'), expect.any(String)]);
+});
+
 describeOnEachDatabase('the migration of the inbox', (driver) => {
+  it('is neither pending nor applied without the option', async () => {
+    const { connection, execute } = await databaseAt(3, driver);
+    const backend = await openBackend({ connection });
+    expect(await backend.schemaState()).toMatchObject({ present: 3, statements: [] });
+    expect([await backend.migrate(), await migrateSqlQueue(connection)]).toEqual([3, 3]);
+    await expect(execute('select 1 from kinetis_queue_inbox')).rejects.toThrow('kinetis_queue_inbox');
+  });
+
+  it('is applied with the option, and stays when a process without it migrates', async () => {
+    const { connection } = await databaseAt(3, driver);
+    expect(await (await openBackend({ connection, inbox: true })).migrate()).toBe(4);
+    expect(await migrateSqlQueue(connection)).toBe(4);
+    await expectConversion(await inboxAt(connection));
+  });
+
   it('is needed only with the option', async () => {
     const { connection } = await databaseAt(3, driver);
     const inbox = await inboxAt(connection);
@@ -76,7 +101,9 @@ describeOnEachDatabase('the migration of the inbox', (driver) => {
     await execute('drop table kinetis_queue_inbox');
     const backend = await openBackend({ connection, inbox: true });
     expect(await backend.schemaState()).toMatchObject({ present: 3, needed: 4 });
-    expect(await Promise.all([migrateSqlQueue(connection), migrateSqlQueue(connection)])).toEqual([4, 4]);
+    expect(await Promise.all([backend.migrate(), migrateSqlQueue(connection, { inbox: true })])).toEqual([
+      4, 4,
+    ]);
     const inbox = await inboxAt(connection);
     await expectConversion(inbox);
     if (driver === postgresql) await expectNotification(inbox, 'kinetis_queue_work');
@@ -85,7 +112,7 @@ describeOnEachDatabase('the migration of the inbox', (driver) => {
   it('comes through kinetisQueueSql() with a prefix, and keeps its rows when it runs again', async () => {
     const { connection, database, execute } = await databaseAt(0, driver);
     const tablePrefix = 'p'.repeat(32);
-    const migrations = kinetisQueueSql(database.dialect.name, tablePrefix);
+    const migrations = kinetisQueueSql(database.dialect.name, { tablePrefix, inbox: true });
     for (const statement of migrations.flatMap(({ statements }) => statements)) await execute(statement);
     const inbox = await inboxAt(connection, { tablePrefix }, `${tablePrefix}inbox`);
     await inbox.insert(note('a'));
@@ -107,7 +134,7 @@ describe.runIf(isTested('postgres'))('the trigger of the inbox', () => {
     const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
     onTestFinished(() => warn.mockRestore());
     const owner = { ...connection, user, password: 'secret' };
-    expect(await migrateSqlQueue(owner)).toBe(4);
+    expect(await migrateSqlQueue(owner, { inbox: true })).toBe(4);
     expect(warn.mock.calls).toEqual([[expect.stringContaining('plpgsql')]]);
     await expectConversion(await inboxAt(owner));
   });
@@ -116,7 +143,7 @@ describe.runIf(isTested('postgres'))('the trigger of the inbox', () => {
     const { connection, execute } = await databaseAt(0, postgresql);
     const place = { schema: 'Shop', tablePrefix: 'shop_' };
     await execute('create schema "Shop"');
-    await migrateSqlQueue(connection, place);
+    await migrateSqlQueue(connection, { ...place, inbox: true });
     const { dialect } = await openDatabase({ connection, ...place });
     await expectNotification(
       await openProducer(connection, '"Shop".shop_inbox'),
@@ -129,6 +156,7 @@ describeOnEachServer('the grants of the inbox', (driver) => {
   it('let a producer that may only insert push, and a worker convert, postpone and fail rows', async () => {
     const { connectionOf, grant } = await granted(driver);
     const { query } = await openProducer(connectionTo(driver, connectionOf('worker').database));
+    await migrateSqlQueue(connectionOf('migrator'), { inbox: true });
     await grant('inbox');
     for (const [role, permission] of [
       ['pusher', 'insert'],
@@ -159,13 +187,14 @@ describeWithEachDriver('the statements of the inbox', (driver) => {
     const how =
       driver === postgresql ? "encoding 'LATIN1' locale 'C' template template0" : 'character set latin1';
     const { connection } = await databaseAt(0, driver, how);
-    await migrateSqlQueue(connection);
+    await migrateSqlQueue(connection, { inbox: true });
     await expectEveryOutcome(await inboxAt(connection));
   });
 });
 
 it.runIf(isTested('pgbouncer'))('the inbox works behind PgBouncer in transaction mode', async () => {
   const direct = await newQueueDatabase(postgresql);
+  await migrateSqlQueue(direct, { inbox: true });
   const pooler = await startPgbouncer();
   onTestFinished(() => pooler.remove());
   await expectEveryOutcome(await inboxAt({ ...direct, ...pooler.address }));

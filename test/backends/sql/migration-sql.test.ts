@@ -41,7 +41,7 @@ async function runAll(query: Query, statements: readonly string[]): Promise<void
 describeOnEachServer('the SQL for migration tools', (driver) => {
   const server = SERVERS[driver.backend];
   const isPostgres = driver.backend === 'postgres';
-  const migrations = kinetisQueueSql(server.dialect);
+  const migrations = kinetisQueueSql(server.dialect, { inbox: true });
   const upTo = (version: number) => migrations.slice(0, version).flatMap(({ statements }) => statements);
   const latest = migrations.length;
   const all = upTo(latest);
@@ -117,7 +117,7 @@ describeOnEachServer('the SQL for migration tools', (driver) => {
       expect(await query(server.sessionState)).toEqual(session);
       await backup('commit');
       await runAll(query, statements);
-      expect((await backend.schemaState()).present).toBe(latest);
+      expect((await backend.schemaState()).present).toBe(3);
     },
   );
 
@@ -148,7 +148,7 @@ describeOnEachServer('the SQL for migration tools', (driver) => {
 
   it.runIf(isPostgres)('creates a whole set of tables in the first schema of the search path', async () => {
     const { url, query } = await tablesAt(0);
-    await migrateSqlQueue({ url });
+    await migrateSqlQueue({ url }, { inbox: true });
     await runAll(query, ['create schema tenant', 'set search_path = tenant, public', all.join(';')]);
     const relationsIn = (schema: string) =>
       query(

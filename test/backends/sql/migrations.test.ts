@@ -24,7 +24,7 @@ class CreateUsers extends Migration {
 describe('migrations of the sql backend', () => {
   it('make this schema', async () => {
     const orm = await openOrm(await temporaryFile());
-    expect(await migrateSqlQueue(orm)).toBe(4);
+    expect(await migrateSqlQueue(orm, { inbox: true })).toBe(4);
     expect(await schemaOf(orm)).toMatchSnapshot();
   });
 
@@ -47,7 +47,7 @@ describe('migrations of the sql backend', () => {
     // The queue adds the columns of groups when it first needs them.
     await (await openBackend({ orm })).limitStatus('mail', 1);
     expect(await schemaOf(orm)).toEqual(await schemaOf(plain));
-    expect(await migrateSqlQueue(orm)).toBe(4);
+    expect(await migrateSqlQueue(orm)).toBe(3);
     expect(await orm.getMigrator().getPendingMigrations()).toEqual([]);
     expect(await schemaOf(orm)).toEqual(await schemaOf(plain));
   });
@@ -63,10 +63,10 @@ describe('migrations of the sql backend', () => {
 
   it('may run again and change nothing', async () => {
     const orm = await openOrm(await temporaryFile());
-    await migrateSqlQueue(orm);
+    await migrateSqlQueue(orm, { inbox: true });
     const backend = await openBackend({ orm });
     await backend.store([newJob()]);
-    for (const { statements } of kinetisQueueSql('sqlite')) {
+    for (const { statements } of kinetisQueueSql('sqlite', { inbox: true })) {
       for (const statement of statements) await orm.em.getConnection().execute(statement, [], 'run');
     }
     expect(await migrateSqlQueue(orm)).toBe(4);

@@ -7,7 +7,6 @@ import {
   type Settlement,
 } from '../../../lib/contract/index.js';
 import { connectQueue, getQueueToken } from '../../../lib/index.js';
-import { SCHEMA_VERSION } from '../../../lib/backends/sql/migrations.js';
 import { waitFor } from '../../support/eventually.js';
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
 import { FeatureFixture } from '../../support/feature-fixture.js';
@@ -166,12 +165,12 @@ describeOnEachServer('a producer with the grants of docs/backends/sql.md', (driv
 
 describeOnEachServer('the grants of docs/backends/sql.md', (driver) => {
   it('let the migrator make the tables, and look again', async () => {
-    expect((await granted(driver)).versions).toEqual([SCHEMA_VERSION, SCHEMA_VERSION]);
+    expect((await granted(driver)).versions).toEqual([3, 3]);
   });
 
   it('let a worker that migrates at every start stay on version 1, until it needs the state store', async () => {
     const { backendOf, connectionOf, undoMigration } = await granted(driver);
-    expect(await migrateSqlQueue(connectionOf('worker'))).toBe(4);
+    expect(await migrateSqlQueue(connectionOf('worker'))).toBe(3);
     await undoMigration();
     expect(await migrateSqlQueue(connectionOf('worker'))).toBe(1);
     const backend = await backendOf('worker');

@@ -65,20 +65,20 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
   const { dialect } = server;
   const migratedOrm = async (): Promise<ServerOrm> => {
     const orm = await openServerOrm(driver, await newDatabase(driver));
-    await migrateSqlQueue(orm);
+    await migrateSqlQueue(orm, { inbox: true });
     return orm;
   };
 
   it('make this schema', async () => {
     const orm = await openServerOrm(driver, await newDatabase(driver));
-    expect(await migrateSqlQueue(orm)).toBe(4);
+    expect(await migrateSqlQueue(orm, { inbox: true })).toBe(4);
     expect(await schemaLines(orm, dialect)).toMatchSnapshot();
   });
 
   it('may run over several connections at once', async () => {
     const database = await newDatabase(driver);
     const orms = await Promise.all([1, 2, 3].map(() => openServerOrm(driver, database)));
-    const versions = await Promise.all(orms.map((orm) => migrateSqlQueue(orm)));
+    const versions = await Promise.all(orms.map((orm) => migrateSqlQueue(orm, { inbox: true })));
     expect(versions).toEqual([4, 4, 4]);
     const orm = await openServerOrm(driver, database);
     expect(await schemaLines(orm, dialect)).toEqual(await schemaLines(await migratedOrm(), dialect));
@@ -94,7 +94,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
         snapshot: false,
         migrationsList: [
           { name: 'CreateUsers', class: CreateUsers },
-          ...kinetisQueueMigrations(dialect, Migration),
+          ...kinetisQueueMigrations(dialect, Migration, { inbox: true }),
         ],
       },
     });
@@ -128,7 +128,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
     const before = await schemaLines(orm, dialect);
     const backend = await openBackend({ orm });
     await backend.store([newJob()]);
-    for (const { statements } of kinetisQueueSql(dialect)) {
+    for (const { statements } of kinetisQueueSql(dialect, { inbox: true })) {
       for (const statement of statements) await orm.em.getConnection().execute(statement);
     }
     expect(await migrateSqlQueue(orm)).toBe(4);

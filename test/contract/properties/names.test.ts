@@ -207,7 +207,9 @@ describe('the tables of sql', () => {
         prefix.filter((named) => !/kinetis_queue_/.test(named)),
         fc.constantFrom('postgresql' as const, 'mysql' as const, 'sqlite' as const),
         (named, dialect) => {
-          const statements = kinetisQueueSql(dialect, named).flatMap((migration) => migration.statements);
+          const statements = kinetisQueueSql(dialect, { tablePrefix: named, inbox: true }).flatMap(
+            (migration) => migration.statements,
+          );
           expect(statements.join('\n')).not.toContain('kinetis_queue_');
         },
       ),

@@ -178,7 +178,7 @@ describe.for(SERVERS.filter((name) => name === 'postgres'))('notifications on %s
     const tables = { schema: 'Queue', tablePrefix: 'My_' };
     const inbox = await openInbox(database, { ...tables, idlePollSeconds: 3_600 });
     await inbox.query('create schema "Queue"');
-    await migrateSqlQueue(inbox.connection, tables);
+    await migrateSqlQueue(inbox.connection, { ...tables, inbox: true });
     const producer = await openProducer(inbox.connection, '"Queue".my_inbox');
     await inbox.work([Invoice]);
     await inbox.work([Report]);

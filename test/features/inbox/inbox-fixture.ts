@@ -65,7 +65,7 @@ export async function openInbox(database = 'sqlite', options = {}) {
     database === 'sqlite'
       ? { driver: 'sqlite', file: await temporaryFile() }
       : await newQueueDatabase(testedDrivers().find(({ server }) => server === database));
-  if (database === 'sqlite') await migrateSqlQueue(connection);
+  await migrateSqlQueue(connection, { inbox: true });
   return inboxAt(connection, options);
 }
 

@@ -71,6 +71,7 @@ test.each(DATABASES)('%s counts the rows by queue, and its checks pass', async (
 
 test.runIf(isTested('postgres'))('missing permissions matter only with the option', async () => {
   const { env: owner } = await serverStore('postgresql');
+  await commandLine(['migrate'], { env: { ...owner, QUEUE_INBOX: 'true' } });
   const role = `kinetis_test_inbox_${process.pid}`;
   const env = { ...owner, DB_USER: role, DB_PASSWORD: 'worker' };
   const run = (text: string) => administer(driverNamed('postgresql'), text, owner.DB_DATABASE);

@@ -55,7 +55,7 @@ export async function databaseAt(version: number, driver: ServerDriver | null, h
   const database = await openDatabase({ connection });
   const execute = (sql: string) =>
     database.executor.session({ acquireTimeoutMs: 45_000 }, (session) => session.run(sql));
-  for (const { statements } of kinetisQueueSql(database.dialect.name).slice(0, version)) {
+  for (const { statements } of kinetisQueueSql(database.dialect.name, { inbox: true }).slice(0, version)) {
     for (const statement of statements) await execute(statement);
   }
   return { connection, database, execute };

@@ -36,7 +36,7 @@ describeOnEachDatabase('the migration of the state store', (driver) => {
     await expectOutdated(store.trim(KIND, 'g', { keep: 1, limit: 1 }));
     await expectOutdated(store.removeExpired(1));
 
-    expect(await backend.migrate()).toBe(4);
+    expect(await backend.migrate()).toBe(3);
     await backend.connect();
     expect(await problems()).toEqual([]);
     expect(await statusesOf(store, [write('a', null)])).toEqual(['applied']);
@@ -63,7 +63,7 @@ describeOnEachDatabase('the migration of the state store', (driver) => {
     const store = backend.stateStore();
     await expectOutdated(store.connect());
     expect(await backend.schemaState()).toMatchObject({ present: 1, needed: 2 });
-    expect(await migrateSqlQueue(connection)).toBe(4);
+    expect(await migrateSqlQueue(connection)).toBe(3);
     await store.connect();
   });
 

@@ -57,7 +57,7 @@ void describe(`an application on ${driver}`, () => {
   void test("MikroORM's migrator makes the tables, beside those of the application", async () => {
     await orm.migrator.up();
     assert.deepEqual(await orm.migrator.getPending(), []);
-    assert.equal(await migrateSqlQueue(orm), 4);
+    assert.equal(await migrateSqlQueue(orm), 3);
     assert.equal(await users(), 0);
   });
 

@@ -26,7 +26,7 @@ void describe(`several at once on ${driver}`, () => {
     const children = [1, 2, 3].map(() => fork(script, [JSON.stringify(database.connection)]));
     context.after(() => children.forEach((child) => child.kill('SIGKILL')));
     const versions = await Promise.all(children.map(async (child) => (await once(child, 'message'))[0]));
-    assert.deepEqual(versions, [4, 4, 4]);
+    assert.deepEqual(versions, [3, 3, 3]);
 
     const backend = await sql({ connection: database.connection })(testBackendContext());
     const jobs = Array.from({ length: 600 }, newJob);
