@@ -1,45 +1,43 @@
-// #region imports
-import { Body, Controller, Get, Injectable, Module, Post } from '@nestjs/common';
-import { HealthCheckService, TerminusModule } from '@nestjs/terminus';
+import { Body, Controller, Injectable, Module, Post } from '@nestjs/common';
 import { Handle, Job, KinetisQueueModule, provideJobs, Queue } from '@kinetis/nestjs-queue';
-import { KinetisQueueHealthModule, QueueHealthIndicator } from '@kinetis/nestjs-queue/health';
 import { sql } from '@kinetis/nestjs-queue/sql';
 
 @Injectable()
 class Mailer {
-  send(to: string): void {
-    console.log(`Welcome, ${to}`);
+  async send(to: string, subject: string): Promise<void> {
+    console.log(`Mail to ${to}: ${subject}`);
   }
 }
-// #endregion
 
-// #region application
-@Job({ maxAttempts: 5, backoff: [10, 60, 300] })
+@Job({ queue: 'mail', maxAttempts: 5, backoff: [10, 60, 300] })
 class SendWelcomeEmail {
-  constructor(readonly email: string) {} // stored with the job
-  @Handle() handle(mailer: Mailer) { return mailer.send(this.email); } // Nest injects the Mailer
-}
+  constructor(readonly email: string) {}
 
-@Controller()
-class AppController {
-  constructor(
-    private queue: Queue, private health: HealthCheckService, private queues: QueueHealthIndicator,
-  ) {}
-  @Post('users') register(@Body('email') email: string) {
-    return this.queue.push(new SendWelcomeEmail(email));
+  @Handle()
+  async handle(mailer: Mailer): Promise<void> {
+    await mailer.send(this.email, 'Welcome to the shop');
   }
-  @Get('health') check() { return this.health.check([() => this.queues.connectionCheck('queue')]); }
 }
 
-const queueModule = KinetisQueueModule.forRootAsync({
-  connections: ['default'],
-  useFactory: () => ({ default: sql({ url: process.env.DATABASE_URL!, monitoring: true }) }),
-});
+@Controller('registrations')
+class RegistrationsController {
+  constructor(private readonly queue: Queue) {}
+
+  @Post()
+  async register(@Body('email') email: string) {
+    const jobId = await this.queue.push(new SendWelcomeEmail(email));
+    return { jobId };
+  }
+}
 
 @Module({
-  imports: [queueModule, TerminusModule, KinetisQueueHealthModule],
-  controllers: [AppController],
+  imports: [
+    KinetisQueueModule.forRootAsync({
+      connections: ['default'],
+      useFactory: () => ({ default: sql({ url: process.env.DATABASE_URL }) }),
+    }),
+  ],
+  controllers: [RegistrationsController],
   providers: [Mailer, ...provideJobs(SendWelcomeEmail)],
 })
 export class AppModule {}
-// #endregion

@@ -21,10 +21,9 @@ test('the example in the README runs its job', async () => {
   onTestFinished(() => app.close());
   await app.listen(0, '127.0.0.1');
   const address = await app.getUrl();
-  expect((await fetch(`${address}/health`)).status).toBe(200);
-  await fetch(`${address}/users`, { method: 'POST', body: new URLSearchParams({ email: 'ada' }) });
+  await fetch(`${address}/registrations`, { method: 'POST', body: new URLSearchParams({ email: 'ada' }) });
   expect(await runWorker(QuickStart, { argv: ['--once'], exit() {}, logger: false })).toBe(0);
-  expect(log).toHaveBeenCalledWith('Welcome, ada');
+  expect(log).toHaveBeenCalledWith('Mail to ada: Welcome to the shop');
 });
 
 test('a worker process runs a job that another process pushed', async () => {
