@@ -37,7 +37,7 @@ type Verb = 'Cancel' | 'Delete' | 'Forget';
 function questionAbout({ chain, timeline }: ExplainedJob, verb: Verb | undefined): string {
   const loss =
     timeline?.owed && verb !== 'Cancel'
-      ? ` It has a pending undo of ${describeOwed(timeline.owed)}, which will then never run.`
+      ? ` It has an unfinished undo of ${describeOwed(timeline.owed)}, which will then never run.`
       : '';
   if (verb === 'Forget') return `Delete the stored steps of 1 job?${loss}`;
   return `${verb} 1 job${chain.length > 0 ? ` and the ${formatJobs(chain.length, 'later')} of its chain` : ''}?${loss}`;
@@ -239,7 +239,7 @@ export const ACTIONS = {
     permission: 'delete',
     asks: true,
     prepare: onJob(
-      'The steps and pending undos were deleted.',
+      'The steps and unfinished undos were deleted.',
       ({ site }, id) => site.admin.steps.forget(id),
       'Forget',
     ),

@@ -138,7 +138,7 @@ export function onSelected(
         'This also affects the rest of their chains, batches or flows.',
       verb === 'Delete' &&
         jobs.some(({ timeline }) => timeline?.owed) &&
-        'Some have pending undos, which will then never run.',
+        'Some have unfinished undos, which will then never run.',
     ];
     return {
       queues: [...new Set(jobs.map(({ queue }) => queue))],

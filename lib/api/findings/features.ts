@@ -190,7 +190,7 @@ export async function checkUndos({ connection, named }: Scope): Promise<HealthFi
     const count = `${all.length < MAX_CHECKED ? '' : 'at least '}${formatJobs(jobs.filter((job) => job.queue === queue).length)}`;
     const fix =
       'fix the cause, and then retry the undos, which changes a failed job to cancelled. Or undo the step by hand, and delete the stored steps with `job forget-steps`';
-    const message = `of ${count} in "${queue}" cannot be undone. ${name} has a pending undo of ${describeOwed(undos)}`;
+    const message = `of ${count} in "${queue}" cannot be undone. ${name} has an unfinished undo of ${describeOwed(undos)}`;
     return {
       ...withAction(problem('steps', message, fix), connection, 'retry-undos', { id }),
       cause: 'undo-owed',

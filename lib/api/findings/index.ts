@@ -59,7 +59,7 @@ const STATE_CHECKS: Record<string, Check> = {
   schedules: checkSchedules,
   batches: checkBatches,
   'jobs between steps': checkSteps,
-  'pending undos': checkUndos,
+  'unfinished undos': checkUndos,
   'debounced jobs': checkDebounces,
 };
 

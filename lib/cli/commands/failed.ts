@@ -185,7 +185,7 @@ const retryCommand = command({
   name: 'failed retry',
   summary: 'Requeues failed jobs and resets their attempts.',
   details: [
-    '--id and --all also retry the pending undos of cancelled and deleted jobs.',
+    '--id and --all also retry the unfinished undos of cancelled and deleted jobs.',
     'A failed row of the inbox goes back to the inbox, and its job gets a new id.',
   ],
   options: {
@@ -301,7 +301,8 @@ async function queuesWithOwedUndos(from: Queue, { terminal }: CommandContext): P
   try {
     return [...new Set((await owingJobs(new QueueAdmin(from).steps)).map(({ queue }) => queue))];
   } catch (error) {
-    if (!isNotSetUp(error)) terminal.note('warning: The pending undos could not be listed. Try again later.');
+    if (!isNotSetUp(error))
+      terminal.note('warning: The unfinished undos could not be listed. Try again later.');
     return [];
   }
 }

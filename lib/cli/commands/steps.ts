@@ -83,7 +83,7 @@ const signalCommand = command({
 
 const owingCommand = command({
   name: 'job owing',
-  summary: 'Lists the jobs of all queues that have a pending undo, oldest first.',
+  summary: 'Lists the jobs of all queues that have an unfinished undo, oldest first.',
   options: { connection: CONNECTION, ...pageOptions('jobs') },
   async run(flags, context) {
     const { terminal, connections } = context;
@@ -100,7 +100,7 @@ const owingCommand = command({
     ]);
     terminal.printTable(
       [['id', 'queue', 'name', 'kept until', 'step'], ...rows],
-      'no job has a pending undo',
+      'no job has an unfinished undo',
     );
     terminal.noteNextPage(page.cursor);
     return 0;
@@ -109,13 +109,13 @@ const owingCommand = command({
 
 const UNDO_OUTCOMES: Readonly<Record<RetryOutcome, string>> = {
   retried: 'undos requeued',
-  missing: 'no undo can be run now. `job show` lists the pending undos of the job.',
+  missing: 'no undo can be run now. `job show` lists the unfinished undos of the job.',
   duplicate: 'undos not requeued, because another job has its unique key',
 };
 
 const undoCommand = command({
   name: 'job undo',
-  summary: 'Retries the pending undos of jobs, and runs no other step.',
+  summary: 'Retries the unfinished undos of jobs, and runs no other step.',
   details: ['A failed job becomes a cancelled one. To also run the job again, use `failed retry` instead.'],
   options: { connection: CONNECTION, ids: IDS },
   async run({ ids }, context) {
@@ -136,14 +136,14 @@ const undoCommand = command({
 
 const forgetCommand = command({
   name: 'job forget-steps',
-  summary: 'Deletes the steps and pending undos of jobs that have ended.',
-  details: ['The pending undos never run, and a retry of a failed job repeats every step.'],
+  summary: 'Deletes the steps and unfinished undos of jobs that have ended.',
+  details: ['The unfinished undos never run, and a retry of a failed job repeats every step.'],
   options: { connection: CONNECTION, ids: IDS, force: FORCE },
   async run({ ids, force }, context) {
     const { terminal, connections } = context;
     const wanted = required('id', ids);
     const opened = await connections.open('`job forget-steps`');
-    assertForced(force, `the steps and pending undos of ${formatJobs(wanted.length)}`);
+    assertForced(force, `the steps and unfinished undos of ${formatJobs(wanted.length)}`);
     const jobs: { id: string; forgotten: boolean }[] = [];
     for (const id of wanted) {
       const forgotten = await new QueueAdmin(opened).steps.forget(id);

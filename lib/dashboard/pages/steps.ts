@@ -40,7 +40,7 @@ export function stepsCard(visit: Visit, { id, queue, state, timeline }: Explaine
       `These signals have arrived, but the job has not waited for them yet: ${signals.map(({ name }) => name).join(', ')}.`,
     state === 'failed' &&
       (steps.some(({ type }) => type === 'undo')
-        ? 'A retry first runs any pending undos, and then restarts the job from its first step.'
+        ? 'A retry first runs any unfinished undos, and then restarts the job from its first step.'
         : 'A retry does not repeat the steps that have succeeded.'),
   ];
   const takesSignals = (state === 'waiting' || state === 'running') && !isUndoing;
@@ -70,7 +70,7 @@ export function owedCard(visit: Visit, { id, queue, failure, timeline }: Explain
     !timeline.isUndoing && button(visit, site, 'forget-steps', { id, queue, back: href(list) }),
   ]);
   return card(
-    'Pending undos',
+    'Unfinished undos',
     [
       undos,
       failure &&
@@ -79,19 +79,19 @@ export function owedCard(visit: Visit, { id, queue, failure, timeline }: Explain
         ]),
       buttons.then((forms) => forms.some(Boolean) && markup`<div class="fields">${forms}</div>`),
     ],
-    link(list, 'All pending undos'),
+    link(list, 'All unfinished undos'),
   );
 }
 
 export function owingPage(visit: Visit): Page {
-  return { title: 'Pending undos', body: siteCards(visit, 'Jobs', (site) => owingList(visit, site)) };
+  return { title: 'Unfinished undos', body: siteCards(visit, 'Jobs', (site) => owingList(visit, site)) };
 }
 
 async function owingList(visit: Visit, site: Site): Promise<ResolvedContent> {
   const query = { limit: PAGE_SIZE, cursor: visit.params['cursor'] };
   const page = await site.cached(['owing', query], () => site.admin.steps.owing(query));
   const jobs = await visit.visible(site, page.jobs);
-  if (jobs.length === 0 && page.cursor === null) return empty('No job has a pending undo.');
+  if (jobs.length === 0 && page.cursor === null) return empty('No job has an unfinished undo.');
   const list = table(jobs, ({ id }) => id, [
     ['Job', (job) => jobLink(site, job)],
     ['Queue', ({ queue }) => queueLink(site, queue)],

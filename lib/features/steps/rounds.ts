@@ -170,7 +170,7 @@ export async function startRound(session: Session): Promise<Verdict | undefined>
   if (debtor) {
     const undo = debtor.journal?.owed[0] as StoredStep;
     const error = new Error(
-      `The job cannot restart while its descendant ${debtor.id} has a pending undo of "${undo.name}". Retry that undo, ` +
+      `The job cannot restart while its descendant ${debtor.id} has an unfinished undo of "${undo.name}". Retry that undo, ` +
         "or do it by hand and delete that job's steps with `job forget-steps`.",
     );
     logOwed(session, { ...undo, error });

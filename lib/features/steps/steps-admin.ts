@@ -136,7 +136,7 @@ export function retriesWithUndos({ stopped, tracker }: Steps, changes: FailedJob
   // Plain jobs can be retried without the state store.
   const warn = (error: unknown): 'missing' => {
     if (!isNotSetUp(error))
-      tracker.connection.reporter.warn('Pending undos could not be retried. Try again later.', error);
+      tracker.connection.reporter.warn('Unfinished undos could not be retried. Try again later.', error);
     return 'missing';
   };
   return {

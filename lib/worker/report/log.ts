@@ -52,7 +52,7 @@ const WORKER_MESSAGES = {
   'schedule.fired': 'A schedule pushed its job',
   'schedule.skipped': 'A schedule skipped a due time',
   'schedule.failed': 'A schedule could not push its job',
-  'job.undo-failed': 'A pending undo has expired',
+  'job.undo-failed': 'An unfinished undo has expired',
   'timer.fired': 'A job that waited in the state store was pushed',
   'timer.failed': 'A job that waits in the state store could not be pushed',
   'worker.limits-unavailable': 'The limits of a queue cannot be checked, so its jobs wait',
