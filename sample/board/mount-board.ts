@@ -10,7 +10,6 @@ export const BOARD_PATH = '/queues';
 /** Serves the dashboard at /queues. The guard and the router share one `use()`, so no route skips the guard. */
 export function mountBoard(app: INestApplication, password: string | null): void {
   const guard = password === null ? localOnly : passwordGuard(password);
-  // #region mount
   const serverAdapter = new ExpressAdapter().setBasePath(BOARD_PATH);
   createBullBoard({
     queues: bullBoardQueues(app),
@@ -25,5 +24,4 @@ export function mountBoard(app: INestApplication, password: string | null): void
     },
   });
   app.use(BOARD_PATH, guard, serverAdapter.getRouter());
-  // #endregion
 }

@@ -10,7 +10,7 @@ import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
  * @publicApi
  */
 export interface HealthFinding extends Finding {
-  /** Such as `failing` or `hung`. docs/operations/findings.md lists them, and later versions may add more. */
+  /** Such as `failing` or `hung`. docs/reference/findings.md lists them, and later versions may add more. */
   readonly cause: string;
   /** It is absent if the finding concerns no single queue. */
   readonly queue?: string | undefined;
