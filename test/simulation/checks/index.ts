@@ -32,7 +32,7 @@ export const GUARANTEES = {
     'overlap older-after-newer replaced-job-runs duplicate-accepted key-not-freed joined-dead-job holder-not-found burst-split',
   'A finished step stays finished':
     'step-repeated child-repeated round-before-undo charged-twice undone-key-reused signal-repeated wrong-cursor claim-ignored wrong-key wrong-replay',
-  'An undo is a debt':
+  'No undo is dropped':
     'undo-lost debt-not-found effect-unreported wrong-undo undo-order undo-before-child ended-too-soon',
   'Outcomes agree':
     'ran-again too-many-attempts outcome-changed wrong-result wrong-event wrong-count wrong-batch batch-failed wrong-callback wrong-order wrong-attempt wrong-status wrong-error error-fields-lost wrong-due-time wrong-options',
